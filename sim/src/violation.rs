@@ -22,7 +22,7 @@ pub struct Violation {
 impl Violation {
     /// One that is found in this moment.
     pub fn new(check: &str, text: impl Into<String>) -> Violation {
-        debug_assert!(is_name(check), "{check}");
+        assert!(is_name(check), "{check}");
         Violation { check: check.to_owned(), text: text.into(), found_ns: Some(side::elapsed_ns()).filter(|ns| *ns > 0) }
     }
 

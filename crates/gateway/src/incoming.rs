@@ -75,7 +75,7 @@ impl Incoming {
 
     /// All bytes were taken: the body must end here, with the digests and trailers that it promised.
     pub async fn finish(&mut self) -> S3Result<Digested> {
-        debug_assert_eq!(self.remaining(), 0);
+        assert_eq!(self.remaining(), 0);
         // Signatures of the last chunk and of the whole body are verified where the stream ends.
         while let Some(bytes) = self.stream.next().await.transpose()? {
             self.accept(bytes)?;

@@ -92,7 +92,7 @@ impl Client {
     /// Open the incarnation in each of its partitions under `attempt` (from the root group, rising). Idempotent.
     pub async fn open_bucket(&self, bucket: &BucketRef, attempt: u64, deadline: Instant) -> Result<(), Error> {
         let opened: Vec<()> = self.everywhere(bucket, deadline, |share| Command::OpenBucket { bucket: bucket.id, attempt, share }).await?;
-        debug_assert_eq!(opened.len(), bucket.partitions.len());
+        assert_eq!(opened.len(), bucket.partitions.len());
         Ok(())
     }
 

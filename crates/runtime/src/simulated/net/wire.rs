@@ -277,7 +277,7 @@ impl Net {
             return;
         }
         credited.outstanding -= bytes;
-        debug_assert!(credited.outstanding <= WINDOW_BYTES);
+        assert!(credited.outstanding <= WINDOW_BYTES);
         connection.ends[way].wake_writer();
     }
 
