@@ -1,6 +1,8 @@
 //! Reads Rust sources just well enough to judge them: comments, strings and test modules blanked out, `use` trees
 //! expanded to full paths.
 
+use std::ops::Range;
+
 /// `source` with comments, strings and characters replaced by spaces; lines and columns stay.
 pub fn without_words(source: &str) -> String {
     let bytes = source.as_bytes();
@@ -64,23 +66,42 @@ pub fn without_tests(blanked: &str) -> String {
     String::from_utf8(out).expect("whole items were replaced")
 }
 
-/// Every path that a `use` of `blanked` names, with its line (from 1).
-pub fn uses(blanked: &str) -> Vec<(usize, String)> {
+/// One leaf of a `use` tree.
+pub struct Import {
+    /// From 1.
+    pub line: usize,
+    pub path: String,
+    /// The name that it brings into scope; `*` for a glob.
+    pub name: String,
+}
+
+/// Everything that the `use` items of `blanked` name.
+pub fn imports(blanked: &str) -> Vec<Import> {
     let mut found = Vec::new();
-    let mut from = 0;
-    while let Some(offset) = blanked[from..].find("use ") {
-        let start = from + offset;
-        from = start + 4;
-        if is_word(blanked.as_bytes(), start.wrapping_sub(1)) {
-            continue;
-        }
-        let Some(length) = blanked[from..].find(';') else { break };
-        let tree: String = blanked[from..from + length].split_whitespace().collect::<Vec<_>>().join(" ");
-        let line = line_of(blanked, start);
-        expand("", &tree, &mut |path| found.push((line, path)));
-        from += length;
+    for range in use_trees(blanked) {
+        let line = line_of(blanked, range.start);
+        let tree = blanked[range].split_whitespace().collect::<Vec<_>>().join(" ");
+        expand("", &tree, &mut |path, name| found.push(Import { line, path: path.to_owned(), name: name.to_owned() }));
     }
     found
+}
+
+/// The paths of two or more segments outside the `use` items of `blanked`.
+pub fn paths(blanked: &str) -> Vec<&str> {
+    let mut pieces = Vec::new();
+    let mut from = 0;
+    for range in use_trees(blanked) {
+        pieces.extend(blanked.get(from..range.start));
+        from = range.end;
+    }
+    pieces.push(&blanked[from..]);
+    let tokens = pieces.into_iter().flat_map(|piece| piece.split(|c: char| !c.is_alphanumeric() && c != '_' && c != ':'));
+    tokens.map(|token| token.trim_end_matches(':')).filter(|token| token.contains("::") && !token.starts_with(':')).collect()
+}
+
+/// What stands between each `use` and its semicolon.
+fn use_trees(blanked: &str) -> impl Iterator<Item = Range<usize>> {
+    words(blanked, "use ").filter_map(|at| Some(at + "use ".len()..at + blanked[at..].find(';')?))
 }
 
 /// Line of a byte, from 1.
@@ -98,7 +119,7 @@ pub fn words<'a>(text: &'a str, word: &'a str) -> impl Iterator<Item = usize> + 
     })
 }
 
-fn expand(prefix: &str, tree: &str, each: &mut impl FnMut(String)) {
+fn expand(prefix: &str, tree: &str, each: &mut impl FnMut(&str, &str)) {
     let tree = tree.trim();
     if let Some(open) = tree.find('{') {
         let inner = &tree[open + 1..tree.rfind('}').unwrap_or(tree.len())];
@@ -118,9 +139,10 @@ fn expand(prefix: &str, tree: &str, each: &mut impl FnMut(String)) {
         }
         expand(&prefix, &inner[start..], each);
     } else if !tree.is_empty() {
-        let name = tree.split(" as ").next().unwrap_or(tree).trim();
-        let path = format!("{prefix}{name}");
-        each(path.trim_start_matches("::").trim_end_matches("::self").to_owned());
+        let (leaf, alias) = tree.split_once(" as ").map_or((tree, None), |(leaf, alias)| (leaf, Some(alias)));
+        let path = format!("{prefix}{leaf}");
+        let path = path.trim_start_matches("::").trim_end_matches("::self");
+        each(path, alias.or(path.rsplit("::").next()).unwrap_or(path));
     }
 }
 
@@ -241,9 +263,9 @@ mod tests {
 
     #[test]
     fn use_trees_expand() {
-        let paths: Vec<String> = uses("use std::{fs, io::{self, Read as R}, net::*};\npub use ::a::b;\nlet reuse = 1;")
+        let paths: Vec<String> = imports("use std::{fs, io::{self, Read as R}, net::*};\npub use ::a::b;\nlet reuse = 1;")
             .into_iter()
-            .map(|(_, path)| path)
+            .map(|import| import.path)
             .collect();
         assert_eq!(paths, ["std::fs", "std::io", "std::io::Read", "std::net::*", "a::b"]);
     }

@@ -5,8 +5,9 @@ use std::process::ExitCode;
 
 use serde_json::Value;
 
-use crate::sources;
+use crate::tree::Tree;
 use crate::workspace::{self, Flavour};
+use crate::{circles, sources};
 
 /// crate -> those of ours that it may depend on, outside its tests.
 const TABLE: [(&str, &[&str]); 14] = [
@@ -53,6 +54,8 @@ pub fn run(arguments: &[String]) -> Result<ExitCode, String> {
     wrong.extend(locked(&std::fs::read_to_string(&lock).map_err(|error| format!("{}: {error}", lock.display()))?));
     let (files, found) = sources::scan(workspace::root())?;
     wrong.extend(found);
+    let tree = Tree::read(workspace::root())?;
+    wrong.extend(circles::check(&tree));
     for line in &wrong {
         println!("{line}");
     }

@@ -2,12 +2,14 @@
 
 mod bench;
 mod blank;
+mod circles;
 mod clients;
 mod edges;
 mod server;
 mod sim;
 mod sources;
 mod test;
+mod tree;
 mod workspace;
 
 use std::process::ExitCode;

@@ -139,7 +139,7 @@ fn judge(path: &str, text: &str) -> Vec<String> {
     let mut wrong = Vec::new();
     let in_runtime = path.starts_with("crates/runtime/");
     if !in_runtime {
-        let uses = blank::uses(&code);
+        let uses = blank::imports(&code);
         for rule in &RULES {
             broken(path, &code, &uses, rule, &mut wrong);
         }
@@ -154,7 +154,7 @@ fn judge(path: &str, text: &str) -> Vec<String> {
     wrong
 }
 
-fn broken(path: &str, code: &str, uses: &[(usize, String)], rule: &Rule, wrong: &mut Vec<String>) {
+fn broken(path: &str, code: &str, uses: &[blank::Import], rule: &Rule, wrong: &mut Vec<String>) {
     if ALLOWED.iter().any(|(place, name, _)| *name == rule.name && is_at(path, place)) {
         return;
     }
@@ -169,7 +169,7 @@ fn broken(path: &str, code: &str, uses: &[(usize, String)], rule: &Rule, wrong: 
             }
             lines.push((blank::line_of(code, at), word));
         }
-        for (line, used) in uses {
+        for blank::Import { line, path: used, .. } in uses {
             let below = used.strip_prefix(word).is_some_and(|rest| rest.is_empty() || rest.starts_with("::"));
             if below && !used.starts_with("std::process::ExitCode") && !lines.contains(&(*line, word)) {
                 lines.push((*line, word));
