@@ -96,7 +96,7 @@ def compare_files(expected, got):
 
 
 def fetch(url, data=None, method="GET"):
-    """Use a presigned URL as somebody without credentials."""
+    """Use a presigned URL without credentials."""
     headers = {"Content-Type": "application/octet-stream"} if data is not None else {}
     request = urllib.request.Request(url, data=data, method=method, headers=headers)
     with urllib.request.urlopen(request, timeout=60) as reply:

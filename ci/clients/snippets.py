@@ -7,7 +7,7 @@ from report import BIN, must, run, step
 
 with open(os.environ["KEEPSTONE_PRINTED"]) as log:
     PRINTED = log.read()
-# The lines themselves say where and who.
+# The lines themselves set the endpoint and the keys.
 for name in [name for name in os.environ if name.startswith("AWS_") and not name.endswith(("_FILE", "_DISABLED"))]:
     del os.environ[name]
 os.environ["PATH"] = BIN + os.pathsep + os.environ["PATH"]

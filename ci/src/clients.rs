@@ -17,7 +17,7 @@ const RESIDENT_BYTES_MAX: u64 = 400 << 20;
 const CLIENTS: [&str; 8] = ["snippets", "awscli", "boto3", "s3cmd", "rclone", "pyarrow", "s5cmd", "minio-js"];
 /// From PyPI into an environment of our own.
 const PACKAGES: [&str; 5] = ["awscli", "boto3", "s3cmd", "pyarrow", "s5cmd"];
-/// Room for the small files, the replicas' logs and whoever else uses the disk.
+/// Room for the small files, the replicas' logs and other users of the disk.
 const SPARE_BYTES: u64 = 2 << 30;
 /// Sizes at which something changes: nothing, one byte, the largest inline object, a stripe, a blob.
 const SIZES: [u64; 7] = [0, 1, 8 << 10, (8 << 10) + 1, 1 << 20, (8 << 20) + 1, 64 << 20];

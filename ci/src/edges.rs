@@ -1,4 +1,6 @@
-//! `cargo ci edges`: who may depend on whom, and what sources may name. The table is DESIGN's.
+//! `cargo ci edges`: checks the structure of the repository without compiling it.
+//!
+//! This file holds the allowed dependencies of crates. The other checks are [`sources`], [`circles`], [`invariants`] and [`links`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::ExitCode;
@@ -7,7 +9,7 @@ use serde_json::Value;
 
 use crate::tree::Tree;
 use crate::workspace::{self, Flavour};
-use crate::{circles, sources};
+use crate::{circles, invariants, links, sources};
 
 /// crate -> those of ours that it may depend on, outside its tests.
 const TABLE: [(&str, &[&str]); 14] = [
@@ -27,7 +29,7 @@ const TABLE: [(&str, &[&str]); 14] = [
     ("ci", &[]),
 ];
 
-/// Crates of others, or `crate/feature`, with few who may name them, and why.
+/// (external crate or `crate/feature`, the only crates of ours that may use it, why).
 const RESERVED: [(&str, &[&str], &str); 7] = [
     ("madsim", &["runtime", "sim"], "the seam: use runtime::{time, task, net, sync}"),
     ("madsim-tokio", &["runtime"], "the seam: use runtime::{time, task, net, sync}"),
@@ -35,7 +37,7 @@ const RESERVED: [(&str, &[&str], &str); 7] = [
     ("rustix", &["runtime"], "system calls stand behind runtime::disk"),
     ("getrandom", &["runtime"], "use runtime::entropy"),
     ("futures-timer", &[], "starts threads: use runtime::time"),
-    ("reed-solomon-erasure/simd-accel", &[], "C for the processor of whoever builds it: what is installed must run on all"),
+    ("reed-solomon-erasure/simd-accel", &[], "C for the build machine's processor; the binary must run on any"),
 ];
 
 /// Crates that must not be in the lock file at all, and why.
@@ -52,14 +54,14 @@ pub fn run(arguments: &[String]) -> Result<ExitCode, String> {
     let mut wrong = dependencies(&packages()?);
     let lock = workspace::root().join("Cargo.lock");
     wrong.extend(locked(&std::fs::read_to_string(&lock).map_err(|error| format!("{}: {error}", lock.display()))?));
-    let (files, found) = sources::scan(workspace::root())?;
-    wrong.extend(found);
     let tree = Tree::read(workspace::root())?;
-    wrong.extend(circles::check(&tree));
+    for check in [sources::check, circles::check, invariants::check, links::check] {
+        wrong.extend(check(&tree));
+    }
     for line in &wrong {
         println!("{line}");
     }
-    println!("edges: {} crates, {files} files, {} wrong", TABLE.len(), wrong.len());
+    println!("edges: {} crates, {} files, {} wrong", TABLE.len(), tree.files().count(), wrong.len());
     Ok(if wrong.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 

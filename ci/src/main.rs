@@ -5,6 +5,9 @@ mod blank;
 mod circles;
 mod clients;
 mod edges;
+mod invariants;
+mod links;
+mod markdown;
 mod server;
 mod sim;
 mod sources;
@@ -25,7 +28,7 @@ Commands:
               --from STEP      this step and those after it
               --wall SECONDS   time of the sweep (default 120)
               --verbose        show the output of passing steps too
-  edges     dependencies between crates, and what sources may name
+  edges     dependencies of crates, import circles, banned names, references in the docs
   sim ...   the simulator, built for it: `cargo sim` is the same (try `cargo sim --help`)
   bench     S3 on loopback against the machine's limits, and against Garage if it is installed
               --quick          small and short; more: cargo ci bench --help

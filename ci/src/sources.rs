@@ -1,10 +1,12 @@
 //! What the sources of the product may name: the seam's rules, and names that say nothing.
 //!
 //! Tests, benches, examples and this crate are free; so are the files of [`ALLOWED`], each with its reason.
+//! An excuse that no source needs is an error too.
 
-use std::path::{Path, PathBuf};
+use std::collections::BTreeSet;
 
 use crate::blank;
+use crate::tree::Tree;
 
 /// A rule for the sources outside `runtime`.
 struct Rule {
@@ -50,12 +52,13 @@ const RULES: [Rule; 9] = [
 /// Rules that hold in `runtime` too.
 const EVERYWHERE: Rule = Rule { name: "unfinished", words: &["todo!", "unimplemented!", "dbg!"], instead: "finish it" };
 
-/// (path, rule, why): the only exceptions. A path that ends in `/` stands for all below it.
-const ALLOWED: [(&str, &str, &str); 10] = [
-    ("node/src/main.rs", "processes", "the binary's exit code"),
+/// (path, rule or name, why). A path that ends in `/` stands for all below it.
+type Excuse = (&'static str, &'static str, &'static str);
+
+/// The only exceptions from [`RULES`].
+const ALLOWED: &[Excuse] = &[
     ("node/src/files.rs", "files", "configuration, credentials and the status file of the composition root"),
-    ("node/src/new_drive.rs", "files", "what an operator says in a folder that is no drive yet"),
-    ("node/src/files.rs", "processes", "names of temporary files"),
+    ("node/src/new_drive.rs", "files", "a replacement request lies in a folder that is not a drive yet"),
     ("sim/src/", "processes", "a process for each seed"),
     ("sim/src/", "files", "reads scenarios, writes reports"),
     ("sim/src/", "threads", "each simulation needs a fresh thread; the driver waits for processes"),
@@ -87,61 +90,45 @@ const VAGUE: [&str; 19] = [
     "data",
 ];
 
-/// (path, name, why): vague words that are the glossary's own.
-const NAMED: [(&str, &str, &str); 4] = [
+/// Vague words that are terms of `docs/glossary.md`. The empty name stands for the file's own.
+const NAMED: &[Excuse] = &[
     ("crates/placement/src/service.rs", "", "the placement service is the glossary's word"),
-    ("crates/consensus/src/service.rs", "", "the methods of RPC service 2"),
     ("crates/placement/src/", "Service", "the placement service is the glossary's word"),
     ("crates/runtime/src/rpc/", "Service", "what serves the methods of one number, in RPC's own word"),
 ];
 
 /// Folders whose Rust files are judged.
-const FOLDERS: [&str; 4] = ["crates", "node", "sim", "jepsen-like"];
+const FOLDERS: [&str; 4] = ["crates/", "node/", "sim/", "jepsen-like/"];
 
-/// Judge all sources below `root`: how many files, and what is wrong.
-pub fn scan(root: &Path) -> Result<(usize, Vec<String>), String> {
-    let mut files = Vec::new();
-    for folder in FOLDERS {
-        collect(&root.join(folder), &mut files)?;
-    }
-    files.sort();
+/// What is wrong in the sources, and the excuses that none of them needs.
+pub fn check(tree: &Tree) -> Vec<String> {
+    let mut needed = BTreeSet::new();
     let mut wrong = Vec::new();
-    for file in &files {
-        let text = std::fs::read_to_string(file).map_err(|error| format!("{}: {error}", file.display()))?;
-        let path = file.strip_prefix(root).unwrap_or(file).to_string_lossy().replace('\\', "/");
-        wrong.extend(judge(&path, &text));
+    for (path, text) in tree.files().filter(|(path, _)| is_judged(path)) {
+        wrong.extend(judge(path, text, &mut needed));
     }
-    Ok((files.len(), wrong))
+    let stale = ALLOWED.iter().chain(NAMED).filter(|excuse| !needed.contains(*excuse));
+    wrong.extend(stale.map(|(place, name, _)| format!("ci/src/sources.rs: the excuse ({place}, \"{name}\") matches nothing: remove it")));
+    wrong
 }
 
-fn collect(folder: &Path, files: &mut Vec<PathBuf>) -> Result<(), String> {
-    if !folder.exists() {
-        return Ok(());
-    }
-    let entries = std::fs::read_dir(folder).map_err(|error| format!("{}: {error}", folder.display()))?;
-    for entry in entries {
-        let path = entry.map_err(|error| format!("{}: {error}", folder.display()))?.path();
-        let name = path.file_name().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default();
-        if path.is_dir() {
-            if !["target", "tests", "benches", "examples"].contains(&name.as_str()) {
-                collect(&path, files)?;
-            }
-        } else if name.ends_with(".rs") && name != "build.rs" {
-            files.push(path);
-        }
-    }
-    Ok(())
+fn is_judged(path: &str) -> bool {
+    let is_free = path.split('/').any(|segment| ["tests", "benches", "examples", "build.rs"].contains(&segment));
+    path.ends_with(".rs") && !is_free && FOLDERS.iter().any(|folder| path.starts_with(folder))
 }
 
-/// What is wrong with the source `text` at `path`.
-fn judge(path: &str, text: &str) -> Vec<String> {
+/// What is wrong with the source `text` at `path`. The excuses that it relies on are added to `needed`.
+fn judge(path: &str, text: &str, needed: &mut BTreeSet<Excuse>) -> Vec<String> {
     let code = blank::without_tests(&blank::without_words(text));
     let mut wrong = Vec::new();
     let in_runtime = path.starts_with("crates/runtime/");
     if !in_runtime {
         let uses = blank::imports(&code);
         for rule in &RULES {
-            broken(path, &code, &uses, rule, &mut wrong);
+            let lines = broken(path, &code, &uses, rule);
+            if !lines.is_empty() && !excuse(ALLOWED, path, rule.name, needed) {
+                wrong.extend(lines);
+            }
         }
         for at in blank::words(&code, "select!") {
             if !code[..at].ends_with("runtime::") {
@@ -149,15 +136,12 @@ fn judge(path: &str, text: &str) -> Vec<String> {
             }
         }
     }
-    broken(path, &code, &[], &EVERYWHERE, &mut wrong);
-    wrong.extend(vague_names(path, &code));
+    wrong.extend(broken(path, &code, &[], &EVERYWHERE));
+    wrong.extend(vague_names(path, &code, needed));
     wrong
 }
 
-fn broken(path: &str, code: &str, uses: &[blank::Import], rule: &Rule, wrong: &mut Vec<String>) {
-    if ALLOWED.iter().any(|(place, name, _)| *name == rule.name && is_at(path, place)) {
-        return;
-    }
+fn broken(path: &str, code: &str, uses: &[blank::Import], rule: &Rule) -> Vec<String> {
     let mut lines: Vec<(usize, &str)> = Vec::new();
     for word in rule.words {
         for at in blank::words(code, word) {
@@ -178,14 +162,12 @@ fn broken(path: &str, code: &str, uses: &[blank::Import], rule: &Rule, wrong: &m
     }
     lines.sort_unstable();
     lines.dedup_by_key(|(line, _)| *line);
-    for (line, word) in lines {
-        wrong.push(format!("{path}:{line}: {word} [{}]: {}", rule.name, rule.instead));
-    }
+    lines.iter().map(|(line, word)| format!("{path}:{line}: {word} [{}]: {}", rule.name, rule.instead)).collect()
 }
 
 /// Files and types whose names end in a vague word.
-fn vague_names(path: &str, code: &str) -> Vec<String> {
-    let allowed = |name: &str| NAMED.iter().any(|(place, allowed, _)| *allowed == name && is_at(path, place));
+fn vague_names(path: &str, code: &str, needed: &mut BTreeSet<Excuse>) -> Vec<String> {
+    let mut allowed = |name: &str| excuse(NAMED, path, name, needed);
     let mut wrong = Vec::new();
     let stem = path.rsplit('/').next().unwrap_or(path).trim_end_matches(".rs");
     if VAGUE.contains(&stem.rsplit('_').next().unwrap_or(stem)) && !allowed("") {
@@ -208,6 +190,13 @@ fn vague_names(path: &str, code: &str) -> Vec<String> {
     wrong
 }
 
+/// Whether `table` excuses `name` at `path`. If so, its row is added to `needed`.
+fn excuse(table: &[Excuse], path: &str, name: &str, needed: &mut BTreeSet<Excuse>) -> bool {
+    let row = table.iter().find(|(place, excused, _)| *excused == name && is_at(path, place));
+    needed.extend(row);
+    row.is_some()
+}
+
 fn is_at(path: &str, place: &str) -> bool {
     if place.ends_with('/') { path.starts_with(place) } else { path == place }
 }
@@ -217,7 +206,7 @@ mod tests {
     use super::*;
 
     fn count(path: &str, text: &str) -> usize {
-        let wrong = judge(path, text);
+        let wrong = judge(path, text, &mut BTreeSet::new());
         for line in &wrong {
             println!("{line}");
         }
@@ -273,6 +262,16 @@ mod tests {
         assert_eq!(count("node/src/files.rs", "use std::fs;"), 0);
         assert_eq!(count("node/src/files.rs", "use std::thread;"), 1);
         assert_eq!(count("node/src/other.rs", "use std::fs;"), 1);
+    }
+
+    #[test]
+    fn an_excuse_that_matches_nothing_is_named() {
+        let stale = |path, text| check(&Tree::of(&[(path, text)])).iter().filter(|line| line.contains("matches nothing")).count();
+        let all = ALLOWED.len() + NAMED.len();
+        assert_eq!(stale("node/src/files.rs", "// use std::fs;"), all);
+        assert_eq!(stale("node/src/files.rs", "use std::fs;"), all - 1);
+        assert_eq!(stale("crates/runtime/src/rpc/mod.rs", "trait Service {}"), all - 1);
+        assert_eq!(stale("sim/src/tests/mod.rs", "use std::fs;"), all);
     }
 
     #[test]

@@ -1,0 +1,117 @@
+//! Keeps the tables of invariants and checks true to the code.
+//!
+//! Every invariant that is cited by number has a row. Every file, check and planted bug in the tables exists. Whether a check
+//! finds its bug is not decided here: `cargo sim bugs` does that.
+
+use crate::markdown;
+use crate::tree::Tree;
+
+const INVARIANTS: &str = "docs/invariants.md";
+const CHECKS: &str = "docs/checks.md";
+
+/// (file, number, why): citations that need no row.
+const UNDEFINED: [(&str, &str, &str); 1] = [("jepsen-like/tests/scenario.rs", "I13", "tests that a scenario cannot claim it")];
+
+/// Whether a name stands for something in the tree.
+type Lookup = fn(&Tree, &str) -> bool;
+
+/// (page, heading of a column, how to look up each code span in it).
+const COLUMNS: [(&str, &str, Lookup); 5] = [
+    (INVARIANTS, "kept in", Tree::contains),
+    (INVARIANTS, "check", is_check),
+    (INVARIANTS, "planted bug", is_planted),
+    (CHECKS, "check", is_check),
+    (CHECKS, "planted bug", is_planted),
+];
+
+pub fn check(tree: &Tree) -> Vec<String> {
+    let mut wrong = citations_without_row(tree);
+    for (page, heading, exists) in COLUMNS {
+        let cells = markdown::column(tree.text(page).unwrap_or_default(), heading);
+        if cells.is_empty() {
+            wrong.push(format!("{page}: no table has the column \"{heading}\""));
+        }
+        for (line, cell) in cells {
+            let missing = markdown::code_spans(cell).filter(|name| !exists(tree, name));
+            wrong.extend(missing.map(|name| format!("{page}:{line}: {heading}: {name} does not exist")));
+        }
+    }
+    wrong
+}
+
+fn citations_without_row(tree: &Tree) -> Vec<String> {
+    let rows = markdown::column(tree.text(INVARIANTS).unwrap_or_default(), "number");
+    let mut wrong = Vec::new();
+    for (path, text) in tree.files().filter(|(path, _)| *path != file!()) {
+        for (line, text) in (1..).zip(text.lines()) {
+            for number in text.split(|c: char| !c.is_alphanumeric() && c != '_').filter(|word| is_number(word)) {
+                let excused = UNDEFINED.iter().any(|(file, undefined, _)| (*file, *undefined) == (path, number));
+                if !excused && !rows.iter().any(|(_, row)| *row == number) {
+                    wrong.push(format!("{path}:{line}: {number} has no row in {INVARIANTS}"));
+                }
+            }
+        }
+    }
+    wrong
+}
+
+fn is_number(word: &str) -> bool {
+    word.strip_prefix('I').is_some_and(|digits| digits.parse::<u32>().is_ok())
+}
+
+/// Checks have no registry: a check's name is a string literal in the code that reports it.
+fn is_check(tree: &Tree, name: &str) -> bool {
+    sources_contain(tree, &["sim/src/", "jepsen-like/src/check/", "jepsen-like/src/calm/"], &format!("\"{name}\""))
+}
+
+fn is_planted(tree: &Tree, name: &str) -> bool {
+    sources_contain(tree, &["crates/", "node/"], &format!("planted(\"{name}\")"))
+}
+
+/// Whether `code` stands in a Rust file below `folders`, outside comment lines and tests.
+fn sources_contain(tree: &Tree, folders: &[&str], code: &str) -> bool {
+    let is_source = |path: &str| path.ends_with(".rs") && !path.contains("tests") && folders.iter().any(|folder| path.starts_with(folder));
+    tree.files()
+        .filter(|(path, text)| is_source(path) && text.contains(code))
+        .flat_map(|(_, text)| text.lines().take_while(|line| *line != "mod tests {"))
+        .any(|line| line.contains(code) && !line.trim_start().starts_with("//"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const TABLE: &str = "| number | kept in | check | planted bug |\n|---|---|---|---|\n| I1 | `crates/a.rs` | `synced` | `no-sync` |";
+
+    /// What is wrong with a sound tree after the file `path` got `text`.
+    fn wrong(path: &str, text: &str) -> Vec<String> {
+        let (product, judge) = (("crates/a.rs", "planted(\"no-sync\")"), ("sim/src/a.rs", "Violation::new(\"synced\", text)"));
+        check(&Tree::of(&[(INVARIANTS, TABLE), (CHECKS, TABLE), product, judge, (path, text)]))
+    }
+
+    #[test]
+    fn a_cited_invariant_needs_a_row() {
+        assert!(wrong("a.rs", "// I1, I/O, API2, I2C, I64_MAX").is_empty());
+        assert_eq!(wrong("a.toml", "\ninvariants = [\"I1\", \"I11\"]"), ["a.toml:2: I11 has no row in docs/invariants.md"]);
+    }
+
+    #[test]
+    fn files_checks_and_planted_bugs_in_the_tables_must_exist() {
+        assert_eq!(wrong(INVARIANTS, &TABLE.replace("a.rs", "b.rs")), ["docs/invariants.md:3: kept in: crates/b.rs does not exist"]);
+        for page in [INVARIANTS, CHECKS] {
+            assert_eq!(wrong(page, &TABLE.replace("synced", "sync")), [format!("{page}:3: check: sync does not exist")]);
+            assert_eq!(wrong(page, &TABLE.replace("no-sync", "synced")), [format!("{page}:3: planted bug: synced does not exist")]);
+        }
+    }
+
+    #[test]
+    fn a_name_in_a_comment_or_a_test_does_not_count() {
+        assert_eq!(wrong("crates/a.rs", "// planted(\"no-sync\")").len(), 2);
+        assert_eq!(wrong("sim/src/a.rs", "mod tests {\n\"synced\"\n}").len(), 2);
+    }
+
+    #[test]
+    fn a_renamed_column_does_not_turn_the_check_off() {
+        assert_eq!(wrong(CHECKS, &TABLE.replace("planted bug", "bug")), ["docs/checks.md: no table has the column \"planted bug\""]);
+    }
+}
