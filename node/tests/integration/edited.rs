@@ -1,16 +1,14 @@
 //! An operator edits the configuration of a cluster of six real processes, and renews machines: nothing is founded a second time, and
 //! everything that was stored stays in reach.
-#![allow(clippy::disallowed_methods, clippy::disallowed_types, clippy::unwrap_used, reason = "a test of real processes")]
 
-mod three_zones;
-
+use crate::ports;
+use crate::three_zones::Zones;
 use jepsen_like::s3::{Client, Content};
 use runtime::process::block_on;
 use std::fmt::Write;
 use std::fs;
 use std::path::Path;
 use std::time::{Duration, Instant};
-use three_zones::Zones;
 
 const BUCKET: &str = "kept";
 const OBJECTS: u64 = 24;
@@ -46,7 +44,7 @@ async fn read_all(client: &Client) {
     assert_eq!(client.list_all(BUCKET, "", 1000).await.unwrap().len() as u64, OBJECTS);
 }
 
-impl Edited {
+impl EditedCluster {
     /// Stop all nodes, and start them with the configuration as it is now.
     fn restart(&self) {
         self.zones.down();
@@ -62,7 +60,7 @@ impl Edited {
     }
 }
 
-struct Edited {
+struct EditedCluster {
     zones: Zones,
     /// The cluster's file as it was made.
     file: String,
@@ -88,14 +86,19 @@ fn node_file(data: &Path, node: u16, cluster_file: &str) {
 #[test]
 fn edited_files_found_nothing_and_keep_no_node_from_starting() {
     let folder = tempfile::tempdir().unwrap();
-    let zones = Zones::new(folder.path(), 1200);
+    let zones = Zones::new(folder.path());
     zones.script(&["up"]);
     let clients = zones.clients();
     block_on(write(&clients[0]));
     let cluster_file = zones.data.join("cluster.toml");
-    let edited = Edited { file: fs::read_to_string(&cluster_file).unwrap(), zones };
+    let edited = EditedCluster { file: fs::read_to_string(&cluster_file).unwrap(), zones };
     let zones = &edited.zones;
-    let rpc_port = 18_200;
+    let rpc_port = zones.rpc_port;
+    // The same file with ports on which no node listens.
+    let silent_port = ports::reserve();
+    let unreachable = |file: &str| {
+        (1..=9).fold(file.to_owned(), |file, node| file.replace(&format!(":{}\"", rpc_port + node), &format!(":{}\"", silent_port + node)))
+    };
 
     // Nodes that are written into the file, made and started.
     let larger = format!("{}{}", edited.file, nodes(7..=9, rpc_port));
@@ -105,7 +108,7 @@ fn edited_files_found_nothing_and_keep_no_node_from_starting() {
     assert!(!said.success && said.stderr.contains("the cluster runs already") && said.stderr.contains("without node 7"), "{said:?}");
     assert!(!zones.data.join("node-7").exists(), "nothing was made");
     // Made where no other node could be asked, it is refused when it starts.
-    fs::write(zones.data.join("lonely.toml"), larger.replace("127.0.0.1:182", "127.0.0.1:183")).unwrap();
+    fs::write(zones.data.join("lonely.toml"), unreachable(&larger)).unwrap();
     node_file(&zones.data, 7, "lonely.toml");
     zones.keepstone(7, &["bootstrap"]);
     node_file(&zones.data, 7, "cluster.toml");
@@ -117,7 +120,7 @@ fn edited_files_found_nothing_and_keep_no_node_from_starting() {
     let changed = edited.file.replace("drives = 2", "drives = 3").replace("partitions = 4", "partitions = 7");
     // With a scheme that is none, and a node that was copied and kept its id.
     let changed = changed.replace("zone = \"c\"", "zone = \"a\"").replace("rs(4,2)", "rs42");
-    fs::write(&cluster_file, format!("{changed}{}", nodes(4..=4, rpc_port + 20))).unwrap();
+    fs::write(&cluster_file, format!("{changed}{}", nodes(4..=4, silent_port))).unwrap();
     let node_two = fs::read_to_string(zones.data.join("node-2.toml")).unwrap();
     let reordered = node_two.replace("\"node-2/drive-1\", \"node-2/drive-2\"", "\"node-2/drive-2\", \"node-2/drive-1\"");
     assert_ne!(node_two, reordered);
@@ -139,7 +142,7 @@ fn edited_files_found_nothing_and_keep_no_node_from_starting() {
     fs::remove_dir_all(zones.data.join("node-1")).unwrap();
     let said = zones.try_keepstone(1, &["bootstrap"]);
     assert!(!said.success && said.stderr.contains("what they held is missing"), "{said:?}");
-    fs::write(zones.data.join("lonely.toml"), edited.file.replace("127.0.0.1:182", "127.0.0.1:183")).unwrap();
+    fs::write(zones.data.join("lonely.toml"), unreachable(&edited.file)).unwrap();
     let own = fs::read_to_string(zones.data.join("node-1.toml")).unwrap();
     fs::write(zones.data.join("node-1.toml"), own.replace("cluster.toml", "lonely.toml")).unwrap();
     zones.keepstone(1, &["bootstrap"]);
@@ -153,7 +156,7 @@ fn edited_files_found_nothing_and_keep_no_node_from_starting() {
 #[test]
 fn a_founding_that_was_cut_off_is_completed() {
     let folder = tempfile::tempdir().unwrap();
-    let zones = Zones::new(folder.path(), three_zones::free_ports());
+    let zones = Zones::new(folder.path());
     zones.script(&["up"]);
     zones.down();
     for node in 1..=6 {

@@ -1,26 +1,22 @@
 //! What people and machines that watch a store are told: `keepstone status`, `/health` and `/metrics`.
-#![allow(clippy::disallowed_methods, clippy::disallowed_types, clippy::unwrap_used, reason = "a test of real processes")]
 
-mod server;
-mod three_zones;
-
+use crate::server::{ACCESS_KEY, Up, address_of_metrics, folders, keepstone, spawn_until};
+use crate::three_zones::{CommandOutput, Zones, said};
 use jepsen_like::s3::Content;
 use runtime::process::block_on;
-use server::{ACCESS_KEY, Up, address_of_metrics, folders, keepstone, spawn_until};
 use std::collections::BTreeSet;
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::path::Path;
 use std::process::Stdio;
 use std::time::{Duration, Instant};
-use three_zones::{Said, Zones, free_ports, said};
 
-fn status_of(data: &Path, more: &[&str]) -> Said {
+fn status_of(data: &Path, more: &[&str]) -> CommandOutput {
     said(&[&["status", "--data", data.to_str().unwrap()], more].concat())
 }
 
 /// Ask until `is_so`; the last answer.
-fn until(ask: impl Fn() -> Said, is_so: impl Fn(&Said) -> bool) -> Said {
+fn until(ask: impl Fn() -> CommandOutput, is_so: impl Fn(&CommandOutput) -> bool) -> CommandOutput {
     let end = Instant::now() + Duration::from_secs(60);
     loop {
         let said = ask();
@@ -70,7 +66,7 @@ fn every_metric_is_documented_and_there_and_tells_nobody_what_is_stored() {
         std::thread::sleep(Duration::from_millis(500));
     };
     let there: BTreeSet<&str> = page.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.split(' ').next()).collect();
-    let manual = include_str!("../../docs/watching.md");
+    let manual = include_str!("../../../docs/watching.md");
     let documented: BTreeSet<&str> = manual
         .lines()
         .filter_map(|line| line.strip_prefix("| `keepstone_"))
@@ -83,7 +79,7 @@ fn every_metric_is_documented_and_there_and_tells_nobody_what_is_stored() {
     for secret in ["secret", ACCESS_KEY] {
         assert!(!page.contains(secret), "{page}");
     }
-    let dashboard: serde_json::Value = serde_json::from_str(include_str!("../../docs/grafana-dashboard.json")).unwrap();
+    let dashboard: serde_json::Value = serde_json::from_str(include_str!("../../../docs/grafana-dashboard.json")).unwrap();
     let mut asked = 0;
     for target in dashboard["panels"].as_array().unwrap().iter().flat_map(|panel| panel["targets"].as_array().unwrap()) {
         let words = target["expr"].as_str().unwrap().split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_');
@@ -192,7 +188,7 @@ fn a_store_serves_where_it_cannot_say_how_to_watch_it() {
 #[test]
 fn a_cluster_says_who_is_away_also_without_a_majority() {
     let folder = tempfile::tempdir().unwrap();
-    let zones = Zones::new(folder.path(), free_ports());
+    let zones = Zones::new(folder.path());
     zones.script(&["up"]);
     let status = || zones.try_keepstone(1, &["status"]);
     let well = until(status, |said| said.success);

@@ -1,9 +1,7 @@
 //! What the binary does with secrets: what it takes, what it prints, and to whom.
-#![cfg(not(madsim))]
-#![allow(clippy::disallowed_methods, clippy::disallowed_types, clippy::unwrap_used, reason = "a test of a real process")]
 
+use crate::ports;
 use std::fs::{self, File};
-use std::net::TcpListener;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::Path;
 use std::process::{Command, Output};
@@ -23,7 +21,7 @@ fn write_secret(path: &Path, content: &str) {
 fn a_new_cluster_needs_a_secret_that_was_drawn() {
     let folder = TempDir::new().unwrap();
     let at = |name: &str| folder.path().join(name);
-    let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+    let port = ports::reserve();
     let cluster = format!(
         "id = \"00112233445566778899aabbccddeeff\"\nsecret_file = \"secret\"\nscheme = \"rs(4,2)\"\nbest_effort = true\n\
          [[node]]\nid = 1\nzone = \"a\"\naddress = \"127.0.0.1:{port}\"\ndrives = 6\n"
@@ -67,7 +65,7 @@ fn a_journal_never_sees_the_secret_key_and_programs_do() {
         let output = File::create(&printed).unwrap();
         let identity = output.metadata().unwrap();
         let mut up = Command::new(env!("CARGO_BIN_EXE_keepstone"));
-        up.args(["up", "--listen", "127.0.0.1:0", "--data"]).arg(&data).stdout(output);
+        up.args(["up", "--listen", "127.0.0.1:0", "--metrics", "127.0.0.1:0", "--data"]).arg(&data).stdout(output);
         // As systemd sets it for a service; another number is what a program inherits whose output goes elsewhere.
         let inode = if is_journal { identity.ino() } else { identity.ino() + 1 };
         let mut up = up.env("JOURNAL_STREAM", format!("{}:{inode}", identity.dev())).spawn().unwrap();

@@ -1,13 +1,10 @@
 //! Identities that an operator makes and ends, and what all nodes share, on six real processes.
-#![allow(clippy::disallowed_methods, clippy::disallowed_types, clippy::unwrap_used, reason = "a test of real processes")]
 
-mod three_zones;
-
+use crate::three_zones::Zones;
 use jepsen_like::s3::{Auth, Client, Credentials, Error, Request};
 use runtime::process::block_on;
 use std::path::Path;
 use std::time::{Duration, Instant};
-use three_zones::Zones;
 
 const BUCKET: &str = "identities";
 /// The bound that the documents state, in which no gateway takes any more what was ended.
@@ -77,7 +74,7 @@ fn holding(folder: &Path, secret: &str) -> Vec<String> {
 #[test]
 fn identities_come_and_go_at_every_gateway_and_no_file_has_their_secrets() {
     let folder = tempfile::tempdir().unwrap();
-    let zones = Zones::new(folder.path(), 800);
+    let zones = Zones::new(folder.path());
     zones.script(&["up"]);
     let clients = zones.clients();
     block_on(async { clients[0].create_bucket(BUCKET).await.unwrap() });
@@ -139,7 +136,7 @@ fn identities_come_and_go_at_every_gateway_and_no_file_has_their_secrets() {
 #[test]
 fn a_node_whose_file_names_another_region_says_so_and_serves_the_founded_one() {
     let folder = tempfile::tempdir().unwrap();
-    let zones = Zones::new(folder.path(), 1000);
+    let zones = Zones::new(folder.path());
     zones.script(&["up"]);
     let shared = zones.keepstone(4, &["settings"]);
     assert!(shared.stdout.contains("region = \"us-east-1\"\nscheme = \"rs(4,2)\"\nbest_effort = true\npartitions = 4\n"), "{shared:?}");

@@ -1,13 +1,10 @@
 //! A node dies for good: its replicas are replaced by others elsewhere while clients go on writing.
-#![allow(clippy::disallowed_methods, clippy::disallowed_types, clippy::unwrap_used, reason = "a test of real processes")]
 
-mod three_zones;
-
+use crate::three_zones::Zones;
 use jepsen_like::s3::{Client, Content};
 use runtime::process::block_on;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
-use three_zones::Zones;
 
 const BUCKET: &str = "replaced";
 /// The longest that a PUT may wait while a node is found to be dead.
@@ -33,7 +30,7 @@ async fn write(clients: &[Client], stop: &AtomicBool) -> Vec<(String, Content)> 
 #[test]
 fn the_replicas_of_a_node_that_died_are_replaced_under_writes() {
     let folder = tempfile::tempdir().unwrap();
-    let zones = Zones::new(folder.path(), 600);
+    let zones = Zones::new(folder.path());
     zones.script(&["up"]);
     let mut clients = zones.clients();
     block_on(async { clients[0].create_bucket(BUCKET).await.unwrap() });

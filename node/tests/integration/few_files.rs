@@ -1,15 +1,13 @@
 //! A node with more slots than the system lets it open files.
-#![allow(clippy::disallowed_methods, clippy::disallowed_types, clippy::unwrap_used, reason = "a test of a real process and files")]
 
-mod server;
-
+use crate::ports;
+use crate::server::{ACCESS_KEY, SECRET_KEY, Up, folders, spawn_until, wait_until_unlocked};
 use drive::SlotFile;
 use jepsen_like::s3::{Client, Content, Credentials};
 use protocol::layout::SlotAddress;
 use protocol::{Epoch, Generation, Scheme, SlotIndex, VolumeId};
 use runtime::disk::open_folder;
 use runtime::process::block_on;
-use server::{ACCESS_KEY, SECRET_KEY, Up, folders, free_port, spawn_until};
 use std::net::SocketAddr;
 use std::process::Command;
 
@@ -29,11 +27,12 @@ fn slots_leave_files_for_connections() {
             SlotFile::create(&disk, at, Epoch(1), scheme).unwrap();
         }
     }
-    let address = SocketAddr::from(([127, 0, 0, 1], free_port()));
+    folders(&data).iter().for_each(|folder| wait_until_unlocked(folder));
+    let address = SocketAddr::from(([127, 0, 0, 1], ports::reserve()));
     let mut command = Command::new("sh");
     command.args(["-c", &format!("ulimit -n {FILES}; exec \"$0\" \"$@\""), env!("CARGO_BIN_EXE_keepstone")]);
     command.arg("up").arg("--data").arg(&data).arg("--listen").arg(address.to_string());
-    command.args(["--access-key", ACCESS_KEY, "--secret-key", SECRET_KEY]);
+    command.args(["--access-key", ACCESS_KEY, "--secret-key", SECRET_KEY, "--metrics", "127.0.0.1:0"]);
     let (mut child, _) = spawn_until(command, "Ctrl-C").unwrap();
     block_on(async {
         let client = Client::new(address, Credentials::new(ACCESS_KEY, SECRET_KEY), "us-east-1");

@@ -1,24 +1,16 @@
 //! Disks die and are swapped, one after another, and so are whole machines: nothing is lost, though more die than any parity has.
-#![allow(clippy::disallowed_methods, clippy::disallowed_types, clippy::unwrap_used, reason = "a test of real processes and files")]
 
-#[path = "released/archive.rs"]
-mod archive;
-mod server;
-mod three_zones;
-#[allow(dead_code, reason = "uploads are tried in `released`")]
-#[path = "released/want.rs"]
-mod want;
-
+use crate::released::archive;
+use crate::released::want::ExpectedContent;
+use crate::server::{Up, folders, keepstone};
+use crate::three_zones::{Zones, said};
 use jepsen_like::s3::{Client, Content};
 use runtime::process::block_on;
-use server::{Up, folders, keepstone};
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::process::{Child, Stdio};
 use std::time::{Duration, Instant};
-use three_zones::{Zones, free_ports, said};
-use want::Want;
 
 const BUCKET: &str = "lasting";
 
@@ -109,7 +101,7 @@ fn what_the_first_release_stored_is_made_whole_again_and_gives_its_space_back() 
     let folder = tempfile::tempdir().unwrap();
     archive::unpack(&release.join("one-process-killed.tar.zst"), folder.path());
     let data = folder.path().join("data");
-    let want = Want::read(&release.join("want.json"));
+    let want = ExpectedContent::read(&release.join("want.json"));
     let up = Up::start(&data);
     // As many as the parity has, and one more.
     for lost in folders(&data).iter().take(3) {
@@ -136,7 +128,7 @@ fn replacing(folder: &Path) -> Child {
 #[test]
 fn every_machine_can_be_renewed_in_its_turn() {
     let folder = tempfile::tempdir().unwrap();
-    let zones = Zones::new(folder.path(), free_ports());
+    let zones = Zones::new(folder.path());
     zones.script(&["up"]);
     let clients = zones.clients();
     block_on(async { clients[0].create_bucket(BUCKET).await.unwrap() });

@@ -1,11 +1,9 @@
 //! The real binary on real files, killed at any time.
-#![allow(clippy::disallowed_methods, clippy::disallowed_types, clippy::unwrap_used, reason = "a test of real processes and files")]
 
-mod server;
-
+use crate::ports;
+use crate::server::{Up, folders, keepstone, spawn_until};
 use jepsen_like::s3::Content;
 use runtime::process::block_on;
-use server::{Up, folders};
 use std::collections::BTreeMap;
 use std::os::unix::fs::PermissionsExt;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -156,9 +154,13 @@ fn keys_are_made_once_and_kept_private() {
     let data = folder.path().join("data");
     let mut printed = Vec::new();
     for _ in 0..2 {
-        let mut command = server::keepstone();
-        command.arg("up").arg("--data").arg(&data).arg("--listen").arg(format!("127.0.0.1:{}", server::free_port()));
-        let (mut child, text) = server::spawn_until(command, "Ctrl-C").unwrap();
+        let mut command = keepstone();
+        command
+            .args(["up", "--metrics", "127.0.0.1:0", "--data"])
+            .arg(&data)
+            .arg("--listen")
+            .arg(format!("127.0.0.1:{}", ports::reserve()));
+        let (mut child, text) = spawn_until(command, "Ctrl-C").unwrap();
         child.kill().unwrap();
         child.wait().unwrap();
         let keys: Vec<String> = text.lines().filter(|line| line.contains(" key ")).map(str::to_string).collect();
@@ -205,7 +207,7 @@ fn a_drive_whose_raft_log_is_damaged_goes_on_with_its_shards() {
     bytes[512..16 << 10].fill(0xa5);
     std::fs::write(&log, bytes).unwrap();
     let inspect = |folders: &[std::path::PathBuf]| {
-        let output = server::keepstone().args(["group", "inspect"]).args(folders).output().unwrap();
+        let output = keepstone().args(["group", "inspect"]).args(folders).output().unwrap();
         String::from_utf8(output.stdout).unwrap()
     };
     let told = inspect(&folders(&data));

@@ -1,11 +1,8 @@
 //! Versions as S3's clients see them, against the real binary.
-#![allow(clippy::disallowed_methods, clippy::disallowed_types, clippy::unwrap_used, reason = "a test of a real process")]
 
-mod server;
-
+use crate::server::Up;
 use jepsen_like::s3::{Client, Content, Element, Error, Request};
 use runtime::process::block_on;
-use server::Up;
 use std::collections::BTreeMap;
 
 /// Headers and body.

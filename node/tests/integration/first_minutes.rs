@@ -1,11 +1,9 @@
 //! What people meet first: typed, pasted, piped into `head`, started twice.
-#![allow(clippy::disallowed_methods, clippy::disallowed_types, clippy::unwrap_used, reason = "a test of real processes and files")]
 
-mod server;
-
+use crate::ports;
+use crate::server::{Up, folders, keepstone, spawn_until};
 use jepsen_like::s3::{Client, Credentials};
 use runtime::process::block_on;
-use server::{Up, folders, free_port, keepstone, spawn_until};
 use std::fs;
 use std::net::{SocketAddr, TcpListener};
 use std::os::unix::fs::PermissionsExt;
@@ -14,9 +12,9 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 /// Killed when dropped.
-struct Killed(Child);
+struct ChildGuard(Child);
 
-impl Drop for Killed {
+impl Drop for ChildGuard {
     fn drop(&mut self) {
         let _ = self.0.kill();
         let _ = self.0.wait();
@@ -35,12 +33,12 @@ fn unread(arguments: &[&str]) -> (bool, String) {
 fn an_address_may_be_short_and_a_key_may_have_dashes() {
     let folder = tempfile::tempdir().unwrap();
     for (round, host) in ["", ":", "localhost:"].into_iter().enumerate() {
-        let port = free_port();
+        let port = ports::reserve();
         let mut command = keepstone();
         command.args(["up", "--listen", &format!("{host}{port}"), "--data"]).arg(folder.path().join("data"));
-        command.args(["--access-key", "my-app_1", "--secret-key", "it's/a-secret"]);
+        command.args(["--access-key", "my-app_1", "--secret-key", "it's/a-secret", "--metrics", "127.0.0.1:0"]);
         let (child, printed) = spawn_until(command, "Ctrl-C").unwrap();
-        let _running = Killed(child);
+        let _running = ChildGuard(child);
         assert!(printed.contains(&format!("AWS_ENDPOINT_URL=http://127.0.0.1:{port}\n")), "{printed}");
         assert!(!printed.contains("ERROR"), "another port than last time is no error: {printed}");
         let client = Client::new(SocketAddr::from(([127, 0, 0, 1], port)), Credentials::new("my-app_1", "it's/a-secret"), "us-east-1");
@@ -83,7 +81,7 @@ fn one_node(folder: &Path) -> String {
     };
     private("secret", "1351bf6569d4d6c61da5a8145a2af05ad4a38ca76dabc57e9fcf5c586d9b1d3a".to_string());
     private("keys", "access_key = \"node\"\nsecret_key = \"node-secret\"\n".to_string());
-    let (rpc, s3) = (free_port(), free_port());
+    let (rpc, s3) = (ports::reserve(), ports::reserve());
     let cluster = format!(
         "id = \"18ba52be72d7bf780396d3b9d45bd8a3\"\nsecret_file = \"secret\"\nscheme = \"rs(4,2)\"\nbest_effort = true\npartitions = 1\n\
          [[node]]\nid = 1\nzone = \"a\"\naddress = \"127.0.0.1:{rpc}\"\ndrives = 6\n"
@@ -91,7 +89,7 @@ fn one_node(folder: &Path) -> String {
     fs::write(folder.join("cluster.toml"), cluster).unwrap();
     let node = format!(
         "cluster_file = \"cluster.toml\"\nnode = 1\ndrives = [\"1\", \"2\", \"3\", \"4\", \"5\", \"6\"]\n\
-         [s3]\nlisten = \"localhost:{s3}\"\ncredentials_file = \"keys\"\n"
+         [s3]\nlisten = \"localhost:{s3}\"\ncredentials_file = \"keys\"\n[metrics]\nlisten = \"127.0.0.1:0\"\n"
     );
     fs::write(folder.join("node.toml"), node).unwrap();
     folder.join("node.toml").to_str().unwrap().to_string()
@@ -105,7 +103,7 @@ fn a_reader_that_has_seen_enough_ends_no_command() {
     assert!(ended_well && !said.contains("panicked"), "{said}");
     let mut command = keepstone();
     command.args(["node", "--config", &config]);
-    let _running = Killed(spawn_until(command, "serves S3").unwrap().0);
+    let _running = ChildGuard(spawn_until(command, "serves S3").unwrap().0);
     for arguments in [&["group", "status"][..], &["settings"], &["identity", "list"], &["identity", "create"]] {
         let (ended_well, said) = unread(&[arguments, &["--config", &config]].concat());
         assert!(ended_well && !said.contains("panicked"), "{arguments:?}: {said}");
@@ -120,12 +118,13 @@ fn a_reader_that_has_seen_enough_ends_no_command() {
 #[test]
 fn a_server_whose_output_nobody_reads_serves_on() {
     let folder = tempfile::tempdir().unwrap();
-    let port = free_port();
+    let port = ports::reserve();
     let mut command = keepstone();
-    command.args(["up", "--log", "info", "--listen", &port.to_string(), "--access-key", "key", "--secret-key", "unread-secret", "--data"]);
+    command.args(["up", "--log", "info", "--listen", &port.to_string(), "--access-key", "key", "--secret-key", "unread-secret"]);
+    command.args(["--metrics", "127.0.0.1:0", "--data"]);
     let mut child = command.arg(folder.path().join("data")).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
     drop((child.stdout.take(), child.stderr.take()));
-    let mut running = Killed(child);
+    let mut running = ChildGuard(child);
     let client = Client::new(SocketAddr::from(([127, 0, 0, 1], port)), Credentials::new("key", "unread-secret"), "us-east-1");
     let deadline = Instant::now() + Duration::from_secs(120);
     block_on(async {

@@ -1,9 +1,9 @@
 //! Starts the real binary for tests and stops it, gently or not.
-#![allow(dead_code, reason = "each test binary uses its share of this module")]
 
+use crate::ports;
 use jepsen_like::s3::{Client, Credentials};
 use std::io::{BufRead, BufReader};
-use std::net::{SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::mpsc;
@@ -21,11 +21,6 @@ pub struct Up {
     pub printed: String,
 }
 
-/// A port that was free a moment ago.
-pub fn free_port() -> u16 {
-    TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port()
-}
-
 /// The binary under test.
 pub fn keepstone() -> Command {
     Command::new(env!("CARGO_BIN_EXE_keepstone"))
@@ -39,7 +34,7 @@ impl Up {
 
     /// Start, or what it said when it ended.
     pub fn try_start(data: &Path) -> Result<Up, String> {
-        let address = SocketAddr::from(([127, 0, 0, 1], free_port()));
+        let address = SocketAddr::from(([127, 0, 0, 1], ports::reserve()));
         let mut command = keepstone();
         command.arg("up").arg("--data").arg(data).arg("--listen").arg(address.to_string());
         command.args(["--access-key", ACCESS_KEY, "--secret-key", SECRET_KEY, "--metrics", "127.0.0.1:0"]);
@@ -130,4 +125,16 @@ pub fn spawn_until(mut command: Command, word: &'static str) -> Result<(Child, S
 /// The six folders of a data folder.
 pub fn folders(data: &Path) -> Vec<PathBuf> {
     (1..=6).map(|number| data.join(format!("drive-{number}"))).collect()
+}
+
+/// Waits until a drive that this process has closed can be opened again. A child process that another test is just starting holds
+/// copies of all our descriptors, and so the drive's lock, until it calls `exec`.
+pub fn wait_until_unlocked(drive: &Path) {
+    let lock = std::fs::File::open(drive.join("lock")).unwrap();
+    let deadline = Instant::now() + Duration::from_secs(10);
+    while lock.try_lock().is_err() {
+        assert!(Instant::now() < deadline, "{} stays locked", drive.display());
+        std::thread::sleep(Duration::from_millis(10));
+    }
+    lock.unlock().unwrap();
 }

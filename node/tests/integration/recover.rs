@@ -1,13 +1,10 @@
 //! Three of six nodes are lost for good with all they held: groups that had most of their voters there are founded anew by their operator, the
 //! root group among them, and come to have all their voters again, while those of them that come back serve no more.
-#![allow(clippy::disallowed_methods, clippy::disallowed_types, clippy::unwrap_used, reason = "a test of real processes")]
 
-mod three_zones;
-
+use crate::three_zones::{Zones, said};
 use jepsen_like::s3::{Client, Content};
 use runtime::process::block_on;
 use std::time::{Duration, Instant};
-use three_zones::{Zones, said};
 
 const BUCKET: &str = "recovered";
 const OBJECTS: u64 = 40;
@@ -43,7 +40,7 @@ async fn all_there(client: &Client, objects: u64) {
 #[test]
 fn groups_that_lost_most_of_their_voters_are_recovered_by_their_operator() {
     let folder = tempfile::tempdir().unwrap();
-    let zones = Zones::new(folder.path(), 800);
+    let zones = Zones::new(folder.path());
     zones.script(&["up"]);
     let clients = zones.clients();
     block_on(async {

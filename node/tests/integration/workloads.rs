@@ -1,15 +1,12 @@
 //! Every kind of workload against the real binary, over real sockets and folders: what the simulator judges is also
 //! what production does.
-#![allow(clippy::disallowed_methods, clippy::disallowed_types, clippy::unwrap_used, reason = "a test of real processes")]
 
-mod server;
-
+use crate::server::Up;
 use jepsen_like::check;
 use jepsen_like::history::{Outcome, Recorder, Seen};
 use jepsen_like::scenario::Scenario;
 use jepsen_like::workload::{self, Standing, Work};
 use runtime::process::block_on;
-use server::Up;
 use std::sync::Arc;
 use std::time::Duration;
 

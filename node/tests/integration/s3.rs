@@ -1,11 +1,8 @@
 //! S3 as clients see it, against the real binary.
-#![allow(clippy::disallowed_methods, clippy::disallowed_types, clippy::unwrap_used, reason = "a test of a real process")]
 
-mod server;
-
+use crate::server::Up;
 use jepsen_like::s3::{Auth, Checksum, Client, Condition, Content, Element, Error, List, ListKind, Payload, Request, Tamper};
 use runtime::process::block_on;
-use server::Up;
 use std::future::Future;
 use std::time::Duration;
 

@@ -1,11 +1,8 @@
 //! The real binary on a small file system that somebody else keeps full: it starts, reads and deletes, and takes writes again when there is space.
-#![allow(clippy::disallowed_methods, clippy::disallowed_types, clippy::unwrap_used, reason = "a test of real processes and files")]
 
-mod server;
-
+use crate::server::{Up, folders};
 use jepsen_like::s3::{Client, Content};
 use runtime::process::block_on;
-use server::{Up, folders};
 use std::fs::{self, OpenOptions};
 use std::io::Write;
 use std::path::{Path, PathBuf};

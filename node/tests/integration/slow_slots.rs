@@ -1,10 +1,9 @@
 //! A node whose slots take very long to read after a start: what does not need them is served at once.
-#![cfg(not(madsim))]
-#![allow(clippy::disallowed_methods, clippy::disallowed_types, clippy::unwrap_used, reason = "a test of real files and sockets")]
 
-#[path = "../../crates/storage/tests/gated_disk/mod.rs"]
+#[path = "../../../crates/storage/tests/gated_disk/mod.rs"]
 mod gated_disk;
 
+use crate::server::wait_until_unlocked;
 use gated_disk::{Gate, open_gated};
 use jepsen_like::s3::{Client, Content, Credentials};
 use node::config::MetricsAt;
@@ -94,6 +93,7 @@ fn metadata_is_served_while_slots_are_read_and_objects_as_soon_as_theirs_are() {
         client.put("bucket", "large", large).await.unwrap();
         node.shut_down().await;
     });
+    (0..6).for_each(|ordinal| wait_until_unlocked(&folder.path().join(ordinal.to_string())));
     block_on(async {
         let gate = Gate::default();
         // Groups elect their leaders, and S3 is there.

@@ -1,11 +1,8 @@
 //! What is set for buckets, as S3's clients see it, against the real binary.
-#![allow(clippy::disallowed_methods, clippy::disallowed_types, clippy::unwrap_used, reason = "a test of a real process")]
 
-mod server;
-
+use crate::server::Up;
 use jepsen_like::s3::{Client, Element, Error, Request};
 use runtime::process::block_on;
-use server::Up;
 
 fn code<T>(answer: Result<T, Error>) -> String {
     match answer {

@@ -1,8 +1,8 @@
 //! Six real processes in three zones, through the example's own script.
-#![allow(dead_code, reason = "each test binary uses its share of this module")]
 
+use crate::ports;
 use jepsen_like::s3::{Client, Credentials};
-use std::net::{SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
@@ -10,23 +10,15 @@ use std::time::{Duration, Instant};
 /// The example's cluster in a folder; all of it is killed when dropped.
 pub struct Zones {
     pub data: PathBuf,
-    /// Added to all ports: away from those of the example itself, of other tests and of ephemeral ports.
-    ports: u16,
-}
-
-/// What to give [`Zones::new`] for ports that nobody has at present, and that no test has for itself.
-pub fn free_ports() -> u16 {
-    let free = |port: u16| TcpListener::bind(("127.0.0.1", port)).is_ok();
-    let first = std::process::id() % 750;
-    (first..first + 750)
-        .map(|number| 1400 + (number % 750) as u16 * 10)
-        .find(|ports| (1..=6).all(|node| free(17_000 + ports + node) && free(19_000 + ports + node)))
-        .expect("some of 750 places are free")
+    /// Node n listens for other nodes on this port plus n.
+    pub rpc_port: u16,
+    /// Node n serves S3 on this port plus n.
+    pub s3_port: u16,
 }
 
 impl Zones {
-    pub fn new(folder: &Path, ports: u16) -> Zones {
-        Zones { data: folder.join("zones"), ports }
+    pub fn new(folder: &Path) -> Zones {
+        Zones { data: folder.join("zones"), rpc_port: ports::reserve(), s3_port: ports::reserve() }
     }
 
     /// Run the script.
@@ -37,9 +29,9 @@ impl Zones {
             .args(arguments)
             .env("KEEPSTONE", env!("CARGO_BIN_EXE_keepstone"))
             .env("KEEPSTONE_DATA", &self.data)
-            .env("S3_PORT", (19_000 + self.ports).to_string())
+            .env("S3_PORT", self.s3_port.to_string())
             .env("METRICS_PORT", "0")
-            .env("RPC_PORT", (17_000 + self.ports).to_string())
+            .env("RPC_PORT", self.rpc_port.to_string())
             .output()
             .unwrap();
         let text = format!("{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
@@ -56,7 +48,7 @@ impl Zones {
         };
         (1..=6u16)
             .map(|node| {
-                let address = SocketAddr::from(([127, 0, 0, 1], 19_000 + self.ports + node));
+                let address = SocketAddr::from(([127, 0, 0, 1], self.s3_port + node));
                 Client::new(address, Credentials::new(value("access_key"), value("secret_key")), "us-east-1")
             })
             .collect()
@@ -114,29 +106,29 @@ impl Zones {
     }
 
     /// What `keepstone` says to these arguments, asked through the configuration of `node`; panics if it fails.
-    pub fn keepstone(&self, node: u16, arguments: &[&str]) -> Said {
+    pub fn keepstone(&self, node: u16, arguments: &[&str]) -> CommandOutput {
         let said = self.try_keepstone(node, arguments);
         assert!(said.success, "{arguments:?}: {said:?}");
         said
     }
 
     /// The same, whatever comes of it.
-    pub fn try_keepstone(&self, node: u16, arguments: &[&str]) -> Said {
+    pub fn try_keepstone(&self, node: u16, arguments: &[&str]) -> CommandOutput {
         let config = self.data.join(format!("node-{node}.toml"));
         said(&[arguments, &["--config", config.to_str().unwrap()]].concat())
     }
 }
 
 /// What `keepstone` says to these arguments, whatever comes of it.
-pub fn said(arguments: &[&str]) -> Said {
+pub fn said(arguments: &[&str]) -> CommandOutput {
     let output = Command::new(env!("CARGO_BIN_EXE_keepstone")).args(arguments).output().unwrap();
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-    Said { success: output.status.success(), stdout: text(&output.stdout), stderr: text(&output.stderr) }
+    CommandOutput { success: output.status.success(), stdout: text(&output.stdout), stderr: text(&output.stderr) }
 }
 
 /// What a command said.
 #[derive(Debug)]
-pub struct Said {
+pub struct CommandOutput {
     pub success: bool,
     pub stdout: String,
     pub stderr: String,

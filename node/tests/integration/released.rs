@@ -1,22 +1,16 @@
-//! Today's binary on what earlier releases stored, and on what their users typed. See README.md for the folders.
-#![allow(clippy::disallowed_methods, clippy::disallowed_types, clippy::unwrap_used, reason = "a test of real processes and files")]
+//! Today's binary on what earlier releases stored, and on what their users typed. `tests/released/README.md` describes the data.
 
-mod archive;
+pub mod archive;
 mod help;
-#[path = "../server/mod.rs"]
-mod server;
-#[path = "../three_zones/mod.rs"]
-mod three_zones;
-#[allow(dead_code, reason = "what is stored is deleted in `new_drives.rs`")]
-mod want;
+pub mod want;
 
+use crate::server::Up;
+use crate::three_zones::Zones;
 use jepsen_like::s3::{Content, Credentials};
 use node::config;
 use runtime::process::block_on;
-use server::Up;
 use std::path::{Path, PathBuf};
-use three_zones::Zones;
-use want::Want;
+use want::ExpectedContent;
 
 /// The folder of each release.
 fn releases() -> Vec<PathBuf> {
@@ -38,7 +32,7 @@ fn what_one_killed_process_stored_is_read_back_and_added_to() {
         let folder = tempfile::tempdir().unwrap();
         archive::unpack(&release.join("one-process-killed.tar.zst"), folder.path());
         let data = folder.path().join("data");
-        let want = Want::read(&release.join("want.json"));
+        let want = ExpectedContent::read(&release.join("want.json"));
         let up = Up::start(&data);
         assert!(!up.printed.contains("REFUSED") && !up.printed.contains("WITHOUT METADATA"), "{}", up.printed);
         let new = Content::new(1, 300_000);
@@ -64,20 +58,24 @@ fn what_three_zones_stored_is_read_back() {
     for release in releases() {
         let folder = tempfile::tempdir().unwrap();
         archive::unpack(&release.join("three-zones-stopped.tar.zst"), folder.path());
-        let ports = three_zones::free_ports();
-        let zones = Zones::new(folder.path(), ports);
+        let zones = Zones::new(folder.path());
         for entry in std::fs::read_dir(&zones.data).unwrap().map(Result::unwrap) {
             if entry.path().extension().is_some_and(|extension| extension == "toml") {
                 let text = std::fs::read_to_string(entry.path()).unwrap();
                 let moved = (1..=6).fold(text, |text, node| {
-                    text.replace(&format!(":{}\"", 7440 + node), &format!(":{}\"", 17_000 + ports + node))
-                        .replace(&format!(":{}\"", 9440 + node), &format!(":{}\"", 19_000 + ports + node))
+                    text.replace(&format!(":{}\"", 7440 + node), &format!(":{}\"", zones.rpc_port + node))
+                        .replace(&format!(":{}\"", 9440 + node), &format!(":{}\"", zones.s3_port + node))
                 });
-                std::fs::write(entry.path(), moved).unwrap();
+                let mut config: toml::Table = toml::from_str(&moved).unwrap();
+                if config.contains_key("s3") {
+                    // No test may take a fixed metrics port, the default included.
+                    config.extend(toml::from_str::<toml::Table>("[metrics]\nlisten = \"127.0.0.1:0\"").unwrap());
+                }
+                std::fs::write(entry.path(), toml::to_string(&config).unwrap()).unwrap();
             }
         }
         zones.script(&["up"]);
-        let want = Want::read(&release.join("want-zones.json"));
+        let want = ExpectedContent::read(&release.join("want-zones.json"));
         let text = std::fs::read_to_string(release.join("zones-identity.toml")).unwrap();
         let identity: config::Credentials = config::parse(Path::new("zones-identity.toml"), &text).unwrap();
         block_on(async {
@@ -94,7 +92,7 @@ fn what_three_zones_stored_is_read_back() {
 fn every_command_and_flag_is_still_taken() {
     for release in releases() {
         let text = std::fs::read_to_string(release.join("help.txt")).unwrap();
-        nothing_wrong(&release, &help::missing(&text, |arguments| three_zones::said(arguments).stdout));
+        nothing_wrong(&release, &help::missing(&text, |arguments| crate::three_zones::said(arguments).stdout));
     }
 }
 

@@ -1,12 +1,9 @@
 //! Six real processes in three zones, through the example's own script: any one zone may go.
-#![allow(clippy::disallowed_methods, clippy::disallowed_types, clippy::unwrap_used, reason = "a test of real processes")]
 
-mod three_zones;
-
+use crate::three_zones::Zones;
 use jepsen_like::s3::{Client, Content};
 use runtime::process::block_on;
 use std::time::{Duration, Instant};
-use three_zones::Zones;
 
 /// The longest that a PUT may wait.
 const PUT_WAIT: Duration = Duration::from_secs(5);
@@ -23,7 +20,7 @@ fn nodes_of(zone: &str) -> [usize; 2] {
 #[test]
 fn reads_and_writes_go_on_without_any_one_zone() {
     let folder = tempfile::tempdir().unwrap();
-    let zones = Zones::new(folder.path(), 400);
+    let zones = Zones::new(folder.path());
     zones.script(&["up"]);
     let clients = zones.clients();
     let mut written: Vec<(String, Content)> = Vec::new();

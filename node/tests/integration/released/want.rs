@@ -8,7 +8,7 @@ use std::fmt::Debug;
 use std::path::Path;
 
 #[derive(Deserialize)]
-pub struct Want {
+pub struct ExpectedContent {
     objects: Vec<Object>,
     versions: Vec<Object>,
     uploads: Vec<Upload>,
@@ -65,8 +65,8 @@ impl Wrong {
     }
 }
 
-impl Want {
-    pub fn read(path: &Path) -> Want {
+impl ExpectedContent {
+    pub fn read(path: &Path) -> ExpectedContent {
         serde_json::from_slice(&std::fs::read(path).unwrap()).unwrap()
     }
 

@@ -1,0 +1,28 @@
+//! Tests of the real binary. They are one test binary, so they are linked once.
+//!
+//! Tests run side by side, as threads or as processes. Each has its own temporary folder, and uses port 0 or `ports::reserve`.
+//! That goes for metrics too: the default metrics port belongs to one test in `watched`.
+#![cfg(not(madsim))]
+#![allow(clippy::disallowed_methods, clippy::disallowed_types, clippy::unwrap_used, reason = "tests of real processes and files")]
+
+mod bucket_settings;
+mod edited;
+mod few_files;
+mod first_minutes;
+mod full;
+mod identities;
+mod kill;
+mod new_drives;
+mod ports;
+mod recover;
+mod released;
+mod replace;
+mod s3;
+mod secrets;
+mod server;
+mod slow_slots;
+mod three_zones;
+mod versions;
+mod watched;
+mod workloads;
+mod zones;
