@@ -4,7 +4,7 @@
 //! A drive is formatted only by [`bootstrap`], and only while no drive of the node has had replicas or the note of a founding: the others
 //! hold nothing. A refused drive is named with its reason; the node runs with the others.
 
-use crate::{founding, newcomers};
+use crate::{founding_note, text_notes};
 use drive::{Found, Identity};
 use placement::{Bootstrap, DriveHealth};
 use protocol::{ClusterId, DriveId, NodeId};
@@ -40,6 +40,9 @@ pub struct Mounted {
 /// A drive that could not even be opened stands in its place in the list with its reason.
 pub type Slot = Result<Arc<dyn Disk>, Refused>;
 
+/// Opens the folder that stands at this place in the node's file.
+pub type OpenFolder = Arc<dyn Fn(usize) -> Slot + Send + Sync>;
+
 /// Drives may not be formatted.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum Error {
@@ -70,7 +73,7 @@ pub fn without_label<'a>(label: &str, reason: &'a str) -> &'a str {
 
 /// Whether a drive that is formatted holds nothing: it has neither replicas nor the note of a founding.
 fn is_unused(disk: &Arc<dyn Disk>) -> bool {
-    matches!(has_had_replicas(disk), Ok(false)) && matches!(founding::read(disk), Ok(None))
+    matches!(has_had_replicas(disk), Ok(false)) && matches!(founding_note::read(disk), Ok(None))
 }
 
 /// Whether [`bootstrap`] would format anything: no drive was ever used, and at least one is empty.
@@ -280,7 +283,7 @@ type Opened = (Identity, Option<Bootstrap>, bool);
 
 fn mount_one(disk: &Arc<dyn Disk>, cluster: ClusterId, id: DriveId) -> Result<Opened, drive::Error> {
     let identity = drive::mount(disk, cluster, id)?;
-    Ok((identity, founding::read(disk)?, has_had_replicas(disk)?))
+    Ok((identity, founding_note::read(disk)?, has_had_replicas(disk)?))
 }
 
 /// Leave out drives that the cluster was founded without, and name those of `node` that no folder holds.
@@ -297,7 +300,7 @@ pub fn judge_by(founding: &Bootstrap, node: NodeId, mounted: &mut Vec<Mounted>, 
         refused.reason = reason.clone();
     }
     refused.extend(unknown);
-    let replaced: BTreeSet<DriveId> = mounted.iter().flat_map(|drive| newcomers::replaced_by(&drive.disk)).collect();
+    let replaced: BTreeSet<DriveId> = mounted.iter().flat_map(|drive| text_notes::replaced_by(&drive.disk)).collect();
     for drive in known.drives.iter().filter(|drive| !replaced.contains(&drive.id)) {
         let found =
             mounted.iter().any(|mounted| mounted.identity.drive == drive.id) || refused.iter().any(|refused| refused.drive == drive.id);

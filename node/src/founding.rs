@@ -7,10 +7,8 @@
 //!   ran, has lost what it had: it must not vote again under ids that may have voted, and makes nothing.
 
 mod asking;
-mod note;
 
 pub use asking::{Heard, SERVICE, Standing, ask, correct, permit, settle};
-pub use note::{keep, read, stored};
 
 use placement::Bootstrap;
 use protocol::NodeId;

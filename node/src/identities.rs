@@ -1,6 +1,6 @@
 //! `keepstone identity`: who may sign requests, beside the identities that stand in nodes' files.
 
-use crate::{ANSWER_WAIT, files};
+use crate::{ANSWER_WAIT, Failure, files};
 use ::node::operator::{Issued, Operator};
 use ::node::settings;
 use clap::Subcommand;
@@ -63,7 +63,7 @@ pub enum Identity {
 }
 
 /// Carry a command out. What is for programs goes to stdout, remarks to stderr.
-pub async fn run(command: Identity) -> Result<(), String> {
+pub async fn run(command: Identity) -> Result<(), Failure> {
     match command {
         Identity::Create { config, name } => {
             let (operator, _) = connect(&config, None)?;
@@ -79,7 +79,7 @@ pub async fn run(command: Identity) -> Result<(), String> {
         }
         Identity::List { config } => {
             let (operator, own) = connect(&config, None)?;
-            print!("{}", operator.identities(wait()).await.map_err(|error| error.to_string())?);
+            print!("{}", operator.identities(wait()).await?);
             eprintln!("{own} stands in the file of the node whose configuration this is");
             Ok(())
         }
@@ -128,15 +128,16 @@ fn late(error: &Error) -> String {
 }
 
 /// The cluster, and the access key of the identity in the node's own file, which no command changes: `changed` must be another.
-fn connect(config: &std::path::Path, changed: Option<&str>) -> Result<(Operator, String), String> {
-    let config = files::read_node_config(config).map_err(|error| error.to_string())?;
-    let bootstrap = settings::bootstrap(&config.cluster).map_err(|error| error.to_string())?;
+fn connect(config: &std::path::Path, changed: Option<&str>) -> Result<(Operator, String), Failure> {
+    let config = files::read_node_config(config)?;
+    let bootstrap = settings::bootstrap(&config.cluster)?;
     let own = config.credentials.access_key;
     if changed == Some(own.as_str()) {
         return Err(format!(
             "{own} stands in the node's file with credentials, {}: change it there",
             config.file.s3.credentials_file.display()
-        ));
+        )
+        .into());
     }
     Ok((Operator::new(&bootstrap, config.secret), own))
 }

@@ -1,26 +1,12 @@
 //! What a judge of raw drives has to know of a cluster: where the replicas of each group live, which state machine runs
 //! in them, and how a volume stands in the root group's rows. Nothing here changes anything.
 
-use crate::settings::Bootstrap;
+pub use crate::raft_groups::{groups, machine};
 use consensus::rows::MemoryRows;
-use consensus::{GroupSpec, StateMachine};
 use placement::commands::{Answer, Query, Reply};
 pub use placement::root::time::{AGREE_MS as CLUSTER_TIME_AGREE_MS, STEP_MS_MAX as CLUSTER_TIME_STEP_MS_MAX};
 pub use placement::{Bucket, IDENTITY_AGE_MAX, Identity};
-use protocol::{DriveId, GroupId, ROOT, Volume, VolumeId, VolumeState, wire};
-use std::sync::Arc;
-
-/// All groups of a cluster and where their replicas live.
-pub fn groups(bootstrap: &Bootstrap) -> Vec<GroupSpec> {
-    let mut groups = vec![ROOT];
-    groups.extend(&bootstrap.partitions);
-    placement::place_replicas(&bootstrap.map, &groups)
-}
-
-/// The state machine that runs in the replicas of `group`.
-pub fn machine(group: GroupId) -> Arc<dyn StateMachine> {
-    crate::node::machine(group)
-}
+use protocol::{DriveId, ROOT, Volume, VolumeId, VolumeState, wire};
 
 /// The volume in these rows of the root group.
 pub fn volume(root: &MemoryRows, volume: VolumeId) -> Option<Volume> {

@@ -3,18 +3,21 @@
 pub mod config;
 pub mod drives;
 pub mod founding;
-pub mod groups;
+mod founding_note;
 pub mod inspect;
 mod metrics;
-pub mod newcomers;
 pub mod node;
 pub mod operator;
 pub mod overview;
+pub mod raft_groups;
 pub mod recover;
+pub mod replacement;
 pub mod report;
 mod serving;
 pub mod settings;
 pub mod status;
+pub mod survey;
+mod text_notes;
 
 pub use crate::node::Node;
 pub use crate::serving::Held;

@@ -22,6 +22,9 @@ use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 use up::Up;
 
+/// Why a command failed. `main` prints it.
+type Failure = Box<dyn std::error::Error>;
+
 /// Keepstone: an S3-compatible object store, erasure coded over drives, machines and availability zones.
 #[derive(Parser)]
 #[command(name = "keepstone", version)]
@@ -172,7 +175,7 @@ fn main() -> ExitCode {
             Command::Group { command: Group::Replace { config, drive, wait } } => {
                 replace_drive(&config, DriveId(drive), Duration::from_secs(wait)).await
             }
-            Command::Drive { command } => new_drive::run(command).await,
+            Command::Drive { command } => Ok(new_drive::run(command).await?),
             Command::Identity { command } => identities::run(command).await,
             Command::Secret => {
                 println!("{}", files::new_cluster_secret());
@@ -183,11 +186,11 @@ fn main() -> ExitCode {
             Command::Node { config, status_file } => run_node(&config, status_file).await,
         }
     });
-    match outcome.and_then(|()| output::check()) {
+    match outcome.and_then(|()| Ok(output::check()?)) {
         Ok(()) => ExitCode::SUCCESS,
         Err(reason) => {
             eprintln!("keepstone: {reason}");
-            if reason.contains(runtime::disk::IN_USE) {
+            if reason.to_string().contains(runtime::disk::IN_USE) {
                 eprintln!("Keepstone may be running already on this folder: use that one, or stop it first");
             }
             ExitCode::FAILURE
@@ -196,13 +199,13 @@ fn main() -> ExitCode {
 }
 
 /// s3s logs bodies and authorization headers: it stays silent, the gateway logs for itself.
-fn start_logging(filter: &str) -> Result<(), String> {
+fn start_logging(filter: &str) -> Result<(), Failure> {
     if let Some(directive) = filter.split(',').map(str::trim).find(|part| part.starts_with("s3s") && !part.ends_with("=off")) {
-        return Err(format!("{directive}: s3s would log signatures that are valid, and what clients send; use gateway=debug"));
+        return Err(format!("{directive}: s3s would log signatures that are valid, and what clients send; use gateway=debug").into());
     }
     // A directive for spans would let events through that their crate's does not.
     let no_s3s = filter_fn(|metadata| !metadata.target().starts_with("s3s"));
-    let filter = tracing_subscriber::EnvFilter::try_new(format!("{filter},s3s=off")).map_err(|error| error.to_string())?;
+    let filter = tracing_subscriber::EnvFilter::try_new(format!("{filter},s3s=off"))?;
     let colours = output::may_colour(std::env::var_os("NO_COLOR").as_deref());
     // Its own complaints about a stderr that is gone would panic there.
     let lines = tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr).with_ansi(colours);
@@ -210,27 +213,27 @@ fn start_logging(filter: &str) -> Result<(), String> {
     Ok(())
 }
 
-async fn run_up(up: Up) -> Result<(), String> {
+async fn run_up(up: Up) -> Result<(), Failure> {
     let status_file = up.status_file.clone();
-    let running = up.start().await.map_err(|error| error.to_string())?;
+    let running = up.start().await?;
     print!("{}", running.banner);
     run_until_stopped(running.node, status_file).await
 }
 
-async fn bootstrap(config: &Path) -> Result<(), String> {
-    let config = files::read_node_config(config).map_err(|error| error.to_string())?;
+async fn bootstrap(config: &Path) -> Result<(), Failure> {
+    let config = files::read_node_config(config)?;
     // Clusters that were founded with such a secret go on.
     if files::is_guessable(&config.secret) {
-        return Err("the cluster secret repeats itself: make one with `keepstone secret`, for all nodes of the new cluster".to_string());
+        return Err("the cluster secret repeats itself: make one with `keepstone secret`, for all nodes of the new cluster".into());
     }
-    let bootstrap = settings::bootstrap(&config.cluster).map_err(|error| error.to_string())?;
+    let bootstrap = settings::bootstrap(&config.cluster)?;
     founding::permit(&line(&bootstrap.map, config.secret.clone()), NodeId(config.file.node), &bootstrap).await?;
     for drive in &config.drives {
-        files::create_folder(drive).map_err(|error| error.to_string())?;
+        files::create_folder(drive)?;
     }
     let node = NodeId(config.file.node);
     let slots = up::open_folders(node, &config.drives);
-    drives::bootstrap(bootstrap.map.cluster, node, &slots).map_err(|error| error.to_string())?;
+    drives::bootstrap(bootstrap.map.cluster, node, &slots)?;
     println!("{} drives of node {node} belong to cluster {}", config.drives.len(), bootstrap.map.cluster);
     Ok(())
 }
@@ -260,22 +263,21 @@ fn drives_at(paths: &[PathBuf]) -> Result<Drives, String> {
     Ok(drives)
 }
 
-fn inspect_groups(paths: &[PathBuf]) -> Result<(), String> {
-    let (surveys, unreadable) = node::groups::survey(&drives_at(paths)?);
+fn inspect_groups(paths: &[PathBuf]) -> Result<(), Failure> {
+    let (surveys, unreadable) = node::survey::survey(&drives_at(paths)?);
     surveys.iter().for_each(|survey| print!("{survey}"));
     unreadable.iter().for_each(|reason| println!("{reason}"));
     println!("drives that are not named here may hold newer replicas: bring all together that can be read before you decide");
     Ok(())
 }
 
-fn recover_group(group: GroupId, wish: &recover::Wish, apply: bool, paths: &[PathBuf]) -> Result<(), String> {
+fn recover_group(group: GroupId, wish: &recover::Wish, apply: bool, paths: &[PathBuf]) -> Result<(), Failure> {
     let drives = drives_at(paths)?;
-    let (surveys, unreadable) = node::groups::survey(&drives);
+    let (surveys, unreadable) = node::survey::survey(&drives);
     unreadable.iter().for_each(|reason| println!("{reason}"));
-    let survey = surveys.into_iter().find(|survey| survey.group == group).ok_or_else(|| recover::Refusal::Nothing.to_string())?;
+    let survey = surveys.into_iter().find(|survey| survey.group == group).ok_or(recover::Refusal::Nothing)?;
     print!("{survey}");
-    let plan =
-        recover::plan(&survey, wish, runtime::time::wall_ms() / 1000, runtime::entropy::u64()).map_err(|refusal| refusal.to_string())?;
+    let plan = recover::plan(&survey, wish, runtime::time::wall_ms() / 1000, runtime::entropy::u64())?;
     print!("{plan}");
     if !apply {
         println!("nothing was changed; the same with --apply does it");
@@ -292,28 +294,28 @@ fn recover_group(group: GroupId, wish: &recover::Wish, apply: bool, paths: &[Pat
     Ok(())
 }
 
-async fn operator(config: &Path) -> Result<Operator, String> {
-    let config = files::read_node_config(config).map_err(|error| error.to_string())?;
-    let (configured, _) = settings::configured(&config.cluster).map_err(|error| error.to_string())?;
+async fn operator(config: &Path) -> Result<Operator, Failure> {
+    let config = files::read_node_config(config)?;
+    let (configured, _) = settings::configured(&config.cluster)?;
     Ok(Operator::find(&configured, config.secret, runtime::time::now() + FIND_WAIT).await)
 }
 
-async fn group_status(config: &Path) -> Result<(), String> {
-    let status = operator(config).await?.status(runtime::time::now() + ANSWER_WAIT).await.map_err(|error| error.to_string())?;
+async fn group_status(config: &Path) -> Result<(), Failure> {
+    let status = operator(config).await?.status(runtime::time::now() + ANSWER_WAIT).await?;
     print!("{status}");
     Ok(())
 }
 
-async fn status(config: Option<&Path>, data: &Path, json: bool) -> Result<(), String> {
+async fn status(config: Option<&Path>, data: &Path, json: bool) -> Result<(), Failure> {
     let until = |wait| runtime::time::now() + wait;
     let overview = match config {
         None => {
-            let (running, secret) = up::running_on(data).map_err(|error| error.to_string())?;
+            let (running, secret) = up::running_on(data)?;
             Operator::find(&running, secret, until(FIND_WAIT)).await.overview(until(ANSWER_WAIT)).await
         }
         Some(config) => {
-            let config = files::read_node_config(config).map_err(|error| error.to_string())?;
-            let (configured, faults) = settings::configured(&config.cluster).map_err(|error| error.to_string())?;
+            let config = files::read_node_config(config)?;
+            let (configured, faults) = settings::configured(&config.cluster)?;
             let operator = Operator::find(&configured, config.secret, until(FIND_WAIT)).await;
             let mut overview = operator.overview(until(ANSWER_WAIT)).await;
             // The file may have been edited since its node began.
@@ -327,14 +329,14 @@ async fn status(config: Option<&Path>, data: &Path, json: bool) -> Result<(), St
     } else {
         print!("{overview}");
     }
-    if overview.is_well() { Ok(()) } else { Err("not all is well".to_owned()) }
+    if overview.is_well() { Ok(()) } else { Err("not all is well".into()) }
 }
 
-async fn shared_settings(config: &Path) -> Result<(), String> {
-    let config = files::read_node_config(config).map_err(|error| error.to_string())?;
-    let (configured, faults) = settings::configured(&config.cluster).map_err(|error| error.to_string())?;
+async fn shared_settings(config: &Path) -> Result<(), Failure> {
+    let config = files::read_node_config(config)?;
+    let (configured, faults) = settings::configured(&config.cluster)?;
     let operator = Operator::find(&configured, config.secret, runtime::time::now() + FIND_WAIT).await;
-    let founded = operator.founding(runtime::time::now() + ANSWER_WAIT).await.map_err(|error| error.to_string())?;
+    let founded = operator.founding(runtime::time::now() + ANSWER_WAIT).await?;
     println!("id = \"{}\"", founded.map.cluster);
     println!("region = \"{}\"", founded.region);
     println!("scheme = \"{}\"", founded.scheme);
@@ -346,10 +348,10 @@ async fn shared_settings(config: &Path) -> Result<(), String> {
     Ok(())
 }
 
-async fn replace_drive(config: &Path, drive: DriveId, wait: Duration) -> Result<(), String> {
+async fn replace_drive(config: &Path, drive: DriveId, wait: Duration) -> Result<(), Failure> {
     let operator = operator(config).await?;
     let until = runtime::time::now() + wait;
-    operator.lose_drive(drive, runtime::time::now() + ANSWER_WAIT).await.map_err(|error| error.to_string())?;
+    operator.lose_drive(drive, runtime::time::now() + ANSWER_WAIT).await?;
     let mut told = None;
     loop {
         // The root group may be changing itself just now: its answer can wait.
@@ -364,16 +366,18 @@ async fn replace_drive(config: &Path, drive: DriveId, wait: Duration) -> Result<
             }
         }
         if runtime::time::now() >= until {
-            return Err(format!("drive {drive} is noted as lost, and not all of its replicas are replaced; see `keepstone group status`"));
+            return Err(
+                format!("drive {drive} is noted as lost, and not all of its replicas are replaced; see `keepstone group status`").into()
+            );
         }
         runtime::time::sleep(Duration::from_secs(1)).await;
     }
 }
 
-async fn run_node(config: &Path, status_file: Option<PathBuf>) -> Result<(), String> {
-    let config = files::read_node_config(config).map_err(|error| error.to_string())?;
+async fn run_node(config: &Path, status_file: Option<PathBuf>) -> Result<(), Failure> {
+    let config = files::read_node_config(config)?;
     up::check_credentials(&config.credentials)?;
-    let (cluster, faults) = settings::configured(&config.cluster).map_err(|error| error.to_string())?;
+    let (cluster, faults) = settings::configured(&config.cluster)?;
     let node = NodeId(config.file.node);
     let (s3, configured) = (&config.file.s3, cluster.region.clone());
     let mut gateway = up::gateway_settings(s3.listen, &cluster.region, &config.credentials, s3.domains.clone(), s3.presigned_v2);
@@ -394,13 +398,13 @@ async fn run_node(config: &Path, status_file: Option<PathBuf>) -> Result<(), Str
         collect_after: settings::COLLECT_AFTER,
         audit_after: settings::AUDIT_AFTER,
         open_folder: up::folders(node, &config.drives),
-        machine: ::node::node::machine,
+        machine: ::node::raft_groups::machine,
     };
     let slots = up::open_folders(node, &config.drives);
     // A new cluster waits here for all of its nodes.
     let running = runtime::select! {
-        stopped = runtime::process::stop_requested() => return stopped.map_err(|error| error.to_string()),
-        started = node::Node::start(settings, slots) => started.map_err(|error| error.to_string())?,
+        stopped = runtime::process::stop_requested() => return Ok(stopped?),
+        started = node::Node::start(settings, slots) => started?,
     };
     let tell_metrics = |address| println!("node {node} tells its figures at http://{address}/metrics");
     let told = running.metrics_address();
@@ -416,13 +420,13 @@ async fn run_node(config: &Path, status_file: Option<PathBuf>) -> Result<(), Str
         Ok::<(), String>(())
     };
     runtime::select! {
-        stopped = runtime::process::stop_requested() => { stopped.map_err(|error| error.to_string())?; return shut_down(running).await; }
+        stopped = runtime::process::stop_requested() => { stopped?; return shut_down(running).await; }
         served = waiting => served?,
     }
     run_until_stopped(running, status_file).await
 }
 
-async fn run_until_stopped(node: node::Node, status_file: Option<PathBuf>) -> Result<(), String> {
+async fn run_until_stopped(node: node::Node, status_file: Option<PathBuf>) -> Result<(), Failure> {
     let status = async {
         match &status_file {
             Some(path) => loop {
@@ -435,13 +439,13 @@ async fn run_until_stopped(node: node::Node, status_file: Option<PathBuf>) -> Re
         }
     };
     runtime::select! {
-        stopped = runtime::process::stop_requested() => stopped.map_err(|error| error.to_string())?,
+        stopped = runtime::process::stop_requested() => stopped?,
         () = status => {}
     }
     shut_down(node).await
 }
 
-async fn shut_down(node: node::Node) -> Result<(), String> {
+async fn shut_down(node: node::Node) -> Result<(), Failure> {
     eprintln!("keepstone: stopping");
     if runtime::time::timeout(Duration::from_secs(10), node.shut_down()).await.is_err() {
         eprintln!("keepstone: did not stop within 10 s; what was acknowledged is durable all the same");

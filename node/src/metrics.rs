@@ -5,8 +5,6 @@
 
 mod page;
 
-pub(crate) use page::Labels;
-
 use crate::config::{METRICS, MetricsAt};
 use crate::overview::{Overview, View};
 use crate::report::Reporter;

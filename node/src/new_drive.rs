@@ -2,7 +2,7 @@
 //! the rest, so that it is the same for a node that runs and for one that is started later, and no port is needed.
 
 use clap::Subcommand;
-use node::newcomers::{LEFT, LOST, REFUSED, print};
+use node::replacement::{LEFT, LOST, REFUSED, print};
 use protocol::DriveId;
 use runtime::time::{now, sleep};
 use std::fs;

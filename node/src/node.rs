@@ -3,12 +3,12 @@
 use crate::drives::{self, Bays, Mounted, Refused, Slot};
 use crate::founding::{self, Standing};
 use crate::metrics::{self, Listening};
-use crate::newcomers::{self, Newcomers};
-use crate::operator;
 use crate::overview::View;
+use crate::replacement::{self, Newcomers};
 use crate::report::Reporter;
-use crate::serving::{Held, Ready, Served, serve_s3};
+use crate::serving::{Held, Ready, Served, WRITER_TRY, serve_s3};
 use crate::settings::{Bootstrap, Listens, Settings};
+use crate::{founding_note, operator, raft_groups};
 use placement::Heartbeat;
 use protocol::{ClusterMap, DriveId, GroupId, NodeId, ROOT, Volume, VolumeId};
 use runtime::disk::Disk;
@@ -25,8 +25,6 @@ use std::time::Duration;
 const VERIFY_INTERVAL: Duration = Duration::from_secs(1);
 /// Tries to have the drives of a renewed machine made anew.
 const RENEWALS: usize = 60;
-/// One try to get a writer id from the root group.
-pub(crate) const WRITER_TRY: Duration = Duration::from_secs(10);
 
 /// A running node; ends when dropped.
 pub struct Node {
@@ -104,9 +102,7 @@ impl Node {
             rpc.introduce(node, address);
         }
 
-        let mut groups = vec![ROOT];
-        groups.extend(&founded.partitions);
-        let groups = placement::place_replicas(map, &groups);
+        let groups = raft_groups::groups(&founded);
         let host_drives = mounted.iter().map(host_drive).collect();
         let changes = placement::Changes::default();
         let machine = fed(settings.machine, changes.clone());
@@ -188,7 +184,7 @@ impl Node {
         let source = metrics::Source::new(reporter.clone(), view, ready.clone(), &host, &storage);
         let (metrics, telling) = metrics::start(settings.metrics, source).await;
         tasks.push(telling);
-        let newcomers = Newcomers {
+        let replacer = Newcomers {
             node: settings.node,
             founding: founded.clone(),
             open: settings.open_folder.clone(),
@@ -198,7 +194,7 @@ impl Node {
             host: host.clone(),
             rpc: rpc.clone(),
         };
-        tasks.push(task::spawn(newcomers.run()));
+        tasks.push(task::spawn(replacer.run()));
         let secret_keys = gateway::secret_keys::SecretKeys::new(&settings.secret, map.cluster);
         tasks.push(task::spawn(confirm(placement.clone(), founded, mounted)));
         tasks.push(task::spawn(serve_s3(
@@ -302,11 +298,6 @@ impl Node {
     }
 }
 
-/// The state machine of each group.
-pub fn machine(group: GroupId) -> Arc<dyn consensus::StateMachine> {
-    if group == ROOT { Arc::new(placement::Root) } else { Arc::new(metadata::Partition) }
-}
-
 /// The machines of a node, of which the root group's feeds `changes`.
 fn fed(
     machine: fn(GroupId) -> Arc<dyn consensus::StateMachine>,
@@ -332,7 +323,7 @@ async fn standing(settings: &Settings, mounted: &[Mounted], given: usize) -> Res
     if has_run {
         for drive in mounted {
             let (disk, id) = (drive.disk.clone(), drive.identity.drive);
-            if let Some(stored) = runtime::disk::run(&drive.disk, move || founding::stored(&disk, id)).await {
+            if let Some(stored) = runtime::disk::run(&drive.disk, move || founding_note::stored(&disk, id)).await {
                 return Ok(Standing::Founded(stored));
             }
         }
@@ -385,7 +376,7 @@ fn host_drive(drive: &Mounted) -> consensus::HostDrive {
 /// All drives of this node are gone, as with its machine, and an operator wants new ones in their folders: the other nodes know what the cluster is, and have
 /// a quorum of the root group or nothing can be done. Where some drives are left, they are replaced while this node runs.
 async fn renew(settings: &Settings, drives: &[Slot]) {
-    let asked = newcomers::requests(drives).await;
+    let asked = replacement::requests(drives).await;
     if asked.is_empty() || asked.len() < drives.len() {
         return;
     }
@@ -399,12 +390,12 @@ async fn renew(settings: &Settings, drives: &[Slot]) {
             _ => None,
         });
         if let Some(founded) = founded {
-            let groups = consensus::Client::new(rpc.clone(), crate::inspect::groups(&founded));
+            let groups = consensus::Client::new(rpc.clone(), raft_groups::groups(&founded));
             let placement = placement::Client::new(rpc.clone(), groups);
-            let (asked, taken) = (newcomers::requests(drives).await, newcomers::formatted(drives).await);
-            newcomers::replace(settings.node, &founded, &placement, &taken, asked).await;
+            let (asked, taken) = (replacement::requests(drives).await, replacement::formatted(drives).await);
+            replacement::replace(settings.node, &founded, &placement, &taken, asked).await;
         }
-        if newcomers::requests(drives).await.is_empty() {
+        if replacement::requests(drives).await.is_empty() {
             return;
         }
         time::sleep(VERIFY_INTERVAL).await;

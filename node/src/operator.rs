@@ -7,6 +7,7 @@ pub use identities::{Issued, Listing};
 
 use crate::founding::{self, Heard, Standing};
 use crate::overview::{Overview, View};
+use crate::raft_groups::presumed;
 use crate::settings::Bootstrap;
 use consensus::client::GroupView;
 use consensus::{Members, ReplicaPlace};
@@ -81,7 +82,7 @@ impl Operator {
         let map = bootstrap.map.clone();
         let secret_keys = SecretKeys::new(&secret, map.cluster);
         let rpc = line(&map, secret);
-        let groups = consensus::Client::new(rpc.clone(), crate::inspect::groups(bootstrap));
+        let groups = consensus::Client::new(rpc.clone(), crate::raft_groups::groups(bootstrap));
         let placement = placement::Client::new(rpc.clone(), groups.clone());
         let partitions = bootstrap.partitions.clone();
         let view = View { map: map.clone(), partitions, rpc, placement: placement.clone(), groups: groups.clone() };
@@ -126,21 +127,6 @@ impl Operator {
     /// The drive will not come back with what it held: have its replicas replaced. Returns when that is noted durably.
     pub async fn lose_drive(&self, drive: DriveId, deadline: Instant) -> Result<(), Error> {
         self.placement.lose_drive(drive, deadline).await
-    }
-}
-
-/// Where to ask for a group; older than anything that the group says itself.
-pub(crate) fn presumed(row: &Group) -> Members {
-    let voters = row.voters.clone();
-    Members {
-        group: row.group,
-        version: 1,
-        voters,
-        outgoing: Vec::new(),
-        learners: Vec::new(),
-        parting: Vec::new(),
-        last: row.last,
-        machine: 1,
     }
 }
 

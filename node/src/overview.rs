@@ -9,7 +9,9 @@ mod spares;
 mod text;
 mod trouble;
 
-use crate::operator::presumed;
+pub(crate) use figures::Labels;
+
+use crate::raft_groups::presumed;
 use crate::report::{self, Heard, LostObject, Report, StoppedReplica};
 use consensus::ReplicaPlace;
 use placement::{Error, Health, current_map};

@@ -3,7 +3,7 @@
 //! Always holds: nothing is done while the drives that are here could make a quorum by themselves, nor before the operator has named every
 //! voter that is not here as lost. What the program cannot know it asks, and says what its answer costs.
 
-use crate::groups::Survey;
+use crate::survey::Survey;
 use consensus::refounding::{Refounded, Refounding, refound};
 use consensus::{ReplicaPlace, Settings};
 use protocol::{DriveId, ReplicaId};
@@ -104,7 +104,7 @@ pub fn carry_out(plan: &Plan, drives: &[(DriveId, Arc<dyn Disk>)], settings: &Se
     if !crate::drives::has_had_replicas(disk).map_err(|error| error.to_string())? {
         return Err(format!("{}: the first start of its node never came to an end; start it", plan.label));
     }
-    let machine = crate::node::machine(group);
+    let machine = crate::raft_groups::machine(group);
     refound(disk, settings, &plan.refounding, machine.as_ref()).map_err(|error| format!("{}: {error}", plan.label))
 }
 
@@ -136,8 +136,8 @@ impl fmt::Display for Plan {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::groups::Remains;
-    use crate::groups::tests::{members, remains};
+    use crate::survey::Remains;
+    use crate::survey::tests::{members, remains};
     use protocol::GroupId;
 
     fn survey(remains: Vec<Remains>) -> Survey {

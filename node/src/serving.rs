@@ -1,12 +1,14 @@
 //! S3 as a node serves it: from its writer id on, for as long as the node lives; and what is held for those who ask.
 
-use crate::node::WRITER_TRY;
 use runtime::rpc::Rpc;
 use runtime::sync::watch;
 use runtime::time;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
+
+/// One try to get a writer id from the root group.
+pub(crate) const WRITER_TRY: Duration = Duration::from_secs(10);
 
 /// S3 is served.
 #[derive(Clone)]

@@ -1,7 +1,7 @@
 //! Settings as they are proved: every value checked against every other before anything starts.
 
 use crate::config::{ClusterFile, MetricsAt};
-use crate::newcomers::OpenFolder;
+use crate::drives::OpenFolder;
 use consensus::StateMachine;
 use protocol::{ClusterId, ClusterMap, Drive, DriveId, DriveState, GroupId, Node, NodeId, Scheme};
 use runtime::rpc::Secret;
@@ -67,7 +67,7 @@ pub struct Settings {
     pub audit_after: Duration,
     /// Opens the folders of the node's drives again, by their places: one that was empty may hold a new drive.
     pub open_folder: OpenFolder,
-    /// Makes the state machine of a group: [`machine`](crate::node::machine), but where a program of another version is tried.
+    /// Makes the state machine of a group: [`machine`](crate::raft_groups::machine), but where a program of another version is tried.
     pub machine: fn(GroupId) -> Arc<dyn StateMachine>,
 }
 

@@ -2,8 +2,7 @@
 
 use crate::files;
 use ::node::config::{Credentials, MetricsAt};
-use ::node::drives::{self, Refused, Slot};
-use ::node::newcomers::OpenFolder;
+use ::node::drives::{self, OpenFolder, Refused, Slot};
 use ::node::node::{self, Node};
 use ::node::settings::{self, Listens, Settings};
 use clap::Args;
@@ -169,7 +168,7 @@ impl Up {
             collect_after: settings::COLLECT_AFTER,
             audit_after: settings::AUDIT_AFTER,
             open_folder: folders(THIS, &paths),
-            machine: node::machine,
+            machine: ::node::raft_groups::machine,
         };
         let node = Node::start(settings, slots).await?;
         // Before S3 is served: with too many folders missing it never is, and `keepstone status` says which.

@@ -1,7 +1,8 @@
 //! Nodes tell each other how they stand with the founding (service 4), and a node asks until it knows.
 
-use super::{Step, note, step};
+use super::{Step, step};
 use crate::drives::{Mounted, Refused};
+use crate::founding_note;
 use bytes::Bytes;
 use placement::Bootstrap;
 use protocol::{NodeId, wire};
@@ -170,7 +171,7 @@ async fn by_root_group(rpc: &Rpc, file: &Bootstrap, heard: &BTreeMap<NodeId, Hea
     if !heard.values().any(older) {
         return None;
     }
-    let groups = consensus::Client::new(rpc.clone(), crate::inspect::groups(file));
+    let groups = consensus::Client::new(rpc.clone(), crate::raft_groups::groups(file));
     placement::Client::new(rpc.clone(), groups).founding(time::now() + ATTEMPT).await.ok()
 }
 
@@ -185,7 +186,7 @@ pub async fn correct(drives: &mut [Mounted], founding: &Bootstrap) {
 async fn note_on(drives: impl Iterator<Item = &mut Mounted>, founding: &Bootstrap) {
     for drive in drives.filter(|drive| drive.founding.as_ref() != Some(founding)) {
         let (disk, note) = (drive.disk.clone(), founding.clone());
-        match runtime::disk::run(&drive.disk, move || note::keep(&disk, &note)).await {
+        match runtime::disk::run(&drive.disk, move || founding_note::keep(&disk, &note)).await {
             Ok(()) => {
                 drive.founding = Some(founding.clone());
                 waypoint("founding-drive-noted").await;

@@ -1,6 +1,7 @@
 //! The page of `/metrics`. `docs/watching.md` lists all that is on it; a test compares the two.
 
 use super::Source;
+use crate::overview::Labels;
 use crate::report::{DriveReport, Report};
 use crate::serving::Held;
 use prometheus_client::encoding::{EncodeMetric, MetricEncoder, NoLabelSet, prometheus_text};
@@ -9,9 +10,6 @@ use prometheus_client::registry::Registry;
 use protocol::GroupId;
 use runtime::time::since;
 use std::collections::BTreeMap;
-
-/// Of one line.
-pub(crate) type Labels = Vec<(&'static str, String)>;
 
 /// The lines of one metric, in their order.
 #[derive(Debug)]

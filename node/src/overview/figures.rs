@@ -1,7 +1,9 @@
 //! An overview as figures, for the metrics of the node that leads the root group.
 
 use super::{Overview, spares::Spares};
-use crate::metrics::Labels;
+
+/// Of one line.
+pub(crate) type Labels = Vec<(&'static str, String)>;
 
 /// A name, what it means, and its values.
 type Figure = (&'static str, &'static str, Vec<(Labels, f64)>);

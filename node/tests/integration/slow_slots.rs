@@ -7,7 +7,7 @@ use crate::server::wait_until_unlocked;
 use gated_disk::{Gate, open_gated};
 use jepsen_like::s3::{Client, Content, Credentials};
 use node::config::MetricsAt;
-use node::node::machine;
+use node::raft_groups::machine;
 use node::settings::{
     AUDIT_AFTER, COLLECT_AFTER, CONNECTIONS_MAX, GatewaySettings, LIFECYCLE_EVERY, REBUILD_AFTER, SCRUB_WITHIN, Settings,
 };

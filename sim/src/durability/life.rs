@@ -9,7 +9,7 @@ use crate::nemesis::replaced;
 use crate::plan::{DRIVE_BYTES, Place, Plan};
 use crate::run;
 use jepsen_like::s3::Client;
-use node::newcomers::REFUSED;
+use node::replacement::REFUSED;
 use protocol::layout::SlotAddress;
 use protocol::{DriveId, SlotIndex, VolumeId, VolumeState};
 use rand::Rng;

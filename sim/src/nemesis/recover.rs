@@ -10,9 +10,9 @@
 use super::{Blow, Stage, World};
 use crate::cluster::Errand;
 use crate::plan::node_names;
-use ::node::groups::{Survey, survey};
 use ::node::recover::{Plan, Refusal, Wish, carry_out as tool, plan};
 use ::node::settings::ConsensusSettings;
+use ::node::survey::{Survey, survey};
 use consensus::ReplicaPlace;
 use consensus::host::ReplicaStatus;
 use consensus::refounding::{Refounded, Refounding};

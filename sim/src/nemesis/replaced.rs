@@ -4,7 +4,7 @@
 use super::{Blow, Stage};
 use crate::plan::DRIVE_BYTES;
 use ::drive::{Found, REQUEST};
-use ::node::newcomers::{REFUSED, print};
+use ::node::replacement::{REFUSED, print};
 use protocol::DriveId;
 use rand::Rng;
 use rand_chacha::ChaCha12Rng;

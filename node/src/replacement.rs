@@ -3,13 +3,14 @@
 //! Always holds: nothing empty is formatted without that word, and no drive is replaced that serves. A new drive has an id of its own, so that the old one,
 //! wherever it turns up, never passes for it. Each step may be cut off and done again.
 
-use crate::drives::{Bays, Slot, mark_replicas_created};
-use crate::founding;
+use crate::drives::{Bays, OpenFolder, Slot, mark_replicas_created};
+use crate::founding_note;
 use crate::report::{self, Heard};
+use crate::text_notes::{REPLACES, read, replaced_by, write};
 use drive::{Found, REQUEST};
 use placement::{Bootstrap, NewDrive, current_map};
 use protocol::{DriveId, DriveState, NodeId};
-use runtime::disk::{self, Disk, Open};
+use runtime::disk::{self, Disk};
 use runtime::rpc::Rpc;
 use runtime::time::{now, sleep, timeout};
 use std::collections::BTreeSet;
@@ -17,15 +18,10 @@ use std::fmt::Write;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Opens the folder that stands at this place in the node's file.
-pub type OpenFolder = Arc<dyn Fn(usize) -> Slot + Send + Sync>;
-
 /// How often the folders of drives that are missing are looked at.
 const LOOK: Duration = Duration::from_secs(1);
 /// The longest wait for the root group.
 const ANSWER_WAIT: Duration = Duration::from_secs(10);
-/// On a new drive: the drives whose place it took, the last one first, as numbers.
-const REPLACES: &str = drive::NOTES[2];
 /// On a new drive, while what was on the drive before it is not whole elsewhere: how much is left, for people.
 pub const LEFT: &str = drive::NOTES[3];
 /// How [`LEFT`] begins where all was done, and something is lost all the same.
@@ -34,8 +30,6 @@ pub const LOST: &str = "lost: ";
 pub const REFUSED: &str = "refused: ";
 /// A request counts for so long.
 const REQUEST_LASTS: Duration = Duration::from_secs(86_400);
-/// More than a request has.
-const REQUEST_BYTES_MAX: u64 = 4096;
 
 /// An operator's word that a folder is to be a new drive, and in the place of which, if that was said.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -220,7 +214,7 @@ async fn make(
     let made = disk::run(disk, move || {
         // The notes first: a drive that is formatted has them, whatever was cut off.
         let lines = replaces.iter().fold(String::new(), |lines, drive| format!("{lines}{drive}\n"));
-        let noted = founding::keep(&formatted, &note)
+        let noted = founding_note::keep(&formatted, &note)
             .and_then(|()| write(&formatted, REPLACES, &lines))
             .and_then(|()| write(&formatted, LEFT, "not counted yet\n"))
             .and_then(|()| formatted.sync_dir(""));
@@ -301,11 +295,6 @@ pub(crate) async fn requests(slots: &[Slot]) -> Vec<(Arc<dyn Disk>, Request)> {
     found
 }
 
-/// The drives whose place this one took.
-pub(crate) fn replaced_by(disk: &Arc<dyn Disk>) -> Vec<DriveId> {
-    read(disk, REPLACES).map_or(Vec::new(), |text| text.lines().filter_map(|line| line.parse().ok().map(DriveId)).collect())
-}
-
 /// The drives before this one, if not all of them is whole elsewhere yet.
 fn unfinished(disk: &Arc<dyn Disk>) -> Vec<DriveId> {
     if read(disk, LEFT).is_none_or(|left| left.starts_with(LOST)) {
@@ -314,20 +303,6 @@ fn unfinished(disk: &Arc<dyn Disk>) -> Vec<DriveId> {
     // Its word was taken; a crash may have left it here.
     let _ = disk.remove(REQUEST);
     replaced_by(disk)
-}
-
-fn read(disk: &Arc<dyn Disk>, name: &str) -> Option<String> {
-    let file = disk.open(name, Open::Existing).ok()?;
-    let mut text = vec![0; usize::try_from(file.len().ok()?.min(REQUEST_BYTES_MAX)).ok()?];
-    file.read_at(0, &mut text).ok()?;
-    String::from_utf8(text).ok()
-}
-
-fn write(disk: &Arc<dyn Disk>, name: &str, text: &str) -> disk::Result<()> {
-    let file = disk.open(name, Open::OrNew)?;
-    file.set_len(0)?;
-    file.write_at(0, text.as_bytes())?;
-    file.sync()
 }
 
 #[cfg(test)]
