@@ -40,12 +40,12 @@ pub struct NodeFile {
 pub struct Metrics {
     /// As [`metrics_at`] reads it.
     #[serde(deserialize_with = "metrics_listen")]
-    pub listen: MetricsAt,
+    pub listen: MetricsAddress,
 }
 
 /// Where a node tells its figures.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub enum MetricsAt {
+pub enum MetricsAddress {
     /// [`METRICS`], if no other process has it when S3 is served.
     #[default]
     Usual,
@@ -57,8 +57,8 @@ pub enum MetricsAt {
 pub const METRICS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 9180);
 
 /// `off`, or an address as [`listen_address`] reads it.
-pub fn metrics_at(text: &str) -> Result<MetricsAt, String> {
-    if text == "off" { Ok(MetricsAt::Nowhere) } else { listen_address(text).map(MetricsAt::Address) }
+pub fn metrics_at(text: &str) -> Result<MetricsAddress, String> {
+    if text == "off" { Ok(MetricsAddress::Nowhere) } else { listen_address(text).map(MetricsAddress::Address) }
 }
 
 /// How redundancy comes back. The same on every node: that of the root group's leader counts.
@@ -185,7 +185,7 @@ fn listen<'de, D: Deserializer<'de>>(deserializer: D) -> Result<SocketAddr, D::E
     listen_address(&String::deserialize(deserializer)?).map_err(serde::de::Error::custom)
 }
 
-fn metrics_listen<'de, D: Deserializer<'de>>(deserializer: D) -> Result<MetricsAt, D::Error> {
+fn metrics_listen<'de, D: Deserializer<'de>>(deserializer: D) -> Result<MetricsAddress, D::Error> {
     metrics_at(&String::deserialize(deserializer)?).map_err(serde::de::Error::custom)
 }
 

@@ -18,7 +18,7 @@ const REPLICAS_CREATED: &str = "replicas-created";
 
 /// A drive that is not used, and why.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Refused {
+pub struct RefusedDrive {
     pub drive: DriveId,
     pub label: String,
     pub reason: String,
@@ -26,7 +26,7 @@ pub struct Refused {
 
 /// A drive in use.
 #[derive(Clone)]
-pub struct Mounted {
+pub struct MountedDrive {
     pub identity: Identity,
     pub disk: Arc<dyn Disk>,
     /// The drive's note of what the cluster was founded as.
@@ -38,10 +38,10 @@ pub struct Mounted {
 }
 
 /// A drive that could not even be opened stands in its place in the list with its reason.
-pub type Slot = Result<Arc<dyn Disk>, Refused>;
+pub type DriveFolder = Result<Arc<dyn Disk>, RefusedDrive>;
 
 /// Opens the folder that stands at this place in the node's file.
-pub type OpenFolder = Arc<dyn Fn(usize) -> Slot + Send + Sync>;
+pub type OpenFolder = Arc<dyn Fn(usize) -> DriveFolder + Send + Sync>;
 
 /// Drives may not be formatted.
 #[derive(Debug, Clone, thiserror::Error)]
@@ -55,7 +55,7 @@ pub enum Error {
 /// Two folders hold one drive. To run on the older one would undo what was acknowledged, and votes, so the node must not choose by itself.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("{0} and {1} hold the same drive, one of them as a copy{hint}. Take the copy out of the node's file, then start again", .folders.0, .folders.1)]
-pub struct Copied {
+pub struct DuplicateDrive {
     folders: (String, String),
     hint: String,
 }
@@ -77,7 +77,7 @@ fn is_unused(disk: &Arc<dyn Disk>) -> bool {
 }
 
 /// Whether [`bootstrap`] would format anything: no drive was ever used, and at least one is empty.
-pub fn is_first_start(drives: &[Slot]) -> bool {
+pub fn is_first_start(drives: &[DriveFolder]) -> bool {
     let mut has_empty = false;
     let unused = drives.iter().all(|disk| {
         let Ok(disk) = disk else { return false };
@@ -95,7 +95,7 @@ pub fn is_first_start(drives: &[Slot]) -> bool {
 
 /// Format the node's empty drives as first members of `cluster`. Refuses as a whole if any drive was used before,
 /// belongs elsewhere, or cannot be read. Repeatable: a crash on the way is mended by calling it again.
-pub fn bootstrap(cluster: ClusterId, node: NodeId, drives: &[Slot]) -> Result<(), Error> {
+pub fn bootstrap(cluster: ClusterId, node: NodeId, drives: &[DriveFolder]) -> Result<(), Error> {
     let mut empty = Vec::new();
     for (disk, id) in drives.iter().zip(ids(node)) {
         let disk = disk.as_ref().map_err(|refused| Error::Refused { label: refused.label.clone(), reason: refused.reason.clone() })?;
@@ -117,7 +117,7 @@ pub fn bootstrap(cluster: ClusterId, node: NodeId, drives: &[Slot]) -> Result<()
 }
 
 /// Mount the node's drives, in whatever order their folders are given: a drive is who its superblock says. Blocking.
-pub fn mount(cluster: ClusterId, node: NodeId, drives: Vec<Slot>) -> Result<(Vec<Mounted>, Vec<Refused>), Copied> {
+pub fn mount(cluster: ClusterId, node: NodeId, drives: Vec<DriveFolder>) -> Result<(Vec<MountedDrive>, Vec<RefusedDrive>), DuplicateDrive> {
     let mut mounted = Vec::new();
     let mut refused = Vec::new();
     let seats = seats(cluster, node, &drives)?;
@@ -125,18 +125,18 @@ pub fn mount(cluster: ClusterId, node: NodeId, drives: Vec<Slot>) -> Result<(Vec
         let disk = match disk {
             Ok(disk) => disk,
             Err(why) => {
-                refused.push(Refused { drive, ..why });
+                refused.push(RefusedDrive { drive, ..why });
                 continue;
             }
         };
         match mount_one(&disk, cluster, drive) {
             Ok((identity, founding, has_had_replicas)) => {
-                mounted.push(Mounted { identity, disk, founding, has_had_replicas, first_start: false });
+                mounted.push(MountedDrive { identity, disk, founding, has_had_replicas, first_start: false });
             }
             Err(error) => {
                 let label = disk.label().to_string();
                 let reason = without_label(&label, &error.to_string()).to_string();
-                refused.push(Refused { drive, label, reason });
+                refused.push(RefusedDrive { drive, label, reason });
             }
         }
     }
@@ -145,7 +145,7 @@ pub fn mount(cluster: ClusterId, node: NodeId, drives: Vec<Slot>) -> Result<(Vec
 
 /// The drive in each folder: the one that its superblock names, if it is one of this node; else one that no folder has, the one of its own
 /// place in the list before any other.
-fn seats(cluster: ClusterId, node: NodeId, drives: &[Slot]) -> Result<Vec<DriveId>, Copied> {
+fn seats(cluster: ClusterId, node: NodeId, drives: &[DriveFolder]) -> Result<Vec<DriveId>, DuplicateDrive> {
     let mut named: BTreeMap<usize, Identity> = BTreeMap::new();
     for (ordinal, disk) in drives.iter().enumerate() {
         let Ok(disk) = disk else { continue };
@@ -162,7 +162,7 @@ fn seats(cluster: ClusterId, node: NodeId, drives: &[Slot]) -> Result<Vec<DriveI
                 Ordering::Less => format!("; {} was used last", folders.1),
                 Ordering::Greater => format!("; {} was used last", folders.0),
             };
-            return Err(Copied { folders, hint });
+            return Err(DuplicateDrive { folders, hint });
         }
         named.insert(ordinal, identity);
     }
@@ -181,7 +181,7 @@ fn seats(cluster: ClusterId, node: NodeId, drives: &[Slot]) -> Result<Vec<DriveI
 }
 
 /// The drives of a node that runs, as they come and go.
-pub struct Bays {
+pub struct DriveTable {
     state: Mutex<State>,
 }
 
@@ -197,13 +197,18 @@ struct State {
     spaces: BTreeMap<DriveId, (u64, u64)>,
 }
 
-impl Bays {
+impl DriveTable {
     /// After a start that found `places` folders.
-    pub fn new(places: Vec<Option<Weak<dyn Disk>>>, mounted: &[Mounted], refused: &[Refused], without_replicas: &[Refused]) -> Arc<Bays> {
+    pub fn new(
+        places: Vec<Option<Weak<dyn Disk>>>,
+        mounted: &[MountedDrive],
+        refused: &[RefusedDrive],
+        without_replicas: &[RefusedDrive],
+    ) -> Arc<DriveTable> {
         let disks = mounted.iter().map(|drive| (drive.identity.drive, drive.disk.clone())).collect();
         let refused = refused.iter().map(|refused| (refused.drive, refused.reason.clone())).collect();
         let logless = without_replicas.iter().map(|drive| drive.drive).collect();
-        Arc::new(Bays { state: Mutex::new(State { places, disks, refused, logless, spaces: BTreeMap::new() }) })
+        Arc::new(DriveTable { state: Mutex::new(State { places, disks, refused, logless, spaces: BTreeMap::new() }) })
     }
 
     /// Places whose folders hold no drive that is open.
@@ -279,15 +284,15 @@ fn space(disk: &Arc<dyn Disk>) -> (u64, u64) {
     disk.space().map_or((0, 0), |space| (space.free, space.total))
 }
 
-type Opened = (Identity, Option<Bootstrap>, bool);
+type MountOutcome = (Identity, Option<Bootstrap>, bool);
 
-fn mount_one(disk: &Arc<dyn Disk>, cluster: ClusterId, id: DriveId) -> Result<Opened, drive::Error> {
+fn mount_one(disk: &Arc<dyn Disk>, cluster: ClusterId, id: DriveId) -> Result<MountOutcome, drive::Error> {
     let identity = drive::mount(disk, cluster, id)?;
     Ok((identity, founding_note::read(disk)?, has_had_replicas(disk)?))
 }
 
 /// Leave out drives that the cluster was founded without, and name those of `node` that no folder holds.
-pub fn judge_by(founding: &Bootstrap, node: NodeId, mounted: &mut Vec<Mounted>, refused: &mut Vec<Refused>) {
+pub fn judge_by(founding: &Bootstrap, node: NodeId, mounted: &mut Vec<MountedDrive>, refused: &mut Vec<RefusedDrive>) {
     let Some(known) = founding.map.node(node) else { return };
     let is_known = |drive: DriveId| known.drives.iter().any(|known| known.id == drive) || drive.is_replacement();
     let unknown =
@@ -295,7 +300,7 @@ pub fn judge_by(founding: &Bootstrap, node: NodeId, mounted: &mut Vec<Mounted>, 
     let count = known.drives.len();
     let reason =
         format!("the cluster was founded with {count} drives on this node, and others cannot be added yet: take it out of the node's file");
-    let unknown: Vec<Refused> = unknown.map(|(drive, label)| Refused { drive, label, reason: reason.clone() }).collect();
+    let unknown: Vec<RefusedDrive> = unknown.map(|(drive, label)| RefusedDrive { drive, label, reason: reason.clone() }).collect();
     for refused in refused.iter_mut().filter(|refused| !is_known(refused.drive)) {
         refused.reason = reason.clone();
     }
@@ -306,7 +311,7 @@ pub fn judge_by(founding: &Bootstrap, node: NodeId, mounted: &mut Vec<Mounted>, 
             mounted.iter().any(|mounted| mounted.identity.drive == drive.id) || refused.iter().any(|refused| refused.drive == drive.id);
         if !found {
             let reason = "no folder of the node's file holds it: put its folder back into the file".to_owned();
-            refused.push(Refused { drive: drive.id, label: drive.label.clone(), reason });
+            refused.push(RefusedDrive { drive: drive.id, label: drive.label.clone(), reason });
         }
     }
 }
@@ -338,7 +343,7 @@ mod tests {
     const CLUSTER: ClusterId = ClusterId(7);
     const NODE: NodeId = NodeId(3);
 
-    fn slots(folder: &Path, names: &[&str]) -> Vec<Slot> {
+    fn slots(folder: &Path, names: &[&str]) -> Vec<DriveFolder> {
         names
             .iter()
             .map(|name| {
@@ -369,12 +374,12 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         bootstrap(CLUSTER, NODE, &slots(folder.path(), &["a"])).unwrap();
         let (mounted, _) = mount(CLUSTER, NODE, slots(folder.path(), &["a"])).unwrap();
-        let bays = Bays::new(Vec::new(), &mounted, &[], &[]);
+        let drive_table = DriveTable::new(Vec::new(), &mounted, &[], &[]);
         let nobody = BTreeSet::new();
-        assert_eq!(bays.last_health(&nobody)[0].total_bytes, 0, "nobody asked yet");
-        let said = bays.health(&nobody);
+        assert_eq!(drive_table.last_health(&nobody)[0].total_bytes, 0, "nobody asked yet");
+        let said = drive_table.health(&nobody);
         assert!(said[0].total_bytes > 0, "{said:?}");
-        assert_eq!(bays.last_health(&nobody), said);
+        assert_eq!(drive_table.last_health(&nobody), said);
     }
 
     #[test]

@@ -8,7 +8,7 @@
 
 mod asking;
 
-pub use asking::{Heard, SERVICE, Standing, ask, correct, permit, settle};
+pub use asking::{FoundingAnswer, FoundingState, SERVICE, ask, correct, permit, settle};
 
 use placement::Bootstrap;
 use protocol::NodeId;
@@ -32,34 +32,34 @@ const START_OVER: &str = "Nothing is stored yet. Found the cluster as the note s
     or stop all nodes, empty the folders of their drives, and begin again with `keepstone bootstrap`";
 
 /// The step of `node`, which stands as `own`, when all others of its founding said `heard`.
-pub fn step(node: NodeId, own: &Standing, heard: &BTreeMap<NodeId, Heard>) -> Step {
+pub fn step(node: NodeId, own: &FoundingState, heard: &BTreeMap<NodeId, FoundingAnswer>) -> Step {
     let standings = || {
         heard.iter().filter_map(|(node, heard)| match heard {
-            Heard::Said(standing) => Some((*node, standing)),
-            Heard::Silent(_) => None,
+            FoundingAnswer::Said(standing) => Some((*node, standing)),
+            FoundingAnswer::Silent(_) => None,
         })
     };
     let founded = standings().find_map(|(_, standing)| match standing {
-        Standing::Founded(founding) => Some(founding),
+        FoundingState::Founded(founding) => Some(founding),
         _ => None,
     });
     if let Some(founding) = founded {
         return match own {
-            Standing::Founded(_) => Step::Run,
+            FoundingState::Founded(_) => Step::Run,
             // All have noted it: else nobody would run.
-            Standing::Noting(noted) | Standing::Noted(noted) if founding.is_same_as(noted) => Step::Run,
+            FoundingState::Noting(noted) | FoundingState::Noted(noted) if founding.is_same_as(noted) => Step::Run,
             _ if founding.map.node(node).is_none() => Step::Refuse(stranger(node)),
-            Standing::Noting(_) | Standing::Noted(_) => Step::Refuse(format!(
+            FoundingState::Noting(_) | FoundingState::Noted(_) => Step::Refuse(format!(
                 "the cluster runs, and was founded otherwise than the drives of node {node} have noted. They hold nothing: leave this node off"
             )),
-            Standing::New(_) => Step::Refuse(lost(node)),
-            Standing::Unsure(_) => Step::Note(founding.clone()),
+            FoundingState::New(_) => Step::Refuse(lost(node)),
+            FoundingState::Unsure(_) => Step::Note(founding.clone()),
         };
     }
-    let has_noted = |standing: &Standing| matches!(standing, Standing::Noting(_) | Standing::Noted(_));
+    let has_noted = |standing: &FoundingState| matches!(standing, FoundingState::Noting(_) | FoundingState::Noted(_));
     let silent = heard.iter().find_map(|(node, heard)| match heard {
-        Heard::Silent(reason) => Some(format!("node {node} does not answer ({reason})")),
-        Heard::Said(_) => None,
+        FoundingAnswer::Silent(reason) => Some(format!("node {node} does not answer ({reason})")),
+        FoundingAnswer::Said(_) => None,
     });
     let apart = || {
         let mine = own.founding();
@@ -71,20 +71,20 @@ pub fn step(node: NodeId, own: &Standing, heard: &BTreeMap<NodeId, Heard>) -> St
             (false, true) => format!("node {other} has noted another founding than this node's file says: {what}. {START_OVER}"),
         })
     };
-    let behind = |is_ready: fn(&Standing) -> bool| {
+    let behind = |is_ready: fn(&FoundingState) -> bool| {
         let (other, _) = standings().find(|(_, standing)| !is_ready(standing))?;
         Some(format!("node {other} has not noted yet what the cluster is founded as"))
     };
     match own {
-        Standing::Founded(_) => Step::Run,
-        Standing::New(mine) => silent.or_else(apart).map_or_else(|| Step::Note(mine.clone()), Step::Wait),
-        Standing::Noting(noted) => Step::Note(noted.clone()),
-        Standing::Noted(_) => {
+        FoundingState::Founded(_) => Step::Run,
+        FoundingState::New(mine) => silent.or_else(apart).map_or_else(|| Step::Note(mine.clone()), Step::Wait),
+        FoundingState::Noting(noted) => Step::Note(noted.clone()),
+        FoundingState::Noted(_) => {
             let silent = silent.map(|why| format!("{why}. {START_OVER}"));
-            silent.or_else(apart).or_else(|| behind(|other| matches!(other, Standing::Noted(_)))).map_or(Step::Run, Step::Wait)
+            silent.or_else(apart).or_else(|| behind(|other| matches!(other, FoundingState::Noted(_)))).map_or(Step::Run, Step::Wait)
         }
-        Standing::Unsure(mine) => {
-            let ready = |other: &Standing| matches!(other, Standing::Noted(_) | Standing::Unsure(_));
+        FoundingState::Unsure(mine) => {
+            let ready = |other: &FoundingState| matches!(other, FoundingState::Noted(_) | FoundingState::Unsure(_));
             silent.or_else(apart).or_else(|| behind(ready)).map_or_else(|| Step::Note(mine.clone()), Step::Wait)
         }
     }

@@ -1,7 +1,7 @@
 //! `keepstone identity`: who may sign requests, beside the identities that stand in nodes' files.
 
 use crate::{ANSWER_WAIT, Failure, files};
-use ::node::operator::{Issued, Operator};
+use ::node::operator::{IssuedKeys, Operator};
 use ::node::settings;
 use clap::Subcommand;
 use placement::Error;
@@ -142,7 +142,7 @@ fn connect(config: &std::path::Path, changed: Option<&str>) -> Result<(Operator,
     Ok((Operator::new(&bootstrap, config.secret), own))
 }
 
-fn show(issued: &Issued, remark: &str) {
+fn show(issued: &IssuedKeys, remark: &str) {
     print!("{issued}");
     eprintln!(
         "The secret key is shown this once; a lost one is replaced with `keepstone identity rotate {}`.{remark}",

@@ -25,7 +25,7 @@ pub fn lost_drives(root: &MemoryRows) -> Vec<DriveId> {
 }
 
 /// A drive that the root's leader has chosen for something.
-pub struct Chosen {
+pub struct ChosenDrive {
     /// Never used again.
     pub attempt: u64,
     /// For people.
@@ -34,11 +34,11 @@ pub struct Chosen {
 }
 
 /// Drives that are to take a replica or a slot by these rows of the root group.
-pub fn chosen(root: &MemoryRows) -> Vec<Chosen> {
+pub fn chosen(root: &MemoryRows) -> Vec<ChosenDrive> {
     let mut chosen = Vec::new();
     if let Some(Reply::Groups(groups)) = ask(root, &Query::Groups { from: ROOT, max: placement::root::groups::PAGE_MAX }) {
         let entering = groups.iter().filter_map(|group| Some((group.group, group.replacing?)));
-        chosen.extend(entering.map(|(group, replacing)| Chosen {
+        chosen.extend(entering.map(|(group, replacing)| ChosenDrive {
             attempt: replacing.attempt,
             what: format!("replica {} of group {group}", replacing.enters.replica),
             drive: replacing.enters.drive,
@@ -47,7 +47,7 @@ pub fn chosen(root: &MemoryRows) -> Vec<Chosen> {
     if let Some(Reply::Works(works)) = ask(root, &Query::Works) {
         chosen.extend(works.iter().map(|work| {
             let placement::Plan::Move { slot, to, .. } = work.plan;
-            Chosen { attempt: work.attempt, what: format!("slot {} of volume {}", slot.0, work.volume), drive: to.drive }
+            ChosenDrive { attempt: work.attempt, what: format!("slot {} of volume {}", slot.0, work.volume), drive: to.drive }
         }));
     }
     chosen

@@ -20,7 +20,7 @@ pub mod survey;
 mod text_notes;
 
 pub use crate::node::Node;
-pub use crate::serving::Held;
+pub use crate::serving::HeldBytes;
 pub use crate::settings::Settings;
 pub use repair::Sealed;
 pub use storage::{List, Listed};

@@ -169,7 +169,7 @@ fn main() -> ExitCode {
             Command::Group { command: Group::Inspect { drives } } => inspect_groups(&drives),
             Command::Group { command: Group::Recover { group, lost, from, apply, drives } } => {
                 let lost = lost.into_iter().map(ReplicaId).collect();
-                recover_group(GroupId(group), &recover::Wish { from: from.map(ReplicaId), lost }, apply, &drives)
+                recover_group(GroupId(group), &recover::RecoveryRequest { from: from.map(ReplicaId), lost }, apply, &drives)
             }
             Command::Group { command: Group::Status { config } } => group_status(&config).await,
             Command::Group { command: Group::Replace { config, drive, wait } } => {
@@ -271,7 +271,7 @@ fn inspect_groups(paths: &[PathBuf]) -> Result<(), Failure> {
     Ok(())
 }
 
-fn recover_group(group: GroupId, wish: &recover::Wish, apply: bool, paths: &[PathBuf]) -> Result<(), Failure> {
+fn recover_group(group: GroupId, wish: &recover::RecoveryRequest, apply: bool, paths: &[PathBuf]) -> Result<(), Failure> {
     let drives = drives_at(paths)?;
     let (surveys, unreadable) = node::survey::survey(&drives);
     unreadable.iter().for_each(|reason| println!("{reason}"));
@@ -388,7 +388,7 @@ async fn run_node(config: &Path, status_file: Option<PathBuf>) -> Result<(), Fai
         secret: config.secret.clone(),
         configured: cluster,
         faults,
-        listens: settings::Listens::Always,
+        listens: settings::ListenPolicy::Always,
         gateway,
         metrics: config.file.metrics.listen,
         consensus: consensus::Settings::within(config.file.metadata.bytes_max),

@@ -5,10 +5,10 @@
 
 mod page;
 
-use crate::config::{METRICS, MetricsAt};
-use crate::overview::{Overview, View};
+use crate::config::{METRICS, MetricsAddress};
+use crate::overview::{ClusterView, Overview};
 use crate::report::Reporter;
-use crate::serving::Ready;
+use crate::serving::Readiness;
 use bytes::Bytes;
 use gateway::health::Question;
 use http::{HeaderValue, Method, Request, Response, StatusCode, header};
@@ -49,8 +49,8 @@ const LOOK_REST_MAX: Duration = Duration::from_secs(30);
 /// From where the figures come.
 pub(crate) struct Source {
     reporter: Arc<Reporter>,
-    view: View,
-    ready: Ready,
+    view: ClusterView,
+    ready: Readiness,
     // Weak: a connection must not keep the node alive.
     host: Weak<consensus::Host>,
     storage: Weak<storage::Server>,
@@ -60,7 +60,7 @@ pub(crate) struct Source {
 
 /// Whether figures are told.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Listening {
+pub(crate) enum ListenerState {
     /// The usual address is only taken when S3 has its own: that may be the same.
     NotYet,
     At(SocketAddr),
@@ -69,16 +69,16 @@ pub(crate) enum Listening {
 }
 
 /// Listen, and answer until the task is dropped.
-pub(crate) async fn start(at: MetricsAt, source: Source) -> (watch::Receiver<Listening>, Task<()>) {
-    let (told, listening) = watch::channel(Listening::NotYet);
+pub(crate) async fn start(at: MetricsAddress, source: Source) -> (watch::Receiver<ListenerState>, Task<()>) {
+    let (told, listening) = watch::channel(ListenerState::NotYet);
     let source = Arc::new(source);
     let task = match at {
-        MetricsAt::Nowhere => {
-            told.send_replace(Listening::Not);
+        MetricsAddress::Nowhere => {
+            told.send_replace(ListenerState::Not);
             spawn(std::future::ready(()))
         }
-        MetricsAt::Usual => spawn(listen_as_usual(told, source)),
-        MetricsAt::Address(address) => {
+        MetricsAddress::Usual => spawn(listen_as_usual(told, source)),
+        MetricsAddress::Address(address) => {
             let first = bind(address, &told).await;
             if let Err(error) = &first {
                 tracing::error!(%address, %error, "no metrics until their address can be had");
@@ -91,7 +91,7 @@ pub(crate) async fn start(at: MetricsAt, source: Source) -> (watch::Receiver<Lis
 
 /// At the usual address, if it is free once S3 has its own. It is tried this once: nobody chose it, and the program that has it must find it free
 /// when it starts again.
-async fn listen_as_usual(told: watch::Sender<Listening>, source: Arc<Source>) {
+async fn listen_as_usual(told: watch::Sender<ListenerState>, source: Arc<Source>) {
     let mut ready = source.ready.clone();
     if ready.wait_for(|served| served.iter().any(Result::is_ok)).await.is_err() {
         return;
@@ -105,7 +105,7 @@ async fn listen_as_usual(told: watch::Sender<Listening>, source: Arc<Source>) {
 }
 
 /// At the address that was configured, as soon as it can be had.
-async fn listen_at(address: SocketAddr, first: io::Result<TcpListener>, told: watch::Sender<Listening>, source: Arc<Source>) {
+async fn listen_at(address: SocketAddr, first: io::Result<TcpListener>, told: watch::Sender<ListenerState>, source: Arc<Source>) {
     let mut bound = first;
     let listener = loop {
         match bound {
@@ -117,10 +117,10 @@ async fn listen_at(address: SocketAddr, first: io::Result<TcpListener>, told: wa
     accept(listener, source).await;
 }
 
-async fn bind(address: SocketAddr, told: &watch::Sender<Listening>) -> io::Result<TcpListener> {
+async fn bind(address: SocketAddr, told: &watch::Sender<ListenerState>) -> io::Result<TcpListener> {
     let bound = TcpListener::bind(address).await;
     let listens_at = bound.as_ref().ok().and_then(|listener| listener.local_addr().ok());
-    told.send_replace(listens_at.map_or(Listening::Not, Listening::At));
+    told.send_replace(listens_at.map_or(ListenerState::Not, ListenerState::At));
     bound
 }
 
@@ -160,7 +160,13 @@ fn status(status: StatusCode) -> Response<Full<Bytes>> {
 }
 
 impl Source {
-    pub fn new(reporter: Arc<Reporter>, view: View, ready: Ready, host: &Arc<consensus::Host>, storage: &Arc<storage::Server>) -> Source {
+    pub fn new(
+        reporter: Arc<Reporter>,
+        view: ClusterView,
+        ready: Readiness,
+        host: &Arc<consensus::Host>,
+        storage: &Arc<storage::Server>,
+    ) -> Source {
         Source { reporter, view, ready, host: Arc::downgrade(host), storage: Arc::downgrade(storage), overview: Mutex::default() }
     }
 

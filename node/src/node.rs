@@ -1,13 +1,13 @@
 //! A node: every role on its drives. Two callers start one: the `keepstone` binary and the simulator.
 
-use crate::drives::{self, Bays, Mounted, Refused, Slot};
-use crate::founding::{self, Standing};
-use crate::metrics::{self, Listening};
-use crate::overview::View;
-use crate::replacement::{self, Newcomers};
+use crate::drives::{self, DriveFolder, DriveTable, MountedDrive, RefusedDrive};
+use crate::founding::{self, FoundingState};
+use crate::metrics::{self, ListenerState};
+use crate::overview::ClusterView;
+use crate::replacement::{self, DriveReplacer};
 use crate::report::Reporter;
-use crate::serving::{Held, Ready, Served, WRITER_TRY, serve_s3};
-use crate::settings::{Bootstrap, Listens, Settings};
+use crate::serving::{HeldBytes, Readiness, S3Endpoint, WRITER_TRY, serve_s3};
+use crate::settings::{Bootstrap, ListenPolicy, Settings};
 use crate::{founding_note, operator, raft_groups};
 use placement::Heartbeat;
 use protocol::{ClusterMap, DriveId, GroupId, NodeId, ROOT, Volume, VolumeId};
@@ -32,11 +32,11 @@ pub struct Node {
     storage: Arc<storage::Server>,
     clients: (placement::Client, storage::Client),
     rpc: Rpc,
-    refused: Vec<Refused>,
-    without_replicas: Vec<Refused>,
-    ready: Ready,
+    refused: Vec<RefusedDrive>,
+    without_replicas: Vec<RefusedDrive>,
+    ready: Readiness,
     reporter: Arc<Reporter>,
-    metrics: watch::Receiver<Listening>,
+    metrics: watch::Receiver<ListenerState>,
     _service: placement::Service,
     tasks: Vec<Task<()>>,
 }
@@ -51,34 +51,34 @@ pub enum Error {
     #[error("{0}")]
     Founding(String),
     #[error("{0}")]
-    Copied(drives::Copied),
+    DuplicateDrive(drives::DuplicateDrive),
     #[error("none of the drives can be used:\n{}", lines(.0))]
-    NoDrives(Vec<Refused>),
+    NoDrives(Vec<RefusedDrive>),
     #[error("cannot listen on {address}: {reason}")]
     Listen { address: SocketAddr, reason: String },
     #[error("the S3 front end cannot start: {0}")]
     Gateway(String),
 }
 
-fn lines(refused: &[Refused]) -> String {
+fn lines(refused: &[RefusedDrive]) -> String {
     refused.iter().map(|refused| format!("  {}: {}", refused.label, refused.reason)).collect::<Vec<_>>().join("\n")
 }
 
 impl Node {
     /// Mount `drives`, recover, and run. Returns before the node is part of a quorum; [`ready`](Self::ready) tells when S3 is served. A new
     /// cluster is founded by all of its nodes together: until then this waits for the others.
-    pub async fn start(settings: Settings, drives: Vec<Slot>) -> Result<Node, Error> {
+    pub async fn start(settings: Settings, drives: Vec<DriveFolder>) -> Result<Node, Error> {
         let given = drives.len();
         renew(&settings, &drives).await;
         let places = drives.iter().map(|disk| disk.as_ref().ok().map(Arc::downgrade)).collect();
-        let (mut mounted, mut refused) = mount(&settings, drives).await.map_err(Error::Copied)?;
+        let (mut mounted, mut refused) = mount(&settings, drives).await.map_err(Error::DuplicateDrive)?;
         if mounted.is_empty() {
             return Err(Error::NoDrives(refused));
         }
         let standing = standing(&settings, &mounted, given).await?;
         let rpc = Rpc::new(rpc_settings(&settings, standing.founding())?);
         let mut tasks = Vec::new();
-        let listens_early = !matches!(standing, Standing::Founded(_));
+        let listens_early = !matches!(standing, FoundingState::Founded(_));
         if listens_early {
             // The others ask this node as well. Once there are replicas, it listens only when they can be served.
             tasks.extend(listen(&rpc, settings.listens).await?);
@@ -135,8 +135,8 @@ impl Node {
         let service = placement::Service::start(rpc.clone(), host.clone(), founded.clone(), changes, settings.rebuild_after);
         let placement = placement::Client::new(rpc.clone(), host.client());
         tasks.push(task::spawn(watch_drives(mounted.iter().map(|drive| drive.disk.clone()).collect())));
-        let bays = Bays::new(places, &mounted, &refused, &without_replicas);
-        tasks.push(placement.heartbeat(pulse(settings.node, bays.clone(), host.clone())));
+        let drive_table = DriveTable::new(places, &mounted, &refused, &without_replicas);
+        tasks.push(placement.heartbeat(pulse(settings.node, drive_table.clone(), host.clone())));
         tasks.push(placement.watch());
 
         let (sender, ready) = watch::channel(None);
@@ -151,7 +151,7 @@ impl Node {
         let clients = (placement.clone(), storage::Client::new(rpc.clone()));
         let walks = metadata::Walks::new(host.client());
         let served = ready.clone();
-        let reading = move || served.borrow().iter().flatten().map(|served: &Served| served.reads.oldest()).max().unwrap_or_default();
+        let reading = move || served.borrow().iter().flatten().map(|served: &S3Endpoint| served.reads.oldest()).max().unwrap_or_default();
         let (partitions, client) = (founded.partitions.clone(), clients.1.clone());
         let keeper = repair::Keeper::new(settings.node, placement.clone(), client, storage.clone(), walks.clone(), partitions, reading);
         let auditor = repair::Auditor {
@@ -172,9 +172,9 @@ impl Node {
         tasks.push(keeper.run(pace));
         let rounds = Arc::<storage::Rounds>::default();
         tasks.push(storage::scrub(storage.clone(), settings.scrub_within, rounds.clone()));
-        let reporter = Reporter::new(bays.clone(), &host, &storage, &keeper, rounds, not_in_force);
+        let reporter = Reporter::new(drive_table.clone(), &host, &storage, &keeper, rounds, not_in_force);
         tasks.push(reporter.run(&rpc));
-        let view = View {
+        let view = ClusterView {
             map: founded.map.clone(),
             partitions: founded.partitions.clone(),
             rpc: rpc.clone(),
@@ -184,11 +184,11 @@ impl Node {
         let source = metrics::Source::new(reporter.clone(), view, ready.clone(), &host, &storage);
         let (metrics, telling) = metrics::start(settings.metrics, source).await;
         tasks.push(telling);
-        let replacer = Newcomers {
+        let replacer = DriveReplacer {
             node: settings.node,
             founding: founded.clone(),
             open: settings.open_folder.clone(),
-            bays,
+            drive_table,
             placement: placement.clone(),
             storage: storage.clone(),
             host: host.clone(),
@@ -215,7 +215,7 @@ impl Node {
         let state = ready.wait_for(Option::is_some).await.expect("the serving task lives as long as the node");
         let served = state.clone().expect("waited for").map_err(Error::Gateway)?;
         drop(state);
-        let _ = self.metrics.clone().wait_for(|listening| *listening != Listening::NotYet).await;
+        let _ = self.metrics.clone().wait_for(|listening| *listening != ListenerState::NotYet).await;
         Ok(served.address)
     }
 
@@ -237,23 +237,23 @@ impl Node {
     /// Where it tells its figures, if it listens there by now.
     pub fn metrics_address(&self) -> Option<SocketAddr> {
         match *self.metrics.borrow() {
-            Listening::At(address) => Some(address),
-            Listening::NotYet | Listening::Not => None,
+            ListenerState::At(address) => Some(address),
+            ListenerState::NotYet | ListenerState::Not => None,
         }
     }
 
     /// What is held at present for those who ask.
-    pub fn held(&self) -> Held {
-        Held::now(&self.ready, &self.rpc, &self.host, &self.storage)
+    pub fn held(&self) -> HeldBytes {
+        HeldBytes::now(&self.ready, &self.rpc, &self.host, &self.storage)
     }
 
     /// Drives that are not used, and why.
-    pub fn refused(&self) -> &[Refused] {
+    pub fn refused(&self) -> &[RefusedDrive] {
         &self.refused
     }
 
     /// Drives whose shards are served and whose replicas are not, as the log that they share is damaged, and why.
-    pub fn without_replicas(&self) -> &[Refused] {
+    pub fn without_replicas(&self) -> &[RefusedDrive] {
         &self.without_replicas
     }
 
@@ -307,27 +307,27 @@ fn fed(
 }
 
 /// How a node stands with the founding, by what its drives hold.
-async fn standing(settings: &Settings, mounted: &[Mounted], given: usize) -> Result<Standing, Error> {
+async fn standing(settings: &Settings, mounted: &[MountedDrive], given: usize) -> Result<FoundingState, Error> {
     let has_run = mounted.iter().any(|drive| drive.has_had_replicas);
     if has_run && runtime::planted("founded-by-the-file") {
-        return Ok(Standing::Founded(settings.configured.clone()));
+        return Ok(FoundingState::Founded(settings.configured.clone()));
     }
     let noted = mounted.iter().find_map(|drive| drive.founding.clone());
     if let Some(noted) = noted {
         return Ok(match has_run {
-            true => Standing::Founded(noted),
-            false if runtime::planted("founding-half-noted") => Standing::Noted(noted),
-            false => Standing::Noting(noted),
+            true => FoundingState::Founded(noted),
+            false if runtime::planted("founding-half-noted") => FoundingState::Noted(noted),
+            false => FoundingState::Noting(noted),
         });
     }
     if has_run {
         for drive in mounted {
             let (disk, id) = (drive.disk.clone(), drive.identity.drive);
             if let Some(stored) = runtime::disk::run(&drive.disk, move || founding_note::stored(&disk, id)).await {
-                return Ok(Standing::Founded(stored));
+                return Ok(FoundingState::Founded(stored));
             }
         }
-        return Ok(Standing::Unsure(settings.configured.clone()));
+        return Ok(FoundingState::Unsure(settings.configured.clone()));
     }
     let configured = &settings.configured;
     let listed = configured.map.node(settings.node).ok_or(Error::NotListed(settings.node))?.drives.len();
@@ -338,7 +338,7 @@ async fn standing(settings: &Settings, mounted: &[Mounted], given: usize) -> Res
         return Err(Error::Founding(fault.to_string()));
     }
     configured.check().map_err(Error::Founding)?;
-    Ok(Standing::New(configured.clone()))
+    Ok(FoundingState::New(configured.clone()))
 }
 
 /// Where the nodes of the cluster are found: where the file says, and where they were at the founding if it does not name them.
@@ -354,13 +354,13 @@ fn rpc_settings(settings: &Settings, founding: &Bootstrap) -> Result<rpc::Settin
     Ok(rpc::Settings { node: settings.node, cluster: founding.map.cluster, secret: settings.secret.clone(), listen, peers })
 }
 
-async fn listen(rpc: &Rpc, listens: Listens) -> Result<Option<Task<()>>, Error> {
-    if listens == Listens::Never {
+async fn listen(rpc: &Rpc, listens: ListenPolicy) -> Result<Option<Task<()>>, Error> {
+    if listens == ListenPolicy::Never {
         return Ok(None);
     }
     match rpc.listen().await {
         Ok(task) => Ok(Some(task)),
-        Err(error) if listens == Listens::IfPossible => {
+        Err(error) if listens == ListenPolicy::IfPossible => {
             tracing::warn!(%error, "`keepstone status` cannot reach this process until it starts again: it got no port for that");
             Ok(None)
         }
@@ -368,14 +368,14 @@ async fn listen(rpc: &Rpc, listens: Listens) -> Result<Option<Task<()>>, Error> 
     }
 }
 
-fn host_drive(drive: &Mounted) -> consensus::HostDrive {
+fn host_drive(drive: &MountedDrive) -> consensus::HostDrive {
     let bootstrap = if drive.first_start { consensus::Bootstrap::First } else { consensus::Bootstrap::Again };
     consensus::HostDrive { drive: drive.identity.drive, disk: drive.disk.clone(), bootstrap }
 }
 
 /// All drives of this node are gone, as with its machine, and an operator wants new ones in their folders: the other nodes know what the cluster is, and have
 /// a quorum of the root group or nothing can be done. Where some drives are left, they are replaced while this node runs.
-async fn renew(settings: &Settings, drives: &[Slot]) {
+async fn renew(settings: &Settings, drives: &[DriveFolder]) {
     let asked = replacement::requests(drives).await;
     if asked.is_empty() || asked.len() < drives.len() {
         return;
@@ -386,7 +386,7 @@ async fn renew(settings: &Settings, drives: &[Slot]) {
     for _ in 0..RENEWALS {
         let heard = founding::ask(&rpc, &others, time::now() + WRITER_TRY).await;
         let founded = heard.into_values().find_map(|heard| match heard {
-            founding::Heard::Said(Standing::Founded(founding)) => Some(founding),
+            founding::FoundingAnswer::Said(FoundingState::Founded(founding)) => Some(founding),
             _ => None,
         });
         if let Some(founded) = founded {
@@ -403,7 +403,7 @@ async fn renew(settings: &Settings, drives: &[Slot]) {
     tracing::error!("the drives of this node cannot be made anew yet: no majority of the cluster's metadata answers");
 }
 
-async fn mount(settings: &Settings, drives: Vec<Slot>) -> Result<(Vec<Mounted>, Vec<Refused>), drives::Copied> {
+async fn mount(settings: &Settings, drives: Vec<DriveFolder>) -> Result<(Vec<MountedDrive>, Vec<RefusedDrive>), drives::DuplicateDrive> {
     let Some(first) = drives.iter().flatten().next().cloned() else {
         return Ok((Vec::new(), drives.into_iter().filter_map(Result::err).collect()));
     };
@@ -411,14 +411,14 @@ async fn mount(settings: &Settings, drives: Vec<Slot>) -> Result<(Vec<Mounted>, 
     runtime::disk::run(&first, move || drives::mount(cluster, node, drives)).await
 }
 
-fn note_refused(refused: &mut Vec<Refused>, mounted: &[Mounted], drive: DriveId, reason: &str) {
+fn note_refused(refused: &mut Vec<RefusedDrive>, mounted: &[MountedDrive], drive: DriveId, reason: &str) {
     let label = mounted.iter().find(|mounted| mounted.identity.drive == drive).map_or("?", |mounted| mounted.disk.label());
     // Errors of drives begin with the drive's name.
     let reason = drives::without_label(label, reason);
-    refused.push(Refused { drive, label: label.to_string(), reason: reason.to_string() });
+    refused.push(RefusedDrive { drive, label: label.to_string(), reason: reason.to_string() });
 }
 
-async fn mark_first_start(mounted: &[Mounted], refused: &mut Vec<Refused>, without_replicas: &[Refused]) {
+async fn mark_first_start(mounted: &[MountedDrive], refused: &mut Vec<RefusedDrive>, without_replicas: &[RefusedDrive]) {
     for drive in mounted.iter().filter(|drive| drive.first_start) {
         let id = drive.identity.drive;
         if refused.iter().chain(without_replicas).any(|refused| refused.drive == id) {
@@ -432,7 +432,7 @@ async fn mark_first_start(mounted: &[Mounted], refused: &mut Vec<Refused>, witho
 }
 
 /// Compare what this node runs under with what the root group has.
-async fn confirm(placement: placement::Client, founded: Bootstrap, mut drives: Vec<Mounted>) {
+async fn confirm(placement: placement::Client, founded: Bootstrap, mut drives: Vec<MountedDrive>) {
     let stored = loop {
         match placement.founding(time::now() + WRITER_TRY).await {
             Ok(stored) => break stored,
@@ -466,10 +466,10 @@ async fn watch_drives(mut disks: Vec<Arc<dyn Disk>>) {
 }
 
 /// What heartbeats say of this node's drives and replicas.
-fn pulse(node: NodeId, bays: Arc<Bays>, host: Arc<consensus::Host>) -> impl Fn() -> Heartbeat + Send + Sync + 'static {
+fn pulse(node: NodeId, drive_table: Arc<DriveTable>, host: Arc<consensus::Host>) -> impl Fn() -> Heartbeat + Send + Sync + 'static {
     let incarnation = runtime::entropy::u64();
     move || {
-        let drives = bays.health(&host.failed_drives());
+        let drives = drive_table.health(&host.failed_drives());
         let to_be_replaced = host.to_be_replaced(placement::TO_BE_REPLACED_MAX);
         let refounded = host.refounded(placement::REFOUNDED_MAX);
         Heartbeat { node, incarnation, drives, clock_ms: time::wall_ms(), to_be_replaced, refounded }

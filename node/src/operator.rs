@@ -3,10 +3,10 @@
 
 mod identities;
 
-pub use identities::{Issued, Listing};
+pub use identities::{IdentityList, IssuedKeys};
 
-use crate::founding::{self, Heard, Standing};
-use crate::overview::{Overview, View};
+use crate::founding::{self, FoundingAnswer, FoundingState};
+use crate::overview::{ClusterView, Overview};
 use crate::raft_groups::presumed;
 use crate::settings::Bootstrap;
 use consensus::client::GroupView;
@@ -30,7 +30,7 @@ pub struct Operator {
     placement: placement::Client,
     secret_keys: SecretKeys,
     founded: Bootstrap,
-    view: View,
+    view: ClusterView,
 }
 
 /// A group as the root group and the group itself have it.
@@ -67,7 +67,7 @@ impl Operator {
         let nodes: Vec<NodeId> = configured.map.nodes.iter().map(|node| node.id).collect();
         let heard = founding::ask(&line(&configured.map, secret.clone()), &nodes, deadline).await;
         let founded = heard.into_values().find_map(|heard| match heard {
-            Heard::Said(Standing::Founded(founding)) => Some(founding),
+            FoundingAnswer::Said(FoundingState::Founded(founding)) => Some(founding),
             _ => None,
         });
         let Some(mut founded) = founded else { return Operator::new(configured, secret) };
@@ -85,7 +85,7 @@ impl Operator {
         let groups = consensus::Client::new(rpc.clone(), crate::raft_groups::groups(bootstrap));
         let placement = placement::Client::new(rpc.clone(), groups.clone());
         let partitions = bootstrap.partitions.clone();
-        let view = View { map: map.clone(), partitions, rpc, placement: placement.clone(), groups: groups.clone() };
+        let view = ClusterView { map: map.clone(), partitions, rpc, placement: placement.clone(), groups: groups.clone() };
         Operator { map, groups, placement, secret_keys, founded: bootstrap.clone(), view }
     }
 

@@ -12,7 +12,7 @@ mod trouble;
 pub(crate) use figures::Labels;
 
 use crate::raft_groups::presumed;
-use crate::report::{self, Heard, LostObject, Report, StoppedReplica};
+use crate::report::{self, LostObject, Report, ReportAnswer, StoppedReplica};
 use consensus::ReplicaPlace;
 use placement::{Error, Health, current_map};
 use protocol::{ClusterMap, DriveId, DriveState, GroupId, NodeId, ReplicaId, SlotIndex, VolumeId, VolumeState};
@@ -29,7 +29,7 @@ const DELETED_MAX: u32 = 256;
 
 /// From where a cluster is looked at: an operator's command, or one of its nodes.
 #[derive(Clone)]
-pub struct View {
+pub struct ClusterView {
     /// As it was founded.
     pub map: ClusterMap,
     pub partitions: Vec<GroupId>,
@@ -43,11 +43,11 @@ pub struct View {
 pub struct Overview {
     /// With the drives that it has by now.
     map: ClusterMap,
-    nodes: BTreeMap<NodeId, Heard>,
+    nodes: BTreeMap<NodeId, ReportAnswer>,
     /// Or why it cannot be asked.
     root: Result<Root, String>,
     /// `None` if some partition does not answer.
-    deleted: Option<Deleted>,
+    deleted: Option<PendingGarbage>,
     /// Partitions that do not answer, while the root group does.
     silent: Vec<GroupId>,
     /// What files say that does not count, and of which nodes.
@@ -78,7 +78,7 @@ struct Root {
 
 /// What was deleted and has its bytes still.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
-struct Deleted {
+struct PendingGarbage {
     /// Of objects, as clients see them.
     bytes: u64,
     more: bool,
@@ -86,7 +86,7 @@ struct Deleted {
 
 /// Drives of which something can be read now.
 #[derive(Default)]
-struct Present {
+struct Availability {
     drives: BTreeSet<DriveId>,
     without_replicas: BTreeSet<DriveId>,
     stopped: BTreeSet<(GroupId, ReplicaId)>,
@@ -94,7 +94,7 @@ struct Present {
     damaged: BTreeSet<(DriveId, VolumeId, SlotIndex)>,
 }
 
-impl View {
+impl ClusterView {
     /// How the cluster is; by `deadline`, about.
     pub async fn overview(&self, deadline: Instant) -> Overview {
         let ids: Vec<NodeId> = self.map.nodes.iter().map(|node| node.id).collect();
@@ -112,12 +112,12 @@ impl View {
         overview
     }
 
-    async fn root(&self, nodes: &BTreeMap<NodeId, Heard>, deadline: Instant) -> Result<(ClusterMap, Root), Error> {
+    async fn root(&self, nodes: &BTreeMap<NodeId, ReportAnswer>, deadline: Instant) -> Result<(ClusterMap, Root), Error> {
         let mut health = self.placement.health(deadline).await?;
         let new = self.placement.new_drives(deadline).await?;
         let mut map = current_map(&self.map, &new);
         let lost = self.placement.lost_drives(deadline).await?;
-        let is_silent = |node: NodeId| !matches!(nodes.get(&node), Some(Heard::Said(..)));
+        let is_silent = |node: NodeId| !matches!(nodes.get(&node), Some(ReportAnswer::Said(..)));
         let is_given_up = |node: &protocol::Node| is_silent(node.id) && node.drives.iter().all(|drive| lost.contains(&drive.id));
         map.nodes.retain(|node| !is_given_up(node));
         let groups = self.placement.groups(deadline).await?;
@@ -135,7 +135,7 @@ impl View {
             }
         }
         let rebuilding = self.placement.all_works(deadline).await?.len();
-        let present = Present::new(&map, nodes, &health, &lost);
+        let present = Availability::new(&map, nodes, &health, &lost);
         let mut root = Root {
             health,
             leaving,
@@ -154,7 +154,7 @@ impl View {
     }
 
     /// Whether all could be counted in time.
-    async fn count_volumes(&self, present: &Present, root: &mut Root, deadline: Instant) -> Result<bool, Error> {
+    async fn count_volumes(&self, present: &Availability, root: &mut Root, deadline: Instant) -> Result<bool, Error> {
         let waits = self.placement.waits(deadline).await?;
         let mut after = VolumeId(0);
         loop {
@@ -179,10 +179,10 @@ impl View {
     }
 
     /// What the partitions say, and those that say nothing.
-    async fn deleted(&self, deadline: Instant) -> (Option<Deleted>, Vec<GroupId>) {
+    async fn deleted(&self, deadline: Instant) -> (Option<PendingGarbage>, Vec<GroupId>) {
         let walks = metadata::Walks::new(self.groups.clone());
         let queued = self.partitions.iter().map(|partition| walks.garbage(*partition, None, DELETED_MAX, deadline));
-        let (mut deleted, mut silent) = (Deleted::default(), Vec::new());
+        let (mut deleted, mut silent) = (PendingGarbage::default(), Vec::new());
         for (partition, queued) in self.partitions.iter().zip(futures::future::join_all(queued).await) {
             let Ok(queued) = queued else {
                 silent.push(*partition);
@@ -195,12 +195,12 @@ impl View {
     }
 }
 
-impl Present {
-    fn new(map: &ClusterMap, nodes: &BTreeMap<NodeId, Heard>, health: &Health, lost: &[DriveId]) -> Present {
-        let mut present = Present::default();
+impl Availability {
+    fn new(map: &ClusterMap, nodes: &BTreeMap<NodeId, ReportAnswer>, health: &Health, lost: &[DriveId]) -> Availability {
+        let mut present = Availability::default();
         for node in &map.nodes {
             match nodes.get(&node.id) {
-                Some(Heard::Said(report, _)) => {
+                Some(ReportAnswer::Said(report, _)) => {
                     let open =
                         report.drives.iter().filter(|drive| drive.closed.is_none() || runtime::planted("closed-drive-counts-as-there"));
                     present.drives.extend(open.clone().map(|drive| DriveId(drive.drive)));
@@ -209,11 +209,11 @@ impl Present {
                     present.stopped.extend(report.stopped_replicas.iter().map(StoppedReplica::id));
                 }
                 // What the root's leader was told has to do.
-                Some(Heard::Older) => {
+                Some(ReportAnswer::Older) => {
                     let is_away = |drive: DriveId| lost.contains(&drive) || health.closed_drives.iter().any(|(closed, _)| *closed == drive);
                     present.drives.extend(node.drives.iter().map(|drive| drive.id).filter(|drive| !is_away(*drive)));
                 }
-                Some(Heard::Silent(_)) | None => {}
+                Some(ReportAnswer::Silent(_)) | None => {}
             }
         }
         present
@@ -236,8 +236,8 @@ impl Overview {
     /// The nodes that told how they are, and how far their clocks are ahead, in milliseconds.
     fn reports(&self) -> impl Iterator<Item = (NodeId, &Report, i64)> {
         self.nodes.iter().filter_map(|(node, heard)| match heard {
-            Heard::Said(report, ahead) => Some((*node, &**report, *ahead)),
-            Heard::Older | Heard::Silent(_) => None,
+            ReportAnswer::Said(report, ahead) => Some((*node, &**report, *ahead)),
+            ReportAnswer::Older | ReportAnswer::Silent(_) => None,
         })
     }
 
@@ -254,7 +254,7 @@ impl Overview {
 
     /// Nodes that do not answer here, or that the root's leader does not hear.
     fn away(&self) -> BTreeSet<NodeId> {
-        let silent = self.nodes.iter().filter(|(_, heard)| matches!(heard, Heard::Silent(_))).map(|(node, _)| *node);
+        let silent = self.nodes.iter().filter(|(_, heard)| matches!(heard, ReportAnswer::Silent(_))).map(|(node, _)| *node);
         let suspected = self.root.iter().flat_map(|root| root.health.suspected_nodes.iter().copied());
         // Of one that is given up, all drives were declared lost.
         silent.chain(suspected).filter(|node| self.map.node(*node).is_some()).collect()
@@ -281,7 +281,7 @@ impl Overview {
 
 impl Root {
     /// A voter is there if it runs: that its drive is open says nothing of it.
-    fn add_group(&mut self, group: GroupId, voters: &[ReplicaPlace], present: &Present) {
+    fn add_group(&mut self, group: GroupId, voters: &[ReplicaPlace], present: &Availability) {
         let has_log = |drive: &DriveId| present.drives.contains(drive) && !present.without_replicas.contains(drive);
         let (stopped, there): (Vec<&ReplicaPlace>, Vec<&ReplicaPlace>) =
             voters.iter().filter(|voter| has_log(&voter.drive)).partition(|voter| present.stopped.contains(&(group, voter.replica)));

@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 /// What an operator asks for.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Wish {
+pub struct RecoveryRequest {
     /// The replica to go on from; the best one if it is not said.
     pub from: Option<ReplicaId>,
     /// Voters that will never come back with what they held.
@@ -65,7 +65,7 @@ fn ids(absent: &[ReplicaPlace]) -> String {
 
 /// Judge what is wished for a group of which `survey` is all that is left. `at_s` is when, in seconds since 1970; `random` tells this
 /// decision from every other one.
-pub fn plan(survey: &Survey, wish: &Wish, at_s: u64, random: u64) -> Result<Plan, Refusal> {
+pub fn plan(survey: &Survey, wish: &RecoveryRequest, at_s: u64, random: u64) -> Result<Plan, Refusal> {
     let newest = survey.members().ok_or(if survey.remains.is_empty() { Refusal::Nothing } else { Refusal::Hopeless })?;
     if survey.has_quorum(&wish.lost) {
         return Err(Refusal::Quorum);
@@ -136,19 +136,19 @@ impl fmt::Display for Plan {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::survey::Remains;
+    use crate::survey::SurveyedReplica;
     use crate::survey::tests::{members, remains};
     use protocol::GroupId;
 
-    fn survey(remains: Vec<Remains>) -> Survey {
+    fn survey(remains: Vec<SurveyedReplica>) -> Survey {
         Survey { group: GroupId(2), remains }
     }
 
-    fn wish(from: Option<u64>, lost: &[u64]) -> Wish {
-        Wish { from: from.map(ReplicaId), lost: lost.iter().copied().map(ReplicaId).collect() }
+    fn wish(from: Option<u64>, lost: &[u64]) -> RecoveryRequest {
+        RecoveryRequest { from: from.map(ReplicaId), lost: lost.iter().copied().map(ReplicaId).collect() }
     }
 
-    fn judged(survey: &Survey, wish: &Wish) -> Result<Plan, Refusal> {
+    fn judged(survey: &Survey, wish: &RecoveryRequest) -> Result<Plan, Refusal> {
         plan(survey, wish, 1_700_000_000, 7)
     }
 
@@ -194,7 +194,8 @@ mod tests {
         joint.outgoing = joint.voters.clone();
         (joint.voters[2].replica, joint.last, joint.version) = (ReplicaId(4), ReplicaId(4), 7);
         let left = consensus::Members { outgoing: Vec::new(), version: 8, ..joint.clone() };
-        let of = |id| Remains { configurations: vec![(5, joint.clone()), (12, left.clone())], ..remains(id, (12, 3), 10, &[], Some(5)) };
+        let of =
+            |id| SurveyedReplica { configurations: vec![(5, joint.clone()), (12, left.clone())], ..remains(id, (12, 3), 10, &[], Some(5)) };
         let two = survey(vec![of(1), of(4)]);
         assert_eq!(judged(&two, &wish(None, &[2, 3])).unwrap_err(), Refusal::MayHeal, "who left the old one alone cannot say so");
         assert_eq!(judged(&two, &wish(Some(1), &[2, 3])).unwrap().refounding.from.replica, ReplicaId(1));
@@ -203,7 +204,7 @@ mod tests {
     #[test]
     fn the_best_is_taken_or_the_one_that_is_named_and_what_is_lost_is_said_of_that_one() {
         let damaged = remains(1, (12, 3), 10, &[8], Some(6));
-        let older = Remains { out: Some("it differs"), ..remains(2, (9, 3), 9, &[], Some(5)) };
+        let older = SurveyedReplica { out: Some("it differs"), ..remains(2, (9, 3), 9, &[], Some(5)) };
         let both = survey(vec![damaged, older]);
         let best = judged(&both, &wish(None, &[3])).unwrap();
         assert_eq!((best.refounding.from.replica, best.in_doubt), (ReplicaId(1), Some((8, 12))));
@@ -211,8 +212,10 @@ mod tests {
         assert_eq!((named.refounding.from.replica, named.in_doubt), (ReplicaId(2), Some((10, 12))));
         assert_eq!(judged(&both, &wish(Some(4), &[3])).unwrap_err(), Refusal::Unfit(ReplicaId(4)));
         // Two copies of a drive: the newer one.
-        let copies =
-            survey(vec![remains(1, (7, 3), 7, &[], Some(5)), Remains { drive: DriveId(9), ..remains(1, (12, 3), 10, &[], Some(5)) }]);
+        let copies = survey(vec![
+            remains(1, (7, 3), 7, &[], Some(5)),
+            SurveyedReplica { drive: DriveId(9), ..remains(1, (12, 3), 10, &[], Some(5)) },
+        ]);
         let newer = judged(&copies, &wish(Some(1), &[2, 3])).unwrap();
         assert_eq!((newer.refounding.from.drive, newer.refounding.whole_to), (DriveId(9), 12));
     }

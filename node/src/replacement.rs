@@ -3,9 +3,9 @@
 //! Always holds: nothing empty is formatted without that word, and no drive is replaced that serves. A new drive has an id of its own, so that the old one,
 //! wherever it turns up, never passes for it. Each step may be cut off and done again.
 
-use crate::drives::{Bays, OpenFolder, Slot, mark_replicas_created};
+use crate::drives::{DriveFolder, DriveTable, OpenFolder, mark_replicas_created};
 use crate::founding_note;
-use crate::report::{self, Heard};
+use crate::report::{self, ReportAnswer};
 use crate::text_notes::{REPLACES, read, replaced_by, write};
 use drive::{Found, REQUEST};
 use placement::{Bootstrap, NewDrive, current_map};
@@ -40,38 +40,38 @@ pub(crate) struct Request {
 }
 
 /// Why a folder did not become a new drive.
-enum Trouble {
+enum ReplacementFailure {
     /// The root group does not answer, or heard of the former drive a moment ago.
     Passing(String),
     Refused(String),
 }
 
 /// What replaces drives in a node that runs.
-pub(crate) struct Newcomers {
+pub(crate) struct DriveReplacer {
     pub node: NodeId,
     pub founding: Bootstrap,
     pub open: OpenFolder,
-    pub bays: Arc<Bays>,
+    pub drive_table: Arc<DriveTable>,
     pub placement: placement::Client,
     pub storage: Arc<storage::Server>,
     pub host: Arc<consensus::Host>,
     pub rpc: Rpc,
 }
 
-impl Newcomers {
+impl DriveReplacer {
     /// Take in new drives as they are asked for.
     pub async fn run(self) {
         loop {
             sleep(LOOK).await;
             self.say_what_is_left().await;
             let mut asked = Vec::new();
-            for place in self.bays.empty_places() {
+            for place in self.drive_table.empty_places() {
                 let Ok(disk) = (self.open)(place) else { continue };
                 if let Some(request) = request(place, &disk).await {
                     asked.push((disk, request));
                 }
             }
-            let taken = self.bays.drives();
+            let taken = self.drive_table.drives();
             for (place, disk, new) in replace(self.node, &self.founding, &self.placement, &taken, asked).await {
                 if let Err(error) = self.take_in(place, &disk, new).await {
                     tracing::error!(drive = disk.label(), error, "a new drive cannot be used yet: start this node again");
@@ -90,7 +90,7 @@ impl Newcomers {
             let marked = disk.clone();
             disk::run(disk, move || mark_replicas_created(&marked)).await.map_err(|error| error.to_string())?;
         }
-        self.bays.put(place, new, disk.clone(), without_replicas.is_err());
+        self.drive_table.put(place, new, disk.clone(), without_replicas.is_err());
         runtime::probe!("node: a new drive took the place of a lost one");
         tracing::warn!(drive = disk.label(), id = %new, "a new drive took the place of a lost one");
         without_replicas
@@ -98,7 +98,7 @@ impl Newcomers {
 
     /// On each new drive, as long as something of the drives before it is not whole elsewhere.
     async fn say_what_is_left(&self) {
-        for disk in self.bays.disks() {
+        for disk in self.drive_table.disks() {
             // One drive that hangs holds up no other.
             let _ = timeout(ANSWER_WAIT, self.say_what_is_left_of(&disk)).await;
         }
@@ -136,8 +136,8 @@ impl Newcomers {
         let heard = report::ask(&self.rpc, &nodes, now() + ANSWER_WAIT).await;
         let reports = || {
             heard.values().filter_map(|heard| match heard {
-                Heard::Said(report, _) => Some(report),
-                Heard::Older | Heard::Silent(_) => None,
+                ReportAnswer::Said(report, _) => Some(report),
+                ReportAnswer::Older | ReportAnswer::Silent(_) => None,
             })
         };
         if reports().any(|report| report.seeks_lost) {
@@ -177,13 +177,13 @@ pub(crate) async fn replace(
                 let (former, _) = missing.remove(at);
                 make(&disk, founding, placement, former, &known).await
             }
-            None => Err(Trouble::Refused(unclear(replaces, &missing))),
+            None => Err(ReplacementFailure::Refused(unclear(replaces, &missing))),
         };
         match outcome {
             Ok(new) => ready.push((place, disk, new)),
             // The word stands, and is taken again.
-            Err(Trouble::Passing(why)) => tracing::debug!(drive = disk.label(), why, "a folder does not become a new drive yet"),
-            Err(Trouble::Refused(why)) => {
+            Err(ReplacementFailure::Passing(why)) => tracing::debug!(drive = disk.label(), why, "a folder does not become a new drive yet"),
+            Err(ReplacementFailure::Refused(why)) => {
                 tracing::warn!(drive = disk.label(), why, "a folder does not become a new drive");
                 let told = disk.clone();
                 let _ = disk::run(&disk, move || write(&told, REQUEST, &format!("{REFUSED}{why}\n"))).await;
@@ -200,10 +200,10 @@ async fn make(
     placement: &placement::Client,
     former: DriveId,
     known: &[NewDrive],
-) -> Result<DriveId, Trouble> {
+) -> Result<DriveId, ReplacementFailure> {
     let new = placement.replace_drive(former, true, now() + ANSWER_WAIT).await.map_err(|error| match error {
-        placement::Error::Refused(_) => Trouble::Refused(error.to_string()),
-        error => Trouble::Passing(error.to_string()),
+        placement::Error::Refused(_) => ReplacementFailure::Refused(error.to_string()),
+        error => ReplacementFailure::Passing(error.to_string()),
     })?;
     let mut replaces = vec![former];
     while let Some(earlier) = known.iter().find(|known| Some(&known.drive.id) == replaces.last()) {
@@ -222,7 +222,7 @@ async fn make(
         drive::format(&formatted, cluster, id).map_err(|error| error.to_string())?;
         formatted.remove(REQUEST).map_err(|error| error.to_string())
     });
-    made.await.map(|()| id).map_err(Trouble::Refused)
+    made.await.map(|()| id).map_err(ReplacementFailure::Refused)
 }
 
 /// Drives that the node should have and has not, with their names.
@@ -273,7 +273,7 @@ fn parse(text: &str) -> Option<(u64, Option<DriveId>)> {
 }
 
 /// The drives that lie in these folders.
-pub(crate) async fn formatted(slots: &[Slot]) -> BTreeSet<DriveId> {
+pub(crate) async fn formatted(slots: &[DriveFolder]) -> BTreeSet<DriveId> {
     let mut found = BTreeSet::new();
     for disk in slots.iter().flatten() {
         let looked = disk.clone();
@@ -285,7 +285,7 @@ pub(crate) async fn formatted(slots: &[Slot]) -> BTreeSet<DriveId> {
 }
 
 /// Requests in all of these folders.
-pub(crate) async fn requests(slots: &[Slot]) -> Vec<(Arc<dyn Disk>, Request)> {
+pub(crate) async fn requests(slots: &[DriveFolder]) -> Vec<(Arc<dyn Disk>, Request)> {
     let mut found = Vec::new();
     for (place, disk) in slots.iter().enumerate() {
         if let Ok(disk) = disk {

@@ -3,7 +3,7 @@
 //! It travels as JSON, so that a field which only one of two programs knows harms neither. To make it nothing is waited for: it is what
 //! the node has at hand.
 
-use crate::drives::Bays;
+use crate::drives::DriveTable;
 use bytes::Bytes;
 use futures::StreamExt;
 use protocol::{DriveId, GroupId, NodeId, ReplicaId, SlotIndex, VolumeId};
@@ -121,7 +121,7 @@ pub struct DriveReport {
 
 /// What came of asking a node.
 #[derive(Clone, PartialEq, Debug)]
-pub enum Heard {
+pub enum ReportAnswer {
     /// And how far its clock is ahead of the one here, in milliseconds.
     Said(Box<Report>, i64),
     /// It runs a program that cannot say.
@@ -131,7 +131,7 @@ pub enum Heard {
 
 /// Makes the reports of a node that runs.
 pub struct Reporter {
-    bays: Arc<Bays>,
+    drive_table: Arc<DriveTable>,
     // Weak: a connection must not keep the node alive.
     host: Weak<consensus::Host>,
     storage: Weak<storage::Server>,
@@ -145,7 +145,7 @@ pub struct Reporter {
 
 impl Reporter {
     pub fn new(
-        bays: Arc<Bays>,
+        drive_table: Arc<DriveTable>,
         host: &Arc<consensus::Host>,
         storage: &Arc<storage::Server>,
         keeper: &Arc<repair::Keeper>,
@@ -153,7 +153,7 @@ impl Reporter {
         not_in_force: Vec<String>,
     ) -> Arc<Reporter> {
         let (host, storage, keeper) = (Arc::downgrade(host), Arc::downgrade(storage), Arc::downgrade(keeper));
-        Arc::new(Reporter { bays, host, storage, keeper, rounds, not_in_force, since: time::now(), rebuilt: Mutex::default() })
+        Arc::new(Reporter { drive_table, host, storage, keeper, rounds, not_in_force, since: time::now(), rebuilt: Mutex::default() })
     }
 
     /// Answer those who ask, and take the speed of what is rebuilt, until the task is dropped.
@@ -187,7 +187,7 @@ impl Reporter {
             clock_ms: time::wall_ms(),
             drives: self.drives(),
             damaged_slots: keeper.as_ref().map(|keeper| keeper.damaged()).unwrap_or_default(),
-            stopped_replicas: self.host.upgrade().map(|host| stopped(&host, &self.bays.drives())).unwrap_or_default(),
+            stopped_replicas: self.host.upgrade().map(|host| stopped(&host, &self.drive_table.drives())).unwrap_or_default(),
             rebuilt_bytes,
             rebuilt_bytes_per_s,
             given_back_bytes,
@@ -224,7 +224,7 @@ impl Reporter {
                 scrubbed,
             }
         };
-        self.bays.last_health(&host.failed_drives()).into_iter().map(report).collect()
+        self.drive_table.last_health(&host.failed_drives()).into_iter().map(report).collect()
     }
 
     fn note_speed(&self) {
@@ -266,7 +266,7 @@ fn stopped(host: &consensus::Host, open: &BTreeSet<DriveId>) -> Vec<StoppedRepli
 }
 
 /// Ask `nodes` how they are, until `until` at most.
-pub async fn ask(rpc: &Rpc, nodes: &[NodeId], until: Instant) -> BTreeMap<NodeId, Heard> {
+pub async fn ask(rpc: &Rpc, nodes: &[NodeId], until: Instant) -> BTreeMap<NodeId, ReportAnswer> {
     let ask = async |node: NodeId| {
         let asked = time::wall_ms();
         let until = until.min(time::now() + ATTEMPT);
@@ -277,12 +277,12 @@ pub async fn ask(rpc: &Rpc, nodes: &[NodeId], until: Instant) -> BTreeMap<NodeId
             Ok(received) => match serde_json::from_slice::<Report>(&received.meta) {
                 Ok(report) => {
                     let ahead = i64::try_from(i128::from(report.clock_ms) - i128::from(here)).unwrap_or(i64::MAX);
-                    Heard::Said(Box::new(report), ahead)
+                    ReportAnswer::Said(Box::new(report), ahead)
                 }
-                Err(_) => Heard::Older,
+                Err(_) => ReportAnswer::Older,
             },
-            Err(error) if error.to_string().contains("has no service") => Heard::Older,
-            Err(error) => Heard::Silent(error.to_string()),
+            Err(error) if error.to_string().contains("has no service") => ReportAnswer::Older,
+            Err(error) => ReportAnswer::Silent(error.to_string()),
         };
         (node, heard)
     };

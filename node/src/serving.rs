@@ -12,7 +12,7 @@ pub(crate) const WRITER_TRY: Duration = Duration::from_secs(10);
 
 /// S3 is served.
 #[derive(Clone)]
-pub(crate) struct Served {
+pub(crate) struct S3Endpoint {
     pub address: SocketAddr,
     memory: gateway::BodyMemory,
     pub reads: Arc<gateway::Reads>,
@@ -22,11 +22,11 @@ pub(crate) struct Served {
 }
 
 /// `None` until it is known whether S3 can be served.
-pub(crate) type Ready = watch::Receiver<Option<Result<Served, String>>>;
+pub(crate) type Readiness = watch::Receiver<Option<Result<S3Endpoint, String>>>;
 
 /// Bytes that a node holds for those who ask something of it, of rooms that are bounded. Nothing, when nobody does.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
-pub struct Held {
+pub struct HeldBytes {
     /// Bodies of objects, at the gateway.
     pub bodies: usize,
     /// Requests of other nodes and its own.
@@ -37,11 +37,11 @@ pub struct Held {
     pub inboxes: usize,
 }
 
-impl Held {
-    pub(crate) fn now(ready: &Ready, rpc: &Rpc, host: &consensus::Host, storage: &storage::Server) -> Held {
+impl HeldBytes {
+    pub(crate) fn now(ready: &Readiness, rpc: &Rpc, host: &consensus::Host, storage: &storage::Server) -> HeldBytes {
         let bodies = ready.borrow().iter().flatten().map(|served| served.memory.held_bytes()).sum();
         let inboxes = host.entries_held().queued;
-        Held { bodies, requests: rpc.held_bytes(), shards: storage.held_bytes(), inboxes }
+        HeldBytes { bodies, requests: rpc.held_bytes(), shards: storage.held_bytes(), inboxes }
     }
 }
 
@@ -53,7 +53,7 @@ pub(crate) async fn serve_s3(
     storage: storage::Client,
     secret_keys: gateway::secret_keys::SecretKeys,
     pace: Arc<storage::Pace>,
-    ready: watch::Sender<Option<Result<Served, String>>>,
+    ready: watch::Sender<Option<Result<S3Endpoint, String>>>,
 ) {
     let writer = loop {
         match placement.open_writer(time::now() + WRITER_TRY).await {
@@ -83,7 +83,7 @@ pub(crate) async fn serve_s3(
                 let kind = if changed { storage::Kind::Changed } else { storage::Kind::Asked };
                 pace.note(kind, time::now().checked_sub(took).unwrap_or_else(time::now));
             });
-            ready.send_replace(Some(Ok(Served {
+            ready.send_replace(Some(Ok(S3Endpoint {
                 address: gateway.address(),
                 memory: gateway.memory().clone(),
                 reads: gateway.reads().clone(),

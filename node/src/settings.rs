@@ -1,6 +1,6 @@
 //! Settings as they are proved: every value checked against every other before anything starts.
 
-use crate::config::{ClusterFile, MetricsAt};
+use crate::config::{ClusterFile, MetricsAddress};
 use crate::drives::OpenFolder;
 use consensus::StateMachine;
 use protocol::{ClusterId, ClusterMap, Drive, DriveId, DriveState, GroupId, Node, NodeId, Scheme};
@@ -31,7 +31,7 @@ pub const AUDIT_AFTER: Duration = Duration::from_secs(86_400);
 
 /// Whether the RPC port of a node listens.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Listens {
+pub enum ListenPolicy {
     /// To other nodes, without which it is none of a cluster: it does not start where it cannot.
     Always,
     /// To operators alone, as it is the only node: it serves without.
@@ -49,9 +49,9 @@ pub struct Settings {
     pub configured: Bootstrap,
     /// What of the file could not be understood, and counts for nothing. No cluster is founded with it.
     pub faults: Vec<Error>,
-    pub listens: Listens,
+    pub listens: ListenPolicy,
     pub gateway: GatewaySettings,
-    pub metrics: MetricsAt,
+    pub metrics: MetricsAddress,
     /// Limits of the metadata replicas; the same on every node.
     pub consensus: ConsensusSettings,
     /// How often lifecycles of buckets are carried out: [`LIFECYCLE_EVERY`], but where tests have no time.

@@ -1,6 +1,6 @@
 //! Figures about a running node, for status files and benches.
 
-use crate::drives::Refused;
+use crate::drives::RefusedDrive;
 use crate::node::Node;
 
 /// One JSON object: drives, replicas, and what the process has synced so far.
@@ -36,7 +36,7 @@ pub fn figures(node: &Node) -> String {
             })
         })
         .collect();
-    let named = |drives: &[Refused]| -> Vec<_> {
+    let named = |drives: &[RefusedDrive]| -> Vec<_> {
         drives.iter().map(|drive| serde_json::json!({ "label": drive.label, "reason": drive.reason })).collect()
     };
     serde_json::json!({

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 /// What one drive has of one replica.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Remains {
+pub struct SurveyedReplica {
     pub replica: ReplicaId,
     pub drive: DriveId,
     /// The drive as people know it.
@@ -36,7 +36,7 @@ pub struct Remains {
     pub configurations: Vec<(u64, Members)>,
 }
 
-impl Remains {
+impl SurveyedReplica {
     /// The last index up to which nothing is missing, if its state reaches the beginning of its log.
     pub fn whole_to(&self) -> Option<u64> {
         let (applied, ..) = self.state.as_ref().ok()?;
@@ -49,14 +49,14 @@ impl Remains {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Survey {
     pub group: GroupId,
-    pub remains: Vec<Remains>,
+    pub remains: Vec<SurveyedReplica>,
 }
 
 impl Survey {
     /// The replica that a recovery would go on from: whose last entry before which nothing is missing is the newest by Raft's
     /// order (term, then index).
-    pub fn best(&self) -> Option<&Remains> {
-        let rank = |one: &&Remains| one.whole_to().filter(|_| one.out.is_none()).map(|whole| (one.whole_term, whole));
+    pub fn best(&self) -> Option<&SurveyedReplica> {
+        let rank = |one: &&SurveyedReplica| one.whole_to().filter(|_| one.out.is_none()).map(|whole| (one.whole_term, whole));
         self.remains.iter().filter(|one| rank(one).is_some()).max_by_key(rank)
     }
 
@@ -76,7 +76,7 @@ impl Survey {
 
     /// Whether somebody who is here has all that the replica ever acknowledged.
     fn is_here(&self, place: &ReplicaPlace) -> bool {
-        let whole = |one: &Remains| one.out.is_none() && one.whole_to().is_some_and(|whole| whole >= one.last.0.max(one.commit));
+        let whole = |one: &SurveyedReplica| one.out.is_none() && one.whole_to().is_some_and(|whole| whole >= one.last.0.max(one.commit));
         self.remains.iter().any(|one| one.replica == place.replica && whole(one))
     }
 
@@ -101,7 +101,7 @@ impl Survey {
     /// Entries that some replica has, or knows to be committed, and the best survivor does not: acknowledged commands may be
     /// among them. What only drives that are not here have nobody can say.
     pub fn in_doubt(&self) -> Option<(u64, u64)> {
-        self.in_doubt_beyond(self.best().and_then(Remains::whole_to).unwrap_or(0))
+        self.in_doubt_beyond(self.best().and_then(SurveyedReplica::whole_to).unwrap_or(0))
     }
 
     /// The same of a survivor that is whole to `whole`.
@@ -131,8 +131,8 @@ impl Survey {
     }
 
     /// Of the copies of a replica the one from which most is left.
-    pub(crate) fn find(&self, replica: ReplicaId) -> Option<&Remains> {
-        let rank = |one: &&Remains| one.whole_to().map(|whole| (one.whole_term, whole));
+    pub(crate) fn find(&self, replica: ReplicaId) -> Option<&SurveyedReplica> {
+        let rank = |one: &&SurveyedReplica| one.whole_to().map(|whole| (one.whole_term, whole));
         self.remains.iter().filter(|one| one.replica == replica && rank(one).is_some()).max_by_key(rank)
     }
 }
@@ -185,7 +185,7 @@ impl fmt::Display for Survey {
 
 /// Look at all groups of which `drives` hold something. A drive whose log cannot be read is told of in the second result.
 pub fn survey(drives: &[(DriveId, Arc<dyn Disk>)]) -> (Vec<Survey>, Vec<String>) {
-    let mut groups: BTreeMap<GroupId, Vec<Remains>> = BTreeMap::new();
+    let mut groups: BTreeMap<GroupId, Vec<SurveyedReplica>> = BTreeMap::new();
     let mut unreadable = Vec::new();
     for (drive, disk) in drives {
         let mut view = LogView::default();
@@ -210,7 +210,7 @@ pub fn survey(drives: &[(DriveId, Arc<dyn Disk>)]) -> (Vec<Survey>, Vec<String>)
     (groups.into_iter().map(|(group, remains)| Survey { group, remains }).collect(), unreadable)
 }
 
-fn remains(drive: DriveId, disk: &Arc<dyn Disk>, group: GroupId, replica: ReplicaId, log: &ReplicaLog) -> Remains {
+fn remains(drive: DriveId, disk: &Arc<dyn Disk>, group: GroupId, replica: ReplicaId, log: &ReplicaLog) -> SurveyedReplica {
     let state = match read_checkpoint(disk.as_ref(), drive, group, replica) {
         Ok(Some(state)) => Ok(state),
         Ok(None) => Err("it has no manifest".to_owned()),
@@ -230,7 +230,7 @@ fn remains(drive: DriveId, disk: &Arc<dyn Disk>, group: GroupId, replica: Replic
     let state = state.map(|state| (state.applied, state.rows, state.state_hash));
     let label = disk.label().to_owned();
     let mut remains =
-        Remains { replica, drive, label, term, vote, commit, start, last, missing, whole_term: 0, out, state, configurations };
+        SurveyedReplica { replica, drive, label, term, vote, commit, start, last, missing, whole_term: 0, out, state, configurations };
     let whole = remains.whole_to().unwrap_or(0);
     remains.whole_term = if whole == last.0 { last.1 } else { log.entries.get(&whole).map_or(of_state.1, |entry| entry.term) };
     remains
@@ -256,8 +256,8 @@ pub(crate) mod tests {
     use consensus::GroupSpec;
     use protocol::NodeId;
 
-    pub fn remains(replica: u64, last: (u64, u64), commit: u64, missing: &[u64], state: Option<u64>) -> Remains {
-        Remains {
+    pub fn remains(replica: u64, last: (u64, u64), commit: u64, missing: &[u64], state: Option<u64>) -> SurveyedReplica {
+        SurveyedReplica {
             replica: ReplicaId(replica),
             drive: DriveId(replica),
             label: format!("/data/{replica}"),
@@ -282,7 +282,7 @@ pub(crate) mod tests {
     #[test]
     fn what_the_absent_may_have_acknowledged_among_themselves_is_unknown() {
         let whole = |id| remains(id, (12, 3), 10, &[], Some(5));
-        let survey = |remains: Vec<Remains>| Survey { group: GroupId(2), remains };
+        let survey = |remains: Vec<SurveyedReplica>| Survey { group: GroupId(2), remains };
         let one = survey(vec![whole(1)]);
         assert_eq!(one.absent().iter().map(|place| place.replica.0).collect::<Vec<_>>(), [2, 3]);
         assert!(one.is_blind() && one.to_string().contains("UNKNOWN"), "two of three commit without the third");
@@ -295,7 +295,7 @@ pub(crate) mod tests {
         joint.outgoing = joint.voters.clone();
         joint.voters[0].replica = ReplicaId(4);
         joint.version = 7;
-        let joint = survey(vec![whole(1), Remains { configurations: vec![(6, joint)], ..whole(2) }]);
+        let joint = survey(vec![whole(1), SurveyedReplica { configurations: vec![(6, joint)], ..whole(2) }]);
         assert_eq!(joint.absent().iter().map(|place| place.replica.0).collect::<Vec<_>>(), [3, 4]);
         assert!(!joint.is_blind(), "of those before, two are here");
     }
@@ -312,7 +312,7 @@ pub(crate) mod tests {
         let told = survey.to_string();
         assert!(told.contains("IN DOUBT: entries 12 to 20") && told.contains("1 entries LOST, the first is 8"), "{told}");
         let alone = Survey { group: GroupId(2), remains: vec![damaged] };
-        assert_eq!(alone.best().and_then(Remains::whole_to), Some(7));
+        assert_eq!(alone.best().and_then(SurveyedReplica::whole_to), Some(7));
         assert_eq!(alone.in_doubt(), Some((8, 12)));
     }
 
@@ -323,7 +323,7 @@ pub(crate) mod tests {
         after.voters[2].replica = ReplicaId(4);
         after.version = 7;
         let whole = |id, commit| remains(id, (12, 3), commit, &[], Some(5));
-        let changed = |commit| Remains { configurations: vec![(5, before.clone()), (9, after.clone())], ..whole(1, commit) };
+        let changed = |commit| SurveyedReplica { configurations: vec![(5, before.clone()), (9, after.clone())], ..whole(1, commit) };
         let survey = |commit| Survey { group: GroupId(2), remains: vec![changed(commit), whole(3, commit)] };
         assert!(survey(10).is_blind(), "2 and 4 commit without 1, and 3 left");
         assert!(survey(6).is_blind(), "whether 3 left is not known");
@@ -333,7 +333,7 @@ pub(crate) mod tests {
 
     #[test]
     fn who_must_not_run_is_not_best_and_an_old_replica_is_not_better_for_being_whole() {
-        let diverged = Remains { out: Some("it differs"), ..remains(1, (20, 4), 10, &[], Some(9)) };
+        let diverged = SurveyedReplica { out: Some("it differs"), ..remains(1, (20, 4), 10, &[], Some(9)) };
         let late = remains(2, (901, 3), 900, &[901], Some(6));
         let old = remains(3, (100, 2), 100, &[], Some(50));
         let survey = Survey { group: GroupId(2), remains: vec![diverged, late, old] };

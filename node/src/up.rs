@@ -1,10 +1,10 @@
 //! `keepstone up`: one process with every role on six drive folders of one machine.
 
 use crate::files;
-use ::node::config::{Credentials, MetricsAt};
-use ::node::drives::{self, OpenFolder, Refused, Slot};
+use ::node::config::{Credentials, MetricsAddress};
+use ::node::drives::{self, DriveFolder, OpenFolder, RefusedDrive};
 use ::node::node::{self, Node};
-use ::node::settings::{self, Listens, Settings};
+use ::node::settings::{self, ListenPolicy, Settings};
 use clap::Args;
 use protocol::{ClusterId, ClusterMap, Drive, DriveId, DriveState, GroupId, NodeId, Scheme};
 use runtime::rpc::Secret;
@@ -53,7 +53,7 @@ pub struct Up {
     pub connections_max: usize,
     /// Address of the metrics for Prometheus, or `off`. Default: 127.0.0.1:9180, unless another process has it
     #[arg(long, value_name = "ADDRESS:PORT", value_parser = ::node::config::metrics_at)]
-    pub metrics: Option<MetricsAt>,
+    pub metrics: Option<MetricsAddress>,
     /// Write figures about this process to FILE as JSON every second
     #[arg(long, value_name = "FILE")]
     pub status_file: Option<PathBuf>,
@@ -125,7 +125,7 @@ fn leave_address(data: &Path, address: SocketAddr) -> Result<(), files::Error> {
 }
 
 /// A started one-machine cluster.
-pub struct Running {
+pub struct RunningCluster {
     pub node: Node,
     /// For people: endpoint, keys, protection, snippets.
     pub banner: String,
@@ -133,7 +133,7 @@ pub struct Running {
 
 impl Up {
     /// Start everything and wait until S3 is served.
-    pub async fn start(self) -> Result<Running, Error> {
+    pub async fn start(self) -> Result<RunningCluster, Error> {
         files::create_folder(&self.data)?;
         let identity = self.identity()?;
         let credentials = self.credentials()?;
@@ -158,7 +158,7 @@ impl Up {
             configured: bootstrap.clone(),
             faults: Vec::new(),
             // To `keepstone status`.
-            listens: Listens::IfPossible,
+            listens: ListenPolicy::IfPossible,
             gateway,
             metrics: self.metrics.unwrap_or_default(),
             consensus: Default::default(),
@@ -185,7 +185,7 @@ impl Up {
             false => credentials,
         };
         let banner = banner(&self.data, endpoint, &shown, &bootstrap, &node);
-        Ok(Running { node, banner })
+        Ok(RunningCluster { node, banner })
     }
 
     /// Read or make the cluster's identity.
@@ -267,7 +267,7 @@ pub fn gateway_settings(
 }
 
 /// Open each folder as a drive; one that cannot be opened stands in the list with its reason.
-pub fn open_folders(node: NodeId, paths: &[PathBuf]) -> Vec<Slot> {
+pub fn open_folders(node: NodeId, paths: &[PathBuf]) -> Vec<DriveFolder> {
     let open = folders(node, paths);
     (0..paths.len()).map(|place| open(place)).collect()
 }
@@ -278,7 +278,8 @@ pub fn folders(node: NodeId, paths: &[PathBuf]) -> OpenFolder {
     Arc::new(move |place| {
         let (path, drive) = (&paths[place], drives::ids(node).nth(place).expect("a node has few drives"));
         let label = path.display().to_string();
-        let refuse = |reason: String| Refused { drive, reason: drives::without_label(&label, &reason).to_string(), label: label.clone() };
+        let refuse =
+            |reason: String| RefusedDrive { drive, reason: drives::without_label(&label, &reason).to_string(), label: label.clone() };
         if !files::exists(path) {
             return Err(refuse("the folder is missing; bring it back, or mount its disk, and start again".to_string()));
         }
@@ -286,7 +287,7 @@ pub fn folders(node: NodeId, paths: &[PathBuf]) -> OpenFolder {
     })
 }
 
-fn open(paths: &[PathBuf]) -> Vec<Slot> {
+fn open(paths: &[PathBuf]) -> Vec<DriveFolder> {
     open_folders(THIS, paths)
 }
 

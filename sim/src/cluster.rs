@@ -4,7 +4,7 @@ use crate::next;
 use crate::plan::{Knobs, Place, Plan, Shape};
 use jepsen_like::s3::{Client, Credentials};
 use node::config::{ClusterFile, ClusterNode};
-use node::drives::{self, OpenFolder, Refused, Slot};
+use node::drives::{self, DriveFolder, OpenFolder, RefusedDrive};
 use node::operator::Operator;
 use node::{Node, settings};
 use protocol::{DriveId, NodeId};
@@ -91,7 +91,7 @@ impl Cluster {
             for drive in &drives {
                 drive.set_habits(plan.knobs.drives, stream_for(plan.seed, &format!("habits of {}", drive.label()), 0, 0));
             }
-            let slots: Vec<Slot> = drives.iter().map(|drive| Ok(drive.mount())).collect();
+            let slots: Vec<DriveFolder> = drives.iter().map(|drive| Ok(drive.mount())).collect();
             drives::bootstrap(bootstrap.map.cluster, node.id, &slots).expect("new drives are empty");
             drop(slots);
             let seat: Arc<Mutex<Seat>> = Arc::default();
@@ -101,9 +101,9 @@ impl Cluster {
                 secret: cluster_secret(),
                 configured: bootstrap.clone(),
                 faults: Vec::new(),
-                listens: settings::Listens::Always,
+                listens: settings::ListenPolicy::Always,
                 gateway: gateway_settings(address(index, S3_PORT), &plan.knobs),
-                metrics: node::config::MetricsAt::Address(address(index, METRICS_PORT)),
+                metrics: node::config::MetricsAddress::Address(address(index, METRICS_PORT)),
                 consensus: consensus_settings(&plan.knobs),
                 lifecycle_every: plan.knobs.day_ms.map_or(settings::LIFECYCLE_EVERY, |day_ms| Duration::from_millis(day_ms / WALKS_A_DAY)),
                 rebuild_after: Duration::from_millis(plan.knobs.rebuild_after_ms),
@@ -208,7 +208,7 @@ async fn live(mut settings: settings::Settings, drives: Vec<SimDrive>, seat: Arc
         let Some((_, disk)) = mounted.get(drive).cloned() else { return };
         return disk::run(&disk, move || work(&mounted, &settings.consensus)).await;
     }
-    let slots: Vec<Slot> = {
+    let slots: Vec<DriveFolder> = {
         let mut seat = lock(&seat);
         seat.stop = stop.clone();
         if seat.upgraded {
@@ -218,7 +218,7 @@ async fn live(mut settings: settings::Settings, drives: Vec<SimDrive>, seat: Arc
             Some(other) => Ok(other.mount_again()),
             None => Ok(drive.mount()),
         };
-        let mut slots: Vec<Slot> = drives.iter().enumerate().map(mount).collect();
+        let mut slots: Vec<DriveFolder> = drives.iter().enumerate().map(mount).collect();
         if let Some(edited) = &seat.edited {
             settings.configured = edited.configured.clone();
             if edited.drives_reversed {
@@ -228,7 +228,7 @@ async fn live(mut settings: settings::Settings, drives: Vec<SimDrive>, seat: Arc
         seat.reversed = seat.edited.as_ref().is_some_and(|edited| edited.drives_reversed);
         slots
     };
-    let note = |refused: &[Refused]| {
+    let note = |refused: &[RefusedDrive]| {
         let ordinal = |drive: DriveId| drives::ids(id).take(drives.len()).position(|id| id == drive);
         // Power that fails while the node starts takes its drives first: that life refuses nobody.
         let dark = |reason: &str| reason.contains("power was lost") || reason.contains("its process has ended");

@@ -5,7 +5,7 @@
 use crate::violation::Violation;
 use jepsen_like::s3::{Client, Credentials, Request};
 use node::inspect::IDENTITY_AGE_MAX;
-use node::operator::{Issued, Operator};
+use node::operator::{IssuedKeys, Operator};
 use runtime::side;
 use runtime::time::{self, Instant};
 use std::collections::BTreeMap;
@@ -48,7 +48,7 @@ pub struct Book {
 
 impl Book {
     /// Note a new secret key. Whether its identity is enabled follows from what was asked for, not from the reply.
-    fn issue(&self, issued: &Issued, enabled: bool) -> usize {
+    fn issue(&self, issued: &IssuedKeys, enabled: bool) -> usize {
         let credentials = Credentials::new(&*issued.identity.access_key, &*issued.secret_key);
         let mut keys = self.keys();
         keys.push((credentials, if enabled { good() } else { ended() }));

@@ -1,7 +1,7 @@
 //! Nodes tell each other how they stand with the founding (service 4), and a node asks until it knows.
 
 use super::{Step, step};
-use crate::drives::{Mounted, Refused};
+use crate::drives::{MountedDrive, RefusedDrive};
 use crate::founding_note;
 use bytes::Bytes;
 use placement::Bootstrap;
@@ -16,7 +16,7 @@ use std::time::Duration;
 
 /// Number of this service among those of a node.
 pub const SERVICE: u8 = 4;
-/// How do you stand? Answered with a [`Standing`].
+/// How do you stand? Answered with a [`FoundingState`].
 const STANDING: Method = Method(0x0401);
 /// The longest wait for one node's answer.
 const ATTEMPT: Duration = Duration::from_secs(2);
@@ -28,7 +28,7 @@ const LOG_EVERY: Duration = Duration::from_secs(5);
 
 /// How a node stands with the founding.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub enum Standing {
+pub enum FoundingState {
     /// Its drives hold nothing; this is what its file says.
     New(Bootstrap),
     /// It has noted the founding, perhaps not on all of its drives, and has run no replica.
@@ -41,31 +41,31 @@ pub enum Standing {
     Unsure(Bootstrap),
 }
 
-impl Standing {
+impl FoundingState {
     /// The founding that it is about.
     pub fn founding(&self) -> &Bootstrap {
         match self {
-            Standing::New(founding) | Standing::Noting(founding) | Standing::Noted(founding) => founding,
-            Standing::Founded(founding) | Standing::Unsure(founding) => founding,
+            FoundingState::New(founding) | FoundingState::Noting(founding) | FoundingState::Noted(founding) => founding,
+            FoundingState::Founded(founding) | FoundingState::Unsure(founding) => founding,
         }
     }
 }
 
 /// What came of asking a node.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Heard {
-    Said(Standing),
+pub enum FoundingAnswer {
+    Said(FoundingState),
     Silent(String),
 }
 
 /// Ask `nodes` how they stand. A node of a release that cannot say it is asked for nothing more: see [`settle`].
-pub async fn ask(rpc: &Rpc, nodes: &[NodeId], until: Instant) -> BTreeMap<NodeId, Heard> {
+pub async fn ask(rpc: &Rpc, nodes: &[NodeId], until: Instant) -> BTreeMap<NodeId, FoundingAnswer> {
     let ask = async |node: NodeId| {
         let until = until.min(time::now() + ATTEMPT);
         let received = rpc.call(node, Class::Control, STANDING, 0, Bytes::new(), Vec::new(), until).await;
         let said = received.map_err(|error| error.to_string());
-        let said = said.and_then(|received| wire::decode::<Standing>(&received.meta).map_err(|error| error.to_string()));
-        (node, said.map_or_else(Heard::Silent, Heard::Said))
+        let said = said.and_then(|received| wire::decode::<FoundingState>(&received.meta).map_err(|error| error.to_string()));
+        (node, said.map_or_else(FoundingAnswer::Silent, FoundingAnswer::Said))
     };
     futures::future::join_all(nodes.iter().map(|node| ask(*node))).await.into_iter().collect()
 }
@@ -73,7 +73,12 @@ pub async fn ask(rpc: &Rpc, nodes: &[NodeId], until: Instant) -> BTreeMap<NodeId
 /// Answer those who ask, and ask the others, until this node may run: the founding, which its `drives` have noted by then, and whether each of
 /// them may make its first replicas. `standing` is how this node stands at its start; `refused` are drives that cannot be used. The error says why
 /// the node cannot take part, and what to do.
-pub async fn settle(rpc: &Rpc, standing: Standing, drives: &mut [Mounted], refused: &[Refused]) -> Result<Bootstrap, String> {
+pub async fn settle(
+    rpc: &Rpc,
+    standing: FoundingState,
+    drives: &mut [MountedDrive],
+    refused: &[RefusedDrive],
+) -> Result<Bootstrap, String> {
     let told = Arc::new(Mutex::new(standing));
     let answers = told.clone();
     let serve = move |_: Request| {
@@ -87,7 +92,7 @@ pub async fn settle(rpc: &Rpc, standing: Standing, drives: &mut [Mounted], refus
     let (mut pause, mut logged) = (PAUSE, time::now());
     loop {
         let own = told.lock().expect("nothing panics under this lock").clone();
-        if let Standing::Founded(founding) = own {
+        if let FoundingState::Founded(founding) = own {
             for drive in drives.iter_mut() {
                 // Noted while no replica ran anywhere: it has had none. Without a note the drive may have lost some.
                 drive.first_start = drive.founding.is_some() && !drive.has_had_replicas;
@@ -98,28 +103,30 @@ pub async fn settle(rpc: &Rpc, standing: Standing, drives: &mut [Mounted], refus
         let others: Vec<NodeId> = own.founding().map.nodes.iter().map(|node| node.id).filter(|node| *node != rpc.node()).collect();
         let mut heard = ask(rpc, &others, time::now() + ATTEMPT).await;
         if let Some(founding) = by_root_group(rpc, own.founding(), &heard).await {
-            heard.insert(rpc.node(), Heard::Said(Standing::Founded(founding)));
+            heard.insert(rpc.node(), FoundingAnswer::Said(FoundingState::Founded(founding)));
         }
         let next = match (step(rpc.node(), &own, &heard), &own) {
-            (Step::Note(founding), Standing::New(_) | Standing::Noting(_)) => match absent(rpc.node(), &founding, drives, refused) {
-                None => Step::Note(founding),
-                // A drive without the note would never have its replicas.
-                Some(why) if matches!(own, Standing::New(_)) => Step::Refuse(why),
-                Some(why) => Step::Wait(why),
-            },
+            (Step::Note(founding), FoundingState::New(_) | FoundingState::Noting(_)) => {
+                match absent(rpc.node(), &founding, drives, refused) {
+                    None => Step::Note(founding),
+                    // A drive without the note would never have its replicas.
+                    Some(why) if matches!(own, FoundingState::New(_)) => Step::Refuse(why),
+                    Some(why) => Step::Wait(why),
+                }
+            }
             (next, _) => next,
         };
         match next {
-            Step::Run => stand(Standing::Founded(own.founding().clone())),
+            Step::Run => stand(FoundingState::Founded(own.founding().clone())),
             Step::Refuse(why) => return Err(why),
-            Step::Note(founding) if matches!(own, Standing::Unsure(_)) => stand(Standing::Founded(founding)),
+            Step::Note(founding) if matches!(own, FoundingState::Unsure(_)) => stand(FoundingState::Founded(founding)),
             Step::Note(founding) => {
                 note_on(drives.iter_mut(), &founding).await;
                 if let Some(drive) = drives.iter().find(|drive| drive.founding.as_ref() != Some(&founding)) {
                     let label = drive.disk.label();
                     return Err(format!("{label} does not take the note of what the cluster is founded as: the log says why"));
                 }
-                stand(Standing::Noted(founding));
+                stand(FoundingState::Noted(founding));
                 pause = PAUSE;
             }
             Step::Wait(why) => {
@@ -135,7 +142,7 @@ pub async fn settle(rpc: &Rpc, standing: Standing, drives: &mut [Mounted], refus
 }
 
 /// A drive of `node` in a new cluster that is not there, and what to do.
-fn absent(node: NodeId, founding: &Bootstrap, drives: &[Mounted], refused: &[Refused]) -> Option<String> {
+fn absent(node: NodeId, founding: &Bootstrap, drives: &[MountedDrive], refused: &[RefusedDrive]) -> Option<String> {
     let listed = &founding.map.node(node)?.drives;
     let absent = listed.iter().find(|listed| drives.iter().all(|drive| drive.identity.drive != listed.id))?;
     let what = match refused.iter().find(|refused| refused.drive == absent.id) {
@@ -150,7 +157,7 @@ pub async fn permit(rpc: &Rpc, node: NodeId, file: &Bootstrap) -> Result<(), Str
     let others: Vec<NodeId> = file.map.nodes.iter().map(|node| node.id).filter(|other| *other != node).collect();
     let heard = ask(rpc, &others, time::now() + ATTEMPT).await;
     let by_nodes = heard.iter().find_map(|(other, heard)| match heard {
-        Heard::Said(Standing::Founded(founding)) => Some((format!("node {other} says"), founding.clone())),
+        FoundingAnswer::Said(FoundingState::Founded(founding)) => Some((format!("node {other} says"), founding.clone())),
         _ => None,
     });
     let founded = match by_nodes {
@@ -166,8 +173,8 @@ pub async fn permit(rpc: &Rpc, node: NodeId, file: &Bootstrap) -> Result<(), Str
 }
 
 /// What the root group itself has, where some node answers that cannot say how it stands: one of the release before this one.
-async fn by_root_group(rpc: &Rpc, file: &Bootstrap, heard: &BTreeMap<NodeId, Heard>) -> Option<Bootstrap> {
-    let older = |heard: &Heard| matches!(heard, Heard::Silent(reason) if reason.contains("has no service"));
+async fn by_root_group(rpc: &Rpc, file: &Bootstrap, heard: &BTreeMap<NodeId, FoundingAnswer>) -> Option<Bootstrap> {
+    let older = |heard: &FoundingAnswer| matches!(heard, FoundingAnswer::Silent(reason) if reason.contains("has no service"));
     if !heard.values().any(older) {
         return None;
     }
@@ -177,13 +184,13 @@ async fn by_root_group(rpc: &Rpc, file: &Bootstrap, heard: &BTreeMap<NodeId, Hea
 
 /// Mend notes that say otherwise than `founding`, which the root group has: a configuration that was edited before the cluster came from a
 /// release without notes may stand there.
-pub async fn correct(drives: &mut [Mounted], founding: &Bootstrap) {
+pub async fn correct(drives: &mut [MountedDrive], founding: &Bootstrap) {
     let wrong = drives.iter_mut().filter(|drive| drive.founding.as_ref().is_some_and(|noted| !noted.is_same_as(founding)));
     note_on(wrong, founding).await;
 }
 
 /// Write the note where it is missing. A drive that does not take it is said; the others have it.
-async fn note_on(drives: impl Iterator<Item = &mut Mounted>, founding: &Bootstrap) {
+async fn note_on(drives: impl Iterator<Item = &mut MountedDrive>, founding: &Bootstrap) {
     for drive in drives.filter(|drive| drive.founding.as_ref() != Some(founding)) {
         let (disk, note) = (drive.disk.clone(), founding.clone());
         match runtime::disk::run(&drive.disk, move || founding_note::keep(&disk, &note)).await {

@@ -24,8 +24,8 @@ fn founding(nodes: u64) -> Bootstrap {
     crate::settings::bootstrap(&file).unwrap()
 }
 
-fn heard(standings: &[Standing]) -> BTreeMap<NodeId, Heard> {
-    (2..).map(NodeId).zip(standings.iter().cloned().map(Heard::Said)).collect()
+fn heard(standings: &[FoundingState]) -> BTreeMap<NodeId, FoundingAnswer> {
+    (2..).map(NodeId).zip(standings.iter().cloned().map(FoundingAnswer::Said)).collect()
 }
 
 fn waits_for(step: Step, what: &str) {
@@ -39,61 +39,61 @@ fn refuses(step: Step, what: &str) {
 #[test]
 fn a_new_cluster_is_noted_by_all_before_any_node_runs() {
     let (six, node) = (founding(6), NodeId(1));
-    let (new, noted) = (Standing::New(six.clone()), Standing::Noted(six.clone()));
+    let (new, noted) = (FoundingState::New(six.clone()), FoundingState::Noted(six.clone()));
     let mut others = heard(&vec![new.clone(); 5]);
     assert_eq!(step(node, &new, &others), Step::Note(six.clone()));
     waits_for(step(node, &noted, &others), "node 2 has not noted");
-    waits_for(step(node, &noted, &heard(&[Standing::Noting(six.clone())])), "node 2 has not noted");
-    others.insert(NodeId(4), Heard::Silent("refused".into()));
+    waits_for(step(node, &noted, &heard(&[FoundingState::Noting(six.clone())])), "node 2 has not noted");
+    others.insert(NodeId(4), FoundingAnswer::Silent("refused".into()));
     waits_for(step(node, &new, &others), "node 4 does not answer");
     waits_for(step(node, &noted, &others), "node 4 does not answer");
     assert_eq!(step(node, &new, &heard(&[new.clone(), noted.clone()])), Step::Note(six.clone()));
-    assert_eq!(step(node, &Standing::Noting(six.clone()), &others), Step::Note(six.clone()), "a kill came between two drives");
+    assert_eq!(step(node, &FoundingState::Noting(six.clone()), &others), Step::Note(six.clone()), "a kill came between two drives");
     assert_eq!(step(node, &noted, &heard(&vec![noted.clone(); 5])), Step::Run);
-    assert_eq!(step(node, &noted, &heard(&[Standing::Founded(six), new])), Step::Run, "all had noted it when that one began");
+    assert_eq!(step(node, &noted, &heard(&[FoundingState::Founded(six), new])), Step::Run, "all had noted it when that one began");
 }
 
 #[test]
 fn nodes_with_different_files_found_nothing() {
-    let (new, other) = (Standing::New(founding(6)), Standing::New(founding(7)));
+    let (new, other) = (FoundingState::New(founding(6)), FoundingState::New(founding(7)));
     waits_for(step(NodeId(1), &new, &heard(&[new.clone(), other.clone()])), "node 3 has another file");
     let mut elsewhere = founding(6);
     elsewhere.map.nodes.reverse();
     elsewhere.map.nodes[0].address.set_port(9);
-    assert_eq!(step(NodeId(1), &new, &heard(&[Standing::New(elsewhere)])), Step::Note(founding(6)), "only reached in another way");
+    assert_eq!(step(NodeId(1), &new, &heard(&[FoundingState::New(elsewhere)])), Step::Note(founding(6)), "only reached in another way");
     // One that noted stays with it, and says how to go on.
-    waits_for(step(NodeId(1), &Standing::Noted(founding(6)), &heard(&[other])), "with the file that it was made from");
-    waits_for(step(NodeId(1), &new, &heard(&[Standing::Noting(founding(7))])), "has noted another founding");
+    waits_for(step(NodeId(1), &FoundingState::Noted(founding(6)), &heard(&[other])), "with the file that it was made from");
+    waits_for(step(NodeId(1), &new, &heard(&[FoundingState::Noting(founding(7))])), "has noted another founding");
 }
 
 #[test]
 fn a_node_runs_under_no_founding_but_its_own() {
-    let noted = Standing::Noted(founding(6));
-    refuses(step(NodeId(6), &noted, &heard(&[Standing::Founded(founding(3))])), "founded without node 6");
-    refuses(step(NodeId(2), &noted, &heard(&[Standing::Founded(founding(3))])), "founded otherwise");
+    let noted = FoundingState::Noted(founding(6));
+    refuses(step(NodeId(6), &noted, &heard(&[FoundingState::Founded(founding(3))])), "founded without node 6");
+    refuses(step(NodeId(2), &noted, &heard(&[FoundingState::Founded(founding(3))])), "founded otherwise");
 }
 
 #[test]
 fn empty_drives_in_a_running_cluster_make_nothing() {
-    let founded = heard(&[Standing::Founded(founding(6))]);
-    refuses(step(NodeId(1), &Standing::New(founding(6)), &founded), "drives here are empty");
-    refuses(step(NodeId(7), &Standing::New(founding(9)), &founded), "founded without node 7");
-    refuses(step(NodeId(7), &Standing::Unsure(founding(9)), &founded), "founded without node 7");
+    let founded = heard(&[FoundingState::Founded(founding(6))]);
+    refuses(step(NodeId(1), &FoundingState::New(founding(6)), &founded), "drives here are empty");
+    refuses(step(NodeId(7), &FoundingState::New(founding(9)), &founded), "founded without node 7");
+    refuses(step(NodeId(7), &FoundingState::Unsure(founding(9)), &founded), "founded without node 7");
 }
 
 #[test]
 fn drives_of_a_release_that_noted_nothing_take_over_what_others_know() {
     let (true_one, edited) = (founding(6), founding(7));
-    let unsure = Standing::Unsure(edited.clone());
-    assert_eq!(step(NodeId(1), &unsure, &heard(&[Standing::Founded(true_one.clone())])), Step::Note(true_one.clone()));
-    waits_for(step(NodeId(1), &unsure, &heard(&[Standing::Unsure(true_one.clone())])), "another file");
+    let unsure = FoundingState::Unsure(edited.clone());
+    assert_eq!(step(NodeId(1), &unsure, &heard(&[FoundingState::Founded(true_one.clone())])), Step::Note(true_one.clone()));
+    waits_for(step(NodeId(1), &unsure, &heard(&[FoundingState::Unsure(true_one.clone())])), "another file");
     assert_eq!(step(NodeId(1), &unsure, &heard(from_ref(&unsure))), Step::Note(edited.clone()), "nobody ever founded it");
     // Some nodes never started under that release: they note first.
-    let new = Standing::New(edited.clone());
+    let new = FoundingState::New(edited.clone());
     waits_for(step(NodeId(1), &unsure, &heard(from_ref(&new))), "has not noted");
     assert_eq!(step(NodeId(1), &new, &heard(from_ref(&unsure))), Step::Note(edited.clone()));
-    waits_for(step(NodeId(1), &Standing::Noted(edited.clone()), &heard(from_ref(&unsure))), "has not noted");
-    assert_eq!(step(NodeId(1), &unsure, &heard(&[Standing::Noted(edited.clone())])), Step::Note(edited));
+    waits_for(step(NodeId(1), &FoundingState::Noted(edited.clone()), &heard(from_ref(&unsure))), "has not noted");
+    assert_eq!(step(NodeId(1), &unsure, &heard(&[FoundingState::Noted(edited.clone())])), Step::Note(edited));
 }
 
 /// Four nodes that found a cluster, each step of which may be cut off by a kill, while files are edited and answers are old.
@@ -111,8 +111,8 @@ struct Machine {
     /// What its replicas ran under.
     ran: Option<Bootstrap>,
     /// How it stands while it is up.
-    standing: Option<Standing>,
-    heard: BTreeMap<NodeId, Heard>,
+    standing: Option<FoundingState>,
+    heard: BTreeMap<NodeId, FoundingAnswer>,
 }
 
 impl World {
@@ -130,9 +130,9 @@ impl World {
         let listed = file.map.node(NodeId(at as u64 + 1)).is_some();
         machine.heard.clear();
         machine.standing = match (noted, &machine.ran) {
-            (Some(noted), Some(_)) => Some(Standing::Founded(noted)),
-            (Some(noted), None) => Some(Standing::Noting(noted)),
-            (None, _) => listed.then_some(Standing::New(file)),
+            (Some(noted), Some(_)) => Some(FoundingState::Founded(noted)),
+            (Some(noted), None) => Some(FoundingState::Noting(noted)),
+            (None, _) => listed.then_some(FoundingState::New(file)),
         };
     }
 
@@ -143,7 +143,7 @@ impl World {
         let others = own.founding().map.nodes.iter().map(|node| node.id).filter(|node| *node != id(at));
         if let Some(next) = others.clone().find(|other| !self.nodes[at].heard.contains_key(other)) {
             let standing = self.nodes[next.0 as usize - 1].standing.clone();
-            let heard = standing.map_or_else(|| Heard::Silent("off".into()), Heard::Said);
+            let heard = standing.map_or_else(|| FoundingAnswer::Silent("off".into()), FoundingAnswer::Said);
             self.nodes[at].heard.insert(next, heard);
             return;
         }
@@ -157,14 +157,14 @@ impl World {
                     machine.standing = None;
                 } else {
                     machine.notes[1] = Some(founding.clone());
-                    machine.standing = Some(Standing::Noted(founding));
+                    machine.standing = Some(FoundingState::Noted(founding));
                 }
             }
             Step::Run => {
                 let founding = own.founding().clone();
                 // Killed before the first replica was noted, it is as if it had not run, though it may have voted.
                 machine.ran = (!cut).then(|| founding.clone());
-                machine.standing = (!cut).then(|| Standing::Founded(founding.clone()));
+                machine.standing = (!cut).then(|| FoundingState::Founded(founding.clone()));
                 let all_noted = founding.map.nodes.iter().all(|node| {
                     self.nodes[node.id.0 as usize - 1].notes.iter().all(|note| note.as_ref().is_some_and(|note| note.is_same_as(&founding)))
                 });

@@ -3,7 +3,7 @@
 use super::Source;
 use crate::overview::Labels;
 use crate::report::{DriveReport, Report};
-use crate::serving::Held;
+use crate::serving::HeldBytes;
 use prometheus_client::encoding::{EncodeMetric, MetricEncoder, NoLabelSet, prometheus_text};
 use prometheus_client::metrics::MetricType;
 use prometheus_client::registry::Registry;
@@ -92,7 +92,7 @@ impl Source {
         }
         page.counter("syncs", "Syncs of files and folders", runtime::disk::syncs());
         if let (Some(host), Some(storage)) = (self.host.upgrade(), self.storage.upgrade()) {
-            let Held { bodies, requests, shards, inboxes } = Held::now(&self.ready, &self.view.rpc, &host, &storage);
+            let HeldBytes { bodies, requests, shards, inboxes } = HeldBytes::now(&self.ready, &self.view.rpc, &host, &storage);
             let rooms = [("bodies", bodies), ("requests", requests), ("shards", shards), ("inboxes", inboxes)];
             let held = rooms.into_iter().map(|(room, bytes)| (vec![("room", room.to_owned())], bytes as f64)).collect();
             page.gauges("held_bytes", "Memory that is held for those who ask something, of rooms that are bounded", held);

@@ -9,23 +9,23 @@ use runtime::time::Instant;
 use std::fmt;
 
 /// An identity with the secret key of its present generation.
-pub struct Issued {
+pub struct IssuedKeys {
     pub identity: Identity,
     pub secret_key: String,
 }
 
-impl fmt::Debug for Issued {
+impl fmt::Debug for IssuedKeys {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Issued").field("identity", &self.identity).finish_non_exhaustive()
+        f.debug_struct("IssuedKeys").field("identity", &self.identity).finish_non_exhaustive()
     }
 }
 
 /// All identities, for people: a line each.
-pub struct Listing(pub Vec<Identity>);
+pub struct IdentityList(pub Vec<Identity>);
 
 impl Operator {
     /// A new identity that people call `name`.
-    pub async fn create_identity(&self, name: &str, deadline: Instant) -> Result<Issued, Error> {
+    pub async fn create_identity(&self, name: &str, deadline: Instant) -> Result<IssuedKeys, Error> {
         let (mut random, mut salt) = ([0; secret_keys::ACCESS_KEY_BYTES], [0; _]);
         runtime::entropy::fill(&mut random);
         runtime::entropy::fill(&mut salt);
@@ -34,7 +34,7 @@ impl Operator {
     }
 
     /// Another secret key for an identity; the former one is refused from then on.
-    pub async fn rotate_identity(&self, access_key: &str, deadline: Instant) -> Result<Issued, Error> {
+    pub async fn rotate_identity(&self, access_key: &str, deadline: Instant) -> Result<IssuedKeys, Error> {
         let mut salt = [0; _];
         runtime::entropy::fill(&mut salt);
         Ok(self.issued(self.placement.rotate_identity(access_key, salt, deadline).await?))
@@ -51,16 +51,16 @@ impl Operator {
     }
 
     /// All identities of the root group.
-    pub async fn identities(&self, deadline: Instant) -> Result<Listing, Error> {
-        self.placement.identities(deadline).await.map(Listing)
+    pub async fn identities(&self, deadline: Instant) -> Result<IdentityList, Error> {
+        self.placement.identities(deadline).await.map(IdentityList)
     }
 
-    fn issued(&self, identity: Identity) -> Issued {
-        Issued { secret_key: self.secret_keys.of(&identity), identity }
+    fn issued(&self, identity: Identity) -> IssuedKeys {
+        IssuedKeys { secret_key: self.secret_keys.of(&identity), identity }
     }
 }
 
-impl fmt::Display for Issued {
+impl fmt::Display for IssuedKeys {
     /// As files with credentials have it. The only place where a secret key is written.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "access_key = \"{}\"", self.identity.access_key)?;
@@ -68,7 +68,7 @@ impl fmt::Display for Issued {
     }
 }
 
-impl fmt::Display for Listing {
+impl fmt::Display for IdentityList {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for Identity { access_key, name, generation, enabled, created_ms, .. } in &self.0 {
             let state = if *enabled { "enabled" } else { "disabled" };
@@ -94,7 +94,7 @@ mod tests {
 
     #[test]
     fn a_listing_says_how_identities_stand_and_no_secret() {
-        let listing = Listing(vec![identity(1, true, 1_369_353_600_000), identity(2, false, 0), identity(4, true, 5)]);
+        let listing = IdentityList(vec![identity(1, true, 1_369_353_600_000), identity(2, false, 0), identity(4, true, 5)]);
         assert_eq!(
             listing.to_string(),
             "KSAEBAGBAFAYDQQCIK  enabled   made 2013-05-24T00:00:00Z  backup
@@ -106,7 +106,7 @@ KSAEBAGBAFAYDQQCIK  enabled   made 1970-01-01T00:00:00Z, rotated 3 times  backup
 
     #[test]
     fn a_secret_key_is_written_as_files_with_credentials_have_it_and_not_for_debugging() {
-        let issued = Issued { identity: identity(1, true, 5), secret_key: "SECRET".into() };
+        let issued = IssuedKeys { identity: identity(1, true, 5), secret_key: "SECRET".into() };
         assert_eq!(issued.to_string(), "access_key = \"KSAEBAGBAFAYDQQCIK\"\nsecret_key = \"SECRET\"\n");
         let parsed: crate::config::Credentials = crate::config::parse(std::path::Path::new("c"), &issued.to_string()).unwrap();
         assert_eq!(parsed.secret_key, "SECRET");

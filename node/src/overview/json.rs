@@ -1,7 +1,7 @@
 //! An overview for programs. Keys are never removed, nor is their meaning changed.
 
 use super::{Overview, Root, spares::Spares, trouble::is_full};
-use crate::report::{DriveReport, Heard};
+use crate::report::{DriveReport, ReportAnswer};
 use protocol::Node;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
@@ -52,13 +52,13 @@ impl Overview {
     fn node(&self, node: &Node, ahead_ms: Option<i64>) -> Value {
         let heard = self.nodes.get(&node.id);
         let report = match heard {
-            Some(Heard::Said(report, _)) => Some(report),
+            Some(ReportAnswer::Said(report, _)) => Some(report),
             _ => None,
         };
         json!({
             "node": node.id.0,
             "zone": node.zone,
-            "answers": !matches!(heard, Some(Heard::Silent(_)) | None),
+            "answers": !matches!(heard, Some(ReportAnswer::Silent(_)) | None),
             "version": report.map(|report| report.version.as_str()),
             "running_s": report.map(|report| report.running_s),
             "clock_ahead_ms": ahead_ms,

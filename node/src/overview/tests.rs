@@ -32,7 +32,7 @@ fn well(nodes: u64) -> Overview {
     };
     let heard = |node: &Node| {
         let report = Report { drives: node.drives.iter().map(|known| drive(known.id)).collect(), ..Report::default() };
-        (node.id, Heard::Said(Box::new(report), node.id.0 as i64 * 10))
+        (node.id, ReportAnswer::Said(Box::new(report), node.id.0 as i64 * 10))
     };
     let health = Health {
         suspected_nodes: Vec::new(),
@@ -57,7 +57,7 @@ fn well(nodes: u64) -> Overview {
     (0..5).for_each(|_| root.groups.add(3, 2, 3));
     (0..6).for_each(|_| root.volumes.add(6, 4, 6));
     let nodes = map.nodes.iter().map(heard).collect();
-    Overview { map, nodes, root: Ok(root), deleted: Some(Deleted::default()), silent: Vec::new(), not_in_force: BTreeMap::new() }
+    Overview { map, nodes, root: Ok(root), deleted: Some(PendingGarbage::default()), silent: Vec::new(), not_in_force: BTreeMap::new() }
 }
 
 fn root(overview: &mut Overview) -> &mut Root {
@@ -84,7 +84,7 @@ clocks: within 0.1 s
 #[test]
 fn what_is_not_well_is_named_with_what_to_do_and_how_long_it_takes() {
     let mut broken = well(6);
-    let Some(Heard::Said(report, _)) = broken.nodes.get_mut(&NodeId(2)) else { panic!() };
+    let Some(ReportAnswer::Said(report, _)) = broken.nodes.get_mut(&NodeId(2)) else { panic!() };
     report.drives[0].closed = Some("pulled".into());
     report.rebuilt_bytes_per_s = 10 << 20;
     let root = root(&mut broken);
@@ -107,7 +107,7 @@ fn what_is_not_well_is_named_with_what_to_do_and_how_long_it_takes() {
 fn a_zone_that_is_away_is_one_line_and_many_troubles_are_few() {
     let mut broken = well(600);
     for node in 3..=4 {
-        broken.nodes.insert(NodeId(node), Heard::Silent("refused".into()));
+        broken.nodes.insert(NodeId(node), ReportAnswer::Silent("refused".into()));
     }
     root(&mut broken).health.suspected_nodes = vec![NodeId(4), NodeId(9)];
     let text = broken.to_string();
@@ -123,9 +123,9 @@ fn without_a_majority_it_still_says_who_is_away() {
     let mut broken = well(6);
     broken.root = Err("no leader".into());
     for node in 3..=6 {
-        broken.nodes.insert(NodeId(node), Heard::Silent("refused".into()));
+        broken.nodes.insert(NodeId(node), ReportAnswer::Silent("refused".into()));
     }
-    let Some(Heard::Said(report, _)) = broken.nodes.get_mut(&NodeId(1)) else { panic!() };
+    let Some(ReportAnswer::Said(report, _)) = broken.nodes.get_mut(&NodeId(1)) else { panic!() };
     report.drives[1].closed = Some("pulled".into());
     let text = broken.to_string();
     assert!(text.starts_with("NOT ALL IS WELL\n- the metadata has no majority that answers"), "{text}");
@@ -140,11 +140,11 @@ fn without_a_majority_it_still_says_who_is_away() {
 #[test]
 fn a_voter_that_stopped_on_an_open_drive_is_not_counted_on() {
     let mut broken = well(6);
-    let Some(Heard::Said(report, _)) = broken.nodes.get_mut(&NodeId(2)) else { panic!() };
+    let Some(ReportAnswer::Said(report, _)) = broken.nodes.get_mut(&NodeId(2)) else { panic!() };
     let stopped = |replica| StoppedReplica { group: 4, replica, reason: "its log is damaged".into() };
     // The second was replaced.
     report.stopped_replicas = vec![stopped(2), stopped(9)];
-    let present = Present::new(&broken.map, &broken.nodes, &broken.root.as_ref().unwrap().health, &[]);
+    let present = Availability::new(&broken.map, &broken.nodes, &broken.root.as_ref().unwrap().health, &[]);
     let voter = |node: u64| ReplicaPlace { replica: ReplicaId(node), node: NodeId(node), drive: DriveId(node * 10) };
     root(&mut broken).add_group(GroupId(4), &[voter(1), voter(2), voter(3)], &present);
     let text = broken.to_string();
@@ -164,7 +164,7 @@ fn what_does_not_answer_is_damaged_or_was_not_counted_is_not_well() {
     root(&mut uncounted).uncounted = true;
     assert!(uncounted.to_string().starts_with("NOT ALL IS WELL\n- the volumes could not all be counted"), "{uncounted}");
     let mut damaged = well(6);
-    let Some(Heard::Said(report, _)) = damaged.nodes.get_mut(&NodeId(2)) else { panic!() };
+    let Some(ReportAnswer::Said(report, _)) = damaged.nodes.get_mut(&NodeId(2)) else { panic!() };
     report.drives[1].damage = 12;
     assert!(damaged.to_string().starts_with("NOT ALL IS WELL\n- drive 21 (/data/1, zone z1) has 12 damaged parts"), "{damaged}");
 }
@@ -176,12 +176,12 @@ fn clocks_files_and_full_drives_are_told() {
     odd.add_not_in_force(NodeId(5), vec!["the stored scheme is rs(4,2), the configuration says rs(3,3)".into()]);
     assert!(odd.is_well(), "the cluster does as it was founded to");
     assert!(odd.to_string().contains("without effect, in the files of nodes 2, 5: the stored scheme"), "{odd}");
-    let Some(Heard::Said(report, ahead)) = odd.nodes.get_mut(&NodeId(2)) else { panic!() };
+    let Some(ReportAnswer::Said(report, ahead)) = odd.nodes.get_mut(&NodeId(2)) else { panic!() };
     *ahead = -600_000;
     report.drives[1].free_bytes = 1 << 20;
     let text = odd.to_string();
     assert!(text.contains("- the clock of node 2 is 10 minutes behind: set it right"), "{text}");
     assert!(text.contains("- drive 21 (/data/1, zone z1) is full (1.0 MiB free)"), "{text}");
-    odd.nodes.insert(NodeId(1), Heard::Older);
+    odd.nodes.insert(NodeId(1), ReportAnswer::Older);
     assert!(odd.to_string().contains("node 1: an older program"), "{odd}");
 }

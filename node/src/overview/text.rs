@@ -1,7 +1,7 @@
 //! An overview for people: the verdict, what is not well, and what is, in a few lines however large the cluster.
 
 use super::Overview;
-use crate::report::Heard;
+use crate::report::ReportAnswer;
 use protocol::NodeId;
 use std::collections::BTreeSet;
 use std::fmt;
@@ -43,7 +43,8 @@ impl fmt::Display for Overview {
             let tenths = last.abs_diff(*first).div_ceil(100).max(1);
             writeln!(f, "clocks: within {}.{} s", tenths / 10, tenths % 10)?;
         }
-        let older: BTreeSet<NodeId> = self.nodes.iter().filter(|(_, heard)| **heard == Heard::Older).map(|(node, _)| *node).collect();
+        let older: BTreeSet<NodeId> =
+            self.nodes.iter().filter(|(_, heard)| **heard == ReportAnswer::Older).map(|(node, _)| *node).collect();
         if !older.is_empty() {
             writeln!(f, "{}: an older program, which does not tell how its drives are", named(&older))?;
         }

@@ -6,7 +6,7 @@ mod gated_disk;
 use crate::server::wait_until_unlocked;
 use gated_disk::{Gate, open_gated};
 use jepsen_like::s3::{Client, Content, Credentials};
-use node::config::MetricsAt;
+use node::config::MetricsAddress;
 use node::raft_groups::machine;
 use node::settings::{
     AUDIT_AFTER, COLLECT_AFTER, CONNECTIONS_MAX, GatewaySettings, LIFECYCLE_EVERY, REBUILD_AFTER, SCRUB_WITHIN, Settings,
@@ -40,7 +40,7 @@ fn settings() -> Settings {
             region: "us-east-1".into(),
         },
         faults: Vec::new(),
-        listens: node::settings::Listens::Never,
+        listens: node::settings::ListenPolicy::Never,
         gateway: GatewaySettings {
             listen: "127.0.0.1:0".parse().unwrap(),
             region: "us-east-1".into(),
@@ -54,7 +54,7 @@ fn settings() -> Settings {
             day_ms: protocol::lifecycle::DAY_MS,
             blob_bytes: limits::BLOB_BYTES,
         },
-        metrics: MetricsAt::Nowhere,
+        metrics: MetricsAddress::Nowhere,
         consensus: Default::default(),
         lifecycle_every: LIFECYCLE_EVERY,
         rebuild_after: REBUILD_AFTER,
@@ -63,14 +63,14 @@ fn settings() -> Settings {
         audit_after: AUDIT_AFTER,
         open_folder: Arc::new(|place| {
             let (label, reason) = (format!("drive {place}"), "it is not opened again".into());
-            Err(drives::Refused { drive: DriveId::at_bootstrap(THIS, 0), label, reason })
+            Err(drives::RefusedDrive { drive: DriveId::at_bootstrap(THIS, 0), label, reason })
         }),
         machine,
     }
 }
 
 async fn start(data: &Path, gate: &Gate) -> (Node, Client) {
-    let slots: Vec<drives::Slot> = (0..6).map(|ordinal| Ok(open_gated(&data.join(ordinal.to_string()), gate))).collect();
+    let slots: Vec<drives::DriveFolder> = (0..6).map(|ordinal| Ok(open_gated(&data.join(ordinal.to_string()), gate))).collect();
     if drives::is_first_start(&slots) {
         drives::bootstrap(CLUSTER, THIS, &slots).unwrap();
     }

@@ -4,7 +4,7 @@
 use super::drives::{Drives, Harm};
 use crate::violation::Violation;
 use consensus::host::ReplicaStatus;
-use node::inspect::Chosen;
+use node::inspect::ChosenDrive;
 use protocol::{DriveId, ROOT, ReplicaId};
 use runtime::time::{Instant, now};
 use std::collections::{BTreeMap, BTreeSet};
@@ -24,7 +24,7 @@ pub struct Choices {
 
 impl Choices {
     /// Take in how drives and leaders are, and judge what was `chosen` since the last call.
-    pub fn judge(&mut self, chosen: Vec<Chosen>, drives: &Drives, harm: &Harm, status: &[ReplicaStatus]) -> Vec<Violation> {
+    pub fn judge(&mut self, chosen: Vec<ChosenDrive>, drives: &Drives, harm: &Harm, status: &[ReplicaStatus]) -> Vec<Violation> {
         let out: BTreeSet<DriveId> = harm.outs().collect();
         self.away.retain(|drive, _| out.contains(drive));
         out.into_iter().for_each(|drive| _ = self.away.entry(drive).or_insert_with(now));
@@ -36,7 +36,7 @@ impl Choices {
         let since = |from: Instant| now().saturating_duration_since(from);
         let knows = self.leader.is_some_and(|(_, from)| since(from) >= KNOWN_AFTER);
         let mut found = Vec::new();
-        for Chosen { attempt, what, drive } in chosen {
+        for ChosenDrive { attempt, what, drive } in chosen {
             let is_new = self.judged.insert(attempt);
             if let Some(away) = self.away.get(&drive).map(|from| since(*from)).filter(|away| is_new && knows && *away >= KNOWN_AFTER) {
                 let text = format!("{} was chosen for {what}, and is away for {} s", drives.label(drive), away.as_secs());

@@ -3,7 +3,7 @@
 
 use crate::cluster::Cluster;
 use crate::violation::Violation;
-use node::Held;
+use node::HeldBytes;
 use runtime::time;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,27 +17,27 @@ const WATCH_BYTES: usize = 1024;
 
 /// The clients are gone: whether each node has given back all at some moment from now on.
 pub(super) async fn judge(cluster: &Cluster) -> Vec<Violation> {
-    let mut least: BTreeMap<usize, Held> = BTreeMap::new();
+    let mut least: BTreeMap<usize, HeldBytes> = BTreeMap::new();
     let deadline = time::now() + WITHIN;
     let standing = cluster.machines.len() * WATCH_BYTES;
     loop {
         for index in (0..cluster.machines.len()).filter(|index| !cluster.machines[*index].is_dead()) {
             let Some(held) = cluster.node(index).map(|node| node.held()) else { continue };
             let known = least.entry(index).or_insert(held);
-            *known = Held {
+            *known = HeldBytes {
                 bodies: known.bodies.min(held.bodies),
                 requests: known.requests.min(held.requests.saturating_sub(standing)),
                 shards: known.shards.min(held.shards),
                 inboxes: known.inboxes.min(held.inboxes),
             };
         }
-        let kept = || least.iter().filter(|(_, held)| **held != Held::default());
+        let kept = || least.iter().filter(|(_, held)| **held != HeldBytes::default());
         if kept().next().is_none() {
             return Vec::new();
         }
         if time::now() >= deadline {
-            let text = |(index, held): (&usize, &Held)| {
-                let Held { bodies, requests, shards, inboxes } = held;
+            let text = |(index, held): (&usize, &HeldBytes)| {
+                let HeldBytes { bodies, requests, shards, inboxes } = held;
                 let kept = format!("{bodies} bytes of bodies, {requests} of requests, {shards} of shards, {inboxes} in inboxes");
                 format!("nobody asks for anything, and node {} keeps memory: {kept}", index + 1)
             };

@@ -10,7 +10,7 @@
 use super::{Blow, Stage, World};
 use crate::cluster::Errand;
 use crate::plan::node_names;
-use ::node::recover::{Plan, Refusal, Wish, carry_out as tool, plan};
+use ::node::recover::{Plan, RecoveryRequest, Refusal, carry_out as tool, plan};
 use ::node::settings::ConsensusSettings;
 use ::node::survey::{Survey, survey};
 use consensus::ReplicaPlace;
@@ -138,10 +138,10 @@ async fn recover(blow: &Blow<'_>, group: GroupId, left: &[usize], random: &mut C
 
 /// Whoever is not there is said to be lost, as the tool asks for it.
 fn wished(found: &Survey, at_s: u64, random: u64) -> Result<Plan, Refusal> {
-    match plan(found, &Wish::default(), at_s, random) {
+    match plan(found, &RecoveryRequest::default(), at_s, random) {
         Err(Refusal::NotNamed(missing)) => {
             let lost = missing.iter().map(|place| place.replica).collect();
-            plan(found, &Wish { from: None, lost }, at_s, random)
+            plan(found, &RecoveryRequest { from: None, lost }, at_s, random)
         }
         outcome => outcome,
     }
