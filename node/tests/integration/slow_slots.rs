@@ -3,7 +3,6 @@
 #[path = "../../../crates/storage/tests/gated_disk/mod.rs"]
 mod gated_disk;
 
-use crate::server::wait_until_unlocked;
 use gated_disk::{Gate, open_gated};
 use jepsen_like::s3::{Client, Content, Credentials};
 use node::config::MetricsAddress;
@@ -93,7 +92,6 @@ fn metadata_is_served_while_slots_are_read_and_objects_as_soon_as_theirs_are() {
         client.put("bucket", "large", large).await.unwrap();
         node.shut_down().await;
     });
-    (0..6).for_each(|ordinal| wait_until_unlocked(&folder.path().join(ordinal.to_string())));
     block_on(async {
         let gate = Gate::default();
         // Groups elect their leaders, and S3 is there.
