@@ -1,6 +1,6 @@
-//! Configuration as it is written: TOML. Parsed here, proved in [`crate::settings`]. Unknown keys are refused.
+//! The TOML configuration files. They are parsed here and validated in [`crate::settings`]. Unknown keys are refused.
 //!
-//! Two files: the cluster's, the same on every node, and the node's own, which names it.
+//! There are two files. The cluster file is the same on every node. The node file points to it.
 
 use serde::{Deserialize, Deserializer};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -34,26 +34,26 @@ pub struct NodeFile {
     pub metrics: Metrics,
 }
 
-/// Figures for machines that watch.
+/// The `[metrics]` section.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Metrics {
-    /// As [`metrics_at`] reads it.
+    /// Parsed by [`metrics_at`].
     #[serde(deserialize_with = "metrics_listen")]
     pub listen: MetricsAddress,
 }
 
-/// Where a node tells its figures.
+/// Where a node serves its metrics.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum MetricsAddress {
-    /// [`METRICS`], if no other process has it when S3 is served.
+    /// [`METRICS`], if it is free when S3 starts.
     #[default]
     Usual,
     Address(SocketAddr),
     Nowhere,
 }
 
-/// Reached from this machine alone.
+/// The default metrics address. Only this machine can reach it.
 pub const METRICS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 9180);
 
 /// `off`, or an address as [`listen_address`] reads it.
@@ -61,12 +61,11 @@ pub fn metrics_at(text: &str) -> Result<MetricsAddress, String> {
     if text == "off" { Ok(MetricsAddress::Nowhere) } else { listen_address(text).map(MetricsAddress::Address) }
 }
 
-/// How redundancy comes back. The same on every node: that of the root group's leader counts.
+/// The `[repair]` section. Set it alike on every node: the root group's leader uses its own value.
 #[derive(Clone, PartialEq, Eq, Debug, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Repair {
-    /// Minutes after which the shards of a drive that is closed, or of a node that is silent, are rebuilt on other drives; six times as many where much is
-    /// away at once.
+    /// Minutes before the shards of a closed drive or a silent node are rebuilt elsewhere. Six times as long in a large outage.
     pub after_minutes: u32,
     /// Days within which every shard on this node's drives is read and verified.
     pub scrub_days: u32,
@@ -96,7 +95,7 @@ impl Default for Metadata {
 #[derive(Clone, PartialEq, Eq, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct S3 {
-    /// As [`listen_address`] reads it.
+    /// Parsed by [`listen_address`].
     #[serde(deserialize_with = "listen")]
     pub listen: SocketAddr,
     /// File with `access_key` and `secret_key`, mode 0600, relative to the node's file.
@@ -110,7 +109,7 @@ pub struct S3 {
     /// Most bytes of object bodies that this gateway holds at once.
     #[serde(default = "default_bytes_max")]
     pub bytes_max: usize,
-    /// Most connections of clients at once. When all are taken, idle ones give way.
+    /// Most client connections at once. At the limit, idle ones are closed.
     #[serde(default = "default_connections_max")]
     pub connections_max: usize,
 }
@@ -125,13 +124,13 @@ pub struct ClusterFile {
     pub secret_file: PathBuf,
     /// Scheme of the storage class STANDARD: `rs(k,m)` or `replicas(n)`.
     pub scheme: String,
-    /// Take a scheme that has no spare left after the widest failure domain is lost.
+    /// Accept a scheme that has no spare left after the widest failure domain is lost.
     #[serde(default)]
     pub best_effort: bool,
     /// Metadata partitions.
     #[serde(default = "default_partitions")]
     pub partitions: u16,
-    /// What clients sign for at every gateway.
+    /// The region that clients sign for, at every gateway.
     #[serde(default = "default_region")]
     pub region: String,
     pub node: Vec<ClusterNode>,
@@ -151,7 +150,7 @@ pub struct ClusterNode {
     pub drives: u16,
 }
 
-/// Credentials of the identity that stands in a node's file.
+/// The keys of the identity in a node's credentials file.
 #[derive(Clone, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Credentials {
@@ -159,12 +158,12 @@ pub struct Credentials {
     pub secret_key: String,
 }
 
-/// `us-east-1`, which clients sign for unless they are told otherwise.
+/// `us-east-1`, the default region of S3 clients.
 pub fn default_region() -> String {
     "us-east-1".to_string()
 }
 
-/// Where a port listens: `ADDRESS:PORT`, `localhost:PORT`, a port alone (which is as much), or `:PORT` for all addresses of the machine.
+/// Parses `ADDRESS:PORT`, `localhost:PORT`, a port alone (also localhost), or `:PORT` for all interfaces.
 pub fn listen_address(text: &str) -> Result<SocketAddr, String> {
     if let Ok(address) = text.parse() {
         return Ok(address);
@@ -177,7 +176,7 @@ pub fn listen_address(text: &str) -> Result<SocketAddr, String> {
     };
     // `parse` would take a sign.
     let digits = port.bytes().all(|byte| byte.is_ascii_digit());
-    let port = port.parse().ok().filter(|_| digits).ok_or_else(|| format!("`{port}` is no port: a number from 0 to 65535"))?;
+    let port = port.parse().ok().filter(|_| digits).ok_or_else(|| format!("`{port}` is not a port: use a number from 0 to 65535"))?;
     Ok(SocketAddr::new(ip, port))
 }
 

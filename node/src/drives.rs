@@ -1,8 +1,8 @@
-//! The drives of a node at its start: which are ours, which are refused, and when folders may be formatted.
-//! Folders may be given in any order; which drives there are the founding says, never a file.
+//! The drives of a node: which are mounted, which are refused, and when folders may be formatted. Folders may be listed in any order. The
+//! bootstrap record decides which drives exist; the configuration does not.
 //!
-//! A drive is formatted only by [`bootstrap`], and only while no drive of the node has had replicas or the note of a founding: the others
-//! hold nothing. A refused drive is named with its reason; the node runs with the others.
+//! Always holds: [`bootstrap`] formats only while no drive of the node has had replicas or a bootstrap record. A refused drive is reported
+//! with its reason, and the node runs with the others.
 
 use crate::{founding_note, text_notes};
 use drive::{Found, Identity};
@@ -29,7 +29,7 @@ pub struct RefusedDrive {
 pub struct MountedDrive {
     pub identity: Identity,
     pub disk: Arc<dyn Disk>,
-    /// The drive's note of what the cluster was founded as.
+    /// This drive's copy of the bootstrap record.
     pub founding: Option<Bootstrap>,
     /// Its first replicas exist, or did.
     pub has_had_replicas: bool,
@@ -37,10 +37,10 @@ pub struct MountedDrive {
     pub first_start: bool,
 }
 
-/// A drive that could not even be opened stands in its place in the list with its reason.
+/// A configured folder: its open disk, or the reason why it could not be opened.
 pub type DriveFolder = Result<Arc<dyn Disk>, RefusedDrive>;
 
-/// Opens the folder that stands at this place in the node's file.
+/// Opens the folder at this position in the node file.
 pub type OpenFolder = Arc<dyn Fn(usize) -> DriveFolder + Send + Sync>;
 
 /// Drives may not be formatted.
@@ -52,7 +52,7 @@ pub enum Error {
     InUse { label: String, found: ClusterId },
 }
 
-/// Two folders hold one drive. To run on the older one would undo what was acknowledged, and votes, so the node must not choose by itself.
+/// Two folders hold the same drive. Running on the older copy would undo acknowledged writes and votes, so the operator must choose.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("{0} and {1} hold the same drive, one of them as a copy{hint}. Take the copy out of the node's file, then start again", .folders.0, .folders.1)]
 pub struct DuplicateDrive {
@@ -66,12 +66,12 @@ impl Error {
     }
 }
 
-/// `reason` without the drive's own name before it: errors of drives begin with it, and so does what is told of them.
+/// Strips the drive's label from the start of `reason`, so that a message names the drive only once.
 pub fn without_label<'a>(label: &str, reason: &'a str) -> &'a str {
     reason.strip_prefix(label).and_then(|rest| rest.strip_prefix(": ")).unwrap_or(reason)
 }
 
-/// Whether a drive that is formatted holds nothing: it has neither replicas nor the note of a founding.
+/// Whether a formatted drive has neither replicas nor a bootstrap record.
 fn is_unused(disk: &Arc<dyn Disk>) -> bool {
     matches!(has_had_replicas(disk), Ok(false)) && matches!(founding_note::read(disk), Ok(None))
 }
@@ -105,7 +105,7 @@ pub fn bootstrap(cluster: ClusterId, node: NodeId, drives: &[DriveFolder]) -> Re
             Found::Formatted(identity) if identity.cluster == cluster && identity.drive == id && is_unused(disk) => {}
             Found::Formatted(identity) => return Err(Error::InUse { label, found: identity.cluster }),
             Found::Foreign { example } => {
-                return Err(Error::Refused { label, reason: format!("holds files that are not ours, such as {example}") });
+                return Err(Error::Refused { label, reason: format!("holds files that Keepstone did not write, such as {example}") });
             }
             Found::Corrupt { detail } => return Err(Error::Refused { label, reason: format!("superblock damaged: {detail}") }),
         }
@@ -116,7 +116,7 @@ pub fn bootstrap(cluster: ClusterId, node: NodeId, drives: &[DriveFolder]) -> Re
     Ok(())
 }
 
-/// Mount the node's drives, in whatever order their folders are given: a drive is who its superblock says. Blocking.
+/// Mounts the node's drives. The superblock identifies a drive, so the order of the folders does not matter. Blocks.
 pub fn mount(cluster: ClusterId, node: NodeId, drives: Vec<DriveFolder>) -> Result<(Vec<MountedDrive>, Vec<RefusedDrive>), DuplicateDrive> {
     let mut mounted = Vec::new();
     let mut refused = Vec::new();
@@ -143,8 +143,8 @@ pub fn mount(cluster: ClusterId, node: NodeId, drives: Vec<DriveFolder>) -> Resu
     Ok((mounted, refused))
 }
 
-/// The drive in each folder: the one that its superblock names, if it is one of this node; else one that no folder has, the one of its own
-/// place in the list before any other.
+/// The drive id of each folder. A superblock of this node decides it. Any other folder gets an unused id, if possible the one that matches
+/// its position in the list.
 fn seats(cluster: ClusterId, node: NodeId, drives: &[DriveFolder]) -> Result<Vec<DriveId>, DuplicateDrive> {
     let mut named: BTreeMap<usize, Identity> = BTreeMap::new();
     for (ordinal, disk) in drives.iter().enumerate() {
@@ -180,13 +180,13 @@ fn seats(cluster: ClusterId, node: NodeId, drives: &[DriveFolder]) -> Result<Vec
     Ok(own.enumerate().map(seat).collect())
 }
 
-/// The drives of a node that runs, as they come and go.
+/// The current drives of a running node.
 pub struct DriveTable {
     state: Mutex<State>,
 }
 
 struct State {
-    /// By its place in the node's file, the drive that each folder held at the start or got since.
+    /// The drive in each folder, in the order of the node file.
     places: Vec<Option<Weak<dyn Disk>>>,
     disks: BTreeMap<DriveId, Arc<dyn Disk>>,
     /// Drives that were refused at the start, and why.
@@ -198,7 +198,7 @@ struct State {
 }
 
 impl DriveTable {
-    /// After a start that found `places` folders.
+    /// The table after startup. `places` has one entry for each configured folder.
     pub fn new(
         places: Vec<Option<Weak<dyn Disk>>>,
         mounted: &[MountedDrive],
@@ -211,7 +211,7 @@ impl DriveTable {
         Arc::new(DriveTable { state: Mutex::new(State { places, disks, refused, logless, spaces: BTreeMap::new() }) })
     }
 
-    /// Places whose folders hold no drive that is open.
+    /// The positions of folders that hold no open drive.
     pub fn empty_places(&self) -> Vec<usize> {
         let state = self.state();
         let is_open = |disk: &Weak<dyn Disk>| {
@@ -221,7 +221,7 @@ impl DriveTable {
         state.places.iter().enumerate().filter(|(_, disk)| is_empty(disk)).map(|(place, _)| place).collect()
     }
 
-    /// A new drive is used from now on.
+    /// Adds a replacement drive.
     pub fn put(&self, place: usize, drive: DriveId, disk: Arc<dyn Disk>, without_replicas: bool) {
         let space = space(&disk);
         let mut state = self.state();
@@ -242,21 +242,21 @@ impl DriveTable {
         self.state().disks.values().cloned().collect()
     }
 
-    /// What heartbeats say of the drives; `failed` are those whose replicas do not run any more. Asks the file
-    /// systems, and hangs if one of them does.
+    /// Drive health for a heartbeat. `failed` lists the drives whose replicas have stopped. Queries the file systems, and hangs if one
+    /// does.
     pub fn health(&self, failed: &BTreeSet<DriveId>) -> Vec<DriveHealth> {
-        // Not under the lock: what hangs here must hold up nobody else.
+        // Outside the lock, so that a hanging file system blocks no other caller.
         let disks = self.state().disks.clone();
         let spaces = disks.into_iter().filter(|(_, disk)| disk.closed().is_none()).map(|(drive, disk)| (drive, space(&disk))).collect();
         self.state().spaces = spaces;
         self.last_health(failed)
     }
 
-    /// The same, with the space that the last heartbeat found: for all who ask often, or from elsewhere. Waits for no file system.
+    /// Like [`Self::health`], with the free space of the last heartbeat. Never waits for a file system.
     pub fn last_health(&self, failed: &BTreeSet<DriveId>) -> Vec<DriveHealth> {
         let mut state = self.state();
         let State { disks, refused, .. } = &mut *state;
-        // Nothing is held of a drive that is closed: its folder can be unmounted, and used again.
+        // Drop the handles of a closed drive, so that its folder can be unmounted and used again.
         for (drive, disk) in disks.extract_if(.., |_, disk| disk.closed().is_some()) {
             refused.insert(drive, disk.closed().unwrap_or_default());
         }
@@ -291,7 +291,7 @@ fn mount_one(disk: &Arc<dyn Disk>, cluster: ClusterId, id: DriveId) -> Result<Mo
     Ok((identity, founding_note::read(disk)?, has_had_replicas(disk)?))
 }
 
-/// Leave out drives that the cluster was founded without, and name those of `node` that no folder holds.
+/// Refuses drives that the bootstrap record does not list, and reports listed drives of `node` that no folder holds.
 pub fn judge_by(founding: &Bootstrap, node: NodeId, mounted: &mut Vec<MountedDrive>, refused: &mut Vec<RefusedDrive>) {
     let Some(known) = founding.map.node(node) else { return };
     let is_known = |drive: DriveId| known.drives.iter().any(|known| known.id == drive) || drive.is_replacement();

@@ -33,10 +33,8 @@ pub fn read_toml<T: serde::de::DeserializeOwned>(path: &Path) -> Result<T, Error
 pub fn read_secret_toml<T: serde::de::DeserializeOwned>(path: &Path) -> Result<T, Error> {
     check_private(path)?;
     // The parser's message would quote the line, and with it a secret.
-    config::parse(path, &read(path)?).map_err(|_| Error::Content {
-        path: path.to_path_buf(),
-        reason: "is not the TOML that is expected here, with no other keys".to_string(),
-    })
+    config::parse(path, &read(path)?)
+        .map_err(|_| Error::Content { path: path.to_path_buf(), reason: "invalid TOML, or a key is missing or unknown".to_string() })
 }
 
 /// The cluster secret: 64 hex digits on one line.
@@ -50,14 +48,14 @@ pub fn read_cluster_secret(path: &Path) -> Result<Secret, Error> {
     Ok(Secret(Arc::from(bytes)))
 }
 
-/// A random cluster secret, as it stands in its file.
+/// A random cluster secret, in the format of its file.
 pub fn new_cluster_secret() -> String {
     let mut secret = [0; 32];
     runtime::entropy::fill(&mut secret);
     hex::encode(secret)
 }
 
-/// Whether it repeats itself, as what people type: of 32 random bytes about 30 differ, and hardly ever fewer than 20.
+/// Whether the secret looks typed by hand. Of 32 random bytes about 30 are distinct, and hardly ever fewer than 20.
 pub fn is_guessable(secret: &Secret) -> bool {
     let bytes = &secret.0;
     let repeats = |period: usize| bytes.iter().skip(period).eq(bytes.iter().take(bytes.len() - period));
@@ -116,18 +114,17 @@ pub fn write_status(path: &Path, content: &str) -> Result<(), Error> {
     fs::rename(&draft, path).map_err(failed)
 }
 
-/// Write over a small file. That takes no space where it was there before, so that it succeeds on a full disk. A read at the same time may find
-/// half of it.
+/// Overwrites a small file in place. An existing file needs no new space, so this works on a full disk. It is not atomic.
 pub fn write_over(path: &Path, content: &str) -> Result<(), Error> {
     let failed = |error: std::io::Error| Error::Write { path: path.to_path_buf(), reason: error.to_string() };
     let mut file = OpenOptions::new().write(true).create(true).truncate(false).open(path).map_err(failed)?;
     let written = file.write_all(content.as_bytes());
-    // Rather nothing than what an earlier process wrote.
+    // An empty file is better than the stale content of an earlier process.
     let cut = file.set_len(if written.is_ok() { content.len() as u64 } else { 0 });
     written.and(cut).map_err(failed)
 }
 
-/// What tells this folder from its copies, wherever it is moved on its file system.
+/// Device and inode of the folder. A move within the file system keeps them; a copy does not.
 pub fn mark_of(folder: &Path) -> Result<String, Error> {
     let metadata = fs::metadata(folder).map_err(|error| Error::Read { path: folder.to_path_buf(), reason: error.to_string() })?;
     Ok(format!("{}:{}", metadata.dev(), metadata.ino()))
@@ -138,7 +135,7 @@ pub fn create_folder(folder: &Path) -> Result<(), Error> {
     fs::create_dir_all(folder).map_err(|error| Error::Write { path: folder.to_path_buf(), reason: error.to_string() })
 }
 
-/// Whether something stands at `path`.
+/// Whether `path` exists.
 pub fn exists(path: &Path) -> bool {
     path.exists()
 }

@@ -1,10 +1,11 @@
-//! What the cluster was founded as, as a node comes to know it: from its own drives, else from the other nodes, and from its
-//! configuration file only if the cluster is new.
+//! How a node learns the bootstrap record (in code, the *founding*): the nodes, drives, scheme and region that the cluster started with.
+//! The node looks on its own drives, then asks the other nodes. It uses the cluster file only if the cluster is new.
 //!
 //! Always holds:
-//! - A founding is written once, in a note on every drive. Files that say otherwise later change nothing.
-//! - No replica runs before every node of the cluster has the note. So a node without it, in a cluster in which any replica ever
-//!   ran, has lost what it had: it must not vote again under ids that may have voted, and makes nothing.
+//! - The record is written once, to every drive. Later edits of the configuration do not change it.
+//! - No replica runs before every node has the record. So once any replica has run, a node without the record has lost its data.
+//!   That node creates no replicas: their ids may have voted before.
+//! - No node ever has two records, and an interrupted bootstrap continues at the next start.
 
 mod asking;
 
@@ -14,24 +15,24 @@ use placement::Bootstrap;
 use protocol::NodeId;
 use std::collections::BTreeMap;
 
-/// What a node does next about the founding, by what it and the others have.
+/// A node's next step in the bootstrap.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Step {
-    /// Ask again: why.
+    /// Ask again later, for this reason.
     Wait(String),
-    /// Note this founding, and ask again.
+    /// Write this record, then ask again.
     Note(Bootstrap),
-    /// Run under the founding that is noted.
+    /// Run with the record that was written.
     Run,
-    /// This node cannot take part as it is: why, and what to do.
+    /// This node cannot take part. The text says why, and what to do.
     Refuse(String),
 }
 
-/// What leads out when nodes have noted different foundings, or one that cannot come about any more.
-const START_OVER: &str = "Nothing is stored yet. Found the cluster as the note says, with the file that it was made from; \
+/// Advice for when nodes have written different records, or one that can no longer be completed.
+const START_OVER: &str = "Nothing is stored yet. Restore the cluster file that the bootstrap began with; \
     or stop all nodes, empty the folders of their drives, and begin again with `keepstone bootstrap`";
 
-/// The step of `node`, which stands as `own`, when all others of its founding said `heard`.
+/// The next step of `node`, from its `own` state and the answers of all other nodes.
 pub fn step(node: NodeId, own: &FoundingState, heard: &BTreeMap<NodeId, FoundingAnswer>) -> Step {
     let standings = || {
         heard.iter().filter_map(|(node, heard)| match heard {
@@ -46,11 +47,11 @@ pub fn step(node: NodeId, own: &FoundingState, heard: &BTreeMap<NodeId, Founding
     if let Some(founding) = founded {
         return match own {
             FoundingState::Founded(_) => Step::Run,
-            // All have noted it: else nobody would run.
+            // Every node has the record, or no node would be running.
             FoundingState::Noting(noted) | FoundingState::Noted(noted) if founding.is_same_as(noted) => Step::Run,
             _ if founding.map.node(node).is_none() => Step::Refuse(stranger(node)),
             FoundingState::Noting(_) | FoundingState::Noted(_) => Step::Refuse(format!(
-                "the cluster runs, and was founded otherwise than the drives of node {node} have noted. They hold nothing: leave this node off"
+                "the running cluster has a different bootstrap record than the drives of node {node}. They hold no data: leave this node off"
             )),
             FoundingState::New(_) => Step::Refuse(lost(node)),
             FoundingState::Unsure(_) => Step::Note(founding.clone()),
@@ -66,14 +67,16 @@ pub fn step(node: NodeId, own: &FoundingState, heard: &BTreeMap<NodeId, Founding
         let (other, standing) = standings().find(|(_, standing)| !standing.founding().is_same_as(mine))?;
         let what = standing.founding().differences(mine).join("; ");
         Some(match (has_noted(own), has_noted(standing)) {
-            (false, false) => format!("node {other} has another file than this one, correct one of them: {what}"),
-            (true, _) => format!("node {other} would found the cluster otherwise than this node has noted: {what}. {START_OVER}"),
-            (false, true) => format!("node {other} has noted another founding than this node's file says: {what}. {START_OVER}"),
+            (false, false) => format!("node {other} has a different cluster file than this node; correct one of them: {what}"),
+            (true, _) => format!("node {other} disagrees with this node's bootstrap record: {what}. {START_OVER}"),
+            (false, true) => {
+                format!("node {other} has a bootstrap record that differs from this node's cluster file: {what}. {START_OVER}")
+            }
         })
     };
     let behind = |is_ready: fn(&FoundingState) -> bool| {
         let (other, _) = standings().find(|(_, standing)| !is_ready(standing))?;
-        Some(format!("node {other} has not noted yet what the cluster is founded as"))
+        Some(format!("node {other} has not written the bootstrap record yet"))
     };
     match own {
         FoundingState::Founded(_) => Step::Run,
@@ -90,19 +93,19 @@ pub fn step(node: NodeId, own: &FoundingState, heard: &BTreeMap<NodeId, Founding
     }
 }
 
-/// What to tell the operator of a node that the running cluster does not know.
+/// The error for a node that the running cluster does not know.
 pub fn stranger(node: NodeId) -> String {
     format!(
-        "the cluster was founded without node {node}, and nodes cannot join yet: take it out of the cluster's file, and do not start it"
+        "the cluster was bootstrapped without node {node}, and nodes cannot join yet: take it out of the cluster's file, and do not start it"
     )
 }
 
-/// What to tell the operator of a node whose drives are empty though the cluster runs.
+/// The error for a node whose drives are empty although the cluster runs.
 pub fn lost(node: NodeId) -> String {
     format!(
-        "the cluster is founded, and node {node} belongs to it, but its drives here are empty: what they held is missing, if it ever ran. \
-         Bring its drives back, or mount them, and start it again. If they are gone for good, leave this node off: the others go on. \
-         `keepstone group status` names its drives, and `keepstone group replace --drive NUMBER` has the metadata on each of them made anew elsewhere"
+        "node {node} belongs to an existing cluster, but its drives here are empty: what they held is missing, if it ever ran. \
+         Bring its drives back, or mount them, and start it again. If they are gone for good, leave this node off: the others keep running. \
+         `keepstone group status` names its drives, and `keepstone group replace --drive NUMBER` rebuilds each one elsewhere"
     )
 }
 

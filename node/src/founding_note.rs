@@ -1,7 +1,7 @@
-//! The note on each drive of what its cluster was founded as.
+//! The copy of the bootstrap record on each drive.
 //!
-//! `founding`, at the root of the drive: CRC-32C (4, little endian) of the rest, then [`Bootstrap`] behind its format version. Written under
-//! another name first, so that there is a whole note or none.
+//! The file `founding`, at the root of the drive, holds a CRC-32C of the rest (4 bytes, little endian), the format version, and
+//! [`Bootstrap`]. It is written under another name and then renamed, so it is complete or absent.
 
 use crc_fast::{CrcAlgorithm, checksum};
 use placement::Bootstrap;
@@ -14,7 +14,7 @@ const UNFINISHED: &str = drive::NOTES[1];
 /// More than the largest map takes.
 const BYTES_MAX: u64 = 4 << 20;
 
-/// The note of a drive, if it has one. A damaged one is said, and counts as none: the other drives, and the root group, know the same.
+/// Reads the record. A damaged one is logged and counts as absent: the other drives and the root group have copies.
 pub fn read(disk: &Arc<dyn Disk>) -> disk::Result<Option<Bootstrap>> {
     let file = match disk.open(NOTE, Open::Existing) {
         Ok(file) => file,
@@ -23,7 +23,7 @@ pub fn read(disk: &Arc<dyn Disk>) -> disk::Result<Option<Bootstrap>> {
     };
     let bytes = file.len()?;
     let damaged = |reason: String| {
-        tracing::warn!(drive = disk.label(), reason, "the note of the cluster's founding is damaged; it is written anew");
+        tracing::warn!(drive = disk.label(), reason, "the bootstrap record is damaged; it will be rewritten");
         Ok(None)
     };
     if !(5..=BYTES_MAX).contains(&bytes) {
@@ -45,7 +45,7 @@ pub fn read(disk: &Arc<dyn Disk>) -> disk::Result<Option<Bootstrap>> {
     }
 }
 
-/// Write the note of a drive, durably.
+/// Writes the record durably.
 pub fn keep(disk: &Arc<dyn Disk>, founding: &Bootstrap) -> disk::Result<()> {
     let encoded = wire::encode(founding);
     let file = disk.open(UNFINISHED, Open::OrNew)?;
@@ -61,14 +61,14 @@ fn sum_of(encoded: &[u8]) -> [u8; 4] {
     (checksum(CrcAlgorithm::Crc32Iscsi, encoded) as u32).to_le_bytes()
 }
 
-/// The founding in the rows of a replica of the root group on this drive, if there is one and has it: releases before the note kept it only
-/// there. It is written once, so that an old state is as good as a new one.
+/// Reads the record from a root group replica on this drive. Early releases kept it only there. It never changes, so an old checkpoint will
+/// do.
 pub fn stored(disk: &Arc<dyn Disk>, drive: DriveId) -> Option<Bootstrap> {
     let row = |key: &[u8]| consensus::inspect::read_row(disk.as_ref(), drive, ROOT, key);
     match placement::root::map::founding_in(row) {
         Ok(found) => found,
         Err(reason) => {
-            tracing::warn!(drive = disk.label(), reason, "the root group's replica here does not tell what the cluster was founded as");
+            tracing::warn!(drive = disk.label(), reason, "cannot read the bootstrap record from this drive's root group replica");
             None
         }
     }

@@ -1,4 +1,4 @@
-//! `keepstone identity`: who may sign requests, beside the identities that stand in nodes' files.
+//! `keepstone identity`: S3 identities in addition to the one in each node's credentials file.
 
 use crate::{ANSWER_WAIT, Failure, files};
 use ::node::operator::{IssuedKeys, Operator};
@@ -10,25 +10,25 @@ use std::path::PathBuf;
 
 #[derive(Subcommand)]
 pub enum Identity {
-    /// Make an identity and print its access key and secret key.
+    /// Create an identity and print its access key and secret key.
     ///
-    /// They are printed this once, as a file with credentials has them: the cluster keeps no secret key. There are no policies yet:
-    /// whoever has these keys may read, write and delete everything
+    /// The keys are printed only once, in the format of a credentials file. The cluster stores no secret key. There are no policies yet:
+    /// every identity may read, write and delete everything
     Create {
         /// The configuration file of any node of the cluster
         #[arg(long, value_name = "FILE")]
         config: PathBuf,
-        /// What people call it, at most 64 bytes; nothing depends on it
+        /// A label for the identity, at most 64 bytes
         #[arg(long, value_name = "NAME", default_value = "")]
         name: String,
     },
-    /// Print all identities; never a secret key
+    /// List all identities, without their secret keys
     List {
         /// The configuration file of any node of the cluster
         #[arg(long, value_name = "FILE")]
         config: PathBuf,
     },
-    /// Make another secret key for an identity and print it, this once. The former one is refused within 30 seconds
+    /// Give an identity a new secret key and print it once. The old key stops working within 30 seconds
     Rotate {
         /// The configuration file of any node of the cluster
         #[arg(long, value_name = "FILE")]
@@ -36,7 +36,7 @@ pub enum Identity {
         /// As `identity list` prints it
         access_key: String,
     },
-    /// Have what an identity signs refused within 30 seconds, until it is enabled again
+    /// Disable an identity. Its requests are refused within 30 seconds
     Disable {
         /// The configuration file of any node of the cluster
         #[arg(long, value_name = "FILE")]
@@ -44,7 +44,7 @@ pub enum Identity {
         /// As `identity list` prints it
         access_key: String,
     },
-    /// Take requests of a disabled identity again
+    /// Enable a disabled identity
     Enable {
         /// The configuration file of any node of the cluster
         #[arg(long, value_name = "FILE")]
@@ -52,7 +52,7 @@ pub enum Identity {
         /// As `identity list` prints it
         access_key: String,
     },
-    /// Remove an identity for good. What it signs is refused within 30 seconds
+    /// Remove an identity permanently. Its requests are refused within 30 seconds
     Remove {
         /// The configuration file of any node of the cluster
         #[arg(long, value_name = "FILE")]
@@ -62,42 +62,42 @@ pub enum Identity {
     },
 }
 
-/// Carry a command out. What is for programs goes to stdout, remarks to stderr.
+/// Runs a command. Results go to stdout, remarks to stderr.
 pub async fn run(command: Identity) -> Result<(), Failure> {
     match command {
         Identity::Create { config, name } => {
             let (operator, _) = connect(&config, None)?;
             let issued = operator.create_identity(&name, wait()).await.map_err(|error| match error {
                 Error::Unknown(_) => {
-                    format!("{error}. Look at `keepstone identity list`: what stands there and was not printed can be removed")
+                    format!("{error}. Check `keepstone identity list`: if the identity was created, remove it and try again")
                 }
                 other => other.to_string(),
             })?;
             show(&issued, "");
-            eprintln!("There are no policies yet: whoever has these keys may read, write and delete everything.");
+            eprintln!("There are no policies yet: every identity may read, write and delete everything.");
             Ok(())
         }
         Identity::List { config } => {
             let (operator, own) = connect(&config, None)?;
             print!("{}", operator.identities(wait()).await?);
-            eprintln!("{own} stands in the file of the node whose configuration this is");
+            eprintln!("this node also accepts {own}, from its credentials file");
             Ok(())
         }
         Identity::Rotate { config, access_key } => {
             let (operator, _) = connect(&config, Some(&access_key))?;
             let issued = operator.rotate_identity(&access_key, wait()).await.map_err(|error| match error {
-                Error::Unknown(_) => format!("{error}. Its secret key may be another one already: rotate again"),
+                Error::Unknown(_) => format!("{error}. Its secret key may have changed already: rotate again"),
                 other => other.to_string(),
             })?;
             let still = if issued.identity.enabled { "" } else { " It is still disabled." };
             show(&issued, still);
-            eprintln!("Within {} s no gateway takes the former secret key.", bound());
+            eprintln!("Within {} s every gateway will refuse the old secret key.", bound());
             Ok(())
         }
         Identity::Disable { config, access_key } => {
             let (operator, _) = connect(&config, Some(&access_key))?;
             operator.set_identity_enabled(&access_key, false, wait()).await.map_err(|error| late(&error))?;
-            println!("{access_key} is disabled: within {} s no gateway takes what it signs", bound());
+            println!("{access_key} is disabled: within {} s every gateway will refuse its requests", bound());
             Ok(())
         }
         Identity::Enable { config, access_key } => {
@@ -109,32 +109,32 @@ pub async fn run(command: Identity) -> Result<(), Failure> {
         Identity::Remove { config, access_key } => {
             let (operator, _) = connect(&config, Some(&access_key))?;
             operator.remove_identity(&access_key, wait()).await.map_err(|error| late(&error))?;
-            println!("{access_key} is removed: within {} s no gateway takes what it signs", bound());
+            println!("{access_key} is removed: within {} s every gateway will refuse its requests", bound());
             Ok(())
         }
     }
 }
 
-/// What came of a change that failed, as far as that is known.
+/// The message for a failed change, which may still take effect.
 fn late(error: &Error) -> String {
     match error {
         Error::Unknown(_) => {
             format!(
-                "{error}. It may take effect yet, even after a later change: look at `keepstone identity list` in a minute, and say it again"
+                "{error}. It may still take effect, even after a later change: check `keepstone identity list` in a minute, and repeat the command"
             )
         }
         other => other.to_string(),
     }
 }
 
-/// The cluster, and the access key of the identity in the node's own file, which no command changes: `changed` must be another.
+/// Connects to the cluster, and returns the node's own access key too. Fails if `changed` is that key: no command can change it.
 fn connect(config: &std::path::Path, changed: Option<&str>) -> Result<(Operator, String), Failure> {
     let config = files::read_node_config(config)?;
     let bootstrap = settings::bootstrap(&config.cluster)?;
     let own = config.credentials.access_key;
     if changed == Some(own.as_str()) {
         return Err(format!(
-            "{own} stands in the node's file with credentials, {}: change it there",
+            "{own} comes from the node's credentials file, {}: change it there",
             config.file.s3.credentials_file.display()
         )
         .into());
@@ -144,10 +144,7 @@ fn connect(config: &std::path::Path, changed: Option<&str>) -> Result<(Operator,
 
 fn show(issued: &IssuedKeys, remark: &str) {
     print!("{issued}");
-    eprintln!(
-        "The secret key is shown this once; a lost one is replaced with `keepstone identity rotate {}`.{remark}",
-        issued.identity.access_key
-    );
+    eprintln!("The secret key is shown only once. If you lose it, run `keepstone identity rotate {}`.{remark}", issued.identity.access_key);
 }
 
 fn wait() -> Instant {

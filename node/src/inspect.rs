@@ -1,5 +1,4 @@
-//! What a judge of raw drives has to know of a cluster: where the replicas of each group live, which state machine runs
-//! in them, and how a volume stands in the root group's rows. Nothing here changes anything.
+//! Read-only access to the root group's rows, for the simulator's checks of raw drives.
 
 pub use crate::raft_groups::{groups, machine};
 use consensus::rows::MemoryRows;
@@ -24,11 +23,11 @@ pub fn lost_drives(root: &MemoryRows) -> Vec<DriveId> {
     }
 }
 
-/// A drive that the root's leader has chosen for something.
+/// A drive that the root group's leader has chosen for a replica or a slot.
 pub struct ChosenDrive {
     /// Never used again.
     pub attempt: u64,
-    /// For people.
+    /// What the drive is to receive, as text.
     pub what: String,
     pub drive: DriveId,
 }
@@ -53,7 +52,7 @@ pub fn chosen(root: &MemoryRows) -> Vec<ChosenDrive> {
     chosen
 }
 
-/// Drives that took the place of lost ones by these rows of the root group, each behind the one that it replaces.
+/// All drive replacements in these rows, as (old, new).
 pub fn new_drives(root: &MemoryRows) -> Vec<(DriveId, DriveId)> {
     match ask(root, &Query::NewDrives) {
         Some(Reply::NewDrives(new)) => new.iter().map(|new| (new.replaces, new.drive.id)).collect(),
@@ -83,7 +82,7 @@ pub fn unsealed(root: &MemoryRows) -> (Vec<Volume>, u64, u64) {
     }
 }
 
-/// All volumes in these rows of the root group; of many thousands the first ones.
+/// The volumes in these rows of the root group, up to one page.
 pub fn volumes(root: &MemoryRows) -> Vec<Volume> {
     match ask(root, &Query::Volumes { after: VolumeId(0), max: u32::MAX }) {
         Some(Reply::Volumes(volumes)) => volumes,
@@ -91,7 +90,7 @@ pub fn volumes(root: &MemoryRows) -> Vec<Volume> {
     }
 }
 
-/// The buckets that these rows of the root group know, however they stand.
+/// The buckets in these rows of the root group, in any state.
 pub fn buckets(root: &MemoryRows) -> Vec<Bucket> {
     let all = Query::Buckets { after: String::new(), max: 1000 };
     match ask(root, &all) {

@@ -1,6 +1,6 @@
 //! The `keepstone` binary: command line, configuration, logging, signals.
 
-// First: its `println!` stands for that of the standard library in all that follows.
+// Must come first: its `println!` shadows the standard one in the modules below.
 #[macro_use]
 mod output;
 mod files;
@@ -39,30 +39,30 @@ struct Cli {
 #[derive(Subcommand)]
 enum Command {
     Up(Up),
-    /// Format this node's drives as members of a NEW cluster. Only before the cluster's first start
+    /// Format this node's drives for a NEW cluster. Run it once, before the cluster's first start
     Bootstrap {
         /// The node's configuration file
         #[arg(long, value_name = "FILE")]
         config: PathBuf,
     },
-    /// Put new drives in the places of those that are gone
+    /// Replace a failed drive
     Drive {
         #[command(subcommand)]
         command: new_drive::Drive,
     },
-    /// Look at the groups of metadata, and replace their replicas on a drive that is gone
+    /// Show, repair and recover the metadata groups
     Group {
         #[command(subcommand)]
         command: Group,
     },
-    /// Make, list and end the identities that may sign requests of S3, beside the one in each node's own file
+    /// Create, list, rotate, disable and remove S3 identities
     Identity {
         #[command(subcommand)]
         command: identities::Identity,
     },
-    /// Print a new cluster secret, for the file that `secret_file` names in the cluster's file
+    /// Print a new random cluster secret, to store in the cluster's `secret_file`
     Secret,
-    /// Print whether a running cluster, or a running `up`, is well, and what to do if it is not. Exit code 0 only if all is well
+    /// Show the health of a cluster or of `keepstone up`, and what to do about problems. Exits with 0 only if all is well
     Status {
         /// The configuration file of any node of the cluster
         #[arg(long, value_name = "FILE", conflicts_with = "data")]
@@ -70,11 +70,11 @@ enum Command {
         /// The data folder of a `keepstone up`
         #[arg(long, value_name = "DIR", default_value = up::DATA)]
         data: PathBuf,
-        /// As JSON, for programs
+        /// Print JSON
         #[arg(long)]
         json: bool,
     },
-    /// Print the settings that all nodes of a running cluster share, as it was founded with them
+    /// Print the cluster-wide settings that were fixed at bootstrap
     Settings {
         /// The configuration file of any node of the cluster
         #[arg(long, value_name = "FILE")]
@@ -85,66 +85,67 @@ enum Command {
         /// The node's configuration file
         #[arg(long, value_name = "FILE")]
         config: PathBuf,
-        /// Write figures about this process to FILE as JSON every second
+        /// Write this node's status to FILE as JSON every second
         #[arg(long, value_name = "FILE")]
         status_file: Option<PathBuf>,
     },
 }
 
-/// The longest wait for an answer of the cluster to its operator.
+/// How long a command waits for the cluster to answer.
 const ANSWER_WAIT: Duration = Duration::from_secs(10);
-/// The longest wait for its nodes to say what it was founded as.
+/// How long a command waits for the nodes to send the bootstrap record.
 const FIND_WAIT: Duration = Duration::from_secs(2);
 
 #[derive(Subcommand)]
 enum Group {
-    /// Print where the replicas of each group of a running cluster are, who leads, and what is being replaced
+    /// Show each group's replicas, its leader, and replacements in progress
     Status {
         /// The configuration file of any node of the cluster
         #[arg(long, value_name = "FILE")]
         config: PathBuf,
     },
-    /// Replace the replicas on a drive that is gone for good by new ones on other drives, and wait until that is done.
+    /// Declare a drive permanently lost, and wait until its metadata replicas are rebuilt on other drives.
     ///
-    /// Say this only of a drive that will not come back with what it held: it is given no replica ever again. The
-    /// groups must have a majority without it. It may be asked again, also after an interruption
+    /// Use this only if the drive's data will not come back: the drive never gets a replica again. Each group needs a majority without it.
+    /// The command is safe to repeat
     Replace {
-        /// The configuration file of any node of the cluster that runs
+        /// The configuration file of any node of the cluster
         #[arg(long, value_name = "FILE")]
         config: PathBuf,
         /// The drive's number, as `group status` prints it
         #[arg(long, value_name = "NUMBER")]
         drive: u64,
-        /// Give up waiting after this time; the cluster goes on all the same
+        /// Stop waiting after this time; the replacement continues
         #[arg(long, value_name = "SECONDS", default_value_t = 600)]
         wait: u64,
     },
-    /// Of nodes that do not run: print what these drives hold of each group, which replica a group without quorum would go on from, and what might be
-    /// lost. Changes nothing
+    /// Read the drives of stopped nodes. Show each group's replicas, which one a recovery would use, and what it might lose. Changes
+    /// nothing
     Inspect {
-        /// Folders of drives, of as many nodes as can be brought together
+        /// Drive folders, from as many nodes as possible
         #[arg(required = true, value_name = "DIR")]
         drives: Vec<PathBuf>,
     },
-    /// Found a group anew from one replica, when most of its voters are lost FOR GOOD. Prints what is lost; changes nothing without --apply
+    /// Recover a group from one replica after most of its voters are PERMANENTLY lost. Changes nothing without --apply
     ///
-    /// The last resort: commands that only the lost voters had are gone, also acknowledged ones. The nodes of the drives that are given
-    /// must not run. Bring as many drives together as can be read; the group goes on from the newest replica among them, on its drive.
-    /// Then start that node: the root group brings the other voters. For each group that has no quorum, the root group (0) first
+    /// This is the last resort. Commands that only the lost voters had are gone, even acknowledged ones. Stop the nodes first, and pass
+    /// every drive that can be read. The group is recovered from the newest replica, on that replica's drive. Recover each group that has
+    /// no quorum, the root group (0) first. Then start the nodes: the root group adds new voters
     Recover {
         /// The group's number, as `group inspect` prints it
         #[arg(long, value_name = "NUMBER")]
         group: u64,
-        /// The voters that will never come back with what they held, as `group inspect` prints them. With --from also some that are here, to give up what they hold
+        /// The permanently lost voters, as `group inspect` prints them. With --from, it may include voters on these drives, to give up
+        /// their data
         #[arg(long, value_name = "REPLICA", value_delimiter = ',')]
         lost: Vec<u64>,
-        /// The replica to go on from, instead of the best one
+        /// Recover from this replica instead of the best one
         #[arg(long, value_name = "REPLICA")]
         from: Option<u64>,
-        /// Do it
+        /// Carry out the recovery. Without this flag, only print the plan and what would be lost
         #[arg(long)]
         apply: bool,
-        /// Folders of drives
+        /// Drive folders
         #[arg(required = true, value_name = "DIR")]
         drives: Vec<PathBuf>,
     },
@@ -160,7 +161,7 @@ fn main() -> ExitCode {
         tracing::warn!(%error, "a crash may write the memory of this process, with its secrets, to a file");
     }
     if let Err(error) = runtime::process::raise_open_files() {
-        tracing::warn!(%error, "the limit of open files stays as it is");
+        tracing::warn!(%error, "cannot raise the limit of open files");
     }
     let outcome = runtime::process::block_on(async move {
         match cli.command {
@@ -201,13 +202,13 @@ fn main() -> ExitCode {
 /// s3s logs bodies and authorization headers: it stays silent, the gateway logs for itself.
 fn start_logging(filter: &str) -> Result<(), Failure> {
     if let Some(directive) = filter.split(',').map(str::trim).find(|part| part.starts_with("s3s") && !part.ends_with("=off")) {
-        return Err(format!("{directive}: s3s would log signatures that are valid, and what clients send; use gateway=debug").into());
+        return Err(format!("{directive}: s3s would log valid signatures and request bodies; use gateway=debug").into());
     }
     // A directive for spans would let events through that their crate's does not.
     let no_s3s = filter_fn(|metadata| !metadata.target().starts_with("s3s"));
     let filter = tracing_subscriber::EnvFilter::try_new(format!("{filter},s3s=off"))?;
     let colours = output::may_colour(std::env::var_os("NO_COLOR").as_deref());
-    // Its own complaints about a stderr that is gone would panic there.
+    // The subscriber would panic when it reports a closed stderr on stderr.
     let lines = tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr).with_ansi(colours);
     lines.log_internal_errors(false).finish().with(no_s3s).init();
     Ok(())
@@ -222,9 +223,9 @@ async fn run_up(up: Up) -> Result<(), Failure> {
 
 async fn bootstrap(config: &Path) -> Result<(), Failure> {
     let config = files::read_node_config(config)?;
-    // Clusters that were founded with such a secret go on.
+    // Checked only here, so that existing clusters with such a secret still start.
     if files::is_guessable(&config.secret) {
-        return Err("the cluster secret repeats itself: make one with `keepstone secret`, for all nodes of the new cluster".into());
+        return Err("the cluster secret is easy to guess: make one with `keepstone secret`, for all nodes of the new cluster".into());
     }
     let bootstrap = settings::bootstrap(&config.cluster)?;
     founding::permit(&line(&bootstrap.map, config.secret.clone()), NodeId(config.file.node), &bootstrap).await?;
@@ -240,7 +241,7 @@ async fn bootstrap(config: &Path) -> Result<(), Failure> {
 
 type Drives = Vec<(DriveId, Arc<dyn Disk>)>;
 
-/// The drives in these folders, which nobody else uses from now on.
+/// Opens and locks the drives in these folders.
 fn drives_at(paths: &[PathBuf]) -> Result<Drives, String> {
     let mut drives = Vec::new();
     for path in paths {
@@ -252,12 +253,12 @@ fn drives_at(paths: &[PathBuf]) -> Result<Drives, String> {
         match drive::inspect(&disk).map_err(|error| told(error.to_string()))? {
             drive::Found::Formatted(identity) if drives.iter().any(|(drive, _)| *drive == identity.drive) => {
                 return Err(told(format!(
-                    "it is drive {}, as another folder that is named: one of them is a copy, give the newer one",
+                    "another given folder also holds drive {}: one is a copy, pass only the newer one",
                     identity.drive
                 )));
             }
             drive::Found::Formatted(identity) => drives.push((identity.drive, disk)),
-            _ => return Err(told("it is no drive of a cluster".to_owned())),
+            _ => return Err(told("not a Keepstone drive".to_owned())),
         }
     }
     Ok(drives)
@@ -267,7 +268,7 @@ fn inspect_groups(paths: &[PathBuf]) -> Result<(), Failure> {
     let (surveys, unreadable) = node::survey::survey(&drives_at(paths)?);
     surveys.iter().for_each(|survey| print!("{survey}"));
     unreadable.iter().for_each(|reason| println!("{reason}"));
-    println!("drives that are not named here may hold newer replicas: bring all together that can be read before you decide");
+    println!("other drives may hold newer replicas: inspect all readable drives together before you decide");
     Ok(())
 }
 
@@ -280,17 +281,17 @@ fn recover_group(group: GroupId, wish: &recover::RecoveryRequest, apply: bool, p
     let plan = recover::plan(&survey, wish, runtime::time::wall_ms() / 1000, runtime::entropy::u64())?;
     print!("{plan}");
     if !apply {
-        println!("nothing was changed; the same with --apply does it");
+        println!("nothing was changed; add --apply to recover the group");
         return Ok(());
     }
     let done = recover::carry_out(&plan, &drives, &settings::ConsensusSettings::default())?;
     let to = plan.refounding.whole_to;
     let new = done.members.voters.first().map_or(ReplicaId(0), |voter| voter.replica);
     println!(
-        "group {group} goes on as replica {new} on {}, with all entries to {to}: start its node; the root group brings other voters",
+        "group {group} is recovered as replica {new} on {}, with all entries to {to}: start its node; the root group will add voters",
         plan.label
     );
-    println!("see `keepstone group status`; say of each drive that is gone: keepstone group replace --drive NUMBER");
+    println!("see `keepstone group status`; for each lost drive, run: keepstone group replace --config FILE --drive NUMBER");
     Ok(())
 }
 
@@ -354,7 +355,7 @@ async fn replace_drive(config: &Path, drive: DriveId, wait: Duration) -> Result<
     operator.lose_drive(drive, runtime::time::now() + ANSWER_WAIT).await?;
     let mut told = None;
     loop {
-        // The root group may be changing itself just now: its answer can wait.
+        // The root group may be changing its own members, so a failed query is retried.
         if let Ok(status) = operator.status(runtime::time::now() + ANSWER_WAIT).await {
             let left = status.left_on(drive);
             if told != Some(left) {
@@ -366,9 +367,10 @@ async fn replace_drive(config: &Path, drive: DriveId, wait: Duration) -> Result<
             }
         }
         if runtime::time::now() >= until {
-            return Err(
-                format!("drive {drive} is noted as lost, and not all of its replicas are replaced; see `keepstone group status`").into()
-            );
+            return Err(format!(
+                "drive {drive} is declared lost, but some of its replicas are not replaced yet; see `keepstone group status`"
+            )
+            .into());
         }
         runtime::time::sleep(Duration::from_secs(1)).await;
     }
@@ -406,7 +408,7 @@ async fn run_node(config: &Path, status_file: Option<PathBuf>) -> Result<(), Fai
         stopped = runtime::process::stop_requested() => return Ok(stopped?),
         started = node::Node::start(settings, slots) => started?,
     };
-    let tell_metrics = |address| println!("node {node} tells its figures at http://{address}/metrics");
+    let tell_metrics = |address| println!("node {node} serves metrics at http://{address}/metrics");
     let told = running.metrics_address();
     told.into_iter().for_each(tell_metrics);
     println!("node {node} runs; waiting for a quorum of the root group");
@@ -415,7 +417,7 @@ async fn run_node(config: &Path, status_file: Option<PathBuf>) -> Result<(), Fai
         println!("node {node} serves S3 at http://{endpoint}");
         running.metrics_address().filter(|_| told.is_none()).into_iter().for_each(tell_metrics);
         if let Some(founded) = running.region().filter(|founded| *founded != configured) {
-            eprintln!("keepstone: the cluster's file says region {configured}: the cluster was founded with {founded}, which is served");
+            eprintln!("keepstone: the cluster's file says region {configured}: the cluster keeps its original region, {founded}");
         }
         Ok::<(), String>(())
     };
@@ -431,7 +433,7 @@ async fn run_until_stopped(node: node::Node, status_file: Option<PathBuf>) -> Re
         match &status_file {
             Some(path) => loop {
                 if let Err(error) = files::write_status(path, &node::status::figures(&node)) {
-                    tracing::warn!(%error, "status file");
+                    tracing::warn!(%error, "cannot write the status file");
                 }
                 runtime::time::sleep(Duration::from_secs(1)).await;
             },
@@ -448,7 +450,7 @@ async fn run_until_stopped(node: node::Node, status_file: Option<PathBuf>) -> Re
 async fn shut_down(node: node::Node) -> Result<(), Failure> {
     eprintln!("keepstone: stopping");
     if runtime::time::timeout(Duration::from_secs(10), node.shut_down()).await.is_err() {
-        eprintln!("keepstone: did not stop within 10 s; what was acknowledged is durable all the same");
+        eprintln!("keepstone: did not stop within 10 s; acknowledged writes are still durable");
     }
     Ok(())
 }

@@ -1,7 +1,7 @@
-//! What machines that watch are told, on an address of its own: figures at `/metrics`, in the text form of Prometheus, and whether this node serves.
+//! The monitoring port: Prometheus metrics at `/metrics`, and health checks.
 //!
-//! Always holds: connections, heads and times are bounded, and nothing that is sent here is kept. The node runs on if it cannot listen, and takes
-//! no address from another program unless it was told to have that one.
+//! Always holds: connections, header sizes and waits are bounded, and no request is stored. The node runs even if it cannot listen. It
+//! retries a busy address only if the operator configured that address.
 
 mod page;
 
@@ -31,22 +31,22 @@ use std::time::Duration;
 
 /// Connections at a time.
 const CONNECTIONS_MAX: usize = 16;
-/// The longest that a head may take, and all of a connection.
+/// Time limits for the request headers and for the whole connection.
 const HEAD_WAIT: Duration = Duration::from_secs(5);
 const CONNECTION_WAIT: Duration = Duration::from_secs(15);
-/// Of a head; what is larger is refused.
+/// Larger request headers are refused.
 const HEAD_BYTES_MAX: usize = 16 << 10;
 /// Pause after a failed `accept`, and before a taken address is tried again.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 const LISTEN_PAUSE: Duration = Duration::from_secs(5);
-/// How often the node that leads the root group looks at the whole cluster, and the longest that it waits for that. With many volumes it rests
-/// longer, so many times as long as it looked; but it takes long as well when something fails, and then nobody must wait for what it sees.
+/// How often the root group's leader builds an overview, and the time limit for one. After a slow overview it pauses `LOOK_REST` times as
+/// long as that took. The pause is capped, because failures also make an overview slow, and then fresh figures matter most.
 const LOOK_EVERY: Duration = Duration::from_secs(10);
 const LOOK_WAIT: Duration = Duration::from_secs(10);
 const LOOK_REST: u32 = 20;
 const LOOK_REST_MAX: Duration = Duration::from_secs(30);
 
-/// From where the figures come.
+/// Where the metrics come from.
 pub(crate) struct Source {
     reporter: Arc<Reporter>,
     view: ClusterView,
@@ -58,10 +58,10 @@ pub(crate) struct Source {
     overview: Mutex<Option<(Instant, Overview)>>,
 }
 
-/// Whether figures are told.
+/// Whether the monitoring port is open.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum ListenerState {
-    /// The usual address is only taken when S3 has its own: that may be the same.
+    /// The default address is bound after the S3 address, which may be the same.
     NotYet,
     At(SocketAddr),
     /// Not at present.
@@ -81,7 +81,7 @@ pub(crate) async fn start(at: MetricsAddress, source: Source) -> (watch::Receive
         MetricsAddress::Address(address) => {
             let first = bind(address, &told).await;
             if let Err(error) = &first {
-                tracing::error!(%address, %error, "no metrics until their address can be had");
+                tracing::error!(%address, %error, "cannot listen on the metrics address; retrying");
             }
             spawn(listen_at(address, first, told, source))
         }
@@ -89,8 +89,7 @@ pub(crate) async fn start(at: MetricsAddress, source: Source) -> (watch::Receive
     (listening, task)
 }
 
-/// At the usual address, if it is free once S3 has its own. It is tried this once: nobody chose it, and the program that has it must find it free
-/// when it starts again.
+/// Tries the default address once, after S3 has started. A retry could take the port from another program while that program restarts.
 async fn listen_as_usual(told: watch::Sender<ListenerState>, source: Arc<Source>) {
     let mut ready = source.ready.clone();
     if ready.wait_for(|served| served.iter().any(Result::is_ok)).await.is_err() {
@@ -99,12 +98,12 @@ async fn listen_as_usual(told: watch::Sender<ListenerState>, source: Arc<Source>
     match bind(METRICS, &told).await {
         Ok(listener) => accept(listener, source).await,
         Err(error) => {
-            tracing::info!(address = %METRICS, %error, "no metrics: another program has their usual address, and they can be given one")
+            tracing::info!(address = %METRICS, %error, "no metrics: cannot listen on the default address; configure another")
         }
     }
 }
 
-/// At the address that was configured, as soon as it can be had.
+/// Listens on the configured address as soon as it is free.
 async fn listen_at(address: SocketAddr, first: io::Result<TcpListener>, told: watch::Sender<ListenerState>, source: Arc<Source>) {
     let mut bound = first;
     let listener = loop {
@@ -134,7 +133,7 @@ async fn accept(listener: TcpListener, source: Arc<Source>) {
         };
         connections.retain(|connection| !connection.is_finished());
         if connections.len() >= CONNECTIONS_MAX {
-            // The oldest gives way: an answer takes no time, so that it is one which asks nothing.
+            // Close the oldest connection. Answers are quick, so it must be idle.
             connections.pop_front();
         }
         connections.push_back(spawn(answer(stream, source.clone())));
@@ -149,7 +148,7 @@ async fn answer(stream: TcpStream, source: Arc<Source>) {
     });
     let mut builder = http1::Builder::new();
     builder.timer(Timer).header_read_timeout(HEAD_WAIT).max_buf_size(HEAD_BYTES_MAX).keep_alive(false);
-    // What goes wrong here is the other side's.
+    // Errors here are the client's.
     let _ = timeout(CONNECTION_WAIT, builder.serve_connection(Io::new(stream), service)).await;
 }
 
@@ -188,7 +187,7 @@ impl Source {
         }
     }
 
-    /// As at the S3 address, and also before that is served.
+    /// Answers like the S3 port, but also before S3 has started.
     async fn health(&self, question: Question) -> StatusCode {
         let health = self.ready.borrow().iter().flatten().next().map(|served| served.health.clone());
         match health {

@@ -1,5 +1,5 @@
-//! `keepstone drive replace`: says in an empty folder that it is to be a new drive, and waits for what the node makes of it. The node of the folder does all
-//! the rest, so that it is the same for a node that runs and for one that is started later, and no port is needed.
+//! `keepstone drive replace`: writes a replacement request into an empty folder, and reports progress. The node does the rest. So the
+//! command needs no port, and works whether the node runs now or starts later.
 
 use clap::Subcommand;
 use node::replacement::{LEFT, LOST, REFUSED, print};
@@ -12,25 +12,26 @@ use std::time::Duration;
 
 /// How often the folder is looked at.
 const LOOK: Duration = Duration::from_millis(500);
-/// After so long without an answer it is said that a node must run.
+/// After this long without an answer, the command says that the node must run.
 const SILENCE: Duration = Duration::from_secs(15);
-/// A file system makes it, and it is nobody's data.
+/// Created by the file system; it does not count as content.
 const LOST_AND_FOUND: &str = "lost+found";
 
 #[derive(Subcommand)]
 pub enum Drive {
-    /// Let an empty folder be a new drive, in the place of the one that was there and is gone for good; wait until all that it held is whole again
+    /// Replace a permanently lost drive with an empty folder, and wait until its data is rebuilt
     ///
-    /// For the folder of a node, running or not, or of `keepstone up`: DIR/drive-N. Swap the disk or empty the folder first. The old drive counts as lost
-    /// from then on, whatever comes back. Of a machine that was renewed, say it for each of its folders, then start its node
+    /// Swap the disk or empty the folder first. The node may be running or stopped. For `keepstone up` the folder is DIR/drive-N. The old
+    /// drive counts as lost from then on, even if it comes back. To replace a machine, run this for each of its folders, then start the
+    /// node
     Replace {
-        /// The folder, as the node's file has it
+        /// The folder, as listed in the node's configuration file
         #[arg(value_name = "FOLDER")]
         folder: PathBuf,
-        /// The number of the drive that is gone, where more than one is missing in the node
+        /// The number of the lost drive. Needed if the node is missing more than one
         #[arg(long, value_name = "NUMBER")]
         drive: Option<u64>,
-        /// Give up waiting after this time; the cluster goes on all the same
+        /// Stop waiting after this time; a rebuild that has started continues
         #[arg(long, value_name = "SECONDS", default_value_t = 86_400)]
         wait: u64,
     },
@@ -43,7 +44,7 @@ pub async fn run(command: Drive) -> Result<(), String> {
     fs::write(&request, print(runtime::time::wall_ms(), drive.map(DriveId))).map_err(|error| told(&request, &error))?;
     let outcome = wait_for(&folder, &request, Duration::from_secs(wait)).await;
     if outcome.is_err() {
-        // Forgotten, it would count when nobody thinks of it any more.
+        // A request that is left behind could take effect unexpectedly.
         let _ = fs::remove_file(&request);
     }
     outcome
@@ -61,34 +62,34 @@ async fn wait_for(folder: &Path, request: &Path, wait: Duration) -> Result<(), S
         }
         if answer.is_err() {
             if std::mem::take(&mut silent) {
-                println!("{}: a new drive is in its place", folder.display());
+                println!("{}: the drive is replaced", folder.display());
             }
             let left = fs::read_to_string(folder.join(LEFT)).ok();
             if left.is_none() {
-                println!("all that the former drive held is whole again");
+                println!("the rebuild is complete");
                 return Ok(());
             }
             if let Some(lost) = left.as_deref().and_then(|left| left.strip_prefix(LOST)) {
                 let _ = fs::remove_file(folder.join(LEFT));
-                return Err(format!("all that could be rebuilt is whole again, and there are {}", lost.trim()));
+                return Err(format!("the rebuild has ended, but there are {}", lost.trim()));
             }
             if left != said {
-                println!("not whole yet: {}", left.as_deref().unwrap_or_default().trim());
+                println!("left to rebuild: {}", left.as_deref().unwrap_or_default().trim());
                 said = left;
             }
         } else if silent && said.is_none() && now().saturating_duration_since(begun) >= SILENCE {
-            println!("no node has taken it yet: it does when it runs with this folder, and a majority of the cluster's metadata");
+            println!("waiting: the node of this folder must be running, and the root group must have a quorum");
             said = Some(String::new());
         }
         sleep(LOOK).await;
     }
     Err(match silent {
-        true => format!("{}: no node has taken it, and the word is taken back", folder.display()),
-        false => "a new drive is in its place, and not all that the former one held is whole yet; the cluster goes on with it".to_owned(),
+        true => format!("{}: no node accepted the replacement request, so it was withdrawn", folder.display()),
+        false => "the drive is replaced, but the rebuild is not complete; it continues in the background".to_owned(),
     })
 }
 
-/// That it is an empty folder, and not where a disk should be mounted.
+/// Checks that the folder is empty, and is not a mount point without its disk.
 fn check(folder: &Path) -> Result<(), String> {
     let entries = fs::read_dir(folder).map_err(|error| told(folder, &error))?;
     for entry in entries {
@@ -106,7 +107,7 @@ fn check(folder: &Path) -> Result<(), String> {
     let all_are_mounted = drives.peek().is_some() && drives.all(|path| device(&path) != device(&parent));
     if all_are_mounted && device(folder) == device(&parent) {
         return Err(format!(
-            "{} has no file system of its own, as the drives beside it have: mount the new disk there first",
+            "{} has no file system of its own, unlike the drives beside it: mount the new disk there first",
             folder.display()
         ));
     }

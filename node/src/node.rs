@@ -23,7 +23,7 @@ use std::time::Duration;
 
 /// How often each drive compares its open superblock with what its path shows.
 const VERIFY_INTERVAL: Duration = Duration::from_secs(1);
-/// Tries to have the drives of a renewed machine made anew.
+/// Attempts to replace all drives of a new machine.
 const RENEWALS: usize = 60;
 
 /// A running node; ends when dropped.
@@ -65,8 +65,8 @@ fn lines(refused: &[RefusedDrive]) -> String {
 }
 
 impl Node {
-    /// Mount `drives`, recover, and run. Returns before the node is part of a quorum; [`ready`](Self::ready) tells when S3 is served. A new
-    /// cluster is founded by all of its nodes together: until then this waits for the others.
+    /// Mounts `drives`, recovers and runs. Returns before the node is part of a quorum; [`ready`](Self::ready) waits for S3. In a new
+    /// cluster, this waits until all nodes have taken part in the bootstrap.
     pub async fn start(settings: Settings, drives: Vec<DriveFolder>) -> Result<Node, Error> {
         let given = drives.len();
         renew(&settings, &drives).await;
@@ -89,11 +89,11 @@ impl Node {
             return Err(Error::NoDrives(refused));
         }
         for fault in &settings.faults {
-            tracing::warn!(%fault, "this part of the configuration counts for nothing");
+            tracing::warn!(%fault, "ignoring an invalid part of the configuration");
         }
         let differences = founded.differences(&settings.configured);
         for difference in &differences {
-            tracing::warn!(difference, "the configuration says otherwise than the cluster was founded with, which stands");
+            tracing::warn!(difference, "ignoring a setting that cannot change after bootstrap");
         }
         let not_in_force = settings.faults.iter().map(ToString::to_string).chain(differences).collect();
         let map = &founded.map;
@@ -209,7 +209,7 @@ impl Node {
         Ok(Node { host, storage, clients, rpc, refused, without_replicas, ready, reporter, metrics, _service: service, tasks })
     }
 
-    /// Wait until S3 is served, and where. It is known then where metrics are told.
+    /// Waits until S3 is served, and returns its address. The metrics address is known by then too.
     pub async fn ready(&self) -> Result<SocketAddr, Error> {
         let mut ready = self.ready.clone();
         let state = ready.wait_for(Option::is_some).await.expect("the serving task lives as long as the node");
@@ -219,12 +219,12 @@ impl Node {
         Ok(served.address)
     }
 
-    /// What clients sign for, once S3 is served: what the cluster was founded with, whatever this node's file says.
+    /// The cluster's region, once S3 is served. It comes from the bootstrap record, not from this node's configuration.
     pub fn region(&self) -> Option<String> {
         self.ready.borrow().as_ref()?.as_ref().ok().map(|served| served.region.clone())
     }
 
-    /// How it is.
+    /// The node's current report.
     pub fn report(&self) -> crate::report::Report {
         self.reporter.report()
     }
@@ -234,7 +234,7 @@ impl Node {
         self.rpc.address()
     }
 
-    /// Where it tells its figures, if it listens there by now.
+    /// The metrics address, if it is open.
     pub fn metrics_address(&self) -> Option<SocketAddr> {
         match *self.metrics.borrow() {
             ListenerState::At(address) => Some(address),
@@ -242,7 +242,7 @@ impl Node {
         }
     }
 
-    /// What is held at present for those who ask.
+    /// Memory held for requests in progress.
     pub fn held(&self) -> HeldBytes {
         HeldBytes::now(&self.ready, &self.rpc, &self.host, &self.storage)
     }
@@ -267,23 +267,23 @@ impl Node {
         &self.storage
     }
 
-    /// Buckets and volumes that this node takes for what they are without asking, as it is told of their changes.
+    /// The cached buckets and volumes that a watch on the root group keeps current.
     pub fn covered(&self) -> (Vec<Arc<placement::Bucket>>, Vec<Arc<Volume>>) {
         self.clients.0.covered()
     }
 
-    /// Identities that this node takes for what they are without asking; `None` while it takes none.
+    /// The cached identities, or `None` unless a watch keeps them current.
     pub fn covered_identities(&self) -> Option<Vec<placement::Identity>> {
         self.clients.0.covered_identities()
     }
 
-    /// Seal a volume and fence its slots, as an operator may ask, and as all that rewrites a volume begins.
+    /// Seals a volume and fences its slots. Every rewrite of a volume begins with this.
     pub async fn seal_volume(&self, volume: VolumeId, deadline: Instant) -> Result<repair::Sealed, repair::Error> {
         let (placement, storage) = &self.clients;
         repair::seal(placement, storage, volume, deadline).await
     }
 
-    /// A drive will not come back with what it held, as an operator says: its replicas are replaced by others elsewhere.
+    /// Declares a drive permanently lost. Its replicas are rebuilt elsewhere.
     pub async fn lose_drive(&self, drive: DriveId, deadline: Instant) -> Result<(), placement::Error> {
         self.clients.0.lose_drive(drive, deadline).await
     }
@@ -306,7 +306,7 @@ fn fed(
     move |group| if group == ROOT { changes.fed_by(machine(group)) } else { machine(group) }
 }
 
-/// How a node stands with the founding, by what its drives hold.
+/// The node's bootstrap state, from what its drives hold.
 async fn standing(settings: &Settings, mounted: &[MountedDrive], given: usize) -> Result<FoundingState, Error> {
     let has_run = mounted.iter().any(|drive| drive.has_had_replicas);
     if has_run && runtime::planted("founded-by-the-file") {
@@ -341,7 +341,7 @@ async fn standing(settings: &Settings, mounted: &[MountedDrive], given: usize) -
     Ok(FoundingState::New(configured.clone()))
 }
 
-/// Where the nodes of the cluster are found: where the file says, and where they were at the founding if it does not name them.
+/// The address of each node: from the cluster file, or from the bootstrap record if the file omits the node.
 fn addresses(founded: &ClusterMap, configured: &Bootstrap) -> BTreeMap<NodeId, SocketAddr> {
     let address = |node: &protocol::Node| configured.map.node(node.id).map_or(node.address, |listed| listed.address);
     founded.nodes.iter().map(|node| (node.id, address(node))).collect()
@@ -361,7 +361,7 @@ async fn listen(rpc: &Rpc, listens: ListenPolicy) -> Result<Option<Task<()>>, Er
     match rpc.listen().await {
         Ok(task) => Ok(Some(task)),
         Err(error) if listens == ListenPolicy::IfPossible => {
-            tracing::warn!(%error, "`keepstone status` cannot reach this process until it starts again: it got no port for that");
+            tracing::warn!(%error, "`keepstone status` cannot reach this process until it restarts: no port could be opened");
             Ok(None)
         }
         Err(error) => Err(Error::Listen { address: rpc.listens_at(), reason: error.to_string() }),
@@ -373,8 +373,8 @@ fn host_drive(drive: &MountedDrive) -> consensus::HostDrive {
     consensus::HostDrive { drive: drive.identity.drive, disk: drive.disk.clone(), bootstrap }
 }
 
-/// All drives of this node are gone, as with its machine, and an operator wants new ones in their folders: the other nodes know what the cluster is, and have
-/// a quorum of the root group or nothing can be done. Where some drives are left, they are replaced while this node runs.
+/// Replaces all drives before startup, if every folder holds a replacement request. The other nodes must have a quorum of the root group. A
+/// node that still has some drives starts with those, and replaces the others while it runs.
 async fn renew(settings: &Settings, drives: &[DriveFolder]) {
     let asked = replacement::requests(drives).await;
     if asked.is_empty() || asked.len() < drives.len() {
@@ -400,7 +400,7 @@ async fn renew(settings: &Settings, drives: &[DriveFolder]) {
         }
         time::sleep(VERIFY_INTERVAL).await;
     }
-    tracing::error!("the drives of this node cannot be made anew yet: no majority of the cluster's metadata answers");
+    tracing::error!("cannot replace this node's drives yet: no quorum of the root group answers");
 }
 
 async fn mount(settings: &Settings, drives: Vec<DriveFolder>) -> Result<(Vec<MountedDrive>, Vec<RefusedDrive>), drives::DuplicateDrive> {
@@ -431,7 +431,7 @@ async fn mark_first_start(mounted: &[MountedDrive], refused: &mut Vec<RefusedDri
     }
 }
 
-/// Compare what this node runs under with what the root group has.
+/// Compares this node's bootstrap record with the root group's, and corrects it.
 async fn confirm(placement: placement::Client, founded: Bootstrap, mut drives: Vec<MountedDrive>) {
     let stored = loop {
         match placement.founding(time::now() + WRITER_TRY).await {
@@ -443,7 +443,7 @@ async fn confirm(placement: placement::Client, founded: Bootstrap, mut drives: V
     if !differences.is_empty() {
         founding::correct(&mut drives, &stored).await;
         let differences = differences.join("; ");
-        tracing::error!(differences, "the drives had noted the founding wrong, which is mended: start this node again");
+        tracing::error!(differences, "corrected a wrong bootstrap record on the drives: restart this node");
     }
 }
 
@@ -478,7 +478,7 @@ fn pulse(node: NodeId, drive_table: Arc<DriveTable>, host: Arc<consensus::Host>)
 
 /// Which of these groups the replicas of this node lead at present.
 fn led(host: &Arc<consensus::Host>, groups: &[GroupId]) -> impl Fn() -> Vec<GroupId> + Send + Sync + 'static {
-    // Weak: who asks must not keep the replicas alive.
+    // Weak: the caller must not keep the replicas alive.
     let (host, groups) = (Arc::downgrade(host), groups.to_vec());
     move || match host.upgrade() {
         Some(host) => groups.iter().copied().filter(|group| host.leads(*group).is_some()).collect(),
@@ -486,7 +486,7 @@ fn led(host: &Arc<consensus::Host>, groups: &[GroupId]) -> impl Fn() -> Vec<Grou
     }
 }
 
-/// Groups of which a replica of this node knows that they were founded anew.
+/// The groups that this node's replicas know to have gone through group recovery.
 fn refounded(host: &Arc<consensus::Host>) -> impl Fn() -> BTreeSet<GroupId> + Send + Sync + 'static {
     let host = Arc::downgrade(host);
     move || host.upgrade().map_or(BTreeSet::new(), |host| host.refounded(usize::MAX).into_iter().map(|(group, _)| group).collect())

@@ -1,5 +1,5 @@
-//! What an operator asks of a running cluster: where the replicas of its groups are, to replace those of a drive that is gone, who may sign
-//! requests, what it was founded with. Asks the nodes as one of them would, under an id that no node has, and keeps nothing.
+//! The client behind the operator's commands: group status, lost drives, identities and settings. It connects like a node, under an id that
+//! no node has, and stores nothing.
 
 mod identities;
 
@@ -49,7 +49,7 @@ pub struct ClusterStatus {
     pub lost: BTreeSet<DriveId>,
 }
 
-/// The end of an operator's connections to the nodes of `map`.
+/// An RPC endpoint from which an operator's command calls the nodes of `map`.
 pub fn line(map: &ClusterMap, secret: Secret) -> Rpc {
     Rpc::new(rpc::Settings {
         node: NodeId(IDS + runtime::entropy::u64() % IDS),
@@ -62,7 +62,7 @@ pub fn line(map: &ClusterMap, secret: Secret) -> Rpc {
 }
 
 impl Operator {
-    /// Of the cluster whose file says `configured`: as its nodes say that it was founded, where one of them does until `deadline`.
+    /// Connects with the bootstrap record that a node returns by `deadline`, or else with `configured`.
     pub async fn find(configured: &Bootstrap, secret: Secret, deadline: Instant) -> Operator {
         let nodes: Vec<NodeId> = configured.map.nodes.iter().map(|node| node.id).collect();
         let heard = founding::ask(&line(&configured.map, secret.clone()), &nodes, deadline).await;
@@ -77,7 +77,7 @@ impl Operator {
         Operator::new(&founded, secret)
     }
 
-    /// Of the cluster that was founded with `bootstrap`.
+    /// Connects to the cluster that `bootstrap` describes.
     pub fn new(bootstrap: &Bootstrap, secret: Secret) -> Operator {
         let map = bootstrap.map.clone();
         let secret_keys = SecretKeys::new(&secret, map.cluster);
@@ -89,7 +89,7 @@ impl Operator {
         Operator { map, groups, placement, secret_keys, founded: bootstrap.clone(), view }
     }
 
-    /// What the cluster was founded with, as far as that was found out: else what the file says.
+    /// The bootstrap record, or the cluster file's values if no node answered.
     pub fn founded(&self) -> &Bootstrap {
         &self.founded
     }
@@ -104,7 +104,7 @@ impl Operator {
         let rows = self.placement.groups(deadline).await?;
         let lost = self.placement.lost_drives(deadline).await?.into_iter().collect();
         let views = rows.iter().map(|row| {
-            // It may have left every node that it was founded on.
+            // The group may have moved off all of its original nodes.
             self.groups.learn(row.group, &presumed(row));
             self.groups.members(row.group, deadline)
         });
@@ -113,18 +113,18 @@ impl Operator {
         Ok(ClusterStatus { map: self.map.clone(), groups, lost })
     }
 
-    /// What the cluster was founded with.
+    /// Fetches the bootstrap record from the root group.
     pub async fn founding(&self, deadline: Instant) -> Result<Bootstrap, Error> {
         self.placement.founding(deadline).await
     }
 
-    /// Whether something that was deleted in a partition still has its bytes.
+    /// Whether a partition has deleted blobs that await garbage collection.
     pub async fn has_garbage(&self, partition: GroupId, deadline: Instant) -> Result<bool, String> {
         let queued = metadata::Walks::new(self.groups.clone()).garbage(partition, None, 1, deadline).await;
         queued.map(|queued| !queued.is_empty()).map_err(|error| error.to_string())
     }
 
-    /// The drive will not come back with what it held: have its replicas replaced. Returns when that is noted durably.
+    /// Declares a drive permanently lost, so that its replicas are replaced. Returns once that is durable.
     pub async fn lose_drive(&self, drive: DriveId, deadline: Instant) -> Result<(), Error> {
         self.placement.lose_drive(drive, deadline).await
     }
@@ -169,7 +169,7 @@ impl fmt::Display for ClusterStatus {
                 }
             }
             if row.doubtful {
-                writeln!(f, "  as it was once: the root group was recovered, and has not heard yet who belongs to it now")?;
+                writeln!(f, "  may be out of date: the root group was recovered, and has not confirmed these members yet")?;
             }
             if row.is_short() {
                 write!(f, "  TOO FEW: {} of {} voters", row.voters.len(), row.wanted)?;

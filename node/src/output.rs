@@ -1,6 +1,5 @@
-//! What commands print. The standard library's `println!` panics when its reader has gone, as `head` does once it has seen enough: so the
-//! whole binary prints through these. A server whose reader has gone serves on. Any other failure is told at the end, as what was not
-//! written may have been a secret key that is shown once.
+//! Printing for the whole binary. The standard `println!` panics on a closed pipe, as after `head`. These macros ignore a closed pipe, so a
+//! server keeps running. Any other failure is reported at exit, because the lost output may be a secret key that is shown only once.
 
 use std::ffi::OsStr;
 use std::fmt::Arguments;
@@ -22,7 +21,7 @@ macro_rules! eprintln {
 }
 
 pub fn to_stdout(text: Arguments<'_>) {
-    // At once, so that a reader that takes one line has got them all.
+    // One write, so that all lines are out before a reader can close the pipe.
     let written = stdout().lock().write_all(text.to_string().as_bytes()).and_then(|()| stdout().flush());
     if let Err(error) = written
         && error.kind() != ErrorKind::BrokenPipe
@@ -36,7 +35,7 @@ pub fn to_stderr(text: Arguments<'_>) {
     let _ = stderr().lock().write_all(text.to_string().as_bytes());
 }
 
-/// Whether all was written, or nobody wanted it.
+/// Fails if a write failed for another reason than a closed pipe.
 pub fn check() -> Result<(), String> {
     FAILED.get().map_or(Ok(()), |reason| Err(reason.clone()))
 }

@@ -1,7 +1,7 @@
-//! Whether a cluster is well, and what to do if it is not: what all nodes and the root group say, put together.
+//! The health of a cluster, combined from the reports of all nodes and from the root group.
 //!
-//! Always holds: it is well only if there is no trouble, and each trouble is told with what to do. What cannot be asked is trouble too, and
-//! hides nothing else.
+//! Always holds: the cluster is well only if no problem is listed, and each problem comes with advice. A part that does not answer is a
+//! problem too, and hides no other.
 
 mod figures;
 mod json;
@@ -22,15 +22,15 @@ use spares::Spares;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// The longest wait for the partitions: an election passes in it.
+/// The longest wait for the partitions. It leaves time for an election.
 const DELETED_WAIT: Duration = Duration::from_secs(3);
-/// Entries of a partition's queue that are looked at: of a longer one it is said that there is more.
+/// The most entries read from a partition's garbage queue. A longer queue is reported as "or more".
 const DELETED_MAX: u32 = 256;
 
-/// From where a cluster is looked at: an operator's command, or one of its nodes.
+/// The clients that an operator's command or a node needs to build an overview.
 #[derive(Clone)]
 pub struct ClusterView {
-    /// As it was founded.
+    /// The map at bootstrap.
     pub map: ClusterMap,
     pub partitions: Vec<GroupId>,
     pub rpc: Rpc,
@@ -41,16 +41,16 @@ pub struct ClusterView {
 /// A cluster at one moment.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Overview {
-    /// With the drives that it has by now.
+    /// The map with the current drives.
     map: ClusterMap,
     nodes: BTreeMap<NodeId, ReportAnswer>,
-    /// Or why it cannot be asked.
+    /// The root group's answer, or why there is none.
     root: Result<Root, String>,
     /// `None` if some partition does not answer.
     deleted: Option<PendingGarbage>,
     /// Partitions that do not answer, while the root group does.
     silent: Vec<GroupId>,
-    /// What files say that does not count, and of which nodes.
+    /// Ignored configuration values, and the nodes that have them.
     not_in_force: BTreeMap<String, BTreeSet<NodeId>>,
 }
 
@@ -58,44 +58,44 @@ pub struct Overview {
 #[derive(Clone, PartialEq, Debug)]
 struct Root {
     health: Health,
-    /// Drives that were lost or are away, of which something is not whole elsewhere yet: volumes (`None`: not counted yet) and replicas.
+    /// What is left to rebuild of each lost or closed drive: volumes (`None`: not counted yet) and replicas.
     leaving: BTreeMap<DriveId, (Option<u64>, usize)>,
     /// Slots that are being rebuilt.
     rebuilding: usize,
     /// Groups with fewer voters than they should have.
     short: usize,
     groups: Spares,
-    /// Voters of them that do not serve though their drives do.
+    /// Stopped voters on working drives.
     stopped: BTreeSet<(GroupId, ReplicaId)>,
     volumes: Spares,
-    /// Slots of them of which parts are lost.
+    /// The number of damaged slots.
     damaged: u64,
-    /// For what volumes wait that lack slots, and how many wait for it.
+    /// The number of volumes that wait for a rebuild, by reason.
     waits: BTreeMap<String, u64>,
     /// There are more volumes than could be counted in time.
     uncounted: bool,
 }
 
-/// What was deleted and has its bytes still.
+/// Deleted objects whose space is not reclaimed yet.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 struct PendingGarbage {
-    /// Of objects, as clients see them.
+    /// Object bytes, without parity.
     bytes: u64,
     more: bool,
 }
 
-/// Drives of which something can be read now.
+/// The drives that can be read now, and what is wrong on them.
 #[derive(Default)]
 struct Availability {
     drives: BTreeSet<DriveId>,
     without_replicas: BTreeSet<DriveId>,
     stopped: BTreeSet<(GroupId, ReplicaId)>,
-    /// Slots of which parts are lost, be they of a volume's layout still or not.
+    /// Damaged slots, including stray ones.
     damaged: BTreeSet<(DriveId, VolumeId, SlotIndex)>,
 }
 
 impl ClusterView {
-    /// How the cluster is; by `deadline`, about.
+    /// Builds an overview. It may overrun `deadline` by a few seconds.
     pub async fn overview(&self, deadline: Instant) -> Overview {
         let ids: Vec<NodeId> = self.map.nodes.iter().map(|node| node.id).collect();
         let nodes = report::ask(&self.rpc, &ids, deadline).await;
@@ -104,7 +104,7 @@ impl ClusterView {
             Err(error) => (self.map.clone(), Err(error.to_string())),
         };
         map.nodes.iter_mut().for_each(|node| node.drives.retain(|drive| drive.state == DriveState::In));
-        // Only the root group knows where they are. They get their time also if it took all of its own.
+        // Only the root group knows where the partitions are. They get their own time limit, even if it used up the deadline.
         let (deleted, silent) = if root.is_ok() { self.deleted(now() + DELETED_WAIT).await } else { (None, Vec::new()) };
         let mut overview = Overview { map, nodes, root, deleted, silent, not_in_force: BTreeMap::new() };
         let said: Vec<(NodeId, Vec<String>)> = overview.reports().map(|(node, report, _)| (node, report.not_in_force.clone())).collect();
@@ -121,9 +121,9 @@ impl ClusterView {
         let is_given_up = |node: &protocol::Node| is_silent(node.id) && node.drives.iter().all(|drive| lost.contains(&drive.id));
         map.nodes.retain(|node| !is_given_up(node));
         let groups = self.placement.groups(deadline).await?;
-        // They may have left every node that they were founded on.
+        // Groups may have moved off all of their original nodes.
         groups.iter().for_each(|group| self.groups.learn(group.group, &presumed(group)));
-        // Nobody waits for the return of what an operator called lost.
+        // A drive that was declared lost is not expected back.
         health.closed_drives.retain(|(drive, _)| !lost.contains(drive));
         let away = health.closed_drives.iter().map(|(drive, _)| *drive);
         let mut leaving = BTreeMap::new();
@@ -178,7 +178,7 @@ impl ClusterView {
         }
     }
 
-    /// What the partitions say, and those that say nothing.
+    /// The pending garbage of all partitions, and the partitions that do not answer.
     async fn deleted(&self, deadline: Instant) -> (Option<PendingGarbage>, Vec<GroupId>) {
         let walks = metadata::Walks::new(self.groups.clone());
         let queued = self.partitions.iter().map(|partition| walks.garbage(*partition, None, DELETED_MAX, deadline));
@@ -208,7 +208,7 @@ impl Availability {
                     present.damaged.extend(&report.damaged_slots);
                     present.stopped.extend(report.stopped_replicas.iter().map(StoppedReplica::id));
                 }
-                // What the root's leader was told has to do.
+                // Fall back on what the root group's leader knows from heartbeats.
                 Some(ReportAnswer::Older) => {
                     let is_away = |drive: DriveId| lost.contains(&drive) || health.closed_drives.iter().any(|(closed, _)| *closed == drive);
                     present.drives.extend(node.drives.iter().map(|drive| drive.id).filter(|drive| !is_away(*drive)));
@@ -226,14 +226,14 @@ impl Overview {
         self.troubles().is_empty()
     }
 
-    /// The file of `node` says these things, and they do not count.
+    /// Records ignored configuration values of `node`.
     pub fn add_not_in_force(&mut self, node: NodeId, said: Vec<String>) {
         for what in said {
             self.not_in_force.entry(what).or_default().insert(node);
         }
     }
 
-    /// The nodes that told how they are, and how far their clocks are ahead, in milliseconds.
+    /// Each node that sent a report, the report, and how many milliseconds its clock is ahead.
     fn reports(&self) -> impl Iterator<Item = (NodeId, &Report, i64)> {
         self.nodes.iter().filter_map(|(node, heard)| match heard {
             ReportAnswer::Said(report, ahead) => Some((*node, &**report, *ahead)),
@@ -256,11 +256,11 @@ impl Overview {
     fn away(&self) -> BTreeSet<NodeId> {
         let silent = self.nodes.iter().filter(|(_, heard)| matches!(heard, ReportAnswer::Silent(_))).map(|(node, _)| *node);
         let suspected = self.root.iter().flat_map(|root| root.health.suspected_nodes.iter().copied());
-        // Of one that is given up, all drives were declared lost.
+        // The map omits a silent node whose drives were all declared lost.
         silent.chain(suspected).filter(|node| self.map.node(*node).is_some()).collect()
     }
 
-    /// How far each clock is ahead of the middle one, in milliseconds.
+    /// How far each clock is ahead of the median, in milliseconds.
     fn clocks(&self) -> BTreeMap<NodeId, i64> {
         let mut ahead: Vec<i64> = self.reports().map(|(_, _, ahead)| ahead).collect();
         ahead.sort_unstable();
@@ -268,7 +268,7 @@ impl Overview {
         self.reports().map(|(node, _, ahead)| (node, ahead.saturating_sub(middle))).collect()
     }
 
-    /// Bytes that are rebuilt in a second, on all nodes; and how long what is known to be left takes at that speed.
+    /// The cluster's rebuild rate in bytes a second, and the estimated time left.
     fn rebuilding(&self) -> (u64, Option<Duration>) {
         let speed: u64 = self.reports().map(|(_, report, _)| report.rebuilt_bytes_per_s).sum();
         let drives = || self.reports().flat_map(|(_, report, _)| &report.drives);
@@ -280,7 +280,7 @@ impl Overview {
 }
 
 impl Root {
-    /// A voter is there if it runs: that its drive is open says nothing of it.
+    /// Counts only running voters: an open drive is not enough.
     fn add_group(&mut self, group: GroupId, voters: &[ReplicaPlace], present: &Availability) {
         let has_log = |drive: &DriveId| present.drives.contains(drive) && !present.without_replicas.contains(drive);
         let (stopped, there): (Vec<&ReplicaPlace>, Vec<&ReplicaPlace>) =

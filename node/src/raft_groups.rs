@@ -5,7 +5,7 @@ use placement::{Bootstrap, Group};
 use protocol::{GroupId, ROOT};
 use std::sync::Arc;
 
-/// All groups of a cluster and where their replicas live.
+/// All groups of a cluster, and where their replicas are placed at bootstrap.
 pub fn groups(bootstrap: &Bootstrap) -> Vec<GroupSpec> {
     let mut groups = vec![ROOT];
     groups.extend(&bootstrap.partitions);
@@ -17,7 +17,7 @@ pub fn machine(group: GroupId) -> Arc<dyn consensus::StateMachine> {
     if group == ROOT { Arc::new(placement::Root) } else { Arc::new(metadata::Partition) }
 }
 
-/// Where to ask for a group; older than anything that the group says itself.
+/// A membership that only says where to look for a group. Any answer from the group supersedes it.
 pub(crate) fn presumed(row: &Group) -> Members {
     let voters = row.voters.clone();
     Members {

@@ -1,7 +1,7 @@
-//! Founding a group anew from one replica when its quorum is lost for good: judging what an operator asks for, and doing it.
+//! `keepstone group recover`: plans and carries out the recovery of a group from one replica, after its quorum is permanently lost.
 //!
-//! Always holds: nothing is done while the drives that are here could make a quorum by themselves, nor before the operator has named every
-//! voter that is not here as lost. What the program cannot know it asks, and says what its answer costs.
+//! Always holds: nothing changes while the given drives could form a quorum, or before the operator has declared every absent voter lost.
+//! The plan says what the recovery would lose.
 
 use crate::survey::Survey;
 use consensus::refounding::{Refounded, Refounding, refound};
@@ -15,7 +15,7 @@ use std::sync::Arc;
 /// What an operator asks for.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct RecoveryRequest {
-    /// The replica to go on from; the best one if it is not said.
+    /// The replica to recover from. The default is the best one.
     pub from: Option<ReplicaId>,
     /// Voters that will never come back with what they held.
     pub lost: BTreeSet<ReplicaId>,
@@ -25,11 +25,11 @@ pub struct RecoveryRequest {
 #[derive(Clone, Debug)]
 pub struct Plan {
     pub refounding: Refounding,
-    /// The survivor's drive, as people know it.
+    /// The label of the survivor's drive.
     pub label: String,
     /// Entries that are known of and would be lost.
     in_doubt: Option<(u64, u64)>,
-    /// Those who are not here may have acknowledged commands of which nobody here knows.
+    /// The absent voters may have acknowledged commands that these drives never saw.
     blind: bool,
 }
 
@@ -38,19 +38,19 @@ pub struct Plan {
 pub enum Refusal {
     #[error("nothing of this group is on these drives")]
     Nothing,
-    #[error("most voters of this group are here and whole: start their nodes, and it goes on by itself, with nothing lost")]
+    #[error("most voters of this group are present and complete: start their nodes; no recovery is needed and nothing is lost")]
     Quorum,
     #[error(
-        "most voters of this group are here, or may be, though not whole: start their nodes first, each may have what others lost; if it does not go on, say which one to go on from: --from REPLICA"
+        "a majority of voters may be present, though damaged. Start their nodes first: they may repair each other. If the group stays down, choose a replica with --from REPLICA"
     )]
     MayHeal,
-    #[error("{}: bring their drives, or say that they are lost for good: --lost {}", places(.0), ids(.0))]
+    #[error("{}: bring their drives, or declare them permanently lost: --lost {}", places(.0), ids(.0))]
     NotNamed(Vec<ReplicaPlace>),
-    #[error("replica {0} is said to be lost, and is here")]
+    #[error("replica {0} is listed in --lost, but is on these drives")]
     NotLost(ReplicaId),
-    #[error("none of the replicas that are here can be gone on from")]
+    #[error("no replica on these drives is fit for recovery")]
     Hopeless,
-    #[error("replica {0} is not on these drives, or cannot be gone on from")]
+    #[error("replica {0} is not on these drives, or is unfit for recovery")]
     Unfit(ReplicaId),
 }
 
@@ -63,8 +63,8 @@ fn ids(absent: &[ReplicaPlace]) -> String {
     absent.iter().map(|one| one.replica.to_string()).collect::<Vec<_>>().join(",")
 }
 
-/// Judge what is wished for a group of which `survey` is all that is left. `at_s` is when, in seconds since 1970; `random` tells this
-/// decision from every other one.
+/// Checks a request against `survey`, and plans the recovery. `at_s` is the time in seconds since 1970. `random` makes this recovery
+/// unique.
 pub fn plan(survey: &Survey, wish: &RecoveryRequest, at_s: u64, random: u64) -> Result<Plan, Refusal> {
     let newest = survey.members().ok_or(if survey.remains.is_empty() { Refusal::Nothing } else { Refusal::Hopeless })?;
     if survey.has_quorum(&wish.lost) {
@@ -74,7 +74,7 @@ pub fn plan(survey: &Survey, wish: &RecoveryRequest, at_s: u64, random: u64) -> 
         return Err(Refusal::MayHeal);
     }
     let is_here = |replica: ReplicaId| survey.remains.iter().any(|one| one.replica == replica && one.state.is_ok());
-    // Who names the replica to go on from may give up others that are here: they may not go on with it, whatever they hold.
+    // With `--from`, the operator may also give up replicas that are present: they may be unable to work with the chosen one.
     if let Some(named) = wish.lost.iter().find(|replica| wish.from.is_none() && is_here(**replica)) {
         return Err(Refusal::NotLost(*named));
     }
@@ -84,7 +84,7 @@ pub fn plan(survey: &Survey, wish: &RecoveryRequest, at_s: u64, random: u64) -> 
         return Err(Refusal::NotNamed(missing));
     }
     let survivor = match wish.from {
-        // Said by name, also one of which it was found that it must not run: there may be none other.
+        // The operator may name even a replica that was marked unfit to run: there may be no other.
         Some(from) => survey.find(from).ok_or(Refusal::Unfit(from))?,
         None => survey.best().ok_or(Refusal::Hopeless)?,
     };
@@ -97,12 +97,12 @@ pub fn plan(survey: &Survey, wish: &RecoveryRequest, at_s: u64, random: u64) -> 
     Ok(Plan { refounding, label: survivor.label.clone(), in_doubt, blind })
 }
 
-/// Do it, on the drive of the survivor. Blocks.
+/// Carries out the plan on the survivor's drive. Blocks.
 pub fn carry_out(plan: &Plan, drives: &[(DriveId, Arc<dyn Disk>)], settings: &Settings) -> Result<Refounded, String> {
     let Refounding { group, from: ReplicaPlace { drive, .. }, .. } = plan.refounding;
     let disk = drives.iter().find(|(id, _)| *id == drive).map(|(_, disk)| disk).ok_or("its drive is not here")?;
     if !crate::drives::has_had_replicas(disk).map_err(|error| error.to_string())? {
-        return Err(format!("{}: the first start of its node never came to an end; start it", plan.label));
+        return Err(format!("{}: its node never completed its first start; start the node", plan.label));
     }
     let machine = crate::raft_groups::machine(group);
     refound(disk, settings, &plan.refounding, machine.as_ref()).map_err(|error| format!("{}: {error}", plan.label))
@@ -111,24 +111,21 @@ pub fn carry_out(plan: &Plan, drives: &[(DriveId, Arc<dyn Disk>)], settings: &Se
 impl fmt::Display for Plan {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Refounding { group, from: ReplicaPlace { replica, .. }, whole_to, .. } = &self.refounding;
-        writeln!(f, "group {group} would go on from replica {replica} on {}, with all entries to {whole_to}", self.label)?;
+        writeln!(f, "group {group} would be recovered from replica {replica} on {}, with all entries to {whole_to}", self.label)?;
         match self.in_doubt {
             Some((from, to)) => writeln!(f, "LOST: entries {from} to {to}; acknowledged commands may be among them")?,
             None => writeln!(f, "nothing that these drives know of is lost")?,
         }
         if self.blind {
-            writeln!(
-                f,
-                "UNKNOWN: the voters that are lost may have acknowledged commands of which nothing here knows; those are lost, too"
-            )?;
+            writeln!(f, "UNKNOWN: the lost voters may have acknowledged commands that these drives never saw; those are lost too")?;
         }
         writeln!(
             f,
-            "what was removed by a command that is lost is there again, though its data may be gone; volumes that the root group lost are not found"
+            "if a delete is lost, the item reappears, though its data may be gone; volumes that the root group lost cannot be found"
         )?;
         writeln!(
             f,
-            "the replicas that are said to be lost must never serve again: wipe their drives, or leave their nodes off; never start two of them at once"
+            "replicas declared lost must never serve again: wipe their drives, or leave their nodes off; never start two of them at once"
         )
     }
 }
@@ -156,7 +153,7 @@ mod tests {
     fn every_voter_is_here_or_said_to_be_lost() {
         let alone = survey(vec![remains(1, (12, 3), 10, &[], Some(5))]);
         let refused = judged(&alone, &wish(None, &[3])).unwrap_err();
-        assert!(refused.to_string().ends_with("or say that they are lost for good: --lost 2"), "{refused}");
+        assert!(refused.to_string().ends_with("or declare them permanently lost: --lost 2"), "{refused}");
         assert_eq!(judged(&alone, &wish(None, &[1, 2, 3])).unwrap_err(), Refusal::NotLost(ReplicaId(1)));
         let plan = judged(&alone, &wish(None, &[2, 3])).unwrap();
         let Refounding { from, whole_to, newest, term, .. } = plan.refounding.clone();
@@ -171,7 +168,7 @@ mod tests {
         let two = survey(vec![whole(1), whole(2)]);
         assert_eq!(judged(&two, &wish(None, &[3])).unwrap_err(), Refusal::Quorum);
         assert_eq!(judged(&two, &wish(Some(1), &[3])).unwrap_err(), Refusal::Quorum);
-        // As when they differ, and each waits for those who are lost: who gives one up says so.
+        // Two diverged replicas may both wait for the lost one. The operator must give one up explicitly.
         assert_eq!(judged(&two, &wish(None, &[2, 3])).unwrap_err(), Refusal::NotLost(ReplicaId(2)));
         assert_eq!(judged(&two, &wish(Some(1), &[2, 3])).unwrap().refounding.from.replica, ReplicaId(1));
         assert_eq!(judged(&survey(Vec::new()), &wish(None, &[])).unwrap_err(), Refusal::Nothing);
@@ -197,7 +194,7 @@ mod tests {
         let of =
             |id| SurveyedReplica { configurations: vec![(5, joint.clone()), (12, left.clone())], ..remains(id, (12, 3), 10, &[], Some(5)) };
         let two = survey(vec![of(1), of(4)]);
-        assert_eq!(judged(&two, &wish(None, &[2, 3])).unwrap_err(), Refusal::MayHeal, "who left the old one alone cannot say so");
+        assert_eq!(judged(&two, &wish(None, &[2, 3])).unwrap_err(), Refusal::MayHeal, "the old configuration has no majority here");
         assert_eq!(judged(&two, &wish(Some(1), &[2, 3])).unwrap().refounding.from.replica, ReplicaId(1));
     }
 

@@ -1,7 +1,14 @@
-//! New drives in the place of lost ones, by an operator's word: an empty folder of this node in which the file `new-drive` stands.
+//! Replaces lost drives. The operator requests this with the file `new-drive` in an empty drive folder.
 //!
-//! Always holds: nothing empty is formatted without that word, and no drive is replaced that serves. A new drive has an id of its own, so that the old one,
-//! wherever it turns up, never passes for it. Each step may be cut off and done again.
+//! 1. A running node checks its folders without an open drive every second. A starting node with a request in every folder first
+//!    fetches the bootstrap record from the other nodes, with up to 60 attempts.
+//! 2. The node picks the drive to replace: the one named, the only one missing, or any if there are requests for all missing drives.
+//! 3. The root group declares that drive lost and issues a new drive id.
+//! 4. The node writes its notes, formats the folder, and uses the drive at once.
+//! 5. The file `left-to-rebuild` shows the progress until everything is rebuilt.
+//!
+//! Always holds: no folder is formatted without a request or while it holds data, and no working drive is replaced. The new drive has its
+//! own id, so the old one can never be mistaken for it. Every step can be interrupted and repeated.
 
 use crate::drives::{DriveFolder, DriveTable, OpenFolder, mark_replicas_created};
 use crate::founding_note;
@@ -22,19 +29,19 @@ use std::time::Duration;
 const LOOK: Duration = Duration::from_secs(1);
 /// The longest wait for the root group.
 const ANSWER_WAIT: Duration = Duration::from_secs(10);
-/// On a new drive, while what was on the drive before it is not whole elsewhere: how much is left, for people.
+/// A file on a new drive: how much is left to rebuild, as text. It is removed when the rebuild is complete.
 pub const LEFT: &str = drive::NOTES[3];
-/// How [`LEFT`] begins where all was done, and something is lost all the same.
+/// The prefix of [`LEFT`] if the rebuild has ended and objects are lost.
 pub const LOST: &str = "lost: ";
-/// How an answer begins that stands in the place of a request.
+/// The prefix of a refusal, which overwrites the request.
 pub const REFUSED: &str = "refused: ";
-/// A request counts for so long.
+/// A request expires after this time.
 const REQUEST_LASTS: Duration = Duration::from_secs(86_400);
 
-/// An operator's word that a folder is to be a new drive, and in the place of which, if that was said.
+/// A replacement request. It may name the drive to replace.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Request {
-    /// Of the folder, in the node's file.
+    /// The folder's position in the node file.
     place: usize,
     replaces: Option<DriveId>,
 }
@@ -46,7 +53,7 @@ enum ReplacementFailure {
     Refused(String),
 }
 
-/// What replaces drives in a node that runs.
+/// Replaces drives while the node runs.
 pub(crate) struct DriveReplacer {
     pub node: NodeId,
     pub founding: Bootstrap,
@@ -59,7 +66,7 @@ pub(crate) struct DriveReplacer {
 }
 
 impl DriveReplacer {
-    /// Take in new drives as they are asked for.
+    /// Polls for replacement requests and carries them out.
     pub async fn run(self) {
         loop {
             sleep(LOOK).await;
@@ -96,7 +103,7 @@ impl DriveReplacer {
         without_replicas
     }
 
-    /// On each new drive, as long as something of the drives before it is not whole elsewhere.
+    /// Updates [`LEFT`] on each new drive whose rebuild is not complete.
     async fn say_what_is_left(&self) {
         for disk in self.drive_table.disks() {
             // One drive that hangs holds up no other.
@@ -130,7 +137,7 @@ impl DriveReplacer {
         .await;
     }
 
-    /// What nodes know to be lost now that nothing is left to be rebuilt, or that one of them still looks for it.
+    /// The text of [`LEFT`] after the rebuild, if objects are lost or a node is still searching for lost ones.
     async fn lost(&self) -> Option<String> {
         let nodes: Vec<NodeId> = self.founding.map.nodes.iter().map(|node| node.id).collect();
         let heard = report::ask(&self.rpc, &nodes, now() + ANSWER_WAIT).await;
@@ -147,8 +154,8 @@ impl DriveReplacer {
     }
 }
 
-/// Have the root group give new drives to folders for which that was `asked`, and format them. `taken` are the drives that the node has. What is refused
-/// is said in the folder.
+/// Gets a new drive id for each request in `asked`, and formats its folder. `taken` lists the drives that the node has. A refusal is
+/// written into the folder.
 pub(crate) async fn replace(
     node: NodeId,
     founding: &Bootstrap,
@@ -181,10 +188,10 @@ pub(crate) async fn replace(
         };
         match outcome {
             Ok(new) => ready.push((place, disk, new)),
-            // The word stands, and is taken again.
-            Err(ReplacementFailure::Passing(why)) => tracing::debug!(drive = disk.label(), why, "a folder does not become a new drive yet"),
+            // The request stays, and is tried again.
+            Err(ReplacementFailure::Passing(why)) => tracing::debug!(drive = disk.label(), why, "drive replacement postponed"),
             Err(ReplacementFailure::Refused(why)) => {
-                tracing::warn!(drive = disk.label(), why, "a folder does not become a new drive");
+                tracing::warn!(drive = disk.label(), why, "drive replacement refused");
                 let told = disk.clone();
                 let _ = disk::run(&disk, move || write(&told, REQUEST, &format!("{REFUSED}{why}\n"))).await;
             }
@@ -212,7 +219,7 @@ async fn make(
     let id = if runtime::planted("new-drive-takes-the-number-of-the-former") { former } else { new.drive.id };
     let (formatted, cluster, note) = (disk.clone(), founding.map.cluster, founding.clone());
     let made = disk::run(disk, move || {
-        // The notes first: a drive that is formatted has them, whatever was cut off.
+        // Write the notes first, so that a formatted drive has them even after a crash.
         let lines = replaces.iter().fold(String::new(), |lines, drive| format!("{lines}{drive}\n"));
         let noted = founding_note::keep(&formatted, &note)
             .and_then(|()| write(&formatted, REPLACES, &lines))
@@ -225,7 +232,7 @@ async fn make(
     made.await.map(|()| id).map_err(ReplacementFailure::Refused)
 }
 
-/// Drives that the node should have and has not, with their names.
+/// The node's missing drives, with their labels.
 fn missing(node: NodeId, founding: &Bootstrap, known: &[NewDrive], taken: &BTreeSet<DriveId>) -> Vec<(DriveId, String)> {
     let map = current_map(&founding.map, known);
     let drives = map.node(node).map_or(Vec::new(), |node| node.drives.clone());
@@ -254,19 +261,19 @@ async fn request(place: usize, disk: &Arc<dyn Disk>) -> Option<Request> {
         let text = read(&looked, REQUEST)?;
         let is_empty = matches!(drive::inspect(&looked), Ok(Found::Empty));
         let (asked_ms, replaces) = parse(&text)?;
-        // A word that was forgotten beneath a mounted disk must not count when that is missing one day.
+        // A forgotten request may lie hidden under a mounted disk. It must not take effect when that mount fails one day.
         let is_old = runtime::time::wall_ms().abs_diff(asked_ms) > u64::try_from(REQUEST_LASTS.as_millis()).expect("less than a year");
         (is_empty && !is_old).then_some(Request { place, replaces })
     })
     .await
 }
 
-/// A request: when it was made, in milliseconds since 1970, and the drive that is gone for good, if that was said.
+/// The text of a request: its time in milliseconds since 1970, and optionally the drive to replace.
 pub fn print(asked_ms: u64, replaces: Option<DriveId>) -> String {
     format!("{asked_ms}\n{}", replaces.map_or(String::new(), |drive| format!("{drive}\n")))
 }
 
-/// `None` where an answer stands.
+/// `None` if the text is not a request, for example a refusal.
 fn parse(text: &str) -> Option<(u64, Option<DriveId>)> {
     let mut lines = text.lines();
     Some((lines.next()?.parse().ok()?, lines.next().and_then(|drive| drive.parse().ok()).map(DriveId)))
@@ -295,12 +302,12 @@ pub(crate) async fn requests(slots: &[DriveFolder]) -> Vec<(Arc<dyn Disk>, Reque
     found
 }
 
-/// The drives before this one, if not all of them is whole elsewhere yet.
+/// The drives that this one replaces, while their rebuild is not complete.
 fn unfinished(disk: &Arc<dyn Disk>) -> Vec<DriveId> {
     if read(disk, LEFT).is_none_or(|left| left.starts_with(LOST)) {
         return Vec::new();
     }
-    // Its word was taken; a crash may have left it here.
+    // The request was carried out; a crash may have left the file behind.
     let _ = disk.remove(REQUEST);
     replaced_by(disk)
 }

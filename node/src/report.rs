@@ -1,7 +1,6 @@
-//! What a node tells of itself (service 5): to `keepstone status`, and in its own metrics.
+//! A node's report on itself (RPC service 5), for `keepstone status` and for its own metrics.
 //!
-//! It travels as JSON, so that a field which only one of two programs knows harms neither. To make it nothing is waited for: it is what
-//! the node has at hand.
+//! It is sent as JSON, so that releases with different fields understand each other. It is built from memory and waits for nothing.
 
 use crate::drives::DriveTable;
 use bytes::Bytes;
@@ -17,45 +16,45 @@ use std::time::Duration;
 
 /// Number of this service among those of a node.
 const SERVICE: u8 = 5;
-/// How are you? Answered with a [`Report`].
+/// Asks a node for its [`Report`].
 const REPORT: Method = Method(0x0501);
 /// The longest wait for one node.
 const ATTEMPT: Duration = Duration::from_secs(3);
 /// Nodes that are asked at a time.
 const ASKED_AT_ONCE: usize = 64;
-/// Of why a replica is stopped.
+/// The longest reason given for a stopped replica.
 const REASON_CHARS_MAX: usize = 200;
-/// How often it is noted how much was rebuilt, and over how many notes the speed is taken.
+/// How often the rebuilt bytes are sampled, and over how many samples the rate is computed.
 const NOTE_EVERY: Duration = Duration::from_secs(10);
 const NOTES: usize = 7;
 
-/// How a node is. Fields are never removed, nor is their meaning changed; what an older program does not tell is 0 or empty.
+/// The state of a node. Fields are never removed and never change meaning. Fields that an older release lacks are 0 or empty.
 #[derive(Clone, PartialEq, Default, Debug, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Report {
-    /// Of the program.
+    /// The version of the binary.
     pub version: String,
     pub running_s: u64,
     /// What its clock shows, in milliseconds since 1970.
     pub clock_ms: u64,
     pub drives: Vec<DriveReport>,
-    /// Slots of which parts are lost, some of each drive at most.
+    /// Damaged slots, up to a limit for each drive.
     pub damaged_slots: Vec<(DriveId, VolumeId, SlotIndex)>,
-    /// Metadata replicas on which nobody can count though their drives are open.
+    /// Metadata replicas that are out of service although their drives are open.
     pub stopped_replicas: Vec<StoppedReplica>,
-    /// Shards that were rebuilt here since the start, and lately in a second.
+    /// Shard bytes rebuilt here since startup, and the recent rate.
     pub rebuilt_bytes: u64,
     pub rebuilt_bytes_per_s: u64,
-    /// Of deleted objects, since the start.
+    /// Bytes of deleted objects reclaimed since startup.
     pub given_back_bytes: u64,
     pub scrubbed_bytes: u64,
     /// Damaged shards that scrubs met since the start.
     pub found_damaged: u64,
-    /// What its files say and does not count, as the cluster was founded otherwise.
+    /// Configuration values that are ignored, because they are invalid or differ from the bootstrap record.
     pub not_in_force: Vec<String>,
     /// Objects that cannot be read, in the partitions where it found some.
     pub lost: Vec<LostObjects>,
-    /// A slot was made without something that records name, and the node still looks for the objects that this concerns.
+    /// A slot was rebuilt without some referenced blobs, and the node is still searching for the affected objects.
     pub seeks_lost: bool,
 }
 
@@ -70,7 +69,7 @@ pub struct LostObjects {
     pub some: Vec<LostObject>,
 }
 
-/// One that cannot be read.
+/// An object that cannot be read.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Default, Debug, Serialize, Deserialize)]
 #[serde(default)]
 pub struct LostObject {
@@ -95,13 +94,13 @@ impl StoppedReplica {
     }
 }
 
-/// How one of its drives is.
+/// The state of one drive.
 #[derive(Clone, PartialEq, Default, Debug, Serialize, Deserialize)]
 #[serde(default)]
 pub struct DriveReport {
     pub drive: u64,
     pub label: String,
-    /// Why it takes and gives nothing, if so.
+    /// Why the drive is closed, if it is.
     pub closed: Option<String>,
     /// Its shards are served, and it has no metadata.
     pub without_replicas: bool,
@@ -119,12 +118,12 @@ pub struct DriveReport {
     pub scrubbed: Option<f64>,
 }
 
-/// What came of asking a node.
+/// The outcome of asking a node for its report.
 #[derive(Clone, PartialEq, Debug)]
 pub enum ReportAnswer {
-    /// And how far its clock is ahead of the one here, in milliseconds.
+    /// The report, and how many milliseconds the node's clock is ahead of ours.
     Said(Box<Report>, i64),
-    /// It runs a program that cannot say.
+    /// The node runs a release without reports.
     Older,
     Silent(String),
 }
@@ -156,7 +155,7 @@ impl Reporter {
         Arc::new(Reporter { drive_table, host, storage, keeper, rounds, not_in_force, since: time::now(), rebuilt: Mutex::default() })
     }
 
-    /// Answer those who ask, and take the speed of what is rebuilt, until the task is dropped.
+    /// Serves reports and samples the rebuild rate until the task is dropped.
     pub fn run(self: &Arc<Reporter>, rpc: &Rpc) -> Task<()> {
         let asked = Arc::downgrade(self);
         rpc.register(
@@ -176,7 +175,7 @@ impl Reporter {
         })
     }
 
-    /// How this node is now.
+    /// The node's current report.
     pub fn report(&self) -> Report {
         let (rebuilt_bytes, rebuilt_bytes_per_s) = self.rebuilt();
         let keeper = self.keeper.upgrade();
@@ -236,7 +235,7 @@ impl Reporter {
         }
     }
 
-    /// Bytes since the start, and lately in a second.
+    /// Bytes rebuilt since startup, and the recent rate in bytes a second.
     fn rebuilt(&self) -> (u64, u64) {
         let bytes = self.keeper.upgrade().map_or(0, |keeper| keeper.filled_bytes());
         let rebuilt = self.rebuilt.lock().expect("nothing panics under this lock");
@@ -265,7 +264,7 @@ fn stopped(host: &consensus::Host, open: &BTreeSet<DriveId>) -> Vec<StoppedRepli
     stopped.collect()
 }
 
-/// Ask `nodes` how they are, until `until` at most.
+/// Asks `nodes` for their reports, with `until` as the deadline.
 pub async fn ask(rpc: &Rpc, nodes: &[NodeId], until: Instant) -> BTreeMap<NodeId, ReportAnswer> {
     let ask = async |node: NodeId| {
         let asked = time::wall_ms();

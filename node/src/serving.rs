@@ -1,4 +1,6 @@
-//! S3 as a node serves it: from its writer id on, for as long as the node lives; and what is held for those who ask.
+//! Starts a node's S3 gateway, and counts the memory that requests hold.
+//!
+//! Always holds: S3 is served only after the root group has given this start a writer id.
 
 use runtime::rpc::Rpc;
 use runtime::sync::watch;
@@ -10,7 +12,7 @@ use std::time::Duration;
 /// One try to get a writer id from the root group.
 pub(crate) const WRITER_TRY: Duration = Duration::from_secs(10);
 
-/// S3 is served.
+/// A running gateway.
 #[derive(Clone)]
 pub(crate) struct S3Endpoint {
     pub address: SocketAddr,
@@ -24,7 +26,7 @@ pub(crate) struct S3Endpoint {
 /// `None` until it is known whether S3 can be served.
 pub(crate) type Readiness = watch::Receiver<Option<Result<S3Endpoint, String>>>;
 
-/// Bytes that a node holds for those who ask something of it, of rooms that are bounded. Nothing, when nobody does.
+/// Bytes held for requests in progress, by memory budget. All are 0 on an idle node.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub struct HeldBytes {
     /// Bodies of objects, at the gateway.
@@ -62,23 +64,23 @@ pub(crate) async fn serve_s3(
         }
         time::sleep(Duration::from_millis(200)).await;
     };
-    // Clients sign for one region at every gateway: that of the founding, which no file can change.
+    // Every gateway serves the region of the bootstrap record, whatever its configuration says.
     let placement::Bootstrap { region, partitions, .. } = loop {
         match placement.founding(time::now() + WRITER_TRY).await {
             Ok(founding) => break founding,
-            Err(error) => tracing::warn!(%error, "waiting for what the cluster was founded with"),
+            Err(error) => tracing::warn!(%error, "waiting for the bootstrap record"),
         }
         time::sleep(Duration::from_millis(200)).await;
     };
     if region != settings.region {
-        tracing::error!(founded = region, configured = settings.region, "another region is configured than the cluster has, which stands");
+        tracing::error!(founded = region, configured = settings.region, "ignoring the configured region: it cannot change after bootstrap");
         settings.region = region.clone();
     }
     let metadata = metadata::Client::new(groups, writer);
     let cluster = gateway::Cluster { placement, metadata, storage, writer, partitions, secret_keys };
     match gateway::Gateway::start(settings, cluster).await {
         Ok(gateway) => {
-            // Small objects reach no slot: what their requests take only the gateway knows.
+            // Small objects reach no slot, so only the gateway knows their latency.
             gateway.figures().listen(move |changed, took| {
                 let kind = if changed { storage::Kind::Changed } else { storage::Kind::Asked };
                 pace.note(kind, time::now().checked_sub(took).unwrap_or_else(time::now));

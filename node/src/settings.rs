@@ -1,4 +1,4 @@
-//! Settings as they are proved: every value checked against every other before anything starts.
+//! Validated settings. Values are checked against each other before anything starts.
 
 use crate::config::{ClusterFile, MetricsAddress};
 use crate::drives::OpenFolder;
@@ -14,60 +14,60 @@ pub use gateway::Settings as GatewaySettings;
 pub use gateway::http::CONNECTIONS_MAX;
 pub use placement::Bootstrap;
 
-/// How often lifecycles of buckets are carried out: their rules speak of days.
+/// How often lifecycle rules are applied. The rules count in days.
 pub const LIFECYCLE_EVERY: Duration = Duration::from_secs(3600);
 
-/// After how long the slots of a drive that is away are rebuilt on others: most machines that start again are back by then.
+/// The delay before the slots of an unavailable drive are rebuilt elsewhere. Most reboots take less.
 pub const REBUILD_AFTER: Duration = Duration::from_secs(600);
 
 /// Within this time every shard on a drive is read and verified.
 pub const SCRUB_WITHIN: Duration = Duration::from_secs(14 * 86_400);
 
-/// Bytes of what was deleted stay for so long at least.
+/// The minimum delay before the space of deleted objects is reclaimed.
 pub const COLLECT_AFTER: Duration = Duration::from_secs(60);
 
-/// A blob that no record names is deleted if none names it so long after it was found. A body that takes longer to arrive may be refused.
+/// An orphan blob is deleted if it is still unreferenced this long after it was found. An upload that takes longer may be refused.
 pub const AUDIT_AFTER: Duration = Duration::from_secs(86_400);
 
 /// Whether the RPC port of a node listens.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ListenPolicy {
-    /// To other nodes, without which it is none of a cluster: it does not start where it cannot.
+    /// Other nodes need the port. The node does not start without it.
     Always,
-    /// To operators alone, as it is the only node: it serves without.
+    /// Only the operator's commands need the port. The node runs without it if need be.
     IfPossible,
     Never,
 }
 
-/// What a node needs to start. Its drives are handed over apart.
+/// What a node needs to start, apart from its drives.
 #[derive(Clone)]
 pub struct Settings {
     pub node: NodeId,
     /// Proves membership to other nodes.
     pub secret: Secret,
-    /// What the cluster's file says. It founds a new cluster; afterwards it only says where nodes are found.
+    /// The content of the cluster file. It bootstraps a new cluster; later only its addresses are used.
     pub configured: Bootstrap,
-    /// What of the file could not be understood, and counts for nothing. No cluster is founded with it.
+    /// Invalid parts of the cluster file. They prevent a bootstrap; an existing cluster ignores them.
     pub faults: Vec<Error>,
     pub listens: ListenPolicy,
     pub gateway: GatewaySettings,
     pub metrics: MetricsAddress,
     /// Limits of the metadata replicas; the same on every node.
     pub consensus: ConsensusSettings,
-    /// How often lifecycles of buckets are carried out: [`LIFECYCLE_EVERY`], but where tests have no time.
+    /// How often lifecycle rules are applied: [`LIFECYCLE_EVERY`], except in tests.
     pub lifecycle_every: Duration,
-    /// After how long the slots of a drive that is closed, or of a silent node, are rebuilt on others; six times as long where much is away at once. That of
-    /// the node whose replica leads the root group counts.
+    /// The delay before the slots of a closed drive or a silent node are rebuilt elsewhere. Six times as long in a large outage. The root
+    /// group's leader uses its own value.
     pub rebuild_after: Duration,
     /// Within this time every shard on its drives is read and verified.
     pub scrub_within: Duration,
-    /// Bytes of what was deleted stay for so long at least; longer while objects are read that may consist of them.
+    /// The minimum delay before the space of deleted objects is reclaimed. Reads in progress extend it.
     pub collect_after: Duration,
-    /// A blob that no record names is deleted if none names it so long after it was found.
+    /// An orphan blob is deleted if it is still unreferenced this long after it was found.
     pub audit_after: Duration,
-    /// Opens the folders of the node's drives again, by their places: one that was empty may hold a new drive.
+    /// Reopens a drive folder, which may hold a replacement request by now.
     pub open_folder: OpenFolder,
-    /// Makes the state machine of a group: [`machine`](crate::raft_groups::machine), but where a program of another version is tried.
+    /// Makes the state machine of a group: [`machine`](crate::raft_groups::machine), except in upgrade tests.
     pub machine: fn(GroupId) -> Arc<dyn StateMachine>,
 }
 
@@ -102,7 +102,7 @@ pub fn cluster_id(text: &str) -> Result<ClusterId, Error> {
     u128::from_str_radix(text, 16).map(ClusterId).map_err(|_| Error::ClusterId(text.to_string()))
 }
 
-/// Prove a cluster's file with which a cluster is to be founded.
+/// Validates a cluster file for the bootstrap of a new cluster.
 pub fn bootstrap(file: &ClusterFile) -> Result<Bootstrap, Error> {
     let (bootstrap, faults) = configured(file)?;
     if let Some(fault) = faults.into_iter().next() {
@@ -119,13 +119,13 @@ pub fn bootstrap(file: &ClusterFile) -> Result<Bootstrap, Error> {
     if has < scheme.total() {
         return Err(Error::TooFewDrives { scheme, needs: scheme.total(), has });
     }
-    // The root group asks the same when the cluster is founded; refused there, every node would wait for ever.
+    // The root group makes the same check at bootstrap. If it failed only there, every node would wait for ever.
     bootstrap.check().map_err(Error::Unsound)?;
     Ok(bootstrap)
 }
 
-/// What a cluster's file says, whether or not a cluster could be founded so, and what in it counts for nothing: once the cluster is founded, a
-/// file that was edited must not keep its nodes from starting. Only the cluster's id must be right.
+/// Reads a cluster file leniently, and returns its invalid parts too. An edited file must not keep the nodes of an existing cluster from
+/// starting. Only the cluster id must be valid.
 pub fn configured(file: &ClusterFile) -> Result<(Bootstrap, Vec<Error>), Error> {
     let cluster = cluster_id(&file.id)?;
     let mut faults = Vec::new();

@@ -42,7 +42,7 @@ pub fn figures(node: &Node) -> String {
     serde_json::json!({
         "syncs": runtime::disk::syncs(),
         "drives": drives,
-        // Read on while the others serve: many of them after a start of a large node, and then fewer and fewer.
+        // Slots are read in the background after startup, so this falls to 0.
         "slots_unread": node.storage().unread_slots(),
         "replicas": replicas,
         "refused": named(node.refused()),

@@ -1,4 +1,4 @@
-//! What is left of each group on the drives at hand, for an operator whose group has no quorum. Reads, and changes nothing.
+//! `keepstone group inspect`: what the drives of stopped nodes hold of each Raft group. It only reads.
 
 use consensus::inspect::{Checkpoint, LogView, ReplicaLog, decode_change, read_checkpoint};
 use consensus::{Members, ReplicaPlace};
@@ -13,12 +13,12 @@ use std::sync::Arc;
 pub struct SurveyedReplica {
     pub replica: ReplicaId,
     pub drive: DriveId,
-    /// The drive as people know it.
+    /// The drive's label.
     pub label: String,
     /// Term and vote, as its log has them.
     pub term: u64,
     pub vote: u64,
-    /// Entries up to this it knows to be committed.
+    /// Its commit index.
     pub commit: u64,
     /// Its log begins after this.
     pub start: u64,
@@ -28,11 +28,11 @@ pub struct SurveyedReplica {
     pub missing: Vec<u64>,
     /// Term of the last entry up to which nothing is missing.
     pub whole_term: u64,
-    /// Why it must not be gone on from, whatever it has.
+    /// Why recovery must not choose it by default.
     pub out: Option<&'static str>,
     /// Applied index, number of rows and state hash of its state; or why that cannot be read.
     pub state: Result<(u64, u64, u64), String>,
-    /// Who belonged to the group from which entry on, by its state and then change by change by its log; the last ones may not be committed.
+    /// Each membership with the index at which it begins: the checkpoint's, then those in the log. The last ones may be uncommitted.
     pub configurations: Vec<(u64, Members)>,
 }
 
@@ -53,20 +53,19 @@ pub struct Survey {
 }
 
 impl Survey {
-    /// The replica that a recovery would go on from: whose last entry before which nothing is missing is the newest by Raft's
-    /// order (term, then index).
+    /// The replica that a recovery would use: the one whose gap-free log ends latest in Raft's order (term, then index).
     pub fn best(&self) -> Option<&SurveyedReplica> {
         let rank = |one: &&SurveyedReplica| one.whole_to().filter(|_| one.out.is_none()).map(|whole| (one.whole_term, whole));
         self.remains.iter().filter(|one| rank(one).is_some()).max_by_key(rank)
     }
 
-    /// Who belongs to the group, by the newest that was found.
+    /// The newest membership that was found.
     pub fn members(&self) -> Option<&Members> {
         let all = self.remains.iter().flat_map(|one| &one.configurations);
         all.map(|(_, members)| members).max_by_key(|members| members.version)
     }
 
-    /// The configurations of which one was in force last: the last one that is known to be committed, and those behind it.
+    /// The configurations that may have been in force last: the last one known to be committed, and all later ones.
     fn possible(&self) -> Vec<&Members> {
         let commit = self.remains.iter().map(|one| one.commit).max().unwrap_or(0);
         let all = || self.remains.iter().flat_map(|one| &one.configurations);
@@ -74,13 +73,13 @@ impl Survey {
         all().map(|(_, members)| members).filter(|members| members.version >= sure).collect()
     }
 
-    /// Whether somebody who is here has all that the replica ever acknowledged.
+    /// Whether these drives hold everything that the replica acknowledged.
     fn is_here(&self, place: &ReplicaPlace) -> bool {
         let whole = |one: &SurveyedReplica| one.out.is_none() && one.whole_to().is_some_and(|whole| whole >= one.last.0.max(one.commit));
         self.remains.iter().any(|one| one.replica == place.replica && whole(one))
     }
 
-    /// Voters of which no drive that is here has anything whole, in any configuration that may have been in force.
+    /// Voters with no complete copy on these drives, in any configuration that may have been in force.
     pub fn absent(&self) -> Vec<ReplicaPlace> {
         let all = self.possible().into_iter().flat_map(|members| members.voters.iter().chain(&members.outgoing));
         let mut absent: Vec<ReplicaPlace> = all.filter(|place| !self.is_here(place)).copied().collect();
@@ -89,8 +88,7 @@ impl Survey {
         absent
     }
 
-    /// Whether a command may have been acknowledged of which nothing here knows: in one of the configurations that may have been
-    /// in force, enough voters are absent to commit it without any that is here.
+    /// Whether a command may have been acknowledged without these drives: the absent voters form a quorum in a possible configuration.
     pub fn is_blind(&self) -> bool {
         let quorum = |voters: &[ReplicaPlace]| voters.iter().filter(|voter| !self.is_here(voter)).count() > voters.len() / 2;
         let alone = |members: &&Members| quorum(&members.voters) && (members.outgoing.is_empty() || quorum(&members.outgoing));
@@ -98,27 +96,26 @@ impl Survey {
         possible.is_empty() || possible.iter().any(alone)
     }
 
-    /// Entries that some replica has, or knows to be committed, and the best survivor does not: acknowledged commands may be
-    /// among them. What only drives that are not here have nobody can say.
+    /// The range of entries that some replica knows of and the best survivor lacks. It may include acknowledged commands. It does not cover
+    /// entries that only absent drives know of.
     pub fn in_doubt(&self) -> Option<(u64, u64)> {
         self.in_doubt_beyond(self.best().and_then(SurveyedReplica::whole_to).unwrap_or(0))
     }
 
-    /// The same of a survivor that is whole to `whole`.
+    /// Like [`Self::in_doubt`], for a survivor that is complete up to `whole`.
     pub(crate) fn in_doubt_beyond(&self, whole: u64) -> Option<(u64, u64)> {
         let known = self.remains.iter().map(|one| one.commit.max(one.last.0)).max()?;
         (known > whole).then_some((whole + 1, known))
     }
 
-    /// Whether most voters, without those that are `lost`, are here and whole, whichever configuration was in force: then they go on by
-    /// themselves.
+    /// Whether complete voters that are not `lost` form a quorum in every possible configuration. The group then needs no recovery.
     pub(crate) fn has_quorum(&self, lost: &BTreeSet<ReplicaId>) -> bool {
         let here = |voter: &ReplicaPlace| !lost.contains(&voter.replica) && self.is_here(voter);
         self.possible().iter().all(|members| has_most(members, here))
     }
 
-    /// Whether most voters of a configuration that may have been in force, without those that are `lost`, are here with their votes, though
-    /// damaged: each may have what others lost.
+    /// Whether voters that kept their votes and are not `lost` form a quorum in some possible configuration. If they are damaged, each may
+    /// have what the others lost.
     pub(crate) fn may_heal(&self, lost: &BTreeSet<ReplicaId>) -> bool {
         let found = |voter: &ReplicaPlace| self.remains.iter().any(|one| one.replica == voter.replica && one.out.is_none());
         self.possible().iter().any(|members| has_most(members, |voter| !lost.contains(&voter.replica) && found(voter)))
@@ -130,14 +127,14 @@ impl Survey {
         all.filter_map(|(_, members)| members.place(replica).copied()).next()
     }
 
-    /// Of the copies of a replica the one from which most is left.
+    /// The most complete copy of a replica.
     pub(crate) fn find(&self, replica: ReplicaId) -> Option<&SurveyedReplica> {
         let rank = |one: &&SurveyedReplica| one.whole_to().map(|whole| (one.whole_term, whole));
         self.remains.iter().filter(|one| one.replica == replica && rank(one).is_some()).max_by_key(rank)
     }
 }
 
-/// Whether `have` is so of most voters, on both sides of an exchange.
+/// Whether `have` holds for a majority of voters, on both sides of a joint configuration.
 fn has_most(members: &Members, have: impl Fn(&ReplicaPlace) -> bool) -> bool {
     let quorum = |voters: &[ReplicaPlace]| voters.iter().filter(|voter| have(voter)).count() > voters.len() / 2;
     quorum(&members.voters) && (members.outgoing.is_empty() || quorum(&members.outgoing))
@@ -156,7 +153,7 @@ impl fmt::Display for Survey {
                 Err(reason) => write!(f, "NO STATE: {reason}")?,
             }
             if let Some(why) = one.out {
-                write!(f, ", MUST NOT BE GONE ON FROM: {why}")?;
+                write!(f, ", UNFIT FOR RECOVERY: {why}")?;
             }
             match one.missing.len() {
                 0 => writeln!(f)?,
@@ -164,26 +161,33 @@ impl fmt::Display for Survey {
             }
         }
         match self.best() {
-            Some(best) => writeln!(f, "  best: replica {} on {}, whole to {}", best.replica, best.label, best.whole_to().unwrap_or(0))?,
-            None => writeln!(f, "  none of them could go on")?,
+            Some(best) => {
+                writeln!(f, "  best: replica {} on {}, complete up to entry {}", best.replica, best.label, best.whole_to().unwrap_or(0))?
+            }
+            None => writeln!(f, "  no replica is fit for recovery")?,
         }
         for place in self.absent() {
-            writeln!(f, "  not here, or not whole: replica {} of node {}, drive {}", place.replica, place.node, place.drive)?;
+            writeln!(f, "  absent or incomplete: replica {} of node {}, drive {}", place.replica, place.node, place.drive)?;
         }
         match self.in_doubt() {
             Some((from, to)) => {
-                writeln!(f, "  IN DOUBT: entries {from} to {to} are known of and not in it; acknowledged commands may be among them")?;
+                writeln!(
+                    f,
+                    "  IN DOUBT: entries {from} to {to} are missing from the best replica; acknowledged commands may be among them"
+                )?;
             }
             None => writeln!(f, "  nothing that these drives know of would be lost")?,
         }
         match self.is_blind() {
-            true => writeln!(f, "  UNKNOWN: those who are not here may have acknowledged commands without any that is; bring more drives"),
+            true => {
+                writeln!(f, "  UNKNOWN: the absent voters may have acknowledged commands that these drives never saw; bring more drives")
+            }
             false => writeln!(f, "  every command that was acknowledged is known to one of these drives"),
         }
     }
 }
 
-/// Look at all groups of which `drives` hold something. A drive whose log cannot be read is told of in the second result.
+/// Surveys every group on `drives`. The second result describes logs that are damaged or unreadable.
 pub fn survey(drives: &[(DriveId, Arc<dyn Disk>)]) -> (Vec<Survey>, Vec<String>) {
     let mut groups: BTreeMap<GroupId, Vec<SurveyedReplica>> = BTreeMap::new();
     let mut unreadable = Vec::new();
@@ -195,7 +199,7 @@ pub fn survey(drives: &[(DriveId, Arc<dyn Disk>)]) -> (Vec<Survey>, Vec<String>)
         match view.is_cut_short(disk.as_ref()) {
             Ok(false) => {}
             Ok(true) => unreadable.push(format!(
-                "{}: a part of its log is damaged, and what follows it could not be read: terms, votes and entries are older than the truth",
+                "{}: a part of its log is damaged, and what follows it could not be read: terms, votes and entries may be out of date",
                 disk.label()
             )),
             Err(error) => unreadable.push(format!("{}: its log cannot be read: {error}", disk.label())),
@@ -236,7 +240,7 @@ fn remains(drive: DriveId, disk: &Arc<dyn Disk>, group: GroupId, replica: Replic
     remains
 }
 
-/// Those that a replica went through, or is to go through: its state's, and then those that the changes in its log make of it.
+/// The memberships of a replica: the checkpoint's, then one for each change in its log.
 fn configurations(state: &Checkpoint, log: &ReplicaLog) -> Vec<(u64, Members)> {
     let mut members = state.members.clone();
     let mut all = vec![(state.applied, members.clone())];
@@ -287,9 +291,9 @@ pub(crate) mod tests {
         assert_eq!(one.absent().iter().map(|place| place.replica.0).collect::<Vec<_>>(), [2, 3]);
         assert!(one.is_blind() && one.to_string().contains("UNKNOWN"), "two of three commit without the third");
         let two = survey(vec![whole(1), whole(3)]);
-        assert!(!two.is_blind() && two.to_string().contains("not here, or not whole: replica 2 of node 2, drive 2"));
+        assert!(!two.is_blind() && two.to_string().contains("absent or incomplete: replica 2 of node 2, drive 2"));
         let damaged = survey(vec![whole(1), remains(3, (12, 3), 10, &[11], Some(5))]);
-        assert!(damaged.is_blind(), "who lost entries cannot tell what it acknowledged");
+        assert!(damaged.is_blind(), "a replica that lost entries cannot tell what it acknowledged");
         // In a joint configuration both sides have to agree.
         let mut joint = members(3);
         joint.outgoing = joint.voters.clone();
@@ -338,7 +342,7 @@ pub(crate) mod tests {
         let old = remains(3, (100, 2), 100, &[], Some(50));
         let survey = Survey { group: GroupId(2), remains: vec![diverged, late, old] };
         assert_eq!(survey.best().map(|best| best.replica), Some(ReplicaId(2)));
-        assert!(survey.to_string().contains("MUST NOT BE GONE ON FROM: it differs"));
+        assert!(survey.to_string().contains("UNFIT FOR RECOVERY: it differs"));
     }
 
     #[test]

@@ -4,9 +4,9 @@ use protocol::DriveId;
 use runtime::disk::{self, Disk, Open};
 use std::sync::Arc;
 
-/// On a new drive: the drives whose place it took, the last one first, as numbers.
+/// A file on a new drive: the ids of the drives that it replaces, latest first.
 pub const REPLACES: &str = drive::NOTES[2];
-/// More than a request has.
+/// At most this much of a note is read.
 const BYTES_MAX: u64 = 4096;
 
 /// The drives whose place this one took.

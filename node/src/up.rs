@@ -24,40 +24,41 @@ const PARTITIONS: u64 = 4;
 const THIS: NodeId = NodeId(1);
 /// On this machine alone.
 const ANY_PORT: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
-/// In the data folder: where the process that runs on it listens to `keepstone status`, and which folder that is, as a copy of it has this file too.
+/// A file in the data folder with the address for `keepstone status`. It also identifies the folder, because a copy has this file too.
 const ADDRESS: &str = "rpc-address";
 
 /// Start a whole Keepstone on this machine: six drive folders, an S3 endpoint, one process.
 #[derive(Args, Debug, Clone)]
 pub struct Up {
-    /// Folder for the six drives, the cluster's identity and the credentials; made if missing
+    /// Folder for the six drives, the cluster's identity and the credentials; created if missing
     #[arg(long, default_value = DATA, value_name = "DIR")]
     pub data: PathBuf,
-    /// Address of the S3 endpoint. A port alone is one of this machine's own; `:PORT` is reached from everywhere
+    /// Address of the S3 endpoint. A port alone listens on localhost; `:PORT` listens on all interfaces
     #[arg(long, default_value = "127.0.0.1:9000", value_name = "ADDRESS:PORT", value_parser = ::node::config::listen_address)]
     pub listen: SocketAddr,
-    /// Access key, 3 to 128 letters, digits, `-` and `_`; with --secret-key. Default: made at the first start and kept in DIR/credentials.toml
+    /// Access key: 3 to 128 letters, digits, `-` and `_`. Needs --secret-key. Default: generated at the first start and kept in
+    /// DIR/credentials.toml
     #[arg(long, requires = "secret_key", value_name = "KEY")]
     pub access_key: Option<String>,
-    /// Secret key, 8 to 128 characters; others on this machine can see it in the process list, DIR/credentials.toml they cannot
+    /// Secret key: 8 to 128 characters. Other users can see it in the process list; DIR/credentials.toml is private
     #[arg(long, requires = "access_key", value_name = "SECRET")]
     pub secret_key: Option<String>,
-    /// Region that clients must sign for. What is said at the first start stands. Default: us-east-1
+    /// Region that clients must sign for. It cannot change after the first start. Default: us-east-1
     #[arg(long)]
     pub region: Option<String>,
     /// Refuse presigned URLs of signature version 2 (boto3, awscli v1 and s3cmd make them by default)
     #[arg(long)]
     pub no_presigned_v2: bool,
-    /// Most connections of clients at once; when all are taken, idle ones give way
+    /// Maximum number of client connections. At the limit, idle ones are closed
     #[arg(long, value_name = "NUMBER", default_value_t = settings::CONNECTIONS_MAX)]
     pub connections_max: usize,
-    /// Address of the metrics for Prometheus, or `off`. Default: 127.0.0.1:9180, unless another process has it
+    /// Address for Prometheus metrics, or `off`. Default: 127.0.0.1:9180, if it is free
     #[arg(long, value_name = "ADDRESS:PORT", value_parser = ::node::config::metrics_at)]
     pub metrics: Option<MetricsAddress>,
-    /// Write figures about this process to FILE as JSON every second
+    /// Write this node's status to FILE as JSON every second
     #[arg(long, value_name = "FILE")]
     pub status_file: Option<PathBuf>,
-    /// Read and verify every shard within this time, for measuring what clients see of it
+    /// Scrub every shard within this time, to measure the effect on clients
     #[arg(long, value_name = "SECONDS", hide = true)]
     pub scrub_within: Option<u64>,
 }
@@ -79,7 +80,7 @@ pub enum Error {
     Credentials(String),
     #[error("{0}")]
     Region(String),
-    #[error("no `keepstone up` runs on {data}: {why}. --data names the folder of another one, --config a file of a cluster")]
+    #[error("no `keepstone up` runs on {data}: {why}. Use --data for another folder, or --config for a cluster")]
     NotRunning { data: PathBuf, why: &'static str },
 }
 
@@ -101,25 +102,25 @@ impl Identity {
     }
 }
 
-/// How the process is reached that runs on the data folder `data`, if one does.
+/// The address and secret needed to reach the `keepstone up` that runs on `data`.
 pub fn running_on(data: &Path) -> Result<(placement::Bootstrap, Secret), Error> {
     let identity = data.join("cluster.toml");
     if !files::exists(&identity) {
-        return Err(Error::NotRunning { data: data.to_path_buf(), why: "nothing ever did" });
+        return Err(Error::NotRunning { data: data.to_path_buf(), why: "the folder has no cluster.toml" });
     }
     let identity: Identity = files::read_secret_toml(&identity)?;
     let (cluster, secret) = identity.proved()?;
     let not_running = |why| Error::NotRunning { data: data.to_path_buf(), why };
     let left = files::read_line(&data.join(ADDRESS)).unwrap_or_default();
-    let (address, folder) = left.split_once(' ').ok_or(not_running("none has left its address there"))?;
+    let (address, folder) = left.split_once(' ').ok_or(not_running("the folder has no address file"))?;
     if folder != files::mark_of(data)? {
-        return Err(not_running("the address in it is that of another folder, of which this one is a copy"));
+        return Err(not_running("the folder is a copy, and its address file belongs to the original"));
     }
-    let address = address.parse().map_err(|_| not_running("the address in it cannot be read"))?;
+    let address = address.parse().map_err(|_| not_running("its address file is invalid"))?;
     Ok((bootstrap(cluster, address, &folders_of(data), &identity.region), secret))
 }
 
-/// Leave word in the data folder `data` how `keepstone status` reaches this process.
+/// Records in `data` how `keepstone status` reaches this process.
 fn leave_address(data: &Path, address: SocketAddr) -> Result<(), files::Error> {
     files::write_over(&data.join(ADDRESS), &format!("{address} {}\n", files::mark_of(data)?))
 }
@@ -175,7 +176,7 @@ impl Up {
         if let Some(address) = node.rpc_address()
             && let Err(error) = leave_address(&self.data, address)
         {
-            // S3 is served all the same: on a full disk, to delete something.
+            // Serve S3 anyway: on a full disk, clients must be able to delete.
             tracing::warn!(%error, "`keepstone status` does not find this process");
         }
         let endpoint = node.ready().await.map_err(Error::Listen)?;
@@ -196,7 +197,7 @@ impl Up {
             runtime::entropy::fill(&mut id);
             runtime::entropy::fill(&mut secret);
             let region = self.region.clone().unwrap_or_else(::node::config::default_region);
-            // It stands for good: refused before anything is made.
+            // The region is permanent, so check it before it is written.
             placement::root::map::check_region(&region).map_err(Error::Region)?;
             let (id, secret) = (hex::encode(id), hex::encode(secret));
             files::write_secret(&path, &format!("id = \"{id}\"\nsecret = \"{secret}\"\nregion = \"{region}\"\n"))?;
@@ -204,7 +205,7 @@ impl Up {
         let identity: Identity = files::read_secret_toml(&path)?;
         match &self.region {
             Some(region) if *region != identity.region => {
-                Err(Error::Region(format!("--region {region}: this cluster was founded with the region {}, which stands", identity.region)))
+                Err(Error::Region(format!("--region {region}: this cluster's region is {}, and it cannot change", identity.region)))
             }
             _ => Ok(identity),
         }
@@ -266,7 +267,7 @@ pub fn gateway_settings(
     }
 }
 
-/// Open each folder as a drive; one that cannot be opened stands in the list with its reason.
+/// Opens each folder as a drive. A folder that cannot be opened yields its reason.
 pub fn open_folders(node: NodeId, paths: &[PathBuf]) -> Vec<DriveFolder> {
     let open = folders(node, paths);
     (0..paths.len()).map(|place| open(place)).collect()
@@ -378,7 +379,7 @@ fn snippets(endpoint: SocketAddr, credentials: &Credentials, region: &str) -> St
     )
 }
 
-/// An address that a client on this machine can connect to: who listens on all of them is at none in particular.
+/// An address that a local client can connect to: a wildcard address becomes loopback.
 fn reachable(endpoint: SocketAddr) -> SocketAddr {
     match endpoint.ip() {
         IpAddr::V4(ip) if ip.is_unspecified() => SocketAddr::from((Ipv4Addr::LOCALHOST, endpoint.port())),
@@ -400,7 +401,7 @@ mod tests {
             files::create_folder(data).unwrap();
             files::write_secret(&data.join("cluster.toml"), &identity).unwrap();
         }
-        assert!(running_on(&original).is_err_and(|error| error.to_string().contains("none has left its address")));
+        assert!(running_on(&original).is_err_and(|error| error.to_string().contains("has no address file")));
         for port in [40_000, 400] {
             leave_address(&original, SocketAddr::from(([127, 0, 0, 1], port))).unwrap();
             assert_eq!(running_on(&original).unwrap().0.map.nodes[0].address.port(), port);

@@ -1,4 +1,4 @@
-//! Nodes tell each other how they stand with the founding (service 4), and a node asks until it knows.
+//! The bootstrap protocol (RPC service 4): nodes exchange their [`FoundingState`] until each knows whether it may run.
 
 use super::{Step, step};
 use crate::drives::{MountedDrive, RefusedDrive};
@@ -16,33 +16,33 @@ use std::time::Duration;
 
 /// Number of this service among those of a node.
 pub const SERVICE: u8 = 4;
-/// How do you stand? Answered with a [`FoundingState`].
+/// Asks a node for its [`FoundingState`].
 const STANDING: Method = Method(0x0401);
 /// The longest wait for one node's answer.
 const ATTEMPT: Duration = Duration::from_secs(2);
-/// Pause before everybody is asked again: first, and longest.
+/// The first and the longest pause between rounds of questions.
 const PAUSE: Duration = Duration::from_millis(20);
 const PAUSE_MAX: Duration = Duration::from_millis(500);
 /// What a node waits for is logged this often.
 const LOG_EVERY: Duration = Duration::from_secs(5);
 
-/// How a node stands with the founding.
+/// How far a node is in the bootstrap.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum FoundingState {
-    /// Its drives hold nothing; this is what its file says.
+    /// Its drives are empty. The value comes from its cluster file.
     New(Bootstrap),
-    /// It has noted the founding, perhaps not on all of its drives, and has run no replica.
+    /// It has written the record to at least one drive, and has run no replica.
     Noting(Bootstrap),
-    /// It has noted the founding on all of its drives, and has run no replica. It never stands by another one again.
+    /// It has written the record to all its drives, and has run no replica. It never accepts another record.
     Noted(Bootstrap),
-    /// It has noted the founding, and its replicas run or ran.
+    /// It has the record, and has run replicas.
     Founded(Bootstrap),
-    /// It had replicas under a release that noted nothing, and knows only what its file says.
+    /// It ran replicas under a release that wrote no record. The value comes from its cluster file.
     Unsure(Bootstrap),
 }
 
 impl FoundingState {
-    /// The founding that it is about.
+    /// The bootstrap record in this state.
     pub fn founding(&self) -> &Bootstrap {
         match self {
             FoundingState::New(founding) | FoundingState::Noting(founding) | FoundingState::Noted(founding) => founding,
@@ -51,14 +51,14 @@ impl FoundingState {
     }
 }
 
-/// What came of asking a node.
+/// A node's state, or why the node did not answer.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum FoundingAnswer {
     Said(FoundingState),
     Silent(String),
 }
 
-/// Ask `nodes` how they stand. A node of a release that cannot say it is asked for nothing more: see [`settle`].
+/// Asks `nodes` for their state. A release without this service counts as silent: see [`settle`].
 pub async fn ask(rpc: &Rpc, nodes: &[NodeId], until: Instant) -> BTreeMap<NodeId, FoundingAnswer> {
     let ask = async |node: NodeId| {
         let until = until.min(time::now() + ATTEMPT);
@@ -70,9 +70,10 @@ pub async fn ask(rpc: &Rpc, nodes: &[NodeId], until: Instant) -> BTreeMap<NodeId
     futures::future::join_all(nodes.iter().map(|node| ask(*node))).await.into_iter().collect()
 }
 
-/// Answer those who ask, and ask the others, until this node may run: the founding, which its `drives` have noted by then, and whether each of
-/// them may make its first replicas. `standing` is how this node stands at its start; `refused` are drives that cannot be used. The error says why
-/// the node cannot take part, and what to do.
+/// Runs the protocol until this node may start, and returns the bootstrap record. By then `drives` hold the record, and `first_start` says
+/// for each whether it may create replicas.
+///
+/// `standing` is the state at startup, and `refused` lists the unusable drives. An error says why the node cannot take part.
 pub async fn settle(
     rpc: &Rpc,
     standing: FoundingState,
@@ -94,7 +95,7 @@ pub async fn settle(
         let own = told.lock().expect("nothing panics under this lock").clone();
         if let FoundingState::Founded(founding) = own {
             for drive in drives.iter_mut() {
-                // Noted while no replica ran anywhere: it has had none. Without a note the drive may have lost some.
+                // The record was written before any replica ran, so this drive has had none. A drive without it may have lost some.
                 drive.first_start = drive.founding.is_some() && !drive.has_had_replicas;
             }
             note_on(drives.iter_mut().filter(|drive| drive.has_had_replicas), &founding).await;
@@ -124,14 +125,14 @@ pub async fn settle(
                 note_on(drives.iter_mut(), &founding).await;
                 if let Some(drive) = drives.iter().find(|drive| drive.founding.as_ref() != Some(&founding)) {
                     let label = drive.disk.label();
-                    return Err(format!("{label} does not take the note of what the cluster is founded as: the log says why"));
+                    return Err(format!("cannot write the bootstrap record to {label}: see the log"));
                 }
                 stand(FoundingState::Noted(founding));
                 pause = PAUSE;
             }
             Step::Wait(why) => {
                 if time::now().saturating_duration_since(logged) >= LOG_EVERY {
-                    tracing::warn!(why, "waiting: a new cluster is founded by all of its nodes together");
+                    tracing::warn!(why, "waiting: the bootstrap of a new cluster needs all of its nodes");
                     logged = time::now();
                 }
                 time::sleep(pause).await;
@@ -141,7 +142,7 @@ pub async fn settle(
     }
 }
 
-/// A drive of `node` in a new cluster that is not there, and what to do.
+/// The error for a drive of `node` that is missing during bootstrap, if there is one.
 fn absent(node: NodeId, founding: &Bootstrap, drives: &[MountedDrive], refused: &[RefusedDrive]) -> Option<String> {
     let listed = &founding.map.node(node)?.drives;
     let absent = listed.iter().find(|listed| drives.iter().all(|drive| drive.identity.drive != listed.id))?;
@@ -149,10 +150,10 @@ fn absent(node: NodeId, founding: &Bootstrap, drives: &[MountedDrive], refused: 
         Some(refused) => format!("{}: {}", refused.label, refused.reason),
         None => format!("no folder of the node's file holds {}", absent.label),
     };
-    Some(format!("{what}. A new cluster is founded with all of its drives: make it usable, and start this node again"))
+    Some(format!("{what}. A new cluster needs all of its drives: make this one usable, and start this node again"))
 }
 
-/// Whether drives of `node` may be formatted as first members of the cluster in `file`, as far as its nodes can be asked: not once it is founded.
+/// Checks that `node` may format its drives for a new cluster. Fails if a reachable node says that the cluster already runs.
 pub async fn permit(rpc: &Rpc, node: NodeId, file: &Bootstrap) -> Result<(), String> {
     let others: Vec<NodeId> = file.map.nodes.iter().map(|node| node.id).filter(|other| *other != node).collect();
     let heard = ask(rpc, &others, time::now() + ATTEMPT).await;
@@ -172,7 +173,7 @@ pub async fn permit(rpc: &Rpc, node: NodeId, file: &Bootstrap) -> Result<(), Str
     Err(format!("nothing was formatted: {who} that the cluster runs already. {why}"))
 }
 
-/// What the root group itself has, where some node answers that cannot say how it stands: one of the release before this one.
+/// Asks the root group for the record, if some node runs a release without this service.
 async fn by_root_group(rpc: &Rpc, file: &Bootstrap, heard: &BTreeMap<NodeId, FoundingAnswer>) -> Option<Bootstrap> {
     let older = |heard: &FoundingAnswer| matches!(heard, FoundingAnswer::Silent(reason) if reason.contains("has no service"));
     if !heard.values().any(older) {
@@ -182,14 +183,14 @@ async fn by_root_group(rpc: &Rpc, file: &Bootstrap, heard: &BTreeMap<NodeId, Fou
     placement::Client::new(rpc.clone(), groups).founding(time::now() + ATTEMPT).await.ok()
 }
 
-/// Mend notes that say otherwise than `founding`, which the root group has: a configuration that was edited before the cluster came from a
-/// release without notes may stand there.
+/// Overwrites records that differ from the root group's. That happens if the cluster file was edited before an upgrade from a release that
+/// wrote no records.
 pub async fn correct(drives: &mut [MountedDrive], founding: &Bootstrap) {
     let wrong = drives.iter_mut().filter(|drive| drive.founding.as_ref().is_some_and(|noted| !noted.is_same_as(founding)));
     note_on(wrong, founding).await;
 }
 
-/// Write the note where it is missing. A drive that does not take it is said; the others have it.
+/// Writes the record to each drive that lacks it. A failed write is logged.
 async fn note_on(drives: impl Iterator<Item = &mut MountedDrive>, founding: &Bootstrap) {
     for drive in drives.filter(|drive| drive.founding.as_ref() != Some(founding)) {
         let (disk, note) = (drive.disk.clone(), founding.clone());
@@ -198,7 +199,7 @@ async fn note_on(drives: impl Iterator<Item = &mut MountedDrive>, founding: &Boo
                 drive.founding = Some(founding.clone());
                 waypoint("founding-drive-noted").await;
             }
-            Err(error) => tracing::warn!(%error, "a drive does not take the note of what the cluster was founded as"),
+            Err(error) => tracing::warn!(%error, "cannot write the bootstrap record to a drive"),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The founding, step by step, and by a model of nodes that are killed while their files are edited.
+//! The bootstrap, step by step, and in a model where nodes are killed while their files are edited.
 
 use super::*;
 use crate::config::{ClusterFile, ClusterNode};
@@ -42,8 +42,8 @@ fn a_new_cluster_is_noted_by_all_before_any_node_runs() {
     let (new, noted) = (FoundingState::New(six.clone()), FoundingState::Noted(six.clone()));
     let mut others = heard(&vec![new.clone(); 5]);
     assert_eq!(step(node, &new, &others), Step::Note(six.clone()));
-    waits_for(step(node, &noted, &others), "node 2 has not noted");
-    waits_for(step(node, &noted, &heard(&[FoundingState::Noting(six.clone())])), "node 2 has not noted");
+    waits_for(step(node, &noted, &others), "node 2 has not written");
+    waits_for(step(node, &noted, &heard(&[FoundingState::Noting(six.clone())])), "node 2 has not written");
     others.insert(NodeId(4), FoundingAnswer::Silent("refused".into()));
     waits_for(step(node, &new, &others), "node 4 does not answer");
     waits_for(step(node, &noted, &others), "node 4 does not answer");
@@ -56,29 +56,29 @@ fn a_new_cluster_is_noted_by_all_before_any_node_runs() {
 #[test]
 fn nodes_with_different_files_found_nothing() {
     let (new, other) = (FoundingState::New(founding(6)), FoundingState::New(founding(7)));
-    waits_for(step(NodeId(1), &new, &heard(&[new.clone(), other.clone()])), "node 3 has another file");
+    waits_for(step(NodeId(1), &new, &heard(&[new.clone(), other.clone()])), "node 3 has a different cluster file");
     let mut elsewhere = founding(6);
     elsewhere.map.nodes.reverse();
     elsewhere.map.nodes[0].address.set_port(9);
     assert_eq!(step(NodeId(1), &new, &heard(&[FoundingState::New(elsewhere)])), Step::Note(founding(6)), "only reached in another way");
     // One that noted stays with it, and says how to go on.
-    waits_for(step(NodeId(1), &FoundingState::Noted(founding(6)), &heard(&[other])), "with the file that it was made from");
-    waits_for(step(NodeId(1), &new, &heard(&[FoundingState::Noting(founding(7))])), "has noted another founding");
+    waits_for(step(NodeId(1), &FoundingState::Noted(founding(6)), &heard(&[other])), "file that the bootstrap began with");
+    waits_for(step(NodeId(1), &new, &heard(&[FoundingState::Noting(founding(7))])), "has a bootstrap record that differs");
 }
 
 #[test]
 fn a_node_runs_under_no_founding_but_its_own() {
     let noted = FoundingState::Noted(founding(6));
-    refuses(step(NodeId(6), &noted, &heard(&[FoundingState::Founded(founding(3))])), "founded without node 6");
-    refuses(step(NodeId(2), &noted, &heard(&[FoundingState::Founded(founding(3))])), "founded otherwise");
+    refuses(step(NodeId(6), &noted, &heard(&[FoundingState::Founded(founding(3))])), "bootstrapped without node 6");
+    refuses(step(NodeId(2), &noted, &heard(&[FoundingState::Founded(founding(3))])), "different bootstrap record");
 }
 
 #[test]
 fn empty_drives_in_a_running_cluster_make_nothing() {
     let founded = heard(&[FoundingState::Founded(founding(6))]);
     refuses(step(NodeId(1), &FoundingState::New(founding(6)), &founded), "drives here are empty");
-    refuses(step(NodeId(7), &FoundingState::New(founding(9)), &founded), "founded without node 7");
-    refuses(step(NodeId(7), &FoundingState::Unsure(founding(9)), &founded), "founded without node 7");
+    refuses(step(NodeId(7), &FoundingState::New(founding(9)), &founded), "bootstrapped without node 7");
+    refuses(step(NodeId(7), &FoundingState::Unsure(founding(9)), &founded), "bootstrapped without node 7");
 }
 
 #[test]
@@ -86,13 +86,13 @@ fn drives_of_a_release_that_noted_nothing_take_over_what_others_know() {
     let (true_one, edited) = (founding(6), founding(7));
     let unsure = FoundingState::Unsure(edited.clone());
     assert_eq!(step(NodeId(1), &unsure, &heard(&[FoundingState::Founded(true_one.clone())])), Step::Note(true_one.clone()));
-    waits_for(step(NodeId(1), &unsure, &heard(&[FoundingState::Unsure(true_one.clone())])), "another file");
+    waits_for(step(NodeId(1), &unsure, &heard(&[FoundingState::Unsure(true_one.clone())])), "different cluster file");
     assert_eq!(step(NodeId(1), &unsure, &heard(from_ref(&unsure))), Step::Note(edited.clone()), "nobody ever founded it");
     // Some nodes never started under that release: they note first.
     let new = FoundingState::New(edited.clone());
-    waits_for(step(NodeId(1), &unsure, &heard(from_ref(&new))), "has not noted");
+    waits_for(step(NodeId(1), &unsure, &heard(from_ref(&new))), "has not written");
     assert_eq!(step(NodeId(1), &new, &heard(from_ref(&unsure))), Step::Note(edited.clone()));
-    waits_for(step(NodeId(1), &FoundingState::Noted(edited.clone()), &heard(from_ref(&unsure))), "has not noted");
+    waits_for(step(NodeId(1), &FoundingState::Noted(edited.clone()), &heard(from_ref(&unsure))), "has not written");
     assert_eq!(step(NodeId(1), &unsure, &heard(&[FoundingState::Noted(edited.clone())])), Step::Note(edited));
 }
 
@@ -110,7 +110,7 @@ struct Machine {
     notes: [Option<Bootstrap>; 2],
     /// What its replicas ran under.
     ran: Option<Bootstrap>,
-    /// How it stands while it is up.
+    /// Its state while it runs.
     standing: Option<FoundingState>,
     heard: BTreeMap<NodeId, FoundingAnswer>,
 }

@@ -1,5 +1,5 @@
-//! Identities of S3, as an operator makes and ends them. Whoever may do this knows the cluster's secret, and with it every secret key: the
-//! commands say no more than he could find out.
+//! The operator's commands for S3 identities. They need the cluster secret, from which every secret key is derived. So they reveal nothing
+//! that the operator could not compute.
 
 use super::Operator;
 use gateway::gate::signing::format_iso;
@@ -20,11 +20,11 @@ impl fmt::Debug for IssuedKeys {
     }
 }
 
-/// All identities, for people: a line each.
+/// All identities, displayed one to a line.
 pub struct IdentityList(pub Vec<Identity>);
 
 impl Operator {
-    /// A new identity that people call `name`.
+    /// Creates an identity with the label `name`.
     pub async fn create_identity(&self, name: &str, deadline: Instant) -> Result<IssuedKeys, Error> {
         let (mut random, mut salt) = ([0; secret_keys::ACCESS_KEY_BYTES], [0; _]);
         runtime::entropy::fill(&mut random);
@@ -40,7 +40,7 @@ impl Operator {
         Ok(self.issued(self.placement.rotate_identity(access_key, salt, deadline).await?))
     }
 
-    /// Refuse what an identity signs, or take it again.
+    /// Enables or disables an identity.
     pub async fn set_identity_enabled(&self, access_key: &str, enabled: bool, deadline: Instant) -> Result<Identity, Error> {
         self.placement.set_identity_enabled(access_key, enabled, deadline).await
     }
@@ -61,7 +61,7 @@ impl Operator {
 }
 
 impl fmt::Display for IssuedKeys {
-    /// As files with credentials have it. The only place where a secret key is written.
+    /// The format of a credentials file. This is the only place that writes a secret key.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "access_key = \"{}\"", self.identity.access_key)?;
         writeln!(f, "secret_key = \"{}\"", self.secret_key)
@@ -72,7 +72,7 @@ impl fmt::Display for IdentityList {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for Identity { access_key, name, generation, enabled, created_ms, .. } in &self.0 {
             let state = if *enabled { "enabled" } else { "disabled" };
-            let created = if *created_ms == 0 { "in its first seconds".to_owned() } else { format_iso(*created_ms) };
+            let created = if *created_ms == 0 { "at cluster startup".to_owned() } else { format_iso(*created_ms) };
             let rotated = match generation {
                 1 => String::new(),
                 2 => ", rotated once".to_owned(),
@@ -98,7 +98,7 @@ mod tests {
         assert_eq!(
             listing.to_string(),
             "KSAEBAGBAFAYDQQCIK  enabled   made 2013-05-24T00:00:00Z  backup
-KSAEBAGBAFAYDQQCIK  disabled  made in its first seconds, rotated once  backup
+KSAEBAGBAFAYDQQCIK  disabled  made at cluster startup, rotated once  backup
 KSAEBAGBAFAYDQQCIK  enabled   made 1970-01-01T00:00:00Z, rotated 3 times  backup
 "
         );

@@ -2,7 +2,7 @@
 
 use super::{Overview, spares::Spares};
 
-/// Of one line.
+/// The labels of one sample.
 pub(crate) type Labels = Vec<(&'static str, String)>;
 
 /// A name, what it means, and its values.
@@ -18,7 +18,7 @@ impl Overview {
         ];
         let Ok(root) = &self.root else { return figures };
         let by_spare = |spares: &Spares| {
-            // All that there can be stand there from the start: one that is missing now has no line that falls to 0.
+            // Emit every value up to the highest, so that a series falls to 0 instead of vanishing.
             let most = spares.by_spare.keys().copied().max().unwrap_or(0);
             let number = |spare| spares.by_spare.get(&spare).copied().unwrap_or(0);
             (-1..=most).map(|spare| (vec![("spare", spare.to_string())], number(spare) as f64)).collect::<Vec<_>>()

@@ -1,20 +1,20 @@
-//! How many volumes, or groups of metadata, go on after how many more losses.
+//! Counts volumes or metadata groups by how many more losses they survive.
 
 use super::text::count;
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
-/// Things that consist of parts, of which they need some.
+/// A histogram of spare slots (for volumes) or spare voters (for groups).
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub(super) struct Spares {
-    /// By the parts that they have beyond those that they need; below 0: they do not serve now.
+    /// The count for each number of spare parts. -1 means unavailable.
     pub by_spare: BTreeMap<i64, u64>,
     /// Those that lack a part.
     pub lacking: u64,
 }
 
 impl Spares {
-    /// One of which so many parts are there, of `all`.
+    /// Counts a volume or group that has `there` of `all` parts.
     pub fn add(&mut self, there: usize, needed: usize, all: usize) {
         let spare = i64::try_from(there).expect("a few") - i64::try_from(needed).expect("a few");
         *self.by_spare.entry(spare.max(-1)).or_default() += 1;
@@ -25,7 +25,7 @@ impl Spares {
         self.by_spare.values().sum()
     }
 
-    /// Those that do not serve now.
+    /// How many are unavailable.
     pub fn dead(&self) -> u64 {
         self.by_spare.get(&-1).copied().unwrap_or(0)
     }

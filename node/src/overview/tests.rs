@@ -72,7 +72,7 @@ fn what_is_well_is_summed_up() {
 3 zones, 6 nodes, 12 drives: 40 % full, the fullest 40 %
 6 volumes: each survives the loss of 2 more drives
 5 metadata groups: each survives the loss of 1 more replica
-60.0 GiB stored on the drives; given back since the nodes started: 0 bytes
+60.0 GiB stored on the drives; reclaimed since the nodes started: 0 bytes
 scrub: 25 % of this round; nothing damaged found
 clocks: within 0.1 s
 "
@@ -175,7 +175,7 @@ fn clocks_files_and_full_drives_are_told() {
     odd.add_not_in_force(NodeId(2), vec!["the stored scheme is rs(4,2), the configuration says rs(3,3)".into()]);
     odd.add_not_in_force(NodeId(5), vec!["the stored scheme is rs(4,2), the configuration says rs(3,3)".into()]);
     assert!(odd.is_well(), "the cluster does as it was founded to");
-    assert!(odd.to_string().contains("without effect, in the files of nodes 2, 5: the stored scheme"), "{odd}");
+    assert!(odd.to_string().contains("ignored in the configuration of nodes 2, 5: the stored scheme"), "{odd}");
     let Some(ReportAnswer::Said(report, ahead)) = odd.nodes.get_mut(&NodeId(2)) else { panic!() };
     *ahead = -600_000;
     report.drives[1].free_bytes = 1 << 20;

@@ -1,4 +1,4 @@
-//! An overview for people: the verdict, what is not well, and what is, in a few lines however large the cluster.
+//! An overview as text: the verdict, the problems, then a summary. It stays short however large the cluster is.
 
 use super::Overview;
 use crate::report::ReportAnswer;
@@ -46,10 +46,10 @@ impl fmt::Display for Overview {
         let older: BTreeSet<NodeId> =
             self.nodes.iter().filter(|(_, heard)| **heard == ReportAnswer::Older).map(|(node, _)| *node).collect();
         if !older.is_empty() {
-            writeln!(f, "{}: an older program, which does not tell how its drives are", named(&older))?;
+            writeln!(f, "{}: an older program, which does not report on its drives", named(&older))?;
         }
         for (what, nodes) in &self.not_in_force {
-            writeln!(f, "without effect, in the files of {}: {what}", named(nodes))?;
+            writeln!(f, "ignored in the configuration of {}: {what}", named(nodes))?;
         }
         Ok(())
     }
@@ -87,9 +87,9 @@ impl Overview {
             if unread > 0 { format!(" and more, as {} were not read yet since the start", count(unread, "slot")) } else { String::new() };
         write!(f, "{} stored on the drives{partly}", size(stored))?;
         if let Some(deleted) = self.deleted.filter(|deleted| deleted.bytes > 0) {
-            write!(f, "; deleted and still to be given back: {}{}", size(deleted.bytes), if deleted.more { " or more" } else { "" })?;
+            write!(f, "; deleted and not yet reclaimed: {}{}", size(deleted.bytes), if deleted.more { " or more" } else { "" })?;
         }
-        writeln!(f, "; given back since the nodes started: {}", size(given_back))
+        writeln!(f, "; reclaimed since the nodes started: {}", size(given_back))
     }
 
     fn scrub(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

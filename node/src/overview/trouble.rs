@@ -1,4 +1,4 @@
-//! What is not well, and what to do about it: one line each, the worst first. Of many alike the first are named.
+//! The problems of a cluster with advice: one line each, the worst first. A long list of similar problems is cut short.
 
 use super::text::{count, lasting, size};
 use super::{Overview, Root};
@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// Lines of one kind.
 const NAMED_MAX: usize = 8;
-/// A clock that is further from the middle one is to be set: with a quarter of an hour its gateway refuses all clients.
+/// A clock further than this from the median is reported. At 15 minutes, its gateway refuses all clients.
 const CLOCK_MS_MAX: u64 = 60_000;
 
 impl Overview {
@@ -123,7 +123,7 @@ impl Overview {
         ))
     }
 
-    /// Metadata replicas that do not serve though their drives do. Those that were replaced are not missed, as far as the root group can say which.
+    /// Stopped metadata replicas on working drives. Replaced ones are left out if the root group answers.
     fn stopped(&self) -> Vec<String> {
         let is_missed = |replica: &&StoppedReplica| self.root.as_ref().map_or(true, |root| root.stopped.contains(&replica.id()));
         let of_node = |(node, report, _): (NodeId, &Report, i64)| -> Vec<String> {
@@ -137,7 +137,7 @@ impl Overview {
         self.reports().flat_map(of_node).collect()
     }
 
-    /// Drives that are away, and why. Those that were declared lost are not, as far as the root group can say which.
+    /// Closed drives with their reasons. Those declared lost are left out if the root group answers.
     pub(super) fn closed(&self) -> Vec<(DriveId, String)> {
         if let Ok(root) = &self.root {
             return root.health.closed_drives.clone();

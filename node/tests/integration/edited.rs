@@ -1,4 +1,4 @@
-//! An operator edits the configuration of a cluster of six real processes, and renews machines: nothing is founded a second time, and
+//! An operator edits the configuration of a cluster of six real processes, and renews machines: nothing is bootstrapped twice, and
 //! everything that was stored stays in reach.
 
 use crate::ports;
@@ -113,7 +113,7 @@ fn edited_files_found_nothing_and_keep_no_node_from_starting() {
     zones.keepstone(7, &["bootstrap"]);
     node_file(&zones.data, 7, "cluster.toml");
     let said = zones.try_keepstone(7, &["node"]);
-    assert!(!said.success && said.stderr.contains("founded without node 7"), "{said:?}");
+    assert!(!said.success && said.stderr.contains("bootstrapped without node 7"), "{said:?}");
     edited.restart();
 
     // Everything else that a file says of the cluster.

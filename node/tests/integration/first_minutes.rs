@@ -21,7 +21,7 @@ impl Drop for ChildGuard {
     }
 }
 
-/// Whether `keepstone` ended well with a standard output that nobody reads, and what it said on the other one.
+/// Whether `keepstone` succeeded with a closed stdout, and its stderr.
 fn unread(arguments: &[&str]) -> (bool, String) {
     let mut child = keepstone().args(arguments).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
     drop(child.stdout.take());

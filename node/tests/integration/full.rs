@@ -1,4 +1,4 @@
-//! The real binary on a small file system that somebody else keeps full: it starts, reads and deletes, and takes writes again when there is space.
+//! The real binary on a small file system that another writer keeps full: it starts, reads and deletes, and takes writes again when there is space.
 
 use crate::server::{Up, folders};
 use jepsen_like::s3::{Client, Content};
@@ -24,7 +24,7 @@ struct Mount {
     tenant: Option<Tenant>,
 }
 
-/// Somebody else, who takes all the space that is left, and whatever is given back.
+/// A thread that takes all free space, including any that is reclaimed.
 struct Tenant {
     leaves: Arc<AtomicBool>,
     thread: JoinHandle<()>,

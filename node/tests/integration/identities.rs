@@ -147,7 +147,7 @@ fn a_node_whose_file_names_another_region_says_so_and_serves_the_founded_one() {
     std::fs::write(&path, file.replace("region = \"us-east-1\"", "region = \"eu-1\"")).unwrap();
     zones.script(&["start-zone", "c"]);
     let said = std::fs::read_to_string(zones.data.join("node-6.log")).unwrap();
-    assert!(said.contains("the cluster's file says region eu-1: the cluster was founded with us-east-1, which is served"), "{said}");
+    assert!(said.contains("the cluster's file says region eu-1: the cluster keeps its original region, us-east-1"), "{said}");
     let differs = zones.keepstone(6, &["settings"]);
     assert!(differs.stdout.contains("region = \"us-east-1\""), "{differs:?}");
     assert!(differs.stderr.contains("the stored region is us-east-1, the configuration says eu-1"), "{differs:?}");

@@ -64,7 +64,7 @@ fn each_folder_of_one_machine_can_be_lost_in_its_turn() {
     assert!(!serves.success && serves.stderr.contains("not empty"), "{serves:?}");
     for (drive, lost) in folders.iter().enumerate().take(4) {
         if drive == 2 {
-            // Nothing empty becomes a drive by a start alone; with the word it does.
+            // Nothing empty becomes a drive by a start alone; that takes a replacement request.
             up.stop();
             empty(lost);
             up = Up::start(folder.path());
@@ -73,7 +73,7 @@ fn each_folder_of_one_machine_can_be_lost_in_its_turn() {
             empty(lost);
         }
         let told = replace(drive, &["--wait", "120"]);
-        assert!(told.success && told.stdout.contains("whole again"), "{told:?}");
+        assert!(told.success && told.stdout.contains("rebuild is complete"), "{told:?}");
         read(&up.client(), 0..12 + drive as u64);
         write(&up.client(), 12 + drive as u64..13 + drive as u64);
     }
@@ -107,7 +107,7 @@ fn what_the_first_release_stored_is_made_whole_again_and_gives_its_space_back() 
     for lost in folders(&data).iter().take(3) {
         empty(lost);
         let told = said(&["drive", "replace", lost.to_str().unwrap(), "--wait", "120"]);
-        assert!(told.success && told.stdout.contains("whole again"), "{told:?}");
+        assert!(told.success && told.stdout.contains("rebuild is complete"), "{told:?}");
     }
     let wrong = block_on(want.check(&up.client()));
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));

@@ -1,4 +1,4 @@
-//! Three of six nodes are lost for good with all they held: groups that had most of their voters there are founded anew by their operator, the
+//! Three of six nodes are lost for good with all they held: groups that had most of their voters there are recovered by their operator, the
 //! root group among them, and come to have all their voters again, while those of them that come back serve no more.
 
 use crate::three_zones::{Zones, said};
@@ -72,7 +72,7 @@ fn groups_that_lost_most_of_their_voters_are_recovered_by_their_operator() {
         let (done, told) = recover(&["--apply"]);
         assert!(!done, "{told}");
         if *lost < 3 {
-            assert!(told.contains("it goes on by itself"), "{told}");
+            assert!(told.contains("no recovery is needed"), "{told}");
             continue;
         }
         let (_, named) = told.rsplit_once("--lost ").unwrap_or_else(|| panic!("{told}"));
@@ -80,10 +80,10 @@ fn groups_that_lost_most_of_their_voters_are_recovered_by_their_operator() {
         let (done, told) = recover(&["--lost", named]);
         assert!(done && told.contains("nothing was changed") && told.contains("UNKNOWN"), "{told}");
         let (done, told) = recover(&["--lost", named, "--apply"]);
-        assert!(done && told.contains(&format!("group {group} goes on as replica")), "{told}");
+        assert!(done && told.contains(&format!("group {group} is recovered as replica")), "{told}");
         // Once more: there is nothing left to do.
         let (done, told) = recover(&["--lost", named, "--apply"]);
-        assert!(!done && told.contains("it goes on by itself"), "{told}");
+        assert!(!done && told.contains("no recovery is needed"), "{told}");
         recovered += 1;
     }
     assert!(recovered > 0, "{before:?}");

@@ -17,7 +17,7 @@ const START: Duration = Duration::from_secs(60);
 pub struct Up {
     child: Child,
     pub address: SocketAddr,
-    /// What it printed until it was ready.
+    /// Its output until it was ready.
     pub printed: String,
 }
 
@@ -46,7 +46,7 @@ impl Up {
         Client::new(self.address, Credentials::new(ACCESS_KEY, SECRET_KEY), "us-east-1")
     }
 
-    /// Where it tells its figures.
+    /// Where it serves metrics.
     pub fn metrics(&self) -> SocketAddr {
         address_of_metrics(&self.printed)
     }
@@ -96,7 +96,7 @@ pub fn spawn_until(mut command: Command, word: &'static str) -> Result<(Child, S
         let sender = sender.clone();
         std::thread::spawn(move || {
             for line in BufReader::new(stream).lines().map_while(Result::ok) {
-                // After the start nobody listens; the pipe must be drained all the same.
+                // The receiver is gone after the start, but the pipe must still be drained.
                 let _ = sender.send(line);
             }
         });

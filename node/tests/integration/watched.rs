@@ -1,4 +1,4 @@
-//! What people and machines that watch a store are told: `keepstone status`, `/health` and `/metrics`.
+//! Monitoring: `keepstone status`, `/health` and `/metrics`.
 
 use crate::server::{ACCESS_KEY, Up, address_of_metrics, folders, keepstone, spawn_until};
 use crate::three_zones::{CommandOutput, Zones, said};
@@ -182,7 +182,7 @@ fn a_store_serves_where_it_cannot_say_how_to_watch_it() {
     let _ = (child.kill(), child.wait());
     assert!(!printed.contains("/metrics"), "{printed}");
     let status = status_of(&data, &[]);
-    assert!(!status.success && status.stderr.contains("none has left its address"), "{status:?}");
+    assert!(!status.success && status.stderr.contains("has no address file"), "{status:?}");
 }
 
 #[test]
