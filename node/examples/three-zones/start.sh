@@ -39,7 +39,7 @@ scheme = "rs(4,2)"
 # Over three zones rs(4,2) has no spare drive left while a zone is out: taken knowingly, and shown.
 best_effort = true
 partitions = 4
-# What clients sign for, at every node. It stands once the cluster is founded.
+# The region that clients sign for. It cannot change after bootstrap.
 region = "us-east-1"
 EOT
   for node in 1 2 3 4 5 6; do
@@ -73,14 +73,14 @@ EOT
 start_node() {
   local node=$1
   if [ -f "$data/node-$node.pid" ] && runs "$(cat "$data/node-$node.pid")"; then return; fi
-  # The logs of earlier starts stay: what is waited for stands behind them.
+  # Logs of earlier starts are kept, so only new lines count.
   if [ -f "$data/node-$node.log" ]; then log_from[node]=$(wc -c < "$data/node-$node.log"); fi
   nohup "$keepstone" node --config "$data/node-$node.toml" --status-file "$data/node-$node.status" \
     >> "$data/node-$node.log" 2>&1 < /dev/null &
   echo $! > "$data/node-$node.pid"
 }
 
-# Whether a process runs. One that has ended stands in the list until its parent asks for it, which not every container does.
+# Whether a process runs. Some containers never reap zombies, so those count as ended.
 runs() { kill -0 "$1" 2>/dev/null && ! grep -q '^State:.Z' "/proc/$1/status" 2>/dev/null; }
 
 # Signal nodes, and wait until they have ended: their drives can be used again then.

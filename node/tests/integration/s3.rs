@@ -111,7 +111,7 @@ fn conditions_are_judged_once() {
         assert_eq!(get("if-modified-since", "Fri, 01 Jan 2100 00:00:00 GMT").await, 200, "a clock that is ahead tells nothing");
         assert_eq!(get("if-unmodified-since", "Sat, 01 Jan 2000 00:00:00 GMT").await, 412);
 
-        // Of many who create a key at once exactly one wins.
+        // Of many clients that create a key at once exactly one wins.
         let racers: Vec<_> = (0..16u64)
             .map(|seed| {
                 let client = client.clone();
