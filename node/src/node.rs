@@ -111,7 +111,7 @@ impl Node {
         let mut without_replicas = Vec::new();
         for (drive, error) in failed {
             // What a damaged log held is lost, votes and all, so that its replicas never run again. Slots do not depend on it.
-            let slots_remain = matches!(error, consensus::host::Error::Damaged { .. });
+            let slots_remain = matches!(error, consensus::Error::Damaged { .. });
             note_refused(if slots_remain { &mut without_replicas } else { &mut refused }, &mounted, drive, &error.to_string());
         }
         mark_first_start(&mounted, &mut refused, &without_replicas).await;

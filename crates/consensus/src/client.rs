@@ -6,8 +6,8 @@ mod exchange;
 pub(crate) use directory::Directory;
 pub use exchange::GroupView;
 
-use crate::host::{GroupSpec, ReplicaPlace};
 use crate::members::Members;
+use crate::place::{GroupSpec, ReplicaPlace};
 use crate::wire::{self, Answer, Propose, Read, SessionWord};
 use bytes::Bytes;
 use protocol::limits::COMMAND_BYTES_MAX;

@@ -1,7 +1,6 @@
 //! What the rows of a replica are, for comparing replicas: equal on two of a group that applied the same. The rolling hash is
 //! one of writes, and cannot tell that a row was lost.
 
-use crate::Host;
 use crate::log::Key;
 use crate::state::{State, catching};
 use protocol::{DriveId, GroupId, ReplicaId};
@@ -40,12 +39,10 @@ impl States {
         let shown = Shown { drive, disk: disk.clone(), state: Arc::downgrade(state) };
         self.0.lock().expect("no holder panics").insert(key, shown);
     }
-}
 
-impl Host {
     /// Read all rows of every replica that runs here: work for idle times.
     pub async fn digests(&self) -> Vec<RowsDigest> {
-        let states = self.shared.states.0.lock().expect("no holder panics").clone();
+        let states = self.0.lock().expect("no holder panics").clone();
         let mut digests = Vec::new();
         for (key, Shown { drive, disk, state }) in states {
             let read = move || {

@@ -4,7 +4,7 @@
 use crate::log::Key;
 use crate::manifest::{self, Manifest, state_name};
 use crate::members::{Change, Members};
-use crate::{host, state, wire};
+use crate::{state, wire};
 use protocol::{DriveId, GroupId, ReplicaId};
 use runtime::disk::{Disk, Open};
 use std::io;
@@ -51,7 +51,7 @@ pub fn read_checkpoint(disk: &dyn Disk, drive: DriveId, group: GroupId, replica:
     let manifest = match found.and_then(|found| found.map_or_else(|| Manifest::read_prepared(disk, drive, key), |found| Ok(Some(found)))) {
         Ok(Some(manifest)) => manifest,
         Ok(None) => return Ok(None),
-        Err(error @ (host::Error::Disk(_) | host::Error::Damaged { .. } | host::Error::Create { .. })) => return Err(error.to_string()),
+        Err(error) => return Err(error.to_string()),
     };
     let name = state_name(key, manifest.file);
     let (meta, rows) = state::read_copy(copy_of(disk, &name)?).map_err(|error| format!("{name}: {error}"))?;

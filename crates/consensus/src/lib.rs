@@ -1,7 +1,6 @@
 #![doc = include_str!("../README.md")]
 
 pub mod client;
-pub mod host;
 pub mod inspect;
 pub mod members;
 pub mod refounding;
@@ -11,26 +10,37 @@ mod backend;
 mod budget;
 mod digest;
 mod driver;
+mod error;
+mod host;
+mod input;
 mod log;
 mod manifest;
 mod methods;
 mod opening;
+mod place;
 mod refetch;
 mod replica;
 mod reserved;
 mod session;
+mod settings;
 mod snapshot;
 mod state;
+mod status;
 mod store;
 mod sums;
+mod switchboard;
 mod wire;
 
 pub use budget::EntriesHeld;
 pub use client::Client;
 pub use digest::RowsDigest;
-pub use host::{Bootstrap, GroupSpec, Host, HostDrive, ReplicaPlace, Settings};
+pub use error::Error;
+pub use host::Host;
 pub use members::{Change, Members};
+pub use place::{Bootstrap, GroupSpec, HostDrive, ReplicaPlace};
 pub use rows::{Rows, RowsMut};
+pub use settings::Settings;
+pub use status::ReplicaStatus;
 
 /// A deterministic state machine over ordered rows. Runs on every replica of its group.
 ///

@@ -3,7 +3,7 @@
 //! `raft/g<group>-r<replica>.manifest`: CRC-32C (4, little endian) of the rest, then [`Manifest`] behind its format
 //! version. A replica exists on a drive if and only if its manifest does.
 
-use crate::host::Error;
+use crate::error::Error;
 use crate::log::{FOLDER, Key};
 use crc_fast::{CrcAlgorithm, checksum};
 use protocol::{DriveId, GroupId, ReplicaId, wire};

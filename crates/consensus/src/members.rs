@@ -5,7 +5,7 @@
 //! a joint configuration is left by an entry of its own, never by itself; and who left it can be asked for its vote until
 //! the voters after have committed an entry alone, for until then some of them may not know that it was left.
 
-use crate::host::{GroupSpec, ReplicaPlace};
+use crate::place::{GroupSpec, ReplicaPlace};
 use protocol::{DriveId, GroupId, NodeId, ReplicaId, wire};
 use raft::eraftpb::{ConfChangeSingle, ConfChangeTransition, ConfChangeType, ConfChangeV2, ConfState};
 use serde::{Deserialize, Serialize};

@@ -1,9 +1,9 @@
 //! The methods that replicas serve to each other and to clients (service 2).
 
-use crate::driver::Input;
-use crate::host::{Refused, Switchboard};
+use crate::input::Input;
 use crate::log::Key;
 use crate::replica::{Query, Waiter};
+use crate::switchboard::{Refused, Switchboard};
 use crate::wire::{
     self, Answer, Create, Fetch, Frame, PageRequest, ProofRequest, Propose, ProposeChange, Read, Remove, Tail, TailRequest, WhoBelongs,
 };

@@ -3,15 +3,19 @@
 //! Always holds: a replica without its vote, with less than it had acknowledged, or on two drives never runs; what left its group is
 //! removed; a replica is made only at the first start of its drive.
 
-use crate::driver::{Driver, Hope, Input, Stopped};
-use crate::host::{Bootstrap, Error, GroupSpec, Settings, Switchboard};
+use crate::driver::{Driver, Hope, Stopped};
+use crate::error::Error;
+use crate::input::Input;
 use crate::log::{FOLDER, Hard, Key, Log, Record, Recovered, Start};
 use crate::manifest::{self, Manifest, state_name};
 use crate::members::Members;
+use crate::place::{Bootstrap, GroupSpec};
 use crate::refetch::Patient;
 use crate::replica::{Opened, Replica};
 use crate::reserved::{Reserve, Reserved};
+use crate::settings::Settings;
 use crate::state::{self, Meta, State};
+use crate::switchboard::Switchboard;
 use protocol::{DriveId, GroupId};
 use runtime::disk::Disk;
 use runtime::probe::blocking_waypoint;

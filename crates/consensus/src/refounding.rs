@@ -16,11 +16,12 @@
 //! What was acknowledged by others alone is lost; who decides is told of it before (`keepstone group recover`).
 
 use crate::StateMachine;
-use crate::host::{self, ReplicaPlace, Settings};
 use crate::log::{FOLDER, Hard, Key, Log, Record, Recovered, Start, kind_of};
 use crate::manifest::{self, Manifest, state_name};
 use crate::members::{Change, Members};
 use crate::opening::{patient_of, stands};
+use crate::place::ReplicaPlace;
+use crate::settings::Settings;
 use crate::state::{self, Meta, State, catching};
 use protocol::{DriveId, GroupId, ReplicaId};
 use runtime::disk::{self, Disk};
@@ -66,12 +67,12 @@ pub enum Error {
     #[error("{0}")]
     State(String),
     #[error(transparent)]
-    Log(#[from] host::Error),
+    Log(#[from] crate::Error),
     #[error(transparent)]
     Disk(#[from] disk::Error),
     /// The decision may be durable, or not.
     #[error("whether it is done is not known: look at this very drive again before anything else is done ({0})")]
-    Unknown(host::Error),
+    Unknown(crate::Error),
 }
 
 impl From<state::Error> for Error {

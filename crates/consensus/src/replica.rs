@@ -7,11 +7,13 @@ mod marks;
 
 use crate::StateMachine;
 use crate::budget::Budget;
-use crate::host::{ReplicaPlace, ReplicaStatus, Settings};
 use crate::log::{Hard, Key, Start};
 use crate::members::{Change, MEMBERS_MAX, Members};
+use crate::place::ReplicaPlace;
 use crate::reserved::InUse;
+use crate::settings::Settings;
 use crate::state::State;
+use crate::status::ReplicaStatus;
 use crate::store::Store;
 use crate::wire::Answer;
 use bytes::Bytes;

@@ -477,7 +477,7 @@ pub(crate) fn decode_command(data: &[u8]) -> Option<(Option<SessionWord>, &[u8])
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::host::{GroupSpec, ReplicaPlace};
+    use crate::place::{GroupSpec, ReplicaPlace};
     use protocol::NodeId;
     use quickcheck::quickcheck;
 

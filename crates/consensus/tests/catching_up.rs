@@ -18,7 +18,7 @@ fn main() {
 mod simulated {
     use super::machine::{Lists, append};
     use super::world::{Arguments, address, groups, in_a_process, rpc};
-    use consensus::host::ReplicaStatus;
+    use consensus::ReplicaStatus;
     use consensus::{Bootstrap, Client, Host, HostDrive, Settings};
     use protocol::{DriveId, GroupId};
     use runtime::side::{self, Machine, SimDrive};

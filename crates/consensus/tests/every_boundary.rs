@@ -24,8 +24,8 @@ mod simulated {
     use super::machine::{Lists, append, numbers};
     use super::world::{Arguments, address, groups, rpc};
     use bytes::Bytes;
+    use consensus::ReplicaStatus;
     use consensus::client::Session;
-    use consensus::host::ReplicaStatus;
     use consensus::{Bootstrap, Client, Host, HostDrive, Settings};
     use protocol::{CommandId, DriveId, GroupId, WriterId};
     use runtime::side::{self, Machine, SimDrive, stream_for};
@@ -133,7 +133,7 @@ mod simulated {
         let (host, failed) = Host::open_with(settings(), rpc.clone(), drives, groups(1, NODES), |_| Arc::new(Lists)).await;
         if let Some((_, error)) = failed.first() {
             // The power went while it was opened; anything else is a bug, as nothing rots here.
-            assert!(matches!(error, consensus::host::Error::Disk(_) | consensus::host::Error::Create { .. }), "{error}");
+            assert!(matches!(error, consensus::Error::Disk(_) | consensus::Error::Create { .. }), "{error}");
             return;
         }
         world.created.lock().unwrap().insert(number);

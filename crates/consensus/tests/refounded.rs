@@ -25,8 +25,8 @@ mod simulated {
     use super::machine::{Lists, append, numbers};
     use super::world::{Arguments, address, groups, place, rpc};
     use bytes::Bytes;
+    use consensus::ReplicaStatus;
     use consensus::client::Session;
-    use consensus::host::ReplicaStatus;
     use consensus::inspect::{LogView, read_checkpoint};
     use consensus::members::ID_STEP_MAX;
     use consensus::refounding::{Error, Refounding, refound};

@@ -21,8 +21,8 @@ mod simulated {
     use super::machine::{Lists, append, numbers};
     use super::world::{self, Arguments, address, in_a_process};
     use bytes::Bytes;
+    use consensus::ReplicaStatus;
     use consensus::client::{Error, Session};
-    use consensus::host::ReplicaStatus;
     use consensus::{Bootstrap, Client, GroupSpec, Host, HostDrive, ReplicaPlace, Settings};
     use protocol::{CommandId, DriveId, GroupId, NodeId, ReplicaId, WriterId};
     use runtime::rpc::Rpc;
@@ -162,7 +162,7 @@ mod simulated {
         let (host, failed) = Host::open_with(settings(), rpc.clone(), drives, groups(), |_| Arc::new(Lists)).await;
         if let Some((_, error)) = failed.first() {
             // A drive that lost power while it was opened; anything else is a bug, as nothing rots here.
-            assert!(matches!(error, consensus::host::Error::Disk(_)), "{error}");
+            assert!(matches!(error, consensus::Error::Disk(_)), "{error}");
             return;
         }
         world.created.lock().unwrap().insert(number);

@@ -3,7 +3,7 @@
 
 use super::drives::{Drives, Harm};
 use crate::violation::Violation;
-use consensus::host::ReplicaStatus;
+use consensus::ReplicaStatus;
 use node::inspect::ChosenDrive;
 use protocol::{DriveId, ROOT, ReplicaId};
 use runtime::time::{Instant, now};

@@ -4,7 +4,7 @@
 use super::drives;
 use super::logs::Logs;
 use crate::violation::Violation;
-use consensus::host::ReplicaStatus;
+use consensus::ReplicaStatus;
 use protocol::{DriveId, GroupId, ReplicaId};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 

@@ -47,7 +47,7 @@ use crate::cluster::Cluster;
 use crate::plan::Plan;
 use crate::violation::Violation;
 use claims::Claims;
-use consensus::host::ReplicaStatus;
+use consensus::ReplicaStatus;
 use consensus::refounding::Refounding;
 use drives::{Drives, Harm};
 use jepsen_like::check;

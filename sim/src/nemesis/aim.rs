@@ -137,7 +137,7 @@ impl World {
         let mut leaders = Vec::new();
         for index in 0..self.cluster.machines.len() {
             let Some(node) = self.cluster.node(index) else { continue };
-            let leads = |replica: &consensus::host::ReplicaStatus| replica.group == group && replica.leader == Some(replica.replica);
+            let leads = |replica: &consensus::ReplicaStatus| replica.group == group && replica.leader == Some(replica.replica);
             leaders.extend(node.host().status().into_iter().filter(leads).map(|replica| (replica.term, index, replica.drive)));
         }
         leaders.into_iter().max_by_key(|(term, ..)| *term).map(|(_, node, drive)| (node, drive))

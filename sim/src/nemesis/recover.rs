@@ -14,7 +14,7 @@ use ::node::recover::{Plan, RecoveryRequest, Refusal, carry_out as tool, plan};
 use ::node::settings::ConsensusSettings;
 use ::node::survey::{Survey, survey};
 use consensus::ReplicaPlace;
-use consensus::host::ReplicaStatus;
+use consensus::ReplicaStatus;
 use consensus::refounding::{Refounded, Refounding};
 use protocol::{DriveId, GroupId, NodeId, ReplicaId};
 use rand::Rng;

@@ -1,7 +1,7 @@
 //! Where the replicas of groups are, as far as is known: what clients go by. Only ever replaced by something newer.
 
-use crate::host::GroupSpec;
 use crate::members::Members;
+use crate::place::GroupSpec;
 use protocol::GroupId;
 use std::collections::BTreeMap;
 use std::sync::Mutex;

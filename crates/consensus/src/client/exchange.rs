@@ -2,8 +2,8 @@
 //! as it is, and what came of the steps before is asked of the group, never remembered.
 
 use super::{ATTEMPT, Attempt, Client, Error};
-use crate::host::ReplicaPlace;
 use crate::members::{Change, Members, Refused};
+use crate::place::ReplicaPlace;
 use crate::wire::{self, Create, ProposeChange, Remove, Told, WhoBelongs};
 use bytes::Bytes;
 use protocol::wire::{decode, encode};

@@ -1,7 +1,8 @@
 //! What comes to a driver from outside: messages, proposals, reads, and time.
 
 use super::upkeep::Stop;
-use super::{Driver, Input, TURN_BYTES_MAX};
+use super::{Driver, TURN_BYTES_MAX};
+use crate::input::Input;
 use crate::log::Key;
 use crate::replica::Replica;
 use crate::wire::{Answer, Note};

@@ -25,14 +25,12 @@ mod upkeep;
 
 pub(crate) use crippled::{Hope, Stopped};
 
-use crate::budget::Queued;
-use crate::host::Switchboard;
+use crate::input::Input;
 use crate::log::{Key, Log, Record};
-use crate::members::{Change, Members};
-use crate::replica::{Query, Replica, Waiter};
+use crate::replica::Replica;
 use crate::reserved::{InUse, Reserve, Reserved};
 use crate::state::{Applied, Error, Meta, State};
-use crate::wire::{Fetch, Note, TailRequest};
+use crate::switchboard::Switchboard;
 use crippled::Step;
 use futures::StreamExt;
 use futures::future::BoxFuture;
@@ -44,7 +42,6 @@ use protocol::{DriveId, NodeId};
 use raft::eraftpb::Message;
 use room::Held;
 use runtime::disk::Disk;
-use runtime::rpc::Reply;
 use runtime::sync::{Receiver, oneshot};
 use runtime::time::{self, Instant};
 use std::collections::{BTreeMap, BTreeSet};
@@ -53,72 +50,9 @@ use std::sync::Arc;
 /// Bytes taken in one turn, and bytes of a batch that waits, beyond which no more input is taken.
 const TURN_BYTES_MAX: usize = 4 << 20;
 
-/// What comes to a driver from outside.
-pub(crate) enum Input {
-    Message {
-        key: Key,
-        /// The node that sent it.
-        from: NodeId,
-        message: Message,
-        /// Held until it is taken, or dropped.
-        queued: Queued,
-    },
-    Note {
-        from: NodeId,
-        note: Note,
-    },
-    Propose {
-        key: Key,
-        data: Vec<u8>,
-        queued: Queued,
-        waiter: Waiter,
-    },
-    Read {
-        key: Key,
-        query: Query,
-    },
-    Change {
-        key: Key,
-        change: Change,
-        waiter: Waiter,
-    },
-    /// Make a replica on this drive.
-    Create {
-        key: Key,
-        waiter: Waiter,
-    },
-    /// Remove a replica that is not in `members`, a configuration of its group.
-    Remove {
-        key: Key,
-        members: Members,
-        waiter: Waiter,
-    },
-    /// Hand leadership to whoever has most of the log.
-    Transfer {
-        key: Key,
-    },
-    /// Another replica asks for entries that it lost.
-    Fetch {
-        key: Key,
-        from: NodeId,
-        asked: Fetch,
-        waiter: oneshot::Sender<Reply>,
-    },
-    /// Another replica fetches a snapshot, and asks for what was committed meanwhile.
-    Tail {
-        key: Key,
-        from: NodeId,
-        asked: TailRequest,
-        waiter: oneshot::Sender<Reply>,
-    },
-    ShutDown {
-        done: oneshot::Sender<()>,
-    },
-}
-
 /// A finished job.
 enum Done {
-    Logged { log: Box<Log>, batch: u64, result: Result<Vec<Record>, crate::host::Error> },
+    Logged { log: Box<Log>, batch: u64, result: Result<Vec<Record>, crate::Error> },
     Applied { key: Key, result: Result<Applied, Error> },
     Checkpointed { key: Key, result: Result<Meta, Error> },
     Frozen { key: Key, result: Result<Offered, Error> },

@@ -2,11 +2,12 @@
 //! them, within bounds, and handed to it.
 
 use super::{Done, Driver};
-use crate::host::{Settings, Switchboard};
 use crate::log::Key;
 use crate::members::MEMBERS_MAX;
 use crate::replica::Replica;
+use crate::settings::Settings;
 use crate::state::{Error, Frozen, State, catching};
+use crate::switchboard::Switchboard;
 use crate::wire::{SnapshotOffer, Tail, TailRequest, split_entries};
 use protocol::ReplicaId;
 use protocol::wire::encode;

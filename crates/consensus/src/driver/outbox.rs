@@ -1,6 +1,7 @@
 //! What leaves a driver for other replicas: all that a turn has to say to a node goes in one frame.
 
-use super::{Driver, Input, TURN_BYTES_MAX};
+use super::{Driver, TURN_BYTES_MAX};
+use crate::input::Input;
 use crate::log::Key;
 use crate::wire::{self, Frame, Note};
 use bytes::Bytes;

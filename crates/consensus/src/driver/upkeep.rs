@@ -3,10 +3,10 @@
 use super::order::record_of;
 use super::room::Held;
 use super::{Done, Driver, Hope, Stopped};
-use crate::host::Settings;
 use crate::log::{Key, Record};
 use crate::refetch::Patient;
 use crate::replica::Replica;
+use crate::settings::Settings;
 use crate::state::{Error, Meta, catching};
 use futures::StreamExt;
 use runtime::disk;

@@ -6,6 +6,7 @@
 //! anything is written in its place, hence never mixed with it. A batch that finds no room was not written.
 
 mod batch;
+mod key;
 mod places;
 mod recovery;
 mod room;
@@ -14,19 +15,18 @@ mod spares;
 mod view;
 
 pub(crate) use batch::{Record, Run, kind_of, runs, type_of};
-
+pub(crate) use key::{Hard, Key, Start};
 pub use places::{EntrySector, entry_sectors};
 pub(crate) use recovery::Recovered;
 pub use view::{LogView, LoggedEntry, ReplicaLog};
 
-use crate::host::Error;
+use crate::error::Error;
 use batch::{Encoded, HeadRecord, Place};
-use protocol::{DriveId, GroupId, ReplicaId};
+use protocol::DriveId;
 use recovery::{Replayed, Segment, forget_live, note_live, replay};
 use runtime::disk::{self, Disk, DiskFile, Open};
 use runtime::probe::blocking_waypoint;
 use sector::SECTOR_BYTES;
-use serde::{Deserialize, Serialize};
 use spares::Spares;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -38,40 +38,6 @@ const SPARE_EVERY: u32 = 64;
 /// One part in this many of each segment, its end, is for batches without commands: votes, and what lets go of older segments, find room where
 /// nothing else does.
 const LIGHT_PARTS: usize = 16;
-
-/// A replica of a group.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
-pub(crate) struct Key {
-    pub group: GroupId,
-    pub replica: ReplicaId,
-}
-
-impl Default for Key {
-    fn default() -> Key {
-        Key { group: GroupId(0), replica: ReplicaId(0) }
-    }
-}
-
-impl std::fmt::Display for Key {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "group {} replica {}", self.group, self.replica)
-    }
-}
-
-/// Term, vote and commit index of a replica (Raft's hard state).
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Hard {
-    pub term: u64,
-    pub vote: u64,
-    pub commit: u64,
-}
-
-/// The entry after which a replica's log begins.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Start {
-    pub index: u64,
-    pub term: u64,
-}
 
 /// What every segment's first batch repeats of a replica.
 #[derive(Clone, Debug, Default)]

@@ -7,6 +7,7 @@ pub(crate) use memory_disk::MemoryDisk;
 
 use super::spares::SPARES_MAX;
 use super::*;
+use protocol::{GroupId, ReplicaId};
 
 const A: Key = Key { group: GroupId(1), replica: ReplicaId(11) };
 const B: Key = Key { group: GroupId(2), replica: ReplicaId(22) };

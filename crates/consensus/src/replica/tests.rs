@@ -1,8 +1,8 @@
 //! What a replica takes, and when it waits.
 
 use super::*;
-use crate::host::GroupSpec;
 use crate::log::tests::MemoryDisk;
+use crate::place::GroupSpec;
 use crate::rows::{Rows, RowsMut};
 use crate::state::Meta;
 use protocol::GroupId;

@@ -2,9 +2,9 @@
 
 use super::tail::Tail;
 use crate::StateMachine;
-use crate::host::Settings;
 use crate::log::Key;
 use crate::manifest::{state_name, tail_name};
+use crate::settings::Settings;
 use crate::state::{Error, Meta, State, catching};
 use crate::wire::{self, Page, PageRequest, Proof, ProofRequest, SNAPSHOT_PAGE, SNAPSHOT_PROOF, SNAPSHOT_TAIL, SnapshotOffer, TailRequest};
 use bytes::Bytes;

@@ -1,0 +1,74 @@
+//! The messages and requests in the inbox of a drive's driver.
+
+use crate::budget::Queued;
+use crate::log::Key;
+use crate::members::{Change, Members};
+use crate::replica::{Query, Waiter};
+use crate::wire::{Fetch, Note, TailRequest};
+use protocol::NodeId;
+use raft::eraftpb::Message;
+use runtime::rpc::Reply;
+use runtime::sync::oneshot;
+
+/// What comes to a driver from outside.
+pub(crate) enum Input {
+    Message {
+        key: Key,
+        /// The node that sent it.
+        from: NodeId,
+        message: Message,
+        /// Held until it is taken, or dropped.
+        queued: Queued,
+    },
+    Note {
+        from: NodeId,
+        note: Note,
+    },
+    Propose {
+        key: Key,
+        data: Vec<u8>,
+        queued: Queued,
+        waiter: Waiter,
+    },
+    Read {
+        key: Key,
+        query: Query,
+    },
+    Change {
+        key: Key,
+        change: Change,
+        waiter: Waiter,
+    },
+    /// Make a replica on this drive.
+    Create {
+        key: Key,
+        waiter: Waiter,
+    },
+    /// Remove a replica that is not in `members`, a configuration of its group.
+    Remove {
+        key: Key,
+        members: Members,
+        waiter: Waiter,
+    },
+    /// Hand leadership to whoever has most of the log.
+    Transfer {
+        key: Key,
+    },
+    /// Another replica asks for entries that it lost.
+    Fetch {
+        key: Key,
+        from: NodeId,
+        asked: Fetch,
+        waiter: oneshot::Sender<Reply>,
+    },
+    /// Another replica fetches a snapshot, and asks for what was committed meanwhile.
+    Tail {
+        key: Key,
+        from: NodeId,
+        asked: TailRequest,
+        waiter: oneshot::Sender<Reply>,
+    },
+    ShutDown {
+        done: oneshot::Sender<()>,
+    },
+}

@@ -1,0 +1,39 @@
+//! Where replicas live: their nodes and drives, and the first voters of each group.
+
+use protocol::{DriveId, GroupId, NodeId, ReplicaId};
+use runtime::disk::Disk;
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
+
+/// Where one replica lives.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct ReplicaPlace {
+    /// Unique in its group, above 0.
+    pub replica: ReplicaId,
+    pub node: NodeId,
+    pub drive: DriveId,
+}
+
+/// A group and its first voters.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct GroupSpec {
+    pub group: GroupId,
+    pub voters: Vec<ReplicaPlace>,
+}
+
+/// Whether a drive may be without its replicas.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Bootstrap {
+    /// The cluster's very first start, as far as this drive can tell: missing replicas are created. A caller passes
+    /// it until [`crate::Host::open`] succeeded once for the drive, and records that durably.
+    First,
+    /// The drive had its replicas: one that is missing has lost its votes, and must not come back as if it had none.
+    Again,
+}
+
+/// A drive for replicas to live on.
+pub struct HostDrive {
+    pub drive: DriveId,
+    pub disk: Arc<dyn Disk>,
+    pub bootstrap: Bootstrap,
+}

@@ -1,0 +1,90 @@
+//! The sizes and timeouts of a host, and how its memory is divided among replicas and drives.
+
+use crate::budget::NODE_BYTES_MIN;
+use protocol::limits::METADATA_BYTES_MAX;
+use std::time::Duration;
+
+/// What redb needs to work with, in bytes: some hundred pages.
+const CACHE_BYTES_MIN: usize = 512 << 10;
+
+/// What can be tuned. The same for all replicas of a group where it says so.
+#[derive(Clone, Debug)]
+pub struct Settings {
+    /// Bytes of a segment of the log.
+    pub segment_bytes: u64,
+    /// Segments of a drive's log beyond which whatever pins the oldest one is written forward.
+    pub segments_max: usize,
+    /// Memory for pages of the databases of all replicas of a node, in bytes. Each has the same share, 512 KiB at least; one that comes
+    /// later has as much.
+    pub cache_bytes: usize,
+    /// Raft's unit of time.
+    pub tick: Duration,
+    /// Silence after which a follower stands for election, in ticks: between this and twice this.
+    pub election_ticks: usize,
+    /// Interval of heartbeats, in ticks.
+    pub heartbeat_ticks: usize,
+    /// A replica that was not heard for so many ticks is not waited for when the version of commands is raised.
+    pub away_ticks: u64,
+    /// Bytes of applied commands after which a state is made durable.
+    pub checkpoint_bytes: usize,
+    /// Time after which it is in any case.
+    pub checkpoint_after: Duration,
+    /// Memory for the entries of all replicas of a node, in bytes, 8 MiB at least. Commands that find no room are refused as busy. Each
+    /// group has its tail (`tail_bytes`) and 64 KiB however little is left, so that none is held up by others: the tails of all may take a
+    /// quarter beyond it, what is kept beside snapshots another, and 500 replicas 32 MiB. What waits for the drives' tasks takes a quarter of it besides, or 4 MiB a drive if that is more, and what waits to be sent another one, or 1 MiB
+    /// for each other node.
+    pub entries_bytes: usize,
+    /// Of it, memory for entries that are applied, in bytes, for all replicas of a drive: beyond it those with most make checkpoints. All
+    /// drives together have half of `entries_bytes` at most.
+    pub log_memory_bytes: usize,
+    /// Bytes of entries kept behind a checkpoint, so that a follower that lags a little needs no snapshot; of all replicas of a drive
+    /// together half of `log_memory_bytes` at most.
+    pub tail_bytes: usize,
+    /// Entries between two comparisons of state hashes; the same on all replicas.
+    pub mark_interval: u64,
+    /// Bytes of rows in one page of a snapshot, about.
+    pub snapshot_page_bytes: usize,
+    /// Time after which a snapshot that nobody asks for is let go.
+    pub snapshot_idle: Duration,
+}
+
+impl Default for Settings {
+    fn default() -> Settings {
+        Settings::within(METADATA_BYTES_MAX)
+    }
+}
+
+impl Settings {
+    /// For a node that may use `bytes` of memory for its replicas: two thirds for pages of databases, one for entries.
+    pub fn within(bytes: usize) -> Settings {
+        Settings {
+            segment_bytes: 16 << 20,
+            segments_max: 4,
+            cache_bytes: bytes / 3 * 2,
+            entries_bytes: bytes / 3,
+            tick: Duration::from_millis(100),
+            election_ticks: 10,
+            heartbeat_ticks: 3,
+            // 70 minutes.
+            away_ticks: 42_000,
+            checkpoint_bytes: 8 << 20,
+            checkpoint_after: Duration::from_secs(30),
+            log_memory_bytes: 8 << 20,
+            tail_bytes: 256 << 10,
+            mark_interval: 1024,
+            snapshot_page_bytes: 1 << 20,
+            snapshot_idle: Duration::from_secs(30),
+        }
+    }
+
+    /// With the share of each of `replicas` and `drives` in what all of a node have together.
+    pub(crate) fn shared_by(self, replicas: usize, drives: usize) -> Settings {
+        let entries_bytes = self.entries_bytes.max(NODE_BYTES_MIN);
+        Settings {
+            cache_bytes: (self.cache_bytes / replicas.max(1)).max(CACHE_BYTES_MIN),
+            entries_bytes,
+            log_memory_bytes: self.log_memory_bytes.min(entries_bytes / 2 / drives.max(1)),
+            ..self
+        }
+    }
+}

@@ -1,0 +1,211 @@
+//! The state that a host, its drivers and its RPC methods share: routes to the drivers, and the status of every replica.
+//!
+//! Always holds: a replica stays on one drive of its node. No call waits for a driver: an input that finds the inbox full is refused.
+
+use crate::StateMachine;
+use crate::budget::{Budget, Inbox, Queued};
+use crate::client::Directory;
+use crate::digest::States;
+use crate::input::Input;
+use crate::log::Key;
+use crate::place::GroupSpec;
+use crate::settings::Settings;
+use crate::snapshot::Offers;
+use crate::status::ReplicaStatus;
+use crate::store::weight;
+use crate::wire::Told;
+use protocol::{DriveId, GroupId, NodeId};
+use raft::eraftpb::{Message, MessageType};
+use runtime::rpc::Rpc;
+use runtime::sync::{Receiver, Sender, TrySendError, channel};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, MutexGuard, RwLock};
+
+/// Inputs that wait for the driver of one drive; beyond it messages are dropped and requests refused as busy.
+const INBOX_MAX: usize = 4096;
+
+/// Makes the state machine of a group.
+type MachineOf = dyn Fn(GroupId) -> Arc<dyn StateMachine> + Send + Sync;
+
+/// Why an input was not taken.
+pub(crate) enum Refused {
+    NoReplica,
+    Busy,
+}
+
+/// What the drivers, the methods and the host share.
+pub(crate) struct Switchboard {
+    pub rpc: Rpc,
+    pub node: NodeId,
+    /// The groups as they were founded.
+    pub founding: BTreeMap<GroupId, GroupSpec>,
+    pub settings: Settings,
+    pub offers: Offers,
+    /// Memory for entries.
+    pub budget: Arc<Budget>,
+    pub machine: Box<MachineOf>,
+    /// Where replicas are, as this node knows it.
+    pub directory: Arc<Directory>,
+    drivers: RwLock<BTreeMap<DriveId, (Sender<Input>, Inbox)>>,
+    /// The drive of each replica that runs.
+    routes: Mutex<BTreeMap<Key, DriveId>>,
+    /// The drive of this node on which each replica is, comes to be, or was until it left. It never is on another one.
+    homes: Mutex<BTreeMap<Key, DriveId>>,
+    status: Mutex<BTreeMap<Key, (ReplicaStatus, bool)>>,
+    /// Drives whose drivers ended though nobody asked them to.
+    failed: Mutex<BTreeSet<DriveId>>,
+    pub states: States,
+}
+
+impl Switchboard {
+    /// A switchboard without drives.
+    pub(crate) fn new(rpc: Rpc, founding: BTreeMap<GroupId, GroupSpec>, settings: Settings, machine: Box<MachineOf>) -> Switchboard {
+        Switchboard {
+            node: rpc.node(),
+            rpc,
+            directory: Arc::new(Directory::of(founding.values())),
+            founding,
+            budget: Budget::new(settings.entries_bytes),
+            settings,
+            offers: Offers::default(),
+            machine,
+            drivers: RwLock::default(),
+            routes: Mutex::default(),
+            homes: Mutex::default(),
+            status: Mutex::default(),
+            failed: Mutex::default(),
+            states: States::default(),
+        }
+    }
+
+    /// Create the inbox of `drive`. Its share of the memory is that of one drive among all, counting `drives_min` at least.
+    pub(crate) fn attach(&self, drive: DriveId, drives_min: usize) -> (Sender<Input>, Receiver<Input>) {
+        let (sender, receiver) = channel(INBOX_MAX);
+        let mut drivers = self.drivers.write().expect("no holder panics");
+        let inbox = self.budget.inbox(drives_min.max(drivers.len() + 1));
+        drivers.insert(drive, (sender.clone(), inbox));
+        (sender, receiver)
+    }
+
+    /// Record that a start found the replica on `drive`. Returns the drive on which it was found before, if any.
+    pub(crate) fn note_home(&self, key: Key, drive: DriveId) -> Option<DriveId> {
+        self.homes.lock().expect("no holder panics").insert(key, drive)
+    }
+
+    /// The last status that each replica published, and whether it leads.
+    pub(crate) fn statuses(&self) -> MutexGuard<'_, BTreeMap<Key, (ReplicaStatus, bool)>> {
+        self.status.lock().expect("no holder panics")
+    }
+
+    /// Drives whose drivers panicked.
+    pub(crate) fn failed_drives(&self) -> BTreeSet<DriveId> {
+        self.failed.lock().expect("no holder panics").clone()
+    }
+
+    /// Give `input` to the driver of `key`; what cannot be taken at once comes back.
+    pub(crate) fn offer(&self, key: Key, input: Input) -> Result<(), Refused> {
+        self.tell(self.route_of(key)?, input)
+    }
+
+    fn route_of(&self, key: Key) -> Result<DriveId, Refused> {
+        self.routes.lock().expect("no holder panics").get(&key).copied().ok_or(Refused::NoReplica)
+    }
+
+    /// Room for `bytes` that are to wait for the driver of `key`.
+    pub(crate) fn queue(&self, key: Key, bytes: usize) -> Result<Queued, Refused> {
+        let (_, inbox) = self.driver_of(self.route_of(key)?).ok_or(Refused::NoReplica)?;
+        inbox.queue(bytes).ok_or(Refused::Busy)
+    }
+
+    /// Give `input` to the driver of `drive`.
+    pub(crate) fn tell(&self, drive: DriveId, input: Input) -> Result<(), Refused> {
+        let (driver, _) = self.driver_of(drive).ok_or(Refused::NoReplica)?;
+        driver.try_send(input).map_err(|error| match error {
+            TrySendError::Full(_) => Refused::Busy,
+            TrySendError::Closed(_) => Refused::NoReplica,
+        })
+    }
+
+    /// Whether the drive is one of this node that is open.
+    pub(crate) fn has(&self, drive: DriveId) -> bool {
+        self.driver_of(drive).is_some()
+    }
+
+    fn driver_of(&self, drive: DriveId) -> Option<(Sender<Input>, Inbox)> {
+        self.drivers.read().expect("no holder panics").get(&drive).cloned()
+    }
+
+    /// A replica runs on `drive` from now on.
+    pub(crate) fn connect(&self, key: Key, drive: DriveId) {
+        self.routes.lock().expect("no holder panics").insert(key, drive);
+    }
+
+    /// A replica is to be on `drive` from now on. The error is the other drive that it is or was on.
+    pub(crate) fn claim(&self, key: Key, drive: DriveId) -> Result<(), DriveId> {
+        let home = *self.homes.lock().expect("no holder panics").entry(key).or_insert(drive);
+        if home == drive { Ok(()) } else { Err(home) }
+    }
+
+    /// A replica is gone.
+    pub(crate) fn disconnect(&self, key: Key) {
+        self.routes.lock().expect("no holder panics").remove(&key);
+        self.statuses().remove(&key);
+    }
+
+    /// The drive of this node on which a replica is, running or not.
+    pub(crate) fn drive_of(&self, key: Key) -> Option<DriveId> {
+        self.statuses().get(&key).map(|(status, _)| status.drive)
+    }
+
+    /// What is known of a group here, the newest of it.
+    pub(crate) fn told(&self, group: GroupId) -> Option<Told> {
+        let members = self.directory.members(group)?;
+        let status = self.statuses();
+        let here = status.iter().filter(|(key, _)| key.group == group).filter_map(|(_, (status, _))| status.leader.zip(Some(status.term)));
+        let leader = here.max_by_key(|(_, term)| *term).map(|(leader, _)| leader);
+        Some(Told { members, leader })
+    }
+
+    /// Give Raft's `message`, which node `from` sent, to the driver of `key`, or drop it: Raft sends what matters again.
+    pub(crate) fn pass_on(&self, key: Key, from: NodeId, message: Message) {
+        let Ok(drive) = self.route_of(key) else { return };
+        let Some((_, inbox)) = self.driver_of(drive) else { return };
+        let appends = message.get_msg_type() == MessageType::MsgAppend;
+        let bytes = if appends { message.entries.iter().map(weight).sum() } else { 0 };
+        match inbox.queue(bytes) {
+            Some(queued) => _ = self.tell(drive, Input::Message { key, from, message, queued }),
+            None => runtime::probe!("consensus-append-found-no-room-in-the-inbox"),
+        }
+    }
+
+    /// Bytes that may wait to be sent to one node.
+    pub(crate) fn outbox_bytes(&self) -> usize {
+        self.budget.outbox(self.rpc.known_peers().len())
+    }
+
+    /// Give an input to the driver of `key`, or drop it: whoever sent it does so again if it matters.
+    pub(crate) fn route(&self, key: Key, input: Input) {
+        let _ = self.offer(key, input);
+    }
+
+    pub(crate) fn publish(&self, key: Key, status: ReplicaStatus) {
+        let leads = status.leader == Some(key.replica);
+        if let Some(members) = &status.members {
+            self.directory.learn(key.group, members);
+        }
+        self.statuses().insert(key, (status, leads));
+    }
+
+    /// The driver of `drive` has ended, by a panic or as it was asked to: none of its replicas runs, whatever they said of themselves last.
+    pub(crate) fn driver_ended(&self, drive: DriveId, panicked: bool) {
+        if panicked {
+            tracing::error!(%drive, "the task that drives this drive's replicas panicked; none of them runs until the node starts again");
+            self.failed.lock().expect("no holder panics").insert(drive);
+        }
+        let mut all = self.statuses();
+        for (status, leads) in all.values_mut().filter(|(status, _)| status.drive == drive) {
+            (status.leader, status.members, *leads) = (None, None, false);
+            status.trouble.get_or_insert_with(|| "the task that drives this drive's replicas ended".to_owned());
+        }
+    }
+}
