@@ -471,7 +471,7 @@ fn pulse(node: NodeId, drive_table: Arc<DriveTable>, host: Arc<consensus::Host>)
     move || {
         let drives = drive_table.health(&host.failed_drives());
         let to_be_replaced = host.to_be_replaced(placement::TO_BE_REPLACED_MAX);
-        let refounded = host.refounded(placement::REFOUNDED_MAX);
+        let refounded = host.recovered_groups(placement::REFOUNDED_MAX);
         Heartbeat { node, incarnation, drives, clock_ms: time::wall_ms(), to_be_replaced, refounded }
     }
 }
@@ -489,5 +489,5 @@ fn led(host: &Arc<consensus::Host>, groups: &[GroupId]) -> impl Fn() -> Vec<Grou
 /// The groups that this node's replicas know to have gone through group recovery.
 fn refounded(host: &Arc<consensus::Host>) -> impl Fn() -> BTreeSet<GroupId> + Send + Sync + 'static {
     let host = Arc::downgrade(host);
-    move || host.upgrade().map_or(BTreeSet::new(), |host| host.refounded(usize::MAX).into_iter().map(|(group, _)| group).collect())
+    move || host.upgrade().map_or(BTreeSet::new(), |host| host.recovered_groups(usize::MAX).into_iter().map(|(group, _)| group).collect())
 }

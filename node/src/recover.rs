@@ -4,7 +4,7 @@
 //! The plan says what the recovery would lose.
 
 use crate::survey::Survey;
-use consensus::refounding::{Refounded, Refounding, refound};
+use consensus::group_recovery::{RecoveredGroup, RecoveryDecision, recover_group};
 use consensus::{ReplicaPlace, Settings};
 use protocol::{DriveId, ReplicaId};
 use runtime::disk::Disk;
@@ -24,7 +24,7 @@ pub struct RecoveryRequest {
 /// What would be done.
 #[derive(Clone, Debug)]
 pub struct Plan {
-    pub refounding: Refounding,
+    pub refounding: RecoveryDecision,
     /// The label of the survivor's drive.
     pub label: String,
     /// Entries that are known of and would be lost.
@@ -92,25 +92,25 @@ pub fn plan(survey: &Survey, wish: &RecoveryRequest, at_s: u64, random: u64) -> 
     let (Some(whole_to), Some(place)) = (survivor.whole_to(), survey.place(survivor.replica)) else { return Err(unfit) };
     let from = ReplicaPlace { drive: survivor.drive, ..place };
     let term = survey.remains.iter().map(|one| one.term.max(one.last.1)).max().unwrap_or(0);
-    let refounding = Refounding { group: survey.group, from, whole_to, newest: newest.clone(), term, at_s, random };
+    let refounding = RecoveryDecision { group: survey.group, from, whole_to, newest: newest.clone(), term, at_s, random };
     let (in_doubt, blind) = (survey.in_doubt_beyond(whole_to), survey.is_blind());
     Ok(Plan { refounding, label: survivor.label.clone(), in_doubt, blind })
 }
 
 /// Carries out the plan on the survivor's drive. Blocks.
-pub fn carry_out(plan: &Plan, drives: &[(DriveId, Arc<dyn Disk>)], settings: &Settings) -> Result<Refounded, String> {
-    let Refounding { group, from: ReplicaPlace { drive, .. }, .. } = plan.refounding;
+pub fn carry_out(plan: &Plan, drives: &[(DriveId, Arc<dyn Disk>)], settings: &Settings) -> Result<RecoveredGroup, String> {
+    let RecoveryDecision { group, from: ReplicaPlace { drive, .. }, .. } = plan.refounding;
     let disk = drives.iter().find(|(id, _)| *id == drive).map(|(_, disk)| disk).ok_or("its drive is not here")?;
     if !crate::drives::has_had_replicas(disk).map_err(|error| error.to_string())? {
         return Err(format!("{}: its node never completed its first start; start the node", plan.label));
     }
     let machine = crate::raft_groups::machine(group);
-    refound(disk, settings, &plan.refounding, machine.as_ref()).map_err(|error| format!("{}: {error}", plan.label))
+    recover_group(disk, settings, &plan.refounding, machine.as_ref()).map_err(|error| format!("{}: {error}", plan.label))
 }
 
 impl fmt::Display for Plan {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Refounding { group, from: ReplicaPlace { replica, .. }, whole_to, .. } = &self.refounding;
+        let RecoveryDecision { group, from: ReplicaPlace { replica, .. }, whole_to, .. } = &self.refounding;
         writeln!(f, "group {group} would be recovered from replica {replica} on {}, with all entries to {whole_to}", self.label)?;
         match self.in_doubt {
             Some((from, to)) => writeln!(f, "LOST: entries {from} to {to}; acknowledged commands may be among them")?,
@@ -156,7 +156,7 @@ mod tests {
         assert!(refused.to_string().ends_with("or declare them permanently lost: --lost 2"), "{refused}");
         assert_eq!(judged(&alone, &wish(None, &[1, 2, 3])).unwrap_err(), Refusal::NotLost(ReplicaId(1)));
         let plan = judged(&alone, &wish(None, &[2, 3])).unwrap();
-        let Refounding { from, whole_to, newest, term, .. } = plan.refounding.clone();
+        let RecoveryDecision { from, whole_to, newest, term, .. } = plan.refounding.clone();
         assert_eq!((from, whole_to, term, plan.blind), (newest.voters[0], 12, 3, true));
         assert_eq!(newest, members(3));
         assert!(plan.to_string().contains("UNKNOWN") && !plan.to_string().contains("LOST: entries"));

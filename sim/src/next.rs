@@ -29,8 +29,8 @@ impl StateMachine for Next {
         self.0.apply(rows, command)
     }
 
-    fn refounded(&self, rows: &mut RowsMut<'_>) {
-        self.0.refounded(rows);
+    fn after_recovery(&self, rows: &mut RowsMut<'_>) {
+        self.0.after_recovery(rows);
     }
 
     fn query(&self, rows: &Rows<'_>, query: &[u8]) -> Vec<u8> {

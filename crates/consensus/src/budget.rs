@@ -33,7 +33,7 @@ pub(crate) struct Budget {
 
 /// Entries in the memory of a node, in bytes. See [`crate::Settings::entries_bytes`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct EntriesHeld {
+pub struct EntryMemory {
     /// Entries of replicas: not committed, not applied, not durable in a state yet, or kept for followers that lag.
     pub entries: usize,
     /// What waits for the drivers of the drives. Nothing, when nobody sends anything.
@@ -49,9 +49,9 @@ impl Budget {
         Arc::new(Budget { bytes_max, entries: AtomicUsize::new(0), queued: AtomicUsize::new(0), most: AtomicUsize::new(0) })
     }
 
-    pub fn held(&self) -> EntriesHeld {
+    pub fn held(&self) -> EntryMemory {
         let load = |count: &AtomicUsize| count.load(Ordering::Relaxed);
-        EntriesHeld { entries: load(&self.entries), queued: load(&self.queued), most: load(&self.most) }
+        EntryMemory { entries: load(&self.entries), queued: load(&self.queued), most: load(&self.most) }
     }
 
     /// A replica's share, empty yet.
@@ -173,9 +173,9 @@ mod tests {
         other.set(MIB);
         one.set(2 * MIB);
         let queued = budget.inbox(1).queue(MIB).expect("4 MiB are free");
-        assert_eq!(budget.held(), EntriesHeld { entries: 3 * MIB, queued: MIB, most: 4 * MIB });
+        assert_eq!(budget.held(), EntryMemory { entries: 3 * MIB, queued: MIB, most: 4 * MIB });
         drop((one, other, queued));
-        assert_eq!(budget.held(), EntriesHeld { entries: 0, queued: 0, most: 4 * MIB });
+        assert_eq!(budget.held(), EntryMemory { entries: 0, queued: 0, most: 4 * MIB });
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! The replicas of one node: for each drive a shared log and the replicas that live on it.
 
-use crate::budget::EntriesHeld;
+use crate::budget::EntryMemory;
 use crate::digest::RowsDigest;
 use crate::driver::Driver;
 use crate::error::Error;
@@ -169,10 +169,10 @@ impl Host {
         from_anywhere(&spent, max, runtime::entropy::u64())
     }
 
-    /// Groups of replicas that run on this node that were founded anew, with the era ([`crate::Members::era`]) that those have applied; at most `max`.
-    pub fn refounded(&self, max: usize) -> Vec<(GroupId, u64)> {
+    /// Groups of replicas that run on this node that were founded anew, with the era ([`crate::Members::recovery_number`]) that those have applied; at most `max`.
+    pub fn recovered_groups(&self, max: usize) -> Vec<(GroupId, u64)> {
         let status = self.shared.statuses();
-        let eras = status.iter().filter_map(|(key, (status, _))| Some((key.group, status.members.as_ref()?.era())));
+        let eras = status.iter().filter_map(|(key, (status, _))| Some((key.group, status.members.as_ref()?.recovery_number())));
         eras.filter(|(_, era)| *era > 0).take(max).collect()
     }
 
@@ -182,7 +182,7 @@ impl Host {
     }
 
     /// What the entries of all replicas of this node take of its memory at present.
-    pub fn entries_held(&self) -> EntriesHeld {
+    pub fn entries_held(&self) -> EntryMemory {
         self.shared.budget.held()
     }
 

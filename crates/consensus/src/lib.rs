@@ -1,9 +1,9 @@
 #![doc = include_str!("../README.md")]
 
 pub mod client;
+pub mod group_recovery;
 pub mod inspect;
 pub mod members;
-pub mod refounding;
 pub mod rows;
 
 mod backend;
@@ -31,7 +31,7 @@ mod sums;
 mod switchboard;
 mod wire;
 
-pub use budget::EntriesHeld;
+pub use budget::EntryMemory;
 pub use client::Client;
 pub use digest::RowsDigest;
 pub use error::Error;
@@ -58,10 +58,10 @@ pub trait StateMachine: Send + Sync + 'static {
     /// that does not decode.
     fn apply(&self, rows: &mut RowsMut<'_>, command: &[u8]) -> Vec<u8>;
 
-    /// The group is founded anew from one replica that was left of it ([`refounding`]): others may have applied commands that these
+    /// The group is founded anew from one replica that was left of it ([`group_recovery`]): others may have applied commands that these
     /// rows know nothing of, and told their outcomes. Numbers that must never be given out a second time have to be taken beyond any
     /// that could have been. Called once, in the transaction that founds the group anew; a function of the rows alone.
-    fn refounded(&self, rows: &mut RowsMut<'_>);
+    fn after_recovery(&self, rows: &mut RowsMut<'_>);
 
     /// Answer a query on a snapshot of the rows that is at least as new as the query's arrival.
     fn query(&self, rows: &Rows<'_>, query: &[u8]) -> Vec<u8>;

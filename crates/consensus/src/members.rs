@@ -16,7 +16,7 @@ pub const MEMBERS_MAX: usize = 32;
 /// How far beyond the last replica id a new one may be: whatever lies between can never belong.
 pub const ID_STEP_MAX: u64 = 1 << 20;
 /// A group that is founded anew goes on at a multiple of it as its version: no configuration of before is newer.
-pub const ERA: u64 = 1 << 32;
+pub const VERSIONS_PER_RECOVERY: u64 = 1 << 32;
 
 /// The configuration of a group: what its replicas hold beside the applied index, in one transaction with it.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -60,7 +60,7 @@ pub enum Change {
 
 /// Why a configuration stays as it is although something else was asked for.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error, Serialize, Deserialize)]
-pub enum Refused {
+pub enum ChangeRefusal {
     /// It has to be finished first.
     #[error("an exchange of voters is under way")]
     Joint,
@@ -96,18 +96,18 @@ impl Members {
     }
 
     /// Which founding the configuration is of: 0 for the first, and later ones are greater.
-    pub fn era(&self) -> u64 {
-        self.version / ERA
+    pub fn recovery_number(&self) -> u64 {
+        self.version / VERSIONS_PER_RECOVERY
     }
 
     /// The configuration with which the group is founded anew on a drive: one voter, under a new id. Its version is beyond every one
     /// of before, and so are its ids, whoever gave out more of them than is known here. Of two foundings that know nothing of each other
     /// the one that was decided later (`at_s`, seconds since 1970) is newer, and `random` keeps their ids so far apart that none comes to
     /// those of the other. `None` if the numbers come to an end.
-    pub fn refounded(&self, node: NodeId, drive: DriveId, at_s: u64, random: u64) -> Option<Members> {
+    pub fn recovered(&self, node: NodeId, drive: DriveId, at_s: u64, random: u64) -> Option<Members> {
         let step = (1 + random % ID_STEP_MAX) * 2 * ID_STEP_MAX;
         let last = ReplicaId(self.last.0.checked_add(step)?);
-        let version = (self.era() + 1).max(at_s).checked_mul(ERA)?;
+        let version = (self.recovery_number() + 1).max(at_s).checked_mul(VERSIONS_PER_RECOVERY)?;
         let voters = vec![ReplicaPlace { replica: last, node, drive }];
         let (outgoing, learners, parting) = (Vec::new(), Vec::new(), Vec::new());
         Some(Members { group: self.group, version, voters, outgoing, learners, parting, last, machine: self.machine })
@@ -170,7 +170,7 @@ impl Members {
     /// Whether this, which somebody tells of, proves to `replica` that it left for good: it is of its group, newer than `own`, the
     /// configuration that it knows itself, and all that one knew of ids. A later founding need know nothing of the ids of one before it.
     pub(crate) fn proves_gone(&self, replica: ReplicaId, own: &Members) -> bool {
-        let gone = match self.era() > own.era() {
+        let gone = match self.recovery_number() > own.recovery_number() {
             true => self.place(replica).is_none(),
             false => self.last >= own.last && self.is_gone(replica),
         };
@@ -195,7 +195,7 @@ impl Members {
     }
 
     /// Take a step. `Ok(false)`: it is so already, nothing changed.
-    pub fn take(&mut self, change: Change) -> Result<bool, Refused> {
+    pub fn take(&mut self, change: Change) -> Result<bool, ChangeRefusal> {
         let changed = match change {
             Change::AddLearner(place) => self.add_learner(place)?,
             Change::Exchange { enters, leaves } => self.exchange(enters, leaves)?,
@@ -213,16 +213,16 @@ impl Members {
         replica.0.saturating_sub(self.last.0) > ID_STEP_MAX
     }
 
-    fn add_learner(&mut self, place: ReplicaPlace) -> Result<bool, Refused> {
+    fn add_learner(&mut self, place: ReplicaPlace) -> Result<bool, ChangeRefusal> {
         match self.place(place.replica) {
-            Some(known) if *known != place => return Err(Refused::Elsewhere(place.replica)),
+            Some(known) if *known != place => return Err(ChangeRefusal::Elsewhere(place.replica)),
             Some(_) if self.is_voter(place.replica) || self.is_learner(place.replica) => return Ok(false),
             // It is about to leave, or did.
-            Some(_) => return Err(Refused::Gone(place.replica)),
-            None if place.replica <= self.last => return Err(Refused::Gone(place.replica)),
-            None if self.is_too_far(place.replica) => return Err(Refused::TooFar(place.replica)),
-            None if self.is_joint() => return Err(Refused::Joint),
-            None if self.all().count() >= MEMBERS_MAX => return Err(Refused::TooMany),
+            Some(_) => return Err(ChangeRefusal::Gone(place.replica)),
+            None if place.replica <= self.last => return Err(ChangeRefusal::Gone(place.replica)),
+            None if self.is_too_far(place.replica) => return Err(ChangeRefusal::TooFar(place.replica)),
+            None if self.is_joint() => return Err(ChangeRefusal::Joint),
+            None if self.all().count() >= MEMBERS_MAX => return Err(ChangeRefusal::TooMany),
             None => {}
         }
         self.last = place.replica;
@@ -230,28 +230,28 @@ impl Members {
         Ok(true)
     }
 
-    fn exchange(&mut self, enters: ReplicaId, leaves: ReplicaId) -> Result<bool, Refused> {
+    fn exchange(&mut self, enters: ReplicaId, leaves: ReplicaId) -> Result<bool, ChangeRefusal> {
         if self.is_voter(enters) && !self.is_voter(leaves) {
             return Ok(false);
         }
         if !self.is_settled() {
-            return Err(Refused::Joint);
+            return Err(ChangeRefusal::Joint);
         }
-        let learner = self.learners.iter().position(|learner| learner.replica == enters).ok_or(Refused::NotLearner(enters))?;
-        let voter = self.voters.iter().position(|voter| voter.replica == leaves).ok_or(Refused::NotVoter(leaves))?;
+        let learner = self.learners.iter().position(|learner| learner.replica == enters).ok_or(ChangeRefusal::NotLearner(enters))?;
+        let voter = self.voters.iter().position(|voter| voter.replica == leaves).ok_or(ChangeRefusal::NotVoter(leaves))?;
         self.outgoing = self.voters.clone();
         self.voters[voter] = self.learners.remove(learner);
         Ok(true)
     }
 
-    fn enter(&mut self, replica: ReplicaId) -> Result<bool, Refused> {
+    fn enter(&mut self, replica: ReplicaId) -> Result<bool, ChangeRefusal> {
         if self.is_voter(replica) {
             return Ok(false);
         }
         if !self.is_settled() {
-            return Err(Refused::Joint);
+            return Err(ChangeRefusal::Joint);
         }
-        let learner = self.learners.iter().position(|learner| learner.replica == replica).ok_or(Refused::NotLearner(replica))?;
+        let learner = self.learners.iter().position(|learner| learner.replica == replica).ok_or(ChangeRefusal::NotLearner(replica))?;
         self.outgoing = self.voters.clone();
         self.voters.push(self.learners.remove(learner));
         Ok(true)
@@ -270,18 +270,18 @@ impl Members {
         joint
     }
 
-    fn remove_learner(&mut self, replica: ReplicaId) -> Result<bool, Refused> {
+    fn remove_learner(&mut self, replica: ReplicaId) -> Result<bool, ChangeRefusal> {
         if self.is_gone(replica) {
             return Ok(false);
         }
         if self.place(replica).is_some() && !self.is_learner(replica) {
-            return Err(Refused::NotLearner(replica));
+            return Err(ChangeRefusal::NotLearner(replica));
         }
         if self.is_too_far(replica) {
-            return Err(Refused::TooFar(replica));
+            return Err(ChangeRefusal::TooFar(replica));
         }
         if self.is_joint() {
-            return Err(Refused::Joint);
+            return Err(ChangeRefusal::Joint);
         }
         self.learners.retain(|learner| learner.replica != replica);
         self.last = self.last.max(replica);

@@ -14,7 +14,7 @@ pub(crate) use error::{Error, catching};
 use crate::StateMachine;
 use crate::backend::Backend;
 use crate::log::{Key, Start, kind_of};
-use crate::members::{Change, Members, Refused};
+use crate::members::{Change, ChangeRefusal, Members};
 use crate::rows::{ROWS, Rows, RowsMut, SESSIONS, StateHash, decode_value, encode_value};
 use crate::session;
 use crate::wire::{self, Answer};
@@ -210,13 +210,13 @@ impl State {
 
     /// The group is founded anew from this state: it has `members` from now on, as of an entry at `at` that no log holds. Durable when
     /// it returns.
-    pub(crate) fn refound(&self, machine: &dyn StateMachine, members: Members, at: Start) -> Result<Meta, Error> {
+    pub(crate) fn recover_group(&self, machine: &dyn StateMachine, members: Members, at: Start) -> Result<Meta, Error> {
         let mut hash = StateHash(self.meta().state_hash);
         let mut transaction = self.database.begin_write()?;
         transaction.set_durability(Durability::None)?;
         {
             let mut rows = RowsMut::of_table(transaction.open_table(ROWS)?, &mut hash, members.machine);
-            machine.refounded(&mut rows);
+            machine.after_recovery(&mut rows);
             rows.hash().write(StateHash::TAG_MEMBERS, b"members", Some(&encode(&members)));
         }
         let meta = Meta { key: self.meta().key, applied: at.index, term: at.term, members, state_hash: hash.0, marks: Vec::new() };
@@ -311,7 +311,7 @@ impl State {
 
 /// Take a step to other members; the change if anything changed. The outer error stops the replica: it would go on with
 /// other members than the rest of its group.
-fn take_change(hash: &mut StateHash, members: &mut Members, data: &[u8]) -> Result<Result<Option<Change>, Refused>, Error> {
+fn take_change(hash: &mut StateHash, members: &mut Members, data: &[u8]) -> Result<Result<Option<Change>, ChangeRefusal>, Error> {
     let change = Change::decode(data).ok_or_else(|| Error::new("it holds a change of members that this node does not know".to_owned()))?;
     let taken = members.take(change);
     if taken == Ok(true) {
@@ -421,7 +421,7 @@ mod tests {
             vec![version as u8]
         }
 
-        fn refounded(&self, _: &mut RowsMut<'_>) {}
+        fn after_recovery(&self, _: &mut RowsMut<'_>) {}
 
         fn query(&self, _: &Rows<'_>, _: &[u8]) -> Vec<u8> {
             Vec::new()
@@ -443,7 +443,7 @@ mod tests {
             panic!("a bug of the state machine")
         }
 
-        fn refounded(&self, _: &mut RowsMut<'_>) {}
+        fn after_recovery(&self, _: &mut RowsMut<'_>) {}
 
         fn query(&self, _: &Rows<'_>, _: &[u8]) -> Vec<u8> {
             Vec::new()

@@ -202,7 +202,7 @@ pub(crate) struct Read {
     pub replica: ReplicaId,
 }
 
-/// Propose `change` to a replica. Answered with a `Result<Members, Refused>` in the body.
+/// Propose `change` to a replica. Answered with a `Result<Members, ChangeRefusal>` in the body.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct ProposeChange {
     pub group: GroupId,

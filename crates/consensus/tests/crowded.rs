@@ -20,7 +20,7 @@ mod simulated {
     use super::world::{self, Arguments, address, in_a_process};
     use bytes::Bytes;
     use consensus::client::{Error, Session};
-    use consensus::{Bootstrap, Client, EntriesHeld, Host, HostDrive, Settings};
+    use consensus::{Bootstrap, Client, EntryMemory, Host, HostDrive, Settings};
     use protocol::{CommandId, DriveId, GroupId, WriterId};
     use runtime::rpc::Rpc;
     use runtime::side::{self, Machine, SimDrive};
@@ -73,7 +73,7 @@ mod simulated {
     }
 
     /// The most that each node held at any time.
-    type Most = Arc<Mutex<BTreeMap<u64, EntriesHeld>>>;
+    type Most = Arc<Mutex<BTreeMap<u64, EntryMemory>>>;
 
     async fn node(number: u64, drive: SimDrive, bytes: usize, most: Most) {
         let rpc = rpc(number);

@@ -323,7 +323,7 @@ impl StateMachine for Odd {
         Lists.apply(rows, command)
     }
 
-    fn refounded(&self, _: &mut RowsMut<'_>) {}
+    fn after_recovery(&self, _: &mut RowsMut<'_>) {}
 
     fn query(&self, rows: &Rows<'_>, query: &[u8]) -> Vec<u8> {
         Lists.query(rows, query)
@@ -362,7 +362,7 @@ impl StateMachine for Newer {
         Lists.apply(rows, command)
     }
 
-    fn refounded(&self, _: &mut RowsMut<'_>) {}
+    fn after_recovery(&self, _: &mut RowsMut<'_>) {}
 
     fn query(&self, rows: &Rows<'_>, query: &[u8]) -> Vec<u8> {
         Lists.query(rows, query)
@@ -403,7 +403,7 @@ impl StateMachine for Brittle {
         Lists.apply(rows, command)
     }
 
-    fn refounded(&self, _: &mut RowsMut<'_>) {}
+    fn after_recovery(&self, _: &mut RowsMut<'_>) {}
 
     fn query(&self, rows: &Rows<'_>, query: &[u8]) -> Vec<u8> {
         Lists.query(rows, query)

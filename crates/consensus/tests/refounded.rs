@@ -27,9 +27,9 @@ mod simulated {
     use bytes::Bytes;
     use consensus::ReplicaStatus;
     use consensus::client::Session;
+    use consensus::group_recovery::{Error, RecoveryDecision, recover_group};
     use consensus::inspect::{LogView, read_checkpoint};
     use consensus::members::ID_STEP_MAX;
-    use consensus::refounding::{Error, Refounding, refound};
     use consensus::{Bootstrap, Client, Host, HostDrive, Members, ReplicaPlace, Settings};
     use protocol::{CommandId, DriveId, GroupId, ReplicaId, WriterId};
     use runtime::side::{self, Machine, SimDrive, stream_for};
@@ -59,9 +59,9 @@ mod simulated {
     }
 
     /// The decision on a node.
-    fn decision(node: u64) -> Refounding {
+    fn decision(node: u64) -> RecoveryDecision {
         let newest = Members::founding(&groups(1, FOUNDERS)[0]);
-        Refounding { group: GROUP, from: place(node), whole_to: COMMANDS, newest, term: 3, at_s: AT_S * node, random: random(node) }
+        RecoveryDecision { group: GROUP, from: place(node), whole_to: COMMANDS, newest, term: 3, at_s: AT_S * node, random: random(node) }
     }
 
     pub fn main() {
@@ -136,9 +136,9 @@ mod simulated {
     async fn decide(number: u64, drive: SimDrive, world: Arc<World>) {
         let disk = drive.mount();
         let on = disk.clone();
-        match runtime::disk::run(&disk, move || refound(&on, &settings(), &decision(number), &Lists)).await {
+        match runtime::disk::run(&disk, move || recover_group(&on, &settings(), &decision(number), &Lists)).await {
             Ok(done) => {
-                assert_eq!((done.members.era(), done.members.last), (AT_S * number, founded(number)));
+                assert_eq!((done.members.recovery_number(), done.members.last), (AT_S * number, founded(number)));
                 world.done.store(true, Ordering::Relaxed);
             }
             // The decision was durable before the power went.
@@ -241,7 +241,7 @@ mod simulated {
             let client = Client::new(rpc(CLIENT + 1, CLIENT), groups(1, FOUNDERS));
             let deadline = time::now() + Duration::from_secs(30);
             let view = client.members(GROUP, deadline).await.expect("both answer");
-            assert_eq!(view.members.era(), 2 * AT_S, "the later one counts");
+            assert_eq!(view.members.recovery_number(), 2 * AT_S, "the later one counts");
             client.remove_replica(GROUP, earlier, &view.members, deadline).await.expect("it is there");
         });
         let aside = |world: &World| world.status.lock().unwrap().get(&1).is_some_and(|one| one.replica == NEW && one.to_be_replaced);
@@ -326,7 +326,7 @@ mod simulated {
         world.wanted.store(2 * COMMANDS, Ordering::Relaxed);
         until("commands of the new group", &world, |world| world.acknowledged.load(Ordering::Relaxed) == 2 * COMMANDS).await;
         let members = world.members.lock().unwrap().clone().expect("it is there");
-        assert_eq!((members.era(), members.voters.len()), (AT_S, 3));
+        assert_eq!((members.recovery_number(), members.voters.len()), (AT_S, 3));
 
         // Those that were lost come back, and are a majority of what they know.
         machines[1].restart();

@@ -105,7 +105,7 @@ impl StateMachine for Partition {
         }
     }
 
-    fn refounded(&self, rows: &mut RowsMut<'_>) {
+    fn after_recovery(&self, rows: &mut RowsMut<'_>) {
         skip_revisions(rows).expect("the counters decode, as every command reads them");
     }
 

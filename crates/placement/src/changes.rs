@@ -254,8 +254,8 @@ impl StateMachine for Fed {
     }
 
     /// The node does not run meanwhile, so nobody watches.
-    fn refounded(&self, rows: &mut RowsMut<'_>) {
-        self.machine.refounded(rows);
+    fn after_recovery(&self, rows: &mut RowsMut<'_>) {
+        self.machine.after_recovery(rows);
     }
 
     fn query(&self, rows: &Rows<'_>, query: &[u8]) -> Vec<u8> {
@@ -318,7 +318,7 @@ mod tests {
     use crate::root::works::Plan;
     use crate::root::{Root, numbered};
     use consensus::GroupSpec;
-    use consensus::members::ERA;
+    use consensus::members::VERSIONS_PER_RECOVERY;
     use consensus::rows::MemoryRows;
     use protocol::{Epoch, NodeId, ROOT, ReplicaId, SlotIndex, SlotPlace, Versioning};
     use std::collections::BTreeMap;
@@ -478,8 +478,8 @@ mod tests {
                 17 if yes => Command::LoseDrive { drive: spare },
                 18 => {
                     let known = Members::founding(&GroupSpec { group, voters: row.voters.clone() });
-                    let known = Members { version: row.era * ERA, ..known };
-                    Command::NoteMembers { members: known.refounded(NodeId(1), spare, 0, 0).expect("ids are left") }
+                    let known = Members { version: row.era * VERSIONS_PER_RECOVERY, ..known };
+                    Command::NoteMembers { members: known.recovered(NodeId(1), spare, 0, 0).expect("ids are left") }
                 }
                 19 => Command::FormerTold { group, replica: row.former.first().map_or(leaves, |former| former.replica) },
                 20 => Command::TakeOverBucket { name, attempt },

@@ -141,7 +141,7 @@ pub struct Heartbeat {
     pub clock_ms: u64,
     /// Replicas on it that nothing heals, so that others have to take their places; at most [`TO_BE_REPLACED_MAX`].
     pub to_be_replaced: Vec<(GroupId, ReplicaId)>,
-    /// Groups of replicas that run on it that were founded anew, and their eras ([`consensus::Members::era`]); at most [`REFOUNDED_MAX`].
+    /// Groups of replicas that run on it that were founded anew, and their eras ([`consensus::Members::recovery_number`]); at most [`REFOUNDED_MAX`].
     pub refounded: Vec<(GroupId, u64)>,
 }
 

@@ -10,7 +10,7 @@ use crate::root::groups::{Group, PAGE_MAX, Replacing};
 use crate::service::{Inner, unexpected};
 use crate::watch::Spent;
 use crate::{Error, leader};
-use consensus::members::{Change, Refused};
+use consensus::members::{Change, ChangeRefusal};
 use consensus::{Members, ReplicaPlace};
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
@@ -250,7 +250,7 @@ impl Inner {
     async fn note_members(&self, row: &Group, node: Option<NodeId>) -> Result<(), Error> {
         let (group, until) = (row.group, now() + STEP);
         let members = match node {
-            Some(node) => self.groups.members_by(group, node, until).await.filter(|members| members.era() > row.era),
+            Some(node) => self.groups.members_by(group, node, until).await.filter(|members| members.recovery_number() > row.era),
             // A step that changes nothing, as no such learner is: what the group itself answers is the truth.
             None => self.groups.change(group, Change::Release, until).await.map_err(leader::error_of)?.ok(),
         };
@@ -288,7 +288,7 @@ impl Inner {
             return;
         }
         // Also those on drives that were declared lost: they may come back all the same.
-        for place in row.former.iter().filter(|place| members.era() >= row.era && !self.is_silent(place.node)) {
+        for place in row.former.iter().filter(|place| members.recovery_number() >= row.era && !self.is_silent(place.node)) {
             let told = self.groups.remove_replica(row.group, *place, &members, now() + REMOVE).await;
             let told = match told {
                 Ok(()) => self.propose(Command::FormerTold { group: row.group, replica: place.replica }, now() + STEP).await.map(drop),
@@ -355,7 +355,7 @@ impl Inner {
                 self.propose(Command::AbandonReplace { group, attempt }, now() + STEP).await?;
                 Ok(true)
             }
-            Err(Refused::NotLearner(_)) => Ok(false),
+            Err(ChangeRefusal::NotLearner(_)) => Ok(false),
             Err(why) => Err(Error::Unavailable(why.to_string())),
         }
     }

@@ -82,7 +82,7 @@ impl StateMachine for Root {
         wire::encode(&Answer { revision: self::counters(rows).revision, result })
     }
 
-    fn refounded(&self, rows: &mut RowsMut<'_>) {
+    fn after_recovery(&self, rows: &mut RowsMut<'_>) {
         let mut counters = counters(rows);
         let Counters { revision, writer, bucket, attempt, volume, buckets: _, volumes_sealed: _, volumes_at_risk: _ } = &mut counters;
         for number in [revision, writer, bucket, attempt, volume] {

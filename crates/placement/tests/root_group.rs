@@ -91,7 +91,7 @@ async fn start(node: NodeId, bootstrap: &Bootstrap, folder: &Path) -> Process {
         let mut health: Vec<_> = drives.iter().map(health).collect();
         health[0].closed = said.lock().unwrap().clone();
         let to_be_replaced = speaking.to_be_replaced(TO_BE_REPLACED_MAX);
-        let refounded = speaking.refounded(REFOUNDED_MAX);
+        let refounded = speaking.recovered_groups(REFOUNDED_MAX);
         Heartbeat { node, incarnation: 1, drives: health, clock_ms: runtime::time::wall_ms(), to_be_replaced, refounded }
     });
     let watching = client.watch();

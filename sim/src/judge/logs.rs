@@ -9,8 +9,8 @@ use super::refoundings::{Anew, Planned, Refoundings};
 use super::witness::{Version, Witness, Written};
 use crate::next;
 use crate::violation::Violation;
+use consensus::group_recovery::RecoveryDecision;
 use consensus::inspect::{LogView, LoggedEntry, ReplicaLog, decode_change};
-use consensus::refounding::Refounding;
 use consensus::{Change, GroupSpec, Members, ReplicaPlace};
 use protocol::{BlobId, DriveId, GroupId, Home, ROOT, ReplicaId};
 use runtime::disk::Disk;
@@ -94,7 +94,7 @@ impl Logs {
     }
 
     /// An operator is about to found a group anew from a replica on `disk`.
-    pub fn expect(&mut self, plan: &Refounding, disk: &dyn Disk) {
+    pub fn expect(&mut self, plan: &RecoveryDecision, disk: &dyn Disk) {
         self.refoundings.expect(plan, disk);
     }
 

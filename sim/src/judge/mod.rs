@@ -48,7 +48,7 @@ use crate::plan::Plan;
 use crate::violation::Violation;
 use claims::Claims;
 use consensus::ReplicaStatus;
-use consensus::refounding::Refounding;
+use consensus::group_recovery::RecoveryDecision;
 use drives::{Drives, Harm};
 use jepsen_like::check;
 use jepsen_like::history::{History, Operation};
@@ -188,7 +188,7 @@ impl Judge {
     }
 
     /// An operator is about to found a group anew, as `plan` says.
-    pub fn expects(&self, plan: &Refounding) {
+    pub fn expects(&self, plan: &RecoveryDecision) {
         let drives = self.drives();
         let Some(place) = drives.get(plan.from.drive) else { return };
         // What was decided at an earlier attempt is taken in.

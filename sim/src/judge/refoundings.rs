@@ -3,8 +3,8 @@
 //! That it was decided is read from the raw log of the survivor's drive: from when the new replica stands there, it is the group, begins with all
 //! that the survivor's log had, and what replicas of before do counts for nothing any more.
 
+use consensus::group_recovery::RecoveryDecision;
 use consensus::inspect::{LogView, LoggedEntry};
-use consensus::refounding::Refounding;
 use consensus::{Members, ReplicaPlace};
 use protocol::{DriveId, GroupId, ReplicaId};
 use runtime::disk::Disk;
@@ -24,11 +24,11 @@ pub struct Planned {
 }
 
 impl Planned {
-    fn new(plan: &Refounding, disk: &dyn Disk) -> Option<Planned> {
+    fn new(plan: &RecoveryDecision, disk: &dyn Disk) -> Option<Planned> {
         let mut view = LogView::default();
         view.advance(disk).ok()?;
         let entries = view.replica(plan.group, plan.from.replica)?.entries.clone();
-        let members = plan.newest.refounded(plan.from.node, plan.from.drive, plan.at_s, plan.random)?;
+        let members = plan.newest.recovered(plan.from.node, plan.from.drive, plan.at_s, plan.random)?;
         Some(Planned { from: plan.from, members, index: plan.whole_to + 1, entries })
     }
 
@@ -57,7 +57,7 @@ pub struct Refoundings {
 
 impl Refoundings {
     /// An operator begins; the survivor's drive holds `disk`. What was planned before and not decided by now never will be.
-    pub fn expect(&mut self, plan: &Refounding, disk: &dyn Disk) {
+    pub fn expect(&mut self, plan: &RecoveryDecision, disk: &dyn Disk) {
         self.planned.remove(&plan.group);
         self.planned.extend(Planned::new(plan, disk).map(|planned| (plan.group, planned)));
     }

@@ -171,7 +171,7 @@ impl Witness {
 
     /// The group was founded anew with all that was applied by now, as of the entry `index`.
     pub fn refounded(&mut self, index: u64) {
-        self.machine.refounded(&mut self.rows.rows_mut());
+        self.machine.after_recovery(&mut self.rows.rows_mut());
         self.applied = index;
     }
 

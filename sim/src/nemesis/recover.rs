@@ -15,7 +15,7 @@ use ::node::settings::ConsensusSettings;
 use ::node::survey::{Survey, survey};
 use consensus::ReplicaPlace;
 use consensus::ReplicaStatus;
-use consensus::refounding::{Refounded, Refounding};
+use consensus::group_recovery::{RecoveredGroup, RecoveryDecision};
 use protocol::{DriveId, GroupId, NodeId, ReplicaId};
 use rand::Rng;
 use rand_chacha::ChaCha12Rng;
@@ -119,14 +119,14 @@ async fn recover(blow: &Blow<'_>, group: GroupId, left: &[usize], random: &mut C
         let plan = match wished(&found, world.machine(left[0]).wall_ms().0 / 1000, random.random()) {
             Ok(plan) => plan,
             // It was decided before power failed.
-            Err(Refusal::Quorum) => return found.members().filter(|members| members.era() > 0).map(|members| members.last),
+            Err(Refusal::Quorum) => return found.members().filter(|members| members.recovery_number() > 0).map(|members| members.last),
             Err(refusal) => {
                 note(format!("group {group} is not recovered: {refusal}"));
                 return None;
             }
         };
         world.judge.expects(&plan.refounding);
-        let Refounding { from: ReplicaPlace { replica, .. }, whole_to, .. } = plan.refounding;
+        let RecoveryDecision { from: ReplicaPlace { replica, .. }, whole_to, .. } = plan.refounding;
         note(format!("group {group} is to go on from replica {replica}, with all entries to {whole_to}"));
         match run(world, plan, cut, random).await {
             Ok(done) => return Some(done.members.last),
@@ -148,11 +148,11 @@ fn wished(found: &Survey, at_s: u64, random: u64) -> Result<Plan, Refusal> {
 }
 
 /// Run the tool on the machine of the survivor. With `cut`, power fails after so many operations of its drive, or at the end.
-async fn run(world: &World, plan: Plan, cut: Option<u64>, random: &mut ChaCha12Rng) -> Result<Refounded, String> {
+async fn run(world: &World, plan: Plan, cut: Option<u64>, random: &mut ChaCha12Rng) -> Result<RecoveredGroup, String> {
     let ReplicaPlace { node, drive, .. } = plan.refounding.from;
     let node = (0..world.shape.nodes()).find(|index| NodeId(*index as u64 + 1) == node);
     let Some(place) = node.and_then(|node| world.place(node, drive)) else { return Err("its drive is nowhere".to_owned()) };
-    let outcome: Arc<Mutex<Option<Result<Refounded, String>>>> = Arc::default();
+    let outcome: Arc<Mutex<Option<Result<RecoveredGroup, String>>>> = Arc::default();
     let told = outcome.clone();
     let work = move |drives: &[(DriveId, Arc<dyn Disk>)], settings: &ConsensusSettings| {
         let done = tool(&plan, drives, settings);

@@ -2,7 +2,7 @@
 //! as it is, and what came of the steps before is asked of the group, never remembered.
 
 use super::{ATTEMPT, Attempt, Client, Error};
-use crate::members::{Change, Members, Refused};
+use crate::members::{Change, ChangeRefusal, Members};
 use crate::place::ReplicaPlace;
 use crate::wire::{self, Create, ProposeChange, Remove, Told, WhoBelongs};
 use bytes::Bytes;
@@ -88,7 +88,7 @@ impl Client {
     }
 
     /// Propose `change` until it is applied, refused, or `deadline`. `Ok(Err(..))`: the group refuses it as it is now.
-    pub async fn change(&self, group: GroupId, change: Change, deadline: Instant) -> Result<Result<Members, Refused>, Error> {
+    pub async fn change(&self, group: GroupId, change: Change, deadline: Instant) -> Result<Result<Members, ChangeRefusal>, Error> {
         let mut tour = self.tour(group)?;
         let mut reason = "no time was left".to_owned();
         while time::now() < deadline {
@@ -96,7 +96,7 @@ impl Client {
             let meta = encode(&ProposeChange { group, replica: place.replica, change });
             match self.attempt(place, wire::CHANGE, meta, Bytes::new(), deadline.min(time::now() + STEP)).await {
                 Attempt::Reply(reply) => {
-                    let told = decode::<Result<Members, Refused>>(&reply);
+                    let told = decode::<Result<Members, ChangeRefusal>>(&reply);
                     let told = told.map_err(|error| Error::Unknown { group, reason: error.to_string() })?;
                     if let Ok(members) = &told {
                         self.learn(group, members);
@@ -172,12 +172,12 @@ impl Client {
     }
 
     async fn bring_in(&self, group: GroupId, enters: ReplicaPlace, leaves: Option<ReplicaId>, deadline: Instant) -> Result<Members, Error> {
-        let refused = |refused: Refused| Error::Unavailable { group, reason: refused.to_string() };
+        let refused = |refused: ChangeRefusal| Error::Unavailable { group, reason: refused.to_string() };
         while time::now() < deadline {
             // The group's own word: a step that is so already tells the configuration as it is.
             let mut members = match self.change(group, Change::AddLearner(enters), deadline.min(time::now() + STEP)).await {
                 Ok(Ok(members)) => members,
-                Ok(Err(Refused::Joint)) => {
+                Ok(Err(ChangeRefusal::Joint)) => {
                     time::sleep(STEP_PAUSE).await;
                     continue;
                 }
@@ -195,7 +195,7 @@ impl Client {
                 };
                 members = match self.change(group, change, deadline).await? {
                     Ok(members) => members,
-                    Err(Refused::Joint) => members,
+                    Err(ChangeRefusal::Joint) => members,
                     Err(why) => return Err(refused(why)),
                 };
             }

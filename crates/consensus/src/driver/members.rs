@@ -180,7 +180,7 @@ impl Driver {
         match running.or_else(stopped).or_else(founded) {
             Some(own) if !members.proves_gone(key.replica, &own) => Gone::Unproved,
             // One that never had anything has nothing to keep.
-            Some(own) if members.era() > own.era() && !self.is_blank(key) => Gone::Refounded,
+            Some(own) if members.recovery_number() > own.recovery_number() && !self.is_blank(key) => Gone::Refounded,
             Some(_) => Gone::Left,
             None => Gone::Unproved,
         }

@@ -200,14 +200,14 @@ fn what_cannot_be_a_configuration_is_not_sound() {
 #[test]
 fn a_later_founding_is_newer_than_anything_of_before_whatever_ids_that_gave_out() {
     let mut before = founding(3);
-    let anew = before.refounded(NodeId(11), DriveId(101), 1000, 0).unwrap();
-    let again = before.refounded(NodeId(12), DriveId(102), 1001, 5).unwrap();
-    let below = before.refounded(NodeId(12), DriveId(102), 1001, 0).unwrap();
-    let above = before.refounded(NodeId(11), DriveId(101), 1000, 5).unwrap();
+    let anew = before.recovered(NodeId(11), DriveId(101), 1000, 0).unwrap();
+    let again = before.recovered(NodeId(12), DriveId(102), 1001, 5).unwrap();
+    let below = before.recovered(NodeId(12), DriveId(102), 1001, 0).unwrap();
+    let above = before.recovered(NodeId(11), DriveId(101), 1000, 5).unwrap();
     for replica in (4..=9).map(place) {
         before.take(Change::AddLearner(replica)).unwrap();
     }
-    assert!(anew.is_sound() && (anew.era(), again.era(), before.era()) == (1000, 1001, 0));
+    assert!(anew.is_sound() && (anew.recovery_number(), again.recovery_number(), before.recovery_number()) == (1000, 1001, 0));
     assert!((1..=3).all(|id| anew.proves_gone(ReplicaId(id), &founding(3))));
     assert!(again.version > anew.version && again.last.0 - anew.last.0 > ID_STEP_MAX);
     assert!(again.proves_gone(anew.last, &anew) && !anew.proves_gone(again.last, &again));
@@ -217,11 +217,11 @@ fn a_later_founding_is_newer_than_anything_of_before_whatever_ids_that_gave_out(
     );
     assert!(!again.proves_gone(again.last, &anew), "it belongs");
     let too_far = founding(3).take(Change::AddLearner(ReplicaPlace { replica: anew.last, ..place(1) }));
-    assert_eq!(too_far, Err(Refused::TooFar(anew.last)), "the old group does not come to its id at one step");
+    assert_eq!(too_far, Err(ChangeRefusal::TooFar(anew.last)), "the old group does not come to its id at one step");
     // By a clock that is behind it is newer all the same.
-    assert_eq!(anew.refounded(NodeId(11), DriveId(101), 3, 0).unwrap().era(), 1001);
-    assert_eq!(Members { version: u64::MAX, ..founding(1) }.refounded(NodeId(1), DriveId(1), 0, 0), None);
-    assert_eq!(Members { last: ReplicaId(u64::MAX), ..founding(1) }.refounded(NodeId(1), DriveId(1), 0, 0), None);
+    assert_eq!(anew.recovered(NodeId(11), DriveId(101), 3, 0).unwrap().recovery_number(), 1001);
+    assert_eq!(Members { version: u64::MAX, ..founding(1) }.recovered(NodeId(1), DriveId(1), 0, 0), None);
+    assert_eq!(Members { last: ReplicaId(u64::MAX), ..founding(1) }.recovered(NodeId(1), DriveId(1), 0, 0), None);
 }
 
 #[test]

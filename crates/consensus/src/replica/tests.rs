@@ -15,7 +15,7 @@ impl StateMachine for Machine {
         Vec::new()
     }
 
-    fn refounded(&self, _: &mut RowsMut<'_>) {}
+    fn after_recovery(&self, _: &mut RowsMut<'_>) {}
 
     fn query(&self, _: &Rows<'_>, _: &[u8]) -> Vec<u8> {
         Vec::new()

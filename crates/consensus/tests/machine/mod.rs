@@ -42,7 +42,7 @@ impl StateMachine for Lists {
         (length + 1).to_le_bytes().to_vec()
     }
 
-    fn refounded(&self, _: &mut RowsMut<'_>) {}
+    fn after_recovery(&self, _: &mut RowsMut<'_>) {}
 
     fn query(&self, rows: &Rows<'_>, query: &[u8]) -> Vec<u8> {
         let list = query[0];

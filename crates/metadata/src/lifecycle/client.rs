@@ -86,7 +86,7 @@ impl Walks {
     /// was founded anew, or put back from a backup, may have lost commands. A group that was founded anew has other replicas, which only a client that knows of it
     /// can ask: so no answer of theirs is missed here.
     pub fn is_as_founded(&self, partition: GroupId) -> bool {
-        self.groups.known(partition).is_ok_and(|members| members.era() == 0) && !self.seen().gone_back.contains(&partition)
+        self.groups.known(partition).is_ok_and(|members| members.recovery_number() == 0) && !self.seen().gone_back.contains(&partition)
     }
 
     /// Next steps of a partition's garbage queue, as [`Client::garbage`](crate::Client::garbage).

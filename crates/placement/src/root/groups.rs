@@ -42,7 +42,7 @@ pub struct Group {
     pub ended: u64,
     /// How many voters it is to have.
     pub wanted: u8,
-    /// Which founding it is of ([`Members::era`]), as far as is noted here.
+    /// Which founding it is of ([`Members::recovery_number`]), as far as is noted here.
     pub era: u64,
     /// The root group itself was founded anew, and may know less of this one than it did: nothing is asked of it before it was asked who
     /// belongs.
@@ -162,8 +162,8 @@ fn end_replace(rows: &mut RowsMut<'_>, group: GroupId, attempt: u64, end: impl F
 /// about to enter, are noted as former ones.
 pub(super) fn note_members(rows: &mut RowsMut<'_>, members: &Members) -> Result<Verdict, Error> {
     let mut row = find(rows, members.group)?;
-    let anew = members.era() > row.era;
-    let cleared = row.doubtful && members.era() == row.era;
+    let anew = members.recovery_number() > row.era;
+    let cleared = row.doubtful && members.recovery_number() == row.era;
     if !(anew || cleared) {
         return Ok(Verdict::Unchanged(Reply::Group(row)));
     }
@@ -188,7 +188,7 @@ pub(super) fn note_members(rows: &mut RowsMut<'_>, members: &Members) -> Result<
     // Ids that are left out for lost commands must not come to be out of the group's reach.
     row.last = row.last.clamp(members.last, ReplicaId(members.last.0 + ID_STEP_MAX / 2));
     // One node's word may be old: the group itself is asked next.
-    (row.era, row.doubtful) = (members.era(), anew);
+    (row.era, row.doubtful) = (members.recovery_number(), anew);
     store(rows, &row);
     Ok(Verdict::Changed(Reply::Group(row)))
 }
@@ -395,7 +395,7 @@ mod tests {
         let begun = group_of(model.apply(begin(Some(leaves), (node, drive))).result).replacing.unwrap();
         let known = Members::founding(&GroupSpec { group, voters: before.voters.clone() });
         let survivor = before.voters[1];
-        let members = known.refounded(survivor.node, survivor.drive, 1, 5).unwrap();
+        let members = known.recovered(survivor.node, survivor.drive, 1, 5).unwrap();
         assert!(model.apply(Command::NoteMembers { members: Members { voters: Vec::new(), ..members.clone() } }).result.is_err());
         assert_eq!(group_of(model.apply(Command::NoteMembers { members: known.clone() }).result).era, 0, "it is what it was");
         let noted = group_of(model.apply(Command::NoteMembers { members: members.clone() }).result);
@@ -425,7 +425,7 @@ mod tests {
         assert_eq!(group_of(model.apply(told).result), left);
         // Somebody who knew nothing of that founded it anew from another survivor, later: that counts, whoever it is heard of from first.
         let other = before.voters[0];
-        let later = known.refounded(other.node, other.drive, 9, 600).unwrap();
+        let later = known.recovered(other.node, other.drive, 9, 600).unwrap();
         let noted = group_of(model.apply(Command::NoteMembers { members: later.clone() }).result);
         assert_eq!((noted.era, &noted.voters), (9, &later.voters));
         assert!(noted.former.contains(&finished.voters[0]) && noted.former.contains(&entering.enters));
@@ -444,7 +444,7 @@ mod tests {
         }
         let note = Command::NoteMembers { members: members.clone() };
         assert_eq!(group_of(model.apply(note.clone()).result), before, "what is not doubtful is not overruled");
-        crate::root::Root.refounded(&mut model.0.rows_mut());
+        crate::root::Root.after_recovery(&mut model.0.rows_mut());
         assert!(groups(&model).iter().all(|row| row.doubtful));
         let noted = group_of(model.apply(note).result);
         assert_eq!((&noted.voters, noted.doubtful, noted.era), (&members.voters, false, 0));
@@ -456,7 +456,7 @@ mod tests {
         let mut model = Model::founded(3, 2, 2);
         model.apply(Command::OpenWriter).result.unwrap();
         let (before, revision) = (groups(&model), model.query(Query::LostDrives).revision);
-        crate::root::Root.refounded(&mut model.0.rows_mut());
+        crate::root::Root.after_recovery(&mut model.0.rows_mut());
         assert!(
             groups(&model).iter().zip(&before).all(|(now, before)| now.last.0 >= before.last.0 + (1 << 16) && now.voters == before.voters)
         );

@@ -142,7 +142,7 @@ mod tests {
         model.apply(Command::LoseDrive { drive: new.drive.id }).result.unwrap();
         let third = replaced(&mut model, new.drive.id).unwrap();
         assert_eq!(third.drive.id, DriveId::at_bootstrap(NodeId(2), FIRST_ORDINAL + 1));
-        crate::root::Root.refounded(&mut model.0.rows_mut());
+        crate::root::Root.after_recovery(&mut model.0.rows_mut());
         let other = DriveId::at_bootstrap(NodeId(2), 0);
         model.apply(Command::LoseDrive { drive: other }).result.unwrap();
         assert!(replaced(&mut model, other).unwrap().drive.id.0 > third.drive.id.0 + 1000, "lost commands may have given out some");

@@ -11,7 +11,7 @@
 //! - the new replica has an id that the old group did not give out (ids come one by one, and none more than
 //!   [`ID_STEP_MAX`](crate::members::ID_STEP_MAX) beyond the last one is taken), so nothing that its replicas say is ever taken for a word to it;
 //! - its term is beyond every one that the old group can come to, so that index and term go on naming one entry;
-//! - what the machine gives out once goes on beyond all that the lost replicas can have given out ([`StateMachine::refounded`]).
+//! - what the machine gives out once goes on beyond all that the lost replicas can have given out ([`StateMachine::after_recovery`]).
 //!
 //! What was acknowledged by others alone is lost; who decides is told of it before (`keepstone group recover`).
 
@@ -36,7 +36,7 @@ const CACHE_BYTES: usize = 16 << 20;
 
 /// What is decided.
 #[derive(Clone, Debug)]
-pub struct Refounding {
+pub struct RecoveryDecision {
     pub group: GroupId,
     /// The replica to go on from, and where it is.
     pub from: ReplicaPlace,
@@ -54,7 +54,7 @@ pub struct Refounding {
 
 /// What came of it.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Refounded {
+pub struct RecoveredGroup {
     /// The configuration with which the group goes on.
     pub members: Members,
 }
@@ -82,7 +82,12 @@ impl From<state::Error> for Error {
 }
 
 /// Found the group anew on a drive whose node does not run. Blocks on the drive; needs as much room as the survivor's state takes.
-pub fn refound(disk: &Arc<dyn Disk>, settings: &Settings, plan: &Refounding, machine: &dyn StateMachine) -> Result<Refounded, Error> {
+pub fn recover_group(
+    disk: &Arc<dyn Disk>,
+    settings: &Settings,
+    plan: &RecoveryDecision,
+    machine: &dyn StateMachine,
+) -> Result<RecoveredGroup, Error> {
     let key = Key { group: plan.group, replica: plan.from.replica };
     let no = |reason: &str| refused(plan, reason.to_owned());
     let (mut log, mut recovered) =
@@ -112,10 +117,10 @@ pub fn refound(disk: &Arc<dyn Disk>, settings: &Settings, plan: &Refounding, mac
         // It is decided: the next start of the node does it.
         tracing::warn!(replica = %key, %error, "files of the replica that was gone on from stay until its node starts");
     }
-    Ok(Refounded { members })
+    Ok(RecoveredGroup { members })
 }
 
-fn refused(plan: &Refounding, reason: String) -> Error {
+fn refused(plan: &RecoveryDecision, reason: String) -> Error {
     Error::Survivor { group: plan.group, replica: plan.from.replica, drive: plan.from.drive, reason }
 }
 
@@ -131,7 +136,7 @@ struct Rebuilt {
 fn rebuild(
     disk: &Arc<dyn Disk>,
     settings: &Settings,
-    plan: &Refounding,
+    plan: &RecoveryDecision,
     machine: &dyn StateMachine,
     manifest: &Manifest,
     survivor: Recovered,
@@ -161,7 +166,7 @@ fn rebuild(
     }
     members.version = members.version.max(plan.newest.version);
     members.last = members.last.max(plan.newest.last);
-    let Some(members) = members.refounded(plan.from.node, plan.from.drive, plan.at_s, plan.random) else {
+    let Some(members) = members.recovered(plan.from.node, plan.from.drive, plan.at_s, plan.random) else {
         return no("ids or versions have come to an end".to_owned());
     };
     let key = Key { group: plan.group, replica: members.last };
@@ -186,6 +191,6 @@ fn rebuild(
         rest = later;
     }
     let start = Start { index: whole_to + 1, term };
-    state.refound(machine, members.clone(), start)?;
+    state.recover_group(machine, members.clone(), start)?;
     Ok(Ok(Rebuilt { members, key, start, old_start }))
 }
