@@ -5,6 +5,7 @@
 //! Small requests never queue behind blobs; reads take at most half of the large share, so that slow readers cannot starve
 //! writers, and copies another half, blob by blob. Those who wait have the slowest transfers give way.
 
+use crate::share::Share;
 use crate::transfers::Transfers;
 use runtime::sync::{OwnedSemaphorePermit, Semaphore};
 use runtime::time::Instant;
@@ -23,21 +24,6 @@ const SMALL_SHARE: usize = 8;
 const BEGINNINGS_MIN: usize = 16;
 /// Those who wait look so often who could give way.
 const RELIEF_PAUSE: Duration = Duration::from_millis(50);
-
-/// Shares of the bound.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum Share {
-    /// Of the first bytes of uploads, whose clients have not shown yet that more will follow soon.
-    Beginnings,
-    /// Of small requests.
-    Small,
-    /// Of blobs.
-    Large,
-    /// The part of `Large` that reads may have.
-    Reads,
-    /// The part of `Large` that copies may have.
-    Copies,
-}
 
 impl Share {
     /// Whether one that waits for this share is helped by what comes back of `other`.

@@ -38,9 +38,9 @@ use crate::gate::framing::{Framing, checksum_header};
 use crate::gate::operation::{Content, Operation};
 use crate::gate::permitted::ALGORITHMS;
 use crate::gate::refusal::Refusal;
-use crate::http::RequestFacts;
 use crate::operations::{Order, interleave};
 use crate::reply::Asked;
+use crate::request::RequestFacts;
 use crate::{digest, document, text};
 
 type Boxed<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;

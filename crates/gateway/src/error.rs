@@ -2,7 +2,7 @@
 
 use crate::{details, read, volumes, write};
 use http::StatusCode;
-use s3s::{S3Error, S3ErrorCode, StdError, s3_error};
+use s3s::{S3Error, S3ErrorCode, s3_error};
 
 /// A partition refused, or could not be asked.
 pub fn of_metadata(error: metadata::Error) -> S3Error {
@@ -133,26 +133,6 @@ pub fn of_read(error: read::Error) -> S3Error {
     }
 }
 
-/// A request's body broke off or failed its proof. `body.rs` has said what that means: its errors travel as [`S3Error`].
-pub fn of_body(error: &StdError) -> S3Error {
-    let mut cause: Option<&(dyn std::error::Error + 'static)> = Some(error.as_ref());
-    while let Some(error) = cause {
-        if let Some(own) = error.downcast_ref::<S3Error>() {
-            let mut copy = S3Error::new(own.code().clone());
-            if let Some(message) = own.message() {
-                copy.set_message(message.to_string());
-            }
-            if let Some(status) = own.status_code() {
-                copy.set_status_code(status);
-            }
-            return copy;
-        }
-        cause = error.source();
-    }
-    tracing::debug!(%error, "request body broke off");
-    s3_error!(IncompleteBody, "The request body terminated unexpectedly")
-}
-
 /// 404.
 pub fn no_such_key() -> S3Error {
     s3_error!(NoSuchKey, "The specified key does not exist.")
@@ -198,13 +178,6 @@ fn cannot_place(scheme: &str, missing: &str) -> S3Error {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn what_is_said_of_a_body_is_kept() {
-        let own: StdError = Box::new(s3_error!(EntityTooLarge, "more than 5 GiB"));
-        assert_eq!(of_body(&own).code(), &S3ErrorCode::EntityTooLarge);
-        assert_eq!(of_body(&"connection reset".into()).code(), &S3ErrorCode::IncompleteBody);
-    }
 
     #[test]
     fn a_full_store_is_507_and_one_with_drives_missing_is_503() {

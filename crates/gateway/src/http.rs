@@ -32,23 +32,19 @@ use runtime::io::{AsyncRead, AsyncWrite, ReadBuf};
 use runtime::net::{TcpListener, TcpStream};
 use runtime::task::{self, Task};
 use runtime::time::{self, Instant};
-use s3s::path::S3Path;
 use s3s::{Body, HttpResponse, S3, StdError};
 
 use crate::body::{BodyWatch, ChunkRoom, GuardedBody};
 use crate::dispatch::Dispatch;
 use crate::figures::Figures;
-use crate::gate::framing::Framing;
-use crate::gate::operation::{Content, Operation, TABLE};
+use crate::gate::operation::{Operation, TABLE};
 use crate::gate::refusal::push_element;
-use crate::gate::restated::Restated;
-use crate::gate::signing::Mechanism;
 use crate::gate::{Admitted, Gate};
 use crate::health::{self, Health, Question};
 use crate::patience::Patience;
 use crate::reports::{Kind, Reports, claimed_key, quoted};
-pub(crate) use crate::seats::Seat;
-use crate::seats::{CLOSED_GLANCE, Leave, Seats, UnderWay};
+use crate::request::RequestFacts;
+use crate::seats::{CLOSED_GLANCE, Leave, Seat, Seats, UnderWay};
 
 /// How much and how long a gateway bears with its clients.
 #[derive(Clone, Copy, Debug)]
@@ -95,23 +91,6 @@ const LINGER_BYTES_MAX: usize = 64 << 20;
 const SEAT_PAUSE: Duration = Duration::from_millis(50);
 /// Pause after a failed `accept`, which usually means that descriptors ran out.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
-
-/// What the edge knows about a request; in the extensions of the request that the operation gets.
-#[derive(Clone, Debug)]
-pub struct RequestFacts {
-    /// The id that the response carries, unique with high probability.
-    pub request_id: String,
-    pub operation: Operation,
-    pub peer: SocketAddr,
-    /// The verdict on the body. When an operation fails while this has a failure, the failure becomes the response.
-    pub body: Arc<BodyWatch>,
-    pub(crate) content: Content,
-    pub(crate) framing: Framing,
-    pub(crate) mechanism: Mechanism,
-    pub(crate) path: Arc<S3Path>,
-    pub(crate) restated: Arc<Restated>,
-    pub(crate) seat: Arc<Seat>,
-}
 
 /// Everything before the operations.
 pub struct Edge {

@@ -1,14 +1,13 @@
 //! The body of a PUT on its way in: counted, hashed, and believed only when it has ended as it promised.
 
 use crate::digest::{Digested, Digests, Expected};
-use crate::error;
-use crate::http::RequestFacts;
+use crate::request::RequestFacts;
 use crate::transfers::Arrival;
 use bytes::Bytes;
 use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt};
 use s3s::dto::StreamingBlob;
-use s3s::{S3Result, TrailingHeaders, s3_error};
+use s3s::{S3Error, S3Result, StdError, TrailingHeaders, s3_error};
 use std::sync::Arc;
 
 /// A body under way.
@@ -35,7 +34,7 @@ impl Incoming {
         facts: Option<&RequestFacts>,
     ) -> Incoming {
         let stream = match body {
-            Some(body) => body.map_err(|error| error::of_body(&error)).boxed(),
+            Some(body) => body.map_err(|error| of_body(&error)).boxed(),
             None => futures::stream::empty().boxed(),
         };
         let arrival = facts.map(|facts| facts.body.arrival()).unwrap_or_default();
@@ -102,5 +101,38 @@ impl Incoming {
         }
         self.pending = bytes;
         Ok(())
+    }
+}
+
+/// A request's body broke off or failed its proof. `body.rs` has said what that means: its errors travel as [`S3Error`].
+fn of_body(error: &StdError) -> S3Error {
+    let mut cause: Option<&(dyn std::error::Error + 'static)> = Some(error.as_ref());
+    while let Some(error) = cause {
+        if let Some(own) = error.downcast_ref::<S3Error>() {
+            let mut copy = S3Error::new(own.code().clone());
+            if let Some(message) = own.message() {
+                copy.set_message(message.to_string());
+            }
+            if let Some(status) = own.status_code() {
+                copy.set_status_code(status);
+            }
+            return copy;
+        }
+        cause = error.source();
+    }
+    tracing::debug!(%error, "request body broke off");
+    s3_error!(IncompleteBody, "The request body terminated unexpectedly")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use s3s::S3ErrorCode;
+
+    #[test]
+    fn what_is_said_of_a_body_is_kept() {
+        let own: StdError = Box::new(s3_error!(EntityTooLarge, "more than 5 GiB"));
+        assert_eq!(of_body(&own).code(), &S3ErrorCode::EntityTooLarge);
+        assert_eq!(of_body(&"connection reset".into()).code(), &S3ErrorCode::IncompleteBody);
     }
 }

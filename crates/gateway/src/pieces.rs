@@ -4,9 +4,10 @@
 //! Invariants: bytes leave in order, each once; what was given back is fetched again when its turn comes; a stream that cannot go on
 //! is cut, never padded.
 
-use crate::admission::{Admitted, Share};
-use crate::http::Seat;
+use crate::admission::Admitted;
 use crate::read::{Cursor, Error};
+use crate::seats::Seat;
+use crate::share::Share;
 use crate::transfers::{PACE_EASY, PACE_LEAST, PERIOD, Pace, Transfer, Transfers};
 use bytes::Bytes;
 use futures::Stream;

@@ -6,14 +6,13 @@
 
 use crate::Cluster;
 use crate::admission::Admission;
-use crate::http::Seat;
 use crate::latency::{Budget, Latency};
 use crate::pieces::{CHUNK_BYTES, Pieces, Window};
 use crate::reads::{Reading, Reads};
+use crate::seats::Seat;
 use crate::suspects::{SUSPICION, Suspects};
 use crate::transfers::Transfer;
-use crate::volumes::slot_index;
-use crate::write::{code_of, drive_names};
+use crate::volumes::{code_of, drive_names, slot_index};
 use bytes::{Bytes, BytesMut};
 use erasure::Stripes;
 use futures::StreamExt;

@@ -12,7 +12,7 @@ use crate::gate::operation::{Level, Operation};
 use crate::gate::query::Query;
 use crate::gate::refusal::{push_character, push_element};
 use crate::gate::restated::Restated;
-use crate::http::RequestFacts;
+use crate::request::RequestFacts;
 use crate::{details, revision, text};
 
 /// Of all documents of S3 but errors.

@@ -4,7 +4,7 @@
 //! what they can do without, and go on; only where that is not enough transfers end, the slowest first, and none that is as
 //! fast as [`PACE_LEAST`].
 
-use crate::admission::Share;
+use crate::share::Share;
 use runtime::sync::Notify;
 use runtime::time::{self, Instant};
 use std::collections::BTreeMap;

@@ -6,10 +6,11 @@
 
 use crate::Cluster;
 use crate::suspects::{SUSPICION, Suspects};
+use erasure::Code;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use protocol::layout::SlotAddress;
-use protocol::{DriveId, Epoch, SlotIndex, SlotPlace, Volume, VolumeId, VolumeState};
+use protocol::{DriveId, Epoch, Scheme, SlotIndex, SlotPlace, Volume, VolumeId, VolumeState};
 use runtime::probe::waypoint;
 use runtime::task::Task;
 use runtime::time::Instant;
@@ -67,7 +68,7 @@ pub struct Failed {
 pub enum Error {
     /// What the root says is missing, for people.
     #[error("no volume of {scheme} can be placed: {missing}")]
-    CannotPlace { scheme: protocol::Scheme, missing: String },
+    CannotPlace { scheme: Scheme, missing: String },
     /// Slots of every new volume that was tried could not be created.
     #[error("no new volume could be built: {0}")]
     Build(String),
@@ -341,4 +342,18 @@ fn is_new(volume: &Volume) -> bool {
 /// A slot's number. Volumes have at most [`protocol::limits::SLOTS_MAX`] slots.
 pub fn slot_index(index: usize) -> SlotIndex {
     SlotIndex(u8::try_from(index).expect("a volume has at most 32 slots"))
+}
+
+/// Drives as people know them: labels and nodes.
+pub fn drive_names(map: Option<&protocol::ClusterMap>, places: &[SlotPlace]) -> String {
+    let name = |place: &SlotPlace| match map.and_then(|map| map.drive(place.drive)) {
+        Some((node, drive)) => format!("{} (node {}, zone {})", drive.label, node.id, node.zone),
+        None => format!("drive {} of node {}", place.drive, place.node),
+    };
+    if places.is_empty() { "the root group".to_string() } else { places.iter().map(name).collect::<Vec<_>>().join(", ") }
+}
+
+/// The code of a scheme.
+pub fn code_of(scheme: Scheme) -> Code {
+    Code { data: scheme.data(), parity: scheme.parity() }
 }

@@ -6,14 +6,15 @@
 //! [`Burials`]; where that is not certain, it is left to the audit.
 
 use crate::Cluster;
-use crate::admission::{Admission, Admitted, Share};
+use crate::admission::{Admission, Admitted};
 use crate::digest::Digested;
 use crate::incoming::Incoming;
 use crate::latency::{Budget, Latency};
+use crate::share::Share;
 use crate::suspects::{SUSPICION, Suspects};
 use crate::transfers::{Transfer, Upload};
 use crate::unnamed::{Burials, Commit, Written};
-use crate::volumes::{self, Failed, Volumes, slot_index};
+use crate::volumes::{self, Failed, Volumes, code_of, drive_names, slot_index};
 use bytes::Bytes;
 use erasure::Code;
 use futures::StreamExt;
@@ -21,7 +22,7 @@ use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use protocol::layout::{ShardAddress, ShardHeader, SlotAddress};
 use protocol::limits::PUT_WAIT;
-use protocol::{BlobId, BlobRef, Body, DriveId, Home, Scheme, SlotPlace, Volume};
+use protocol::{BlobId, BlobRef, Body, DriveId, Home, SlotPlace, Volume};
 use runtime::probe::waypoint;
 use runtime::task::Task;
 use runtime::time::Instant;
@@ -333,15 +334,6 @@ impl WritePath {
     }
 }
 
-/// Drives as people know them: labels and nodes.
-pub fn drive_names(map: Option<&protocol::ClusterMap>, places: &[SlotPlace]) -> String {
-    let name = |place: &SlotPlace| match map.and_then(|map| map.drive(place.drive)) {
-        Some((node, drive)) => format!("{} (node {}, zone {})", drive.label, node.id, node.zone),
-        None => format!("drive {} of node {}", place.drive, place.node),
-    };
-    if places.is_empty() { "the root group".to_string() } else { places.iter().map(name).collect::<Vec<_>>().join(", ") }
-}
-
 /// What an upload held goes back when it is given up.
 fn given_up(error: Error, held: Option<Admitted>) -> Error {
     if runtime::planted("cut-upload-keeps-its-memory") && matches!(error, Error::Body(_)) {
@@ -429,11 +421,6 @@ impl Shards {
         self.checksums = self.shards.iter().map(|shard| erasure::checksum(shard)).collect();
         self.code = Some(code);
     }
-}
-
-/// The code of a scheme.
-pub fn code_of(scheme: Scheme) -> Code {
-    Code { data: scheme.data(), parity: scheme.parity() }
 }
 
 /// One blob on its way to be safe.
@@ -673,7 +660,7 @@ impl Placing<'_> {
                 self.path.suspects.suspect_drive(place.drive, SUSPICION);
             }
             if runtime::planted("slow-slot-seals-its-volume") {
-                self.path.cluster.placement.report_slot(slow.volume.id, crate::volumes::slot_index(0), "no answer in time");
+                self.path.cluster.placement.report_slot(slow.volume.id, slot_index(0), "no answer in time");
             }
         }
         self.may_come_back = true;

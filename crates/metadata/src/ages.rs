@@ -13,7 +13,7 @@ use protocol::Revision;
 use protocol::lifecycle::DAY_MS;
 use runtime::probe;
 
-use crate::bucket::malformed;
+use crate::error::malformed;
 use crate::rows::{Ages, Read, write};
 use crate::{Error, keys};
 

@@ -9,7 +9,8 @@ use protocol::{BlobId, BlobRef, Home, WriterId};
 use runtime::{planted, probe};
 use std::collections::BTreeSet;
 
-use crate::bucket::{find, malformed};
+use crate::bucket::find;
+use crate::error::malformed;
 use crate::rows::{Read, write};
 use crate::{Error, keys};
 

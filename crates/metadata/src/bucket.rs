@@ -7,8 +7,9 @@ use consensus::RowsMut;
 use protocol::{BucketId, Versioning, key_hash};
 use runtime::{planted, probe};
 
+use crate::error::{malformed, stale};
 use crate::rows::{BucketRow, BucketState, Read, Share, write};
-use crate::{BucketUsage, Error, keys, lifecycle};
+use crate::{BucketUsage, Error, keys};
 
 /// Open for the keys of `share`, or reopen after a close of the same or an older attempt.
 pub(crate) fn open(rows: &mut RowsMut<'_>, bucket: BucketId, attempt: u64, share: Share) -> Result<(), Error> {
@@ -42,17 +43,16 @@ pub(crate) fn close(rows: &mut RowsMut<'_>, bucket: BucketId, attempt: u64, shar
     Ok(is_empty(rows, bucket))
 }
 
-/// Remove what was closed and is empty. The row stays as a mark of the removal.
-pub(crate) fn remove(rows: &mut RowsMut<'_>, bucket: BucketId, attempt: u64) -> Result<(), Error> {
+/// Remove a closed, empty bucket. Its row stays as a tombstone. Returns false if it was already removed.
+pub(crate) fn remove(rows: &mut RowsMut<'_>, bucket: BucketId, attempt: u64) -> Result<bool, Error> {
     let Some(row) = find(rows, bucket)? else { return Err(Error::NotOpen) };
     match row.state {
         _ if attempt < row.attempt => stale(),
-        BucketState::Removed => Ok(()),
+        BucketState::Removed => Ok(false),
         BucketState::Closed if attempt > row.attempt => Err(malformed("remove under an attempt that did not close")),
         BucketState::Closed if is_empty(rows, bucket) || planted("bucket-deleted-while-a-put-lands") => {
             write(rows, &keys::bucket(bucket), &BucketRow { state: BucketState::Removed, ..row });
-            lifecycle::forget(rows, bucket);
-            Ok(())
+            Ok(true)
         }
         BucketState::Closed => Err(malformed("remove of a bucket that is not empty")),
         BucketState::Open => Err(malformed("remove of a bucket that is open")),
@@ -154,10 +154,6 @@ pub(crate) fn check_key(key: &str) -> Result<(), Error> {
     Ok(())
 }
 
-pub(crate) fn malformed(why: &str) -> Error {
-    Error::Malformed(why.to_string())
-}
-
 impl BucketRow {
     fn new(state: BucketState, attempt: u64, share: Share) -> BucketRow {
         BucketRow { state, attempt, share, versioning: Versioning::Unversioned, objects: 0, bytes: 0, uploads: 0 }
@@ -174,10 +170,4 @@ fn is_empty(rows: &impl Read, bucket: BucketId) -> bool {
 
 fn check_share(share: Share) -> Result<(), Error> {
     if share.index < share.of { Ok(()) } else { Err(malformed("the share's index lies beyond its count")) }
-}
-
-/// Refused: a later attempt was obeyed.
-pub(crate) fn stale<T>() -> Result<T, Error> {
-    probe!("bucket-command-of-a-stale-attempt");
-    Err(Error::StaleAttempt)
 }

@@ -20,6 +20,7 @@ use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use crate::commands::{Command, Page, Query, Reply};
+use crate::replies::{answer_of, reading_of};
 use crate::rows::Share;
 use crate::session::Sessions;
 use crate::{
@@ -406,31 +407,6 @@ impl Client {
         // A read changes nothing: whatever went wrong, it was not applied.
         reading_of(self.groups.read(group, Bytes::from(wire::encode(query)), deadline).await)
     }
-}
-
-/// What a group answered to a command.
-pub(crate) fn answer_of<T: DeserializeOwned>(proposed: Result<Bytes, consensus::client::Error>) -> Result<Reply<T>, Error> {
-    let reply = proposed.map_err(|error| match error {
-        consensus::client::Error::Unavailable { .. } => Error::Unavailable(error.to_string()),
-        consensus::client::Error::Busy { .. } => Error::Busy,
-        // Refused as too old: an earlier try of this very command may have been applied before.
-        consensus::client::Error::Unknown { .. } | consensus::client::Error::TooOld { .. } => {
-            probe!("metadata-command-outcome-unknown");
-            Error::Unknown(error.to_string())
-        }
-    })?;
-    // It was applied, whatever it did: a reply that cannot be read hides what.
-    wire::decode(&reply).map_err(|error| Error::Unknown(format!("the reply does not decode: {error}")))
-}
-
-/// What a group answered to a query, and the revision that it saw.
-pub(crate) fn reading_of<T: DeserializeOwned>(read: Result<Bytes, consensus::client::Error>) -> Result<(T, Revision), Error> {
-    let reply = read.map_err(|error| match error {
-        consensus::client::Error::Busy { .. } => Error::Busy,
-        error => Error::Unavailable(error.to_string()),
-    })?;
-    let reply: Reply<T> = wire::decode(&reply).map_err(|error| Error::Unavailable(format!("the reply does not decode: {error}")))?;
-    Ok((reply.result?, reply.revision))
 }
 
 /// The partition that holds `key`.

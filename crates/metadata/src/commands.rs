@@ -9,6 +9,10 @@ use crate::{
     Cursor, Error, GarbageId, ListQuery, Listed, ListedVersion, NamedPart, Part, Preconditions, StoredAt, Upload, UploadQuery, VersionQuery,
 };
 
+/// From this version of commands on ([`consensus::StateMachine::version`]) there is [`Command::DiscardUploads`], objects may have more than 5 TiB,
+/// a deletion that names a version is judged on the current one, and times of a key do not go backwards.
+pub(crate) const SECOND: u32 = 2;
+
 /// Everything that changes a partition. The comments name the reply.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Command {

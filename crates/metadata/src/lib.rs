@@ -5,6 +5,7 @@ mod blob;
 mod bucket;
 pub mod client;
 pub mod commands;
+mod error;
 mod garbage;
 pub mod keys;
 mod lifecycle;
@@ -12,6 +13,7 @@ mod listing;
 mod merge;
 mod object;
 pub mod partition;
+mod replies;
 pub mod rows;
 mod session;
 mod stored;
@@ -22,6 +24,7 @@ mod upload;
 mod versions;
 
 pub use client::{Client, Wait};
+pub use error::Error;
 pub use lifecycle::Walks;
 pub use partition::Partition;
 
@@ -244,54 +247,6 @@ pub struct Completed {
     pub record: Record,
     /// Versioning was set at some time: clients are told version ids.
     pub versioned: bool,
-}
-
-/// Why a partition did not do what was asked.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
-pub enum Error {
-    /// This incarnation is not open here: refresh the bucket's record.
-    #[error("bucket not open in this partition")]
-    NotOpen,
-    /// A DeleteBucket is under way: 409 OperationAborted.
-    #[error("bucket is being deleted")]
-    Closed,
-    /// A bucket command under an old attempt number (I11).
-    #[error("stale attempt")]
-    StaleAttempt,
-    #[error("precondition failed")]
-    Precondition,
-    /// If-Match on a key that has no version: 404 NoSuchKey.
-    #[error("no such key")]
-    NoSuchKey,
-    /// The version that a command names is not there: 404 NoSuchVersion.
-    #[error("no such version")]
-    NoSuchVersion,
-    /// The version that a command would change is a delete marker: 405 MethodNotAllowed if it was named, else 404 NoSuchKey.
-    #[error("a delete marker")]
-    Marked(Marker),
-    #[error("no such upload")]
-    NoSuchUpload,
-    /// A part that Complete names is missing or has another ETag or checksum.
-    #[error("part {number} is missing or differs")]
-    InvalidPart { number: u16 },
-    #[error("parts out of order")]
-    InvalidPartOrder,
-    #[error("part {number} is smaller than 5 MiB")]
-    EntityTooSmall { number: u16 },
-    /// The commit names a new blob that was settled as an orphan while the commit was under way: certainly not
-    /// applied, and never will be. 503; the client's retry writes new blobs.
-    #[error("a blob of this write was settled: write it again")]
-    Settled,
-    #[error("malformed command or query: {0}")]
-    Malformed(String),
-    /// Certainly not applied.
-    #[error("unavailable: {0}")]
-    Unavailable(String),
-    /// May have been applied: never clean up after it.
-    #[error("outcome unknown: {0}")]
-    Unknown(String),
-    #[error("busy")]
-    Busy,
 }
 
 /// Where the walk that carries out a bucket's lifecycle is in one partition. Each of its steps names the one before, so that of

@@ -18,9 +18,9 @@ use consensus::RowsMut;
 use protocol::{BucketId, Lifecycle};
 use runtime::probe;
 
-use crate::bucket::{self, malformed, stale};
+use crate::error::{malformed, stale};
 use crate::rows::{BucketState, LifecycleRow, Read, decode, unreadable, write};
-use crate::{Ahead, Cursor, Deletion, Doomed, Error, Expired, Gone, ages, keys, object, upload, versions};
+use crate::{Ahead, Cursor, Deletion, Doomed, Error, Expired, Gone, ages, bucket, keys, object, upload, versions};
 use rules::Judge;
 use walk::{Bounds, walk};
 

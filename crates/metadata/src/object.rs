@@ -8,10 +8,10 @@ use consensus::RowsMut;
 use protocol::{Body, BucketId, Home, Marker, Record, Version, VersionId, Versioning};
 use runtime::{planted, probe};
 
-use crate::bucket::{self, malformed};
-use crate::partition::SECOND;
+use crate::commands::SECOND;
+use crate::error::malformed;
 use crate::rows::{BucketRow, Read, next_revision};
-use crate::{Applied, Deletion, Error, Etags, Found, Preconditions, blob, blobs_of, tags, versions};
+use crate::{Applied, Deletion, Error, Etags, Found, Preconditions, blob, blobs_of, bucket, tags, versions};
 
 /// Commit `record` as the key's newest version.
 pub(crate) fn put(
@@ -49,7 +49,7 @@ pub(crate) fn put(
     let version = Version::Object(version);
     versions::add(rows, bucket, key, &mut row, newest, &version)?;
     bucket::store(rows, bucket, &row);
-    Ok(Applied { revision, replaced, version: shown(&row, &version), marker: false })
+    Ok(Applied { revision, replaced, version: versions::shown(&row, &version), marker: false })
 }
 
 /// Without a version id: hide the key behind a marker, or where versioning was never set delete its one version. With
@@ -101,11 +101,6 @@ pub(crate) fn get(rows: &impl Read, bucket: BucketId, key: &str, version: Option
 /// Whether a write makes a null version.
 pub(crate) fn is_null(row: &BucketRow) -> bool {
     row.versioning != Versioning::Enabled
-}
-
-/// The id that clients are told of a version that was made: none where versioning was never set.
-pub(crate) fn shown(row: &BucketRow, version: &Version) -> Option<VersionId> {
-    (row.versioning != Versioning::Unversioned).then(|| version.id())
 }
 
 /// What conditions are judged on: a marker is no object.

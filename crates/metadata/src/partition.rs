@@ -8,15 +8,12 @@ use consensus::{Rows, RowsMut, StateMachine};
 use protocol::wire;
 use serde::Serialize;
 
-use crate::commands::{Command, Query, Reply};
+use crate::commands::{Command, Query, Reply, SECOND};
+use crate::error::malformed;
 use crate::listing::WORK_BYTES;
 use crate::rows::{Read, skip_revisions};
 use crate::upload::Completion;
 use crate::{Deletion, Error, Upload, ages, blob, bucket, garbage, lifecycle, listing, object, stored, tags, upload, versions};
-
-/// From this version of commands on ([`StateMachine::version`]) there is [`Command::DiscardUploads`], objects may have more than 5 TiB,
-/// a deletion that names a version is judged on the current one, and times of a key do not go backwards.
-pub(crate) const SECOND: u32 = 2;
 
 /// One partition. Its whole state is in its rows.
 #[derive(Default)]
@@ -41,7 +38,10 @@ impl StateMachine for Partition {
             }
             Command::RemoveBucket { bucket, attempt } => {
                 let result = bucket::remove(rows, bucket, attempt);
-                applied(rows, result)
+                if result == Ok(true) {
+                    lifecycle::forget(rows, bucket);
+                }
+                applied(rows, result.map(|_| ()))
             }
             Command::Put { bucket, key, record, conditions } => {
                 let result = object::put(rows, bucket, &key, record, &conditions);
@@ -111,7 +111,7 @@ impl StateMachine for Partition {
 
     fn query(&self, rows: &Rows<'_>, query: &[u8]) -> Vec<u8> {
         let Ok(query) = wire::decode(query) else {
-            return answered::<()>(rows, Err(bucket::malformed("the query does not decode")));
+            return answered::<()>(rows, Err(malformed("the query does not decode")));
         };
         match query {
             Query::Get { bucket, key, version } => answered(rows, object::get(rows, bucket, &key, version)),
@@ -138,7 +138,7 @@ impl StateMachine for Partition {
 }
 
 fn unknown(rows: &RowsMut<'_>) -> Vec<u8> {
-    applied::<()>(rows, Err(bucket::malformed("the command does not decode")))
+    applied::<()>(rows, Err(malformed("the command does not decode")))
 }
 
 fn applied<T: Serialize>(rows: &RowsMut<'_>, result: Result<T, Error>) -> Vec<u8> {

@@ -10,9 +10,9 @@ use protocol::limits::{TAG_KEY_UNITS_MAX, TAG_VALUE_UNITS_MAX, TAGS_MAX};
 use protocol::{BucketId, Version, VersionId};
 use runtime::{planted, probe};
 
-use crate::bucket::{self, malformed};
+use crate::error::malformed;
 use crate::rows::{next_revision, write};
-use crate::{Error, Tagged, keys, object, versions};
+use crate::{Error, Tagged, bucket, keys, versions};
 
 /// Set the tags of the key's current version, or of the one that is named, in place of those that it has.
 pub(crate) fn set(
@@ -45,7 +45,7 @@ pub(crate) fn set(
     let place = record.revision;
     let version = Version::Object(record);
     write(rows, &keys::object(bucket, key, place), &version);
-    Ok(Tagged { revision, version: object::shown(&row, &version) })
+    Ok(Tagged { revision, version: versions::shown(&row, &version) })
 }
 
 /// Fails unless tags are as [`protocol::Record::tags`] says. Which characters S3 takes is the gateway's business.

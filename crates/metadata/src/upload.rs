@@ -11,14 +11,13 @@ use protocol::record::PartRef;
 use protocol::{Body, BucketId, Checksum, ChecksumKind, Home, Record, Revision, UploadId, Version, Versioning};
 use runtime::probe;
 
-use crate::bucket::{self, malformed};
-use crate::commands::Page;
+use crate::commands::{Page, SECOND};
+use crate::error::malformed;
 use crate::listing::REPLY_BYTES;
-use crate::partition::SECOND;
 use crate::rows::{
     BucketRow, CompletedRow, Condemned, PartHead, PartRow, Read, UploadRow, decode, decode_head, next_revision, unreadable, write,
 };
-use crate::{Completed, Error, NamedPart, Part, Preconditions, Upload, blob, blobs_of, garbage, keys, object, tags, versions};
+use crate::{Completed, Error, NamedPart, Part, Preconditions, Upload, blob, blobs_of, bucket, garbage, keys, object, tags, versions};
 
 /// Results of completed uploads that a partition keeps; the oldest, by revision, goes first.
 pub(crate) const RESULTS_KEPT: u32 = 1000;

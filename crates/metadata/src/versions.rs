@@ -8,7 +8,7 @@ use consensus::RowsMut;
 use protocol::{Body, BucketId, Home, Revision, Version, VersionId, Versioning};
 use runtime::{planted, probe};
 
-use crate::partition::SECOND;
+use crate::commands::SECOND;
 use crate::rows::{BucketRow, Condemned, Read, decode, write};
 use crate::{Error, garbage, keys};
 
@@ -52,6 +52,11 @@ pub(crate) fn place(rows: &impl Read, bucket: BucketId, key: &str, id: VersionId
         VersionId::Numbered(revision) => Ok(Some(revision)),
         VersionId::Null => Ok(named(rows, bucket, key, id)?.map(|version| version.revision())),
     }
+}
+
+/// The id that clients are told of a version that was made: none where versioning was never set.
+pub(crate) fn shown(row: &BucketRow, version: &Version) -> Option<VersionId> {
+    (row.versioning != Versioning::Unversioned).then(|| version.id())
 }
 
 /// The time that a version shows which follows `newest`, by its gateway's clock: clocks differ, and clients that look for what has

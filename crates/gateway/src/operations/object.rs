@@ -7,11 +7,11 @@ use super::{
 };
 use crate::conditions::{self, Conditions, Verdict};
 use crate::digest::{self, Expected};
-use crate::http::RequestFacts;
 use crate::incoming::Incoming;
 use crate::range;
 use crate::read::{self, Source};
 use crate::repeats::{self, Call};
+use crate::request::RequestFacts;
 use crate::revision::{self, Witness};
 use crate::unnamed::Commit;
 use crate::version::{self, Named};

@@ -14,9 +14,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::StreamExt;
+use gateway::RequestFacts;
 use gateway::gate::Gate;
 use gateway::gate::target::Hosts;
-use gateway::http::{Edge, Limits, RequestFacts};
+use gateway::http::{Edge, Limits};
 use gateway::identity::Identity;
 use jepsen_like::s3::{Auth, Checksum, Client, Content, Credentials, Error, Payload, Request, Source, Step, Tamper, raw_exchange};
 use runtime::net::TcpListener;

@@ -10,8 +10,8 @@ use serde::de::DeserializeOwned;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use crate::client::{answer_of, reading_of};
 use crate::commands::{Command, Query};
+use crate::replies::{answer_of, reading_of};
 use crate::{Ahead, Cursor, Error, Expired, Garbage, GarbageId, StoredAt, StoredPage};
 
 /// Walks over partitions for the lifecycles of their buckets; cheap to clone.

@@ -7,7 +7,7 @@ use protocol::{BucketId, Revision, VersionId};
 use runtime::planted;
 
 use super::rules::{Judge, NEWER_MAX, Seen, Standing};
-use crate::bucket::malformed;
+use crate::error::malformed;
 use crate::rows::{Read, UploadRow, VersionHead, decode, decode_head, unreadable};
 use crate::{Doomed, Error, keys};
 

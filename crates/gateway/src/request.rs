@@ -1,0 +1,30 @@
+//! The facts about a request that the HTTP layer and the gate pass on to the operations.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use s3s::path::S3Path;
+
+use crate::body::BodyWatch;
+use crate::gate::framing::Framing;
+use crate::gate::operation::{Content, Operation};
+use crate::gate::restated::Restated;
+use crate::gate::signing::Mechanism;
+use crate::seats::Seat;
+
+/// What the edge knows about a request; in the extensions of the request that the operation gets.
+#[derive(Clone, Debug)]
+pub struct RequestFacts {
+    /// The id that the response carries, unique with high probability.
+    pub request_id: String,
+    pub operation: Operation,
+    pub peer: SocketAddr,
+    /// The verdict on the body. When an operation fails while this has a failure, the failure becomes the response.
+    pub body: Arc<BodyWatch>,
+    pub(crate) content: Content,
+    pub(crate) framing: Framing,
+    pub(crate) mechanism: Mechanism,
+    pub(crate) path: Arc<S3Path>,
+    pub(crate) restated: Arc<Restated>,
+    pub(crate) seat: Arc<Seat>,
+}

@@ -1,0 +1,34 @@
+//! Decodes a group's replies, and maps errors of `consensus` to what the caller may conclude: not applied, or perhaps applied.
+
+use bytes::Bytes;
+use protocol::{Revision, wire};
+use runtime::probe;
+use serde::de::DeserializeOwned;
+
+use crate::Error;
+use crate::commands::Reply;
+
+/// What a group answered to a command.
+pub(crate) fn answer_of<T: DeserializeOwned>(proposed: Result<Bytes, consensus::client::Error>) -> Result<Reply<T>, Error> {
+    let reply = proposed.map_err(|error| match error {
+        consensus::client::Error::Unavailable { .. } => Error::Unavailable(error.to_string()),
+        consensus::client::Error::Busy { .. } => Error::Busy,
+        // Refused as too old: an earlier try of this very command may have been applied before.
+        consensus::client::Error::Unknown { .. } | consensus::client::Error::TooOld { .. } => {
+            probe!("metadata-command-outcome-unknown");
+            Error::Unknown(error.to_string())
+        }
+    })?;
+    // It was applied, whatever it did: a reply that cannot be read hides what.
+    wire::decode(&reply).map_err(|error| Error::Unknown(format!("the reply does not decode: {error}")))
+}
+
+/// What a group answered to a query, and the revision that it saw.
+pub(crate) fn reading_of<T: DeserializeOwned>(read: Result<Bytes, consensus::client::Error>) -> Result<(T, Revision), Error> {
+    let reply = read.map_err(|error| match error {
+        consensus::client::Error::Busy { .. } => Error::Busy,
+        error => Error::Unavailable(error.to_string()),
+    })?;
+    let reply: Reply<T> = wire::decode(&reply).map_err(|error| Error::Unavailable(format!("the reply does not decode: {error}")))?;
+    Ok((reply.result?, reply.revision))
+}
