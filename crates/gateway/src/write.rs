@@ -109,7 +109,52 @@ pub enum Error {
     Late { waiting: String },
 }
 
-type Sending<'a> = Option<BoxFuture<'a, Result<BlobRef, Error>>>;
+/// The blobs of one body. At most one is being sent while the next one is read.
+#[derive(Default)]
+struct Pipeline<'a> {
+    sending: Option<BoxFuture<'a, Result<BlobRef, Error>>>,
+    /// The blobs that are durable, in the order of the body.
+    safe: Vec<BlobRef>,
+}
+
+impl<'a> Pipeline<'a> {
+    /// Take the next blob. It makes progress only during `alongside` and `drain`.
+    fn send(&mut self, blob: BoxFuture<'a, Result<BlobRef, Error>>) {
+        assert!(!self.is_sending(), "the previous blob was drained: replacing it would leave a gap in the body");
+        self.sending = Some(blob);
+    }
+
+    /// Await `future` while the previous blob is being sent.
+    async fn alongside<T>(&mut self, future: impl Future<Output = T>) -> Result<T, Error> {
+        let mut future = pin!(future);
+        loop {
+            let Some(send) = self.sending.as_mut() else { return Ok(future.await) };
+            let sent = runtime::select! {
+                sent = send => sent,
+                done = &mut future => return Ok(done),
+            };
+            self.sending = None;
+            self.safe.push(sent?);
+        }
+    }
+
+    /// Wait until the blob that is being sent, if any, is durable.
+    async fn drain(&mut self) -> Result<(), Error> {
+        if let Some(sent) = self.sending.take() {
+            self.safe.push(sent.await?);
+        }
+        Ok(())
+    }
+
+    fn is_sending(&self) -> bool {
+        self.sending.is_some()
+    }
+
+    /// How long the next blob may wait for memory.
+    fn admission_wait(&self) -> Duration {
+        if self.safe.is_empty() && !self.is_sending() { FIRST_ADMISSION_WAIT } else { NEXT_ADMISSION_WAIT }
+    }
+}
 
 impl WritePath {
     /// Memory that a gateway must have for the beginning of an upload: 3/2 as with rs(4,2), and more for copies.
@@ -174,28 +219,27 @@ impl WritePath {
             return self.store_inline(incoming, memory).await;
         }
         let written = self.burials.body();
-        let mut blobs = Vec::new();
-        let mut sending: Sending<'_> = None;
+        let mut pipeline = Pipeline::default();
         loop {
             let mut blob = Vec::new();
             let mut beginning = None;
             if memory == Memory::PerBlob && self.admission.has_beginnings() && self.next_size(incoming.remaining()) > BEGINNING_BYTES {
-                let wait = if blobs.is_empty() && sending.is_none() { FIRST_ADMISSION_WAIT } else { NEXT_ADMISSION_WAIT };
+                let wait = pipeline.admission_wait();
                 let cost = self.blob_memory(BEGINNING_BYTES as u64);
                 let begun = self.admission.begin(cost, runtime::time::now() + wait);
-                beginning = Some(alongside(&mut sending, &mut blobs, begun).await?.map_err(|_| Error::Busy)?);
+                beginning = Some(pipeline.alongside(begun).await?.map_err(|_| Error::Busy)?);
                 let upload = self.upload(memory, Share::Beginnings, cost, incoming);
                 blob.reserve_exact(BEGINNING_BYTES);
-                if let Err(error) = fill(&upload, incoming, &mut blob, BEGINNING_BYTES, &mut sending, &mut blobs).await {
+                if let Err(error) = fill(&upload, incoming, &mut blob, BEGINNING_BYTES, &mut pipeline).await {
                     return Err(given_up(error, beginning));
                 }
             }
-            let (size, mut admitted) = self.admit(blob.len() as u64 + incoming.remaining(), memory, &mut sending, &mut blobs).await?;
+            let (size, mut admitted) = self.admit(blob.len() as u64 + incoming.remaining(), memory, &mut pipeline).await?;
             blob.reserve_exact(size - blob.len());
             drop(beginning);
             let cost = self.blob_memory(size as u64);
             let upload = self.upload(memory, self.admission.share(cost), cost, incoming);
-            if let Err(error) = fill(&upload, incoming, &mut blob, size, &mut sending, &mut blobs).await {
+            if let Err(error) = fill(&upload, incoming, &mut blob, size, &mut pipeline).await {
                 return Err(given_up(error, Some(admitted)));
             }
             if blob.len() < size {
@@ -205,26 +249,24 @@ impl WritePath {
             }
             upload.filled(self.blob_memory(blob.len() as u64));
             let digested = match incoming.remaining() {
-                0 => Some(alongside(&mut sending, &mut blobs, incoming.finish()).await?.map_err(Error::Body)?),
+                0 => Some(pipeline.alongside(incoming.finish()).await?.map_err(Error::Body)?),
                 _ => None,
             };
             // The client's patience counts from here.
             let ready = runtime::time::now();
-            if let Some(sent) = sending.take() {
-                blobs.push(sent.await?);
+            if pipeline.is_sending() {
+                pipeline.drain().await?;
                 waypoint("gateway-between-blobs").await;
             }
             let placing = self.place(home, blob.into(), ready + PUT_WAIT - COMMIT_RESERVE, written.clone());
-            sending = Some(Box::pin(async move {
+            pipeline.send(Box::pin(async move {
                 let _held_until_safe = (admitted, upload);
                 placing.await
             }));
             if let Some(digested) = digested {
-                if let Some(sent) = sending.take() {
-                    blobs.push(sent.await?);
-                }
+                pipeline.drain().await?;
                 let commit = Commit { deadline: ready + PUT_WAIT - ANSWER_RESERVE, written };
-                return Ok(Stored { body: Body::Blobs(blobs), bytes, digested, commit });
+                return Ok(Stored { body: Body::Blobs(pipeline.safe), bytes, digested, commit });
             }
             runtime::task::yield_now().await;
         }
@@ -238,7 +280,7 @@ impl WritePath {
         let _admitted = self.wait_for_memory(bytes_held, FIRST_ADMISSION_WAIT).await?;
         let mut whole = Vec::with_capacity(size);
         let upload = self.upload(memory, Share::Small, bytes_held, incoming);
-        fill(&upload, incoming, &mut whole, size, &mut None, &mut Vec::new()).await?;
+        fill(&upload, incoming, &mut whole, size, &mut Pipeline::default()).await?;
         let digested = incoming.finish().await.map_err(Error::Body)?;
         let ready = runtime::time::now();
         self.volumes.writable(ready + PUT_WAIT - COMMIT_RESERVE).await.map_err(Error::Volumes)?;
@@ -263,27 +305,18 @@ impl WritePath {
     }
 
     /// Memory for the next blob, and its size. With a blob on its way memory is only tried for: holders never wait.
-    async fn admit(
-        &self,
-        remaining: u64,
-        memory: Memory,
-        sending: &mut Sending<'_>,
-        blobs: &mut Vec<BlobRef>,
-    ) -> Result<(usize, Admitted), Error> {
+    async fn admit(&self, remaining: u64, memory: Memory, pipeline: &mut Pipeline<'_>) -> Result<(usize, Admitted), Error> {
         let full = self.next_size(remaining);
         let cost = self.blob_memory(full as u64);
         // The second blob of a body leaves room for the first of another.
         if memory == Memory::PerBlob
-            && sending.is_some()
+            && pipeline.is_sending()
             && let Some(admitted) = self.admission.try_write(cost, cost)
         {
             return Ok((full, admitted));
         }
-        let first = sending.is_none() && blobs.is_empty();
-        if let Some(sent) = sending.take() {
-            blobs.push(sent.await?);
-        }
-        let wait = if first { FIRST_ADMISSION_WAIT } else { NEXT_ADMISSION_WAIT };
+        let wait = pipeline.admission_wait();
+        pipeline.drain().await?;
         if memory == Memory::Copy {
             let admitted = self.admission.copy(self.copy_memory(full), runtime::time::now() + wait).await;
             return Ok((full, admitted.map_err(|_| Error::Busy)?));
@@ -343,16 +376,9 @@ fn given_up(error: Error, held: Option<Admitted>) -> Error {
 }
 
 /// Read until `blob` has `size` bytes. If others need its memory before, it ends where it is, or the upload does.
-async fn fill(
-    upload: &Upload,
-    incoming: &mut Incoming,
-    blob: &mut Vec<u8>,
-    size: usize,
-    sending: &mut Sending<'_>,
-    blobs: &mut Vec<BlobRef>,
-) -> Result<(), Error> {
+async fn fill(upload: &Upload, incoming: &mut Incoming, blob: &mut Vec<u8>, size: usize, pipeline: &mut Pipeline<'_>) -> Result<(), Error> {
     let can_stop = |bytes: usize, blobs: usize| bytes >= BEGINNING_BYTES && blobs < SHORT_BLOBS_MAX;
-    upload.set_can_stop(can_stop(blob.len(), blobs.len()));
+    upload.set_can_stop(can_stop(blob.len(), pipeline.safe.len()));
     while blob.len() < size {
         let room = size - blob.len();
         let next = async {
@@ -361,13 +387,13 @@ async fn fill(
                 () = upload.asked() => None,
             }
         };
-        match alongside(sending, blobs, next).await? {
+        match pipeline.alongside(next).await? {
             Some(piece) => {
                 let piece = piece.map_err(Error::Body)?;
                 blob.extend_from_slice(&piece);
-                upload.set_can_stop(can_stop(blob.len(), blobs.len()));
+                upload.set_can_stop(can_stop(blob.len(), pipeline.safe.len()));
             }
-            None if can_stop(blob.len(), blobs.len()) => return Ok(()),
+            None if can_stop(blob.len(), pipeline.safe.len()) => return Ok(()),
             None => {
                 let message = "Others wait for the memory of this upload, which is the slowest. Please try again.";
                 return Err(Error::Body(s3s::S3Error::with_message(s3s::S3ErrorCode::SlowDown, message)));
@@ -375,20 +401,6 @@ async fn fill(
         }
     }
     Ok(())
-}
-
-/// Await `future` while the blob before it is being sent.
-async fn alongside<T>(sending: &mut Sending<'_>, blobs: &mut Vec<BlobRef>, future: impl Future<Output = T>) -> Result<T, Error> {
-    let mut future = pin!(future);
-    loop {
-        let Some(send) = sending.as_mut() else { return Ok(future.await) };
-        let sent = runtime::select! {
-            sent = send => sent,
-            done = &mut future => return Ok(done),
-        };
-        *sending = None;
-        blobs.push(sent?);
-    }
 }
 
 /// A blob, or what became of it: after the first encoding only its shards are kept.
