@@ -8,10 +8,9 @@
 //! Invariant: an operation is called only for a request whose signature s3s verified, and only if s3s found the same
 //! operation as the gate.
 
-use std::future::Future;
-use std::pin::Pin;
 use std::sync::{Arc, Mutex};
 
+use async_trait::async_trait;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use bytes::{Bytes, BytesMut};
@@ -42,8 +41,6 @@ use crate::operations::{Order, interleave};
 use crate::reply::Asked;
 use crate::request::RequestFacts;
 use crate::{digest, document, text};
-
-type Boxed<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
 /// s3s, set up.
 pub struct Dispatch {
@@ -108,24 +105,6 @@ impl Dispatch {
     }
 }
 
-/// Changes to what operations get, as methods of [`S3Access`].
-macro_rules! hooks {
-    ($($name:ident($input:ty) => |$request:ident| $change:expr;)*) => {
-        $(fn $name<'life0, 'life1, 'async_trait>(
-            &'life0 self,
-            $request: &'life1 mut S3Request<$input>,
-        ) -> Boxed<'async_trait, S3Result<()>>
-        where
-            'life0: 'async_trait,
-            'life1: 'async_trait,
-            Self: 'async_trait,
-        {
-            $change;
-            Box::pin(async { Ok(()) })
-        })*
-    };
-}
-
 /// Fill in the texts that are kept with an object and that s3s was not to see.
 macro_rules! texts {
     ($request:ident) => {{
@@ -150,8 +129,9 @@ macro_rules! texts {
 /// The last look at a request before its operation is called.
 struct Fence;
 
-impl Fence {
-    fn check(cx: &mut S3AccessContext<'_>) -> S3Result<()> {
+#[async_trait]
+impl S3Access for Fence {
+    async fn check(&self, cx: &mut S3AccessContext<'_>) -> S3Result<()> {
         let found = cx.s3_op().name().to_owned();
         let is_known = cx.credentials().is_some() || cx.extensions_mut().get::<Verified>().is_some();
         if !is_known {
@@ -169,50 +149,59 @@ impl Fence {
             }
         }
     }
-}
 
-impl S3Access for Fence {
-    fn check<'life0, 'life1, 'life2, 'async_trait>(
-        &'life0 self,
-        cx: &'life1 mut S3AccessContext<'life2>,
-    ) -> Boxed<'async_trait, S3Result<()>>
-    where
-        'life0: 'async_trait,
-        'life1: 'async_trait,
-        'life2: 'async_trait,
-        Self: 'async_trait,
-    {
-        let judged = Fence::check(cx);
-        Box::pin(async move { judged })
+    async fn put_object(&self, request: &mut S3Request<PutObjectInput>) -> S3Result<()> {
+        restore(request);
+        texts!(request);
+        request.trailing_headers = trailers(request);
+        let body = request.input.body.take();
+        (request.input.body, request.input.content_length) = guard_content(&request.extensions, body);
+        Ok(())
     }
 
-    hooks! {
-        put_object(PutObjectInput) => |request| {
-            restore(request);
-            texts!(request);
-            request.trailing_headers = trailers(request);
-            let body = request.input.body.take();
-            (request.input.body, request.input.content_length) = guard_content(&request.extensions, body);
-        };
-        upload_part(UploadPartInput) => |request| {
-            strip_aws_chunked(&mut request.headers, &mut None);
-            request.trailing_headers = trailers(request);
-            let body = request.input.body.take();
-            (request.input.body, request.input.content_length) = guard_content(&request.extensions, body);
-        };
-        create_multipart_upload(CreateMultipartUploadInput) => |request| {
-            restore(request);
-            texts!(request);
-        };
-        copy_object(CopyObjectInput) => |request| {
-            restore(request);
-            texts!(request);
-        };
-        upload_part_copy(UploadPartCopyInput) => |request| restore(request);
-        complete_multipart_upload(CompleteMultipartUploadInput) => |request| restore(request);
-        delete_object(DeleteObjectInput) => |request| restore(request);
-        get_object(GetObjectInput) => |request| restore(request);
-        head_object(HeadObjectInput) => |request| restore(request);
+    async fn upload_part(&self, request: &mut S3Request<UploadPartInput>) -> S3Result<()> {
+        strip_aws_chunked(&mut request.headers, &mut None);
+        request.trailing_headers = trailers(request);
+        let body = request.input.body.take();
+        (request.input.body, request.input.content_length) = guard_content(&request.extensions, body);
+        Ok(())
+    }
+
+    async fn create_multipart_upload(&self, request: &mut S3Request<CreateMultipartUploadInput>) -> S3Result<()> {
+        restore(request);
+        texts!(request);
+        Ok(())
+    }
+
+    async fn copy_object(&self, request: &mut S3Request<CopyObjectInput>) -> S3Result<()> {
+        restore(request);
+        texts!(request);
+        Ok(())
+    }
+
+    async fn upload_part_copy(&self, request: &mut S3Request<UploadPartCopyInput>) -> S3Result<()> {
+        restore(request);
+        Ok(())
+    }
+
+    async fn complete_multipart_upload(&self, request: &mut S3Request<CompleteMultipartUploadInput>) -> S3Result<()> {
+        restore(request);
+        Ok(())
+    }
+
+    async fn delete_object(&self, request: &mut S3Request<DeleteObjectInput>) -> S3Result<()> {
+        restore(request);
+        Ok(())
+    }
+
+    async fn get_object(&self, request: &mut S3Request<GetObjectInput>) -> S3Result<()> {
+        restore(request);
+        Ok(())
+    }
+
+    async fn head_object(&self, request: &mut S3Request<HeadObjectInput>) -> S3Result<()> {
+        restore(request);
+        Ok(())
     }
 }
 
@@ -252,23 +241,18 @@ fn strip_aws_chunked(headers: &mut HeaderMap, field: &mut Option<String>) {
 /// Changes verified requests between their passes.
 struct Changing;
 
+#[async_trait]
 impl S3Route for Changing {
     fn is_match(&self, _method: &Method, _uri: &Uri, _headers: &HeaderMap, extensions: &mut Extensions) -> bool {
         let is_first = extensions.get::<Verified>().is_none();
         is_first && extensions.get::<RequestFacts>().is_some_and(|facts| facts.content == Content::Xml || facts.restated.is_any())
     }
 
-    fn call<'life0, 'async_trait>(&'life0 self, request: S3Request<Body>) -> Boxed<'async_trait, S3Result<S3Response<Body>>>
-    where
-        'life0: 'async_trait,
-        Self: 'async_trait,
-    {
-        Box::pin(async move {
-            let second = change(request).await?;
-            let mut response = S3Response::new(Body::empty());
-            response.extensions.insert(SecondPass(Arc::new(Mutex::new(Some(second)))));
-            Ok(response)
-        })
+    async fn call(&self, request: S3Request<Body>) -> S3Result<S3Response<Body>> {
+        let second = change(request).await?;
+        let mut response = S3Response::new(Body::empty());
+        response.extensions.insert(SecondPass(Arc::new(Mutex::new(Some(second)))));
+        Ok(response)
     }
 }
 

@@ -6,12 +6,11 @@
 //! does not exist.
 
 use crate::secret_keys::SecretKeys;
+use async_trait::async_trait;
 use runtime::time::now;
 use s3s::auth::{S3Auth, SecretKey};
 use s3s::{S3Error, S3ErrorCode, S3Result, s3_error};
 use std::fmt;
-use std::future::Future;
-use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -100,17 +99,10 @@ impl Identities {
     }
 }
 
+#[async_trait]
 impl S3Auth for Identities {
-    fn get_secret_key<'life0, 'life1, 'async_trait>(
-        &'life0 self,
-        access_key: &'life1 str,
-    ) -> Pin<Box<dyn Future<Output = S3Result<SecretKey>> + Send + 'async_trait>>
-    where
-        'life0: 'async_trait,
-        'life1: 'async_trait,
-        Self: 'async_trait,
-    {
-        Box::pin(async move { self.signer(access_key).await.map(|identity| identity.secret_key) })
+    async fn get_secret_key(&self, access_key: &str) -> S3Result<SecretKey> {
+        self.signer(access_key).await.map(|identity| identity.secret_key)
     }
 }
 

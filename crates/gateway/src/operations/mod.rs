@@ -28,6 +28,7 @@ use crate::version::{self, Named};
 use crate::volumes::Volumes;
 use crate::write::WritePath;
 use crate::{Cluster, Settings};
+use async_trait::async_trait;
 use http::{HeaderMap, HeaderValue};
 use metadata::BucketRef;
 use placement::{Bucket, BucketState};
@@ -38,7 +39,6 @@ use runtime::probe::waypoint;
 use runtime::time::Instant;
 use s3s::dto::*;
 use s3s::{S3, S3Error, S3Request, S3Response, S3Result, s3_error};
-use std::pin::Pin;
 use std::sync::Arc;
 
 /// The one owner of all buckets and objects.
@@ -310,19 +310,14 @@ fn parts_of(record: &Record) -> usize {
     }
 }
 
-type Answer<'a, T> = Pin<Box<dyn Future<Output = S3Result<S3Response<T>>> + Send + 'a>>;
-
 /// The trait's methods, each to the method of the same name in its family's file.
 macro_rules! operations {
     ($($name:ident($input:ty) -> $output:ty;)*) => {
+        #[async_trait]
         impl S3 for Operations {
             $(
-                fn $name<'life0, 'async_trait>(&'life0 self, req: S3Request<$input>) -> Answer<'async_trait, $output>
-                where
-                    'life0: 'async_trait,
-                    Self: 'async_trait,
-                {
-                    Box::pin(Operations::$name(self, req))
+                async fn $name(&self, req: S3Request<$input>) -> S3Result<S3Response<$output>> {
+                    Operations::$name(self, req).await
                 }
             )*
         }
