@@ -1,13 +1,9 @@
 //! Edge, s3s, operations and a whole cluster together: what only their seams can get wrong.
-#![cfg(not(madsim))]
-#![allow(clippy::unwrap_used, reason = "tests")]
-
-mod cluster;
 
 use std::sync::Arc;
 
+use crate::cluster::{Cluster, noise, secret_keys};
 use bytes::Bytes;
-use cluster::{Cluster, noise, secret_keys};
 use gateway::gate::Gate;
 use gateway::gate::target::Hosts;
 use gateway::http::{Edge, Limits};

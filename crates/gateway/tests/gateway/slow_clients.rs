@@ -1,11 +1,7 @@
 //! Slow clients beside a normal one, through the edge and a whole cluster.
-#![cfg(not(madsim))]
-#![allow(clippy::unwrap_used, reason = "tests")]
 
-mod cluster;
-
+use crate::cluster::{noise, served};
 use bytes::Bytes;
-use cluster::{noise, served};
 use futures::future::join_all;
 use jepsen_like::s3::{Payload, Request, Tamper};
 use runtime::process::block_on;

@@ -1,10 +1,6 @@
 //! What clients take for granted because S3 does it, against a whole cluster in this process.
-#![cfg(not(madsim))]
-#![allow(clippy::unwrap_used, reason = "tests")]
 
-mod cluster;
-
-use cluster::{BLOB_BYTES, Cluster, noise, request, sent, served, with_headers};
+use crate::cluster::{BLOB_BYTES, Cluster, noise, request, sent, served, with_headers};
 use jepsen_like::s3::{Auth, Client, Element, Payload, Request, Step, raw_exchange};
 use runtime::process::block_on;
 use runtime::time::{now, sleep};

@@ -1,5 +1,4 @@
 //! A whole cluster in this process: one node with six folders, every service, and the operations of S3 on top.
-#![allow(dead_code, reason = "not every test needs all of it")]
 
 use bytes::Bytes;
 use futures::{Stream, StreamExt};

@@ -1,10 +1,6 @@
 //! Clients that hang up in the midst of what is done to a bucket in several steps.
-#![cfg(not(madsim))]
-#![allow(clippy::unwrap_used, reason = "tests")]
 
-mod cluster;
-
-use cluster::{Cluster, request};
+use crate::cluster::{Cluster, request};
 use runtime::process::block_on;
 use runtime::time::{self, sleep, timeout};
 use s3s::S3;

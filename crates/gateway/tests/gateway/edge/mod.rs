@@ -1,6 +1,4 @@
 //! The edge over real sockets, before a tiny set of operations that writes down what reaches it.
-#![cfg(not(madsim))]
-#![allow(clippy::unwrap_used, reason = "tests")]
 
 mod literal;
 

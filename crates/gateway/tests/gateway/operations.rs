@@ -1,10 +1,6 @@
 //! The operations of S3 against a whole cluster in this process, on real folders.
-#![cfg(not(madsim))]
-#![allow(clippy::unwrap_used, reason = "tests")]
 
-mod cluster;
-
-use cluster::{BLOB_BYTES, Cluster, INLINE_BYTES, broken, noise, received, request, sent, with_headers};
+use crate::cluster::{BLOB_BYTES, Cluster, INLINE_BYTES, broken, noise, received, request, sent, with_headers};
 use runtime::process::block_on;
 use s3s::dto::*;
 use s3s::{S3, S3ErrorCode, S3Result};

@@ -1,0 +1,11 @@
+//! The integration tests of the gateway. They are one binary, so that they are linked once.
+#![cfg(not(madsim))]
+#![allow(clippy::unwrap_used, reason = "tests")]
+
+mod abandoned;
+mod cluster;
+mod edge;
+mod fidelity;
+mod operations;
+mod slow_clients;
+mod stack;
