@@ -337,7 +337,7 @@ mod real {
         let drawn = Cell::new(options.keys);
         let next = || Some(drawn.replace(drawn.get() + 1));
         let put = |number| async move {
-            client.put(bucket, &key(number), record(number), Preconditions::default(), late()).await.unwrap();
+            client.put(bucket, &key(number), record(number), Preconditions::default(), late()).await.result.unwrap();
         };
         if options.first_nodes() < options.replicas {
             let over = Cell::new(false);
@@ -366,7 +366,7 @@ mod real {
                 (number < below).then_some(number)
             };
             let times = measure(options.clients, next, |number| async move {
-                client.put(bucket, &key(number), record(number), Preconditions::default(), late()).await.unwrap();
+                client.put(bucket, &key(number), record(number), Preconditions::default(), late()).await.result.unwrap();
             })
             .await;
             let took = time::now() - begun;

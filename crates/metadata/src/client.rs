@@ -143,12 +143,12 @@ impl Client {
 
     /// Commit a record (what its revision and null version say is set by the partition) and queue what it replaces as
     /// garbage. Every blob of the record must be new: written for this commit, named by no other one.
-    pub async fn put_seen(
+    pub async fn put(
         &self,
         bucket: &BucketRef,
         key: &str,
         record: Record,
-        conditions: Preconditions,
+        mut conditions: Preconditions,
         wait: impl Into<Wait>,
     ) -> Seen<Applied> {
         let wait = wait.into();
@@ -156,33 +156,17 @@ impl Client {
             Ok(group) => group,
             Err(error) => return Seen::without_answer(error),
         };
-        let conditions = if planted("precondition-outside-state-machine") {
-            let judged = self.get(bucket, key, wait.deadline).await.and_then(|current| object::judge(&conditions, current.as_ref()));
-            if let Err(error) = judged {
-                return Seen::without_answer(error);
-            }
-            Preconditions::default()
-        } else {
-            conditions
-        };
+        if planted("precondition-outside-state-machine")
+            && let Err(error) = self.judge_early(bucket, key, &mut conditions, wait).await
+        {
+            return Seen::without_answer(error);
+        }
         self.command_seen(group, &Command::Put { bucket: bucket.id, key: key.to_string(), record, conditions }, wait).await
-    }
-
-    /// [`Client::put_seen`] for those who need no witness.
-    pub async fn put(
-        &self,
-        bucket: &BucketRef,
-        key: &str,
-        record: Record,
-        conditions: Preconditions,
-        deadline: Instant,
-    ) -> Result<Applied, Error> {
-        self.put_seen(bucket, key, record, conditions, deadline).await.result
     }
 
     /// Delete the key, or one version of it. Deleting what is not there succeeds with `replaced: false`, as in S3, unless
     /// `If-Match` asks for a version: then it is [`Error::NoSuchKey`].
-    pub async fn delete_seen(&self, bucket: &BucketRef, key: &str, deletion: Deletion, wait: impl Into<Wait>) -> Seen<Applied> {
+    pub async fn delete(&self, bucket: &BucketRef, key: &str, deletion: Deletion, wait: impl Into<Wait>) -> Seen<Applied> {
         let group = match partition_of(bucket, key) {
             Ok(group) => group,
             Err(error) => return Seen::without_answer(error),
@@ -192,14 +176,9 @@ impl Client {
         self.command_seen(group, &command, wait.into()).await
     }
 
-    /// [`Client::delete_seen`] for those who need no witness.
-    pub async fn delete(&self, bucket: &BucketRef, key: &str, deletion: Deletion, deadline: Instant) -> Result<Applied, Error> {
-        self.delete_seen(bucket, key, deletion, deadline).await.result
-    }
-
     /// Set the tags of the current version, or of the one that is named, and nothing else of it. [`Error::NoSuchKey`],
     /// [`Error::NoSuchVersion`] or [`Error::Marked`] if it is no object.
-    pub async fn set_tags_seen(
+    pub async fn set_tags(
         &self,
         bucket: &BucketRef,
         key: &str,
@@ -328,6 +307,11 @@ impl Client {
     /// State and counts of a bucket in one partition. `None`: it was never opened or closed there.
     pub async fn usage(&self, partition: GroupId, bucket: BucketId, deadline: Instant) -> Result<Option<BucketUsage>, Error> {
         self.ask(partition, &Query::Usage { bucket }, deadline).await
+    }
+
+    /// Only for a planted bug: take the conditions out of the command and check them with a read.
+    async fn judge_early(&self, bucket: &BucketRef, key: &str, conditions: &mut Preconditions, wait: Wait) -> Result<(), Error> {
+        object::judge(&std::mem::take(conditions), self.get(bucket, key, wait.deadline).await?.as_ref())
     }
 
     /// One command to each partition at once. Waits for all of them, also when one fails: none is abandoned.

@@ -241,6 +241,15 @@ pub struct Found {
     pub versioned: bool,
 }
 
+/// What Complete brings besides the upload's name.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Completion {
+    pub parts: Vec<NamedPart>,
+    pub conditions: Preconditions,
+    pub checksum: Option<Checksum>,
+    pub modified_ms: u64,
+}
+
 /// What Complete made.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Completed {

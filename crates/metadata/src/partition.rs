@@ -12,8 +12,7 @@ use crate::commands::{Command, Query, Reply, SECOND};
 use crate::error::malformed;
 use crate::listing::WORK_BYTES;
 use crate::rows::{Read, skip_revisions};
-use crate::upload::Completion;
-use crate::{Deletion, Error, Upload, ages, blob, bucket, garbage, lifecycle, listing, object, stored, tags, upload, versions};
+use crate::{Completion, Deletion, Error, Upload, ages, blob, bucket, garbage, lifecycle, listing, object, stored, tags, upload, versions};
 
 /// One partition. Its whole state is in its rows.
 #[derive(Default)]

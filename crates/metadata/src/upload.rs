@@ -17,7 +17,7 @@ use crate::listing::REPLY_BYTES;
 use crate::rows::{
     BucketRow, CompletedRow, Condemned, PartHead, PartRow, Read, UploadRow, decode, decode_head, next_revision, unreadable, write,
 };
-use crate::{Completed, Error, NamedPart, Part, Preconditions, Upload, blob, blobs_of, bucket, garbage, keys, object, tags, versions};
+use crate::{Completed, Completion, Error, NamedPart, Part, Upload, blob, blobs_of, bucket, garbage, keys, object, tags, versions};
 
 /// Results of completed uploads that a partition keeps; the oldest, by revision, goes first.
 pub(crate) const RESULTS_KEPT: u32 = 1000;
@@ -71,14 +71,6 @@ pub(crate) fn put_part(rows: &mut RowsMut<'_>, bucket: BucketId, key: &str, uplo
     blob::name(rows, home, blobs_of(&part.body));
     write(rows, &part_key, &PartRow { revision, part });
     Ok(())
-}
-
-/// What Complete brings besides the upload's name.
-pub(crate) struct Completion {
-    pub parts: Vec<NamedPart>,
-    pub conditions: Preconditions,
-    pub checksum: Option<Checksum>,
-    pub modified_ms: u64,
 }
 
 /// Make the parts that are named the key's version.

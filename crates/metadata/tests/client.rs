@@ -6,7 +6,7 @@ use consensus::{Bootstrap, GroupSpec, Host, HostDrive, ReplicaPlace, Settings};
 use futures::FutureExt;
 use futures::future::join_all;
 use metadata::{
-    BucketRef, Client, Deletion, Error, Etags, ListQuery, Listed, NamedPart, Part, Partition, Preconditions, UploadQuery, Wait,
+    BucketRef, Client, Completion, Deletion, Error, Etags, ListQuery, Listed, NamedPart, Part, Partition, Preconditions, UploadQuery, Wait,
 };
 use protocol::record::{Headers, run};
 use protocol::{
@@ -84,12 +84,12 @@ fn a_bucket_lives_and_dies_over_three_partitions() {
         let node = start().await;
         let (bucket, client) = (&node.bucket, Client::new(node.host.client(), WriterId(1)));
         let none = Preconditions::default;
-        assert_eq!(client.put(bucket, "k", record("e", inline()), none(), soon()).await, Err(Error::NotOpen));
+        assert_eq!(client.put(bucket, "k", record("e", inline()), none(), soon()).await.result, Err(Error::NotOpen));
         client.open_bucket(bucket, 1, soon()).await.unwrap();
 
         // Many at once, through one session per partition.
         let keys: Vec<String> = (0..120).map(|number| format!("{}/{number:03}", number % 4)).collect();
-        let puts = keys.iter().map(|key| client.put(bucket, key, record("e", inline()), none(), soon()));
+        let puts = keys.iter().map(|key| client.put(bucket, key, record("e", inline()), none(), soon()).map(|outcome| outcome.result));
         assert!(join_all(puts).await.into_iter().all(|put| put.is_ok_and(|applied| !applied.replaced)));
         let (found, seen) = client.get_seen(bucket, &keys[0], None, soon()).await.unwrap();
         assert!(found.version.is_some_and(|version| version.is_null() && version.revision() <= seen) && !found.versioned);
@@ -113,14 +113,15 @@ fn a_bucket_lives_and_dies_over_three_partitions() {
         // Two writers, one of them wins.
         let other = Client::new(node.host.client(), WriterId(2));
         let absent = || Preconditions { if_none_match: Some(Etags::Any), ..none() };
-        let races = [&client, &other].map(|client| client.put(bucket, "race", record("r", inline()), absent(), soon()));
+        let races = [&client, &other]
+            .map(|client| client.put(bucket, "race", record("r", inline()), absent(), soon()).map(|outcome| outcome.result));
         let won = join_all(races).await.into_iter().filter(|put| put.is_ok()).count();
         assert_eq!(won, 1);
 
         // Refusals too are witnesses of the order.
-        let made = client.put_seen(bucket, "race", record("s", inline()), none(), soon()).await;
+        let made = client.put(bucket, "race", record("s", inline()), none(), soon()).await;
         assert_eq!(made.revision, Some(made.result.unwrap().revision));
-        let refused = other.put_seen(bucket, "race", record("t", inline()), absent(), soon()).await;
+        let refused = other.put(bucket, "race", record("t", inline()), absent(), soon()).await;
         assert_eq!(refused.result, Err(Error::Precondition));
         assert!(refused.revision >= made.revision);
 
@@ -128,15 +129,18 @@ fn a_bucket_lives_and_dies_over_three_partitions() {
         for _ in 0..20 {
             let _ = client.put(bucket, "abandoned", record("a", inline()), none(), soon()).now_or_never();
         }
-        client.put(bucket, "abandoned", record("last", inline()), none(), soon()).await.unwrap();
+        client.put(bucket, "abandoned", record("last", inline()), none(), soon()).await.result.unwrap();
         time::sleep(Duration::from_millis(200)).await;
         assert_eq!(client.get(bucket, "abandoned", soon()).await.unwrap().unwrap().etag, "last", "a late one is never applied after it");
 
         assert!(!client.close_bucket(bucket, 2, soon()).await.unwrap());
-        assert_eq!(client.delete(bucket, "race", Deletion::default(), soon()).await, Err(Error::Closed));
+        assert_eq!(client.delete(bucket, "race", Deletion::default(), soon()).await.result, Err(Error::Closed));
         client.open_bucket(bucket, 2, soon()).await.unwrap();
-        let deletes =
-            keys.iter().map(String::as_str).chain(["race", "abandoned"]).map(|key| client.delete(bucket, key, Deletion::default(), soon()));
+        let deletes = keys
+            .iter()
+            .map(String::as_str)
+            .chain(["race", "abandoned"])
+            .map(|key| client.delete(bucket, key, Deletion::default(), soon()).map(|outcome| outcome.result));
         assert!(join_all(deletes).await.into_iter().all(|delete| delete.is_ok_and(|applied| applied.replaced)));
         assert!(client.close_bucket(bucket, 3, soon()).await.unwrap());
         client.remove_bucket(bucket, 3, soon()).await.unwrap();
@@ -156,7 +160,7 @@ fn who_waits_for_the_outcome_of_a_write_learns_it() {
             let key = format!("lock {round}");
             // So little that the answer to many comes too late.
             let wait = Wait { deadline: time::now() + Duration::from_micros(60 * round), settled: soon() };
-            let outcome = client.put_seen(bucket, &key, record("e", inline()), absent(), wait).await.result;
+            let outcome = client.put(bucket, &key, record("e", inline()), absent(), wait).await.result;
             assert!(!matches!(outcome, Err(Error::Unknown(_))), "{outcome:?}");
             let found = client.get(bucket, &key, soon()).await.unwrap();
             assert_eq!(found.map(|found| found.revision), outcome.ok().map(|applied| applied.revision));
@@ -191,7 +195,8 @@ fn an_upload_is_completed_settled_deleted_and_collected() {
         assert_eq!(page.uploads.iter().map(|upload| upload.key.as_str()).collect::<Vec<_>>(), ["k", "other"]);
 
         let named = || vec![NamedPart { number: 5, etag: etag.into(), checksum: None }];
-        let complete = || client.complete_upload(bucket, "k", upload, named(), Preconditions::default(), None, 3, soon());
+        let completion = || Completion { parts: named(), modified_ms: 3, ..Completion::default() };
+        let complete = || client.complete_upload(bucket, "k", upload, completion(), soon()).map(|outcome| outcome.result);
         let record = complete().await.unwrap();
         assert_eq!(complete().await.unwrap(), record);
         assert_eq!(client.get(bucket, "k", soon()).await.unwrap(), Some(record.record));
@@ -203,10 +208,10 @@ fn an_upload_is_completed_settled_deleted_and_collected() {
         let asked = vec![(home, blob(1, 5).blob), (home, blob(1, 6).blob)];
         assert_eq!(client.settle(wrong, WriterId(1), 6, asked.clone(), soon()).await, Err(Error::NotOpen));
         assert_eq!(client.settle(group, WriterId(1), 6, asked, soon()).await, Ok(vec![blob(1, 5).blob]));
-        let late = client.put(bucket, "k", record_of(6), Preconditions::default(), soon()).await;
+        let late = client.put(bucket, "k", record_of(6), Preconditions::default(), soon()).await.result;
         assert_eq!(late, Err(Error::Settled));
 
-        client.delete(bucket, "k", Deletion::default(), soon()).await.unwrap();
+        client.delete(bucket, "k", Deletion::default(), soon()).await.result.unwrap();
         let mut collected = Vec::new();
         for step in client.garbage(group, None, 10, soon()).await.unwrap() {
             collected.extend(step.blobs.iter().map(|blob| blob.blob.counter));

@@ -86,7 +86,7 @@ impl Sent {
                 };
                 // Its list of partitions is not the bucket's: all keys go to the one.
                 let bucket = BucketRef { id: bucket, partitions: vec![to] };
-                client.put(&bucket, &key, record, Preconditions::default(), deadline).await.is_ok()
+                client.put(&bucket, &key, record, Preconditions::default(), deadline).await.result.is_ok()
             }
             Sent::Settle { to, writer, asked } => {
                 let up_to = asked.iter().map(|(_, blob)| blob.counter).max().unwrap_or(0);

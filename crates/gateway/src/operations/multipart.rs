@@ -12,7 +12,7 @@ use crate::request::RequestFacts;
 use crate::revision::{self, Witness};
 use crate::write::Memory;
 use crate::{conditions, error, tags, version};
-use metadata::{BucketRef, NamedPart, Preconditions, Upload, UploadQuery, Wait};
+use metadata::{BucketRef, Completion, NamedPart, Preconditions, Upload, UploadQuery, Wait};
 use protocol::limits::PART_NUMBER_MAX;
 use protocol::{ChecksumKind, Home, UploadId, VersionId};
 use runtime::probe::waypoint;
@@ -170,9 +170,10 @@ impl Operations {
         waypoint("upload-before-complete").await;
         let settled = if *conditions == Preconditions::default() { deadline } else { deadline + SETTLE_WAIT };
         let complete = |bucket: BucketRef| async move {
-            let (parts, conditions, now) = (parts.clone(), conditions.clone(), runtime::time::wall_ms());
+            let modified_ms = runtime::time::wall_ms();
+            let completion = Completion { parts: parts.clone(), conditions: conditions.clone(), checksum: checksum.clone(), modified_ms };
             let wait = Wait { deadline, settled };
-            let seen = metadata.complete_upload_seen(&bucket, key, id, parts, conditions, checksum.clone(), now, wait).await;
+            let seen = metadata.complete_upload(&bucket, key, id, completion, wait).await;
             witness.of(seen)
         };
         let completed = self.in_bucket(&input.bucket, deadline, complete).await;

@@ -102,13 +102,13 @@ impl Operations {
         let put = |bucket: BucketRef| async move {
             let (record, conditions) = (record.clone(), guard.conditions.clone());
             if conditions == Preconditions::default() {
-                let put = metadata.put_seen(&bucket, key, record, conditions, commit.deadline);
+                let put = metadata.put(&bucket, key, record, conditions, commit.deadline);
                 return witness.of(commit.written.send(put, |seen| seen.result.as_ref().err()).await);
             }
             let call = Call::of_request(guard.headers, bucket.id, key, &record.etag);
             let (metadata, key, commit) = (metadata.clone(), key.to_string(), commit.clone());
             let write = async move {
-                let put = metadata.put_seen(&bucket, &key, record, conditions, repeats::wait(commit.deadline));
+                let put = metadata.put(&bucket, &key, record, conditions, repeats::wait(commit.deadline));
                 commit.written.send(put, |seen| seen.result.as_ref().err()).await
             };
             witness.of(self.repeats.once(call, write).await)
@@ -195,12 +195,12 @@ impl Operations {
             let version = named.map(|named| named.within(bucket.id));
             let deletion = Deletion { version, conditions: guard.conditions.clone(), modified_ms: runtime::time::wall_ms() };
             if deletion.conditions == Preconditions::default() {
-                return seen.of(metadata.delete_seen(&bucket, key, deletion, deadline).await);
+                return seen.of(metadata.delete(&bucket, key, deletion, deadline).await);
             }
             let which = version.filter(|_| !runtime::planted("versions-deleted-by-one-call-taken-for-one"));
             let call = Call::of_request(guard.headers, bucket.id, key, &format!("delete {which:?}"));
             let (metadata, key) = (metadata.clone(), key.to_string());
-            let write = async move { metadata.delete_seen(&bucket, &key, deletion, repeats::wait(deadline)).await };
+            let write = async move { metadata.delete(&bucket, &key, deletion, repeats::wait(deadline)).await };
             seen.of(self.repeats.once(call, write).await)
         };
         let (bucket, applied) = self.in_bucket(bucket, deadline, delete).await.map_err(|error| seen.tell(error))?;

@@ -55,7 +55,7 @@ impl Operations {
         let (metadata, witness, tags) = (&self.cluster.metadata, &Witness::default(), &tags);
         let set = |bucket: BucketRef| async move {
             let version = named.map(|named| named.within(bucket.id));
-            match witness.of(metadata.set_tags_seen(&bucket, key, version, tags.clone(), deadline).await) {
+            match witness.of(metadata.set_tags(&bucket, key, version, tags.clone(), deadline).await) {
                 Err(metadata::Error::Marked(marker)) => Ok(Err(marker)),
                 other => other.map(Ok),
             }

@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 
 use super::{ASK_WAIT, Client, Seen, Wait, capped, check_partitions, enough, partition_of};
 use crate::commands::{Command, Page, Query, UploadLine};
-use crate::{BucketRef, Completed, Error, NamedPart, Part, Preconditions, Upload, UploadPage, UploadQuery, merge};
+use crate::{BucketRef, Completed, Completion, Error, Part, Upload, UploadPage, UploadQuery, merge};
 
 impl Client {
     /// Begin a multipart upload.
@@ -74,16 +74,12 @@ impl Client {
     ///
     /// `checksum` is the object's, as the gateway computed it: recorded, and checked for kind and length. A gateway
     /// that computes it from the parts' checksums names those in `parts`; the command compares them.
-    #[allow(clippy::too_many_arguments)]
-    pub async fn complete_upload_seen(
+    pub async fn complete_upload(
         &self,
         bucket: &BucketRef,
         key: &str,
         upload: UploadId,
-        parts: Vec<NamedPart>,
-        conditions: Preconditions,
-        checksum: Option<protocol::Checksum>,
-        modified_ms: u64,
+        completion: Completion,
         wait: impl Into<Wait>,
     ) -> Seen<Completed> {
         let wait = wait.into();
@@ -91,6 +87,7 @@ impl Client {
             Ok(group) => group,
             Err(error) => return Seen::without_answer(error),
         };
+        let Completion { parts, conditions, checksum, modified_ms } = completion;
         let name = key.to_string();
         let command = Command::CompleteUpload { bucket: bucket.id, key: name, upload, parts, conditions, checksum, modified_ms };
         let seen = self.command_seen(group, &command, wait).await;
@@ -102,22 +99,6 @@ impl Client {
             return self.command_seen(group, &command, (runtime::time::now() + ASK_WAIT).into()).await;
         }
         seen
-    }
-
-    /// [`Client::complete_upload_seen`] for those who need no witness.
-    #[allow(clippy::too_many_arguments)]
-    pub async fn complete_upload(
-        &self,
-        bucket: &BucketRef,
-        key: &str,
-        upload: UploadId,
-        parts: Vec<NamedPart>,
-        conditions: Preconditions,
-        checksum: Option<protocol::Checksum>,
-        modified_ms: u64,
-        deadline: Instant,
-    ) -> Result<Completed, Error> {
-        self.complete_upload_seen(bucket, key, upload, parts, conditions, checksum, modified_ms, deadline).await.result
     }
 
     /// Abort: the parts are queued as garbage. [`Error::NoSuchUpload`] if there is none.
