@@ -39,6 +39,7 @@ mod transfers;
 mod unnamed;
 mod version;
 mod volumes;
+mod window;
 mod write;
 
 pub use figures::Figures;

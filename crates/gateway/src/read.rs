@@ -7,12 +7,12 @@
 use crate::Cluster;
 use crate::admission::Admission;
 use crate::latency::{Budget, Latency};
-use crate::pieces::{CHUNK_BYTES, Pieces, Window};
 use crate::reads::{Reading, Reads};
-use crate::seats::Seat;
+use crate::share::Share;
 use crate::suspects::{SUSPICION, Suspects};
 use crate::transfers::Transfer;
 use crate::volumes::{code_of, drive_names, slot_index};
+use crate::window::{CHUNK_BYTES, Window};
 use bytes::{Bytes, BytesMut};
 use erasure::Stripes;
 use futures::StreamExt;
@@ -104,13 +104,9 @@ impl ReadPath {
         Cursor::new(self.clone(), source, range)
     }
 
-    /// A stream of `range` of the source whose first piece is at hand. `seat` is the place of the client who gets it.
-    pub async fn open(self: &Arc<Self>, source: Source, range: Range<u64>, seat: Option<Arc<Seat>>) -> Result<Pieces, Error> {
-        let share = self.admission.share_of_read(range.end - range.start);
-        let window = Window::open(range.clone(), share, seat);
-        let mut cursor = self.cursor(source, range);
-        cursor.fill(&window).await?;
-        Ok(Pieces::new(window, cursor))
+    /// The share of memory that a read of `bytes` draws on.
+    pub fn share(&self, bytes: u64) -> Share {
+        self.admission.share_of_read(bytes)
     }
 
     /// `range` of one blob, as pieces that follow one another.

@@ -8,6 +8,7 @@ use super::{
 use crate::conditions::{self, Conditions, Verdict};
 use crate::digest::{self, Expected};
 use crate::incoming::Incoming;
+use crate::pieces::Pieces;
 use crate::range;
 use crate::read::{self, Source};
 use crate::repeats::{self, Call};
@@ -132,7 +133,7 @@ impl Operations {
                 _ => {}
             }
             let source = Source { bucket, key: input.key.clone(), body: record.body.clone() };
-            let pieces = match self.read.open(source, asked.range.clone(), seat.clone()).await {
+            let pieces = match Pieces::open(&self.read, source, asked.range.clone(), seat.clone()).await {
                 Ok(pieces) => pieces,
                 Err(error @ (read::Error::Busy | read::Error::Metadata(_))) => return Err(error::of_read(error)),
                 Err(error) => {

@@ -3,13 +3,12 @@
 mod literal;
 
 use std::collections::BTreeMap;
-use std::future::Future;
 use std::net::SocketAddr;
-use std::pin::Pin;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use async_trait::async_trait;
 use bytes::Bytes;
 use futures::StreamExt;
 use gateway::RequestFacts;
@@ -54,17 +53,12 @@ impl Seen {
 
 struct Stub(Arc<Seen>);
 
-type Answer<'a, T> = Pin<Box<dyn Future<Output = S3Result<S3Response<T>>> + Send + 'a>>;
-
 macro_rules! stub {
     ($($name:ident($input:ty) -> $output:ty;)*) => {
+        #[async_trait]
         impl S3 for Stub {
-            $(fn $name<'life0, 'async_trait>(&'life0 self, request: S3Request<$input>) -> Answer<'async_trait, $output>
-            where
-                'life0: 'async_trait,
-                Self: 'async_trait,
-            {
-                Box::pin(Stub::$name(self, request))
+            $(async fn $name(&self, request: S3Request<$input>) -> S3Result<S3Response<$output>> {
+                Stub::$name(self, request).await
             })*
         }
     };
