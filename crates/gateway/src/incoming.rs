@@ -74,7 +74,7 @@ impl Incoming {
 
     /// All bytes were taken: the body must end here, with the digests and trailers that it promised.
     pub async fn finish(&mut self) -> S3Result<Digested> {
-        assert_eq!(self.remaining(), 0);
+        assert_eq!(self.remaining(), 0, "a body is finished only after all its bytes were taken");
         // Signatures of the last chunk and of the whole body are verified where the stream ends.
         while let Some(bytes) = self.stream.next().await.transpose()? {
             self.accept(bytes)?;
@@ -99,6 +99,7 @@ impl Incoming {
         if let Some(digests) = &mut self.digests {
             digests.update(&bytes);
         }
+        assert!(self.pending.is_empty(), "more is read only after all pending bytes were taken: they would be lost");
         self.pending = bytes;
         Ok(())
     }

@@ -265,6 +265,8 @@ impl WritePath {
             }));
             if let Some(digested) = digested {
                 pipeline.drain().await?;
+                let safe_bytes: u64 = pipeline.safe.iter().map(|blob| u64::from(blob.bytes)).sum();
+                assert_eq!(safe_bytes, bytes, "every byte taken from the body went into exactly one durable blob");
                 let commit = Commit { deadline: ready + PUT_WAIT - ANSWER_RESERVE, written };
                 return Ok(Stored { body: Body::Blobs(pipeline.safe), bytes, digested, commit });
             }
@@ -390,6 +392,7 @@ async fn fill(upload: &Upload, incoming: &mut Incoming, blob: &mut Vec<u8>, size
         match pipeline.alongside(next).await? {
             Some(piece) => {
                 let piece = piece.map_err(Error::Body)?;
+                assert!(piece.len() <= room, "a blob stays within the memory that was admitted for it");
                 blob.extend_from_slice(&piece);
                 upload.set_can_stop(can_stop(blob.len(), pipeline.safe.len()));
             }

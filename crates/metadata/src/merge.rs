@@ -70,6 +70,7 @@ where
         if !entries.is_empty() {
             probe!("list-asked-a-partition-twice-for-one-page");
         }
+        assert!(entries.len() < max, "a full page was returned above: asking for no lines would make no progress");
         let count = share(max - entries.len(), partitions);
         // Behind what was emitted, whoever gave it: also past a common prefix that this partition would give once more.
         let after = entries.last().map(Line::place).map(|(name, place)| (name.to_string(), place));

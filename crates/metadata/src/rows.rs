@@ -251,7 +251,7 @@ pub(crate) fn skip_revisions(rows: &mut RowsMut<'_>) -> Result<(), Error> {
 /// Give the next revision.
 pub(crate) fn next_revision(rows: &mut RowsMut<'_>) -> Result<Revision, Error> {
     let mut counters = rows.counters()?;
-    counters.revision.0 += 1;
+    counters.revision.0 = counters.revision.0.checked_add(1).expect("revisions never wrap: they order all writes");
     write(rows, &keys::counters(), &counters);
     Ok(counters.revision)
 }

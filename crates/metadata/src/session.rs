@@ -55,6 +55,7 @@ impl Sessions {
         runtime::probe::never_twice("command", &[group.0, id.writer.0, id.counter]);
         let session = consensus::client::Session { id, lowest_unfinished: lowest.unwrap_or(counter) };
         drop(state);
+        assert!(session.lowest_unfinished <= counter, "numbers only rise, so a command never declares itself finished");
         Ok(UnderWay { numbers, session })
     }
 }
