@@ -53,16 +53,16 @@ struct Pool {
 }
 
 /// Somebody waits for units of a pool.
-struct Waiting<'a>(&'a Pool, usize);
+struct PoolWaiter<'a>(&'a Pool, usize);
 
-impl<'a> Waiting<'a> {
-    fn enter(pool: &'a Pool, units: u32) -> Waiting<'a> {
+impl<'a> PoolWaiter<'a> {
+    fn enter(pool: &'a Pool, units: u32) -> PoolWaiter<'a> {
         pool.wanted.fetch_add(units as usize, Ordering::Relaxed);
-        Waiting(pool, units as usize)
+        PoolWaiter(pool, units as usize)
     }
 }
 
-impl Drop for Waiting<'_> {
+impl Drop for PoolWaiter<'_> {
     fn drop(&mut self) {
         self.0.wanted.fetch_sub(self.1, Ordering::Relaxed);
     }
@@ -70,7 +70,7 @@ impl Drop for Waiting<'_> {
 
 /// Admitted bytes; given back when dropped.
 #[derive(Debug)]
-pub struct Admitted {
+pub struct AdmittedMemory {
     permits: Vec<OwnedSemaphorePermit>,
     units: u32,
 }
@@ -78,7 +78,7 @@ pub struct Admitted {
 /// The bound was reached for as long as the caller would wait: 503 SlowDown.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("this gateway holds as many bytes as it may: slow down and try again")]
-pub struct Busy;
+pub struct MemoryExhaustion;
 
 impl Pool {
     fn of(share: Share, bytes: usize) -> Pool {
@@ -97,13 +97,13 @@ impl Pool {
         Some((permit, units))
     }
 
-    async fn take(&self, bytes: usize, deadline: Instant, transfers: &Transfers) -> Result<(OwnedSemaphorePermit, u32), Busy> {
+    async fn take(&self, bytes: usize, deadline: Instant, transfers: &Transfers) -> Result<(OwnedSemaphorePermit, u32), MemoryExhaustion> {
         // Nobody is overtaken: what is given back goes to who waits first.
         if let Some(taken) = self.try_take(bytes) {
             return Ok(taken);
         }
         let units = self.units_of(bytes);
-        let _waiting = Waiting::enter(self, units);
+        let _waiting = PoolWaiter::enter(self, units);
         let mut permit = pin!(self.semaphore.clone().acquire_many_owned(units));
         loop {
             transfers.relieve(self.share, self.wanted.load(Ordering::Relaxed).saturating_mul(UNIT));
@@ -114,7 +114,7 @@ impl Pool {
             }
             if left.is_zero() {
                 runtime::probe!("admission-timed-out");
-                return Err(Busy);
+                return Err(MemoryExhaustion);
             }
         }
     }
@@ -162,30 +162,30 @@ impl Admission {
     }
 
     /// Take `bytes` for the beginning of an upload; waits in line. Who holds some may wait for the rest of a blob.
-    pub async fn begin(&self, bytes: usize, deadline: Instant) -> Result<Admitted, Busy> {
+    pub async fn begin(&self, bytes: usize, deadline: Instant) -> Result<AdmittedMemory, MemoryExhaustion> {
         let Some(pool) = &self.beginnings else { return self.write(bytes, deadline).await };
         let (permit, units) = pool.take(bytes, deadline, &self.transfers).await?;
-        Ok(Admitted { permits: vec![permit], units })
+        Ok(AdmittedMemory { permits: vec![permit], units })
     }
 
     /// Take `bytes` for a write if they are free now. `spare` bytes must remain free besides.
-    pub fn try_write(&self, bytes: usize, spare: usize) -> Option<Admitted> {
+    pub fn try_write(&self, bytes: usize, spare: usize) -> Option<AdmittedMemory> {
         let pool = self.pool(bytes);
         if pool.semaphore.available_permits().saturating_mul(UNIT) < bytes.saturating_add(spare) {
             return None;
         }
         let (permit, units) = pool.try_take(bytes)?;
-        Some(Admitted { permits: vec![permit], units })
+        Some(AdmittedMemory { permits: vec![permit], units })
     }
 
     /// Take `bytes` for a write; waits in line. The caller holds nothing admitted but a beginning.
-    pub async fn write(&self, bytes: usize, deadline: Instant) -> Result<Admitted, Busy> {
+    pub async fn write(&self, bytes: usize, deadline: Instant) -> Result<AdmittedMemory, MemoryExhaustion> {
         let (permit, units) = self.pool(bytes).take(bytes, deadline, &self.transfers).await?;
-        Ok(Admitted { permits: vec![permit], units })
+        Ok(AdmittedMemory { permits: vec![permit], units })
     }
 
     /// Take `bytes` for one blob of a copy; waits in line. The caller holds nothing admitted.
-    pub async fn copy(&self, bytes: usize, deadline: Instant) -> Result<Admitted, Busy> {
+    pub async fn copy(&self, bytes: usize, deadline: Instant) -> Result<AdmittedMemory, MemoryExhaustion> {
         match self.share(bytes) {
             Share::Small => self.write(bytes, deadline).await,
             _ => self.take_narrowed(&self.copies, bytes, deadline).await,
@@ -193,12 +193,12 @@ impl Admission {
     }
 
     /// Take `bytes` of the large share, as far as `narrow` has room.
-    async fn take_narrowed(&self, narrow: &Pool, bytes: usize, deadline: Instant) -> Result<Admitted, Busy> {
+    async fn take_narrowed(&self, narrow: &Pool, bytes: usize, deadline: Instant) -> Result<AdmittedMemory, MemoryExhaustion> {
         // Both counts are cut to the smaller pool, so that they can be given back together.
         let bytes = bytes.min(narrow.units as usize * UNIT);
         let (narrowed, units) = narrow.take(bytes, deadline, &self.transfers).await?;
         let (permit, _) = self.large.take(bytes, deadline, &self.transfers).await?;
-        Ok(Admitted { permits: vec![narrowed, permit], units })
+        Ok(AdmittedMemory { permits: vec![narrowed, permit], units })
     }
 
     /// The share that belongs to a response of `bytes`.
@@ -210,28 +210,28 @@ impl Admission {
     }
 
     /// Take `bytes` of `share` for a read if they are free now.
-    pub fn try_read(&self, share: Share, bytes: usize) -> Option<Admitted> {
+    pub fn try_read(&self, share: Share, bytes: usize) -> Option<AdmittedMemory> {
         if share == Share::Small {
             let (permit, units) = self.small.try_take(bytes)?;
-            return Some(Admitted { permits: vec![permit], units });
+            return Some(AdmittedMemory { permits: vec![permit], units });
         }
         let bytes = bytes.min(self.reads.units as usize * UNIT);
         let (narrow, units) = self.reads.try_take(bytes)?;
         let (permit, _) = self.large.try_take(bytes)?;
-        Some(Admitted { permits: vec![narrow, permit], units })
+        Some(AdmittedMemory { permits: vec![narrow, permit], units })
     }
 
     /// Take `bytes` of `share` for a read; waits in line.
-    pub async fn read(&self, share: Share, bytes: usize, deadline: Instant) -> Result<Admitted, Busy> {
+    pub async fn read(&self, share: Share, bytes: usize, deadline: Instant) -> Result<AdmittedMemory, MemoryExhaustion> {
         if share == Share::Small {
             let (permit, units) = self.small.take(bytes, deadline, &self.transfers).await?;
-            return Ok(Admitted { permits: vec![permit], units });
+            return Ok(AdmittedMemory { permits: vec![permit], units });
         }
         self.take_narrowed(&self.reads, bytes, deadline).await
     }
 }
 
-impl Admitted {
+impl AdmittedMemory {
     /// Give back all but `bytes`.
     pub fn shrink_to(&mut self, bytes: usize) {
         let keep = u32::try_from(bytes.div_ceil(UNIT)).unwrap_or(u32::MAX);
@@ -246,11 +246,11 @@ impl Admitted {
     }
 
     /// Part with what `bytes` of it are held for; with all of it if there is no more.
-    pub fn split(&mut self, bytes: usize) -> Admitted {
+    pub fn split(&mut self, bytes: usize) -> AdmittedMemory {
         let units = u32::try_from(bytes.div_ceil(UNIT)).unwrap_or(u32::MAX).min(self.units);
         let permits = self.permits.iter_mut().filter_map(|permit| permit.split(units as usize)).collect();
         self.units -= units;
-        Admitted { permits, units }
+        AdmittedMemory { permits, units }
     }
 }
 

@@ -58,14 +58,14 @@ impl ChunkRoom {
 /// What became of a request's body.
 #[derive(Debug, Default)]
 pub struct BodyWatch {
-    seen: Mutex<Seen>,
+    seen: Mutex<BodyProgress>,
     arrival: Arc<Arrival>,
     /// Somebody reads it, and nothing comes.
     is_awaited: AtomicBool,
 }
 
 #[derive(Debug, Default)]
-struct Seen {
+struct BodyProgress {
     failure: Option<Refusal>,
     read_whole: bool,
 }
@@ -96,7 +96,7 @@ impl BodyWatch {
         self.lock().read_whole
     }
 
-    fn lock(&self) -> std::sync::MutexGuard<'_, Seen> {
+    fn lock(&self) -> std::sync::MutexGuard<'_, BodyProgress> {
         self.seen.lock().expect("no holder panics")
     }
 }

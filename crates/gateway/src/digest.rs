@@ -128,7 +128,7 @@ fn of(kind: ChecksumKind, bytes: &[u8]) -> Vec<u8> {
 
 /// What the client says that the body hashes to.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Expected {
+pub struct ExpectedDigests {
     content_md5: Option<[u8; 16]>,
     /// The one kind to compute, and store.
     kind: Option<ChecksumKind>,
@@ -140,11 +140,15 @@ pub struct Expected {
     beside: bool,
 }
 
-impl Expected {
+impl ExpectedDigests {
     /// From a request's `Content-MD5`, checksum headers and announced trailers. `algorithm` is what
     /// `x-amz-sdk-checksum-algorithm` names; `wanted` what an upload under way asks for.
-    pub fn of_request(headers: &HeaderMap, algorithm: Option<&ChecksumAlgorithm>, wanted: Option<ChecksumKind>) -> S3Result<Expected> {
-        let mut expected = Expected::default();
+    pub fn of_request(
+        headers: &HeaderMap,
+        algorithm: Option<&ChecksumAlgorithm>,
+        wanted: Option<ChecksumKind>,
+    ) -> S3Result<ExpectedDigests> {
+        let mut expected = ExpectedDigests::default();
         if let Some(text) = headers.get("content-md5") {
             let md5 = text.to_str().ok().and_then(|text| STANDARD.decode(text.trim()).ok());
             let md5 = md5.and_then(|md5| <[u8; 16]>::try_from(md5).ok());
@@ -188,18 +192,18 @@ impl Expected {
     }
 
     /// Nothing is expected; the kind is computed.
-    pub fn compute(kind: ChecksumKind) -> Expected {
-        Expected { kind: Some(kind), ..Expected::default() }
+    pub fn compute(kind: ChecksumKind) -> ExpectedDigests {
+        ExpectedDigests { kind: Some(kind), ..ExpectedDigests::default() }
     }
 
     /// Where nothing is asked for, [`DEFAULT`] is computed.
-    pub fn or_default(self) -> Expected {
-        Expected { kind: self.kind.or(Some(DEFAULT)), ..self }
+    pub fn or_default(self) -> ExpectedDigests {
+        ExpectedDigests { kind: self.kind.or(Some(DEFAULT)), ..self }
     }
 
     /// [`DEFAULT`] is computed whatever is asked for.
-    pub fn and_default(self) -> Expected {
-        Expected { beside: self.kind != Some(DEFAULT), ..self }
+    pub fn and_default(self) -> ExpectedDigests {
+        ExpectedDigests { beside: self.kind != Some(DEFAULT), ..self }
     }
 
     fn set_kind(&mut self, kind: ChecksumKind) -> S3Result<()> {
@@ -214,7 +218,7 @@ impl Expected {
 
 /// Digests of a body under way.
 pub struct Digests {
-    expected: Expected,
+    expected: ExpectedDigests,
     md5: Md5,
     checksum: Option<Hasher>,
     beside: Option<Hasher>,
@@ -222,7 +226,7 @@ pub struct Digests {
 
 /// Digests of a whole body that agree with all that was expected.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Digested {
+pub struct VerifiedDigests {
     /// MD5 in hex.
     pub etag: String,
     /// Of the whole body.
@@ -232,7 +236,7 @@ pub struct Digested {
 }
 
 impl Digests {
-    pub fn new(expected: Expected) -> Digests {
+    pub fn new(expected: ExpectedDigests) -> Digests {
         let checksum = expected.kind.map(Hasher::new);
         let beside = expected.beside.then(|| Hasher::new(DEFAULT));
         Digests { expected, md5: Md5::new(), checksum, beside }
@@ -247,7 +251,7 @@ impl Digests {
     }
 
     /// The body has ended, `trailers` came after it: compare.
-    pub fn finish(self, trailers: Option<&HeaderMap>) -> S3Result<Digested> {
+    pub fn finish(self, trailers: Option<&HeaderMap>) -> S3Result<VerifiedDigests> {
         let md5: [u8; 16] = self.md5.finalize().into();
         if let Some(expected) = self.expected.content_md5.filter(|expected| *expected != md5) {
             return Err(bad_md5(&expected, &md5));
@@ -258,7 +262,7 @@ impl Digests {
         };
         let beside = self.beside.map(|hasher| Checksum { kind: DEFAULT, value: hasher.finish(DEFAULT), composite: false });
         let Some((kind, value)) = computed else {
-            return Ok(Digested { etag: hex::encode(md5), checksum: None, beside });
+            return Ok(VerifiedDigests { etag: hex::encode(md5), checksum: None, beside });
         };
         let trailer = trailers.and_then(|trailers| trailers.get(header(kind)));
         let trailer = match trailer {
@@ -283,7 +287,7 @@ impl Digests {
                 return Err(bad_digest(kind));
             }
         }
-        Ok(Digested { etag: hex::encode(md5), checksum: Some(Checksum { kind, value, composite: false }), beside })
+        Ok(VerifiedDigests { etag: hex::encode(md5), checksum: Some(Checksum { kind, value, composite: false }), beside })
     }
 }
 
@@ -372,7 +376,7 @@ mod tests {
         map
     }
 
-    fn digested(expected: Expected, body: &[u8], trailers: Option<&HeaderMap>) -> S3Result<Digested> {
+    fn digested(expected: ExpectedDigests, body: &[u8], trailers: Option<&HeaderMap>) -> S3Result<VerifiedDigests> {
         let mut digests = Digests::new(expected);
         digests.update(body);
         digests.finish(trailers)
@@ -383,7 +387,7 @@ mod tests {
     #[ignore = "a measurement"]
     fn the_cost_of_the_default_checksum() {
         let body = vec![7; 64 << 20];
-        let took = |expected: Expected| {
+        let took = |expected: ExpectedDigests| {
             let begun = runtime::time::now();
             let mut digests = Digests::new(expected);
             body.chunks(64 << 10).for_each(|piece| digests.update(piece));
@@ -391,7 +395,11 @@ mod tests {
             runtime::time::since(begun)
         };
         for _ in 0..5 {
-            println!("64 MiB: {:?} without, {:?} with {DEFAULT:?}", took(Expected::default()), took(Expected::default().or_default()));
+            println!(
+                "64 MiB: {:?} without, {:?} with {DEFAULT:?}",
+                took(ExpectedDigests::default()),
+                took(ExpectedDigests::default().or_default())
+            );
         }
     }
 
@@ -402,7 +410,7 @@ mod tests {
         assert_eq!(of(ChecksumKind::Crc32C, check), 0xE3069283_u32.to_be_bytes());
         assert_eq!(of(ChecksumKind::Crc64Nvme, check), 0xAE8B14860A799888_u64.to_be_bytes());
         assert_eq!(hex::encode(of(ChecksumKind::Sha1, b"abc")), "a9993e364706816aba3e25717850c26c9cd0d89d");
-        assert_eq!(digested(Expected::default(), b"", None).unwrap().etag, "d41d8cd98f00b204e9800998ecf8427e");
+        assert_eq!(digested(ExpectedDigests::default(), b"", None).unwrap().etag, "d41d8cd98f00b204e9800998ecf8427e");
     }
 
     #[test]
@@ -411,9 +419,9 @@ mod tests {
             let right = STANDARD.encode(of(kind, b"body"));
             let wrong = STANDARD.encode(of(kind, b"other"));
             for (value, passes) in [(&right, true), (&wrong, false)] {
-                let expected = Expected::of_request(&headers(&[(header(kind), value)]), None, None).unwrap();
+                let expected = ExpectedDigests::of_request(&headers(&[(header(kind), value)]), None, None).unwrap();
                 assert_eq!(digested(expected, b"body", None).is_ok(), passes, "{kind:?} in a header");
-                let expected = Expected::of_request(&headers(&[("x-amz-trailer", header(kind))]), None, None).unwrap();
+                let expected = ExpectedDigests::of_request(&headers(&[("x-amz-trailer", header(kind))]), None, None).unwrap();
                 let trailers = headers(&[(header(kind), value)]);
                 let result = digested(expected, b"body", Some(&trailers));
                 assert_eq!(result.is_ok(), passes, "{kind:?} in a trailer");
@@ -426,7 +434,7 @@ mod tests {
 
     #[test]
     fn an_announced_trailer_that_does_not_come_is_refused() {
-        let expected = Expected::of_request(&headers(&[("x-amz-trailer", "x-amz-checksum-crc32")]), None, None).unwrap();
+        let expected = ExpectedDigests::of_request(&headers(&[("x-amz-trailer", "x-amz-checksum-crc32")]), None, None).unwrap();
         assert!(digested(expected.clone(), b"body", None).is_err());
         assert!(digested(expected, b"body", Some(&HeaderMap::new())).is_err());
     }
@@ -434,34 +442,34 @@ mod tests {
     #[test]
     fn content_md5_is_verified() {
         let right = STANDARD.encode(Md5::digest(b"body"));
-        let expected = Expected::of_request(&headers(&[("content-md5", &right)]), None, None).unwrap();
+        let expected = ExpectedDigests::of_request(&headers(&[("content-md5", &right)]), None, None).unwrap();
         assert!(digested(expected.clone(), b"body", None).is_ok());
         assert_eq!(digested(expected, b"bodz", None).unwrap_err().code(), &S3ErrorCode::BadDigest);
-        let error = Expected::of_request(&headers(&[("content-md5", "short")]), None, None).unwrap_err();
+        let error = ExpectedDigests::of_request(&headers(&[("content-md5", "short")]), None, None).unwrap_err();
         assert_eq!(error.code(), &S3ErrorCode::InvalidDigest);
     }
 
     #[test]
     fn two_kinds_at_once_are_refused() {
         let two = headers(&[("x-amz-checksum-crc32", "AAAAAA=="), ("x-amz-checksum-crc32c", "AAAAAA==")]);
-        assert!(Expected::of_request(&two, None, None).is_err());
+        assert!(ExpectedDigests::of_request(&two, None, None).is_err());
         let two = headers(&[("x-amz-checksum-crc32", "AAAAAA=="), ("x-amz-trailer", "x-amz-checksum-sha1")]);
-        assert!(Expected::of_request(&two, None, None).is_err());
+        assert!(ExpectedDigests::of_request(&two, None, None).is_err());
         let one = headers(&[("x-amz-checksum-crc32", "AAAAAA==")]);
-        assert!(Expected::of_request(&one, None, Some(ChecksumKind::Sha1)).is_err());
+        assert!(ExpectedDigests::of_request(&one, None, Some(ChecksumKind::Sha1)).is_err());
         let algorithm = ChecksumAlgorithm::from_static(ChecksumAlgorithm::SHA256);
-        assert!(Expected::of_request(&one, Some(&algorithm), None).is_err());
+        assert!(ExpectedDigests::of_request(&one, Some(&algorithm), None).is_err());
     }
 
     #[test]
     fn what_nobody_asks_for_is_computed_and_what_is_sent_is_verified_beside_it() {
         let default = Some(Checksum { kind: DEFAULT, value: of(DEFAULT, b"body"), composite: false });
-        let plain = digested(Expected::default().or_default(), b"body", None).unwrap();
+        let plain = digested(ExpectedDigests::default().or_default(), b"body", None).unwrap();
         assert_eq!((&plain.checksum, &plain.beside), (&default, &None));
-        let unasked = digested(Expected::default().and_default(), b"body", None).unwrap();
+        let unasked = digested(ExpectedDigests::default().and_default(), b"body", None).unwrap();
         assert_eq!((&unasked.checksum, &unasked.beside), (&None, &default));
         let right = STANDARD.encode(of(ChecksumKind::Crc32, b"body"));
-        let sent = Expected::of_request(&headers(&[("x-amz-checksum-crc32", &right)]), None, None).unwrap();
+        let sent = ExpectedDigests::of_request(&headers(&[("x-amz-checksum-crc32", &right)]), None, None).unwrap();
         assert_eq!(digested(sent.clone().or_default(), b"body", None).unwrap().checksum.unwrap().kind, ChecksumKind::Crc32);
         let both = digested(sent.clone().and_default(), b"body", None).unwrap();
         assert_eq!((both.checksum.unwrap().kind, both.beside), (ChecksumKind::Crc32, default));
@@ -471,7 +479,7 @@ mod tests {
     #[test]
     fn values_of_a_wrong_length_are_refused() {
         for text in ["AAAA", "", "AAAAAAA=", "not base64"] {
-            assert!(Expected::of_request(&headers(&[("x-amz-checksum-crc32", text)]), None, None).is_err(), "{text}");
+            assert!(ExpectedDigests::of_request(&headers(&[("x-amz-checksum-crc32", text)]), None, None).is_err(), "{text}");
         }
     }
 
@@ -509,10 +517,10 @@ mod tests {
         fn any_cut_of_the_body_gives_the_same_digests(body: Vec<u8>, cut: usize) -> bool {
             let cut = if body.is_empty() { 0 } else { cut % body.len() };
             KINDS.into_iter().all(|kind| {
-                let mut digests = Digests::new(Expected::compute(kind));
+                let mut digests = Digests::new(ExpectedDigests::compute(kind));
                 digests.update(&body[..cut]);
                 digests.update(&body[cut..]);
-                let whole = digested(Expected::compute(kind), &body, None).unwrap();
+                let whole = digested(ExpectedDigests::compute(kind), &body, None).unwrap();
                 digests.finish(None).unwrap() == whole && whole.checksum.unwrap().value == of(kind, &body)
             })
         }

@@ -2,8 +2,8 @@
 //!
 //! Two kinds of requests pass s3s twice, as they must be changed *after* their signature is verified and *before* they
 //! are parsed: those with a document as body (s3s can neither decode it from aws-chunked nor verify its digests) and
-//! those of which the gate found something that s3s takes otherwise than S3 (`gate/restated.rs`). The first pass ends in [`Changing`], which runs only for verified requests; it puts
-//! a changed request, without its signature but marked [`Verified`], into the response's extensions.
+//! those of which the gate found something that s3s takes otherwise than S3 (`gate/restated.rs`). The first pass ends in [`RewriteRoute`], which runs only for verified requests; it puts
+//! a changed request, without its signature but marked [`VerifiedMark`], into the response's extensions.
 //!
 //! Invariant: an operation is called only for a request whose signature s3s verified, and only if s3s found the same
 //! operation as the gate.
@@ -38,7 +38,7 @@ use crate::gate::operation::{Content, Operation};
 use crate::gate::permitted::ALGORITHMS;
 use crate::gate::refusal::Refusal;
 use crate::operations::{Order, interleave};
-use crate::reply::Asked;
+use crate::reply::RequestEcho;
 use crate::request::RequestFacts;
 use crate::{digest, document, text};
 
@@ -47,9 +47,9 @@ pub struct Dispatch {
     service: S3Service,
 }
 
-/// Marks the second pass of a request. Only [`Changing`] makes one; clients cannot send extensions.
+/// Marks the second pass of a request. Only [`RewriteRoute`] makes one; clients cannot send extensions.
 #[derive(Clone)]
-struct Verified;
+struct VerifiedMark;
 
 /// The request of the second pass.
 #[derive(Clone)]
@@ -71,13 +71,13 @@ impl Dispatch {
         builder.set_auth(gate.identities.clone());
         builder.set_host(gate.hosts.clone());
         builder.set_access(Fence);
-        builder.set_route(Changing);
+        builder.set_route(RewriteRoute);
         Dispatch { service: builder.build() }
     }
 
     /// Serve an admitted request, which carries its [`RequestFacts`].
     pub async fn call(&self, request: HttpRequest) -> HttpResponse {
-        let asked = request.extensions().get::<RequestFacts>().map(|facts| Asked::of(&request, facts));
+        let asked = request.extensions().get::<RequestFacts>().map(|facts| RequestEcho::of(&request, facts));
         let mut response = self.pass(request).await;
         if let Some(second) = response.extensions_mut().remove::<SecondPass>() {
             let request = second.0.lock().expect("no holder panics").take();
@@ -133,7 +133,7 @@ struct Fence;
 impl S3Access for Fence {
     async fn check(&self, cx: &mut S3AccessContext<'_>) -> S3Result<()> {
         let found = cx.s3_op().name().to_owned();
-        let is_known = cx.credentials().is_some() || cx.extensions_mut().get::<Verified>().is_some();
+        let is_known = cx.credentials().is_some() || cx.extensions_mut().get::<VerifiedMark>().is_some();
         if !is_known {
             return Err(S3Error::with_message(S3ErrorCode::AccessDenied, "Access Denied"));
         }
@@ -239,12 +239,12 @@ fn strip_aws_chunked(headers: &mut HeaderMap, field: &mut Option<String>) {
 }
 
 /// Changes verified requests between their passes.
-struct Changing;
+struct RewriteRoute;
 
 #[async_trait]
-impl S3Route for Changing {
+impl S3Route for RewriteRoute {
     fn is_match(&self, _method: &Method, _uri: &Uri, _headers: &HeaderMap, extensions: &mut Extensions) -> bool {
-        let is_first = extensions.get::<Verified>().is_none();
+        let is_first = extensions.get::<VerifiedMark>().is_none();
         is_first && extensions.get::<RequestFacts>().is_some_and(|facts| facts.content == Content::Xml || facts.restated.is_any())
     }
 
@@ -286,7 +286,7 @@ async fn change(request: S3Request<Body>) -> S3Result<HttpRequest> {
             headers.remove(name);
         }
     }
-    extensions.insert(Verified);
+    extensions.insert(VerifiedMark);
 
     let mut request = HttpRequest::new(body);
     *request.method_mut() = method;

@@ -23,21 +23,21 @@ type Listener = Box<dyn Fn(bool, Duration) + Send + Sync>;
 #[derive(Clone)]
 pub struct Figures {
     listener: Arc<OnceLock<Listener>>,
-    requests: Family<Answered, Counter>,
-    seconds: Family<Asked, Histogram>,
+    requests: Family<ResponseLabels, Counter>,
+    seconds: Family<OperationLabels, Histogram>,
     received_bytes: Counter,
     sent_bytes: Counter,
     connections: Gauge,
 }
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug, EncodeLabelSet)]
-struct Answered {
+struct ResponseLabels {
     operation: &'static str,
     status: u16,
 }
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug, EncodeLabelSet)]
-struct Asked {
+struct OperationLabels {
     operation: &'static str,
 }
 
@@ -58,8 +58,8 @@ impl Figures {
     /// A request is answered `took` after its head came.
     pub(crate) fn answered(&self, operation: Option<Operation>, status: StatusCode, took: Duration) {
         let operation = operation.map_or(NONE, Operation::name);
-        self.requests.get_or_create(&Answered { operation, status: status.as_u16() }).inc();
-        self.seconds.get_or_create(&Asked { operation }).observe(took.as_secs_f64());
+        self.requests.get_or_create(&ResponseLabels { operation, status: status.as_u16() }).inc();
+        self.seconds.get_or_create(&OperationLabels { operation }).observe(took.as_secs_f64());
         if let Some(listener) = self.listener.get().filter(|_| status.is_success()) {
             let only_reads = ["Get", "Head", "List"].iter().any(|verb| operation.starts_with(verb));
             listener(!only_reads, took);

@@ -35,15 +35,15 @@ pub enum Question {
 pub struct Health {
     metadata: metadata::Client,
     partitions: Vec<GroupId>,
-    latest: Latest,
+    latest: CachedAnswer,
 }
 
 /// An answer that all share who ask at about the same time.
 #[derive(Default)]
-struct Latest(watch::Sender<Known>);
+struct CachedAnswer(watch::Sender<AnswerState>);
 
 #[derive(Clone, Copy, Default)]
-struct Known {
+struct AnswerState {
     last: Option<(Instant, bool)>,
     is_asked: bool,
 }
@@ -82,7 +82,7 @@ impl Health {
         // Some of all of them.
         let apart = partitions.len().div_ceil(ASKED_MAX).max(1);
         let partitions = partitions.iter().step_by(apart).copied().collect();
-        Health { metadata, partitions, latest: Latest::default() }
+        Health { metadata, partitions, latest: CachedAnswer::default() }
     }
 
     /// Yes or no.
@@ -114,7 +114,7 @@ async fn answers(metadata: metadata::Client, partitions: Vec<GroupId>) -> bool {
     false
 }
 
-impl Latest {
+impl CachedAnswer {
     /// The last answer while it is fresh, else that of `ask`, which must end by itself.
     async fn or_ask<F: Future<Output = bool> + Send + 'static>(&self, ask: impl FnOnce() -> F) -> bool {
         let begins = self.0.send_if_modified(|known| {
@@ -131,7 +131,7 @@ impl Latest {
             spawn(async move {
                 let is_ready = asked.await;
                 let last = Some((now(), is_ready));
-                latest.send_replace(Known { last, is_asked: false });
+                latest.send_replace(AnswerState { last, is_asked: false });
             })
             .detach();
         }
@@ -170,7 +170,7 @@ mod tests {
         use std::sync::atomic::{AtomicUsize, Ordering};
 
         runtime::process::block_on(async {
-            let (latest, asked) = (Latest::default(), Arc::new(AtomicUsize::new(0)));
+            let (latest, asked) = (CachedAnswer::default(), Arc::new(AtomicUsize::new(0)));
             let ask = || {
                 let asked = asked.clone();
                 async move {

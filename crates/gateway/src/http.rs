@@ -39,12 +39,12 @@ use crate::dispatch::Dispatch;
 use crate::figures::Figures;
 use crate::gate::operation::{Operation, TABLE};
 use crate::gate::refusal::push_element;
-use crate::gate::{Admitted, Gate};
+use crate::gate::{AdmittedRequest, Gate};
 use crate::health::{self, Health, Question};
 use crate::patience::Patience;
 use crate::reports::{Kind, Reports, claimed_key, quoted};
 use crate::request::RequestFacts;
-use crate::seats::{CLOSED_GLANCE, Leave, Seat, Seats, UnderWay};
+use crate::seats::{ActiveRequest, CLOSED_GLANCE, Eviction, Seat, Seats};
 
 /// How much and how long a gateway bears with its clients.
 #[derive(Clone, Copy, Debug)]
@@ -186,8 +186,8 @@ impl Edge {
                 // A panic is our bug; it ends this connection, not those of others.
                 served = AssertUnwindSafe(connection.as_mut()).catch_unwind() => break served,
                 leave = own_seat.asked() => match leave {
-                    Leave::AtOnce(reason) => return tracing::debug!(%peer, reason, "a connection gave way"),
-                    Leave::BetweenRequests => connection.as_mut().graceful_shutdown(),
+                    Eviction::AtOnce(reason) => return tracing::debug!(%peer, reason, "a connection gave way"),
+                    Eviction::BetweenRequests => connection.as_mut().graceful_shutdown(),
                 },
             }
         };
@@ -255,8 +255,8 @@ impl Edge {
     }
 }
 
-fn facts(request_id: &str, peer: SocketAddr, admitted: Admitted, seat: Arc<Seat>, body: Arc<BodyWatch>) -> RequestFacts {
-    let Admitted { operation, framing, mechanism, path, restated, .. } = admitted;
+fn facts(request_id: &str, peer: SocketAddr, admitted: AdmittedRequest, seat: Arc<Seat>, body: Arc<BodyWatch>) -> RequestFacts {
+    let AdmittedRequest { operation, framing, mechanism, path, restated, .. } = admitted;
     let content = TABLE.iter().find(|row| row.operation == operation).expect("every operation has a row").content;
     let request_id = request_id.to_owned();
     RequestFacts { request_id, operation, peer, body, content, framing, mechanism, path, restated, seat }
@@ -274,7 +274,7 @@ fn is_signature_refused(response: &HttpResponse) -> bool {
 /// A response's body; its request is under way as long as it lives.
 struct Answer {
     body: Body,
-    _under_way: UnderWay,
+    _under_way: ActiveRequest,
 }
 
 impl http_body::Body for Answer {

@@ -50,16 +50,16 @@ impl fmt::Debug for Identity {
 #[derive(Clone, Debug)]
 pub struct Identities {
     own: Identity,
-    of_the_root: Option<OfTheRoot>,
+    of_the_root: Option<RootIdentities>,
 }
 
 #[derive(Clone)]
-struct OfTheRoot {
+struct RootIdentities {
     placement: placement::Client,
     secret_keys: SecretKeys,
 }
 
-impl fmt::Debug for OfTheRoot {
+impl fmt::Debug for RootIdentities {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("OfTheRoot(..)")
     }
@@ -75,7 +75,7 @@ impl From<Identity> for Identities {
 impl Identities {
     /// `own`, and those that the root group has.
     pub fn new(own: Identity, placement: placement::Client, secret_keys: SecretKeys) -> Identities {
-        Identities { own, of_the_root: Some(OfTheRoot { placement, secret_keys }) }
+        Identities { own, of_the_root: Some(RootIdentities { placement, secret_keys }) }
     }
 
     /// Whoever has this access key and may use it; `None` if there is nobody.
@@ -83,7 +83,7 @@ impl Identities {
         if access_key == self.own.access_key() {
             return Ok(Some(self.own.clone()));
         }
-        let Some(OfTheRoot { placement, secret_keys }) = &self.of_the_root else { return Ok(None) };
+        let Some(RootIdentities { placement, secret_keys }) = &self.of_the_root else { return Ok(None) };
         let row = placement.identity(access_key, now() + WAIT).await?.filter(|row| row.enabled);
         Ok(row.map(|row| Identity::new(&row.access_key, &secret_keys.of(&row))))
     }

@@ -1,6 +1,6 @@
 //! The body of a PUT on its way in: counted, hashed, and believed only when it has ended as it promised.
 
-use crate::digest::{Digested, Digests, Expected};
+use crate::digest::{Digests, ExpectedDigests, VerifiedDigests};
 use crate::request::RequestFacts;
 use crate::transfers::Arrival;
 use bytes::Bytes;
@@ -11,7 +11,7 @@ use s3s::{S3Error, S3Result, StdError, TrailingHeaders, s3_error};
 use std::sync::Arc;
 
 /// A body under way.
-pub struct Incoming {
+pub struct IncomingBody {
     stream: BoxStream<'static, S3Result<Bytes>>,
     trailing: Option<TrailingHeaders>,
     digests: Option<Digests>,
@@ -24,28 +24,28 @@ pub struct Incoming {
     counts: bool,
 }
 
-impl Incoming {
+impl IncomingBody {
     /// A client's body of exactly `bytes`. `facts` are those of its request, if it came through the edge.
     pub fn of_client(
         body: Option<StreamingBlob>,
         bytes: u64,
         trailing: Option<TrailingHeaders>,
-        expected: Expected,
+        expected: ExpectedDigests,
         facts: Option<&RequestFacts>,
-    ) -> Incoming {
+    ) -> IncomingBody {
         let stream = match body {
             Some(body) => body.map_err(|error| of_body(&error)).boxed(),
             None => futures::stream::empty().boxed(),
         };
         let arrival = facts.map(|facts| facts.body.arrival()).unwrap_or_default();
         let (digests, pending) = (Some(Digests::new(expected)), Bytes::new());
-        Incoming { stream, trailing, digests, pending, awaited: bytes, arrival, counts: facts.is_none() }
+        IncomingBody { stream, trailing, digests, pending, awaited: bytes, arrival, counts: facts.is_none() }
     }
 
     /// Exactly `bytes` read from elsewhere in the cluster.
-    pub fn of_copy(stream: BoxStream<'static, S3Result<Bytes>>, bytes: u64, expected: Expected) -> Incoming {
+    pub fn of_copy(stream: BoxStream<'static, S3Result<Bytes>>, bytes: u64, expected: ExpectedDigests) -> IncomingBody {
         let (digests, pending) = (Some(Digests::new(expected)), Bytes::new());
-        Incoming { stream, trailing: None, digests, pending, awaited: bytes, arrival: Arc::default(), counts: false }
+        IncomingBody { stream, trailing: None, digests, pending, awaited: bytes, arrival: Arc::default(), counts: false }
     }
 
     /// The pace at which it arrives.
@@ -73,7 +73,7 @@ impl Incoming {
     }
 
     /// All bytes were taken: the body must end here, with the digests and trailers that it promised.
-    pub async fn finish(&mut self) -> S3Result<Digested> {
+    pub async fn finish(&mut self) -> S3Result<VerifiedDigests> {
         assert_eq!(self.remaining(), 0, "a body is finished only after all its bytes were taken");
         // Signatures of the last chunk and of the whole body are verified where the stream ends.
         while let Some(bytes) = self.stream.next().await.transpose()? {

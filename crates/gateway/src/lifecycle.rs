@@ -315,10 +315,10 @@ mod tests {
 
     /// A rule that clients can give.
     #[derive(Clone, Debug)]
-    struct Sound(Rule);
+    struct ValidRule(Rule);
 
-    impl Arbitrary for Sound {
-        fn arbitrary(g: &mut Gen) -> Sound {
+    impl Arbitrary for ValidRule {
+        fn arbitrary(g: &mut Gen) -> ValidRule {
             let some = |g: &mut Gen| u32::from(u8::arbitrary(g) % 100) + 1;
             let prefix = Option::<u8>::arbitrary(g).map(|prefix| prefix.to_string());
             let bare_prefix = prefix.is_some() && bool::arbitrary(g);
@@ -336,12 +336,12 @@ mod tests {
             let noncurrent = bool::arbitrary(g).then(|| Noncurrent { days: some(g), newer: some(g) - 1 });
             let abort_days = (!filter.is_of_objects() && bool::arbitrary(g)).then(|| some(g));
             let id = format!("{}", u16::arbitrary(g));
-            Sound(Rule { id, enabled: bool::arbitrary(g), filter, bare_prefix, expiration: Some(expiration), noncurrent, abort_days })
+            ValidRule(Rule { id, enabled: bool::arbitrary(g), filter, bare_prefix, expiration: Some(expiration), noncurrent, abort_days })
         }
     }
 
     quickcheck! {
-        fn a_rule_is_shown_as_it_came(rule: Sound) -> bool {
+        fn a_rule_is_shown_as_it_came(rule: ValidRule) -> bool {
             let lifecycle = Lifecycle { day_ms: DAY_MS, rules: vec![rule.0] };
             of_document(to_document(lifecycle.clone()), DAY_MS, || "made".into()).unwrap() == lifecycle
         }

@@ -7,7 +7,7 @@
 use crate::Cluster;
 use crate::admission::Admission;
 use crate::latency::{Budget, Latency};
-use crate::reads::{Reading, Reads};
+use crate::reads::{ActiveRead, Reads};
 use crate::share::Share;
 use crate::suspects::{SUSPICION, Suspects};
 use crate::transfers::Transfer;
@@ -141,7 +141,7 @@ impl ReadPath {
     ) -> Result<Vec<Bytes>, Error> {
         let whole = range.start == 0 && range.end == blob.bytes as usize;
         let stripes = erasure::stripes_of(code_of(layout.scheme), blob.bytes as usize, range.clone());
-        let mut gathering = Gathering {
+        let mut gathering = BlobFetch {
             path: self,
             home,
             layout,
@@ -204,7 +204,7 @@ fn order(layout: &Volume, suspected: impl Fn(SlotPlace) -> bool) -> Vec<usize> {
 }
 
 /// Blocks of one blob on their way here.
-struct Gathering<'a> {
+struct BlobFetch<'a> {
     path: &'a ReadPath,
     home: Home,
     layout: &'a Volume,
@@ -223,16 +223,16 @@ struct Gathering<'a> {
     failed: Vec<usize>,
     /// Of the failed ones, those that answered that they do not have it intact.
     lost: usize,
-    events: FuturesUnordered<BoxFuture<'a, Answer>>,
+    events: FuturesUnordered<BoxFuture<'a, SlotAnswer>>,
 }
 
-struct Answer {
+struct SlotAnswer {
     slot: usize,
     took: Duration,
     result: Result<storage::client::Blocks, storage::Error>,
 }
 
-impl Gathering<'_> {
+impl BlobFetch<'_> {
     async fn run(&mut self, whole: bool) -> Result<Vec<Bytes>, Error> {
         let need = self.layout.scheme.data();
         for _ in 0..need {
@@ -285,11 +285,11 @@ impl Gathering<'_> {
             }
             let since = runtime::time::now();
             let result = path.cluster.storage.read(place, shard, stripes.first, stripes.count, deadline).await;
-            Answer { slot, took: runtime::time::since(since), result }
+            SlotAnswer { slot, took: runtime::time::since(since), result }
         }));
     }
 
-    fn answered(&mut self, answer: Answer) {
+    fn answered(&mut self, answer: SlotAnswer) {
         let slot = answer.slot;
         self.silent.retain(|silent| *silent != slot);
         let result = match answer.result {
@@ -436,7 +436,7 @@ pub struct Cursor {
     /// Of a body in parts: the index of the next part to load, and its place.
     next_part: usize,
     next_start: u64,
-    _reading: Reading,
+    _reading: ActiveRead,
 }
 
 #[derive(Clone)]

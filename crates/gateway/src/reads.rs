@@ -7,28 +7,28 @@ use std::time::Duration;
 
 /// All of a gateway.
 #[derive(Default)]
-pub struct Reads(Mutex<Begun>);
+pub struct Reads(Mutex<ReadStarts>);
 
 #[derive(Default)]
-struct Begun {
+struct ReadStarts {
     /// In the order in which they began.
     since: BTreeMap<u64, Instant>,
     last: u64,
 }
 
 /// One of them; it ends when this is dropped.
-pub(crate) struct Reading {
+pub(crate) struct ActiveRead {
     reads: Arc<Reads>,
     number: u64,
 }
 
 impl Reads {
-    pub(crate) fn begin(self: &Arc<Reads>) -> Reading {
+    pub(crate) fn begin(self: &Arc<Reads>) -> ActiveRead {
         let mut begun = self.begun();
         begun.last += 1;
         let number = begun.last;
         begun.since.insert(number, now());
-        Reading { reads: self.clone(), number }
+        ActiveRead { reads: self.clone(), number }
     }
 
     /// For how long the oldest one lasts.
@@ -36,12 +36,12 @@ impl Reads {
         self.begun().since.values().next().map_or(Duration::ZERO, |since| now().saturating_duration_since(*since))
     }
 
-    fn begun(&self) -> MutexGuard<'_, Begun> {
+    fn begun(&self) -> MutexGuard<'_, ReadStarts> {
         self.0.lock().expect("nothing panics under this lock")
     }
 }
 
-impl Drop for Reading {
+impl Drop for ActiveRead {
     fn drop(&mut self) {
         self.reads.begun().since.remove(&self.number);
     }

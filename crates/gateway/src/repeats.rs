@@ -6,8 +6,8 @@
 //! tried anew.
 
 use http::HeaderMap;
-use metadata::client::Seen;
-use metadata::{Applied, Error, Wait};
+use metadata::client::CommandOutcome;
+use metadata::{AppliedWrite, Error, Wait};
 use protocol::BucketId;
 use runtime::sync::watch;
 use runtime::task::TaskSet;
@@ -28,17 +28,17 @@ const UNDER_WAY_MAX: usize = 4096;
 /// Longest name of a call.
 const NAME_BYTES_MAX: usize = 128;
 
-type Outcome = watch::Receiver<Option<Seen<Applied>>>;
+type PendingOutcome = watch::Receiver<Option<CommandOutcome<AppliedWrite>>>;
 
 /// The conditional writes of one gateway.
 pub(crate) struct Repeats {
     under_way: TaskSet,
-    known: Mutex<Known>,
+    known: Mutex<RememberedCalls>,
 }
 
 #[derive(Default)]
-struct Known {
-    calls: BTreeMap<Call, Outcome>,
+struct RememberedCalls {
+    calls: BTreeMap<Call, PendingOutcome>,
     /// Oldest first.
     since: VecDeque<(Instant, Call)>,
 }
@@ -73,7 +73,11 @@ impl Repeats {
     }
 
     /// The outcome of `write`, or of an earlier try of the same call.
-    pub async fn once(&self, call: Option<Call>, write: impl Future<Output = Seen<Applied>> + Send + 'static) -> Seen<Applied> {
+    pub async fn once(
+        &self,
+        call: Option<Call>,
+        write: impl Future<Output = CommandOutcome<AppliedWrite>> + Send + 'static,
+    ) -> CommandOutcome<AppliedWrite> {
         if let Some(earlier) = call.as_ref().and_then(|call| self.known().calls.get(call).cloned()) {
             let seen = heard(earlier).await;
             if matches!(seen.result, Ok(_) | Err(Error::Unknown(_))) {
@@ -86,7 +90,7 @@ impl Repeats {
             let _ = tell.send_replace(Some(write.await));
         });
         if !started {
-            return Seen::without_answer(Error::Busy);
+            return CommandOutcome::without_answer(Error::Busy);
         }
         if runtime::planted("conditional-write-remembered-when-answered") {
             heard(outcome.clone()).await;
@@ -97,13 +101,13 @@ impl Repeats {
         heard(outcome).await
     }
 
-    fn known(&self) -> MutexGuard<'_, Known> {
+    fn known(&self) -> MutexGuard<'_, RememberedCalls> {
         self.known.lock().expect("nothing panics under this lock")
     }
 }
 
-impl Known {
-    fn remember(&mut self, call: Call, outcome: Outcome, now: Instant) {
+impl RememberedCalls {
+    fn remember(&mut self, call: Call, outcome: PendingOutcome, now: Instant) {
         let is_over = |since: Instant| now.saturating_duration_since(since) >= KNOWN_FOR;
         while self.since.len() >= KNOWN_MAX || self.since.front().is_some_and(|(since, _)| is_over(*since)) {
             let Some((_, oldest)) = self.since.pop_front() else { break };
@@ -116,12 +120,12 @@ impl Known {
 }
 
 /// What the task that holds the other end says, if it does in time.
-async fn heard(mut outcome: Outcome) -> Seen<Applied> {
+async fn heard(mut outcome: PendingOutcome) -> CommandOutcome<AppliedWrite> {
     // The write itself has its own deadline: only one of unknown outcome takes longer.
     let said = time::timeout(protocol::limits::PUT_WAIT + ANSWER_WAIT, outcome.wait_for(Option::is_some)).await;
     match said {
         Ok(Ok(seen)) => seen.clone().expect("waited for"),
-        Ok(Err(_)) | Err(_) => Seen::without_answer(Error::Unknown("it is still asked for".into())),
+        Ok(Err(_)) | Err(_) => CommandOutcome::without_answer(Error::Unknown("it is still asked for".into())),
     }
 }
 
@@ -138,9 +142,9 @@ mod tests {
         Call::of_request(&headers, BucketId(1), key, "etag")
     }
 
-    fn seen(result: Result<u64, Error>) -> Seen<Applied> {
-        let made = |revision| Applied { revision: Revision(revision), replaced: false, version: None, marker: false };
-        Seen { result: result.map(made), revision: None }
+    fn seen(result: Result<u64, Error>) -> CommandOutcome<AppliedWrite> {
+        let made = |revision| AppliedWrite { revision: Revision(revision), replaced: false, version: None, marker: false };
+        CommandOutcome { result: result.map(made), revision: None }
     }
 
     async fn outcome(repeats: &Repeats, call: Option<Call>, result: Result<u64, Error>) -> Result<u64, Error> {
@@ -178,7 +182,7 @@ mod tests {
 
     #[test]
     fn what_is_remembered_is_bounded() {
-        let mut known = Known::default();
+        let mut known = RememberedCalls::default();
         let (_tell, outcome) = watch::channel(None);
         let now = time::now();
         for number in 0..KNOWN_MAX + 10 {

@@ -11,7 +11,7 @@ use s3s::{Body, HttpRequest, HttpResponse};
 use crate::gate::operation::{Level, Operation};
 use crate::gate::query::Query;
 use crate::gate::refusal::{push_character, push_element};
-use crate::gate::restated::Restated;
+use crate::gate::restated::Restatement;
 use crate::request::RequestFacts;
 use crate::{details, revision, text};
 
@@ -27,18 +27,18 @@ const CONDITIONS: [(&str, &str); 4] = [
 ];
 
 /// What of a request its reply tells again.
-pub struct Asked {
+pub struct RequestEcho {
     operation: Operation,
     path: Arc<S3Path>,
     method: Method,
     uri: http::Uri,
     /// Conditions, `Range` and the source of a copy.
     headers: HeaderMap,
-    restated: Arc<Restated>,
+    restated: Arc<Restatement>,
 }
 
-impl Asked {
-    pub fn of(request: &HttpRequest, facts: &RequestFacts) -> Asked {
+impl RequestEcho {
+    pub fn of(request: &HttpRequest, facts: &RequestFacts) -> RequestEcho {
         let is_told = |name: &&HeaderName| {
             let name = name.as_str();
             name == "range" || name.starts_with("if-") || name.starts_with("x-amz-copy-source")
@@ -47,7 +47,7 @@ impl Asked {
         let headers = told.filter_map(|name| Some((name.clone(), request.headers().get(name)?.clone()))).collect();
         let (method, uri) = (request.method().clone(), request.uri().clone());
         let (path, restated) = (facts.path.clone(), facts.restated.clone());
-        Asked { operation: facts.operation, path, method, uri, headers, restated }
+        RequestEcho { operation: facts.operation, path, method, uri, headers, restated }
     }
 
     /// Make the reply what S3 would send.
@@ -199,7 +199,7 @@ mod tests {
     use http::HeaderValue;
     use http::StatusCode;
 
-    fn asked(operation: Operation, uri: &'static str, headers: &[(&'static str, &'static str)]) -> Asked {
+    fn asked(operation: Operation, uri: &'static str, headers: &[(&'static str, &'static str)]) -> RequestEcho {
         let (_, bucket, key) = {
             let mut parts = uri.split('?').next().unwrap().splitn(3, '/');
             (parts.next(), parts.next(), parts.next())
@@ -211,10 +211,10 @@ mod tests {
         };
         let headers = headers.iter().map(|(name, value)| (HeaderName::from_static(name), HeaderValue::from_static(value))).collect();
         let (path, uri) = (Arc::new(path), http::Uri::from_static(uri));
-        Asked { operation, path, method: Method::GET, uri, headers, restated: Arc::default() }
+        RequestEcho { operation, path, method: Method::GET, uri, headers, restated: Arc::default() }
     }
 
-    fn completed(asked: &Asked, status: u16, headers: &[(&'static str, &'static str)], document: &'static str) -> String {
+    fn completed(asked: &RequestEcho, status: u16, headers: &[(&'static str, &'static str)], document: &'static str) -> String {
         let mut response = HttpResponse::new(Body::from(document.to_owned()));
         *response.status_mut() = StatusCode::from_u16(status).unwrap();
         for (name, value) in headers {
@@ -224,7 +224,7 @@ mod tests {
         String::from_utf8(response.body().bytes().unwrap().to_vec()).unwrap()
     }
 
-    fn details(asked: &Asked, headers: &[(&'static str, &'static str)], code: &'static str) -> String {
+    fn details(asked: &RequestEcho, headers: &[(&'static str, &'static str)], code: &'static str) -> String {
         let document: &'static str = format!("<Error><Code>{code}</Code></Error>").leak();
         let document = completed(asked, 400, headers, document);
         let (_, details) = document.split_once("</Code>").unwrap();

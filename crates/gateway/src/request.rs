@@ -8,7 +8,7 @@ use s3s::path::S3Path;
 use crate::body::BodyWatch;
 use crate::gate::framing::Framing;
 use crate::gate::operation::{Content, Operation};
-use crate::gate::restated::Restated;
+use crate::gate::restated::Restatement;
 use crate::gate::signing::Mechanism;
 use crate::seats::Seat;
 
@@ -25,6 +25,6 @@ pub struct RequestFacts {
     pub(crate) framing: Framing,
     pub(crate) mechanism: Mechanism,
     pub(crate) path: Arc<S3Path>,
-    pub(crate) restated: Arc<Restated>,
+    pub(crate) restated: Arc<Restatement>,
     pub(crate) seat: Arc<Seat>,
 }

@@ -15,7 +15,7 @@ pub struct Witness(Mutex<Option<Revision>>);
 
 impl Witness {
     /// Keep what the answer saw; its result.
-    pub fn of<T>(&self, seen: metadata::client::Seen<T>) -> Result<T, metadata::Error> {
+    pub fn of<T>(&self, seen: metadata::client::CommandOutcome<T>) -> Result<T, metadata::Error> {
         *self.0.lock().expect("no holder panics") = seen.revision;
         seen.result
     }
@@ -60,12 +60,12 @@ pub fn with_headers(mut error: S3Error, more: HeaderMap) -> S3Error {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use metadata::client::Seen;
+    use metadata::client::CommandOutcome;
 
     #[test]
     fn refused_conditions_tell_their_revision_and_other_errors_do_not() {
         let witness = Witness::default();
-        let refused: Result<(), _> = witness.of(Seen { result: Err(metadata::Error::Precondition), revision: Some(Revision(7)) });
+        let refused: Result<(), _> = witness.of(CommandOutcome { result: Err(metadata::Error::Precondition), revision: Some(Revision(7)) });
         let error = witness.tell(crate::error::of_metadata(refused.unwrap_err()));
         assert_eq!(error.headers().unwrap()[HEADER], "7");
         assert_eq!(error.headers().unwrap()[CONTENT_TYPE], "application/xml");

@@ -27,7 +27,7 @@ pub(crate) struct Seat {
     /// Bytes of a response wait for the client.
     writing: AtomicBool,
     stage: Mutex<Stage>,
-    leave: Mutex<Option<Leave>>,
+    leave: Mutex<Option<Eviction>>,
     asked: Notify,
 }
 
@@ -46,7 +46,7 @@ enum Stage {
 
 /// How a connection gives way.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Leave {
+pub(crate) enum Eviction {
     /// Whatever is under way; and why.
     AtOnce(&'static str),
     /// When the request is answered that may have come just now.
@@ -80,9 +80,9 @@ impl Seat {
     }
 
     /// The head of a request has come; it is under way until its answer was taken over for sending.
-    pub fn begin(self: &Arc<Self>, body: Arc<BodyWatch>) -> UnderWay {
+    pub fn begin(self: &Arc<Self>, body: Arc<BodyWatch>) -> ActiveRequest {
         *self.stage() = Stage::Working(body);
-        UnderWay(self.clone())
+        ActiveRequest(self.clone())
     }
 
     /// Whether a client that closed its sending side so long ago still gets an answer, or what is left of it. It may have said all that
@@ -102,11 +102,11 @@ impl Seat {
 
     /// End the connection, whatever is under way.
     pub fn end(&self, reason: &'static str) {
-        self.ask(Leave::AtOnce(reason));
+        self.ask(Eviction::AtOnce(reason));
     }
 
     /// Ready when the connection is to give way.
-    pub async fn asked(&self) -> Leave {
+    pub async fn asked(&self) -> Eviction {
         loop {
             self.asked.notified().await;
             if let Some(leave) = self.leave.lock().expect("nothing panics under this lock").take() {
@@ -115,7 +115,7 @@ impl Seat {
         }
     }
 
-    fn ask(&self, leave: Leave) {
+    fn ask(&self, leave: Eviction) {
         *self.leave.lock().expect("nothing panics under this lock") = Some(leave);
         self.asked.notify_one();
     }
@@ -138,16 +138,16 @@ impl Seat {
 
 /// A request of a connection.
 #[derive(Debug)]
-pub(crate) struct UnderWay(Arc<Seat>);
+pub(crate) struct ActiveRequest(Arc<Seat>);
 
-impl UnderWay {
+impl ActiveRequest {
     /// The answer is on its way. From now on the client is there as long as it takes something.
     pub fn answering(&self) {
         *self.0.stage() = Stage::Answering;
     }
 }
 
-impl Drop for UnderWay {
+impl Drop for ActiveRequest {
     fn drop(&mut self) {
         *self.0.stage() = Stage::Idle(time::now());
     }
@@ -194,7 +194,7 @@ impl Seats {
             if seat.is_strange() {
                 runtime::probe!("stranger-gave-way");
                 self.taken.remove(index);
-                return seat.ask(Leave::AtOnce("it proved nothing, and all places were taken"));
+                return seat.ask(Eviction::AtOnce("it proved nothing, and all places were taken"));
             }
             if let Some(since) = seat.idle_since()
                 && longest.is_none_or(|(longest, _)| since < longest)
@@ -204,7 +204,7 @@ impl Seats {
         }
         if let Some(seat) = longest.and_then(|(_, index)| self.taken.remove(index)).and_then(|seat| seat.upgrade()) {
             runtime::probe!("idle-connection-gave-way");
-            seat.ask(Leave::BetweenRequests);
+            seat.ask(Eviction::BetweenRequests);
         }
     }
 }
@@ -234,10 +234,10 @@ mod tests {
             assert!(known.iter().all(|seat| seat.asked().now_or_never().is_none()), "too early");
             time::sleep(STRANGER_GRACE).await;
             seats.make_room();
-            assert!(matches!(stranger.asked().now_or_never(), Some(Leave::AtOnce(_))));
+            assert!(matches!(stranger.asked().now_or_never(), Some(Eviction::AtOnce(_))));
             for expected in [Some(&longest), Some(&idle), None] {
                 seats.make_room();
-                let asked = known.into_iter().find(|seat| seat.asked().now_or_never() == Some(Leave::BetweenRequests));
+                let asked = known.into_iter().find(|seat| seat.asked().now_or_never() == Some(Eviction::BetweenRequests));
                 assert_eq!(asked.map(Arc::as_ptr), expected.map(Arc::as_ptr));
             }
         });

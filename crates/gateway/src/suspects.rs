@@ -14,11 +14,11 @@ pub const SUSPICION: Duration = Duration::from_secs(10);
 /// Present suspicions.
 #[derive(Default)]
 pub struct Suspects {
-    until: Mutex<Until>,
+    until: Mutex<SuspicionEnds>,
 }
 
 #[derive(Default)]
-struct Until {
+struct SuspicionEnds {
     drives: BTreeMap<DriveId, Instant>,
     nodes: BTreeMap<NodeId, Instant>,
 }

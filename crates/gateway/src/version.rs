@@ -15,37 +15,37 @@ const NOWHERE: VersionId = VersionId::Numbered(Revision(0));
 
 /// A version as a request names it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Named {
+pub enum RequestedVersion {
     Null,
     Of(BucketId, Revision),
 }
 
-impl Named {
+impl RequestedVersion {
     /// The version in this incarnation of the bucket; of another one, a version that cannot be.
     pub fn within(self, bucket: BucketId) -> VersionId {
         match self {
-            Named::Null => VersionId::Null,
-            Named::Of(of, revision) if of == bucket => VersionId::Numbered(revision),
-            Named::Of(..) => NOWHERE,
+            RequestedVersion::Null => VersionId::Null,
+            RequestedVersion::Of(of, revision) if of == bucket => VersionId::Numbered(revision),
+            RequestedVersion::Of(..) => NOWHERE,
         }
     }
 }
 
 /// The id that a request gives as `versionId`, if it gives one.
-pub fn named(text: Option<&str>) -> S3Result<Option<Named>> {
+pub fn named(text: Option<&str>) -> S3Result<Option<RequestedVersion>> {
     named_as("versionId", text)
 }
 
 /// The same of another parameter.
-pub fn named_as(parameter: &str, text: Option<&str>) -> S3Result<Option<Named>> {
+pub fn named_as(parameter: &str, text: Option<&str>) -> S3Result<Option<RequestedVersion>> {
     let Some(text) = text else { return Ok(None) };
     if text == "null" {
-        return Ok(Some(Named::Null));
+        return Ok(Some(RequestedVersion::Null));
     }
     let is_ours = text.len() == 32 && text.bytes().all(|byte| byte.is_ascii_digit() || (b'a'..=b'f').contains(&byte));
     let number = |text: Option<&str>| text.and_then(|text| u64::from_str_radix(text, 16).ok());
     match (number(text.get(..16)), number(text.get(16..))) {
-        (Some(bucket), Some(revision)) if is_ours => Ok(Some(Named::Of(BucketId(bucket), Revision(revision)))),
+        (Some(bucket), Some(revision)) if is_ours => Ok(Some(RequestedVersion::Of(BucketId(bucket), Revision(revision)))),
         _ => Err(invalid_argument(parameter, text, "Invalid version id specified")),
     }
 }
@@ -90,8 +90,8 @@ mod tests {
         let bucket = BucketId(7);
         assert_eq!(shown(bucket, VersionId::Null), "null");
         assert_eq!(shown(bucket, VersionId::Numbered(Revision(300))), "0000000000000007000000000000012c");
-        assert_eq!(named(Some("0000000000000007000000000000012c")).unwrap(), Some(Named::Of(bucket, Revision(300))));
-        assert_eq!(named(Some("null")).unwrap(), Some(Named::Null));
+        assert_eq!(named(Some("0000000000000007000000000000012c")).unwrap(), Some(RequestedVersion::Of(bucket, Revision(300))));
+        assert_eq!(named(Some("null")).unwrap(), Some(RequestedVersion::Null));
         assert_eq!(named(None).unwrap(), None);
     }
 
@@ -106,15 +106,15 @@ mod tests {
 
     #[test]
     fn an_id_of_a_former_bucket_names_nothing() {
-        assert_eq!(Named::Of(BucketId(7), Revision(3)).within(BucketId(7)), VersionId::Numbered(Revision(3)));
-        assert_eq!(Named::Of(BucketId(6), Revision(3)).within(BucketId(7)), VersionId::Numbered(Revision(0)));
-        assert_eq!(Named::Null.within(BucketId(7)), VersionId::Null);
+        assert_eq!(RequestedVersion::Of(BucketId(7), Revision(3)).within(BucketId(7)), VersionId::Numbered(Revision(3)));
+        assert_eq!(RequestedVersion::Of(BucketId(6), Revision(3)).within(BucketId(7)), VersionId::Numbered(Revision(0)));
+        assert_eq!(RequestedVersion::Null.within(BucketId(7)), VersionId::Null);
     }
 
     quickcheck! {
         fn ids_come_back(bucket: u64, revision: u64) -> bool {
             let (bucket, revision) = (BucketId(bucket), Revision(revision));
-            named(Some(&shown(bucket, VersionId::Numbered(revision)))).unwrap() == Some(Named::Of(bucket, revision))
+            named(Some(&shown(bucket, VersionId::Numbered(revision)))).unwrap() == Some(RequestedVersion::Of(bucket, revision))
         }
 
         fn any_text_is_parsed_without_panic(text: String) -> bool {

@@ -41,7 +41,7 @@ pub struct Volumes {
 
 #[derive(Default)]
 struct State {
-    open: Vec<Open>,
+    open: Vec<OpenVolume>,
     /// Rises with each choice, so that blobs are spread.
     turn: usize,
     /// Until then the root's answer counts that no volume avoids the suspects.
@@ -51,14 +51,14 @@ struct State {
     spreading: Option<Task<()>>,
 }
 
-struct Open {
+struct OpenVolume {
     volume: Arc<Volume>,
     since: Instant,
 }
 
 /// What the caller has tried and will not have again.
 #[derive(Clone, Default, Debug)]
-pub struct Failed {
+pub struct FailedTargets {
     pub drives: Vec<DriveId>,
     pub volumes: Vec<(VolumeId, Epoch)>,
 }
@@ -93,7 +93,7 @@ impl Volumes {
     }
 
     /// An open volume with nothing of `failed`, and without suspects if there is one.
-    pub async fn pick(self: &Arc<Self>, failed: &Failed, deadline: Instant) -> Result<Arc<Volume>, Error> {
+    pub async fn pick(self: &Arc<Self>, failed: &FailedTargets, deadline: Instant) -> Result<Arc<Volume>, Error> {
         if let Some(volume) = self.choose(failed, true) {
             self.spread();
             return Ok(volume);
@@ -132,7 +132,7 @@ impl Volumes {
         if counts(&self.state()) {
             return Ok(());
         }
-        self.obtain(&[], &Failed::default(), deadline).await?;
+        self.obtain(&[], &FailedTargets::default(), deadline).await?;
         self.state().writable_until = Some(runtime::time::now() + ANSWER_COUNTS);
         Ok(())
     }
@@ -149,7 +149,7 @@ impl Volumes {
     }
 
     /// One of the open volumes, in turn.
-    fn choose(&self, failed: &Failed, avoid_suspects: bool) -> Option<Arc<Volume>> {
+    fn choose(&self, failed: &FailedTargets, avoid_suspects: bool) -> Option<Arc<Volume>> {
         let now = runtime::time::now();
         let mut state = self.state();
         let placement = &self.cluster.placement;
@@ -160,7 +160,7 @@ impl Volumes {
                 |place: &SlotPlace| !failed.drives.contains(&place.drive) && (!avoid_suspects || !self.suspects.suspected(*place));
             !failed.volumes.contains(&(volume.id, volume.epoch)) && volume.slots.iter().all(drive_fits)
         };
-        let fit: Vec<&Open> = state.open.iter().filter(|open| fits(&open.volume)).collect();
+        let fit: Vec<&OpenVolume> = state.open.iter().filter(|open| fits(&open.volume)).collect();
         let chosen = fit.get(state.turn % fit.len().max(1))?;
         Some(chosen.volume.clone())
     }
@@ -179,7 +179,7 @@ impl Volumes {
     }
 
     /// Ask the root for a volume that avoids these drives; build it if it is new.
-    async fn obtain(&self, avoid: &[DriveId], failed: &Failed, deadline: Instant) -> Result<Arc<Volume>, Error> {
+    async fn obtain(&self, avoid: &[DriveId], failed: &FailedTargets, deadline: Instant) -> Result<Arc<Volume>, Error> {
         let mut avoid = avoid.to_vec();
         let mut problem = Error::Changing;
         for _ in 0..BUILDS_MAX {
@@ -216,7 +216,7 @@ impl Volumes {
         let mut state = self.state();
         let now = runtime::time::now();
         state.open.retain(|open| open.volume.id != volume.id);
-        state.open.push(Open { volume, since: now });
+        state.open.push(OpenVolume { volume, since: now });
         if state.open.len() > OPEN {
             state.open.remove(0);
         }
@@ -327,7 +327,7 @@ impl Volumes {
             let deadline = runtime::time::now() + protocol::limits::PUT_WAIT;
             let Ok(_asking) = runtime::time::timeout_at(deadline, volumes.asking.lock()).await else { return };
             let avoid = volumes.suspected_drives(deadline).await;
-            if let Err(error) = volumes.obtain(&avoid, &Failed::default(), deadline).await {
+            if let Err(error) = volumes.obtain(&avoid, &FailedTargets::default(), deadline).await {
                 tracing::debug!(%error, "no further volume");
             }
         }));

@@ -4,7 +4,7 @@
 //! Invariants: bytes leave in order, each once; what was given back is fetched again when its turn comes; a stream that cannot go on
 //! is cut, never padded.
 
-use crate::admission::Admitted;
+use crate::admission::AdmittedMemory;
 use crate::seats::Seat;
 use crate::share::Share;
 use crate::transfers::{PACE_EASY, PACE_LEAST, PERIOD, Pace, Transfer, Transfers};
@@ -52,19 +52,19 @@ struct State {
 }
 
 /// A chunk with its memory.
-struct Held {
+struct AdmittedChunk {
     bytes: Bytes,
-    _admitted: Admitted,
+    _admitted: AdmittedMemory,
     window: Arc<Window>,
 }
 
-impl AsRef<[u8]> for Held {
+impl AsRef<[u8]> for AdmittedChunk {
     fn as_ref(&self) -> &[u8] {
         &self.bytes
     }
 }
 
-impl Drop for Held {
+impl Drop for AdmittedChunk {
     fn drop(&mut self) {
         let mut state = self.window.lock();
         state.held -= self.bytes.len();
@@ -121,7 +121,7 @@ impl Window {
     }
 
     /// What lies at `at`, with the memory that was admitted for it, if any. Dropped if something else is next by now.
-    pub fn push(self: &Arc<Self>, at: u64, chunks: Vec<Bytes>, admitted: Option<Admitted>, transfers: &Transfers) {
+    pub fn push(self: &Arc<Self>, at: u64, chunks: Vec<Bytes>, admitted: Option<AdmittedMemory>, transfers: &Transfers) {
         let bytes: usize = chunks.iter().map(Bytes::len).sum();
         let mut state = self.lock();
         if state.closed || (at != state.start + state.waiting && !runtime::planted("response-goes-on-behind-what-was-given-back")) {
@@ -134,7 +134,7 @@ impl Window {
         state.steady_pace.resume();
         state.held += bytes;
         for bytes in chunks {
-            let held = Held { _admitted: admitted.split(bytes.len()), bytes, window: self.clone() };
+            let held = AdmittedChunk { _admitted: admitted.split(bytes.len()), bytes, window: self.clone() };
             state.chunks.push_back(Bytes::from_owner(held));
         }
         if !std::mem::replace(&mut state.entered, true) {

@@ -3,18 +3,18 @@
 //! Invariants (I2): a blob counts only when every slot of one volume has answered that its shard is durable. Its memory is
 //! admitted before its bytes are read, and held until it is safe: for [`BEGINNING_BYTES`] first, and for all of it when
 //! these have come. Each attempt on another volume has a new blob id. What no record will name goes to
-//! [`Burials`]; where that is not certain, it is left to the audit.
+//! [`OrphanQueue`]; where that is not certain, it is left to the audit.
 
 use crate::Cluster;
-use crate::admission::{Admission, Admitted};
-use crate::digest::Digested;
-use crate::incoming::Incoming;
+use crate::admission::{Admission, AdmittedMemory};
+use crate::digest::VerifiedDigests;
+use crate::incoming::IncomingBody;
 use crate::latency::{Budget, Latency};
+use crate::orphans::{Commit, OrphanQueue, WrittenBlobs};
 use crate::share::Share;
 use crate::suspects::{SUSPICION, Suspects};
 use crate::transfers::{Transfer, Upload};
-use crate::unnamed::{Burials, Commit, Written};
-use crate::volumes::{self, Failed, Volumes, code_of, drive_names, slot_index};
+use crate::volumes::{self, FailedTargets, Volumes, code_of, drive_names, slot_index};
 use bytes::Bytes;
 use erasure::Code;
 use futures::StreamExt;
@@ -73,8 +73,8 @@ pub struct WritePath {
     admission: Arc<Admission>,
     volumes: Arc<Volumes>,
     suspects: Arc<Suspects>,
-    burials: Burials,
-    _burying: Task<()>,
+    orphans: OrphanQueue,
+    _deleting: Task<()>,
     blob_bytes: usize,
     inline_bytes_max: usize,
     /// The last blob counter of this gateway's writer id.
@@ -87,10 +87,10 @@ pub struct WritePath {
 }
 
 /// A body whose bytes are safe, or lie inline and can be committed.
-pub struct Stored {
+pub struct StoredBody {
     pub body: Body,
     pub bytes: u64,
-    pub digested: Digested,
+    pub digested: VerifiedDigests,
     pub commit: Commit,
 }
 
@@ -168,14 +168,14 @@ impl WritePath {
         blob_bytes: usize,
         inline_bytes_max: usize,
     ) -> WritePath {
-        let (burials, burying) = Burials::new(cluster.clone());
+        let (orphans, deleting) = OrphanQueue::new(cluster.clone());
         WritePath {
             cluster,
             admission,
             volumes,
             suspects,
-            burials,
-            _burying: burying,
+            orphans,
+            _deleting: deleting,
             blob_bytes: blob_bytes.clamp(1, protocol::limits::BLOB_BYTES_MAX),
             inline_bytes_max,
             counter: AtomicU64::new(0),
@@ -204,21 +204,21 @@ impl WritePath {
     }
 
     /// Make the bytes of `incoming` safe. On success nothing but the commit is left to do.
-    pub async fn store(&self, home: Home, incoming: &mut Incoming, memory: Memory) -> Result<Stored, Error> {
+    pub async fn store(&self, home: Home, incoming: &mut IncomingBody, memory: Memory) -> Result<StoredBody, Error> {
         self.store_beyond(self.inline_bytes_max as u64, home, incoming, memory).await
     }
 
     /// The same for a part, none of which lies in its row: those of an upload are read at once by its partition.
-    pub async fn store_part(&self, home: Home, incoming: &mut Incoming, memory: Memory) -> Result<Stored, Error> {
+    pub async fn store_part(&self, home: Home, incoming: &mut IncomingBody, memory: Memory) -> Result<StoredBody, Error> {
         self.store_beyond(0, home, incoming, memory).await
     }
 
-    async fn store_beyond(&self, inline_max: u64, home: Home, incoming: &mut Incoming, memory: Memory) -> Result<Stored, Error> {
+    async fn store_beyond(&self, inline_max: u64, home: Home, incoming: &mut IncomingBody, memory: Memory) -> Result<StoredBody, Error> {
         let bytes = incoming.remaining();
         if bytes <= inline_max {
             return self.store_inline(incoming, memory).await;
         }
-        let written = self.burials.body();
+        let written = self.orphans.body();
         let mut pipeline = Pipeline::default();
         loop {
             let mut blob = Vec::new();
@@ -268,14 +268,14 @@ impl WritePath {
                 let safe_bytes: u64 = pipeline.safe.iter().map(|blob| u64::from(blob.bytes)).sum();
                 assert_eq!(safe_bytes, bytes, "every byte taken from the body went into exactly one durable blob");
                 let commit = Commit { deadline: ready + PUT_WAIT - ANSWER_RESERVE, written };
-                return Ok(Stored { body: Body::Blobs(pipeline.safe), bytes, digested, commit });
+                return Ok(StoredBody { body: Body::Blobs(pipeline.safe), bytes, digested, commit });
             }
             runtime::task::yield_now().await;
         }
     }
 
     /// Small objects go into their record; the class must be writable all the same.
-    async fn store_inline(&self, incoming: &mut Incoming, memory: Memory) -> Result<Stored, Error> {
+    async fn store_inline(&self, incoming: &mut IncomingBody, memory: Memory) -> Result<StoredBody, Error> {
         let bytes = incoming.remaining();
         let size = usize::try_from(bytes).map_err(|_| Error::Busy)?;
         let bytes_held = if memory == Memory::Copy { self.copy_memory(size) } else { size + BLOB_OVERHEAD };
@@ -287,8 +287,8 @@ impl WritePath {
         let ready = runtime::time::now();
         self.volumes.writable(ready + PUT_WAIT - COMMIT_RESERVE).await.map_err(Error::Volumes)?;
         let body = Body::Inline(protocol::record::run::Bytes(whole.into()));
-        let commit = Commit { deadline: ready + PUT_WAIT - ANSWER_RESERVE, written: self.burials.body() };
-        Ok(Stored { body, bytes, digested, commit })
+        let commit = Commit { deadline: ready + PUT_WAIT - ANSWER_RESERVE, written: self.orphans.body() };
+        Ok(StoredBody { body, bytes, digested, commit })
     }
 
     /// Bytes of the next blob of a body of which `remaining` are left.
@@ -297,7 +297,7 @@ impl WritePath {
     }
 
     /// Tell those who wait for memory that `bytes` are being filled, if it is a client that sets the pace.
-    fn upload(&self, memory: Memory, share: Share, bytes: usize, incoming: &Incoming) -> Arc<Upload> {
+    fn upload(&self, memory: Memory, share: Share, bytes: usize, incoming: &IncomingBody) -> Arc<Upload> {
         let upload = Arc::new(Upload::new(share, bytes, incoming.arrival()));
         if memory == Memory::PerBlob {
             let entered: Arc<dyn Transfer> = upload.clone();
@@ -307,7 +307,7 @@ impl WritePath {
     }
 
     /// Memory for the next blob, and its size. With a blob on its way memory is only tried for: holders never wait.
-    async fn admit(&self, remaining: u64, memory: Memory, pipeline: &mut Pipeline<'_>) -> Result<(usize, Admitted), Error> {
+    async fn admit(&self, remaining: u64, memory: Memory, pipeline: &mut Pipeline<'_>) -> Result<(usize, AdmittedMemory), Error> {
         let full = self.next_size(remaining);
         let cost = self.blob_memory(full as u64);
         // The second blob of a body leaves room for the first of another.
@@ -331,16 +331,16 @@ impl WritePath {
         Ok((size, self.wait_for_memory(self.blob_memory(size as u64), wait).await?))
     }
 
-    async fn wait_for_memory(&self, bytes: usize, wait: Duration) -> Result<Admitted, Error> {
+    async fn wait_for_memory(&self, bytes: usize, wait: Duration) -> Result<AdmittedMemory, Error> {
         self.admission.write(bytes, runtime::time::now() + wait).await.map_err(|_| Error::Busy)
     }
 
     /// Make one blob safe on all slots of one volume, and enter it in `written`.
-    async fn place(&self, home: Home, blob: Bytes, deadline: Instant, written: Arc<Written>) -> Result<BlobRef, Error> {
+    async fn place(&self, home: Home, blob: Bytes, deadline: Instant, written: Arc<WrittenBlobs>) -> Result<BlobRef, Error> {
         let bytes = u32::try_from(blob.len()).expect("a blob has at most 32 MiB");
         let checksum = erasure::checksum(&blob);
         self.hedges.earn();
-        let mut placing = Placing {
+        let mut placing = BlobWrite {
             path: self,
             home,
             bytes,
@@ -349,7 +349,7 @@ impl WritePath {
             deadline,
             attempts: Vec::new(),
             safe: None,
-            failed: Failed::default(),
+            failed: FailedTargets::default(),
             full: Vec::new(),
             may_come_back: false,
             picking: false,
@@ -370,7 +370,7 @@ impl WritePath {
 }
 
 /// What an upload held goes back when it is given up.
-fn given_up(error: Error, held: Option<Admitted>) -> Error {
+fn given_up(error: Error, held: Option<AdmittedMemory>) -> Error {
     if runtime::planted("cut-upload-keeps-its-memory") && matches!(error, Error::Body(_)) {
         std::mem::forget(held);
     }
@@ -378,7 +378,13 @@ fn given_up(error: Error, held: Option<Admitted>) -> Error {
 }
 
 /// Read until `blob` has `size` bytes. If others need its memory before, it ends where it is, or the upload does.
-async fn fill(upload: &Upload, incoming: &mut Incoming, blob: &mut Vec<u8>, size: usize, pipeline: &mut Pipeline<'_>) -> Result<(), Error> {
+async fn fill(
+    upload: &Upload,
+    incoming: &mut IncomingBody,
+    blob: &mut Vec<u8>,
+    size: usize,
+    pipeline: &mut Pipeline<'_>,
+) -> Result<(), Error> {
     let can_stop = |bytes: usize, blobs: usize| bytes >= BEGINNING_BYTES && blobs < SHORT_BLOBS_MAX;
     upload.set_can_stop(can_stop(blob.len(), pipeline.safe.len()));
     while blob.len() < size {
@@ -439,7 +445,7 @@ impl Shards {
 }
 
 /// One blob on its way to be safe.
-struct Placing<'a> {
+struct BlobWrite<'a> {
     path: &'a WritePath,
     home: Home,
     bytes: u32,
@@ -449,7 +455,7 @@ struct Placing<'a> {
     attempts: Vec<Attempt>,
     /// The attempt that counts.
     safe: Option<usize>,
-    failed: Failed,
+    failed: FailedTargets,
     /// Drives that said that they are full: twice, and it is not the slot but the drive.
     full: Vec<DriveId>,
     /// Some failure may pass by itself: it is worth asking again.
@@ -488,15 +494,15 @@ impl Attempt {
     }
 }
 
-impl Drop for Placing<'_> {
+impl Drop for BlobWrite<'_> {
     /// No record will name the blobs of the other attempts. Their shards may still be on the way: slots refuse what comes after its deletion.
     fn drop(&mut self) {
         let others = self.attempts.iter().enumerate().filter(|(attempt, _)| Some(*attempt) != self.safe);
-        others.for_each(|(_, other)| self.path.burials.add(other.volume.id, other.blob));
+        others.for_each(|(_, other)| self.path.orphans.add(other.volume.id, other.blob));
     }
 }
 
-impl Placing<'_> {
+impl BlobWrite<'_> {
     async fn run(&mut self) -> Result<(protocol::VolumeId, BlobId), Error> {
         self.pick(self.failed.clone());
         let end = runtime::time::sleep(self.deadline.saturating_duration_since(runtime::time::now()));
@@ -535,7 +541,7 @@ impl Placing<'_> {
                 Event::Paused => {
                     // What could not be reached may be back; suspicion still steers away from it.
                     if self.may_come_back {
-                        self.failed = Failed::default();
+                        self.failed = FailedTargets::default();
                     }
                     self.pick(self.failed.clone());
                 }
@@ -547,7 +553,7 @@ impl Placing<'_> {
         self.attempts.iter().any(|attempt| !attempt.failed)
     }
 
-    fn pick(&mut self, failed: Failed) {
+    fn pick(&mut self, failed: FailedTargets) {
         if self.picking || self.attempts.len() >= ATTEMPTS_MAX {
             return;
         }

@@ -15,7 +15,7 @@ fn main() {
 mod real {
     use consensus::{Bootstrap, GroupSpec, Host, HostDrive, ReplicaPlace, Settings};
     use futures::future::join_all;
-    use metadata::{BucketRef, Client, ListQuery, Listed, Partition, Preconditions};
+    use metadata::{BucketRef, Client, ListEntry, ListQuery, Partition, Preconditions};
     use protocol::record::Headers;
     use protocol::{BlobId, BlobRef, Body, BucketId, ClusterId, DriveId, GroupId, NodeId, Record, ReplicaId, Revision, VolumeId, WriterId};
     use runtime::rpc::{Rpc, Secret};
@@ -400,7 +400,7 @@ mod real {
             let page = client.list(bucket, query.clone(), late()).await.unwrap();
             listed += page.entries.len();
             query.after = match page.entries.last() {
-                Some(Listed::Object { key, .. }) if page.truncated => Some(key.clone()),
+                Some(ListEntry::Object { key, .. }) if page.truncated => Some(key.clone()),
                 _ => None,
             };
         }

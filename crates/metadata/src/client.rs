@@ -24,8 +24,8 @@ use crate::replies::{answer_of, reading_of};
 use crate::rows::Share;
 use crate::session::Sessions;
 use crate::{
-    Applied, BucketRef, BucketUsage, Deletion, Error, Found, Garbage, GarbageId, ListPage, ListQuery, Part, Preconditions, Tagged,
-    VersionPage, VersionQuery, merge, object,
+    AppliedWrite, BucketRef, BucketUsage, Deletion, Error, FoundVersion, Garbage, GarbageId, ListPage, ListQuery, Part, Preconditions,
+    TaggedVersion, VersionPage, VersionQuery, merge, object,
 };
 
 /// Pause before a group is asked again for the outcome of a command.
@@ -59,15 +59,15 @@ impl From<Instant> for Wait {
 /// What a partition answered to a command, and the last revision that its answer saw or made: a witness of the order,
 /// also of a refusal. `None`: there was no answer.
 #[derive(Clone, Debug)]
-pub struct Seen<T> {
+pub struct CommandOutcome<T> {
     pub result: Result<T, Error>,
     pub revision: Option<Revision>,
 }
 
-impl<T> Seen<T> {
+impl<T> CommandOutcome<T> {
     /// There was no answer.
-    pub fn without_answer(error: Error) -> Seen<T> {
-        Seen { result: Err(error), revision: None }
+    pub fn without_answer(error: Error) -> CommandOutcome<T> {
+        CommandOutcome { result: Err(error), revision: None }
     }
 }
 
@@ -150,26 +150,26 @@ impl Client {
         record: Record,
         mut conditions: Preconditions,
         wait: impl Into<Wait>,
-    ) -> Seen<Applied> {
+    ) -> CommandOutcome<AppliedWrite> {
         let wait = wait.into();
         let group = match partition_of(bucket, key) {
             Ok(group) => group,
-            Err(error) => return Seen::without_answer(error),
+            Err(error) => return CommandOutcome::without_answer(error),
         };
         if planted("precondition-outside-state-machine")
             && let Err(error) = self.judge_early(bucket, key, &mut conditions, wait).await
         {
-            return Seen::without_answer(error);
+            return CommandOutcome::without_answer(error);
         }
         self.command_seen(group, &Command::Put { bucket: bucket.id, key: key.to_string(), record, conditions }, wait).await
     }
 
     /// Delete the key, or one version of it. Deleting what is not there succeeds with `replaced: false`, as in S3, unless
     /// `If-Match` asks for a version: then it is [`Error::NoSuchKey`].
-    pub async fn delete(&self, bucket: &BucketRef, key: &str, deletion: Deletion, wait: impl Into<Wait>) -> Seen<Applied> {
+    pub async fn delete(&self, bucket: &BucketRef, key: &str, deletion: Deletion, wait: impl Into<Wait>) -> CommandOutcome<AppliedWrite> {
         let group = match partition_of(bucket, key) {
             Ok(group) => group,
-            Err(error) => return Seen::without_answer(error),
+            Err(error) => return CommandOutcome::without_answer(error),
         };
         let Deletion { version, conditions, modified_ms } = deletion;
         let command = Command::Delete { bucket: bucket.id, key: key.to_string(), version, conditions, modified_ms };
@@ -185,13 +185,13 @@ impl Client {
         version: Option<VersionId>,
         tags: Vec<(String, String)>,
         deadline: Instant,
-    ) -> Seen<Tagged> {
+    ) -> CommandOutcome<TaggedVersion> {
         match partition_of(bucket, key) {
             Ok(group) => {
                 let command = Command::SetTags { bucket: bucket.id, key: key.to_string(), version, tags };
                 self.command_seen(group, &command, deadline.into()).await
             }
-            Err(error) => Seen::without_answer(error),
+            Err(error) => CommandOutcome::without_answer(error),
         }
     }
 
@@ -208,7 +208,7 @@ impl Client {
         key: &str,
         version: Option<VersionId>,
         deadline: Instant,
-    ) -> Result<(Found, Revision), Error> {
+    ) -> Result<(FoundVersion, Revision), Error> {
         let group = partition_of(bucket, key)?;
         self.ask_seen(group, &Query::Get { bucket: bucket.id, key: key.to_string(), version }, deadline).await
     }
@@ -348,10 +348,10 @@ impl Client {
     }
 
     /// [`Client::command`] that tells the revision of the answer.
-    async fn command_seen<T: DeserializeOwned>(&self, group: GroupId, command: &Command, wait: Wait) -> Seen<T> {
+    async fn command_seen<T: DeserializeOwned>(&self, group: GroupId, command: &Command, wait: Wait) -> CommandOutcome<T> {
         match self.answer(group, command, wait).await {
-            Ok(reply) => Seen { result: reply.result, revision: Some(reply.revision) },
-            Err(error) => Seen::without_answer(error),
+            Ok(reply) => CommandOutcome { result: reply.result, revision: Some(reply.revision) },
+            Err(error) => CommandOutcome::without_answer(error),
         }
     }
 

@@ -6,7 +6,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::rows::Share;
 use crate::{
-    Cursor, Error, GarbageId, ListQuery, Listed, ListedVersion, NamedPart, Part, Preconditions, StoredAt, Upload, UploadQuery, VersionQuery,
+    Cursor, Error, GarbageId, ListEntry, ListQuery, ListedVersion, NamedPart, Part, Preconditions, StoredPosition, Upload, UploadQuery,
+    VersionQuery,
 };
 
 /// From this version of commands on ([`consensus::StateMachine::version`]) there is [`Command::DiscardUploads`], objects may have more than 5 TiB,
@@ -22,9 +23,9 @@ pub enum Command {
     CloseBucket { bucket: BucketId, attempt: u64, share: Share },
     /// Remove the closed and empty incarnation for good. `()`
     RemoveBucket { bucket: BucketId, attempt: u64 },
-    /// Commit a record. [`crate::Applied`]
+    /// Commit a record. [`crate::AppliedWrite`]
     Put { bucket: BucketId, key: String, record: Record, conditions: Preconditions },
-    /// Delete a key, or one version of it. [`crate::Applied`]
+    /// Delete a key, or one version of it. [`crate::AppliedWrite`]
     Delete { bucket: BucketId, key: String, version: Option<VersionId>, conditions: Preconditions, modified_ms: u64 },
     /// Begin an upload. `()`
     CreateUpload {
@@ -38,7 +39,7 @@ pub enum Command {
     },
     /// Commit a part. `()`
     PutPart { bucket: BucketId, key: String, upload: UploadId, part: Part },
-    /// Make a version of an upload. [`crate::Completed`]
+    /// Make a version of an upload. [`crate::CompletedUpload`]
     CompleteUpload {
         bucket: BucketId,
         key: String,
@@ -56,13 +57,13 @@ pub enum Command {
     Collect { entry: GarbageId, through: u16 },
     /// Set the versioning that later writes are judged by. `()`
     SetVersioning { bucket: BucketId, attempt: u64, versioning: Versioning },
-    /// Set the tags of the current version, or of the one that is named. [`crate::Tagged`]
+    /// Set the tags of the current version, or of the one that is named. [`crate::TaggedVersion`]
     SetTags { bucket: BucketId, key: String, version: Option<VersionId>, tags: Vec<(String, String)> },
     /// Set the lifecycle; one without rules: none. `()`
     SetLifecycle { bucket: BucketId, attempt: u64, lifecycle: Lifecycle },
     /// Cluster time was read, as `now_ms`, after `revision` was seen: what has a revision up to it was made no later. `()`
     MarkAge { revision: Revision, now_ms: u64 },
-    /// Remove what is due by cluster time from the row `at` on, in a walk that is at `from`. [`crate::Expired`]
+    /// Remove what is due by cluster time from the row `at` on, in a walk that is at `from`. [`crate::ExpiryStep`]
     Expire { bucket: BucketId, from: Cursor, at: Vec<u8>, now_ms: u64 },
     /// From version 2 on. Give up uploads of a bucket that is closed under `attempt`, at most `max` of them. Whether none is left: `bool`
     DiscardUploads { bucket: BucketId, attempt: u64, max: u32 },
@@ -71,7 +72,7 @@ pub enum Command {
 /// Everything that can be asked. The comments name the reply.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Query {
-    /// The current version, or the one that is named. [`crate::Found`]
+    /// The current version, or the one that is named. [`crate::FoundVersion`]
     Get { bucket: BucketId, key: String, version: Option<VersionId> },
     /// [`Page<Part>`]
     CompletedParts { upload: UploadId, first_number: u16, max: u32 },
@@ -95,10 +96,10 @@ pub enum Query {
     Place { bucket: BucketId, key: String, version: VersionId },
     /// Buckets behind `after` that have a lifecycle, and where their walks are. `Vec<(BucketId, Cursor)>`
     Lifecycles { after: Option<BucketId> },
-    /// What is due from the row `at` on. [`crate::Ahead`]
+    /// What is due from the row `at` on. [`crate::Lookahead`]
     Ahead { bucket: BucketId, at: Vec<u8>, now_ms: u64 },
     /// What is stored from `from` on, with `blobs_max` blobs or hardly more. [`crate::StoredPage`]
-    Stored { from: StoredAt, blobs_max: u32 },
+    Stored { from: StoredPosition, blobs_max: u32 },
 }
 
 /// What a partition answers to commands and queries alike.
@@ -137,11 +138,11 @@ pub(crate) trait Line {
     fn place(&self) -> (&str, Option<u128>);
 }
 
-impl Line for Listed {
+impl Line for ListEntry {
     fn place(&self) -> (&str, Option<u128>) {
         match self {
-            Listed::Object { key, .. } => (key, None),
-            Listed::Prefix(prefix) => (prefix, None),
+            ListEntry::Object { key, .. } => (key, None),
+            ListEntry::Prefix(prefix) => (prefix, None),
         }
     }
 }

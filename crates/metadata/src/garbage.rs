@@ -7,7 +7,7 @@ use consensus::RowsMut;
 use protocol::{BlobRef, Home, Revision, UploadId};
 use runtime::probe;
 
-use crate::rows::{Condemned, GarbageRow, PartRow, Read, decode, unreadable, write};
+use crate::rows::{GarbageContent, GarbageRow, PartRow, Read, decode, unreadable, write};
 use crate::{Error, Garbage, GarbageId, blob, blobs_of, keys};
 
 /// Ordinal of the version that a command replaced, or of the upload that it gave up.
@@ -23,7 +23,7 @@ const STEP_BLOBS: usize = 4096;
 const ENTRIES_MAX: u32 = 256;
 
 /// Queue what the command of `revision` replaced.
-pub(crate) fn queue(rows: &mut RowsMut<'_>, revision: Revision, ordinal: u8, home: Home, condemned: Condemned) {
+pub(crate) fn queue(rows: &mut RowsMut<'_>, revision: Revision, ordinal: u8, home: Home, condemned: GarbageContent) {
     write(rows, &keys::garbage(GarbageId { revision, ordinal }), &GarbageRow { home, condemned });
 }
 
@@ -70,8 +70,8 @@ pub(crate) fn collect(rows: &mut RowsMut<'_>, entry: GarbageId, through: u16) ->
     let step = next_step(rows, &row.condemned, through)?;
     blob::forget(rows, &step.blobs);
     match row.condemned {
-        Condemned::Blobs(_) => {}
-        Condemned::Upload(upload) | Condemned::Unnamed(upload) => {
+        GarbageContent::Blobs(_) => {}
+        GarbageContent::Upload(upload) | GarbageContent::Unnamed(upload) => {
             for number in step.numbers {
                 rows.remove(&keys::part(upload, number));
             }
@@ -81,7 +81,7 @@ pub(crate) fn collect(rows: &mut RowsMut<'_>, entry: GarbageId, through: u16) ->
         probe!("garbage-entry-took-several-steps");
         return Ok(false);
     }
-    if let Condemned::Unnamed(upload) = row.condemned {
+    if let GarbageContent::Unnamed(upload) = row.condemned {
         rows.remove(&keys::unnamed(upload));
     }
     rows.remove(&key);
@@ -103,11 +103,11 @@ struct Step {
 }
 
 /// At most the parts up to `through`.
-fn next_step(rows: &impl Read, condemned: &Condemned, through: u16) -> Result<Step, Error> {
+fn next_step(rows: &impl Read, condemned: &GarbageContent, through: u16) -> Result<Step, Error> {
     let (upload, chosen) = match condemned {
-        Condemned::Blobs(blobs) => return Ok(Step { blobs: blobs.clone(), numbers: Vec::new(), through: 0, more: false }),
-        Condemned::Upload(upload) => (*upload, None),
-        Condemned::Unnamed(upload) => (*upload, Some(unnamed(rows, *upload)?)),
+        GarbageContent::Blobs(blobs) => return Ok(Step { blobs: blobs.clone(), numbers: Vec::new(), through: 0, more: false }),
+        GarbageContent::Upload(upload) => (*upload, None),
+        GarbageContent::Unnamed(upload) => (*upload, Some(unnamed(rows, *upload)?)),
     };
     let mut step = Step { blobs: Vec::new(), numbers: Vec::new(), through: 0, more: false };
     let mut take = |key: &[u8], value: &[u8]| -> Result<bool, Error> {

@@ -157,7 +157,7 @@ pub struct VersionPage {
 
 /// One line of a listing.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub enum Listed {
+pub enum ListEntry {
     Object {
         key: String,
         bytes: u64,
@@ -172,7 +172,7 @@ pub enum Listed {
 /// A page of a listing.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct ListPage {
-    pub entries: Vec<Listed>,
+    pub entries: Vec<ListEntry>,
     /// There may be more after the last entry, or behind `passed`. A page may be truncated before it is full, also without an entry.
     pub truncated: bool,
     /// Only of a truncated page without entries, and then always: none of the keys up to this one gives an entry.
@@ -204,7 +204,7 @@ pub struct UploadQuery {
 
 /// A write was applied.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Applied {
+pub struct AppliedWrite {
     pub revision: Revision,
     /// The key had a current object before; of a deletion that names a version: it was there.
     pub replaced: bool,
@@ -227,7 +227,7 @@ pub struct Deletion {
 
 /// Tags were set.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Tagged {
+pub struct TaggedVersion {
     pub revision: Revision,
     /// The version that has them. `None` where versioning was never set.
     pub version: Option<VersionId>,
@@ -235,7 +235,7 @@ pub struct Tagged {
 
 /// What a read found.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Found {
+pub struct FoundVersion {
     pub version: Option<Version>,
     /// Versioning was set at some time: clients are told version ids.
     pub versioned: bool,
@@ -252,7 +252,7 @@ pub struct Completion {
 
 /// What Complete made.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Completed {
+pub struct CompletedUpload {
     pub record: Record,
     /// Versioning was set at some time: clients are told version ids.
     pub versioned: bool,
@@ -272,7 +272,7 @@ pub struct Cursor {
 
 /// How far a look ahead came, without changing anything.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub struct Ahead {
+pub struct Lookahead {
     /// The row at which to go on: what is due, or where it had seen enough.
     pub at: Vec<u8>,
     /// What stands there is due.
@@ -285,16 +285,16 @@ pub struct Ahead {
 
 /// What a step of a walk removed, and where the walk is since.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub struct Expired {
-    pub gone: Vec<Gone>,
+pub struct ExpiryStep {
+    pub gone: Vec<ExpiredItem>,
     pub cursor: Cursor,
 }
 
 /// One thing that expired.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Gone {
+pub struct ExpiredItem {
     pub key: String,
-    pub what: Doomed,
+    pub what: ExpiryTarget,
     /// That its end made.
     pub revision: Revision,
     /// The marker that hides it from now on, where versioning was ever set.
@@ -303,7 +303,7 @@ pub struct Gone {
 
 /// What expires.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub enum Doomed {
+pub enum ExpiryTarget {
     /// A current object, of that revision.
     Current(Revision),
     /// A version that is not current, or a marker that hides nothing.
@@ -335,8 +335,8 @@ pub struct Garbage {
 
 /// Something that is stored under a key, and the blobs that it consists of: an object that was put whole, or a part of an upload, completed or under way.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Stored {
-    pub at: StoredAt,
+pub struct StoredEntry {
+    pub at: StoredPosition,
     pub bucket: BucketId,
     pub key: String,
     pub blobs: Vec<BlobRef>,
@@ -344,7 +344,7 @@ pub struct Stored {
 
 /// Where it stands in its partition, in the order of a walk over all. The default is before the first.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Serialize, Deserialize)]
-pub struct StoredAt {
+pub struct StoredPosition {
     /// The record's, or that of the upload under way.
     pub row: Vec<u8>,
     pub part: u16,
@@ -353,8 +353,8 @@ pub struct StoredAt {
 /// A step of such a walk, and where the next one begins, if there may be more.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct StoredPage {
-    pub entries: Vec<Stored>,
-    pub next: Option<StoredAt>,
+    pub entries: Vec<StoredEntry>,
+    pub next: Option<StoredPosition>,
 }
 
 /// State of a bucket in one partition, for status pages and audits.

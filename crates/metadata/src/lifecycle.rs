@@ -20,7 +20,7 @@ use runtime::probe;
 
 use crate::error::{malformed, stale};
 use crate::rows::{BucketState, LifecycleRow, Read, decode, unreadable, write};
-use crate::{Ahead, Cursor, Deletion, Doomed, Error, Expired, Gone, ages, bucket, keys, object, upload, versions};
+use crate::{Cursor, Deletion, Error, ExpiredItem, ExpiryStep, ExpiryTarget, Lookahead, ages, bucket, keys, object, upload, versions};
 use rules::Judge;
 use walk::{Bounds, walk};
 
@@ -57,7 +57,7 @@ pub(crate) fn forget(rows: &mut RowsMut<'_>, bucket: BucketId) {
 }
 
 /// Remove what is due at `now_ms` of cluster time among the rows from `at` on, in the walk that is at `from`.
-pub(crate) fn expire(rows: &mut RowsMut<'_>, bucket: BucketId, from: &Cursor, at: &[u8], now_ms: u64) -> Result<Expired, Error> {
+pub(crate) fn expire(rows: &mut RowsMut<'_>, bucket: BucketId, from: &Cursor, at: &[u8], now_ms: u64) -> Result<ExpiryStep, Error> {
     match bucket::find(rows, bucket)?.map(|row| row.state) {
         None | Some(BucketState::Removed) => return Err(Error::NotOpen),
         Some(BucketState::Closed) => return Err(Error::Closed),
@@ -76,13 +76,13 @@ pub(crate) fn expire(rows: &mut RowsMut<'_>, bucket: BucketId, from: &Cursor, at
     for (key, what) in found.doomed.into_iter().rev() {
         // Nothing of this is refused: the rows were there a moment ago, in a bucket that takes writes.
         let marker = match what {
-            Doomed::Current(_) => {
+            ExpiryTarget::Current(_) => {
                 probe!("lifecycle-expired-a-current-object");
                 let deletion = Deletion { modified_ms: now_ms, ..Deletion::default() };
                 let applied = object::delete(rows, bucket, &key, &deletion)?;
                 applied.version.filter(|_| applied.marker)
             }
-            Doomed::Version(revision, id) => {
+            ExpiryTarget::Version(revision, id) => {
                 probe!("lifecycle-removed-a-version");
                 if versions::place(rows, bucket, &key, id)? != Some(revision) {
                     // Rows that contradict each other: a version that is in doubt stays.
@@ -92,26 +92,26 @@ pub(crate) fn expire(rows: &mut RowsMut<'_>, bucket: BucketId, from: &Cursor, at
                 object::delete(rows, bucket, &key, &Deletion { version: Some(id), ..Deletion::default() })?;
                 None
             }
-            Doomed::Upload(id) => {
+            ExpiryTarget::Upload(id) => {
                 probe!("lifecycle-aborted-an-upload");
                 upload::abort(rows, bucket, &key, id)?;
                 None
             }
         };
-        gone.push(Gone { key, what, revision: rows.counters()?.revision, marker });
+        gone.push(ExpiredItem { key, what, revision: rows.counters()?.revision, marker });
     }
     row.cursor =
         if found.end { Cursor { walk: row.cursor.walk + 1, at: Vec::new(), ..row.cursor } } else { Cursor { at: found.at, ..row.cursor } };
     row.walked_ms = now_ms;
     write(rows, &keys::lifecycle(bucket), &row);
-    Ok(Expired { gone, cursor: row.cursor })
+    Ok(ExpiryStep { gone, cursor: row.cursor })
 }
 
 /// What is due at `now_ms` from the row `at` on: the first of it, or how far nothing is.
-pub(crate) fn ahead(rows: &impl Read, bucket: BucketId, at: &[u8], now_ms: u64) -> Result<Ahead, Error> {
+pub(crate) fn ahead(rows: &impl Read, bucket: BucketId, at: &[u8], now_ms: u64) -> Result<Lookahead, Error> {
     let Some(row) = rows.row::<LifecycleRow>(&keys::lifecycle(bucket))? else { return stale() };
     let found = walk(rows, bucket, &Judge::new(&row.lifecycle, &ages::of(rows)?, now_ms), at, &LOOK)?;
-    Ok(Ahead { at: found.at, due: !found.doomed.is_empty(), end: found.end, read: found.read })
+    Ok(Lookahead { at: found.at, due: !found.doomed.is_empty(), end: found.end, read: found.read })
 }
 
 /// Buckets behind `after` that have a lifecycle, in the order of their numbers, and where their walks are.

@@ -11,7 +11,7 @@ use std::ops::Range;
 
 use crate::commands::{Page, UploadLine};
 use crate::rows::{ChecksumHead, Read, UploadRow, VersionHead, decode, decode_head, unreadable};
-use crate::{Error, ListQuery, Listed, ListedVersion, Upload, UploadQuery, VersionQuery, bucket, keys};
+use crate::{Error, ListEntry, ListQuery, ListedVersion, Upload, UploadQuery, VersionQuery, bucket, keys};
 
 /// A page ends early when the rows that were read, and [`SEEK_BYTES`] for each seek, reach this: so little that it is answered
 /// before its asker tries another replica, also from a drive that must read all of it. The merge asks on.
@@ -22,7 +22,7 @@ const SEEK_BYTES: usize = 8 << 10;
 pub(crate) const REPLY_BYTES: usize = 2 << 20;
 
 /// Keys that have a current object, and common prefixes of such.
-pub(crate) fn objects(rows: &impl Read, bucket: BucketId, query: &ListQuery, work_max: usize) -> Result<Page<Listed>, Error> {
+pub(crate) fn objects(rows: &impl Read, bucket: BucketId, query: &ListQuery, work_max: usize) -> Result<Page<ListEntry>, Error> {
     bucket::readable(rows, bucket)?;
     let mut walk = Walk::new(keys::OBJECTS, bucket, &query.prefix, query.delimiter.as_deref(), query.max);
     if let Some(after) = &query.after {
@@ -33,16 +33,16 @@ pub(crate) fn objects(rows: &impl Read, bucket: BucketId, query: &ListQuery, wor
     }
     let mut lost = planted("list-drops-key-at-page-border") && query.after.is_some();
     let mut last = String::new();
-    walk.run(rows, work_max, Listed::Prefix, |row, key, value| {
+    walk.run(rows, work_max, ListEntry::Prefix, |row, key, value| {
         if key == last {
-            return Ok(Judged::Behind);
+            return Ok(RowVerdict::Behind);
         }
         last.clone_from(&key);
         if std::mem::take(&mut lost) {
-            return Ok(Judged::Nothing);
+            return Ok(RowVerdict::Nothing);
         }
         match decode_head(row, value)? {
-            VersionHead::Object(head) => Ok(Judged::Entry(Listed::Object {
+            VersionHead::Object(head) => Ok(RowVerdict::Entry(ListEntry::Object {
                 key,
                 bytes: head.bytes,
                 etag: head.etag.to_string(),
@@ -51,11 +51,11 @@ pub(crate) fn objects(rows: &impl Read, bucket: BucketId, query: &ListQuery, wor
             })),
             VersionHead::Marker(_) if planted("delete-marker-hides-nothing") => {
                 last.clear();
-                Ok(Judged::Nothing)
+                Ok(RowVerdict::Nothing)
             }
             VersionHead::Marker(_) => {
                 probe!("list-passed-a-delete-marker");
-                Ok(Judged::Nothing)
+                Ok(RowVerdict::Nothing)
             }
         }
     })
@@ -80,7 +80,7 @@ pub(crate) fn versions(rows: &impl Read, bucket: BucketId, query: &VersionQuery,
         if latest {
             last.clone_from(&key);
         }
-        Ok(Judged::Entry(match decode_head(row, value)? {
+        Ok(RowVerdict::Entry(match decode_head(row, value)? {
             VersionHead::Object(head) => ListedVersion::Object {
                 key,
                 revision: head.revision,
@@ -106,7 +106,7 @@ pub(crate) fn uploads(rows: &impl Read, bucket: BucketId, query: &UploadQuery, w
     walk.run(rows, work_max, UploadLine::Prefix, |row, _, value| {
         // Of what the object will have a listing says nothing, and there may be a lot of it.
         let upload = Upload { headers: Headers::default(), tags: Vec::new(), ..decode::<UploadRow>(row, value)?.upload };
-        Ok(Judged::Entry(UploadLine::Upload(upload)))
+        Ok(RowVerdict::Entry(UploadLine::Upload(upload)))
     })
 }
 
@@ -125,7 +125,7 @@ struct Walk<'a> {
 }
 
 /// What a row is to a listing.
-enum Judged<T> {
+enum RowVerdict<T> {
     Entry(T),
     Nothing,
     /// Nothing, and so are all rows behind it of the same key.
@@ -188,7 +188,7 @@ impl<'a> Walk<'a> {
         rows: &impl Read,
         work_max: usize,
         prefix_line: impl Fn(String) -> T,
-        mut judge: impl FnMut(&[u8], String, &[u8]) -> Result<Judged<T>, Error>,
+        mut judge: impl FnMut(&[u8], String, &[u8]) -> Result<RowVerdict<T>, Error>,
     ) -> Result<Page<T>, Error> {
         let mut entries = Vec::new();
         let mut work = 0;
@@ -214,20 +214,20 @@ impl<'a> Walk<'a> {
                 let hidden = self.common_prefix(&key);
                 stop = match judge(row, key.clone(), value) {
                     Err(error) => Stop::Failed(error),
-                    Ok(Judged::Behind) => {
+                    Ok(RowVerdict::Behind) => {
                         let behind = keys::after_key(self.family, self.bucket, &key);
                         walked = Some(key);
                         Stop::Seek(behind)
                     }
-                    Ok(Judged::Nothing) => {
+                    Ok(RowVerdict::Nothing) => {
                         let sought = hidden.filter(|_| planted("folder-whose-first-key-is-deleted-not-listed"));
                         let behind = sought.map(|hidden| keys::prefixed(self.family, self.bucket, &key[..hidden]).end);
                         walked = Some(key);
                         let Some(behind) = behind else { return true };
                         Stop::Seek(behind)
                     }
-                    Ok(Judged::Entry(_)) if entries.len() >= self.max => Stop::Full,
-                    Ok(Judged::Entry(entry)) => {
+                    Ok(RowVerdict::Entry(_)) if entries.len() >= self.max => Stop::Full,
+                    Ok(RowVerdict::Entry(entry)) => {
                         let Some(hidden) = hidden else {
                             entries.push(entry);
                             walked = Some(key);

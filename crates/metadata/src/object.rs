@@ -11,7 +11,7 @@ use runtime::{planted, probe};
 use crate::commands::SECOND;
 use crate::error::malformed;
 use crate::rows::{BucketRow, Read, next_revision};
-use crate::{Applied, Deletion, Error, Etags, Found, Preconditions, blob, blobs_of, bucket, tags, versions};
+use crate::{AppliedWrite, Deletion, Error, Etags, FoundVersion, Preconditions, blob, blobs_of, bucket, tags, versions};
 
 /// Commit `record` as the key's newest version.
 pub(crate) fn put(
@@ -20,7 +20,7 @@ pub(crate) fn put(
     key: &str,
     record: Record,
     conditions: &Preconditions,
-) -> Result<Applied, Error> {
+) -> Result<AppliedWrite, Error> {
     let mut row = bucket::writable(rows, bucket, key)?;
     check_body(&record.body, record.bytes)?;
     tags::check(&record.tags)?;
@@ -34,7 +34,7 @@ pub(crate) fn put(
         && planted("version-order-by-clock")
     {
         // Acknowledged, and never seen: the writer's clock is behind that of the one before.
-        return Ok(Applied { revision: newer.revision, replaced: true, version: None, marker: false });
+        return Ok(AppliedWrite { revision: newer.revision, replaced: true, version: None, marker: false });
     }
 
     let revision = next_revision(rows)?;
@@ -49,12 +49,12 @@ pub(crate) fn put(
     let version = Version::Object(version);
     versions::add(rows, bucket, key, &mut row, newest, &version)?;
     bucket::store(rows, bucket, &row);
-    Ok(Applied { revision, replaced, version: versions::shown(&row, &version), marker: false })
+    Ok(AppliedWrite { revision, replaced, version: versions::shown(&row, &version), marker: false })
 }
 
 /// Without a version id: hide the key behind a marker, or where versioning was never set delete its one version. With
 /// one: remove exactly that version.
-pub(crate) fn delete(rows: &mut RowsMut<'_>, bucket: BucketId, key: &str, deletion: &Deletion) -> Result<Applied, Error> {
+pub(crate) fn delete(rows: &mut RowsMut<'_>, bucket: BucketId, key: &str, deletion: &Deletion) -> Result<AppliedWrite, Error> {
     let mut row = bucket::writable(rows, bucket, key)?;
     let found = match deletion.version {
         Some(id) => versions::named(rows, bucket, key, id)?,
@@ -76,26 +76,26 @@ pub(crate) fn delete(rows: &mut RowsMut<'_>, bucket: BucketId, key: &str, deleti
         let marker = Version::Marker(Marker { revision, null, modified_ms });
         versions::add(rows, bucket, key, &mut row, found, &marker)?;
         bucket::store(rows, bucket, &row);
-        return Ok(Applied { revision, replaced, version: Some(marker.id()), marker: true });
+        return Ok(AppliedWrite { revision, replaced, version: Some(marker.id()), marker: true });
     }
     let Some(old) = found else {
-        return Ok(Applied { revision: rows.counters()?.revision, replaced: false, version: deletion.version, marker: false });
+        return Ok(AppliedWrite { revision: rows.counters()?.revision, replaced: false, version: deletion.version, marker: false });
     };
     let revision = next_revision(rows)?;
     let marker = object(&old).is_none();
     versions::remove(rows, bucket, key, &mut row, old, revision);
     bucket::store(rows, bucket, &row);
-    Ok(Applied { revision, replaced: true, version: deletion.version, marker })
+    Ok(AppliedWrite { revision, replaced: true, version: deletion.version, marker })
 }
 
 /// The key's current version, or the one that is named.
-pub(crate) fn get(rows: &impl Read, bucket: BucketId, key: &str, version: Option<VersionId>) -> Result<Found, Error> {
+pub(crate) fn get(rows: &impl Read, bucket: BucketId, key: &str, version: Option<VersionId>) -> Result<FoundVersion, Error> {
     let row = bucket::readable(rows, bucket)?;
     let version = match version {
         None => versions::current(rows, bucket, key)?,
         Some(id) => versions::named(rows, bucket, key, id)?,
     };
-    Ok(Found { version, versioned: row.versioning != Versioning::Unversioned })
+    Ok(FoundVersion { version, versioned: row.versioning != Versioning::Unversioned })
 }
 
 /// Whether a write makes a null version.

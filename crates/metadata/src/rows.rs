@@ -109,7 +109,7 @@ pub struct CompletedRow {
 
 /// What an entry of the garbage queue gives up.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub enum Condemned {
+pub enum GarbageContent {
     Blobs(Vec<BlobRef>),
     /// All part rows of an upload.
     Upload(UploadId),
@@ -121,7 +121,7 @@ pub enum Condemned {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct GarbageRow {
     pub home: Home,
-    pub condemned: Condemned,
+    pub condemned: GarbageContent,
 }
 
 /// A version without headers and body of its record, borrowed from its row. The variants are those of

@@ -29,7 +29,7 @@ struct Numbers {
 
 /// A command under way; finished when dropped, in whatever way.
 #[derive(Debug)]
-pub(crate) struct UnderWay {
+pub(crate) struct PendingCommand {
     numbers: Arc<Mutex<Numbers>>,
     pub session: consensus::client::Session,
 }
@@ -40,7 +40,7 @@ impl Sessions {
     }
 
     /// The next number in `group`.
-    pub fn begin(&self, group: GroupId) -> Result<UnderWay, Error> {
+    pub fn begin(&self, group: GroupId) -> Result<PendingCommand, Error> {
         let numbers = Arc::clone(lock(&self.groups).entry(group).or_default());
         let mut state = lock(&numbers);
         let lowest = state.unfinished.first().copied();
@@ -56,11 +56,11 @@ impl Sessions {
         let session = consensus::client::Session { id, lowest_unfinished: lowest.unwrap_or(counter) };
         drop(state);
         assert!(session.lowest_unfinished <= counter, "numbers only rise, so a command never declares itself finished");
-        Ok(UnderWay { numbers, session })
+        Ok(PendingCommand { numbers, session })
     }
 }
 
-impl Drop for UnderWay {
+impl Drop for PendingCommand {
     fn drop(&mut self) {
         lock(&self.numbers).unfinished.remove(&self.session.id.counter);
     }
@@ -77,7 +77,7 @@ mod tests {
 
     const GROUP: GroupId = GroupId(3);
 
-    fn numbers(under_way: &UnderWay) -> (u64, u64) {
+    fn numbers(under_way: &PendingCommand) -> (u64, u64) {
         (under_way.session.id.counter, under_way.session.lowest_unfinished)
     }
 

@@ -6,7 +6,7 @@ use protocol::{BlobRef, Body, UploadId, Version};
 
 use crate::listing::WORK_BYTES;
 use crate::rows::{PartRow, Read, UploadRow, decode, unreadable};
-use crate::{Error, Stored, StoredAt, StoredPage, blobs_of, keys};
+use crate::{Error, StoredEntry, StoredPage, StoredPosition, blobs_of, keys};
 
 /// A page ends with the entry that reaches this many blobs.
 const BLOBS_MAX: u32 = 4096;
@@ -14,19 +14,19 @@ const BLOBS_MAX: u32 = 4096;
 const ROW_BYTES: usize = 512;
 
 /// Where the blobs of a row are.
-enum Held {
+enum BlobLocation {
     Here(Vec<BlobRef>),
     /// In the parts of an upload; of one that was completed only in those that it named.
     Parts(UploadId, Option<Vec<u16>>),
 }
 
 /// The entries from `from` on, until they have `blobs_max` blobs or enough was read.
-pub(crate) fn list(rows: &impl Read, from: &StoredAt, blobs_max: u32) -> Result<StoredPage, Error> {
+pub(crate) fn list(rows: &impl Read, from: &StoredPosition, blobs_max: u32) -> Result<StoredPage, Error> {
     let (mut entries, mut work) = (Vec::new(), 0);
     let mut room = blobs_max.clamp(1, BLOBS_MAX) as usize;
     for family in [keys::OBJECTS, keys::UPLOADS] {
         let all = keys::family(family);
-        let mut at = if from.row < all.start { StoredAt { row: all.start, part: 0 } } else { from.clone() };
+        let mut at = if from.row < all.start { StoredPosition { row: all.start, part: 0 } } else { from.clone() };
         while at.row < all.end
             && let Some((row, value)) = rows.first_in(&at.row, &all.end)
         {
@@ -34,7 +34,7 @@ pub(crate) fn list(rows: &impl Read, from: &StoredAt, blobs_max: u32) -> Result<
                 return Ok(StoredPage { entries, next: Some(at) });
             }
             if *row != *at.row {
-                at = StoredAt { row: row.to_vec(), part: 0 };
+                at = StoredPosition { row: row.to_vec(), part: 0 };
             }
             work += ROW_BYTES + row.len() + value.len();
             let named = keys::bucket_in(&row).zip(keys::split(&row));
@@ -42,33 +42,33 @@ pub(crate) fn list(rows: &impl Read, from: &StoredAt, blobs_max: u32) -> Result<
             let mut enter = |part, blobs: Vec<BlobRef>| {
                 room = room.saturating_sub(blobs.len());
                 if !blobs.is_empty() {
-                    entries.push(Stored { at: StoredAt { row: row.to_vec(), part }, bucket, key: key.clone(), blobs });
+                    entries.push(StoredEntry { at: StoredPosition { row: row.to_vec(), part }, bucket, key: key.clone(), blobs });
                 }
                 room > 0
             };
             match held(family, &row, &value)? {
-                Held::Here(blobs) => _ = enter(0, blobs),
-                Held::Parts(upload, named) => {
+                BlobLocation::Here(blobs) => _ = enter(0, blobs),
+                BlobLocation::Parts(upload, named) => {
                     if let Some(next) = parts(rows, upload, at.part, named.as_deref(), &mut work, &mut enter)? {
                         at.part = next;
                         return Ok(StoredPage { entries, next: Some(at) });
                     }
                 }
             }
-            at = StoredAt { row: keys::successor(&row), part: 0 };
+            at = StoredPosition { row: keys::successor(&row), part: 0 };
         }
     }
     Ok(StoredPage { entries, next: None })
 }
 
-fn held(family: u8, row: &[u8], value: &[u8]) -> Result<Held, Error> {
+fn held(family: u8, row: &[u8], value: &[u8]) -> Result<BlobLocation, Error> {
     if family == keys::UPLOADS {
-        return Ok(Held::Parts(decode::<UploadRow>(row, value)?.upload.id, None));
+        return Ok(BlobLocation::Parts(decode::<UploadRow>(row, value)?.upload.id, None));
     }
     Ok(match decode::<Version>(row, value)?.record().map(|record| record.body) {
-        Some(Body::Blobs(blobs)) => Held::Here(blobs),
-        Some(Body::Parts { upload, parts }) => Held::Parts(upload, Some(parts.iter().map(|part| part.number).collect())),
-        Some(Body::Inline(_)) | None => Held::Here(Vec::new()),
+        Some(Body::Blobs(blobs)) => BlobLocation::Here(blobs),
+        Some(Body::Parts { upload, parts }) => BlobLocation::Parts(upload, Some(parts.iter().map(|part| part.number).collect())),
+        Some(Body::Inline(_)) | None => BlobLocation::Here(Vec::new()),
     })
 }
 
@@ -106,7 +106,7 @@ mod tests {
     use crate::commands::{Command, Query};
     use crate::tests::{BUCKET, Machine, blob, inline, named, part, record};
 
-    fn page(machine: &Machine, from: StoredAt, blobs_max: u32) -> StoredPage {
+    fn page(machine: &Machine, from: StoredPosition, blobs_max: u32) -> StoredPage {
         machine.ask(&Query::Stored { from, blobs_max }).unwrap()
     }
 
@@ -129,13 +129,13 @@ mod tests {
         let abort = Command::AbortUpload { bucket: BUCKET, key: "aborted".into(), upload: UploadId(3) };
         machine.apply::<()>(&abort).unwrap();
 
-        let all = page(&machine, StoredAt::default(), u32::MAX);
+        let all = page(&machine, StoredPosition::default(), u32::MAX);
         let found: Vec<(&str, u16, u64)> =
             all.entries.iter().map(|stored| (stored.key.as_str(), stored.at.part, stored.blobs[0].blob.counter)).collect();
         assert_eq!(found, [("kept", 0, 2), ("whole", 1, 11), ("whole", 3, 13), ("under way", 7, 20)]);
         assert_eq!(all.next, None);
 
-        let (mut one_by_one, mut at) = (Vec::new(), Some(StoredAt::default()));
+        let (mut one_by_one, mut at) = (Vec::new(), Some(StoredPosition::default()));
         while let Some(from) = at {
             let page = page(&machine, from, 1);
             assert!(page.entries.len() <= 1);

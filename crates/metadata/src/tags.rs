@@ -12,7 +12,7 @@ use runtime::{planted, probe};
 
 use crate::error::malformed;
 use crate::rows::{next_revision, write};
-use crate::{Error, Tagged, bucket, keys, versions};
+use crate::{Error, TaggedVersion, bucket, keys, versions};
 
 /// Set the tags of the key's current version, or of the one that is named, in place of those that it has.
 pub(crate) fn set(
@@ -21,7 +21,7 @@ pub(crate) fn set(
     key: &str,
     version: Option<VersionId>,
     tags: Vec<(String, String)>,
-) -> Result<Tagged, Error> {
+) -> Result<TaggedVersion, Error> {
     let row = bucket::writable(rows, bucket, key)?;
     check(&tags)?;
     let found = match version {
@@ -45,7 +45,7 @@ pub(crate) fn set(
     let place = record.revision;
     let version = Version::Object(record);
     write(rows, &keys::object(bucket, key, place), &version);
-    Ok(Tagged { revision, version: versions::shown(&row, &version) })
+    Ok(TaggedVersion { revision, version: versions::shown(&row, &version) })
 }
 
 /// Fails unless tags are as [`protocol::Record::tags`] says. Which characters S3 takes is the gateway's business.

@@ -15,9 +15,9 @@ use crate::commands::{Page, SECOND};
 use crate::error::malformed;
 use crate::listing::REPLY_BYTES;
 use crate::rows::{
-    BucketRow, CompletedRow, Condemned, PartHead, PartRow, Read, UploadRow, decode, decode_head, next_revision, unreadable, write,
+    BucketRow, CompletedRow, GarbageContent, PartHead, PartRow, Read, UploadRow, decode, decode_head, next_revision, unreadable, write,
 };
-use crate::{Completed, Completion, Error, NamedPart, Part, Upload, blob, blobs_of, bucket, garbage, keys, object, tags, versions};
+use crate::{CompletedUpload, Completion, Error, NamedPart, Part, Upload, blob, blobs_of, bucket, garbage, keys, object, tags, versions};
 
 /// Results of completed uploads that a partition keeps; the oldest, by revision, goes first.
 pub(crate) const RESULTS_KEPT: u32 = 1000;
@@ -65,7 +65,7 @@ pub(crate) fn put_part(rows: &mut RowsMut<'_>, bucket: BucketId, key: &str, uplo
         if let Body::Blobs(blobs) = old.part.body
             && !blobs.is_empty()
         {
-            garbage::queue(rows, revision, garbage::REPLACED, home, Condemned::Blobs(blobs));
+            garbage::queue(rows, revision, garbage::REPLACED, home, GarbageContent::Blobs(blobs));
         }
     }
     blob::name(rows, home, blobs_of(&part.body));
@@ -80,7 +80,7 @@ pub(crate) fn complete(
     key: &str,
     upload: UploadId,
     completion: Completion,
-) -> Result<Completed, Error> {
+) -> Result<CompletedUpload, Error> {
     let mut row = bucket::writable(rows, bucket, key)?;
     check_order(&completion.parts)?;
     let begun = match find(rows, bucket, key, upload) {
@@ -123,11 +123,11 @@ pub(crate) fn complete(
         } else {
             garbage::UNNAMED
         };
-        garbage::queue(rows, revision, ordinal, Home::of(bucket, key), Condemned::Unnamed(upload));
+        garbage::queue(rows, revision, ordinal, Home::of(bucket, key), GarbageContent::Unnamed(upload));
     }
     let versioned = row.versioning != Versioning::Unversioned;
     keep_result(rows, revision, upload, &CompletedRow { bucket, key: key.to_string(), record: record.clone(), versioned })?;
-    Ok(Completed { record, versioned })
+    Ok(CompletedUpload { record, versioned })
 }
 
 /// Give an upload up.
@@ -176,7 +176,7 @@ fn give_up(rows: &mut RowsMut<'_>, bucket: BucketId, key: &str, upload: UploadId
     row.uploads = row.uploads.saturating_sub(1);
     let parts = keys::parts(upload, 0);
     if rows.first(&parts.start, &parts.end).is_some() {
-        garbage::queue(rows, revision, garbage::REPLACED, Home::of(bucket, key), Condemned::Upload(upload));
+        garbage::queue(rows, revision, garbage::REPLACED, Home::of(bucket, key), GarbageContent::Upload(upload));
     }
     Ok(())
 }
@@ -320,7 +320,7 @@ fn agrees(named: &NamedPart, head: &PartHead<'_>) -> bool {
 }
 
 /// The answer to a Complete whose upload is not under way: that of the first one, if it named the same parts.
-fn repeated(rows: &impl Read, bucket: BucketId, key: &str, upload: UploadId, named: &[NamedPart]) -> Result<Completed, Error> {
+fn repeated(rows: &impl Read, bucket: BucketId, key: &str, upload: UploadId, named: &[NamedPart]) -> Result<CompletedUpload, Error> {
     let Some(row) = result_of(rows, bucket, key, upload)? else { return Err(Error::NoSuchUpload) };
     let same_parts = match &row.record.body {
         Body::Parts { parts, .. } => parts.iter().map(|part| part.number).eq(named.iter().map(|part| part.number)),
@@ -330,7 +330,7 @@ fn repeated(rows: &impl Read, bucket: BucketId, key: &str, upload: UploadId, nam
         return Err(Error::NoSuchUpload);
     }
     probe!("complete-repeated");
-    Ok(Completed { record: row.record, versioned: row.versioned })
+    Ok(CompletedUpload { record: row.record, versioned: row.versioned })
 }
 
 /// What completing `upload` came to: as it is kept, or, if that was long ago, as the object says that it made and that nobody has replaced.

@@ -9,7 +9,7 @@ use protocol::{Body, BucketId, Home, Revision, Version, VersionId, Versioning};
 use runtime::{planted, probe};
 
 use crate::commands::SECOND;
-use crate::rows::{BucketRow, Condemned, Read, decode, write};
+use crate::rows::{BucketRow, GarbageContent, Read, decode, write};
 use crate::{Error, garbage, keys};
 
 /// No gateway serves whose clock differs more from those of its clients.
@@ -115,8 +115,8 @@ pub(crate) fn remove(rows: &mut RowsMut<'_>, bucket: BucketId, key: &str, row: &
     let condemned = match record.body {
         Body::Inline(_) => return,
         Body::Blobs(blobs) if blobs.is_empty() => return,
-        Body::Blobs(blobs) => Condemned::Blobs(blobs),
-        Body::Parts { upload, .. } => Condemned::Upload(upload),
+        Body::Blobs(blobs) => GarbageContent::Blobs(blobs),
+        Body::Parts { upload, .. } => GarbageContent::Upload(upload),
     };
     garbage::queue(rows, revision, garbage::REPLACED, Home::of(bucket, key), condemned);
 }

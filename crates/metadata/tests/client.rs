@@ -6,7 +6,8 @@ use consensus::{Bootstrap, GroupSpec, Host, HostDrive, ReplicaPlace, Settings};
 use futures::FutureExt;
 use futures::future::join_all;
 use metadata::{
-    BucketRef, Client, Completion, Deletion, Error, Etags, ListQuery, Listed, NamedPart, Part, Partition, Preconditions, UploadQuery, Wait,
+    BucketRef, Client, Completion, Deletion, Error, Etags, ListEntry, ListQuery, NamedPart, Part, Partition, Preconditions, UploadQuery,
+    Wait,
 };
 use protocol::record::{Headers, run};
 use protocol::{
@@ -101,14 +102,14 @@ fn a_bucket_lives_and_dies_over_three_partitions() {
             .entries
             .iter()
             .map(|line| match line {
-                Listed::Object { key, .. } => key.clone(),
-                Listed::Prefix(prefix) => panic!("{prefix}"),
+                ListEntry::Object { key, .. } => key.clone(),
+                ListEntry::Prefix(prefix) => panic!("{prefix}"),
             })
             .collect();
         assert_eq!((listed, page.truncated), (sorted, false));
         let query = ListQuery { delimiter: Some("/".into()), max: 3, ..ListQuery::default() };
         let page = client.list(bucket, query, soon()).await.unwrap();
-        assert_eq!((page.entries, page.truncated), (["0/", "1/", "2/"].map(|prefix| Listed::Prefix(prefix.into())).to_vec(), true));
+        assert_eq!((page.entries, page.truncated), (["0/", "1/", "2/"].map(|prefix| ListEntry::Prefix(prefix.into())).to_vec(), true));
 
         // Two writers, one of them wins.
         let other = Client::new(node.host.client(), WriterId(2));

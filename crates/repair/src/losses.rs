@@ -2,7 +2,7 @@
 //!
 //! Always holds: memory is bounded, however much is lost; an object is entered only after it was proved to be lost, and stays until it was deleted or can be read again.
 
-use metadata::StoredAt;
+use metadata::StoredPosition;
 use protocol::{DriveId, GroupId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard};
@@ -42,7 +42,7 @@ struct State {
 
 #[derive(Default)]
 struct Found {
-    kept: BTreeMap<StoredAt, LostObject>,
+    kept: BTreeMap<StoredPosition, LostObject>,
     /// Beyond those that are kept: in this walk so far, and in the last one.
     more: u64,
     more_before: u64,
@@ -97,7 +97,7 @@ impl Losses {
     }
 
     /// What stands there cannot be read. Whether that is told for the first time, as far as is remembered.
-    pub(crate) fn enter(&self, partition: GroupId, at: StoredAt, object: LostObject) -> bool {
+    pub(crate) fn enter(&self, partition: GroupId, at: StoredPosition, object: LostObject) -> bool {
         let mut state = self.state();
         let found = state.found.entry(partition).or_default();
         if let Some(known) = found.kept.get_mut(&at) {
@@ -112,13 +112,13 @@ impl Losses {
     }
 
     /// All that are known by name.
-    pub(crate) fn kept(&self) -> Vec<(GroupId, StoredAt)> {
+    pub(crate) fn kept(&self) -> Vec<(GroupId, StoredPosition)> {
         let state = self.state();
         state.found.iter().flat_map(|(partition, found)| found.kept.keys().map(|at| (*partition, at.clone()))).collect()
     }
 
     /// What stood there was deleted, or can be read again.
-    pub(crate) fn forget(&self, partition: GroupId, at: &StoredAt) {
+    pub(crate) fn forget(&self, partition: GroupId, at: &StoredPosition) {
         let mut state = self.state();
         let Some(found) = state.found.get_mut(&partition) else { return };
         found.kept.remove(at);
@@ -141,8 +141,8 @@ mod tests {
         LostObject { bucket: "b".into(), key: key.into(), drives: BTreeSet::new() }
     }
 
-    fn at(row: u8, part: u16) -> StoredAt {
-        StoredAt { row: vec![row], part }
+    fn at(row: u8, part: u16) -> StoredPosition {
+        StoredPosition { row: vec![row], part }
     }
 
     #[test]

@@ -10,7 +10,7 @@ use erasure::Code;
 use futures::StreamExt;
 use futures::future::{join, join_all};
 use futures::stream::iter;
-use metadata::{Stored, StoredAt, Walks};
+use metadata::{StoredEntry, StoredPosition, Walks};
 use protocol::layout::{ShardAddress, SlotAddress};
 use protocol::limits::SHARD_BLOCK_BYTES;
 use protocol::{BlobId, BlobRef, BucketId, DriveId, GroupId, SlotIndex, SlotPlace, Volume, VolumeId};
@@ -93,7 +93,7 @@ impl Seen {
         self.is_partial |= other.is_partial;
     }
 
-    fn concerns(&self, stored: &Stored) -> bool {
+    fn concerns(&self, stored: &StoredEntry) -> bool {
         let lacks = |blob: &BlobId| self.lacking.values().any(|(_, blobs)| blobs.contains(blob));
         stored.blobs.iter().any(|named| self.lost.contains_key(&named.blob) || lacks(&named.blob))
     }
@@ -150,7 +150,7 @@ impl Prover {
 
     /// Over all that is stored in a partition, as long as it `goes_on`. Whether all of it could be looked at.
     async fn walk(&self, partition: GroupId, goes_on: impl Fn() -> bool) -> Result<bool, String> {
-        let (mut at, mut is_whole) = (StoredAt::default(), true);
+        let (mut at, mut is_whole) = (StoredPosition::default(), true);
         self.losses.begin_walk(partition);
         while goes_on() {
             let begun = now();
@@ -158,7 +158,7 @@ impl Prover {
             let seen = self.look(&page.entries, Care::Quick).await?;
             sleep(since(begun) * REST).await;
             is_whole &= !seen.is_partial;
-            let suspects: Vec<Stored> = page.entries.into_iter().filter(|stored| seen.concerns(stored)).collect();
+            let suspects: Vec<StoredEntry> = page.entries.into_iter().filter(|stored| seen.concerns(stored)).collect();
             if !suspects.is_empty() {
                 sleep(self.share().min(APART_MAX)).await;
                 is_whole &= self.judge(partition, suspects).await?;
@@ -173,7 +173,7 @@ impl Prover {
     }
 
     /// Look once more at what seemed to lack something, and tell of what does. Whether all could be looked at.
-    async fn judge(&self, partition: GroupId, suspects: Vec<Stored>) -> Result<bool, String> {
+    async fn judge(&self, partition: GroupId, suspects: Vec<StoredEntry>) -> Result<bool, String> {
         let mut seen = self.look(&suspects, Care::Exact).await?;
         let mut named = BTreeSet::new();
         for stored in suspects {
@@ -202,7 +202,7 @@ impl Prover {
         Ok(!seen.is_partial)
     }
 
-    async fn tell(&self, partition: GroupId, stored: &Stored, drives: BTreeSet<DriveId>) {
+    async fn tell(&self, partition: GroupId, stored: &StoredEntry, drives: BTreeSet<DriveId>) {
         if planted("lost-object-not-told") {
             return;
         }
@@ -231,7 +231,7 @@ impl Prover {
         }
     }
 
-    async fn is_lost(&self, partition: GroupId, at: &StoredAt) -> Result<bool, String> {
+    async fn is_lost(&self, partition: GroupId, at: &StoredPosition) -> Result<bool, String> {
         let Some(stored) = self.still(partition, at).await? else { return Ok(false) };
         // What was found rotten is forgotten when a node starts anew: what seems to be back is read.
         for care in [Care::Exact, Care::Reading] {
@@ -247,7 +247,7 @@ impl Prover {
     }
 
     /// What stands there now.
-    async fn still(&self, partition: GroupId, at: &StoredAt) -> Result<Option<Stored>, String> {
+    async fn still(&self, partition: GroupId, at: &StoredPosition) -> Result<Option<StoredEntry>, String> {
         let page = self.walks.stored(partition, at.clone(), 1, soon()).await.map_err(|error| error.to_string())?;
         Ok(page.entries.into_iter().next().filter(|stored| stored.at == *at))
     }
@@ -266,7 +266,7 @@ impl Prover {
     }
 
     /// Ask the slots of all volumes concerned.
-    async fn look(&self, stored: &[Stored], care: Care) -> Result<Seen, String> {
+    async fn look(&self, stored: &[StoredEntry], care: Care) -> Result<Seen, String> {
         let mut volumes: BTreeMap<VolumeId, Vec<BlobRef>> = BTreeMap::new();
         for named in stored.iter().flat_map(|stored| &stored.blobs) {
             volumes.entry(named.volume).or_default().push(*named);

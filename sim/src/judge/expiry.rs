@@ -3,7 +3,7 @@
 
 use crate::violation::Violation;
 use metadata::commands::{Command, Reply};
-use metadata::{Applied, Completed, Doomed, Expired, Gone, Tagged};
+use metadata::{AppliedWrite, CompletedUpload, ExpiredItem, ExpiryStep, ExpiryTarget, TaggedVersion};
 use protocol::lifecycle::{Expiration, Filter, Rule};
 use protocol::{BucketId, Lifecycle, Record, Revision, UploadId, VersionId, wire};
 use serde::de::DeserializeOwned;
@@ -50,18 +50,18 @@ impl Expiry {
     pub fn judge(&mut self, command: &Command, reply: &[u8], known_ms: u64) -> Vec<Violation> {
         match command {
             Command::Put { bucket, key, record, .. } => {
-                if let Some(Applied { revision, version, .. }) = accepted(reply) {
+                if let Some(AppliedWrite { revision, version, .. }) = accepted(reply) {
                     self.add(*bucket, key, revision, version, Some(Object::of(record)), known_ms);
                 }
             }
-            Command::SetTags { bucket, key, version, tags } if let Some(tagged) = accepted::<Tagged>(reply) => {
+            Command::SetTags { bucket, key, version, tags } if let Some(tagged) = accepted::<TaggedVersion>(reply) => {
                 let id = version.or(tagged.version).unwrap_or(VersionId::Null);
                 let versions = self.versions.get_mut(&(*bucket, key.clone())).into_iter().flatten();
                 for object in versions.filter(|one| one.id == id).filter_map(|one| one.object.as_mut()) {
                     object.tags.clone_from(tags);
                 }
             }
-            Command::Delete { bucket, key, version, .. } => match (accepted::<Applied>(reply), version) {
+            Command::Delete { bucket, key, version, .. } => match (accepted::<AppliedWrite>(reply), version) {
                 (Some(applied), None) if applied.marker => {
                     self.add(*bucket, key, applied.revision, applied.version, None, known_ms);
                 }
@@ -76,7 +76,7 @@ impl Expiry {
             }
             Command::CompleteUpload { bucket, key, upload, .. } => {
                 // A repeated one makes nothing.
-                if let Some(Completed { record, .. }) = accepted(reply)
+                if let Some(CompletedUpload { record, .. }) = accepted(reply)
                     && self.uploads.remove(&(*bucket, *upload)).is_some()
                 {
                     let id = if record.null { VersionId::Null } else { VersionId::Numbered(record.revision) };
@@ -88,10 +88,10 @@ impl Expiry {
             }
             Command::MarkAge { now_ms, .. } if accepted::<()>(reply).is_some() => self.readings.push(*now_ms),
             Command::Expire { bucket, now_ms, .. } => {
-                if let Some(Expired { gone, .. }) = accepted(reply) {
+                if let Some(ExpiryStep { gone, .. }) = accepted(reply) {
                     self.readings.push(*now_ms);
                     let wrong = gone.iter().filter_map(|gone| Some((gone, self.unfounded(*bucket, gone, *now_ms)?)));
-                    let text = |(gone, why): (&Gone, String)| format!("{} of {} expired: {why}", named(gone.what), gone.key);
+                    let text = |(gone, why): (&ExpiredItem, String)| format!("{} of {} expired: {why}", named(gone.what), gone.key);
                     let found = wrong.map(|wrong| Violation::new("expiry-by-rules", text(wrong))).collect();
                     for gone in &gone {
                         self.take_away(*bucket, gone, *now_ms);
@@ -123,18 +123,18 @@ impl Expiry {
         }
     }
 
-    fn take_away(&mut self, bucket: BucketId, gone: &Gone, now_ms: u64) {
+    fn take_away(&mut self, bucket: BucketId, gone: &ExpiredItem, now_ms: u64) {
         match (gone.what, gone.marker) {
             // Made in that very step.
-            (Doomed::Current(_), Some(id)) => self.add(bucket, &gone.key, gone.revision, Some(id), None, now_ms),
-            (Doomed::Current(_), None) => self.remove(bucket, &gone.key, VersionId::Null),
-            (Doomed::Version(_, id), _) => self.remove(bucket, &gone.key, id),
-            (Doomed::Upload(id), _) => drop(self.uploads.remove(&(bucket, id))),
+            (ExpiryTarget::Current(_), Some(id)) => self.add(bucket, &gone.key, gone.revision, Some(id), None, now_ms),
+            (ExpiryTarget::Current(_), None) => self.remove(bucket, &gone.key, VersionId::Null),
+            (ExpiryTarget::Version(_, id), _) => self.remove(bucket, &gone.key, id),
+            (ExpiryTarget::Upload(id), _) => drop(self.uploads.remove(&(bucket, id))),
         }
     }
 
     /// Why no rule could have doomed it, if so.
-    fn unfounded(&self, bucket: BucketId, gone: &Gone, now_ms: u64) -> Option<String> {
+    fn unfounded(&self, bucket: BucketId, gone: &ExpiredItem, now_ms: u64) -> Option<String> {
         let Some(lifecycle) = self.lifecycles.get(&bucket) else { return Some("the bucket has no lifecycle".to_owned()) };
         let versions = self.versions.get(&(bucket, gone.key.clone())).map_or(&[][..], Vec::as_slice);
         let midnight_ms = now_ms / lifecycle.day_ms.max(1) * lifecycle.day_ms;
@@ -150,13 +150,13 @@ impl Expiry {
             lifecycle.rules.iter().filter(chosen).any(|rule| asks_for(&rule.filter, object) && doomed(rule))
         };
         match gone.what {
-            Doomed::Current(revision) => match versions.last() {
+            ExpiryTarget::Current(revision) => match versions.last() {
                 Some(one) if one.revision != revision || one.object.is_none() => Some(format!("{} is newer", said(one))),
                 Some(one) if !any(one.object.as_ref(), &|rule| expires(rule, one.made_ms)) => Some(format!("no rule takes {}", said(one))),
                 Some(_) => None,
                 None => Some("it is not there".to_owned()),
             },
-            Doomed::Version(revision, id) => {
+            ExpiryTarget::Version(revision, id) => {
                 let Some(at) = versions.iter().position(|one| one.revision == revision && one.id == id) else {
                     return Some("it is not there".to_owned());
                 };
@@ -175,7 +175,7 @@ impl Expiry {
                     format!("no rule takes {one} that is not current for at most {since}, and has {objects} newer ones that are not")
                 })
             }
-            Doomed::Upload(id) => match self.uploads.get(&(bucket, id)) {
+            ExpiryTarget::Upload(id) => match self.uploads.get(&(bucket, id)) {
                 Some(begun_ms) if any(None, &|rule| rule.abort_days.is_some_and(|days| due(*begun_ms, days))) => None,
                 Some(begun_ms) => Some(format!("no rule takes one that was begun at most {} before", ago(now_ms, *begun_ms))),
                 None => Some("it is not there".to_owned()),
@@ -196,11 +196,11 @@ fn ago(now_ms: u64, at_ms: u64) -> String {
     if at_ms == 0 { "an unknown time".to_owned() } else { format!("{:.1} s", now_ms.saturating_sub(at_ms) as f64 / 1000.0) }
 }
 
-fn named(what: Doomed) -> String {
+fn named(what: ExpiryTarget) -> String {
     match what {
-        Doomed::Current(revision) => format!("the current object (revision {revision})"),
-        Doomed::Version(_, id) => format!("version {id}"),
-        Doomed::Upload(id) => format!("upload {:032x}", id.0),
+        ExpiryTarget::Current(revision) => format!("the current object (revision {revision})"),
+        ExpiryTarget::Version(_, id) => format!("version {id}"),
+        ExpiryTarget::Upload(id) => format!("upload {:032x}", id.0),
     }
 }
 
@@ -247,7 +247,7 @@ mod tests {
         for (number, made_ms) in (1..).zip(times) {
             let id = Some(VersionId::Numbered(Revision(number)));
             let applied =
-                Applied { revision: Revision(number), replaced: false, version: id, marker: marker && number == times.len() as u64 };
+                AppliedWrite { revision: Revision(number), replaced: false, version: id, marker: marker && number == times.len() as u64 };
             let (key, conditions) = ("k".to_owned(), Preconditions::default());
             // Which command it is tells only whether a version or a marker is made.
             let delete = Command::Delete { bucket: BUCKET, key, version: None, conditions, modified_ms: 0 };
@@ -261,18 +261,18 @@ mod tests {
         expiry
     }
 
-    fn found(mut expiry: Expiry, what: Doomed, now_ms: u64) -> usize {
-        let gone = vec![Gone { key: "k".to_owned(), what, revision: Revision(9), marker: Some(VersionId::Numbered(Revision(9))) }];
+    fn found(mut expiry: Expiry, what: ExpiryTarget, now_ms: u64) -> usize {
+        let gone = vec![ExpiredItem { key: "k".to_owned(), what, revision: Revision(9), marker: Some(VersionId::Numbered(Revision(9))) }];
         let command = Command::Expire { bucket: BUCKET, from: Cursor::default(), at: Vec::new(), now_ms };
-        let found = expiry.judge(&command, &done(Expired { gone, cursor: Cursor::default() }), 0).len();
+        let found = expiry.judge(&command, &done(ExpiryStep { gone, cursor: Cursor::default() }), 0).len();
         assert_eq!(expiry.take_readings(), [now_ms]);
         found
     }
 
     #[test]
     fn what_goes_too_early_or_is_not_as_a_rule_asks_is_found() {
-        let version = |number| Doomed::Version(Revision(number), VersionId::Numbered(Revision(number)));
-        let current = |number| Doomed::Current(Revision(number));
+        let version = |number| ExpiryTarget::Version(Revision(number), VersionId::Numbered(Revision(number)));
+        let current = |number| ExpiryTarget::Current(Revision(number));
         assert_eq!((found(standing(&[101], false), current(1), 119), found(standing(&[101], false), current(1), 120)), (1, 0));
         assert_eq!(found(standing(&[101, 115], false), current(1), 120), 1, "another one is current");
         assert_eq!(found(standing(&[101, 115], false), current(2), 120), 1, "the newer one is young");
@@ -287,7 +287,7 @@ mod tests {
         let with = |change: fn(&mut Filter)| {
             let mut expiry = standing(&[1], false);
             expiry.lifecycles.values_mut().flat_map(|lifecycle| &mut lifecycle.rules).for_each(|rule| change(&mut rule.filter));
-            found(expiry, Doomed::Current(Revision(1)), 200)
+            found(expiry, ExpiryTarget::Current(Revision(1)), 200)
         };
         assert_eq!((with(|filter| filter.larger_than = Some(99)), with(|filter| filter.larger_than = Some(100))), (0, 1));
         assert_eq!((with(|filter| filter.smaller_than = Some(101)), with(|filter| filter.smaller_than = Some(100))), (0, 1));

@@ -6,7 +6,7 @@ use super::witness::Witness;
 use crate::violation::Violation;
 use consensus::rows::MemoryRows;
 use metadata::keys;
-use metadata::rows::{BucketRow, BucketState, Condemned, Counters, GarbageRow, PartRow, decode};
+use metadata::rows::{BucketRow, BucketState, Counters, GarbageContent, GarbageRow, PartRow, decode};
 use node::inspect;
 use protocol::{BlobId, BlobRef, Body, Revision, Version, VolumeId, VolumeState, WriterId};
 use serde::de::DeserializeOwned;
@@ -123,8 +123,8 @@ fn partition(rows: &MemoryRows) -> Vec<String> {
         uploads.insert(*upload);
     });
     each(rows, keys::GARBAGE, |_, row: GarbageRow| match row.condemned {
-        Condemned::Blobs(blobs) => named.add(&blobs),
-        Condemned::Upload(upload) | Condemned::Unnamed(upload) => _ = uploads.insert(upload.0.to_be_bytes()),
+        GarbageContent::Blobs(blobs) => named.add(&blobs),
+        GarbageContent::Upload(upload) | GarbageContent::Unnamed(upload) => _ = uploads.insert(upload.0.to_be_bytes()),
     });
     each(rows, keys::PARTS, |key, row: PartRow| {
         if let Body::Blobs(blobs) = &row.part.body {

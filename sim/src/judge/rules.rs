@@ -5,7 +5,7 @@
 use crate::violation::Violation;
 use metadata::commands::{Command, Reply};
 use metadata::rows::Share;
-use metadata::{Applied, Completed, Doomed, Expired, Gone, Tagged};
+use metadata::{AppliedWrite, CompletedUpload, ExpiredItem, ExpiryStep, ExpiryTarget, TaggedVersion};
 use protocol::{BlobId, Body, BucketId, Home, Revision, VersionId, Versioning, WriterId, key_hash, wire};
 use serde::de::DeserializeOwned;
 use std::collections::{BTreeMap, BTreeSet};
@@ -113,12 +113,12 @@ impl Rules {
                     standing.state = State::Removed;
                 }
             },
-            Command::Put { bucket, key, record, .. } if let Some(applied) = accepted::<Applied>(reply) => {
+            Command::Put { bucket, key, record, .. } if let Some(applied) = accepted::<AppliedWrite>(reply) => {
                 self.revision = self.revision.max(Some(applied.revision));
                 self.write(*bucket, key, &mut fence).made(key, applied.revision, applied.version, &mut fence);
                 self.name(*bucket, key, &record.body, &mut found);
             }
-            Command::Delete { bucket, key, version, .. } if let Some(applied) = accepted::<Applied>(reply) => {
+            Command::Delete { bucket, key, version, .. } if let Some(applied) = accepted::<AppliedWrite>(reply) => {
                 self.revision = self.revision.max(Some(applied.revision));
                 let standing = self.write(*bucket, key, &mut fence);
                 if version.is_none() && standing.versioning != Versioning::Unversioned {
@@ -134,7 +134,7 @@ impl Rules {
                 self.write(*bucket, key, &mut fence);
                 self.name(*bucket, key, &part.body, &mut found);
             }
-            Command::CompleteUpload { bucket, key, .. } if let Some(Completed { record, versioned }) = accepted(reply) => {
+            Command::CompleteUpload { bucket, key, .. } if let Some(CompletedUpload { record, versioned }) = accepted(reply) => {
                 // A repeated one answers with the record that it made before, whatever became of the key since.
                 let repeated = Some(record.revision) <= self.revision;
                 self.revision = self.revision.max(Some(record.revision));
@@ -161,19 +161,19 @@ impl Rules {
                     fence(format!("bucket {bucket} obeyed attempt {attempt} to have another lifecycle; it is {known}"));
                 }
             },
-            Command::Expire { bucket, .. } if let Some(Expired { gone, .. }) = accepted(reply) => {
-                for Gone { key, what, revision, marker } in gone {
+            Command::Expire { bucket, .. } if let Some(ExpiryStep { gone, .. }) = accepted(reply) => {
+                for ExpiredItem { key, what, revision, marker } in gone {
                     self.revision = self.revision.max(Some(revision));
                     let standing = self.write(*bucket, &key, &mut fence);
                     match (what, marker) {
-                        (Doomed::Current(_), Some(_)) => standing.made(&key, revision, marker, &mut fence),
-                        (Doomed::Current(_), None) => drop(standing.versions.remove(&(key, VersionId::Null))),
-                        (Doomed::Version(_, id), _) => drop(standing.versions.remove(&(key, id))),
-                        (Doomed::Upload(_), _) => {}
+                        (ExpiryTarget::Current(_), Some(_)) => standing.made(&key, revision, marker, &mut fence),
+                        (ExpiryTarget::Current(_), None) => drop(standing.versions.remove(&(key, VersionId::Null))),
+                        (ExpiryTarget::Version(_, id), _) => drop(standing.versions.remove(&(key, id))),
+                        (ExpiryTarget::Upload(_), _) => {}
                     }
                 }
             }
-            Command::SetTags { bucket, key, version, .. } if let Some(tagged) = accepted::<Tagged>(reply) => {
+            Command::SetTags { bucket, key, version, .. } if let Some(tagged) = accepted::<TaggedVersion>(reply) => {
                 self.revision = self.revision.max(Some(tagged.revision));
                 let standing = self.write(*bucket, key, &mut fence);
                 let place = (key.clone(), version.or(tagged.version).unwrap_or(VersionId::Null));
@@ -291,7 +291,7 @@ mod tests {
             body: Body::Blobs(vec![BlobRef { volume: VolumeId(1), blob, bytes: 1, checksum: 0 }]),
         };
         let conditions = Preconditions::default();
-        let applied = Applied { revision: Revision(1), replaced: false, version, marker: false };
+        let applied = AppliedWrite { revision: Revision(1), replaced: false, version, marker: false };
         (Command::Put { bucket: BUCKET, key: "k".into(), record, conditions }, done(applied))
     }
 
@@ -309,7 +309,7 @@ mod tests {
     fn what_the_fences_let_pass_is_accepted() {
         assert_eq!(broken(&[open(1), put(1), close(2), open(2), put(2)]), 0);
         assert_eq!(broken(&[close(3), open(3), close(4), remove(4), close(5)]), 0);
-        let refused = wire::encode(&Reply::<Applied> { revision: Revision(1), result: Err(metadata::Error::Closed) });
+        let refused = wire::encode(&Reply::<AppliedWrite> { revision: Revision(1), result: Err(metadata::Error::Closed) });
         assert_eq!(broken(&[open(1), close(2), (put(1).0, refused)]), 0);
     }
 
@@ -341,7 +341,7 @@ mod tests {
         assert_eq!(after(set(1, Versioning::Suspended)), 1);
         assert_eq!(broken(&[open(1), set(2, Versioning::Suspended), put_as(1, numbered)]), 1);
         // A marker hides the version before it; the bucket is not empty.
-        let marker = Applied { revision: Revision(2), replaced: true, version: Some(VersionId::Numbered(Revision(2))), marker: true };
+        let marker = AppliedWrite { revision: Revision(2), replaced: true, version: Some(VersionId::Numbered(Revision(2))), marker: true };
         let delete =
             Command::Delete { bucket: BUCKET, key: "k".into(), version: None, conditions: Preconditions::default(), modified_ms: 0 };
         assert_eq!(broken(&[enabled.to_vec(), vec![(delete, done(marker)), close(3), remove(3)]].concat()), 1);
@@ -351,7 +351,7 @@ mod tests {
     fn tags_are_given_to_versions_that_are_there() {
         let tag = |version: Option<VersionId>, told| {
             let command = Command::SetTags { bucket: BUCKET, key: "k".into(), version, tags: Vec::new() };
-            (command, done(Tagged { revision: Revision(2), version: told }))
+            (command, done(TaggedVersion { revision: Revision(2), version: told }))
         };
         let numbered = Some(VersionId::Numbered(Revision(1)));
         let set = (Command::SetVersioning { bucket: BUCKET, attempt: 2, versioning: Versioning::Enabled }, done(()));

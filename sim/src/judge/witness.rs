@@ -11,7 +11,7 @@ use consensus::rows::MemoryRows;
 use consensus::{Change, StateMachine};
 use metadata::commands::{Command, Reply};
 use metadata::rows::{PartRow, decode};
-use metadata::{Applied, Completed, keys};
+use metadata::{AppliedWrite, CompletedUpload, keys};
 use protocol::{BlobId, BlobRef, Body, BucketId, GroupId, Home, Record, Revision, wire};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -197,15 +197,15 @@ impl Witness {
         }));
         let (bucket, key, revision, version) = match command {
             Command::Put { bucket, key, record, .. } => {
-                let Some(Applied { revision, .. }) = accepted(reply) else { return };
+                let Some(AppliedWrite { revision, .. }) = accepted(reply) else { return };
                 (bucket, key, revision, Some(self.version(&record)))
             }
             Command::Delete { bucket, key, .. } => {
-                let Some(Applied { revision, .. }) = accepted(reply) else { return };
+                let Some(AppliedWrite { revision, .. }) = accepted(reply) else { return };
                 (bucket, key, revision, None)
             }
             Command::CompleteUpload { bucket, key, .. } => {
-                let Some(Completed { record, .. }) = accepted(reply) else { return };
+                let Some(CompletedUpload { record, .. }) = accepted(reply) else { return };
                 // A repeated Complete answers with the record that it made before: nothing new was written.
                 if self.written(&key).iter().any(|one| one.bucket == bucket && one.revision == record.revision) {
                     return;

@@ -30,8 +30,8 @@ use operation::{Content, Level, Operation, Row, find_row};
 use permitted::{CONDITIONAL, ELSEWHERE, EVERYWHERE, Spelling};
 use query::Query;
 use refusal::Refusal;
-use restated::Restated;
-use signing::{Mechanism, PresignedClaim, Signed, find_mechanism};
+use restated::Restatement;
+use signing::{Mechanism, PresignedClaim, SignedRequest, find_mechanism};
 use target::{Hosts, read_target};
 
 /// Most bytes of a request's path and query.
@@ -53,14 +53,14 @@ pub struct Gate {
 
 /// What the gate found a request to be.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Admitted {
+pub struct AdmittedRequest {
     pub operation: Operation,
     pub framing: Framing,
     pub mechanism: Mechanism,
     /// What it is about.
     pub path: Arc<S3Path>,
     /// What is to be changed once the signature that covers it is verified.
-    pub restated: Arc<Restated>,
+    pub restated: Arc<Restatement>,
     /// A signature of version 2, to be verified with the secret of whoever it names; others s3s verifies.
     claim: Option<PresignedClaim>,
 }
@@ -69,7 +69,7 @@ impl Gate {
     /// Judge a request at `now_ms` by our clock. Headers that a presigned query carries as parameters are put among the
     /// headers, and signature, texts in another encoding and repeated parameters stand as s3s reads what was signed; nothing else of
     /// `head` changes.
-    pub fn admit(&self, head: &mut request::Parts, now_ms: u64) -> Result<Admitted, Refusal> {
+    pub fn admit(&self, head: &mut request::Parts, now_ms: u64) -> Result<AdmittedRequest, Refusal> {
         check_head(head)?;
         let came = take_signed_texts(&mut head.headers);
         let query = Query::parse(head.uri.query())?;
@@ -80,7 +80,7 @@ impl Gate {
         let copies = [&head.headers, &carried].iter().any(|headers| headers.contains_key("x-amz-copy-source"));
         let is_apart = |name: &str| mechanism.is_parameter(name) || is_carried(mechanism, name);
         let row = find_row(&head.method, Level::of(&target.path), &query, copies, is_apart)?;
-        let mut restated = Restated::default();
+        let mut restated = Restatement::default();
         check_parameters(row, &query, mechanism, &head.headers, is_apart, &mut restated)?;
         if mechanism == Mechanism::QueryV2 && !row.presigned_v2 {
             return Err(Refusal::new(
@@ -89,7 +89,7 @@ impl Gate {
             ));
         }
 
-        let signed = Signed {
+        let signed = SignedRequest {
             method: &head.method,
             raw_path: head.uri.path(),
             host_bucket: target.host_bucket.as_deref(),
@@ -116,11 +116,11 @@ impl Gate {
         }
         restated.drops_body = row.content == Content::Nothing && framing.length() > 0;
         let (path, restated) = (Arc::new(target.path), Arc::new(restated));
-        Ok(Admitted { operation: row.operation, framing, mechanism, path, restated, claim })
+        Ok(AdmittedRequest { operation: row.operation, framing, mechanism, path, restated, claim })
     }
 
     /// Verify the signature of what was admitted, if it is of version 2.
-    pub async fn verify(&self, admitted: &Admitted) -> Result<(), Refusal> {
+    pub async fn verify(&self, admitted: &AdmittedRequest) -> Result<(), Refusal> {
         let Some(claim) = &admitted.claim else { return Ok(()) };
         match self.identities.signer(&claim.access_key).await {
             Ok(identity) => claim.verify(&identity),
@@ -219,7 +219,7 @@ fn check_parameters(
     mechanism: Mechanism,
     headers: &HeaderMap,
     is_apart: impl Fn(&str) -> bool,
-    restated: &mut Restated,
+    restated: &mut Restatement,
 ) -> Result<(), Refusal> {
     for (name, value) in query.iter() {
         if name == "partNumber" && value.parse::<i32>().is_err() {
@@ -278,7 +278,7 @@ fn invalid_argument(name: &str, value: &str, message: String) -> Refusal {
     Refusal::new(S3ErrorCode::InvalidArgument, message).detail("ArgumentName", name).detail("ArgumentValue", value)
 }
 
-fn check_headers(row: &Row, headers: &HeaderMap, restated: &mut Restated) -> Result<(), Refusal> {
+fn check_headers(row: &Row, headers: &HeaderMap, restated: &mut Restatement) -> Result<(), Refusal> {
     let mut metadata_bytes = 0;
     for name in headers.keys() {
         let text = name.as_str();

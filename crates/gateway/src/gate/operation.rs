@@ -78,9 +78,9 @@ pub struct Row {
     pub copies: bool,
     pub content: Content,
     /// Permitted parameters besides the selectors.
-    pub parameters: &'static [Permitted],
+    pub parameters: &'static [PermittedField],
     /// Permitted `x-amz-*` headers besides those of every request.
-    pub headers: &'static [Permitted],
+    pub headers: &'static [PermittedField],
     /// Permitted ones of the standard headers in [`CONDITIONAL`].
     pub conditions: &'static [&'static str],
     /// Whether `x-amz-meta-*` is permitted.

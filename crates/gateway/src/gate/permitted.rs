@@ -12,7 +12,7 @@ pub enum Rule {
 }
 
 /// A permitted header or parameter.
-pub type Permitted = (&'static str, Rule);
+pub type PermittedField = (&'static str, Rule);
 
 /// How a permitted value is spelt.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -35,7 +35,7 @@ impl Rule {
 pub const CONDITIONAL: [&str; 5] = ["if-match", "if-none-match", "if-modified-since", "if-unmodified-since", "content-range"];
 
 /// `x-amz-*` headers that every operation permits.
-pub const EVERYWHERE: &[Permitted] = &[
+pub const EVERYWHERE: &[PermittedField] = &[
     ("x-amz-date", Rule::Any),
     ("x-amz-content-sha256", Rule::Any),
     ("x-amz-user-agent", Rule::Any),
@@ -44,7 +44,7 @@ pub const EVERYWHERE: &[Permitted] = &[
 ];
 
 /// Headers that ask for what happens anyway, also where S3 has none of them and ignores them.
-pub const ELSEWHERE: &[Permitted] = &[ACL, STORAGE_CLASS, CHECKSUM_MODE, TRAILING_OFFER, BYPASS, ATTRIBUTES[0]];
+pub const ELSEWHERE: &[PermittedField] = &[ACL, STORAGE_CLASS, CHECKSUM_MODE, TRAILING_OFFER, BYPASS, ATTRIBUTES[0]];
 
 /// Checksum algorithms, as their headers spell them.
 pub const ALGORITHMS: &[&str] = &["CRC32", "CRC32C", "CRC64NVME", "SHA1", "SHA256"];
@@ -52,25 +52,25 @@ pub const ALGORITHMS: &[&str] = &["CRC32", "CRC32C", "CRC64NVME", "SHA1", "SHA25
 pub(super) const READ_CONDITIONS: &[&str] = &["if-match", "if-none-match", "if-modified-since", "if-unmodified-since"];
 pub(super) const WRITE_CONDITIONS: &[&str] = &["if-match", "if-none-match"];
 
-pub(super) const ACL: Permitted = ("x-amz-acl", Rule::Values(&["private", "bucket-owner-full-control"]));
-pub(super) const STORAGE_CLASS: Permitted = ("x-amz-storage-class", Rule::Values(&["STANDARD"]));
-pub(super) const TAGGING: Permitted = ("x-amz-tagging", Rule::Any);
-pub(super) const CHECKSUM_ALGORITHM: Permitted = ("x-amz-checksum-algorithm", Rule::Values(ALGORITHMS));
-pub(super) const CHECKSUM_MODE: Permitted = ("x-amz-checksum-mode", Rule::Values(&["ENABLED"]));
-pub(super) const CHECKSUM_TYPE: Permitted = ("x-amz-checksum-type", Rule::Values(&["COMPOSITE", "FULL_OBJECT"]));
-pub(super) const TRAILING_OFFER: Permitted = ("x-amz-te", Rule::Values(&["append-md5"]));
-pub(super) const DECODED_LENGTH: Permitted = ("x-amz-decoded-content-length", Rule::Any);
-pub(super) const ENCODING_TYPE: Permitted = ("encoding-type", Rule::Values(&["url"]));
+pub(super) const ACL: PermittedField = ("x-amz-acl", Rule::Values(&["private", "bucket-owner-full-control"]));
+pub(super) const STORAGE_CLASS: PermittedField = ("x-amz-storage-class", Rule::Values(&["STANDARD"]));
+pub(super) const TAGGING: PermittedField = ("x-amz-tagging", Rule::Any);
+pub(super) const CHECKSUM_ALGORITHM: PermittedField = ("x-amz-checksum-algorithm", Rule::Values(ALGORITHMS));
+pub(super) const CHECKSUM_MODE: PermittedField = ("x-amz-checksum-mode", Rule::Values(&["ENABLED"]));
+pub(super) const CHECKSUM_TYPE: PermittedField = ("x-amz-checksum-type", Rule::Values(&["COMPOSITE", "FULL_OBJECT"]));
+pub(super) const TRAILING_OFFER: PermittedField = ("x-amz-te", Rule::Values(&["append-md5"]));
+pub(super) const DECODED_LENGTH: PermittedField = ("x-amz-decoded-content-length", Rule::Any);
+pub(super) const ENCODING_TYPE: PermittedField = ("encoding-type", Rule::Values(&["url"]));
 /// Nothing is archived, so no object has such an attribute.
-pub(super) const ATTRIBUTES: &[Permitted] = &[("x-amz-optional-object-attributes", Rule::Values(&["RestoreStatus"]))];
+pub(super) const ATTRIBUTES: &[PermittedField] = &[("x-amz-optional-object-attributes", Rule::Values(&["RestoreStatus"]))];
 /// No object is locked, so there is nothing to bypass.
-pub(super) const BYPASS: Permitted = ("x-amz-bypass-governance-retention", Rule::Values(&["true", "false"]));
+pub(super) const BYPASS: PermittedField = ("x-amz-bypass-governance-retention", Rule::Values(&["true", "false"]));
 /// No rule moves objects to another class, so it is kept and told, and steers nothing.
-const TRANSITION_MINIMUM: Permitted =
+const TRANSITION_MINIMUM: PermittedField =
     ("x-amz-transition-default-minimum-object-size", Rule::Values(&["all_storage_classes_128K", "varies_by_storage_class"]));
 
 /// What the body of an upload may be checked by.
-pub(super) const DIGESTS: &[Permitted] = &[
+pub(super) const DIGESTS: &[PermittedField] = &[
     DECODED_LENGTH,
     ("x-amz-trailer", Rule::Any),
     ("x-amz-sdk-checksum-algorithm", Rule::Values(ALGORITHMS)),
@@ -82,17 +82,17 @@ pub(super) const DIGESTS: &[Permitted] = &[
 ];
 
 /// Of a lifecycle's document.
-pub(super) const LIFECYCLE_HEADERS: &[Permitted] =
+pub(super) const LIFECYCLE_HEADERS: &[PermittedField] =
     &[TRANSITION_MINIMUM, DIGESTS[0], DIGESTS[1], DIGESTS[2], DIGESTS[3], DIGESTS[4], DIGESTS[5], DIGESTS[6], DIGESTS[7]];
 
 /// Of a document that names what to delete.
-pub(super) const DELETE_HEADERS: &[Permitted] =
+pub(super) const DELETE_HEADERS: &[PermittedField] =
     &[BYPASS, DIGESTS[0], DIGESTS[1], DIGESTS[2], DIGESTS[3], DIGESTS[4], DIGESTS[5], DIGESTS[6], DIGESTS[7]];
 
-pub(super) const PUT_HEADERS: &[Permitted] =
+pub(super) const PUT_HEADERS: &[PermittedField] =
     &[ACL, STORAGE_CLASS, TAGGING, DIGESTS[0], DIGESTS[1], DIGESTS[2], DIGESTS[3], DIGESTS[4], DIGESTS[5], DIGESTS[6], DIGESTS[7]];
 
-pub(super) const COPY_HEADERS: &[Permitted] = &[
+pub(super) const COPY_HEADERS: &[PermittedField] = &[
     ACL,
     STORAGE_CLASS,
     CHECKSUM_ALGORITHM,
@@ -106,7 +106,7 @@ pub(super) const COPY_HEADERS: &[Permitted] = &[
     ("x-amz-tagging-directive", Rule::Values(&["COPY", "REPLACE"])),
 ];
 
-pub(super) const PART_COPY_HEADERS: &[Permitted] = &[
+pub(super) const PART_COPY_HEADERS: &[PermittedField] = &[
     ("x-amz-copy-source", Rule::Any),
     ("x-amz-copy-source-range", Rule::Any),
     ("x-amz-copy-source-if-match", Rule::Any),
@@ -116,12 +116,12 @@ pub(super) const PART_COPY_HEADERS: &[Permitted] = &[
 ];
 
 /// On CompleteMultipartUpload the checksums are those of the object, not of the document.
-pub(super) const COMPLETE_HEADERS: &[Permitted] =
+pub(super) const COMPLETE_HEADERS: &[PermittedField] =
     &[DECODED_LENGTH, CHECKSUM_TYPE, ("x-amz-mp-object-size", Rule::Any), DIGESTS[3], DIGESTS[4], DIGESTS[5], DIGESTS[6], DIGESTS[7]];
 
-pub(super) const VERSION: Permitted = ("versionId", Rule::Any);
+pub(super) const VERSION: PermittedField = ("versionId", Rule::Any);
 
-pub(super) const READ_PARAMETERS: &[Permitted] = &[
+pub(super) const READ_PARAMETERS: &[PermittedField] = &[
     VERSION,
     ("partNumber", Rule::Any),
     ("response-cache-control", Rule::Any),
@@ -132,10 +132,10 @@ pub(super) const READ_PARAMETERS: &[Permitted] = &[
     ("response-expires", Rule::Any),
 ];
 
-pub(super) const LIST_PARAMETERS: &[Permitted] =
+pub(super) const LIST_PARAMETERS: &[PermittedField] =
     &[("prefix", Rule::Any), ("delimiter", Rule::Any), ("marker", Rule::Any), ("max-keys", Rule::Any), ENCODING_TYPE];
 
-pub(super) const LIST_V2_PARAMETERS: &[Permitted] = &[
+pub(super) const LIST_V2_PARAMETERS: &[PermittedField] = &[
     ("prefix", Rule::Any),
     ("delimiter", Rule::Any),
     ("start-after", Rule::Any),
@@ -145,7 +145,7 @@ pub(super) const LIST_V2_PARAMETERS: &[Permitted] = &[
     ENCODING_TYPE,
 ];
 
-pub(super) const LIST_VERSIONS_PARAMETERS: &[Permitted] = &[
+pub(super) const LIST_VERSIONS_PARAMETERS: &[PermittedField] = &[
     ("prefix", Rule::Any),
     ("delimiter", Rule::Any),
     ("key-marker", Rule::Any),
@@ -154,7 +154,7 @@ pub(super) const LIST_VERSIONS_PARAMETERS: &[Permitted] = &[
     ENCODING_TYPE,
 ];
 
-pub(super) const LIST_UPLOADS_PARAMETERS: &[Permitted] = &[
+pub(super) const LIST_UPLOADS_PARAMETERS: &[PermittedField] = &[
     ("prefix", Rule::Any),
     ("delimiter", Rule::Any),
     ("key-marker", Rule::Any),

@@ -20,7 +20,7 @@ const TEXTS: [HeaderName; 6] = [
 
 /// Changes to a request whose signature was verified. None, for most requests.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Restated {
+pub struct Restatement {
     /// `None`: s3s does not see it.
     headers: Vec<(HeaderName, Option<HeaderValue>)>,
     /// Headers that operations read as they came, and s3s not at all.
@@ -33,7 +33,7 @@ pub struct Restated {
     pub drops_body: bool,
 }
 
-impl Restated {
+impl Restatement {
     /// Whether there is anything to change.
     pub fn is_any(&self) -> bool {
         !self.headers.is_empty() || !self.kept.is_empty() || !self.parameters.is_empty() || self.drops_body
@@ -174,7 +174,7 @@ mod tests {
 
     #[test]
     fn only_what_s3s_would_refuse_is_kept_from_it() {
-        let mut restated = Restated::default();
+        let mut restated = Restatement::default();
         let plain = headers(&[
             ("content-type", "text/plain"),
             ("expires", "Wed, 21 Oct 2015 07:28:00 GMT"),
@@ -207,7 +207,7 @@ mod tests {
 
     #[test]
     fn parameters_are_spelt_anew() {
-        let mut restated = Restated::default();
+        let mut restated = Restatement::default();
         restated.parameter("fetch-owner", Some("true"));
         restated.parameter("max-keys", None);
         assert_eq!(

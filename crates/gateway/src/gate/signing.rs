@@ -111,7 +111,7 @@ pub fn find_mechanism(headers: &HeaderMap, query: &Query, presigned_v2: bool) ->
 }
 
 /// What of the request version 2 signs, and the gate needs to judge it.
-pub struct Signed<'a> {
+pub struct SignedRequest<'a> {
     pub method: &'a Method,
     pub raw_path: &'a str,
     pub host_bucket: Option<&'a str>,
@@ -145,7 +145,7 @@ impl PresignedClaim {
 }
 
 /// Judge the rules of `mechanism` at `now_ms` by our clock. A signature of version 2 is still to be verified.
-pub fn check(mechanism: Mechanism, request: &Signed<'_>, region: &str, now_ms: u64) -> Result<Option<PresignedClaim>, Refusal> {
+pub fn check(mechanism: Mechanism, request: &SignedRequest<'_>, region: &str, now_ms: u64) -> Result<Option<PresignedClaim>, Refusal> {
     match mechanism {
         Mechanism::HeaderV4 => check_header_v4(request, region, now_ms).map(|()| None),
         Mechanism::QueryV4 => check_query_v4(request, region, now_ms).map(|()| None),
@@ -153,7 +153,7 @@ pub fn check(mechanism: Mechanism, request: &Signed<'_>, region: &str, now_ms: u
     }
 }
 
-fn check_header_v4(request: &Signed<'_>, region: &str, now_ms: u64) -> Result<(), Refusal> {
+fn check_header_v4(request: &SignedRequest<'_>, region: &str, now_ms: u64) -> Result<(), Refusal> {
     let malformed = |why: &str| {
         Refusal::new(S3ErrorCode::AuthorizationHeaderMalformed, format!("The authorization header is malformed; {why}."))
             .detail("Region", region)
@@ -229,7 +229,7 @@ impl<'a> Fields<'a> {
     }
 }
 
-fn check_query_v4(request: &Signed<'_>, region: &str, now_ms: u64) -> Result<(), Refusal> {
+fn check_query_v4(request: &SignedRequest<'_>, region: &str, now_ms: u64) -> Result<(), Refusal> {
     let malformed = |why: &str| Refusal::new(S3ErrorCode::AuthorizationQueryParametersError, why.to_owned()).detail("Region", region);
     let parameter = |name: &str| {
         request.query.get(name).ok_or_else(|| {
@@ -265,7 +265,7 @@ fn check_query_v4(request: &Signed<'_>, region: &str, now_ms: u64) -> Result<(),
     check_signed_headers(request.headers, signed_headers)
 }
 
-fn check_query_v2(request: &Signed<'_>, now_ms: u64) -> Result<PresignedClaim, Refusal> {
+fn check_query_v2(request: &SignedRequest<'_>, now_ms: u64) -> Result<PresignedClaim, Refusal> {
     let parameter = |name: &str| {
         request.query.get(name).ok_or_else(|| {
             Refusal::new(
@@ -293,7 +293,7 @@ fn check_query_v2(request: &Signed<'_>, now_ms: u64) -> Result<PresignedClaim, R
     Ok(PresignedClaim { access_key: access_key.to_owned(), signature: signature.to_owned(), signed })
 }
 
-fn string_to_sign_v2(request: &Signed<'_>, expires: &str) -> String {
+fn string_to_sign_v2(request: &SignedRequest<'_>, expires: &str) -> String {
     let plain = |name: HeaderName| text(request.headers, &name).unwrap_or_default();
     let mut lines =
         format!("{}\n{}\n{}\n{expires}\n", request.method, plain(HeaderName::from_static("content-md5")), plain(header::CONTENT_TYPE));
@@ -434,7 +434,7 @@ mod tests {
 
     fn judge(headers: &HeaderMap, query: &str, now_ms: u64) -> Result<Mechanism, S3ErrorCode> {
         let query = Query::parse(Some(query)).unwrap();
-        let request = Signed { method: &Method::GET, raw_path: "/photos/puppy.jpg", host_bucket: None, headers, query: &query };
+        let request = SignedRequest { method: &Method::GET, raw_path: "/photos/puppy.jpg", host_bucket: None, headers, query: &query };
         let judged =
             find_mechanism(headers, &query, true).and_then(|mechanism| check(mechanism, &request, "us-east-1", now_ms).map(|_| mechanism));
         judged.map_err(|refusal| refusal.code)
@@ -492,7 +492,7 @@ mod tests {
     fn the_right_region_is_named() {
         let headers = headers(&[("host", "h"), ("authorization", &v4("20130524/eu-west-1/s3", "host"))]);
         let query = Query::default();
-        let request = Signed { method: &Method::GET, raw_path: "/", host_bucket: None, headers: &headers, query: &query };
+        let request = SignedRequest { method: &Method::GET, raw_path: "/", host_bucket: None, headers: &headers, query: &query };
         let refusal = check(Mechanism::HeaderV4, &request, "us-east-1", NOW_MS).unwrap_err();
         assert!(refusal.message.ends_with("the region 'eu-west-1' is wrong; expecting 'us-east-1'."), "{}", refusal.message);
         assert_eq!(refusal.details, [("Region", "us-east-1".to_owned())]);
@@ -559,7 +559,7 @@ mod tests {
         let headers = headers(&[("host", "h")]);
         let judge = |signature: &str, key: &str, now_ms: u64| {
             let query = Query::parse(Some(&format!("AWSAccessKeyId={key}&Signature={signature}&Expires=1175139620"))).unwrap();
-            let request = Signed {
+            let request = SignedRequest {
                 method: &Method::GET,
                 raw_path: "/photos/puppy.jpg",
                 host_bucket: Some("johnsmith"),
@@ -574,7 +574,7 @@ mod tests {
         let (good, key, at) = ("NpgCjnDzrM%2BWFzoENXmpNDUsSn8%3D", "AKIAIOSFODNN7EXAMPLE", 1_175_139_620_000);
         let good_here = {
             let query = Query::parse(None).unwrap();
-            let request = Signed {
+            let request = SignedRequest {
                 method: &Method::GET,
                 raw_path: "/photos/puppy.jpg",
                 host_bucket: Some("johnsmith"),

@@ -246,7 +246,7 @@ fn admit_presigned(method: &str, uri: &str, length: Option<&str>) -> Result<(Ope
 }
 
 /// Admitted, and verified as far as the gate does that.
-fn verified(head: &mut request::Parts) -> Result<Admitted, Refusal> {
+fn verified(head: &mut request::Parts) -> Result<AdmittedRequest, Refusal> {
     let admitted = gate().admit(head, NOW_MS)?;
     gate().verify(&admitted).now_or_never().expect("its own identity needs nobody").map(|()| admitted)
 }
@@ -346,9 +346,9 @@ fn useless_ranges_are_marked() {
 /// The README's table, made from the rows.
 fn table_as_markdown() -> String {
     use super::operation::{Content, TABLE};
-    use super::permitted::{Permitted, Rule};
-    let permitted = |list: &[Permitted]| {
-        let one = |(name, rule): &Permitted| match rule {
+    use super::permitted::{PermittedField, Rule};
+    let permitted = |list: &[PermittedField]| {
+        let one = |(name, rule): &PermittedField| match rule {
             Rule::Any => format!("`{name}`"),
             Rule::Values(values) => format!("`{name}` ({})", values.join(", ")),
         };

@@ -2,18 +2,19 @@
 //! ruins when the source is deleted.
 
 use super::multipart::{check_part_number, upload_id};
-use super::object::{Guard, Made};
+use super::object::{CreatedVersion, Guard};
 use super::{
-    Current, Operations, check_key, content_headers, etag, not_implemented, null_by_cache, reference, set_checksums, soon, timestamp,
+    Operations, ResolvedVersion, check_key, content_headers, etag, not_implemented, null_by_cache, reference, set_checksums, soon,
+    timestamp,
 };
 use crate::conditions::{self, Conditions, Verdict};
 use crate::details::invalid_argument;
-use crate::digest::{self, Digested, Expected};
-use crate::incoming::Incoming;
+use crate::digest::{self, ExpectedDigests, VerifiedDigests};
+use crate::incoming::IncomingBody;
+use crate::orphans::Commit;
 use crate::read::{self, Source};
-use crate::unnamed::Commit;
-use crate::version::{self, Named};
-use crate::write::{Memory, Stored};
+use crate::version::{self, RequestedVersion};
+use crate::write::{Memory, StoredBody};
 use crate::{error, range, revision, tags};
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
@@ -50,7 +51,7 @@ impl Operations {
             ));
         }
         let conditions = conditions::of_write(&headers)?;
-        let (source, Current { record, version: copied, .. }) =
+        let (source, ResolvedVersion { record, version: copied, .. }) =
             self.copy_source(source_bucket, source_key, source_version, &headers).await?;
         if record.bytes > PUT_BYTES_MAX {
             return Err(s3_error!(
@@ -71,7 +72,7 @@ impl Operations {
         let bucket = self.bucket(&input.bucket, soon()).await?;
         let (null, bucket) = (null_by_cache(&bucket), reference(&bucket));
         let home = Home::of(bucket.id, &input.key);
-        let mut stored = self.copy_bytes(home, source, 0..record.bytes, Expected::compute(kind), false).await?;
+        let mut stored = self.copy_bytes(home, source, 0..record.bytes, ExpectedDigests::compute(kind), false).await?;
         // An ETag without a dash is the MD5 of the bytes: what was read must be what was once written.
         // So must a checksum of the whole object be the same, if it is of the same kind.
         let (was, is) = (record.checksum.as_ref().filter(|checksum| !checksum.composite), stored.digested.checksum.as_ref());
@@ -118,7 +119,7 @@ impl Operations {
         let (source_bucket, source_key, source_version) = named_source(&headers, &input.copy_source)?;
         let source_version = source_version.filter(|_| !runtime::planted("part-copied-from-the-current-version"));
         let (bucket, upload) = self.upload(&input.bucket, &input.key, id).await?;
-        let (source, Current { record, version: copied, .. }) =
+        let (source, ResolvedVersion { record, version: copied, .. }) =
             self.copy_source(&source_bucket, &source_key, source_version, &headers).await?;
         let range = match &input.copy_source_range {
             Some(text) => range::of_copy_source(text, record.bytes)?,
@@ -132,8 +133,8 @@ impl Operations {
         }
         let home = Home::of(bucket.id, &input.key);
         let kind = upload.checksum.map_or(digest::DEFAULT, |(kind, _)| kind);
-        let stored = self.copy_bytes(home, source, range, Expected::compute(kind), true).await?;
-        let Digested { etag: tag, checksum, .. } = stored.digested;
+        let stored = self.copy_bytes(home, source, range, ExpectedDigests::compute(kind), true).await?;
+        let VerifiedDigests { etag: tag, checksum, .. } = stored.digested;
         let part = Part { number, bytes: stored.bytes, etag: tag, checksum, modified_ms: runtime::time::wall_ms(), body: stored.body };
         self.put_part(&input.bucket, &bucket, &input.key, id, &part, &stored.commit).await?;
         let mut result =
@@ -149,14 +150,20 @@ impl Operations {
     }
 
     /// The time that the partition gave a version which was just made, in milliseconds: not always that of this gateway's clock.
-    async fn time_of(&self, bucket: &str, key: &str, made: &Made) -> Option<u64> {
+    async fn time_of(&self, bucket: &str, key: &str, made: &CreatedVersion) -> Option<u64> {
         let now = self.read_record(bucket, key, None).await.ok()?.record;
         // Another write may have followed.
         (now.revision == made.revision).then_some(now.modified_ms)
     }
 
     /// The source's current version, or the one that is named, if it passes the conditions on it.
-    async fn copy_source(&self, bucket: &str, key: &str, named: Option<Named>, headers: &HeaderMap) -> S3Result<(Source, Current)> {
+    async fn copy_source(
+        &self,
+        bucket: &str,
+        key: &str,
+        named: Option<RequestedVersion>,
+        headers: &HeaderMap,
+    ) -> S3Result<(Source, ResolvedVersion)> {
         let conditions = Conditions::of_request(headers, "x-amz-copy-source-", runtime::time::wall_ms())?;
         let current = self.read_record(bucket, key, named).await.map_err(|error| match error.code() {
             S3ErrorCode::MethodNotAllowed => {
@@ -182,9 +189,9 @@ impl Operations {
         home: Home,
         source: Source,
         range: std::ops::Range<u64>,
-        expected: Expected,
+        expected: ExpectedDigests,
         part: bool,
-    ) -> S3Result<Stored> {
+    ) -> S3Result<StoredBody> {
         let (bytes, blob_bytes) = (range.end - range.start, self.write.blob_bytes());
         let cursor = self.read.cursor(source, range);
         // What is read at a time ends where a blob of the copy does: so nothing is held between two of them.
@@ -199,7 +206,7 @@ impl Operations {
                 Err(error) => Err(of_source(error)),
             }
         });
-        let mut incoming = Incoming::of_copy(pieces.try_flatten().boxed(), bytes, expected);
+        let mut incoming = IncomingBody::of_copy(pieces.try_flatten().boxed(), bytes, expected);
         let stored = if part {
             self.write.store_part(home, &mut incoming, Memory::Copy).await
         } else {
@@ -242,7 +249,7 @@ fn of_source(error: read::Error) -> S3Error {
 
 /// Bucket, key and version of a copy's source. S3 reads the header as a form's value: a `+` is a space, and `%2B` a plus. s3s takes a `+`
 /// for itself: who moves a file with a space in its name would copy another object, or none, and delete the only copy.
-fn named_source(headers: &HeaderMap, parsed: &CopySource) -> S3Result<(String, String, Option<Named>)> {
+fn named_source(headers: &HeaderMap, parsed: &CopySource) -> S3Result<(String, String, Option<RequestedVersion>)> {
     let CopySource::Bucket { bucket, key, version_id } = parsed else {
         return Err(not_implemented("a copy source behind an access point"));
     };
@@ -302,7 +309,7 @@ mod tests {
         ] {
             assert_eq!(read(text).unwrap(), (format!("source|{key}"), None), "{text}");
         }
-        assert_eq!(read("source/a+b?versionId=null").unwrap(), ("source|a b".into(), Some(Named::Null)));
+        assert_eq!(read("source/a+b?versionId=null").unwrap(), ("source|a b".into(), Some(RequestedVersion::Null)));
         assert!(read("source/a?versionId=3").is_err());
         let parsed = CopySource::parse("source/a%20b").unwrap();
         assert_eq!(named_source(&HeaderMap::new(), &parsed).unwrap(), ("source".into(), "a b".into(), None));

@@ -9,7 +9,7 @@ use crate::details::invalid_argument;
 use crate::digest;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use metadata::{BucketRef, ListPage, ListQuery, Listed};
+use metadata::{BucketRef, ListEntry, ListPage, ListQuery};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use protocol::limits::{KEY_BYTES_MAX, LIST_KEYS_MAX};
 use s3s::dto::*;
@@ -53,25 +53,25 @@ fn no_token(text: &str) -> S3Error {
 
 /// Where a listing goes on.
 #[derive(Clone, PartialEq, Eq, Debug)]
-enum Next {
+enum Continuation {
     /// Behind the entry that was shown last, or that the client names; the rest of a common prefix that it lies in is left out.
     Entry(String),
     /// Behind this key, as no key up to it gives another entry. It may lie in a common prefix that the keys behind it give.
     Key(String),
 }
 
-impl Next {
+impl Continuation {
     fn token(&self) -> String {
         match self {
-            Next::Entry(entry) => token_of(BEHIND_ENTRY, entry),
-            Next::Key(key) => token_of(BEHIND_KEY, key),
+            Continuation::Entry(entry) => token_of(BEHIND_ENTRY, entry),
+            Continuation::Key(key) => token_of(BEHIND_KEY, key),
         }
     }
 
-    fn of_token(token: &str) -> S3Result<Next> {
+    fn of_token(token: &str) -> S3Result<Continuation> {
         match decoded(token) {
-            Some((BEHIND_ENTRY, entry)) => Ok(Next::Entry(entry)),
-            Some((BEHIND_KEY, key)) => Ok(Next::Key(key)),
+            Some((BEHIND_ENTRY, entry)) => Ok(Continuation::Entry(entry)),
+            Some((BEHIND_KEY, key)) => Ok(Continuation::Key(key)),
             _ => Err(no_token(token)),
         }
     }
@@ -80,18 +80,18 @@ impl Next {
     /// written as a text that is too long for an entry: itself, dots, and its length in the last [`DIGITS`] bytes.
     fn marker(&self, prefix: &str, delimiter: Option<&str>) -> String {
         match self {
-            Next::Key(key) if is_rolled_up(key, prefix, delimiter) => {
+            Continuation::Key(key) if is_rolled_up(key, prefix, delimiter) => {
                 let dots = KEY_BYTES_MAX + 1 - key.len();
                 format!("{key}{}{:0DIGITS$}", ".".repeat(dots), key.len())
             }
-            Next::Entry(name) | Next::Key(name) => name.clone(),
+            Continuation::Entry(name) | Continuation::Key(name) => name.clone(),
         }
     }
 
-    fn of_marker(marker: String) -> Next {
+    fn of_marker(marker: String) -> Continuation {
         match key_of_marker(&marker) {
-            Some(key) => Next::Key(key.to_string()),
-            None => Next::Entry(marker),
+            Some(key) => Continuation::Key(key.to_string()),
+            None => Continuation::Entry(marker),
         }
     }
 }
@@ -147,7 +147,7 @@ struct Page {
     contents: Vec<Object>,
     prefixes: Vec<CommonPrefix>,
     /// Where to go on, if it is truncated.
-    next: Option<Next>,
+    next: Option<Continuation>,
 }
 
 impl Operations {
@@ -158,7 +158,7 @@ impl Operations {
         let prefix = input.prefix.unwrap_or_default();
         let delimiter = input.delimiter.filter(|delimiter| !delimiter.is_empty());
         let marker = input.marker.unwrap_or_default();
-        let begin = Some(marker.clone()).filter(|marker| !marker.is_empty()).map(Next::of_marker);
+        let begin = Some(marker.clone()).filter(|marker| !marker.is_empty()).map(Continuation::of_marker);
         let query = query_of(&prefix, delimiter.as_deref(), begin, max);
         let page = self.page(&input.bucket, query, escape, true).await?;
         // Without a delimiter the last key, if there is one, is the marker, and S3 does not repeat it.
@@ -188,8 +188,8 @@ impl Operations {
         // A token outweighs where the listing once started.
         let is_outweighed = input.start_after.is_some() && runtime::planted("start-after-outweighs-the-token");
         let begin = match input.continuation_token.as_deref().filter(|_| !is_outweighed) {
-            Some(token) => Some(Next::of_token(token)?),
-            None => input.start_after.clone().filter(|start| !start.is_empty()).map(Next::Entry),
+            Some(token) => Some(Continuation::of_token(token)?),
+            None => input.start_after.clone().filter(|start| !start.is_empty()).map(Continuation::Entry),
         };
         let query = query_of(&prefix, delimiter.as_deref(), begin, max);
         let page = self.page(&input.bucket, query, escape, input.fetch_owner == Some(true)).await?;
@@ -200,7 +200,7 @@ impl Operations {
             key_count: Some(i32::try_from(page.contents.len() + page.prefixes.len()).unwrap_or(i32::MAX)),
             continuation_token: input.continuation_token,
             is_truncated: Some(page.next.is_some()),
-            next_continuation_token: page.next.as_ref().map(Next::token),
+            next_continuation_token: page.next.as_ref().map(Continuation::token),
             contents: Some(page.contents),
             common_prefixes: Some(page.prefixes),
             delimiter: delimiter.map(|delimiter| shown(&delimiter, escape)),
@@ -225,10 +225,10 @@ impl Operations {
     }
 }
 
-fn query_of(prefix: &str, delimiter: Option<&str>, begin: Option<Next>, max: u32) -> ListQuery {
+fn query_of(prefix: &str, delimiter: Option<&str>, begin: Option<Continuation>, max: u32) -> ListQuery {
     let (after, passed) = match begin {
-        Some(Next::Entry(entry)) => (Some(entry), None),
-        Some(Next::Key(key)) => (None, Some(key)),
+        Some(Continuation::Entry(entry)) => (Some(entry), None),
+        Some(Continuation::Key(key)) => (None, Some(key)),
         None => (None, None),
     };
     ListQuery { prefix: prefix.to_string(), delimiter: delimiter.map(str::to_string), after, max, passed }
@@ -236,16 +236,16 @@ fn query_of(prefix: &str, delimiter: Option<&str>, begin: Option<Next>, max: u32
 
 fn show(page: ListPage, escape: bool, owner: bool) -> Page {
     let last = page.entries.last().map(|entry| match entry {
-        Listed::Object { key, .. } => key.clone(),
-        Listed::Prefix(prefix) => prefix.clone(),
+        ListEntry::Object { key, .. } => key.clone(),
+        ListEntry::Prefix(prefix) => prefix.clone(),
     });
-    let next = last.map(Next::Entry).or(page.passed.map(Next::Key)).filter(|_| page.truncated);
+    let next = last.map(Continuation::Entry).or(page.passed.map(Continuation::Key)).filter(|_| page.truncated);
     let mut contents = Vec::new();
     let mut prefixes = Vec::new();
     for entry in page.entries {
         match entry {
-            Listed::Prefix(prefix) => prefixes.push(CommonPrefix { prefix: Some(shown(&prefix, escape)) }),
-            Listed::Object { key, bytes, etag: tag, modified_ms, checksum } => contents.push(Object {
+            ListEntry::Prefix(prefix) => prefixes.push(CommonPrefix { prefix: Some(shown(&prefix, escape)) }),
+            ListEntry::Object { key, bytes, etag: tag, modified_ms, checksum } => contents.push(Object {
                 key: Some(shown(&key, escape)),
                 size: Some(signed(bytes)),
                 e_tag: Some(etag(&tag)),
@@ -284,9 +284,9 @@ mod tests {
     fn a_token_that_we_did_not_make_is_refused() {
         for text in ["", "!", "AA", "not a token"] {
             assert!(token_key(Some(text)).is_err(), "{text}");
-            assert!(Next::of_token(text).is_err(), "{text}");
+            assert!(Continuation::of_token(text).is_err(), "{text}");
         }
-        assert!(token_key(Some(&Next::Key("k".into()).token())).is_err(), "of objects, not of buckets");
+        assert!(token_key(Some(&Continuation::Key("k".into()).token())).is_err(), "of objects, not of buckets");
     }
 
     #[test]
@@ -299,23 +299,23 @@ mod tests {
         let next = page(Some("deep/0700")).unwrap();
         assert_eq!(next.marker("", None), "deep/0700", "without a delimiter any key is a marker");
         assert_eq!(next.marker("deep/", Some("/")), "deep/0700");
-        let query = |begin: Next| query_of("", Some("/"), Some(begin), 10);
+        let query = |begin: Continuation| query_of("", Some("/"), Some(begin), 10);
         // A marker within a common prefix cuts off the rest of it; this one must not.
-        for begin in [Next::of_marker(next.marker("", Some("/"))), Next::of_token(&next.token()).unwrap()] {
+        for begin in [Continuation::of_marker(next.marker("", Some("/"))), Continuation::of_token(&next.token()).unwrap()] {
             assert_eq!((query(begin.clone()).after, query(begin).passed.as_deref()), (None, Some("deep/0700")));
         }
-        assert_eq!(query(Next::of_marker("deep/0700".into())).after.as_deref(), Some("deep/0700"));
+        assert_eq!(query(Continuation::of_marker("deep/0700".into())).after.as_deref(), Some("deep/0700"));
     }
 
     #[test]
     fn keys_and_prefixes_are_shown_apart_and_the_last_of_both_is_known() {
-        let object = Listed::Object { key: "a b".into(), bytes: 3, etag: "e".into(), modified_ms: 0, checksum: None };
-        let page = ListPage { entries: vec![object, Listed::Prefix("b/".into())], truncated: true, passed: None, read: 2 };
+        let object = ListEntry::Object { key: "a b".into(), bytes: 3, etag: "e".into(), modified_ms: 0, checksum: None };
+        let page = ListPage { entries: vec![object, ListEntry::Prefix("b/".into())], truncated: true, passed: None, read: 2 };
         let page = show(page, true, false);
         assert_eq!(page.contents[0].key.as_deref(), Some("a%20b"));
         assert!(page.contents[0].owner.is_none());
         assert_eq!(page.prefixes[0].prefix.as_deref(), Some("b/"));
-        assert_eq!(page.next, Some(Next::Entry("b/".into())));
+        assert_eq!(page.next, Some(Continuation::Entry("b/".into())));
     }
 
     quickcheck! {
@@ -324,16 +324,16 @@ mod tests {
         }
 
         fn any_token_or_marker_is_decoded_without_panic(text: String, length: u16) -> bool {
-            let _ = (token_key(Some(&text)), Next::of_token(&text));
+            let _ = (token_key(Some(&text)), Continuation::of_token(&text));
             let long = format!("{}{length:04}", text.repeat(KEY_BYTES_MAX + 1).chars().take(KEY_BYTES_MAX + 1).collect::<String>());
-            let _ = (Next::of_marker(text), Next::of_marker(long));
+            let _ = (Continuation::of_marker(text), Continuation::of_marker(long));
             true
         }
 
         fn where_a_page_ended_comes_back(key: String, rolled: bool) -> bool {
             let key: String = key.chars().take(100).collect();
-            let next = if rolled { Next::Key(format!("{key}/")) } else { Next::Entry(key) };
-            Next::of_token(&next.token()).unwrap() == next && Next::of_marker(next.marker("", Some("/"))) == next
+            let next = if rolled { Continuation::Key(format!("{key}/")) } else { Continuation::Entry(key) };
+            Continuation::of_token(&next.token()).unwrap() == next && Continuation::of_marker(next.marker("", Some("/"))) == next
         }
 
         fn escaped_names_come_back(name: String) -> bool {

@@ -24,7 +24,7 @@ use crate::repeats::Repeats;
 use crate::revision;
 use crate::suspects::Suspects;
 use crate::text::without_aws_chunked;
-use crate::version::{self, Named};
+use crate::version::{self, RequestedVersion};
 use crate::volumes::Volumes;
 use crate::write::WritePath;
 use crate::{Cluster, Settings};
@@ -115,7 +115,7 @@ impl Operations {
     }
 
     /// The current object, or the version that is named.
-    async fn read_record(&self, bucket: &str, key: &str, named: Option<Named>) -> S3Result<Current> {
+    async fn read_record(&self, bucket: &str, key: &str, named: Option<RequestedVersion>) -> S3Result<ResolvedVersion> {
         let deadline = soon();
         let metadata = &self.cluster.metadata;
         let get = |bucket: BucketRef| async move {
@@ -125,7 +125,7 @@ impl Operations {
         let (bucket, (found, seen)) = self.in_bucket(bucket, deadline, get).await?;
         let id = found.version.as_ref().filter(|_| found.versioned).map(|found| version::shown(bucket.id, found.id()));
         match (found.version, named) {
-            (Some(Version::Object(record)), _) => Ok(Current { bucket, record, seen, version: id }),
+            (Some(Version::Object(record)), _) => Ok(ResolvedVersion { bucket, record, seen, version: id }),
             (Some(Version::Marker(marker)), named) => Err(revision::with_error(marker_error(&bucket, marker, named), seen)),
             (None, None) => Err(revision::with_error(error::no_such_key(), seen)),
             (None, Some(_)) => Err(revision::with_error(error::no_such_version(), seen)),
@@ -162,7 +162,7 @@ impl Operations {
 }
 
 /// A version that is read.
-struct Current {
+struct ResolvedVersion {
     bucket: BucketRef,
     record: Record,
     /// The last revision that the read saw.
@@ -172,7 +172,7 @@ struct Current {
 }
 
 /// A delete marker where an object was asked for.
-fn marker_error(bucket: &BucketRef, marker: Marker, named: Option<Named>) -> S3Error {
+fn marker_error(bucket: &BucketRef, marker: Marker, named: Option<RequestedVersion>) -> S3Error {
     // Where there are markers, versioning was set.
     let mut headers = version::headers(true, Some(&version::shown(bucket.id, Version::Marker(marker).id())));
     let error = if named.is_some() {

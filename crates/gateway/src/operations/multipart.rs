@@ -3,11 +3,11 @@
 //! Parts are rows of their own, in their object's partition, so that Complete is one small command there.
 
 use super::list::{escaping, page_size, possible_prefix, shown};
-use super::part_checksums::{Uploaded, object_checksum, upload_checksum};
+use super::part_checksums::{UploadedPart, object_checksum, upload_checksum};
 use super::{OWNER, Operations, check_key, content_headers, content_length, etag, parts_of, set_checksums, signed, soon, timestamp};
 use crate::details::{self, invalid_argument};
-use crate::digest::{self, Expected};
-use crate::incoming::Incoming;
+use crate::digest::{self, ExpectedDigests};
+use crate::incoming::IncomingBody;
 use crate::request::RequestFacts;
 use crate::revision::{self, Witness};
 use crate::write::Memory;
@@ -107,11 +107,11 @@ impl Operations {
         let bytes = content_length(input.content_length)?;
         let (bucket, upload) = self.upload(&input.bucket, &input.key, id).await?;
         let wanted = upload.checksum.map(|(kind, _)| kind);
-        let expected = Expected::of_request(&headers, input.checksum_algorithm.as_ref(), wanted)?;
+        let expected = ExpectedDigests::of_request(&headers, input.checksum_algorithm.as_ref(), wanted)?;
         // The object will have one also if nobody asked for it.
         let expected = if wanted.is_none() { expected.and_default() } else { expected };
         let home = Home::of(bucket.id, &input.key);
-        let mut incoming = Incoming::of_client(input.body.take(), bytes, trailing_headers, expected, extensions.get::<RequestFacts>());
+        let mut incoming = IncomingBody::of_client(input.body.take(), bytes, trailing_headers, expected, extensions.get::<RequestFacts>());
         let stored = self.write.store_part(home, &mut incoming, Memory::PerBlob).await.map_err(error::of_write)?;
         let part = metadata::Part {
             number,
@@ -202,7 +202,7 @@ impl Operations {
         key: &str,
         id: UploadId,
         deadline: Instant,
-    ) -> S3Result<Option<(Upload, BTreeMap<u16, Uploaded>)>> {
+    ) -> S3Result<Option<(Upload, BTreeMap<u16, UploadedPart>)>> {
         let metadata = &self.cluster.metadata;
         let mut found = BTreeMap::new();
         let mut after = 0;
@@ -217,7 +217,7 @@ impl Operations {
             let (_, page) = self.in_bucket(bucket, deadline, list).await?;
             let Some((upload, parts, more)) = page else { return Ok(None) };
             let last = parts.last().map(|part| part.number);
-            found.extend(parts.into_iter().map(|part| (part.number, Uploaded { bytes: part.bytes, checksum: part.checksum })));
+            found.extend(parts.into_iter().map(|part| (part.number, UploadedPart { bytes: part.bytes, checksum: part.checksum })));
             match last {
                 Some(last) if more => after = last,
                 _ => return Ok(Some((upload, found))),
@@ -406,7 +406,7 @@ fn of_part(error: S3Error, parts: &[NamedPart], sizes: &BTreeMap<u16, u64>) -> S
 }
 
 /// `x-amz-mp-object-size` must be the sum of the parts.
-fn check_size(stated: Option<i64>, parts: &[NamedPart], uploaded: &BTreeMap<u16, Uploaded>) -> S3Result<()> {
+fn check_size(stated: Option<i64>, parts: &[NamedPart], uploaded: &BTreeMap<u16, UploadedPart>) -> S3Result<()> {
     let Some(stated) = stated else { return Ok(()) };
     let bytes: u64 = parts.iter().filter_map(|part| uploaded.get(&part.number)).map(|part| part.bytes).sum();
     if u64::try_from(stated) == Ok(bytes) {

@@ -2,20 +2,20 @@
 
 use super::multipart::no_part_number;
 use super::{
-    Current, Operations, check_key, content_headers, content_length, etag, http_date, not_implemented, null_by_cache, parts_of,
+    Operations, ResolvedVersion, check_key, content_headers, content_length, etag, http_date, not_implemented, null_by_cache, parts_of,
     set_checksums, signed, soon, tagging, timestamp,
 };
 use crate::conditions::{self, Conditions, Verdict};
-use crate::digest::{self, Expected};
-use crate::incoming::Incoming;
+use crate::digest::{self, ExpectedDigests};
+use crate::incoming::IncomingBody;
+use crate::orphans::Commit;
 use crate::pieces::Pieces;
 use crate::range;
 use crate::read::{self, Source};
 use crate::repeats::{self, Call};
 use crate::request::RequestFacts;
 use crate::revision::{self, Witness};
-use crate::unnamed::Commit;
-use crate::version::{self, Named};
+use crate::version::{self, RequestedVersion};
 use crate::write::Memory;
 use crate::{error, operations, tags};
 use futures::StreamExt;
@@ -63,13 +63,13 @@ impl Operations {
         }
         let bytes = content_length(input.content_length)?;
         let conditions = conditions::of_write(&headers)?;
-        let expected = Expected::of_request(&headers, input.checksum_algorithm.as_ref(), None)?.or_default();
+        let expected = ExpectedDigests::of_request(&headers, input.checksum_algorithm.as_ref(), None)?.or_default();
         let content = content_headers!(input, &headers).into_record()?;
         let tags = tags::of_header(input.tagging.as_deref())?;
         let bucket = self.bucket(&input.bucket, soon()).await?;
         let (null, bucket) = (null_by_cache(&bucket), operations::reference(&bucket));
         let home = Home::of(bucket.id, &input.key);
-        let mut incoming = Incoming::of_client(input.body.take(), bytes, trailing_headers, expected, extensions.get::<RequestFacts>());
+        let mut incoming = IncomingBody::of_client(input.body.take(), bytes, trailing_headers, expected, extensions.get::<RequestFacts>());
         let stored = self.write.store(home, &mut incoming, Memory::PerBlob).await.map_err(error::of_write)?;
         let record = Record {
             revision: Revision(0),
@@ -98,7 +98,7 @@ impl Operations {
         record: &Record,
         guard: Guard<'_>,
         commit: &Commit,
-    ) -> S3Result<Made> {
+    ) -> S3Result<CreatedVersion> {
         let (metadata, witness, guard) = (&self.cluster.metadata, &Witness::default(), &guard);
         let put = |bucket: BucketRef| async move {
             let (record, conditions) = (record.clone(), guard.conditions.clone());
@@ -115,7 +115,7 @@ impl Operations {
             witness.of(self.repeats.once(call, write).await)
         };
         let (bucket, applied) = self.commit(name, bucket, &record.body, commit.deadline, put).await.map_err(|error| witness.tell(error))?;
-        Ok(Made { revision: applied.revision, version: version::made(bucket.id, applied.version) })
+        Ok(CreatedVersion { revision: applied.revision, version: version::made(bucket.id, applied.version) })
     }
 
     pub(super) async fn get_object(&self, req: S3Request<GetObjectInput>) -> S3Result<S3Response<GetObjectOutput>> {
@@ -125,8 +125,8 @@ impl Operations {
         let mut failed: Option<(Revision, read::Error)> = None;
         loop {
             let current = self.read_record(&input.bucket, &input.key, named).await?;
-            let asked = Asked::of(&current, &headers, input.range, input.part_number)?;
-            let Current { bucket, record, seen, version } = current;
+            let asked = RequestedRange::of(&current, &headers, input.range, input.part_number)?;
+            let ResolvedVersion { bucket, record, seen, version } = current;
             // Not a byte was sent: if the version was replaced meanwhile, the new one is read.
             match failed {
                 Some((revision, error)) if revision == record.revision => return Err(error::of_read(error)),
@@ -155,8 +155,8 @@ impl Operations {
         let S3Request { input, headers, .. } = req;
         let named = version::named(input.version_id.as_deref())?;
         let current = self.read_record(&input.bucket, &input.key, named).await?;
-        let asked = Asked::of(&current, &headers, input.range, input.part_number)?;
-        let Current { record, seen, version, .. } = current;
+        let asked = RequestedRange::of(&current, &headers, input.range, input.part_number)?;
+        let ResolvedVersion { record, seen, version, .. } = current;
         let mut output = HeadObjectOutput::default();
         describe!(output, record, version, asked, input.checksum_mode);
         // s3s does this for GET alone.
@@ -188,7 +188,7 @@ impl Operations {
         Ok(response)
     }
 
-    async fn delete(&self, bucket: &str, key: &str, named: Option<Named>, guard: Guard<'_>) -> S3Result<Deleted> {
+    async fn delete(&self, bucket: &str, key: &str, named: Option<RequestedVersion>, guard: Guard<'_>) -> S3Result<DeletionOutcome> {
         let deadline = soon();
         let (metadata, witness, guard) = (&self.cluster.metadata, Witness::default(), &guard);
         let seen = &witness;
@@ -208,10 +208,10 @@ impl Operations {
         waypoint("gateway-key-deleted").await;
         let version = match named {
             // Said again as it was asked, also one of a former bucket.
-            Some(Named::Of(of, revision)) => Some(version::place(of, revision)),
-            Some(Named::Null) | None => applied.version.map(|id| version::shown(bucket.id, id)),
+            Some(RequestedVersion::Of(of, revision)) => Some(version::place(of, revision)),
+            Some(RequestedVersion::Null) | None => applied.version.map(|id| version::shown(bucket.id, id)),
         };
-        Ok(Deleted { marker: applied.marker, version, witness })
+        Ok(DeletionOutcome { marker: applied.marker, version, witness })
     }
 
     pub(super) async fn delete_objects(&self, req: S3Request<DeleteObjectsInput>) -> S3Result<S3Response<DeleteObjectsOutput>> {
@@ -232,7 +232,8 @@ impl Operations {
         }));
         let results: Vec<_> = results.buffered(DELETES).collect().await;
         // A bucket that does not exist is one error, not a thousand; that it was known here says little.
-        let none = |(_, result): &(_, S3Result<Deleted>)| result.as_ref().is_err_and(|error| error.code() == &S3ErrorCode::NoSuchBucket);
+        let none =
+            |(_, result): &(_, S3Result<DeletionOutcome>)| result.as_ref().is_err_and(|error| error.code() == &S3ErrorCode::NoSuchBucket);
         if results.iter().all(none) {
             return Err(error::no_such_bucket());
         }
@@ -262,7 +263,7 @@ impl Operations {
         Ok(S3Response::new(output))
     }
 
-    async fn delete_one(&self, bucket: &str, object: &ObjectIdentifier, headers: &HeaderMap) -> S3Result<Deleted> {
+    async fn delete_one(&self, bucket: &str, object: &ObjectIdentifier, headers: &HeaderMap) -> S3Result<DeletionOutcome> {
         check_key(&object.key)?;
         let named = version::named(object.version_id.as_deref())?;
         if object.last_modified_time.is_some() || object.size.is_some() {
@@ -286,14 +287,14 @@ pub(super) struct Guard<'a> {
 }
 
 /// A version that was made.
-pub(super) struct Made {
+pub(super) struct CreatedVersion {
     pub revision: Revision,
     /// Its id, if clients are told it.
     pub version: Option<String>,
 }
 
 /// What a deletion did.
-struct Deleted {
+struct DeletionOutcome {
     /// It made a marker, or removed one.
     marker: bool,
     /// The marker that it made, or the version that it was to remove.
@@ -302,7 +303,7 @@ struct Deleted {
 }
 
 /// What of a version a read asks for, its conditions passed.
-struct Asked {
+struct RequestedRange {
     range: std::ops::Range<u64>,
     /// Less than a plain GET: 206 with `Content-Range`.
     partial: bool,
@@ -310,16 +311,16 @@ struct Asked {
     parts_count: Option<i32>,
 }
 
-impl Asked {
+impl RequestedRange {
     /// Refusals tell of the version that they were judged on.
-    fn of(current: &Current, headers: &HeaderMap, range: Option<Range>, part: Option<i32>) -> S3Result<Asked> {
-        Asked::of_record(&current.record, headers, range, part).map_err(|error| {
+    fn of(current: &ResolvedVersion, headers: &HeaderMap, range: Option<Range>, part: Option<i32>) -> S3Result<RequestedRange> {
+        RequestedRange::of_record(&current.record, headers, range, part).map_err(|error| {
             let told = version::headers(false, current.version.as_deref());
             revision::with_headers(revision::with_error(error, current.seen), told)
         })
     }
 
-    fn of_record(record: &Record, headers: &HeaderMap, range: Option<Range>, part: Option<i32>) -> S3Result<Asked> {
+    fn of_record(record: &Record, headers: &HeaderMap, range: Option<Range>, part: Option<i32>) -> S3Result<RequestedRange> {
         match Conditions::of_request(headers, "", runtime::time::wall_ms())?.judge(&record.etag, record.modified_ms) {
             Verdict::Proceed => {}
             Verdict::NotModified => return Err(not_modified(record)),
@@ -329,13 +330,13 @@ impl Asked {
             if range.is_some() {
                 return Err(s3_error!(InvalidRequest, "Cannot specify both Range header and partNumber query parameter."));
             }
-            return Asked::part(record, number);
+            return RequestedRange::part(record, number);
         }
         match range {
             Some(range) if conditions::range_holds(headers, &record.etag, record.modified_ms) => {
-                Ok(Asked { range: range::resolve(range, record.bytes)?, partial: true, parts_count: None })
+                Ok(RequestedRange { range: range::resolve(range, record.bytes)?, partial: true, parts_count: None })
             }
-            _ => Ok(Asked { range: 0..record.bytes, partial: false, parts_count: None }),
+            _ => Ok(RequestedRange { range: 0..record.bytes, partial: false, parts_count: None }),
         }
     }
 
@@ -346,7 +347,7 @@ impl Asked {
     }
 
     /// The bytes of the `number`-th part, counted from 1. An object that was not uploaded in parts is its own first.
-    fn part(record: &Record, asked: i32) -> S3Result<Asked> {
+    fn part(record: &Record, asked: i32) -> S3Result<RequestedRange> {
         let number = usize::try_from(asked).ok().filter(|number| (1..=usize::from(protocol::limits::PART_NUMBER_MAX)).contains(number));
         let number = number.ok_or_else(|| no_part_number(asked))?;
         let (range, parts_count) = match &record.body {
@@ -363,7 +364,7 @@ impl Asked {
             }
         };
         // An empty object has no range that a header could name.
-        Ok(Asked { partial: !range.is_empty(), range, parts_count })
+        Ok(RequestedRange { partial: !range.is_empty(), range, parts_count })
     }
 }
 
@@ -425,38 +426,38 @@ mod tests {
     #[test]
     fn a_part_number_names_the_bytes_of_that_part() {
         let record = parts(&[5, 7, 2]);
-        let asked = Asked::part(&record, 2).unwrap();
+        let asked = RequestedRange::part(&record, 2).unwrap();
         assert_eq!((asked.range, asked.partial, asked.parts_count), (5..12, true, Some(3)));
-        assert_eq!(Asked::part(&record, 4).err().unwrap().status_code(), Some(StatusCode::RANGE_NOT_SATISFIABLE));
-        assert_eq!(Asked::part(&record, 0).err().unwrap().code(), &S3ErrorCode::InvalidArgument);
-        assert_eq!(Asked::part(&record, 10_001).err().unwrap().code(), &S3ErrorCode::InvalidArgument);
+        assert_eq!(RequestedRange::part(&record, 4).err().unwrap().status_code(), Some(StatusCode::RANGE_NOT_SATISFIABLE));
+        assert_eq!(RequestedRange::part(&record, 0).err().unwrap().code(), &S3ErrorCode::InvalidArgument);
+        assert_eq!(RequestedRange::part(&record, 10_001).err().unwrap().code(), &S3ErrorCode::InvalidArgument);
     }
 
     #[test]
     fn an_object_without_parts_is_its_own_first_part() {
         let record = record(Body::Inline(run::Bytes("hello".into())), 5);
-        let asked = Asked::part(&record, 1).unwrap();
+        let asked = RequestedRange::part(&record, 1).unwrap();
         assert_eq!((asked.range, asked.parts_count), (0..5, None));
-        assert!(Asked::part(&record, 2).is_err());
+        assert!(RequestedRange::part(&record, 2).is_err());
     }
 
     #[test]
     fn a_range_of_all_bytes_is_the_whole_object() {
         let record = record(Body::Inline(run::Bytes("hello".into())), 5);
         let is_whole = |range: &str| {
-            let asked = Asked::of_record(&record, &HeaderMap::new(), Some(Range::parse(range).unwrap()), None).unwrap();
+            let asked = RequestedRange::of_record(&record, &HeaderMap::new(), Some(Range::parse(range).unwrap()), None).unwrap();
             assert!(asked.partial, "still 206");
             asked.is_whole(5)
         };
         assert!(is_whole("bytes=0-") && is_whole("bytes=0-4") && is_whole("bytes=-9"));
         assert!(!is_whole("bytes=1-") && !is_whole("bytes=0-3"));
-        assert!(!Asked::part(&parts(&[5]), 1).unwrap().is_whole(5), "clients compare it with the part");
+        assert!(!RequestedRange::part(&parts(&[5]), 1).unwrap().is_whole(5), "clients compare it with the part");
     }
 
     #[test]
     fn a_range_and_a_part_number_exclude_each_other() {
         let range = Some(Range::Int { first: 0, last: None });
-        assert!(Asked::of_record(&parts(&[5]), &HeaderMap::new(), range, Some(1)).is_err());
+        assert!(RequestedRange::of_record(&parts(&[5]), &HeaderMap::new(), range, Some(1)).is_err());
     }
 
     #[test]

@@ -8,7 +8,7 @@ use s3s::{S3Result, s3_error};
 use std::collections::BTreeMap;
 
 /// What is known of an uploaded part when its upload completes.
-pub(super) struct Uploaded {
+pub(super) struct UploadedPart {
     pub bytes: u64,
     pub checksum: Option<Checksum>,
 }
@@ -49,7 +49,7 @@ pub(super) fn upload_checksum(
 pub(super) fn object_checksum(
     wanted: Option<(ChecksumKind, bool)>,
     parts: &[NamedPart],
-    uploaded: &BTreeMap<u16, Uploaded>,
+    uploaded: &BTreeMap<u16, UploadedPart>,
     stated: Option<&Checksum>,
 ) -> S3Result<Option<Checksum>> {
     let has_default = |part: &NamedPart| {
@@ -107,7 +107,7 @@ fn check_kinds(kind: ChecksumKind, parts: &[NamedPart], stated: Option<&Checksum
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::digest::Expected;
+    use crate::digest::ExpectedDigests;
 
     fn named(numbers: &[u16]) -> Vec<NamedPart> {
         numbers.iter().map(|number| NamedPart { number: *number, etag: "a".into(), checksum: None }).collect()
@@ -130,11 +130,11 @@ mod tests {
     #[test]
     fn a_stated_object_checksum_is_verified_or_refused() {
         let sum = |body: &[u8]| {
-            let mut digests = digest::Digests::new(Expected::compute(ChecksumKind::Crc32));
+            let mut digests = digest::Digests::new(ExpectedDigests::compute(ChecksumKind::Crc32));
             digests.update(body);
             digests.finish(None).unwrap().checksum.unwrap()
         };
-        let row = |body: &[u8]| Uploaded { bytes: body.len() as u64, checksum: Some(sum(body)) };
+        let row = |body: &[u8]| UploadedPart { bytes: body.len() as u64, checksum: Some(sum(body)) };
         let uploaded = BTreeMap::from([(1, row(b"hello ")), (2, row(b"world"))]);
         let parts = named(&[1, 2]);
         let whole = sum(b"hello world");
@@ -161,11 +161,11 @@ mod tests {
     #[test]
     fn an_object_whose_upload_asked_for_no_checksum_has_that_of_its_whole() {
         let sum = |body: &[u8]| {
-            let mut digests = digest::Digests::new(Expected::default().and_default());
+            let mut digests = digest::Digests::new(ExpectedDigests::default().and_default());
             digests.update(body);
             digests.finish(None).unwrap().beside.unwrap()
         };
-        let row = |body: &[u8]| Uploaded { bytes: body.len() as u64, checksum: Some(sum(body)) };
+        let row = |body: &[u8]| UploadedPart { bytes: body.len() as u64, checksum: Some(sum(body)) };
         let uploaded = BTreeMap::from([(1, row(b"hello ")), (2, row(b"world"))]);
         let parts = named(&[1, 2]);
         let whole = sum(b"hello world");

@@ -3,10 +3,10 @@
 //! Which version gets them is judged by the partition, together with the change: a write that is under way at the same time
 //! comes before or after it, and never loses to it.
 
-use super::{Current, Operations, check_key, marker_error, soon};
+use super::{Operations, ResolvedVersion, check_key, marker_error, soon};
 use crate::revision::{self, Witness};
 use crate::tags;
-use crate::version::{self, Named};
+use crate::version::{self, RequestedVersion};
 use http::{HeaderMap, StatusCode};
 use metadata::BucketRef;
 use s3s::dto::*;
@@ -37,7 +37,7 @@ impl Operations {
         let input = req.input;
         check_key(&input.key)?;
         let named = version::named(input.version_id.as_deref())?;
-        let Current { record, seen, version, .. } = self.read_record(&input.bucket, &input.key, named).await?;
+        let ResolvedVersion { record, seen, version, .. } = self.read_record(&input.bucket, &input.key, named).await?;
         let tag_set = record.tags.into_iter().map(|(key, value)| Tag { key: Some(key), value: Some(value) }).collect();
         Ok(S3Response::with_headers(GetObjectTaggingOutput { tag_set, version_id: version }, revision::headers(seen)))
     }
@@ -47,7 +47,7 @@ impl Operations {
         &self,
         bucket: &str,
         key: &str,
-        named: Option<Named>,
+        named: Option<RequestedVersion>,
         tags: Vec<(String, String)>,
     ) -> S3Result<(Option<String>, HeaderMap)> {
         check_key(key)?;

@@ -251,7 +251,7 @@ pub fn with_headers<T>(input: T, headers: &[(&str, &str)]) -> S3Request<T> {
 
 /// A body that comes in uneven pieces.
 pub fn sent(body: &[u8]) -> StreamingBlob {
-    StreamingBlob::new(Uneven(body.chunks(100_003).map(|piece| Ok(Bytes::copy_from_slice(piece))).collect()))
+    StreamingBlob::new(UnevenBody(body.chunks(100_003).map(|piece| Ok(Bytes::copy_from_slice(piece))).collect()))
 }
 
 /// A body that breaks off after `bytes`.
@@ -259,7 +259,7 @@ pub fn broken(body: &[u8], bytes: usize) -> StreamingBlob {
     let mut pieces: VecDeque<Result<Bytes, StdError>> =
         body[..bytes].chunks(50_000).map(|piece| Ok(Bytes::copy_from_slice(piece))).collect();
     pieces.push_back(Err("connection reset".into()));
-    StreamingBlob::new(Uneven(pieces))
+    StreamingBlob::new(UnevenBody(pieces))
 }
 
 pub async fn received(mut body: StreamingBlob) -> Result<Vec<u8>, StdError> {
@@ -282,9 +282,9 @@ pub fn noise(bytes: usize, seed: u64) -> Vec<u8> {
     (0..bytes).map(|_| next()).collect()
 }
 
-struct Uneven(VecDeque<Result<Bytes, StdError>>);
+struct UnevenBody(VecDeque<Result<Bytes, StdError>>);
 
-impl Stream for Uneven {
+impl Stream for UnevenBody {
     type Item = Result<Bytes, StdError>;
 
     fn poll_next(mut self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<Option<Self::Item>> {
@@ -292,7 +292,7 @@ impl Stream for Uneven {
     }
 }
 
-impl ByteStream for Uneven {
+impl ByteStream for UnevenBody {
     fn remaining_length(&self) -> RemainingLength {
         RemainingLength::unknown()
     }

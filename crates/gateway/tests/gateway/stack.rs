@@ -98,7 +98,7 @@ fn the_nodes_own_identity_wins_over_a_row_and_rows_are_taken_as_they_stand() {
         let gate = Gate { identities, region: "us-east-1".into(), hosts: Hosts::default(), presigned_v2: true };
         let listener = TcpListener::bind("127.0.0.1:0".parse().unwrap()).await.unwrap();
         let address = listener.local_addr().unwrap();
-        let _server = task::spawn(Arc::new(Edge::new(gate, Silent, Limits::default())).serve(listener));
+        let _server = task::spawn(Arc::new(Edge::new(gate, NoOperations, Limits::default())).serve(listener));
         let ask = async |access_key: &str, secret_key: &str| {
             let client = Client::new(address, Credentials::new(access_key, secret_key), "us-east-1");
             let link = object("GET", "key").auth(Auth::QueryV2 { expires_s: 60 });
@@ -128,6 +128,6 @@ fn the_nodes_own_identity_wins_over_a_row_and_rows_are_taken_as_they_stand() {
 }
 
 /// Operations that do nothing: whoever gets so far was taken.
-struct Silent;
+struct NoOperations;
 
-impl s3s::S3 for Silent {}
+impl s3s::S3 for NoOperations {}

@@ -5,9 +5,9 @@ use protocol::{ChecksumKind, UploadId, WriterId};
 use runtime::time::Instant;
 use std::sync::atomic::Ordering;
 
-use super::{ASK_WAIT, Client, Seen, Wait, capped, check_partitions, enough, partition_of};
+use super::{ASK_WAIT, Client, CommandOutcome, Wait, capped, check_partitions, enough, partition_of};
 use crate::commands::{Command, Page, Query, UploadLine};
-use crate::{BucketRef, Completed, Completion, Error, Part, Upload, UploadPage, UploadQuery, merge};
+use crate::{BucketRef, CompletedUpload, Completion, Error, Part, Upload, UploadPage, UploadQuery, merge};
 
 impl Client {
     /// Begin a multipart upload.
@@ -81,11 +81,11 @@ impl Client {
         upload: UploadId,
         completion: Completion,
         wait: impl Into<Wait>,
-    ) -> Seen<Completed> {
+    ) -> CommandOutcome<CompletedUpload> {
         let wait = wait.into();
         let group = match partition_of(bucket, key) {
             Ok(group) => group,
-            Err(error) => return Seen::without_answer(error),
+            Err(error) => return CommandOutcome::without_answer(error),
         };
         let Completion { parts, conditions, checksum, modified_ms } = completion;
         let name = key.to_string();

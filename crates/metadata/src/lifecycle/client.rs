@@ -12,18 +12,18 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use crate::commands::{Command, Query};
 use crate::replies::{answer_of, reading_of};
-use crate::{Ahead, Cursor, Error, Expired, Garbage, GarbageId, StoredAt, StoredPage};
+use crate::{Cursor, Error, ExpiryStep, Garbage, GarbageId, Lookahead, StoredPage, StoredPosition};
 
 /// Walks over partitions for the lifecycles of their buckets; cheap to clone.
 #[derive(Clone)]
 pub struct Walks {
     groups: consensus::Client,
-    seen: Arc<Mutex<Seen>>,
+    seen: Arc<Mutex<PartitionSurvey>>,
 }
 
 /// What partitions said of themselves.
 #[derive(Default)]
-struct Seen {
+struct PartitionSurvey {
     /// The greatest revision of each.
     revisions: BTreeMap<GroupId, Revision>,
     /// Those that went back: most of their drives hold what they held long ago, as after a backup was put back.
@@ -53,7 +53,14 @@ impl Walks {
     }
 
     /// Look for what is due at `now_ms` of cluster time, from the row `at` on.
-    pub async fn ahead(&self, partition: GroupId, bucket: BucketId, at: Vec<u8>, now_ms: u64, deadline: Instant) -> Result<Ahead, Error> {
+    pub async fn ahead(
+        &self,
+        partition: GroupId,
+        bucket: BucketId,
+        at: Vec<u8>,
+        now_ms: u64,
+        deadline: Instant,
+    ) -> Result<Lookahead, Error> {
         Ok(self.ask(partition, &Query::Ahead { bucket, at, now_ms }, deadline).await?.0)
     }
 
@@ -67,7 +74,7 @@ impl Walks {
         at: Vec<u8>,
         now_ms: u64,
         deadline: Instant,
-    ) -> Result<Expired, Error> {
+    ) -> Result<ExpiryStep, Error> {
         self.command(partition, &Command::Expire { bucket, from, at, now_ms }, deadline).await
     }
 
@@ -101,7 +108,7 @@ impl Walks {
     }
 
     /// What is stored in a partition from `from` on, with `blobs_max` blobs or hardly more. [`Error::Malformed`]: a replica of an older program answered.
-    pub async fn stored(&self, partition: GroupId, from: StoredAt, blobs_max: u32, deadline: Instant) -> Result<StoredPage, Error> {
+    pub async fn stored(&self, partition: GroupId, from: StoredPosition, blobs_max: u32, deadline: Instant) -> Result<StoredPage, Error> {
         Ok(self.ask(partition, &Query::Stored { from, blobs_max }, deadline).await?.0)
     }
 
@@ -122,7 +129,7 @@ impl Walks {
         Ok((answer, revision))
     }
 
-    fn seen(&self) -> MutexGuard<'_, Seen> {
+    fn seen(&self) -> MutexGuard<'_, PartitionSurvey> {
         self.seen.lock().expect("nothing panics under this lock")
     }
 }

@@ -8,22 +8,22 @@ use protocol::{Lifecycle, Revision};
 
 use crate::rows::Ages;
 
-/// Most that [`Standing::Noncurrent`] counts: S3 lets no rule keep more.
+/// Most that [`VersionRank::Noncurrent`] counts: S3 lets no rule keep more.
 pub(crate) const NEWER_MAX: u32 = 100;
 
 /// A version as rules see it.
 #[derive(Clone, Debug)]
-pub(crate) struct Seen<'a> {
+pub(crate) struct VersionFacts<'a> {
     pub key: &'a str,
     pub revision: Revision,
     /// Bytes and tags. `None`: it is a delete marker.
     pub object: Option<(u64, &'a [(&'a str, &'a str)])>,
-    pub standing: Standing,
+    pub standing: VersionRank,
 }
 
 /// How a version stands among those of its key.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Standing {
+pub(crate) enum VersionRank {
     /// `alone`: there is no other one.
     Current { alone: bool },
     /// The next newer one has the revision `since`; between it and the current one are `newer` objects, or more than
@@ -33,11 +33,11 @@ pub(crate) enum Standing {
 
 /// The rules that are enabled, at one moment.
 pub(crate) struct Judge<'a> {
-    rules: Vec<Timed<'a>>,
+    rules: Vec<TimedRule<'a>>,
 }
 
 /// A rule, and the last revisions that are old enough for it.
-struct Timed<'a> {
+struct TimedRule<'a> {
     rule: &'a Rule,
     expiration: Option<Revision>,
     noncurrent: Option<Revision>,
@@ -55,7 +55,7 @@ impl<'a> Judge<'a> {
             let midnight_ms = now_ms - now_ms % lifecycle.day_ms.max(1);
             midnight_ms.checked_sub(u64::from(days).checked_mul(lifecycle.day_ms)?).and_then(|made_ms| ages.made_by(made_ms))
         };
-        let timed = |rule: &'a Rule| Timed {
+        let timed = |rule: &'a Rule| TimedRule {
             rule,
             expiration: match rule.expiration {
                 None | Some(Expiration::Markers(_)) => None,
@@ -69,27 +69,27 @@ impl<'a> Judge<'a> {
     }
 
     /// Whether some rule dooms this version.
-    pub fn dooms(&self, seen: &Seen<'_>) -> bool {
+    pub fn dooms(&self, seen: &VersionFacts<'_>) -> bool {
         self.rules.iter().any(|timed| timed.dooms(seen))
     }
 
     /// Whether some rule dooms an upload that was begun at this revision.
     pub fn dooms_upload(&self, key: &str, begun: Revision) -> bool {
-        let is_chosen = |timed: &Timed<'_>| has_prefix(timed.rule, key) || runtime::planted("rule-aborts-uploads-outside-its-prefix");
-        let doomed = |timed: &Timed<'_>| timed.upload >= Some(begun) && !timed.rule.filter.is_of_objects() && is_chosen(timed);
+        let is_chosen = |timed: &TimedRule<'_>| has_prefix(timed.rule, key) || runtime::planted("rule-aborts-uploads-outside-its-prefix");
+        let doomed = |timed: &TimedRule<'_>| timed.upload >= Some(begun) && !timed.rule.filter.is_of_objects() && is_chosen(timed);
         self.rules.iter().any(doomed)
     }
 }
 
-impl Timed<'_> {
-    fn dooms(&self, seen: &Seen<'_>) -> bool {
+impl TimedRule<'_> {
+    fn dooms(&self, seen: &VersionFacts<'_>) -> bool {
         let due = match (seen.standing, seen.object) {
-            (Standing::Current { .. }, Some(_)) => self.expiration >= Some(seen.revision),
-            (Standing::Current { alone: false }, None) => false,
-            (Standing::Current { alone: true }, None) => {
+            (VersionRank::Current { .. }, Some(_)) => self.expiration >= Some(seen.revision),
+            (VersionRank::Current { alone: false }, None) => false,
+            (VersionRank::Current { alone: true }, None) => {
                 self.rule.expiration == Some(Expiration::Markers(true)) || self.expiration >= Some(seen.revision)
             }
-            (Standing::Noncurrent { since, newer }, _) => {
+            (VersionRank::Noncurrent { since, newer }, _) => {
                 let newer = if runtime::planted("noncurrent-version-counts-itself-as-newer") { newer + 1 } else { newer };
                 self.noncurrent >= Some(since) && self.rule.noncurrent.is_some_and(|noncurrent| noncurrent.newer <= newer)
             }

@@ -6,10 +6,10 @@
 use protocol::{BucketId, Revision, VersionId};
 use runtime::planted;
 
-use super::rules::{Judge, NEWER_MAX, Seen, Standing};
+use super::rules::{Judge, NEWER_MAX, VersionFacts, VersionRank};
 use crate::error::malformed;
 use crate::rows::{Read, UploadRow, VersionHead, decode, decode_head, unreadable};
-use crate::{Doomed, Error, keys};
+use crate::{Error, ExpiryTarget, keys};
 
 /// Rows of a key that are looked at to say how many newer objects a version has, where a walk begins at it.
 const ABOVE_ROWS_MAX: u32 = 1024;
@@ -24,8 +24,8 @@ pub(crate) struct Bounds {
 
 /// What a walk found.
 #[derive(Default)]
-pub(crate) struct Walked {
-    pub doomed: Vec<(String, Doomed)>,
+pub(crate) struct WalkOutcome {
+    pub doomed: Vec<(String, ExpiryTarget)>,
     /// The row at which to go on.
     pub at: Vec<u8>,
     /// There is none.
@@ -34,7 +34,7 @@ pub(crate) struct Walked {
 }
 
 /// The rows of a key above the one that is looked at.
-struct Above {
+struct NewerVersions {
     key: String,
     /// The next newer one.
     since: Revision,
@@ -43,13 +43,13 @@ struct Above {
 }
 
 /// Walk from the row `at` on; empty: from the first.
-pub(crate) fn walk(rows: &impl Read, bucket: BucketId, judge: &Judge<'_>, at: &[u8], bounds: &Bounds) -> Result<Walked, Error> {
+pub(crate) fn walk(rows: &impl Read, bucket: BucketId, judge: &Judge<'_>, at: &[u8], bounds: &Bounds) -> Result<WalkOutcome, Error> {
     let (objects, uploads) = (keys::prefixed(keys::OBJECTS, bucket, ""), keys::prefixed(keys::UPLOADS, bucket, ""));
     let inside = at.is_empty() || [&objects, &uploads].iter().any(|range| range.start.as_slice() <= at && at <= range.end.as_slice());
     if !inside {
         return Err(malformed("a walk leaves its bucket"));
     }
-    let mut walk = Walk { rows, bucket, judge, bounds, bytes: 0, above: None, found: Walked::default() };
+    let mut walk = Walk { rows, bucket, judge, bounds, bytes: 0, above: None, found: WalkOutcome::default() };
     if at < objects.end.as_slice() && !walk.through(at.max(objects.start.as_slice()), &objects.end, Walk::version)? {
         return Ok(walk.found);
     }
@@ -66,8 +66,8 @@ struct Walk<'a, R> {
     judge: &'a Judge<'a>,
     bounds: &'a Bounds,
     bytes: usize,
-    above: Option<Above>,
-    found: Walked,
+    above: Option<NewerVersions>,
+    found: WalkOutcome,
 }
 
 impl<R: Read> Walk<'_, R> {
@@ -76,7 +76,7 @@ impl<R: Read> Walk<'_, R> {
         &mut self,
         from: &[u8],
         to: &[u8],
-        look: impl Fn(&mut Self, &[u8], &[u8]) -> Result<Option<(String, Doomed)>, Error>,
+        look: impl Fn(&mut Self, &[u8], &[u8]) -> Result<Option<(String, ExpiryTarget)>, Error>,
     ) -> Result<bool, Error> {
         let (rows, mut ended) = (self.rows, Ok(true));
         rows.visit(from, to, &mut |row, value| {
@@ -106,7 +106,7 @@ impl<R: Read> Walk<'_, R> {
         ended
     }
 
-    fn version(&mut self, row: &[u8], value: &[u8]) -> Result<Option<(String, Doomed)>, Error> {
+    fn version(&mut self, row: &[u8], value: &[u8]) -> Result<Option<(String, ExpiryTarget)>, Error> {
         let (key, revision) = named(row)?;
         let above = match self.above.take() {
             Some(above) if above.key == key => Some(above),
@@ -116,29 +116,31 @@ impl<R: Read> Walk<'_, R> {
         let head: VersionHead<'_> = decode_head(row, value)?;
         let is_object = matches!(head, VersionHead::Object(_));
         let standing = match &above {
-            Some(above) if planted("noncurrent-age-from-its-own-birth") => Standing::Noncurrent { since: revision, newer: above.objects },
-            Some(above) => Standing::Noncurrent { since: above.since, newer: above.objects },
-            None => Standing::Current { alone: !is_object && self.is_last(&key, row) },
+            Some(above) if planted("noncurrent-age-from-its-own-birth") => {
+                VersionRank::Noncurrent { since: revision, newer: above.objects }
+            }
+            Some(above) => VersionRank::Noncurrent { since: above.since, newer: above.objects },
+            None => VersionRank::Current { alone: !is_object && self.is_last(&key, row) },
         };
         let (object, null) = match &head {
             VersionHead::Object(head) => (Some((head.bytes, head.tags.as_slice())), head.null),
             VersionHead::Marker(marker) => (None, marker.null),
         };
         let aged = if planted("expiry-ignores-newer-write") && above.is_none() { self.oldest(&key)?.unwrap_or(revision) } else { revision };
-        let doomed = self.judge.dooms(&Seen { key: &key, revision: aged, object, standing });
+        let doomed = self.judge.dooms(&VersionFacts { key: &key, revision: aged, object, standing });
         let objects = above.as_ref().map_or(0, |above| above.objects.saturating_add(u32::from(is_object)));
         let what = match standing {
-            Standing::Current { .. } if is_object => Doomed::Current(revision),
-            _ => Doomed::Version(revision, if null { VersionId::Null } else { VersionId::Numbered(revision) }),
+            VersionRank::Current { .. } if is_object => ExpiryTarget::Current(revision),
+            _ => ExpiryTarget::Version(revision, if null { VersionId::Null } else { VersionId::Numbered(revision) }),
         };
         let found = doomed.then(|| (key.clone(), what));
-        self.above = Some(Above { key, since: revision, objects });
+        self.above = Some(NewerVersions { key, since: revision, objects });
         Ok(found)
     }
 
-    fn upload(&mut self, row: &[u8], value: &[u8]) -> Result<Option<(String, Doomed)>, Error> {
+    fn upload(&mut self, row: &[u8], value: &[u8]) -> Result<Option<(String, ExpiryTarget)>, Error> {
         let UploadRow { revision, upload } = decode(row, value)?;
-        Ok(self.judge.dooms_upload(&upload.key, revision).then_some((upload.key, Doomed::Upload(upload.id))))
+        Ok(self.judge.dooms_upload(&upload.key, revision).then_some((upload.key, ExpiryTarget::Upload(upload.id))))
     }
 
     fn is_last(&self, key: &str, row: &[u8]) -> bool {
@@ -153,7 +155,7 @@ impl<R: Read> Walk<'_, R> {
 }
 
 /// What stands above `row` among the versions of its key, where a walk begins.
-fn above(rows: &impl Read, bucket: BucketId, key: &str, row: &[u8]) -> Result<Option<Above>, Error> {
+fn above(rows: &impl Read, bucket: BucketId, key: &str, row: &[u8]) -> Result<Option<NewerVersions>, Error> {
     let start = keys::versions(bucket, key).start;
     let Some((next, _)) = rows.last_in(&start, row) else { return Ok(None) };
     let since = named(&next)?.1;
@@ -169,7 +171,7 @@ fn above(rows: &impl Read, bucket: BucketId, key: &str, row: &[u8]) -> Result<Op
         failed.is_none() && objects < NEWER_MAX && seen < ABOVE_ROWS_MAX
     });
     // Not looked at to the end: fewer than there are, so that more of them stay.
-    failed.map_or(Ok(Some(Above { key: key.to_string(), since, objects })), Err)
+    failed.map_or(Ok(Some(NewerVersions { key: key.to_string(), since, objects })), Err)
 }
 
 /// Key and revision of a version's row.

@@ -202,7 +202,7 @@ fn conditions_are_judged_on_the_version_that_is_replaced() {
     let mut machine = Machine::open();
     let put = |machine: &mut Machine, tag: &str, conditions: &Preconditions| {
         machine
-            .apply::<crate::Applied>(&Command::Put {
+            .apply::<crate::AppliedWrite>(&Command::Put {
                 bucket: BUCKET,
                 key: "k".into(),
                 record: record_of(tag),
@@ -219,7 +219,7 @@ fn conditions_are_judged_on_the_version_that_is_replaced() {
     assert_eq!(put(&mut machine, "2", &is("1")), Ok(true));
     let delete = |machine: &mut Machine, conditions: Preconditions| {
         let delete = Command::Delete { bucket: BUCKET, key: "k".into(), version: None, conditions, modified_ms: 1 };
-        machine.apply::<crate::Applied>(&delete).map(|applied| applied.replaced)
+        machine.apply::<crate::AppliedWrite>(&delete).map(|applied| applied.replaced)
     };
     assert_eq!(delete(&mut machine, is("1")), Err(Error::Precondition));
     assert_eq!(delete(&mut machine, is("2")), Ok(true));
@@ -228,7 +228,7 @@ fn conditions_are_judged_on_the_version_that_is_replaced() {
     machine.create_upload("k", 1).unwrap();
     machine.put_part("k", 1, part(1, 1, &[blob(1, 9)])).unwrap();
     let complete = |machine: &mut Machine, conditions: Preconditions| {
-        machine.apply::<crate::Completed>(&Command::CompleteUpload {
+        machine.apply::<crate::CompletedUpload>(&Command::CompleteUpload {
             bucket: BUCKET,
             key: "k".into(),
             upload: UploadId(1),
@@ -247,7 +247,7 @@ fn conditions_are_judged_on_the_version_that_is_replaced() {
 #[test]
 fn keys_and_bodies_that_s3_does_not_know_are_refused() {
     let mut machine = Machine::open();
-    let refused = |result: Result<crate::Applied, Error>| assert!(matches!(result, Err(Error::Malformed(_))), "{result:?}");
+    let refused = |result: Result<crate::AppliedWrite, Error>| assert!(matches!(result, Err(Error::Malformed(_))), "{result:?}");
     refused(machine.put("", record_of("e")));
     refused(machine.put(&"k".repeat(1025), record_of("e")));
     refused(machine.put("k", Record { bytes: 4, ..record_of("e") }));
@@ -286,9 +286,9 @@ fn newer() -> Machine {
 fn a_row_of_an_unknown_format_is_not_served() {
     let machine = newer();
     let get = Query::Get { bucket: BUCKET, key: "k".into(), version: None };
-    assert!(matches!(machine.ask::<crate::Found>(&get), Err(Error::Unavailable(_))));
+    assert!(matches!(machine.ask::<crate::FoundVersion>(&get), Err(Error::Unavailable(_))));
     let query = crate::ListQuery { max: 10, ..crate::ListQuery::default() };
-    assert!(matches!(machine.ask::<Page<crate::Listed>>(&Query::List { bucket: BUCKET, query }), Err(Error::Unavailable(_))));
+    assert!(matches!(machine.ask::<Page<crate::ListEntry>>(&Query::List { bucket: BUCKET, query }), Err(Error::Unavailable(_))));
 }
 
 #[test]
@@ -327,7 +327,7 @@ fn a_change_of_tags_changes_tags_alone() {
     let counted = usage(&machine);
     let longest = tags(&[(&"\u{10ffff}".repeat(64), &"é".repeat(256))]);
     let tagged = machine.set_tags("k", None, longest.clone()).unwrap();
-    assert_eq!(tagged, crate::Tagged { revision: Revision(2), version: None });
+    assert_eq!(tagged, crate::TaggedVersion { revision: Revision(2), version: None });
     assert_eq!(machine.get("k"), Some(Record { tags: longest, ..before }));
     assert_eq!((usage(&machine), machine.garbage()), (counted, vec![]), "nothing was added, and nothing given up");
     assert_eq!(machine.family(keys::OBJECTS).len(), 1);

@@ -1,7 +1,9 @@
 //! Bytes of rows as drives hold them. If a test here fails, the format changed: that needs a new format version.
 
 use super::*;
-use crate::rows::{Ages, BucketRow, BucketState, CompletedRow, Condemned, Counters, GarbageRow, LifecycleRow, PartRow, UploadRow, decode};
+use crate::rows::{
+    Ages, BucketRow, BucketState, CompletedRow, Counters, GarbageContent, GarbageRow, LifecycleRow, PartRow, UploadRow, decode,
+};
 use crate::{Cursor, GarbageId, Upload, keys};
 use protocol::lifecycle::{Expiration, Lifecycle, Rule};
 use protocol::record::PartRef;
@@ -138,7 +140,7 @@ fn garbage_rows() {
     let home = Home { bucket: BUCKET, key_hash: 300 };
     let row = |condemned| GarbageRow { home, condemned };
     let key = |ordinal| keys::garbage(GarbageId { revision: Revision(9), ordinal });
-    golden(&key(0), "67000000000000000900", &row(Condemned::Blobs(vec![blob(5, 300)])), "0107ac020001010305ac0205");
-    golden(&key(0), "67000000000000000900", &row(Condemned::Upload(UploadId(2))), "0107ac020102");
-    golden(&key(1), "67000000000000000901", &row(Condemned::Unnamed(UploadId(2))), "0107ac020202");
+    golden(&key(0), "67000000000000000900", &row(GarbageContent::Blobs(vec![blob(5, 300)])), "0107ac020001010305ac0205");
+    golden(&key(0), "67000000000000000900", &row(GarbageContent::Upload(UploadId(2))), "0107ac020102");
+    golden(&key(1), "67000000000000000901", &row(GarbageContent::Unnamed(UploadId(2))), "0107ac020202");
 }

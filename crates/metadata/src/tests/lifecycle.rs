@@ -4,7 +4,7 @@ use super::*;
 use crate::commands::{Page, UploadLine};
 use crate::rows::Read;
 use crate::versions;
-use crate::{Ahead, Cursor, Doomed, Expired, ListedVersion, UploadQuery, VersionQuery, keys};
+use crate::{Cursor, ExpiryStep, ExpiryTarget, ListedVersion, Lookahead, UploadQuery, VersionQuery, keys};
 use protocol::lifecycle::{Expiration, Filter, Lifecycle, Noncurrent, Rule};
 use protocol::{Marker, Versioning};
 use quickcheck::{Arbitrary, Gen, QuickCheck};
@@ -53,7 +53,7 @@ impl Machine {
         self.ask::<Vec<(BucketId, Cursor)>>(&Query::Lifecycles { after: None }).unwrap().pop().map(|(_, cursor)| cursor)
     }
 
-    fn expire(&mut self, from: Cursor, at: Vec<u8>, now_ms: u64) -> Result<Expired, Error> {
+    fn expire(&mut self, from: Cursor, at: Vec<u8>, now_ms: u64) -> Result<ExpiryStep, Error> {
         self.apply(&Command::Expire { bucket: BUCKET, from, at, now_ms })
     }
 
@@ -62,7 +62,7 @@ impl Machine {
         let Some(mut cursor) = self.cursor() else { return Vec::new() };
         let (walk, mut at, mut gone) = (cursor.walk, cursor.at.clone(), Vec::new());
         loop {
-            let ahead: Ahead = self.ask(&Query::Ahead { bucket: BUCKET, at, now_ms }).unwrap();
+            let ahead: Lookahead = self.ask(&Query::Ahead { bucket: BUCKET, at, now_ms }).unwrap();
             if !ahead.due && !ahead.end {
                 at = ahead.at;
                 continue;
@@ -71,9 +71,9 @@ impl Machine {
             assert_eq!(ahead.due, !expired.gone.is_empty(), "what is due goes, and nothing else");
             gone.extend(expired.gone.iter().map(|gone| {
                 let what = match gone.what {
-                    Doomed::Current(_) => "current".to_string(),
-                    Doomed::Version(Revision(revision), _) => revision.to_string(),
-                    Doomed::Upload(UploadId(id)) => format!("upload {id}"),
+                    ExpiryTarget::Current(_) => "current".to_string(),
+                    ExpiryTarget::Version(Revision(revision), _) => revision.to_string(),
+                    ExpiryTarget::Upload(UploadId(id)) => format!("upload {id}"),
                 };
                 format!("{} {what}", gone.key)
             }));
@@ -195,7 +195,7 @@ fn the_newest_noncurrent_objects_stay_also_where_a_walk_begins_among_them() {
     let cursor = machine.cursor().unwrap();
     // From the third object on, the fourth from the end: two newer ones are not current.
     let at = keys::object(BUCKET, "k", ids[2]);
-    let ahead: Ahead = machine.ask(&Query::Ahead { bucket: BUCKET, at: at.clone(), now_ms: 110 }).unwrap();
+    let ahead: Lookahead = machine.ask(&Query::Ahead { bucket: BUCKET, at: at.clone(), now_ms: 110 }).unwrap();
     assert_eq!((ahead.due, ahead.at == at), (true, true));
     let mut twin = machine.clone();
     assert_eq!(twin.expire(cursor, at, 110).unwrap().gone.len(), 3);
@@ -515,10 +515,10 @@ fn agrees(rules: Vec<AnyRule>, ops: Vec<Op>) -> bool {
                 let (key, revision, _) = &all[usize::from(pick) % all.len()];
                 let doomed = naive.doomed(&machine, now_ms);
                 let Ok(expired) = machine.expire(cursor, keys::object(BUCKET, key, *revision), now_ms) else { continue };
-                let what = |gone: &crate::Gone| match gone.what {
-                    Doomed::Current(_) => format!("{} current", gone.key),
-                    Doomed::Version(Revision(revision), _) => format!("{} {revision}", gone.key),
-                    Doomed::Upload(UploadId(id)) => format!("{} upload {id}", gone.key),
+                let what = |gone: &crate::ExpiredItem| match gone.what {
+                    ExpiryTarget::Current(_) => format!("{} current", gone.key),
+                    ExpiryTarget::Version(Revision(revision), _) => format!("{} {revision}", gone.key),
+                    ExpiryTarget::Upload(UploadId(id)) => format!("{} upload {id}", gone.key),
                 };
                 if !expired.gone.iter().all(|gone| doomed.contains(&what(gone))) {
                     return false;

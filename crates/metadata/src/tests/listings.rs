@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::commands::{Line, Page};
-use crate::{ListQuery, Listed, listing, merge};
+use crate::{ListEntry, ListQuery, listing, merge};
 use futures::FutureExt;
 use protocol::key_hash;
 use quickcheck::{Arbitrary, Gen, QuickCheck};
@@ -63,15 +63,15 @@ fn a_common_prefix_costs_one_row_however_many_keys_are_below_it() {
     let machines = partitions(4, &keys);
     let query = ListQuery { delimiter: Some("/".into()), max: 1000, ..ListQuery::default() };
     for machine in &machines {
-        let page: Page<Listed> = machine.ask(&Query::List { bucket: BUCKET, query: query.clone() }).unwrap();
+        let page: Page<ListEntry> = machine.ask(&Query::List { bucket: BUCKET, query: query.clone() }).unwrap();
         assert!(page.entries.len() >= 10 && page.read as usize == page.entries.len(), "{} rows for {:?}", page.read, page.entries);
     }
-    let page: Page<Listed> = machines[0].ask(&Query::List { bucket: BUCKET, query: ListQuery { delimiter: None, ..query } }).unwrap();
+    let page: Page<ListEntry> = machines[0].ask(&Query::List { bucket: BUCKET, query: ListQuery { delimiter: None, ..query } }).unwrap();
     assert!(page.read > 600 && page.read as usize == page.entries.len());
 }
 
-pub fn names(page: &Page<Listed>) -> Names {
-    (page.entries.iter().map(|line| (line.place().0.to_string(), matches!(line, Listed::Prefix(_)))).collect(), page.truncated)
+pub fn names(page: &Page<ListEntry>) -> Names {
+    (page.entries.iter().map(|line| (line.place().0.to_string(), matches!(line, ListEntry::Prefix(_)))).collect(), page.truncated)
 }
 
 fn partitions(count: u32, keys: &BTreeSet<String>) -> Vec<Machine> {
@@ -88,7 +88,7 @@ fn partitions(count: u32, keys: &BTreeSet<String>) -> Vec<Machine> {
 }
 
 /// A page for which each partition is asked to work for `work` bytes at a time, and `enough` may cut short.
-pub fn page_of(machines: &[Machine], query: &ListQuery, work: usize, enough: impl Fn() -> bool) -> Page<Listed> {
+pub fn page_of(machines: &[Machine], query: &ListQuery, work: usize, enough: impl Fn() -> bool) -> Page<ListEntry> {
     let fetch = |index: usize, position: merge::Position, count: u32| {
         let after = position.after.map(|(name, _)| name).or(query.after.clone());
         let passed = position.passed.or(query.passed.clone());
@@ -178,12 +178,12 @@ fn a_common_prefix_is_sought_past_not_scanned() {
     }
     machine.put("z", record("e", inline("x"))).unwrap();
     let query = ListQuery { delimiter: Some("/".into()), max: 10, ..ListQuery::default() };
-    let page: Page<Listed> = machine.ask(&Query::List { bucket: BUCKET, query: query.clone() }).unwrap();
+    let page: Page<ListEntry> = machine.ask(&Query::List { bucket: BUCKET, query: query.clone() }).unwrap();
     assert_eq!(names(&page), (vec![("deep/".into(), true), ("z".into(), false)], false));
     // The row behind the first key of the prefix cannot be decoded; a walk that reads it would fail.
     let key = crate::keys::object(BUCKET, "deep/1000", machine.get("deep/1000").unwrap().revision);
     machine.rows.rows_mut().put(&key, b"no row");
-    assert!(machine.ask::<Page<Listed>>(&Query::List { bucket: BUCKET, query }).is_ok());
+    assert!(machine.ask::<Page<ListEntry>>(&Query::List { bucket: BUCKET, query }).is_ok());
 }
 
 #[test]
@@ -194,7 +194,7 @@ fn page_ends_early_rather_than_reading_without_bound() {
         machine.put(&number.to_string(), record("e", body.clone())).unwrap();
     }
     let query = ListQuery { max: 1000, ..ListQuery::default() };
-    let page: Page<Listed> = machine.ask(&Query::List { bucket: BUCKET, query: query.clone() }).unwrap();
+    let page: Page<ListEntry> = machine.ask(&Query::List { bucket: BUCKET, query: query.clone() }).unwrap();
     assert!(page.truncated && page.entries.len() < 20, "{}", page.entries.len());
     let (all, truncated) = merged(&[machine], &query);
     assert_eq!((all.len(), truncated), (20, false), "the merge asks on");

@@ -11,7 +11,7 @@ mod versions;
 
 use crate::commands::{Command, Query, Reply};
 use crate::rows::Share;
-use crate::{Completed, Error, Found, NamedPart, Part, Partition, Preconditions};
+use crate::{CompletedUpload, Error, FoundVersion, NamedPart, Part, Partition, Preconditions};
 use consensus::StateMachine;
 use consensus::rows::MemoryRows;
 use protocol::record::{Headers, run};
@@ -56,7 +56,7 @@ impl Machine {
         reply.result
     }
 
-    pub fn put(&mut self, key: &str, record: Record) -> Result<crate::Applied, Error> {
+    pub fn put(&mut self, key: &str, record: Record) -> Result<crate::AppliedWrite, Error> {
         self.apply(&Command::Put { bucket: BUCKET, key: key.into(), record, conditions: Preconditions::default() })
     }
 
@@ -65,19 +65,19 @@ impl Machine {
     }
 
     pub fn version(&self, key: &str, version: Option<VersionId>) -> Option<Version> {
-        self.ask::<Found>(&Query::Get { bucket: BUCKET, key: key.into(), version }).unwrap().version
+        self.ask::<FoundVersion>(&Query::Get { bucket: BUCKET, key: key.into(), version }).unwrap().version
     }
 
-    pub fn delete(&mut self, key: &str) -> Result<crate::Applied, Error> {
+    pub fn delete(&mut self, key: &str) -> Result<crate::AppliedWrite, Error> {
         self.delete_version(key, None)
     }
 
-    pub fn delete_version(&mut self, key: &str, version: Option<VersionId>) -> Result<crate::Applied, Error> {
+    pub fn delete_version(&mut self, key: &str, version: Option<VersionId>) -> Result<crate::AppliedWrite, Error> {
         let conditions = Preconditions::default();
         self.apply(&Command::Delete { bucket: BUCKET, key: key.into(), version, conditions, modified_ms: 12 })
     }
 
-    pub fn set_tags(&mut self, key: &str, version: Option<VersionId>, tags: Vec<(String, String)>) -> Result<crate::Tagged, Error> {
+    pub fn set_tags(&mut self, key: &str, version: Option<VersionId>, tags: Vec<(String, String)>) -> Result<crate::TaggedVersion, Error> {
         self.apply(&Command::SetTags { bucket: BUCKET, key: key.into(), version, tags })
     }
 
@@ -99,7 +99,7 @@ impl Machine {
     }
 
     pub fn complete(&mut self, key: &str, upload: u128, parts: Vec<NamedPart>) -> Result<Record, Error> {
-        let completed: Result<Completed, Error> = self.apply(&Command::CompleteUpload {
+        let completed: Result<CompletedUpload, Error> = self.apply(&Command::CompleteUpload {
             bucket: BUCKET,
             key: key.into(),
             upload: UploadId(upload),

@@ -4,7 +4,9 @@ use super::listings::{Question, names, reference};
 use super::*;
 use crate::commands::Page;
 use crate::rows::BucketState;
-use crate::{Applied, BucketUsage, Completed, Etags, Found, Listed, ListedVersion, Tagged, Upload, VersionQuery, keys};
+use crate::{
+    AppliedWrite, BucketUsage, CompletedUpload, Etags, FoundVersion, ListEntry, ListedVersion, TaggedVersion, Upload, VersionQuery, keys,
+};
 use md5::{Digest, Md5};
 use protocol::limits::PART_BYTES_MIN;
 use protocol::record::PartRef;
@@ -25,7 +27,7 @@ enum Condition {
 
 /// The version that a deletion names.
 #[derive(Clone, Copy, Debug)]
-enum Named {
+enum TargetVersion {
     None,
     Null,
     /// One of the key's, if it has any, or what was one.
@@ -56,7 +58,7 @@ enum Op {
     Delete {
         bucket: u64,
         key: usize,
-        version: Named,
+        version: TargetVersion,
         condition: Condition,
     },
     SetVersioning {
@@ -68,7 +70,7 @@ enum Op {
     SetTags {
         bucket: u64,
         key: usize,
-        version: Named,
+        version: TargetVersion,
         tags: Vec<u8>,
     },
     Create {
@@ -129,9 +131,9 @@ impl Arbitrary for Op {
         // Uploads stay with few keys, or hardly any would be completed.
         let key_of_upload = usize::try_from(upload).unwrap() % 2;
         let version = match u8::arbitrary(g) % 8 {
-            0 => Named::Null,
-            1..=3 => Named::Of(u8::arbitrary(g)),
-            _ => Named::None,
+            0 => TargetVersion::Null,
+            1..=3 => TargetVersion::Of(u8::arbitrary(g)),
+            _ => TargetVersion::None,
         };
         match u8::arbitrary(g) % 40 {
             34..=35 => Op::SetTags { bucket, key, version, tags: (0..u8::arbitrary(g) % 3).map(|_| u8::arbitrary(g) % 8).collect() },
@@ -175,7 +177,7 @@ struct Model {
     slots: BTreeMap<u128, u128>,
     last_upload: u128,
     /// Named parts of completed uploads, with the answer to Complete.
-    completed: BTreeMap<u128, (u64, String, Completed, Vec<Part>)>,
+    completed: BTreeMap<u128, (u64, String, CompletedUpload, Vec<Part>)>,
     /// Blobs that have a home here: named, or condemned and not collected.
     homes: BTreeSet<u64>,
     floor: u64,
@@ -187,9 +189,9 @@ struct Model {
 enum Answer {
     Done,
     Empty(bool),
-    Applied(Applied),
-    Tagged(Tagged),
-    Completed(Box<Completed>),
+    Applied(AppliedWrite),
+    Tagged(TaggedVersion),
+    Completed(Box<CompletedUpload>),
     Named(Vec<u64>),
 }
 
@@ -334,11 +336,11 @@ impl Model {
         self.slots.get(&slot).copied().unwrap_or(current)
     }
 
-    fn choose_version(&self, bucket: u64, key: &str, version: Named) -> Option<VersionId> {
+    fn choose_version(&self, bucket: u64, key: &str, version: TargetVersion) -> Option<VersionId> {
         match version {
-            Named::None => None,
-            Named::Null => Some(VersionId::Null),
-            Named::Of(choice) => {
+            TargetVersion::None => None,
+            TargetVersion::Null => Some(VersionId::Null),
+            TargetVersion::Of(choice) => {
                 let known = self.versions(bucket, key);
                 let chosen = known.get(usize::from(choice) % known.len().max(1)).map_or(u64::from(choice), |one| one.revision().0);
                 Some(VersionId::Numbered(Revision(chosen)))
@@ -474,7 +476,7 @@ impl Model {
                 let version = Version::Object(record);
                 let shown = self.shown(*bucket, &version);
                 self.add(*bucket, key, version);
-                Ok(Answer::Applied(Applied { revision: Revision(self.revision), replaced, version: shown, marker: false }))
+                Ok(Answer::Applied(AppliedWrite { revision: Revision(self.revision), replaced, version: shown, marker: false }))
             }
             (Op::Delete { bucket, condition, .. }, Command::Delete { key, version: None, modified_ms, .. }) => {
                 self.writable(*bucket)?;
@@ -483,7 +485,7 @@ impl Model {
                 if self.versioning(*bucket) == Versioning::Unversioned {
                     self.revision += u64::from(replaced);
                     self.objects.remove(&(*bucket, key.clone()));
-                    return Ok(Answer::Applied(Applied { revision: Revision(self.revision), replaced, version: None, marker: false }));
+                    return Ok(Answer::Applied(AppliedWrite { revision: Revision(self.revision), replaced, version: None, marker: false }));
                 }
                 self.revision += 1;
                 let modified_ms = self.time(*bucket, key, *modified_ms);
@@ -491,7 +493,7 @@ impl Model {
                 let marker = Version::Marker(marker);
                 let version = self.shown(*bucket, &marker);
                 self.add(*bucket, key, marker);
-                Ok(Answer::Applied(Applied { revision: Revision(self.revision), replaced, version, marker: true }))
+                Ok(Answer::Applied(AppliedWrite { revision: Revision(self.revision), replaced, version, marker: true }))
             }
             (Op::Delete { bucket, condition, .. }, Command::Delete { key, version: Some(id), .. }) => {
                 self.writable(*bucket)?;
@@ -507,7 +509,7 @@ impl Model {
                     self.remove(*bucket, key, *id);
                 }
                 let marker = matches!(found, Some(Version::Marker(_)));
-                Ok(Answer::Applied(Applied { revision: Revision(self.revision), replaced, version: Some(*id), marker }))
+                Ok(Answer::Applied(AppliedWrite { revision: Revision(self.revision), replaced, version: Some(*id), marker }))
             }
             (Op::SetVersioning { bucket, attempt, versioning }, _) => match self.buckets.get(bucket) {
                 _ if *versioning == Versioning::Unversioned => malformed(),
@@ -538,7 +540,7 @@ impl Model {
                 let Some(Version::Object(record)) = versions.iter_mut().find(|version| version.id() == id) else { unreachable!() };
                 record.tags.clone_from(tags);
                 let shown = Some(id).filter(|_| self.versioning(*bucket) != Versioning::Unversioned);
-                Ok(Answer::Tagged(Tagged { revision: Revision(self.revision), version: shown }))
+                Ok(Answer::Tagged(TaggedVersion { revision: Revision(self.revision), version: shown }))
             }
             (Op::Create { bucket, .. }, Command::CreateUpload { key, upload, .. }) => {
                 self.writable(*bucket)?;
@@ -661,7 +663,7 @@ impl Model {
             )
         };
         self.uploads.remove(&at);
-        let completed = Completed { record: record.clone(), versioned: self.versioning(bucket) != Versioning::Unversioned };
+        let completed = CompletedUpload { record: record.clone(), versioned: self.versioning(bucket) != Versioning::Unversioned };
         self.completed.insert(upload, (bucket, key.to_string(), completed.clone(), parts));
         self.add(bucket, key, Version::Object(record));
         Ok(Answer::Completed(Box::new(completed)))
@@ -739,7 +741,7 @@ fn check_state(model: &Model, machine: &Machine) {
 fn check_queries(model: &Model, machine: &Machine, question: &Question) {
     for bucket in 1..=2 {
         let readable = matches!(model.buckets.get(&bucket), Some((BucketState::Open | BucketState::Closed, _)));
-        let listed: Result<Page<Listed>, Error> = machine.ask(&Query::List { bucket: BucketId(bucket), query: question.0.clone() });
+        let listed: Result<Page<ListEntry>, Error> = machine.ask(&Query::List { bucket: BucketId(bucket), query: question.0.clone() });
         if !readable {
             assert_eq!(listed, Err(Error::NotOpen));
             continue;
@@ -757,9 +759,9 @@ fn check_queries(model: &Model, machine: &Machine, question: &Question) {
         }
         assert_eq!(page.entries.iter().map(super::versions::line).collect::<Vec<_>>(), lines);
         for key in KEYS {
-            let get = |version| machine.ask::<Found>(&Query::Get { bucket: BucketId(bucket), key: key.into(), version }).unwrap();
+            let get = |version| machine.ask::<FoundVersion>(&Query::Get { bucket: BucketId(bucket), key: key.into(), version }).unwrap();
             let versioned = model.versioning(bucket) != Versioning::Unversioned;
-            assert_eq!(get(None), Found { version: model.versions(bucket, key).last().cloned(), versioned });
+            assert_eq!(get(None), FoundVersion { version: model.versions(bucket, key).last().cloned(), versioned });
             assert_eq!(get(Some(VersionId::Null)).version.as_ref(), model.named(bucket, key, VersionId::Null));
             for revision in 0..=model.revision {
                 let id = VersionId::Numbered(Revision(revision));

@@ -1,10 +1,10 @@
 //! What version 2 of the commands changed; before it, all is as in the first release, as some replicas may run that.
 
 use super::*;
-use crate::{Applied, Etags};
+use crate::{AppliedWrite, Etags};
 use protocol::Versioning;
 
-fn delete_if(machine: &mut Machine, version: VersionId, tag: &str) -> Result<Applied, Error> {
+fn delete_if(machine: &mut Machine, version: VersionId, tag: &str) -> Result<AppliedWrite, Error> {
     let conditions = Preconditions { if_match: Some(Etags::Of(vec![tag.into()])), if_none_match: None };
     machine.apply(&Command::Delete { bucket: BUCKET, key: "k".into(), version: Some(version), conditions, modified_ms: 1 })
 }

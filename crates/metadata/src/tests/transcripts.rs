@@ -4,7 +4,7 @@
 
 use super::*;
 use crate::commands::Page;
-use crate::{Applied, Etags, ListedVersion, VersionQuery};
+use crate::{AppliedWrite, Etags, ListedVersion, VersionQuery};
 use protocol::Versioning;
 use std::collections::BTreeMap;
 
@@ -31,7 +31,7 @@ fn step(machine: &mut Machine, words: &[&str]) -> String {
         ["if-match", etag] => Preconditions { if_match: Some(Etags::Of(vec![etag.to_string()])), ..Preconditions::default() },
         other => panic!("{other:?}"),
     };
-    let applied = |applied: Applied| if applied.replaced { "replaced" } else { "ok" }.to_string();
+    let applied = |applied: AppliedWrite| if applied.replaced { "replaced" } else { "ok" }.to_string();
     match words {
         ["open", a] => {
             say(machine.apply::<()>(&Command::OpenBucket { bucket: BUCKET, attempt: attempt(a), share: WHOLE }).map(|()| "ok".into()))
@@ -78,7 +78,7 @@ fn step(machine: &mut Machine, words: &[&str]) -> String {
             })
             .map(|page| page.entries.iter().map(version_line).collect::<Vec<_>>().join(", "))),
         ["get", key, version @ ..] => say(machine
-            .ask::<Found>(&Query::Get { bucket: BUCKET, key: key.to_string(), version: version.first().map(|version| id(version)) })
+            .ask::<FoundVersion>(&Query::Get { bucket: BUCKET, key: key.to_string(), version: version.first().map(|version| id(version)) })
             .map(|found| match found.version {
                 None => "nothing".into(),
                 Some(Version::Object(record)) => record.etag,

@@ -3,7 +3,7 @@
 use super::listings::{Question, Text, keys_of, merged as objects, names, page_of, reference};
 use super::*;
 use crate::commands::Page;
-use crate::{ListQuery, Listed, ListedVersion, VersionQuery, listing, merge};
+use crate::{ListEntry, ListQuery, ListedVersion, VersionQuery, listing, merge};
 use futures::FutureExt;
 use protocol::{Versioning, key_hash};
 use quickcheck::QuickCheck;
@@ -144,7 +144,7 @@ fn listing_of_many_hidden_keys_comes_further_with_each_page_however_little_time_
         of_key(&mut machines, &key).delete(&key).unwrap();
     }
     let query = ListQuery { delimiter: Some("/".into()), max: 1000, ..ListQuery::default() };
-    let page: Page<Listed> = machines[0].ask(&Query::List { bucket: BUCKET, query: query.clone() }).unwrap();
+    let page: Page<ListEntry> = machines[0].ask(&Query::List { bucket: BUCKET, query: query.clone() }).unwrap();
     assert!(page.truncated && page.entries.is_empty() && (400..700).contains(&page.read), "{} rows and as many seeks", page.read);
     // Time for each partition to answer twice.
     let (rounds, mut pages, mut query) = (Cell::new(0), 0, query);
@@ -187,7 +187,7 @@ fn a_page_that_finds_only_markers_says_how_far_it_came() {
     }
     machines[0].put("deep/z", record("e", inline("x"))).unwrap();
     let query = ListQuery { delimiter: Some("/".into()), max: 10, ..ListQuery::default() };
-    let page: Page<Listed> = machines[0].ask(&Query::List { bucket: BUCKET, query: query.clone() }).unwrap();
+    let page: Page<ListEntry> = machines[0].ask(&Query::List { bucket: BUCKET, query: query.clone() }).unwrap();
     assert!(page.truncated && page.entries.is_empty() && page.passed.is_some(), "{page:?}");
     assert_eq!(objects(&machines, &query), (vec![("deep/".into(), true)], false), "the merge asks on");
 }

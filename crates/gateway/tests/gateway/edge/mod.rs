@@ -28,7 +28,7 @@ const MINUTE_MS: u64 = 60_000;
 
 /// What reached the operations, in order, and the objects that were stored.
 #[derive(Default)]
-struct Seen {
+struct CallLog {
     calls: Mutex<Vec<String>>,
     objects: Mutex<BTreeMap<String, Bytes>>,
     /// What came with the object `texts`.
@@ -37,7 +37,7 @@ struct Seen {
     streams: AtomicUsize,
 }
 
-impl Seen {
+impl CallLog {
     fn note(&self, call: String) {
         self.calls.lock().unwrap().push(call);
     }
@@ -51,7 +51,7 @@ impl Seen {
     }
 }
 
-struct Stub(Arc<Seen>);
+struct Stub(Arc<CallLog>);
 
 macro_rules! stub {
     ($($name:ident($input:ty) -> $output:ty;)*) => {
@@ -87,9 +87,9 @@ async fn read(body: Option<StreamingBlob>) -> S3Result<Bytes> {
     Ok(whole.into())
 }
 
-struct Alive(Arc<Seen>);
+struct LiveStream(Arc<CallLog>);
 
-impl Drop for Alive {
+impl Drop for LiveStream {
     fn drop(&mut self) {
         self.0.streams.fetch_sub(1, Ordering::SeqCst);
     }
@@ -150,7 +150,7 @@ impl Stub {
         let mut output = GetObjectOutput::default();
         if input.key == "endless" {
             self.0.streams.fetch_add(1, Ordering::SeqCst);
-            let alive = Alive(self.0.clone());
+            let alive = LiveStream(self.0.clone());
             let piece = Bytes::from(vec![0; 1 << 16]);
             let pieces = futures::stream::repeat_with(move || {
                 let _ = &alive;
@@ -161,7 +161,7 @@ impl Stub {
         }
         if input.key == "slow" {
             self.0.streams.fetch_add(1, Ordering::SeqCst);
-            let _alive = Alive(self.0.clone());
+            let _alive = LiveStream(self.0.clone());
             time::sleep(Duration::from_secs(60)).await;
         }
         if input.key == "texts" {
@@ -213,7 +213,7 @@ impl Stub {
 /// A gateway's edge on a port of its own, and a client of it.
 struct Site {
     client: Client,
-    seen: Arc<Seen>,
+    seen: Arc<CallLog>,
     address: SocketAddr,
     server: Task<()>,
 }
@@ -230,7 +230,7 @@ impl Site {
             hosts: Hosts::new(&["s3.test".into()]),
             presigned_v2,
         };
-        let seen = Arc::new(Seen::default());
+        let seen = Arc::new(CallLog::default());
         let listener = TcpListener::bind("127.0.0.1:0".parse().unwrap()).await.unwrap();
         let address = listener.local_addr().unwrap();
         let edge = Arc::new(Edge::new(gate, Stub(seen.clone()), limits));

@@ -24,13 +24,13 @@ const WAIT: Duration = Duration::from_secs(10);
 
 /// Where blobs go that no record will name.
 #[derive(Clone)]
-pub struct Burials(Sender<(VolumeId, BlobId)>);
+pub struct OrphanQueue(Sender<(VolumeId, BlobId)>);
 
-impl Burials {
+impl OrphanQueue {
     /// With the task that deletes them, for as long as it is held.
-    pub fn new(cluster: Cluster) -> (Burials, Task<()>) {
+    pub fn new(cluster: Cluster) -> (OrphanQueue, Task<()>) {
         let (sender, waiting) = channel(WAITING_MAX);
-        (Burials(sender), spawn(bury(cluster, waiting)))
+        (OrphanQueue(sender), spawn(delete_orphans(cluster, waiting)))
     }
 
     /// No record names this blob, and none will.
@@ -41,14 +41,14 @@ impl Burials {
     }
 
     /// For the blobs of one more body.
-    pub fn body(&self) -> Arc<Written> {
-        Arc::new(Written { burials: self.clone(), state: Mutex::default() })
+    pub fn body(&self) -> Arc<WrittenBlobs> {
+        Arc::new(WrittenBlobs { orphans: self.clone(), state: Mutex::default() })
     }
 }
 
 /// The safe blobs of one body. They are deleted with the last holder of this, unless a record may name them.
-pub struct Written {
-    burials: Burials,
+pub struct WrittenBlobs {
+    orphans: OrphanQueue,
     state: Mutex<State>,
 }
 
@@ -59,7 +59,7 @@ struct State {
     may_be_named: bool,
 }
 
-impl Written {
+impl WrittenBlobs {
     /// One more blob is safe.
     pub fn add(&self, volume: VolumeId, blob: BlobId) {
         self.state().blobs.push((volume, blob));
@@ -80,11 +80,11 @@ impl Written {
     }
 }
 
-impl Drop for Written {
+impl Drop for WrittenBlobs {
     fn drop(&mut self) {
         let state = self.state.get_mut().unwrap_or_else(PoisonError::into_inner);
         if !state.may_be_named {
-            state.blobs.drain(..).for_each(|(volume, blob)| self.burials.add(volume, blob));
+            state.blobs.drain(..).for_each(|(volume, blob)| self.orphans.add(volume, blob));
         }
     }
 }
@@ -94,7 +94,7 @@ impl Drop for Written {
 pub struct Commit {
     /// By when its record must be committed.
     pub deadline: Instant,
-    pub written: Arc<Written>,
+    pub written: Arc<WrittenBlobs>,
 }
 
 /// Whether a partition said so in its answer to the command, which then never is applied. Of one that is called malformed the blobs may have a home.
@@ -120,7 +120,7 @@ async fn named(cluster: &Cluster, walks: &metadata::Walks, blobs: Vec<BlobId>) -
 }
 
 /// Delete what comes, volume after volume.
-async fn bury(cluster: Cluster, mut waiting: Receiver<(VolumeId, BlobId)>) {
+async fn delete_orphans(cluster: Cluster, mut waiting: Receiver<(VolumeId, BlobId)>) {
     let walks = cluster.metadata.walks();
     while let Some((volume, blob)) = waiting.recv().await {
         sleep(GATHER).await;
@@ -165,9 +165,9 @@ mod tests {
     use std::future::{pending, ready};
 
     /// How many blobs are deleted of a body that has one, when this was done with it.
-    fn deleted(what: impl FnOnce(&Written)) -> usize {
+    fn deleted(what: impl FnOnce(&WrittenBlobs)) -> usize {
         let (sender, waiting) = channel(8);
-        let written = Burials(sender).body();
+        let written = OrphanQueue(sender).body();
         written.add(VolumeId(1), BlobId { writer: WriterId(1), counter: 1 });
         what(&written);
         drop(written);
@@ -190,8 +190,9 @@ mod tests {
         assert_eq!(deleted_after(&[Ok(())]), 0);
         assert_eq!(deleted_after(&[Err(Error::Unknown("no answer".into()))]), 0);
         assert_eq!(deleted_after(&[Err(Error::Malformed("a blob already has a home".into()))]), 0);
-        let cut_off =
-            |written: &Written| assert!(written.send(pending::<Result<(), Error>>(), |put| put.as_ref().err()).now_or_never().is_none());
+        let cut_off = |written: &WrittenBlobs| {
+            assert!(written.send(pending::<Result<(), Error>>(), |put| put.as_ref().err()).now_or_never().is_none())
+        };
         assert_eq!(deleted(cut_off), 0, "the task went while the commit was under way");
     }
 
