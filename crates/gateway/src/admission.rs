@@ -1,9 +1,12 @@
-//! Admission: one bound for the bytes of object bodies that this gateway holds, asked before a byte is read.
+//! Admission: one limit for all bytes of object bodies that this gateway holds. Memory is admitted before a byte is read.
 //!
-//! Invariants: what was admitted never exceeds the bound. A share may be waited for by who holds some of the shares above it in
-//! [`Share`], never the other way round, so that waiting forms no ring; who wants more of the same only *tries* (see `write`).
-//! Small requests never queue behind blobs; reads take at most half of the large share, so that slow readers cannot starve
-//! writers, and copies another half, blob by blob. Those who wait have the slowest transfers give way.
+//! Always holds:
+//! - Admitted memory never exceeds the limit.
+//! - Waiting cannot deadlock. A request that holds memory waits only for a share listed later in [`Share`]. For more of the same share it
+//!   only *tries* (see `write`).
+//! - Small requests never queue behind blobs.
+//! - Reads take at most half of the large share, so slow readers cannot starve writers. Copies also take at most half, blob by blob.
+//! - While requests wait, the slowest transfers must release memory.
 
 use crate::share::Share;
 use crate::transfers::Transfers;
@@ -16,23 +19,23 @@ use std::time::Duration;
 
 /// Unit of the semaphores in bytes: permits are counted in u32.
 const UNIT: usize = 1024;
-/// Requests up to this size use the share of the small.
+/// Requests up to this size use [`Share::Small`].
 const SMALL_BYTES: usize = 512 << 10;
-/// One part in this many is the share of the small, and another that of beginnings.
+/// [`Share::Small`] and [`Share::Beginnings`] each get the limit divided by this.
 const SMALL_SHARE: usize = 8;
 /// Fewer beginnings than this at once are not worth a share: then blobs are admitted whole.
 const BEGINNINGS_MIN: usize = 16;
-/// Those who wait look so often who could give way.
+/// How often a waiting request looks for transfers that could release memory.
 const RELIEF_PAUSE: Duration = Duration::from_millis(50);
 
 impl Share {
-    /// Whether one that waits for this share is helped by what comes back of `other`.
+    /// Whether memory released from `other` helps a request that waits for this share.
     pub fn gains_from(self, other: Share) -> bool {
         self == other || (self, other) == (Share::Large, Share::Reads)
     }
 }
 
-/// The bound.
+/// The memory limit and its pools.
 pub struct Admission {
     beginnings: Option<Pool>,
     small: Pool,
@@ -52,7 +55,7 @@ struct Pool {
     wanted: AtomicUsize,
 }
 
-/// Somebody waits for units of a pool.
+/// A request that waits for units of a pool.
 struct PoolWaiter<'a>(&'a Pool, usize);
 
 impl<'a> PoolWaiter<'a> {
@@ -68,14 +71,14 @@ impl Drop for PoolWaiter<'_> {
     }
 }
 
-/// Admitted bytes; given back when dropped.
+/// Admitted bytes, released on drop.
 #[derive(Debug)]
 pub struct AdmittedMemory {
     permits: Vec<OwnedSemaphorePermit>,
     units: u32,
 }
 
-/// The bound was reached for as long as the caller would wait: 503 SlowDown.
+/// No memory became free before the caller's deadline: 503 SlowDown.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("this gateway holds as many bytes as it may: slow down and try again")]
 pub struct MemoryExhaustion;
@@ -98,7 +101,7 @@ impl Pool {
     }
 
     async fn take(&self, bytes: usize, deadline: Instant, transfers: &Transfers) -> Result<(OwnedSemaphorePermit, u32), MemoryExhaustion> {
-        // Nobody is overtaken: what is given back goes to who waits first.
+        // This overtakes no request: released memory goes to the first one in line.
         if let Some(taken) = self.try_take(bytes) {
             return Ok(taken);
         }
@@ -142,7 +145,7 @@ impl Admission {
         (held(&self.small) + held(&self.large) + self.beginnings.as_ref().map_or(0, held)) * UNIT
     }
 
-    /// Who holds memory while a client sets the pace.
+    /// The transfers that hold memory while a client sets the pace.
     pub(crate) fn transfers(&self) -> &Transfers {
         &self.transfers
     }
@@ -161,7 +164,7 @@ impl Admission {
         self.beginnings.is_some()
     }
 
-    /// Take `bytes` for the beginning of an upload; waits in line. Who holds some may wait for the rest of a blob.
+    /// Take `bytes` for the beginning of an upload; waits in line. The holder may then wait for the rest of a blob.
     pub async fn begin(&self, bytes: usize, deadline: Instant) -> Result<AdmittedMemory, MemoryExhaustion> {
         let Some(pool) = &self.beginnings else { return self.write(bytes, deadline).await };
         let (permit, units) = pool.take(bytes, deadline, &self.transfers).await?;
@@ -232,7 +235,7 @@ impl Admission {
 }
 
 impl AdmittedMemory {
-    /// Give back all but `bytes`.
+    /// Release all but `bytes`.
     pub fn shrink_to(&mut self, bytes: usize) {
         let keep = u32::try_from(bytes.div_ceil(UNIT)).unwrap_or(u32::MAX);
         if keep >= self.units {
@@ -245,7 +248,7 @@ impl AdmittedMemory {
         self.units = keep;
     }
 
-    /// Part with what `bytes` of it are held for; with all of it if there is no more.
+    /// Split off the memory for `bytes`, or all that is left if that is less.
     pub fn split(&mut self, bytes: usize) -> AdmittedMemory {
         let units = u32::try_from(bytes.div_ceil(UNIT)).unwrap_or(u32::MAX).min(self.units);
         let permits = self.permits.iter_mut().filter_map(|permit| permit.split(units as usize)).collect();

@@ -1,8 +1,8 @@
-//! The bodies of requests: [`GuardedBody`] stands before s3s and lets through only what is in order, [`DecodedBody`]
-//! stands behind it, before the operation.
+//! Request bodies. [`GuardedBody`] checks the raw body before s3s decodes it. [`DecodedBody`] checks the result before the operation reads
+//! it.
 //!
-//! Invariants: whoever reads a body to its end has read exactly the announced bytes, verified as the request announced;
-//! whatever goes wrong is kept in the request's [`BodyWatch`], whose verdict becomes the response.
+//! Always holds: a reader that reaches the end has read exactly the announced bytes, verified as the request announced. Any failure is
+//! recorded in the request's [`BodyWatch`] and becomes the response.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -29,7 +29,7 @@ use crate::transfers::Arrival;
 /// A body that gives less than this while we wait for [`crate::http::Limits::body_idle`] is given up.
 const BODY_BYTES_MIN: usize = 1024;
 
-/// Data of unsigned chunks that are smaller is copied together: many slices would take more room than what they show.
+/// Smaller unsigned chunks are copied together, because many slices would take more memory than their data.
 const SLICE_BYTES_MIN: usize = 4096;
 
 /// Signed chunks up to this size need no share of [`ChunkRoom`].
@@ -37,8 +37,8 @@ const CHUNK_BYTES_FREE: u64 = 1 << 20;
 /// Bytes of large chunks that s3s may hold at once, all requests together.
 const CHUNK_ROOM_BYTES: usize = 64 << 20;
 
-/// The room for large signed chunks, which s3s holds whole until their signature is verified. A request that finds
-/// none left is told to slow down: waiting here, with part of a blob admitted, could wait for ever.
+/// Memory for large signed chunks, which s3s buffers until their signature is verified. A request that finds none free gets SlowDown.
+/// Waiting here while holding part of a blob could deadlock.
 #[derive(Clone)]
 pub struct ChunkRoom(Arc<Semaphore>);
 
@@ -60,7 +60,7 @@ impl ChunkRoom {
 pub struct BodyWatch {
     seen: Mutex<BodyProgress>,
     arrival: Arc<Arrival>,
-    /// Somebody reads it, and nothing comes.
+    /// A reader is waiting for the client's next bytes.
     is_awaited: AtomicBool,
 }
 
@@ -71,7 +71,7 @@ struct BodyProgress {
 }
 
 impl BodyWatch {
-    /// Why the body cannot be had, if so. It explains every error of the operation that read it.
+    /// Why the body failed, if it did. This overrides any error of the operation that read it.
     pub fn failure(&self) -> Option<Refusal> {
         self.lock().failure.clone()
     }
@@ -101,7 +101,7 @@ impl BodyWatch {
     }
 }
 
-/// The error of a body, for whoever reads it.
+/// The error that the reader of a failed body gets.
 #[derive(Debug)]
 pub struct BodyError(String);
 
@@ -120,7 +120,7 @@ pub struct GuardedBody<B> {
     chunks: Option<ChunkWatch>,
     room: ChunkRoom,
     held: Option<OwnedSemaphorePermit>,
-    /// What goes on next: the data of unsigned chunks, in chunks of its own.
+    /// Bytes to pass on next. The data of unsigned chunks is framed again.
     ready: VecDeque<Bytes>,
     patience: Patience,
 }
@@ -152,7 +152,7 @@ where
         BodyError(message.to_owned())
     }
 
-    /// Judge the next bytes, and make ready what goes on of them.
+    /// Check the next bytes, and queue those to pass on.
     fn admit_data(&mut self, bytes: Bytes) -> Result<(), BodyError> {
         let GuardedBody { chunks, ready, .. } = self;
         let Some(chunks) = chunks else {
@@ -273,8 +273,8 @@ where
     }
 }
 
-/// A body as the operation reads it: decoded, exactly as long as announced. The last bytes are held back until the
-/// end was verified, so that a reader who merely counts cannot miss a failed signature or digest.
+/// A body as the operation reads it: decoded, and exactly as long as announced. The last bytes are held back until the end is verified. So
+/// a reader that only counts bytes cannot miss a bad signature or digest.
 pub struct DecodedBody {
     inner: StreamingBlob,
     watch: Arc<BodyWatch>,

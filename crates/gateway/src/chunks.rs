@@ -1,11 +1,11 @@
-//! aws-chunked framing, watched as the bytes pass by: `size[;chunk-signature=hex]CRLF data CRLF ... 0 CRLF trailers CRLF`.
-//! s3s decodes the same bytes afterwards and verifies the signatures; this file makes sure that what it decodes is
-//! bounded, whole, and as long as announced. Pure.
+//! Checks aws-chunked framing as the bytes pass: `size[;chunk-signature=hex]CRLF data CRLF ... 0 CRLF trailers CRLF`. Pure.
+//! s3s then decodes the same bytes and verifies the signatures. This file ensures that its input is bounded, complete and as long as
+//! announced.
 //!
-//! s3s holds a chunk until it has all of it. Signed ones have to be held, so their size is limited; unsigned ones may be of any size:
-//! their data is told apart here, and goes on in chunks of what has come (`body.rs`).
+//! s3s buffers each chunk whole. Signed chunks must be buffered, so their size is limited. Unsigned chunks may have any size: this file
+//! extracts their data, and `body.rs` frames it again as it arrives.
 //!
-//! Invariant: bytes are passed on only when all of them are in order.
+//! Always holds: bytes are passed on only if all of them are valid.
 
 use std::ops::Range;
 
@@ -47,7 +47,7 @@ pub struct ChunkWatch {
     left: u64,
     /// The checksum trailer that must come, until it has.
     trailer: Option<String>,
-    /// It, once it has come.
+    /// That trailer, once it has arrived.
     trailer_line: String,
     trailer_bytes: usize,
     trailer_signed: bool,
@@ -264,7 +264,7 @@ mod tests {
         let trailer_ends = body.len() - 4;
         for end in 0..body.len() {
             let whole = watch(10, false, Some("x-amz-checksum-crc32"), &body[..end]);
-            // The value of the trailer is judged by whoever compares it.
+            // The trailer's value is checked later, against the digest.
             assert_eq!(whole.is_ok(), end >= trailer_ends - "NhCmhg==".len(), "{:?}", &body[..end]);
         }
         assert_eq!(watch(10, false, None, "5\r\nhello\r\n"), Err(S3ErrorCode::IncompleteBody));

@@ -1,4 +1,4 @@
-//! Conditional requests: what their headers say, and what follows for a version at hand. Pure.
+//! Conditional requests: parses their headers and evaluates them against a version. Pure.
 
 use crate::details::invalid_argument;
 use http::{HeaderMap, HeaderName};
@@ -27,8 +27,8 @@ pub enum Verdict {
 }
 
 impl Conditions {
-    /// `If-Match` and its kin, each name behind `prefix` (empty, or `x-amz-copy-source-`). Who asks for changes since a time that is yet
-    /// to come has a clock that is ahead: as in S3 that is no condition, or the client would never see a change.
+    /// `If-Match` and related headers, each after `prefix` (empty, or `x-amz-copy-source-`). As in S3, an `If-Modified-Since` in the future
+    /// is ignored: the client's clock is ahead, and it would never see a change.
     pub fn of_request(headers: &HeaderMap, prefix: &str, now_ms: u64) -> S3Result<Conditions> {
         let name = |plain: &str| format!("{prefix}{plain}");
         Ok(Conditions {

@@ -1,7 +1,7 @@
-//! Elements of error documents besides code and message, on their way from the operation that knows them to `reply`, which writes
-//! them: s3s writes none, but hands on the headers of errors.
+//! Extra elements of error documents. s3s writes only code and message, but passes on an error's headers. So the operation puts the
+//! elements in a header, and `reply` moves them into the document.
 //!
-//! Always holds: clients never see the header.
+//! Always holds: clients never see that header.
 
 use crate::revision;
 use http::{HeaderMap, HeaderName, HeaderValue};

@@ -1,12 +1,15 @@
-//! s3s between the gate and the operations: it verifies signatures, parses, calls, and writes the reply.
+//! Runs s3s between the gate and the operations. s3s verifies signatures, parses the request, calls the operation and writes the reply.
 //!
-//! Two kinds of requests pass s3s twice, as they must be changed *after* their signature is verified and *before* they
-//! are parsed: those with a document as body (s3s can neither decode it from aws-chunked nor verify its digests) and
-//! those of which the gate found something that s3s takes otherwise than S3 (`gate/restated.rs`). The first pass ends in [`RewriteRoute`], which runs only for verified requests; it puts
-//! a changed request, without its signature but marked [`VerifiedMark`], into the response's extensions.
+//! Two kinds of request pass s3s twice, because they must change *after* verification and *before* parsing:
+//! - Requests with an XML body. s3s can neither decode it from aws-chunked nor verify its digests.
+//! - Requests that s3s would read differently from S3 (`gate/restated.rs`).
 //!
-//! Invariant: an operation is called only for a request whose signature s3s verified, and only if s3s found the same
-//! operation as the gate.
+//! The first pass ends in [`RewriteRoute`], which runs only for verified requests. It puts the changed request into the response's
+//! extensions, without its signature but with a [`VerifiedMark`].
+//!
+//! Always holds: an operation is called only if s3s verified the signature and resolved the same operation as the gate.
+//!
+//! s3s logs `Authorization` at debug level, so the node's log filter must contain `s3s=off`.
 
 use std::sync::{Arc, Mutex};
 
@@ -105,7 +108,7 @@ impl Dispatch {
     }
 }
 
-/// Fill in the texts that are kept with an object and that s3s was not to see.
+/// Fill in the headers that are stored with an object and were hidden from s3s.
 macro_rules! texts {
     ($request:ident) => {{
         let restated = facts(&$request.extensions).restated.clone();
@@ -214,7 +217,7 @@ fn restore<T>(request: &mut S3Request<T>) {
     facts(&request.extensions).restated.restore(&mut request.headers);
 }
 
-/// Those of the pass that decoded the body.
+/// The trailers from the pass that decoded the body.
 fn trailers<T>(request: &S3Request<T>) -> Option<TrailingHeaders> {
     request.trailing_headers.clone().or_else(|| request.extensions.get::<TrailingHeaders>().cloned())
 }
@@ -307,7 +310,7 @@ async fn read_document(body: &mut Body, facts: &RequestFacts) -> S3Result<Bytes>
     let mut document = BytesMut::new();
     while let Some(piece) = body.next().await {
         let piece = piece.map_err(|error| {
-            // What the body itself found wrong is kept already and wins.
+            // A failure that the body already recorded takes precedence.
             let (code, message) = classify(&error.to_string());
             facts.body.fail(code.clone(), message);
             S3Error::with_message(code, message)

@@ -1,11 +1,10 @@
-//! Documents of requests, said again in the words that s3s understands.
+//! Rewrites the XML documents of requests into a form that s3s reads correctly.
 //!
-//! s3s 0.14 leaves out CDATA, takes a character reference above U+FFFF for an error, skips elements in places where it does not
-//! expect them, and reads a number up to the first letter that is no digit. A key of which a part was left out is another object's key, tags in the
-//! wrong place are no tags, and a lifecycle of 1,000 days is none of one day: so text is written anew, every element must stand where S3 has it,
-//! numbers must be numbers, and what cannot be understood is refused.
+//! s3s 0.14 drops CDATA, rejects character references above U+FFFF, skips unexpected elements, and reads a number only up to the first
+//! non-digit. That could address another key, lose tags, or turn "1,000" days into one day. So text is rewritten, every element must be
+//! where S3 has it, and numbers must be numbers. Anything else is refused.
 //!
-//! Always holds: the work is linear in the length of the document, however it is malformed. It runs where all other requests run.
+//! Always holds: the work is linear in the document's length, however malformed it is. It shares its executor with all other requests.
 
 use std::borrow::Cow;
 
@@ -20,7 +19,7 @@ use crate::gate::operation::Operation;
 /// Deeper than any document of S3.
 const DEPTH_MAX: usize = 16;
 
-/// Elements by those that they stand in; "" is the document itself. `None`: the operation has no document.
+/// The permitted children of each element; "" is the document itself. `None`: the operation has no document.
 fn places(operation: Operation) -> Option<&'static [(&'static str, &'static [&'static str])]> {
     Some(match operation {
         // The operation itself refuses all but `LocationConstraint`.
@@ -101,8 +100,8 @@ fn not_implemented(name: &str) -> S3Error {
     S3Error::with_message(S3ErrorCode::NotImplemented, text)
 }
 
-/// `document` with plain text in the place of CDATA and of references, and without comments; `MalformedXML` if it is no XML, declares
-/// entities of its own, or has an element where `operation` has none; `NotImplemented` for an element that it has nowhere.
+/// `document` without comments, and with CDATA and references replaced by plain text. Fails with `MalformedXML` if it is not XML, declares
+/// entities or has a misplaced element. Fails with `NotImplemented` for an element unknown to `operation`.
 pub(crate) fn restate(document: &[u8], operation: Operation) -> S3Result<Bytes> {
     if document.iter().all(u8::is_ascii_whitespace) {
         // Some operations go without one.
@@ -174,7 +173,7 @@ fn may_stand(operation: Operation, parent: &str, name: &str) -> bool {
     places(operation).is_none_or(|places| places.iter().any(|(within, names)| *within == parent && names.contains(&name)))
 }
 
-/// Whether an element that may not stand in `parent` is one that `operation` has nowhere. What has text has no elements at all.
+/// Whether an element that is not allowed in `parent` is unknown to `operation` altogether. Text elements have no children.
 fn is_foreign(operation: Operation, parent: &str, name: &str) -> bool {
     let is_name = !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_alphanumeric());
     let places = places(operation).unwrap_or_default();

@@ -1,4 +1,4 @@
-//! From what failed below to S3's codes. Messages say what to do; what only an operator can use goes to the log.
+//! Maps errors of the layers below to S3 error codes. Messages tell the client what to do. Details for operators go to the log.
 
 use crate::{details, read, volumes, write};
 use http::StatusCode;
@@ -85,7 +85,7 @@ pub fn of_placement(error: placement::Error) -> S3Error {
             s3_error!(ServiceUnavailable, "It is not known whether the request took effect. Look before you repeat it.")
         }
         Busy => slow_down(),
-        // Of an operator's commands: no request leads there.
+        // Only an operator's commands cause these, never an S3 request.
         NoSuchIdentity | TooManyIdentities { .. } => s3_error!(InternalError, "{error}"),
     }
 }
@@ -160,7 +160,7 @@ pub fn slow_down() -> S3Error {
     s3_error!(SlowDown, "Please reduce your request rate.")
 }
 
-/// 507, which clients do not repeat by themselves, as they do 500, 502, 503 and 504: space does not come back within seconds.
+/// 507, because clients retry 500, 502, 503 and 504 automatically, and space does not come back within seconds.
 fn store_full(missing: &str) -> S3Error {
     let message = format!("Nothing was stored: {missing}. Objects can still be read and deleted.");
     let mut error = S3Error::with_message(S3ErrorCode::Custom("InsufficientStorage".into()), message);

@@ -1,4 +1,4 @@
-//! Figures of the S3 front end, for metrics. Labels come from closed sets: nothing that a client sends becomes one.
+//! Metrics of the S3 front end. Labels come from fixed sets: nothing that a client sends becomes a label.
 
 use crate::gate::operation::Operation;
 use http::StatusCode;
@@ -11,12 +11,12 @@ use prometheus_client::registry::Registry;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-/// Upper bounds of the times that are told apart, in seconds: from an object in a record to the longest wait for the cluster.
+/// Histogram buckets in seconds, from an inline object to the longest wait for the cluster.
 const SECONDS: [f64; 13] = [0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0];
-/// Stands for the operation of what was refused before it had one.
+/// The operation label of a request that was refused before its operation was known.
 const NONE: &str = "none";
 
-/// Told of each request that was answered well: whether it changed something, and what it took.
+/// Called for each successful request with whether it changed something and how long it took.
 type Listener = Box<dyn Fn(bool, Duration) + Send + Sync>;
 
 /// What a gateway did since its start.
@@ -66,7 +66,7 @@ impl Figures {
         }
     }
 
-    /// Have `listener` told of each request that is answered well from now on: whether it changed something, and what it took. The first one stays.
+    /// Call `listener` for each successful request with whether it changed something and how long it took. Only the first listener is kept.
     pub fn listen(&self, listener: impl Fn(bool, Duration) + Send + Sync + 'static) {
         _ = self.listener.set(Box::new(listener));
     }

@@ -1,7 +1,8 @@
-//! Whether this gateway serves: `GET /health/live` and `GET /health/ready`, for load balancers and for whoever starts processes. Yes (200) or no
-//! (503), without a signature, and nothing else.
+//! Health checks for load balancers and process supervisors: `GET /health/live` and `GET /health/ready`. They need no signature, and answer
+//! only 200 or 503.
 //!
-//! A bucket may be called `health`: only what has no signature, no query and no virtual host is a question of health. S3 would refuse it.
+//! A bucket may be called `health`. So only a request without signature, query and virtual host is a health check. S3 would refuse such a
+//! request.
 
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
@@ -15,14 +16,14 @@ use std::time::Duration;
 
 use crate::gate::target::Hosts;
 
-/// An answer serves all who ask within this time: they cost the cluster nothing, however many they are.
+/// An answer is cached for this long, so more checks do not mean more load on the cluster.
 const FRESH: Duration = Duration::from_secs(1);
 /// The longest wait for a partition: an election passes in it, and load balancers wait as long.
 const WAIT: Duration = Duration::from_secs(2);
 /// Partitions that are asked at a time.
 const ASKED_MAX: usize = 8;
 
-/// What is asked.
+/// The kind of health check.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Question {
     /// The process answers.
@@ -38,7 +39,7 @@ pub struct Health {
     latest: CachedAnswer,
 }
 
-/// An answer that all share who ask at about the same time.
+/// One answer for all checks that arrive at about the same time.
 #[derive(Default)]
 struct CachedAnswer(watch::Sender<AnswerState>);
 
@@ -49,7 +50,7 @@ struct AnswerState {
 }
 
 impl Question {
-    /// The question that is asked under this path, if it is one.
+    /// The health check at this path, if any.
     pub fn at(path: &str) -> Option<Question> {
         match path {
             "/health/live" => Some(Question::Live),
@@ -58,7 +59,7 @@ impl Question {
         }
     }
 
-    /// The question that a request at the S3 port is, if it is none of S3.
+    /// The health check that a request on the S3 port asks for. `None`: it is an S3 request.
     pub(crate) fn of(head: &request::Parts, hosts: &Hosts) -> Option<Question> {
         let is_read = head.method == Method::GET || head.method == Method::HEAD;
         if !is_read || !is_unsigned(&head.uri, &head.headers) || is_of_bucket(&head.headers, hosts) {
@@ -79,7 +80,7 @@ fn is_of_bucket(headers: &HeaderMap, hosts: &Hosts) -> bool {
 impl Health {
     /// Of a gateway whose objects are recorded in `partitions`.
     pub fn new(metadata: metadata::Client, partitions: &[GroupId]) -> Health {
-        // Some of all of them.
+        // An evenly spaced sample.
         let apart = partitions.len().div_ceil(ASKED_MAX).max(1);
         let partitions = partitions.iter().step_by(apart).copied().collect();
         Health { metadata, partitions, latest: CachedAnswer::default() }
@@ -94,8 +95,8 @@ impl Health {
         }
     }
 
-    /// Whether some partition gives a linearizable answer: a gateway that reaches one has a majority at hand. One that has lost its own majority makes no
-    /// gateway useless for the objects of the others.
+    /// Whether any partition answers a linearizable read, which shows that this gateway reaches a majority. One partition without quorum
+    /// does not make the gateway useless for the others.
     async fn is_ready(&self) -> bool {
         let (metadata, partitions) = (&self.metadata, &self.partitions);
         self.latest.or_ask(|| answers(metadata.clone(), partitions.clone())).await
@@ -127,7 +128,7 @@ impl CachedAnswer {
         });
         if begins {
             let (asked, latest) = (ask(), self.0.clone());
-            // In a task of its own: if it ended with a caller that goes, callers that come and go would have the cluster asked each time.
+            // In its own task. If a caller that hangs up cancelled it, each such caller would cause a new query.
             spawn(async move {
                 let is_ready = asked.await;
                 let last = Some((now(), is_ready));

@@ -1,7 +1,9 @@
-//! Connections, and what every request and response has: limits, request id, date, errors in S3's form.
+//! HTTP connections, and what all requests and responses share: limits, request id, date and S3's error format.
 //!
-//! Invariants: connections, headers, buffers and waits are bounded; a request that is refused early is never asked for
-//! its body; a client that is still sending sees the response before the connection ends.
+//! Always holds:
+//! - Connections, headers, buffers and waits are bounded.
+//! - A request that is refused early is never asked for its body.
+//! - A client that is still sending sees the response before the connection ends.
 
 use std::convert::Infallible;
 use std::future::Future;
@@ -46,21 +48,21 @@ use crate::reports::{Kind, Reports, claimed_key, quoted};
 use crate::request::RequestFacts;
 use crate::seats::{ActiveRequest, CLOSED_GLANCE, Eviction, Seat, Seats};
 
-/// How much and how long a gateway bears with its clients.
+/// Limits and timeouts for client connections.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
-    /// Most connections at once; for a further client one that has proved nothing gives way, or one between two requests.
+    /// Most connections at once. A further client evicts an unauthenticated or idle connection.
     pub connections: usize,
     /// The longest that a request's head may take to arrive, and that a connection may lie idle.
     pub head_wait: Duration,
-    /// The longest that we wait for next to nothing of a request's body.
+    /// How long a request's body may make almost no progress.
     pub body_idle: Duration,
-    /// The longest that a client may take next to nothing of a response.
+    /// How long a response may make almost no progress.
     pub write_idle: Duration,
     /// The longest that a refused request is still read, so that its client gets to see the refusal: a connection that
     /// is closed with unread bytes is reset, and a reset discards what the client has not read yet.
     pub linger: Duration,
-    /// How long a request goes on whose client has closed its sending side: it may wait for the answer, or be gone.
+    /// How long a request continues after its client closed the sending side. The client may be waiting, or gone.
     pub closed_wait: Duration,
 }
 
@@ -101,7 +103,7 @@ pub struct Edge {
     reports: Reports,
     health: Option<Arc<Health>>,
     figures: Figures,
-    /// Names this gateway in its answers, from its start to its end.
+    /// Identifies this run of the gateway in responses.
     host_id: String,
 }
 
@@ -113,12 +115,12 @@ impl Edge {
         Edge { gate, dispatch, room: ChunkRoom::default(), limits, reports, health: None, figures, host_id }
     }
 
-    /// Answer questions of health, too.
+    /// Also answer health checks.
     pub fn with_health(self, health: Arc<Health>) -> Edge {
         Edge { health: Some(health), ..self }
     }
 
-    /// What it does is counted in.
+    /// The metrics of this gateway.
     pub fn figures(&self) -> &Figures {
         &self.figures
     }
@@ -133,7 +135,7 @@ impl Edge {
         let mut connections: FuturesUnordered<Task<()>> = FuturesUnordered::new();
         let mut seats = Seats::new(self.limits.connections);
         let mut reporting = pin!(self.reports.tell_late());
-        // One beyond the limit: only who is here already can ask another to leave.
+        // Accept one connection beyond the limit: others are evicted only for a client that is really waiting.
         let mut newcomer: Option<(TcpStream, SocketAddr)> = None;
         loop {
             if connections.len() < self.limits.connections
@@ -262,7 +264,7 @@ fn facts(request_id: &str, peer: SocketAddr, admitted: AdmittedRequest, seat: Ar
     RequestFacts { request_id, operation, peer, body, content, framing, mechanism, path, restated, seat }
 }
 
-/// Somebody signed with a wrong secret, or with a key that nobody has.
+/// Whether the request was signed with a wrong secret or an unknown access key.
 fn is_signature_refused(response: &HttpResponse) -> bool {
     let says = |document: &[u8]| {
         let text = String::from_utf8_lossy(document);
@@ -353,8 +355,8 @@ fn http_date(ms: u64) -> Option<HeaderValue> {
     HeaderValue::from_str(&at.format(FORM).ok()?).ok()
 }
 
-/// A stream that gives up on a client that does not read, lingers at the end for one that is still sending, and holds back the end of
-/// what the client sends while a request is under way: hyper takes it for the end of the connection.
+/// A client's stream. It times out if the client does not read, and lingers at the end if the client is still sending. While a request is
+/// active it hides the client's EOF, which hyper would take for the end of the connection.
 struct Connection {
     stream: TcpStream,
     patience: Patience,
@@ -363,7 +365,7 @@ struct Connection {
     /// When the client was seen to have closed its side.
     closed: Option<Instant>,
     closed_wait: Duration,
-    /// Until it is looked again whether that can be told.
+    /// Pause until the next check of whether hyper may see the EOF.
     closed_pause: Option<Pin<Box<dyn Future<Output = ()> + Send>>>,
     linger_wait: Duration,
     linger: Option<Linger>,
@@ -383,7 +385,7 @@ impl Connection {
         Connection { stream, patience, is_clean, closed: None, closed_wait, closed_pause: None, linger_wait, linger: None, seat, figures }
     }
 
-    /// Ready when nobody waits for an answer any more.
+    /// Ready once the client is no longer owed an answer.
     fn poll_closed(&mut self, closed: Instant, cx: &mut Context<'_>) -> Poll<()> {
         while self.seat.is_owed_an_answer(time::since(closed), self.closed_wait) {
             let pause = self.closed_pause.get_or_insert_with(|| Box::pin(time::sleep(CLOSED_GLANCE)));

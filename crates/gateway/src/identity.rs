@@ -1,9 +1,10 @@
-//! Who may sign requests: the node's own identity, which stands in its file, and those of the root group. There are no policies yet: who
-//! proves that he has a secret key of either kind may do everything.
+//! The identities that may sign requests: the node's own, from its configuration, and those in the root group. There are no policies: every
+//! identity may do everything.
 //!
-//! Always holds: the node's own identity wins, needs nobody once the gateway serves, and cannot be changed from elsewhere. Any other is taken only as it was at most
-//! [`placement::IDENTITY_AGE_MAX`] ago; if that is not known, nothing is said of it but 503. One that is disabled is answered as one that
-//! does not exist.
+//! Always holds:
+//! - The node's own identity takes precedence. It needs no other node once the gateway serves, and cannot be changed remotely.
+//! - Any other identity is accepted only on information at most [`placement::IDENTITY_AGE_MAX`] old. Without that, the answer is 503.
+//! - A disabled identity gets the same answer as an unknown one.
 
 use crate::secret_keys::SecretKeys;
 use async_trait::async_trait;
@@ -14,9 +15,9 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The longest that a request waits for the root group to say who sends it.
+/// The longest that a request waits for the root group to look up its access key.
 const WAIT: Duration = Duration::from_secs(5);
-/// What S3 says of an access key that nobody has.
+/// S3's message for an unknown access key.
 pub(crate) const UNKNOWN: &str = "The AWS Access Key Id you provided does not exist in our records.";
 
 /// An access key and its secret; the secret is never printed.
@@ -46,7 +47,7 @@ impl fmt::Debug for Identity {
     }
 }
 
-/// All whose requests a gateway takes; cheap to clone.
+/// All identities that a gateway accepts; cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Identities {
     own: Identity,
@@ -78,7 +79,7 @@ impl Identities {
         Identities { own, of_the_root: Some(RootIdentities { placement, secret_keys }) }
     }
 
-    /// Whoever has this access key and may use it; `None` if there is nobody.
+    /// The enabled identity with this access key, if there is one.
     async fn find(&self, access_key: &str) -> Result<Option<Identity>, placement::Error> {
         if access_key == self.own.access_key() {
             return Ok(Some(self.own.clone()));
@@ -88,9 +89,9 @@ impl Identities {
         Ok(row.map(|row| Identity::new(&row.access_key, &secret_keys.of(&row))))
     }
 
-    /// Who signed the request that is being verified, if he may; an error is its answer.
+    /// The enabled identity that the request claims. An error becomes the response.
     pub(crate) async fn signer(&self, access_key: &str) -> S3Result<Identity> {
-        // In one word and no louder than that, as whoever asks has not proved who he is.
+        // No details and no warning: the client is not authenticated yet.
         let found = self.find(access_key).await.map_err(|error| {
             tracing::debug!(%error, "identities are not known");
             s3_error!(ServiceUnavailable, "It cannot be told at this moment who signed the request. Please try again.")

@@ -1,4 +1,4 @@
-//! The body of a PUT on its way in: counted, hashed, and believed only when it has ended as it promised.
+//! The incoming body of a PUT. It is counted and hashed, and trusted only once its length and digests match what was announced.
 
 use crate::digest::{Digests, ExpectedDigests, VerifiedDigests};
 use crate::request::RequestFacts;
@@ -20,7 +20,7 @@ pub struct IncomingBody {
     /// Bytes that are yet to come.
     awaited: u64,
     arrival: Arc<Arrival>,
-    /// Nobody before us counts the bytes that arrive.
+    /// Whether arriving bytes are counted here, because no earlier layer counts them.
     counts: bool,
 }
 
@@ -105,7 +105,7 @@ impl IncomingBody {
     }
 }
 
-/// A request's body broke off or failed its proof. `body.rs` has said what that means: its errors travel as [`S3Error`].
+/// The error of a body that broke off or failed verification. `body.rs` has already classified it as an [`S3Error`].
 fn of_body(error: &StdError) -> S3Error {
     let mut cause: Option<&(dyn std::error::Error + 'static)> = Some(error.as_ref());
     while let Some(error) = cause {

@@ -1,4 +1,4 @@
-//! Delays that adapt: a moving percentile of what was measured, and a budget that keeps hedging rare.
+//! Adaptive hedging: a moving percentile of measured latencies, and a budget that keeps hedges rare.
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -6,7 +6,7 @@ use std::time::Duration;
 
 /// Measurements that count.
 const WINDOW: usize = 256;
-/// The percentile is computed anew after this many.
+/// The percentile is recomputed after this many measurements.
 const REFRESH: usize = 32;
 
 /// A moving 99th percentile.

@@ -56,7 +56,7 @@ use std::sync::Arc;
 pub struct Settings {
     pub listen: SocketAddr,
     pub region: String,
-    /// Access key and secret of the identity that this gateway has of its own, beside those of the root group.
+    /// Access key and secret of this gateway's own identity, which exists beside those in the root group.
     pub access_key: String,
     pub secret_key: runtime::rpc::Secret,
     /// Accept presigned queries of signature version 2.
@@ -67,10 +67,10 @@ pub struct Settings {
     pub connections_max: usize,
     /// Virtual-host style base domains; others are path style.
     pub domains: Vec<String>,
-    /// Objects up to this size lie in their record.
+    /// Objects up to this size are stored inline in their record.
     pub inline_bytes_max: usize,
     pub blob_bytes: usize,
-    /// Length of the days of lifecycles in milliseconds: [`protocol::lifecycle::DAY_MS`], but where tests have no time.
+    /// Length of a lifecycle day in milliseconds: [`protocol::lifecycle::DAY_MS`], except in tests.
     pub day_ms: u64,
 }
 
@@ -83,7 +83,7 @@ pub struct Cluster {
     pub writer: protocol::WriterId,
     /// Where objects are recorded.
     pub partitions: Vec<protocol::GroupId>,
-    /// Of the identities that the root group has.
+    /// Derives the secret keys of the root group's identities.
     pub secret_keys: secret_keys::SecretKeys,
 }
 
@@ -97,7 +97,7 @@ pub struct Gateway {
     figures: Figures,
 }
 
-/// What requests hold of the memory that they share.
+/// The memory that requests hold for bodies.
 #[derive(Clone)]
 pub struct BodyMemory {
     admission: Arc<admission::Admission>,
@@ -129,7 +129,7 @@ impl Gateway {
         Ok(Gateway { _task: runtime::task::spawn(edge.serve(listener)), address, memory, reads, health, figures })
     }
 
-    /// The gate of `settings`. Refuses settings that nobody could sign for.
+    /// The gate for `settings`. Refuses settings under which no request could be signed.
     fn gate(settings: &Settings, cluster: &Cluster) -> std::io::Result<gate::Gate> {
         let invalid = |why: &str| std::io::Error::new(std::io::ErrorKind::InvalidInput, why.to_owned());
         let secret_key = std::str::from_utf8(&settings.secret_key.0).map_err(|_| invalid("the secret key is not UTF-8"))?;
@@ -148,7 +148,7 @@ impl Gateway {
         })
     }
 
-    /// What requests hold; goes on telling when the gateway is served elsewhere.
+    /// The memory held for bodies. A clone stays current after the gateway is moved elsewhere.
     pub fn memory(&self) -> &BodyMemory {
         &self.memory
     }
@@ -163,7 +163,7 @@ impl Gateway {
         &self.health
     }
 
-    /// What it did so far.
+    /// The metrics of this gateway.
     pub fn figures(&self) -> &Figures {
         &self.figures
     }

@@ -1,4 +1,4 @@
-//! Lifecycles as clients give them, in documents: parsed, judged by the rules of S3, and shown again as they came.
+//! Lifecycle documents: parsed, validated by S3's rules, and returned as they were sent.
 
 use crate::tags;
 use protocol::Lifecycle;
@@ -17,8 +17,8 @@ const ID_UNITS_MAX: usize = 255;
 const NEWER_MAX: i32 = 100;
 const MIDNIGHT_MS: u64 = 24 * 3600 * 1000;
 
-/// Id of the rule that keeps a minimum size of transitions that is not the usual one. No rule moves objects to another class, so the
-/// minimum steers nothing and is only told; as a rule that does nothing, every version of this program can read it.
+/// Id of the rule that stores a non-default minimum size for transitions. There are no transitions, so the value is only returned to
+/// clients. It is stored as a rule without effect so that every release can read it.
 const VARIES_ID: &str = "keepstone:transition-default-minimum-object-size=varies_by_storage_class";
 
 /// Keep the minimum with the rules.

@@ -1,9 +1,11 @@
-//! Blobs that this gateway wrote and that no record will name: of bodies that broke off, of writes that lost to a hedge, of commits that were refused. They are
-//! deleted soon, in the background. What finds no room there, or meets a slot that does not answer, is left to the audit (`repair`).
+//! Orphan blobs of this gateway: from bodies that broke off, writes that lost to a hedge, and refused commits. They are deleted in the
+//! background. If the queue is full or a slot does not answer, they are left to the audit in `repair`.
 //!
-//! Always holds: a blob is deleted from here only while it is certain that no record names it, and that none will. That ends before its commit is sent, and only
-//! the answer to that very command can bring it back: when a reply is lost, or a task dropped, the commit may have been applied. And every partition says once more
-//! that it does not name it: a machine that was put back to an earlier state gives out ids that stand in records by now.
+//! Always holds: a blob is deleted here only if it is certain that no record references it or ever will. That certainty ends before its
+//! commit is sent. Only a refusal of that same command restores it: after a lost reply or a dropped task, the commit may have been applied.
+//!
+//! Every partition must also confirm that it does not reference the blob. A machine restored to an earlier state reuses blob ids that
+//! records already hold.
 
 use crate::Cluster;
 use metadata::Error;
@@ -17,23 +19,23 @@ use std::time::Duration;
 
 /// Blobs that wait to be deleted: some hundreds of KiB.
 const WAITING_MAX: usize = 10_000;
-/// How long others are waited for: what is deleted together takes one record and one sync of each slot.
+/// How long to collect a batch. A batch costs each slot one record and one sync.
 const GATHER: Duration = Duration::from_secs(1);
 /// The longest wait for a volume's layout, and for a slot.
 const WAIT: Duration = Duration::from_secs(10);
 
-/// Where blobs go that no record will name.
+/// The queue of orphan blobs to delete.
 #[derive(Clone)]
 pub struct OrphanQueue(Sender<(VolumeId, BlobId)>);
 
 impl OrphanQueue {
-    /// With the task that deletes them, for as long as it is held.
+    /// Also returns the task that deletes them. Dropping the task stops it.
     pub fn new(cluster: Cluster) -> (OrphanQueue, Task<()>) {
         let (sender, waiting) = channel(WAITING_MAX);
         (OrphanQueue(sender), spawn(delete_orphans(cluster, waiting)))
     }
 
-    /// No record names this blob, and none will.
+    /// Queue a blob that no record references or ever will.
     pub fn add(&self, volume: VolumeId, blob: BlobId) {
         if self.0.try_send((volume, blob)).is_err() {
             runtime::probe!("gateway: a blob that no record will name is left to the audit");
@@ -46,7 +48,7 @@ impl OrphanQueue {
     }
 }
 
-/// The safe blobs of one body. They are deleted with the last holder of this, unless a record may name them.
+/// The durable blobs of one body. They are queued for deletion on drop, unless a record may reference them.
 pub struct WrittenBlobs {
     orphans: OrphanQueue,
     state: Mutex<State>,
@@ -65,7 +67,7 @@ impl WrittenBlobs {
         self.state().blobs.push((volume, blob));
     }
 
-    /// Send a command that names the blobs; `refusal` finds in its outcome why it was not done.
+    /// Send a command that references the blobs. `refusal` extracts the error from its outcome.
     pub async fn send<T>(&self, command: impl Future<Output = T>, refusal: impl FnOnce(&T) -> Option<&Error>) -> T {
         self.state().may_be_named = true;
         let outcome = command.await;
@@ -97,7 +99,8 @@ pub struct Commit {
     pub written: Arc<WrittenBlobs>,
 }
 
-/// Whether a partition said so in its answer to the command, which then never is applied. Of one that is called malformed the blobs may have a home.
+/// Whether the partition itself refused the command, so that it will never be applied. `Malformed` does not count: the blobs may already
+/// have a home.
 fn is_for_good(error: &Error) -> bool {
     match error {
         Error::NotOpen | Error::Closed | Error::Precondition | Error::NoSuchKey | Error::NoSuchUpload | Error::Settled => true,
@@ -106,7 +109,7 @@ fn is_for_good(error: &Error) -> bool {
     }
 }
 
-/// Which of these blobs some record names.
+/// Which of these blobs a record references.
 async fn named(cluster: &Cluster, walks: &metadata::Walks, blobs: Vec<BlobId>) -> Result<Vec<BlobId>, String> {
     let mut named = Vec::new();
     let founding = cluster.placement.founding(now() + WAIT).await.map_err(|error| error.to_string())?;

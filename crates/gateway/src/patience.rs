@@ -1,5 +1,4 @@
-//! How long we wait for a peer that gives or takes too little. Only time spent waiting for the peer counts: what this
-//! side takes long for is never blamed on the other.
+//! A timeout for a peer that sends or reads too slowly. Only time spent waiting for the peer counts, never our own delays.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -37,7 +36,7 @@ impl Patience {
         }
     }
 
-    /// The peer lets us wait: ready when that is no longer bearable.
+    /// Call while waiting for the peer. Ready when the limit is used up.
     pub fn poll_exhausted(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         let now = time::now();
         let since = *self.waiting_since.get_or_insert(now);

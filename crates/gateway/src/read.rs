@@ -1,8 +1,9 @@
 //! The read path: from a record to a stream of bytes, for any range.
 //!
-//! Invariants (I4): only blocks that passed their checksum, of one generation of one volume, and whose header names this very
-//! blob are decoded; a whole blob must also match the checksum in its record. What fails is never returned: before the first
-//! byte it is an error, later the stream is cut (see `pieces`).
+//! Always holds (I4):
+//! - Decoded blocks have passed their checksum, come from one generation of one volume, and have a header that identifies this blob.
+//! - A whole blob must also match the checksum in its record.
+//! - Bytes that fail are never returned. Before the first byte the request fails. Later the stream is cut (see `pieces`).
 
 use crate::Cluster;
 use crate::admission::Admission;
@@ -176,7 +177,7 @@ fn cut(pieces: Vec<Bytes>, range: Range<usize>) -> Vec<Bytes> {
     within.collect()
 }
 
-/// The same bytes in memory of their own, at most [`CHUNK_BYTES`] each: so each goes when the client has taken it.
+/// Copy the bytes into separate buffers of at most [`CHUNK_BYTES`], so that each is freed once the client has taken it.
 fn chunks(pieces: &[Bytes]) -> Vec<Bytes> {
     let mut left: usize = pieces.iter().map(Bytes::len).sum();
     let mut chunks = Vec::with_capacity(left.div_ceil(CHUNK_BYTES));
@@ -196,7 +197,7 @@ fn chunks(pieces: &[Bytes]) -> Vec<Bytes> {
     chunks
 }
 
-/// Slots in the order in which they are asked: data before parity, whoever is suspected last.
+/// The order in which slots are asked: data before parity, suspected slots last.
 fn order(layout: &Volume, suspected: impl Fn(SlotPlace) -> bool) -> Vec<usize> {
     let mut order: Vec<usize> = (0..layout.slots.len()).collect();
     order.sort_by_key(|slot| suspected(layout.slots[*slot]));
@@ -332,7 +333,7 @@ impl BlobFetch<'_> {
             && header.blob_checksum == self.blob.checksum
     }
 
-    /// Tell whom it concerns that a slot does not give its shard.
+    /// Record and report that a slot did not return its shard.
     fn report(&mut self, slot: usize, error: &storage::Error) {
         use storage::Error::*;
         let place = self.layout.slots[slot];
@@ -418,7 +419,7 @@ impl BlobFetch<'_> {
         let soon = runtime::time::now() + Duration::from_millis(50);
         let map = runtime::time::timeout_at(soon, self.path.cluster.placement.map(soon)).await.ok().and_then(Result::ok);
         let need = self.layout.scheme.data();
-        // Out of reach could still suffice: then it is not lost.
+        // The blob is not lost if the unreachable shards would be enough.
         let lost = self.layout.slots.len() - self.lost < need;
         Error::TooFew { have, need, missing: drive_names(map.as_deref(), &missing), lost }
     }

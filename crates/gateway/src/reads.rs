@@ -1,11 +1,11 @@
-//! Reads of objects that are under way: what they read must not go, though it was deleted since they began.
+//! Tracks the object reads in progress. Their blobs must not be reclaimed, even if the object was deleted after the read began.
 
 use runtime::time::{Instant, now};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-/// All of a gateway.
+/// The reads in progress on one gateway.
 #[derive(Default)]
 pub struct Reads(Mutex<ReadStarts>);
 
@@ -16,7 +16,7 @@ struct ReadStarts {
     last: u64,
 }
 
-/// One of them; it ends when this is dropped.
+/// One read. It ends when this is dropped.
 pub(crate) struct ActiveRead {
     reads: Arc<Reads>,
     number: u64,
@@ -31,7 +31,7 @@ impl Reads {
         ActiveRead { reads: self.clone(), number }
     }
 
-    /// For how long the oldest one lasts.
+    /// The age of the oldest read.
     pub fn oldest(&self) -> Duration {
         self.begun().since.values().next().map_or(Duration::ZERO, |since| now().saturating_duration_since(*since))
     }

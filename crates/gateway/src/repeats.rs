@@ -1,9 +1,10 @@
-//! Conditional writes come to their end, and who did not hear of it is told when the write is repeated.
+//! Runs conditional writes to completion, and gives a retry the outcome of the first try.
 //!
-//! A conditional write whose answer is lost must not be refused for what it made itself: that would be a lock that nobody holds. So
-//! each runs in a task of its own, which asks for its outcome long after the client was answered that it is not known, or hung up. SDKs
-//! name all tries of one call alike; a later try of a call is answered by what the first one did. What is certainly not applied is
-//! tried anew.
+//! If the answer to a conditional write is lost, the retry must not fail on the object that the first try created. That would leave a lock
+//! without a holder. So each write runs in its own task, which keeps asking for the outcome after the client got a 503 or hung up.
+//!
+//! SDKs give all tries of one call the same id. A later try gets the first one's outcome. If that was certainly not applied, the write runs
+//! again.
 
 use http::HeaderMap;
 use metadata::client::CommandOutcome;
@@ -16,7 +17,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
-/// The longest that a client waits for an outcome that is not known when the write should have been done. SDKs wait for 30 s and more.
+/// How long past the write's deadline a client waits for an unknown outcome. SDKs wait 30 s or more.
 const ANSWER_WAIT: Duration = Duration::from_secs(20);
 /// The longest that the outcome is asked for.
 const SETTLE_WAIT: Duration = Duration::from_secs(120);
@@ -119,7 +120,7 @@ impl RememberedCalls {
     }
 }
 
-/// What the task that holds the other end says, if it does in time.
+/// The outcome that the write's task reports, if it does so in time.
 async fn heard(mut outcome: PendingOutcome) -> CommandOutcome<AppliedWrite> {
     // The write itself has its own deadline: only one of unknown outcome takes longer.
     let said = time::timeout(protocol::limits::PUT_WAIT + ANSWER_WAIT, outcome.wait_for(Option::is_some)).await;

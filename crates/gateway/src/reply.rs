@@ -1,5 +1,5 @@
-//! What s3s leaves out of replies, or writes otherwise than S3: the elements of errors that clients read, the namespace of two
-//! documents, characters that XML cannot carry as they are, and texts of headers in another encoding.
+//! Corrects the replies of s3s where they differ from S3's: elements of errors, the namespace of two documents, characters that XML cannot
+//! carry, and non-UTF-8 header values.
 
 use std::sync::Arc;
 
@@ -26,7 +26,7 @@ const CONDITIONS: [(&str, &str); 4] = [
     ("if-modified-since", "If-Modified-Since"),
 ];
 
-/// What of a request its reply tells again.
+/// The parts of a request that its reply repeats.
 pub struct RequestEcho {
     operation: Operation,
     path: Arc<S3Path>,
@@ -151,8 +151,8 @@ impl RequestEcho {
         all.into_iter().filter_map(|(name, value)| Some((name, value?))).collect()
     }
 
-    /// The condition that failed. Which one that is follows from those that were sent: one that holds outweighs the next. Of copies,
-    /// only refusals by the target's partition tell a revision.
+    /// The condition that failed, inferred from those sent: one that holds overrides the next. For copies, only refusals by the target's
+    /// partition carry a revision.
     fn condition(&self, is_of_target: bool) -> Option<String> {
         let is_read = matches!(self.operation, Operation::GetObject | Operation::HeadObject);
         let prefixes = if is_of_target { ["", "x-amz-copy-source-"] } else { ["x-amz-copy-source-", ""] };
@@ -171,7 +171,7 @@ impl RequestEcho {
     }
 }
 
-/// The document without characters that make it unreadable, or another text to who reads it; `None`: it has none of them.
+/// The document without characters that an XML parser would reject or alter. `None`: it has none.
 fn mended(document: &str) -> Option<String> {
     let is_bad = |character: char| (character < ' ' && !matches!(character, '\t' | '\n')) || matches!(character, '\u{fffe}' | '\u{ffff}');
     let first = document.find(is_bad)?;
@@ -247,7 +247,7 @@ mod tests {
         let copy = asked(CopyObject, "/b/k", &[("x-amz-copy-source", "/from/a+b%20c?versionId=7")]);
         assert_eq!(details(&copy, &[], "NoSuchKey"), "<Key>a b c</Key>");
         assert_eq!(details(&copy, &[], "NoSuchBucket"), "");
-        // What the operation says comes as a header, which nobody sees.
+        // The operation's details travel in a header that the client never sees.
         let error = crate::details::invalid_argument("a", "<b>", "no");
         let told = error.headers().unwrap().iter().map(|(name, value)| (name.as_str().to_owned(), value.to_str().unwrap().to_owned()));
         let told: Vec<(&'static str, &'static str)> = told.map(|(name, value)| (&*name.leak(), &*value.leak())).collect();

@@ -1,4 +1,4 @@
-//! What clients can cause as often as they like is counted, and told in one line for each kind in ten seconds.
+//! Rate-limited logging of events that clients can cause at will: one line per kind every ten seconds, with a count.
 
 use runtime::sync::Notify;
 use runtime::time::{self, Instant};
@@ -10,7 +10,7 @@ const INTERVAL: Duration = Duration::from_secs(10);
 /// Most characters of a client's text in a line.
 const TEXT_CHARACTERS_MAX: usize = 128;
 
-/// Things to tell.
+/// The kinds of event.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Kind {
     /// Signatures that are wrong, or of unknown access keys.
@@ -47,7 +47,7 @@ impl Reports {
         }
     }
 
-    /// Tell what was kept back, when its time comes; for ever.
+    /// Log the suppressed events when their interval ends. Runs for ever.
     pub async fn tell_late(&self) {
         loop {
             match self.tell_due() {
@@ -57,7 +57,7 @@ impl Reports {
         }
     }
 
-    /// Tell what may be told now: how long until there is more, if there is.
+    /// Log what is due. Returns the time until the next line, if one is pending.
     fn tell_due(&self) -> Option<Duration> {
         let mut next = None;
         for kind in [Kind::Refused, Kind::Failed] {

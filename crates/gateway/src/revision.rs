@@ -1,5 +1,5 @@
-//! `x-keepstone-revision`: what the replies of object operations tell of the order. A write's is the revision that it
-//! made in its key's partition, a read's the last one that it saw, a refusal's the one on which it was judged.
+//! The header `x-keepstone-revision`, which orders the operations on one key. It holds the revision that a write made, the last one that a
+//! read saw, or the one at which a request was refused.
 
 use http::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
 use protocol::Revision;
@@ -14,13 +14,13 @@ pub const HEADER: HeaderName = HeaderName::from_static("x-keepstone-revision");
 pub struct Witness(Mutex<Option<Revision>>);
 
 impl Witness {
-    /// Keep what the answer saw; its result.
+    /// Remember the outcome's revision and return its result.
     pub fn of<T>(&self, seen: metadata::client::CommandOutcome<T>) -> Result<T, metadata::Error> {
         *self.0.lock().expect("no holder panics") = seen.revision;
         seen.result
     }
 
-    /// Tell it with an error that a condition or the absence of the key caused; others say nothing of the key.
+    /// Add the revision to an error caused by a condition or a missing key. Other errors say nothing about the key.
     pub fn tell(&self, error: S3Error) -> S3Error {
         let revision = *self.0.lock().expect("no holder panics");
         match (error.code(), revision) {

@@ -1,7 +1,7 @@
-//! The places of connections, and who gives way when all are taken.
+//! Seats: each connection holds one of a limited number. This file decides which connection is evicted when all are taken.
 //!
-//! Invariants: a connection with a request under way keeps its place once a request of it was verified. First go those that proved
-//! nothing, in the order of their arrival, then those between two requests, the longest idle first.
+//! Always holds: an authenticated connection keeps its seat while it has an active request. Unauthenticated connections are evicted first,
+//! oldest first. Then come idle ones, longest idle first.
 
 use crate::body::BodyWatch;
 use runtime::sync::Notify;
@@ -11,12 +11,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::Duration;
 
-/// A connection that has proved nothing may keep its place at least so long.
+/// An unauthenticated connection keeps its seat at least this long.
 const STRANGER_GRACE: Duration = Duration::from_secs(1);
 /// A connection between two requests is idle after this: the next one is often on its way.
 const IDLE_GRACE: Duration = Duration::from_millis(200);
 
-/// So soon is noticed that a client is gone whose request has not come whole.
+/// How soon we notice that a client left in the middle of a request.
 pub(crate) const CLOSED_GLANCE: Duration = Duration::from_millis(100);
 
 /// A connection's place.
@@ -31,7 +31,7 @@ pub(crate) struct Seat {
     asked: Notify,
 }
 
-/// What a connection is about.
+/// What a connection is doing.
 #[derive(Debug)]
 enum Stage {
     /// Nothing, since then.
@@ -40,16 +40,16 @@ enum Stage {
     Heard,
     /// A request is under way, with this body.
     Working(Arc<BodyWatch>),
-    /// Its answer is.
+    /// The response is being sent.
     Answering,
 }
 
-/// How a connection gives way.
+/// When a connection is evicted.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Eviction {
-    /// Whatever is under way; and why.
+    /// Immediately, for this reason.
     AtOnce(&'static str),
-    /// When the request is answered that may have come just now.
+    /// After answering any request that has just arrived.
     BetweenRequests,
 }
 
@@ -85,8 +85,8 @@ impl Seat {
         ActiveRequest(self.clone())
     }
 
-    /// Whether a client that closed its sending side so long ago still gets an answer, or what is left of it. It may have said all that
-    /// it had to say, or be gone: then an answer cannot be sent, but a request that works for nobody has to be ended, after `patience`.
+    /// Whether a client that closed its sending side `closed` ago still gets its answer. The client may be waiting, or gone. Sending would
+    /// reveal that it is gone, but a request with nothing to send yet must be ended after `patience`.
     pub fn is_owed_an_answer(&self, closed: Duration, patience: Duration) -> bool {
         match &*self.stage() {
             Stage::Idle(_) | Stage::Heard => self.writing.load(Ordering::Relaxed),
@@ -128,7 +128,7 @@ impl Seat {
         !self.proved.load(Ordering::Relaxed) && time::since(self.taken) >= STRANGER_GRACE
     }
 
-    /// Since when it only keeps its place, if for long enough.
+    /// Since when the connection is idle, once the grace period is over.
     fn idle_since(&self) -> Option<Instant> {
         let Stage::Idle(since) = *self.stage() else { return None };
         let is_idle = self.proved.load(Ordering::Relaxed) && !self.writing.load(Ordering::Relaxed) && time::since(since) >= IDLE_GRACE;
@@ -179,7 +179,7 @@ impl Seats {
         seat
     }
 
-    /// All places are taken, and one more is needed: ask the connection that can do without best, if there is one.
+    /// All seats are taken and one more is needed: evict the most dispensable connection, if any.
     pub fn make_room(&mut self) {
         if !std::mem::replace(&mut self.is_shortage_told, true) {
             tracing::warn!(

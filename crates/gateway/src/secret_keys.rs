@@ -6,9 +6,9 @@
 //! secret key = base32 of the first 25 bytes of HMAC(key, generation, 8 bytes big endian | salt, 16 bytes | access key)
 //! ```
 //!
-//! 200 bits as 40 letters and digits, which no shell, URL, configuration file or double click breaks. Who does not know the cluster's
-//! secret learns nothing of any of them from the others, nor from rows, logs, snapshots or copies of drives. The label is a domain of its
-//! own: what nodes prove to each other by the same secret (`runtime::rpc`) has other ones.
+//! That is 200 bits as 40 letters and digits, which no shell, URL, configuration file or double click breaks. Without the cluster's
+//! secret, a key cannot be learned from other keys, rows, logs, snapshots or copies of drives. The label separates this use of the secret
+//! from the authentication between nodes (`runtime::rpc`).
 
 use hmac::{Hmac, KeyInit, Mac};
 use placement::Identity;

@@ -1,6 +1,6 @@
-//! Drives and nodes that this gateway does not wait for at present: they failed it or were slow a moment ago.
+//! Drives and nodes that this gateway avoids because they recently failed or were slow.
 //!
-//! A suspicion is this gateway's alone and ends by itself; it steers choices and fences nothing.
+//! A suspicion is local to this gateway and expires by itself. It guides choices and fences nothing.
 
 use protocol::{DriveId, NodeId, SlotPlace};
 use runtime::time::Instant;

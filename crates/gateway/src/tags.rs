@@ -1,5 +1,4 @@
-//! Tags as clients give them, in the header `x-amz-tagging` and in documents: parsed, judged by the rules of S3, and sorted
-//! by their keys as records keep them.
+//! Tags from the header `x-amz-tagging` and from documents: parsed, validated by S3's rules, and sorted by key as records store them.
 
 use percent_encoding::percent_decode;
 use protocol::limits::{BUCKET_TAGS_MAX, TAG_KEY_UNITS_MAX, TAG_VALUE_UNITS_MAX, TAGS_MAX};
@@ -37,12 +36,12 @@ pub fn of_header(header: Option<&str>) -> S3Result<Vec<(String, String)>> {
     if has_twins(&tags) { Err(malformed()) } else { Ok(tags) }
 }
 
-/// Those of an object, of a document.
+/// An object's tags, from a document.
 pub fn of_document(tags: Vec<Tag>) -> S3Result<Vec<(String, String)>> {
     of_set(tags, "Object", TAGS_MAX)
 }
 
-/// Those of a bucket, of a document.
+/// A bucket's tags, from a document.
 pub fn of_bucket(tags: Vec<Tag>) -> S3Result<Vec<(String, String)>> {
     of_set(tags, "Bucket", BUCKET_TAGS_MAX)
 }
@@ -55,7 +54,7 @@ fn of_set(tags: Vec<Tag>, what: &str, most: usize) -> S3Result<Vec<(String, Stri
     if has_twins(&tags) { Err(s3_error!(InvalidTag, "Cannot provide multiple Tags with the same key")) } else { Ok(tags) }
 }
 
-/// By themselves, and sorted.
+/// Validate and sort the tags.
 fn judged(mut tags: Vec<(String, String)>, what: &str, most: usize) -> S3Result<Vec<(String, String)>> {
     if tags.len() > most {
         let mut error =

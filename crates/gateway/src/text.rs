@@ -1,12 +1,11 @@
-//! Texts of headers that are kept with an object and shown again as they came: any bytes that HTTP carries, although records
-//! keep UTF-8.
+//! Header values that are stored with an object and returned byte for byte. HTTP allows bytes that are not UTF-8, but records hold UTF-8.
 //!
-//! Always holds: [`shown`] gives back exactly what [`kept`] was given.
+//! Always holds: [`shown`] returns exactly what [`kept`] was given.
 
 use http::HeaderValue;
 
-/// Bytes that belong to no character of UTF-8 stand as characters for private use from here on, 0x80 at U+F780. Such characters,
-/// if a client sends one, are taken for bytes too, so that none is ever mistaken.
+/// Bytes that are not valid UTF-8 are stored as private-use characters from here on, 0x80 as U+F780. If a client sends such a character,
+/// its bytes are escaped too, so the mapping is unambiguous.
 const STRAY: u32 = 0xf700;
 
 /// The value as a record keeps it.

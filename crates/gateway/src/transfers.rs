@@ -1,8 +1,8 @@
-//! Transfers that hold memory while their clients set the pace, and which of them give way while others wait for memory.
+//! Transfers that hold memory while their clients set the pace, and which of them must release it for waiting requests.
 //!
-//! Invariants: as long as nobody waits, everybody may be as slow as [`crate::http::Limits`] allow. Then the slowest first give back
-//! what they can do without, and go on; only where that is not enough transfers end, the slowest first, and none that is as
-//! fast as [`PACE_LEAST`].
+//! Always holds: while no request waits, a client may be as slow as [`crate::http::Limits`] allow. When one waits, the slowest transfers
+//! first release what they can spare, and continue. Only if that is not enough are transfers ended, slowest first. None as fast as
+//! [`PACE_LEAST`] is ended.
 
 use crate::share::Share;
 use runtime::sync::Notify;
@@ -18,14 +18,14 @@ pub(crate) const PACE_LEAST: u64 = 64 << 10;
 pub(crate) const PACE_EASY: u64 = 1 << 20;
 /// A pace is judged over at least so long before a transfer ends for it.
 pub(crate) const PERIOD: Duration = Duration::from_secs(1);
-/// Those who wait for a share ask at most this often, all together.
+/// Shortest interval between two calls for memory of one share, across all waiting requests.
 const RELIEF_EVERY: Duration = Duration::from_millis(40);
 
-/// A transfer under way, as those see it who wait for memory.
+/// A transfer in progress, as seen by requests that wait for memory.
 pub(crate) trait Transfer: Send + Sync {
     fn share(&self) -> Share;
 
-    /// Bytes a second of late, as far as the client decided about them; none while that cannot be said.
+    /// Recent bytes per second while the client set the pace. `None` if not known yet.
     fn pace(&self) -> Option<u64>;
 
     /// The same over at least [`PERIOD`].
@@ -34,28 +34,28 @@ pub(crate) trait Transfer: Send + Sync {
     /// Bytes that it was asked for and has not given back yet.
     fn owed(&self) -> usize;
 
-    /// Give back what is held beyond need, now or soon: how many bytes.
+    /// Release spare memory, now or soon. Returns the number of bytes.
     fn give_back(&self) -> usize;
 
-    /// End it: how many bytes that gives back.
+    /// End the transfer. Returns the number of bytes that this releases.
     fn end(&self) -> usize;
 }
 
-/// All of them.
+/// All transfers of a gateway.
 #[derive(Default)]
 pub(crate) struct Transfers(Mutex<List>);
 
 #[derive(Default)]
 struct List {
     transfers: Vec<Weak<dyn Transfer>>,
-    /// When those who wait for a share asked last.
+    /// When memory of each share was last called for.
     asked: BTreeMap<Share, Instant>,
 }
 
 impl Transfers {
     pub fn enter(&self, transfer: Weak<dyn Transfer>) {
         let mut list = self.lock();
-        // Now and then, so that it costs nothing: those that ended.
+        // Drop finished transfers, rarely enough to be cheap.
         if list.transfers.len() == list.transfers.capacity() {
             list.transfers.retain(|transfer| transfer.strong_count() > 0);
         }
@@ -102,7 +102,7 @@ impl Transfers {
     }
 }
 
-/// How fast bytes move while their client decides about it: over the last whole period, or the present one if that is faster.
+/// Throughput while the client sets the pace: over the last whole period, or the current one if that is faster.
 #[derive(Debug)]
 pub(crate) struct Pace {
     period: Duration,
@@ -211,7 +211,7 @@ impl Upload {
         self.can_stop.store(can_stop, Ordering::Relaxed);
     }
 
-    /// All has come that it is to hold, `bytes` with what belongs to it: they are owed, if they were, until this is dropped.
+    /// The blob is full and now holds `bytes`. If the memory was called for, it counts as owed until this is dropped.
     pub fn filled(&self, bytes: usize) {
         if !self.is_filled.swap(true, Ordering::Relaxed) {
             self.arrival.lock().pause();

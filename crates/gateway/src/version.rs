@@ -1,5 +1,5 @@
-//! Version ids as clients see them: `null`, or 32 lower-case hex digits, the bucket's incarnation and the revision of the
-//! write. They are opaque: an id that a bucket of the same name once gave names nothing in the next one.
+//! Version ids as clients see them: `null`, or 32 lower-case hex digits that hold the bucket's incarnation and the write's revision. They
+//! are opaque. An id from a deleted bucket matches nothing in a new bucket of the same name.
 
 use crate::details::invalid_argument;
 use http::HeaderMap;
@@ -10,7 +10,7 @@ use s3s::S3Result;
 const VERSION: HeaderName = HeaderName::from_static("x-amz-version-id");
 const DELETE_MARKER: HeaderName = HeaderName::from_static("x-amz-delete-marker");
 
-/// Where no revision is: they count from 1.
+/// Matches no version: revisions start at 1.
 const NOWHERE: VersionId = VersionId::Numbered(Revision(0));
 
 /// A version as a request names it.
@@ -21,7 +21,7 @@ pub enum RequestedVersion {
 }
 
 impl RequestedVersion {
-    /// The version in this incarnation of the bucket; of another one, a version that cannot be.
+    /// The version in this incarnation of the bucket. An id from another incarnation gives one that cannot exist.
     pub fn within(self, bucket: BucketId) -> VersionId {
         match self {
             RequestedVersion::Null => VersionId::Null,
@@ -50,7 +50,7 @@ pub fn named_as(parameter: &str, text: Option<&str>) -> S3Result<Option<Requeste
     }
 }
 
-/// As clients are told it.
+/// The id as clients see it.
 pub fn shown(bucket: BucketId, id: VersionId) -> String {
     match id {
         VersionId::Null => "null".into(),
@@ -58,17 +58,17 @@ pub fn shown(bucket: BucketId, id: VersionId) -> String {
     }
 }
 
-/// As clients are told it by the write that made it: of a null version nothing, as S3 has it.
+/// The id in the reply to a write. As in S3, there is none for a null version.
 pub fn made(bucket: BucketId, id: Option<VersionId>) -> Option<String> {
     id.filter(|id| *id != VersionId::Null).map(|id| shown(bucket, id))
 }
 
-/// The place of a version, be it the null version, as listings go on behind it.
+/// The marker that continues a listing after this version, even if it is the null version.
 pub fn place(bucket: BucketId, revision: Revision) -> String {
     format!("{:016x}{:016x}", bucket.0, revision.0)
 }
 
-/// What is said of a delete marker, and with `None` of a version that is told no id.
+/// The reply headers for a version: whether it is a delete marker, and its id if clients see one.
 pub fn headers(marker: bool, id: Option<&str>) -> HeaderMap {
     let mut headers = HeaderMap::new();
     if marker {

@@ -1,8 +1,8 @@
-//! The volumes that this gateway writes to at present: a few open ones, obtained from the root group, their slots created here
-//! when they are new, and opened again when they were sealed.
+//! The few open volumes that this gateway writes to. They come from the root group. The gateway creates the slots of a new volume, and
+//! reopens those of a sealed one.
 //!
-//! Invariant: a volume is handed out only after every one of its slots was created or reopened durably. A layout kept here may be stale:
-//! the slots' epochs fence it. One that is heard to have been sealed is let go of.
+//! Always holds: a volume is used only after all its slots were durably created or reopened. A cached layout may be stale, but the slots'
+//! epochs fence it. A volume is dropped once it is known to be sealed.
 
 use crate::Cluster;
 use crate::suspects::{SUSPICION, Suspects};
@@ -56,7 +56,7 @@ struct OpenVolume {
     since: Instant,
 }
 
-/// What the caller has tried and will not have again.
+/// Volumes and drives that the caller has tried and wants to avoid.
 #[derive(Clone, Default, Debug)]
 pub struct FailedTargets {
     pub drives: Vec<DriveId>,
@@ -120,8 +120,8 @@ impl Volumes {
         self.obtain(&failed.drives, failed, deadline).await
     }
 
-    /// Whether blobs can be placed, by an answer of the root at most about a second old: objects that lie inline must not
-    /// promise what the class cannot hold.
+    /// Whether blobs can be placed, by an answer of the root group at most about a second old. Inline objects need this too: they must not
+    /// be accepted while the storage class cannot be met.
     pub async fn writable(self: &Arc<Self>, deadline: Instant) -> Result<(), Error> {
         let counts = |state: &State| state.writable_until.is_some_and(|until| until > runtime::time::now());
         if counts(&self.state()) {
@@ -265,11 +265,11 @@ impl Volumes {
             if is_new(volume) {
                 return storage.create_slot(place, at, volume.epoch, volume.scheme, deadline).await;
             }
-            // One that is not there has lost what it held: it is never made here.
+            // A missing slot has lost its shards, so it is never recreated here.
             storage.reopen(place, at, volume.epoch, deadline).await
         };
         let result = match runtime::time::timeout_at(deadline, opening).await {
-            // It is further than its volume, as commands of the root group were lost. Sealed again, that comes after it some time.
+            // The slot's epoch is ahead of the volume's, because the root group lost commands. Sealing the volume again lets it catch up.
             Ok(Err(storage::Error::StaleEpoch { slot })) if !is_new(volume) => Err(storage::Error::Sealed { slot }),
             Ok(result) => result,
             Err(_) => Err(storage::Error::Unknown { detail: "no answer in time".into() }),
@@ -302,9 +302,10 @@ impl Volumes {
                 report("slot missing or damaged");
                 self.forget(volume.id);
             }
-            // It is being read since its node started: the others take the blob, and nothing is wrong with the drive.
+            // The slot is still loading after a restart. Another volume takes the blob, and the drive is fine.
             NotReady { .. } => self.forget(volume.id),
-            // It is further than the layout. The volume, too, or commands of the root group were lost: then it must be sealed, as this slot takes nothing more.
+            // The slot's epoch is ahead of our layout. Either the layout is stale, or the root group lost commands. In the latter case the
+            // volume must be sealed, as this slot takes no more shards.
             StaleEpoch { slot } if *slot > volume.epoch => {
                 report("sealed");
                 self.forget(volume.id);
@@ -313,7 +314,7 @@ impl Volumes {
         }
     }
 
-    /// Have another volume open besides, now and then, without anybody waiting for it.
+    /// Now and then, open another volume in the background.
     fn spread(self: &Arc<Self>) {
         let now = runtime::time::now();
         let mut state = self.state();
@@ -344,7 +345,7 @@ pub fn slot_index(index: usize) -> SlotIndex {
     SlotIndex(u8::try_from(index).expect("a volume has at most 32 slots"))
 }
 
-/// Drives as people know them: labels and nodes.
+/// Drives by label and node, for error messages.
 pub fn drive_names(map: Option<&protocol::ClusterMap>, places: &[SlotPlace]) -> String {
     let name = |place: &SlotPlace| match map.and_then(|map| map.drive(place.drive)) {
         Some((node, drive)) => format!("{} (node {}, zone {})", drive.label, node.id, node.zone),

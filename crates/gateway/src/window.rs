@@ -1,8 +1,6 @@
-//! The bytes of a response on their way to its client: fetched ahead, and given back while the client does not take them and
-//! others need the memory.
+//! The read-ahead buffer of a response. Its bytes are released if the client is slow and other requests need the memory.
 //!
-//! Invariants: bytes leave in order, each once; what was given back is fetched again when its turn comes; a stream that cannot go on
-//! is cut, never padded.
+//! Always holds: bytes leave in order, each once. Released bytes are fetched again when their turn comes.
 
 use crate::admission::AdmittedMemory;
 use crate::seats::Seat;
@@ -19,7 +17,7 @@ pub(crate) const CHUNK_BYTES: usize = 128 << 10;
 /// What is fetched at a time for a client that was slow while others waited.
 const STEP_BYTES: usize = 256 << 10;
 
-/// Who waits for a client that takes nothing need not wait long: what it did not take is only fetched again.
+/// A stalled client loses its buffer after only this long, as the bytes can be fetched again.
 const GLANCE: Duration = Duration::from_millis(200);
 
 /// What was fetched of a response and may still be held.
@@ -203,7 +201,7 @@ impl Transfer for Window {
     fn give_back(&self) -> usize {
         {
             let mut state = self.lock();
-            // Little is held any more: to fetch it twice would cost more than it brings, unless it lies for long.
+            // Little memory is held. Fetching it twice is not worth it, unless the client is very slow.
             if state.in_steps && state.steady_pace.judge().is_none_or(|pace| pace >= PACE_LEAST) {
                 return 0;
             }

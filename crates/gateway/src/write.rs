@@ -1,9 +1,11 @@
-//! The write path: a body becomes blobs, each of them safe on all n slots of one volume before the record may name it.
+//! The write path: a body becomes blobs. A blob is *safe* once it is durable on all n slots of one volume.
 //!
-//! Invariants (I2): a blob counts only when every slot of one volume has answered that its shard is durable. Its memory is
-//! admitted before its bytes are read, and held until it is safe: for [`BEGINNING_BYTES`] first, and for all of it when
-//! these have come. Each attempt on another volume has a new blob id. What no record will name goes to
-//! [`OrphanQueue`]; where that is not certain, it is left to the audit.
+//! Always holds (I2):
+//! - A record references a blob only after every slot of one volume has confirmed that its shard is durable.
+//! - A blob's memory is admitted before its bytes are read, and held until it is safe. [`BEGINNING_BYTES`] are admitted first, the rest
+//!   once those have arrived.
+//! - Each attempt on another volume has a new blob id.
+//! - Blobs that no record will reference go to the [`OrphanQueue`]. If that is uncertain, they are left to the audit.
 
 use crate::Cluster;
 use crate::admission::{Admission, AdmittedMemory};
@@ -31,9 +33,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
-/// Of a PUT's patience, what is left for its commit when the last blob used up the rest.
+/// The part of a PUT's time limit that is reserved for its commit.
 const COMMIT_RESERVE: Duration = Duration::from_millis(800);
-/// What is left for the answer to reach the client within the promise.
+/// The part that is reserved for the answer to reach the client.
 const ANSWER_RESERVE: Duration = Duration::from_millis(150);
 /// A request waits so long for memory before its first byte, and between its blobs.
 const FIRST_ADMISSION_WAIT: Duration = Duration::from_secs(10);
@@ -42,10 +44,9 @@ const NEXT_ADMISSION_WAIT: Duration = Duration::from_secs(30);
 const BLOB_OVERHEAD: usize = 16 << 10;
 /// Under pressure blobs shrink to a quarter, but not below this.
 const BLOB_BYTES_LEAST: usize = 1 << 20;
-/// Bytes that a client must have sent before it gets the memory for a whole blob; also the least that a blob has which
-/// ends early because its client is slow.
+/// Bytes that a client must send before it gets memory for a whole blob. Also the minimum size of a blob that ends early for a slow client.
 const BEGINNING_BYTES: usize = 128 << 10;
-/// Blobs of one body of which some may end early: the record names each of them.
+/// After this many blobs of one body none may end early, because the record lists them all.
 const SHORT_BLOBS_MAX: usize = 1000;
 /// A slot silent for longer than 4 x p99, within these bounds, is slow.
 const SLOW_LEAST: Duration = Duration::from_millis(200);
@@ -208,7 +209,7 @@ impl WritePath {
         self.store_beyond(self.inline_bytes_max as u64, home, incoming, memory).await
     }
 
-    /// The same for a part, none of which lies in its row: those of an upload are read at once by its partition.
+    /// The same for a part. Parts are never inline, because the partition reads all part rows of an upload at once.
     pub async fn store_part(&self, home: Home, incoming: &mut IncomingBody, memory: Memory) -> Result<StoredBody, Error> {
         self.store_beyond(0, home, incoming, memory).await
     }
@@ -296,7 +297,7 @@ impl WritePath {
         usize::try_from(remaining).unwrap_or(usize::MAX).min(self.blob_bytes)
     }
 
-    /// Tell those who wait for memory that `bytes` are being filled, if it is a client that sets the pace.
+    /// Track that `bytes` are being filled. If a client sets the pace, waiting requests may call for that memory.
     fn upload(&self, memory: Memory, share: Share, bytes: usize, incoming: &IncomingBody) -> Arc<Upload> {
         let upload = Arc::new(Upload::new(share, bytes, incoming.arrival()));
         if memory == Memory::PerBlob {
@@ -306,7 +307,7 @@ impl WritePath {
         upload
     }
 
-    /// Memory for the next blob, and its size. With a blob on its way memory is only tried for: holders never wait.
+    /// The size of the next blob, and its memory. Never waits for memory while the previous blob still holds some.
     async fn admit(&self, remaining: u64, memory: Memory, pipeline: &mut Pipeline<'_>) -> Result<(usize, AdmittedMemory), Error> {
         let full = self.next_size(remaining);
         let cost = self.blob_memory(full as u64);
@@ -369,7 +370,7 @@ impl WritePath {
     }
 }
 
-/// What an upload held goes back when it is given up.
+/// Release the memory of a failed upload.
 fn given_up(error: Error, held: Option<AdmittedMemory>) -> Error {
     if runtime::planted("cut-upload-keeps-its-memory") && matches!(error, Error::Body(_)) {
         std::mem::forget(held);
@@ -377,7 +378,7 @@ fn given_up(error: Error, held: Option<AdmittedMemory>) -> Error {
     error
 }
 
-/// Read until `blob` has `size` bytes. If others need its memory before, it ends where it is, or the upload does.
+/// Read until `blob` has `size` bytes. If other requests need the memory first, the blob ends early or the upload fails.
 async fn fill(
     upload: &Upload,
     incoming: &mut IncomingBody,
@@ -456,7 +457,7 @@ struct BlobWrite<'a> {
     /// The attempt that counts.
     safe: Option<usize>,
     failed: FailedTargets,
-    /// Drives that said that they are full: twice, and it is not the slot but the drive.
+    /// Drives that answered `Full`. The second time, the drive counts as full and not just the slot.
     full: Vec<DriveId>,
     /// Some failure may pass by itself: it is worth asking again.
     may_come_back: bool,
@@ -495,7 +496,8 @@ impl Attempt {
 }
 
 impl Drop for BlobWrite<'_> {
-    /// No record will name the blobs of the other attempts. Their shards may still be on the way: slots refuse what comes after its deletion.
+    /// The blobs of the other attempts are orphans. Their shards may still be in flight, but a slot refuses a shard that arrives after its
+    /// deletion.
     fn drop(&mut self) {
         let others = self.attempts.iter().enumerate().filter(|(attempt, _)| Some(*attempt) != self.safe);
         others.for_each(|(_, other)| self.path.orphans.add(other.volume.id, other.blob));

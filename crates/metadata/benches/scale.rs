@@ -1,8 +1,8 @@
-//! Partitions at scale, over real folders and loopback: rates of put, get and list, memory, bytes on the drive, and the
-//! times of a restart after `kill -9` and of a snapshot, at as many keys as are asked for; and what idle groups cost.
+//! Benchmark of partitions over real folders and loopback, at any number of keys. Measures put, get and list rates, memory, drive space,
+//! restart after `kill -9`, snapshots, and the cost of idle groups.
 //!
-//! `cargo bench -p metadata --bench scale -- --keys 10000000`; `--help` names the rest. Prints one line per figure.
-//! The work is done in a child process, which is killed while it writes: whoever ends in order leaves nothing to be recovered.
+//! `cargo bench -p metadata --bench scale -- --keys 10000000`; `--help` lists the options. Prints one line per figure. The work runs in a
+//! child process that is killed while it writes, because a clean exit would leave nothing to recover.
 #![allow(clippy::unwrap_used, reason = "a measurement that cannot go on ends")]
 #![allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "starts a process and kills it")]
 
@@ -48,7 +48,7 @@ mod real {
         folder: PathBuf,
         /// Do all but the restart, then write until killed.
         until_killed: bool,
-        /// Measure groups that nobody asks for anything, and nothing else.
+        /// Measure only idle groups.
         idle: bool,
     }
 
@@ -439,7 +439,7 @@ mod real {
         (fields[11] + fields[12]) as f64 / 100.0
     }
 
-    /// All groups on all nodes, and nobody asks for anything.
+    /// All groups on all nodes, without requests.
     async fn idle(options: &Options) {
         let mut cluster = Cluster::new(options);
         for node in 1..=options.replicas {

@@ -1,12 +1,13 @@
-//! How old what stands in a partition is, by cluster time.
+//! The age of a partition's rows, in cluster time.
 //!
-//! A mark (revision, time) says: whatever has a revision up to this one was made when cluster time was no later than this.
-//! Who brings a mark read the revision first and cluster time after it; what had been made by then was made before that
-//! reading, and cluster time never goes back. So a mark is true for good, whoever brings it, late or twice, and no clock but cluster
-//! time's has a part in it. What no mark speaks of yet has no age.
+//! A mark (revision, time) states that every revision up to this one was made no later than this cluster time. The sender reads the
+//! revision first, linearizably, and cluster time afterwards. Cluster time never goes back. So a mark stays true for ever, even if it
+//! arrives late or twice, and needs no fencing. No other clock is involved.
 //!
-//! Always holds: marks rise, in revision and in time. One that is left out makes what it spoke of look younger, never
-//! older: what expires does so late rather than early.
+//! A row takes its age from the first mark that covers it. Until then it has no age.
+//!
+//! Always holds: marks rise in both revision and time. Dropping a mark makes rows look younger, never older. So expiry may be late, but
+//! never early.
 
 use consensus::RowsMut;
 use protocol::Revision;
@@ -42,17 +43,17 @@ pub(crate) fn of(rows: &impl Read) -> Result<Ages, Error> {
 }
 
 impl Ages {
-    /// Whether it told anything new.
+    /// Add a mark. Returns whether it changed anything.
     fn take(&mut self, revision: Revision, now_ms: u64) -> bool {
         match self.marks.last_mut() {
-            // What it speaks of has a better mark already.
+            // Its revisions already have a better mark.
             Some((known, at_ms)) if revision <= *known || now_ms < *at_ms => return false,
             Some((known, at_ms)) if now_ms == *at_ms => *known = revision,
             _ => self.marks.push((revision, now_ms)),
         }
         if let Some(leaving) = self.marks.len().checked_sub(RECENT + 1)
             && leaving > 0
-            // What it spoke of has the age of the mark behind it from then on.
+            // Its revisions take the age of the next mark from now on.
             && self.marks[leaving + 1].1 <= self.marks[leaving - 1].1.saturating_add(DAY_MS)
         {
             self.marks.remove(leaving);

@@ -1,8 +1,12 @@
-//! Which blobs this partition names, and which it will never name: the index of blobs and the floors of writers.
+//! The blob index and the writers' floors: which blobs this partition references, and which it never will.
 //!
-//! Always holds: a blob has a row here from the command that names it first until it is collected; a second command
-//! that brings the same blob is refused, so a blob is named by one row and condemned once; a blob at or below its
-//! writer's floor that has no row never gets one.
+//! Always holds:
+//! - **One home per blob.** A blob has an index row from the command that first references it until it is collected. A second command with
+//!   the same blob is refused, even if the blob is already garbage. So a blob is referenced by one row and queued as garbage once.
+//! - **Settled stays unreferenced.** A blob at or below its writer's floor that has no row never gets one. Complete brings no new blobs, so
+//!   floors do not affect it.
+//!
+//! The index exists because `Settle` must look blobs up in bounded time. Records are found by key, and shards carry only a hash of the key.
 
 use consensus::RowsMut;
 use protocol::{BlobId, BlobRef, Home, WriterId};
@@ -17,7 +21,7 @@ use crate::{Error, keys};
 /// Most blobs in one question.
 pub(crate) const ASKED_MAX: usize = 10_000;
 
-/// Whether a command may name these blobs, all of them new.
+/// Fails unless all these blobs are new and a command may reference them.
 pub(crate) fn check_new(rows: &impl Read, blobs: &[BlobRef]) -> Result<(), Error> {
     let mut seen = BTreeSet::new();
     let mut floor: Option<(WriterId, u64)> = None;
@@ -55,8 +59,8 @@ pub(crate) fn forget(rows: &mut RowsMut<'_>, blobs: &[BlobRef]) {
     }
 }
 
-/// Raise the writer's floor to `up_to`, and say which of `asked` are named: the others never will be. Refused as a
-/// whole if a home is not here: "not named" from the wrong partition would condemn living blobs.
+/// Raise the writer's floor to `up_to`, and return which of `asked` are referenced. The others never will be. Refused as a whole if any
+/// home is elsewhere: "unreferenced" from the wrong partition would get live blobs deleted.
 pub(crate) fn settle(rows: &mut RowsMut<'_>, writer: WriterId, up_to: u64, asked: &[(Home, BlobId)]) -> Result<Vec<BlobId>, Error> {
     if asked.len() > ASKED_MAX {
         return Err(malformed("more than 10,000 blobs in one settlement"));
@@ -82,7 +86,7 @@ pub(crate) fn settle(rows: &mut RowsMut<'_>, writer: WriterId, up_to: u64, asked
     Ok(asked.iter().map(|(_, blob)| *blob).filter(|blob| is_named(rows, *blob)).collect())
 }
 
-/// Which of `asked` are named now.
+/// Which of `asked` are referenced now.
 pub(crate) fn named(rows: &impl Read, asked: &[BlobId]) -> Result<Vec<BlobId>, Error> {
     if asked.len() > ASKED_MAX {
         return Err(malformed("more than 10,000 blobs in one question"));

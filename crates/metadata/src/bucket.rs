@@ -1,7 +1,14 @@
-//! Buckets in one partition: open, closed, removed. Closed by default.
+//! The state of a bucket in one partition: open, closed or removed.
 //!
-//! Always holds: a write is taken only while this incarnation's row says open; the row obeys attempts in rising
-//! order, and within one attempt closing comes before reopening; what was removed never opens again.
+//! Always holds:
+//! - **Closed by default.** A write is accepted only while the row of this incarnation says open. So a gateway with a stale cache cannot
+//!   write into a deleted bucket.
+//! - **Attempts only rise.** Within one attempt, closing comes before reopening, so a late close undoes nothing. Settings run under
+//!   attempts too, and only an open bucket takes one. A removed incarnation never opens again.
+//! - **Closing proves emptiness.** The closing command looks for a row itself. Its answer holds until the bucket is reopened.
+//!
+//! Removal is one command, because a closed, empty incarnation has no object or upload rows. Uncollected parts belong to the garbage queue,
+//! and results of Complete age out. The tombstone stays: about 30 bytes for every bucket ever created.
 
 use consensus::RowsMut;
 use protocol::{BucketId, Versioning, key_hash};

@@ -1,8 +1,7 @@
-//! The typed client of partitions: chooses the partition, keeps the session, merges listings.
+//! The typed client of partitions. It chooses the partition, keeps the session and merges listings.
 //!
-//! Always holds: each command is sent under a number of its own and never again after its future has ended, be it
-//! with a reply, with an error or by being dropped; [`Error::Unknown`] is the only outcome, with the dropped future,
-//! after which a write may or may not have been applied.
+//! Always holds: each command has its own number, and is never sent again once its future has finished or been dropped. The outcome of a
+//! write is uncertain only after [`Error::Unknown`] or a dropped future.
 
 mod uploads;
 
@@ -43,9 +42,9 @@ pub struct Client {
 /// How long an answer to a command is waited for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Wait {
-    /// By then it is given up, if it was certainly not applied.
+    /// When to give up on a command that was certainly not applied.
     pub deadline: Instant,
-    /// If it may have been applied, it is asked for its outcome until then.
+    /// Until when to ask for the outcome of a command that may have been applied.
     pub settled: Instant,
 }
 
@@ -56,8 +55,8 @@ impl From<Instant> for Wait {
     }
 }
 
-/// What a partition answered to a command, and the last revision that its answer saw or made: a witness of the order,
-/// also of a refusal. `None`: there was no answer.
+/// The result of a command, and the last revision that it saw or made. The revision orders refusals too. It is `None` if the partition did
+/// not answer.
 #[derive(Clone, Debug)]
 pub struct CommandOutcome<T> {
     pub result: Result<T, Error>,
@@ -79,7 +78,7 @@ struct Numbers {
 }
 
 impl Client {
-    /// What needs no session, over the same replicas.
+    /// A client of the same replicas for calls that need no session.
     pub fn walks(&self) -> crate::Walks {
         crate::Walks::new(self.groups.clone())
     }
@@ -97,9 +96,9 @@ impl Client {
         Ok(())
     }
 
-    /// Close it everywhere under `attempt`: writers get [`Error::Closed`] from then on. Returns whether every
-    /// partition is empty (no key and no upload), proved inside the closing commands. If one is not, that is the answer, also if others
-    /// were not reached: no partition has removed the bucket then, nor may under this attempt.
+    /// Close the bucket everywhere under `attempt`, so that writers get [`Error::Closed`]. Returns whether every partition has no key and
+    /// no upload. One non-empty partition gives false, even if others were not reached: none has removed the bucket then, and none may
+    /// under this attempt.
     pub async fn close_bucket(&self, bucket: &BucketRef, attempt: u64, deadline: Instant) -> Result<bool, Error> {
         let close = |share| Command::CloseBucket { bucket: bucket.id, attempt, share };
         let closed: Vec<Result<bool, Error>> = self.each(bucket, deadline, close).await?;
@@ -115,8 +114,8 @@ impl Client {
         Ok(())
     }
 
-    /// Give up all uploads under way in a bucket that is closed everywhere under `attempt` and holds no version. [`Error::Malformed`],
-    /// and nothing was done, if a partition has replicas whose program does not know how.
+    /// Abort all uploads of a bucket that is closed everywhere under `attempt` and holds no version. Fails with [`Error::Malformed`], and
+    /// does nothing, if a replica runs a release without this command.
     pub async fn discard_uploads(&self, bucket: &BucketRef, attempt: u64, deadline: Instant) -> Result<(), Error> {
         let discard = |max| move |_| Command::DiscardUploads { bucket: bucket.id, attempt, max };
         let mut done: Vec<bool> = self.everywhere(bucket, deadline, discard(0)).await?;
@@ -133,16 +132,16 @@ impl Client {
         Ok(())
     }
 
-    /// Set in each partition, under `attempt`, the lifecycle that it judges by from then on; one without rules: none. What an
-    /// earlier one doomed and is still there when this is acknowledged stays.
+    /// Set the lifecycle in each partition under `attempt`. One without rules removes it. Once this is acknowledged, the old rules expire
+    /// nothing more.
     pub async fn set_lifecycle(&self, bucket: &BucketRef, attempt: u64, lifecycle: &Lifecycle, deadline: Instant) -> Result<(), Error> {
         let set = |_| Command::SetLifecycle { bucket: bucket.id, attempt, lifecycle: lifecycle.clone() };
         let _: Vec<()> = self.everywhere(bucket, deadline, set).await?;
         Ok(())
     }
 
-    /// Commit a record (what its revision and null version say is set by the partition) and queue what it replaces as
-    /// garbage. Every blob of the record must be new: written for this commit, named by no other one.
+    /// Commit a record, and queue what it replaces as garbage. The partition sets the record's `revision` and `null`. Every blob must be
+    /// new: written for this commit and referenced by no other.
     pub async fn put(
         &self,
         bucket: &BucketRef,
@@ -242,8 +241,8 @@ impl Client {
         }
     }
 
-    /// One page, merged from the bucket's partitions, no further than the smallest last key of a truncated one. It ends early,
-    /// be it without an entry, rather than to find nothing until `deadline`.
+    /// One page, merged from the bucket's partitions. It goes no further than the smallest last key of a truncated partition. It ends
+    /// early, possibly empty, rather than scan until `deadline`.
     pub async fn list(&self, bucket: &BucketRef, query: ListQuery, deadline: Instant) -> Result<ListPage, Error> {
         let max = capped(query.max);
         check_partitions(bucket)?;
@@ -274,9 +273,10 @@ impl Client {
         Ok(VersionPage { entries: page.entries, truncated: page.truncated })
     }
 
-    /// Fence `writer` in one partition: every later commit there of a new blob with a counter up to `up_to` is
-    /// refused with [`Error::Settled`]. Returns which of `asked` (at most 10,000, all covered by the fence and at
-    /// home in that partition, else it is refused as a whole) are named; the others never will be.
+    /// Fence `writer` in one partition: later commits of a new blob with a counter up to `up_to` get [`Error::Settled`]. Returns which of
+    /// `asked` are referenced. The others never will be.
+    ///
+    /// Refused as a whole unless `asked` has at most 10,000 blobs, all covered by the fence and at home in this partition.
     pub async fn settle(
         &self,
         partition: GroupId,
@@ -288,7 +288,7 @@ impl Client {
         self.command(partition, &Command::Settle { writer, up_to, asked }, deadline).await
     }
 
-    /// Which of `asked` (at most 10,000) are named in a partition now. Says nothing of the future: see [`Client::settle`].
+    /// Which of `asked` (at most 10,000) a partition references now. For a lasting answer see [`Client::settle`].
     pub async fn named(&self, partition: GroupId, asked: Vec<BlobId>, deadline: Instant) -> Result<Vec<BlobId>, Error> {
         self.ask(partition, &Query::Named { asked }, deadline).await
     }
@@ -364,11 +364,11 @@ impl Client {
         // Held until this future ends, in whatever way: from then on the number counts as finished.
         let under_way = self.numbers.sessions.begin(group)?;
         let mut proposed = self.groups.propose(group, Some(under_way.session), encoded.clone(), wait.deadline).await;
-        // Under the same number the group tells what it did, or does it now: never twice, and not after it was answered.
+        // Under the same number the group repeats its reply, or applies the command now. It never applies it twice.
         while matches!(proposed, Err(consensus::client::Error::Unknown { .. })) && runtime::time::now() < wait.settled {
             probe!("metadata-outcome-asked-for");
             match self.groups.propose(group, Some(under_way.session), encoded.clone(), wait.settled).await {
-                // Of this try alone.
+                // This says only that this try was not applied.
                 Err(consensus::client::Error::Unavailable { .. } | consensus::client::Error::Busy { .. }) => {
                     runtime::time::sleep(ASK_PAUSE).await;
                 }
@@ -408,8 +408,8 @@ fn capped(max: u32) -> usize {
     (max as usize).min(protocol::limits::LIST_KEYS_MAX)
 }
 
-/// Whether a listing that has until `deadline` goes on looking, or is cut short and continued by a request of its own: so it
-/// does not lose all at the deadline, however much there is that it does not show.
+/// Returns a test for whether a listing has scanned long enough and should end its page. Otherwise a listing over many hidden keys would
+/// lose all progress at the deadline.
 fn enough(deadline: Instant) -> impl Fn() -> bool {
     let begun = runtime::time::now();
     let until = begun + deadline.saturating_duration_since(begun) * 2 / 5;

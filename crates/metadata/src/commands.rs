@@ -10,8 +10,8 @@ use crate::{
     VersionQuery,
 };
 
-/// From this version of commands on ([`consensus::StateMachine::version`]) there is [`Command::DiscardUploads`], objects may have more than 5 TiB,
-/// a deletion that names a version is judged on the current one, and times of a key do not go backwards.
+/// Command version 2 ([`consensus::StateMachine::version`]). It adds [`Command::DiscardUploads`] and objects above 5 TiB. The conditions of
+/// a deletion by version id apply to the current version, and a key's modification times do not go backwards.
 pub(crate) const SECOND: u32 = 2;
 
 /// Everything that changes a partition. The comments name the reply.
@@ -51,7 +51,7 @@ pub enum Command {
     },
     /// Give an upload up. `()`
     AbortUpload { bucket: BucketId, key: String, upload: UploadId },
-    /// From now on refuse every commit of a new blob of `writer` up to `up_to`; say which of `asked` are named. `Vec<BlobId>`
+    /// From now on refuse every commit of a new blob of `writer` up to `up_to`. Returns which of `asked` are referenced. `Vec<BlobId>`
     Settle { writer: WriterId, up_to: u64, asked: Vec<(Home, BlobId)> },
     /// All blobs of a garbage entry's step are gone from all slots: forget them. Whether the entry is finished: `bool`
     Collect { entry: GarbageId, through: u16 },
@@ -76,7 +76,7 @@ pub enum Query {
     Get { bucket: BucketId, key: String, version: Option<VersionId> },
     /// [`Page<Part>`]
     CompletedParts { upload: UploadId, first_number: u16, max: u32 },
-    /// [`Page<Listed>`]
+    /// [`Page<ListEntry>`]
     List { bucket: BucketId, query: ListQuery },
     /// [`Upload`]
     Upload { bucket: BucketId, key: String, upload: UploadId },
@@ -84,7 +84,7 @@ pub enum Query {
     ListParts { bucket: BucketId, key: String, upload: UploadId, after: u16, max: u32 },
     /// [`Page<UploadLine>`]
     ListUploads { bucket: BucketId, query: UploadQuery },
-    /// Which of these blobs a row names now: the past, no promise. `Vec<BlobId>`
+    /// Which of these blobs are referenced now. Later commands may change that. `Vec<BlobId>`
     Named { asked: Vec<BlobId> },
     /// The next steps of the garbage queue behind `after`. `Vec<Garbage>`
     Garbage { after: Option<GarbageId>, max: u32 },

@@ -1,7 +1,11 @@
-//! The garbage queue: what commands replaced, in the order of their revisions, until it is collected.
+//! The garbage queue: what commands replaced, in revision order, until it is collected.
 //!
-//! Always holds: an entry's blobs are named by no record and by no part of an upload under way, and never will be;
-//! one command of collection does a bounded amount of work, however large the upload was.
+//! Always holds:
+//! - **Replaced means queued.** The command that replaces something also queues it: blobs by id, an upload by reference whatever its size.
+//!   So the blob index holds exactly the blobs of records, of parts and of this queue.
+//! - No record and no part of an active upload references a queued blob, or ever will.
+//! - Collection runs in bounded steps, however large the upload was. One command removes a step's part rows and index rows, and with the
+//!   last step the entry.
 
 use consensus::RowsMut;
 use protocol::{BlobRef, Home, Revision, UploadId};

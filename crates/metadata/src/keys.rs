@@ -35,7 +35,7 @@ pub const AGES: u8 = b't';
 pub const UPLOADS: u8 = b'u';
 /// Floors of writers.
 pub const FLOORS: u8 = b'w';
-/// Every blob that a row of this partition names.
+/// Every blob that a row of this partition references.
 pub const BLOBS: u8 = b'x';
 
 const END: [u8; 2] = [0, 0];
@@ -142,7 +142,7 @@ pub fn floor(writer: WriterId) -> Vec<u8> {
     numbered(FLOORS, &writer.0.to_be_bytes())
 }
 
-/// The row that says that a blob is named in this partition.
+/// The index row of a blob that this partition references.
 pub fn blob(blob: BlobId) -> Vec<u8> {
     let mut row = numbered(BLOBS, &blob.writer.0.to_be_bytes());
     row.extend(blob.counter.to_be_bytes());

@@ -105,8 +105,8 @@ pub struct ListQuery {
     pub after: Option<String>,
     /// Most entries, keys and common prefixes together; cut to [`protocol::limits::LIST_KEYS_MAX`]. 0: none.
     pub max: u32,
-    /// And only keys behind this one, where an earlier page of this very listing ended without an entry: [`ListPage::passed`]. Unlike
-    /// `after` it cuts no common prefix off: what is listed of one that it lies in are the keys behind it.
+    /// Only keys after this one, where an earlier page of this listing ended empty: [`ListPage::passed`]. Unlike `after`, it does not skip
+    /// the rest of a common prefix.
     pub passed: Option<String>,
 }
 
@@ -118,7 +118,7 @@ pub struct VersionQuery {
     pub delimiter: Option<String>,
     /// Only entries that sort after this key, as in [`ListQuery::after`].
     pub after_key: Option<String>,
-    /// With `after_key`: also the versions of that very key that are older than this one, be it still there or not.
+    /// With `after_key`: also that key's versions older than this one, which need not exist any more.
     pub after_version: Option<Revision>,
     /// Most versions, markers and common prefixes together; cut to [`protocol::limits::LIST_KEYS_MAX`]. 0: none.
     pub max: u32,
@@ -151,7 +151,7 @@ pub enum ListedVersion {
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct VersionPage {
     pub entries: Vec<ListedVersion>,
-    /// There may be more after the last entry; then there is one. A page may be truncated before it is full.
+    /// There may be more. If set, the page has at least one entry, but need not be full.
     pub truncated: bool,
 }
 
@@ -175,7 +175,7 @@ pub struct ListPage {
     pub entries: Vec<ListEntry>,
     /// There may be more after the last entry, or behind `passed`. A page may be truncated before it is full, also without an entry.
     pub truncated: bool,
-    /// Only of a truncated page without entries, and then always: none of the keys up to this one gives an entry.
+    /// Set exactly if the page is truncated and empty. No key up to this one yields an entry.
     pub passed: Option<String>,
     /// Rows that the partitions looked at for it.
     pub read: u32,
@@ -206,7 +206,7 @@ pub struct UploadQuery {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct AppliedWrite {
     pub revision: Revision,
-    /// The key had a current object before; of a deletion that names a version: it was there.
+    /// The key had a current object before. For a deletion by version id: that version existed.
     pub replaced: bool,
     /// The version that was made, or of a deletion the one that it named. `None` where versioning was never set.
     pub version: Option<VersionId>,
@@ -237,11 +237,11 @@ pub struct TaggedVersion {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct FoundVersion {
     pub version: Option<Version>,
-    /// Versioning was set at some time: clients are told version ids.
+    /// Versioning was set at some time, so clients see version ids.
     pub versioned: bool,
 }
 
-/// What Complete brings besides the upload's name.
+/// The arguments of Complete besides key and upload id.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Completion {
     pub parts: Vec<NamedPart>,
@@ -254,26 +254,26 @@ pub struct Completion {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct CompletedUpload {
     pub record: Record,
-    /// Versioning was set at some time: clients are told version ids.
+    /// Versioning was set at some time, so clients see version ids.
     pub versioned: bool,
 }
 
-/// Where the walk that carries out a bucket's lifecycle is in one partition. Each of its steps names the one before, so that of
-/// two who walk one comes first, and a late one changes nothing.
+/// The position of a bucket's lifecycle walk in one partition. Each step states the cursor that it starts from. So only one of two
+/// concurrent steps applies, and a late step changes nothing.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Cursor {
-    /// Under which the lifecycle was set.
+    /// The attempt under which the lifecycle was set.
     pub attempt: u64,
-    /// Walks that came to their end since.
+    /// Walks completed since then.
     pub walk: u64,
     /// The row at which it goes on; empty: at the first.
     pub at: Vec<u8>,
 }
 
-/// How far a look ahead came, without changing anything.
+/// The result of a read-only scan for rows that are due.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Lookahead {
-    /// The row at which to go on: what is due, or where it had seen enough.
+    /// The row to continue at: the first that is due, or where the scan reached its limit.
     pub at: Vec<u8>,
     /// What stands there is due.
     pub due: bool,
@@ -295,7 +295,7 @@ pub struct ExpiryStep {
 pub struct ExpiredItem {
     pub key: String,
     pub what: ExpiryTarget,
-    /// That its end made.
+    /// The revision that its expiry made.
     pub revision: Revision,
     /// The marker that hides it from now on, where versioning was ever set.
     pub marker: Option<VersionId>,
@@ -319,21 +319,20 @@ pub struct GarbageId {
     pub ordinal: u8,
 }
 
-/// The next step of one entry of a garbage queue: blobs that no record names any more, and that no command will
-/// ever name again. An entry of a large upload takes many steps.
+/// The next step of an entry in the garbage queue: blobs that are no longer referenced and never will be. A large upload takes many steps.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Garbage {
     pub id: GarbageId,
     /// What the headers of their shards carry.
     pub home: Home,
     pub blobs: Vec<BlobRef>,
-    /// Tell [`Client::collect`] when all of `blobs` are gone from all slots: the part up to which this step goes.
+    /// The last part of this step. Pass it to [`Client::collect`] once all `blobs` are gone from all slots.
     pub through: u16,
     /// There is more of this entry behind this step.
     pub more: bool,
 }
 
-/// Something that is stored under a key, and the blobs that it consists of: an object that was put whole, or a part of an upload, completed or under way.
+/// An object or a part, with its blobs. A part may belong to a completed or an active upload.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct StoredEntry {
     pub at: StoredPosition,
@@ -342,7 +341,7 @@ pub struct StoredEntry {
     pub blobs: Vec<BlobRef>,
 }
 
-/// Where it stands in its partition, in the order of a walk over all. The default is before the first.
+/// The position of a [`StoredEntry`] in a walk over its partition. The default is before the first.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Serialize, Deserialize)]
 pub struct StoredPosition {
     /// The record's, or that of the upload under way.

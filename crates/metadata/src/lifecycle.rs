@@ -1,12 +1,14 @@
-//! Lifecycles of buckets: what their rules doom is removed by commands that judge it themselves.
+//! Bucket lifecycles: the commands that expire versions and uploads.
 //!
-//! Always holds: a lifecycle is obeyed as this partition's row has it, and no other: once every partition has another one, or
-//! none, nothing goes by the one before, whoever walks. What is removed is judged in the step that removes it, by how it
-//! stands then and by cluster time; whoever walks only says where to look. A step removes what Delete and Abort would: a
-//! current object of a versioned bucket gets a marker, a version goes by its name.
+//! Always holds: **Expiry is decided in the command.** The step that removes something decides by this partition's lifecycle row, the
+//! version's present state, and cluster time. The walker only says where to look, and no clock of a gateway or walker counts. Once every
+//! partition has a new lifecycle, or none, the old one expires nothing.
 //!
-//! The cursor says where the walk is. A step names it as it was, so that of two who walk one comes first, and a late
-//! one changes nothing. Looking ahead costs no command: only what is due is one.
+//! A step acts as Delete and Abort would. The current object of a versioned bucket gets a delete marker, and a version is removed by its
+//! id.
+//!
+//! Each step states the cursor that it starts from. So only one of two concurrent steps applies, and a late step changes nothing. Looking
+//! ahead is a query: only rows that are due cost a command.
 
 mod client;
 mod rules;
@@ -41,7 +43,7 @@ pub(crate) fn set(rows: &mut RowsMut<'_>, bucket: BucketId, attempt: u64, lifecy
     if lifecycle.rules.is_empty() {
         forget(rows, bucket);
     } else {
-        // Whoever walks begins anew.
+        // The walk starts again from the first row.
         let cursor = Cursor { attempt, walk: 0, at: Vec::new() };
         write(rows, &keys::lifecycle(bucket), &LifecycleRow { lifecycle, cursor, walked_ms: 0 });
     }

@@ -1,8 +1,16 @@
-//! Listings of one partition: ordered walks over keys that seek past common prefixes and past versions that are hidden.
+//! Listings of one partition: ordered scans that seek past common prefixes and hidden versions.
 //!
-//! Always holds: the work of one query is bounded by [`WORK_BYTES`], never by the keys that hide behind a common prefix or the
-//! versions behind a current one; a page says `truncated` exactly if there is an entry behind its last one, or if it ran out
-//! of work before it could tell.
+//! The entries are the keys with the prefix. Keys with the delimiter after the prefix are rolled up into a common prefix, which is listed
+//! if it holds an entry. A page has the entries that sort after `after`, bytewise. A common prefix that contains `after` sorts before it
+//! and is skipped. So the last entry of any page can continue the listing.
+//!
+//! Versions and delete markers are listed by key, newest first, and continue after (key, revision). Each says whether it is the latest at
+//! the time of that page.
+//!
+//! Always holds:
+//! - [`WORK_BYTES`] bounds a query, however many keys a prefix hides or versions a key has. A page that found only delete markers by then
+//!   reports how far it got.
+//! - A page is `truncated` exactly if another entry follows, or the bound was reached before that was known.
 
 use protocol::BucketId;
 use protocol::record::Headers;
@@ -13,8 +21,8 @@ use crate::commands::{Page, UploadLine};
 use crate::rows::{ChecksumHead, Read, UploadRow, VersionHead, decode, decode_head, unreadable};
 use crate::{Error, ListEntry, ListQuery, ListedVersion, Upload, UploadQuery, VersionQuery, bucket, keys};
 
-/// A page ends early when the rows that were read, and [`SEEK_BYTES`] for each seek, reach this: so little that it is answered
-/// before its asker tries another replica, also from a drive that must read all of it. The merge asks on.
+/// A page ends early once the rows read, plus [`SEEK_BYTES`] per seek, reach this. So even a cold drive answers before the caller tries
+/// another replica. The merge asks again for the rest.
 pub(crate) const WORK_BYTES: usize = 2 << 20;
 /// A seek may read a block that nothing else is found in.
 const SEEK_BYTES: usize = 8 << 10;
@@ -104,7 +112,7 @@ pub(crate) fn uploads(rows: &impl Read, bucket: BucketId, query: &UploadQuery, w
         walk.start_after(after, query.after_upload.map(|upload| keys::upload(bucket, after, upload)));
     }
     walk.run(rows, work_max, UploadLine::Prefix, |row, _, value| {
-        // Of what the object will have a listing says nothing, and there may be a lot of it.
+        // A listing shows no headers or tags, and they may be large.
         let upload = Upload { headers: Headers::default(), tags: Vec::new(), ..decode::<UploadRow>(row, value)?.upload };
         Ok(RowVerdict::Entry(UploadLine::Upload(upload)))
     })

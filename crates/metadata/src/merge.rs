@@ -1,8 +1,14 @@
-//! Merging the listings of a bucket's partitions into one page.
+//! Merges the listings of a bucket's partitions into one page.
 //!
-//! Always holds: a line is emitted only when no partition can have a smaller one: each has one itself, is exhausted, or has
-//! walked past it. A page that ends early says how far all partitions have come, and has come further than the one before.
-//! Partitions hold disjoint keys; a common prefix that several of them give is emitted once.
+//! Always holds:
+//! - A line is emitted only when no partition can have a smaller one: each has a line, is exhausted, or has scanned past it. A truncated
+//!   partition that runs out of lines is asked again first.
+//! - Partitions hold disjoint keys. A common prefix that several return is emitted once.
+//! - Every page makes progress, so a listing over millions of deleted keys ends. A page that is cut short continues after its last entry.
+//!   If it is empty, it continues after the smallest key up to which a partition found nothing.
+//!
+//! Each partition is read linearizably after the request arrived. So a page reflects every write and deletion acknowledged before then, but
+//! it is not a snapshot.
 
 use futures::future::join_all;
 use runtime::{planted, probe};
@@ -63,7 +69,7 @@ where
         }
         if sources.iter().all(|source| source.asked) && enough() {
             probe!("list-page-cut-short");
-            // The last entry says where to go on, if there is one. Else nobody has given a line that is not behind this key.
+            // Continue after the last entry, if there is one. Otherwise no partition has a line up to this key.
             let passed = dry.iter().filter_map(|index| sources[*index].passed.clone()).min().filter(|_| entries.is_empty());
             return Ok(Page { entries, truncated: true, passed, read });
         }
@@ -72,7 +78,7 @@ where
         }
         assert!(entries.len() < max, "a full page was returned above: asking for no lines would make no progress");
         let count = share(max - entries.len(), partitions);
-        // Behind what was emitted, whoever gave it: also past a common prefix that this partition would give once more.
+        // Continue after the last line from any partition. That also skips a common prefix which this one would repeat.
         let after = entries.last().map(Line::place).map(|(name, place)| (name.to_string(), place));
         let position = |index: usize| Position { after: after.clone(), passed: sources[index].passed.clone() };
         let pages = join_all(dry.iter().map(|index| fetch(*index, position(*index), count))).await;
@@ -84,8 +90,8 @@ where
     }
 }
 
-/// How many lines to ask of each partition when `wanted` are wanted of all: its fair share and four deviations, as
-/// hashes spread keys evenly. Who holds more is asked again.
+/// How many lines to ask of each partition for `wanted` in total: its fair share plus four standard deviations, as hashes spread keys
+/// evenly. A partition that holds more is asked again.
 fn share(wanted: usize, partitions: usize) -> u32 {
     let fair = wanted.div_ceil(partitions);
     let ask = if partitions == 1 { wanted } else { wanted.min(fair + 4 * fair.isqrt() + 4) };

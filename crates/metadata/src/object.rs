@@ -1,8 +1,11 @@
-//! Objects: put, delete, get, and the conditions on them.
+//! Objects: put, delete, get, and their conditions.
 //!
-//! Always holds: a refused command has changed nothing; conditions are judged on the current version; what a command removes is queued as garbage by the same command. Whether a write
-//! adds a version or replaces one the bucket's row in this partition says, and nothing that the writer believes. A
-//! bucket whose versioning was never set has at most one version of a key, its null version.
+//! Always holds:
+//! - **Conditions are atomic.** The command that they guard evaluates them, on the current object. A delete marker counts as no object.
+//!   This includes a deletion by version id, but deleting a missing version succeeds unconditionally.
+//! - A refused command changes nothing. A command queues what it removes as garbage.
+//! - The bucket's row in this partition decides whether a write adds or replaces a version. The writer's cache has no say.
+//! - If versioning was never set, a key has at most one version, the null version.
 
 use consensus::RowsMut;
 use protocol::{Body, BucketId, Home, Marker, Record, Version, VersionId, Versioning};
@@ -64,7 +67,7 @@ pub(crate) fn delete(rows: &mut RowsMut<'_>, bucket: BucketId, key: &str, deleti
         if deletion.version.is_none() || rows.version() < SECOND {
             judge(&deletion.conditions, found.as_ref().and_then(object))?;
         } else if found.is_some() {
-            // One that is not there was perhaps removed by an earlier try, and the current one is another since.
+            // A missing version skips the check: an earlier try may have removed it and changed the current version.
             judge(&deletion.conditions, versions::newest(rows, bucket, key)?.as_ref().and_then(object))?;
         }
     }

@@ -1,8 +1,15 @@
-//! The state machine of one partition: which command and query is judged where.
+//! The state machine of one partition. It routes each command and query to the file that implements it.
 //!
-//! Always holds: the same commands make the same rows, on every replica; a row that this replica cannot read stops
-//! the replica rather than the truth: to answer "refused" for a command that other replicas apply would make a
-//! gateway abandon blobs that a record names.
+//! Always holds:
+//! - The same commands produce the same rows on every replica.
+//! - **Refusals change nothing.** The state hash is the same before and after a refused command.
+//! - **Revisions give the order.** The revision is a counter in the rows, never a clock or a log index. Every command that changes objects,
+//!   uploads or parts raises it. Every reply carries the last revision that it saw.
+//! - **Bounded work.** A command's work is proportional to its size, to one upload's 10,000 part rows without their blobs, or to the 256
+//!   rows of an expiry step. A query's work is bounded by its page and by a limit on the rows read.
+//!
+//! A command that meets an unreadable row stops the replica. If it answered "refused" while other replicas applied the command, a gateway
+//! would delete blobs that a record references.
 
 use consensus::{Rows, RowsMut, StateMachine};
 use protocol::wire;
@@ -95,7 +102,7 @@ impl StateMachine for Partition {
                 let result = lifecycle::expire(rows, bucket, &from, &at, now_ms);
                 applied(rows, result)
             }
-            // As replicas answer whose program does not know it.
+            // The same reply as from replicas whose release lacks this command.
             Command::DiscardUploads { .. } if rows.version() < SECOND => unknown(rows),
             Command::DiscardUploads { bucket, attempt, max } => {
                 let result = upload::discard(rows, bucket, attempt, max);

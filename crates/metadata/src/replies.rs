@@ -19,7 +19,7 @@ pub(crate) fn answer_of<T: DeserializeOwned>(proposed: Result<Bytes, consensus::
             Error::Unknown(error.to_string())
         }
     })?;
-    // It was applied, whatever it did: a reply that cannot be read hides what.
+    // The command was applied, but without the reply its result is unknown.
     wire::decode(&reply).map_err(|error| Error::Unknown(format!("the reply does not decode: {error}")))
 }
 

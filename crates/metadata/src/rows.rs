@@ -1,5 +1,5 @@
-//! Values of a partition's rows: a format version, then postcard. Checksums over key and value are put beneath by
-//! `consensus`, so that what is read here is what was written under that key.
+//! The values of a partition's rows: a format version, then postcard. `consensus` adds a checksum over key and value, so a value read here
+//! is the one written under that key. `docs/formats/metadata.md` has the layout.
 
 use bytes::Bytes;
 use consensus::{Rows, RowsMut};
@@ -103,7 +103,7 @@ pub struct CompletedRow {
     pub bucket: BucketId,
     pub key: String,
     pub record: Record,
-    /// Whether clients are told its version id.
+    /// Whether clients see its version id.
     pub versioned: bool,
 }
 
@@ -236,11 +236,11 @@ pub(crate) fn write<T: Serialize>(rows: &mut RowsMut<'_>, key: &[u8], value: &T)
     rows.put(key, &wire::encode(value));
 }
 
-/// Revisions that are left out when the group is founded anew: more than replicas that were lost can have given. Version ids
-/// are made of them, caches and marks of ages count by them.
+/// Revisions skipped at a group recovery: more than the lost replicas can have used. Version ids, caches and age marks rely on revisions
+/// being unique.
 const SKIPPED: u64 = 1 << 32;
 
-/// Leave out the revisions that others may have given.
+/// Skip the revisions that lost replicas may have used.
 pub(crate) fn skip_revisions(rows: &mut RowsMut<'_>) -> Result<(), Error> {
     let mut counters = rows.counters()?;
     counters.revision.0 += SKIPPED;

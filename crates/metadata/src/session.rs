@@ -1,8 +1,11 @@
-//! Command numbers of one writer in its partitions.
+//! The command numbers of one writer in its partitions.
 //!
-//! Always holds: a number is given once; a command that reports `lowest_unfinished = n` was sent when nobody would
-//! retry a command below n any more. A command whose caller went away is finished, with an unknown outcome: the next
-//! command's report makes the group refuse it should it still arrive.
+//! Always holds: **Commands apply at most once.** They are numbered from 1 per writer and partition, and no number is reused. A command
+//! that reports `lowest_unfinished = n` promises that no command below n will be retried. The partition can then forget their replies, and
+//! refuse them if they arrive late.
+//!
+//! A command whose caller went away counts as finished, with an unknown outcome. A caller that must know the outcome (`Wait::settled`)
+//! retries under the same number, and the answer is final.
 
 use protocol::{CommandId, GroupId, WriterId};
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,6 +1,9 @@
-//! What is stored under the keys of a partition, and in which blobs: for the walk that looks whether all of it can be read.
+//! Lists a partition's objects and parts with their blobs, for the walk that checks that all of them are readable.
 //!
-//! Always holds: it is what records and uploads under way name. What a command gave up is not among it, although its blobs are in the index until they are collected.
+//! Always holds: it lists exactly the blobs that records and active uploads reference.
+//!
+//! The blob index would not do. It includes uncollected garbage, and has neither the volume of a blob nor the key under which to report a
+//! loss.
 
 use protocol::{BlobRef, Body, UploadId, Version};
 

@@ -1,9 +1,8 @@
-//! Tags of a version: they change without making another one.
+//! The tags of a version.
 //!
-//! Always holds: a change of tags leaves everything else of its version as it was, its id, its place in the order, its ETag,
-//! its times and its blobs; and it is one with the choice of the version. So it hits the version that is current in the
-//! order of the writes, be it older or newer than the one that its client last saw, and never brings back one that was
-//! replaced. Like every change it makes a revision, which orders it among the writes of its key.
+//! Always holds: **Tags make no version.** Changing them leaves the version's id, position, ETag, times and blobs as they were. One command
+//! both chooses the version and changes it. So it affects the version that is current then, and never brings back a replaced one. The
+//! change makes a revision, which orders it among the writes. A new version has its own tags.
 
 use consensus::RowsMut;
 use protocol::limits::{TAG_KEY_UNITS_MAX, TAG_VALUE_UNITS_MAX, TAGS_MAX};

@@ -1,8 +1,14 @@
-//! Multipart uploads: create, parts, complete, abort.
+//! Multipart uploads: create, put parts, complete, abort.
 //!
-//! Always holds: parts are rows of their own, and completing an upload moves no byte of them: the version references
-//! the upload, and who replaces the version queues one entry that references it too. An upload that was completed
-//! has a result row, so that a repeated Complete gets the same answer.
+//! Always holds:
+//! - Each part has its own row, and Complete moves none. It writes one record that references the upload and lists (number, bytes) pairs.
+//!   Replacing that version queues one garbage entry, which also references the upload.
+//! - A completed upload has a result row, so a repeated Complete gets the same answer.
+//!
+//! The rows of parts that Complete left out look like the others. A separate row holds their numbers until they are collected, so that
+//! readers can skip them.
+//!
+//! The only digest computed here is the ETag, an MD5 of MD5s. The gateway computes the object's checksum.
 
 use consensus::RowsMut;
 use md5::{Digest, Md5};
@@ -333,7 +339,7 @@ fn repeated(rows: &impl Read, bucket: BucketId, key: &str, upload: UploadId, nam
     Ok(CompletedUpload { record: row.record, versioned: row.versioned })
 }
 
-/// What completing `upload` came to: as it is kept, or, if that was long ago, as the object says that it made and that nobody has replaced.
+/// The result of completing `upload`: from its result row or, if that has aged out, from its object while that is the newest version.
 fn result_of(rows: &impl Read, bucket: BucketId, key: &str, upload: UploadId) -> Result<Option<CompletedRow>, Error> {
     if let Some(kept) = rows.row(&keys::completed(upload))? {
         return Ok(Some(kept));

@@ -1,8 +1,11 @@
-//! The versions of one key: which is current, which is the null version, and how they come and go.
+//! The versions of one key: the current version, the null version, and how versions are added and removed.
 //!
-//! Always holds: the newest row of a key is its current version; a key has at most one null version, and only that one
-//! is ever replaced; a null version that is not the newest row of its key is named by the key's null row, so that it is
-//! found in one step. A null row may stay when its version becomes the newest again; it never names what is not there.
+//! Always holds:
+//! - The newest row of a key is its current version.
+//! - **Versions go only by id.** A deletion by id removes exactly that version. Other writes and deletions remove only the null version,
+//!   and only while versioning is not enabled.
+//! - **One null version.** A key has at most one. If it is not the newest, the key's null row points to it, so it is found in one step.
+//!   That row may stay when the version becomes the newest again, but never points to a missing version.
 
 use consensus::RowsMut;
 use protocol::{Body, BucketId, Home, Revision, Version, VersionId, Versioning};
@@ -12,7 +15,7 @@ use crate::commands::SECOND;
 use crate::rows::{BucketRow, GarbageContent, Read, decode, write};
 use crate::{Error, garbage, keys};
 
-/// No gateway serves whose clock differs more from those of its clients.
+/// A gateway refuses clients whose clock differs from its own by more than this.
 const CLOCKS_APART_MS_MAX: u64 = 15 * 60 * 1000;
 
 /// The newest version of a key, a marker or not.
@@ -54,13 +57,13 @@ pub(crate) fn place(rows: &impl Read, bucket: BucketId, key: &str, id: VersionId
     }
 }
 
-/// The id that clients are told of a version that was made: none where versioning was never set.
+/// The id that clients see for a version. `None` if versioning was never set.
 pub(crate) fn shown(row: &BucketRow, version: &Version) -> Option<VersionId> {
     (row.versioning != Versioning::Unversioned).then(|| version.id())
 }
 
-/// The time that a version shows which follows `newest`, by its gateway's clock: clocks differ, and clients that look for what has
-/// changed go by these times, so they do not go backwards. Unless one was so far ahead that it would hold the others up for long.
+/// The modification time of a version that follows `newest`. Gateway clocks differ, and clients detect changes by these times, so they do
+/// not go backwards. The exception is a previous time so far ahead that it would freeze later ones for long.
 pub(crate) fn time_behind(rows: &RowsMut<'_>, newest: Option<&Version>, modified_ms: u64) -> u64 {
     let before = match newest {
         _ if rows.version() < SECOND => return modified_ms,

@@ -1,10 +1,12 @@
-//! What nobody goes on with: a creation, deletion or setting whose gateway ended or gave up in the midst of it. Until it is ended, such
-//! a bucket takes no writes, or some of its partitions are set otherwise than others.
+//! Abandoned bucket changes: a creation, deletion or setting whose gateway died or gave up halfway. Until the change is resolved, the
+//! bucket takes no writes, or its partitions have different settings.
 //!
-//! Any gateway that has seen it under the same attempt for a while ends it under a new one, which the root group gives it only if nobody
-//! has begun another meanwhile. A creation is taken back, and so is a deletion, unless some partition has removed the bucket: then it is
-//! brought to its end. For who began it may only be slow, and answer yet: what is taken back was not done, so that a refusal of his stays
-//! true; and once he has begun to remove, or to set, he answers only success, or that the outcome is not known.
+//! A gateway that has seen the same attempt for a while resolves it under a new attempt. The root group grants that attempt only if no
+//! other has begun meanwhile. A creation is rolled back. So is a deletion, unless a partition has already removed the bucket: then the
+//! deletion is finished. A setting is finished.
+//!
+//! The first gateway may only be slow, and may still answer its client. That answer stays true. A change that was rolled back did not
+//! happen, so a refusal is right. Once a gateway has begun to remove or to set, it answers only success or "outcome unknown".
 
 use super::{Steps, reference, soon};
 use crate::error;
@@ -18,16 +20,16 @@ use s3s::S3Result;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Who is at work has a new attempt, or an end, in less: a deletion has 12 s of patience and 5 s for its last step.
+/// A live gateway finishes or starts a new attempt sooner: a deletion retries for 12 s and has 5 s for its last step.
 const ABANDONED_AFTER: Duration = Duration::from_secs(30);
-/// How often each gateway looks: so many milliseconds, and up to as many more, that not all look at once.
+/// Milliseconds between scans, plus up to as many of jitter so that gateways do not all scan at once.
 const LOOK_MS: u64 = 5_000;
-/// Ended at a time: one whose partitions do not answer must not be in the way of the others.
+/// Changes resolved at once. One whose partitions do not answer must not block the others.
 const AT_ONCE: usize = 8;
 /// The longest wait for partitions of which some may be out of reach.
 const ASK_WAIT: Duration = Duration::from_secs(1);
 
-/// Look for them and end them, for as long as the gateway lives.
+/// Find and resolve abandoned changes for as long as the gateway runs.
 pub(super) async fn end_all(steps: Steps) {
     let mut seen: BTreeMap<String, (u64, Instant)> = BTreeMap::new();
     loop {
@@ -48,7 +50,8 @@ pub(super) async fn end_all(steps: Steps) {
     }
 }
 
-/// Those of `unfinished` that were seen under the same attempt for [`ABANDONED_AFTER`]; who is not among them is forgotten.
+/// The buckets of `unfinished` that were seen under the same attempt for [`ABANDONED_AFTER`]. Forgets buckets that are no longer
+/// unfinished.
 fn due<'a>(seen: &mut BTreeMap<String, (u64, Instant)>, unfinished: &'a [Bucket], now: Instant) -> Vec<&'a Bucket> {
     let before = std::mem::take(seen);
     let since = |bucket: &Bucket| match before.get(&bucket.name) {
@@ -80,7 +83,7 @@ impl Steps {
         }
     }
 
-    /// End what stands under the attempt of `bucket`, if it still does.
+    /// Resolve the change under the attempt of `bucket`, if that attempt is still the latest.
     pub(super) async fn end(&self, bucket: &Bucket) -> S3Result<()> {
         let deadline = soon();
         let taken = self.placement.take_over_bucket(&bucket.name, bucket.attempt, deadline).await.map_err(error::of_placement)?;
@@ -95,17 +98,17 @@ impl Steps {
             // It was found not to be empty: writers need not wait again for partitions that are out of reach.
             return self.reopen(&taken, deadline).await;
         }
-        // From then on no partition obeys who began it.
+        // After this no partition accepts the abandoned attempt.
         let empty = self.metadata.close_bucket(&partitions, taken.attempt, deadline).await.map_err(error::of_metadata)?;
         if taken.state == BucketState::Creating || (empty && self.is_removed_somewhere(&partitions, deadline).await?) {
-            // Nobody could write yet, or all of it was proved empty, and nothing was opened since.
+            // Either the bucket never took writes, or it was proved empty and not reopened since.
             return self.remove(&taken, soon()).await;
         }
         self.reopen(&taken, soon()).await
     }
 
-    /// Whether a deletion under the attempt of `bucket` came to reopening: only what was not empty is opened under such an attempt, and
-    /// no partition removes it then. Those that do not answer are not waited for long.
+    /// Whether the deletion under the attempt of `bucket` got as far as reopening. If so, the bucket was not empty, and no partition
+    /// removes it under that attempt. Waits only briefly for silent partitions.
     async fn was_reopened_somewhere(&self, bucket: &Bucket, deadline: Instant) -> bool {
         let deadline = deadline.min(time::now() + ASK_WAIT);
         let ask = |group| self.metadata.usage(group, bucket.id, deadline);

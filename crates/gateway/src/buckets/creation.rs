@@ -46,8 +46,8 @@ impl Steps {
         Ok(())
     }
 
-    /// A bucket that was being taken back when this attempt began cannot be opened any more. Bring that to its end, so that the next
-    /// attempt finds no trace of it.
+    /// A bucket that was being rolled back when this attempt began can no longer be opened. Finish removing it, so that the next attempt
+    /// starts clean.
     async fn clear(&self, bucket: &Bucket, deadline: Instant) -> S3Result<()> {
         if !self.is_removed_somewhere(&reference(bucket), deadline).await? {
             return Ok(());

@@ -1,5 +1,6 @@
-//! DeleteBucket: close the partitions; if all are empty, remove the bucket from them, then from the root group, else reopen them.
-//! Uploads that nobody completed do not keep a bucket: they go first, once it is closed everywhere and proved to hold no version.
+//! DeleteBucket. Close the partitions. If all are empty, remove the bucket from them and then from the root group. Otherwise reopen them.
+//!
+//! Incomplete uploads do not keep a bucket. They are discarded once it is closed everywhere and proved to hold no version.
 
 use super::{Steps, half_done, is_unavailable, reference, soon, unknown};
 use crate::error;
@@ -47,7 +48,7 @@ impl Steps {
         if empty || self.discard_uploads(&bucket, deadline).await? {
             return Ok(Some(bucket));
         }
-        // Whatever becomes of that: what is not empty was not deleted, and will not be by this request.
+        // Even if reopening fails, the answer holds: this request has not deleted the bucket and will not.
         if let Err(error) = self.reopen(&bucket, soon()).await {
             runtime::probe!("bucket-left-closed-that-is-not-empty");
             tracing::warn!(bucket = name, %error, "a bucket that is not empty could not be reopened everywhere yet");
@@ -55,7 +56,7 @@ impl Steps {
         Ok(None)
     }
 
-    /// Whether what was closed under the attempt of `bucket` held nothing but uploads, which are gone then.
+    /// If the bucket closed under this attempt holds only uploads, discard them and return true.
     async fn discard_uploads(&self, bucket: &Bucket, deadline: Instant) -> S3Result<bool> {
         let partitions = reference(bucket);
         // One that holds a version decides, whether or not the others answer.
@@ -71,13 +72,14 @@ impl Steps {
                 waypoint("bucket-deletion-uploads-discarded").await;
                 Ok(true)
             }
-            // Some node runs the program before, for which they keep their bucket.
+            // A node runs the previous release, in which uploads prevent the deletion of their bucket.
             Err(metadata::Error::Malformed(_)) => Ok(false),
             Err(error) => Err(error::of_metadata(error)),
         }
     }
 
-    /// Whether one partition holds a version, be it a marker; for certain, as it is closed under the attempt of `bucket`.
+    /// Whether a partition holds a version or a delete marker. The answer stays true, as the partition is closed under the attempt of
+    /// `bucket`.
     async fn holds_versions(&self, bucket: &Bucket, partition: GroupId, deadline: Instant) -> Result<bool, metadata::Error> {
         let usage = self.metadata.usage(partition, bucket.id, deadline).await?;
         if usage.is_none_or(|usage| usage.open || usage.attempt != bucket.attempt) {
@@ -89,10 +91,10 @@ impl Steps {
         Ok(!self.metadata.list_versions(&alone, first, deadline).await?.entries.is_empty())
     }
 
-    /// Take the closing under the attempt of `bucket` back. None of its partitions may have removed it.
+    /// Undo the close under the attempt of `bucket`. Requires that no partition has removed the bucket.
     pub(super) async fn reopen(&self, bucket: &Bucket, deadline: Instant) -> S3Result<()> {
         match self.metadata.open_bucket(&reference(bucket), bucket.attempt, deadline).await {
-            // A later attempt is at work: the bucket is its to open.
+            // A later attempt is running, and is responsible for reopening.
             Err(metadata::Error::StaleAttempt) => return Ok(()),
             opened => opened.map_err(error::of_metadata)?,
         }
@@ -103,13 +105,13 @@ impl Steps {
         }
     }
 
-    /// Remove what its attempt has closed everywhere and proved empty, from the partitions, then from the root group: under this attempt
-    /// and no other. A new one might meet no bucket, or the next one of the name, and could not know who removed this one.
+    /// Remove a bucket that this attempt closed everywhere and proved empty: from the partitions, then from the root group. Never starts a
+    /// new attempt. That might find no bucket, or a new one of the same name, and could not tell which request removed this one.
     pub(super) async fn remove(&self, empty: &Bucket, patience: Instant) -> S3Result<()> {
         loop {
             let Err(error) = self.try_remove(empty).await else { return Ok(()) };
             if pause(patience, error).await.is_err() {
-                // If it was overtaken, then perhaps by who went on with it in its place, who tells no client that it is gone.
+                // The attempt that overtook this one may be finishing the same deletion, with no client to answer.
                 runtime::probe!("bucket-removed-by-whom-is-unknown");
                 return Err(unknown(WHAT));
             }

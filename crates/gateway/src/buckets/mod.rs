@@ -1,8 +1,10 @@
-//! What is done to a bucket in several steps: it is created, deleted, its versioning or its lifecycle is set.
+//! Bucket changes that take several steps: create, delete, set versioning, set lifecycle.
 //!
-//! Each runs under an attempt number of the root group, one at a time (I10): partitions are opened before the bucket is live, closed and
-//! proved empty before it is removed, and all have a setting before it is acknowledged. Each is a task of its own: a client that hangs up
-//! leaves nothing half done. What a gateway leaves so, as it ends or gives up, any gateway ends, see [`abandoned`].
+//! Each runs under an attempt number from the root group, one at a time (I10). Partitions are opened before the bucket goes live. They are
+//! closed and proved empty before it is removed. They all have a setting before it is acknowledged.
+//!
+//! Each change runs in its own task, so a client that hangs up leaves nothing half done. If the gateway dies or gives up, any gateway
+//! resolves the change: see [`abandoned`].
 
 mod abandoned;
 mod creation;
@@ -19,17 +21,17 @@ use runtime::task::{Task, TaskSet};
 use runtime::time::Instant;
 use s3s::{S3Error, S3Result, s3_error};
 
-/// Most that clients have under way at a time, those who hung up included.
+/// Most changes in progress at once, including those whose client hung up.
 const UNDER_WAY_MAX: usize = 256;
 
-/// See the head of this file. What is under way ends with it.
+/// Runs bucket changes. Dropping it cancels those in progress.
 pub(crate) struct Buckets {
     steps: Steps,
     under_way: TaskSet,
     _abandoned: Task<()>,
 }
 
-/// The steps themselves, which end with who awaits them.
+/// The steps of the changes. They are cancelled with the future that awaits them.
 #[derive(Clone)]
 struct Steps {
     placement: placement::Client,
@@ -55,13 +57,13 @@ impl Buckets {
         self.to_the_end(async move { steps.delete(&name).await }).await
     }
 
-    /// Set `versioning`, or with `None` finish the setting that is under way; what is set then.
+    /// Set `versioning`, or with `None` finish the pending setting. Returns the resulting setting.
     pub async fn set_versioning(&self, name: &str, versioning: Option<Versioning>) -> S3Result<Versioning> {
         let (steps, name) = (self.steps.clone(), name.to_owned());
         self.to_the_end(async move { steps.set_versioning(&name, versioning, soon()).await }).await
     }
 
-    /// Set `lifecycle`, or with `None` finish the setting that is under way; what is set then.
+    /// Set `lifecycle`, or with `None` finish the pending setting. Returns the resulting setting.
     pub async fn set_lifecycle(&self, name: &str, lifecycle: Option<Lifecycle>) -> S3Result<Lifecycle> {
         let (steps, name) = (self.steps.clone(), name.to_owned());
         self.to_the_end(async move { steps.set_lifecycle(&name, lifecycle, soon()).await }).await
@@ -82,7 +84,7 @@ impl Buckets {
     }
 }
 
-/// Of a request that is half done by then: a 503 must not say that nothing was changed.
+/// The error for a request that is already half done: its 503 must not claim that nothing changed.
 fn half_done(error: S3Error, what: &str) -> S3Error {
     if !is_unavailable(&error) {
         return error;

@@ -1,7 +1,7 @@
-//! PutBucketVersioning, PutBucketLifecycleConfiguration, DeleteBucketLifecycle: a setting reaches every partition before it is
-//! acknowledged. From then on each write, and what expires, is judged by it, whatever its gateway knows.
+//! PutBucketVersioning, PutBucketLifecycleConfiguration, DeleteBucketLifecycle. A setting reaches every partition before it is
+//! acknowledged. From then on it governs every write and expiry, whatever a gateway has cached.
 //!
-//! One attempt is made, and not again under another one: a setting that was overtaken must not come back after the one that overtook it.
+//! Each request makes one attempt only. A retry could bring a setting back after a newer one replaced it.
 
 use super::{Steps, reference};
 use crate::error;
@@ -39,7 +39,7 @@ impl Steps {
     }
 }
 
-/// Some partitions may have it: whatever stopped it, a refusal that says that nothing was done would be a lie.
+/// Some partitions may have the setting, so the error must not claim that nothing changed.
 fn half_set(error: &dyn std::error::Error, what: &str) -> S3Error {
     runtime::probe!("bucket-setting-left-half-done");
     tracing::warn!(%error, what, "a setting was left half done, for now");

@@ -1,4 +1,4 @@
-//! How the bytes of a request's body are framed, judged before a single one is asked for.
+//! How a request's body is framed. Checked from the headers, before any of the body is read.
 
 use http::{HeaderMap, HeaderName, header};
 use protocol::limits::{PUT_BYTES_MAX, XML_BYTES_MAX};
@@ -69,7 +69,7 @@ pub fn read_framing(headers: &HeaderMap, operation: Operation, content: Content,
     Ok(Framing::Plain { length })
 }
 
-/// Whether a body that came with a copy was meant to be stored. What other operations take no body, ignore one, as S3 does.
+/// Whether a copy came with a body, which would be lost. Other operations that take no body ignore one, as S3 does.
 fn is_lost(operation: Operation, length: u64) -> bool {
     length > 0 && matches!(operation, Operation::CopyObject | Operation::UploadPartCopy)
 }
@@ -117,7 +117,7 @@ fn read_chunked(
     Ok(Framing::Chunked { length, signed, trailer })
 }
 
-/// One checksum of those that are built.
+/// The trailer must be exactly one supported checksum.
 fn read_trailer(value: &str) -> Result<String, Refusal> {
     let name = value.trim().trim_end_matches(',').trim().to_ascii_lowercase();
     let known = ALGORITHMS.iter().any(|algorithm| name == checksum_header(algorithm));

@@ -1,8 +1,8 @@
-//! The gate: decides what a request asks for, or refuses it, before s3s sees it and before its body is asked for.
+//! The gate: identifies a request's operation or refuses it, before s3s sees the request and before its body is read.
 //!
-//! Invariant: nothing that S3 knows is silently ignored. What is let in is in the table of `operation.rs`, with every parameter and
-//! every `x-amz-*` header honoured, or of a value that asks for what happens anyway. What S3 itself ignores is ignored here too: see
-//! `parameter.rs`, and the checksums in a presigned query.
+//! Always holds: nothing that S3 knows is silently ignored. An admitted request matches the table in `operation.rs`. Each of its parameters
+//! and `x-amz-*` headers is honoured, or asks for what happens anyway. The gate ignores only what S3 ignores: see `parameter.rs`, and the
+//! checksums in a presigned query.
 
 pub mod framing;
 pub mod operation;
@@ -51,24 +51,23 @@ pub struct Gate {
     pub presigned_v2: bool,
 }
 
-/// What the gate found a request to be.
+/// A request that passed the gate.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct AdmittedRequest {
     pub operation: Operation,
     pub framing: Framing,
     pub mechanism: Mechanism,
-    /// What it is about.
+    /// The service, bucket or object that it addresses.
     pub path: Arc<S3Path>,
     /// What is to be changed once the signature that covers it is verified.
     pub restated: Arc<Restatement>,
-    /// A signature of version 2, to be verified with the secret of whoever it names; others s3s verifies.
+    /// A version 2 signature, still to be verified with the secret of its access key. s3s verifies the other kinds.
     claim: Option<PresignedClaim>,
 }
 
 impl Gate {
-    /// Judge a request at `now_ms` by our clock. Headers that a presigned query carries as parameters are put among the
-    /// headers, and signature, texts in another encoding and repeated parameters stand as s3s reads what was signed; nothing else of
-    /// `head` changes.
+    /// Check a request at `now_ms` by our clock. Moves headers out of a presigned query into `head`. Also normalises the signature,
+    /// non-UTF-8 values and repeated parameters, so that s3s sees what was signed. Nothing else in `head` changes.
     pub fn admit(&self, head: &mut request::Parts, now_ms: u64) -> Result<AdmittedRequest, Refusal> {
         check_head(head)?;
         let came = take_signed_texts(&mut head.headers);
@@ -137,7 +136,7 @@ fn with_query(uri: &Uri, query: &str) -> Result<Uri, Refusal> {
     Uri::from_parts(parts).map_err(|_| invalid())
 }
 
-/// Put values that are no UTF-8 as their client signed them, and give back how they came.
+/// Replace non-UTF-8 values by the form that the client signed. Returns the originals.
 fn take_signed_texts(headers: &mut HeaderMap) -> HeaderMap {
     let mut came = HeaderMap::new();
     for (name, value) in headers.iter_mut() {
@@ -148,7 +147,7 @@ fn take_signed_texts(headers: &mut HeaderMap) -> HeaderMap {
     came
 }
 
-/// What is refused whoever sends it.
+/// Checks that apply whatever the sender.
 fn check_head(head: &request::Parts) -> Result<(), Refusal> {
     if head.uri.path_and_query().is_some_and(|path| path.as_str().len() > URI_BYTES_MAX) {
         return Err(Refusal::new(S3ErrorCode::InvalidURI, format!("The path and query have more than {URI_BYTES_MAX} bytes.")));
@@ -160,7 +159,7 @@ fn check_head(head: &request::Parts) -> Result<(), Refusal> {
             format!("The headers have more than {HEADER_BYTES_MAX} bytes."),
         ));
     }
-    // s3s reads a form whole before it knows who sends it.
+    // s3s buffers a whole form before it authenticates the sender.
     const FORM: &[u8] = b"multipart/form-data";
     let is_form = |value: &HeaderValue| value.as_bytes().to_ascii_lowercase().windows(FORM.len()).any(|window| window == FORM);
     if head.method == Method::POST && head.headers.get_all(header::CONTENT_TYPE).iter().any(is_form) {

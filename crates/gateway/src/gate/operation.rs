@@ -1,7 +1,7 @@
-//! The table: (method, level, subresource) -> operation, and all that each operation permits.
+//! The table of operations: maps (method, level, subresource) to an operation, and lists what each one permits.
 //!
-//! Invariant: what no row names is refused. A subresource, parameter or header that s3s does not know would otherwise
-//! fall through to the plain operation: `PUT /b/k?append` would overwrite, `DELETE /b/k?acl` would delete the object.
+//! Always holds: anything that no row lists is refused. Otherwise s3s would ignore an unknown subresource, parameter or header and run the
+//! plain operation: `PUT /b/k?append` would overwrite the object, and `DELETE /b/k?acl` would delete it.
 
 use http::Method;
 use s3s::path::S3Path;

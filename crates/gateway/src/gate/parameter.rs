@@ -1,7 +1,7 @@
-//! Parameters of the query that are the client's own. S3 ignores them, as the signature covers them all the same: links carry
-//! who they were given to, or why. Names are told apart by their case, as S3 does.
+//! Tells S3's query parameters from a client's own, such as a link's recipient or purpose. S3 ignores the latter, though the signature
+//! covers them. Names are case-sensitive, as in S3.
 
-/// What S3 has or had by name, and asks for something with. Ignored, each would be another request than the one that was asked for.
+/// Parameters that S3 has or had. Ignoring one would change the meaning of the request.
 const OF_S3: [&str; 49] = [
     "abac",
     "accelerate",

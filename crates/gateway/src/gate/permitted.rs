@@ -65,7 +65,7 @@ pub(super) const ENCODING_TYPE: PermittedField = ("encoding-type", Rule::Values(
 pub(super) const ATTRIBUTES: &[PermittedField] = &[("x-amz-optional-object-attributes", Rule::Values(&["RestoreStatus"]))];
 /// No object is locked, so there is nothing to bypass.
 pub(super) const BYPASS: PermittedField = ("x-amz-bypass-governance-retention", Rule::Values(&["true", "false"]));
-/// No rule moves objects to another class, so it is kept and told, and steers nothing.
+/// Stored and returned, but without effect: no rule moves objects to another class.
 const TRANSITION_MINIMUM: PermittedField =
     ("x-amz-transition-default-minimum-object-size", Rule::Values(&["all_storage_classes_128K", "varies_by_storage_class"]));
 

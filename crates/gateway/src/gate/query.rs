@@ -1,5 +1,7 @@
-//! The query string as the gate sees it. Invariant: it is decoded exactly as s3s decodes it, and no name that means anything
-//! occurs twice, so that gate and s3s can never disagree about a value.
+//! The query string as the gate sees it.
+//!
+//! Always holds: it is decoded exactly as s3s decodes it, and no meaningful name occurs twice. So the gate and s3s never disagree about a
+//! value.
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use s3s::S3ErrorCode;

@@ -86,7 +86,7 @@ pub fn push_element(xml: &mut String, name: &str, value: &str) {
     xml.push('>');
 }
 
-/// Append a character so that a reader gets it back. Of what XML 1.0 cannot carry, it gets a sign that something stood there.
+/// Append a character, escaped as needed. One that XML 1.0 cannot carry becomes U+FFFD.
 pub fn push_character(xml: &mut String, character: char) {
     match character {
         // Readers take it for a line feed.

@@ -1,5 +1,5 @@
-//! What s3s is to read otherwise than it was signed: it takes values more literally than S3 does, and refuses some texts that S3
-//! keeps. The gate says it, and `dispatch` does it between the signature and the parsing.
+//! Changes that a request needs before s3s parses it. s3s takes values more literally than S3, and refuses some texts that S3 stores. The
+//! gate collects the changes. `dispatch` applies them after the signature is verified.
 
 use http::{HeaderMap, HeaderName, HeaderValue, header};
 use s3s::S3ErrorCode;
@@ -97,7 +97,7 @@ impl Restatement {
         }
     }
 
-    /// Keep conditions that operations understand, and s3s does not: some lists, and dates that are none and count for nothing.
+    /// Hide conditions from s3s that only the operations understand: some lists, and invalid dates, which are ignored.
     pub fn keep_conditions(&mut self, headers: &HeaderMap) {
         for (name, value) in headers {
             let plain = name.as_str().strip_prefix("x-amz-copy-source-").unwrap_or(name.as_str());

@@ -1,8 +1,10 @@
-//! How a request proves who sent it, and the rules of S3 that s3s does not check: one mechanism only; every `x-amz-*`
-//! header signed; service and region ours; a 15-minute window, and at most seven days for a link, by our own clock.
+//! Authentication rules of S3 that s3s does not check:
+//! - The request uses one mechanism only, and signs every `x-amz-*` header.
+//! - Service and region are ours.
+//! - By our clock, the date is within 15 minutes, and a link lasts at most seven days.
 //!
-//! What s3s checks afterwards: the signature of version 4, of the chunks and trailers, and the payload's hash.
-//! Invariant: a request that passes here still has to pass there; nothing is let in by this file.
+//! s3s then verifies the version 4 signatures of request, chunks and trailers, and the payload's hash.
+//! Always holds: this file only refuses. A request that passes here must still pass s3s.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
@@ -69,8 +71,7 @@ impl Mechanism {
     }
 }
 
-/// What the request offers as proof. Anonymous requests end here, whatever they ask for: whether a bucket exists is
-/// nobody's business who has not proved who he is.
+/// The request's authentication mechanism. All anonymous requests end here, so they cannot learn whether a bucket exists.
 pub fn find_mechanism(headers: &HeaderMap, query: &Query, presigned_v2: bool) -> Result<Mechanism, Refusal> {
     let authorizations = headers.get_all(header::AUTHORIZATION).iter().count();
     let query_v4 = V4_PARAMETERS.iter().any(|name| query.has(name));
@@ -122,7 +123,7 @@ pub struct SignedRequest<'a> {
 /// A signature of version 2, and what it has to be the signature of.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct PresignedClaim {
-    /// Whose it says that it is.
+    /// The access key that the request claims.
     pub access_key: String,
     signature: String,
     signed: String,
@@ -322,13 +323,13 @@ fn string_to_sign_v2(request: &SignedRequest<'_>, expires: &str) -> String {
     lines
 }
 
-/// 403 for an access key that nobody has.
+/// 403 for an unknown access key.
 pub fn unknown_access_key(access_key: &str) -> Refusal {
     Refusal::new(S3ErrorCode::InvalidAccessKeyId, UNKNOWN).detail("AWSAccessKeyId", access_key)
 }
 
-/// `x-amz-*` headers that need not be signed: the hash of the body stands in what is signed by itself, or is compared with the body
-/// of a link; the other asks for nothing.
+/// `x-amz-*` headers that need not be signed. The payload hash is signed separately or, for a link, compared with the body. The user agent
+/// has no effect.
 const FREE: [&str; 2] = ["x-amz-content-sha256", "x-amz-user-agent"];
 
 /// Host and every other `x-amz-*` header must be signed, or what is not could have been added on the way.

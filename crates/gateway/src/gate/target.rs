@@ -1,4 +1,6 @@
-//! What a request is about: the service, a bucket or an object, by path or by virtual host.
+//! What a request addresses: the service, a bucket or an object, by path or by virtual host.
+//!
+//! Only the configured domains are virtual hosts. The parser of s3s would take `localhost:9000` for a bucket.
 
 use std::net::{IpAddr, SocketAddr};
 

@@ -261,7 +261,7 @@ fn headers_in_a_presigned_query_are_headers() {
     assert_eq!(headers["x-amz-meta-owner"], "me");
     let (_, headers) = admit_presigned("PUT", &format!("/b-1/k?{PRESIGNED}&X-Amz-Content-Sha256=UNSIGNED-PAYLOAD"), Some("1")).unwrap();
     assert_eq!(headers["x-amz-content-sha256"], "UNSIGNED-PAYLOAD");
-    // Checksums of a body that nobody knew are ignored, unless they are signed as headers.
+    // Checksums in the query predate the body. They count only if signed as headers.
     let early = "x-amz-checksum-crc32=AAAAAA%3D%3D&x-amz-sdk-checksum-algorithm=CRC32&x-amz-checksum-sha512=x";
     let (_, headers) = admit_presigned("PUT", &format!("/b-1/k?{PRESIGNED}&{early}"), Some("1")).unwrap();
     assert!(!headers.keys().any(|name| name.as_str().contains("checksum")), "{headers:?}");
@@ -343,7 +343,7 @@ fn useless_ranges_are_marked() {
     }
 }
 
-/// The README's table, made from the rows.
+/// The table of `docs/s3.md`, made from the rows.
 fn table_as_markdown() -> String {
     use super::operation::{Content, TABLE};
     use super::permitted::{PermittedField, Rule};

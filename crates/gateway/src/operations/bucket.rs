@@ -7,7 +7,7 @@ use placement::BucketState;
 use s3s::dto::*;
 use s3s::{S3ErrorCode, S3Request, S3Response, S3Result, s3_error};
 
-/// Where S3 still behaves as it did before it had others.
+/// The region in which S3 keeps its legacy behaviour.
 const FIRST_REGION: &str = "us-east-1";
 /// Pages of the bucket list that one ListBuckets with a prefix may walk.
 const PAGES_MAX: usize = 100;

@@ -1,4 +1,4 @@
-//! Tags of a bucket: PutBucketTagging, GetBucketTagging, DeleteBucketTagging. They lie in the root group and steer nothing.
+//! Bucket tags: PutBucketTagging, GetBucketTagging, DeleteBucketTagging. They are stored in the root group and affect nothing.
 
 use super::{Operations, soon};
 use crate::{error, tags};

@@ -1,5 +1,5 @@
-//! CopyObject and UploadPartCopy. Copies copy bytes: a blob has one home, and a copy that shared blobs with its source would lie in
-//! ruins when the source is deleted.
+//! CopyObject and UploadPartCopy. A copy writes new blobs. Each blob has one home, so a copy that shared blobs would lose its data when the
+//! source is deleted.
 
 use super::multipart::{check_part_number, upload_id};
 use super::object::{CreatedVersion, Guard};
@@ -139,7 +139,7 @@ impl Operations {
         self.put_part(&input.bucket, &bucket, &input.key, id, &part, &stored.commit).await?;
         let mut result =
             CopyPartResult { e_tag: Some(etag(&part.etag)), last_modified: Some(timestamp(part.modified_ms)), ..CopyPartResult::default() };
-        // An upload that asked for none is told none of its parts.
+        // Part checksums are returned only if the upload asked for checksums.
         let _ = set_checksums!(result, digest::show(part.checksum.as_ref().filter(|_| upload.checksum.is_some()), 1));
         let output = UploadPartCopyOutput {
             copy_part_result: Some(result),
@@ -247,8 +247,8 @@ fn of_source(error: read::Error) -> S3Error {
     }
 }
 
-/// Bucket, key and version of a copy's source. S3 reads the header as a form's value: a `+` is a space, and `%2B` a plus. s3s takes a `+`
-/// for itself: who moves a file with a space in its name would copy another object, or none, and delete the only copy.
+/// Bucket, key and version of a copy's source. S3 decodes the header like a form value: `+` is a space, and `%2B` a plus. s3s leaves `+` as
+/// it is. A client that moves a file with a space in its name would then copy another object, or none, and delete the only copy.
 fn named_source(headers: &HeaderMap, parsed: &CopySource) -> S3Result<(String, String, Option<RequestedVersion>)> {
     let CopySource::Bucket { bucket, key, version_id } = parsed else {
         return Err(not_implemented("a copy source behind an access point"));

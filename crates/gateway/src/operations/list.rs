@@ -1,8 +1,7 @@
 //! Listings: ListObjects, ListObjectsV2.
 //!
-//! Keys come in the order of their UTF-8 bytes; a page ends where the partitions can prove its end. Where they have looked for
-//! long and found nothing but what is hidden, it ends early, be it without an entry, and the next one goes on from there. Tokens
-//! hold a key and what it means, nothing else.
+//! Keys are ordered by their UTF-8 bytes. A page goes only as far as all partitions have been read. After a long scan over hidden keys it
+//! ends early, possibly empty, and the next page continues there. A token holds only a key and how to continue from it.
 
 use super::{OWNER, Operations, etag, signed, soon, timestamp};
 use crate::details::invalid_argument;
@@ -54,9 +53,9 @@ fn no_token(text: &str) -> S3Error {
 /// Where a listing goes on.
 #[derive(Clone, PartialEq, Eq, Debug)]
 enum Continuation {
-    /// Behind the entry that was shown last, or that the client names; the rest of a common prefix that it lies in is left out.
+    /// After the last entry shown, or the one that the client gives. If that is inside a common prefix, the rest of the prefix is skipped.
     Entry(String),
-    /// Behind this key, as no key up to it gives another entry. It may lie in a common prefix that the keys behind it give.
+    /// After this key, up to which there is no further entry. If it is inside a common prefix, later keys may still yield that prefix.
     Key(String),
 }
 
@@ -76,8 +75,8 @@ impl Continuation {
         }
     }
 
-    /// As a marker of version 1 of the listing. A marker is an entry; what is none, because it lies in a common prefix, is
-    /// written as a text that is too long for an entry: itself, dots, and its length in the last [`DIGITS`] bytes.
+    /// As a marker of ListObjects version 1, where a marker means an entry. A position inside a common prefix is not an entry. It is
+    /// written as a text too long for a key: the key, dots, and its length in the last [`DIGITS`] bytes.
     fn marker(&self, prefix: &str, delimiter: Option<&str>) -> String {
         match self {
             Continuation::Key(key) if is_rolled_up(key, prefix, delimiter) => {

@@ -1,5 +1,5 @@
-//! The operations of S3, one file per family. The gate has already refused what is not honoured here; what slips past it is
-//! refused again, never ignored.
+//! The S3 operations, one file per family. The gate has already refused what they do not support. Anything that slips past it is refused
+//! here, never ignored.
 
 mod bucket;
 mod bucket_tagging;
@@ -89,7 +89,7 @@ impl Operations {
         }
     }
 
-    /// The bucket as the root knows it now: for what no partition is asked that would notice a stale one.
+    /// The bucket, read from the root group and not the cache. For operations that ask no partition, which would notice a stale entry.
     async fn present_bucket(&self, name: &str, deadline: Instant) -> S3Result<Arc<Bucket>> {
         if runtime::planted("present-bucket-from-the-cache") {
             return self.bucket(name, deadline).await;
@@ -132,8 +132,8 @@ impl Operations {
         }
     }
 
-    /// Do the last command of a write whose `body` was stored for `bucket`; once more if the partition does not know this
-    /// incarnation and it proves to be the present one. Blobs of another incarnation have another home and cannot move.
+    /// Send the last command of a write whose `body` was stored for `bucket`. If the partition does not know this incarnation, look the
+    /// bucket up and retry once. Blobs of another incarnation have another home and cannot be committed.
     async fn commit<T, F, Fut>(&self, name: &str, bucket: &BucketRef, body: &Body, deadline: Instant, what: F) -> S3Result<(BucketRef, T)>
     where
         F: Fn(BucketRef) -> Fut + Send,
@@ -167,7 +167,7 @@ struct ResolvedVersion {
     record: Record,
     /// The last revision that the read saw.
     seen: Revision,
-    /// Its id, if clients are told it.
+    /// Its version id, if clients see one.
     version: Option<String>,
 }
 

@@ -24,11 +24,10 @@ use std::time::Duration;
 
 /// Rows of parts fetched at a time.
 const PART_ROWS: u32 = 500;
-/// What became of a conditional Complete is asked for so long. One that is repeated later is answered by what it made.
+/// How long to ask for the outcome of a conditional Complete. A later retry gets the result of the first.
 const SETTLE_WAIT: Duration = Duration::from_secs(3);
 
-/// An upload id as clients show it: 32 hex digits, the first of them a letter, but in those of the first release. Anything else was not
-/// given by us.
+/// Parse an upload id: 32 hex digits. The first is a letter, except in ids of the first release.
 pub(super) fn upload_id(text: &str) -> S3Result<UploadId> {
     let hex = text.len() == 32 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
     let id = u128::from_str_radix(text, 16).ok().filter(|_| hex);
@@ -108,7 +107,7 @@ impl Operations {
         let (bucket, upload) = self.upload(&input.bucket, &input.key, id).await?;
         let wanted = upload.checksum.map(|(kind, _)| kind);
         let expected = ExpectedDigests::of_request(&headers, input.checksum_algorithm.as_ref(), wanted)?;
-        // The object will have one also if nobody asked for it.
+        // The object gets a checksum even if the client asked for none.
         let expected = if wanted.is_none() { expected.and_default() } else { expected };
         let home = Home::of(bucket.id, &input.key);
         let mut incoming = IncomingBody::of_client(input.body.take(), bytes, trailing_headers, expected, extensions.get::<RequestFacts>());
@@ -153,8 +152,8 @@ impl Operations {
                     ));
                 }
                 let checksum = object_checksum(upload.checksum, &parts, &uploaded, stated.as_ref())?;
-                // What it was computed from is named too: a part that is replaced meanwhile is noticed. Where the upload asked for no
-                // checksum, those that came with its parts were verified then, and are not kept: the ETags name the parts.
+                // Send the part checksums too, so that the partition notices a part that is replaced meanwhile. If the upload asked for no
+                // checksum, those sent with its parts were verified but not stored, and the ETags identify the parts.
                 for part in &mut parts {
                     let uploaded = uploaded.get(&part.number).and_then(|row| row.checksum.clone());
                     let kept = |kind| upload.checksum.is_some() || uploaded.as_ref().is_none_or(|uploaded| uploaded.kind == kind);

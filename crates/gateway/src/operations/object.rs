@@ -207,7 +207,7 @@ impl Operations {
         let (bucket, applied) = self.in_bucket(bucket, deadline, delete).await.map_err(|error| seen.tell(error))?;
         waypoint("gateway-key-deleted").await;
         let version = match named {
-            // Said again as it was asked, also one of a former bucket.
+            // Echo the requested id, even one from a former bucket of this name.
             Some(RequestedVersion::Of(of, revision)) => Some(version::place(of, revision)),
             Some(RequestedVersion::Null) | None => applied.version.map(|id| version::shown(bucket.id, id)),
         };
@@ -289,7 +289,7 @@ pub(super) struct Guard<'a> {
 /// A version that was made.
 pub(super) struct CreatedVersion {
     pub revision: Revision,
-    /// Its id, if clients are told it.
+    /// Its version id, if clients see one.
     pub version: Option<String>,
 }
 
@@ -302,7 +302,7 @@ struct DeletionOutcome {
     witness: Witness,
 }
 
-/// What of a version a read asks for, its conditions passed.
+/// The bytes of a version that a read asks for, once its conditions have passed.
 struct RequestedRange {
     range: std::ops::Range<u64>,
     /// Less than a plain GET: 206 with `Content-Range`.

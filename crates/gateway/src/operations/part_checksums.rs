@@ -1,4 +1,4 @@
-//! The checksum of an object in parts: its kind is asked for when the upload begins, its value made of those of the parts.
+//! The checksum of a multipart object. Its kind is chosen when the upload begins, and its value is computed from the part checksums.
 
 use crate::digest;
 use metadata::NamedPart;

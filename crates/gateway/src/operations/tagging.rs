@@ -1,7 +1,7 @@
-//! Tags of an object: PutObjectTagging, GetObjectTagging, DeleteObjectTagging.
+//! Object tags: PutObjectTagging, GetObjectTagging, DeleteObjectTagging.
 //!
-//! Which version gets them is judged by the partition, together with the change: a write that is under way at the same time
-//! comes before or after it, and never loses to it.
+//! The partition chooses the version and changes its tags in one command. A concurrent write comes before or after that command, and is
+//! never undone by it.
 
 use super::{Operations, ResolvedVersion, check_key, marker_error, soon};
 use crate::revision::{self, Witness};
@@ -42,7 +42,7 @@ impl Operations {
         Ok(S3Response::with_headers(GetObjectTaggingOutput { tag_set, version_id: version }, revision::headers(seen)))
     }
 
-    /// The id of the version that has them now, if clients are told it, and what else the reply says.
+    /// Returns the id of the tagged version, if clients see one, and the other headers of the reply.
     async fn set_tags(
         &self,
         bucket: &str,

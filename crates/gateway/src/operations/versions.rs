@@ -41,7 +41,7 @@ impl Operations {
             if let (Some(key), Some(marker)) = (&query.after_key, marker) {
                 query.after_version = match marker.within(bucket.id) {
                     VersionId::Numbered(revision) => Some(revision),
-                    // Gone since: rather some versions of the key once more than not at all.
+                    // If it was removed meanwhile, repeat some versions of the key rather than skip any.
                     VersionId::Null => metadata.place(&bucket, key, VersionId::Null, deadline).await?.or(Some(Revision(u64::MAX))),
                 };
             }
@@ -131,7 +131,7 @@ impl Page {
         let id = |revision: Revision, null: bool| {
             Some(version::shown(bucket, if null { VersionId::Null } else { VersionId::Numbered(revision) }))
         };
-        // By its place also for a null version: that name may soon be another one's.
+        // Identify even a null version by its revision: `null` may soon mean another version.
         let next = page.entries.last().filter(|_| page.truncated).map(|last| match last {
             ListedVersion::Object { key, revision, .. } => (key.clone(), Some(version::place(bucket, *revision))),
             ListedVersion::Marker { key, marker, .. } => (key.clone(), Some(version::place(bucket, marker.revision))),

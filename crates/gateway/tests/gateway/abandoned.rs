@@ -1,4 +1,4 @@
-//! Clients that hang up in the midst of what is done to a bucket in several steps.
+//! Clients that hang up in the middle of a bucket change.
 
 use crate::cluster::{Cluster, request};
 use runtime::process::block_on;
@@ -55,7 +55,7 @@ fn what_a_client_hangs_up_on_comes_to_its_end() {
     });
 }
 
-/// As a gateway leaves it that ends while it takes back what another one left.
+/// The state after a gateway died while rolling back another gateway's creation.
 #[test]
 fn a_name_whose_creation_was_half_taken_back_can_be_created_at_once() {
     block_on(async {

@@ -156,7 +156,7 @@ fn objects_that_came_without_a_checksum_have_one() {
         assert!(listed.parts.unwrap().iter().all(|part| part.checksum_crc32.is_none() && part.checksum_crc64nvme.is_none()));
         let named = [
             CompletedPart { e_tag: first.e_tag, part_number: Some(1), ..Default::default() },
-            // As clients repeat what they were told.
+            // Clients send back the checksums that they received.
             CompletedPart { e_tag: second.e_tag, part_number: Some(2), checksum_crc32: second.checksum_crc32, ..Default::default() },
         ];
         let completed = cluster.complete("parts", &upload, named.to_vec()).await;

@@ -488,7 +488,7 @@ fn rot_in_two_slots_is_reconstructed_and_in_three_refused() {
                 assert_eq!(code(result), "InternalError");
             }
         }
-        // Nobody opens a sealed volume again, and the next shard would be no worse for those that rotted. Reports take a moment.
+        // Rotten shards do not affect the next append, so the volume must not be sealed. Reports take a moment.
         runtime::time::sleep(Duration::from_secs(1)).await;
         let health = cluster.placement.health(runtime::time::now() + Duration::from_secs(20)).await.unwrap();
         assert!(health.volumes_sealed == 0 && health.volumes_open > 0, "{health:?}");

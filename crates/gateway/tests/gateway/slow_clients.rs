@@ -9,7 +9,7 @@ use runtime::task::{self, Task};
 use runtime::time::sleep;
 use std::time::Duration;
 
-/// Longer than anybody waits for memory: what fails is refused, not late.
+/// Longer than any wait for memory, so a failure is a refusal and not a timeout.
 const PATIENCE: Duration = Duration::from_secs(90);
 
 fn object(method: &str, key: &str) -> Request {
@@ -71,7 +71,7 @@ fn slow_downloads_do_not_hold_up_others_and_get_every_byte() {
         let (client, _server) = served().await;
         let large = Bytes::from(noise(24 << 20, 1));
         client.call(&object("PUT", "large").source(large.clone())).await.unwrap();
-        // Nobody reads these; more than there is memory for.
+        // These responses are not read, and together exceed the memory limit.
         let slow = join_all((0..40).map(|_| async { client.send(&object("GET", "large")).await.unwrap() })).await;
         sleep(Duration::from_secs(2)).await;
         for _ in 0..5 {

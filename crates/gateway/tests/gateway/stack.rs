@@ -114,7 +114,7 @@ fn the_nodes_own_identity_wins_over_a_row_and_rows_are_taken_as_they_stand() {
         assert_eq!(ask(other, "secret of the file").await, "SignatureDoesNotMatch");
         assert_eq!(ask("KEYOFNOBODY", "secret of the file").await, "InvalidAccessKeyId");
 
-        // Nobody tells this client of changes: what it knows goes by age.
+        // This client gets no notifications, so its cache expires by age.
         placement.set_identity_enabled(own, false, soon()).await.unwrap();
         placement.set_identity_enabled(other, false, soon()).await.unwrap();
         let began = now();
@@ -127,7 +127,7 @@ fn the_nodes_own_identity_wins_over_a_row_and_rows_are_taken_as_they_stand() {
     });
 }
 
-/// Operations that do nothing: whoever gets so far was taken.
+/// Operations that do nothing. A request that reaches them was authenticated.
 struct NoOperations;
 
 impl s3s::S3 for NoOperations {}

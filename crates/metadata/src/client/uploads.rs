@@ -1,4 +1,4 @@
-//! Multipart uploads, as the client asks for them.
+//! The client's methods for multipart uploads.
 
 use protocol::record::Headers;
 use protocol::{ChecksumKind, UploadId, WriterId};
@@ -67,13 +67,13 @@ impl Client {
         }
     }
 
-    /// Complete: the parts named become the key's version in one command; the others are queued as garbage.
-    /// A repeated Complete of the same upload and parts returns the same record, whatever happened to the key since
-    /// (the partition keeps its last 1000 results, and knows others by what they made as long as that is the newest version).
-    /// So one of unknown outcome is sent again, if the upload is not under way any more.
+    /// Make the listed parts a version of the key, in one command. Other parts are queued as garbage.
     ///
-    /// `checksum` is the object's, as the gateway computed it: recorded, and checked for kind and length. A gateway
-    /// that computes it from the parts' checksums names those in `parts`; the command compares them.
+    /// A repeated Complete with the same parts returns the same record. That holds while it is among the partition's last 1000 results, or
+    /// its object is the newest version. So after an unknown outcome the command is sent again if the upload has ended.
+    ///
+    /// The gateway computes the object's checksum. The partition checks only its kind and length, and compares the checksums of the listed
+    /// parts.
     pub async fn complete_upload(
         &self,
         bucket: &BucketRef,
@@ -131,8 +131,8 @@ impl Client {
     }
 }
 
-/// The id of a new upload, in whose order uploads of one key are listed: first of all by when they were begun. The first hex digit is a
-/// letter, as there are clients that take what looks like a number for one. Ids of the first release began with the writer.
+/// The id of a new upload. Uploads of one key are listed in id order, so the start time comes first. The first hex digit is a letter,
+/// because some clients parse an all-digit id as a number. Ids of the first release began with the writer.
 fn new_upload(created_ms: u64, writer: WriterId, number: u64) -> UploadId {
     let field = |value: u64, bits: u32| u128::from(value & ((1 << bits) - 1));
     // A writer does not begin 2^32 uploads within a millisecond.

@@ -1,7 +1,7 @@
-//! What walks over partitions, and the rebuilding of shards, ask of them.
+//! The client that background walks and shard rebuilds use to reach partitions.
 //!
-//! Without sessions: a mark is true for good, and a step names the cursor before it, so that one which arrives twice changes
-//! nothing the second time.
+//! It needs no sessions, because its commands are safe to repeat. A mark stays true for ever, and a step states the cursor that it starts
+//! from.
 
 use bytes::Bytes;
 use protocol::{BlobId, BucketId, GroupId, Revision, WriterId, wire};
@@ -35,8 +35,8 @@ impl Walks {
         Walks { groups, seen: Arc::default() }
     }
 
-    /// Buckets of a partition behind `after` that have a lifecycle, with where their walks are; none: there are no more.
-    /// And the last revision of the partition: what [`Walks::mark_age`] speaks of.
+    /// A page of the buckets after `after` that have a lifecycle, with their cursors; empty at the end. Also returns the partition's last
+    /// revision, for [`Walks::mark_age`].
     pub async fn lifecycles(
         &self,
         partition: GroupId,
@@ -46,8 +46,8 @@ impl Walks {
         self.ask(partition, &Query::Lifecycles { after }, deadline).await
     }
 
-    /// Note that what has a revision up to this one was made when cluster time was no later than `now_ms`: a reading of it that
-    /// began after the revision was told.
+    /// Record that all revisions up to this one were made no later than cluster time `now_ms`. The caller must start reading that time
+    /// after it received the revision.
     pub async fn mark_age(&self, partition: GroupId, revision: Revision, now_ms: u64, deadline: Instant) -> Result<(), Error> {
         self.command(partition, &Command::MarkAge { revision, now_ms }, deadline).await
     }
@@ -78,7 +78,7 @@ impl Walks {
         self.command(partition, &Command::Expire { bucket, from, at, now_ms }, deadline).await
     }
 
-    /// Which of `asked` (at most 10,000) a partition names now.
+    /// Which of `asked` (at most 10,000) a partition references now.
     pub async fn named(&self, partition: GroupId, asked: Vec<BlobId>, deadline: Instant) -> Result<Vec<BlobId>, Error> {
         Ok(self.ask(partition, &Query::Named { asked }, deadline).await?.0)
     }
@@ -89,9 +89,9 @@ impl Walks {
         Ok(())
     }
 
-    /// Whether all that a partition has answered here came from the group that was founded first, and none of it was older than what it had answered before. One that
-    /// was founded anew, or put back from a backup, may have lost commands. A group that was founded anew has other replicas, which only a client that knows of it
-    /// can ask: so no answer of theirs is missed here.
+    /// Whether all of a partition's answers came from the original group, and its revision never went back. After a group recovery or a
+    /// restore from backup, it may have lost commands. A recovered group has new replicas, which a client can reach only if it knows of the
+    /// recovery. So no such answer goes unnoticed.
     pub fn is_as_founded(&self, partition: GroupId) -> bool {
         self.groups.known(partition).is_ok_and(|members| members.recovery_number() == 0) && !self.seen().gone_back.contains(&partition)
     }

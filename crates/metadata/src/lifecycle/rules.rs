@@ -1,7 +1,6 @@
-//! Which versions and uploads the rules of a lifecycle doom at a moment of cluster time. Pure.
+//! Which versions and uploads are due to expire under a lifecycle at a given cluster time. Pure.
 //!
-//! Always holds: what is doomed stays so as time goes on, as long as it stands as it does; what has no age yet is not doomed but
-//! by a date.
+//! Always holds: what is due stays due as time passes, unless its state changes. A row without an age expires only by a date.
 
 use protocol::lifecycle::{Expiration, Filter, Rule};
 use protocol::{Lifecycle, Revision};

@@ -1,7 +1,6 @@
-//! Walks over the versions and uploads of a bucket, in the order of the rows, that find what is doomed. Nothing is changed here.
+//! Read-only walks over a bucket's versions and uploads, in row order, to find those that are due.
 //!
-//! Always holds: whether a version is doomed is judged by how it stands among those of its key at this moment, also where a walk
-//! begins in the midst of them.
+//! Always holds: a version is evaluated by its present rank among the versions of its key, even if the walk starts in the middle of them.
 
 use protocol::{BucketId, Revision, VersionId};
 use runtime::planted;

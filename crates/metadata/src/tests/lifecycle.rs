@@ -113,7 +113,7 @@ impl Machine {
 fn an_object_goes_at_the_end_of_its_last_day_and_no_earlier() {
     let mut machine = Machine::with(vec![days(2)], Versioning::Unversioned);
     machine.put("k", record("e", Body::Blobs(vec![blob(1, 5)]))).unwrap();
-    // Nobody knows how old it is.
+    // Its age is not known yet.
     assert!(machine.walk(1000).is_empty());
     let mut machine = Machine::with(vec![days(2)], Versioning::Unversioned);
     machine.put("k", record("e", Body::Blobs(vec![blob(1, 5)]))).unwrap();

@@ -1,4 +1,4 @@
-//! What version 2 of the commands changed; before it, all is as in the first release, as some replicas may run that.
+//! What command version 2 changed. Version 1 must behave like the first release, which some replicas may still run.
 
 use super::*;
 use crate::{AppliedWrite, Etags};

@@ -1,5 +1,4 @@
-//! What S3 takes, although a literal reader would not: values in another case, texts in another encoding, parameters of one's own,
-//! chunks of any size.
+//! Requests that S3 accepts and a strict parser would not: values in another case, other encodings, custom parameters, chunks of any size.
 
 use super::*;
 
@@ -28,7 +27,7 @@ fn values_are_understood_in_any_case() {
         assert_eq!(site.served(put).await.len(), 1);
         let trailer = Payload::UnsignedTrailer { chunk_bytes: 2, checksum: Checksum::Crc32 };
         let put = super::put("key").header("x-amz-storage-class", "standard").payload(trailer).source(b"hello".to_vec());
-        // Read anew, and still with its trailer.
+        // The body is framed again and keeps its trailer.
         assert_eq!(site.served(put).await, ["PutObject bucket key 1 [None, None] None"]);
         assert_eq!(site.seen.object("key").unwrap(), "hello");
         let list = get("key").header("if-none-match", "\"a\", \"b\"").header("if-modified-since", "yesterday");

@@ -1,4 +1,4 @@
-//! The edge over real sockets, before a tiny set of operations that writes down what reaches it.
+//! The HTTP layer over real sockets, in front of stub operations that record their calls.
 
 mod literal;
 
@@ -736,7 +736,7 @@ fn connections_are_bounded_and_end_with_the_server() {
         drop(held);
         assert_eq!(site.client.call(&get("key")).await.map(|reply| reply.status).ok(), Some(200));
 
-        // Whoever proves nothing cannot keep others out.
+        // Unauthenticated connections cannot keep others out.
         let crowded = Site::start(Limits { connections: 4, ..Limits::default() }).await;
         let silent: Vec<_> = (0..12).map(|_| task::spawn(raw(crowded.address, "GET / HTTP/1.1\r\nhost: h\r\n".into()))).collect();
         time::sleep(Duration::from_millis(200)).await;
