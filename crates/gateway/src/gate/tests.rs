@@ -383,13 +383,19 @@ fn table_as_markdown() -> String {
             headers.join(", ")
         ));
     }
-    text
+    // The page defines these three abbreviations above the table.
+    let checksums =
+        "`x-amz-checksum-crc32`, `x-amz-checksum-crc32c`, `x-amz-checksum-crc64nvme`, `x-amz-checksum-sha1`, `x-amz-checksum-sha256`";
+    let digests = "`x-amz-decoded-content-length`, `x-amz-trailer`, `x-amz-sdk-checksum-algorithm` (*algorithm*), *checksum headers*";
+    text.replace("CRC32, CRC32C, CRC64NVME, SHA1, SHA256", "*algorithm*")
+        .replace(checksums, "*checksum headers*")
+        .replace(digests, "*body digests*")
 }
 
 #[test]
-fn the_table_in_the_readme_is_the_table_of_the_gate() {
+fn the_table_in_the_docs_is_the_table_of_the_gate() {
     let table = table_as_markdown();
-    assert!(include_str!("../../README.md").contains(&table), "README.md must contain:\n{table}");
+    assert!(include_str!("../../../../docs/s3.md").contains(&table), "docs/s3.md must contain:\n{table}");
 }
 
 quickcheck! {
