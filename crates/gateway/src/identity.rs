@@ -94,7 +94,7 @@ impl Identities {
         // No details and no warning: the client is not authenticated yet.
         let found = self.find(access_key).await.map_err(|error| {
             tracing::debug!(%error, "identities are not known");
-            s3_error!(ServiceUnavailable, "It cannot be told at this moment who signed the request. Please try again.")
+            s3_error!(ServiceUnavailable, "The access key cannot be looked up at this moment. Please try again.")
         })?;
         found.ok_or_else(|| S3Error::with_message(S3ErrorCode::InvalidAccessKeyId, UNKNOWN))
     }

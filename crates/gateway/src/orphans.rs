@@ -140,7 +140,7 @@ async fn delete_orphans(cluster: Cluster, mut waiting: Receiver<(VolumeId, BlobI
                     let first = named.first();
                     tracing::error!(
                         ?first,
-                        "blobs of failed writes are named: is this machine a copy, or was it put back to an earlier state? Start the node again"
+                        "records reference blobs of failed writes: was this machine cloned or restored to an earlier state? Start the node again"
                     );
                     continue;
                 }

@@ -333,7 +333,7 @@ impl BlobFetch<'_> {
             && header.blob_checksum == self.blob.checksum
     }
 
-    /// Record and report that a slot did not return its shard.
+    /// Handle a slot that did not return its shard.
     fn report(&mut self, slot: usize, error: &storage::Error) {
         use storage::Error::*;
         let place = self.layout.slots[slot];

@@ -161,8 +161,8 @@ mod tests {
             assert_eq!(outcome(&repeats, call("a", "k"), refused()).await, Ok(1), "its own object");
             assert_eq!(outcome(&repeats, call("b", "k"), refused()).await, refused(), "another client");
             assert_eq!(outcome(&repeats, call("a", "other"), refused()).await, refused(), "another key of the same call");
-            assert_eq!(outcome(&repeats, None, refused()).await, refused(), "nobody knows whose");
-            assert_eq!(outcome(&repeats, call("b", "k"), Ok(2)).await, Ok(2), "what was refused is tried anew");
+            assert_eq!(outcome(&repeats, None, refused()).await, refused(), "the call has no id");
+            assert_eq!(outcome(&repeats, call("b", "k"), Ok(2)).await, Ok(2), "what was refused is tried again");
         });
     }
 

@@ -194,7 +194,7 @@ impl Seats {
             if seat.is_strange() {
                 runtime::probe!("stranger-gave-way");
                 self.taken.remove(index);
-                return seat.ask(Eviction::AtOnce("it proved nothing, and all places were taken"));
+                return seat.ask(Eviction::AtOnce("it was not authenticated, and the connection limit was reached"));
             }
             if let Some(since) = seat.idle_since()
                 && longest.is_none_or(|(longest, _)| since < longest)

@@ -216,7 +216,7 @@ impl Transfer for Window {
 
     fn end(&self) -> usize {
         let Some(seat) = &self.seat else { return 0 };
-        seat.end("it took its response more slowly than others, who waited for memory");
+        seat.end("the client read too slowly while other requests waited for memory");
         let mut state = self.lock();
         state.ending = true;
         state.held

@@ -405,7 +405,7 @@ async fn fill(
             }
             None if can_stop(blob.len(), pipeline.safe.len()) => return Ok(()),
             None => {
-                let message = "Others wait for the memory of this upload, which is the slowest. Please try again.";
+                let message = "This upload is the slowest, and other requests need its memory. Please try again.";
                 return Err(Error::Body(s3s::S3Error::with_message(s3s::S3ErrorCode::SlowDown, message)));
             }
         }

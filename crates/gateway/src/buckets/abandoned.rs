@@ -77,9 +77,9 @@ impl Steps {
 
     async fn end_reported(&self, bucket: &Bucket) {
         runtime::probe!("bucket-abandoned-ended");
-        tracing::warn!(bucket = %bucket.name, state = ?bucket.state, "left half done for long, ending it");
+        tracing::warn!(bucket = %bucket.name, state = ?bucket.state, "resolving an abandoned bucket change");
         if let Err(error) = self.end(bucket).await {
-            tracing::info!(bucket = %bucket.name, %error, "cannot end it yet, or somebody else does");
+            tracing::info!(bucket = %bucket.name, %error, "the bucket change cannot be resolved yet, or another gateway is resolving it");
         }
     }
 
