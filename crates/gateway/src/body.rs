@@ -365,7 +365,7 @@ pub(crate) fn classify(text: &str) -> (S3ErrorCode, &'static str) {
 #[cfg(not(madsim))]
 mod tests {
     use super::*;
-    use crate::admission::Share;
+    use crate::share::Share;
     use crate::transfers::{PERIOD, Transfer as _, Upload};
     use futures::{StreamExt, stream};
     use http_body_util::{BodyExt, StreamBody};
