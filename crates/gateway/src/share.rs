@@ -1,6 +1,6 @@
 //! The shares into which a gateway's memory for bodies is divided.
 
-/// The shares of the memory limit, in the order in which a request may wait for them.
+/// The shares of the memory limit.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Share {
     /// Of the first bytes of uploads, whose clients have not shown yet that more will follow soon.
