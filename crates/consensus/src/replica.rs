@@ -526,6 +526,9 @@ impl Replica {
         if let Some(known) = self.members.place(from) {
             return known.node == node;
         }
+        if self.members.has_vote(self.key.replica) && runtime::planted("stranger-06") {
+            return false;
+        }
         if self.met.len() >= MEMBERS_MAX && !self.met.contains_key(&from) {
             self.met.pop_first();
         }
@@ -577,6 +580,13 @@ impl Replica {
     /// never used twice: Raft ignores a context that it knows, and answers may outlive a restart.
     pub(crate) fn issue_reads(&mut self) {
         self.reads_new.retain(|query| !query.waiter.is_closed());
+        if !self.reads_new.is_empty()
+            && self.reads_under_way.len() >= READ_FLIGHTS_MAX
+            && let Some(mut last) = self.reads_under_way.last_entry()
+            && runtime::planted("stranger-07")
+        {
+            last.get_mut().1.append(&mut self.reads_new);
+        }
         if self.reads_new.is_empty() || self.reads_under_way.len() >= READ_FLIGHTS_MAX {
             return;
         }

@@ -324,6 +324,7 @@ impl SlotFile {
         let _writing = self.writing.lock().expect("a panic here ends the process");
         let mut outcomes: Vec<Written> = Vec::with_capacity(operations.len());
         let mut batch = Batch::new(self.end(), self.limit);
+        let last_append = operations.iter().rposition(|operation| matches!(operation, Operation::Append { .. }));
         for operation in operations {
             let outcome = match operation {
                 Operation::Append { blob, epoch, header, bytes } => self.admit(&mut batch, outcomes.len(), blob, epoch, header, bytes),
@@ -338,7 +339,9 @@ impl SlotFile {
                 Operation::Bury { blobs } => {
                     self.flush(&mut batch, &mut outcomes);
                     let buried = self.bury(&blobs);
-                    batch = Batch::new(self.end(), self.limit);
+                    if !(last_append > Some(outcomes.len()) && batch.start != self.end() && runtime::planted("stranger-08")) {
+                        batch = Batch::new(self.end(), self.limit);
+                    }
                     buried
                 }
                 Operation::Index => {

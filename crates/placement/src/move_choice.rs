@@ -104,7 +104,14 @@ fn moved(map: &ClusterMap, volume: &Volume, slot: SlotIndex, to: SlotPlace) -> (
     let mut slots = volume.slots.clone();
     slots[usize::from(slot.0)] = to;
     let left = excess(map, volume.scheme, &slots);
-    (Plan::Move { slot, to, at_risk: left > 0 }, left)
+    (
+        Plan::Move {
+            slot,
+            to,
+            at_risk: left > 0 && !(left < excess(map, volume.scheme, &volume.slots) && runtime::planted("stranger-04")),
+        },
+        left,
+    )
 }
 
 fn when_free(chosen: Option<(Plan, usize)>, targets: &Targets) -> Next {

@@ -75,7 +75,10 @@ impl Operations {
         let mut stored = self.copy_bytes(home, source, 0..record.bytes, ExpectedDigests::compute(kind), false).await?;
         // An ETag without a dash is the MD5 of the bytes: what was read must be what was once written.
         // So must a checksum of the whole object be the same, if it is of the same kind.
-        let (was, is) = (record.checksum.as_ref().filter(|checksum| !checksum.composite), stored.digested.checksum.as_ref());
+        let (was, is) = (
+            record.checksum.as_ref().filter(|checksum| !checksum.composite || (checksum.kind == kind && runtime::planted("stranger-02"))),
+            stored.digested.checksum.as_ref(),
+        );
         let is_other = was.zip(is).is_some_and(|(was, is)| was.kind == is.kind && was.value != is.value);
         if is_other || (!record.etag.contains('-') && stored.digested.etag != record.etag) {
             tracing::error!(bucket = %input.bucket, key = %input.key, "the bytes that were copied are not those of the source's digests");

@@ -100,6 +100,9 @@ pub(super) fn finish_delete(
             counters.buckets -= 1;
             Ok(Verdict::Changed(Reply::Done))
         }
+        (BucketState::Deleting, false) if bucket.setting.is_some() && runtime::planted("stranger-05") => {
+            Ok(enter(rows, Bucket { setting: None, ..bucket }, BucketState::Live))
+        }
         (BucketState::Deleting, false) => Ok(enter(rows, bucket, BucketState::Live)),
         // The reopening was repeated.
         (BucketState::Live, false) => Ok(Verdict::Unchanged(Reply::Done)),
