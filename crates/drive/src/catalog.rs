@@ -3,39 +3,13 @@
 //! Invariants: every entry's record was durable before the entry was made, or was verified by recovery; the lock is held for moments, never
 //! during I/O. Only the slot's writer changes a catalog, so that what it looked up holds until then.
 
+use crate::entry::{Entry, Fate, Totals};
 use crate::index::Index;
 use protocol::BlobId;
 use runtime::disk;
 use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::{Arc, Mutex, MutexGuard};
-
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Entry {
-    /// Of the record's header.
-    pub offset: u64,
-    pub header_bytes: u32,
-    pub shard_bytes: u32,
-}
-
-/// What a slot knows of a blob.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Fate {
-    /// Its shard is here.
-    Living(Entry),
-    /// It is deleted, whether or not there was a shard of it, and never comes back.
-    Dead,
-}
-
-/// The shards that are there.
-#[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
-pub(crate) struct Totals {
-    pub shards: u64,
-    /// Without headers.
-    pub bytes: u64,
-    /// Of which blobs there are shards, in one number: whatever the order in which they came and went.
-    pub digest: u64,
-}
 
 #[derive(Default)]
 pub(crate) struct Catalog(Mutex<Known>);
@@ -46,20 +20,6 @@ struct Known {
     /// What the index does not say yet.
     recent: BTreeMap<BlobId, Fate>,
     totals: Totals,
-}
-
-impl Totals {
-    pub(crate) fn add(&mut self, blob: BlobId, entry: &Entry) {
-        self.shards += 1;
-        self.bytes += u64::from(entry.shard_bytes);
-        self.digest ^= hash(blob);
-    }
-
-    fn remove(&mut self, blob: BlobId, entry: &Entry) {
-        self.shards -= 1;
-        self.bytes -= u64::from(entry.shard_bytes);
-        self.digest ^= hash(blob);
-    }
 }
 
 impl Catalog {
@@ -222,14 +182,4 @@ impl Catalog {
     fn known(&self) -> MutexGuard<'_, Known> {
         self.0.lock().expect("nothing panics under this lock")
     }
-}
-
-/// Mixed so that the numbers of neighbours do not cancel each other out (splitmix64).
-fn hash(blob: BlobId) -> u64 {
-    let mix = |mut bits: u64| {
-        bits = (bits ^ (bits >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        bits = (bits ^ (bits >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        bits ^ (bits >> 31)
-    };
-    mix(mix(blob.writer.0.wrapping_add(0x9e37_79b9_7f4a_7c15)).wrapping_add(blob.counter))
 }

@@ -2,7 +2,6 @@
 //! Invariants: a slot is in the map only when its file and its directory entry are durable. Its file is read when somebody asks for it, or
 //! when its turn comes; until it was recovered it takes no appends and no fence, and gives nothing.
 
-use crate::filling::SUFFIX;
 use crate::horizon;
 use crate::index;
 use crate::slot::{Admission, Slot};
@@ -31,6 +30,8 @@ const AGAIN: Duration = Duration::from_secs(1);
 
 /// Behind the name of a file that could not be read when the slot was made anew.
 const SET_ASIDE: &str = ".damaged";
+/// Suffix of a slot file that is being filled.
+pub(crate) const FILLING_SUFFIX: &str = ".target";
 
 /// Slots that were asked for in vain and are remembered.
 const ABSENT_MAX: usize = 1024;
@@ -86,7 +87,7 @@ impl Drive {
         disk.create_folder("slots")?;
         let mut slots = BTreeMap::new();
         for entry in disk.list("slots")? {
-            if entry.name.ends_with(".slot.new") || entry.name.ends_with(SUFFIX) {
+            if entry.name.ends_with(".slot.new") || entry.name.ends_with(FILLING_SUFFIX) {
                 // Its creation was never answered, or it was being filled.
                 disk.remove(&format!("slots/{}", entry.name))?;
             } else if let Some(at) = parse_file_name(&entry.name) {

@@ -5,7 +5,7 @@
 //! and goes.
 
 use crate::Refusal;
-use crate::drive::Drive;
+use crate::drive::{Drive, FILLING_SUFFIX};
 use crate::slot_file::{SlotFile, file_name};
 use bytes::Bytes;
 use protocol::layout::{ShardHeader, SlotAddress};
@@ -18,8 +18,6 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-/// How the names end of files that are being filled.
-pub(crate) const SUFFIX: &str = ".target";
 /// Shards that one job reads back: others wait for the drive meanwhile.
 const PROVEN_AT_ONCE: usize = 4;
 /// The longest wait for a job of the drive: others wait for memory that is held meanwhile.
@@ -69,7 +67,7 @@ impl Drive {
     /// Begin to fill the slot at this address anew, whatever is there.
     pub async fn begin_filling(self: &Arc<Drive>, at: SlotAddress, epoch: Epoch, scheme: Scheme) -> Result<Filling, Refusal> {
         // What is left over of it when it is cut off is removed later, and must not be an other one's.
-        let (drive, suffix) = (self.clone(), format!("{:016x}{SUFFIX}", runtime::entropy::u64()));
+        let (drive, suffix) = (self.clone(), format!("{:016x}{FILLING_SUFFIX}", runtime::entropy::u64()));
         let in_place = !matches!(self.slot(at), Err(Refusal::NotFound));
         disk::run(self.disk(), move || {
             let file = Some(SlotFile::begin(drive.disk(), at, epoch, scheme, true, &suffix)?);

@@ -9,10 +9,10 @@ mod writer;
 
 pub(crate) use writer::Writer;
 
-use crate::catalog::{Entry, Fate, Totals};
+use crate::entry::{Entry, Fate, Totals};
 use crate::record::Frame;
-use crate::recovery::Unreadable;
 use crate::slot_header::RECORDS_START;
+use crate::unreadable::Unreadable;
 use crate::{SECTOR_BYTES, crc_holds, crc32c, seal_with_crc};
 use bytes::{Buf, BufMut};
 use protocol::layout::SlotAddress;

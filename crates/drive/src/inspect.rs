@@ -3,8 +3,8 @@
 
 use crate::SECTOR_BYTES;
 use crate::record::{self, Content, Frame, HEADER_BYTES_MAX, header_fields_bytes};
-use crate::recovery::Unreadable;
 use crate::slot_header::{self, RECORDS_START};
+use crate::unreadable::Unreadable;
 use protocol::layout::{ShardAddress, ShardHeader, SlotAddress};
 use protocol::{BlobId, Epoch, Scheme};
 use runtime::disk::{self, DiskFile};

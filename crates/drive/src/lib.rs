@@ -2,6 +2,7 @@
 
 mod catalog;
 mod drive;
+mod entry;
 pub mod figures;
 mod filling;
 mod horizon;
@@ -15,14 +16,16 @@ mod slot_file;
 mod slot_header;
 mod superblock;
 mod unread;
+mod unreadable;
 
 pub use crate::drive::{Drive, DriveUsage};
 pub use filling::{Filling, Shards};
 pub use record::{block_checksum, block_count, verify_blocks};
-pub use recovery::{Damage, DamagedRange, Unreadable};
+pub use recovery::{Damage, DamagedRange};
 pub use slot::{IDS_PAGE_MAX, LIST_PAGE_MAX, Slot};
 pub use slot_file::{Blocks, Digest, Operation, Page, Scrubbed, SlotFile, Written, file_name};
 pub use superblock::{Found, Identity, NOTES, REQUEST, format, inspect, mount};
+pub use unreadable::Unreadable;
 
 use protocol::Epoch;
 

@@ -10,10 +10,12 @@
 //! Invariant: what recovery enters in the catalog was durable or was verified here, and is durable when it returns.
 
 use crate::SECTOR_BYTES;
-use crate::catalog::{Catalog, Entry, Fate};
+use crate::catalog::Catalog;
+use crate::entry::{Entry, Fate};
 use crate::index::Index;
 use crate::record::{self, Content, Frame, HEADER_BYTES_MAX, Record};
 use crate::slot_header::RECORDS_START;
+use crate::unreadable::Unreadable;
 use protocol::BlobId;
 use protocol::limits::SHARD_BLOCK_BYTES;
 use runtime::disk::{self, DiskFile};
@@ -58,22 +60,6 @@ impl Damage {
         self.count += other.count;
         self.ranges.extend(other.ranges);
         self.ranges.truncate(RANGES_MAX);
-    }
-}
-
-/// What a place means that the drive cannot read.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Unreadable {
-    /// It may be readable in a moment: whoever meets it ends with the drive's error, and has changed nothing.
-    Passing,
-    /// What lies there is lost: it counts as damage.
-    Lost,
-}
-
-impl Unreadable {
-    /// Whether to go on after `error`.
-    pub(crate) fn puts_up_with(self, error: &disk::Error) -> bool {
-        self == Unreadable::Lost && matches!(error, disk::Error::Io { .. })
     }
 }
 

@@ -6,11 +6,13 @@ mod indexing;
 mod runs;
 mod upkeep;
 
-use crate::catalog::{Catalog, Entry, Fate};
+use crate::catalog::Catalog;
+use crate::entry::{Entry, Fate};
 use crate::index::Index;
 use crate::record::{self, Content, Frame, Record, Shard};
-use crate::recovery::{self, Damage, Unreadable};
+use crate::recovery::{self, Damage};
 use crate::slot_header::{self, COPY_OFFSETS, RECORDS_START, SlotHeader};
+use crate::unreadable::Unreadable;
 use crate::{Error, Refusal, SECTOR_BYTES};
 use bytes::{BufMut, Bytes, BytesMut};
 use protocol::layout::{ShardAddress, ShardHeader, SlotAddress};

@@ -1,7 +1,7 @@
 //! The header of a slot file: which slot it is, and its fence. Two copies of one sector each, written alternately.
 //! Invariant: a fence that was answered is in an intact copy, or the slot takes no shards.
 
-use crate::recovery::Unreadable;
+use crate::unreadable::Unreadable;
 use crate::{SECTOR_BYTES, crc_holds, seal_with_crc};
 use bytes::{Buf, BufMut};
 use protocol::layout::SlotAddress;

@@ -2,7 +2,7 @@
 //! Invariant: at most one job reads the file, and it holds the turn to its end, whoever still waits for it.
 
 use crate::Refusal;
-use crate::recovery::Unreadable;
+use crate::unreadable::Unreadable;
 use runtime::disk;
 use runtime::sync::{OwnedSemaphorePermit, Semaphore};
 use runtime::time::{Instant, now};

@@ -1,8 +1,8 @@
 //! Writes an index: row after row into a file of its own, which gets its name when it is whole and durable.
 
 use super::{BLOCK_BYTES, Header, IDS, Index, ROWS, SUFFIX, UNFINISHED, checksum, encode, encode_row, put_id, sector_before};
-use crate::catalog::{Fate, Totals};
 use crate::crc32c;
+use crate::entry::{Fate, Totals};
 use crate::record::Frame;
 use protocol::BlobId;
 use runtime::disk::{self, Disk, DiskFile, Open};

@@ -2,7 +2,8 @@
 
 use super::{SlotFile, Written};
 use crate::Refusal;
-use crate::catalog::{Catalog, Entry, Fate};
+use crate::catalog::Catalog;
+use crate::entry::{Entry, Fate};
 use crate::index::{Index, ROW_BYTES, Writer};
 use crate::recovery;
 use protocol::BlobId;

@@ -5,10 +5,11 @@
 //! read there. Nothing is given back while some of the slot's shards may be unknown.
 
 use super::{SlotFile, Written};
-use crate::catalog::Fate;
+use crate::entry::Fate;
 use crate::record::{self, Content, HEADER_BYTES_MAX, Record};
-use crate::recovery::{Pages, Unreadable};
+use crate::recovery::Pages;
 use crate::slot_header::{RECORDS_START, TOMBSTONES_VERSION};
+use crate::unreadable::Unreadable;
 use crate::{Refusal, SECTOR_BYTES, figures, index};
 use protocol::BlobId;
 use runtime::disk;

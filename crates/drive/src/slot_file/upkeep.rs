@@ -2,7 +2,7 @@
 
 use super::{Batch, SUSPECTS_MAX, Scrubbed, SlotFile, Written, runs};
 use crate::Refusal;
-use crate::catalog::{Entry, Fate};
+use crate::entry::{Entry, Fate};
 use crate::figures;
 use crate::record::{self, Content, Record, Shard, TOMBSTONES_MAX};
 use crate::slot_header::TOMBSTONES_VERSION;

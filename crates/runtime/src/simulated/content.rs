@@ -12,8 +12,8 @@ use rand_chacha::ChaCha12Rng;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
+use super::fault::{Fault, Wrong};
 use super::pages::{PAGE_BYTES, Page};
-use super::platter::{Fault, Wrong};
 
 /// The unit in which a drive writes: a power cut tears a write between sectors, never inside one.
 pub(super) const SECTOR_BYTES: u64 = 512;

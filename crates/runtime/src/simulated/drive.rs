@@ -4,16 +4,19 @@
 //! Invariants: a mount works only while it is live, so that destructors of a killed process, which run after the kill, write
 //! nothing; faults never change the truth; one operation after another is served, so that a busy drive is slow for everybody.
 
+mod disk;
+
 use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha12Rng;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::{Duration, Instant};
 
+use self::disk::{Life, Mount, SimDisk};
 use super::content::{Cut, View};
-use super::disk::{Kind, Life, Mount, SimDisk};
-use super::habits::{Habits, Temper};
-use super::platter::{Fault, FaultMark, Platter};
+use super::fault::{Fault, FaultMark};
+use super::habits::{Habits, Kind, Temper};
+use super::platter::Platter;
 use crate::disk::{Disk, Entry, Error, Result};
 
 /// Simulated time of operations, before bytes count and habits.

@@ -8,8 +8,6 @@ use rand_chacha::ChaCha12Rng;
 use serde::{Deserialize, Serialize};
 use std::time::{Duration, Instant};
 
-use super::disk::Kind;
-
 /// A drive's own pace, in percent of the usual times.
 const PACES: [u32; 5] = [25, 50, 100, 100, 200];
 /// The longest stalls, and by how much the shortest are shorter.
@@ -43,6 +41,18 @@ pub enum WriteBack {
     Later,
     /// Some of it also at once.
     AtOnceInPart,
+}
+
+/// What an operation is, for its cost, its faults and the event hash.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Kind {
+    Read,
+    Write,
+    Sync,
+    /// Reads names or lengths.
+    Look,
+    /// Changes names or lengths.
+    Alter,
 }
 
 /// The habits of a drive, and how far it has come with them.

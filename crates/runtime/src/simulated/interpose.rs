@@ -58,7 +58,7 @@ fn futex(word: &AtomicU32, operation: libc::c_int, value: u32, for_ever: bool) -
     match operation & !(libc::FUTEX_PRIVATE_FLAG | libc::FUTEX_CLOCK_REALTIME) {
         libc::FUTEX_WAIT | libc::FUTEX_WAIT_BITSET if for_ever && super::job::wait_for_lock(word, value) => Some(0),
         // Simulations side by side, as in tests, share a few locks of this crate, which are never held for long.
-        libc::FUTEX_WAIT | libc::FUTEX_WAIT_BITSET if super::run::running() > 1 => None,
+        libc::FUTEX_WAIT | libc::FUTEX_WAIT_BITSET if super::present::running() > 1 => None,
         libc::FUTEX_WAIT | libc::FUTEX_WAIT_BITSET if for_ever && super::job::any_unfinished() => {
             static REPORTED: AtomicBool = AtomicBool::new(false);
             if !REPORTED.swap(true, Ordering::SeqCst) {

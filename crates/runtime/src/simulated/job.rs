@@ -119,7 +119,7 @@ pub(super) fn wait_for_lock(word: &AtomicU32, expected: u32) -> bool {
     if word.load(Ordering::SeqCst) != expected {
         return true;
     }
-    if super::run::running() > 1 {
+    if super::present::running() > 1 {
         // Another simulation may hold it, and would wake nobody here: look again soon.
         let soon = super::clock::true_now().expect("in a simulation") + LOOK_AGAIN;
         return wait(super::clock::true_sleep_until(soon));

@@ -5,10 +5,10 @@
 
 mod clock;
 mod content;
-mod disk;
 mod drive;
 mod entropy;
 mod event;
+mod fault;
 mod habits;
 mod ids;
 mod interpose;
@@ -28,6 +28,7 @@ pub use content::Cut;
 pub use drive::SimDrive;
 pub use entropy::stream_for;
 pub use event::{Watcher, elapsed_ns, end_record, event_count, event_hash, record_events, watch_events};
+pub use fault::{FaultMark, Wrong};
 pub use habits::{Habits, WriteBack};
 pub use ids::repeated;
 pub use interpose::pin_address_space;
@@ -37,7 +38,6 @@ pub use net::{
     set_link, set_slow_accept, unblock,
 };
 pub use pages::shared_page_bytes;
-pub use platter::{FaultMark, Wrong};
 pub use probes::{listen, places_of_bugs, plant, probes};
 pub use run::{Settings, run};
 pub use waypoint::{Armed, Reached, arm_waypoint};

@@ -2,11 +2,19 @@
 //! time; and who has a simulation and what time it is, is asked a thousand times in each simulated second.
 
 use std::cell::RefCell;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use madsim::time::TimeHandle;
 
 thread_local! {
     static TIME: RefCell<Option<TimeHandle>> = const { RefCell::new(None) };
+}
+
+/// Simulations that run in this process now: one, except in tests.
+pub(super) static RUNNING: AtomicUsize = AtomicUsize::new(0);
+
+pub(super) fn running() -> usize {
+    RUNNING.load(Ordering::Relaxed)
 }
 
 /// Until it is dropped, the present thread runs a simulation.

@@ -2,10 +2,11 @@
 
 use std::future::Future;
 use std::ops::Range;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use super::net::{self, Link, SimNet};
+use super::present::RUNNING;
 
 /// A simulation.
 #[derive(Clone, Debug)]
@@ -22,13 +23,6 @@ impl Settings {
     pub fn new(seed: u64) -> Settings {
         Settings { seed, latency: Duration::from_micros(200)..Duration::from_millis(3), time_max: Duration::from_secs(3600) }
     }
-}
-
-/// Simulations that run in this process now: one, except in tests.
-static RUNNING: AtomicUsize = AtomicUsize::new(0);
-
-pub(super) fn running() -> usize {
-    RUNNING.load(Ordering::Relaxed)
 }
 
 /// Run the future that `make` makes, as the simulator (machine 0), to its end. Once in a process: a second simulation

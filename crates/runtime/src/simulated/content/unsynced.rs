@@ -4,7 +4,7 @@ use rand::Rng;
 use rand_chacha::ChaCha12Rng;
 
 use super::{Content, Healed, PAGE_BYTES, Resized, SECTOR_BYTES, SECTORS_PER_PAGE, Syncing};
-use crate::side::platter::Fault;
+use crate::side::fault::Fault;
 
 /// How much of what was not synced survives a power cut.
 #[derive(Clone, Copy, PartialEq, Debug)]

@@ -7,12 +7,13 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use super::content::View;
-use super::drive::{SimDrive, State};
-use super::habits::Temper;
-use super::job::{self, Job};
-use super::platter::{Fault, is_within};
+use super::{SimDrive, State};
 use crate::disk::{Disk, DiskFile, Entry, Error, Lane, Open, Result, Space, is_sound_name};
+use crate::side::content::View;
+use crate::side::fault::Fault;
+use crate::side::habits::{Kind, Temper};
+use crate::side::job::{self, Job};
+use crate::side::platter::is_within;
 
 /// Waits below this are left to the operations that follow: each costs the simulator a timer.
 const WAIT_MIN: Duration = Duration::from_micros(250);
@@ -41,18 +42,6 @@ pub(super) struct Mount {
 struct Threads {
     busy: usize,
     waiting: VecDeque<Work>,
-}
-
-/// What an operation is, for its cost, its faults and the event hash.
-#[derive(Clone, Copy, PartialEq)]
-pub(super) enum Kind {
-    Read,
-    Write,
-    Sync,
-    /// Reads names or lengths.
-    Look,
-    /// Changes names or lengths.
-    Alter,
 }
 
 struct Operation<'a> {
@@ -208,7 +197,7 @@ impl Mount {
         for (place, number) in event.chunks_exact_mut(8).zip(numbers) {
             place.copy_from_slice(&number.to_le_bytes());
         }
-        super::note(what, &event);
+        crate::side::note(what, &event);
     }
 
     /// Its tasks are being killed: jobs that have not begun never will.
@@ -263,9 +252,9 @@ fn holds_up_syncs(state: &State, mount: u64) -> bool {
 }
 
 fn wait_until(served: Option<Instant>) {
-    let (Some(served), Some(now)) = (served, super::clock::true_now()) else { return };
+    let (Some(served), Some(now)) = (served, crate::side::clock::true_now()) else { return };
     if served.saturating_duration_since(now) >= WAIT_MIN {
-        job::wait(super::clock::true_sleep_until(served));
+        job::wait(crate::side::clock::true_sleep_until(served));
     }
 }
 
@@ -352,7 +341,7 @@ impl Disk for SimDisk {
     }
 
     fn submit(&self, lane: Lane, job: Work) {
-        if !super::present::is_simulated() {
+        if !crate::side::present::is_simulated() {
             // No time passes, so nothing waits.
             return job();
         }
