@@ -215,10 +215,10 @@ impl Drive {
                 }
                 return Err(unread.fail(begun, &error));
             }
-            Err(error @ (Error::Refused { .. } | Error::Disk(_))) => {
+            Err(error @ (Error::Refused { .. } | Error::NewerFormat { .. } | Error::Disk(_))) => {
                 tracing::error!(slot = file_name(at), %error, "a slot cannot be used");
                 let reason = error.to_string();
-                if reason.contains(NEWER) { Known::Newer(reason) } else { Known::Damaged(reason) }
+                if matches!(error, Error::NewerFormat { .. }) { Known::Newer(reason) } else { Known::Damaged(reason) }
             }
         };
         self.slots.write().expect("nothing panics under this lock").insert(at, known);

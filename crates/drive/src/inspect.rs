@@ -64,7 +64,7 @@ impl SlotView {
 
     /// Read the header of a slot file, or say why there is none.
     pub fn open(file: &dyn DiskFile) -> disk::Result<Result<SlotView, String>> {
-        Ok(slot_header::read(file, Unreadable::Lost)?.map(|headers| {
+        Ok(slot_header::read(file, Unreadable::Lost)?.map_err(|error| error.to_string()).map(|headers| {
             let header = headers.newest;
             let frame = Frame { salt: header.salt, at: header.address, scheme: header.scheme };
             SlotView {

@@ -40,6 +40,9 @@ pub enum Error {
     /// The drive is reachable, but is not what should be there. Says what to do.
     #[error("{drive}: {detail}")]
     Refused { drive: String, detail: String },
+    /// A newer build wrote this slot file. It is not damaged, and must be neither rebuilt nor removed.
+    #[error("{drive}: {detail}")]
+    NewerFormat { drive: String, detail: String },
 }
 
 /// Why a slot did not do what was asked.

@@ -11,7 +11,7 @@ use crate::entry::{Entry, Fate};
 use crate::index::Index;
 use crate::record::{self, Content, Frame, Record, Shard};
 use crate::recovery::{self, Damage};
-use crate::slot_header::{self, COPY_OFFSETS, RECORDS_START, SlotHeader};
+use crate::slot_header::{self, COPY_OFFSETS, HeaderError, RECORDS_START, SlotHeader};
 use crate::unreadable::Unreadable;
 use crate::{Error, Refusal, SECTOR_BYTES};
 use bytes::{BufMut, Bytes, BytesMut};
@@ -224,7 +224,10 @@ impl SlotFile {
         let file = disk.open(&name, Open::Existing)?;
         let headers = match slot_header::read(&*file, unreadable)? {
             Ok(headers) => headers,
-            Err(reason) => return refuse(reason),
+            Err(HeaderError::Damaged(reason)) => return refuse(reason),
+            Err(HeaderError::NewerFormat(reason)) => {
+                return Err(Error::NewerFormat { drive: disk.label().to_string(), detail: format!("{name}: {reason}") });
+            }
         };
         let mut header = headers.newest;
         if header.address != at {

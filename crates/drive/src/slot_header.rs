@@ -47,32 +47,45 @@ pub(crate) struct Headers {
     pub damaged: bool,
 }
 
+/// Why a header, or a slot file's pair of headers, cannot be used.
+#[derive(PartialEq, Eq, Debug, thiserror::Error)]
+pub(crate) enum HeaderError {
+    #[error("{0}")]
+    Damaged(String),
+    /// The checksum matches, but this build does not know the format version.
+    #[error("{0}")]
+    NewerFormat(String),
+}
+
 /// The newest intact header, or why there is none.
-pub(crate) fn read(file: &dyn DiskFile, unreadable: Unreadable) -> disk::Result<Result<Headers, String>> {
+pub(crate) fn read(file: &dyn DiskFile, unreadable: Unreadable) -> disk::Result<Result<Headers, HeaderError>> {
     let mut intact: Vec<SlotHeader> = Vec::new();
     let mut reasons: Vec<String> = Vec::new();
+    let mut is_newer = false;
     let len = file.len()?;
     for offset in COPY_OFFSETS {
         let mut sector = [0; SECTOR_BYTES];
         let decoded = if len < offset + SECTOR_BYTES as u64 {
-            Err("the file is too short".to_string())
+            Err(HeaderError::Damaged("the file is too short".to_string()))
         } else {
             match file.read_at(offset, &mut sector) {
                 Ok(()) => decode(&sector),
-                Err(error) if unreadable.puts_up_with(&error) => Err(error.to_string()),
+                Err(error) if unreadable.puts_up_with(&error) => Err(HeaderError::Damaged(error.to_string())),
                 Err(error) => return Err(error),
             }
         };
+        is_newer |= matches!(decoded, Err(HeaderError::NewerFormat(_)));
         match decoded {
             Ok(header) => intact.push(header),
             Err(reason) => reasons.push(format!("header at byte {offset}: {reason}")),
         }
     }
     let Some(newest) = intact.iter().max_by_key(|header| header.sequence).copied() else {
-        return Ok(Err(reasons.join("; ")));
+        let reason = reasons.join("; ");
+        return Ok(Err(if is_newer { HeaderError::NewerFormat(reason) } else { HeaderError::Damaged(reason) }));
     };
     if intact.iter().any(|header| (header.salt, header.address, header.scheme) != (newest.salt, newest.address, newest.scheme)) {
-        return Ok(Err("its two headers are of different slots".to_string()));
+        return Ok(Err(HeaderError::Damaged("its two headers are of different slots".to_string())));
     }
     // A crash may have come between the two: only what both say holds for a program that reads either of them.
     let version = intact.iter().map(|header| header.version).min().unwrap_or(FIRST_VERSION);
@@ -104,18 +117,20 @@ pub(crate) fn encode(header: &SlotHeader) -> Vec<u8> {
     sector
 }
 
-pub(crate) fn decode(sector: &[u8; SECTOR_BYTES]) -> Result<SlotHeader, String> {
+pub(crate) fn decode(sector: &[u8; SECTOR_BYTES]) -> Result<SlotHeader, HeaderError> {
     let mut fields = &sector[..];
     if fields[..8] != MAGIC[..] {
-        return Err("not a slot header".to_string());
+        return Err(HeaderError::Damaged("not a slot header".to_string()));
     }
     fields.advance(8);
     let format_version = fields.get_u32_le();
     if !crc_holds(sector) {
-        return Err("its checksum does not match".to_string());
+        return Err(HeaderError::Damaged("its checksum does not match".to_string()));
     }
     if !(FIRST_VERSION..=TOMBSTONES_VERSION).contains(&format_version) {
-        return Err(format!("format version {format_version}, this build reads up to {TOMBSTONES_VERSION}: {NEWER}"));
+        return Err(HeaderError::NewerFormat(format!(
+            "format version {format_version}, this build reads up to {TOMBSTONES_VERSION}: {NEWER}"
+        )));
     }
     fields.advance(4);
     let sequence = fields.get_u64_le();
@@ -123,15 +138,16 @@ pub(crate) fn decode(sector: &[u8; SECTOR_BYTES]) -> Result<SlotHeader, String> 
     let volume = VolumeId(fields.get_u64_le());
     let generation = Generation(fields.get_u32_le());
     let slot = SlotIndex(fields.get_u8());
-    let scheme = decode_scheme([fields.get_u8(), fields.get_u8(), fields.get_u8()]).ok_or("an unknown scheme")?;
+    let scheme = decode_scheme([fields.get_u8(), fields.get_u8(), fields.get_u8()])
+        .ok_or_else(|| HeaderError::Damaged("an unknown scheme".to_string()))?;
     if usize::from(slot.0) >= scheme.total() {
-        return Err(format!("slot {slot} of {scheme}"));
+        return Err(HeaderError::Damaged(format!("slot {slot} of {scheme}")));
     }
     let epoch = Epoch(fields.get_u64_le());
     let sealed = match fields.get_u8() {
         1 => false,
         2 => true,
-        state => return Err(format!("unknown state {state}")),
+        state => return Err(HeaderError::Damaged(format!("unknown state {state}"))),
     };
     fields.advance(7);
     let durable = fields.get_u64_le();

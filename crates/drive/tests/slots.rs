@@ -494,3 +494,28 @@ fn a_drive_leaves_a_slot_alone_whose_headers_are_lost_and_serves_the_others() {
     disk.disk().close("test");
     assert!(matches!(drive.slot(AT), Err(Refusal::Closed { detail }) if detail.contains("memory")));
 }
+
+#[test]
+fn a_slot_file_of_a_newer_build_is_refused_but_not_reported_as_damaged() {
+    for rotten_copies in 0..=2 {
+        let disk = MemoryDisk::new();
+        create(&disk);
+        let mut content = disk.content(&file_name(AT));
+        for (copy, header) in content.chunks_mut(4096).enumerate() {
+            header[8] = 99;
+            if copy >= rotten_copies {
+                let checksum = crc_fast::checksum(crc_fast::CrcAlgorithm::Crc32Iscsi, &header[..508]) as u32;
+                header[508..512].copy_from_slice(&checksum.to_le_bytes());
+            }
+        }
+        disk.set_content(&file_name(AT), content.clone());
+        let is_newer = rotten_copies < 2;
+        assert_eq!(matches!(SlotFile::open(&disk.disk(), AT), Err(drive::Error::NewerFormat { .. })), is_newer);
+        block_on(async {
+            let drive = recovered(&disk).await;
+            assert!(matches!(drive.slot(AT), Err(Refusal::Corrupt { .. })));
+            assert_eq!(drive.damaged_slots(10).await.is_empty(), is_newer);
+        });
+        assert!(disk.content(&file_name(AT)) == content, "the file is left alone");
+    }
+}
