@@ -284,6 +284,8 @@ impl Drive {
         former: Option<&Slot>,
         given_up: &BTreeSet<BlobId>,
     ) -> Result<(), Refusal> {
+        assert_eq!(file.address(), at, "a filled file replaces only the slot that it was begun for");
+        assert!(file.fence_state().1, "a filled slot is sealed from its first byte");
         let _creating = self.creating.lock().expect("nothing panics under this lock");
         match former {
             Some(former) => former.hand_over_to(&file, given_up)?,

@@ -18,6 +18,9 @@ const FIXED_BYTES: usize = 120;
 pub(crate) const HEADER_BYTES_MAX: usize =
     (FIXED_BYTES + 8 * SLOTS_MAX + 4 * (BLOB_BYTES_MAX / SHARD_BLOCK_BYTES) + 4).next_multiple_of(SECTOR_BYTES);
 
+const _: () = assert!(HEADER_BYTES_MAX <= u16::MAX as usize, "an index row has two bytes for the length of a header");
+const _: () = assert!(SHARD_BLOCK_BYTES == erasure::BLOCK_BYTES, "a block checksum covers a shard's part of exactly one stripe");
+
 const KIND_SHARD: u8 = 1;
 const KIND_VOID: u8 = 2;
 const KIND_TOMBSTONES: u8 = 3;
@@ -135,6 +138,7 @@ impl Record {
                 shard.block_checksums.iter().for_each(|&checksum| out.put_u32_le(checksum));
             }
         }
+        assert!(out.len() + 4 <= header_bytes, "the fields of a header end before its checksum");
         out.resize(header_bytes, 0);
         seal_with_crc(&mut out);
         out

@@ -421,6 +421,10 @@ impl SlotFile {
         if batch.records.is_empty() {
             return;
         }
+        assert!(
+            batch.start == self.end() || runtime::planted("stranger-08"),
+            "a batch starts at the end of the file, or it would overwrite durable records"
+        );
         batch.finish_gathering(end);
         match self.write_batch(&batch) {
             Ok(()) => {
@@ -495,6 +499,7 @@ impl SlotFile {
 
     /// Make the new fence durable, then take it over.
     fn change(&self, epoch: Epoch, sealed: bool) -> Written {
+        assert!(epoch >= self.fence_state().0, "the epoch of a slot never falls: stale requests were refused before");
         let header = {
             let state = self.state();
             let Frame { salt, at, scheme } = self.frame;
@@ -650,6 +655,7 @@ impl Batch {
     }
 
     fn push(&mut self, frame: &Frame, shard: Shard, bytes: Bytes) -> Result<(), Refusal> {
+        assert_eq!(bytes.len(), shard.bytes(), "`record::check` compared the shard with its header");
         let record = Record { offset: self.end, durable: self.start, content: Content::Shard(shard) };
         let end = self.end + record.total_bytes();
         if end > self.limit {

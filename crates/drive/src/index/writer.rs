@@ -108,6 +108,7 @@ impl<'a> Writer<'a> {
         if self.rows.is_empty() {
             return Ok(());
         }
+        assert!(self.rows.len() <= BLOCK_BYTES - 4, "the rows of a block end before its checksum");
         self.rows.resize(BLOCK_BYTES - 4, 0);
         let number = self.written + (self.gathered.len() / BLOCK_BYTES) as u64;
         let checksum = checksum(self.number, number, &self.rows);
@@ -117,6 +118,7 @@ impl<'a> Writer<'a> {
     }
 
     fn write_gathered(&mut self) -> disk::Result<()> {
+        assert!(self.gathered.len().is_multiple_of(BLOCK_BYTES), "only whole blocks are gathered");
         self.file.write_at(self.written * BLOCK_BYTES as u64, &self.gathered)?;
         self.written += (self.gathered.len() / BLOCK_BYTES) as u64;
         self.gathered.clear();

@@ -72,6 +72,7 @@ impl Run {
     }
 
     fn add(&mut self, record: &Record) {
+        assert_eq!(record.offset, self.range.end, "a run has no gaps: a live shard in one would be punched");
         let (at, next) = (record.offset, record.offset + record.total_bytes());
         let data = at + record.header_bytes() as u64..next;
         let fresh = match record.content {
@@ -280,6 +281,7 @@ impl SlotFile {
         self.must(self.file.sync())?;
         for run in runs {
             let hole = run.hole(repeats);
+            assert!(hole.is_empty() || (run.range.start < hole.start && hole.end <= run.range.end), "a hole stays inside its run");
             match self.file.punch(hole.start, hole.end - hole.start) {
                 Ok(()) => figures::GIVEN_BACK.add(run.gained),
                 Err(error @ disk::Error::Closed { .. }) => return Err(error.into()),

@@ -220,6 +220,7 @@ impl SlotFile {
 
     /// Delete here what is deleted in the file that this one takes the place of.
     pub(crate) fn bury_the_dead_of(&self, former: &SlotFile) -> Written {
+        assert_eq!(self.address(), former.address(), "tombstones are copied only between files of one slot");
         let _writing = self.writing.lock().expect("a panic here ends the process");
         let mut after = None;
         loop {
