@@ -1,15 +1,11 @@
 //! Slots that a drive need not keep any more, and those that it should have and lacks.
-//! On the real executor: one process runs one simulation, and these are many.
-#![cfg(not(madsim))]
-#![allow(clippy::unwrap_used, reason = "tests")]
 
-mod memory_disk;
-
+use crate::blob;
+use crate::memory_disk::{Draw, MemoryDisk};
 use bytes::Bytes;
 use drive::{Drive, Refusal, Slot, file_name};
-use memory_disk::{Draw, MemoryDisk};
-use protocol::layout::{ShardHeader, SlotAddress};
-use protocol::{BlobId, BucketId, Epoch, Generation, Home, Scheme, SlotIndex, VolumeId, WriterId};
+use protocol::layout::SlotAddress;
+use protocol::{Epoch, Generation, Scheme, SlotIndex, VolumeId};
 use runtime::process::block_on;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -20,15 +16,9 @@ fn at(volume: u64) -> SlotAddress {
     SlotAddress { volume: VolumeId(volume), generation: Generation(0), slot: SlotIndex(0) }
 }
 
-fn blob(counter: u64) -> BlobId {
-    BlobId { writer: WriterId(1), counter }
-}
-
 async fn append(slot: &Arc<Slot>, counter: u64) {
     let bytes = Bytes::from(Draw(counter).bytes(1000));
-    let checksum = erasure::checksum(&bytes);
-    let home = Home { bucket: BucketId(3), key_hash: counter };
-    let header = ShardHeader { home, scheme: SCHEME, blob_bytes: 1000, blob_checksum: checksum, shard_checksums: vec![checksum] };
+    let header = crate::copy_header(counter, &bytes);
     slot.append(blob(counter), Epoch(1), header, bytes).await.unwrap();
 }
 

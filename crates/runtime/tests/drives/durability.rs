@@ -1,37 +1,11 @@
 //! What a simulated drive keeps and loses.
-#![cfg(madsim)]
-#![allow(clippy::unwrap_used, reason = "a test: what fails here fails it")]
 
+use crate::{all, drive, random, synced};
 use quickcheck::quickcheck;
 use rand::Rng;
-use runtime::disk::{Disk, DiskFile, Error, Open};
-use runtime::side::{Cut, SimDrive, stream_for};
+use runtime::disk::{Error, Open};
+use runtime::side::{Cut, SimDrive};
 use std::collections::BTreeSet;
-use std::sync::Arc;
-
-const MIB: u64 = 1 << 20;
-
-fn drive() -> SimDrive {
-    SimDrive::new("drive", 16 * MIB)
-}
-
-fn random(seed: u64) -> rand_chacha::ChaCha12Rng {
-    stream_for(seed, "test", 0, 0)
-}
-
-fn all(file: &Arc<dyn DiskFile>) -> Vec<u8> {
-    let mut bytes = vec![0; file.len().unwrap() as usize];
-    file.read_at(0, &mut bytes).unwrap();
-    bytes
-}
-
-fn synced(disk: &Arc<dyn Disk>, name: &str, bytes: &[u8]) -> Arc<dyn DiskFile> {
-    let file = disk.open(name, Open::New).unwrap();
-    file.write_at(0, bytes).unwrap();
-    file.sync().unwrap();
-    disk.sync_dir("").unwrap();
-    file
-}
 
 #[test]
 fn a_kill_keeps_what_was_written_and_ends_old_handles() {

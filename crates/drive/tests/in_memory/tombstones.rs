@@ -1,23 +1,15 @@
 //! Deleting shards, on a drive in memory that loses power between any two steps.
-//! On the real executor: one process runs one simulation, and these are many.
-#![cfg(not(madsim))]
-#![allow(clippy::unwrap_used, reason = "tests")]
 
-mod memory_disk;
-
+use crate::blob;
+use crate::memory_disk::{Draw, MemoryDisk};
 use bytes::Bytes;
 use drive::{Operation, Refusal, SlotFile, file_name};
-use memory_disk::{Draw, MemoryDisk};
-use protocol::layout::{ShardHeader, SlotAddress};
-use protocol::{BlobId, BucketId, Epoch, Generation, Home, Scheme, SlotIndex, VolumeId, WriterId};
+use protocol::layout::SlotAddress;
+use protocol::{Epoch, Generation, Scheme, SlotIndex, VolumeId};
 use std::collections::{BTreeMap, BTreeSet};
 
 const AT: SlotAddress = SlotAddress { volume: VolumeId(7), generation: Generation(0), slot: SlotIndex(1) };
 const SCHEME: Scheme = Scheme::ReedSolomon { k: 2, m: 1 };
-
-fn blob(counter: u64) -> BlobId {
-    BlobId { writer: WriterId(1), counter }
-}
 
 fn size(counter: u64) -> usize {
     [100, 5_000, 70_000, 20_000][(counter % 4) as usize]
@@ -25,13 +17,7 @@ fn size(counter: u64) -> usize {
 
 fn append(counter: u64) -> Operation {
     let bytes = Bytes::from(Draw(counter).bytes(size(counter)));
-    let header = ShardHeader {
-        home: Home { bucket: BucketId(3), key_hash: counter },
-        scheme: SCHEME,
-        blob_bytes: 2 * bytes.len() as u32,
-        blob_checksum: counter,
-        shard_checksums: vec![1, erasure::checksum(&bytes), 3],
-    };
+    let header = crate::coded_header(counter, &bytes);
     Operation::Append { blob: blob(counter), epoch: Epoch(1), header, bytes }
 }
 

@@ -1,5 +1,4 @@
 //! RPC between two nodes over real sockets.
-#![cfg(not(madsim))]
 
 use bytes::Bytes;
 use protocol::{ClusterId, NodeId};

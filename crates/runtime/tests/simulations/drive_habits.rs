@@ -1,6 +1,4 @@
 //! What simulated drives are like without any fault: their times, and what reaches them although nobody synced.
-#![cfg(madsim)]
-#![allow(clippy::unwrap_used, reason = "a test: what fails here fails it")]
 
 use runtime::disk::{self, DiskFile, Open};
 use runtime::side::{self, Cut, Habits, Settings, SimDrive, WriteBack, stream_for};

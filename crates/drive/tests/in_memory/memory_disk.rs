@@ -1,6 +1,5 @@
 //! A drive in memory that keeps what was written apart from what is durable. A power cut keeps, drops or tears each
 //! unsynced write by sectors of 512 bytes, in any order, and forgets names whose folder was not synced.
-#![allow(dead_code, reason = "each test file uses its part")]
 
 use runtime::disk::{Disk, DiskFile, Entry, Error, Lane, Open, Result, Space};
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,5 +1,4 @@
 //! Drives in real folders.
-#![cfg(not(madsim))]
 #![allow(clippy::disallowed_methods, clippy::unwrap_used, reason = "a test of real files")]
 
 use runtime::disk::{Error, Lane, Open, open_folder, run};

@@ -1,15 +1,11 @@
 //! Group commit and admission, on a drive that stalls.
-//! On the real executor: one process runs one simulation, and these are many.
-#![cfg(not(madsim))]
-#![allow(clippy::unwrap_used, reason = "tests")]
 
-mod memory_disk;
-
+use crate::blob;
+use crate::memory_disk::{Draw, MemoryDisk};
 use bytes::Bytes;
 use drive::{Drive, Refusal};
-use memory_disk::{Draw, MemoryDisk};
 use protocol::layout::{ShardHeader, SlotAddress};
-use protocol::{BlobId, BucketId, Epoch, Generation, Home, Scheme, SlotIndex, VolumeId, WriterId};
+use protocol::{Epoch, Generation, Scheme, SlotIndex, VolumeId};
 use runtime::process::block_on;
 use runtime::task;
 use std::sync::Arc;
@@ -17,16 +13,9 @@ use std::sync::Arc;
 const AT: SlotAddress = SlotAddress { volume: VolumeId(7), generation: Generation(1), slot: SlotIndex(0) };
 const SCHEME: Scheme = Scheme::Replicas { n: 1 };
 
-fn blob(counter: u64) -> BlobId {
-    BlobId { writer: WriterId(1), counter }
-}
-
 fn shard(seed: u64, bytes: usize) -> (ShardHeader, Bytes) {
     let bytes = Bytes::from(Draw(seed).bytes(bytes));
-    let checksum = erasure::checksum(&bytes);
-    let home = Home { bucket: BucketId(3), key_hash: seed };
-    let header =
-        ShardHeader { home, scheme: SCHEME, blob_bytes: bytes.len() as u32, blob_checksum: checksum, shard_checksums: vec![checksum] };
+    let header = crate::copy_header(seed, &bytes);
     (header, bytes)
 }
 

@@ -1,37 +1,22 @@
 //! Slots on a drive in memory: power cuts, rot, fences, limits.
-//! On the real executor: one process runs one simulation, and these are many.
-#![cfg(not(madsim))]
-#![allow(clippy::unwrap_used, reason = "tests")]
 
-mod memory_disk;
-
+use crate::memory_disk::{Draw, MemoryDisk};
+use crate::{RECORDS_START, blob};
 use bytes::Bytes;
 use drive::{Blocks, Drive, Operation, Refusal, SlotFile, file_name};
-use memory_disk::{Draw, MemoryDisk};
 use protocol::layout::{ShardHeader, SlotAddress};
 use protocol::limits::SHARD_BLOCK_BYTES;
-use protocol::{BlobId, BucketId, Epoch, Generation, Home, Scheme, SlotIndex, VolumeId, WriterId};
+use protocol::{Epoch, Generation, Scheme, SlotIndex, VolumeId};
 use runtime::process::block_on;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 const AT: SlotAddress = SlotAddress { volume: VolumeId(7), generation: Generation(1), slot: SlotIndex(1) };
 const SCHEME: Scheme = Scheme::ReedSolomon { k: 2, m: 1 };
-const RECORDS_START: u64 = 8192;
-
-fn blob(counter: u64) -> BlobId {
-    BlobId { writer: WriterId(1), counter }
-}
 
 fn shard(seed: u64, bytes: usize) -> (ShardHeader, Bytes) {
     let bytes = Bytes::from(Draw(seed).bytes(bytes));
-    let header = ShardHeader {
-        home: Home { bucket: BucketId(3), key_hash: seed },
-        scheme: SCHEME,
-        blob_bytes: 2 * bytes.len() as u32,
-        blob_checksum: seed,
-        shard_checksums: vec![1, erasure::checksum(&bytes), 3],
-    };
+    let header = crate::coded_header(seed, &bytes);
     (header, bytes)
 }
 

@@ -1,6 +1,4 @@
 //! Clocks of machines that are wrong.
-#![cfg(madsim)]
-#![allow(clippy::unwrap_used, reason = "a test: what fails here fails it")]
 
 use runtime::side::{self, Clock, Machine, Settings};
 use runtime::time::{Instant, interval, now, since, sleep, sleep_until, timeout, wall_ms};

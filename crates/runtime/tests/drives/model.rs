@@ -1,7 +1,6 @@
 //! A simulated drive against a naive model: what may be there after any power cut, and nothing else ever is.
-#![cfg(madsim)]
-#![allow(clippy::unwrap_used, reason = "a test: what fails here fails it")]
 
+use crate::all;
 use quickcheck::quickcheck;
 use rand::Rng;
 use rand_chacha::ChaCha12Rng;
@@ -12,12 +11,6 @@ use std::sync::Arc;
 
 const SECTOR: usize = 512;
 const LENGTH_MAX: usize = 24 * SECTOR;
-
-fn all(file: &Arc<dyn DiskFile>) -> Vec<u8> {
-    let mut bytes = vec![0; file.len().unwrap() as usize];
-    file.read_at(0, &mut bytes).unwrap();
-    bytes
-}
 
 fn sector(bytes: &[u8], number: usize) -> [u8; SECTOR] {
     let mut padded = [0; SECTOR];

@@ -1,15 +1,11 @@
 //! What a drive does between its mount and the moment in which all its slots were read, and with slots that cannot be read at present.
-//! On the real executor: one process runs one simulation, and these are many.
-#![cfg(not(madsim))]
-#![allow(clippy::unwrap_used, reason = "tests")]
 
-mod memory_disk;
-
+use crate::RECORDS_START;
+use crate::memory_disk::{Draw, MemoryDisk};
 use bytes::Bytes;
 use drive::{Drive, Operation, Refusal, SlotFile, file_name};
-use memory_disk::{Draw, MemoryDisk};
 use protocol::layout::{ShardHeader, SlotAddress};
-use protocol::{BlobId, BucketId, Epoch, Generation, Home, Scheme, SlotIndex, VolumeId, WriterId};
+use protocol::{BlobId, Epoch, Generation, Scheme, SlotIndex, VolumeId, WriterId};
 use runtime::process::block_on;
 use runtime::task;
 use runtime::time::{now, since, sleep};
@@ -18,7 +14,6 @@ use std::time::Duration;
 
 const SCHEME: Scheme = Scheme::Replicas { n: 1 };
 const BLOB: BlobId = BlobId { writer: WriterId(1), counter: 1 };
-const RECORDS_START: u64 = 8192;
 
 fn at(volume: u64) -> SlotAddress {
     SlotAddress { volume: VolumeId(volume), generation: Generation(1), slot: SlotIndex(0) }
@@ -28,9 +23,7 @@ fn at(volume: u64) -> SlotAddress {
 fn shard(seed: u64) -> (ShardHeader, Bytes) {
     let mut bytes = Draw(seed).bytes(4000);
     bytes[1024..2048].fill(0);
-    let checksum = erasure::checksum(&bytes);
-    let home = Home { bucket: BucketId(3), key_hash: seed };
-    let header = ShardHeader { home, scheme: SCHEME, blob_bytes: 4000, blob_checksum: checksum, shard_checksums: vec![checksum] };
+    let header = crate::copy_header(seed, &bytes);
     (header, bytes.into())
 }
 

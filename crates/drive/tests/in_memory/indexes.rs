@@ -1,21 +1,16 @@
 //! Slots with an index say what the same slots say without one, whatever became of it.
-//! On the real executor: one process runs one simulation, and these are many.
-#![cfg(not(madsim))]
-#![allow(clippy::unwrap_used, reason = "tests")]
 
-mod memory_disk;
-
+use crate::RECORDS_START;
+use crate::memory_disk::{Draw, MemoryDisk};
 use bytes::Bytes;
 use drive::{Drive, Operation, Refusal, SlotFile, Written, file_name};
-use memory_disk::{Draw, MemoryDisk};
-use protocol::layout::{ShardHeader, SlotAddress};
-use protocol::{BlobId, BucketId, Epoch, Generation, Home, Scheme, SlotIndex, VolumeId, WriterId};
+use protocol::layout::SlotAddress;
+use protocol::{BlobId, Epoch, Generation, Scheme, SlotIndex, VolumeId, WriterId};
 use runtime::process::block_on;
 use std::sync::Arc;
 
 const AT: SlotAddress = SlotAddress { volume: VolumeId(7), generation: Generation(0), slot: SlotIndex(1) };
 const SCHEME: Scheme = Scheme::ReedSolomon { k: 2, m: 1 };
-const RECORDS_START: u64 = 8192;
 const BLOCK: usize = 4096;
 
 fn index_name() -> String {
@@ -33,13 +28,7 @@ fn size(counter: u64) -> usize {
 
 fn append(counter: u64, epoch: Epoch) -> Operation {
     let bytes = Bytes::from(Draw(counter).bytes(size(counter)));
-    let header = ShardHeader {
-        home: Home { bucket: BucketId(3), key_hash: counter },
-        scheme: SCHEME,
-        blob_bytes: 2 * bytes.len() as u32,
-        blob_checksum: counter,
-        shard_checksums: vec![1, erasure::checksum(&bytes), 3],
-    };
+    let header = crate::coded_header(counter, &bytes);
     Operation::Append { blob: blob(counter), epoch, header, bytes }
 }
 

@@ -1,12 +1,7 @@
 //! Superblocks on a drive in memory: what is refused, and power cuts.
-//! On the real executor: one process runs one simulation, and these are many.
-#![cfg(not(madsim))]
-#![allow(clippy::unwrap_used, reason = "tests")]
 
-mod memory_disk;
-
+use crate::memory_disk::{Draw, MemoryDisk};
 use drive::{Found, format, inspect, mount};
-use memory_disk::{Draw, MemoryDisk};
 use protocol::{ClusterId, DriveId};
 
 const CLUSTER: ClusterId = ClusterId(42);

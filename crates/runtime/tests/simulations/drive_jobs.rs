@@ -1,6 +1,4 @@
 //! Jobs of a simulated drive: who waits for what, and what is durable when.
-#![cfg(madsim)]
-#![allow(clippy::unwrap_used, reason = "a test: what fails here fails it")]
 
 use runtime::disk::{self, Disk, DiskFile, Error, Open};
 use runtime::side::{self, Cut, Machine, Settings, SimDrive, stream_for};

@@ -1,38 +1,15 @@
 //! What a faulty drive shows, while the truth is kept apart.
-#![cfg(madsim)]
-#![allow(clippy::unwrap_used, reason = "a test: what fails here fails it")]
 
-use runtime::disk::{Disk, DiskFile, Error, Open};
-use runtime::side::{Cut, FaultMark, SimDrive, Wrong, stream_for};
+use crate::{all, drive, random, synced};
+use runtime::disk::{Disk, Error, Open};
+use runtime::side::{Cut, FaultMark, SimDrive, Wrong};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 const PAGE: usize = 4096;
 
-fn drive() -> SimDrive {
-    SimDrive::new("drive", 16 << 20)
-}
-
-fn random(seed: u64) -> rand_chacha::ChaCha12Rng {
-    stream_for(seed, "test", 0, 0)
-}
-
-fn all(file: &Arc<dyn DiskFile>) -> Vec<u8> {
-    let mut bytes = vec![0; file.len().unwrap() as usize];
-    file.read_at(0, &mut bytes).unwrap();
-    bytes
-}
-
 fn content(disk: &Arc<dyn Disk>, name: &str) -> Vec<u8> {
     all(&disk.open(name, Open::Existing).unwrap())
-}
-
-fn synced(disk: &Arc<dyn Disk>, name: &str, bytes: &[u8]) -> Arc<dyn DiskFile> {
-    let file = disk.open(name, Open::New).unwrap();
-    file.write_at(0, bytes).unwrap();
-    file.sync().unwrap();
-    disk.sync_dir("").unwrap();
-    file
 }
 
 fn mark(file: &str, bytes: std::ops::Range<u64>, wrong: Wrong) -> FaultMark {

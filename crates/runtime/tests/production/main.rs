@@ -1,0 +1,5 @@
+//! Tests of the production side, on real files and loopback sockets.
+#![cfg(not(madsim))]
+
+mod folder;
+mod rpc;
