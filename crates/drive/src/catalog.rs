@@ -3,7 +3,7 @@
 //! Invariants: every entry's record was durable before the entry was made, or was verified by recovery; the lock is held for moments, never
 //! during I/O. Only the slot's writer changes a catalog, so that what it looked up holds until then.
 
-use crate::entry::{Entry, Fate, Totals};
+use crate::entry::{BlobState, Entry, Totals};
 use crate::index::Index;
 use protocol::BlobId;
 use runtime::disk;
@@ -12,13 +12,13 @@ use std::ops::Bound;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 #[derive(Default)]
-pub(crate) struct Catalog(Mutex<Known>);
+pub(crate) struct Catalog(Mutex<CatalogState>);
 
 #[derive(Default)]
-struct Known {
+struct CatalogState {
     index: Option<Arc<Index>>,
     /// What the index does not say yet.
-    recent: BTreeMap<BlobId, Fate>,
+    recent: BTreeMap<BlobId, BlobState>,
     totals: Totals,
 }
 
@@ -26,11 +26,11 @@ impl Catalog {
     /// What `index` says, if there is one, and nothing else yet.
     pub(crate) fn over(index: Option<Arc<Index>>) -> Catalog {
         let totals = index.as_ref().map_or_else(Totals::default, |index| index.totals());
-        Catalog(Mutex::new(Known { index, recent: BTreeMap::new(), totals }))
+        Catalog(Mutex::new(CatalogState { index, recent: BTreeMap::new(), totals }))
     }
 
     /// What is known of the blob. Reads the drive, and fails with its error, as all that returns a result here.
-    pub(crate) fn find(&self, blob: &BlobId) -> disk::Result<Option<Fate>> {
+    pub(crate) fn find(&self, blob: &BlobId) -> disk::Result<Option<BlobState>> {
         let index = {
             let known = self.known();
             if let Some(fate) = known.recent.get(blob) {
@@ -44,8 +44,8 @@ impl Catalog {
     /// Where the blob's shard lies, if it is there.
     pub(crate) fn get(&self, blob: &BlobId) -> disk::Result<Option<Entry>> {
         Ok(match self.find(blob)? {
-            Some(Fate::Living(entry)) => Some(entry),
-            Some(Fate::Dead) | None => None,
+            Some(BlobState::Living(entry)) => Some(entry),
+            Some(BlobState::Dead) | None => None,
         })
     }
 
@@ -53,7 +53,7 @@ impl Catalog {
     pub(crate) fn insert(&self, blob: BlobId, entry: Entry) {
         let mut known = self.known();
         known.totals.add(blob, &entry);
-        let former = known.recent.insert(blob, Fate::Living(entry));
+        let former = known.recent.insert(blob, BlobState::Living(entry));
         assert!(former.is_none(), "{blob:?} is appended once");
     }
 
@@ -63,13 +63,13 @@ impl Catalog {
         if let Some(entry) = entry {
             known.totals.remove(blob, &entry);
         }
-        known.recent.insert(blob, Fate::Dead);
+        known.recent.insert(blob, BlobState::Dead);
     }
 
     /// Forget a shard that was entered since the index was written.
     pub(crate) fn remove(&self, blob: &BlobId) {
         let mut known = self.known();
-        if let Some(Fate::Living(entry)) = known.recent.remove(blob) {
+        if let Some(BlobState::Living(entry)) = known.recent.remove(blob) {
             known.totals.remove(*blob, &entry);
         }
     }
@@ -85,8 +85,8 @@ impl Catalog {
             let fates = self.fates(after, limit)?;
             after = fates.last().filter(|_| fates.len() == limit).map(|(blob, _)| *blob);
             page.extend(fates.into_iter().filter_map(|(blob, fate)| match fate {
-                Fate::Living(entry) => Some((blob, entry)),
-                Fate::Dead => None,
+                BlobState::Living(entry) => Some((blob, entry)),
+                BlobState::Dead => None,
             }));
             if page.len() >= limit || after.is_none() || runtime::planted("page-with-deleted-blobs-taken-for-the-last") {
                 page.truncate(limit);
@@ -96,7 +96,7 @@ impl Catalog {
     }
 
     /// What is known of at most `limit` blobs after `after`, the deleted ones too, in order.
-    pub(crate) fn fates(&self, after: Option<BlobId>, limit: usize) -> disk::Result<Vec<(BlobId, Fate)>> {
+    pub(crate) fn fates(&self, after: Option<BlobId>, limit: usize) -> disk::Result<Vec<(BlobId, BlobState)>> {
         loop {
             let index = self.known().index.clone();
             let indexed = index.as_ref().map_or(Ok(Vec::new()), |index| index.page(after, limit))?;
@@ -107,7 +107,7 @@ impl Catalog {
             }
             // Behind the last of a full page there may be more in the index.
             let last = indexed.last().filter(|_| indexed.len() == limit).map_or(Bound::Unbounded, |(blob, _)| Bound::Included(*blob));
-            let mut fates: BTreeMap<BlobId, Fate> = indexed.into_iter().collect();
+            let mut fates: BTreeMap<BlobId, BlobState> = indexed.into_iter().collect();
             let first = after.map_or(Bound::Unbounded, Bound::Excluded);
             fates.extend(known.recent.range((first, last)).take(limit));
             return Ok(fates.into_iter().take(limit).collect());
@@ -116,9 +116,9 @@ impl Catalog {
 
     /// Shards whose records lie at or beyond `offset`, where no index speaks of any.
     pub(crate) fn beyond(&self, offset: u64) -> Vec<(BlobId, Entry)> {
-        let living = |(blob, fate): (&BlobId, &Fate)| match fate {
-            Fate::Living(entry) if entry.offset >= offset => Some((*blob, *entry)),
-            Fate::Living(_) | Fate::Dead => None,
+        let living = |(blob, fate): (&BlobId, &BlobState)| match fate {
+            BlobState::Living(entry) if entry.offset >= offset => Some((*blob, *entry)),
+            BlobState::Living(_) | BlobState::Dead => None,
         };
         self.known().recent.iter().filter_map(living).collect()
     }
@@ -163,23 +163,23 @@ impl Catalog {
 
     /// Do without `index`: `walked` says what it said. Nothing is changed if another one has taken its place since: that one says more.
     pub(crate) fn do_without_index(&self, index: &Arc<Index>, walked: Catalog) {
-        let Known { mut recent, mut totals, .. } = walked.0.into_inner().expect("nothing panics under this lock");
+        let CatalogState { mut recent, mut totals, .. } = walked.0.into_inner().expect("nothing panics under this lock");
         let mut known = self.known();
         if !known.index.as_ref().is_some_and(|present| Arc::ptr_eq(present, index)) {
             return;
         }
         for (blob, fate) in std::mem::take(&mut known.recent) {
-            if let Some(Fate::Living(entry)) = recent.insert(blob, fate) {
+            if let Some(BlobState::Living(entry)) = recent.insert(blob, fate) {
                 totals.remove(blob, &entry);
             }
-            if let Fate::Living(entry) = fate {
+            if let BlobState::Living(entry) = fate {
                 totals.add(blob, &entry);
             }
         }
-        *known = Known { index: None, recent, totals };
+        *known = CatalogState { index: None, recent, totals };
     }
 
-    fn known(&self) -> MutexGuard<'_, Known> {
+    fn known(&self) -> MutexGuard<'_, CatalogState> {
         self.0.lock().expect("nothing panics under this lock")
     }
 }

@@ -7,7 +7,7 @@ use crate::index;
 use crate::slot::{Admission, Slot};
 use crate::slot_file::{SlotFile, file_name};
 use crate::slot_header::NEWER;
-use crate::unread::Unread;
+use crate::unread::UnreadSlot;
 use crate::{Error, Refusal};
 use protocol::layout::SlotAddress;
 use protocol::limits::takes_slots;
@@ -42,7 +42,7 @@ const LONG: Duration = Duration::from_secs(5);
 /// The slots of one drive.
 pub struct Drive {
     disk: Arc<dyn Disk>,
-    slots: RwLock<BTreeMap<SlotAddress, Known>>,
+    slots: RwLock<BTreeMap<SlotAddress, SlotState>>,
     admission: Arc<Admission>,
     recoveries: Arc<Semaphore>,
     /// Held while a slot is created or removed: two callers may ask for the same one. Up to this volume none is created that is not there.
@@ -54,13 +54,13 @@ pub struct Drive {
     /// That files are short is said once.
     short: Once,
     /// The last damaged slot that was told of.
-    told: Mutex<Option<SlotAddress>>,
+    last_reported: Mutex<Option<SlotAddress>>,
 }
 
 #[derive(Clone)]
-enum Known {
+enum SlotState {
     /// Its file is there, and was not read to its end yet.
-    Unread(Arc<Unread>),
+    Unread(Arc<UnreadSlot>),
     Open(Arc<Slot>),
     /// The file was read and cannot be used; it is left alone.
     Damaged(String),
@@ -91,13 +91,13 @@ impl Drive {
                 // Its creation was never answered, or it was being filled.
                 disk.remove(&format!("slots/{}", entry.name))?;
             } else if let Some(at) = parse_file_name(&entry.name) {
-                slots.insert(at, Known::Unread(Unread::new()));
+                slots.insert(at, SlotState::Unread(UnreadSlot::new()));
             } else if let Some(at) = entry.name.strip_suffix(SET_ASIDE).and_then(parse_file_name) {
                 // Unless it was made anew since then: files are sorted by name, so that one comes first.
-                slots.entry(at).or_insert_with(|| Known::Damaged("its file was set aside, and is not made anew yet".to_owned()));
+                slots.entry(at).or_insert_with(|| SlotState::Damaged("its file was set aside, and is not made anew yet".to_owned()));
             } else if let Some(at) = index::slot_name(&entry.name).and_then(parse_file_name) {
                 // Files are sorted by name: its slot came before. One without a slot, or that was being written, is of no use.
-                if !matches!(slots.get(&at), Some(Known::Unread(_))) || entry.name.ends_with(index::UNFINISHED) {
+                if !matches!(slots.get(&at), Some(SlotState::Unread(_))) || entry.name.ends_with(index::UNFINISHED) {
                     disk.remove(&format!("slots/{}", entry.name))?;
                 }
             } else {
@@ -117,7 +117,7 @@ impl Drive {
             absent: Mutex::default(),
             promised: AtomicU64::new(0),
             short: Once::new(),
-            told: Mutex::default(),
+            last_reported: Mutex::default(),
         })
     }
 
@@ -128,9 +128,9 @@ impl Drive {
     /// The slot at this address, if it is ready; [`Refusal::NotReady`] if its file was not read yet.
     pub fn slot(&self, at: SlotAddress) -> Result<Arc<Slot>, Refusal> {
         match self.known(at)? {
-            Known::Open(slot) => Ok(slot),
-            Known::Unread(_) => Err(Refusal::NotReady { detail: format!("{} was not read yet", file_name(at)) }),
-            Known::Damaged(detail) | Known::Newer(detail) => Err(Refusal::Corrupt { detail }),
+            SlotState::Open(slot) => Ok(slot),
+            SlotState::Unread(_) => Err(Refusal::NotReady { detail: format!("{} was not read yet", file_name(at)) }),
+            SlotState::Damaged(detail) | SlotState::Newer(detail) => Err(Refusal::Corrupt { detail }),
         }
     }
 
@@ -139,7 +139,7 @@ impl Drive {
     pub async fn recovered_slot(self: &Arc<Drive>, at: SlotAddress) -> Result<Arc<Slot>, Refusal> {
         let mut turn = None;
         loop {
-            let Known::Unread(unread) = self.known(at)? else { return self.slot(at) };
+            let SlotState::Unread(unread) = self.known(at)? else { return self.slot(at) };
             unread.is_due()?;
             self.may_open()?;
             // With the turn look again: whoever had it before may have read the file.
@@ -165,7 +165,7 @@ impl Drive {
         loop {
             // The newest volumes first: those that take blobs are among them.
             let unread: Vec<SlotAddress> =
-                self.slots().iter().rev().filter(|(_, known)| matches!(known, Known::Unread(_))).map(|(at, _)| *at).collect();
+                self.slots().iter().rev().filter(|(_, known)| matches!(known, SlotState::Unread(_))).map(|(at, _)| *at).collect();
             if unread.is_empty() {
                 break;
             }
@@ -203,9 +203,9 @@ impl Drive {
     }
 
     /// Read the file of a slot, and enter what it proved to be.
-    fn recover(&self, at: SlotAddress, unread: &Unread, begun: Instant) -> Result<Arc<Slot>, Refusal> {
+    fn recover(&self, at: SlotAddress, unread: &UnreadSlot, begun: Instant) -> Result<Arc<Slot>, Refusal> {
         let known = match SlotFile::recover(&self.disk, at, unread.unreadable()) {
-            Ok(file) => Known::Open(Slot::new(self.disk.clone(), file, self.admission.clone())),
+            Ok(file) => SlotState::Open(Slot::new(self.disk.clone(), file, self.admission.clone())),
             Err(Error::Disk(error @ disk::Error::Closed { .. })) => return Err(error.into()),
             Err(Error::Disk(error)) if !runtime::planted("slot-unreadable-once-taken-for-damaged") => {
                 // Too many open files, say, or a cable: it says nothing about what lies there.
@@ -218,7 +218,7 @@ impl Drive {
             Err(error @ (Error::Refused { .. } | Error::NewerFormat { .. } | Error::Disk(_))) => {
                 tracing::error!(slot = file_name(at), %error, "a slot cannot be used");
                 let reason = error.to_string();
-                if matches!(error, Error::NewerFormat { .. }) { Known::Newer(reason) } else { Known::Damaged(reason) }
+                if matches!(error, Error::NewerFormat { .. }) { SlotState::Newer(reason) } else { SlotState::Damaged(reason) }
             }
         };
         self.slots.write().expect("nothing panics under this lock").insert(at, known);
@@ -257,13 +257,13 @@ impl Drive {
         let known = match self.disk.open(&file_name(at), Open::Existing) {
             Err(disk::Error::NotFound { .. }) => {
                 let file = SlotFile::create(&self.disk, at, epoch, scheme)?;
-                Known::Open(Slot::new(self.disk.clone(), file, self.admission.clone()))
+                SlotState::Open(Slot::new(self.disk.clone(), file, self.admission.clone()))
             }
             Err(error) => return Err(error.into()),
             // An earlier creation was not answered, as its last step failed. It is read like any other, never made anew.
             Ok(_) => {
                 self.disk.sync_dir("slots")?;
-                Known::Unread(Unread::new())
+                SlotState::Unread(UnreadSlot::new())
             }
         };
         self.slots.write().expect("nothing panics under this lock").insert(at, known);
@@ -289,7 +289,7 @@ impl Drive {
         let _creating = self.creating.lock().expect("nothing panics under this lock");
         match former {
             Some(former) => former.hand_over_to(&file, given_up)?,
-            None if matches!(self.slots().get(&at), Some(Known::Newer(_))) => {
+            None if matches!(self.slots().get(&at), Some(SlotState::Newer(_))) => {
                 return Err(Refusal::Invalid { detail: format!("{} is of a newer program: {NEWER}", file_name(at)) });
             }
             None if self.slots().len() >= SLOTS_OF_DRIVE_MAX && !self.slots().contains_key(&at) => return Err(Refusal::Full),
@@ -303,16 +303,16 @@ impl Drive {
         }
         file.take_name(suffix)?;
         let slot = Slot::new(self.disk.clone(), file, self.admission.clone());
-        self.slots.write().expect("nothing panics under this lock").insert(at, Known::Open(slot));
+        self.slots.write().expect("nothing panics under this lock").insert(at, SlotState::Open(slot));
         Ok(())
     }
 
     /// All slots whose files were read, in order, without those of a newer program; `None` for a file that cannot be used.
     pub fn read_slots(&self) -> Vec<(SlotAddress, Option<Arc<Slot>>)> {
-        let read = |(at, known): (&SlotAddress, &Known)| match known {
-            Known::Open(slot) => Some((*at, Some(slot.clone()))),
-            Known::Damaged(_) => Some((*at, None)),
-            Known::Unread(_) | Known::Newer(_) => None,
+        let read = |(at, known): (&SlotAddress, &SlotState)| match known {
+            SlotState::Open(slot) => Some((*at, Some(slot.clone()))),
+            SlotState::Damaged(_) => Some((*at, None)),
+            SlotState::Unread(_) | SlotState::Newer(_) => None,
         };
         self.slots().iter().filter_map(read).collect()
     }
@@ -324,8 +324,8 @@ impl Drive {
         disk::run(&self.disk, move || {
             let mut noted = drive.creating.lock().expect("nothing panics under this lock");
             let is_same = match (drive.slots().get(&at), &judged) {
-                (Some(Known::Open(present)), Some(judged)) => Arc::ptr_eq(present, judged),
-                (Some(Known::Damaged(_)), None) => true,
+                (Some(SlotState::Open(present)), Some(judged)) => Arc::ptr_eq(present, judged),
+                (Some(SlotState::Damaged(_)), None) => true,
                 _ => false,
             };
             if !is_same || at.volume > horizon {
@@ -375,29 +375,29 @@ impl Drive {
     /// A slot must be here, and its file is not: it counts as damaged until it is made anew.
     pub fn miss_slot(&self, at: SlotAddress) {
         let mut slots = self.slots.write().expect("nothing panics under this lock");
-        slots.entry(at).or_insert_with(|| Known::Damaged("its file is gone".to_owned()));
+        slots.entry(at).or_insert_with(|| SlotState::Damaged("its file is gone".to_owned()));
     }
 
     /// Slots of which parts are lost for good, as far as is known, `max` at most: they are to be made anew from the others of their volumes. The next call goes on
     /// behind the last of them, as some may never be mended.
     pub async fn damaged_slots(&self, max: usize) -> Vec<SlotAddress> {
-        let told = *self.told.lock().expect("nothing panics under this lock");
-        let mut all: Vec<(SlotAddress, Known)> = self.slots().iter().map(|(at, known)| (*at, known.clone())).collect();
-        let behind = all.partition_point(|(at, _)| Some(*at) <= told);
+        let last_reported = *self.last_reported.lock().expect("nothing panics under this lock");
+        let mut all: Vec<(SlotAddress, SlotState)> = self.slots().iter().map(|(at, known)| (*at, known.clone())).collect();
+        let behind = all.partition_point(|(at, _)| Some(*at) <= last_reported);
         all.rotate_left(behind);
         let mut damaged = Vec::new();
         for (at, known) in all {
             let is_damaged = match known {
-                Known::Unread(_) | Known::Newer(_) => false,
-                Known::Open(slot) => slot.may_be_damaged() && slot.is_damaged().await,
-                Known::Damaged(_) => true,
+                SlotState::Unread(_) | SlotState::Newer(_) => false,
+                SlotState::Open(slot) => slot.may_be_damaged() && slot.is_damaged().await,
+                SlotState::Damaged(_) => true,
             };
             damaged.extend(is_damaged.then_some(at));
             if damaged.len() >= max || self.disk.closed().is_some() {
                 break;
             }
         }
-        *self.told.lock().expect("nothing panics under this lock") = damaged.last().copied();
+        *self.last_reported.lock().expect("nothing panics under this lock") = damaged.last().copied();
         damaged
     }
 
@@ -407,11 +407,11 @@ impl Drive {
         let mut roomy: BTreeMap<Scheme, Vec<(u64, SlotAddress)>> = BTreeMap::new();
         for (at, known) in self.slots().iter() {
             match known {
-                Known::Unread(_) => return None,
-                Known::Open(slot) if slot.is_roomy() && !slot.may_be_damaged() && !slot.is_stray() => {
+                SlotState::Unread(_) => return None,
+                SlotState::Open(slot) if slot.is_roomy() && !slot.may_be_damaged() && !slot.is_stray() => {
                     roomy.entry(slot.scheme()).or_default().push((slot.used_bytes(), *at));
                 }
-                Known::Open(_) | Known::Damaged(_) | Known::Newer(_) => {}
+                SlotState::Open(_) | SlotState::Damaged(_) | SlotState::Newer(_) => {}
             }
         }
         let emptiest = roomy.into_iter().flat_map(|(scheme, mut slots)| {
@@ -425,9 +425,9 @@ impl Drive {
     /// The next slot behind `after` that can be read, and then the first one again; `None` if there is none.
     pub fn slot_behind(&self, after: Option<SlotAddress>) -> Option<Arc<Slot>> {
         let slots = self.slots();
-        let open = |(_, known): (&SlotAddress, &Known)| match known {
-            Known::Open(slot) => Some(slot.clone()),
-            Known::Unread(_) | Known::Damaged(_) | Known::Newer(_) => None,
+        let open = |(_, known): (&SlotAddress, &SlotState)| match known {
+            SlotState::Open(slot) => Some(slot.clone()),
+            SlotState::Unread(_) | SlotState::Damaged(_) | SlotState::Newer(_) => None,
         };
         let from = after.map_or(Bound::Unbounded, Bound::Excluded);
         slots.range((from, Bound::Unbounded)).find_map(open).or_else(|| slots.iter().find_map(open))
@@ -443,27 +443,27 @@ impl Drive {
         for known in self.slots().values() {
             usage.slots += 1;
             match known {
-                Known::Unread(_) => usage.unread += 1,
-                Known::Open(slot) => {
+                SlotState::Unread(_) => usage.unread += 1,
+                SlotState::Open(slot) => {
                     let (shards, bytes) = slot.usage();
                     usage.shards += shards;
                     usage.bytes += bytes;
                     usage.damage += slot.damage().count;
                 }
-                Known::Damaged(_) | Known::Newer(_) => usage.damage += 1,
+                SlotState::Damaged(_) | SlotState::Newer(_) => usage.damage += 1,
             }
         }
         usage
     }
 
-    fn known(&self, at: SlotAddress) -> Result<Known, Refusal> {
+    fn known(&self, at: SlotAddress) -> Result<SlotState, Refusal> {
         if let Some(reason) = self.disk.closed() {
             return Err(Refusal::Closed { detail: format!("{}: {reason}", self.disk.label()) });
         }
         self.slots().get(&at).cloned().ok_or(Refusal::NotFound)
     }
 
-    fn slots(&self) -> RwLockReadGuard<'_, BTreeMap<SlotAddress, Known>> {
+    fn slots(&self) -> RwLockReadGuard<'_, BTreeMap<SlotAddress, SlotState>> {
         self.slots.read().expect("nothing panics under this lock")
     }
 }

@@ -13,7 +13,7 @@ pub(crate) struct Entry {
 
 /// What a slot knows of a blob.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Fate {
+pub(crate) enum BlobState {
     /// Its shard is here.
     Living(Entry),
     /// It is deleted, whether or not there was a shard of it, and never comes back.

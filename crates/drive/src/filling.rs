@@ -34,19 +34,19 @@ pub struct Filling {
     at: SlotAddress,
     /// The drive has this slot already.
     in_place: bool,
-    promised: Promised,
+    promised: SpaceReservation,
 }
 
 /// Room that a slot needs yet.
-struct Promised {
+struct SpaceReservation {
     drive: Arc<Drive>,
     bytes: u64,
 }
 
-impl Promised {
-    fn new(drive: Arc<Drive>, bytes: u64) -> Promised {
+impl SpaceReservation {
+    fn new(drive: Arc<Drive>, bytes: u64) -> SpaceReservation {
         drive.promised.fetch_add(bytes, Ordering::Relaxed);
-        Promised { drive, bytes }
+        SpaceReservation { drive, bytes }
     }
 
     /// So much of it is written.
@@ -57,7 +57,7 @@ impl Promised {
     }
 }
 
-impl Drop for Promised {
+impl Drop for SpaceReservation {
     fn drop(&mut self) {
         self.keep(self.bytes);
     }
@@ -71,7 +71,7 @@ impl Drive {
         let in_place = !matches!(self.slot(at), Err(Refusal::NotFound));
         disk::run(self.disk(), move || {
             let file = Some(SlotFile::begin(drive.disk(), at, epoch, scheme, true, &suffix)?);
-            let promised = Promised::new(drive.clone(), 0);
+            let promised = SpaceReservation::new(drive.clone(), 0);
             Ok(Filling { drive, file, suffix, at, in_place, promised })
         })
         .await
@@ -90,7 +90,7 @@ impl Filling {
         if self.in_place || runtime::planted("rebuilding-fills-drives") {
             return Ok(self);
         }
-        self.promised = Promised::new(self.drive.clone(), bytes);
+        self.promised = SpaceReservation::new(self.drive.clone(), bytes);
         let disk = self.drive.disk().clone();
         let space = disk::run(self.drive.disk(), move || disk.space()).await?;
         let promised = self.drive.promised.load(Ordering::Relaxed);

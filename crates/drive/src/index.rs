@@ -9,10 +9,10 @@ mod writer;
 
 pub(crate) use writer::Writer;
 
-use crate::entry::{Entry, Fate, Totals};
+use crate::entry::{BlobState, Entry, Totals};
+use crate::read_error::ReadErrorPolicy;
 use crate::record::Frame;
 use crate::slot_header::RECORDS_START;
-use crate::unreadable::Unreadable;
 use crate::{SECTOR_BYTES, crc_holds, crc32c, seal_with_crc};
 use bytes::{Buf, BufMut};
 use protocol::layout::SlotAddress;
@@ -85,14 +85,14 @@ impl Index {
         slot: &dyn DiskFile,
         name: &str,
         frame: &Frame,
-        unreadable: Unreadable,
+        unreadable: ReadErrorPolicy,
     ) -> disk::Result<Option<Index>> {
         let name = format!("{name}{SUFFIX}");
         let file = match disk.open(&name, Open::Existing) {
             Ok(file) => file,
             Err(disk::Error::NotFound { .. }) => return Ok(None),
             Err(error @ disk::Error::Closed { .. }) => return Err(error),
-            Err(error) if unreadable == Unreadable::Lost => {
+            Err(error) if unreadable == ReadErrorPolicy::Lost => {
                 tracing::warn!(%error, "the index of a slot cannot be opened; the slot is read without it");
                 return Ok(None);
             }
@@ -183,12 +183,12 @@ impl Index {
     }
 
     /// What a place in the slot's file means that cannot be read, once more, in its stead.
-    pub(crate) fn unreadable(&self) -> Unreadable {
-        if self.tries.fetch_add(1, Ordering::Relaxed) < PASSING_TRIES { Unreadable::Passing } else { Unreadable::Lost }
+    pub(crate) fn unreadable(&self) -> ReadErrorPolicy {
+        if self.tries.fetch_add(1, Ordering::Relaxed) < PASSING_TRIES { ReadErrorPolicy::Passing } else { ReadErrorPolicy::Lost }
     }
 
     /// What it says of a blob.
-    pub(crate) fn find(&self, blob: &BlobId) -> disk::Result<Option<Fate>> {
+    pub(crate) fn find(&self, blob: &BlobId) -> disk::Result<Option<BlobState>> {
         // New blobs come behind all others: no block is read for these.
         let last = self.borders.last();
         if last < Some(blob) || (last == Some(blob) && runtime::planted("last-blob-of-an-index-not-found")) {
@@ -200,7 +200,7 @@ impl Index {
     }
 
     /// What it says of at most `limit` blobs after `after`, in order.
-    pub(crate) fn page(&self, after: Option<BlobId>, limit: usize) -> disk::Result<Vec<(BlobId, Fate)>> {
+    pub(crate) fn page(&self, after: Option<BlobId>, limit: usize) -> disk::Result<Vec<(BlobId, BlobState)>> {
         let first = after.map_or(0, |after| self.firsts().partition_point(|first| *first <= after).saturating_sub(1));
         self.look(|file| {
             let mut page = Vec::new();
@@ -250,7 +250,7 @@ impl Index {
         &self.borders[..self.borders.len() - 1]
     }
 
-    fn rows(&self, file: &dyn DiskFile, block: usize) -> disk::Result<Vec<(BlobId, Fate)>> {
+    fn rows(&self, file: &dyn DiskFile, block: usize) -> disk::Result<Vec<(BlobId, BlobState)>> {
         let bytes = self.block(file, 1 + block as u64)?;
         let rows = (self.header.blobs as usize - block * ROWS).min(ROWS);
         let decoded: Option<Vec<_>> = bytes.chunks_exact(ROW_BYTES).take(rows).map(decode_row).collect();
@@ -348,11 +348,11 @@ fn get_id(fields: &mut &[u8]) -> BlobId {
     BlobId { writer: WriterId(fields.get_u64_le()), counter: fields.get_u64_le() }
 }
 
-fn encode_row(target: &mut Vec<u8>, blob: BlobId, fate: Fate) {
+fn encode_row(target: &mut Vec<u8>, blob: BlobId, fate: BlobState) {
     put_id(target, blob);
     let (kind, Entry { offset, header_bytes, shard_bytes }) = match fate {
-        Fate::Living(entry) => (LIVING, entry),
-        Fate::Dead => (DEAD, Entry { offset: 0, header_bytes: 0, shard_bytes: 0 }),
+        BlobState::Living(entry) => (LIVING, entry),
+        BlobState::Dead => (DEAD, Entry { offset: 0, header_bytes: 0, shard_bytes: 0 }),
     };
     target.put_u64_le(offset);
     target.put_u32_le(shard_bytes);
@@ -361,14 +361,14 @@ fn encode_row(target: &mut Vec<u8>, blob: BlobId, fate: Fate) {
     target.put_u8(0);
 }
 
-fn decode_row(mut fields: &[u8]) -> Option<(BlobId, Fate)> {
+fn decode_row(mut fields: &[u8]) -> Option<(BlobId, BlobState)> {
     let blob = get_id(&mut fields);
     let offset = fields.get_u64_le();
     let shard_bytes = fields.get_u32_le();
     let header_bytes = u32::from(fields.get_u16_le());
     match fields.get_u8() {
-        LIVING => Some((blob, Fate::Living(Entry { offset, header_bytes, shard_bytes }))),
-        DEAD => Some((blob, Fate::Dead)),
+        LIVING => Some((blob, BlobState::Living(Entry { offset, header_bytes, shard_bytes }))),
+        DEAD => Some((blob, BlobState::Dead)),
         _ => None,
     }
 }
@@ -395,9 +395,9 @@ mod tests {
     }
 
     /// A drive that nobody asks anything.
-    struct Untouched;
+    struct UnusedDisk;
 
-    impl Disk for Untouched {
+    impl Disk for UnusedDisk {
         fn label(&self) -> &str {
             "untouched"
         }
@@ -441,7 +441,7 @@ mod tests {
 
     #[test]
     fn an_index_that_came_while_the_former_one_was_done_without_stands() {
-        let disk: Arc<dyn Disk> = Arc::new(Untouched);
+        let disk: Arc<dyn Disk> = Arc::new(UnusedDisk);
         let index = |totals| Index::new(&disk, "index".into(), Header { totals, ..header() }, vec![]);
         let former = Arc::new(index(Totals::default()));
         let catalog = Catalog::over(Some(former.clone()));
@@ -463,10 +463,10 @@ mod tests {
         assert_eq!(decode(&sector.try_into().unwrap()), Ok(header()));
 
         let blob = BlobId { writer: WriterId(3), counter: 4 };
-        let living = Fate::Living(Entry { offset: 0x2000, header_bytes: 512, shard_bytes: 0x0102 });
+        let living = BlobState::Living(Entry { offset: 0x2000, header_bytes: 512, shard_bytes: 0x0102 });
         for (fate, expected) in [
             (living, "0300000000000000040000000000000000200000000000000201000000020100"),
-            (Fate::Dead, "0300000000000000040000000000000000000000000000000000000000000200"),
+            (BlobState::Dead, "0300000000000000040000000000000000000000000000000000000000000200"),
         ] {
             let mut row = Vec::new();
             encode_row(&mut row, blob, fate);

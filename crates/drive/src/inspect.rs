@@ -2,9 +2,9 @@
 //! product code may use it: it decides nothing and repairs nothing.
 
 use crate::SECTOR_BYTES;
+use crate::read_error::ReadErrorPolicy;
 use crate::record::{self, Content, Frame, HEADER_BYTES_MAX, header_fields_bytes};
 use crate::slot_header::{self, RECORDS_START};
-use crate::unreadable::Unreadable;
 use protocol::layout::{ShardAddress, ShardHeader, SlotAddress};
 use protocol::{BlobId, Epoch, Scheme};
 use runtime::disk::{self, DiskFile};
@@ -64,7 +64,7 @@ impl SlotView {
 
     /// Read the header of a slot file, or say why there is none.
     pub fn open(file: &dyn DiskFile) -> disk::Result<Result<SlotView, String>> {
-        Ok(slot_header::read(file, Unreadable::Lost)?.map_err(|error| error.to_string()).map(|headers| {
+        Ok(slot_header::read(file, ReadErrorPolicy::Lost)?.map_err(|error| error.to_string()).map(|headers| {
             let header = headers.newest;
             let frame = Frame { salt: header.salt, at: header.address, scheme: header.scheme };
             SlotView {

@@ -9,6 +9,7 @@ mod horizon;
 mod index;
 mod indexing;
 pub mod inspect;
+mod read_error;
 mod record;
 mod recovery;
 mod slot;
@@ -16,16 +17,15 @@ mod slot_file;
 mod slot_header;
 mod superblock;
 mod unread;
-mod unreadable;
 
 pub use crate::drive::{Drive, DriveUsage};
 pub use filling::{Filling, Shards};
+pub use read_error::ReadErrorPolicy;
 pub use record::{block_checksum, block_count, verify_blocks};
 pub use recovery::{Damage, DamagedRange};
 pub use slot::{IDS_PAGE_MAX, LIST_PAGE_MAX, Slot};
-pub use slot_file::{Blocks, Digest, Operation, Page, Scrubbed, SlotFile, Written, file_name};
-pub use superblock::{Found, Identity, NOTES, REQUEST, format, inspect, mount};
-pub use unreadable::Unreadable;
+pub use slot_file::{Blocks, Digest, Operation, Page, ScrubStep, SlotFile, WriteResult, file_name};
+pub use superblock::{Identity, Inspection, NOTES, REQUEST, format, inspect, mount};
 
 use protocol::Epoch;
 

@@ -11,11 +11,11 @@
 
 use crate::SECTOR_BYTES;
 use crate::catalog::Catalog;
-use crate::entry::{Entry, Fate};
+use crate::entry::{BlobState, Entry};
 use crate::index::Index;
+use crate::read_error::ReadErrorPolicy;
 use crate::record::{self, Content, Frame, HEADER_BYTES_MAX, Record};
 use crate::slot_header::RECORDS_START;
-use crate::unreadable::Unreadable;
 use protocol::BlobId;
 use protocol::limits::SHARD_BLOCK_BYTES;
 use runtime::disk::{self, DiskFile};
@@ -64,7 +64,7 @@ impl Damage {
 }
 
 /// What a slot file holds.
-pub(crate) struct Recovered {
+pub(crate) struct RecoveredFile {
     pub catalog: Catalog,
     /// Where the next record goes; all before is durable.
     pub end: u64,
@@ -82,8 +82,8 @@ pub(crate) fn recover(
     frame: &Frame,
     durable: u64,
     index: Option<Arc<Index>>,
-    unreadable: Unreadable,
-) -> disk::Result<Recovered> {
+    unreadable: ReadErrorPolicy,
+) -> disk::Result<RecoveredFile> {
     let start = index.as_ref().map_or(RECORDS_START, |index| index.end());
     let is_indexed = index.is_some();
     let mut scan = Scan::run(file, frame, start..file.len()?, Catalog::over(index), unreadable)?;
@@ -138,18 +138,18 @@ pub(crate) fn recover(
     blocking_waypoint("drive-slot-read");
     // Always: after a mere restart of the process, what was read may not have reached the drive yet.
     file.sync()?;
-    Ok(Recovered { catalog: scan.catalog, end, damage: scan.damage, torn: torn_bytes, buried: scan.buried })
+    Ok(RecoveredFile { catalog: scan.catalog, end, damage: scan.damage, torn: torn_bytes, buried: scan.buried })
 }
 
 /// What the records of `file` below `end` say, all of which was durable: there is no torn write among them.
-pub(crate) fn walk(file: &dyn DiskFile, frame: &Frame, end: u64, unreadable: Unreadable) -> disk::Result<(Catalog, Damage)> {
+pub(crate) fn walk(file: &dyn DiskFile, frame: &Frame, end: u64, unreadable: ReadErrorPolicy) -> disk::Result<(Catalog, Damage)> {
     let mut scan = Scan::run(file, frame, RECORDS_START..end, Catalog::default(), unreadable)?;
     std::mem::take(&mut scan.gaps).into_iter().for_each(|gap| scan.damage.add(gap, "no intact record"));
     Ok((scan.catalog, scan.damage))
 }
 
 /// Whether a range beyond the horizon that holds no intact record was torn by a crash.
-fn is_torn(file: &dyn DiskFile, frame: &Frame, range: Range<u64>, len: u64, unreadable: Unreadable) -> disk::Result<bool> {
+fn is_torn(file: &dyn DiskFile, frame: &Frame, range: Range<u64>, len: u64, unreadable: ReadErrorPolicy) -> disk::Result<bool> {
     if range.end == len {
         if !len.is_multiple_of(SECTOR_BYTES as u64) {
             return Ok(true);
@@ -167,7 +167,7 @@ fn is_torn(file: &dyn DiskFile, frame: &Frame, range: Range<u64>, len: u64, unre
 
 /// Whether a sector of `range` reads as zeros, as one does that was never written, and all others can be read: among those that cannot be
 /// may be the header of a whole record.
-fn has_zero_sector(file: &dyn DiskFile, range: Range<u64>, unreadable: Unreadable) -> disk::Result<bool> {
+fn has_zero_sector(file: &dyn DiskFile, range: Range<u64>, unreadable: ReadErrorPolicy) -> disk::Result<bool> {
     let mut zeros = false;
     let mut start = range.start;
     let mut page = vec![0; PAGE_BYTES];
@@ -187,7 +187,7 @@ fn has_zero_sector(file: &dyn DiskFile, range: Range<u64>, unreadable: Unreadabl
 struct Scan<'a> {
     file: &'a dyn DiskFile,
     frame: &'a Frame,
-    unreadable: Unreadable,
+    unreadable: ReadErrorPolicy,
     len: u64,
     catalog: Catalog,
     /// Ranges without an intact record, in order.
@@ -207,7 +207,7 @@ impl<'a> Scan<'a> {
         frame: &'a Frame,
         range: Range<u64>,
         catalog: Catalog,
-        unreadable: Unreadable,
+        unreadable: ReadErrorPolicy,
     ) -> disk::Result<Scan<'a>> {
         let len = range.end;
         let (gaps, damage, dead, buried) = (Vec::new(), Damage::default(), Vec::new(), Vec::new());
@@ -250,8 +250,8 @@ impl<'a> Scan<'a> {
         dead.sort_unstable();
         for blob in dead {
             let entry = match self.catalog.find(&blob)? {
-                Some(Fate::Dead) => continue,
-                Some(Fate::Living(entry)) => Some(entry),
+                Some(BlobState::Dead) => continue,
+                Some(BlobState::Living(entry)) => Some(entry),
                 None => None,
             };
             self.buried.extend(entry);
@@ -268,9 +268,9 @@ impl<'a> Scan<'a> {
         let entry = entry(&record);
         match self.catalog.find(&shard.address.blob)? {
             None => self.catalog.insert(shard.address.blob, entry),
-            Some(Fate::Dead) => self.buried.push(entry),
+            Some(BlobState::Dead) => self.buried.push(entry),
             // Appending refuses what is there already, so this is not our writing: the first one counts.
-            Some(Fate::Living(_)) => self.damage.add(record.offset..record.offset + record.total_bytes(), "a blob's second record"),
+            Some(BlobState::Living(_)) => self.damage.add(record.offset..record.offset + record.total_bytes(), "a blob's second record"),
         }
         Ok(())
     }
@@ -334,13 +334,13 @@ pub(crate) struct Pages<'a> {
     page: Vec<u8>,
     start: u64,
     former: u64,
-    unreadable: Unreadable,
+    unreadable: ReadErrorPolicy,
     /// Places that could not be read.
     lost: u32,
 }
 
 impl<'a> Pages<'a> {
-    pub(crate) fn new(file: &'a dyn DiskFile, len: u64, unreadable: Unreadable) -> Pages<'a> {
+    pub(crate) fn new(file: &'a dyn DiskFile, len: u64, unreadable: ReadErrorPolicy) -> Pages<'a> {
         Pages { file, len, page: Vec::new(), start: 0, former: 0, unreadable, lost: 0 }
     }
 

@@ -3,7 +3,7 @@
 //! Invariants: at most one commit of a slot is under way; appends that wait are bounded in bytes and number; an
 //! operation that nobody waits for any more is dropped before it starts, never in the middle.
 
-use crate::slot_file::{Blocks, Digest, Operation, Page, Scrubbed, SlotFile, Written};
+use crate::slot_file::{Blocks, Digest, Operation, Page, ScrubStep, SlotFile, WriteResult};
 use crate::{Damage, Refusal};
 use bytes::Bytes;
 use protocol::layout::{ShardHeader, SlotAddress};
@@ -67,15 +67,15 @@ pub struct Slot {
 
 #[derive(Default)]
 struct Queue {
-    waiting: VecDeque<Waiting>,
+    waiting: VecDeque<QueuedOperation>,
     /// Runs while something waits, and no longer.
     committer: Option<Task<()>>,
     committing: bool,
 }
 
-struct Waiting {
+struct QueuedOperation {
     operation: Operation,
-    answer: oneshot::Sender<Written>,
+    answer: oneshot::Sender<WriteResult>,
     /// Held until the operation has ended, whoever still waits for it.
     permit: Option<OwnedSemaphorePermit>,
 }
@@ -87,7 +87,7 @@ impl Slot {
 
     /// Append one shard; returns when it is durable. The same shard again succeeds, other content under its id is
     /// refused, and so is any epoch but the slot's. [`Refusal::Busy`] if too much waits for the drive.
-    pub async fn append(self: &Arc<Slot>, blob: BlobId, epoch: Epoch, header: ShardHeader, bytes: Bytes) -> Written {
+    pub async fn append(self: &Arc<Slot>, blob: BlobId, epoch: Epoch, header: ShardHeader, bytes: Bytes) -> WriteResult {
         let permit = match self.admission.queued.clone().try_acquire_many_owned(grains(bytes.len())) {
             Ok(permit) => permit,
             Err(_) => {
@@ -99,18 +99,18 @@ impl Slot {
     }
 
     /// End appends in flight and take no more; durable when this returns.
-    pub async fn fence(self: &Arc<Slot>, epoch: Epoch) -> Written {
+    pub async fn fence(self: &Arc<Slot>, epoch: Epoch) -> WriteResult {
         // Never refused for the appends that it is to end.
         self.perform(None, Operation::Fence { epoch }).await
     }
 
     /// Take shards again under `epoch`; durable when this returns.
-    pub async fn reopen(self: &Arc<Slot>, epoch: Epoch) -> Written {
+    pub async fn reopen(self: &Arc<Slot>, epoch: Epoch) -> WriteResult {
         self.perform(None, Operation::Reopen { epoch }).await
     }
 
     /// Delete shards of these blobs for good, whether or not there are any, and take none any more; durable when this returns.
-    pub async fn bury(self: &Arc<Slot>, blobs: Vec<BlobId>) -> Written {
+    pub async fn bury(self: &Arc<Slot>, blobs: Vec<BlobId>) -> WriteResult {
         self.perform(None, Operation::Bury { blobs }).await
     }
 
@@ -245,7 +245,7 @@ impl Slot {
 
     /// That `other`, which is to take the place of this slot's file, has all that is here but what is `given_up`.
     /// What is deleted here is deleted there, too.
-    pub(crate) fn hand_over_to(&self, other: &SlotFile, given_up: &BTreeSet<BlobId>) -> Written {
+    pub(crate) fn hand_over_to(&self, other: &SlotFile, given_up: &BTreeSet<BlobId>) -> WriteResult {
         match self.file.lacking_in(other, given_up)? {
             None => other.bury_the_dead_of(&self.file),
             Some(blob) => {
@@ -266,7 +266,7 @@ impl Slot {
     }
 
     /// Read shards after `after` from the drive itself, and remember those that are damaged.
-    pub async fn scrub(&self, after: Option<BlobId>) -> Result<Scrubbed, Refusal> {
+    pub async fn scrub(&self, after: Option<BlobId>) -> Result<ScrubStep, Refusal> {
         self.open()?;
         let file = self.file.clone();
         disk::run_if_awaited(&self.disk, move || {
@@ -289,12 +289,12 @@ impl Slot {
         }
     }
 
-    async fn perform(self: &Arc<Slot>, permit: Option<OwnedSemaphorePermit>, operation: Operation) -> Written {
+    async fn perform(self: &Arc<Slot>, permit: Option<OwnedSemaphorePermit>, operation: Operation) -> WriteResult {
         self.open()?;
         let (answer, outcome) = oneshot::channel();
         {
             let mut queue = self.queue();
-            queue.waiting.push_back(Waiting { operation, answer, permit });
+            queue.waiting.push_back(QueuedOperation { operation, answer, permit });
             if !queue.committing {
                 queue.committing = true;
                 queue.committer = Some(runtime::task::spawn(commit_all(self.clone())));
@@ -305,9 +305,9 @@ impl Slot {
     }
 
     /// The next batch; `None`, and the committer must end, if nothing waits.
-    fn take_batch(&self) -> Option<Vec<Waiting>> {
+    fn take_batch(&self) -> Option<Vec<QueuedOperation>> {
         let mut queue = self.queue();
-        let mut batch: Vec<Waiting> = Vec::new();
+        let mut batch: Vec<QueuedOperation> = Vec::new();
         let mut bytes = 0;
         while let Some(next) = queue.waiting.front() {
             let size = match &next.operation {
@@ -338,11 +338,11 @@ impl Slot {
 
 /// Commit batch after batch until nothing waits.
 async fn commit_all(slot: Arc<Slot>) {
-    let ended = Ended(&slot);
+    let ended = CommitterGuard(&slot);
     while let Some(batch) = slot.take_batch() {
         let mut operations = Vec::with_capacity(batch.len());
         let mut waiting = Vec::with_capacity(batch.len());
-        for Waiting { operation, answer, permit } in batch {
+        for QueuedOperation { operation, answer, permit } in batch {
             operations.push(operation);
             waiting.push((answer, permit));
         }
@@ -358,9 +358,9 @@ async fn commit_all(slot: Arc<Slot>) {
 }
 
 /// If the committer ends before its time (its node is being killed, or it panicked), who waits must not wait for ever.
-struct Ended<'a>(&'a Slot);
+struct CommitterGuard<'a>(&'a Slot);
 
-impl Drop for Ended<'_> {
+impl Drop for CommitterGuard<'_> {
     fn drop(&mut self) {
         let waiting = {
             let mut queue = self.0.queue();

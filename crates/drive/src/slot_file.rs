@@ -7,12 +7,12 @@ mod runs;
 mod upkeep;
 
 use crate::catalog::Catalog;
-use crate::entry::{Entry, Fate};
+use crate::entry::{BlobState, Entry};
 use crate::index::Index;
+use crate::read_error::ReadErrorPolicy;
 use crate::record::{self, Content, Frame, Record, Shard};
 use crate::recovery::{self, Damage};
 use crate::slot_header::{self, COPY_OFFSETS, HeaderError, RECORDS_START, SlotHeader};
-use crate::unreadable::Unreadable;
 use crate::{Error, Refusal, SECTOR_BYTES};
 use bytes::{BufMut, Bytes, BytesMut};
 use protocol::layout::{ShardAddress, ShardHeader, SlotAddress};
@@ -95,7 +95,7 @@ pub enum Operation {
 }
 
 /// The outcome of an [`Operation`]: what was asked for is durable, or nothing was changed.
-pub type Written = Result<(), Refusal>;
+pub type WriteResult = Result<(), Refusal>;
 
 /// Blocks of a shard as they were read and verified.
 #[derive(Clone, Debug)]
@@ -128,7 +128,7 @@ pub struct Page {
 
 /// What a step of a scrub read, and where it goes on in the slot, if there may be more.
 #[derive(Clone, Copy, Debug)]
-pub struct Scrubbed {
+pub struct ScrubStep {
     pub bytes: u64,
     pub next: Option<BlobId>,
 }
@@ -214,11 +214,11 @@ impl SlotFile {
 
     /// [`recover`](Self::recover), whatever cannot be read.
     pub fn open(disk: &Arc<dyn Disk>, at: SlotAddress) -> Result<SlotFile, Error> {
-        SlotFile::recover(disk, at, Unreadable::Lost)
+        SlotFile::recover(disk, at, ReadErrorPolicy::Lost)
     }
 
     /// Recover the slot in the file of `at`. [`Error::Refused`]: it was read, and is damaged or no slot; any other error may pass.
-    pub fn recover(disk: &Arc<dyn Disk>, at: SlotAddress, unreadable: Unreadable) -> Result<SlotFile, Error> {
+    pub fn recover(disk: &Arc<dyn Disk>, at: SlotAddress, unreadable: ReadErrorPolicy) -> Result<SlotFile, Error> {
         let name = file_name(at);
         let refuse = |detail: String| Err(Error::Refused { drive: disk.label().to_string(), detail: format!("{name}: {detail}") });
         let file = disk.open(&name, Open::Existing)?;
@@ -325,9 +325,9 @@ impl SlotFile {
 
     /// Do what is asked in this order, with one sync for all shards between two changes of the epoch. Returns one
     /// outcome for each.
-    pub fn write(&self, operations: Vec<Operation>) -> Vec<Written> {
+    pub fn write(&self, operations: Vec<Operation>) -> Vec<WriteResult> {
         let _writing = self.writing.lock().expect("a panic here ends the process");
-        let mut outcomes: Vec<Written> = Vec::with_capacity(operations.len());
+        let mut outcomes: Vec<WriteResult> = Vec::with_capacity(operations.len());
         let mut batch = Batch::new(self.end(), self.limit);
         let last_append = operations.iter().rposition(|operation| matches!(operation, Operation::Append { .. }));
         for operation in operations {
@@ -365,7 +365,7 @@ impl SlotFile {
     }
 
     /// Judge an append, and put it in the batch: then its outcome is the batch's.
-    fn admit(&self, batch: &mut Batch, position: usize, blob: BlobId, epoch: Epoch, header: ShardHeader, bytes: Bytes) -> Written {
+    fn admit(&self, batch: &mut Batch, position: usize, blob: BlobId, epoch: Epoch, header: ShardHeader, bytes: Bytes) -> WriteResult {
         record::check(self.frame.at.slot, self.frame.scheme, &header, &bytes)?;
         let address = ShardAddress { at: self.frame.at, blob };
         {
@@ -384,16 +384,16 @@ impl SlotFile {
     }
 
     /// Put a shard in the batch, unless it is there already.
-    fn enter(&self, batch: &mut Batch, position: usize, shard: Shard, bytes: Bytes) -> Written {
+    fn enter(&self, batch: &mut Batch, position: usize, shard: Shard, bytes: Bytes) -> WriteResult {
         let Shard { address, epoch, header, .. } = shard;
         let blob = address.blob;
         let other = || Refusal::Invalid { detail: format!("{blob:?} is here already with other content") };
         match self.find(&blob)? {
-            Some(Fate::Dead) => {
+            Some(BlobState::Dead) => {
                 runtime::probe!("append of a deleted blob refused");
                 return Err(Refusal::Invalid { detail: format!("{blob:?} was deleted") });
             }
-            Some(Fate::Living(entry)) => {
+            Some(BlobState::Living(entry)) => {
                 // A retry. It is answered only after what lies there was read: it may have rotted since.
                 let there = self.read(blob, 0, record::block_count(entry.shard_bytes as usize) as u32)?;
                 return if there.header == header { Ok(()) } else { Err(other()) };
@@ -415,7 +415,7 @@ impl SlotFile {
     }
 
     /// Write and sync the batch, enter its shards, and settle the outcomes of who waits for it.
-    fn flush(&self, next: &mut Batch, outcomes: &mut [Written]) {
+    fn flush(&self, next: &mut Batch, outcomes: &mut [WriteResult]) {
         let end = next.end;
         let mut batch = std::mem::replace(next, Batch::new(end, self.limit));
         if batch.records.is_empty() {
@@ -474,7 +474,7 @@ impl SlotFile {
         }
     }
 
-    fn fence(&self, epoch: Epoch) -> Written {
+    fn fence(&self, epoch: Epoch) -> WriteResult {
         let (slot, sealed) = self.fence_state();
         if epoch < slot {
             runtime::probe!("stale fence refused");
@@ -486,7 +486,7 @@ impl SlotFile {
         self.change(epoch, true)
     }
 
-    fn reopen(&self, epoch: Epoch) -> Written {
+    fn reopen(&self, epoch: Epoch) -> WriteResult {
         let (slot, sealed) = self.fence_state();
         if epoch == slot && !sealed {
             return Ok(());
@@ -498,7 +498,7 @@ impl SlotFile {
     }
 
     /// Make the new fence durable, then take it over.
-    fn change(&self, epoch: Epoch, sealed: bool) -> Written {
+    fn change(&self, epoch: Epoch, sealed: bool) -> WriteResult {
         assert!(epoch >= self.fence_state().0, "the epoch of a slot never falls: stale requests were refused before");
         let header = {
             let state = self.state();
@@ -540,8 +540,8 @@ impl SlotFile {
         if let Err(Refusal::Corrupt { .. }) = read {
             match self.find(&blob)? {
                 // It was deleted while it was read.
-                Some(Fate::Dead) => return Err(Refusal::NotFound),
-                Some(Fate::Living(_)) => self.suspect(blob),
+                Some(BlobState::Dead) => return Err(Refusal::NotFound),
+                Some(BlobState::Living(_)) => self.suspect(blob),
                 None => {}
             }
         }
@@ -550,8 +550,8 @@ impl SlotFile {
 
     fn read_blocks(&self, blob: BlobId, first: u32, count: u32) -> Result<Blocks, Refusal> {
         let entry = match self.find(&blob)? {
-            Some(Fate::Living(entry)) => entry,
-            Some(Fate::Dead) => return Err(Refusal::NotFound),
+            Some(BlobState::Living(entry)) => entry,
+            Some(BlobState::Dead) => return Err(Refusal::NotFound),
             // It may have been there: absence can only be claimed by a slot that is whole.
             None if !self.state().is_whole() => {
                 return Err(Refusal::Corrupt { detail: format!("{blob:?} is not found, and parts of its slot are damaged") });
@@ -592,7 +592,7 @@ impl SlotFile {
             match head.and_then(|head| self.decode_shard(blob, entry.offset, &head)) {
                 Ok(shard) => shards.push((blob, shard.header)),
                 // It was deleted since the page was read.
-                Err(Refusal::Corrupt { .. }) if self.find(&blob)? == Some(Fate::Dead) => {}
+                Err(Refusal::Corrupt { .. }) if self.find(&blob)? == Some(BlobState::Dead) => {}
                 Err(Refusal::Corrupt { .. }) => intact = false,
                 Err(refusal) => return Err(refusal),
             }
@@ -635,7 +635,7 @@ struct Batch {
     end: u64,
     /// Bytes that the file may have.
     limit: u64,
-    records: Vec<Queued>,
+    records: Vec<BatchedShard>,
     /// Positions of the operations whose outcome is the batch's.
     waiting: Vec<usize>,
     /// In order and without holes.
@@ -644,7 +644,7 @@ struct Batch {
     gathered: BytesMut,
 }
 
-struct Queued {
+struct BatchedShard {
     shard: Shard,
     entry: Entry,
 }
@@ -674,7 +674,7 @@ impl Batch {
         self.gathered.put_bytes(0, filling);
         let entry = recovery::entry(&record);
         let Content::Shard(shard) = record.content else { unreachable!("made above") };
-        self.records.push(Queued { shard, entry });
+        self.records.push(BatchedShard { shard, entry });
         self.end = end;
         Ok(())
     }

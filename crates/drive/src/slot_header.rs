@@ -1,7 +1,7 @@
 //! The header of a slot file: which slot it is, and its fence. Two copies of one sector each, written alternately.
 //! Invariant: a fence that was answered is in an intact copy, or the slot takes no shards.
 
-use crate::unreadable::Unreadable;
+use crate::read_error::ReadErrorPolicy;
 use crate::{SECTOR_BYTES, crc_holds, seal_with_crc};
 use bytes::{Buf, BufMut};
 use protocol::layout::SlotAddress;
@@ -58,7 +58,7 @@ pub(crate) enum HeaderError {
 }
 
 /// The newest intact header, or why there is none.
-pub(crate) fn read(file: &dyn DiskFile, unreadable: Unreadable) -> disk::Result<Result<Headers, HeaderError>> {
+pub(crate) fn read(file: &dyn DiskFile, unreadable: ReadErrorPolicy) -> disk::Result<Result<Headers, HeaderError>> {
     let mut intact: Vec<SlotHeader> = Vec::new();
     let mut reasons: Vec<String> = Vec::new();
     let mut is_newer = false;

@@ -20,7 +20,7 @@ pub struct Identity {
 
 /// What is found where a drive should be.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Found {
+pub enum Inspection {
     /// No superblock and nothing else: an empty folder, or a mount point without its mount.
     Empty,
     /// No superblock, but files.
@@ -54,28 +54,28 @@ struct Superblock {
 }
 
 /// What a file of a copy holds.
-enum Copy {
+enum SuperblockCopy {
     Missing,
     Bad(String),
     Intact(Superblock),
 }
 
 /// Look, and change nothing.
-pub fn inspect(disk: &Arc<dyn Disk>) -> disk::Result<Found> {
+pub fn inspect(disk: &Arc<dyn Disk>) -> disk::Result<Inspection> {
     let copies = [read(disk, 0)?, read(disk, 1)?];
     if let Some((_, newest)) = newest(&copies) {
-        return Ok(Found::Formatted(newest.identity));
+        return Ok(Inspection::Formatted(newest.identity));
     }
     let reasons: Vec<String> = COPIES
         .iter()
         .zip(&copies)
         .filter_map(|(name, copy)| match copy {
-            Copy::Bad(reason) => Some(format!("{name}: {reason}")),
-            Copy::Missing | Copy::Intact(_) => None,
+            SuperblockCopy::Bad(reason) => Some(format!("{name}: {reason}")),
+            SuperblockCopy::Missing | SuperblockCopy::Intact(_) => None,
         })
         .collect();
     if !reasons.is_empty() {
-        return Ok(Found::Corrupt { detail: reasons.join("; ") });
+        return Ok(Inspection::Corrupt { detail: reasons.join("; ") });
     }
     for folder in ["", CONTENT_FOLDERS[0], CONTENT_FOLDERS[1], CONTENT_FOLDERS[2], CONTENT_FOLDERS[3]] {
         for entry in disk.list(folder)? {
@@ -84,20 +84,20 @@ pub fn inspect(disk: &Arc<dyn Disk>) -> disk::Result<Found> {
                 continue;
             }
             let example = if folder.is_empty() { entry.name } else { format!("{folder}/{}", entry.name) };
-            return Ok(Found::Foreign { example });
+            return Ok(Inspection::Foreign { example });
         }
     }
-    Ok(Found::Empty)
+    Ok(Inspection::Empty)
 }
 
-/// Write superblocks to an empty drive, durably. Fails if it is not [`Found::Empty`].
+/// Write superblocks to an empty drive, durably. Fails if it is not [`Inspection::Empty`].
 pub fn format(disk: &Arc<dyn Disk>, cluster: ClusterId, drive: DriveId) -> Result<Identity, Error> {
     let refuse = |detail: String| Err(Error::Refused { drive: disk.label().to_string(), detail });
     match inspect(disk)? {
-        Found::Empty => {}
-        Found::Foreign { example } => return refuse(format!("not formatted: it holds files (`{example}`). Give an empty folder")),
-        Found::Corrupt { detail } => return refuse(format!("not formatted: it holds a damaged superblock ({detail}) and maybe data")),
-        Found::Formatted(identity) => {
+        Inspection::Empty => {}
+        Inspection::Foreign { example } => return refuse(format!("not formatted: it holds files (`{example}`). Give an empty folder")),
+        Inspection::Corrupt { detail } => return refuse(format!("not formatted: it holds a damaged superblock ({detail}) and maybe data")),
+        Inspection::Formatted(identity) => {
             return refuse(format!("not formatted: it is drive {} of cluster {} already", identity.drive, identity.cluster));
         }
     }
@@ -122,42 +122,42 @@ pub fn format(disk: &Arc<dyn Disk>, cluster: ClusterId, drive: DriveId) -> Resul
 pub fn mount(disk: &Arc<dyn Disk>, cluster: ClusterId, drive: DriveId) -> Result<Identity, Error> {
     let refuse = |detail: String| Err(Error::Refused { drive: disk.label().to_string(), detail });
     match inspect(disk)? {
-        Found::Empty => {
+        Inspection::Empty => {
             return refuse(format!(
                 "empty: drive {drive} of cluster {cluster} should be here. Is its file system mounted? Bring it back and start again"
             ));
         }
-        Found::Foreign { example } => {
+        Inspection::Foreign { example } => {
             return refuse(format!(
                 "no superblock, but files (`{example}`): this is not a drive of this system. Correct its path, or bring the drive back"
             ));
         }
-        Found::Corrupt { detail } => {
+        Inspection::Corrupt { detail } => {
             return refuse(format!(
                 "corrupted superblock: {detail}. The drive is left alone; restore the two superblock files, or replace the drive"
             ));
         }
-        Found::Formatted(identity) if identity.cluster != cluster => {
+        Inspection::Formatted(identity) if identity.cluster != cluster => {
             return refuse(format!(
                 "belongs to another cluster: {}, and this one is {cluster}. Correct its path; it will not be touched",
                 identity.cluster
             ));
         }
-        Found::Formatted(identity) if identity.drive != drive => {
+        Inspection::Formatted(identity) if identity.drive != drive => {
             return refuse(format!(
                 "is drive {}, but drive {drive} is configured here: folders seem to be swapped. Put them back in their order",
                 identity.drive
             ));
         }
-        Found::Formatted(_) => {}
+        Inspection::Formatted(_) => {}
     }
     let copies = [read(disk, 0)?, read(disk, 1)?];
     let (position, newest) = newest(&copies).expect("inspected above, and nobody else writes");
     let other = 1 - position;
     // The other copy may have been newer before it was damaged: its mount number is skipped.
     let raise = match &copies[other] {
-        Copy::Intact(_) => 1,
-        Copy::Missing | Copy::Bad(_) => {
+        SuperblockCopy::Intact(_) => 1,
+        SuperblockCopy::Missing | SuperblockCopy::Bad(_) => {
             runtime::probe!("superblock copy lost");
             tracing::warn!(drive = disk.label(), copy = COPIES[other], "a copy of the superblock was damaged; it is written anew");
             2
@@ -169,17 +169,17 @@ pub fn mount(disk: &Arc<dyn Disk>, cluster: ClusterId, drive: DriveId) -> Result
     file.sync()?;
     disk.sync_dir("")?;
     for (name, copy) in COPIES.iter().zip(&copies) {
-        if *name == COPIES[other] || !matches!(copy, Copy::Missing) {
+        if *name == COPIES[other] || !matches!(copy, SuperblockCopy::Missing) {
             disk.watch(name)?;
         }
     }
     Ok(identity)
 }
 
-fn newest(copies: &[Copy; 2]) -> Option<(usize, Superblock)> {
+fn newest(copies: &[SuperblockCopy; 2]) -> Option<(usize, Superblock)> {
     let intact = |position: usize| match &copies[position] {
-        Copy::Intact(superblock) => Some((position, *superblock)),
-        Copy::Missing | Copy::Bad(_) => None,
+        SuperblockCopy::Intact(superblock) => Some((position, *superblock)),
+        SuperblockCopy::Missing | SuperblockCopy::Bad(_) => None,
     };
     match (intact(0), intact(1)) {
         (Some(a), Some(b)) => Some(if a.1.sequence >= b.1.sequence { a } else { b }),
@@ -187,24 +187,24 @@ fn newest(copies: &[Copy; 2]) -> Option<(usize, Superblock)> {
     }
 }
 
-fn read(disk: &Arc<dyn Disk>, copy: usize) -> disk::Result<Copy> {
+fn read(disk: &Arc<dyn Disk>, copy: usize) -> disk::Result<SuperblockCopy> {
     let file = match disk.open(COPIES[copy], Open::Existing) {
         Ok(file) => file,
-        Err(disk::Error::NotFound { .. }) => return Ok(Copy::Missing),
+        Err(disk::Error::NotFound { .. }) => return Ok(SuperblockCopy::Missing),
         Err(error) => return Err(error),
     };
     let mut sector = [0; SECTOR_BYTES];
     if file.len()? < SECTOR_BYTES as u64 {
-        return Ok(Copy::Bad("too short".to_string()));
+        return Ok(SuperblockCopy::Bad("too short".to_string()));
     }
     match file.read_at(0, &mut sector) {
         Ok(()) => {}
-        Err(error @ disk::Error::Io { .. }) => return Ok(Copy::Bad(error.to_string())),
+        Err(error @ disk::Error::Io { .. }) => return Ok(SuperblockCopy::Bad(error.to_string())),
         Err(error) => return Err(error),
     }
     Ok(match decode(&sector) {
-        Ok(superblock) => Copy::Intact(superblock),
-        Err(reason) => Copy::Bad(reason),
+        Ok(superblock) => SuperblockCopy::Intact(superblock),
+        Err(reason) => SuperblockCopy::Bad(reason),
     })
 }
 

@@ -2,7 +2,7 @@
 //! Invariant: at most one job reads the file, and it holds the turn to its end, whoever still waits for it.
 
 use crate::Refusal;
-use crate::unreadable::Unreadable;
+use crate::read_error::ReadErrorPolicy;
 use runtime::disk;
 use runtime::sync::{OwnedSemaphorePermit, Semaphore};
 use runtime::time::{Instant, now};
@@ -15,20 +15,20 @@ const PASSING_TRIES: u32 = 3;
 const PAUSE: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(60);
 
-pub(crate) struct Unread {
+pub(crate) struct UnreadSlot {
     turn: Arc<Semaphore>,
-    failed: Mutex<Option<Failed>>,
+    failed: Mutex<Option<FailedTries>>,
 }
 
-struct Failed {
+struct FailedTries {
     tries: u32,
     again: Instant,
     why: String,
 }
 
-impl Unread {
-    pub(crate) fn new() -> Arc<Unread> {
-        Arc::new(Unread { turn: Arc::new(Semaphore::new(1)), failed: Mutex::default() })
+impl UnreadSlot {
+    pub(crate) fn new() -> Arc<UnreadSlot> {
+        Arc::new(UnreadSlot { turn: Arc::new(Semaphore::new(1)), failed: Mutex::default() })
     }
 
     /// Wait for the turn to read it.
@@ -45,8 +45,8 @@ impl Unread {
     }
 
     /// What a place means that cannot be read in this try.
-    pub(crate) fn unreadable(&self) -> Unreadable {
-        if self.tries() < PASSING_TRIES { Unreadable::Passing } else { Unreadable::Lost }
+    pub(crate) fn unreadable(&self) -> ReadErrorPolicy {
+        if self.tries() < PASSING_TRIES { ReadErrorPolicy::Passing } else { ReadErrorPolicy::Lost }
     }
 
     /// How often it was tried in vain.
@@ -59,11 +59,11 @@ impl Unread {
         let tries = self.tries() + 1;
         let again = begun + PAUSE.saturating_mul(1 << (tries - 1).min(16)).min(PAUSE_MAX);
         let why = error.to_string();
-        *self.failed() = Some(Failed { tries, again, why: why.clone() });
+        *self.failed() = Some(FailedTries { tries, again, why: why.clone() });
         Refusal::NotReady { detail: why }
     }
 
-    fn failed(&self) -> MutexGuard<'_, Option<Failed>> {
+    fn failed(&self) -> MutexGuard<'_, Option<FailedTries>> {
         self.failed.lock().expect("nothing panics under this lock")
     }
 }

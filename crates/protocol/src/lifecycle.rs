@@ -28,7 +28,7 @@ pub struct Rule {
     /// Its prefix stands beside its filter, as it did before there were any: it is shown as it came.
     pub bare_prefix: bool,
     pub expiration: Option<Expiration>,
-    pub noncurrent: Option<Noncurrent>,
+    pub noncurrent: Option<NoncurrentExpiration>,
     /// Uploads go so many days after they were begun.
     pub abort_days: Option<u32>,
 }
@@ -58,7 +58,7 @@ pub enum Expiration {
 
 /// When versions that are not current go.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Noncurrent {
+pub struct NoncurrentExpiration {
     /// So many days after the next newer version was made, at the end of that day.
     pub days: u32,
     /// So many of the newest objects that are not current stay, however old they are.

@@ -73,11 +73,11 @@ impl<T> Drop for Task<T> {
 /// Tasks that are held together: at most `limit` at a time, all ended when the set is ended or dropped.
 /// A task leaves the set when it ends.
 pub struct TaskSet {
-    held: Arc<Mutex<Held>>,
+    held: Arc<Mutex<TaskTable>>,
     limit: usize,
 }
 
-struct Held {
+struct TaskTable {
     tasks: BTreeMap<u64, Task<()>>,
     next: u64,
     ended: bool,
@@ -86,7 +86,7 @@ struct Held {
 impl TaskSet {
     /// An empty set for at most `limit` tasks.
     pub fn new(limit: usize) -> TaskSet {
-        TaskSet { held: Arc::new(Mutex::new(Held { tasks: BTreeMap::new(), next: 0, ended: false })), limit }
+        TaskSet { held: Arc::new(Mutex::new(TaskTable { tasks: BTreeMap::new(), next: 0, ended: false })), limit }
     }
 
     /// Start `future` as a task of this set. False, and nothing is started, if the set is full or was ended.
@@ -101,7 +101,7 @@ impl TaskSet {
         let key = held.next;
         held.next += 1;
         // The task's end waits for this lock, so it cannot leave before it was entered.
-        let leave = Leave { held: Arc::downgrade(&self.held), key };
+        let leave = LeaveGuard { held: Arc::downgrade(&self.held), key };
         let task = spawn(async move {
             let _leave = leave;
             future.await;
@@ -138,12 +138,12 @@ impl Drop for TaskSet {
     }
 }
 
-struct Leave {
-    held: std::sync::Weak<Mutex<Held>>,
+struct LeaveGuard {
+    held: std::sync::Weak<Mutex<TaskTable>>,
     key: u64,
 }
 
-impl Drop for Leave {
+impl Drop for LeaveGuard {
     fn drop(&mut self) {
         let Some(held) = self.held.upgrade() else { return };
         let task = held.lock().expect("nothing panics under this lock").tasks.remove(&self.key);

@@ -1,14 +1,16 @@
 //! Client of storage nodes.
 //! Invariant: bytes that it returns were verified here, against checksums that cover their address.
 
-use crate::messages::{self, Append, Bury, CreateSlot, Digest, Fence, Held, Listed, Look, Page, Read, ReadReply, Reopen, Sought};
+use crate::messages::{
+    self, Append, Bury, CreateSlot, Digest, Fence, ListedShard, Page, PresenceQuery, PresenceReply, Read, ReadReply, Reopen, SlotQuery,
+};
 use crate::{DriveStatus, Error};
 use bytes::Bytes;
 use futures::future::join_all;
 use protocol::layout::{ShardAddress, ShardHeader, SlotAddress};
 use protocol::limits::SHARD_BLOCK_BYTES;
 use protocol::{BlobId, Epoch, NodeId, Scheme, SlotIndex, SlotPlace, Volume};
-use runtime::rpc::{Class, Method, Received, Rpc};
+use runtime::rpc::{Class, Method, ReceivedReply, Rpc};
 use runtime::time::{Instant, now};
 use serde::Serialize;
 use std::time::Duration;
@@ -33,7 +35,7 @@ pub struct Blocks {
 /// What a fenced slot holds.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub struct List {
-    pub shards: Vec<Listed>,
+    pub shards: Vec<ListedShard>,
     /// False if parts of the slot are damaged: then that a shard is missing here says nothing.
     pub intact: bool,
 }
@@ -154,14 +156,14 @@ impl Client {
 
     /// What the slot holds, in short. A node of an older program refuses it as [`Error::Invalid`].
     pub async fn digest(&self, place: SlotPlace, at: SlotAddress, deadline: Instant) -> Result<Digest, Error> {
-        let message = Look { drive: place.drive, at, after: None };
+        let message = SlotQuery { drive: place.drive, at, after: None };
         let reply = self.call(place.node, Class::Control, messages::DIGEST, Epoch(0), &message, Vec::new(), deadline).await?;
         messages::decode_reply(&reply.meta)
     }
 
     /// Blobs after `after` of which the slot has shards, in order; [`IDS_PAGE_MAX`](drive::IDS_PAGE_MAX) at most, and fewer only at the end.
     pub async fn ids(&self, place: SlotPlace, at: SlotAddress, after: Option<BlobId>, deadline: Instant) -> Result<Vec<BlobId>, Error> {
-        let message = Look { drive: place.drive, at, after };
+        let message = SlotQuery { drive: place.drive, at, after };
         let reply = self.call(place.node, Class::Control, messages::IDS, Epoch(0), &message, Vec::new(), deadline).await?;
         let ids: Vec<BlobId> = messages::decode_reply(&reply.meta)?;
         let (goes_on, in_order) = (ids.first().copied() > after || ids.is_empty(), ids.is_sorted_by(|one, next| one < next));
@@ -180,8 +182,8 @@ impl Client {
         blobs: Vec<BlobId>,
         must_be: bool,
         deadline: Instant,
-    ) -> Result<Held, Error> {
-        let message = Sought { drive: place.drive, at, blobs, must_be };
+    ) -> Result<PresenceReply, Error> {
+        let message = PresenceQuery { drive: place.drive, at, blobs, must_be };
         let reply = self.call(place.node, Class::Control, messages::HELD, Epoch(0), &message, Vec::new(), deadline).await?;
         messages::decode_reply(&reply.meta)
     }
@@ -222,7 +224,7 @@ impl Client {
         message: &T,
         body: Vec<Bytes>,
         deadline: Instant,
-    ) -> Result<Received, Error> {
+    ) -> Result<ReceivedReply, Error> {
         Ok(self.rpc.call(node, class, method, epoch.0, messages::encode(message), body, deadline).await?)
     }
 }

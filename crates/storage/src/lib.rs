@@ -9,7 +9,7 @@ pub mod server;
 mod times;
 
 pub use client::{Blocks, Client, List};
-pub use messages::{Digest, Held, Listed, Page, SOUGHT_MAX};
+pub use messages::{Digest, ListedShard, Page, PresenceReply, SOUGHT_MAX};
 pub use pace::{Kind, Pace, Turn};
 pub use rounds::Rounds;
 pub use scrub::scrub;

@@ -29,13 +29,13 @@ pub const STATUS: Method = Method(0x0106);
 
 /// [`Bury`] -> `()`.
 pub const BURY: Method = Method(0x0107);
-/// [`Look`] -> [`Digest`].
+/// [`SlotQuery`] -> [`Digest`].
 pub const DIGEST: Method = Method(0x0108);
-/// [`Look`] -> `Vec<BlobId>`, at most [`drive::IDS_PAGE_MAX`] behind `after`, in order.
+/// [`SlotQuery`] -> `Vec<BlobId>`, at most [`drive::IDS_PAGE_MAX`] behind `after`, in order.
 pub const IDS: Method = Method(0x0109);
 /// As [`READ`], for nodes that rebuild: it waits for its turn beside clients.
 pub const READ_TO_REPAIR: Method = Method(0x010A);
-/// [`Sought`] -> [`Held`].
+/// [`PresenceQuery`] -> [`PresenceReply`].
 pub const HELD: Method = Method(0x010B);
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -77,7 +77,7 @@ pub struct Fence {
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Page {
-    pub shards: Vec<Listed>,
+    pub shards: Vec<ListedShard>,
     /// Nothing is known to be missing from the list.
     pub intact: bool,
     /// Where the next page goes on, if there may be one.
@@ -86,7 +86,7 @@ pub struct Page {
 
 /// One line of a slot's list.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Listed {
+pub struct ListedShard {
     pub blob: BlobId,
     pub header: ShardHeader,
 }
@@ -107,7 +107,7 @@ pub struct Bury {
 
 /// Look at what a slot holds, whatever its epoch.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Look {
+pub struct SlotQuery {
     pub drive: DriveId,
     pub at: SlotAddress,
     pub after: Option<BlobId>,
@@ -130,7 +130,7 @@ impl From<drive::Digest> for Digest {
 
 /// Which of these blobs, [`SOUGHT_MAX`] at most, has the slot? Whatever its epoch.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Sought {
+pub struct PresenceQuery {
     pub drive: DriveId,
     pub at: SlotAddress,
     pub blobs: Vec<BlobId>,
@@ -139,7 +139,7 @@ pub struct Sought {
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Held {
+pub struct PresenceReply {
     /// Those of which there is no shard.
     pub absent: Vec<BlobId>,
     /// Nothing of the slot is known to be missing or damaged. Else shards that are here may be rotten.
@@ -173,7 +173,7 @@ mod tests {
 
     /// As it was before there was a code for slots that are not ready. Never changes.
     #[derive(Debug, PartialEq, Serialize, Deserialize)]
-    enum Former {
+    enum FormerError {
         StaleEpoch { slot: Epoch },
         Sealed { slot: Epoch },
         NotFound,
@@ -189,23 +189,23 @@ mod tests {
     #[test]
     fn former_builds_understand_all_codes_but_the_last_and_take_that_for_no_answer() {
         let detail = || "why".to_string();
-        let same: Vec<(Error, Former)> = vec![
-            (Error::StaleEpoch { slot: Epoch(7) }, Former::StaleEpoch { slot: Epoch(7) }),
-            (Error::Sealed { slot: Epoch(7) }, Former::Sealed { slot: Epoch(7) }),
-            (Error::NotFound, Former::NotFound),
-            (Error::Corrupt { detail: detail() }, Former::Corrupt { detail: detail() }),
-            (Error::Drive { detail: detail() }, Former::Drive { detail: detail() }),
-            (Error::Full, Former::Full),
-            (Error::Busy, Former::Busy),
-            (Error::Invalid { detail: detail() }, Former::Invalid { detail: detail() }),
-            (Error::Unreachable { detail: detail() }, Former::Unreachable { detail: detail() }),
-            (Error::Unknown { detail: detail() }, Former::Unknown { detail: detail() }),
+        let same: Vec<(Error, FormerError)> = vec![
+            (Error::StaleEpoch { slot: Epoch(7) }, FormerError::StaleEpoch { slot: Epoch(7) }),
+            (Error::Sealed { slot: Epoch(7) }, FormerError::Sealed { slot: Epoch(7) }),
+            (Error::NotFound, FormerError::NotFound),
+            (Error::Corrupt { detail: detail() }, FormerError::Corrupt { detail: detail() }),
+            (Error::Drive { detail: detail() }, FormerError::Drive { detail: detail() }),
+            (Error::Full, FormerError::Full),
+            (Error::Busy, FormerError::Busy),
+            (Error::Invalid { detail: detail() }, FormerError::Invalid { detail: detail() }),
+            (Error::Unreachable { detail: detail() }, FormerError::Unreachable { detail: detail() }),
+            (Error::Unknown { detail: detail() }, FormerError::Unknown { detail: detail() }),
         ];
         for (error, former) in same {
             assert_eq!(wire::encode(&Err::<(), _>(&error)), wire::encode(&Err::<(), _>(&former)));
         }
         let reply = wire::encode(&Err::<(), _>(Error::NotReady { detail: detail() }));
-        assert!(wire::decode::<Result<(), Former>>(&reply).is_err(), "which its client turns into `Unknown`");
+        assert!(wire::decode::<Result<(), FormerError>>(&reply).is_err(), "which its client turns into `Unknown`");
         assert_eq!(decode_reply::<()>(&reply), Err(Error::NotReady { detail: detail() }));
     }
 }

@@ -4,7 +4,7 @@
 //! a start begins no new round. What is found damaged is remembered by its slot, as what clients meet.
 
 use crate::{Pace, Rounds, Server};
-use drive::{Drive, Refusal, SECTOR_BYTES, Scrubbed};
+use drive::{Drive, Refusal, SECTOR_BYTES, ScrubStep};
 use protocol::layout::SlotAddress;
 use protocol::{BlobId, DriveId, Generation, SlotIndex, VolumeId, WriterId};
 use runtime::disk::{self, Open};
@@ -28,7 +28,7 @@ const NOTE: &str = "scrubbed";
 
 /// The last shard that was read; none in a slot of which all were.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-struct Place {
+struct ScrubCursor {
     slot: SlotAddress,
     after: Option<BlobId>,
 }
@@ -67,16 +67,16 @@ async fn scrub_drive(id: DriveId, drive: Arc<Drive>, round: Duration, rounds: Ar
         let turn = pace.turn().await;
         let read = slot.scrub(after).await;
         drop(turn);
-        let Scrubbed { bytes, next } = match read {
+        let ScrubStep { bytes, next } = match read {
             Ok(read) => read,
             Err(Refusal::Closed { .. }) => return,
             // The next round tries again.
-            Err(_) => Scrubbed { bytes: 0, next: None },
+            Err(_) => ScrubStep { bytes: 0, next: None },
         };
         if next.is_none() && slot.address() < place.map_or(slot.address(), |place| place.slot) {
             runtime::probe!("a scrub began another round");
         }
-        place = Some(Place { slot: slot.address(), after: next });
+        place = Some(ScrubCursor { slot: slot.address(), after: next });
         rounds.note(id, slot.address());
         drop(slot);
         if since(noted) >= NOTE_EVERY {
@@ -99,7 +99,7 @@ async fn scrub_drive(id: DriveId, drive: Arc<Drive>, round: Duration, rounds: Ar
     }
 }
 
-async fn read_note(drive: &Arc<Drive>) -> Option<Place> {
+async fn read_note(drive: &Arc<Drive>) -> Option<ScrubCursor> {
     let disk = drive.disk().clone();
     disk::run(drive.disk(), move || {
         let file = disk.open(NOTE, Open::Existing).ok()?;
@@ -111,7 +111,7 @@ async fn read_note(drive: &Arc<Drive>) -> Option<Place> {
 }
 
 /// Not durable: at worst a part of a round comes twice.
-async fn write_note(drive: &Arc<Drive>, place: Option<Place>) -> Instant {
+async fn write_note(drive: &Arc<Drive>, place: Option<ScrubCursor>) -> Instant {
     let disk = drive.disk().clone();
     let written = disk::run(drive.disk(), move || match place {
         None => Ok(()),
@@ -126,12 +126,12 @@ async fn write_note(drive: &Arc<Drive>, place: Option<Place>) -> Instant {
     now()
 }
 
-fn print(Place { slot, after }: Place) -> String {
+fn print(ScrubCursor { slot, after }: ScrubCursor) -> String {
     let blob = after.map_or(String::new(), |blob| format!(" {} {}", blob.writer, blob.counter));
     format!("{} {} {}{blob}\n", slot.volume, slot.generation, slot.slot)
 }
 
-fn parse(text: &str) -> Option<Place> {
+fn parse(text: &str) -> Option<ScrubCursor> {
     let numbers: Vec<u64> = text.split_whitespace().map(|word| word.parse().ok()).collect::<Option<_>>()?;
     let (place, blob) = numbers.split_first_chunk::<3>()?;
     let (generation, index) = (u32::try_from(place[1]).ok()?, u8::try_from(place[2]).ok()?);
@@ -141,7 +141,7 @@ fn parse(text: &str) -> Option<Place> {
         [writer, counter] => Some(BlobId { writer: WriterId(*writer), counter: *counter }),
         _ => return None,
     };
-    Some(Place { slot, after })
+    Some(ScrubCursor { slot, after })
 }
 
 #[cfg(test)]
@@ -152,7 +152,7 @@ mod tests {
     fn a_place_comes_back_and_what_is_none_gives_none() {
         let slot = SlotAddress { volume: VolumeId(7), generation: Generation(1), slot: SlotIndex(5) };
         for after in [None, Some(BlobId { writer: WriterId(3), counter: 900 })] {
-            let place = Place { slot, after };
+            let place = ScrubCursor { slot, after };
             assert_eq!(parse(&print(place)), Some(place));
         }
         for wrong in ["", "7 1", "7 1 5 3", "7 1 300", "7 x 5", "7 1 5 3 4 5"] {

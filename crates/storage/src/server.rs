@@ -4,7 +4,8 @@
 //! they were read: who asks for one that was not has it read first.
 
 use crate::messages::{
-    self, Append, Bury, CreateSlot, Digest, Fence, Held, Listed, Look, Page, Read, ReadReply, Reopen, Sought, decode_request, encode,
+    self, Append, Bury, CreateSlot, Digest, Fence, ListedShard, Page, PresenceQuery, PresenceReply, Read, ReadReply, Reopen, SlotQuery,
+    decode_request, encode,
 };
 use crate::{Error, Kind, Pace};
 use bytes::Bytes;
@@ -38,9 +39,9 @@ const READY_WAIT: Duration = Duration::from_millis(300);
 const DAMAGED_WAIT: Duration = Duration::from_secs(30);
 
 #[derive(Default)]
-struct Drives(RwLock<BTreeMap<DriveId, Known>>);
+struct Drives(RwLock<BTreeMap<DriveId, DriveEntry>>);
 
-enum Known {
+enum DriveEntry {
     Open {
         drive: Arc<Drive>,
         /// Reads its slots and keeps their indexes, for as long as it is served.
@@ -106,8 +107,8 @@ impl Server {
         let _reading = task::spawn(async move {
             futures::future::join(reading.clone().recover_slots(), reading.keep_indexes()).await;
         });
-        let former = self.drives.write().insert(id, Known::Open { drive, _reading });
-        if let Some(Known::Open { drive: former, .. }) = former {
+        let former = self.drives.write().insert(id, DriveEntry::Open { drive, _reading });
+        if let Some(DriveEntry::Open { drive: former, .. }) = former {
             former.disk().close("another folder took its place");
         }
         Ok(())
@@ -115,8 +116,8 @@ impl Server {
 
     /// A drive that should be here was refused: whoever asks for it is told so, with its name and the reason.
     pub fn refuse_drive(&self, drive: DriveId, label: String, reason: String) {
-        let former = self.drives.write().insert(drive, Known::Gone { label, reason });
-        if let Some(Known::Open { drive: former, .. }) = former {
+        let former = self.drives.write().insert(drive, DriveEntry::Gone { label, reason });
+        if let Some(DriveEntry::Open { drive: former, .. }) = former {
             former.disk().close("it was refused");
         }
     }
@@ -247,7 +248,7 @@ impl Drives {
         let epoch = Epoch(request.epoch);
         within(request, slot.fence(epoch)).await?;
         let page = within(request, slot.list(epoch, after)).await?;
-        let shards = page.shards.into_iter().map(|(blob, header)| Listed { blob, header }).collect();
+        let shards = page.shards.into_iter().map(|(blob, header)| ListedShard { blob, header }).collect();
         Ok(Page { shards, intact: page.intact, next: page.next })
     }
 
@@ -265,7 +266,7 @@ impl Drives {
 
     /// Asked by nodes that know the volume: a slot that is not here may have to be.
     async fn digest(&self, request: &Request) -> Result<Digest, Error> {
-        let Look { drive, at, after: _ } = decode_request(&request.meta)?;
+        let SlotQuery { drive, at, after: _ } = decode_request(&request.meta)?;
         match self.slot(request, drive, at, Duration::MAX).await {
             Ok(slot) => Ok(slot.digest().into()),
             Err(error) => {
@@ -278,13 +279,13 @@ impl Drives {
     }
 
     async fn ids(&self, request: &Request) -> Result<Vec<BlobId>, Error> {
-        let Look { drive, at, after } = decode_request(&request.meta)?;
+        let SlotQuery { drive, at, after } = decode_request(&request.meta)?;
         let slot = self.slot(request, drive, at, Duration::MAX).await?;
         within(request, slot.ids(after)).await
     }
 
-    async fn held(&self, request: &Request) -> Result<Held, Error> {
-        let Sought { drive, at, blobs, must_be } = decode_request(&request.meta)?;
+    async fn held(&self, request: &Request) -> Result<PresenceReply, Error> {
+        let PresenceQuery { drive, at, blobs, must_be } = decode_request(&request.meta)?;
         if blobs.len() > messages::SOUGHT_MAX {
             return Err(Error::Invalid { detail: format!("{} blobs, at most {}", blobs.len(), messages::SOUGHT_MAX) });
         }
@@ -294,7 +295,7 @@ impl Drives {
             let lacking = within(request, slot.lacks(absent.clone())).await?;
             slot.note_lacking(&lacking);
         }
-        Ok(Held { absent, intact: slot.digest().intact })
+        Ok(PresenceReply { absent, intact: slot.digest().intact })
     }
 
     async fn reopen(&self, request: &Request) -> Result<(), Error> {
@@ -304,13 +305,13 @@ impl Drives {
     }
 
     fn status(&self) -> Vec<DriveStatus> {
-        let state = |(&drive, known): (&DriveId, &Known)| match known {
-            Known::Open { drive: open, .. } => {
+        let state = |(&drive, known): (&DriveId, &DriveEntry)| match known {
+            DriveEntry::Open { drive: open, .. } => {
                 let drive::DriveUsage { slots, unread: _, shards, bytes, damage } = open.usage();
                 let (label, closed) = (open.disk().label().to_string(), open.disk().closed());
                 DriveStatus { drive, label, closed, slots, shards, bytes, damage }
             }
-            Known::Gone { label, reason } => {
+            DriveEntry::Gone { label, reason } => {
                 let (label, closed) = (label.clone(), Some(reason.clone()));
                 DriveStatus { drive, label, closed, slots: 0, shards: 0, bytes: 0, damage: 0 }
             }
@@ -319,9 +320,9 @@ impl Drives {
     }
 
     fn open(&self) -> Vec<(DriveId, Arc<Drive>)> {
-        let open = |(&id, known): (&DriveId, &Known)| match known {
-            Known::Open { drive, .. } => Some((id, drive.clone())),
-            Known::Gone { .. } => None,
+        let open = |(&id, known): (&DriveId, &DriveEntry)| match known {
+            DriveEntry::Open { drive, .. } => Some((id, drive.clone())),
+            DriveEntry::Gone { .. } => None,
         };
         self.read().iter().filter_map(open).collect()
     }
@@ -331,9 +332,9 @@ impl Drives {
         let Some(reason) = drive.disk().closed() else { return };
         let label = drive.disk().label().to_string();
         let mut drives = self.write();
-        if drives.get(&id).is_some_and(|known| matches!(known, Known::Open { drive: present, .. } if Arc::ptr_eq(present, drive))) {
+        if drives.get(&id).is_some_and(|known| matches!(known, DriveEntry::Open { drive: present, .. } if Arc::ptr_eq(present, drive))) {
             tracing::error!(drive = label, reason, "a drive was closed");
-            drives.insert(id, Known::Gone { label, reason });
+            drives.insert(id, DriveEntry::Gone { label, reason });
         }
     }
 
@@ -358,20 +359,20 @@ impl Drives {
     fn drive(&self, id: DriveId) -> Result<Arc<Drive>, Error> {
         let gone = |label: &str, reason: &str| Err(Error::Drive { detail: format!("{label}: {reason}") });
         match self.read().get(&id) {
-            Some(Known::Open { drive, .. }) => match drive.disk().closed() {
+            Some(DriveEntry::Open { drive, .. }) => match drive.disk().closed() {
                 None => Ok(drive.clone()),
                 Some(reason) => gone(drive.disk().label(), &reason),
             },
-            Some(Known::Gone { label, reason }) => gone(label, reason),
+            Some(DriveEntry::Gone { label, reason }) => gone(label, reason),
             None => Err(Error::Drive { detail: format!("drive {id} is not mounted here") }),
         }
     }
 
-    fn read(&self) -> RwLockReadGuard<'_, BTreeMap<DriveId, Known>> {
+    fn read(&self) -> RwLockReadGuard<'_, BTreeMap<DriveId, DriveEntry>> {
         self.0.read().expect("nothing panics under this lock")
     }
 
-    fn write(&self) -> RwLockWriteGuard<'_, BTreeMap<DriveId, Known>> {
+    fn write(&self) -> RwLockWriteGuard<'_, BTreeMap<DriveId, DriveEntry>> {
         self.0.write().expect("nothing panics under this lock")
     }
 }

@@ -47,7 +47,7 @@ fn settings(node: u64) -> Settings {
 
 fn drive_in(folder: &TempDir) -> Arc<dyn Disk> {
     let disk = open_folder(folder.path()).unwrap();
-    if drive::inspect(&disk).unwrap() == drive::Found::Empty {
+    if drive::inspect(&disk).unwrap() == drive::Inspection::Empty {
         drive::format(&disk, CLUSTER, DRIVE).unwrap();
     }
     drive::mount(&disk, CLUSTER, DRIVE).unwrap();

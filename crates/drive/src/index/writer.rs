@@ -2,7 +2,7 @@
 
 use super::{BLOCK_BYTES, Header, IDS, Index, ROWS, SUFFIX, UNFINISHED, checksum, encode, encode_row, put_id, sector_before};
 use crate::crc32c;
-use crate::entry::{Fate, Totals};
+use crate::entry::{BlobState, Totals};
 use crate::record::Frame;
 use protocol::BlobId;
 use runtime::disk::{self, Disk, DiskFile, Open};
@@ -57,14 +57,14 @@ impl<'a> Writer<'a> {
     }
 
     /// Add what is known of a blob, greater than all before.
-    pub(crate) fn add(&mut self, blob: BlobId, fate: Fate) -> disk::Result<()> {
+    pub(crate) fn add(&mut self, blob: BlobId, fate: BlobState) -> disk::Result<()> {
         assert!(self.last < Some(blob), "rows are sorted");
         if self.blobs.is_multiple_of(ROWS as u64) {
             self.end_block()?;
             self.borders.push(blob);
         }
         encode_row(&mut self.rows, blob, fate);
-        if let Fate::Living(entry) = fate {
+        if let BlobState::Living(entry) = fate {
             self.totals.add(blob, &entry);
         }
         self.last = Some(blob);

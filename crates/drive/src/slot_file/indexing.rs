@@ -1,9 +1,9 @@
 //! A slot and its index: asking the catalog, writing the index when much has changed, and doing without one that is damaged.
 
-use super::{SlotFile, Written};
+use super::{SlotFile, WriteResult};
 use crate::Refusal;
 use crate::catalog::Catalog;
-use crate::entry::{Entry, Fate};
+use crate::entry::{BlobState, Entry};
 use crate::index::{Index, ROW_BYTES, Writer};
 use crate::recovery;
 use protocol::BlobId;
@@ -20,7 +20,7 @@ const ROWS_AT_ONCE: usize = 4096;
 
 impl SlotFile {
     /// What is known of a blob.
-    pub(super) fn find(&self, blob: &BlobId) -> Result<Option<Fate>, Refusal> {
+    pub(super) fn find(&self, blob: &BlobId) -> Result<Option<BlobState>, Refusal> {
         self.ask(|catalog| catalog.find(blob))
     }
 
@@ -35,7 +35,7 @@ impl SlotFile {
     }
 
     /// At most `limit` blobs after `after` of which something is known, in order.
-    pub(super) fn fates(&self, after: Option<BlobId>, limit: usize) -> Result<Vec<(BlobId, Fate)>, Refusal> {
+    pub(super) fn fates(&self, after: Option<BlobId>, limit: usize) -> Result<Vec<(BlobId, BlobState)>, Refusal> {
         self.ask(|catalog| catalog.fates(after, limit))
     }
 
@@ -51,7 +51,7 @@ impl SlotFile {
     }
 
     /// Read the headers of all records that the index speaks of. A request that comes meanwhile is told to come again: the drive's threads are few.
-    fn do_without_index(&self, error: &disk::Error) -> Written {
+    fn do_without_index(&self, error: &disk::Error) -> WriteResult {
         let Ok(_walking) = self.walking.try_lock() else {
             return Err(Refusal::NotReady { detail: format!("{}: its file is read again", self.name) });
         };
@@ -79,7 +79,7 @@ impl SlotFile {
     }
 
     /// Write all that is known into the index. Held by the writer: nothing changes meanwhile.
-    pub(super) fn write_index(&self) -> Written {
+    pub(super) fn write_index(&self) -> WriteResult {
         let (recent, indexed) = self.catalog.spread();
         if recent + indexed == 0 || !self.may_be_indexed() {
             return Ok(());

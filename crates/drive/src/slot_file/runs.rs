@@ -4,12 +4,12 @@
 //! Always holds: a run reaches over no tombstones, or the dead would live again once the index is lost; nor over the end of the index, as the next start begins to
 //! read there. Nothing is given back while some of the slot's shards may be unknown.
 
-use super::{SlotFile, Written};
-use crate::entry::Fate;
+use super::{SlotFile, WriteResult};
+use crate::entry::BlobState;
+use crate::read_error::ReadErrorPolicy;
 use crate::record::{self, Content, HEADER_BYTES_MAX, Record};
 use crate::recovery::Pages;
 use crate::slot_header::{RECORDS_START, TOMBSTONES_VERSION};
-use crate::unreadable::Unreadable;
 use crate::{Refusal, SECTOR_BYTES, figures, index};
 use protocol::BlobId;
 use runtime::disk;
@@ -50,7 +50,7 @@ impl Round {
 }
 
 /// Which sectors of a slot file belong to shards that are there.
-struct Living {
+struct LiveSectors {
     words: Vec<u64>,
     shards: u64,
 }
@@ -111,10 +111,10 @@ pub(super) fn hole(range: Range<u64>) -> Range<u64> {
     from..to.max(from)
 }
 
-impl Living {
-    fn new(end: u64) -> Living {
+impl LiveSectors {
+    fn new(end: u64) -> LiveSectors {
         let sectors = end.div_ceil(SECTOR_BYTES as u64);
-        Living { words: vec![0; usize::try_from(sectors.div_ceil(64)).expect("a slot has some GiB")], shards: 0 }
+        LiveSectors { words: vec![0; usize::try_from(sectors.div_ceil(64)).expect("a slot has some GiB")], shards: 0 }
     }
 
     fn add(&mut self, range: Range<u64>) {
@@ -163,7 +163,7 @@ impl SlotFile {
     }
 
     /// Take a step of a round over runs of deleted shards, and give these back, headers included. Held by the writer. What fails is done in another round.
-    pub(super) fn give_back_runs(&self) -> Written {
+    pub(super) fn give_back_runs(&self) -> WriteResult {
         let (start, repeats) = {
             let round = &mut self.state().round;
             if round.at.is_none() {
@@ -182,7 +182,7 @@ impl SlotFile {
             return Ok(());
         }
         let (mut runs, mut bytes, mut next) = (Vec::new(), 0, None);
-        let mut pages = Pages::new(&*self.file, end, Unreadable::Passing);
+        let mut pages = Pages::new(&*self.file, end, ReadErrorPolicy::Passing);
         for gap in living.gaps(start, end) {
             if gap.end - gap.start < RUN_BYTES_MIN {
                 continue;
@@ -224,12 +224,12 @@ impl SlotFile {
         Ok(self.end())
     }
 
-    fn living(&self) -> Result<Living, Refusal> {
-        let (mut living, mut after) = (Living::new(self.end()), None::<BlobId>);
+    fn living(&self) -> Result<LiveSectors, Refusal> {
+        let (mut living, mut after) = (LiveSectors::new(self.end()), None::<BlobId>);
         loop {
             let fates = self.fates(after, FATES_AT_ONCE)?;
             for (_, fate) in &fates {
-                if let Fate::Living(entry) = fate {
+                if let BlobState::Living(entry) = fate {
                     living.add(entry.offset..entry.offset + u64::from(entry.header_bytes) + u64::from(entry.shard_bytes));
                 }
             }
@@ -267,7 +267,7 @@ impl SlotFile {
         Ok((runs, rest))
     }
 
-    fn give_back_all(&self, runs: &[Run], repeats: bool) -> Written {
+    fn give_back_all(&self, runs: &[Run], repeats: bool) -> WriteResult {
         if runs.is_empty() {
             return Ok(());
         }
@@ -293,7 +293,7 @@ impl SlotFile {
     }
 
     /// After a write or sync that failed, other than for lack of space, nobody knows what the drive has.
-    fn must(&self, written: disk::Result<()>) -> Written {
+    fn must(&self, written: disk::Result<()>) -> WriteResult {
         written.map_err(|error| {
             if !matches!(error, disk::Error::Full { .. }) {
                 self.disk.close(&format!("writing {} failed: {error}", self.name));
@@ -312,7 +312,7 @@ mod tests {
         fn holds(shards: Vec<(u8, u8)>) -> bool {
             let sector = SECTOR_BYTES as u64;
             let end = 600 * sector;
-            let (mut living, mut covered) = (Living::new(end), vec![false; 600]);
+            let (mut living, mut covered) = (LiveSectors::new(end), vec![false; 600]);
             for (from, sectors) in shards {
                 let range = u64::from(from) * 2..(u64::from(from) * 2 + u64::from(sectors) % 90).min(600);
                 range.clone().for_each(|at| covered[at as usize] = true);

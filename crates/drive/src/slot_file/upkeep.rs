@@ -1,8 +1,8 @@
 //! What keeps a slot whole, beside its writers: filling it from others, proving it, finding what rots, and deleting.
 
-use super::{Batch, SUSPECTS_MAX, Scrubbed, SlotFile, Written, runs};
+use super::{Batch, SUSPECTS_MAX, ScrubStep, SlotFile, WriteResult, runs};
 use crate::Refusal;
-use crate::entry::{Entry, Fate};
+use crate::entry::{BlobState, Entry};
 use crate::figures;
 use crate::record::{self, Content, Record, Shard, TOMBSTONES_MAX};
 use crate::slot_header::TOMBSTONES_VERSION;
@@ -21,7 +21,7 @@ const DEAD_AT_ONCE: usize = 100_000;
 impl SlotFile {
     /// Add shards that were rebuilt for this slot, sealed or not: all are durable when this returns. Room for what others need to write is left.
     /// Less of it where a slot is made anew in its place: that takes no more than it had.
-    pub(crate) fn fill(&self, shards: Vec<(BlobId, ShardHeader, Bytes)>, in_place: bool) -> Written {
+    pub(crate) fn fill(&self, shards: Vec<(BlobId, ShardHeader, Bytes)>, in_place: bool) -> WriteResult {
         let _writing = self.writing.lock().expect("a panic here ends the process");
         let space = self.disk.space()?;
         if !in_place && space.free < left_by_rebuilding(space.total) && !runtime::planted("rebuilding-fills-drives") {
@@ -32,7 +32,7 @@ impl SlotFile {
             (state.end, state.epoch)
         };
         let mut batch = Batch::new(end, u64::from(u32::MAX));
-        let mut outcomes: Vec<Written> = Vec::with_capacity(shards.len());
+        let mut outcomes: Vec<WriteResult> = Vec::with_capacity(shards.len());
         for (blob, header, bytes) in shards {
             record::check(self.frame.at.slot, self.frame.scheme, &header, &bytes)?;
             let shard = Shard { address: ShardAddress { at: self.frame.at, blob }, epoch, header, block_checksums: Vec::new() };
@@ -43,7 +43,7 @@ impl SlotFile {
     }
 
     /// Note in the header that all is durable: from here on, nothing of it can be taken for torn.
-    pub(crate) fn settle(&self) -> Written {
+    pub(crate) fn settle(&self) -> WriteResult {
         let (epoch, sealed) = self.fence_state();
         self.change(epoch, sealed)
     }
@@ -78,7 +78,7 @@ impl SlotFile {
     }
 
     /// Read at most `limit` shards after `after`, and remember those that are damaged. Where to go on, if there may be more.
-    pub(crate) fn scrub(&self, after: Option<BlobId>, limit: usize) -> Result<Scrubbed, Refusal> {
+    pub(crate) fn scrub(&self, after: Option<BlobId>, limit: usize) -> Result<ScrubStep, Refusal> {
         let entries = self.page(after, limit)?;
         let mut bytes = 0;
         for (blob, entry) in &entries {
@@ -96,7 +96,7 @@ impl SlotFile {
             }
         }
         figures::SCRUBBED.add(bytes);
-        Ok(Scrubbed { bytes, next: entries.last().filter(|_| entries.len() == limit).map(|(blob, _)| *blob) })
+        Ok(ScrubStep { bytes, next: entries.last().filter(|_| entries.len() == limit).map(|(blob, _)| *blob) })
     }
 
     /// Whether something was found damaged at some time.
@@ -181,12 +181,12 @@ impl SlotFile {
 
     /// Delete shards for good, also of blobs of which there are none here: durable when this returns. Their bytes are given back, as far as they fill blocks of the
     /// file system. Held by the writer.
-    pub(super) fn bury(&self, blobs: &[BlobId]) -> Written {
+    pub(super) fn bury(&self, blobs: &[BlobId]) -> WriteResult {
         let (mut new, start) = (BTreeMap::new(), self.end());
         for blob in blobs {
             match self.find(blob)? {
-                Some(Fate::Dead) => {}
-                Some(Fate::Living(entry)) => _ = new.insert(*blob, Some(entry)),
+                Some(BlobState::Dead) => {}
+                Some(BlobState::Living(entry)) => _ = new.insert(*blob, Some(entry)),
                 None => _ = new.insert(*blob, None),
             }
         }
@@ -219,13 +219,13 @@ impl SlotFile {
     }
 
     /// Delete here what is deleted in the file that this one takes the place of.
-    pub(crate) fn bury_the_dead_of(&self, former: &SlotFile) -> Written {
+    pub(crate) fn bury_the_dead_of(&self, former: &SlotFile) -> WriteResult {
         assert_eq!(self.address(), former.address(), "tombstones are copied only between files of one slot");
         let _writing = self.writing.lock().expect("a panic here ends the process");
         let mut after = None;
         loop {
             let fates = former.fates(after, DEAD_AT_ONCE)?;
-            let dead: Vec<BlobId> = fates.iter().filter(|(_, fate)| *fate == Fate::Dead).map(|(blob, _)| *blob).collect();
+            let dead: Vec<BlobId> = fates.iter().filter(|(_, fate)| *fate == BlobState::Dead).map(|(blob, _)| *blob).collect();
             self.bury(&dead)?;
             after = fates.last().filter(|_| fates.len() == DEAD_AT_ONCE).map(|(blob, _)| *blob);
             if after.is_none() {
@@ -255,7 +255,7 @@ impl SlotFile {
     }
 
     /// From now on the file may have tombstones: both copies of its header say so before the first one.
-    fn raise_version(&self) -> Written {
+    fn raise_version(&self) -> WriteResult {
         if self.state().version >= TOMBSTONES_VERSION {
             return Ok(());
         }

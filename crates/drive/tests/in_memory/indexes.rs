@@ -3,7 +3,7 @@
 use crate::RECORDS_START;
 use crate::memory_disk::{Draw, MemoryDisk};
 use bytes::Bytes;
-use drive::{Drive, Operation, Refusal, SlotFile, Written, file_name};
+use drive::{Drive, Operation, Refusal, SlotFile, WriteResult, file_name};
 use protocol::layout::SlotAddress;
 use protocol::{BlobId, Epoch, Generation, Scheme, SlotIndex, VolumeId, WriterId};
 use runtime::process::block_on;
@@ -245,7 +245,7 @@ fn a_drive_writes_indexes_after_its_start_and_the_next_one_reads_little() {
     block_on(async {
         let disk = MemoryDisk::new();
         let slot = SlotFile::create(&disk.disk(), AT, Epoch(1), SCHEME).unwrap();
-        assert!(slot.write((1..=3000).map(|counter| append(counter, Epoch(1))).collect()).iter().all(Written::is_ok));
+        assert!(slot.write((1..=3000).map(|counter| append(counter, Epoch(1))).collect()).iter().all(WriteResult::is_ok));
         drop(slot);
         for (name, stays) in [
             ("slots/0000000000000009-00000000-00.slot.index", false),

@@ -1,7 +1,7 @@
 //! Superblocks on a drive in memory: what is refused, and power cuts.
 
 use crate::memory_disk::{Draw, MemoryDisk};
-use drive::{Found, format, inspect, mount};
+use drive::{Inspection, format, inspect, mount};
 use protocol::{ClusterId, DriveId};
 
 const CLUSTER: ClusterId = ClusterId(42);
@@ -14,9 +14,9 @@ fn refusal(disk: &MemoryDisk, cluster: ClusterId, drive: DriveId) -> String {
 #[test]
 fn a_formatted_drive_mounts_with_a_higher_number_each_time() {
     let disk = MemoryDisk::new();
-    assert_eq!(inspect(&disk.disk()).unwrap(), Found::Empty);
+    assert_eq!(inspect(&disk.disk()).unwrap(), Inspection::Empty);
     let formatted = format(&disk.disk(), CLUSTER, DRIVE).unwrap();
-    assert_eq!(inspect(&disk.disk()).unwrap(), Found::Formatted(formatted));
+    assert_eq!(inspect(&disk.disk()).unwrap(), Inspection::Formatted(formatted));
     for mounts in 1..5 {
         let mounted = mount(&disk.disk(), CLUSTER, DRIVE).unwrap();
         assert_eq!((mounted.uuid, mounted.mounts), (formatted.uuid, mounts));
@@ -63,8 +63,8 @@ fn torn_superblock_write_recovers_the_previous_one() {
             }
             disk = disk.after_power_cut(&mut draw);
             match inspect(&disk.disk()).unwrap() {
-                Found::Empty => assert!(formatted.is_none(), "seed {seed}"),
-                Found::Formatted(identity) => {
+                Inspection::Empty => assert!(formatted.is_none(), "seed {seed}"),
+                Inspection::Formatted(identity) => {
                     assert!(identity.mounts >= mounts, "seed {seed}: a mount number would be given out twice");
                     formatted = Some(identity.uuid);
                 }

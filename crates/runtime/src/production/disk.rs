@@ -98,12 +98,12 @@ struct State {
     closed: AtomicBool,
     reason: Mutex<Option<String>>,
     /// Files whose path must keep showing the object that was opened: superblocks. Held open.
-    watched: Mutex<BTreeMap<String, Watched>>,
+    watched: Mutex<BTreeMap<String, WatchedFile>>,
     /// Unlocked by the system when it is closed: with the last file of the drive, not before.
     _lock: File,
 }
 
-struct Watched {
+struct WatchedFile {
     identity: (u64, u64),
     _file: File,
 }
@@ -285,7 +285,7 @@ impl Disk for FolderDisk {
         let file = rustix::fs::openat(&folder, last, flags, Mode::empty()).map_err(|error| self.state.failed(name, 0, error))?;
         let file = File::from(file);
         let metadata = file.metadata().map_err(|error| self.state.failed(name, 0, error))?;
-        lock(&self.state.watched).insert(name.to_string(), Watched { identity: (metadata.dev(), metadata.ino()), _file: file });
+        lock(&self.state.watched).insert(name.to_string(), WatchedFile { identity: (metadata.dev(), metadata.ino()), _file: file });
         Ok(())
     }
 

@@ -10,7 +10,7 @@ use protocol::limits::REQUESTS_PER_CONNECTION_MAX;
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard};
 
-use super::{Error, Method, Received};
+use super::{Error, Method, ReceivedReply};
 use crate::sync::oneshot;
 use crate::time::Instant;
 
@@ -29,13 +29,13 @@ struct Table {
 
 /// A call that waits for its reply.
 pub(crate) struct Call {
-    reply: oneshot::Sender<Result<Received, Error>>,
+    reply: oneshot::Sender<Result<ReceivedReply, Error>>,
     /// None once it was begun to be written.
-    unsent: Option<Unsent>,
+    unsent: Option<UnsentRequest>,
 }
 
 /// What a call is to send.
-pub(crate) struct Unsent {
+pub(crate) struct UnsentRequest {
     pub method: Method,
     pub epoch: u64,
     pub deadline: Instant,
@@ -44,9 +44,9 @@ pub(crate) struct Unsent {
 }
 
 /// Why a call was not entered.
-pub(crate) enum Refused {
+pub(crate) enum CallRefusal {
     /// The connection has ended; what was to be sent is given back.
-    Ended(Unsent),
+    Ended(UnsentRequest),
     /// Too many are under way.
     Full,
 }
@@ -57,7 +57,7 @@ impl Call {
         self.unsent.is_none() && !crate::planted("unanswered-call-counts-as-unsent")
     }
 
-    pub fn finish(self, result: Result<Received, Error>) {
+    pub fn finish(self, result: Result<ReceivedReply, Error>) {
         // The caller may have given up.
         let _ = self.reply.send(result);
     }
@@ -69,13 +69,13 @@ impl Calls {
     }
 
     /// Enter a call: its id, and where its result comes.
-    pub fn enter(&self, unsent: Unsent) -> Result<(u64, oneshot::Receiver<Result<Received, Error>>), Refused> {
+    pub fn enter(&self, unsent: UnsentRequest) -> Result<(u64, oneshot::Receiver<Result<ReceivedReply, Error>>), CallRefusal> {
         let mut table = self.table();
         if table.ended {
-            return Err(Refused::Ended(unsent));
+            return Err(CallRefusal::Ended(unsent));
         }
         if table.waiting.len() >= REQUESTS_PER_CONNECTION_MAX {
-            return Err(Refused::Full);
+            return Err(CallRefusal::Full);
         }
         table.last += 1;
         let id = table.last;
@@ -85,7 +85,7 @@ impl Calls {
     }
 
     /// Take what `id` sends: from now on it counts as written. None: nobody waits for it any more, or not after `at`.
-    pub fn begin_writing(&self, id: u64, at: Instant) -> Option<Unsent> {
+    pub fn begin_writing(&self, id: u64, at: Instant) -> Option<UnsentRequest> {
         self.table().waiting.get_mut(&id)?.unsent.take_if(|unsent| at < unsent.deadline)
     }
 

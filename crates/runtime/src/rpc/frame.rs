@@ -10,7 +10,7 @@ use sha2::Sha256;
 use std::io::{self, IoSlice};
 use std::time::Duration;
 
-use super::life::Life;
+use super::life::Liveness;
 use crate::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use crate::time::{now, since};
 
@@ -219,7 +219,7 @@ fn array<const N: usize>(bytes: &[u8]) -> [u8; N] {
 }
 
 /// Send `frame`: header, meta and parts of the body in vectored writes, without copying them together. Not flushed.
-pub(crate) async fn write<W: AsyncWrite + Unpin>(target: &mut W, seal: &mut Seal, frame: &Frame, life: &Life) -> Result<(), Error> {
+pub(crate) async fn write<W: AsyncWrite + Unpin>(target: &mut W, seal: &mut Seal, frame: &Frame, life: &Liveness) -> Result<(), Error> {
     let header = seal.encode(&frame.header()?);
     crate::side::note("frame sent", &header[..COVERED_BYTES]);
     let mut slices = Vec::with_capacity(2 + frame.body.len());
@@ -242,7 +242,7 @@ pub(crate) async fn write<W: AsyncWrite + Unpin>(target: &mut W, seal: &mut Seal
 }
 
 /// Wait for the next header. None: the peer closed the stream between two frames.
-pub(crate) async fn read_header<R: AsyncRead + Unpin>(source: &mut R, seal: &mut Seal, life: &Life) -> Result<Option<Header>, Error> {
+pub(crate) async fn read_header<R: AsyncRead + Unpin>(source: &mut R, seal: &mut Seal, life: &Liveness) -> Result<Option<Header>, Error> {
     let mut bytes = [0; HEADER_BYTES];
     let mut filled = 0;
     while filled < HEADER_BYTES {
@@ -259,7 +259,7 @@ pub(crate) async fn read_header<R: AsyncRead + Unpin>(source: &mut R, seal: &mut
 }
 
 /// Read meta and body behind `header`, each into a buffer of exactly its size, and check them.
-pub(crate) async fn read_sections<R: AsyncRead + Unpin>(source: &mut R, header: &Header, life: &Life) -> Result<(Bytes, Bytes), Error> {
+pub(crate) async fn read_sections<R: AsyncRead + Unpin>(source: &mut R, header: &Header, life: &Liveness) -> Result<(Bytes, Bytes), Error> {
     let meta = read_exactly(source, header.meta_bytes as usize, life).await?;
     let body = read_exactly(source, header.body_bytes as usize, life).await?;
     let mut digest = crc_fast::Digest::new(crc_fast::CrcAlgorithm::Crc32Iscsi);
@@ -273,7 +273,7 @@ pub(crate) async fn read_sections<R: AsyncRead + Unpin>(source: &mut R, header: 
 }
 
 /// Read meta and body behind `header` and throw them away.
-pub(crate) async fn discard_sections<R: AsyncRead + Unpin>(source: &mut R, header: &Header, life: &Life) -> Result<(), Error> {
+pub(crate) async fn discard_sections<R: AsyncRead + Unpin>(source: &mut R, header: &Header, life: &Liveness) -> Result<(), Error> {
     let mut left = header.meta_bytes as usize + header.body_bytes as usize;
     let mut scratch = vec![0; DISCARD_BYTES.min(left)];
     while left > 0 {
@@ -288,7 +288,7 @@ pub(crate) async fn discard_sections<R: AsyncRead + Unpin>(source: &mut R, heade
     Ok(())
 }
 
-async fn read_exactly<R: AsyncRead + Unpin>(source: &mut R, length: usize, life: &Life) -> Result<Bytes, Error> {
+async fn read_exactly<R: AsyncRead + Unpin>(source: &mut R, length: usize, life: &Liveness) -> Result<Bytes, Error> {
     if length == 0 {
         return Ok(Bytes::new());
     }

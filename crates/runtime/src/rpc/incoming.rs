@@ -13,9 +13,9 @@ use std::time::Duration;
 
 use super::frame::{self, Frame, Header, Kind};
 use super::handshake::{self, Identity, Session};
-use super::life::Life;
+use super::life::Liveness;
 use super::services::{Answer, CAST_DEADLINE, Outcome, Services};
-use super::strangers::{Place, Strangers};
+use super::strangers::{HandshakePermit, Strangers};
 use super::{Class, Method, Request};
 use crate::io::{AsyncWriteExt, BufReader, split};
 use crate::net::{TcpListener, TcpStream};
@@ -56,7 +56,7 @@ pub(crate) struct Listener {
     connections: TaskSet,
     strangers: Arc<Strangers>,
     peers: Mutex<Peers>,
-    quiet: Quiet,
+    quiet: LogLimiter,
 }
 
 /// The connections of each peer, oldest first.
@@ -73,14 +73,14 @@ impl Listener {
             connections: TaskSet::new(STRANGERS_MAX + CONNECTIONS_MAX),
             strangers: Strangers::new(STRANGERS_MAX),
             peers: Mutex::default(),
-            quiet: Quiet::default(),
+            quiet: LogLimiter::default(),
         }
     }
 
     pub async fn accept_all(self, socket: TcpListener) {
         let listener = Arc::new(self);
         // The tasks of connections must not keep the set alive that holds them.
-        let _end = EndWith(listener.clone());
+        let _end = ListenerGuard(listener.clone());
         loop {
             let (stream, address) = match socket.accept().await {
                 Ok(accepted) => accepted,
@@ -104,7 +104,7 @@ impl Listener {
         }
     }
 
-    async fn welcome(&self, mut stream: TcpStream, address: SocketAddr, place: Place) {
+    async fn welcome(&self, mut stream: TcpStream, address: SocketAddr, place: HandshakePermit) {
         let greeting = timeout(HANDSHAKE_WAIT, handshake::accept(&mut stream, &self.own, || place.greeted()));
         let outcome = crate::select! {
             outcome = greeting => outcome,
@@ -153,9 +153,9 @@ impl Listener {
         let (reader, mut writer) = split(stream);
         let mut reader = BufReader::with_capacity(READ_BUFFER_BYTES, reader);
         let (mut send, mut receive) = (session.send, session.receive);
-        let life = Life::new();
+        let life = Liveness::new();
         let (queue, mut queued) = channel(REQUESTS_PER_CONNECTION_MAX + SPARE_ANSWERS_MAX);
-        let serving = Serving {
+        let serving = ServedConnection {
             services: &self.services,
             peer: session.peer,
             class: session.class,
@@ -177,7 +177,7 @@ impl Listener {
         };
         let writing = async {
             while let Some(answer) = queued.recv().await {
-                let mut next: Option<Queued> = Some(answer);
+                let mut next: Option<QueuedAnswer> = Some(answer);
                 while let Some(answer) = next {
                     let overdue = answer.deadline.is_some_and(|deadline| now() > deadline);
                     if !overdue && let Err(error) = frame::write(&mut writer, &mut send, &answer.frame, &life).await {
@@ -207,7 +207,7 @@ impl Listener {
 }
 
 /// An answer that waits to be written.
-struct Queued {
+struct QueuedAnswer {
     frame: Frame,
     /// Nobody waits for it after this.
     deadline: Option<Instant>,
@@ -218,25 +218,25 @@ struct Queued {
 /// The way of answers to the connection's writer.
 #[derive(Clone)]
 struct Answers {
-    queue: Sender<Queued>,
+    queue: Sender<QueuedAnswer>,
 }
 
 impl Answers {
     /// Answer a request that is under way. There is always room: each holds one of as many permits as there are places.
     fn finish(&self, frame: Frame, deadline: Instant, under_way: OwnedSemaphorePermit) {
         // An error means that the connection is gone, and the caller knows.
-        let _ = self.queue.try_send(Queued { frame, deadline: Some(deadline), _under_way: Some(under_way) });
+        let _ = self.queue.try_send(QueuedAnswer { frame, deadline: Some(deadline), _under_way: Some(under_way) });
     }
 
     /// Say something beside; dropped if the peer does not take it.
     fn tell(&self, frame: Frame) {
         if self.queue.capacity() > REQUESTS_PER_CONNECTION_MAX {
-            let _ = self.queue.try_send(Queued { frame, deadline: None, _under_way: None });
+            let _ = self.queue.try_send(QueuedAnswer { frame, deadline: None, _under_way: None });
         }
     }
 }
 
-struct Serving<'a> {
+struct ServedConnection<'a> {
     services: &'a Arc<Services>,
     peer: NodeId,
     class: Class,
@@ -244,9 +244,9 @@ struct Serving<'a> {
     under_way: Arc<Semaphore>,
 }
 
-impl Serving<'_> {
+impl ServedConnection<'_> {
     /// Read what follows `header` and act on it.
-    async fn take<R>(&self, reader: &mut R, header: &Header, life: &Life) -> Result<(), frame::Error>
+    async fn take<R>(&self, reader: &mut R, header: &Header, life: &Liveness) -> Result<(), frame::Error>
     where
         R: crate::io::AsyncRead + Unpin,
     {
@@ -278,7 +278,7 @@ impl Serving<'_> {
         }
     }
 
-    async fn take_request<R>(&self, reader: &mut R, header: &Header, life: &Life) -> Result<(), frame::Error>
+    async fn take_request<R>(&self, reader: &mut R, header: &Header, life: &Liveness) -> Result<(), frame::Error>
     where
         R: crate::io::AsyncRead + Unpin,
     {
@@ -326,7 +326,7 @@ impl Serving<'_> {
         Ok(())
     }
 
-    async fn refuse_as_busy<R>(&self, reader: &mut R, header: &Header, life: &Life) -> Result<(), frame::Error>
+    async fn refuse_as_busy<R>(&self, reader: &mut R, header: &Header, life: &Liveness) -> Result<(), frame::Error>
     where
         R: crate::io::AsyncRead + Unpin,
     {
@@ -337,9 +337,9 @@ impl Serving<'_> {
 }
 
 /// Ends all connections and services when the accepting task ends.
-struct EndWith(Arc<Listener>);
+struct ListenerGuard(Arc<Listener>);
 
-impl Drop for EndWith {
+impl Drop for ListenerGuard {
     fn drop(&mut self) {
         self.0.connections.end();
         self.0.services.stop();
@@ -348,9 +348,9 @@ impl Drop for EndWith {
 
 /// Keeps what strangers can cause from filling the log.
 #[derive(Default)]
-struct Quiet(Mutex<(Option<Instant>, u64)>);
+struct LogLimiter(Mutex<(Option<Instant>, u64)>);
 
-impl Quiet {
+impl LogLimiter {
     fn log(&self, line: impl FnOnce() -> String) {
         let mut state = self.0.lock().expect("nothing panics under this lock");
         let (last, kept_quiet) = &mut *state;

@@ -13,15 +13,15 @@ const NOTHING: u64 = u64::MAX;
 
 /// When a connection last showed life (bytes came in, or a full socket drained), and since when it owes an answer.
 #[derive(Debug)]
-pub(crate) struct Life {
+pub(crate) struct Liveness {
     start: Instant,
     last_ms: AtomicU64,
     unanswered_since_ms: AtomicU64,
 }
 
-impl Life {
-    pub fn new() -> Life {
-        Life { start: now(), last_ms: AtomicU64::new(0), unanswered_since_ms: AtomicU64::new(NOTHING) }
+impl Liveness {
+    pub fn new() -> Liveness {
+        Liveness { start: now(), last_ms: AtomicU64::new(0), unanswered_since_ms: AtomicU64::new(NOTHING) }
     }
 
     /// It lives, though the peer may not have said anything.

@@ -61,7 +61,7 @@ pub struct Reply {
 
 /// A reply as the caller sees it.
 #[derive(Debug, Clone)]
-pub struct Received {
+pub struct ReceivedReply {
     pub meta: Bytes,
     pub body: Bytes,
 }
@@ -182,7 +182,7 @@ impl Rpc {
         let socket = TcpListener::bind(self.inner.listen).await?;
         *self.inner.address.lock().expect("nothing panics under this lock") = Some(socket.local_addr()?);
         let listener = Listener::new(self.inner.own.clone(), self.inner.services.clone());
-        let stop = Stop(Arc::downgrade(&self.inner));
+        let stop = StopGuard(Arc::downgrade(&self.inner));
         Ok(crate::task::spawn(async move {
             let _stop = stop;
             listener.accept_all(socket).await;
@@ -212,7 +212,7 @@ impl Rpc {
         meta: Bytes,
         body: Vec<Bytes>,
         deadline: Instant,
-    ) -> Result<Received, Error> {
+    ) -> Result<ReceivedReply, Error> {
         if to == self.node() {
             return self.inner.services.call_own(method, epoch, meta, body, deadline).await;
         }
@@ -260,9 +260,9 @@ impl Rpc {
 }
 
 /// Closes the connections that this node dialled when it stops listening.
-struct Stop(Weak<Inner>);
+struct StopGuard(Weak<Inner>);
 
-impl Drop for Stop {
+impl Drop for StopGuard {
     fn drop(&mut self) {
         let Some(inner) = self.0.upgrade() else { return };
         inner.services.stop();

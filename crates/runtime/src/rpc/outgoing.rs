@@ -13,11 +13,11 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::Duration;
 
-use super::calls::{Calls, Entry, Refused, Unsent};
+use super::calls::{CallRefusal, Calls, Entry, UnsentRequest};
 use super::frame::{self, Frame, Kind};
 use super::handshake::{self, Identity, Session};
-use super::life::Life;
-use super::{Class, Error, Method, Received};
+use super::life::Liveness;
+use super::{Class, Error, Method, ReceivedReply};
 use crate::io::{AsyncWriteExt, BufReader, split};
 use crate::net::TcpStream;
 use crate::sync::{Receiver, Sender, channel};
@@ -70,7 +70,7 @@ struct Failure {
 
 /// One connection, from the first attempt to dial it to its end.
 struct Connection {
-    queue: Sender<Outbound>,
+    queue: Sender<OutboundMessage>,
     calls: Calls,
     established: AtomicBool,
     /// Bytes of one-way messages that wait to be written, or are being written.
@@ -79,32 +79,32 @@ struct Connection {
     impatient: Option<String>,
 }
 
-enum Outbound {
+enum OutboundMessage {
     /// An id alone: what it sends stays with the call, and goes when that is withdrawn.
     Call(u64),
     Cast {
         method: Method,
         meta: Bytes,
         body: Vec<Bytes>,
-        queued: Queued,
+        queued: QueuedBytes,
     },
     Ping,
 }
 
 /// Counts the bytes of a one-way message until it is written, or dropped.
-struct Queued {
+struct QueuedBytes {
     of: Arc<AtomicUsize>,
     bytes: usize,
 }
 
-impl Queued {
-    fn new(of: &Arc<AtomicUsize>, bytes: usize) -> Queued {
+impl QueuedBytes {
+    fn new(of: &Arc<AtomicUsize>, bytes: usize) -> QueuedBytes {
         of.fetch_add(bytes, Ordering::Relaxed);
-        Queued { of: of.clone(), bytes }
+        QueuedBytes { of: of.clone(), bytes }
     }
 }
 
-impl Drop for Queued {
+impl Drop for QueuedBytes {
     fn drop(&mut self) {
         self.of.fetch_sub(self.bytes, Ordering::Relaxed);
     }
@@ -148,23 +148,23 @@ impl Link {
         meta: Bytes,
         body: Vec<Bytes>,
         deadline: Instant,
-    ) -> Result<Received, Error> {
+    ) -> Result<ReceivedReply, Error> {
         let to = self.to;
         if now() >= deadline {
             return Err(Error::Unreachable { to, reason: "the deadline passed before it was sent".to_string() });
         }
-        let mut unsent = Unsent { method, epoch, deadline, meta, body };
+        let mut unsent = UnsentRequest { method, epoch, deadline, meta, body };
         let (connection, id, mut receiver) = loop {
             let connection = self.connection()?;
             match connection.calls.enter(unsent) {
                 Ok((id, receiver)) => break (connection, id, receiver),
                 // An idle connection may have ended since; the next one is a new one.
-                Err(Refused::Ended(back)) => unsent = back,
-                Err(Refused::Full) => return Err(Error::Busy { to }),
+                Err(CallRefusal::Ended(back)) => unsent = back,
+                Err(CallRefusal::Full) => return Err(Error::Busy { to }),
             }
         };
         let entry = Entry { calls: &connection.calls, id };
-        if connection.queue.try_send(Outbound::Call(id)).is_err() {
+        if connection.queue.try_send(OutboundMessage::Call(id)).is_err() {
             return Err(Error::Busy { to });
         }
         match timeout_at(deadline, &mut receiver).await {
@@ -186,8 +186,8 @@ impl Link {
     /// Send without waiting; dropped if it cannot be queued.
     pub fn cast(self: &Arc<Self>, method: Method, meta: Bytes, body: Vec<Bytes>) {
         if let Ok(connection) = self.connection() {
-            let queued = Queued::new(&connection.casts, meta.len() + body.iter().map(Bytes::len).sum::<usize>());
-            let _ = connection.queue.try_send(Outbound::Cast { method, meta, body, queued });
+            let queued = QueuedBytes::new(&connection.casts, meta.len() + body.iter().map(Bytes::len).sum::<usize>());
+            let _ = connection.queue.try_send(OutboundMessage::Cast { method, meta, body, queued });
         }
     }
 
@@ -255,7 +255,7 @@ struct Driver {
 }
 
 /// How a connection ended.
-struct Ended {
+struct ConnectionEnd {
     reason: String,
     silent: bool,
     /// In good order: the next call dials at once.
@@ -263,7 +263,7 @@ struct Ended {
 }
 
 impl Driver {
-    async fn drive(self, queued: Receiver<Outbound>) {
+    async fn drive(self, queued: Receiver<OutboundMessage>) {
         let ended = match self.dial().await {
             Ok((stream, session)) => {
                 self.connection.established.store(true, Ordering::Relaxed);
@@ -288,8 +288,8 @@ impl Driver {
         }
     }
 
-    async fn dial(&self) -> Result<(TcpStream, Session), Ended> {
-        let failed = |reason: String, silent| Ended { reason, silent, clean: false };
+    async fn dial(&self) -> Result<(TcpStream, Session), ConnectionEnd> {
+        let failed = |reason: String, silent| ConnectionEnd { reason, silent, clean: false };
         let mut stream = match timeout(CONNECT_WAIT, TcpStream::connect(self.address)).await {
             Ok(Ok(stream)) => stream,
             Ok(Err(error)) => return Err(failed(format!("{}: {error}", self.address), false)),
@@ -302,18 +302,18 @@ impl Driver {
         }
     }
 
-    async fn run(&self, stream: TcpStream, session: Session, mut queued: Receiver<Outbound>) -> Ended {
+    async fn run(&self, stream: TcpStream, session: Session, mut queued: Receiver<OutboundMessage>) -> ConnectionEnd {
         let (reader, mut writer) = split(stream);
         let mut reader = BufReader::with_capacity(READ_BUFFER_BYTES, reader);
         let (mut send, mut receive) = (session.send, session.receive);
-        let life = Life::new();
-        let broken = |reason: String| Ended { reason, silent: false, clean: false };
+        let life = Liveness::new();
+        let broken = |reason: String| ConnectionEnd { reason, silent: false, clean: false };
 
         let reading = async {
             loop {
                 match self.read_one(&mut reader, &mut receive, &life).await {
                     Ok(true) => {}
-                    Ok(false) => return Ended { reason: "the peer closed the connection".to_string(), silent: false, clean: true },
+                    Ok(false) => return ConnectionEnd { reason: "the peer closed the connection".to_string(), silent: false, clean: true },
                     Err(error) => return broken(error.to_string()),
                 }
             }
@@ -335,7 +335,7 @@ impl Driver {
                     return broken(error.to_string());
                 }
             }
-            Ended { reason: "this node stops".to_string(), silent: false, clean: true }
+            ConnectionEnd { reason: "this node stops".to_string(), silent: false, clean: true }
         };
         let watching = async {
             loop {
@@ -343,13 +343,13 @@ impl Driver {
                 // Not only while calls wait: callers that give up early must not hide that the peer is dead.
                 let owed = life.unanswered();
                 if let Some(silence) = owed.filter(|silence| *silence >= SILENCE_MAX) {
-                    return Ended { reason: format!("silent for {} s", silence.as_secs()), silent: true, clean: false };
+                    return ConnectionEnd { reason: format!("silent for {} s", silence.as_secs()), silent: true, clean: false };
                 }
                 if self.class == Class::Control || owed.is_some() || !self.connection.calls.is_empty() {
                     // Full: enough is under way to show whether the peer lives.
-                    let _ = self.connection.queue.try_send(Outbound::Ping);
+                    let _ = self.connection.queue.try_send(OutboundMessage::Ping);
                 } else if life.silence() >= IDLE_MAX && self.connection.calls.end_if_empty() {
-                    return Ended { reason: "idle".to_string(), silent: false, clean: true };
+                    return ConnectionEnd { reason: "idle".to_string(), silent: false, clean: true };
                 }
             }
         };
@@ -361,24 +361,24 @@ impl Driver {
     }
 
     /// The frame for `outbound`, and what counts it while it is written, unless nobody waits for it any more.
-    fn frame(&self, outbound: Outbound) -> Option<(Frame, Option<Queued>)> {
+    fn frame(&self, outbound: OutboundMessage) -> Option<(Frame, Option<QueuedBytes>)> {
         match outbound {
-            Outbound::Call(id) => {
+            OutboundMessage::Call(id) => {
                 let begun = now();
-                let Unsent { method, epoch, deadline, meta, body } = self.connection.calls.begin_writing(id, begun)?;
+                let UnsentRequest { method, epoch, deadline, meta, body } = self.connection.calls.begin_writing(id, begun)?;
                 let remaining_ms = u32::try_from(deadline.saturating_duration_since(begun).as_millis()).unwrap_or(u32::MAX).max(1);
                 Some((Frame { kind: Kind::Request, method: method.0, id, epoch, remaining_ms, meta, body }, None))
             }
-            Outbound::Cast { method, meta, body, queued } => {
+            OutboundMessage::Cast { method, meta, body, queued } => {
                 let frame = Frame { kind: Kind::Cast, method: method.0, id: 0, epoch: 0, remaining_ms: 0, meta, body };
                 Some((frame, Some(queued)))
             }
-            Outbound::Ping => Some((Frame::bare(Kind::Ping, 0), None)),
+            OutboundMessage::Ping => Some((Frame::bare(Kind::Ping, 0), None)),
         }
     }
 
     /// Read one frame and give it to who waits for it. False: the peer closed the connection.
-    async fn read_one<R>(&self, reader: &mut R, seal: &mut frame::Seal, life: &Life) -> Result<bool, frame::Error>
+    async fn read_one<R>(&self, reader: &mut R, seal: &mut frame::Seal, life: &Liveness) -> Result<bool, frame::Error>
     where
         R: crate::io::AsyncRead + Unpin,
     {
@@ -395,7 +395,7 @@ impl Driver {
         };
         let (meta, body) = frame::read_sections(reader, &header, life).await?;
         let result = match header.kind {
-            Kind::Reply => Ok(Received { meta, body }),
+            Kind::Reply => Ok(ReceivedReply { meta, body }),
             Kind::Busy => Err(Error::Busy { to }),
             Kind::Refused => {
                 let reason = String::from_utf8_lossy(&meta[..meta.len().min(REASON_BYTES_MAX)]).into_owned();

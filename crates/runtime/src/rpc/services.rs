@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use super::{Class, Error, Method, Received, Reply, Request, Service, frame};
+use super::{Class, Error, Method, ReceivedReply, Reply, Request, Service, frame};
 use crate::sync::{OwnedSemaphorePermit, Semaphore, Sender, channel, oneshot};
 use crate::task::TaskSet;
 use crate::time::{Instant, now, timeout_at};
@@ -31,7 +31,7 @@ const BUDGET_UNIT: usize = 1024;
 
 pub(crate) struct Services {
     own: NodeId,
-    registered: Mutex<Registered>,
+    registered: Mutex<ServiceTable>,
     running: TaskSet,
     own_calls: Arc<Semaphore>,
     control_bytes: Arc<Semaphore>,
@@ -39,7 +39,7 @@ pub(crate) struct Services {
 }
 
 #[derive(Default)]
-struct Registered {
+struct ServiceTable {
     services: BTreeMap<u8, Service>,
     own_casts: Option<Sender<Request>>,
     stopped: bool,
@@ -154,7 +154,14 @@ impl Services {
     }
 
     /// A call of this node to itself: the same limits, deadline, admission and task, but no socket.
-    pub async fn call_own(&self, method: Method, epoch: u64, meta: Bytes, body: Vec<Bytes>, deadline: Instant) -> Result<Received, Error> {
+    pub async fn call_own(
+        &self,
+        method: Method,
+        epoch: u64,
+        meta: Bytes,
+        body: Vec<Bytes>,
+        deadline: Instant,
+    ) -> Result<ReceivedReply, Error> {
         let to = self.own;
         let unreachable = |reason: String| Error::Unreachable { to, reason };
         let body_bytes = body.iter().map(Bytes::len).sum();
@@ -179,7 +186,7 @@ impl Services {
                 let body = concat(reply.body);
                 let fits = frame::check_sizes(reply.meta.len(), body.len());
                 fits.map_err(|error| Error::Unknown { to, reason: format!("reply: {error}") })?;
-                Ok(Received { meta: reply.meta, body })
+                Ok(ReceivedReply { meta: reply.meta, body })
             }
             Ok(_) => Err(stopped()),
             Err(_) => Err(Error::Unknown { to, reason: "no reply by the deadline".to_string() }),
@@ -209,7 +216,7 @@ impl Services {
         let _ = queue.try_send(request);
     }
 
-    fn registered(&self) -> std::sync::MutexGuard<'_, Registered> {
+    fn registered(&self) -> std::sync::MutexGuard<'_, ServiceTable> {
         self.registered.lock().expect("nothing panics under this lock but a second registration, which ends the node")
     }
 }

@@ -19,33 +19,33 @@ const GREETING_WAIT: Duration = Duration::from_millis(500);
 
 pub(crate) struct Strangers {
     limit: usize,
-    places: Mutex<Places>,
+    places: Mutex<HandshakeTable>,
 }
 
 #[derive(Default)]
-struct Places {
+struct HandshakeTable {
     next: u64,
     /// In the order of their arrival.
-    taken: BTreeMap<u64, Taken>,
+    taken: BTreeMap<u64, PendingHandshake>,
     by_address: BTreeMap<IpAddr, usize>,
 }
 
-struct Taken {
+struct PendingHandshake {
     address: IpAddr,
     greeted: bool,
     leave: Arc<Notify>,
 }
 
 /// A stranger's place; free when dropped.
-pub(crate) struct Place {
+pub(crate) struct HandshakePermit {
     strangers: Arc<Strangers>,
     key: u64,
     since: Instant,
     leave: Arc<Notify>,
 }
 
-impl Places {
-    fn remove(&mut self, key: u64) -> Option<Taken> {
+impl HandshakeTable {
+    fn remove(&mut self, key: u64) -> Option<PendingHandshake> {
         let taken = self.taken.remove(&key)?;
         if let Some(count) = self.by_address.get_mut(&taken.address) {
             *count -= 1;
@@ -58,8 +58,8 @@ impl Places {
 
     /// Who gives way: by what it has said, then by how many places its address has, then the oldest.
     fn weakest(&self) -> Option<u64> {
-        let is_many = |taken: &Taken| self.by_address.get(&taken.address).is_some_and(|count| *count > SAFE_PER_ADDRESS);
-        let find = |wanted: &dyn Fn(&Taken) -> bool| self.taken.iter().find(|(_, taken)| wanted(taken)).map(|(key, _)| *key);
+        let is_many = |taken: &PendingHandshake| self.by_address.get(&taken.address).is_some_and(|count| *count > SAFE_PER_ADDRESS);
+        let find = |wanted: &dyn Fn(&PendingHandshake) -> bool| self.taken.iter().find(|(_, taken)| wanted(taken)).map(|(key, _)| *key);
         find(&|taken| !taken.greeted && is_many(taken))
             .or_else(|| find(&|taken| !taken.greeted))
             .or_else(|| find(&is_many))
@@ -73,7 +73,7 @@ impl Strangers {
     }
 
     /// A place for a newcomer, and whether another had to give way for it.
-    pub fn take(self: &Arc<Self>, address: IpAddr) -> (Place, bool) {
+    pub fn take(self: &Arc<Self>, address: IpAddr) -> (HandshakePermit, bool) {
         let mut places = self.lock();
         let gone = if places.taken.len() >= self.limit { places.weakest().and_then(|key| places.remove(key)) } else { None };
         if let Some(gone) = &gone {
@@ -81,17 +81,17 @@ impl Strangers {
         }
         let (key, leave) = (places.next, Arc::new(Notify::new()));
         places.next += 1;
-        places.taken.insert(key, Taken { address, greeted: false, leave: leave.clone() });
+        places.taken.insert(key, PendingHandshake { address, greeted: false, leave: leave.clone() });
         *places.by_address.entry(address).or_default() += 1;
-        (Place { strangers: self.clone(), key, since: now(), leave }, gone.is_some())
+        (HandshakePermit { strangers: self.clone(), key, since: now(), leave }, gone.is_some())
     }
 
-    fn lock(&self) -> MutexGuard<'_, Places> {
+    fn lock(&self) -> MutexGuard<'_, HandshakeTable> {
         self.places.lock().expect("nothing panics under this lock")
     }
 }
 
-impl Place {
+impl HandshakePermit {
     /// It greeted as a node of this cluster does.
     pub fn greeted(&self) {
         if let Some(taken) = self.strangers.lock().taken.get_mut(&self.key) {
@@ -119,7 +119,7 @@ impl Place {
     }
 }
 
-impl Drop for Place {
+impl Drop for HandshakePermit {
     fn drop(&mut self) {
         self.strangers.lock().remove(self.key);
     }
@@ -135,7 +135,7 @@ mod tests {
         IpAddr::from([10, 0, 0, last])
     }
 
-    fn is_asked(place: &Place) -> bool {
+    fn is_asked(place: &HandshakePermit) -> bool {
         place.leave.notified().now_or_never().is_some()
     }
 
@@ -145,7 +145,7 @@ mod tests {
         let node = strangers.take(address(1)).0;
         let greeted = strangers.take(address(2)).0;
         greeted.greeted();
-        let mut crowd: Vec<Place> = (0..100).map(|_| strangers.take(address(2)).0).collect();
+        let mut crowd: Vec<HandshakePermit> = (0..100).map(|_| strangers.take(address(2)).0).collect();
         assert!(!is_asked(&node) && !is_asked(&greeted));
         assert_eq!(crowd.iter().filter(|place| is_asked(place)).count(), 70);
         assert_eq!(strangers.lock().taken.len(), 32);
@@ -158,7 +158,7 @@ mod tests {
     #[test]
     fn the_oldest_goes_first_where_all_are_alike() {
         let strangers = Strangers::new(4);
-        let places: Vec<Place> = (0..6).map(|last| strangers.take(address(last)).0).collect();
+        let places: Vec<HandshakePermit> = (0..6).map(|last| strangers.take(address(last)).0).collect();
         assert_eq!(places.iter().map(is_asked).collect::<Vec<_>>(), [true, true, false, false, false, false]);
     }
 }

@@ -28,7 +28,7 @@ pub struct Clock {
 /// Most that a clock drifts, in millionths.
 pub const DRIFT_PPM_MAX: i32 = 500;
 
-struct Running {
+struct RunningClock {
     clock: Clock,
     /// At true time `since`, monotonic time was `local`.
     since: Instant,
@@ -41,7 +41,7 @@ struct Running {
 
 thread_local! {
     /// Clocks that were ever set, by machine. A simulation is one thread.
-    static CLOCKS: RefCell<BTreeMap<u64, Running>> = const { RefCell::new(BTreeMap::new()) };
+    static CLOCKS: RefCell<BTreeMap<u64, RunningClock>> = const { RefCell::new(BTreeMap::new()) };
     /// Whether there are any: asking for the time must stay cheap.
     static ANY_SET: Cell<bool> = const { Cell::new(false) };
 }
@@ -61,9 +61,9 @@ fn scaled(duration: Duration, parts: i64) -> Duration {
     Duration::from_nanos((nanos * i128::from(parts) / 1_000_000).try_into().unwrap_or(u64::MAX))
 }
 
-impl Running {
-    fn right(now: Instant) -> Running {
-        Running { clock: Clock::default(), since: now, local: now, stands_at_ms: None, showed_ms: 0 }
+impl RunningClock {
+    fn right(now: Instant) -> RunningClock {
+        RunningClock { clock: Clock::default(), since: now, local: now, stands_at_ms: None, showed_ms: 0 }
     }
 
     fn local(&self, now: Instant) -> Instant {
@@ -99,7 +99,7 @@ pub(super) fn set(machine: u64, clock: Clock) {
     assert!(clock.drift_ppm.abs() <= DRIFT_PPM_MAX, "a clock drifts by {DRIFT_PPM_MAX} millionths at most");
     let now = simulated_now();
     CLOCKS.with_borrow_mut(|clocks| {
-        let running = clocks.entry(machine).or_insert_with(|| Running::right(now));
+        let running = clocks.entry(machine).or_insert_with(|| RunningClock::right(now));
         let local = running.local(now);
         let stands_at_ms = if !clock.frozen {
             None
@@ -107,10 +107,10 @@ pub(super) fn set(machine: u64, clock: Clock) {
             Some(running.wall_ms(now))
         } else {
             // It jumps, and stands there.
-            Some(Running { clock, since: now, local, stands_at_ms: None, showed_ms: 0 }.wall_ms(now))
+            Some(RunningClock { clock, since: now, local, stands_at_ms: None, showed_ms: 0 }.wall_ms(now))
         };
         let showed_ms = running.showed_ms.max(running.wall_ms(now));
-        *running = Running { clock, since: now, local, stands_at_ms, showed_ms };
+        *running = RunningClock { clock, since: now, local, stands_at_ms, showed_ms };
     });
     ANY_SET.set(true);
 }
@@ -129,7 +129,7 @@ pub(super) fn wall_of(machine: u64) -> (u64, u64) {
 }
 
 /// Look at the present machine's clock; `None` if it is right.
-fn with<T>(look: impl FnOnce(&Running) -> T) -> Option<T> {
+fn with<T>(look: impl FnOnce(&RunningClock) -> T) -> Option<T> {
     if !ANY_SET.get() {
         return None;
     }

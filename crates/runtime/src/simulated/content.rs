@@ -12,7 +12,7 @@ use rand_chacha::ChaCha12Rng;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use super::fault::{Fault, Wrong};
+use super::fault::{Corruption, Fault};
 use super::pages::{PAGE_BYTES, Page};
 
 /// The unit in which a drive writes: a power cut tears a write between sectors, never inside one.
@@ -37,18 +37,18 @@ pub(super) struct Content {
     pages: BTreeMap<u64, Page>,
     length: u64,
     /// Pages that changed since they were durable, as they are durable.
-    before: BTreeMap<u64, Before>,
+    before: BTreeMap<u64, DirtyPage>,
     durable_length: u64,
     /// How the length changed since it was durable, the oldest first.
-    resized: Vec<Resized>,
+    resized: Vec<LengthChange>,
     /// Pages that are paid for although nothing was written to them: allocated.
     reserved: BTreeMap<u64, u64>,
     /// Sectors that show something else than the truth.
-    shown: BTreeMap<u64, Shown>,
+    shown: BTreeMap<u64, FaultySector>,
     /// Numbers of sectors that cannot be read.
     unreadable: BTreeSet<u64>,
     /// Faults that were written over since the last sync: they are back if that is lost.
-    healed: BTreeMap<u64, Healed>,
+    healed: BTreeMap<u64, HealedFault>,
     /// The last sync that began, and the last that ended.
     begun: u64,
     ended: u64,
@@ -58,7 +58,7 @@ pub(super) struct Content {
 
 /// A change of a file's length.
 #[derive(Clone)]
-struct Resized {
+struct LengthChange {
     /// The last sync that had begun.
     begun: u64,
     length: u64,
@@ -70,7 +70,7 @@ struct Resized {
 }
 
 #[derive(Clone)]
-struct Before {
+struct DirtyPage {
     page: Option<Page>,
     /// One bit for each sector that changed.
     sectors: u8,
@@ -81,19 +81,19 @@ struct Before {
 }
 
 #[derive(Clone)]
-struct Shown {
+struct FaultySector {
     bytes: Sector,
-    wrong: Wrong,
+    wrong: Corruption,
 }
 
 #[derive(Clone, Default)]
-struct Healed {
-    shown: Option<Shown>,
+struct HealedFault {
+    shown: Option<FaultySector>,
     unreadable: bool,
 }
 
 /// A sync that has begun: what it will make durable.
-pub(super) struct Syncing {
+pub(super) struct PendingSync {
     number: u64,
     length: u64,
     pages: Vec<(u64, Page, u8)>,
@@ -173,12 +173,12 @@ impl Content {
         let old = self.shown_sectors(&(offset..offset + bytes.len() as u64));
         self.write(offset, bytes);
         for (sector, bytes) in old {
-            self.show(sector, bytes, Wrong::Lost);
+            self.show(sector, bytes, Corruption::Lost);
         }
     }
 
     /// Bytes that belong elsewhere land here.
-    pub fn overlay(&mut self, offset: u64, bytes: &[u8], wrong: Wrong) {
+    pub fn overlay(&mut self, offset: u64, bytes: &[u8], wrong: Corruption) {
         let end = offset + bytes.len() as u64;
         for (sector, mut shown) in self.shown_sectors(&(offset..end)) {
             let start = sector * SECTOR_BYTES;
@@ -196,7 +196,7 @@ impl Content {
             for byte in start.max(range.start)..(start + SECTOR_BYTES).min(range.end) {
                 shown[(byte - start) as usize] ^= 1 << random.random_range(0..8);
             }
-            self.show(sector, shown, Wrong::Rotten);
+            self.show(sector, shown, Corruption::Rotten);
         }
     }
 
@@ -223,11 +223,11 @@ impl Content {
         bytes
     }
 
-    fn show(&mut self, sector: u64, bytes: Sector, wrong: Wrong) {
+    fn show(&mut self, sector: u64, bytes: Sector, wrong: Corruption) {
         if bytes == self.true_sector(sector) {
             self.shown.remove(&sector);
         } else {
-            self.shown.insert(sector, Shown { bytes, wrong });
+            self.shown.insert(sector, FaultySector { bytes, wrong });
         }
     }
 
@@ -240,8 +240,8 @@ impl Content {
         let touched: BTreeSet<u64> = touched.collect();
         for sector in touched {
             let (shown, unreadable) = (self.shown.remove(&sector), self.unreadable.remove(&sector));
-            self.healed.entry(sector).or_insert_with(|| Healed { shown: shown.clone(), unreadable });
-            if let Some(Shown { mut bytes, wrong }) = shown {
+            self.healed.entry(sector).or_insert_with(|| HealedFault { shown: shown.clone(), unreadable });
+            if let Some(FaultySector { mut bytes, wrong }) = shown {
                 let start = sector * SECTOR_BYTES;
                 let written = range.start.max(start) - start..range.end.min(start + SECTOR_BYTES) - start;
                 let written = written.start as usize..written.end as usize;
@@ -259,7 +259,7 @@ impl Content {
         }
         if length != self.length {
             self.length = length;
-            self.resized.push(Resized { begun: self.begun, length, at_once: true, written: false });
+            self.resized.push(LengthChange { begun: self.begun, length, at_once: true, written: false });
         }
     }
 
@@ -271,7 +271,7 @@ impl Content {
         self.length = length;
         match self.resized.last_mut() {
             Some(last) if !last.at_once && !last.written && last.begun == self.begun => last.length = length,
-            _ => self.resized.push(Resized { begun: self.begun, length, at_once: false, written: false }),
+            _ => self.resized.push(LengthChange { begun: self.begun, length, at_once: false, written: false }),
         }
     }
 
@@ -323,7 +323,7 @@ impl Content {
     fn change(&mut self, range: Range<u64>, mut act: impl FnMut(&mut Option<Page>, Range<usize>, Range<usize>)) {
         each_page(range, |number, within, part| {
             let mut page = self.pages.remove(&number);
-            let durable = || Before { page: page.clone(), sectors: 0, between: None, written: None };
+            let durable = || DirtyPage { page: page.clone(), sectors: 0, between: None, written: None };
             let before = self.before.entry(number).or_insert_with(durable);
             if before.sectors != 0 {
                 before.between = Some((page.clone().unwrap_or_default(), before.sectors));
@@ -365,14 +365,14 @@ impl Content {
         self.shown.split_off(&end);
         self.unreadable.split_off(&end);
         let shown = std::mem::take(&mut self.shown);
-        for (sector, Shown { bytes, wrong }) in shown {
+        for (sector, FaultySector { bytes, wrong }) in shown {
             self.show(sector, bytes, wrong);
         }
     }
 
     /// Ranges of bytes that are shown wrongly or not at all.
-    pub fn wrongs(&self) -> Vec<(Range<u64>, Wrong)> {
-        let mut found: Vec<(Range<u64>, Wrong)> = Vec::new();
+    pub fn wrongs(&self) -> Vec<(Range<u64>, Corruption)> {
+        let mut found: Vec<(Range<u64>, Corruption)> = Vec::new();
         let mut add = |range: Range<u64>, wrong| match found.last_mut() {
             Some((last, kind)) if last.end == range.start && *kind == wrong => last.end = range.end,
             _ => found.push((range, wrong)),
@@ -382,7 +382,7 @@ impl Content {
             let start = sector * SECTOR_BYTES;
             let length = self.length.saturating_sub(start).min(SECTOR_BYTES);
             if self.unreadable.contains(&sector) {
-                add(start..start + length, Wrong::Unreadable);
+                add(start..start + length, Corruption::Unreadable);
             } else if let Some(shown) = self.shown.get(&sector) {
                 let truth = self.true_sector(sector);
                 for byte in (0..length).filter(|byte| truth[*byte as usize] != shown.bytes[*byte as usize]) {

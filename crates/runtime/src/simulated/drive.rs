@@ -12,10 +12,10 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::{Duration, Instant};
 
-use self::disk::{Life, Mount, SimDisk};
+use self::disk::{Mount, MountOwner, SimDisk};
 use super::content::{Cut, View};
 use super::fault::{Fault, FaultMark};
-use super::habits::{Habits, Kind, Temper};
+use super::habits::{HabitState, Habits, Kind};
 use super::platter::Platter;
 use crate::disk::{Disk, Entry, Error, Result};
 
@@ -43,7 +43,7 @@ pub(super) struct Body {
 pub(super) struct State {
     pub platter: Platter,
     /// Mounts that work, by number.
-    live: BTreeMap<u64, Live>,
+    live: BTreeMap<u64, LiveMount>,
     last_mount: u64,
     pub gone: Option<String>,
     failed_for_good: bool,
@@ -52,26 +52,26 @@ pub(super) struct State {
     pub refuses_writes: bool,
     /// Files of this folder cannot be opened.
     pub refuses_opens: Option<String>,
-    pub next: Next,
+    pub next: PendingFaults,
     /// Operations until power is lost, and what decides about the rest.
     cut_after: Option<(u64, ChaCha12Rng)>,
     was_cut: bool,
     /// None of a drive without habits.
-    pub temper: Option<Temper>,
+    pub temper: Option<HabitState>,
     busy_until: Option<Instant>,
     operations: u64,
     syncs: u64,
 }
 
 /// A process that has the drive mounted.
-struct Live {
+struct LiveMount {
     machine: u64,
     mount: Weak<Mount>,
 }
 
 /// Faults that strike once, each with the folder in which it does ("" is the whole drive).
 #[derive(Default)]
-pub(super) struct Next {
+pub(super) struct PendingFaults {
     pub failing_sync: Option<ChaCha12Rng>,
     pub lost_write: Option<String>,
     pub misdirected_write: Option<(String, ChaCha12Rng)>,
@@ -100,7 +100,7 @@ impl SimDrive {
             stuck: false,
             refuses_writes: false,
             refuses_opens: None,
-            next: Next::default(),
+            next: PendingFaults::default(),
             cut_after: None,
             was_cut: false,
             temper: None,
@@ -119,7 +119,7 @@ impl SimDrive {
 
     /// What it is like from now on, drawn from `random`.
     pub fn set_habits(&self, habits: Habits, random: ChaCha12Rng) {
-        self.state().temper = Some(Temper::new(habits, random));
+        self.state().temper = Some(HabitState::new(habits, random));
     }
 
     /// Open it for a process of the present machine. Handles of earlier mounts fail from now on.
@@ -134,21 +134,21 @@ impl SimDrive {
         let mut state = self.state();
         state.was_cut = false;
         state.last_mount += 1;
-        let mount = Mount::new(self, Life::Mounted(state.last_mount));
+        let mount = Mount::new(self, MountOwner::Mounted(state.last_mount));
         let number = state.last_mount;
-        state.live.insert(number, Live { machine: super::machine_or_simulator(), mount: Arc::downgrade(&mount) });
+        state.live.insert(number, LiveMount { machine: super::machine_or_simulator(), mount: Arc::downgrade(&mount) });
         Arc::new(SimDisk { mount })
     }
 
     /// Look at what was written to it, synced or not, without cost, events or faults. Changes are refused.
     pub fn inspect(&self) -> Arc<dyn Disk> {
-        Arc::new(SimDisk { mount: Mount::new(self, Life::Looking(View::Truth)) })
+        Arc::new(SimDisk { mount: Mount::new(self, MountOwner::Looking(View::Truth)) })
     }
 
     /// Look at what would be left of it if everything unsynced, bytes and names, were dropped now: without cost, events or
     /// faults, and always as of the moment of each call. Changes are refused.
     pub fn durable(&self) -> Arc<dyn Disk> {
-        Arc::new(SimDisk { mount: Mount::new(self, Life::Looking(View::Durable)) })
+        Arc::new(SimDisk { mount: Mount::new(self, MountOwner::Looking(View::Durable)) })
     }
 
     /// Bytes that are now shown wrongly or not at all, by file. What was dropped by a power cut or a failed sync is not among
@@ -204,7 +204,7 @@ impl SimDrive {
             }
         }
         self.body.changed.notify_waiters();
-        ended.iter().filter_map(|live: &Live| live.mount.upgrade()).collect()
+        ended.iter().filter_map(|live: &LiveMount| live.mount.upgrade()).collect()
     }
 
     /// Power is lost: each unsynced sector and each unsynced change of a folder is kept or dropped.
@@ -329,7 +329,7 @@ impl SimDrive {
     /// Whether a fault that was to strike once has not struck yet.
     pub fn awaits_fault(&self) -> bool {
         let state = self.state();
-        let Next { failing_sync, lost_write, misdirected_write, misdirected_read, failing_read } = &state.next;
+        let PendingFaults { failing_sync, lost_write, misdirected_write, misdirected_read, failing_read } = &state.next;
         let of_writes = failing_sync.is_some() || lost_write.is_some() || misdirected_write.is_some();
         of_writes || misdirected_read.is_some() || failing_read.is_some()
     }

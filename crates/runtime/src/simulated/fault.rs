@@ -4,7 +4,7 @@ use std::ops::Range;
 
 /// In which way bytes of a drive are wrong.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum Wrong {
+pub enum Corruption {
     /// Bits flipped.
     Rotten,
     /// EIO.
@@ -20,7 +20,7 @@ pub enum Wrong {
 pub struct FaultMark {
     pub file: String,
     pub bytes: Range<u64>,
-    pub wrong: Wrong,
+    pub wrong: Corruption,
 }
 
 /// Why an operation failed; the drive adds its name.

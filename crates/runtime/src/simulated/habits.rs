@@ -56,7 +56,7 @@ pub(super) enum Kind {
 }
 
 /// The habits of a drive, and how far it has come with them.
-pub(super) struct Temper {
+pub(super) struct HabitState {
     habits: Habits,
     random: ChaCha12Rng,
     /// In percent.
@@ -67,11 +67,11 @@ pub(super) struct Temper {
     write_back_at: Option<Instant>,
 }
 
-impl Temper {
-    pub fn new(habits: Habits, mut random: ChaCha12Rng) -> Temper {
+impl HabitState {
+    pub fn new(habits: Habits, mut random: ChaCha12Rng) -> HabitState {
         let pace = PACES[random.random_range(0..PACES.len())];
         let calm = until_stall(habits.stall_every, &mut random);
-        Temper { habits, random, pace, calm, slow_until: None, write_back_at: None }
+        HabitState { habits, random, pace, calm, slow_until: None, write_back_at: None }
     }
 
     /// What an operation takes for which drives usually need `usual`.

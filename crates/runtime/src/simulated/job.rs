@@ -27,7 +27,7 @@ thread_local! {
     /// How the job that runs now suspends itself; null outside of any.
     static RUNNING: Cell<*const Yielder<(), Wait>> = const { Cell::new(std::ptr::null()) };
     static STACKS: RefCell<Vec<DefaultStack>> = const { RefCell::new(Vec::new()) };
-    static LOCKS: RefCell<Vec<Parked>> = const { RefCell::new(Vec::new()) };
+    static LOCKS: RefCell<Vec<ParkedJob>> = const { RefCell::new(Vec::new()) };
     static LAST_PARKED: Cell<u64> = const { Cell::new(0) };
     static STARTED: Cell<u64> = const { Cell::new(0) };
     /// Jobs that have not ended, those of killed machines included.
@@ -62,7 +62,7 @@ impl Job {
     pub fn go_on(&mut self) -> Option<Wait> {
         // A job may itself start one.
         let outer = RUNNING.get();
-        let _restore = Restore(outer);
+        let _restore = RestoreGuard(outer);
         match self.0.resume(()) {
             CoroutineResult::Yield(wait) => Some(wait),
             CoroutineResult::Return(()) => {
@@ -80,9 +80,9 @@ impl Job {
     }
 }
 
-struct Restore(*const Yielder<(), Wait>);
+struct RestoreGuard(*const Yielder<(), Wait>);
 
-impl Drop for Restore {
+impl Drop for RestoreGuard {
     fn drop(&mut self) {
         RUNNING.set(self.0);
     }
@@ -99,7 +99,7 @@ pub(super) fn wait(until: impl Future<Output = ()> + 'static) -> bool {
 }
 
 /// A job that waits for a lock, by the address of what the lock's owner changes.
-struct Parked {
+struct ParkedJob {
     number: u64,
     address: usize,
     woken: bool,
@@ -127,8 +127,8 @@ pub(super) fn wait_for_lock(word: &AtomicU32, expected: u32) -> bool {
     let number = LAST_PARKED.get() + 1;
     LAST_PARKED.set(number);
     let address = std::ptr::from_ref(word) as usize;
-    LOCKS.with_borrow_mut(|locks| locks.push(Parked { number, address, woken: false, waker: None }));
-    wait(Unlocked(number))
+    LOCKS.with_borrow_mut(|locks| locks.push(ParkedJob { number, address, woken: false, waker: None }));
+    wait(LockWait(number))
 }
 
 /// Wake at most `count` jobs that wait at `address`.
@@ -145,9 +145,9 @@ pub(super) fn wake_for_lock(address: usize, count: usize) {
     wakers.into_iter().for_each(Waker::wake);
 }
 
-struct Unlocked(u64);
+struct LockWait(u64);
 
-impl Future for Unlocked {
+impl Future for LockWait {
     type Output = ();
 
     fn poll(self: Pin<&mut Self>, cx: &mut std::task::Context<'_>) -> Poll<()> {
@@ -162,7 +162,7 @@ impl Future for Unlocked {
     }
 }
 
-impl Drop for Unlocked {
+impl Drop for LockWait {
     fn drop(&mut self) {
         LOCKS.with_borrow_mut(|locks| locks.retain(|parked| parked.number != self.0));
     }

@@ -28,7 +28,7 @@ pub use content::Cut;
 pub use drive::SimDrive;
 pub use entropy::stream_for;
 pub use event::{Watcher, elapsed_ns, end_record, event_count, event_hash, record_events, watch_events};
-pub use fault::{FaultMark, Wrong};
+pub use fault::{Corruption, FaultMark};
 pub use habits::{Habits, WriteBack};
 pub use ids::repeated;
 pub use interpose::pin_address_space;
@@ -40,7 +40,7 @@ pub use net::{
 pub use pages::shared_page_bytes;
 pub use probes::{listen, places_of_bugs, plant, probes};
 pub use run::{Settings, run};
-pub use waypoint::{Armed, Reached, arm_waypoint};
+pub use waypoint::{ArmedWaypoint, ReachedWaypoint, arm_waypoint};
 
 pub(crate) use clock::{now, sleep, sleep_until, timeout, wall_ms};
 pub(crate) use entropy::{fill_entropy, stream as entropy_stream};
@@ -78,9 +78,9 @@ fn machine_or_simulator() -> u64 {
 /// madsim shows a machine's number only as text and as what it hashes; the latter costs nothing.
 fn number_of(machine: madsim::task::NodeId) -> u64 {
     #[derive(Default)]
-    struct Taken(u64);
+    struct NumberHasher(u64);
 
-    impl std::hash::Hasher for Taken {
+    impl std::hash::Hasher for NumberHasher {
         fn finish(&self) -> u64 {
             self.0
         }
@@ -94,7 +94,7 @@ fn number_of(machine: madsim::task::NodeId) -> u64 {
         }
     }
 
-    let mut taken = Taken::default();
+    let mut taken = NumberHasher::default();
     std::hash::Hash::hash(&machine, &mut taken);
     taken.0
 }

@@ -36,13 +36,13 @@ enum Content {
 }
 
 /// Content that was written as a whole page, by its checksum.
-struct Held {
+struct PageTable {
     pages: BTreeMap<u64, Weak<Content>>,
     /// Entries at which those of pages that are gone are removed.
     sweep_at: usize,
 }
 
-static HELD: Mutex<Held> = Mutex::new(Held { pages: BTreeMap::new(), sweep_at: 4096 });
+static HELD: Mutex<PageTable> = Mutex::new(PageTable { pages: BTreeMap::new(), sweep_at: 4096 });
 
 impl Content {
     fn of(bytes: &[u8; SIZE]) -> Content {

@@ -7,8 +7,8 @@ use rand::Rng;
 use rand_chacha::ChaCha12Rng;
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::content::{Content, Cut, SECTOR_BYTES, Syncing, View};
-use super::fault::{Fault, FaultMark, Wrong};
+use super::content::{Content, Cut, PendingSync, SECTOR_BYTES, View};
+use super::fault::{Corruption, Fault, FaultMark};
 use super::pages::PAGE_BYTES;
 use crate::disk::{Entry, Open};
 
@@ -42,13 +42,13 @@ struct Change {
     /// The folder whose sync makes it durable: of a rename, the one that it leads to.
     folder: String,
     file: u64,
-    what: What,
+    what: ChangeKind,
     /// The system wrote it by itself.
     written: bool,
 }
 
 #[derive(Clone)]
-enum What {
+enum ChangeKind {
     Create(String),
     Remove(String),
     Rename { from: String, to: String },
@@ -57,8 +57,8 @@ enum What {
 impl Change {
     fn names(&self) -> impl Iterator<Item = &str> {
         let (one, other) = match &self.what {
-            What::Create(name) | What::Remove(name) => (name, None),
-            What::Rename { from, to } => (from, Some(to)),
+            ChangeKind::Create(name) | ChangeKind::Remove(name) => (name, None),
+            ChangeKind::Rename { from, to } => (from, Some(to)),
         };
         std::iter::once(one).chain(other).map(String::as_str)
     }
@@ -102,7 +102,7 @@ impl Platter {
                 let file = self.last_file;
                 self.files.insert(file, File::default());
                 self.names.insert(name.to_string(), file);
-                self.changed(folder_of(name).to_string(), file, What::Create(name.to_string()));
+                self.changed(folder_of(name).to_string(), file, ChangeKind::Create(name.to_string()));
                 file
             }
         };
@@ -172,17 +172,17 @@ impl Platter {
         }
         let file = self.names.remove(from).ok_or(Fault::NotFound)?;
         self.names.insert(to.to_string(), file);
-        self.changed(folder_of(to).to_string(), file, What::Rename { from: from.to_string(), to: to.to_string() });
+        self.changed(folder_of(to).to_string(), file, ChangeKind::Rename { from: from.to_string(), to: to.to_string() });
         Ok(())
     }
 
     pub fn remove(&mut self, name: &str) -> Result<(), Fault> {
         let file = self.names.remove(name).ok_or(Fault::NotFound)?;
-        self.changed(folder_of(name).to_string(), file, What::Remove(name.to_string()));
+        self.changed(folder_of(name).to_string(), file, ChangeKind::Remove(name.to_string()));
         Ok(())
     }
 
-    fn changed(&mut self, folder: String, file: u64, what: What) {
+    fn changed(&mut self, folder: String, file: u64, what: ChangeKind) {
         self.last_change += 1;
         self.changes.push(Change { number: self.last_change, folder, file, what, written: false });
     }
@@ -223,13 +223,13 @@ impl Platter {
         for Change { file, what, .. } in changes {
             touched.push(file);
             match what {
-                What::Create(name) => touched.extend(self.durable_names.insert(name, file)),
-                What::Remove(name) => {
+                ChangeKind::Create(name) => touched.extend(self.durable_names.insert(name, file)),
+                ChangeKind::Remove(name) => {
                     if self.durable_names.get(&name) == Some(&file) {
                         self.durable_names.remove(&name);
                     }
                 }
-                What::Rename { from, to } => {
+                ChangeKind::Rename { from, to } => {
                     if self.durable_names.get(&from) == Some(&file) {
                         self.durable_names.remove(&from);
                     }
@@ -286,7 +286,7 @@ impl Platter {
         let place = self.other_place(file, offset, bytes.len() as u64, folder, random);
         self.lose_write(file, offset, bytes)?;
         if let Some((victim, at)) = place {
-            self.file(victim).content.overlay(at, bytes, Wrong::Overwritten);
+            self.file(victim).content.overlay(at, bytes, Corruption::Overwritten);
         }
         Ok(())
     }
@@ -353,11 +353,11 @@ impl Platter {
         Ok(())
     }
 
-    pub fn begin_sync(&mut self, file: u64) -> Syncing {
+    pub fn begin_sync(&mut self, file: u64) -> PendingSync {
         self.file(file).content.begin_sync()
     }
 
-    pub fn end_sync(&mut self, file: u64, syncing: Syncing) -> Result<(), Fault> {
+    pub fn end_sync(&mut self, file: u64, syncing: PendingSync) -> Result<(), Fault> {
         // The file may have lost its name and its handles while the sync was under way.
         self.files.get_mut(&file).map_or(Ok(()), |file| file.content.end_sync(syncing))
     }

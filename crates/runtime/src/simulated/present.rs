@@ -18,15 +18,15 @@ pub(super) fn running() -> usize {
 }
 
 /// Until it is dropped, the present thread runs a simulation.
-pub(super) struct Entered(());
+pub(super) struct SimulationGuard(());
 
 /// The simulation of the present thread begins.
-pub(super) fn enter() -> Entered {
+pub(super) fn enter() -> SimulationGuard {
     TIME.set(Some(TimeHandle::current()));
-    Entered(())
+    SimulationGuard(())
 }
 
-impl Drop for Entered {
+impl Drop for SimulationGuard {
     fn drop(&mut self) {
         TIME.set(None);
     }

@@ -7,26 +7,26 @@ use std::sync::Mutex;
 use tokio::sync::{mpsc, oneshot};
 
 /// Waypoints that somebody waits for.
-static ARMED: Mutex<Vec<Waiting>> = Mutex::new(Vec::new());
+static ARMED: Mutex<Vec<WaypointTrigger>> = Mutex::new(Vec::new());
 /// Number of the next arming.
 static NEXT: Mutex<u64> = Mutex::new(0);
 
-struct Waiting {
+struct WaypointTrigger {
     number: u64,
     name: String,
     /// Passages until it counts.
     left: u64,
-    reached: mpsc::Sender<Reached>,
+    reached: mpsc::Sender<ReachedWaypoint>,
 }
 
 /// A waypoint that is armed until this is dropped or it was reached.
-pub struct Armed {
+pub struct ArmedWaypoint {
     number: u64,
-    reached: mpsc::Receiver<Reached>,
+    reached: mpsc::Receiver<ReachedWaypoint>,
 }
 
 /// A task stands at a waypoint. It goes on when this is dropped.
-pub struct Reached {
+pub struct ReachedWaypoint {
     /// Number of the machine that it runs on.
     machine: u64,
     _go: oneshot::Sender<()>,
@@ -34,19 +34,19 @@ pub struct Reached {
 
 /// Let the `nth` task (from 1) that passes the waypoint `name` from now on stand still there. Several armings of one
 /// waypoint count each for itself.
-pub fn arm_waypoint(name: &str, nth: u64) -> Armed {
+pub fn arm_waypoint(name: &str, nth: u64) -> ArmedWaypoint {
     // One task at most is sent: an arming counts once.
     let (sender, reached) = mpsc::channel(1);
     let mut next = NEXT.lock().expect("nothing panics under this lock");
     *next += 1;
-    let waiting = Waiting { number: *next, name: name.to_string(), left: nth.max(1), reached: sender };
+    let waiting = WaypointTrigger { number: *next, name: name.to_string(), left: nth.max(1), reached: sender };
     ARMED.lock().expect("nothing panics under this lock").push(waiting);
-    Armed { number: *next, reached }
+    ArmedWaypoint { number: *next, reached }
 }
 
-impl Armed {
+impl ArmedWaypoint {
     /// Wait until it is reached.
-    pub async fn reached(&mut self) -> Reached {
+    pub async fn reached(&mut self) -> ReachedWaypoint {
         match self.reached.recv().await {
             Some(reached) => reached,
             // Reached before and taken by an earlier call: never again.
@@ -55,13 +55,13 @@ impl Armed {
     }
 }
 
-impl Drop for Armed {
+impl Drop for ArmedWaypoint {
     fn drop(&mut self) {
         ARMED.lock().expect("nothing panics under this lock").retain(|waiting| waiting.number != self.number);
     }
 }
 
-impl Reached {
+impl ReachedWaypoint {
     /// Whether the task that stands here is one of `machine`.
     pub fn is_on(&self, machine: &super::Machine) -> bool {
         self.machine == machine.number()
@@ -103,7 +103,7 @@ fn reach(name: &'static str) -> Vec<oneshot::Receiver<()>> {
         }
         let (go, wait) = oneshot::channel();
         // Whoever armed it may be gone: then the task is not held.
-        if waiting.reached.try_send(Reached { machine: super::machine_or_simulator(), _go: go }).is_ok() {
+        if waiting.reached.try_send(ReachedWaypoint { machine: super::machine_or_simulator(), _go: go }).is_ok() {
             held.push(wait);
         }
         false

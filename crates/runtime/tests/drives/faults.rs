@@ -2,7 +2,7 @@
 
 use crate::{all, drive, random, synced};
 use runtime::disk::{Disk, Error, Open};
-use runtime::side::{Cut, FaultMark, SimDrive, Wrong};
+use runtime::side::{Corruption, Cut, FaultMark, SimDrive};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ fn content(disk: &Arc<dyn Disk>, name: &str) -> Vec<u8> {
     all(&disk.open(name, Open::Existing).unwrap())
 }
 
-fn mark(file: &str, bytes: std::ops::Range<u64>, wrong: Wrong) -> FaultMark {
+fn mark(file: &str, bytes: std::ops::Range<u64>, wrong: Corruption) -> FaultMark {
     FaultMark { file: file.to_string(), bytes, wrong }
 }
 
@@ -29,13 +29,13 @@ fn a_lost_write_is_reported_as_done_and_synced_and_the_old_bytes_are_shown() {
     let truth = content(&drive.inspect(), "a");
     assert!(truth[100..1000] == [2; 900] && truth[..100] == [1; 100]);
     assert_eq!(content(&drive.durable(), "a"), truth, "what was synced is durable; that it is not there is the fault's doing");
-    assert_eq!(drive.fault_marks(), [mark("a", 100..1000, Wrong::Lost)]);
+    assert_eq!(drive.fault_marks(), [mark("a", 100..1000, Corruption::Lost)]);
     drive.cut_power(&mut random(1));
     let disk = drive.mount();
     assert_eq!(content(&disk, "a"), [1; 2000]);
     let file = disk.open("a", Open::Existing).unwrap();
     file.write_at(500, &[3; 1500]).unwrap();
-    assert_eq!(drive.fault_marks(), [mark("a", 100..500, Wrong::Lost)], "what is written anew is whole");
+    assert_eq!(drive.fault_marks(), [mark("a", 100..500, Corruption::Lost)], "what is written anew is whole");
     assert!(all(&file)[500..] == [3; 1500]);
 }
 
@@ -65,12 +65,12 @@ fn a_misdirected_write_leaves_both_places_wrong() {
         a.write_at(PAGE as u64, &[9; PAGE]).unwrap();
         a.sync().unwrap();
         let marks = drive.fault_marks();
-        let lost = mark("a", PAGE as u64..2 * PAGE as u64, Wrong::Lost);
+        let lost = mark("a", PAGE as u64..2 * PAGE as u64, Corruption::Lost);
         assert!(marks.contains(&lost), "seed {seed}: {marks:?}");
         let other: Vec<&FaultMark> = marks.iter().filter(|mark| **mark != lost).collect();
         assert_eq!(other.len(), 1, "seed {seed}: {marks:?}");
         let FaultMark { file, bytes, wrong } = other[0];
-        assert_eq!((*wrong, bytes.end - bytes.start), (Wrong::Overwritten, PAGE as u64));
+        assert_eq!((*wrong, bytes.end - bytes.start), (Corruption::Overwritten, PAGE as u64));
         assert_eq!(content(&disk, file)[bytes.start as usize..bytes.end as usize], [9; PAGE]);
         assert!(content(&disk, "a")[PAGE..2 * PAGE] == [1; PAGE]);
         let truth = content(&drive.inspect(), file);
@@ -100,7 +100,7 @@ fn faults_of_bytes_come_back_if_what_was_written_over_them_is_lost() {
     drive.rot("a", 10, 1, &mut random(1)).unwrap();
     drive.damage("a", 1024, 512).unwrap();
     let marks = drive.fault_marks();
-    assert_eq!(marks, [mark("a", 10..11, Wrong::Rotten), mark("a", 1024..1536, Wrong::Unreadable)]);
+    assert_eq!(marks, [mark("a", 10..11, Corruption::Rotten), mark("a", 1024..1536, Corruption::Unreadable)]);
     file.write_at(0, &[7; 2048]).unwrap();
     assert_eq!((all(&file), drive.fault_marks()), (vec![7; 2048], vec![]));
     drive.cut_power_as(Some(Cut::DropAll), &mut random(1));

@@ -3,7 +3,7 @@
 use super::simulated::*;
 use bytes::Bytes;
 use protocol::{ClusterId, NodeId};
-use runtime::rpc::{Class, Error, Method, Received, Reply, Rpc, Secret, Settings};
+use runtime::rpc::{Class, Error, Method, ReceivedReply, Reply, Rpc, Secret, Settings};
 use runtime::side::{self, Connections, Machine};
 use runtime::task::Task;
 use runtime::time::{now, since, sleep, timeout};
@@ -75,7 +75,7 @@ fn cut(nodes: &Nodes) {
 
 impl Nodes {
     /// None: it was given up before its deadline.
-    async fn call(&self, method: Method, body: Vec<Bytes>) -> Option<Result<Received, Error>> {
+    async fn call(&self, method: Method, body: Vec<Bytes>) -> Option<Result<ReceivedReply, Error>> {
         self.call_within(method, body, GIVE_UP, Duration::from_secs(30)).await
     }
 
@@ -85,7 +85,7 @@ impl Nodes {
         body: Vec<Bytes>,
         give_up: Duration,
         deadline: Duration,
-    ) -> Option<Result<Received, Error>> {
+    ) -> Option<Result<ReceivedReply, Error>> {
         let client = self.client.clone();
         let calling = async move {
             let called = client.call(NodeId(2), Class::Bulk, method, 0, Bytes::new(), body, now() + deadline);

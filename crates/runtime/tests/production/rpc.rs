@@ -74,7 +74,7 @@ fn soon(ms: u64) -> Instant {
     now() + Duration::from_millis(ms)
 }
 
-async fn call(rpc: &Rpc, to: u64, method: Method, body: Vec<Bytes>, ms: u64) -> Result<runtime::rpc::Received, Error> {
+async fn call(rpc: &Rpc, to: u64, method: Method, body: Vec<Bytes>, ms: u64) -> Result<runtime::rpc::ReceivedReply, Error> {
     rpc.call(NodeId(to), Class::Bulk, method, 9, Bytes::from_static(b"meta"), body, soon(ms)).await
 }
 

@@ -3,7 +3,7 @@
 use rand::Rng;
 use rand_chacha::ChaCha12Rng;
 
-use super::{Content, Healed, PAGE_BYTES, Resized, SECTOR_BYTES, SECTORS_PER_PAGE, Syncing};
+use super::{Content, HealedFault, LengthChange, PAGE_BYTES, PendingSync, SECTOR_BYTES, SECTORS_PER_PAGE};
 use crate::side::fault::Fault;
 
 /// How much of what was not synced survives a power cut.
@@ -43,15 +43,15 @@ impl Cut {
 
 impl Content {
     /// Begin a sync: what was written until now is what it will make durable, and nothing that comes later.
-    pub fn begin_sync(&mut self) -> Syncing {
+    pub fn begin_sync(&mut self) -> PendingSync {
         self.begun += 1;
         let page = |number| self.pages.get(number).cloned().unwrap_or_default();
         let pages = self.before.iter().map(|(number, before)| (*number, page(number), before.sectors)).collect();
-        Syncing { number: self.begun, length: self.length, pages }
+        PendingSync { number: self.begun, length: self.length, pages }
     }
 
     /// What a sync covers is durable, unless some of it was dropped meanwhile.
-    pub fn end_sync(&mut self, syncing: Syncing) -> Result<(), Fault> {
+    pub fn end_sync(&mut self, syncing: PendingSync) -> Result<(), Fault> {
         if syncing.number <= self.dropped {
             return Err(Fault::Io { offset: 0, reason: "another sync failed, and dropped what this one was to make durable" });
         }
@@ -127,7 +127,7 @@ impl Content {
                     (Some(old), page) => page.get_or_insert_default().write(within.clone(), &old.bytes()[within]),
                 }
                 if written.is_none()
-                    && let Some(Healed { shown, unreadable }) = healed.remove(&place)
+                    && let Some(HealedFault { shown, unreadable }) = healed.remove(&place)
                 {
                     match shown {
                         Some(shown) => self.shown.insert(place, shown),
@@ -168,7 +168,7 @@ impl Content {
                 1 => self.length,
                 _ => {
                     let last = random.random_range(later..self.resized.len());
-                    let Resized { length, at_once, .. } = self.resized[last];
+                    let LengthChange { length, at_once, .. } = self.resized[last];
                     if at_once { length } else { random.random_range(length_before(last).min(length)..=length) }
                 }
             },

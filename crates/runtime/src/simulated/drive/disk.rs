@@ -11,7 +11,7 @@ use super::{SimDrive, State};
 use crate::disk::{Disk, DiskFile, Entry, Error, Lane, Open, Result, Space, is_sound_name};
 use crate::side::content::View;
 use crate::side::fault::Fault;
-use crate::side::habits::{Kind, Temper};
+use crate::side::habits::{HabitState, Kind};
 use crate::side::job::{self, Job};
 use crate::side::platter::is_within;
 
@@ -22,7 +22,7 @@ type Work = Box<dyn FnOnce() + Send>;
 type Outcome<T> = std::result::Result<T, Fault>;
 
 #[derive(Clone, Copy, PartialEq)]
-pub(super) enum Life {
+pub(super) enum MountOwner {
     /// Of a process.
     Mounted(u64),
     /// Of the simulator, which looks and changes nothing.
@@ -31,7 +31,7 @@ pub(super) enum Life {
 
 pub(super) struct Mount {
     drive: SimDrive,
-    life: Life,
+    life: MountOwner,
     closed: Mutex<Option<String>>,
     /// By lane.
     threads: Mutex<[Threads; Lane::ALL.len()]>,
@@ -64,7 +64,7 @@ impl<'a> Operation<'a> {
 }
 
 impl Mount {
-    pub fn new(drive: &SimDrive, life: Life) -> Arc<Mount> {
+    pub fn new(drive: &SimDrive, life: MountOwner) -> Arc<Mount> {
         Arc::new(Mount { drive: drive.clone(), life, closed: Mutex::default(), threads: Mutex::default() })
     }
 
@@ -86,7 +86,7 @@ impl Mount {
 
     /// The view of the simulator, if it is its.
     fn looks(&self) -> Option<View> {
-        if let Life::Looking(view) = self.life { Some(view) } else { None }
+        if let MountOwner::Looking(view) = self.life { Some(view) } else { None }
     }
 
     fn view(&self) -> View {
@@ -94,12 +94,12 @@ impl Mount {
     }
 
     fn number(&self) -> u64 {
-        if let Life::Mounted(number) = self.life { number } else { 0 }
+        if let MountOwner::Mounted(number) = self.life { number } else { 0 }
     }
 
     /// Whether operations of this mount reach the drive.
     fn check(&self, state: &State) -> Result<()> {
-        let Life::Mounted(number) = self.life else { return Ok(()) };
+        let MountOwner::Mounted(number) = self.life else { return Ok(()) };
         if let Some(reason) = self.closed() {
             return self.refuse(reason);
         }
@@ -401,7 +401,7 @@ impl DiskFile for SimFile {
                 Some((folder, mut random)) => platter.misdirect_write(file, offset, bytes, &folder, &mut random)?,
                 None => platter.write(file, offset, bytes)?,
             }
-            if let Some(random) = temper.as_mut().and_then(Temper::writes_at_once) {
+            if let Some(random) = temper.as_mut().and_then(HabitState::writes_at_once) {
                 platter.write_back_file(file, random);
             }
             Ok(())
@@ -453,7 +453,7 @@ impl DiskFile for SimFile {
 
 impl Drop for SimFile {
     fn drop(&mut self) {
-        let Life::Mounted(number) = self.mount.life else { return };
+        let MountOwner::Mounted(number) = self.mount.life else { return };
         let mut state = self.mount.drive.state();
         // Handles of a mount that is no more were closed with it.
         if state.is_live(number) {

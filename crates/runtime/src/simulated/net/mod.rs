@@ -60,7 +60,7 @@ struct Net {
     connections: BTreeMap<u64, Connection>,
     /// Connections and listening sockets so far.
     sockets: u64,
-    events: BinaryHeap<Reverse<Scheduled>>,
+    events: BinaryHeap<Reverse<ScheduledEvent>>,
     scheduled: u64,
     /// Times at which madsim will wake the driver.
     armed: BTreeSet<u64>,
@@ -68,7 +68,7 @@ struct Net {
 }
 
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
-struct Scheduled {
+struct ScheduledEvent {
     at: u64,
     number: u64,
     event: Event,
@@ -171,7 +171,7 @@ impl Net {
     fn schedule(&mut self, at: u64, event: Event) -> u64 {
         self.scheduled += 1;
         let number = self.scheduled;
-        self.events.push(Reverse(Scheduled { at, number, event }));
+        self.events.push(Reverse(ScheduledEvent { at, number, event }));
         number
     }
 
@@ -185,7 +185,7 @@ impl Net {
         }
         while let Some(Reverse(next)) = self.events.peek()
             && next.at <= self.now
-            && let Some(Reverse(Scheduled { number, event, .. })) = self.events.pop()
+            && let Some(Reverse(ScheduledEvent { number, event, .. })) = self.events.pop()
         {
             match event {
                 Event::Arrival { id, way } => self.arrive(id, way, number),

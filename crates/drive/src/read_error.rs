@@ -4,16 +4,16 @@ use runtime::disk;
 
 /// What a place means that the drive cannot read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Unreadable {
+pub enum ReadErrorPolicy {
     /// It may be readable in a moment: whoever meets it ends with the drive's error, and has changed nothing.
     Passing,
     /// What lies there is lost: it counts as damage.
     Lost,
 }
 
-impl Unreadable {
+impl ReadErrorPolicy {
     /// Whether to go on after `error`.
     pub(crate) fn puts_up_with(self, error: &disk::Error) -> bool {
-        self == Unreadable::Lost && matches!(error, disk::Error::Io { .. })
+        self == ReadErrorPolicy::Lost && matches!(error, disk::Error::Io { .. })
     }
 }
