@@ -1,7 +1,10 @@
-//! The catalog of a slot: of which blobs its file has shards, and where, and which blobs are deleted. What its index says lies on the drive and
-//! is read when it is asked for; in memory lies what came after.
-//! Invariants: every entry's record was durable before the entry was made, or was verified by recovery; the lock is held for moments, never
-//! during I/O. Only the slot's writer changes a catalog, so that what it looked up holds until then.
+//! The catalog of a slot: where each blob's shard lies, and which blobs are deleted. Older entries are in the index on the drive and are
+//! read on demand. Newer ones are in memory.
+//!
+//! Invariants:
+//! - An entry is made only after its record is durable, or was verified by recovery.
+//! - The lock is held briefly, and never during I/O.
+//! - Only the slot's writer changes the catalog, so the writer's lookups stay valid until its next change.
 
 use crate::entry::{BlobState, Entry, Totals};
 use crate::index::Index;
@@ -17,19 +20,19 @@ pub(crate) struct Catalog(Mutex<CatalogState>);
 #[derive(Default)]
 struct CatalogState {
     index: Option<Arc<Index>>,
-    /// What the index does not say yet.
+    /// Entries that are not in the index yet.
     recent: BTreeMap<BlobId, BlobState>,
     totals: Totals,
 }
 
 impl Catalog {
-    /// What `index` says, if there is one, and nothing else yet.
+    /// A catalog that holds only the entries of `index`.
     pub(crate) fn over(index: Option<Arc<Index>>) -> Catalog {
         let totals = index.as_ref().map_or_else(Totals::default, |index| index.totals());
         Catalog(Mutex::new(CatalogState { index, recent: BTreeMap::new(), totals }))
     }
 
-    /// What is known of the blob. Reads the drive, and fails with its error, as all that returns a result here.
+    /// The state of a blob. Like every method here that returns a `Result`, it may read the drive.
     pub(crate) fn find(&self, blob: &BlobId) -> disk::Result<Option<BlobState>> {
         let index = {
             let known = self.known();
@@ -57,7 +60,7 @@ impl Catalog {
         assert!(former.is_none(), "{blob:?} is appended once");
     }
 
-    /// The blob is deleted. `entry` is what [`get`](Self::get) says of it.
+    /// Mark the blob as deleted. `entry` is the result of [`get`](Self::get) for it.
     pub(crate) fn bury(&self, blob: BlobId, entry: Option<Entry>) {
         let mut known = self.known();
         if let Some(entry) = entry {
@@ -95,17 +98,17 @@ impl Catalog {
         }
     }
 
-    /// What is known of at most `limit` blobs after `after`, the deleted ones too, in order.
+    /// The states of at most `limit` blobs after `after`, in order. Includes deleted blobs.
     pub(crate) fn fates(&self, after: Option<BlobId>, limit: usize) -> disk::Result<Vec<(BlobId, BlobState)>> {
         loop {
             let index = self.known().index.clone();
             let indexed = index.as_ref().map_or(Ok(Vec::new()), |index| index.page(after, limit))?;
             let known = self.known();
             if known.index.as_ref().map(Arc::as_ptr) != index.as_ref().map(Arc::as_ptr) {
-                // It was written anew meanwhile: what was recent then is no more.
+                // The index was rewritten meanwhile, and the recent entries moved into it.
                 continue;
             }
-            // Behind the last of a full page there may be more in the index.
+            // After a full page the index may have more entries.
             let last = indexed.last().filter(|_| indexed.len() == limit).map_or(Bound::Unbounded, |(blob, _)| Bound::Included(*blob));
             let mut fates: BTreeMap<BlobId, BlobState> = indexed.into_iter().collect();
             let first = after.map_or(Bound::Unbounded, Bound::Excluded);
@@ -114,7 +117,7 @@ impl Catalog {
         }
     }
 
-    /// Shards whose records lie at or beyond `offset`, where no index speaks of any.
+    /// Shards whose records lie at or beyond `offset`. The index must end at or before `offset`.
     pub(crate) fn beyond(&self, offset: u64) -> Vec<(BlobId, Entry)> {
         let living = |(blob, fate): (&BlobId, &BlobState)| match fate {
             BlobState::Living(entry) if entry.offset >= offset => Some((*blob, *entry)),
@@ -129,12 +132,12 @@ impl Catalog {
         (known.recent.len() as u64, known.index.as_ref().map_or(0, |index| index.blobs()))
     }
 
-    /// Where what the index says ends in the slot's file, if there is one.
+    /// The offset up to which the index covers the slot file, if there is an index.
     pub(crate) fn index_end(&self) -> Option<u64> {
         self.known().index.as_ref().map(|index| index.end())
     }
 
-    /// Another index is about to take the name of the present one, which others may be reading.
+    /// Hold the current index file open for its readers: a new index is about to take its name.
     pub(crate) fn keep_index(&self) {
         let index = self.known().index.clone();
         index.iter().for_each(|index| index.keep());
@@ -145,13 +148,13 @@ impl Catalog {
         self.known().index.clone().filter(|index| index.has_failed())
     }
 
-    /// From now on `index` says what this catalog says: the writer changed nothing while it was written.
+    /// Switch to `index`, which was just written from this catalog, and free the entries in memory.
     pub(crate) fn rest_on(&self, index: Index) {
         let index = Arc::new(index);
         let former = {
             let mut known = self.known();
             if known.totals != index.totals() {
-                // The former one was found damaged meanwhile, and more than that.
+                // Meanwhile a reader found both the old index and the slot file damaged.
                 return;
             }
             known.index = Some(index);
@@ -161,7 +164,7 @@ impl Catalog {
         drop(former);
     }
 
-    /// Do without `index`: `walked` says what it said. Nothing is changed if another one has taken its place since: that one says more.
+    /// Replace the damaged `index` by `walked`, a scan of the same records. Does nothing if a newer index has replaced it already.
     pub(crate) fn do_without_index(&self, index: &Arc<Index>, walked: Catalog) {
         let CatalogState { mut recent, mut totals, .. } = walked.0.into_inner().expect("nothing panics under this lock");
         let mut known = self.known();

@@ -1,6 +1,8 @@
-//! A mounted drive: its slots.
-//! Invariants: a slot is in the map only when its file and its directory entry are durable. Its file is read when somebody asks for it, or
-//! when its turn comes; until it was recovered it takes no appends and no fence, and gives nothing.
+//! A mounted drive and its slots.
+//!
+//! Invariants:
+//! - A slot is in the map only when its file and its directory entry are durable.
+//! - A slot serves nothing until it is recovered. Recovery runs on the first request, or in the background.
 
 use crate::horizon;
 use crate::index;
@@ -21,22 +23,23 @@ use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, Once, RwLock, RwLockReadGuard};
 use std::time::Duration;
 
-/// Most slots of one drive: each is an open file. A drive is meant to hold some 200; those above 600 GB have more, of 3 GiB each, and this is enough for 48 TiB.
+/// Most slots on one drive. Each is an open file. A drive normally has about 200. Drives above 600 GB have more, of 3 GiB each, so this
+/// limit allows 48 TiB.
 const SLOTS_OF_DRIVE_MAX: usize = 16384;
 /// Slots of a drive that are recovered at a time: its other threads serve those that are ready.
 const RECOVERIES_MAX: usize = 2;
-/// How often those that could not be read are looked through.
+/// Interval between passes over the slots that could not be read.
 const AGAIN: Duration = Duration::from_secs(1);
 
-/// Behind the name of a file that could not be read when the slot was made anew.
+/// Suffix given to an unusable slot file when a rebuilt file replaces it.
 const SET_ASIDE: &str = ".damaged";
 /// Suffix of a slot file that is being filled.
 pub(crate) const FILLING_SUFFIX: &str = ".target";
 
-/// Slots that were asked for in vain and are remembered.
+/// Most missing slots that are remembered.
 const ABSENT_MAX: usize = 1024;
 
-/// Reading all slots is worth a line if it took so long.
+/// Recovery of all slots is logged if it takes this long.
 const LONG: Duration = Duration::from_secs(5);
 
 /// The slots of one drive.
@@ -45,15 +48,16 @@ pub struct Drive {
     slots: RwLock<BTreeMap<SlotAddress, SlotState>>,
     admission: Arc<Admission>,
     recoveries: Arc<Semaphore>,
-    /// Held while a slot is created or removed: two callers may ask for the same one. Up to this volume none is created that is not there.
+    /// The removal horizon: no slot is created for a volume up to this one. Locked while a slot is created or removed, because two callers
+    /// may ask for the same slot.
     creating: Mutex<VolumeId>,
-    /// Slots that others asked for, and that are not here: some of them may have to be.
+    /// Slots that other nodes asked for and that are missing. Some of them may be lost.
     absent: Mutex<BTreeSet<SlotAddress>>,
-    /// Bytes that slots need yet that are being filled here.
+    /// Bytes reserved for slots that are being filled.
     pub(crate) promised: AtomicU64,
-    /// That files are short is said once.
+    /// Logs the shortage of file descriptors once.
     short: Once,
-    /// The last damaged slot that was told of.
+    /// Where the next call of `damaged_slots` continues.
     last_reported: Mutex<Option<SlotAddress>>,
 }
 
@@ -64,7 +68,7 @@ enum SlotState {
     Open(Arc<Slot>),
     /// The file was read and cannot be used; it is left alone.
     Damaged(String),
-    /// A newer program wrote it: it is good.
+    /// A newer build wrote the file. It is not damaged.
     Newer(String),
 }
 
@@ -82,7 +86,7 @@ pub struct DriveUsage {
 }
 
 impl Drive {
-    /// List the slots of a drive that was mounted: from now on it is known which are there. None of them is read yet.
+    /// List the slots of a mounted drive. No slot file is read yet.
     pub fn open(disk: Arc<dyn Disk>) -> Result<Drive, Error> {
         disk.create_folder("slots")?;
         let mut slots = BTreeMap::new();
@@ -93,10 +97,10 @@ impl Drive {
             } else if let Some(at) = parse_file_name(&entry.name) {
                 slots.insert(at, SlotState::Unread(UnreadSlot::new()));
             } else if let Some(at) = entry.name.strip_suffix(SET_ASIDE).and_then(parse_file_name) {
-                // Unless it was made anew since then: files are sorted by name, so that one comes first.
-                slots.entry(at).or_insert_with(|| SlotState::Damaged("its file was set aside, and is not made anew yet".to_owned()));
+                // Files are sorted by name, so a rebuilt slot file was entered before and wins.
+                slots.entry(at).or_insert_with(|| SlotState::Damaged("its file was set aside, and is not rebuilt yet".to_owned()));
             } else if let Some(at) = index::slot_name(&entry.name).and_then(parse_file_name) {
-                // Files are sorted by name: its slot came before. One without a slot, or that was being written, is of no use.
+                // Files are sorted by name, so an index follows its slot. An index without a slot, or an unfinished one, is useless.
                 if !matches!(slots.get(&at), Some(SlotState::Unread(_))) || entry.name.ends_with(index::UNFINISHED) {
                     disk.remove(&format!("slots/{}", entry.name))?;
                 }
@@ -134,15 +138,15 @@ impl Drive {
         }
     }
 
-    /// The slot at this address. Its file is read now if it was not yet: before those that nobody asks for, and to its end even if the
-    /// caller gives up. [`Refusal::NotReady`] if it cannot be read at present.
+    /// The slot at this address. An unread slot is recovered now, ahead of background recovery. Once begun, recovery finishes even if the
+    /// caller gives up. [`Refusal::NotReady`] if the file cannot be read at present.
     pub async fn recovered_slot(self: &Arc<Drive>, at: SlotAddress) -> Result<Arc<Slot>, Refusal> {
         let mut turn = None;
         loop {
             let SlotState::Unread(unread) = self.known(at)? else { return self.slot(at) };
             unread.is_due()?;
             self.may_open()?;
-            // With the turn look again: whoever had it before may have read the file.
+            // Check again with the turn held: the previous holder may have recovered the slot.
             let Some(turn) = turn.take() else {
                 turn = Some(unread.turn().await);
                 continue;
@@ -157,8 +161,8 @@ impl Drive {
         }
     }
 
-    /// Read the files of all slots, one after another, and again those that could not be read. Ends when all are ready or damaged, or
-    /// the drive is closed.
+    /// Recover all slots one by one, and retry those that could not be read. Ends when every slot is ready or damaged, or the drive is
+    /// closed.
     pub async fn recover_slots(self: Arc<Drive>) {
         let begun = now();
         let mut slots = 0;
@@ -171,7 +175,7 @@ impl Drive {
             }
             slots = slots.max(unread.len());
             for at in unread {
-                // What could not be read stands in the log.
+                // Failures are logged by `recover`.
                 if let Ok(slot) = self.recovered_slot(at).await {
                     slot.keep_index().await;
                 }
@@ -192,7 +196,7 @@ impl Drive {
         }
     }
 
-    /// That the file of a slot that is there may be opened. A node without a descriptor left would take no connection any more.
+    /// Check that a file descriptor can be spared for a slot. A node without descriptors could accept no connection.
     fn may_open(&self) -> Result<(), Refusal> {
         if disk::files_left() > 0 {
             return Ok(());
@@ -202,13 +206,13 @@ impl Drive {
         Err(Refusal::NotReady { detail })
     }
 
-    /// Read the file of a slot, and enter what it proved to be.
+    /// Recover a slot file and record its state.
     fn recover(&self, at: SlotAddress, unread: &UnreadSlot, begun: Instant) -> Result<Arc<Slot>, Refusal> {
         let known = match SlotFile::recover(&self.disk, at, unread.unreadable()) {
             Ok(file) => SlotState::Open(Slot::new(self.disk.clone(), file, self.admission.clone())),
             Err(Error::Disk(error @ disk::Error::Closed { .. })) => return Err(error.into()),
             Err(Error::Disk(error)) if !runtime::planted("slot-unreadable-once-taken-for-damaged") => {
-                // Too many open files, say, or a cable: it says nothing about what lies there.
+                // Perhaps too many open files, or a loose cable. This does not mean that the data is damaged.
                 runtime::probe!("slot not readable now");
                 if unread.tries() == 0 {
                     tracing::error!(slot = file_name(at), %error, "a slot cannot be read at present; it is tried again");
@@ -260,7 +264,7 @@ impl Drive {
                 SlotState::Open(Slot::new(self.disk.clone(), file, self.admission.clone()))
             }
             Err(error) => return Err(error.into()),
-            // An earlier creation was not answered, as its last step failed. It is read like any other, never made anew.
+            // An earlier creation failed in its last step. Recover that file like any other; never overwrite it.
             Ok(_) => {
                 self.disk.sync_dir("slots")?;
                 SlotState::Unread(UnreadSlot::new())
@@ -275,7 +279,8 @@ impl Drive {
         Ok(takes_slots(space.free, space.total) || runtime::planted("nearly-full-drive-takes-slots"))
     }
 
-    /// Let a file that was begun under `suffix` be the slot at its address. `former` is what can be read there; a file that cannot is set aside.
+    /// Install the file that was begun under `suffix` as the slot. `former` is the slot it replaces, if readable. An unusable file is set
+    /// aside.
     pub(crate) fn replace_slot(
         &self,
         at: SlotAddress,
@@ -317,8 +322,9 @@ impl Drive {
         self.slots().iter().filter_map(read).collect()
     }
 
-    /// Remove a slot that is none of its volume's any more, and what was set aside of it. `judged` is what [`read_slots`](Self::read_slots) gave: if it was made anew
-    /// meanwhile, it stays. From then on no slot of a volume up to `horizon` is created: all of these must have been built or given up.
+    /// Remove a stray slot, with its index and any file that was set aside. `judged` comes from [`read_slots`](Self::read_slots): if the
+    /// slot was rebuilt since, it stays. Afterwards no slot is created for a volume up to `horizon`, so all these volumes must be fully
+    /// built or abandoned.
     pub async fn remove_slot(self: &Arc<Drive>, at: SlotAddress, judged: Option<Arc<Slot>>, horizon: VolumeId) -> Result<(), Refusal> {
         let drive = self.clone();
         disk::run(&self.disk, move || {
@@ -341,7 +347,7 @@ impl Drive {
         .await
     }
 
-    /// Remove the file that was set aside when this slot was made anew, if there is one: nothing needs it any more.
+    /// Remove the file that was set aside when this slot was rebuilt, if there is one.
     pub async fn remove_set_aside(self: &Arc<Drive>, at: SlotAddress) -> Result<(), Refusal> {
         let drive = self.clone();
         disk::run(&self.disk, move || drive.remove_files(&[format!("{}{SET_ASIDE}", file_name(at))])).await
@@ -359,7 +365,7 @@ impl Drive {
         if removed { Ok(self.disk.sync_dir("slots")?) } else { Ok(()) }
     }
 
-    /// Somebody who knows the volume asked for a slot that is not here.
+    /// Remember that a node which knows the volume's layout asked for a slot that is not here.
     pub fn note_absent(&self, at: SlotAddress) {
         let mut absent = self.absent.lock().expect("nothing panics under this lock");
         if absent.len() < ABSENT_MAX {
@@ -367,19 +373,19 @@ impl Drive {
         }
     }
 
-    /// Slots that were asked for in vain since the last call.
+    /// The missing slots that were asked for since the last call.
     pub fn take_absent(&self) -> BTreeSet<SlotAddress> {
         std::mem::take(&mut *self.absent.lock().expect("nothing panics under this lock"))
     }
 
-    /// A slot must be here, and its file is not: it counts as damaged until it is made anew.
+    /// Mark a slot whose file should be here but is missing. It counts as damaged until it is rebuilt.
     pub fn miss_slot(&self, at: SlotAddress) {
         let mut slots = self.slots.write().expect("nothing panics under this lock");
         slots.entry(at).or_insert_with(|| SlotState::Damaged("its file is gone".to_owned()));
     }
 
-    /// Slots of which parts are lost for good, as far as is known, `max` at most: they are to be made anew from the others of their volumes. The next call goes on
-    /// behind the last of them, as some may never be mended.
+    /// At most `max` slots that are known to have lost data and need a rebuild. The next call continues after the last one returned, so
+    /// slots that cannot be rebuilt do not hide the others.
     pub async fn damaged_slots(&self, max: usize) -> Vec<SlotAddress> {
         let last_reported = *self.last_reported.lock().expect("nothing panics under this lock");
         let mut all: Vec<(SlotAddress, SlotState)> = self.slots().iter().map(|(at, known)| (*at, known.clone())).collect();
@@ -401,8 +407,8 @@ impl Drive {
         damaged
     }
 
-    /// Slots that are less than half full, have their place in their volumes, and of which nothing is known to be lost, `max` of each scheme at most, the emptiest first, with the bytes that are used. `None`
-    /// while some were not read yet.
+    /// Slots that are less than half full, not stray and not known to be damaged, with their used bytes. At most `max` per scheme, the
+    /// emptiest first. `None` while any slot is unread.
     pub fn roomy_slots(&self, max: usize) -> Option<Vec<(SlotAddress, Scheme, u64)>> {
         let mut roomy: BTreeMap<Scheme, Vec<(u64, SlotAddress)>> = BTreeMap::new();
         for (at, known) in self.slots().iter() {
@@ -422,7 +428,7 @@ impl Drive {
         Some(emptiest.collect())
     }
 
-    /// The next slot behind `after` that can be read, and then the first one again; `None` if there is none.
+    /// The next readable slot after `after`, wrapping around at the end. `None` if there is none.
     pub fn slot_behind(&self, after: Option<SlotAddress>) -> Option<Arc<Slot>> {
         let slots = self.slots();
         let open = |(_, known): (&SlotAddress, &SlotState)| match known {
@@ -433,7 +439,7 @@ impl Drive {
         slots.range((from, Bound::Unbounded)).find_map(open).or_else(|| slots.iter().find_map(open))
     }
 
-    /// Bytes that appends and reads under way hold of the room for them, in units of 4 KiB.
+    /// Bytes of the admission budget held by running appends and reads, rounded to 4 KiB.
     pub fn held_bytes(&self) -> usize {
         self.admission.held_bytes()
     }
@@ -495,7 +501,7 @@ pub(crate) fn parse_file_name(name: &str) -> Option<SlotAddress> {
     let generation = Generation(u32::try_from(number()?).ok()?);
     let slot = SlotIndex(u8::try_from(number()?).ok()?);
     let at = SlotAddress { volume, generation, slot };
-    // Written by us in exactly one way.
+    // Accept only the canonical spelling.
     (file_name(at).strip_prefix("slots/") == Some(name)).then_some(at)
 }
 

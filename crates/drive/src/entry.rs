@@ -20,13 +20,13 @@ pub(crate) enum BlobState {
     Dead,
 }
 
-/// The shards that are there.
+/// Totals over the live shards.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
 pub(crate) struct Totals {
     pub shards: u64,
     /// Without headers.
     pub bytes: u64,
-    /// Of which blobs there are shards, in one number: whatever the order in which they came and went.
+    /// A hash of the set of blobs. It does not depend on the order of appends and deletions.
     pub digest: u64,
 }
 

@@ -1,18 +1,18 @@
-//! What the drives of this process did since it began, for those who watch it. In a simulation: those of all nodes.
+//! Counters of drive activity since the process started, for metrics. In a simulation they cover all nodes.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
 /// A number that only rises.
 pub(crate) struct Count(AtomicU64);
 
-/// Bytes of deleted shards that the file system got back.
+/// Bytes reclaimed from deleted shards.
 pub(crate) static GIVEN_BACK: Count = Count(AtomicU64::new(0));
 /// Bytes that scrubs read.
 pub(crate) static SCRUBBED: Count = Count(AtomicU64::new(0));
-/// Damaged shards that scrubs came upon; one that is not mended yet counts in each round.
+/// Damaged shards found by scrubs. A shard counts in every round until it is rebuilt.
 pub(crate) static FOUND_DAMAGED: Count = Count(AtomicU64::new(0));
 
-/// All of them.
+/// A snapshot of the counters.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub struct Figures {
     pub given_back_bytes: u64,
@@ -20,7 +20,7 @@ pub struct Figures {
     pub found_damaged: u64,
 }
 
-/// As they are now.
+/// The current counters.
 pub fn figures() -> Figures {
     let of = |count: &Count| count.0.load(Ordering::Relaxed);
     Figures { given_back_bytes: of(&GIVEN_BACK), scrubbed_bytes: of(&SCRUBBED), found_damaged: of(&FOUND_DAMAGED) }

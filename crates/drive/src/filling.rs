@@ -1,8 +1,9 @@
-//! A slot that is being filled from the others of its volume.
+//! A slot that is being filled with shards rebuilt from the other slots of its volume.
 //!
-//! Invariants: its file has a name of its own until all its shards were read back from the drive and are what their writer signed, so
-//! nothing takes it for the slot before; it is sealed from its first byte. What is given up, or cut off by a crash, was never part of anything,
-//! and goes.
+//! Invariants:
+//! - The file has a temporary name until every shard was read back from the drive and matches its writer's checksum.
+//! - The file is sealed from its first byte.
+//! - An abandoned or interrupted file was never served, and is removed.
 
 use crate::Refusal;
 use crate::drive::{Drive, FILLING_SUFFIX};
@@ -20,13 +21,13 @@ use std::time::Duration;
 
 /// Shards that one job reads back: others wait for the drive meanwhile.
 const PROVEN_AT_ONCE: usize = 4;
-/// The longest wait for a job of the drive: others wait for memory that is held meanwhile.
+/// The longest wait for a job of the drive. The filling holds memory that other work waits for.
 const JOB_WAIT: Duration = Duration::from_secs(60);
 
-/// Shards for a slot: each with what its writer signed.
+/// Shards for a slot, each with its writer's header.
 pub type Shards = Vec<(BlobId, ShardHeader, Bytes)>;
 
-/// A slot that does not count yet. Dropped, it is given up.
+/// A slot that is being filled and is not served yet. Dropping it abandons the file.
 pub struct Filling {
     drive: Arc<Drive>,
     file: Option<SlotFile>,
@@ -37,7 +38,7 @@ pub struct Filling {
     promised: SpaceReservation,
 }
 
-/// Room that a slot needs yet.
+/// Drive space that a filling still needs.
 struct SpaceReservation {
     drive: Arc<Drive>,
     bytes: u64,
@@ -49,7 +50,7 @@ impl SpaceReservation {
         SpaceReservation { drive, bytes }
     }
 
-    /// So much of it is written.
+    /// Release the part of the reservation that is now written.
     fn keep(&mut self, bytes: u64) {
         let kept = bytes.min(self.bytes);
         self.bytes -= kept;
@@ -64,9 +65,9 @@ impl Drop for SpaceReservation {
 }
 
 impl Drive {
-    /// Begin to fill the slot at this address anew, whatever is there.
+    /// Begin to fill a new file for the slot at this address, whether or not the slot exists.
     pub async fn begin_filling(self: &Arc<Drive>, at: SlotAddress, epoch: Epoch, scheme: Scheme) -> Result<Filling, Refusal> {
-        // What is left over of it when it is cut off is removed later, and must not be an other one's.
+        // The name is random, so the late cleanup of an abandoned filling cannot remove the file of another.
         let (drive, suffix) = (self.clone(), format!("{:016x}{FILLING_SUFFIX}", runtime::entropy::u64()));
         let in_place = !matches!(self.slot(at), Err(Refusal::NotFound));
         disk::run(self.disk(), move || {
@@ -84,8 +85,8 @@ impl Filling {
         self.in_place
     }
 
-    /// About so many bytes are to come. [`Refusal::Full`] if the drive would not have enough left with them, and with what else is being filled there. A slot that is
-    /// made anew in its place takes no more than it had.
+    /// Reserve about `bytes` for the shards to come. [`Refusal::Full`] if all reservations together would leave too little free. A slot
+    /// that is rebuilt in place needs no reservation: in the end it takes no more space than before.
     pub async fn expecting(mut self, bytes: u64) -> Result<Filling, Refusal> {
         if self.in_place || runtime::planted("rebuilding-fills-drives") {
             return Ok(self);
@@ -109,13 +110,13 @@ impl Filling {
         Ok(())
     }
 
-    /// Read all back, and let it be the slot: durable when this returns. A file that was there before is replaced, and must have nothing that is
-    /// missing here but what is `given_up`. One that cannot be read is set aside.
+    /// Verify all shards from the drive, then install the file as the slot, durably. The new file must have every shard of the file that it
+    /// replaces, except those in `given_up`. An unusable old file is set aside.
     pub async fn finish(self, given_up: BTreeSet<BlobId>) -> Result<(), Refusal> {
         self.finish_in_turns(given_up, || std::future::ready(())).await
     }
 
-    /// [`Filling::finish`] beside others: each time that some shards are read back, `turn` is waited for, and what it gives is held meanwhile.
+    /// [`Filling::finish`] with pacing: awaits `turn` before each step of verification, and holds its result during the step.
     pub async fn finish_in_turns<T, F>(mut self, given_up: BTreeSet<BlobId>, turn: impl Fn() -> F) -> Result<(), Refusal>
     where
         F: Future<Output = T>,
@@ -137,11 +138,11 @@ impl Filling {
         };
         let file = self.file.take().expect("it is whole between two jobs");
         let (drive, at, suffix) = (self.drive.clone(), self.at, self.suffix.clone());
-        // Name and entry in one job: the caller may be gone.
+        // Rename the file and update the map in one job, because the caller may be cancelled.
         disk::run(self.drive.disk(), move || drive.replace_slot(at, file, &suffix, former.as_deref(), &given_up)).await
     }
 
-    /// Do a job with the file. Cut off in the midst of one, or without an end to it, the slot is given up.
+    /// Run a job on the file. If it is cancelled or times out, the filling is abandoned.
     async fn run<T: Send + 'static>(&mut self, job: impl FnOnce(&SlotFile) -> Result<T, Refusal> + Send + 'static) -> Result<T, Refusal> {
         let disk = self.drive.disk().clone();
         if let Some(reason) = disk.closed() {
@@ -161,7 +162,7 @@ impl Filling {
 impl Drop for Filling {
     fn drop(&mut self) {
         let (disk, name) = (self.drive.disk().clone(), format!("{}.{}", file_name(self.at), self.suffix));
-        // Once it has its name there is no such file any more.
+        // After `finish` the temporary name is gone, and this does nothing.
         self.drive.disk().submit(Lane::Work, Box::new(move || _ = disk.remove(&name)));
     }
 }

@@ -1,9 +1,10 @@
-//! Up to which volume a drive makes no slot merely because somebody asks for one: it removed such slots, and a request may be late.
+//! The removal horizon: a drive refuses to create slots for volumes up to this one, because it has removed such slots.
 //!
-//! A gateway that stood still while it built a volume wakes when all slots of that came to other drives, and their first files are gone. If these were made
-//! anew, open under the first epoch, a second gateway with as old a layout would have its blobs acknowledged where nobody looks.
+//! A gateway may pause while it builds a volume. Meanwhile all slots of the volume may move to other drives, and the original files be
+//! removed. The gateway's late requests would create them again, open under the first epoch. A second gateway with an equally old layout
+//! would then get blobs acknowledged in slots that no reader uses.
 //!
-//! Always holds: the note is durable before the first slot is removed, and never falls.
+//! Invariant: the horizon is durable before a slot is removed, and never falls.
 
 use crate::{crc32c, slot_file};
 use protocol::VolumeId;
@@ -16,7 +17,7 @@ const NOTE: &str = "slots-removed";
 const UNFINISHED: &str = "slots-removed.new";
 const NOTE_BYTES_MAX: u64 = 64;
 
-/// What the drive noted. `slots` are those that are there: where the note is damaged, none up to the newest of them is made.
+/// Read the horizon. If the note is damaged, the newest volume among `slots` is the horizon.
 pub(crate) fn read(disk: &Arc<dyn Disk>, slots: impl Iterator<Item = SlotAddress>) -> disk::Result<VolumeId> {
     let file = match disk.open(NOTE, Open::Existing) {
         Ok(file) => file,
@@ -27,7 +28,7 @@ pub(crate) fn read(disk: &Arc<dyn Disk>, slots: impl Iterator<Item = SlotAddress
     let read = file.read_at(0, &mut text);
     Ok(read.ok().and_then(|()| parse(&text)).unwrap_or_else(|| {
         let newest = slots.map(|at| at.volume).max().unwrap_or(VolumeId(0));
-        tracing::error!(drive = disk.label(), file = NOTE, volume = %newest, "damaged: slots of volumes up to the newest one here are not made anew");
+        tracing::error!(drive = disk.label(), file = NOTE, volume = %newest, "damaged: slots are created only for newer volumes");
         newest
     }))
 }

@@ -1,9 +1,10 @@
-//! The index of a slot: what its file says of each blob up to some byte, sorted, in a file beside it. So a start need not read the headers of all
-//! records, and what they say need not lie in memory.
+//! The index of a slot: a sorted table of the blobs in a prefix of the slot file, in a file of its own. With it, a start need not read
+//! every record header, and the catalog need not fit in memory.
 //!
-//! Invariants: it speaks of bytes of the slot's file that are durable, hold no damage and never change; what lies behind them is not its matter.
-//! It is a cache: one that is missing, damaged or another file's is as good as none, and the slot's file is walked. A block passes only
-//! at its own place in its own index.
+//! Invariants:
+//! - The prefix was durable and undamaged when the index was written. Later records are not covered.
+//! - The index is a cache. If it is missing, damaged or belongs to another file, the slot file is scanned instead.
+//! - A block's checksum matches only at its own position in its own index.
 
 mod writer;
 
@@ -21,14 +22,14 @@ use runtime::disk::{self, Disk, DiskFile, Open};
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, OnceLock};
 
-/// Behind the name of the slot's file.
+/// Appended to the name of the slot file.
 pub(crate) const SUFFIX: &str = ".index";
-/// Behind that of an index that is being written.
+/// Suffix of an index that is being written.
 pub(crate) const UNFINISHED: &str = ".index.new";
 
 const MAGIC: &[u8; 8] = b"KSTNINDX";
 const VERSION: u32 = 1;
-/// The header has one, the rows and the list of their first blobs have theirs behind it.
+/// The header takes the first block. Blocks of rows follow, then blocks of borders.
 const BLOCK_BYTES: usize = 4096;
 /// Bytes for each blob.
 pub(crate) const ROW_BYTES: usize = 32;
@@ -44,21 +45,21 @@ pub(crate) fn slot_name(name: &str) -> Option<&str> {
     name.strip_suffix(UNFINISHED).or(name.strip_suffix(SUFFIX))
 }
 
-/// An index that is in use. Its file is opened for each look: a slot must not cost a second open file.
+/// An index in use. Its file is opened for each lookup, so that a slot costs only one open file.
 pub(crate) struct Index {
     disk: Arc<dyn Disk>,
     name: String,
     header: Header,
     /// The first blob of each block of rows, and the last one of all.
     borders: Vec<BlobId>,
-    /// Its file, once another one is about to take the name.
+    /// The file, held open once a new index is about to take its name.
     kept: OnceLock<Arc<dyn DiskFile>>,
     failed: AtomicBool,
-    /// Tries in which it could not be opened, or the slot's file not be read in its stead.
+    /// Failed attempts to open the index, plus attempts to scan the slot file instead.
     tries: AtomicU32,
 }
 
-/// So many tries may end at something that passes.
+/// Errors count as temporary for this many attempts.
 const PASSING_TRIES: u32 = 16;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -68,18 +69,18 @@ struct Header {
     address: SlotAddress,
     /// Random: what an earlier index left on the drive cannot pass for this one's.
     number: u64,
-    /// The slot's file up to here is what it speaks of.
+    /// The index covers the slot file up to this offset.
     end: u64,
-    /// CRC-32C of the sector before `end`: the file may have gone another way since an older copy of it was put back.
+    /// CRC-32C of the sector before `end`. Detects a slot file that was restored from an old copy and then diverged.
     before_end: u32,
-    /// Living and dead ones.
+    /// Live and deleted blobs.
     blobs: u64,
     totals: Totals,
 }
 
 impl Index {
-    /// The index of the slot in `slot`, whose file is called `name`, if there is one that can be used.
-    /// `unreadable` says whether one that cannot be opened may yet be at another try.
+    /// Open the index of the slot file `slot`, named `name`, if there is a usable one. `unreadable` says whether a failure to open it
+    /// counts as temporary.
     pub(crate) fn open(
         disk: &Arc<dyn Disk>,
         slot: &dyn DiskFile,
@@ -104,7 +105,7 @@ impl Index {
             Err(error) => {
                 runtime::probe!("index of a slot not usable");
                 tracing::warn!(%error, "the index of a slot cannot be used; the slot is read without it");
-                // The slot's file goes on without it, and must not grow into what it says. If this fails, so does writing there.
+                // Remove it, or it could look valid once the slot file has grown. If removal fails, so do writes to the slot.
                 let _ = disk.remove(&name).and_then(|()| disk.sync_dir("slots"));
                 Ok(None)
             }
@@ -155,20 +156,20 @@ impl Index {
         }
     }
 
-    /// Go on with the same file when another one has its name.
+    /// Hold the file open, so that reads continue after a new index takes its name.
     pub(crate) fn keep(&self) {
         if let Ok(file) = self.disk.open(&self.name, Open::Existing) {
-            // Of two the first one is as good.
+            // If a handle is kept already, that one serves as well.
             let _ = self.kept.set(file);
         }
     }
 
-    /// Where what it says ends in the slot's file.
+    /// The offset up to which it covers the slot file.
     pub(crate) fn end(&self) -> u64 {
         self.header.end
     }
 
-    /// Of how many blobs it speaks.
+    /// The number of rows.
     pub(crate) fn blobs(&self) -> u64 {
         self.header.blobs
     }
@@ -182,12 +183,12 @@ impl Index {
         self.failed.load(Ordering::Relaxed)
     }
 
-    /// What a place in the slot's file means that cannot be read, once more, in its stead.
+    /// Count one attempt to scan the slot file in place of this index, and return how that attempt treats read errors.
     pub(crate) fn unreadable(&self) -> ReadErrorPolicy {
         if self.tries.fetch_add(1, Ordering::Relaxed) < PASSING_TRIES { ReadErrorPolicy::Passing } else { ReadErrorPolicy::Lost }
     }
 
-    /// What it says of a blob.
+    /// Look up a blob.
     pub(crate) fn find(&self, blob: &BlobId) -> disk::Result<Option<BlobState>> {
         // New blobs come behind all others: no block is read for these.
         let last = self.borders.last();
@@ -199,7 +200,7 @@ impl Index {
         Ok(rows.binary_search_by_key(blob, |(blob, _)| *blob).ok().map(|at| rows[at].1))
     }
 
-    /// What it says of at most `limit` blobs after `after`, in order.
+    /// At most `limit` rows after `after`, in order.
     pub(crate) fn page(&self, after: Option<BlobId>, limit: usize) -> disk::Result<Vec<(BlobId, BlobState)>> {
         let first = after.map_or(0, |after| self.firsts().partition_point(|first| *first <= after).saturating_sub(1));
         self.look(|file| {
@@ -215,14 +216,14 @@ impl Index {
         })
     }
 
-    /// Read in its file. An error says that it is of no use any more, or that the drive is closed.
+    /// Run `read` on the index file. Repeated failure marks the index as failed.
     fn look<T>(&self, read: impl Fn(&dyn DiskFile) -> disk::Result<T>) -> disk::Result<T> {
         let mut failures = 0;
         loop {
             let kept = self.kept.get().cloned();
             let was_kept = kept.is_some();
             let file = match kept.map_or_else(|| self.disk.open(&self.name, Open::Existing), Ok) {
-                // Too many open files, say: it says nothing about what lies there. But one that can never be opened must not silence its slot.
+                // Perhaps too many open files, which is not damage. But an index that never opens must not block its slot.
                 Err(error) if !matches!(error, disk::Error::NotFound { .. }) => {
                     if disk::files_left() > 0 && self.tries.fetch_add(1, Ordering::Relaxed) >= PASSING_TRIES {
                         self.failed.store(true, Ordering::Relaxed);
@@ -233,7 +234,7 @@ impl Index {
             };
             match file.and_then(|file| read(&*file)) {
                 Err(error @ disk::Error::Closed { .. }) => return Err(error),
-                // That was the file of another one, which has just taken its name.
+                // We opened a new index that has just taken the name. Retry with the kept file.
                 Err(_) if !was_kept && self.kept.get().is_some() => {}
                 // The drive may have failed for a moment.
                 Err(_) if failures == 0 => failures += 1,
@@ -254,7 +255,7 @@ impl Index {
         let bytes = self.block(file, 1 + block as u64)?;
         let rows = (self.header.blobs as usize - block * ROWS).min(ROWS);
         let decoded: Option<Vec<_>> = bytes.chunks_exact(ROW_BYTES).take(rows).map(decode_row).collect();
-        decoded.ok_or_else(|| unusable(&*self.disk, &self.name, 0, "a row that says nothing"))
+        decoded.ok_or_else(|| unusable(&*self.disk, &self.name, 0, "a row of an unknown kind"))
     }
 
     /// A block without its checksum.
@@ -274,10 +275,10 @@ fn unusable(disk: &dyn Disk, name: &str, offset: u64, reason: &str) -> disk::Err
 }
 
 impl Header {
-    /// Whether the slot's file ended with this at some time.
+    /// Whether the slot file still has the sector with which it ended when the index was written.
     fn speaks_of(&self, slot: &dyn DiskFile) -> disk::Result<bool> {
         let sector = sector_before(slot, self.end)?;
-        // Those of a deleted shard may have been given back.
+        // The sector reads as zeros if its shard was deleted and reclaimed.
         Ok(crc32c(&sector) == self.before_end || sector == [0; SECTOR_BYTES])
     }
 }
@@ -288,7 +289,7 @@ fn sector_before(slot: &dyn DiskFile, end: u64) -> disk::Result<[u8; SECTOR_BYTE
     Ok(sector)
 }
 
-/// Of a block of the index with this random number, at its place.
+/// Checksum of block `number` of the index with the random id `index`.
 fn checksum(index: u64, number: u64, block: &[u8]) -> u32 {
     let mut digest = crc_fast::Digest::new(crc_fast::CrcAlgorithm::Crc32Iscsi);
     digest.update(&index.to_le_bytes());
@@ -394,7 +395,7 @@ mod tests {
         bytes.iter().map(|byte| format!("{byte:02x}")).collect()
     }
 
-    /// A drive that nobody asks anything.
+    /// A disk that must never be called.
     struct UnusedDisk;
 
     impl Disk for UnusedDisk {
@@ -446,7 +447,7 @@ mod tests {
         let former = Arc::new(index(Totals::default()));
         let catalog = Catalog::over(Some(former.clone()));
         catalog.insert(BlobId { writer: WriterId(1), counter: 1 }, Entry { offset: 0x2200, header_bytes: 512, shard_bytes: 7 });
-        // The walk in place of the former one ends where that ended, and comes late.
+        // The scan that replaces the old index covers only that index's prefix, and finishes late.
         catalog.rest_on(index(catalog.totals()));
         catalog.do_without_index(&former, Catalog::default());
         assert_eq!((catalog.totals().shards, catalog.totals().bytes), (1, 7));

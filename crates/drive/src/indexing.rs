@@ -1,5 +1,5 @@
-//! The indexes of a drive's slots are kept: what was written or deleted since a slot's index was written costs memory, and the next start time. And what was deleted
-//! from them is given back where it lies side by side.
+//! The background task that rewrites indexes and reclaims runs of deleted shards. Every change since a slot's last index costs memory now,
+//! and time at the next start.
 
 use crate::drive::Drive;
 use protocol::layout::SlotAddress;
@@ -8,9 +8,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How often the slots are looked through.
+/// Interval between passes over the slots.
 const LOOK: Duration = Duration::from_secs(30);
-/// Looks in an hour.
+/// Passes per hour.
 const HOURLY: u64 = 120;
 
 impl Drive {
@@ -25,7 +25,7 @@ impl Drive {
             let mut last = None;
             while let Some(slot) = self.slot_behind(last).filter(|slot| last < Some(slot.address())) {
                 let (at, end) = (slot.address(), slot.used_bytes());
-                // One that takes shards would have their writers wait: its turn comes when it has taken none for a while.
+                // This work blocks appends, so wait until the slot is sealed or was idle for a whole pass.
                 if slot.fence_state().1 || ends.get(&at) == Some(&end) {
                     slot.keep_index().await;
                     slot.give_back(look.is_multiple_of(HOURLY)).await;

@@ -1,5 +1,4 @@
-//! A slot file as it lies on a drive, read without changing it and without recovery: for the simulator's judge. No
-//! product code may use it: it decides nothing and repairs nothing.
+//! A read-only view of a slot file, for the simulator's judge. It runs no recovery, so product code must not use it.
 
 use crate::SECTOR_BYTES;
 use crate::read_error::ReadErrorPolicy;
@@ -32,9 +31,9 @@ pub struct RecordView {
     pub bytes: u64,
     /// Bytes of the file that were durable before this record was written.
     pub durable: u64,
-    /// `None`: a void, left by recovery, or tombstones.
+    /// `None` for a void record and for tombstones.
     pub shard: Option<ShardView>,
-    /// Deleted blobs that it names.
+    /// The blobs in its tombstones.
     pub dead: Vec<BlobId>,
 }
 
@@ -49,7 +48,7 @@ pub struct ShardView {
     pub fields: Range<u64>,
     /// Where its bytes lie in the file.
     pub bytes: Range<u64>,
-    /// CRC-32C of each block of 64 KiB, with its address (see README.md).
+    /// CRC-32C of each block of 64 KiB, with its address (see `docs/formats/drive.md`).
     pub block_checksums: Vec<u32>,
 }
 

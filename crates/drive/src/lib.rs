@@ -65,7 +65,7 @@ pub enum Refusal {
     /// The slot has reached its size, or the drive has no space.
     #[error("no space left")]
     Full,
-    /// The slot's file was not read yet, or the drive could not do it at this moment; nothing was changed. It says nothing about what lies there.
+    /// The slot file was not read yet, or the drive had a temporary error. Nothing was changed, and the data may be intact.
     #[error("not ready: {detail}")]
     NotReady { detail: String },
     /// Too many bytes wait for this drive; nothing was changed.
@@ -88,7 +88,7 @@ impl From<runtime::disk::Error> for Refusal {
 }
 
 impl Refusal {
-    /// Of an error for which the drive was closed, unless it is merely full.
+    /// The refusal for a failed write. Every such error closes the drive, except lack of space.
     fn of_closing(error: runtime::disk::Error) -> Refusal {
         match error {
             runtime::disk::Error::Full { .. } => Refusal::Full,

@@ -2,12 +2,12 @@
 
 use runtime::disk;
 
-/// What a place means that the drive cannot read.
+/// How to treat a range that the drive cannot read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ReadErrorPolicy {
-    /// It may be readable in a moment: whoever meets it ends with the drive's error, and has changed nothing.
+    /// The error may be temporary. The operation fails with it and changes nothing.
     Passing,
-    /// What lies there is lost: it counts as damage.
+    /// The range is lost and counts as damage.
     Lost,
 }
 

@@ -1,7 +1,8 @@
-//! A record of a slot file: one shard, describing itself. Header sectors, then the shard's bytes, then zeros up to
-//! the sector's end.
-//! Invariants: a header says where it lies and in which slot, so that a write that went elsewhere cannot pass;
-//! the checksum of a block covers the shard's address, so that other data's block cannot pass.
+//! A self-describing record of a slot file: header sectors, the shard's bytes, then zeros to the end of the sector.
+//!
+//! Invariants:
+//! - A header states its own offset and slot, so a misdirected write is detected.
+//! - A block's checksum covers the shard's address, so a block of another shard is detected.
 
 use crate::slot_header::{FIRST_VERSION, TOMBSTONES_VERSION, decode_scheme, encode_scheme};
 use crate::{Refusal, SECTOR_BYTES, crc_holds, seal_with_crc};
@@ -26,7 +27,7 @@ const KIND_VOID: u8 = 2;
 const KIND_TOMBSTONES: u8 = 3;
 /// Where the ids of deleted blobs begin.
 const TOMBSTONES_AT: usize = 64;
-/// Most of them in one record.
+/// Most tombstones in one record.
 pub(crate) const TOMBSTONES_MAX: usize = (HEADER_BYTES_MAX - TOMBSTONES_AT - 4) / 16;
 
 /// A record without its shard's bytes.
@@ -42,7 +43,7 @@ pub(crate) struct Record {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Content {
     Shard(Shard),
-    /// A torn write that recovery has marked: nothing is here.
+    /// A range without data: a torn write marked by recovery, or a reclaimed run of deleted shards.
     Void {
         /// After the header.
         bytes: u32,
@@ -61,7 +62,7 @@ pub(crate) struct Shard {
     pub block_checksums: Vec<u32>,
 }
 
-/// What makes a file's records its own.
+/// The fields that tie a record to its file.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Frame {
     pub salt: u64,
@@ -220,7 +221,7 @@ fn header_bytes(scheme: Scheme, shard_bytes: usize) -> usize {
     header_fields_bytes(scheme, shard_bytes).next_multiple_of(SECTOR_BYTES)
 }
 
-/// Bytes of a shard's header that mean something, its checksum among them.
+/// Bytes of a shard's header without padding, including the checksum.
 pub fn header_fields_bytes(scheme: Scheme, shard_bytes: usize) -> usize {
     FIXED_BYTES + 8 * scheme.total() + 4 * block_count(shard_bytes) + 4
 }
@@ -263,7 +264,7 @@ pub(crate) fn block_checksums(shard: &ShardAddress, bytes: &[u8]) -> Vec<u32> {
     bytes.chunks(SHARD_BLOCK_BYTES).zip(0..).map(|(block, index)| block_checksum(shard, index, block)).collect()
 }
 
-/// That `bytes` are the blocks of `shard` from block `first` on, of which `checksums` are given.
+/// Check `bytes` against `checksums`, as the blocks of `shard` from block `first` on.
 pub fn verify_blocks(shard: &ShardAddress, first: u32, checksums: &[u32], bytes: &[u8]) -> Result<(), Refusal> {
     if block_count(bytes.len()) != checksums.len() {
         let detail = format!("{} blocks, but {} checksums", block_count(bytes.len()), checksums.len());
@@ -279,7 +280,7 @@ pub fn verify_blocks(shard: &ShardAddress, first: u32, checksums: &[u32], bytes:
     Ok(())
 }
 
-/// That `bytes` are what `header` says, in a slot of `scheme`.
+/// Check that `bytes` match `header`, and that both fit this slot and scheme.
 pub(crate) fn check(slot: SlotIndex, scheme: Scheme, header: &ShardHeader, bytes: &Bytes) -> Result<(), Refusal> {
     let invalid = |detail: String| Err(Refusal::Invalid { detail });
     if header.scheme != scheme {

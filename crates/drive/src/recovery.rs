@@ -1,13 +1,16 @@
-//! A slot file after a crash: finds its records, tells torn writes from rot, and leaves a file that ends with its
-//! last record.
+//! Recovery of a slot file: finds the records, tells torn writes from damage, and cuts a torn tail.
 //!
-//! Every record says how far the file was durable before it was written; the greatest such number (or the slot
-//! header's) is the *horizon*. Below it nothing can be torn: what is not intact there is damage, reported and never
-//! cut. Beyond it lies the last batch, of which any sector may be missing. A sector that was never written reads as
-//! zeros, so that what is not intact there is a torn write if it holds a sector of zeros or runs past the end of the
-//! file; otherwise it is damage as well.
+//! Every record states how much of the file was durable before it was written. So does the slot header. The greatest such offset is the
+//! *horizon*.
+//! - Below the horizon nothing can be torn. A bad range there is damage: it is reported and never cut.
+//! - Beyond it lies the last batch, of which any sector may be missing. An unwritten sector reads as zeros. So a bad range there is a torn
+//!   write if it has a sector of zeros or runs past the end of the file. Otherwise it is damage too.
 //!
-//! Invariant: what recovery enters in the catalog was durable or was verified here, and is durable when it returns.
+//! One case is ambiguous: rot in the last acknowledged batch looks torn if the shard contains a sector of zeros. The shard is then dropped.
+//! The opposite choice would report damage after every power cut. A seal, a restart or a later append moves the horizon past the batch, and
+//! comparing the slots of a volume finds the remaining cases.
+//!
+//! Invariant: every record in the catalog was durable or was verified here, and is durable when recovery returns.
 
 use crate::SECTOR_BYTES;
 use crate::catalog::Catalog;
@@ -55,7 +58,7 @@ impl Damage {
         }
     }
 
-    /// What `other` tells is damaged as well.
+    /// Add the damage in `other`.
     pub(crate) fn extend(&mut self, other: Damage) {
         self.count += other.count;
         self.ranges.extend(other.ranges);
@@ -71,12 +74,12 @@ pub(crate) struct RecoveredFile {
     pub damage: Damage,
     /// Bytes of torn writes that were cut or marked void.
     pub torn: u64,
-    /// Records of deleted blobs: their bytes may not have been given back yet.
+    /// Records of deleted blobs. Their space may not be reclaimed yet.
     pub buried: Vec<Entry>,
 }
 
-/// Find the records of `file` and make them durable. `durable` is what the slot's header says. Those that `index` speaks of are not read.
-/// All is read before anything is changed.
+/// Find the records of `file` and make them durable. `durable` comes from the slot header. Records covered by `index` are skipped. All
+/// reads happen before the first write.
 pub(crate) fn recover(
     file: &dyn DiskFile,
     frame: &Frame,
@@ -88,7 +91,7 @@ pub(crate) fn recover(
     let is_indexed = index.is_some();
     let mut scan = Scan::run(file, frame, start..file.len()?, Catalog::over(index), unreadable)?;
     if is_indexed && scan.gaps.first().is_some_and(|gap| gap.start == start) {
-        // An old copy of an index may end where deleted shards became one void since.
+        // An old copy of an index may end inside a run that has since become one void record.
         return recover(file, frame, durable, None, unreadable);
     }
     let horizon = scan.horizon.max(durable).max(start);
@@ -141,7 +144,7 @@ pub(crate) fn recover(
     Ok(RecoveredFile { catalog: scan.catalog, end, damage: scan.damage, torn: torn_bytes, buried: scan.buried })
 }
 
-/// What the records of `file` below `end` say, all of which was durable: there is no torn write among them.
+/// Scan the records below `end`. All of them were durable, so every gap is damage.
 pub(crate) fn walk(file: &dyn DiskFile, frame: &Frame, end: u64, unreadable: ReadErrorPolicy) -> disk::Result<(Catalog, Damage)> {
     let mut scan = Scan::run(file, frame, RECORDS_START..end, Catalog::default(), unreadable)?;
     std::mem::take(&mut scan.gaps).into_iter().for_each(|gap| scan.damage.add(gap, "no intact record"));
@@ -165,8 +168,7 @@ fn is_torn(file: &dyn DiskFile, frame: &Frame, range: Range<u64>, len: u64, unre
     has_zero_sector(file, range, unreadable)
 }
 
-/// Whether a sector of `range` reads as zeros, as one does that was never written, and all others can be read: among those that cannot be
-/// may be the header of a whole record.
+/// Whether `range` is fully readable and has a sector of zeros. An unreadable sector might hide the header of a complete record.
 fn has_zero_sector(file: &dyn DiskFile, range: Range<u64>, unreadable: ReadErrorPolicy) -> disk::Result<bool> {
     let mut zeros = false;
     let mut start = range.start;
@@ -194,7 +196,7 @@ struct Scan<'a> {
     gaps: Vec<Range<u64>>,
     damage: Damage,
     horizon: u64,
-    /// What tombstones name.
+    /// Blobs with tombstones.
     dead: Vec<BlobId>,
     /// Records of deleted blobs.
     buried: Vec<Entry>,
@@ -243,10 +245,10 @@ impl<'a> Scan<'a> {
         Ok(scan)
     }
 
-    /// What tombstones name is dead, wherever they lie in the file.
+    /// Apply the tombstones, wherever they lie in the file.
     fn bury(&mut self) -> disk::Result<()> {
         let mut dead = std::mem::take(&mut self.dead);
-        // Neighbours stand in one block of the index.
+        // Sorted, so that consecutive lookups hit the same index block.
         dead.sort_unstable();
         for blob in dead {
             let entry = match self.catalog.find(&blob)? {
@@ -269,7 +271,7 @@ impl<'a> Scan<'a> {
         match self.catalog.find(&shard.address.blob)? {
             None => self.catalog.insert(shard.address.blob, entry),
             Some(BlobState::Dead) => self.buried.push(entry),
-            // Appending refuses what is there already, so this is not our writing: the first one counts.
+            // Appends refuse duplicates, so we did not write this. The first record counts.
             Some(BlobState::Living(_)) => self.damage.add(record.offset..record.offset + record.total_bytes(), "a blob's second record"),
         }
         Ok(())

@@ -1,7 +1,9 @@
-//! A slot as its callers see it: asynchronous, with group commit. Appends queue; one task writes what has queued
-//! up with one sync, while the next ones queue.
-//! Invariants: at most one commit of a slot is under way; appends that wait are bounded in bytes and number; an
-//! operation that nobody waits for any more is dropped before it starts, never in the middle.
+//! The asynchronous interface of a slot, with group commit. One task writes all queued appends with one sync, while new ones queue.
+//!
+//! Invariants:
+//! - At most one commit per slot is running.
+//! - Queued appends are bounded in bytes and in number.
+//! - An operation whose caller gave up is dropped before it starts, never in the middle.
 
 use crate::slot_file::{Blocks, Digest, Operation, Page, ScrubStep, SlotFile, WriteResult};
 use crate::{Damage, Refusal};
@@ -61,7 +63,7 @@ pub struct Slot {
     file: Arc<SlotFile>,
     admission: Arc<Admission>,
     queue: Mutex<Queue>,
-    /// Its volume has it elsewhere, as far as is known.
+    /// The volume's layout is known to place this slot on another drive.
     is_stray: AtomicBool,
 }
 
@@ -76,7 +78,7 @@ struct Queue {
 struct QueuedOperation {
     operation: Operation,
     answer: oneshot::Sender<WriteResult>,
-    /// Held until the operation has ended, whoever still waits for it.
+    /// Held until the operation ends, even if the caller gives up.
     permit: Option<OwnedSemaphorePermit>,
 }
 
@@ -100,7 +102,7 @@ impl Slot {
 
     /// End appends in flight and take no more; durable when this returns.
     pub async fn fence(self: &Arc<Slot>, epoch: Epoch) -> WriteResult {
-        // Never refused for the appends that it is to end.
+        // Takes no permit: the appends that a fence must stop cannot make it fail as busy.
         self.perform(None, Operation::Fence { epoch }).await
     }
 
@@ -109,12 +111,12 @@ impl Slot {
         self.perform(None, Operation::Reopen { epoch }).await
     }
 
-    /// Delete shards of these blobs for good, whether or not there are any, and take none any more; durable when this returns.
+    /// Delete these blobs permanently, whether or not they have shards here. Later appends of them are refused. Durable on return.
     pub async fn bury(self: &Arc<Slot>, blobs: Vec<BlobId>) -> WriteResult {
         self.perform(None, Operation::Bury { blobs }).await
     }
 
-    /// Write the slot's index if it is due: those that write wait meanwhile.
+    /// Write the slot's index if it is due. Writers wait meanwhile.
     pub(crate) async fn keep_index(self: &Arc<Slot>) {
         if !self.file.lacks_index() {
             return;
@@ -127,7 +129,7 @@ impl Slot {
         }
     }
 
-    /// Give back deleted shards that lie side by side, if enough of them are deleted; once an hour for fewer.
+    /// Reclaim runs of deleted shards if many were deleted. The hourly pass does so for any number.
     pub(crate) async fn give_back(self: &Arc<Slot>, is_hourly: bool) {
         if !self.file.owes_space(is_hourly) {
             return;
@@ -137,9 +139,9 @@ impl Slot {
             match self.perform(None, Operation::GiveBack).await {
                 Ok(()) if self.file.is_giving_back() => {}
                 Ok(()) => return,
-                Err(refusal) => return tracing::warn!(slot = %self.address(), %refusal, "space of a slot is not given back yet"),
+                Err(refusal) => return tracing::warn!(slot = %self.address(), %refusal, "space of a slot is not reclaimed yet"),
             }
-            // Those that write to it had to wait.
+            // Writers had to wait for this step. Give them time.
             sleep(since(begun) * 2).await;
         }
     }
@@ -150,7 +152,7 @@ impl Slot {
         let permit = self.admission.reading.clone().acquire_many_owned(grains(bytes)).await.expect("never closed");
         self.open()?;
         let file = self.file.clone();
-        // Held until the drive came to it, whoever still waits: what waits in the drive's queue is bounded by it.
+        // The job holds the permit even if the caller gives up. This bounds the drive's queue.
         let read = move || {
             let _permit = permit;
             file.read(blob, first, count)
@@ -165,7 +167,7 @@ impl Slot {
         let file = self.file.clone();
         disk::run_if_awaited(&self.disk, move || {
             let page = file.list(after, LIST_PAGE_MAX)?;
-            // Judged after reading: it was fenced all the while, as an epoch never comes back.
+            // Checked after reading. Epochs never repeat, so the slot was fenced the whole time.
             match file.fence_state() {
                 (slot, true) if slot == epoch => Ok(page),
                 (slot, _) => Err(Refusal::StaleEpoch { slot }),
@@ -174,7 +176,7 @@ impl Slot {
         .await
     }
 
-    /// What it holds, in short.
+    /// A summary of its content, for comparison with other slots.
     pub fn digest(&self) -> Digest {
         self.file.digest()
     }
@@ -193,24 +195,24 @@ impl Slot {
         disk::run_if_awaited(&self.disk, move || file.lacks(blobs)).await
     }
 
-    /// Which of `blobs` have no shard here, be it that they were deleted.
+    /// Which of `blobs` have no shard here, including deleted ones.
     pub async fn without(&self, blobs: Vec<BlobId>) -> Result<Vec<BlobId>, Refusal> {
         self.open()?;
         let file = self.file.clone();
         disk::run_if_awaited(&self.disk, move || file.without(blobs)).await
     }
 
-    /// These blobs must have been here, as records name them and other slots have them: the slot is damaged until it is made anew.
+    /// Record that these blobs are missing, although they are referenced and other slots have them. The slot then needs a rebuild.
     pub fn note_lacking(&self, blobs: &[BlobId]) {
         self.file.note_lacking(blobs);
     }
 
-    /// Whether its volume has it elsewhere: then it is of no use to writers.
+    /// Record whether this is a stray slot: one that the layout places on another drive. Writers cannot use it.
     pub fn note_stray(&self, is_stray: bool) {
         self.is_stray.store(is_stray, Ordering::Relaxed);
     }
 
-    /// What [`note_stray`](Self::note_stray) was told last.
+    /// The last value given to [`note_stray`](Self::note_stray).
     pub fn is_stray(&self) -> bool {
         self.is_stray.load(Ordering::Relaxed)
     }
@@ -233,7 +235,7 @@ impl Slot {
         self.file.usage()
     }
 
-    /// Whether less than half of what it may take is used.
+    /// Whether it is less than half full.
     pub(crate) fn is_roomy(&self) -> bool {
         self.file.is_roomy()
     }
@@ -243,8 +245,7 @@ impl Slot {
         self.file.end()
     }
 
-    /// That `other`, which is to take the place of this slot's file, has all that is here but what is `given_up`.
-    /// What is deleted here is deleted there, too.
+    /// Prepare `other` to replace this slot's file. Checks that it has every shard except those in `given_up`, and copies the tombstones.
     pub(crate) fn hand_over_to(&self, other: &SlotFile, given_up: &BTreeSet<BlobId>) -> WriteResult {
         match self.file.lacking_in(other, given_up)? {
             None => other.bury_the_dead_of(&self.file),
@@ -259,7 +260,7 @@ impl Slot {
         self.file.may_be_damaged()
     }
 
-    /// Whether parts of it are lost for good, as far as is known. Reads again what was found damaged.
+    /// Whether the slot is known to have lost data. Suspect shards are read again first.
     pub(crate) async fn is_damaged(&self) -> bool {
         let file = self.file.clone();
         disk::run(&self.disk, move || file.is_damaged()).await
@@ -281,7 +282,7 @@ impl Slot {
         self.file.damage()
     }
 
-    /// That the drive is open.
+    /// Check that the drive is open.
     fn open(&self) -> Result<(), Refusal> {
         match self.disk.closed() {
             None => Ok(()),
@@ -350,14 +351,14 @@ async fn commit_all(slot: Arc<Slot>) {
         let outcomes = disk::run(&slot.disk, move || file.write(operations)).await;
         for ((answer, permit), outcome) in waiting.into_iter().zip(outcomes) {
             drop(permit);
-            // Who waited may be gone; the shard is durable all the same.
+            // The caller may be gone. The shard is durable anyway.
             let _ = answer.send(outcome);
         }
     }
     std::mem::forget(ended);
 }
 
-/// If the committer ends before its time (its node is being killed, or it panicked), who waits must not wait for ever.
+/// Fails the queued operations if the committer panics or is killed, so that their callers do not wait for ever.
 struct CommitterGuard<'a>(&'a Slot);
 
 impl Drop for CommitterGuard<'_> {

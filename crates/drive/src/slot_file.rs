@@ -1,6 +1,10 @@
-//! A slot: one append-only file of records. Synchronous; one writer at a time, readers never wait for it.
-//! Invariants: bytes below `end` never change, but those of deleted shards; a shard is in the catalog only after its record was synced; a fence
-//! or reopening is durable before it is answered, and no shard is taken under any other epoch than the slot's.
+//! A slot: one append-only file of records. Synchronous, with one writer at a time. Readers never wait for the writer.
+//!
+//! Invariants:
+//! - Bytes below `end` never change, except those of deleted shards.
+//! - A shard is in the catalog only after its record was synced.
+//! - A fence or reopening is durable before it is acknowledged.
+//! - A shard is accepted only under the slot's own epoch.
 
 mod indexing;
 mod runs;
@@ -36,10 +40,10 @@ pub struct SlotFile {
     file: Arc<dyn DiskFile>,
     name: String,
     frame: Frame,
-    /// Bytes from which on it takes no more shards.
+    /// The file size at which it takes no more shards.
     limit: u64,
     catalog: Catalog,
-    /// Held by who writes; never by readers.
+    /// Held by the writer, never by readers.
     writing: Mutex<()>,
     /// Held while the file is read again because the index is damaged.
     walking: Mutex<()>,
@@ -57,13 +61,13 @@ struct State {
     /// Where the next record goes; all before is durable.
     end: u64,
     damage: Damage,
-    /// Shards that a read found damaged, some of them at most: the drive may merely have failed for a moment.
+    /// Up to `SUSPECTS_MAX` shards that a read found damaged. The error may have been temporary.
     suspects: BTreeSet<BlobId>,
-    /// Blobs of which other slots have shards, and that must have been here: a write that the drive lost, or an old copy of it.
+    /// Blobs that other slots have and this one should have. The drive lost a write, or was restored from an old copy.
     lacking: BTreeSet<BlobId>,
-    /// The bytes of a deleted shard could not be given back: the next start tries again.
+    /// The space of a deleted shard could not be reclaimed. The next start tries again.
     holes_missing: bool,
-    /// Over deleted shards that lie side by side.
+    /// Progress of reclaiming runs of deleted shards.
     round: Round,
 }
 
@@ -84,13 +88,13 @@ pub enum Operation {
     Reopen {
         epoch: Epoch,
     },
-    /// Delete these, whatever the epoch: what is condemned is so for good.
+    /// Delete these blobs. Deletion is permanent, so it needs no epoch.
     Bury {
         blobs: Vec<BlobId>,
     },
-    /// Write the index anew, so that the next start need not read what was written up to now.
+    /// Rewrite the index, so that the next start can skip all records written so far.
     Index,
-    /// Give back some of the deleted shards that lie side by side.
+    /// Reclaim some runs of deleted shards.
     GiveBack,
 }
 
@@ -110,7 +114,7 @@ pub struct Blocks {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Digest {
     pub shards: u64,
-    /// Of their blobs: the same for two slots with shards of the same ones.
+    /// Equal for two slots that hold shards of the same blobs.
     pub hash: u64,
     /// Nothing is known to be missing or damaged.
     pub intact: bool,
@@ -126,7 +130,7 @@ pub struct Page {
     pub next: Option<BlobId>,
 }
 
-/// What a step of a scrub read, and where it goes on in the slot, if there may be more.
+/// The bytes that one scrub step read, and where the next step continues in this slot.
 #[derive(Clone, Copy, Debug)]
 pub struct ScrubStep {
     pub bytes: u64,
@@ -141,13 +145,13 @@ pub fn file_name(at: SlotAddress) -> String {
 impl SlotFile {
     /// A new slot: file and directory are durable when this returns. The folder `slots` exists.
     pub fn create(disk: &Arc<dyn Disk>, at: SlotAddress, epoch: Epoch, scheme: Scheme) -> Result<SlotFile, Refusal> {
-        // Whole under another name first, so that a file of this name always has its headers.
+        // Write under a temporary name first, so that a file with the final name always has its headers.
         let file = SlotFile::begin(disk, at, epoch, scheme, false, "new")?;
         file.take_name("new")?;
         Ok(file)
     }
 
-    /// A new slot under its name with `.suffix` behind: its headers are durable, its name is not yet.
+    /// Begin a slot file under its name plus `.suffix`. The headers are durable, the name is not.
     pub(crate) fn begin(
         disk: &Arc<dyn Disk>,
         at: SlotAddress,
@@ -212,12 +216,13 @@ impl SlotFile {
         Ok(())
     }
 
-    /// [`recover`](Self::recover), whatever cannot be read.
+    /// [`recover`](Self::recover), treating unreadable ranges as lost.
     pub fn open(disk: &Arc<dyn Disk>, at: SlotAddress) -> Result<SlotFile, Error> {
         SlotFile::recover(disk, at, ReadErrorPolicy::Lost)
     }
 
-    /// Recover the slot in the file of `at`. [`Error::Refused`]: it was read, and is damaged or no slot; any other error may pass.
+    /// Recover the slot file of `at`. [`Error::Refused`] means that the file is damaged or is not this slot. [`Error::NewerFormat`] means
+    /// that a newer build wrote it. A disk error may be temporary.
     pub fn recover(disk: &Arc<dyn Disk>, at: SlotAddress, unreadable: ReadErrorPolicy) -> Result<SlotFile, Error> {
         let name = file_name(at);
         let refuse = |detail: String| Err(Error::Refused { drive: disk.label().to_string(), detail: format!("{name}: {detail}") });
@@ -236,7 +241,7 @@ impl SlotFile {
         let frame = Frame { salt: header.salt, at, scheme: header.scheme };
         let index = Index::open(disk, &*file, &name, &frame, unreadable)?.map(Arc::new);
         let recovered = match recovery::recover(&*file, &frame, header.durable, index.clone(), unreadable) {
-            // It is good only as a whole. Nothing was changed yet.
+            // The index proved damaged. Nothing was written yet, so start over without it.
             Err(_) if index.is_some_and(|index| index.has_failed()) => recovery::recover(&*file, &frame, header.durable, None, unreadable)?,
             recovered => recovered?,
         };
@@ -301,12 +306,12 @@ impl SlotFile {
         (totals.shards, totals.bytes)
     }
 
-    /// Where the next record goes: so much of it is used, whatever was given back.
+    /// The offset of the next record. Reclaiming space does not lower it.
     pub fn end(&self) -> u64 {
         self.state().end
     }
 
-    /// Whether less than half of what it may take is used.
+    /// Whether it is less than half full.
     pub(crate) fn is_roomy(&self) -> bool {
         self.end() < self.limit / 2
     }
@@ -316,7 +321,7 @@ impl SlotFile {
         self.state().damage.clone()
     }
 
-    /// Of which blobs there are shards, as a number of them and a digest, and whether nothing is known to be missing.
+    /// A summary of its content, for comparison with other slots.
     pub(crate) fn digest(&self) -> Digest {
         let totals = self.catalog.totals();
         let state = self.state();
@@ -364,7 +369,7 @@ impl SlotFile {
         outcomes
     }
 
-    /// Judge an append, and put it in the batch: then its outcome is the batch's.
+    /// Validate an append and add it to the batch. It then shares the batch's outcome.
     fn admit(&self, batch: &mut Batch, position: usize, blob: BlobId, epoch: Epoch, header: ShardHeader, bytes: Bytes) -> WriteResult {
         record::check(self.frame.at.slot, self.frame.scheme, &header, &bytes)?;
         let address = ShardAddress { at: self.frame.at, blob };
@@ -394,7 +399,7 @@ impl SlotFile {
                 return Err(Refusal::Invalid { detail: format!("{blob:?} was deleted") });
             }
             Some(BlobState::Living(entry)) => {
-                // A retry. It is answered only after what lies there was read: it may have rotted since.
+                // A retry. Verify the stored shard before acknowledging: it may have rotted since.
                 let there = self.read(blob, 0, record::block_count(entry.shard_bytes as usize) as u32)?;
                 return if there.header == header { Ok(()) } else { Err(other()) };
             }
@@ -414,7 +419,7 @@ impl SlotFile {
         Ok(())
     }
 
-    /// Write and sync the batch, enter its shards, and settle the outcomes of who waits for it.
+    /// Write and sync the batch, enter its shards in the catalog, and set the outcomes of its operations.
     fn flush(&self, next: &mut Batch, outcomes: &mut [WriteResult]) {
         let end = next.end;
         let mut batch = std::mem::replace(next, Batch::new(end, self.limit));
@@ -462,8 +467,8 @@ impl SlotFile {
         Ok(())
     }
 
-    /// After a batch that failed: a full drive can go on without it, any other failure closes the drive, since what
-    /// lies beyond the end is unknown.
+    /// Clean up after a failed write. On a full drive, cut the partial write off. Any other failure closes the drive, because the bytes
+    /// beyond the end are unknown.
     fn undo(&self, end: u64, error: &disk::Error) {
         let undone = match error {
             disk::Error::Full { .. } => self.file.set_len(end),
@@ -497,7 +502,7 @@ impl SlotFile {
         self.change(epoch, false)
     }
 
-    /// Make the new fence durable, then take it over.
+    /// Make the new fence durable, then apply it in memory.
     fn change(&self, epoch: Epoch, sealed: bool) -> WriteResult {
         assert!(epoch >= self.fence_state().0, "the epoch of a slot never falls: stale requests were refused before");
         let header = {
@@ -534,7 +539,7 @@ impl SlotFile {
         Ok(())
     }
 
-    /// Blocks `first .. first + count` of a shard, each verified. No block of a shard of 0 bytes is its header alone.
+    /// Read and verify blocks `first .. first + count` of a shard. With no blocks, as for an empty shard, only the header is read.
     pub fn read(&self, blob: BlobId, first: u32, count: u32) -> Result<Blocks, Refusal> {
         let read = self.read_blocks(blob, first, count);
         if let Err(Refusal::Corrupt { .. }) = read {
@@ -640,7 +645,7 @@ struct Batch {
     waiting: Vec<usize>,
     /// In order and without holes.
     writes: Vec<(u64, Bytes)>,
-    /// What follows the last of `writes`: headers, small shards, filling.
+    /// Bytes that follow the last of `writes`: headers, small shards, padding.
     gathered: BytesMut,
 }
 

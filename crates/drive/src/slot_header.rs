@@ -12,10 +12,10 @@ use runtime::disk::{self, DiskFile};
 pub(crate) const COPY_OFFSETS: [u64; 2] = [0, 4096];
 /// Where records start.
 pub(crate) const RECORDS_START: u64 = 8192;
-/// Of slot files without tombstones, and of records that are none.
+/// Format version of slot files without tombstones, and of shard and void records.
 pub(crate) const FIRST_VERSION: u32 = 1;
-/// Of slot files that may have tombstones, and of these. A program that does not know them would take them for damage, and the dead for living: it
-/// refuses such a file.
+/// Format version of tombstones and of files that may contain them. An older build refuses such a file. It would otherwise take tombstones
+/// for damage, and serve deleted shards.
 pub(crate) const TOMBSTONES_VERSION: u32 = 2;
 
 /// What to do about a file of a version that this program does not know.
@@ -87,7 +87,7 @@ pub(crate) fn read(file: &dyn DiskFile, unreadable: ReadErrorPolicy) -> disk::Re
     if intact.iter().any(|header| (header.salt, header.address, header.scheme) != (newest.salt, newest.address, newest.scheme)) {
         return Ok(Err(HeaderError::Damaged("its two headers are of different slots".to_string())));
     }
-    // A crash may have come between the two: only what both say holds for a program that reads either of them.
+    // A crash may have left only one copy with the raised version. The version counts as raised when both have it.
     let version = intact.iter().map(|header| header.version).min().unwrap_or(FIRST_VERSION);
     Ok(Ok(Headers { newest: SlotHeader { version, ..newest }, damaged: !reasons.is_empty() }))
 }

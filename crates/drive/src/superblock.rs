@@ -1,5 +1,6 @@
-//! The superblock: who a drive is. Two copies in two files, written alternately with a sequence number.
-//! Invariants: at any moment one copy is intact, whatever write was torn; no mount number is ever given out twice.
+//! The superblock: the identity of a drive. Two copies in two files are written alternately, with a sequence number.
+//!
+//! Invariants: a torn write always leaves one copy intact. No mount number is used twice.
 
 use crate::{Error, SECTOR_BYTES, crc_holds, seal_with_crc};
 use bytes::{Buf, BufMut};
@@ -7,7 +8,7 @@ use protocol::{ClusterId, DriveId};
 use runtime::disk::{self, Disk, Open};
 use std::sync::Arc;
 
-/// Who a drive says it is.
+/// The identity stored on a drive.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Identity {
     pub cluster: ClusterId,
@@ -18,7 +19,7 @@ pub struct Identity {
     pub mounts: u64,
 }
 
-/// What is found where a drive should be.
+/// What [`inspect()`] finds in a drive's folder.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Inspection {
     /// No superblock and nothing else: an empty folder, or a mount point without its mount.
@@ -35,11 +36,12 @@ pub enum Inspection {
 }
 
 const COPIES: [&str; 2] = ["superblock-a", "superblock-b"];
-/// A formatting that was interrupted leaves these; they are nobody's data.
+/// Left by an interrupted formatting. They hold no data.
 const UNFINISHED: [&str; 2] = ["superblock-a.new", "superblock-b.new"];
-/// Stands in an empty folder that is to be a new drive, by an operator's word. It is nobody's data either.
+/// The file of a replacement request: an operator asks that this empty folder become a new drive. It holds no data.
 pub const REQUEST: &str = "new-drive";
-/// What a node writes to a new drive before it is formatted: what the cluster was founded as, the same unfinished, which drives it replaces, and what is left of them.
+/// Notes that a node writes before it formats a drive: the bootstrap note, its temporary file, the replaced drives, and the progress of
+/// their rebuild.
 pub const NOTES: [&str; 4] = ["founding", "founding.new", "replaces", "left-to-rebuild"];
 const MAGIC: &[u8; 8] = b"KSTNDRIV";
 const FORMAT_VERSION: u32 = 1;
@@ -60,7 +62,7 @@ enum SuperblockCopy {
     Intact(Superblock),
 }
 
-/// Look, and change nothing.
+/// Find out what the folder holds, without changing it.
 pub fn inspect(disk: &Arc<dyn Disk>) -> disk::Result<Inspection> {
     let copies = [read(disk, 0)?, read(disk, 1)?];
     if let Some((_, newest)) = newest(&copies) {
@@ -104,7 +106,7 @@ pub fn format(disk: &Arc<dyn Disk>, cluster: ClusterId, drive: DriveId) -> Resul
     let mut uuid = [0; 16];
     runtime::entropy::fill(&mut uuid);
     let identity = Identity { cluster, drive, uuid: u128::from_le_bytes(uuid), mounts: 0 };
-    // Whole under another name first: a crash leaves no superblock or a whole one, never half of one.
+    // Write under temporary names first, so that a crash never leaves half a superblock.
     for (copy, name) in UNFINISHED.iter().enumerate() {
         let file = disk.open(name, Open::OrNew)?;
         file.write_at(0, &encode(&Superblock { sequence: copy as u64, identity }))?;
@@ -152,14 +154,14 @@ pub fn mount(disk: &Arc<dyn Disk>, cluster: ClusterId, drive: DriveId) -> Result
         Inspection::Formatted(_) => {}
     }
     let copies = [read(disk, 0)?, read(disk, 1)?];
-    let (position, newest) = newest(&copies).expect("inspected above, and nobody else writes");
+    let (position, newest) = newest(&copies).expect("inspected above, and there is no other writer");
     let other = 1 - position;
     // The other copy may have been newer before it was damaged: its mount number is skipped.
     let raise = match &copies[other] {
         SuperblockCopy::Intact(_) => 1,
         SuperblockCopy::Missing | SuperblockCopy::Bad(_) => {
             runtime::probe!("superblock copy lost");
-            tracing::warn!(drive = disk.label(), copy = COPIES[other], "a copy of the superblock was damaged; it is written anew");
+            tracing::warn!(drive = disk.label(), copy = COPIES[other], "a copy of the superblock was damaged; it is rewritten");
             2
         }
     };

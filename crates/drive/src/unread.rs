@@ -1,5 +1,6 @@
-//! A slot whose file was listed and not read yet: whose turn it is to read it, and when one that could not be read is tried again.
-//! Invariant: at most one job reads the file, and it holds the turn to its end, whoever still waits for it.
+//! A slot whose file is listed but not recovered yet: the lock on its recovery, and the backoff after failures.
+//!
+//! Invariant: at most one job reads the file. It holds the turn until it ends, even if its caller gives up.
 
 use crate::Refusal;
 use crate::read_error::ReadErrorPolicy;
@@ -9,7 +10,7 @@ use runtime::time::{Instant, now};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-/// Tries that end at a place that cannot be read, before such places are taken for lost.
+/// Read errors count as temporary for this many tries. After that, unreadable ranges count as lost.
 const PASSING_TRIES: u32 = 3;
 /// Between the first two tries; twice as long after each.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -36,7 +37,7 @@ impl UnreadSlot {
         self.turn.clone().acquire_owned().await.expect("never closed")
     }
 
-    /// That it was not tried in vain just now.
+    /// Check that the backoff after the last failure is over.
     pub(crate) fn is_due(&self) -> Result<(), Refusal> {
         match &*self.failed() {
             Some(failed) if failed.again > now() => Err(Refusal::NotReady { detail: failed.why.clone() }),
@@ -44,17 +45,17 @@ impl UnreadSlot {
         }
     }
 
-    /// What a place means that cannot be read in this try.
+    /// How this try treats read errors.
     pub(crate) fn unreadable(&self) -> ReadErrorPolicy {
         if self.tries() < PASSING_TRIES { ReadErrorPolicy::Passing } else { ReadErrorPolicy::Lost }
     }
 
-    /// How often it was tried in vain.
+    /// The number of failed tries.
     pub(crate) fn tries(&self) -> u32 {
         self.failed().as_ref().map_or(0, |failed| failed.tries)
     }
 
-    /// A try that began at `begun` ended with an error that may pass.
+    /// Record that the try begun at `begun` failed with an error that may be temporary.
     pub(crate) fn fail(&self, begun: Instant, error: &disk::Error) -> Refusal {
         let tries = self.tries() + 1;
         let again = begun + PAUSE.saturating_mul(1 << (tries - 1).min(16)).min(PAUSE_MAX);

@@ -1,5 +1,6 @@
-//! A code and its matrices. Invariant: the matrix of a code never changes, for shards written under it lie on
-//! drives: rows of `reed-solomon-erasure`'s systematic Vandermonde matrix over GF(2^8), polynomial 0x11d.
+//! An erasure code and its matrices: rows of `reed-solomon-erasure`'s systematic Vandermonde matrix over GF(2^8), polynomial 0x11d.
+//!
+//! Invariant: the matrix of a code never changes, because stored shards depend on it.
 
 use reed_solomon_erasure::galois_8::ReedSolomon;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -38,7 +39,7 @@ impl Matrices {
     }
 }
 
-/// As a shard: what comes out of a matrix for all of them together are its coefficients.
+/// A unit vector as a shard. Applying a matrix to all unit vectors yields its coefficients.
 fn unit(bytes: usize, position: usize) -> Vec<u8> {
     let mut unit = vec![0; bytes];
     unit[position] = 1;

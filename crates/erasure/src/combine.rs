@@ -1,8 +1,7 @@
-//! The one loop that all parity goes through: a sum of shards, each times its coefficient, in GF(2^8).
+//! The loop that computes all parity: a sum of shards, each times its coefficient, in GF(2^8).
 //!
-//! Coefficients are taken apart by bits: `27x = 16x + 8x + 2x + x`, so that a sum is made of doublings and XORs alone. The
-//! compiler makes these from the vector instructions that every processor of a family has, and nothing has to be chosen for
-//! the machine: neither when it is built nor when it runs.
+//! Coefficients are split into bits (`27x = 16x + 8x + 2x + x`), so the sum needs only doublings and XORs. The compiler turns these into
+//! SSE2 or NEON, which every processor of its family has. No processor feature is chosen at build time or at run time.
 
 /// Bytes that are worked on at once: their sum stays in registers.
 const LANES: usize = 128;
@@ -26,9 +25,9 @@ pub(crate) fn combine(row: &[u8], inputs: &[&[u8]], output: &mut [u8]) {
 
 /// Which inputs are added between two doublings.
 struct Terms {
-    /// Positions of inputs, from those with the highest bit on.
+    /// Positions of inputs, grouped by coefficient bit, the highest bit first.
     of: Vec<usize>,
-    /// Where those of each bit end, from the highest bit on that any coefficient has.
+    /// Where each bit's group ends, starting at the highest bit set in any coefficient.
     ends: Vec<usize>,
 }
 

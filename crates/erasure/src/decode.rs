@@ -1,5 +1,5 @@
-//! Shards to the bytes of their blob, and to the shards that are lost. Inputs are never copied into containers
-//! of the codec; data shards that are there are passed on as slices of themselves.
+//! Decodes a blob from its shards, and rebuilds lost shards. Inputs are never copied into the codec's containers. Data shards that are
+//! present are returned as slices.
 
 use crate::code::Row;
 use crate::combine::combine;
@@ -49,7 +49,7 @@ pub fn decode_pieces(code: Code, blob_bytes: usize, stripes: Stripes, blocks: &[
     while start < range.len() {
         let block_end = (start + BLOCK_BYTES).min(range.len());
         for shard in &data {
-            // The last blocks of the last stripe may be filling.
+            // The last blocks of the last stripe may be padding.
             let wanted = left.min(block_end - start);
             left -= wanted;
             if wanted > 0 {
@@ -82,7 +82,7 @@ pub fn rebuild_one(code: Code, blob_bytes: usize, shards: &[Option<Bytes>], inde
     Ok(restore(code, &present, &[index], shards).swap_remove(0))
 }
 
-/// The first k shards that are there, all lengths being right.
+/// Check all lengths, and return the first k shards that are present.
 fn check(code: Code, expected: usize, shards: &[Option<Bytes>]) -> Result<Vec<usize>, Error> {
     assert_eq!(shards.len(), code.total(), "one place for each shard of {code:?}");
     for (index, shard) in shards.iter().enumerate() {

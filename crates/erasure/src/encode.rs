@@ -1,4 +1,4 @@
-//! A blob to its shards. Copies nothing where the shard is a run of the blob: copies, and blobs of one stripe.
+//! Encodes a blob into shards. A shard that is a contiguous part of the blob shares its memory: in replicated and single-stripe blobs.
 
 use crate::Code;
 use crate::combine::combine;

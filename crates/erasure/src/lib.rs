@@ -34,7 +34,7 @@ pub fn checksum_of_pieces(pieces: &[bytes::Bytes]) -> u64 {
     digest.finalize()
 }
 
-/// That `blob` is what its record says: the last check before a whole blob is served or called rebuilt.
+/// Check `blob` against the checksum in its record. This is the last check before a whole blob is served or counts as rebuilt.
 pub fn verify(blob: &[bytes::Bytes], expected: u64) -> Result<(), Error> {
     let got = checksum_of_pieces(blob);
     if got == expected { Ok(()) } else { Err(Error::Checksum { got, expected }) }

@@ -1,4 +1,4 @@
-//! Ids. Numbers that could be confused have types; none is ever reused.
+//! Ids. Numbers that could be confused have distinct types. No id is ever reused.
 
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -29,7 +29,8 @@ id!(
     NodeId(u64)
 );
 id!(
-    /// A drive. At bootstrap `node << 16 | ordinal of the folder in the configuration`, and ordinals from 32,768 on for those that replace others; written in its superblock.
+    /// A drive, as written in its superblock: `node << 16` plus an ordinal. At bootstrap the ordinal is the folder's position in the
+    /// configuration. Replacement drives get ordinals from 32,768 on.
     DriveId(u64)
 );
 id!(
@@ -65,7 +66,7 @@ id!(
     BucketId(u64)
 );
 id!(
-    /// A multipart upload; made from when it was begun, by which writer, and its number there, so unique. Shown to S3 clients as 32 hex digits.
+    /// A multipart upload. Unique, because it combines the start time, the writer and the writer's counter. S3 clients see 32 hex digits.
     UploadId(u128)
 );
 id!(
@@ -82,7 +83,7 @@ impl DriveId {
         DriveId(node.0 << 16 | u64::from(ordinal))
     }
 
-    /// Whether the root group gave it out, for a drive that took the place of another one. No founding does.
+    /// Whether the root group assigned this id to a replacement drive. Bootstrap never assigns such ids.
     pub fn is_replacement(self) -> bool {
         self.0 & 0x8000 != 0
     }
@@ -129,7 +130,7 @@ pub struct CommandId {
     pub counter: u64,
 }
 
-/// The one row that names a blob: bucket incarnation and key hash, never a partition number.
+/// Locates the one row that references a blob: bucket incarnation and key hash, never a partition number.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub struct Home {
     pub bucket: BucketId,

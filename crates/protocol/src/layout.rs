@@ -144,6 +144,6 @@ pub struct ShardHeader {
     pub blob_bytes: u32,
     /// CRC-64/NVME of the whole blob.
     pub blob_checksum: u64,
-    /// CRC-64/NVME of each of the n shards, so that a rebuilt shard can be compared with what the writer signed.
+    /// CRC-64/NVME of each of the n shards, computed by the writer. A rebuilt shard is checked against it.
     pub shard_checksums: Vec<u64>,
 }

@@ -1,5 +1,5 @@
-//! The lifecycle of a bucket: which versions and uploads its rules choose, and when these go. The root group keeps it, every
-//! partition judges by its own copy.
+//! The lifecycle of a bucket: which versions and uploads its rules select, and when they expire. The root group stores it. Each partition
+//! applies its own copy.
 
 use serde::{Deserialize, Serialize};
 
@@ -12,28 +12,27 @@ pub const DAY_MS: u64 = 24 * 3600 * 1000;
 /// The rules of a bucket. Without any, nothing expires.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Lifecycle {
-    /// How long the days of its rules are, in milliseconds: [`DAY_MS`], and less where tests have no time. They begin at
-    /// multiples of it since 1970.
+    /// The length of a day in milliseconds: [`DAY_MS`], or less in tests. Days begin at multiples of it since 1970.
     pub day_ms: u64,
     pub rules: Vec<Rule>,
 }
 
-/// One rule. Rules add up: what any of them dooms goes.
+/// One rule. A version expires if any rule expires it.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Rule {
     pub id: String,
-    /// One that is not does nothing.
+    /// A disabled rule does nothing.
     pub enabled: bool,
     pub filter: Filter,
-    /// Its prefix stands beside its filter, as it did before there were any: it is shown as it came.
+    /// The prefix came in S3's legacy form, outside a filter. It is returned in the same form.
     pub bare_prefix: bool,
     pub expiration: Option<Expiration>,
     pub noncurrent: Option<NoncurrentExpiration>,
-    /// Uploads go so many days after they were begun.
+    /// Uploads are aborted this many days after they began.
     pub abort_days: Option<u32>,
 }
 
-/// What a rule chooses: what all of this holds for.
+/// The conditions of a rule. All must hold.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Filter {
     pub prefix: Option<String>,
@@ -45,23 +44,23 @@ pub struct Filter {
     pub smaller_than: Option<u64>,
 }
 
-/// When current versions go.
+/// When current versions expire.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Expiration {
-    /// So many days after they were made, at the end of that day. A delete marker that hides nothing, too.
+    /// This many days after creation, at the end of that day. Also applies to a delete marker that hides no version.
     Days(u32),
-    /// At this time, in milliseconds since 1970, and whatever is made later.
+    /// At this time, in milliseconds since 1970. Also applies to versions created later.
     At(u64),
-    /// Delete markers that hide nothing, at once; or, if not, nothing.
+    /// If true, delete markers that hide no version expire at once. If false, nothing expires.
     Markers(bool),
 }
 
-/// When versions that are not current go.
+/// When noncurrent versions expire.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct NoncurrentExpiration {
     /// So many days after the next newer version was made, at the end of that day.
     pub days: u32,
-    /// So many of the newest objects that are not current stay, however old they are.
+    /// This many of the newest noncurrent objects are kept at any age.
     pub newer: u32,
 }
 
@@ -72,14 +71,14 @@ impl Filter {
         single.into_iter().filter(|set| *set).count() + self.tags.len()
     }
 
-    /// Whether it asks of an object what neither a delete marker nor an upload has.
+    /// Whether it has a condition that only objects can meet, not delete markers or uploads.
     pub fn is_of_objects(&self) -> bool {
         !self.tags.is_empty() || self.larger_than.is_some() || self.smaller_than.is_some()
     }
 }
 
 impl Lifecycle {
-    /// Why it cannot be kept, if so.
+    /// Why it is invalid, if it is.
     pub fn unsound(&self) -> Option<&'static str> {
         if self.rules.len() > LIFECYCLE_RULES_MAX {
             return Some("a lifecycle has at most 1000 rules");

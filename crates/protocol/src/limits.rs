@@ -10,7 +10,7 @@ pub const PUT_BYTES_MAX: u64 = 5 << 30;
 pub const PART_BYTES_MIN: u64 = 5 << 20;
 /// Largest part number (S3's limit).
 pub const PART_NUMBER_MAX: u16 = 10_000;
-/// Largest object (S3's limit, 48.8 TiB): as much as the largest parts are together, so that none is refused when it is completed.
+/// Largest object (S3's limit, 48.8 TiB). It equals the most parts of the largest size, so no upload is too large to complete.
 pub const OBJECT_BYTES_MAX: u64 = PUT_BYTES_MAX * PART_NUMBER_MAX as u64;
 /// Most user metadata, names and values (S3's limit).
 pub const USER_METADATA_BYTES_MAX: usize = 2 * 1024;
@@ -46,7 +46,8 @@ pub const SLOTS_MAX: usize = 32;
 /// Bytes in a slot beyond which its volume is sealed as full: at least, and at most. See [`slot_bytes`].
 pub const SLOT_BYTES: u64 = 1 << 30;
 pub const SLOT_BYTES_MAX: u64 = 3 << 30;
-/// Space that shards leave free on a drive, so that headers, logs, metadata and tombstones can still be written: a fiftieth of the drive, at
+/// Space that shards leave free on a drive, so that headers, logs, metadata and tombstones can still be written: a fiftieth of the drive,
+/// at
 /// most this.
 const RESERVED_BYTES_MAX: u64 = 256 << 20;
 /// Room for shards below which a drive takes no new slots: a few of the largest blobs. Of a small drive an eighth.
@@ -57,19 +58,19 @@ pub fn room_for_shards(free: u64, total: u64) -> u64 {
     free.saturating_sub((total / 50).min(RESERVED_BYTES_MAX))
 }
 
-/// Whether such a drive takes new slots: the drive itself and whoever places volumes go by this. One that takes them has room for what is then
-/// written to them; else volumes would be made in vain, each of which uses up a slot of every drive that it is on.
+/// Whether such a drive takes new slots. Both the drive and volume placement use this rule. It leaves room to write to the new slot.
+/// Otherwise useless volumes would be created, each costing a slot on all its drives.
 pub fn takes_slots(free: u64, total: u64) -> bool {
     room_for_shards(free, total) >= ROOM_BYTES_MIN.min(total / 8)
 }
 
-/// What is rebuilt leaves so much free of a drive of `total` bytes: writers must not stop for it.
+/// The space that rebuilds leave free on a drive of `total` bytes, so that clients can still write.
 pub fn left_by_rebuilding(total: u64) -> u64 {
     total / 20
 }
 
-/// Bytes that a slot takes on a drive of `total` bytes: some 200 slots fill it, as each is a row of the root group and an open file. Only the drive
-/// goes by this; of the slots of a volume the smallest is full first.
+/// The size of a slot on a drive of `total` bytes. About 200 slots fill a drive, because each costs a row in the root group and an open
+/// file. Only the drive uses this size. A volume is full when its smallest slot is.
 pub fn slot_bytes(total: u64) -> u64 {
     (total / 200).clamp(SLOT_BYTES, SLOT_BYTES_MAX)
 }

@@ -4,7 +4,7 @@ use crate::ids::{BlobId, Revision, UploadId, VolumeId};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// A blob as a record names it.
+/// A record's reference to a blob.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct BlobRef {
     pub volume: VolumeId,
@@ -46,7 +46,7 @@ pub enum Body {
     Parts { upload: UploadId, parts: Vec<PartRef> },
 }
 
-/// One part of a completed upload as its record names it.
+/// A record's reference to one part of a completed upload.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct PartRef {
     pub number: u16,
@@ -84,7 +84,7 @@ pub enum Versioning {
 pub enum VersionId {
     /// The one that was written while versioning was not enabled.
     Null,
-    /// One that was written while it was.
+    /// A version written while versioning was enabled.
     Numbered(Revision),
 }
 
@@ -104,7 +104,7 @@ pub struct Marker {
     pub revision: Revision,
     /// It is its key's null version.
     pub null: bool,
-    /// Milliseconds since 1970 by the gateway's clock; shown to clients, judged by nobody.
+    /// Milliseconds since 1970 by the gateway's clock. Only shown to clients.
     pub modified_ms: u64,
 }
 
@@ -160,7 +160,7 @@ pub struct Record {
     pub etag: String,
     pub checksum: Option<Checksum>,
     pub headers: Headers,
-    /// Milliseconds since 1970 by the gateway's clock; shown to clients, judged by nobody.
+    /// Milliseconds since 1970 by the gateway's clock. Only shown to clients.
     pub modified_ms: u64,
     /// Key and value. Sorted by key, each key once; bounded by [`crate::limits::TAGS_MAX`] and what follows it. They change
     /// without making another version.

@@ -1,4 +1,4 @@
-//! The encoding: what it looks like, and what it does with bytes that nobody encoded.
+//! The encoding: what it looks like, and what it does with arbitrary bytes.
 #![allow(clippy::unwrap_used, reason = "a test")]
 
 use protocol::record::{Body, Headers, Record};

@@ -1,19 +1,17 @@
-//! [`Disk`]: one drive as a folder of files. Raft log, redb state and slots all stand on it, so that every fault
-//! of a drive reaches all three.
+//! [`Disk`]: one drive as a folder of files. The Raft log, redb state and slots all use it, so every drive fault reaches all three.
 //!
-//! The core is synchronous (redb needs it so); [`run`] is the asynchronous face: in production the work runs on
-//! threads of the drive, in a simulation on a stack of its own, which it leaves while it would block.
+//! The interface is synchronous, as redb requires. [`run`] is the asynchronous wrapper. In production the work runs on the drive's threads.
+//! In a simulation it runs as a coroutine that suspends where a thread would block.
 //!
-//! Durability: bytes of a file are durable after [`DiskFile::sync`]; its name, a rename or a removal after
-//! [`Disk::sync_dir`] of its folder. A failed sync closes the drive: every later call fails with [`Error::Closed`],
-//! as the kernel may have dropped the dirty pages.
+//! A file's bytes are durable after [`DiskFile::sync`]. A creation, rename or removal is durable after [`Disk::sync_dir`] of its folder. A
+//! failed sync closes the drive, because the kernel may have dropped dirty pages. Every later call fails with [`Error::Closed`].
 
 use std::sync::Arc;
 
-/// The threads of a drive that do a kind of work: however much there is of one, the other finds one.
+/// A pool of a drive's threads. Load on one lane cannot starve the other.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Lane {
-    /// All that is not of the log: there may be much of it, and it may take long.
+    /// Everything but the log. These jobs may be many and slow.
     Work,
     /// The log's writes, one after another: every group of the drive waits for them.
     Log,
@@ -22,7 +20,7 @@ pub enum Lane {
 impl Lane {
     pub(crate) const ALL: [Lane; 2] = [Lane::Work, Lane::Log];
 
-    /// How many: for work enough that a sync does not hold up reads.
+    /// The lane's number of threads. `Work` has enough that a sync does not hold up reads.
     pub(crate) fn threads(self) -> usize {
         match self {
             Lane::Work => 4,
@@ -89,7 +87,7 @@ pub fn is_sound_name(name: &str) -> bool {
 
 /// One drive. Names are relative, `/`-separated, at most two folders deep, of `[a-z0-9._-]`.
 pub trait Disk: Send + Sync + 'static {
-    /// The drive as people know it: its path.
+    /// The drive's name in messages: its path.
     fn label(&self) -> &str;
     /// Open a file for reading and writing.
     fn open(&self, name: &str, how: Open) -> Result<Arc<dyn DiskFile>>;
@@ -114,7 +112,7 @@ pub trait Disk: Send + Sync + 'static {
     fn close(&self, reason: &str);
     /// Why the drive is closed, if it is.
     fn closed(&self) -> Option<String>;
-    /// Run `job` where blocking on this drive harms nobody: on one of its few threads of this lane, when one is free.
+    /// Run `job` on the next free thread of this lane, where it may block.
     fn submit(&self, lane: Lane, job: Box<dyn FnOnce() + Send>);
 }
 
@@ -131,8 +129,7 @@ pub fn syncs() -> u64 {
     crate::side::syncs()
 }
 
-/// How many files the drives of this process may open besides those that they have, and leave enough for connections. Without end in a
-/// simulation.
+/// How many more files the drives may open while leaving enough descriptors for connections. Unlimited in a simulation.
 pub fn files_left() -> u64 {
     crate::side::files_left()
 }
@@ -154,7 +151,7 @@ pub trait DiskFile: Send + Sync + 'static {
     fn allocate(&self, bytes: u64) -> Result<()>;
     /// Give the range back to the file system; it reads as zero afterwards.
     fn punch(&self, offset: u64, bytes: u64) -> Result<()>;
-    /// Have what is read next come from the drive, not from memory, as far as it was synced. Where nothing is kept in memory there is nothing to do.
+    /// Drop the file's synced pages from the cache, so that the next reads come from the drive. Does nothing without a cache.
     fn forget_cached(&self) -> Result<()> {
         Ok(())
     }
@@ -173,8 +170,8 @@ where
     run_in(disk, Lane::Work, work).await
 }
 
-/// [`run`] for work that nobody needs whose caller is gone: it is left out if that is so when its turn comes, and what it holds is dropped then.
-/// A drive that is slow for a while would otherwise go on with what was given up long ago, and come to nothing that is still waited for.
+/// As [`run`], but the work is dropped if the caller has given up when its turn comes. Otherwise a drive that was slow for a while would
+/// spend its time on abandoned requests and never reach current ones.
 pub async fn run_if_awaited<T, F>(disk: &Arc<dyn Disk>, work: F) -> T
 where
     T: Send + 'static,

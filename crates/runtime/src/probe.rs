@@ -1,4 +1,4 @@
-//! `planted()`, `probe!` and `waypoint()`: how the simulator proves its power. Constant false and empty in production.
+//! Hooks for the simulator: planted bugs, probes and waypoints. They do nothing in production.
 
 /// Whether the planted bug `name` is switched on in this simulation. Always false in production.
 #[inline(always)]
@@ -13,21 +13,21 @@ pub fn note_event(kind: &'static str, bytes: &[u8]) {
     crate::side::note(kind, bytes);
 }
 
-/// Say that these numbers were given out as an id of the kind `kind`, which must never happen twice, over all machines and lives.
-/// A simulation keeps them all, and one that comes again is a violation. Nothing in production.
+/// Report that this id of `kind` was issued. It must be unique over all machines and restarts. A simulation reports a repeat as a
+/// violation. Does nothing in production.
 #[inline(always)]
 pub fn never_twice(kind: &'static str, id: &[u64]) {
     crate::side::never_twice(kind, id);
 }
 
-/// Tell the simulator's judge, at this very moment, of a step that must keep an invariant which only somebody who sees all
-/// machines can judge. What the numbers mean stands where they are told. Nothing in production.
+/// Report a step to the simulator's judge, which checks it at once against the state of all machines. Each call site documents its numbers.
+/// Does nothing in production.
 #[inline(always)]
 pub fn tell(kind: &'static str, numbers: &[u64]) {
     crate::side::tell(kind, numbers);
 }
 
-/// The names of all waypoints. The README of this crate says where they stand.
+/// The names of all waypoints. `docs/runtime.md` says where each one is.
 pub const WAYPOINTS: &[&str] = &[
     "bucket-creation-begun",
     "bucket-creation-live",
@@ -90,15 +90,14 @@ pub const WAYPOINTS: &[&str] = &[
     "versioning-set-everywhere",
 ];
 
-/// A place in the code, like "after the commit, before the reply", at which a simulation may let a fault strike. It counts as
-/// a probe. If the simulator armed it, the task waits here until the simulator lets it go on; after a kill that is never.
-/// Constant ready in production. The names are listed in this crate's README.
+/// A point in the code, such as "after the commit, before the reply", where a simulation can inject a fault. It also counts as a probe. If
+/// it is armed, the task waits until the simulator releases or kills it. Always ready in production. See [`WAYPOINTS`].
 #[inline(always)]
 pub async fn waypoint(name: &'static str) {
     crate::side::waypoint(name).await;
 }
 
-/// As [`waypoint`], for code that blocks: a job of a drive stands still here as a thread would. Where there is none, nothing waits.
+/// As [`waypoint`], for blocking code in a job of a drive. Outside a job it does not wait.
 #[inline(always)]
 pub fn blocking_waypoint(name: &'static str) {
     crate::side::blocking_waypoint(name);

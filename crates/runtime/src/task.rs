@@ -1,4 +1,4 @@
-//! Tasks. Who spawns a task holds its handle; dropping the handle ends the task.
+//! Tasks. The code that spawns a task holds its handle. Dropping the handle ends the task.
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -47,7 +47,7 @@ impl<T> Task<T> {
 impl<T> Future for Task<T> {
     type Output = T;
 
-    /// A panic of the task continues in who awaits it.
+    /// A panic of the task is resumed in the task that awaits it.
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<T> {
         let handle = self.handle.as_mut().expect("awaited once, and never after detach");
         match Pin::new(handle).poll(cx) {

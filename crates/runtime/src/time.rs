@@ -12,8 +12,8 @@ pub fn now() -> Instant {
     crate::side::now()
 }
 
-/// Time since `begun`, by the clock that it was read from; zero if it lies ahead. Not `Instant::elapsed`: in a simulation that reads
-/// the true time, and compared with an instant of a machine whose clock drifts it is wrong, the more the longer the machine runs.
+/// Time since `begun` on this machine's clock, or zero if `begun` is in the future. Do not use `Instant::elapsed`: in a simulation it reads
+/// the true time, so its error grows as the machine's clock drifts.
 pub fn since(begun: Instant) -> Duration {
     now().saturating_duration_since(begun)
 }
@@ -38,8 +38,8 @@ pub async fn timeout_at<F: Future>(deadline: Instant, future: F) -> Result<F::Ou
     crate::side::timeout(deadline.saturating_duration_since(now()), future).await
 }
 
-/// Milliseconds since 1970 by this node's clock, which may be wrong: for showing, for S3's signature window, and as one voice of many
-/// for cluster time.
+/// Milliseconds since 1970 by this node's clock, which may be wrong. Used for display, for S3's signature window, and as one of several
+/// inputs to cluster time.
 pub fn wall_ms() -> u64 {
     crate::side::wall_ms()
 }

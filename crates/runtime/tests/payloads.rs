@@ -56,5 +56,5 @@ fn gigabytes_of_short_period_payload_and_of_zeros_stay_below_a_hundred_megabytes
     assert_eq!(bytes, (0..64).map(|byte| (byte * 7 + 77 + 3 * 31) as u8).collect::<Vec<u8>>());
     drop(files);
     drop(drives);
-    assert_eq!(shared_page_bytes(), 0, "nobody refers to a page any more");
+    assert_eq!(shared_page_bytes(), 0, "no page is referenced any more");
 }

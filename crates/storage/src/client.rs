@@ -36,7 +36,7 @@ pub struct Blocks {
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub struct List {
     pub shards: Vec<ListedShard>,
-    /// False if parts of the slot are damaged: then that a shard is missing here says nothing.
+    /// False if the slot is damaged. Then a shard that is not listed may still have been stored.
     pub intact: bool,
 }
 
@@ -79,7 +79,7 @@ impl Client {
         self.read_by(messages::READ, place, shard, first, count, deadline).await
     }
 
-    /// [`Client::read`] for what no client waits for: the node lets it wait for its turn.
+    /// [`Client::read`] for background work. The serving node paces it.
     pub async fn read_to_repair(
         &self,
         place: SlotPlace,
@@ -89,7 +89,7 @@ impl Client {
         deadline: Instant,
     ) -> Result<Blocks, Error> {
         match self.read_by(messages::READ_TO_REPAIR, place, shard, first, count, deadline).await {
-            // So says a node of an older program, too.
+            // An older build answers so to a method that it does not know.
             Err(Error::Invalid { .. }) => self.read(place, shard, first, count, deadline).await,
             read => read,
         }
@@ -146,22 +146,23 @@ impl Client {
         messages::decode_reply(&reply.meta)
     }
 
-    /// Delete the shards of these blobs ([`messages::BURIED_MAX`] at most) for good, whether or not there are any; durable when this returns. A node of an older program
-    /// refuses it as [`Error::Invalid`].
+    /// Delete at most [`messages::BURIED_MAX`] blobs permanently, whether or not the slot has their shards. Durable on return. An older
+    /// build answers [`Error::Invalid`].
     pub async fn bury(&self, place: SlotPlace, at: SlotAddress, blobs: Vec<BlobId>, deadline: Instant) -> Result<(), Error> {
         let message = Bury { drive: place.drive, at, blobs };
         let reply = self.call(place.node, Class::Control, messages::BURY, Epoch(0), &message, Vec::new(), deadline).await?;
         messages::decode_reply(&reply.meta)
     }
 
-    /// What the slot holds, in short. A node of an older program refuses it as [`Error::Invalid`].
+    /// A summary of the slot's content. An older build answers [`Error::Invalid`].
     pub async fn digest(&self, place: SlotPlace, at: SlotAddress, deadline: Instant) -> Result<Digest, Error> {
         let message = SlotQuery { drive: place.drive, at, after: None };
         let reply = self.call(place.node, Class::Control, messages::DIGEST, Epoch(0), &message, Vec::new(), deadline).await?;
         messages::decode_reply(&reply.meta)
     }
 
-    /// Blobs after `after` of which the slot has shards, in order; [`IDS_PAGE_MAX`](drive::IDS_PAGE_MAX) at most, and fewer only at the end.
+    /// Blobs after `after` of which the slot has shards, in order; [`IDS_PAGE_MAX`](drive::IDS_PAGE_MAX) at most, and fewer only at the
+    /// end.
     pub async fn ids(&self, place: SlotPlace, at: SlotAddress, after: Option<BlobId>, deadline: Instant) -> Result<Vec<BlobId>, Error> {
         let message = SlotQuery { drive: place.drive, at, after };
         let reply = self.call(place.node, Class::Control, messages::IDS, Epoch(0), &message, Vec::new(), deadline).await?;
@@ -173,8 +174,8 @@ impl Client {
         Ok(ids)
     }
 
-    /// Which of these blobs ([`messages::SOUGHT_MAX`] at most) the slot has. `must_be`: records name them and others have them, so that it must be made anew if it lacks
-    /// one. A node of an older program refuses it as [`Error::Invalid`].
+    /// Ask which of at most [`messages::SOUGHT_MAX`] blobs the slot has. `must_be` says that they are referenced and that other slots have
+    /// them, so the slot needs a rebuild if it lacks one. An older build answers [`Error::Invalid`].
     pub async fn held(
         &self,
         place: SlotPlace,
@@ -188,8 +189,8 @@ impl Client {
         messages::decode_reply(&reply.meta)
     }
 
-    /// [`Client::bury`] on all slots of `volume`, however many blobs there are; each message is waited for so long. One slot that fails is told: the others are gone
-    /// through all the same, as a blob that only some slots have would hold up the filling of another one.
+    /// [`Client::bury`] on all slots of `volume`, for any number of blobs. The timeout applies to each message. If a slot fails, the others
+    /// are still tried and one error is returned. A blob left on only some slots would hold up a rebuild.
     pub async fn bury_everywhere(&self, volume: &Volume, blobs: &[BlobId], wait: Duration) -> Result<(), (SlotIndex, Error)> {
         let slots = volume.slots.iter().zip(0..).map(async |(place, slot)| {
             let at = SlotAddress { volume: volume.id, generation: volume.generation, slot: SlotIndex(slot) };

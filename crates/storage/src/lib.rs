@@ -47,8 +47,8 @@ pub enum Error {
     /// No reply, may have been done.
     #[error("no reply: {detail}")]
     Unknown { detail: String },
-    /// The slot is there and was not read yet since its node started, or cannot be at this moment: certainly not done, and worth trying
-    /// again soon. Builds that do not know this code take it for [`Unknown`](Error::Unknown), and go elsewhere.
+    /// The slot exists but was not read since its node started, or cannot be read now. Certainly not done; retry soon. Older builds decode
+    /// this as [`Unknown`](Error::Unknown) and try another slot.
     #[error("not ready: {detail}")]
     NotReady { detail: String },
 }

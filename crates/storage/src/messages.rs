@@ -1,7 +1,7 @@
-//! What travels between [`Client`](crate::Client) and [`Server`](crate::Server): service 1. The epoch that a caller
-//! acts under stands in the frame; shard bytes are the frame's body, never part of a message.
+//! The messages between [`Client`](crate::Client) and [`Server`](crate::Server): service 1. The caller's epoch is in the frame header.
+//! Shard bytes are the frame's body, never part of a message.
 //!
-//! A request's meta is `wire::encode(message)`, a reply's `wire::encode(Result<message, Error>)`.
+//! A request's meta is `wire::encode(message)`. A reply's meta is `wire::encode(Result<message, Error>)`.
 
 use crate::Error;
 use bytes::Bytes;
@@ -33,7 +33,7 @@ pub const BURY: Method = Method(0x0107);
 pub const DIGEST: Method = Method(0x0108);
 /// [`SlotQuery`] -> `Vec<BlobId>`, at most [`drive::IDS_PAGE_MAX`] behind `after`, in order.
 pub const IDS: Method = Method(0x0109);
-/// As [`READ`], for nodes that rebuild: it waits for its turn beside clients.
+/// As [`READ`], for rebuilds. The serving node paces it.
 pub const READ_TO_REPAIR: Method = Method(0x010A);
 /// [`PresenceQuery`] -> [`PresenceReply`].
 pub const HELD: Method = Method(0x010B);
@@ -105,7 +105,7 @@ pub struct Bury {
     pub blobs: Vec<BlobId>,
 }
 
-/// Look at what a slot holds, whatever its epoch.
+/// Asks for a slot's digest or blob ids, under any epoch.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct SlotQuery {
     pub drive: DriveId,
@@ -113,7 +113,7 @@ pub struct SlotQuery {
     pub after: Option<BlobId>,
 }
 
-/// What a slot holds, in short: two slots with shards of the same blobs have the same numbers.
+/// A summary of a slot's content. Equal for two slots that hold shards of the same blobs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Digest {
     pub shards: u64,
@@ -128,25 +128,25 @@ impl From<drive::Digest> for Digest {
     }
 }
 
-/// Which of these blobs, [`SOUGHT_MAX`] at most, has the slot? Whatever its epoch.
+/// Asks which of at most [`SOUGHT_MAX`] blobs a slot has, under any epoch.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct PresenceQuery {
     pub drive: DriveId,
     pub at: SlotAddress,
     pub blobs: Vec<BlobId>,
-    /// Records name them, and other slots have them: what is neither here nor deleted here is lost, and the slot is to be made anew.
+    /// The blobs are referenced, and other slots have them. One with neither shard nor tombstone here is lost: the slot needs a rebuild.
     pub must_be: bool,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct PresenceReply {
-    /// Those of which there is no shard.
+    /// The blobs that have no shard in the slot.
     pub absent: Vec<BlobId>,
     /// Nothing of the slot is known to be missing or damaged. Else shards that are here may be rotten.
     pub intact: bool,
 }
 
-/// Most blobs that one message asks after.
+/// Most blobs in one [`PresenceQuery`].
 pub const SOUGHT_MAX: usize = 1000;
 
 /// Most blobs that one message deletes from a slot.
@@ -161,9 +161,10 @@ pub(crate) fn decode_request<T: DeserializeOwned>(meta: &[u8]) -> Result<T, Erro
     wire::decode(meta).map_err(|error| Error::Invalid { detail: error.to_string() })
 }
 
-/// A reply's message, or what the service refused. What does not decode says nothing about what was done.
+/// Decode a reply's message or refusal. If it does not decode, the outcome of the request is unknown.
 pub(crate) fn decode_reply<T: DeserializeOwned>(meta: &[u8]) -> Result<T, Error> {
-    wire::decode::<Result<T, Error>>(meta).unwrap_or_else(|error| Err(Error::Unknown { detail: format!("a reply without sense: {error}") }))
+    wire::decode::<Result<T, Error>>(meta)
+        .unwrap_or_else(|error| Err(Error::Unknown { detail: format!("a reply that cannot be decoded: {error}") }))
 }
 
 #[cfg(test)]

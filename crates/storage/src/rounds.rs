@@ -1,4 +1,4 @@
-//! How far the scrub of each drive is in its round, for those who watch it.
+//! The progress of each drive's scrub round, for monitoring.
 
 use drive::Drive;
 use protocol::DriveId;

@@ -1,7 +1,7 @@
-//! Reading all shards from time to time, so that what rots is found before a second fault comes.
+//! The scrub reads all shards periodically, to find rot before a second fault comes.
 //!
-//! Each drive is read by itself, in steps of a few shards with rests between them that make a round last as long as it may. Where it is stands on the drive, so that
-//! a start begins no new round. What is found damaged is remembered by its slot, as what clients meet.
+//! Each drive is scrubbed separately, a few shards per step. Pauses between steps stretch a round over its configured time. The position is
+//! stored on the drive, so a restart continues the round. A slot remembers damage found here, as it does damage found by clients.
 
 use crate::{Pace, Rounds, Server};
 use drive::{Drive, Refusal, SECTOR_BYTES, ScrubStep};
@@ -14,26 +14,26 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-/// How often drives that came are looked for.
+/// Interval between checks for new drives.
 const LOOK: Duration = Duration::from_secs(10);
 /// Between two steps at least, and where there was nothing to read.
 const REST_MIN: Duration = Duration::from_millis(20);
 const REST_OF_NOTHING: Duration = Duration::from_secs(1);
-/// How long a rest lasts before it is reckoned again.
+/// A pause is recomputed after this long.
 const REST_MAX: Duration = Duration::from_secs(60);
-/// The place is noted so often at most.
+/// Shortest interval between two writes of the position.
 const NOTE_EVERY: Duration = Duration::from_secs(60);
 /// On each drive: volume, generation, slot, writer and counter of the last shard that was read, as numbers.
 const NOTE: &str = "scrubbed";
 
-/// The last shard that was read; none in a slot of which all were.
+/// The last shard that was read. It has no blob once the slot is finished.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct ScrubCursor {
     slot: SlotAddress,
     after: Option<BlobId>,
 }
 
-/// Read all shards of the drives of `server`, each of them once in `round`, until the task is dropped. `rounds` tell how far that is.
+/// Read every shard on the drives of `server` once per `round`, until the task is dropped. Progress is published in `rounds`.
 pub fn scrub(server: Arc<Server>, round: Duration, rounds: Arc<Rounds>) -> Task<()> {
     spawn(async move {
         let mut under_way: BTreeMap<DriveId, (Weak<Drive>, Task<()>)> = BTreeMap::new();
@@ -52,7 +52,7 @@ pub fn scrub(server: Arc<Server>, round: Duration, rounds: Arc<Rounds>) -> Task<
     })
 }
 
-/// Ends when the drive is closed: what is held of it must go then.
+/// Ends when the drive is closed, so that its handles are released.
 async fn scrub_drive(id: DriveId, drive: Arc<Drive>, round: Duration, rounds: Arc<Rounds>, pace: Arc<Pace>) {
     let mut place = read_note(&drive).await;
     let mut noted = now();

@@ -1,7 +1,10 @@
-//! Serves the slots of this node's drives.
-//! Invariants: a drive that is closed, was refused or is not known answers [`Error::Drive`] by name; nothing is done
-//! for a caller whose deadline has passed; what is read was verified on this node. A drive is served once its slots were listed, before
-//! they were read: who asks for one that was not has it read first.
+//! Serves the slots of this node's drives. A drive is served as soon as its slots are listed. A request for an unread slot makes that slot
+//! be recovered first.
+//!
+//! Invariants:
+//! - A closed, refused or unknown drive answers [`Error::Drive`] with its name.
+//! - No work begins after the caller's deadline.
+//! - Blocks are verified on this node before they are sent.
 
 use crate::messages::{
     self, Append, Bury, CreateSlot, Digest, Fence, ListedShard, Page, PresenceQuery, PresenceReply, Read, ReadReply, Reopen, SlotQuery,
@@ -31,11 +34,10 @@ pub struct Server {
     _watch: Task<()>,
 }
 
-/// The longest that a shard waits for a slot that is being read for the first time. Other slots can serve it, and whoever asks goes to
-/// them sooner when told than by losing patience.
+/// The longest that a shard request waits for a slot's recovery. A quick refusal sends the caller to other slots sooner than a timeout.
 const READY_WAIT: Duration = Duration::from_millis(300);
 
-/// The longest wait for a drive that is asked what is damaged: that is read again.
+/// The longest wait for a drive's list of damaged slots. Making the list reads suspect shards again.
 const DAMAGED_WAIT: Duration = Duration::from_secs(30);
 
 #[derive(Default)]
@@ -114,7 +116,7 @@ impl Server {
         Ok(())
     }
 
-    /// A drive that should be here was refused: whoever asks for it is told so, with its name and the reason.
+    /// Record that a configured drive was refused. Requests for it fail with its name and the reason.
     pub fn refuse_drive(&self, drive: DriveId, label: String, reason: String) {
         let former = self.drives.write().insert(drive, DriveEntry::Gone { label, reason });
         if let Some(DriveEntry::Open { drive: former, .. }) = former {
@@ -134,7 +136,7 @@ impl Server {
         Ok(self.drives.drive(drive)?.begin_filling(at, epoch, scheme).await?.expecting(bytes).await?)
     }
 
-    /// Slots of this node's drives of which parts are lost for good, `max` at most of each drive.
+    /// Slots that need a rebuild, at most `max` per drive.
     pub async fn damaged_slots(&self, max: usize) -> Vec<(DriveId, SlotAddress)> {
         let of_drive = async |(id, drive): (DriveId, Arc<Drive>)| {
             // One that hangs is left out.
@@ -149,7 +151,7 @@ impl Server {
         self.drives.open()
     }
 
-    /// Bytes that appends and reads under way hold of the room for them, on all drives that are open.
+    /// Bytes of the admission budgets held by running appends and reads, over all open drives.
     pub fn held_bytes(&self) -> usize {
         self.drives.open().iter().map(|(_, drive)| drive.held_bytes()).sum()
     }
@@ -188,7 +190,7 @@ async fn watch(drives: Arc<Drives>) {
 impl Drives {
     async fn serve(&self, request: Request, pace: &Arc<Pace>) -> Reply {
         let begun = time::now();
-        // What clients do not wait for waits for them.
+        // Background reads yield to clients' requests.
         let _turn = match request.method {
             messages::READ_TO_REPAIR => Some(pace.turn().await),
             _ => None,
@@ -264,7 +266,7 @@ impl Drives {
         within(request, slot.bury(blobs)).await
     }
 
-    /// Asked by nodes that know the volume: a slot that is not here may have to be.
+    /// The caller knows the volume's layout, so a slot that is not here may be lost.
     async fn digest(&self, request: &Request) -> Result<Digest, Error> {
         let SlotQuery { drive, at, after: _ } = decode_request(&request.meta)?;
         match self.slot(request, drive, at, Duration::MAX).await {
@@ -338,7 +340,8 @@ impl Drives {
         }
     }
 
-    /// A slot that takes part. One that was not read yet is read now, and waited for so long; it is read to its end whoever waits.
+    /// The slot for a request. An unread slot is recovered now, with a bounded wait. A recovery that has begun finishes even after a
+    /// timeout.
     async fn slot(&self, request: &Request, drive: DriveId, at: SlotAddress, wait: Duration) -> Result<Arc<Slot>, Error> {
         let drive = self.drive(drive)?;
         match drive.slot(at) {

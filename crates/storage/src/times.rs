@@ -1,8 +1,8 @@
-//! What requests took lately, as counts that fade: a few kilobytes, however many there were.
+//! A decaying histogram of recent request latencies. It takes a few kilobytes at most, for any number of requests.
 
 use std::time::Duration;
 
-/// Each doubling of the time is told apart in so many steps.
+/// Buckets per doubling of the latency.
 const STEPS: usize = 8;
 /// From a microsecond to more than an hour.
 const COUNTS: usize = 30 * STEPS;
@@ -24,13 +24,13 @@ impl Times {
         self.sum += 1.0;
     }
 
-    /// Let what was noted so far count for less: `by` is below 1.
+    /// Multiply all counts by `by`, which is below 1.
     pub fn fade(&mut self, by: f32) {
         self.counts.iter_mut().for_each(|count| *count *= by);
         self.sum = self.counts.iter().sum();
     }
 
-    /// How many there are, those that faded in part.
+    /// The sum of the decayed counts.
     pub fn count(&self) -> f32 {
         self.sum
     }
@@ -58,7 +58,7 @@ fn step(took: Duration) -> usize {
     (doublings * STEPS + (us >> doublings)).min(COUNTS - 1)
 }
 
-/// The shortest time of a step.
+/// The lower bound of a bucket.
 fn least_us(step: usize) -> u64 {
     match step.checked_sub(STEPS) {
         None => step as u64,

@@ -1,4 +1,4 @@
-//! Writes an index: row after row into a file of its own, which gets its name when it is whole and durable.
+//! Writes an index row by row to a temporary file, and renames the file when it is complete and durable.
 
 use super::{BLOCK_BYTES, Header, IDS, Index, ROWS, SUFFIX, UNFINISHED, checksum, encode, encode_row, put_id, sector_before};
 use crate::crc32c;
@@ -56,7 +56,7 @@ impl<'a> Writer<'a> {
         })
     }
 
-    /// Add what is known of a blob, greater than all before.
+    /// Add a row. `blob` must be greater than all earlier ones.
     pub(crate) fn add(&mut self, blob: BlobId, fate: BlobState) -> disk::Result<()> {
         assert!(self.last < Some(blob), "rows are sorted");
         if self.blobs.is_multiple_of(ROWS as u64) {
@@ -72,7 +72,7 @@ impl<'a> Writer<'a> {
         Ok(())
     }
 
-    /// Nothing more is known of the file `slot` up to `end`, all of which is durable.
+    /// Complete the index. Its rows must describe all of `slot` up to `end`, and those bytes must be durable.
     pub(crate) fn finish(mut self, slot: &dyn DiskFile, frame: &Frame, end: u64) -> disk::Result<Index> {
         self.end_block()?;
         self.borders.extend(self.last);
@@ -103,7 +103,7 @@ impl<'a> Writer<'a> {
         Ok(Index::new(self.disk, name, header, borders))
     }
 
-    /// What was added since the last block becomes one.
+    /// Close the current block, if it has any rows.
     fn end_block(&mut self) -> disk::Result<()> {
         if self.rows.is_empty() {
             return Ok(());

@@ -1,4 +1,4 @@
-//! A slot and its index: asking the catalog, writing the index when much has changed, and doing without one that is damaged.
+//! How a slot uses its index: catalog lookups, rewriting the index after many changes, and the fallback for a damaged index.
 
 use super::{SlotFile, WriteResult};
 use crate::Refusal;
@@ -9,11 +9,11 @@ use crate::recovery;
 use protocol::BlobId;
 use runtime::disk;
 
-/// Blobs behind the index from which on it is worth writing: fewer headers are read as quickly.
+/// Fewest unindexed blobs that justify a new index. Fewer headers are just as quick to scan.
 const BEHIND_MIN: u64 = 8;
-/// And a share of those that it speaks of, as all of these are written again.
+/// They must also be one in this many of the indexed blobs, because all rows are rewritten.
 const BEHIND_SHARE: u64 = 16;
-/// An index takes no greater share of the space that is left.
+/// An index may take at most one part in this many of the free space.
 const SPACE_SHARE: u64 = 8;
 /// Rows that are written at a time.
 const ROWS_AT_ONCE: usize = 4096;
@@ -39,7 +39,7 @@ impl SlotFile {
         self.ask(|catalog| catalog.fates(after, limit))
     }
 
-    /// Ask the catalog. An index that turns out to be damaged is done without.
+    /// Query the catalog. If the index proves damaged, scan the slot file and try again.
     fn ask<T>(&self, question: impl Fn(&Catalog) -> disk::Result<T>) -> Result<T, Refusal> {
         match question(&self.catalog) {
             Err(error @ disk::Error::Io { .. }) => {
@@ -50,12 +50,13 @@ impl SlotFile {
         }
     }
 
-    /// Read the headers of all records that the index speaks of. A request that comes meanwhile is told to come again: the drive's threads are few.
+    /// Scan the records that the damaged index covers. Concurrent requests get `NotReady`, so that they do not block the drive's few
+    /// threads.
     fn do_without_index(&self, error: &disk::Error) -> WriteResult {
         let Ok(_walking) = self.walking.try_lock() else {
             return Err(Refusal::NotReady { detail: format!("{}: its file is read again", self.name) });
         };
-        // Somebody else may have done it just now, or the drive merely cannot open a file at present: the next answer tells.
+        // Another thread may just have done this, or the file merely cannot be opened now. The caller's retry will show.
         let Some(index) = self.catalog.failed_index() else { return Ok(()) };
         runtime::probe!("index of a slot found damaged while it was used");
         tracing::warn!(drive = self.disk.label(), slot = self.name, %error, "the index of a slot is damaged; its file is read again");
@@ -65,20 +66,20 @@ impl SlotFile {
         Ok(())
     }
 
-    /// Whether so much is known from memory alone that the index is to be written anew.
+    /// Whether enough entries are only in memory to justify a new index.
     pub(crate) fn lacks_index(&self) -> bool {
         let (recent, indexed) = self.catalog.spread();
         recent >= BEHIND_MIN.max(indexed / BEHIND_SHARE) && self.may_be_indexed()
     }
 
-    /// A slot with damage has none: it is made anew soon, and until then each start finds out what can be read of it. An index would make the next
-    /// one claim that what was lost was never there.
+    /// A damaged slot gets no index. With one, the next start would not see the damage, and would report lost shards as never stored. Until
+    /// the slot is rebuilt, every start scans what is readable.
     pub(super) fn may_be_indexed(&self) -> bool {
         let state = self.state();
         (state.damage.count == 0 || runtime::planted("index-forgets-damage")) && !state.holes_missing
     }
 
-    /// Write all that is known into the index. Held by the writer: nothing changes meanwhile.
+    /// Write the whole catalog to a new index. The caller holds the write lock.
     pub(super) fn write_index(&self) -> WriteResult {
         let (recent, indexed) = self.catalog.spread();
         if recent + indexed == 0 || !self.may_be_indexed() {
@@ -88,7 +89,7 @@ impl SlotFile {
         if self.disk.space()?.free / SPACE_SHARE < (recent + indexed) * ROW_BYTES as u64 {
             return Err(Refusal::Full);
         }
-        // The bytes of the dead are given back durably: the next start does not do it again.
+        // Make punched holes durable: the next start does not repeat those that the index covers.
         self.file.sync().map_err(Refusal::of_closing)?;
         if let Some(index) = self.written_index()? {
             self.catalog.rest_on(index);
@@ -110,7 +111,7 @@ impl SlotFile {
                 break;
             }
         }
-        // Some of the blobs may come from a walk over a damaged file, which a reader had to do that met damage of the former index.
+        // Meanwhile a reader may have found the old index damaged, scanned the slot file, and found damage there too.
         if !self.may_be_indexed() {
             return Ok(None);
         }

@@ -1,8 +1,10 @@
-//! Deleted shards that lie one behind another. The header of each stays for the walk over the file, so that small ones give nothing back by themselves. A run of them
-//! becomes one void record, and all behind its first sector goes back to the file system.
+//! Reclaims runs of adjacent deleted shards. A deleted shard keeps its header for recovery, so a small one frees no space by itself. Here a
+//! whole run becomes one void record, and everything after its first sector is punched out.
 //!
-//! Always holds: a run reaches over no tombstones, or the dead would live again once the index is lost; nor over the end of the index, as the next start begins to
-//! read there. Nothing is given back while some of the slot's shards may be unknown.
+//! Invariants:
+//! - A run never covers tombstones. Otherwise deleted blobs would reappear when the index is lost.
+//! - A run never crosses the end of the index, because the next start begins to read there.
+//! - Nothing is reclaimed while the catalog may be incomplete.
 
 use super::{SlotFile, WriteResult};
 use crate::entry::BlobState;
@@ -16,29 +18,29 @@ use runtime::disk;
 use runtime::probe::blocking_waypoint;
 use std::ops::Range;
 
-/// Space is given back in whole blocks of this size.
+/// Space is reclaimed in whole blocks of this size.
 const HOLE_BYTES: u64 = 4096;
-/// Shorter runs are left alone. So the sector before the end of an index is never the header of a void: the index knows it by its checksum.
+/// Shorter runs are left alone. So a void header never overwrites the sector before the end of an index, whose checksum the index stores.
 const RUN_BYTES_MIN: u64 = 2 * HOLE_BYTES;
 /// Entries of the catalog that are read at a time.
 const FATES_AT_ONCE: usize = 4096;
-/// What one step of a round looks at: those that write to the slot wait meanwhile.
+/// Limits of one step. The slot's writers wait during a step.
 const RUNS_AT_ONCE: usize = 1000;
 const BYTES_AT_ONCE: u64 = 64 << 20;
-/// A round begins when so many shards were deleted, and a share of those that are there: it reads the whole catalog.
+/// A round reads the whole catalog. So it begins only after this many deletions, and after one in `DEAD_SHARE` shards was deleted.
 const DEAD_MIN: u64 = 8;
 const DEAD_SHARE: u64 = 64;
 
 /// A round over the runs of a slot.
 #[derive(Default)]
 pub(super) struct Round {
-    /// Shards that were deleted since one began.
+    /// Shards deleted since the last round began.
     pub dead: u64,
-    /// Where it goes on, while there is one.
+    /// The offset at which the running round continues.
     at: Option<u64>,
-    /// There was one since the slot was opened.
+    /// A round has begun since the slot was opened.
     was_one: bool,
-    /// Runs that were found before are given back once more: a crash may have come before that.
+    /// Punch existing void records again: a crash may have come between writing and punching them.
     repeats: bool,
 }
 
@@ -49,7 +51,7 @@ impl Round {
     }
 }
 
-/// Which sectors of a slot file belong to shards that are there.
+/// A bitmap of the sectors that belong to live shards.
 struct LiveSectors {
     words: Vec<u64>,
     shards: u64,
@@ -60,9 +62,9 @@ struct LiveSectors {
 struct Run {
     range: Range<u64>,
     records: u32,
-    /// What was not given back yet lies in here.
+    /// The range that contains all space not reclaimed yet.
     fresh: Option<Range<u64>>,
-    /// How much that is.
+    /// The bytes that reclaiming it frees.
     gained: u64,
 }
 
@@ -147,7 +149,7 @@ impl LiveSectors {
 }
 
 impl SlotFile {
-    /// Whether a round over its runs is due, or under way. Once an hour for less.
+    /// Whether a round is due or running. The hourly pass has a lower threshold.
     pub(crate) fn owes_space(&self, is_hourly: bool) -> bool {
         let shards = self.catalog.totals().shards;
         let state = self.state();
@@ -162,7 +164,8 @@ impl SlotFile {
         self.state().round.at.is_some()
     }
 
-    /// Take a step of a round over runs of deleted shards, and give these back, headers included. Held by the writer. What fails is done in another round.
+    /// Do one step of a round: find runs and reclaim them, headers included. The caller holds the write lock. A later round repeats what
+    /// fails.
     pub(super) fn give_back_runs(&self) -> WriteResult {
         let (start, repeats) = {
             let round = &mut self.state().round;
@@ -175,10 +178,10 @@ impl SlotFile {
         };
         let end = self.fixed_end()?;
         let living = self.living()?;
-        // A reader may have to walk over the file, and must not meet half of this.
+        // A reader that scans the file must not see a half-reclaimed run.
         let Ok(_walking) = self.walking.try_lock() else { return Ok(()) };
         if !self.may_be_indexed() || living.shards != self.catalog.totals().shards {
-            // What is not known would be destroyed.
+            // A shard that is missing from the catalog would be destroyed.
             return Ok(());
         }
         let (mut runs, mut bytes, mut next) = (Vec::new(), 0, None);
@@ -193,7 +196,7 @@ impl SlotFile {
             }
             match self.runs(&mut pages, gap, &mut bytes) {
                 Ok((found, rest)) => {
-                    // A single shard has given back what it can, a void did so in another round.
+                    // A single shard was punched when it was deleted, and a single void in an earlier round.
                     runs.extend(found.into_iter().filter(|run| run.records > 1 || (repeats && run.fresh.is_none())));
                     if rest.is_some() {
                         next = rest;
@@ -201,7 +204,7 @@ impl SlotFile {
                     }
                 }
                 Err(error @ disk::Error::Closed { .. }) => return Err(error.into()),
-                Err(error) => tracing::warn!(slot = self.name, %error, "space of deleted shards is not given back yet"),
+                Err(error) => tracing::warn!(slot = self.name, %error, "space of deleted shards is not reclaimed yet"),
             }
         }
         self.give_back_all(&runs, repeats)?;
@@ -210,12 +213,12 @@ impl SlotFile {
         Ok(())
     }
 
-    /// Up to where records stay where they are, as starts may begin to read there.
+    /// The offset that no run may cross, because a start may begin to read there.
     fn fixed_end(&self) -> Result<u64, Refusal> {
         if let Some(end) = self.catalog.index_end() {
             return Ok(end);
         }
-        // One that this slot does without is of no use.
+        // Remove an index file that is not in use, or the next start might use it.
         match self.disk.remove(&format!("{}{}", self.name, index::SUFFIX)) {
             Ok(()) => self.disk.sync_dir("slots")?,
             Err(disk::Error::NotFound { .. }) => {}
@@ -240,14 +243,14 @@ impl SlotFile {
         }
     }
 
-    /// Runs of deleted shards in a part of the file that begins with a record and has no living shard, and where to go on if that is too much for one step.
-    /// `bytes` counts what was looked at.
+    /// Find the runs in `gap`, which starts at a record and has no live shard. Also returns where to continue if the gap is too large for
+    /// one step. `bytes` counts the bytes examined.
     fn runs(&self, pages: &mut Pages<'_>, gap: Range<u64>, bytes: &mut u64) -> disk::Result<(Vec<Run>, Option<u64>)> {
         let (mut runs, mut run, mut rest) = (Vec::new(), Run::new(gap.start), None);
         while run.range.end < gap.end {
             let at = run.range.end;
             let found = pages.at(at, HEADER_BYTES_MAX)?.and_then(|bytes| record::decode(bytes, at, &self.frame));
-            // A slot without damage has records throughout; what is none is left alone.
+            // An undamaged slot consists of records only. Leave anything else alone.
             let Some(record) = found.filter(|record| at + record.total_bytes() <= gap.end) else { break };
             if matches!(record.content, Content::Tombstones(_)) && !runtime::planted("void-over-a-tombstone") {
                 runs.push(std::mem::replace(&mut run, Run::new(at + record.total_bytes())));
@@ -277,7 +280,7 @@ impl SlotFile {
             self.must(self.file.write_at(range.start, &void.encode(&self.frame)))?;
         }
         blocking_waypoint("drive-void-written");
-        // Before anything behind them goes: without its void, each record must be found.
+        // Sync before punching: until the void is durable, recovery needs every header of the run.
         self.must(self.file.sync())?;
         for run in runs {
             let hole = run.hole(repeats);
@@ -285,14 +288,14 @@ impl SlotFile {
             match self.file.punch(hole.start, hole.end - hole.start) {
                 Ok(()) => figures::GIVEN_BACK.add(run.gained),
                 Err(error @ disk::Error::Closed { .. }) => return Err(error.into()),
-                Err(error) => tracing::warn!(slot = self.name, %error, "space of deleted shards is not given back"),
+                Err(error) => tracing::warn!(slot = self.name, %error, "space of deleted shards is not reclaimed"),
             }
         }
         runtime::probe!("a run of deleted shards was given back");
         self.must(self.file.sync())
     }
 
-    /// After a write or sync that failed, other than for lack of space, nobody knows what the drive has.
+    /// Close the drive after a failed write or sync, because its content is then unknown. Lack of space is the exception.
     fn must(&self, written: disk::Result<()>) -> WriteResult {
         written.map_err(|error| {
             if !matches!(error, disk::Error::Full { .. }) {

@@ -1,4 +1,4 @@
-//! What keeps a slot whole, beside its writers: filling it from others, proving it, finding what rots, and deleting.
+//! Maintenance of a slot file: filling it with rebuilt shards, verifying, scrubbing and deleting.
 
 use super::{Batch, SUSPECTS_MAX, ScrubStep, SlotFile, WriteResult, runs};
 use crate::Refusal;
@@ -15,12 +15,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// Shards that are compared with another file's at a time.
 const LACKING_AT_ONCE: usize = 4096;
-/// Blobs of another file that are looked through for deleted ones at a time: each has a sync.
+/// Entries of another file that are searched for tombstones at a time. Each batch costs a sync.
 const DEAD_AT_ONCE: usize = 100_000;
 
 impl SlotFile {
-    /// Add shards that were rebuilt for this slot, sealed or not: all are durable when this returns. Room for what others need to write is left.
-    /// Less of it where a slot is made anew in its place: that takes no more than it had.
+    /// Add rebuilt shards, even to a sealed slot. All are durable on return. Leaves free space for clients' writes, unless the slot is
+    /// rebuilt in place: then it ends up no larger than before.
     pub(crate) fn fill(&self, shards: Vec<(BlobId, ShardHeader, Bytes)>, in_place: bool) -> WriteResult {
         let _writing = self.writing.lock().expect("a panic here ends the process");
         let space = self.disk.space()?;
@@ -63,12 +63,12 @@ impl SlotFile {
         }
     }
 
-    /// Have what is read next come from the drive itself. What was written must be synced.
+    /// Drop cached pages, so that the next reads come from the drive. All writes must be synced.
     pub(crate) fn forget_cached(&self) -> Result<(), Refusal> {
         Ok(self.file.forget_cached()?)
     }
 
-    /// That at most `limit` shards after `after` are what their writer signed, as they lie there. Where to go on, if there may be more.
+    /// Verify at most `limit` shards after `after` against their writers' checksums. Returns where to continue.
     pub(crate) fn prove(&self, after: Option<BlobId>, limit: usize) -> Result<Option<BlobId>, Refusal> {
         let entries = self.page(after, limit)?;
         for (blob, _) in &entries {
@@ -105,7 +105,7 @@ impl SlotFile {
         !state.is_whole() || !state.suspects.is_empty()
     }
 
-    /// Whether parts of the slot are lost for good, as far as is known: a shard that a read found damaged is read once more.
+    /// Whether the slot is known to have lost data. Suspect shards are read again first.
     pub(crate) fn is_damaged(&self) -> bool {
         let suspects = {
             // Some may have been deleted since.
@@ -116,7 +116,7 @@ impl SlotFile {
             if !state.is_whole() {
                 return true;
             }
-            // They stay while they are read: until then the slot is not called whole.
+            // They stay suspects during the reads, so that the slot is not reported as intact meanwhile.
             state.suspects.clone()
         };
         let mut is_damaged = false;
@@ -157,7 +157,7 @@ impl SlotFile {
         Ok(absent)
     }
 
-    /// These blobs must have been here: the slot is damaged until it is made anew, or they are deleted.
+    /// Record that these blobs are missing. The slot counts as damaged until it is rebuilt or they are deleted.
     pub(crate) fn note_lacking(&self, blobs: &[BlobId]) {
         let mut state = self.state();
         let room = SUSPECTS_MAX.saturating_sub(state.lacking.len());
@@ -171,16 +171,16 @@ impl SlotFile {
         }
     }
 
-    /// That a shard is what its writer signed.
+    /// Check a shard against its writer's checksum.
     fn verify(&self, blob: BlobId) -> Result<(), Refusal> {
         let Some(entry) = self.get(&blob)? else { return Err(Refusal::NotFound) };
         let read = self.read(blob, 0, record::block_count(entry.shard_bytes as usize) as u32)?;
         record::check(self.frame.at.slot, self.frame.scheme, &read.header, &read.bytes)
-            .map_err(|error| Refusal::Corrupt { detail: format!("{blob:?} is not what its writer signed: {error}") })
+            .map_err(|error| Refusal::Corrupt { detail: format!("{blob:?} does not match its writer's checksum: {error}") })
     }
 
-    /// Delete shards for good, also of blobs of which there are none here: durable when this returns. Their bytes are given back, as far as they fill blocks of the
-    /// file system. Held by the writer.
+    /// Write durable tombstones, also for blobs that have no shard here. Then reclaim the whole file system blocks of the deleted shards.
+    /// The caller holds the write lock.
     pub(super) fn bury(&self, blobs: &[BlobId]) -> WriteResult {
         let (mut new, start) = (BTreeMap::new(), self.end());
         for blob in blobs {
@@ -201,7 +201,7 @@ impl SlotFile {
             bytes.extend(record.encode(&self.frame));
             end += record.total_bytes();
         }
-        // Also on a drive that is full for everything else: this gives space back.
+        // Allowed on a drive that takes no more shards, because deleting frees space.
         let written = self.file.write_at(start, &bytes).and_then(|()| self.file.sync());
         if let Err(error) = written {
             self.undo(start, &error);
@@ -218,7 +218,7 @@ impl SlotFile {
         Ok(())
     }
 
-    /// Delete here what is deleted in the file that this one takes the place of.
+    /// Copy the tombstones of the file that this one replaces.
     pub(crate) fn bury_the_dead_of(&self, former: &SlotFile) -> WriteResult {
         assert_eq!(self.address(), former.address(), "tombstones are copied only between files of one slot");
         let _writing = self.writing.lock().expect("a panic here ends the process");
@@ -234,7 +234,8 @@ impl SlotFile {
         }
     }
 
-    /// Give the bytes of a deleted shard back, and say how many. The header stays, so that what follows is found. What fails is done again after the next start.
+    /// Reclaim a deleted shard's space and return the bytes freed. The header stays, so that a scan finds the next record. The next start
+    /// repeats a failed attempt.
     pub(crate) fn give_back(&self, entry: &Entry) -> u64 {
         let data = entry.offset + u64::from(entry.header_bytes);
         let hole = match runtime::planted("hole-of-a-deleted-shard-reaches-its-neighbour") {
@@ -247,7 +248,7 @@ impl SlotFile {
         match self.file.punch(hole.start, hole.end - hole.start) {
             Ok(()) => hole.end - hole.start,
             Err(error) => {
-                tracing::warn!(slot = self.name, %error, "the bytes of a deleted shard are not given back yet");
+                tracing::warn!(slot = self.name, %error, "the bytes of a deleted shard are not reclaimed yet");
                 self.state().holes_missing = true;
                 0
             }

@@ -1,4 +1,4 @@
-//! Slots with an index say what the same slots say without one, whatever became of it.
+//! A slot answers the same with and without its index, whatever happened to the index.
 
 use crate::RECORDS_START;
 use crate::memory_disk::{Draw, MemoryDisk};
@@ -233,11 +233,11 @@ fn an_index_of_another_life_of_the_file_does_not_pass() {
     assert!(!disk.has(&index_name()), "it is gone before the file grows");
     disk.set_content(&index_name(), index);
     assert_same(&disk, 300, "longer again");
-    // A slot that was made anew has another salt.
+    // A slot that was rebuilt has another salt.
     disk.disk().remove(&file_name(AT)).unwrap();
     let slot = SlotFile::create(&disk.disk(), AT, Epoch(1), SCHEME).unwrap();
     assert!(slot.write((400..800).map(|counter| append(counter, Epoch(1))).collect::<Vec<_>>()).iter().all(Result::is_ok));
-    assert_same(&disk, 800, "made anew");
+    assert_same(&disk, 800, "rebuilt");
 }
 
 #[test]

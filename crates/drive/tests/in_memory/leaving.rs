@@ -1,4 +1,4 @@
-//! Slots that a drive need not keep any more, and those that it should have and lacks.
+//! Stray slots that a drive removes, and slots that it should have but lacks.
 
 use crate::blob;
 use crate::memory_disk::{Draw, MemoryDisk};

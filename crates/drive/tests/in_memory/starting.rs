@@ -1,4 +1,4 @@
-//! What a drive does between its mount and the moment in which all its slots were read, and with slots that cannot be read at present.
+//! A drive whose slots are not all recovered yet, or are temporarily unreadable.
 
 use crate::RECORDS_START;
 use crate::memory_disk::{Draw, MemoryDisk};

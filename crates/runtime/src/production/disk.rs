@@ -1,10 +1,10 @@
 //! [`FolderDisk`]: a drive as a folder of real files.
 //!
-//! Invariants: everything happens below the folder that was opened: names are taken relative to its descriptor and
-//! no symbolic link is followed, so neither a link nor a replaced folder leads elsewhere. A lock file keeps a second
-//! process out for as long as the drive or one of its files is open. The watched superblock is held open, so that its
-//! inode number cannot be given to another file; [`Disk::verify`] compares it with what the path shows, and a removed,
-//! replaced or unmounted folder closes the drive instead of being written to unseen.
+//! Invariants:
+//! - All access stays below the opened folder. Names are resolved from its descriptor, and symbolic links are not followed.
+//! - A lock file keeps other processes out while the drive or any of its files is open.
+//! - A removed, replaced or unmounted folder closes the drive: [`Disk::verify`] compares the watched superblock with the file at its path.
+//!   The superblock is held open, so its inode number cannot be reused.
 
 use crate::disk::{Disk, DiskFile, Entry, Error, Lane, Open, Result, Space, is_sound_name};
 use rustix::fs::{Advice, AtFlags, Dir, FallocateFlags, FileType, Mode, OFlags};
@@ -35,7 +35,7 @@ pub(crate) fn syncs() -> u64 {
     SYNCS.load(Ordering::Relaxed)
 }
 
-/// Files that drives may open besides: a quarter of what the system grants is for connections, and for what must be opened at any time.
+/// How many more files drives may open. A quarter of the limit is kept for connections and for files that cannot wait.
 pub(crate) fn files_left() -> u64 {
     let granted = getrlimit(Resource::Nofile).current;
     granted.map_or(u64::MAX, |granted| (granted / 4 * 3).saturating_sub(FILES.load(Ordering::Relaxed)))
@@ -245,7 +245,7 @@ impl Disk for FolderDisk {
         self.state.check()?;
         let (parent, last) = self.state.place(folder)?;
         match rustix::fs::mkdirat(&parent, last, FOLDER_MODE) {
-            // Also if it is there already: who created it may have been killed before this sync.
+            // Sync an existing folder too: the process that created it may have been killed before its sync.
             Ok(()) | Err(Errno::EXIST) => {}
             Err(error) => return Err(self.state.failed(folder, 0, error)),
         }
@@ -349,7 +349,7 @@ impl Threads {
                     queue = self.wake.wait(queue).unwrap_or_else(std::sync::PoisonError::into_inner);
                 }
             };
-            // A panic reaches who waits for the job, as its result never comes; the other jobs go on.
+            // The job's caller notices a panic as a missing result. Other jobs continue.
             let _ = catch_unwind(AssertUnwindSafe(job));
         }
     }
@@ -460,7 +460,7 @@ impl DiskFile for FolderFile {
         }
         match rustix::fs::fallocate(&self.file, FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE, offset, bytes) {
             Ok(()) => Ok(()),
-            // File systems without it: the bytes read as zero, though nothing is given back.
+            // The file system cannot punch holes. Write zeros instead, which frees no space.
             Err(Errno::OPNOTSUPP) => self.write_zeros(offset, offset.saturating_add(bytes).min(self.len()?)),
             Err(error) => Err(self.failed(offset, error)),
         }

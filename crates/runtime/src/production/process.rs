@@ -42,8 +42,7 @@ pub fn resident_bytes() -> Option<u64> {
     line.trim().strip_suffix("kB")?.trim().parse::<u64>().ok().map(|kib| kib << 10)
 }
 
-/// Have the kernel write no memory of this process to a file when it crashes, nor show it to others of the same user: it holds every
-/// secret.
+/// Disable core dumps, and access to this process's memory by other processes of the same user. The memory holds every secret.
 pub fn forbid_core_dumps() -> std::io::Result<()> {
     Ok(rustix::process::set_dumpable_behavior(rustix::process::DumpableBehavior::NotDumpable)?)
 }

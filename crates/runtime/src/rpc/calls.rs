@@ -1,8 +1,10 @@
-//! The calls of one connection, each from its entry to its reply, its withdrawal or the connection's end.
+//! The table of calls on one connection. A call stays until it is answered or withdrawn, or the connection ends.
 //!
-//! Invariants: until a call is begun to be written, what it sends is held by its entry alone, and freed with it; whether
-//! it was written or withdrawn first is decided under one lock, so that one that was withdrawn unwritten is never sent;
-//! calls are bounded in number; none is entered after the end, which fails all of them.
+//! Invariants:
+//! - Until writing begins, only the call's entry holds its request. Withdrawing the call frees the request.
+//! - One lock decides between writing and withdrawal, so a call that was withdrawn first is never sent.
+//! - The number of calls is bounded.
+//! - The end of the connection fails all calls, and no call is entered afterwards.
 
 use bytes::Bytes;
 use protocol::NodeId;
@@ -30,7 +32,7 @@ struct Table {
 /// A call that waits for its reply.
 pub(crate) struct Call {
     reply: oneshot::Sender<Result<ReceivedReply, Error>>,
-    /// None once it was begun to be written.
+    /// `None` once writing has begun.
     unsent: Option<UnsentRequest>,
 }
 
@@ -52,7 +54,7 @@ pub(crate) enum CallRefusal {
 }
 
 impl Call {
-    /// False: it was not begun to be written, and never will be.
+    /// If false, writing has not begun and never will.
     pub fn is_written(&self) -> bool {
         self.unsent.is_none() && !crate::planted("unanswered-call-counts-as-unsent")
     }
@@ -84,7 +86,7 @@ impl Calls {
         Ok((id, receiver))
     }
 
-    /// Take what `id` sends: from now on it counts as written. None: nobody waits for it any more, or not after `at`.
+    /// Take the request of `id`, which counts as written from now on. `None` if the call was withdrawn or has expired by `at`.
     pub fn begin_writing(&self, id: u64, at: Instant) -> Option<UnsentRequest> {
         self.table().waiting.get_mut(&id)?.unsent.take_if(|unsent| at < unsent.deadline)
     }
@@ -130,7 +132,7 @@ impl Calls {
     }
 }
 
-/// A call's place in the table; given back when its caller stops waiting, and with it what was not sent yet.
+/// A call's entry in the table. Dropping it withdraws the call and frees an unsent request.
 pub(crate) struct Entry<'a> {
     pub calls: &'a Calls,
     pub id: u64,

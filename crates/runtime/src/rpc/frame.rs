@@ -1,7 +1,9 @@
-//! One frame: a fixed header, then meta, then a raw body. See the crate's README for the bytes.
+//! One frame: a fixed header, then meta, then a raw body. The format is in `docs/formats/rpc.md`.
 //!
-//! Invariants: a header is believed only after its MAC, which covers its place in the stream; nothing is allocated
-//! for a frame before its lengths were checked; meta and body are handed on only after their checksum.
+//! Invariants:
+//! - A header is trusted only after its MAC is verified. The MAC covers the frame's position in the stream.
+//! - Lengths are checked before memory is allocated.
+//! - Meta and body are passed on only after their checksum is verified.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use hmac::{Hmac, KeyInit, Mac};
@@ -44,9 +46,9 @@ pub(crate) enum Kind {
     Refused = 5,
     /// Answers a request that was begun and stopped before its end.
     Stopped = 6,
-    /// Are you there?
+    /// Asks for a sign of life.
     Ping = 7,
-    /// Yes.
+    /// Answers a ping.
     Pong = 8,
 }
 

@@ -1,9 +1,10 @@
-//! The first bytes of a connection: both ends prove that they know the cluster secret, and derive the keys of the
-//! two directions. See the crate's README for the bytes.
+//! The handshake: both ends prove that they know the cluster secret, and derive a key for each direction. The format is in
+//! `docs/formats/rpc.md`.
 //!
-//! Invariants: the listening end sends nothing that depends on the secret before the dialling end has proved that it
-//! knows it; everything has a fixed size, so a stranger holds a few hundred bytes for a few seconds at most; both
-//! nonces, both node ids, the cluster and the class are under every proof and key, so none serves twice or elsewhere.
+//! Invariants:
+//! - The listening end sends nothing derived from the secret before it has the dialling end's proof.
+//! - Messages have fixed sizes, so an unauthenticated peer holds a few hundred bytes for a few seconds at most.
+//! - Every proof and key covers both nonces, both node ids, the cluster and the class. So none can be reused.
 
 use hmac::{Hmac, KeyInit, Mac};
 use protocol::{ClusterId, NodeId};
@@ -20,7 +21,7 @@ const HELLO_BYTES: usize = 72;
 const ANSWER_BYTES: usize = 40;
 const NONCE_BYTES: usize = 32;
 
-/// Who an end of a connection is.
+/// The identity of one end of a connection.
 #[derive(Clone)]
 pub(crate) struct Identity {
     pub node: NodeId,
@@ -28,7 +29,7 @@ pub(crate) struct Identity {
     pub secret: Secret,
 }
 
-/// A connection whose ends know each other.
+/// An authenticated connection.
 pub(crate) struct Session {
     pub peer: NodeId,
     pub class: Class,
@@ -38,7 +39,7 @@ pub(crate) struct Session {
     pub receive: Seal,
 }
 
-/// Why no session came about.
+/// Why a handshake failed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Error {
     #[error("{0}")]
@@ -53,7 +54,7 @@ pub(crate) enum Error {
     Secret,
 }
 
-/// What the listening end thinks of the dialling one.
+/// Whether the listening end accepts the dialling end.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[repr(u8)]
 pub(crate) enum Verdict {
@@ -89,7 +90,7 @@ impl std::fmt::Display for Verdict {
     }
 }
 
-/// Dial: greet `peer` on `stream`, prove, and have it prove.
+/// The dialling side: send the hello and our proof, then verify the proof of `peer`.
 pub(crate) async fn dial<S>(stream: &mut S, own: &Identity, peer: NodeId, class: Class) -> Result<Session, Error>
 where
     S: AsyncRead + AsyncWrite + Unpin,
@@ -110,7 +111,7 @@ where
     Ok(Session { peer, class, send: to_listener, receive: to_dialler })
 }
 
-/// Listen: have the end that dialled `stream` prove, then prove. `greeted` is called when it has greeted as a peer does.
+/// The listening side: verify the peer's proof, then send ours. Calls `greeted` after a valid hello.
 pub(crate) async fn accept<S>(stream: &mut S, own: &Identity, greeted: impl FnOnce()) -> Result<Session, Error>
 where
     S: AsyncRead + AsyncWrite + Unpin,
@@ -156,7 +157,7 @@ fn encode_hello(target: &mut [u8], own: &Identity, peer: NodeId, class: Class) {
     crate::entropy::fill(&mut target[40..HELLO_BYTES]);
 }
 
-/// Who greets us on which class of connection; or what we tell it instead of going on.
+/// The node and connection class in a hello, or the reason to refuse it.
 fn decode_hello(hello: &[u8], own: &Identity) -> Result<Result<(NodeId, Class), Verdict>, Error> {
     if hello[0..4] != MAGIC {
         return Err(Error::Magic);

@@ -1,8 +1,10 @@
-//! Connections that other nodes dialled: accepted, authenticated, served.
+//! Accepts, authenticates and serves the connections that other nodes dial.
 //!
-//! Invariants: a stranger holds a fixed few hundred bytes for at most [`HANDSHAKE_WAIT`], and strangers and peers are
-//! each bounded in number; requests under way on a connection and their bytes are bounded before they are
-//! read; every request that was begun is answered if the connection lives.
+//! Invariants:
+//! - An unauthenticated connection holds a few hundred bytes for at most [`HANDSHAKE_WAIT`].
+//! - Unauthenticated and authenticated connections are each bounded in number.
+//! - The limits on requests and their bytes apply before a request is read.
+//! - Every request that was begun is answered, if the connection lives.
 
 use protocol::NodeId;
 use protocol::limits::REQUESTS_PER_CONNECTION_MAX;
@@ -27,8 +29,7 @@ use crate::time::{Instant, now, since, sleep, timeout};
 const HANDSHAKE_WAIT: Duration = Duration::from_secs(3);
 /// Connections that have not proved anything yet.
 const STRANGERS_MAX: usize = 1024;
-/// When strangers give way, newcomers are taken in at this pace at most: so each has about a second to greet, however fast others
-/// come again.
+/// Pause between accepts while handshakes are being evicted. It gives each connection about a second for its hello, even in a flood.
 const CROWD_PAUSE: Duration = Duration::from_millis(1);
 /// Connections of peers.
 const CONNECTIONS_MAX: usize = 4096;
@@ -209,7 +210,7 @@ impl Listener {
 /// An answer that waits to be written.
 struct QueuedAnswer {
     frame: Frame,
-    /// Nobody waits for it after this.
+    /// The caller has given up after this time.
     deadline: Option<Instant>,
     /// The request counts as under way until its answer is written.
     _under_way: Option<OwnedSemaphorePermit>,
@@ -228,7 +229,7 @@ impl Answers {
         let _ = self.queue.try_send(QueuedAnswer { frame, deadline: Some(deadline), _under_way: Some(under_way) });
     }
 
-    /// Say something beside; dropped if the peer does not take it.
+    /// Queue a pong or a refusal. It is dropped if the peer is not reading.
     fn tell(&self, frame: Frame) {
         if self.queue.capacity() > REQUESTS_PER_CONNECTION_MAX {
             let _ = self.queue.try_send(QueuedAnswer { frame, deadline: None, _under_way: None });
@@ -346,7 +347,7 @@ impl Drop for ListenerGuard {
     }
 }
 
-/// Keeps what strangers can cause from filling the log.
+/// Rate-limits the log lines that unauthenticated peers can cause.
 #[derive(Default)]
 struct LogLimiter(Mutex<(Option<Instant>, u64)>);
 

@@ -1,7 +1,6 @@
-//! Signs of life of one connection.
+//! Tracks whether the peer of a connection is alive.
 //!
-//! Invariant: once something was written, only bytes of the peer's make it count as answered; that nobody waits for the
-//! answer any more does not.
+//! Invariant: after a write, the peer owes an answer until bytes arrive from it. This holds even if every caller has given up.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;

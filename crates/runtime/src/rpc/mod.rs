@@ -27,7 +27,7 @@ use self::services::Services;
 use crate::net::TcpListener;
 use crate::time::Instant;
 
-/// Number of a request's method. The high byte is the service: 1 storage, 2 consensus, 3 placement, 4 founding, 5 reports.
+/// Number of a request's method. The high byte is the service: 1 storage, 2 consensus, 3 placement, 4 bootstrap, 5 reports.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Method(pub u16);
 
@@ -83,7 +83,7 @@ pub enum Error {
 /// Serves the methods of one service. Must return by the request's deadline.
 pub type Service = Arc<dyn Fn(Request) -> BoxFuture<'static, Reply> + Send + Sync>;
 
-/// Who this node is and whom it knows.
+/// This node's identity and its peers.
 #[derive(Clone)]
 pub struct Settings {
     pub node: NodeId,
@@ -143,7 +143,7 @@ impl Rpc {
         self.inner.own.node
     }
 
-    /// Bytes that requests to this node hold of the room for them, in units of 1 KiB.
+    /// Bytes of the admission budget held by requests to this node, rounded to 1 KiB.
     pub fn held_bytes(&self) -> usize {
         self.inner.services.held_bytes()
     }
@@ -189,7 +189,7 @@ impl Rpc {
         }))
     }
 
-    /// The address that it is told to listen at.
+    /// The configured listening address.
     pub fn listens_at(&self) -> SocketAddr {
         self.inner.listen
     }
@@ -233,7 +233,7 @@ impl Rpc {
         }
     }
 
-    /// Bytes of one-way messages to `to` that wait to be written. As many messages as may wait may hold much: a sender of large ones looks here first.
+    /// Bytes of one-way messages queued for `to`. The queue bounds only their number, so a sender of large messages must check this first.
     pub fn queued_bytes(&self, to: NodeId) -> usize {
         self.link(to, Class::Control).map_or(0, |link| link.queued_bytes())
     }

@@ -1,9 +1,11 @@
 //! Connections that this node dials: one [`Link`] per peer and class, each with at most one [`Connection`] at a time.
 //!
-//! Invariants: a call that was never begun to be written fails as unreachable, one that was fails as unknown;
-//! a withdrawn call is not written any more, and at most the one frame that is being written is still held for its
-//! sake; queue and calls under way are bounded; a peer that owes an answer is given up after [`SILENCE_MAX`], whether or
-//! not anybody still waits; a dead connection fails all its calls at once.
+//! Invariants:
+//! - A call fails as unreachable if writing it never began, and as unknown otherwise.
+//! - A withdrawn call is not written. At most one such frame stays in memory: the one being written.
+//! - The queue and the number of calls are bounded.
+//! - A peer that owes an answer is given up after [`SILENCE_MAX`], even if no caller is waiting.
+//! - A dead connection fails all its calls at once.
 
 use bytes::Bytes;
 use protocol::NodeId;
@@ -80,7 +82,7 @@ struct Connection {
 }
 
 enum OutboundMessage {
-    /// An id alone: what it sends stays with the call, and goes when that is withdrawn.
+    /// Only the id. The request stays in the call table, and is freed if the call is withdrawn.
     Call(u64),
     Cast {
         method: Method,
@@ -244,7 +246,7 @@ impl Link {
     }
 }
 
-/// Dials a connection and moves its frames. However it ends, dropped in the middle included, no call waits on.
+/// Dials a connection and moves its frames. When it ends or is dropped, all waiting calls fail.
 struct Driver {
     link: Weak<Link>,
     own: Arc<Identity>,
@@ -323,7 +325,7 @@ impl Driver {
                 let mut next = Some(outbound);
                 while let Some(outbound) = next {
                     if let Some((frame, _queued)) = self.frame(outbound) {
-                        // Before it is written: a peer that is dead may never let that come to its end.
+                        // Before the write, because a write to a dead peer may never finish.
                         life.ask();
                         if let Err(error) = frame::write(&mut writer, &mut send, &frame, &life).await {
                             return broken(error.to_string());
@@ -360,7 +362,7 @@ impl Driver {
         }
     }
 
-    /// The frame for `outbound`, and what counts it while it is written, unless nobody waits for it any more.
+    /// The frame for `outbound`, with the guard that counts its bytes. `None` if the caller has given up.
     fn frame(&self, outbound: OutboundMessage) -> Option<(Frame, Option<QueuedBytes>)> {
         match outbound {
             OutboundMessage::Call(id) => {
@@ -377,7 +379,7 @@ impl Driver {
         }
     }
 
-    /// Read one frame and give it to who waits for it. False: the peer closed the connection.
+    /// Read one frame and pass it to the waiting call. False if the peer closed the connection.
     async fn read_one<R>(&self, reader: &mut R, seal: &mut frame::Seal, life: &Liveness) -> Result<bool, frame::Error>
     where
         R: crate::io::AsyncRead + Unpin,

@@ -1,7 +1,8 @@
-//! The services of this node and the requests that they work on, from other nodes and from this one.
+//! The services of this node and their running requests, both remote and local.
 //!
-//! Invariants: a request that was begun runs to its end, whether or not anybody still waits for its reply: a
-//! half-done write is never cut at an arbitrary await. Requests under way and their bytes are bounded.
+//! Invariants:
+//! - A request that has begun runs to its end, even if its caller gives up. So a write is never cancelled at an arbitrary await.
+//! - Running requests are bounded in number and in bytes.
 
 use bytes::{Bytes, BytesMut};
 use futures::FutureExt;

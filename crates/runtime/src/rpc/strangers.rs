@@ -1,8 +1,9 @@
-//! Connections that have not proved yet that they know the cluster secret, and which of them gives way when there are too many.
+//! Connections that are not authenticated yet, and which of them is evicted when there are too many.
 //!
-//! Invariants: their number is bounded, and a newcomer always finds a place: nobody can keep nodes out by holding connections. Those
-//! that have said nothing go before those that greeted as a node does, and of an address with up to [`SAFE_PER_ADDRESS`] places
-//! none goes as long as another has more.
+//! Invariants:
+//! - Their number is bounded, yet a new connection is always admitted. So holding connections open cannot lock nodes out.
+//! - Silent connections are evicted before those that sent a valid hello.
+//! - Within each of these two groups, addresses with more than [`SAFE_PER_ADDRESS`] connections are evicted first.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -12,9 +13,9 @@ use std::time::Duration;
 use crate::sync::Notify;
 use crate::time::{Instant, now, since, sleep};
 
-/// Places that an address holds without having to give way for another's.
+/// An address with more connections than this is evicted first.
 const SAFE_PER_ADDRESS: usize = 16;
-/// A greeting must come within this time, if the places are getting scarce: peers under load, or behind a bad network, are slower at times.
+/// The time allowed for a hello when the table is filling up. It does not apply otherwise, because loaded peers can be slower.
 const GREETING_WAIT: Duration = Duration::from_millis(500);
 
 pub(crate) struct Strangers {
@@ -36,7 +37,7 @@ struct PendingHandshake {
     leave: Arc<Notify>,
 }
 
-/// A stranger's place; free when dropped.
+/// A connection's entry in the table. Dropping it frees the entry.
 pub(crate) struct HandshakePermit {
     strangers: Arc<Strangers>,
     key: u64,
@@ -56,7 +57,7 @@ impl HandshakeTable {
         Some(taken)
     }
 
-    /// Who gives way: by what it has said, then by how many places its address has, then the oldest.
+    /// The connection to evict: chosen by its progress, then by its address's number of connections, then by age.
     fn weakest(&self) -> Option<u64> {
         let is_many = |taken: &PendingHandshake| self.by_address.get(&taken.address).is_some_and(|count| *count > SAFE_PER_ADDRESS);
         let find = |wanted: &dyn Fn(&PendingHandshake) -> bool| self.taken.iter().find(|(_, taken)| wanted(taken)).map(|(key, _)| *key);
@@ -72,7 +73,7 @@ impl Strangers {
         Arc::new(Strangers { limit, places: Mutex::default() })
     }
 
-    /// A place for a newcomer, and whether another had to give way for it.
+    /// Admit a new connection. Also returns whether another was evicted for it.
     pub fn take(self: &Arc<Self>, address: IpAddr) -> (HandshakePermit, bool) {
         let mut places = self.lock();
         let gone = if places.taken.len() >= self.limit { places.weakest().and_then(|key| places.remove(key)) } else { None };
@@ -92,7 +93,7 @@ impl Strangers {
 }
 
 impl HandshakePermit {
-    /// It greeted as a node of this cluster does.
+    /// Record a valid hello.
     pub fn greeted(&self) {
         if let Some(taken) = self.strangers.lock().taken.get_mut(&self.key) {
             taken.greeted = true;

@@ -174,7 +174,7 @@ pub(crate) fn sleep(duration: Duration) -> Sleep {
 /// A wait on a machine's own clock.
 pub(crate) struct Sleep {
     deadline: Instant,
-    /// The timer that was set, and whom it wakes. A second one for the same waker would be a burden on the simulator.
+    /// The current timer and its waker. A second timer for the same waker would slow the simulator.
     timer: Option<(Pin<Box<madsim::time::Sleep>>, Waker)>,
 }
 

@@ -1,7 +1,9 @@
-//! One file of a simulated drive: what its process wrote, what of it is durable, and what faults show instead.
+//! One file of a simulated drive: the written bytes, the durable bytes, and the bytes that faults show instead.
 //!
-//! Invariants: `pages` and `length` are the truth; `before` leads from them back to what is durable; `shown` and `unreadable`
-//! lie over the truth and never change it; a page that is not in `before` is durable as it is.
+//! Invariants:
+//! - `pages` and `length` hold what was written, called the truth.
+//! - `before` holds the durable content of each dirty page. A page that is not in it is durable.
+//! - `shown` and `unreadable` overlay the truth and never change it.
 
 mod unsynced;
 
@@ -41,7 +43,7 @@ pub(super) struct Content {
     durable_length: u64,
     /// How the length changed since it was durable, the oldest first.
     resized: Vec<LengthChange>,
-    /// Pages that are paid for although nothing was written to them: allocated.
+    /// Pages that are allocated but not written.
     reserved: BTreeMap<u64, u64>,
     /// Sectors that show something else than the truth.
     shown: BTreeMap<u64, FaultySector>,
@@ -155,7 +157,7 @@ impl Content {
         });
     }
 
-    /// Pages of the range that are not paid for yet, from the first on.
+    /// The pages of the range that are not allocated yet, in order.
     pub fn unpaid(&self, range: Range<u64>) -> impl Iterator<Item = u64> {
         let pages = range.start / PAGE_BYTES..range.end.div_ceil(PAGE_BYTES);
         pages.filter(|page| !self.pages.contains_key(page) && !self.is_reserved(*page))
@@ -231,7 +233,7 @@ impl Content {
         }
     }
 
-    /// What is written anew is whole again.
+    /// Overwriting a range clears its faults.
     fn heal(&mut self, range: Range<u64>) {
         if self.shown.is_empty() && self.unreadable.is_empty() {
             return;
@@ -284,7 +286,7 @@ impl Content {
         }
     }
 
-    /// Pay for the first `bytes` bytes, and be at least as long.
+    /// Allocate the first `bytes` bytes, and extend the file if it is shorter.
     pub fn allocate(&mut self, bytes: u64) {
         let pages = bytes.div_ceil(PAGE_BYTES);
         let end = self.reserved.iter().filter(|(start, _)| **start <= pages).map(|(_, end)| *end).fold(pages, u64::max);

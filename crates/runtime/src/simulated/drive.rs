@@ -1,8 +1,9 @@
-//! [`SimDrive`]: a drive as the simulator sees it. It outlives the processes that use it, and this is where its faults are
-//! switched on and its truth is looked at.
+//! [`SimDrive`]: a drive as the simulator sees it, with methods to inject faults and inspect content. It outlives processes.
 //!
-//! Invariants: a mount works only while it is live, so that destructors of a killed process, which run after the kill, write
-//! nothing; faults never change the truth; one operation after another is served, so that a busy drive is slow for everybody.
+//! Invariants:
+//! - A mount stops working when its process is killed. So destructors that run after the kill write nothing.
+//! - Faults overlay the written bytes and never change them.
+//! - Operations are served one at a time, so a busy drive is slow for all its users.
 
 mod disk;
 
@@ -112,7 +113,7 @@ impl SimDrive {
         SimDrive { body: Arc::new(body) }
     }
 
-    /// The drive as people know it.
+    /// The drive's name in messages.
     pub fn label(&self) -> &str {
         &self.body.label
     }
@@ -151,8 +152,8 @@ impl SimDrive {
         Arc::new(SimDisk { mount: Mount::new(self, MountOwner::Looking(View::Durable)) })
     }
 
-    /// Bytes that are now shown wrongly or not at all, by file. What was dropped by a power cut or a failed sync is not among
-    /// them: nobody was told that it was there.
+    /// The ranges that faults currently corrupt, by file. Bytes dropped by a power cut or a failed sync are not included, because they were
+    /// never reported as durable.
     pub fn fault_marks(&self) -> Vec<FaultMark> {
         self.state().platter.fault_marks()
     }
@@ -188,7 +189,7 @@ impl SimDrive {
 
     /// As [`SimDrive::process_ended`], for the process of one machine, whose tasks are being killed.
     pub(super) fn process_ended_on(&self, machine: u64) {
-        // What the simulator mounted on behalf of a machine belongs to whoever has the drive.
+        // A mount made by the simulator belongs to the machine that has the drive.
         let ended = self.end_mounts(|of| of == machine || of == 0);
         ended.iter().for_each(|mount| mount.abandon_jobs());
     }
@@ -212,7 +213,7 @@ impl SimDrive {
         self.cut_power_as(None, random);
     }
 
-    /// As [`SimDrive::cut_power`], with the say of how much is kept.
+    /// As [`SimDrive::cut_power`], but `cut` says how much is kept.
     pub fn cut_power_as(&self, cut: Option<Cut>, random: &mut ChaCha12Rng) {
         {
             let mut state = self.state();
@@ -280,12 +281,12 @@ impl SimDrive {
         self.body.changed.notify_waiters();
     }
 
-    /// No new blocks are to be had, or again.
+    /// Make the allocation of new blocks fail, or work again.
     pub fn set_full(&self, full: bool) {
         self.set_free(full.then_some(0));
     }
 
-    /// At most `bytes` more are to be had, so that space runs out in the middle of a write; `None` lifts that.
+    /// Limit free space to `bytes`, so that it runs out in the middle of a write. `None` lifts the limit.
     pub fn set_free(&self, bytes: Option<u64>) {
         self.state().platter.free_max = bytes.map(|bytes| bytes / super::pages::PAGE_BYTES);
     }

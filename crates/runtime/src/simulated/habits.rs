@@ -1,7 +1,6 @@
-//! What a simulated drive and its system are like, whatever faults make of them: how long it takes for what it is asked, and when
-//! what was written reaches it although nobody synced.
+//! The behaviour of a simulated drive without faults: its latencies, and when the kernel writes back unsynced data.
 //!
-//! Invariant: all of it is drawn from a stream that this drive alone has. One without habits draws nothing, and none needs a timer.
+//! Invariant: each drive draws these from its own random stream, and needs no timer. A drive without habits draws nothing.
 
 use rand::{Rng, RngCore};
 use rand_chacha::ChaCha12Rng;
@@ -14,19 +13,19 @@ const PACES: [u32; 5] = [25, 50, 100, 100, 200];
 const SYNC_STALL_MAX: Duration = Duration::from_millis(500);
 const READ_STALL_MAX: Duration = Duration::from_millis(50);
 const STALLS_APART: f64 = 100.0;
-/// Of so many stalls one is a while in which everything takes longer.
+/// One stall in this many is a period in which every operation is slow.
 const SLOW_WHILES: u32 = 4;
 const SLOWER: u32 = 10;
 /// The system looks for what it could write after so many milliseconds.
 const WRITE_BACK_MS: std::ops::Range<u64> = 2_000..20_000;
-/// Of so many writes the system takes up one at once.
+/// One write in this many is written back at once.
 const AT_ONCE_EVERY: u32 = 8;
 
 /// What a drive is like. By default the same operation takes the same time, always, and only syncs write.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Habits {
-    /// Of so many reads and syncs, on average, one stalls, and all others vary; 0: none does.
+    /// On average one read or sync in this many stalls, and all latencies vary. 0 disables both.
     pub stall_every: u32,
     pub write_back: WriteBack,
 }
@@ -74,7 +73,7 @@ impl HabitState {
         HabitState { habits, random, pace, calm, slow_until: None, write_back_at: None }
     }
 
-    /// What an operation takes for which drives usually need `usual`.
+    /// The latency of an operation that normally takes `usual`.
     pub fn time_of(&mut self, kind: Kind, usual: Duration, now: Instant) -> Duration {
         if self.habits.stall_every == 0 {
             return usual;

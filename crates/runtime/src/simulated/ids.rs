@@ -1,4 +1,4 @@
-//! Ids that were given out in this process: none may come twice, whichever machine and life gives it.
+//! The ids issued in this process. None may be issued twice, on any machine or after any restart.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};

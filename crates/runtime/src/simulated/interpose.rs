@@ -35,7 +35,7 @@ fn real(name: &CStr) -> *mut libc::c_void {
 #[inline(never)]
 unsafe extern "C" fn syscall(number: libc::c_long, a: usize, b: usize, c: usize, d: usize, e: usize, f: usize) -> libc::c_long {
     if number == libc::SYS_futex && in_simulation() {
-        // SAFETY: the caller gives the address of a futex, which is an aligned word that lives as long as somebody waits there.
+        // SAFETY: the caller gives the address of a futex, which is an aligned word that lives as long as it has a waiter.
         let word = unsafe { &*(a as *const AtomicU32) };
         if let Some(answer) = futex(word, b as libc::c_int, c as u32, d == 0) {
             return answer;
@@ -52,8 +52,8 @@ unsafe extern "C" fn syscall(number: libc::c_long, a: usize, b: usize, c: usize,
     unsafe { real(number, a, b, c, d, e, f) }
 }
 
-/// A lock that somebody holds. In a process with one simulation that is a job of a drive, and only another job can wait for
-/// it, as there is one thread. `None` leaves it to the system.
+/// Handle a contended lock. With one simulation in the process there is one thread. So the holder is a job of a drive, and only another job
+/// can wait for it. `None` passes the call to the kernel.
 fn futex(word: &AtomicU32, operation: libc::c_int, value: u32, for_ever: bool) -> Option<libc::c_long> {
     match operation & !(libc::FUTEX_PRIVATE_FLAG | libc::FUTEX_CLOCK_REALTIME) {
         libc::FUTEX_WAIT | libc::FUTEX_WAIT_BITSET if for_ever && super::job::wait_for_lock(word, value) => Some(0),

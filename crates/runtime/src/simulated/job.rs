@@ -1,8 +1,9 @@
-//! Jobs of a simulated drive. In production a job blocks a thread of its drive while the drive works; here each job has a stack
-//! of its own, and whoever would block leaves it until what it waits for has come.
+//! Jobs of a simulated drive. In production a job blocks one of the drive's threads. Here each job is a coroutine, which suspends where a
+//! thread would block. If jobs ran inline, no fault could strike in the middle of one.
 //!
-//! Invariants: one job runs at a time, and only between two turns of the executor; a job whose machine was killed never goes on,
-//! and its destructors never run, as those of a thread in a killed process.
+//! Invariants:
+//! - One job runs at a time, and only between two turns of the executor.
+//! - A job on a killed machine never resumes and its destructors never run, like a thread of a killed process.
 
 use corosensei::{Coroutine, CoroutineResult, Yielder, stack::DefaultStack};
 use std::cell::{Cell, RefCell};
@@ -47,7 +48,7 @@ impl Job {
         UNFINISHED.set(UNFINISHED.get() + 1);
         STARTED.set(STARTED.get() + 1);
         if STARTED.get().is_multiple_of(COUNT_TASKS_EVERY) {
-            // madsim keeps something of every task that ever was, until somebody asks how many there are.
+            // madsim keeps a record of every finished task until it is asked for the number of tasks.
             madsim::runtime::Handle::current().metrics().num_tasks_by_node();
         }
         let body = move |yielder: &Yielder<(), Wait>, ()| {
@@ -67,7 +68,7 @@ impl Job {
             CoroutineResult::Yield(wait) => Some(wait),
             CoroutineResult::Return(()) => {
                 UNFINISHED.set(UNFINISHED.get() - 1);
-                // SAFETY: taken once, as nobody goes on after the end.
+                // SAFETY: taken once, because a job is never resumed after its end.
                 let ended = unsafe { ManuallyDrop::take(&mut self.0) };
                 STACKS.with_borrow_mut(|stacks| {
                     if stacks.len() < STACKS_MAX {

@@ -53,8 +53,7 @@ impl Machine {
         self.end_process();
     }
 
-    /// As [`Machine::kill`], but nobody hears of it: peers wait in silence until [`Machine::restart`], then what they send is
-    /// answered with a reset.
+    /// As [`Machine::kill`], but peers are not notified. They hear nothing until [`Machine::restart`]. Then their segments get a reset.
     pub fn kill_silently(&self) {
         super::note("machine silent kill", self.name.as_bytes());
         SimNet::current().host_died(self.number());

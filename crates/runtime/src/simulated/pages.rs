@@ -1,9 +1,9 @@
-//! Pages of the simulated drives of this process. Equal content is held once however many drives hold it, zeros cost
-//! nothing, and rows that repeat are held once: payloads of a short period, and the parity made of them, stay small.
+//! The pages of all simulated drives in this process. Equal pages are stored once, zeros not at all, and repeating rows once. So payloads
+//! with a short period, and their parity, take little memory.
 //!
-//! Packed, a page is what differs from the row of 64 bytes before it, in runs: place (two bytes), length - 1 (one byte), bytes.
+//! A packed page stores only the runs that differ from the previous row of 64 bytes: offset (two bytes), length - 1 (one byte), bytes.
 //!
-//! Invariant: a page that is shared is never changed; who changes one gets a copy of its own.
+//! Invariant: a shared page is never changed. A write copies it first.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;

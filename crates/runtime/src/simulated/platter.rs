@@ -1,7 +1,8 @@
-//! What a simulated drive holds: files, their names, and the space that they take.
+//! The content of a simulated drive: files, their names, and the space that they take.
 //!
-//! Invariants: durable names change only by a sync of their folder or a power cut, which keeps or drops each unsynced change of
-//! a folder on its own; a file is kept while a name leads to it, now or after a power cut, or somebody has it open.
+//! Invariants:
+//! - Durable names change only by a sync of their folder or by a power cut. A power cut keeps or drops each unsynced change separately.
+//! - A file is kept while it is open, has a name, or could have one after a power cut.
 
 use rand::Rng;
 use rand_chacha::ChaCha12Rng;
@@ -126,7 +127,7 @@ impl Platter {
         self.forget_if_lost(opened);
     }
 
-    /// Nobody has anything open: it is looked at by others from now on.
+    /// Close all handles, because other processes use the drive from now on.
     pub fn close_everything(&mut self) {
         let files: Vec<u64> = self.files.keys().copied().collect();
         for file in self.files.values_mut() {
@@ -440,7 +441,7 @@ impl Platter {
         }
     }
 
-    /// Drop those of `files` that no name leads to, now or after a power cut, and that nobody has open.
+    /// Drop those of `files` that are not open, have no name, and cannot get one back by a power cut.
     fn forget_if_lost(&mut self, files: impl IntoIterator<Item = u64>) {
         for number in files {
             let Some(file) = self.files.get(&number) else { continue };

@@ -1,5 +1,5 @@
-//! The simulation that the present thread runs, and its time. Asking madsim clones a handle with all that it leads to, each
-//! time; and who has a simulation and what time it is, is asked a thousand times in each simulated second.
+//! A thread-local handle to the current simulation's time. Asking madsim clones a large handle each time, and the time is needed a thousand
+//! times per simulated second.
 
 use std::cell::RefCell;
 use std::sync::atomic::{AtomicUsize, Ordering};

@@ -1,9 +1,9 @@
-//! Planted bugs, probes, and what code tells the judge: how a sweep proves its power.
+//! The state behind planted bugs, probes and reports to the judge.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, OnceLock};
 
-/// Hears what code tells the judge: kind and numbers.
+/// Receives the reports of `probe::tell`: kind and numbers.
 pub type Listener = Box<dyn Fn(&'static str, &[u64]) + Send + Sync>;
 
 static PLANTED: OnceLock<BTreeSet<String>> = OnceLock::new();
@@ -33,8 +33,8 @@ pub(crate) fn tell(kind: &'static str, numbers: &[u64]) {
     }
 }
 
-/// Let `listener` hear what code tells the judge, for the whole life of this process. It is called in the midst of that code:
-/// it must neither wait nor change anything that the code sees. Panics if it was done before.
+/// Send all reports of `probe::tell` in this process to `listener`. It runs inside the reporting code, so it must not wait or change
+/// anything that this code sees. Panics if called twice.
 pub fn listen(listener: Listener) {
     assert!(LISTENER.set(listener).is_ok(), "one judge listens, from before the first run");
 }

@@ -17,12 +17,12 @@ pub fn open_files_max() -> Option<usize> {
     None
 }
 
-/// The simulator's is not a node's.
+/// Unknown: the simulator's memory is not a node's.
 pub fn resident_bytes() -> Option<u64> {
     None
 }
 
-/// Nothing to forbid: the simulator crashes for all to see.
+/// Does nothing in a simulation.
 pub fn forbid_core_dumps() -> std::io::Result<()> {
     Ok(())
 }

@@ -12,7 +12,7 @@ use super::present::RUNNING;
 #[derive(Clone, Debug)]
 pub struct Settings {
     pub seed: u64,
-    /// Delay of what is sent, on links that nobody changed.
+    /// The default latency of links.
     pub latency: Range<Duration>,
     /// The simulation panics when this much simulated time has passed.
     pub time_max: Duration,

@@ -6,7 +6,7 @@
 use std::sync::Mutex;
 use tokio::sync::{mpsc, oneshot};
 
-/// Waypoints that somebody waits for.
+/// The armed waypoints.
 static ARMED: Mutex<Vec<WaypointTrigger>> = Mutex::new(Vec::new());
 /// Number of the next arming.
 static NEXT: Mutex<u64> = Mutex::new(0);
@@ -88,7 +88,7 @@ async fn let_go(held: Vec<oneshot::Receiver<()>>) {
     }
 }
 
-/// Tell who waits for the waypoint; what is returned holds the task, each until it is ready.
+/// Trigger the armings of this waypoint that are due. The task must wait for every returned receiver.
 fn reach(name: &'static str) -> Vec<oneshot::Receiver<()>> {
     assert!(crate::probe::WAYPOINTS.contains(&name), "the waypoint {name} is not in the list");
     super::probe(name);
@@ -102,7 +102,7 @@ fn reach(name: &'static str) -> Vec<oneshot::Receiver<()>> {
             return true;
         }
         let (go, wait) = oneshot::channel();
-        // Whoever armed it may be gone: then the task is not held.
+        // If the arming was dropped, the task is not held.
         if waiting.reached.try_send(ReachedWaypoint { machine: super::machine_or_simulator(), _go: go }).is_ok() {
             held.push(wait);
         }

@@ -35,7 +35,7 @@ fn a_lost_write_is_reported_as_done_and_synced_and_the_old_bytes_are_shown() {
     assert_eq!(content(&disk, "a"), [1; 2000]);
     let file = disk.open("a", Open::Existing).unwrap();
     file.write_at(500, &[3; 1500]).unwrap();
-    assert_eq!(drive.fault_marks(), [mark("a", 100..500, Corruption::Lost)], "what is written anew is whole");
+    assert_eq!(drive.fault_marks(), [mark("a", 100..500, Corruption::Lost)], "overwritten bytes are intact");
     assert!(all(&file)[500..] == [3; 1500]);
 }
 
@@ -210,7 +210,7 @@ fn a_drive_mounted_twice_is_written_by_both() {
     assert_eq!(content(&drive.durable(), "a"), b"ours", "they are synced together");
     other.remove("a").unwrap();
     other.sync_dir("").unwrap();
-    assert_eq!(all(&mine), b"ours", "who has it open keeps it");
+    assert_eq!(all(&mine), b"ours", "an open handle keeps the file");
     let third = drive.mount();
     assert!(one.list("").is_err() && other.list("").is_err(), "a mount as ever ends all earlier ones");
     assert!(third.list("").unwrap().is_empty());

@@ -163,7 +163,7 @@ async fn one_given_up_call_is_enough() {
 
 async fn a_slow_peer_is_not_silent() {
     let nodes = nodes().await;
-    // Nobody waits for the one; somebody waits for the other, far longer than a peer may be silent.
+    // One call is abandoned. The other is awaited far longer than a peer may be silent.
     assert!(nodes.call(SLOW, vec![]).await.is_none());
     sleep(Duration::from_secs(10)).await;
     let waited = nodes.call_within(SLOW, vec![], Duration::from_secs(60), Duration::from_secs(60)).await;

@@ -78,7 +78,7 @@ async fn a_dead_machine_is_silent() {
     assert_eq!(fill(&mut pair.dialled).await, WINDOW);
     assert!(hangs(Duration::from_secs(60), connect(&pair.one, 2)).await);
     pair.two.restart();
-    // Sent at 0, again after 0.2, 0.6, 1.4, ... 51, 102.2 seconds: somebody answers now, and knows nothing.
+    // Sent at 0, again after 0.2, 0.6, 1.4, ... 51, 102.2 seconds: the restarted kernel does not know the connection.
     let (took, ()) = time(async { while hangs(Duration::from_secs(1), read_some_once(&mut pair.dialled)).await {} }).await;
     assert!(took > Duration::from_secs(10) && took < Duration::from_secs(110), "{took:?}");
     // The other one sent nothing, and heard nothing.
@@ -145,13 +145,13 @@ async fn a_block_is_one_way() {
     assert_eq!(read(&mut pair.dialled, 5).await, b"heard");
     pair.dialled.write_all(b"unheard").await.unwrap();
     assert!(hangs(Duration::from_secs(20), read_some(&mut pair.accepted)).await);
-    // A call needs both directions, whoever calls.
+    // A call needs both directions, whichever end dials.
     let _listener = listen(&pair.one, 1).await;
     assert!(hangs(Duration::from_secs(3), connect(&pair.one, 2)).await);
     assert!(hangs(Duration::from_secs(3), connect(&pair.two, 1)).await);
     settle().await;
     assert_eq!(side::connections(&pair.two).connecting, 0);
-    assert_eq!(side::connections(&pair.one).connecting, 1, "it answered a call, and nobody hears the answer");
+    assert_eq!(side::connections(&pair.one).connecting, 1, "it answered a call, and the answer is blocked");
     side::unblock(&pair.one, &pair.two);
     assert_eq!(read(&mut pair.accepted, 7).await, b"unheard");
     assert!(connect(&pair.one, 2).await.is_ok());
@@ -191,7 +191,7 @@ async fn a_reset_that_was_lost_is_asked_for_again() {
     drop(pair.accepted);
     settle().await;
     side::unblock(&pair.two, &pair.one);
-    // It was lost, and nobody sends it again.
+    // It was lost, and is not retransmitted.
     assert!(hangs(Duration::from_secs(20), read_some(&mut pair.dialled)).await);
     assert_eq!(side::connections(&pair.one).half_open, 1);
     side::block(&pair.two, &pair.one);

@@ -40,7 +40,7 @@ fn bytes_names_and_lengths_are_those_of_files() {
     assert_eq!(names, [("b".to_string(), 8192)]);
     disk.remove("logs/b").unwrap();
     assert!(disk.list("logs").unwrap().is_empty() && disk.list("nowhere").unwrap().is_empty());
-    assert!(disk.list("").unwrap().is_empty(), "the lock file is nobody's business");
+    assert!(disk.list("").unwrap().is_empty(), "the lock file is hidden");
     assert!(disk.space().unwrap().free > 0);
 }
 

@@ -1,4 +1,4 @@
-//! What simulated drives are like without any fault: their times, and what reaches them although nobody synced.
+//! Simulated drives without faults: latencies, and write-back of unsynced data.
 
 use runtime::disk::{self, DiskFile, Open};
 use runtime::side::{self, Cut, Habits, Settings, SimDrive, WriteBack, stream_for};

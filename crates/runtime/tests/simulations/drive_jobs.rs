@@ -1,4 +1,4 @@
-//! Jobs of a simulated drive: who waits for what, and what is durable when.
+//! Jobs of a simulated drive: what blocks them, and what is durable when.
 
 use runtime::disk::{self, Disk, DiskFile, Error, Open};
 use runtime::side::{self, Cut, Machine, Settings, SimDrive, stream_for};

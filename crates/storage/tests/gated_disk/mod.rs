@@ -1,4 +1,4 @@
-//! A folder as a drive on which slots that are there cannot be opened before a gate is: as if each took very long to read.
+//! A drive whose existing slot files block on opening until a gate is opened, as if each took very long to read.
 
 use runtime::disk::{Disk, DiskFile, Entry, Lane, Open, Result, Space, open_folder};
 use std::path::Path;
@@ -25,7 +25,7 @@ struct Gated {
     gate: Gate,
 }
 
-/// The drive in `folder`, as soon as whoever had it has let go of it.
+/// The drive in `folder`, as soon as its previous user has released it.
 #[allow(clippy::disallowed_methods, reason = "it waits for a real lock of a real folder")]
 pub fn open_gated(folder: &Path, gate: &Gate) -> Arc<dyn Disk> {
     let begun = Instant::now();

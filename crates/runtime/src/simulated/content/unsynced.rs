@@ -1,4 +1,4 @@
-//! What of a file is durable, and what is not yet: syncs, what the system writes by itself, and what a loss of power leaves.
+//! The unsynced part of a file: syncs, background write-back, and what survives a power cut.
 
 use rand::Rng;
 use rand_chacha::ChaCha12Rng;
@@ -18,7 +18,7 @@ pub enum Cut {
 }
 
 impl Cut {
-    /// Drawn anew for each file and for the folders, so that whole losses are as common as torn ones.
+    /// Drawn separately for each file and for the folders, so that complete losses are as common as torn writes.
     pub fn draw(random: &mut ChaCha12Rng) -> Cut {
         match random.random_range(0..4) {
             0 => Cut::DropAll,
@@ -175,8 +175,8 @@ impl Content {
         }
     }
 
-    /// The system writes some pages by itself, as they are now, and perhaps the inode. Nobody is told, so nothing is durable for
-    /// that; but what a loss of power drops falls back to this, and no longer to what was synced last.
+    /// Write back some pages, and perhaps the inode, as a kernel does. The process cannot know this, so they do not count as durable. But a
+    /// power cut now falls back to this content instead of the last synced one.
     pub fn write_back(&mut self, random: &mut ChaCha12Rng) {
         for (number, before) in &mut self.before {
             // One that was given back since is written no more.

@@ -1,7 +1,9 @@
 //! A simulated drive as a node sees it: [`Disk`] and [`DiskFile`] on a [`SimDrive`].
 //!
-//! Invariants: every operation of a node is an event of the event hash; an operation holds up its job, and only its job, until
-//! the drive has served it; a sync makes durable what was written before it began, when it ends.
+//! Invariants:
+//! - Every operation of a node enters the event hash.
+//! - An operation blocks only its own job, until the drive has served it.
+//! - When a sync ends, everything written before it began is durable.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
@@ -84,7 +86,7 @@ impl Mount {
         self.drive.error(name, fault)
     }
 
-    /// The view of the simulator, if it is its.
+    /// The view, if this mount belongs to the simulator.
     fn looks(&self) -> Option<View> {
         if let MountOwner::Looking(view) = self.life { Some(view) } else { None }
     }

@@ -80,9 +80,9 @@ pub(super) struct Way {
     pub random: ChaCha12Rng,
     /// Bytes that were written and are not known to be read.
     pub outstanding: usize,
-    /// Bytes that were read and of which the writer's kernel was not told.
+    /// Bytes that were read but not yet reported to the writer's kernel.
     pub credit: usize,
-    /// Bytes of which it was told while it could not hear.
+    /// Bytes whose report could not reach the writer's kernel.
     pub unheard_credit: usize,
 }
 
@@ -121,7 +121,7 @@ pub(super) struct End {
     pub is_read_out: bool,
     /// This end sent its last byte.
     pub is_written_out: bool,
-    /// Told to the process once.
+    /// Reported to the process once.
     pub error: Option<io::ErrorKind>,
     pub reader: Option<Waker>,
     /// Waits for room, or for the connection to stand.
@@ -193,7 +193,7 @@ impl Connection {
         (self.ends[way].host, self.ends[1 - way].host)
     }
 
-    /// Whether nobody will ever see or hear anything of it again.
+    /// Whether the connection can have no further effect.
     pub fn is_over(&self) -> bool {
         let is_quiet = self.ways.iter().all(|way| way.flight.is_empty());
         // A call that was given up may arrive all the same.

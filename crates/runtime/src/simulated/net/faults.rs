@@ -1,4 +1,4 @@
-//! What the nemesis does to the network, and what it sees of it.
+//! The functions with which the nemesis injects network faults and inspects connections.
 
 use std::time::Duration;
 
@@ -29,8 +29,8 @@ pub fn set_default_link(link: Link) {
     SimNet::current().with(|net| net.default_link = link);
 }
 
-/// Let nothing arrive from one machine at another any more. What is under way waits, and so does who connects. Blocks
-/// add up: each is undone by one [`unblock`].
+/// Block all traffic from one machine to another. Segments in flight and connection attempts wait. Blocks are counted: each needs one
+/// [`unblock`].
 pub fn block(from: &Machine, to: &Machine) {
     tell("block", from, to);
     let pair = (from.number(), to.number());

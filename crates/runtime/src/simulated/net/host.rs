@@ -8,7 +8,7 @@ use std::task::Waker;
 use super::connection::{DIALLED, LISTENED, Payload, Phase};
 use super::{Event, Net};
 
-/// Connections that wait to be accepted, or to be; calls beyond are not heard.
+/// Most connections that are in their handshake or wait to be accepted. Further attempts are ignored.
 const BACKLOG: usize = 128;
 /// Ports that are given out.
 const PORTS_FIRST: u16 = 32768;
@@ -49,13 +49,13 @@ impl Host {
         Host { address, has_power: true, listeners: BTreeMap::new(), dialling: BTreeSet::new(), next_port: PORTS_FIRST, accept_nanos: 0 }
     }
 
-    /// Who listens at `address`, which is one of this machine's.
+    /// The listener at `address`, which belongs to this machine.
     pub fn listener(&mut self, address: SocketAddr) -> Option<&mut Listener> {
         let listener = self.listeners.get_mut(&address.port())?;
         (listener.bound.is_unspecified() || listener.bound == address.ip()).then_some(listener)
     }
 
-    /// A port that nobody uses.
+    /// An unused port.
     pub fn free_port(&mut self) -> io::Result<u16> {
         for _ in PORTS_FIRST..=PORTS_LAST {
             let port = self.next_port;
@@ -122,7 +122,7 @@ impl Net {
         None
     }
 
-    /// A listening socket is closed: whoever was not accepted is reset.
+    /// Close a listening socket, and reset the connections that it has not accepted.
     pub(super) fn close_listener(&mut self, host: u64, port: u16, number: u64) {
         if self.listener_of(host, port, number).is_none() {
             return;

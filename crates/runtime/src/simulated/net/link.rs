@@ -1,4 +1,4 @@
-//! [`Link`]: what one direction between two machines is like, and what a segment costs on it.
+//! [`Link`]: the latency, bandwidth and loss of one direction between two machines.
 
 use rand::Rng;
 use rand_chacha::ChaCha12Rng;
@@ -17,7 +17,7 @@ const LOOPBACK_NANOS: u64 = 20_000;
 /// One direction between two machines.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Link {
-    /// Delay of what is sent, drawn anew for each burst.
+    /// Delay, drawn for each burst.
     pub latency: Range<Duration>,
     /// Chance of a burst to take this much longer.
     pub tail: Option<(f64, Range<Duration>)>,

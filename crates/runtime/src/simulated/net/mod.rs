@@ -1,11 +1,10 @@
-//! The simulated network: machines, links, and TCP connections as kernels keep them.
+//! The simulated network: machines, links, and the kernels' state of TCP connections.
 //!
-//! It is as unkind as a network may be: bounded windows, so that who does not read stops who writes; half close; resets
-//! where a process ended, silence where a machine or a link did; slow, narrow, lossy and one-way links; full backlogs.
-//! Bytes move as they were written, one copy in and one out; a connection has at most one timer for each direction.
+//! It models back pressure, half close and full backlogs. A dead process causes resets; a dead machine or link causes silence. Links can be
+//! slow, narrow, lossy or one-way. Bytes are copied once in and once out. A connection has at most one timer per direction.
 //!
-//! Invariant: whatever is drawn comes from a stream of the seed, the two machines and the number of their connection;
-//! what happens to one connection never shifts what is drawn for another.
+//! Invariant: each connection has its own random stream, derived from the seed, the two machines and the connection's number. So events on
+//! one connection never change the draws of another.
 
 mod connection;
 mod faults;

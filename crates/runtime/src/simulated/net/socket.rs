@@ -1,4 +1,4 @@
-//! What processes hold of the network: listening sockets and streams.
+//! The sockets of simulated processes: listeners and streams.
 
 use bytes::{Buf, Bytes, BytesMut};
 use std::io::{Error, ErrorKind, IoSlice, Result};
@@ -14,7 +14,7 @@ use super::{Net, SimNet};
 use crate::io::{AsyncRead, AsyncWrite, ReadBuf};
 use crate::side::{machine_number, stream_for};
 
-/// How long nobody answers to an address that no machine has.
+/// How long a connect to an unassigned address takes to fail.
 const NO_HOST_WAIT: Duration = Duration::from_secs(3);
 
 /// A listening socket.
@@ -206,7 +206,7 @@ impl Net {
             return Poll::Ready(Ok(()));
         }
         if end.phase == Phase::Failed {
-            // Told once; after that it looks like an end, as sockets do.
+            // As with real sockets, the error is reported once. Later reads see the end of the stream.
             return Poll::Ready(end.error.take().map_or(Ok(()), |kind| Err(kind.into())));
         }
         end.reader = Some(context.waker().clone());

@@ -1,7 +1,9 @@
-//! What happens to segments: they leave, arrive, are sent again, are answered.
+//! Sending, delivery and retransmission of segments.
 //!
-//! Invariants: bytes of a connection are never lost nor reordered while both kernels live; whatever arrives where
-//! nobody knows of it is answered with a reset; a reset itself is never sent again by its own.
+//! Invariants:
+//! - While both kernels live, a connection's bytes are never lost or reordered.
+//! - A segment for an unknown connection is answered with a reset.
+//! - A reset is never retransmitted.
 
 use rand::Rng;
 use std::io::ErrorKind;
@@ -74,7 +76,7 @@ impl Net {
             let (from, to) = connection.hosts(way);
             let arrival = match self.is_passable(from, to) {
                 true => self.deliver(id, way),
-                // Nobody sends a reset again of its own accord.
+                // A reset is never retransmitted.
                 false if is_reset => Arrival::Taken,
                 false => Arrival::Stays,
             };
@@ -125,7 +127,7 @@ impl Net {
             }
             (Payload::Fin | Payload::Ack, Phase::Closed) => {}
             (_, Phase::Closed) => {
-                // Bytes that nobody will read: the kernel gives up what it still had to send, too.
+                // No process will read these bytes. The kernel also drops what it still had to send.
                 end.vanish();
                 let given_up = &mut connection.ways[1 - way];
                 if given_up.stall.is_some() {
@@ -164,7 +166,7 @@ impl Net {
         Arrival::Taken
     }
 
-    /// Whoever receives along `way` answers with a reset, if the answer gets through.
+    /// The receiver of `way` answers with a reset, if the reverse link lets it through.
     fn answer_with_reset(&mut self, id: u64, way: usize) {
         let Some(connection) = self.connections.get_mut(&id) else { return };
         let (from, to) = connection.hosts(way);
@@ -281,7 +283,7 @@ impl Net {
         connection.ends[way].wake_writer();
     }
 
-    /// Something between the machines changed for the better: what waits for that goes on.
+    /// Resume stalled connections after a link or machine has come back.
     pub(super) fn go_on(&mut self, concerns: impl Fn(&Connection) -> bool) {
         let concerned: Vec<u64> = self.connections.iter().filter(|(_, connection)| concerns(connection)).map(|(id, _)| *id).collect();
         for id in concerned {
