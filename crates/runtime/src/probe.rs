@@ -114,10 +114,10 @@ macro_rules! probe {
 #[cfg(test)]
 mod tests {
     #[test]
-    fn the_readme_names_every_waypoint() {
-        let readme = include_str!("../README.md");
+    fn the_manual_names_every_waypoint() {
+        let manual = include_str!("../../../docs/runtime.md");
         for name in super::WAYPOINTS {
-            assert!(readme.contains(&format!("`{name}`")), "{name}");
+            assert!(manual.contains(&format!("`{name}`")), "{name}");
         }
     }
 }

@@ -113,7 +113,7 @@ fn a_slot_whose_file_cannot_be_opened_now_is_neither_damaged_nor_made_anew() {
         assert_eq!((drive.usage().damage, drive.usage().unread), (0, 2));
         assert!(disk.content(&file_name(at(1))) == before);
         disk.refuse_files(false);
-        // By itself, without anybody asking.
+        // In the background, without a request.
         let recovering = task::spawn(drive.clone().recover_slots());
         let begun = now();
         while drive.usage().unread > 0 {

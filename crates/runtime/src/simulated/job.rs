@@ -121,7 +121,7 @@ pub(super) fn wait_for_lock(word: &AtomicU32, expected: u32) -> bool {
         return true;
     }
     if super::present::running() > 1 {
-        // Another simulation may hold it, and would wake nobody here: look again soon.
+        // Another simulation may hold it, and would not wake this job: look again soon.
         let soon = super::clock::true_now().expect("in a simulation") + LOOK_AGAIN;
         return wait(super::clock::true_sleep_until(soon));
     }
