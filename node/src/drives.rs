@@ -5,7 +5,7 @@
 //! with its reason, and the node runs with the others.
 
 use crate::{founding_note, text_notes};
-use drive::{Found, Identity};
+use drive::{Identity, Inspection};
 use placement::{Bootstrap, DriveHealth};
 use protocol::{ClusterId, DriveId, NodeId};
 use runtime::disk::{Disk, Open};
@@ -82,12 +82,12 @@ pub fn is_first_start(drives: &[DriveFolder]) -> bool {
     let unused = drives.iter().all(|disk| {
         let Ok(disk) = disk else { return false };
         match drive::inspect(disk) {
-            Ok(Found::Empty) => {
+            Ok(Inspection::Empty) => {
                 has_empty = true;
                 true
             }
-            Ok(Found::Formatted(_)) => is_unused(disk),
-            Ok(Found::Foreign { .. } | Found::Corrupt { .. }) | Err(_) => false,
+            Ok(Inspection::Formatted(_)) => is_unused(disk),
+            Ok(Inspection::Foreign { .. } | Inspection::Corrupt { .. }) | Err(_) => false,
         }
     });
     unused && has_empty
@@ -101,13 +101,13 @@ pub fn bootstrap(cluster: ClusterId, node: NodeId, drives: &[DriveFolder]) -> Re
         let disk = disk.as_ref().map_err(|refused| Error::Refused { label: refused.label.clone(), reason: refused.reason.clone() })?;
         let label = disk.label().to_string();
         match drive::inspect(disk).map_err(|error| Error::refused(&label, &error))? {
-            Found::Empty => empty.push((disk, id)),
-            Found::Formatted(identity) if identity.cluster == cluster && identity.drive == id && is_unused(disk) => {}
-            Found::Formatted(identity) => return Err(Error::InUse { label, found: identity.cluster }),
-            Found::Foreign { example } => {
+            Inspection::Empty => empty.push((disk, id)),
+            Inspection::Formatted(identity) if identity.cluster == cluster && identity.drive == id && is_unused(disk) => {}
+            Inspection::Formatted(identity) => return Err(Error::InUse { label, found: identity.cluster }),
+            Inspection::Foreign { example } => {
                 return Err(Error::Refused { label, reason: format!("holds files that Keepstone did not write, such as {example}") });
             }
-            Found::Corrupt { detail } => return Err(Error::Refused { label, reason: format!("superblock damaged: {detail}") }),
+            Inspection::Corrupt { detail } => return Err(Error::Refused { label, reason: format!("superblock damaged: {detail}") }),
         }
     }
     for (disk, id) in empty {
@@ -149,7 +149,7 @@ fn seats(cluster: ClusterId, node: NodeId, drives: &[DriveFolder]) -> Result<Vec
     let mut named: BTreeMap<usize, Identity> = BTreeMap::new();
     for (ordinal, disk) in drives.iter().enumerate() {
         let Ok(disk) = disk else { continue };
-        let Ok(Found::Formatted(identity)) = drive::inspect(disk) else { continue };
+        let Ok(Inspection::Formatted(identity)) = drive::inspect(disk) else { continue };
         if identity.cluster != cluster || !identity.drive.is_of(node) {
             continue;
         }

@@ -23,4 +23,4 @@ pub use crate::node::Node;
 pub use crate::serving::HeldBytes;
 pub use crate::settings::Settings;
 pub use repair::Sealed;
-pub use storage::{List, Listed};
+pub use storage::{List, ListedShard};

@@ -251,13 +251,13 @@ fn drives_at(paths: &[PathBuf]) -> Result<Drives, String> {
         }
         let disk = runtime::disk::open_folder(path).map_err(|error| told(error.to_string()))?;
         match drive::inspect(&disk).map_err(|error| told(error.to_string()))? {
-            drive::Found::Formatted(identity) if drives.iter().any(|(drive, _)| *drive == identity.drive) => {
+            drive::Inspection::Formatted(identity) if drives.iter().any(|(drive, _)| *drive == identity.drive) => {
                 return Err(told(format!(
                     "another given folder also holds drive {}: one is a copy, pass only the newer one",
                     identity.drive
                 )));
             }
-            drive::Found::Formatted(identity) => drives.push((identity.drive, disk)),
+            drive::Inspection::Formatted(identity) => drives.push((identity.drive, disk)),
             _ => return Err(told("not a Keepstone drive".to_owned())),
         }
     }

@@ -14,7 +14,7 @@ use crate::drives::{DriveFolder, DriveTable, OpenFolder, mark_replicas_created};
 use crate::founding_note;
 use crate::report::{self, ReportAnswer};
 use crate::text_notes::{REPLACES, read, replaced_by, write};
-use drive::{Found, REQUEST};
+use drive::{Inspection, REQUEST};
 use placement::{Bootstrap, NewDrive, current_map};
 use protocol::{DriveId, DriveState, NodeId};
 use runtime::disk::{self, Disk};
@@ -259,7 +259,7 @@ async fn request(place: usize, disk: &Arc<dyn Disk>) -> Option<Request> {
     let looked = disk.clone();
     disk::run(disk, move || {
         let text = read(&looked, REQUEST)?;
-        let is_empty = matches!(drive::inspect(&looked), Ok(Found::Empty));
+        let is_empty = matches!(drive::inspect(&looked), Ok(Inspection::Empty));
         let (asked_ms, replaces) = parse(&text)?;
         // A forgotten request may lie hidden under a mounted disk. It must not take effect when that mount fails one day.
         let is_old = runtime::time::wall_ms().abs_diff(asked_ms) > u64::try_from(REQUEST_LASTS.as_millis()).expect("less than a year");
@@ -284,7 +284,7 @@ pub(crate) async fn formatted(slots: &[DriveFolder]) -> BTreeSet<DriveId> {
     let mut found = BTreeSet::new();
     for disk in slots.iter().flatten() {
         let looked = disk.clone();
-        if let Ok(Found::Formatted(identity)) = disk::run(disk, move || drive::inspect(&looked)).await {
+        if let Ok(Inspection::Formatted(identity)) = disk::run(disk, move || drive::inspect(&looked)).await {
             found.insert(identity.drive);
         }
     }

@@ -296,8 +296,8 @@ fn open(paths: &[PathBuf]) -> Vec<DriveFolder> {
 fn is_unused(paths: &[PathBuf]) -> bool {
     paths.iter().filter(|path| files::exists(path)).all(|path| match runtime::disk::open_folder(path) {
         Ok(disk) => match drive::inspect(&disk) {
-            Ok(drive::Found::Empty) => true,
-            Ok(drive::Found::Formatted(identity)) => identity.mounts == 0,
+            Ok(drive::Inspection::Empty) => true,
+            Ok(drive::Inspection::Formatted(identity)) => identity.mounts == 0,
             Ok(_) | Err(_) => false,
         },
         Err(_) => false,

@@ -13,7 +13,7 @@ use bytes::Bytes;
 use protocol::limits::COMMAND_BYTES_MAX;
 use protocol::wire::{decode, encode};
 use protocol::{CommandId, GroupId, NodeId, ReplicaId};
-use runtime::rpc::{self, Class, Method, Received, Rpc};
+use runtime::rpc::{self, Class, Method, ReceivedReply, Rpc};
 use runtime::time::{self, Instant};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
@@ -277,7 +277,7 @@ impl Client {
         self.inner.leaders.lock().expect("no holder panics").insert(group, leader);
     }
 
-    async fn send(&self, node: NodeId, method: Method, meta: Vec<u8>, body: Bytes, until: Instant) -> Result<Received, rpc::Error> {
+    async fn send(&self, node: NodeId, method: Method, meta: Vec<u8>, body: Bytes, until: Instant) -> Result<ReceivedReply, rpc::Error> {
         let body = if body.is_empty() { Vec::new() } else { vec![body] };
         self.inner.rpc.call(node, Class::Control, method, 0, meta.into(), body, until).await
     }

@@ -2,7 +2,7 @@
 
 use crate::tags;
 use protocol::Lifecycle;
-use protocol::lifecycle::{Expiration, Filter, Noncurrent, Rule};
+use protocol::lifecycle::{Expiration, Filter, NoncurrentExpiration, Rule};
 use protocol::limits::{KEY_BYTES_MAX, LIFECYCLE_RULES_MAX};
 use s3s::dto::{
     AbortIncompleteMultipartUpload, ExpirationStatus, LifecycleExpiration, LifecycleRule, LifecycleRuleAndOperator, LifecycleRuleFilter,
@@ -142,14 +142,14 @@ fn of_expiration(expiration: LifecycleExpiration) -> S3Result<Expiration> {
     }
 }
 
-fn of_noncurrent(noncurrent: NoncurrentVersionExpiration) -> S3Result<Noncurrent> {
+fn of_noncurrent(noncurrent: NoncurrentVersionExpiration) -> S3Result<NoncurrentExpiration> {
     let Some(count) = noncurrent.noncurrent_days else { return Err(malformed()) };
     let newer = match noncurrent.newer_noncurrent_versions {
         None => 0,
         Some(newer @ 1..=NEWER_MAX) => u32::try_from(newer).expect("positive"),
         Some(_) => return Err(s3_error!(InvalidArgument, "'NewerNoncurrentVersions' must be between 1 and {NEWER_MAX}")),
     };
-    Ok(Noncurrent { days: days(Some(count), "'NoncurrentDays' for NoncurrentVersionExpiration")?, newer })
+    Ok(NoncurrentExpiration { days: days(Some(count), "'NoncurrentDays' for NoncurrentVersionExpiration")?, newer })
 }
 
 fn days(days: Option<i32>, what: &str) -> S3Result<u32> {
@@ -333,7 +333,7 @@ mod tests {
                 1 if !filter.is_of_objects() => Expiration::Markers(bool::arbitrary(g)),
                 _ => Expiration::Days(some(g)),
             };
-            let noncurrent = bool::arbitrary(g).then(|| Noncurrent { days: some(g), newer: some(g) - 1 });
+            let noncurrent = bool::arbitrary(g).then(|| NoncurrentExpiration { days: some(g), newer: some(g) - 1 });
             let abort_days = (!filter.is_of_objects() && bool::arbitrary(g)).then(|| some(g));
             let id = format!("{}", u16::arbitrary(g));
             ValidRule(Rule { id, enabled: bool::arbitrary(g), filter, bare_prefix, expiration: Some(expiration), noncurrent, abort_days })

@@ -8,7 +8,7 @@ use protocol::{BlobId, DriveId, Epoch, Generation, SlotIndex, SlotPlace, Volume,
 use runtime::time::now;
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
-use storage::{Listed, Page};
+use storage::{ListedShard, Page};
 
 /// The longest wait for a page. A slot may have to be read first.
 const PAGE_WAIT: Duration = Duration::from_secs(30);
@@ -30,7 +30,7 @@ struct Source {
     place: SlotPlace,
     /// Its file was left behind where the slot was once: it may lack what was written since.
     is_former: bool,
-    page: VecDeque<Listed>,
+    page: VecDeque<ListedShard>,
     after: Option<BlobId>,
     /// Its last page has come.
     at_end: bool,
@@ -152,7 +152,7 @@ impl Sources {
         let blob = self.all.iter().filter_map(|source| source.page.front()).map(|listed| listed.blob).min()?;
         let mut holders = Vec::new();
         for source in &mut self.all {
-            if let Some(Listed { header, .. }) = source.page.pop_front_if(|listed| listed.blob == blob) {
+            if let Some(ListedShard { header, .. }) = source.page.pop_front_if(|listed| listed.blob == blob) {
                 holders.push(Holder { slot: source.slot, place: source.place, header, is_former: source.is_former });
             }
         }

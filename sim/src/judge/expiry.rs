@@ -224,7 +224,7 @@ fn accepted<T: DeserializeOwned>(reply: &[u8]) -> Option<T> {
 mod tests {
     use super::*;
     use metadata::{Cursor, Preconditions};
-    use protocol::lifecycle::Noncurrent;
+    use protocol::lifecycle::NoncurrentExpiration;
     use serde::Serialize;
 
     const BUCKET: BucketId = BucketId(7);
@@ -239,7 +239,7 @@ mod tests {
         let rule = Rule {
             enabled: true,
             expiration: Some(Expiration::Days(1)),
-            noncurrent: Some(Noncurrent { days: 2, newer: 0 }),
+            noncurrent: Some(NoncurrentExpiration { days: 2, newer: 0 }),
             ..Rule::default()
         };
         let lifecycle = Lifecycle { day_ms: 10, rules: vec![rule] };

@@ -81,7 +81,7 @@ mod tests {
             blob_checksum: 0,
             shard_checksums: vec![0, 0],
         };
-        let shards = blobs.iter().map(|blob| node::Listed { blob: *blob, header: header.clone() });
+        let shards = blobs.iter().map(|blob| node::ListedShard { blob: *blob, header: header.clone() });
         node::List { shards: shards.collect(), intact: true }
     }
 

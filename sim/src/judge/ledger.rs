@@ -12,7 +12,7 @@ use erasure::Code;
 use jepsen_like::check::Final;
 use node::inspect;
 use protocol::{BlobRef, BucketId, Epoch, GroupId, Home};
-use runtime::side::Wrong;
+use runtime::side::Corruption;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
@@ -21,7 +21,7 @@ use std::fmt;
 pub enum Standing {
     Intact,
     /// Written and synced, but the drive shows something else.
-    Marked(Wrong),
+    Marked(Corruption),
     /// Out of reach.
     Out(Out),
     /// Not there, or not what was written; why.
@@ -232,7 +232,7 @@ mod tests {
         let (blob, _) = blob_and_shards();
         let line = |damaged: usize| {
             let mut shards = vec![Standing::Intact; 6];
-            shards[..damaged].fill(Standing::Marked(Wrong::Rotten));
+            shards[..damaged].fill(Standing::Marked(Corruption::Rotten));
             let version = Version { etag: String::new(), value: None, blobs: vec![blob] };
             Line {
                 bucket: BucketId(1),

@@ -170,7 +170,7 @@ fn expires(rule: &Rule) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use protocol::lifecycle::Noncurrent;
+    use protocol::lifecycle::NoncurrentExpiration;
 
     const FAR: u64 = 4_102_444_800_000;
 
@@ -183,7 +183,7 @@ mod tests {
     }
 
     fn noncurrent(newer: u32) -> Rule {
-        Rule { noncurrent: Some(Noncurrent { days: 1, newer }), ..rule("") }
+        Rule { noncurrent: Some(NoncurrentExpiration { days: 1, newer }), ..rule("") }
     }
 
     fn object(bytes: u64, tags: &[(&str, &str)]) -> Object {

@@ -1,7 +1,7 @@
 //! Rules of lifecycles as people write them: by prefixes, tags and sizes, several at once, some disabled, for days that come soon or
 //! never. They are drawn as data, and written as the document that S3 wants.
 
-use protocol::lifecycle::{Expiration, Filter, Noncurrent, Rule};
+use protocol::lifecycle::{Expiration, Filter, NoncurrentExpiration, Rule};
 use rand::Rng;
 use rand::seq::IndexedRandom;
 use rand_chacha::ChaCha12Rng;
@@ -43,7 +43,7 @@ fn rule(number: usize, random: &mut ChaCha12Rng) -> Rule {
     // One that does nothing is refused.
     while rule.expiration.is_none() && rule.noncurrent.is_none() && rule.abort_days.is_none() {
         rule.expiration = random.random_bool(0.6).then(|| expiration(of_objects, random));
-        rule.noncurrent = random.random_bool(0.6).then(|| Noncurrent { days: days(random), newer: random.random_range(0..=2) });
+        rule.noncurrent = random.random_bool(0.6).then(|| NoncurrentExpiration { days: days(random), newer: random.random_range(0..=2) });
         rule.abort_days = (!of_objects && random.random_bool(0.5)).then(|| days(random));
     }
     rule
@@ -108,7 +108,7 @@ fn element(rule: &Rule) -> String {
         };
         write!(text, "<Expiration>{what}</Expiration>").expect("a string takes all");
     }
-    if let Some(Noncurrent { days, newer }) = rule.noncurrent {
+    if let Some(NoncurrentExpiration { days, newer }) = rule.noncurrent {
         let newer = if newer == 0 { String::new() } else { format!("<NewerNoncurrentVersions>{newer}</NewerNoncurrentVersions>") };
         let days = format!("<NoncurrentDays>{days}</NoncurrentDays>");
         write!(text, "<NoncurrentVersionExpiration>{days}{newer}</NoncurrentVersionExpiration>").expect("a string takes all");

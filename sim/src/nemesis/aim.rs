@@ -6,7 +6,7 @@ use jepsen_like::scenario::Strikes;
 use protocol::{DriveId, GroupId, NodeId, ROOT, VolumeId};
 use rand::Rng;
 use rand_chacha::ChaCha12Rng;
-use runtime::side::{Reached, SimDrive};
+use runtime::side::{ReachedWaypoint, SimDrive};
 use std::collections::BTreeSet;
 
 /// Folders of a drive.
@@ -57,7 +57,7 @@ impl World {
     pub(super) fn resolve(
         &self,
         planned: &Planned,
-        reached: Option<&Reached>,
+        reached: Option<&ReachedWaypoint>,
         first: Option<&Struck>,
         random: &mut ChaCha12Rng,
     ) -> Option<Struck> {

@@ -24,7 +24,7 @@ use crate::plan::{Moment, Place, Plan, Planned, Shape};
 use aim::Struck;
 use jepsen_like::scenario::{Fault, Strikes};
 use protocol::{DriveId, NodeId};
-use runtime::side::{self, Machine, Reached, SimDrive};
+use runtime::side::{self, Machine, ReachedWaypoint, SimDrive};
 use runtime::sync::Notify;
 use runtime::task;
 use runtime::time::{self, Instant};
@@ -198,7 +198,7 @@ struct Blow<'a> {
     planned: &'a Planned,
     struck: Struck,
     /// A task that stands at the waypoint, until the fault has struck.
-    held: Mutex<Option<Reached>>,
+    held: Mutex<Option<ReachedWaypoint>>,
 }
 
 impl Blow<'_> {

@@ -3,7 +3,7 @@
 
 use super::{Blow, Stage};
 use crate::plan::DRIVE_BYTES;
-use ::drive::{Found, REQUEST};
+use ::drive::{Inspection, REQUEST};
 use ::node::replacement::{REFUSED, print};
 use protocol::DriveId;
 use rand::Rng;
@@ -77,7 +77,7 @@ pub(super) async fn carry_out(blow: &Blow<'_>, random: &mut ChaCha12Rng) {
 /// The drive that it is by its superblock; `None` while it is empty.
 pub fn id_of(drive: &SimDrive) -> Option<DriveId> {
     match ::drive::inspect(&drive.inspect()) {
-        Ok(Found::Formatted(identity)) => Some(identity.drive),
+        Ok(Inspection::Formatted(identity)) => Some(identity.drive),
         _ => None,
     }
 }

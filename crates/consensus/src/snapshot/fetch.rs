@@ -12,7 +12,7 @@ use protocol::wire::{decode, encode};
 use protocol::{NodeId, ReplicaId};
 use runtime::disk::{self, Disk};
 use runtime::probe::waypoint;
-use runtime::rpc::{Class, Method, Received, Rpc};
+use runtime::rpc::{Class, Method, ReceivedReply, Rpc};
 use runtime::time::{self, Instant};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -291,7 +291,7 @@ async fn fetch_proof(rpc: &Rpc, from: NodeId, token: u64) -> Result<(u64, u64), 
 }
 
 /// Ask the sender, again and again while it does not answer.
-async fn ask(rpc: &Rpc, from: NodeId, method: Method, meta: &Bytes) -> Result<Received, Error> {
+async fn ask(rpc: &Rpc, from: NodeId, method: Method, meta: &Bytes) -> Result<ReceivedReply, Error> {
     let (mut last, mut attempts) = ("no time was left".to_owned(), 0);
     let until = time::now() + PAGE_PATIENCE;
     while time::now() < until {

@@ -5,7 +5,7 @@ use crate::commands::{Page, UploadLine};
 use crate::rows::Read;
 use crate::versions;
 use crate::{Cursor, ExpiryStep, ExpiryTarget, ListedVersion, Lookahead, UploadQuery, VersionQuery, keys};
-use protocol::lifecycle::{Expiration, Filter, Lifecycle, Noncurrent, Rule};
+use protocol::lifecycle::{Expiration, Filter, Lifecycle, NoncurrentExpiration, Rule};
 use protocol::{Marker, Versioning};
 use quickcheck::{Arbitrary, Gen, QuickCheck};
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,7 +22,7 @@ fn days(days: u32) -> Rule {
 }
 
 fn noncurrent(days: u32, newer: u32) -> Rule {
-    Rule { noncurrent: Some(Noncurrent { days, newer }), ..rule() }
+    Rule { noncurrent: Some(NoncurrentExpiration { days, newer }), ..rule() }
 }
 
 impl Machine {
@@ -383,7 +383,7 @@ impl Arbitrary for AnyRule {
             2 | 3 => Some(Expiration::Days(some(g))),
             _ => None,
         };
-        let noncurrent = bool::arbitrary(g).then(|| Noncurrent { days: some(g), newer: some(g) - 1 });
+        let noncurrent = bool::arbitrary(g).then(|| NoncurrentExpiration { days: some(g), newer: some(g) - 1 });
         let abort_days = bool::arbitrary(g).then(|| some(g));
         AnyRule(Rule { enabled: u8::arbitrary(g) % 8 > 0, filter, expiration, noncurrent, abort_days, ..rule() })
     }

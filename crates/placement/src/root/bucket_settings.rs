@@ -163,7 +163,7 @@ mod tests {
     use super::*;
     use crate::commands::{Command, Query};
     use crate::root::testing::Model;
-    use protocol::lifecycle::{Expiration, Filter, Noncurrent, Rule};
+    use protocol::lifecycle::{Expiration, Filter, NoncurrentExpiration, Rule};
 
     fn tags(pairs: &[(&str, &str)]) -> Tags {
         pairs.iter().map(|(key, value)| (key.to_string(), value.to_string())).collect()
@@ -231,7 +231,7 @@ mod tests {
             enabled: true,
             filter: Filter { prefix: Some("p".into()), tags: tags(&[("k", "v")]), larger_than: Some(300), smaller_than: None },
             expiration: Some(Expiration::Days(days)),
-            noncurrent: Some(Noncurrent { days: 2, newer: 3 }),
+            noncurrent: Some(NoncurrentExpiration { days: 2, newer: 3 }),
             abort_days: Some(4),
             ..Rule::default()
         };
