@@ -27,7 +27,7 @@ impl Driver {
         let Some(replica) = self.replicas.get_mut(&key) else { return };
         let Ok(offer) = protocol::wire::decode::<SnapshotOffer>(&message.get_snapshot().data) else { return };
         let stale = offer.index <= replica.raw.raft.raft_log.committed || message.term < replica.raw.raft.term;
-        let busy = replica.fetching.is_some() || replica.fetched.is_some() || replica.switching.is_some();
+        let busy = replica.incoming.fetching.is_some() || replica.incoming.fetched.is_some() || replica.incoming.switching.is_some();
         let from = replica.node_of(ReplicaId(message.from));
         if stale && !busy {
             // Raft answers by itself where it stands, and takes nothing that it has.
@@ -44,7 +44,7 @@ impl Driver {
         let Some(replica) = self.replicas.get_mut(&key) else { return };
         runtime::probe!("consensus-snapshot-fetched");
         let file = replica.next_file;
-        replica.fetching = Some(file);
+        replica.incoming.fetching = Some(file);
         replica.next_file += 1;
         self.fetches += 1;
         let source = Source { node: from, replica: ReplicaId(message.from) };
@@ -60,14 +60,14 @@ impl Driver {
     pub(super) fn fetched(&mut self, key: Key, mut message: Message, file: u64, in_use: InUse, result: Result<State, Error>) {
         self.fetches -= 1;
         // Whoever fetched it may have stopped since, run again, and fetch another one.
-        let Some(replica) = self.replicas.get_mut(&key).filter(|replica| replica.fetching == Some(file)) else {
+        let Some(replica) = self.replicas.get_mut(&key).filter(|replica| replica.incoming.fetching == Some(file)) else {
             return self.remove_file(state_name(key, file), result.ok());
         };
-        replica.fetching = None;
+        replica.incoming.fetching = None;
         match result {
             Ok(state) => {
                 replica.bring_up_to_date(&mut message, state.meta());
-                replica.fetched = Some(Fetched { state, file, in_use });
+                replica.incoming.fetched = Some(Fetched { state, file, in_use });
                 let _ = replica.raw.step(message);
                 // Raft takes it in this very turn, or never.
                 self.ready(key);
@@ -87,7 +87,7 @@ impl Driver {
                 return;
             }
         }
-        let leftover = self.replicas.get_mut(&key).and_then(|replica| replica.fetched.take());
+        let leftover = self.replicas.get_mut(&key).and_then(|replica| replica.incoming.fetched.take());
         if let Some(fetched) = leftover {
             runtime::probe!("consensus-snapshot-not-taken");
             self.remove_file(state_name(key, fetched.file), Some(fetched.state));
@@ -116,13 +116,13 @@ impl Driver {
             return self.job_ended(key);
         }
         let Some(replica) = self.replicas.get_mut(&key) else { return self.job_ended(key) };
-        let Some(switching) = replica.switching.take() else { return };
+        let Some(switching) = replica.incoming.switching.take() else { return };
         let Switching { number, start, hard, entries, messages, .. } = switching;
         replica.job = false;
         replica.applied = start.index;
         replica.durable = start.index;
-        replica.applied_bytes = 0;
-        replica.dirty_since = None;
+        replica.checkpoint.applied_bytes = 0;
+        replica.checkpoint.dirty_since = None;
         replica.forget_rest();
         let record = record_of(&mut self.forming, key);
         record.entries.clear();
@@ -132,7 +132,7 @@ impl Driver {
         self.forming_bytes += append_to(record, entries);
         self.urgent = true;
         replica.waiting.push_back(Waiting { number, batch: self.batch, messages, snapshot: Some(start.index) });
-        replica.answer_applied(Vec::new(), 0);
+        replica.proposals.answer_applied(Vec::new(), 0);
         self.dirty.insert(key);
     }
 }

@@ -188,12 +188,12 @@ impl Driver {
                 self.compare(key);
             }
             Note::SnapshotBusy { from, .. } => {
-                if let Some(at) = replica.offered.get_mut(&from.0) {
+                if let Some(at) = replica.offers.offered.get_mut(&from.0) {
                     *at = time::now() + OFFER_PAUSE;
                 }
             }
             Note::SnapshotFailed { from, .. } => {
-                replica.offered.remove(&from.0);
+                replica.offers.offered.remove(&from.0);
                 replica.raw.report_snapshot(from.0, SnapshotStatus::Failure);
                 self.dirty.insert(key);
             }
@@ -229,6 +229,7 @@ impl Driver {
                 self.dirty.insert(replica.key);
             }
             let dead: Vec<u64> = replica
+                .offers
                 .offered
                 .iter()
                 .filter(|(peer, at)| {
@@ -236,14 +237,14 @@ impl Driver {
                     let waits = progress.is_some_and(|progress| progress.state == ProgressState::Snapshot);
                     let token = replica.raw.store().offer.as_ref().map(|offer| offer.token);
                     let idle = token.and_then(|token| self.shared.offers.idle(token)).unwrap_or(Duration::MAX);
-                    let silent = replica.fetched_from_since(ReplicaId(**peer)).unwrap_or(Duration::MAX);
+                    let silent = replica.offers.silence_of(ReplicaId(**peer)).unwrap_or(Duration::MAX);
                     let silence = now.saturating_duration_since(**at).min(idle).min(silent);
                     !waits || (silence > OFFER_SILENCE && !runtime::planted("silent-snapshot-offer-never-given-up"))
                 })
                 .map(|(peer, _)| *peer)
                 .collect();
             for peer in dead {
-                replica.offered.remove(&peer);
+                replica.offers.offered.remove(&peer);
                 replica.raw.report_snapshot(peer, SnapshotStatus::Failure);
                 self.dirty.insert(replica.key);
             }

@@ -196,7 +196,7 @@ impl Driver {
     /// whoever looks for it.
     fn set_aside(&mut self, key: Key, waiter: Waiter) {
         const REASON: &str = "its group was founded anew without it: what it has is kept, and it never runs again";
-        let switching = self.replicas.get(&key).is_some_and(|replica| replica.switching.is_some());
+        let switching = self.replicas.get(&key).is_some_and(|replica| replica.incoming.switching.is_some());
         if switching || self.coming.contains_key(&key) {
             let _ = waiter.send((Answer::Busy, Bytes::new()));
             return;

@@ -206,7 +206,7 @@ impl Driver {
     /// There is room for another one: whoever waits for it looks again.
     fn long_job_ended(&mut self) {
         self.long_jobs -= 1;
-        self.dirty.extend(self.replicas.iter().filter(|(_, replica)| replica.checkpoint_wanted).map(|(key, _)| *key));
+        self.dirty.extend(self.replicas.iter().filter(|(_, replica)| replica.checkpoint.wanted).map(|(key, _)| *key));
     }
 
     fn finished(&mut self, done: Done) {

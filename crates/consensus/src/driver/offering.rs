@@ -3,25 +3,19 @@
 
 use super::{Done, Driver};
 use crate::log::Key;
-use crate::members::MEMBERS_MAX;
-use crate::replica::Replica;
 use crate::settings::Settings;
 use crate::state::{Error, Frozen, State, catching};
 use crate::switchboard::Switchboard;
 use crate::wire::{SnapshotOffer, Tail, TailRequest, split_entries};
-use protocol::ReplicaId;
 use protocol::wire::encode;
 use runtime::disk::{self, Disk};
 use runtime::rpc::Reply;
 use runtime::sync::oneshot;
 use runtime::time::{self, Instant};
 use std::sync::Arc;
-use std::time::Duration;
 
 /// Bytes of entries in one answer, about.
 const ANSWER_BYTES: usize = 1 << 20;
-/// Silence after which nothing is kept any more for who fetches a snapshot, and for whoever a new one is offered to.
-const KEPT_FOR: Duration = Duration::from_secs(10);
 
 /// Rows that are offered and not proved yet.
 pub(super) struct Offered {
@@ -60,13 +54,13 @@ impl Driver {
         let frozen = match result {
             Ok(frozen) => frozen,
             Err(error) => {
-                replica.freezing = false;
+                replica.offers.freezing = false;
                 self.freeze_ended();
                 return self.stop_of(key, &error);
             }
         };
         replica.raw.mut_store().offer = Some(frozen.offer.clone());
-        replica.offered_at = Some(time::now());
+        replica.offers.offered_at = Some(time::now());
         let disk = self.disk.clone();
         self.jobs.push(Box::pin(async move {
             let rows = frozen.frozen.clone();
@@ -79,7 +73,7 @@ impl Driver {
     pub(super) fn proved(&mut self, key: Key, frozen: &Offered, result: Result<(u64, u64), Error>) {
         self.freeze_ended();
         if let Some(replica) = self.replicas.get_mut(&key) {
-            replica.freezing = false;
+            replica.offers.freezing = false;
         }
         match result {
             Ok((rows, rows_hash)) => self.shared.offers.prove(frozen.offer.token, rows, rows_hash),
@@ -107,12 +101,7 @@ impl Driver {
                     more
                 });
                 let entries = split_entries(entries, &mut body);
-                let now = time::now();
-                replica.fetched_by.retain(|_, (_, at)| now.saturating_duration_since(*at) < KEPT_FOR);
-                // Whoever it does not know yet is kept for as well, as long as these are no more than can belong.
-                if replica.fetched_by.len() < MEMBERS_MAX || replica.fetched_by.contains_key(&asked.from) {
-                    replica.fetched_by.insert(asked.from, (asked.after, now));
-                }
+                replica.offers.note_fetch(asked.from, asked.after, time::now());
                 Tail::Entries(entries)
             }
             _ => Tail::Gone,
@@ -125,26 +114,5 @@ impl Driver {
         let Settings { log_memory_bytes, .. } = self.shared.settings;
         let count = self.replicas.values().filter(|replica| replica.kept_from(now).is_some()).count();
         log_memory_bytes / 2 / count.max(1)
-    }
-}
-
-impl Replica {
-    /// The entry behind which all is kept for who fetches a snapshot, or is about to.
-    pub(super) fn kept_from(&self, now: Instant) -> Option<u64> {
-        let lately = |at: Instant| now.saturating_duration_since(at) < KEPT_FOR;
-        let fetched = self.fetched_by.values().filter(|(_, at)| lately(*at)).map(|(after, _)| *after).min();
-        // Whoever it was offered to lately may not have begun.
-        let offered = self.offered_at.filter(|at| lately(*at)).and(self.raw.store().offer.as_ref()).map(|offer| offer.index);
-        fetched.into_iter().chain(offered).min()
-    }
-
-    /// Bytes of entries that stay behind its checkpoint: a tail of them, or what is kept for who fetches a snapshot.
-    pub(super) fn stays(&self, tail: usize, kept: usize, now: Instant) -> usize {
-        if self.kept_from(now).is_some() { kept.max(tail) } else { tail }
-    }
-
-    /// Time since `from` last asked for what follows a snapshot; `None` if it never did.
-    pub(super) fn fetched_from_since(&self, from: ReplicaId) -> Option<Duration> {
-        self.fetched_by.get(&from).map(|(_, at)| time::since(*at))
     }
 }

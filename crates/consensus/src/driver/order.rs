@@ -30,15 +30,15 @@ impl Driver {
     pub(super) fn ready(&mut self, key: Key) {
         let mut messages = Vec::new();
         let Some(replica) = self.replicas.get_mut(&key) else { return };
-        if replica.switching.is_none() {
+        if replica.incoming.switching.is_none() {
             replica.issue_reads();
         }
         // While a snapshot is switched to, Raft waits: what follows must not reach the log before the log is reset.
-        while replica.switching.is_none() && replica.raw.has_ready() {
+        while replica.incoming.switching.is_none() && replica.raw.has_ready() {
             let mut ready = replica.raw.ready();
             if ready.ss().is_some_and(|soft| soft.raft_state != raft::StateRole::Leader) {
-                replica.forget_proposals();
-                replica.offered.clear();
+                replica.proposals.forget();
+                replica.offers.offered.clear();
             }
             let sync = ready.must_sync();
             let number = ready.number();
@@ -47,7 +47,7 @@ impl Driver {
             messages.extend(ready.take_messages());
             let persisted = ready.take_persisted_messages();
             for state in ready.take_read_states() {
-                replica.read_index(&state.request_ctx, state.index);
+                replica.reads.confirm(&state.request_ctx, state.index);
             }
             for entry in ready.take_committed_entries() {
                 replica.apply.push_back(entry);
@@ -66,10 +66,10 @@ impl Driver {
                 let offer: SnapshotOffer = wire::decode(&ready.snapshot().data).expect("it was decoded when it was fetched");
                 replica.members = offer.members;
                 replica.raw.advance_append_async(ready);
-                let fetched = replica.fetched.take();
+                let fetched = replica.incoming.fetched.take();
                 assert!(fetched.is_some(), "Raft sees an offer only after its rows were fetched");
                 replica.apply.clear();
-                replica.switching = Some(Switching { number, start, hard, entries, messages: persisted, fetched });
+                replica.incoming.switching = Some(Switching { number, start, hard, entries, messages: persisted, fetched });
                 break;
             }
             store.append(&entries);
@@ -92,7 +92,7 @@ impl Driver {
                 replica.waiting.push_back(Waiting { number, batch, messages: persisted, snapshot: None });
             }
         }
-        if replica.switching.is_none() {
+        if replica.incoming.switching.is_none() {
             replica.raw.mut_store().nothing_comes();
         }
         self.send(key, messages);
@@ -171,7 +171,7 @@ impl Driver {
                 Done::Queried { key, result }
             }));
         }
-        if replica.freezing {
+        if replica.offers.freezing {
             // The one that is coming will do.
             replica.raw.store().take_wanted();
         } else if self.freezes < FREEZES_MAX
@@ -179,7 +179,7 @@ impl Driver {
             && self.shared.offers.has_room()
             && replica.raw.store().take_wanted()
         {
-            replica.freezing = true;
+            replica.offers.freezing = true;
             self.freezes += 1;
             self.long_jobs += 1;
             let freezing = offering::freeze(key, replica.state.clone(), self.shared.clone(), disk.clone());
@@ -188,7 +188,7 @@ impl Driver {
         if replica.job {
             return;
         }
-        if let Some(switching) = &mut replica.switching {
+        if let Some(switching) = &mut replica.incoming.switching {
             let Some(fetched) = switching.fetched.take() else { return };
             replica.job = true;
             let manifest = Manifest { drive: self.drive, key, file: fetched.file };
@@ -220,10 +220,10 @@ impl Driver {
                 waypoint("consensus-snapshot-before-log-reset").await;
                 Done::Switched { key, result }
             }));
-        } else if replica.checkpoint_wanted && replica.applied > replica.durable && self.long_jobs < LONG_JOBS_MAX {
+        } else if replica.checkpoint.wanted && replica.applied > replica.durable && self.long_jobs < LONG_JOBS_MAX {
             replica.job = true;
             self.long_jobs += 1;
-            replica.checkpoint_wanted = false;
+            replica.checkpoint.wanted = false;
             let state = replica.state.clone();
             self.jobs.push(Box::pin(async move {
                 waypoint("consensus-before-checkpoint").await;
@@ -273,23 +273,23 @@ impl Driver {
         let Some(replica) = self.replicas.get_mut(&key) else { return };
         replica.job = false;
         // Raft follows a change before it hears that its entry was applied; behind a snapshot it is further already.
-        let gone = replica.switching.is_none() && replica.follow(applied.changes);
+        let gone = replica.incoming.switching.is_none() && replica.follow(applied.changes);
         replica.applied = applied.meta.applied;
         replica.raw.mut_store().applied_to(replica.applied);
-        replica.applied_bytes += applied.bytes;
-        replica.dirty_since.get_or_insert_with(time::now);
-        if replica.applied_bytes >= self.shared.settings.checkpoint_bytes {
-            replica.checkpoint_wanted = true;
+        replica.checkpoint.applied_bytes += applied.bytes;
+        replica.checkpoint.dirty_since.get_or_insert_with(time::now);
+        if replica.checkpoint.applied_bytes >= self.shared.settings.checkpoint_bytes {
+            replica.checkpoint.wanted = true;
         }
         replica.raw.advance_apply_to(applied.meta.applied);
-        replica.answer_applied(applied.answers, applied.meta.applied);
+        replica.proposals.answer_applied(applied.answers, applied.meta.applied);
         self.dirty.insert(key);
         if gone {
             return self.remove(key, None);
         }
         let Some(&(index, hash)) = applied.meta.marks.last() else { return };
-        if index > replica.last_mark_sent {
-            replica.last_mark_sent = index;
+        if index > replica.agreement.last_mark_sent {
+            replica.agreement.last_mark_sent = index;
             for (node, note) in replica.hash_for_others(index, hash) {
                 self.send_note(node, note);
             }

@@ -52,8 +52,8 @@ impl Driver {
             let Some(node) = replica.node_of(ReplicaId(message.to)) else { continue };
             if message.get_msg_type() == MessageType::MsgSnapshot {
                 let now = time::now();
-                replica.offered.insert(message.to, now);
-                replica.offered_at = Some(now);
+                replica.offers.offered.insert(message.to, now);
+                replica.offers.offered_at = Some(now);
             }
             if node == self.shared.node {
                 let key = Key { group: key.group, replica: ReplicaId(message.to) };

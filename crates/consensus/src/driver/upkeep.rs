@@ -86,18 +86,18 @@ impl Driver {
         let (heaviest, tail) = (self.heaviest(now), self.tail_bytes());
         let mut room = Room::beside(&self.forward, self.log_room);
         for replica in self.replicas.values_mut() {
-            let old = replica.dirty_since.is_some_and(|since| now.saturating_duration_since(since) >= settings.checkpoint_after);
-            let full = replica.applied_bytes >= settings.checkpoint_bytes;
+            let old = replica.checkpoint.dirty_since.is_some_and(|since| now.saturating_duration_since(since) >= settings.checkpoint_after);
+            let full = replica.checkpoint.applied_bytes >= settings.checkpoint_bytes;
             let heavy = heaviest.contains(&replica.key);
             let pins = pinning.contains(&replica.key);
             // A checkpoint moves nothing that is kept for who fetches a snapshot.
             let kept = replica.kept_from(now);
             let ahead = replica.applied > replica.durable && kept.is_none();
             if old || full || heavy || (pins && ahead) {
-                replica.checkpoint_wanted = true;
+                replica.checkpoint.wanted = true;
                 self.dirty.insert(replica.key);
             } else if pins
-                && replica.switching.is_none()
+                && replica.incoming.switching.is_none()
                 // A checkpoint will cut what is about to be applied.
                 && (replica.apply.is_empty() || kept.is_some())
                 && !self.held.has(replica.key)
@@ -114,7 +114,7 @@ impl Driver {
                 self.forming_bytes += store.bytes();
                 self.urgent = true;
             } else if !ahead
-                && replica.switching.is_none()
+                && replica.incoming.switching.is_none()
                 && replica.kept_from(now).is_none()
                 && replica.raw.store().applied_bytes() > tail
             {
@@ -168,8 +168,8 @@ impl Driver {
         let Some(replica) = self.replicas.get_mut(&key) else { return };
         replica.job = false;
         replica.durable = meta.applied;
-        replica.applied_bytes = 0;
-        replica.dirty_since = (replica.applied > meta.applied).then_some(now);
+        replica.checkpoint.applied_bytes = 0;
+        replica.checkpoint.dirty_since = (replica.applied > meta.applied).then_some(now);
         self.dirty.insert(key);
         let kept_from = replica.kept_from(now);
         let store = replica.raw.mut_store();
@@ -214,7 +214,7 @@ impl Driver {
         if let Some((at, pause)) = replica.healed_at {
             stopped.relapsed(at, pause);
         }
-        if let Some(switching) = &mut replica.switching
+        if let Some(switching) = &mut replica.incoming.switching
             && switching.fetched.is_none()
         {
             // A manifest is being written, for a state or a log that are not switched to: another one is fetched after it.

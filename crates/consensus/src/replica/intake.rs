@@ -1,6 +1,6 @@
 //! What a replica takes: commands while it leads, and what its leader appends, as far as there is memory for it.
 
-use super::{DISPUTED, PROPOSALS_MAX, Proposal, Replica, UNCOMMITTED_BYTES_MAX, Waiter};
+use super::{DISPUTED, Replica, UNCOMMITTED_BYTES_MAX, Waiter};
 use crate::log::kind_of;
 use crate::store::{weight, weight_of};
 use crate::wire::Answer;
@@ -14,7 +14,7 @@ impl Replica {
         if waiter.is_closed() {
             return;
         }
-        if self.disputed {
+        if self.agreement.disputed {
             let _ = waiter.send((Answer::Failed, Bytes::from_static(DISPUTED.as_bytes())));
             return;
         }
@@ -31,7 +31,7 @@ impl Replica {
             runtime::probe!("consensus-command-refused-for-memory");
             self.give_back();
         }
-        if self.proposals.len() >= PROPOSALS_MAX || full || crowded {
+        if self.proposals.is_full() || full || crowded {
             let _ = waiter.send((Answer::Busy, Bytes::new()));
             return;
         }
@@ -40,7 +40,7 @@ impl Replica {
             Ok(()) => {
                 let index = self.raw.raft.raft_log.last_index();
                 assert_eq!(index, before + 1, "a leader appends what it takes");
-                self.proposals.insert(index, Proposal { term: self.raw.raft.term, waiter });
+                self.proposals.insert(index, self.raw.raft.term, waiter);
                 self.raw.mut_store().expect(bytes);
             }
             Err(_) => {
@@ -100,6 +100,6 @@ impl Replica {
 
     /// There was no room: what is applied is made durable in the state without delay, so that it need not be kept.
     fn give_back(&mut self) {
-        self.checkpoint_wanted |= self.applied > self.durable;
+        self.checkpoint.wanted |= self.applied > self.durable;
     }
 }

@@ -5,6 +5,7 @@ use super::Replica;
 use crate::members::MEMBERS_MAX;
 use crate::wire::Note;
 use protocol::{NodeId, ReplicaId};
+use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
 /// Marks of which what the others said is kept.
@@ -12,9 +13,28 @@ const MARKS_MAX: usize = 16;
 /// A replica that applied nothing for so many ticks is at rest, and says what it holds as often as there are powers of two among them.
 const REST_TICKS: RangeInclusive<u32> = 64..=1024;
 
+/// Whether the state of a replica agrees with the states of its peers.
+#[derive(Default)]
+pub(crate) struct Agreement {
+    /// Hashes of the others at marks that this replica reached or has yet to reach.
+    pub(super) heard: BTreeMap<u64, BTreeMap<ReplicaId, u64>>,
+    pub last_mark_sent: u64,
+    rest: Rest,
+    pub diverged: bool,
+    /// Others hold another state at some mark, and no majority is known to hold this replica's: it takes nothing and answers nothing, until
+    /// the voters that are not heard of decide.
+    pub disputed: bool,
+}
+
+impl Agreement {
+    pub(super) fn at(applied: u64) -> Agreement {
+        Agreement { last_mark_sent: applied, ..Agreement::default() }
+    }
+}
+
 /// Since when a replica has applied nothing.
 #[derive(Default)]
-pub(super) struct Rest {
+struct Rest {
     applied: u64,
     ticks: u32,
     /// Index and hash at the last rest.
@@ -25,16 +45,17 @@ impl Replica {
     /// A tick of the clock. Index and hash for the others, if this replica has come to rest: a few times, as a word may be lost, each after
     /// twice as long.
     pub(crate) fn tick_rest(&mut self) -> Option<(u64, u64)> {
-        if self.rest.applied != self.applied {
-            (self.rest.applied, self.rest.ticks) = (self.applied, 0);
+        if self.agreement.rest.applied != self.applied {
+            (self.agreement.rest.applied, self.agreement.rest.ticks) = (self.applied, 0);
         }
-        self.rest.ticks = self.rest.ticks.saturating_add(1);
-        if !REST_TICKS.contains(&self.rest.ticks) || !self.rest.ticks.is_power_of_two() || self.job || self.applied == 0 {
+        self.agreement.rest.ticks = self.agreement.rest.ticks.saturating_add(1);
+        if !REST_TICKS.contains(&self.agreement.rest.ticks) || !self.agreement.rest.ticks.is_power_of_two() || self.job || self.applied == 0
+        {
             return None;
         }
         let meta = self.state.meta();
-        self.rest.mark = Some((meta.applied, meta.state_hash));
-        self.rest.mark
+        self.agreement.rest.mark = Some((meta.applied, meta.state_hash));
+        self.agreement.rest.mark
     }
 
     /// What every other replica is to hear of the hash at `index`.
@@ -45,13 +66,13 @@ impl Replica {
 
     /// Its state is another's: what it had itself at its last rest says nothing of that.
     pub(crate) fn forget_rest(&mut self) {
-        self.rest = Rest::default();
+        self.agreement.rest = Rest::default();
     }
 
     /// Another replica had this hash at the mark `index`. It counts as soon as it is known to vote; of those who are no members as far as
     /// this replica has come, no more are kept than there can be.
     pub(crate) fn note_hash(&mut self, from: ReplicaId, index: u64, hash: u64) {
-        let heard = self.heard.entry(index).or_default();
+        let heard = self.agreement.heard.entry(index).or_default();
         if self.members.place(from).is_some() || heard.len() < MEMBERS_MAX || heard.contains_key(&from) {
             heard.insert(from, hash);
         }
@@ -61,17 +82,17 @@ impl Replica {
     /// that this replica does not have. Where no majority is known to agree, nothing is taken or answered any more.
     pub(crate) fn compare(&mut self) -> bool {
         let meta = self.state.meta();
-        self.disputed = false;
-        for (index, hash) in meta.marks.iter().chain(&self.rest.mark) {
-            let Some(heard) = self.heard.get(index) else { continue };
+        self.agreement.disputed = false;
+        for (index, hash) in meta.marks.iter().chain(&self.agreement.rest.mark) {
+            let Some(heard) = self.agreement.heard.get(index) else { continue };
             let mut known = heard.iter().filter(|(from, _)| self.members.place(**from).is_some());
             if known.all(|(_, other)| other == hash) {
                 continue;
             }
-            if !self.diverged {
+            if !self.agreement.diverged {
                 runtime::probe!("consensus-replicas-diverged");
                 tracing::error!(replica = %self.key, index, hash, ?heard, "replicas that applied the same entries hold different states");
-                self.diverged = true;
+                self.agreement.diverged = true;
             }
             let voters = || heard.iter().filter(|(from, _)| self.members.is_voter(**from)).map(|(_, hash)| hash);
             for other in voters().filter(|other| *other != hash) {
@@ -81,13 +102,13 @@ impl Replica {
                 }
             }
             let own = usize::from(self.members.is_voter(self.key.replica)) + voters().filter(|other| *other == hash).count();
-            self.disputed |= own <= self.members.voters.len() / 2;
+            self.agreement.disputed |= own <= self.members.voters.len() / 2;
         }
         // What was said of an index that this replica went past, and of which it has no hash, is of no use any more.
-        let marked = |index| meta.marks.iter().chain(&self.rest.mark).any(|(marked, _)| *marked == index);
-        self.heard.retain(|index, _| *index >= meta.applied || marked(*index));
-        while self.heard.len() > MARKS_MAX {
-            self.heard.pop_first();
+        let marked = |index| meta.marks.iter().chain(&self.agreement.rest.mark).any(|(marked, _)| *marked == index);
+        self.agreement.heard.retain(|index, _| *index >= meta.applied || marked(*index));
+        while self.agreement.heard.len() > MARKS_MAX {
+            self.agreement.heard.pop_first();
         }
         false
     }

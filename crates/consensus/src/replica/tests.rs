@@ -1,7 +1,9 @@
 //! What a replica takes, and when it waits.
 
+use super::handover::{HANDOVER_PAUSE, SLOW_DRIVE};
 use super::*;
 use crate::log::tests::MemoryDisk;
+use crate::members::{Change, MEMBERS_MAX};
 use crate::place::GroupSpec;
 use crate::rows::{Rows, RowsMut};
 use crate::state::Meta;
@@ -103,10 +105,10 @@ fn raft_stands_still_while_a_snapshot_is_switched_to() {
         (replica, Switching { number, start, hard: None, entries: Vec::new(), messages: Vec::new(), fetched: None })
     };
     let (mut replica, switching) = offered();
-    replica.switching = Some(switching);
+    replica.incoming.switching = Some(switching);
     let now = runtime::time::now();
     (0..100).for_each(|_| assert!(!replica.tick(now)));
-    replica.switching = None;
+    replica.incoming.switching = None;
     replica.waiting.push_back(Waiting { number: 1, batch: 1, messages: Vec::new(), snapshot: Some(9) });
     (0..100).for_each(|_| assert!(!replica.tick(now)));
     assert_eq!(replica.raw.raft.state, StateRole::Follower);
@@ -198,8 +200,8 @@ fn a_slow_drive_is_left_as_soon_as_somebody_is_there_to_lead() {
 fn nothing_is_taken_while_no_majority_agrees_on_a_state() {
     let mut replica = voter(&[(1024, 7)]);
     let told = |replica: &mut Replica, hashes: &[(u64, u64)]| {
-        replica.heard.insert(1024, hashes.iter().map(|(from, hash)| (ReplicaId(*from), *hash)).collect());
-        (replica.compare(), replica.disputed)
+        replica.agreement.heard.insert(1024, hashes.iter().map(|(from, hash)| (ReplicaId(*from), *hash)).collect());
+        (replica.compare(), replica.agreement.disputed)
     };
     assert_eq!(told(&mut replica, &[(2, 7)]), (false, false));
     assert_eq!(told(&mut replica, &[(2, 8)]), (false, true));
@@ -230,22 +232,22 @@ fn nobody_but_members_fills_memory_with_what_is_said() {
         replica.note_known(ReplicaId(stranger), 2);
         replica.note_hash(ReplicaId(stranger), 16, 8);
     }
-    assert!(replica.knows.is_empty() && replica.heard[&16].len() == MEMBERS_MAX);
-    assert!(!replica.compare() && !replica.disputed && !replica.diverged, "and what strangers say is in nobody's way");
+    assert!(replica.versions.knows.is_empty() && replica.agreement.heard[&16].len() == MEMBERS_MAX);
+    assert!(!replica.compare() && !replica.agreement.disputed && !replica.agreement.diverged, "and what strangers say is in nobody's way");
     // Members are heard all the same.
     replica.note_known(ReplicaId(2), 2);
     replica.note_hash(ReplicaId(2), 16, 7);
-    assert_eq!((replica.knows.len(), replica.heard[&16][&ReplicaId(2)]), (1, 7));
+    assert_eq!((replica.versions.knows.len(), replica.agreement.heard[&16][&ReplicaId(2)]), (1, 7));
     // Nor do they with marks without end.
     for index in 17..100 {
         replica.note_hash(ReplicaId(2), index, 7);
         assert!(!replica.compare());
     }
-    assert!(replica.heard.len() <= 16);
+    assert!(replica.agreement.heard.len() <= 16);
     // Who left is forgotten.
     replica.members.voters.retain(|voter| voter.replica != ReplicaId(2));
     replica.note_known(ReplicaId(3), 2);
-    assert_eq!(replica.knows.keys().copied().collect::<Vec<_>>(), [ReplicaId(3)]);
+    assert_eq!(replica.versions.knows.keys().copied().collect::<Vec<_>>(), [ReplicaId(3)]);
 }
 
 #[test]
@@ -265,12 +267,12 @@ fn a_replica_at_rest_says_its_hash_a_few_times_and_compares_it() {
     replica.state.apply(&Machine, &[entry(2, 1, 0), entry(3, 1, 0)]).unwrap();
     replica.applied = 3;
     replica.note_hash(ReplicaId(2), 2, 9);
-    assert!(!replica.compare() && !replica.diverged);
-    assert_eq!(replica.heard.keys().copied().collect::<Vec<_>>(), [1]);
+    assert!(!replica.compare() && !replica.agreement.diverged);
+    assert_eq!(replica.agreement.heard.keys().copied().collect::<Vec<_>>(), [1]);
     // A majority has another state.
     assert_eq!(said(&mut replica, 64), 1);
     replica.note_hash(ReplicaId(2), 3, 9);
-    assert!(!replica.compare() && replica.disputed, "one each");
+    assert!(!replica.compare() && replica.agreement.disputed, "one each");
     replica.note_hash(ReplicaId(3), 3, 9);
     assert!(replica.compare());
 }

@@ -1,0 +1,166 @@
+//! A replica's part in membership changes: proposing them, finishing an exchange of voters, and passing applied changes to Raft.
+//!
+//! Always holds: one change is under way at a time, and Raft's configuration equals the applied one.
+
+use super::{Replica, Waiter};
+use crate::members::{Change, MEMBERS_MAX, Members};
+use crate::place::ReplicaPlace;
+use crate::wire::Answer;
+use bytes::Bytes;
+use protocol::{NodeId, ReplicaId, wire};
+use raft::eraftpb::{Entry, EntryType};
+use raft::{Progress, ProgressState};
+use runtime::sync::oneshot;
+
+/// Committed entries that a learner may lack when it is made a voter.
+const CAUGHT_UP_ENTRIES: u64 = 128;
+/// Ticks in which a leader that will not stay a voter tries to hand leadership over.
+const HANDOVER_TICKS: u64 = 30;
+
+impl Replica {
+    /// Propose a change of the members; the waiter is told what they are when it is applied.
+    pub(crate) fn propose_change(&mut self, change: Change, waiter: Waiter) {
+        let answer = |answer: Answer, waiter: Waiter| {
+            let _ = waiter.send((answer, Bytes::new()));
+        };
+        if !self.leads() {
+            return answer(Answer::NotLeader { leader: self.leader() }, waiter);
+        }
+        if self.raw.raft.lead_transferee.is_some() {
+            return answer(Answer::Dropped, waiter);
+        }
+        // One at a time: the next is judged by what the one before came to. A new leader first applies what it found. However
+        // many commands wait: whoever leads has to be able to bring an exchange to its end.
+        if self.raw.raft.has_pending_conf() {
+            return answer(Answer::Behind, waiter);
+        }
+        let mut then = self.members.clone();
+        match then.take(change) {
+            Ok(true) => {}
+            told => {
+                let told = told.map(|_| &self.members);
+                let _ = waiter.send((Answer::Reply, wire::encode(&told).into()));
+                return;
+            }
+        }
+        if let Change::Exchange { enters, .. } | Change::Enter(enters) = change
+            && !self.may_enter(enters, &then)
+        {
+            return answer(Answer::Behind, waiter);
+        }
+        // What Raft does with a proposal, but without protobuf in the entry: nothing in a log or on the wire is parsed as such.
+        let index = self.raw.raft.raft_log.last_index() + 1;
+        let mut entry = Entry::default();
+        entry.set_entry_type(EntryType::EntryConfChangeV2);
+        entry.data = change.encode().into();
+        if !self.raw.raft.append_entry(&mut [entry]) {
+            return answer(Answer::Busy, waiter);
+        }
+        self.raw.raft.pending_conf_index = index;
+        self.raw.raft.bcast_append();
+        self.proposals.insert(index, self.raw.raft.term, waiter);
+    }
+
+    /// Whether a learner has most of the log, and has said so to this leader; and the voters after the exchange are enough of them heard of.
+    fn may_enter(&self, enters: ReplicaId, then: &Members) -> bool {
+        let progress = self.raw.raft.prs();
+        let heard = |id: ReplicaId| id == self.key.replica || progress.get(id.0).is_some_and(|one| one.recent_active);
+        let committed = self.raw.raft.raft_log.committed;
+        // Raft takes a new one for active, and for one that lacks nothing in a short log, before it ever answered.
+        let answered = |one: &Progress| one.matched > 0 && one.state != ProgressState::Snapshot;
+        let caught_up = progress.get(enters.0).is_some_and(|one| answered(one) && one.matched + CAUGHT_UP_ENTRIES >= committed);
+        let living = then.voters.iter().filter(|voter| heard(voter.replica)).count();
+        caught_up && heard(enters) && living > then.voters.len() / 2
+    }
+
+    /// A tick went by: whoever leads brings an exchange of voters to its end, whoever began it. A leader that does not
+    /// stay a voter hands leadership over first, for a while.
+    pub(crate) fn finish_exchange(&mut self) {
+        let Some(step) = self.members.next_step().filter(|_| self.leads()) else {
+            self.joint_ticks = 0;
+            return;
+        };
+        let raft = &self.raw.raft;
+        if raft.has_pending_conf() {
+            return;
+        }
+        if step == Change::Leave
+            && runtime::planted("joint-left-automatically")
+            && !raft.raft_log.match_term(raft.pending_conf_index, raft.term)
+        {
+            // The planted bug leaves it to whoever entered the joint configuration, who may lead no more.
+            return;
+        }
+        self.joint_ticks += 1;
+        if !self.members.is_voter(self.key.replica) && self.joint_ticks < HANDOVER_TICKS {
+            if self.raw.raft.lead_transferee.is_none()
+                && let Some(successor) = self.successor()
+            {
+                self.raw.transfer_leader(successor);
+            }
+            return;
+        }
+        runtime::probe!("consensus-joint-configuration-left-by-its-leader");
+        let (waiter, _) = oneshot::channel();
+        self.propose_change(step, waiter);
+    }
+
+    /// Let Raft follow changes that were applied. True if this replica left its group for good.
+    pub(crate) fn follow(&mut self, changes: Vec<(Change, Members)>) -> bool {
+        for (change, members) in changes {
+            if let Some(change) = change.to_raft() {
+                self.raw.apply_conf_change(&change).expect("Raft takes every step that the members took");
+            }
+            let conf = self.raw.raft.prs().conf().to_conf_state();
+            assert!(members.is_as(&conf), "{}: Raft is at {conf:?}, the state at {members:?}", self.key);
+            self.members = members;
+        }
+        if self.leads() && !self.members.has_vote(self.key.replica) {
+            // Raft leaves it to us.
+            let term = self.raw.raft.term;
+            self.raw.raft.become_follower(term, raft::INVALID_ID);
+        }
+        self.met.retain(|replica, _| *replica > self.members.last);
+        self.members.is_gone(self.key.replica)
+    }
+
+    /// Whether nobody sends it entries, as far as it knows: a new one, or one that left.
+    pub(crate) fn is_outside(&self) -> bool {
+        !self.members.has_vote(self.key.replica) && !self.members.is_learner(self.key.replica)
+    }
+
+    /// Whether it may have left without hearing of it: nobody sends it entries, or nobody does any more. A voter would stand
+    /// for election, and be told; a learner never does.
+    pub(crate) fn is_forlorn(&self) -> bool {
+        let raft = &self.raw.raft;
+        let silence = !self.leads() && raft.election_elapsed >= raft.election_timeout();
+        self.is_outside() || (self.members.is_learner(self.key.replica) && silence)
+    }
+
+    /// Whether it is the only voter.
+    pub(crate) fn votes_alone(&self) -> bool {
+        let alone = |voters: &[ReplicaPlace]| voters.iter().all(|voter| voter.replica == self.key.replica);
+        self.members.voters.len() == 1 && alone(&self.members.voters) && alone(&self.members.outgoing)
+    }
+
+    /// `from` speaks to this replica from `node`. A replica that lags may be led by one that it has not heard of yet:
+    /// its node is remembered. False for who is not where the configuration has it.
+    pub(crate) fn meet(&mut self, from: ReplicaId, node: NodeId) -> bool {
+        if let Some(known) = self.members.place(from) {
+            return known.node == node;
+        }
+        if self.members.has_vote(self.key.replica) && runtime::planted("stranger-06") {
+            return false;
+        }
+        if self.met.len() >= MEMBERS_MAX && !self.met.contains_key(&from) {
+            self.met.pop_first();
+        }
+        self.met.insert(from, node);
+        true
+    }
+
+    /// Where a replica of the group is.
+    pub(crate) fn node_of(&self, replica: ReplicaId) -> Option<NodeId> {
+        self.members.place(replica).map(|place| place.node).or_else(|| self.met.get(&replica).copied())
+    }
+}

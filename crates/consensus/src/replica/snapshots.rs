@@ -1,0 +1,86 @@
+//! The snapshots of one replica: the one that it receives, and those that it offers to its peers.
+
+use super::Replica;
+use crate::log::{Hard, Start};
+use crate::members::MEMBERS_MAX;
+use crate::reserved::InUse;
+use crate::state::State;
+use protocol::ReplicaId;
+use raft::eraftpb::{Entry, Message};
+use runtime::time::{self, Instant};
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// Silence after which nothing is kept any more for who fetches a snapshot, and for whoever a new one is offered to.
+const KEPT_FOR: Duration = Duration::from_secs(10);
+
+/// A snapshot on its way in. It passes through the fields in order.
+#[derive(Default)]
+pub(crate) struct IncomingSnapshot {
+    /// The number of the state file that it is fetched into.
+    pub fetching: Option<u64>,
+    pub fetched: Option<Fetched>,
+    pub switching: Option<Switching>,
+}
+
+/// A snapshot that was fetched and waits for Raft to take or leave it.
+pub(crate) struct Fetched {
+    pub state: State,
+    pub file: u64,
+    pub in_use: InUse,
+}
+
+/// A snapshot that Raft took and that is being switched to.
+pub(crate) struct Switching {
+    pub number: u64,
+    pub start: Start,
+    pub hard: Option<Hard>,
+    pub entries: Vec<Entry>,
+    pub messages: Vec<Message>,
+    pub fetched: Option<Fetched>,
+}
+
+/// The peers that were offered a snapshot, and their progress.
+#[derive(Default)]
+pub(crate) struct SnapshotOffers {
+    /// A job is freezing or hashing the rows.
+    pub freezing: bool,
+    /// When a snapshot was offered to a peer that has not answered yet.
+    pub offered: BTreeMap<u64, Instant>,
+    /// When the snapshot was made that is offered.
+    pub offered_at: Option<Instant>,
+    /// Who fetches a snapshot: up to where it has what was committed meanwhile, and when it said so.
+    fetched_by: BTreeMap<ReplicaId, (u64, Instant)>,
+}
+
+impl SnapshotOffers {
+    /// `peer` fetches a snapshot and has the entries up to `after`.
+    pub(crate) fn note_fetch(&mut self, peer: ReplicaId, after: u64, now: Instant) {
+        self.fetched_by.retain(|_, (_, at)| now.saturating_duration_since(*at) < KEPT_FOR);
+        // Peers that are not yet known as members count too, up to the largest size of a group.
+        if self.fetched_by.len() < MEMBERS_MAX || self.fetched_by.contains_key(&peer) {
+            self.fetched_by.insert(peer, (after, now));
+        }
+    }
+
+    /// The time since `peer` last asked for the entries after a snapshot; `None` if it never did.
+    pub(crate) fn silence_of(&self, peer: ReplicaId) -> Option<Duration> {
+        self.fetched_by.get(&peer).map(|(_, at)| time::since(*at))
+    }
+}
+
+impl Replica {
+    /// The entry behind which all is kept for who fetches a snapshot, or is about to.
+    pub(crate) fn kept_from(&self, now: Instant) -> Option<u64> {
+        let lately = |at: Instant| now.saturating_duration_since(at) < KEPT_FOR;
+        let fetched = self.offers.fetched_by.values().filter(|(_, at)| lately(*at)).map(|(after, _)| *after).min();
+        // Whoever it was offered to lately may not have begun.
+        let offered = self.offers.offered_at.filter(|at| lately(*at)).and(self.raw.store().offer.as_ref()).map(|offer| offer.index);
+        fetched.into_iter().chain(offered).min()
+    }
+
+    /// Bytes of entries that stay behind its checkpoint: a tail of them, or what is kept for who fetches a snapshot.
+    pub(crate) fn stays(&self, tail: usize, kept: usize, now: Instant) -> usize {
+        if self.kept_from(now).is_some() { kept.max(tail) } else { tail }
+    }
+}

@@ -1,0 +1,79 @@
+//! Raising the version at which a group applies its commands, after the programs of its members were upgraded.
+//!
+//! Always holds: a leader proposes a version only if every member has recently reported it, except members that have long been away.
+
+use super::Replica;
+use crate::members::Change;
+use crate::place::ReplicaPlace;
+use protocol::ReplicaId;
+use runtime::sync::oneshot;
+use std::collections::BTreeMap;
+
+/// Ticks between two looks at whether the version of a group's commands can be raised.
+const VERSION_TICKS: u64 = 16;
+
+/// What a leader knows about the programs of the other members.
+pub(super) struct VersionPoll {
+    /// While it leads: up to which version the programs of the others know commands, and at which tick of `ticks` they said so.
+    pub knows: BTreeMap<ReplicaId, (u32, u64)>,
+    /// While it leads: at which tick each of the others was last seen to be active, at the first look at the latest.
+    active: BTreeMap<ReplicaId, u64>,
+    /// A replica that was not heard for so long has no say in the version of commands.
+    away_ticks: u64,
+    ticks: u64,
+}
+
+impl VersionPoll {
+    pub(super) fn new(away_ticks: u64) -> VersionPoll {
+        VersionPoll { knows: BTreeMap::new(), active: BTreeMap::new(), away_ticks, ticks: 0 }
+    }
+}
+
+impl Replica {
+    /// The program of another replica knows commands up to `version`.
+    pub(crate) fn note_known(&mut self, from: ReplicaId, version: u32) {
+        // Of members only, and only as long as they are, or anybody could fill memory.
+        self.versions.knows.insert(from, (version, self.versions.ticks));
+        self.versions.knows.retain(|replica, _| self.members.place(*replica).is_some());
+    }
+
+    /// A tick went by. A leader raises the version of the group's commands when all members that are not away for long have said lately
+    /// that they know a newer one; a follower whose program does says so now and then: the leader to tell is returned.
+    pub(crate) fn agree_on_version(&mut self) -> Option<ReplicaPlace> {
+        self.versions.ticks += 1;
+        let own = self.machine.version();
+        if own <= self.members.machine || !self.versions.ticks.is_multiple_of(VERSION_TICKS) {
+            return None;
+        }
+        if !self.leads() {
+            self.versions.knows.clear();
+            self.versions.active.clear();
+            return self.leader().and_then(|leader| self.members.place(leader)).copied();
+        }
+        let lately = |replica: ReplicaId| {
+            let (version, at) = self.versions.knows.get(&replica)?;
+            (at + 4 * VERSION_TICKS >= self.versions.ticks).then_some(*version)
+        };
+        let others = self.others();
+        let progress = self.raw.raft.prs();
+        for ReplicaPlace { replica, .. } in &others {
+            if progress.get(replica.0).is_some_and(|one| one.recent_active) || !self.versions.active.contains_key(replica) {
+                self.versions.active.insert(*replica, self.versions.ticks);
+            }
+        }
+        let is_away = |place: &&ReplicaPlace| {
+            self.versions.active.get(&place.replica).is_some_and(|at| at + self.versions.away_ticks <= self.versions.ticks)
+        };
+        let asked = others.iter().filter(|place| !is_away(place));
+        let known = asked.into_iter().try_fold(own, |least, place| Some(least.min(lately(place.replica)?)));
+        let known = if runtime::planted("version-raised-before-all-know") { Some(own) } else { known };
+        if let Some(version) = known.filter(|version| *version > self.members.machine)
+            && !self.raw.raft.has_pending_conf()
+        {
+            runtime::probe!("consensus-machine-version-raised");
+            let (waiter, _) = oneshot::channel();
+            self.propose_change(Change::Raise(version), waiter);
+        }
+        None
+    }
+}
