@@ -1,6 +1,5 @@
 //! Taking a snapshot: its rows are fetched before Raft sees the offer, and the log is reset after the manifest was renamed.
 
-use super::order::{append_to, record_of};
 use super::{Done, Driver};
 use crate::log::Key;
 use crate::manifest::state_name;
@@ -19,7 +18,7 @@ const FETCHES_MAX: usize = 1;
 impl Driver {
     /// Whether another snapshot may be fetched, by one that runs or by one that is being healed.
     pub(super) fn may_fetch(&self) -> bool {
-        self.fetches < FETCHES_MAX
+        self.running.fetches < FETCHES_MAX
     }
 
     /// An offer came in: fetch the rows before Raft sees it.
@@ -46,7 +45,7 @@ impl Driver {
         let file = replica.next_file;
         replica.incoming.fetching = Some(file);
         replica.next_file += 1;
-        self.fetches += 1;
+        self.running.fetches += 1;
         let source = Source { node: from, replica: ReplicaId(message.from) };
         let (disk, in_use) = Reserved::for_fetched(self.reserve.clone());
         let target = Target { disk, key, file, machine: replica.machine.clone() };
@@ -58,7 +57,7 @@ impl Driver {
     }
 
     pub(super) fn fetched(&mut self, key: Key, mut message: Message, file: u64, in_use: InUse, result: Result<State, Error>) {
-        self.fetches -= 1;
+        self.running.fetches -= 1;
         // Whoever fetched it may have stopped since, run again, and fetch another one.
         let Some(replica) = self.replicas.get_mut(&key).filter(|replica| replica.incoming.fetching == Some(file)) else {
             return self.remove_file(state_name(key, file), result.ok());
@@ -124,14 +123,14 @@ impl Driver {
         replica.checkpoint.applied_bytes = 0;
         replica.checkpoint.dirty_since = None;
         replica.forget_rest();
-        let record = record_of(&mut self.forming, key);
+        let record = self.batch.record_of(key);
         record.entries.clear();
         record.start = Some(start);
         record.reset = true;
         record.hard = hard.or(record.hard);
-        self.forming_bytes += append_to(record, entries);
-        self.urgent = true;
-        replica.waiting.push_back(Waiting { number, batch: self.batch, messages, snapshot: Some(start.index) });
+        self.batch.append(key, entries);
+        self.batch.urgent = true;
+        replica.waiting.push_back(Waiting { number, batch: self.batch.number, messages, snapshot: Some(start.index) });
         replica.proposals.answer_applied(Vec::new(), 0);
         self.dirty.insert(key);
     }

@@ -269,7 +269,7 @@ impl Driver {
         if self.ticks.is_multiple_of(10) {
             self.shared.offers.expire(self.shared.settings.snapshot_idle);
         }
-        self.outbox_bytes = self.shared.outbox_bytes();
+        self.outbox.bytes_max = self.shared.outbox_bytes();
         if self.ticks.is_multiple_of(RESERVE_TICKS) {
             self.fill_reserve();
         }

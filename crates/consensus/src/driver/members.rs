@@ -4,8 +4,7 @@
 //! log says that it left, durably, and only then its files go. Whoever crashes in between finds either a standing
 //! without a vote, which may be created again, or a replica that left, whose files are removed at the next start.
 
-use super::crippled::Hope;
-use super::order::record_of;
+use super::stopped::Hope;
 use super::upkeep::Stop;
 use super::{Done, Driver, Stopped};
 use crate::log::{FOLDER, Hard, Key, Record, Start};
@@ -20,10 +19,26 @@ use bytes::Bytes;
 use protocol::{NodeId, ReplicaId};
 use runtime::disk;
 use runtime::probe::waypoint;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+/// The replicas that are coming to the drive, are leaving it, or have left.
+pub(super) struct Turnover {
+    /// Replicas that lived on this drive and left their groups.
+    gone: BTreeSet<Key>,
+    coming: BTreeMap<Key, Coming>,
+    leaving: Vec<Leaving>,
+    aside: Vec<SetAside>,
+}
+
+impl Turnover {
+    pub(super) fn new(gone: BTreeSet<Key>) -> Turnover {
+        Turnover { gone, coming: BTreeMap::new(), leaving: Vec::new(), aside: Vec::new() }
+    }
+}
+
 /// A replica that left, until the log says so durably.
-pub(super) struct Leaving {
+struct Leaving {
     key: Key,
     /// The batch that says so.
     batch: u64,
@@ -32,14 +47,14 @@ pub(super) struct Leaving {
 }
 
 /// A replica that is set aside, until the log says so durably.
-pub(super) struct SetAside {
+struct SetAside {
     key: Key,
     batch: u64,
     waiter: Waiter,
 }
 
 /// A replica that is being made.
-pub(super) struct Coming {
+struct Coming {
     /// The batch that gives it a standing in the log.
     batch: u64,
     waiter: Waiter,
@@ -87,7 +102,7 @@ impl Driver {
         if self.replicas.contains_key(&key) {
             return done(waiter);
         }
-        if self.gone.contains(&key) {
+        if self.turnover.gone.contains(&key) {
             return failed(waiter, "it left its group");
         }
         if self.stopped.contains_key(&key) {
@@ -107,17 +122,17 @@ impl Driver {
                 return failed(waiter, "its group has it somewhere else");
             }
         }
-        if self.closing.is_some() || self.coming.contains_key(&key) {
+        if self.closing.is_some() || self.turnover.coming.contains_key(&key) {
             let _ = waiter.send((Answer::Busy, Bytes::new()));
             return;
         }
         if let Err(other) = self.shared.claim(key, self.drive) {
             return failed(waiter, &format!("it is, or was, on drive {other} of this node"));
         }
-        let record = record_of(&mut self.forming, key);
+        let record = self.batch.record_of(key);
         (record.hard, record.start) = (Some(Hard::default()), Some(Start::default()));
-        self.urgent = true;
-        self.coming.insert(key, Coming { batch: self.batch, waiter, begun: false });
+        self.batch.urgent = true;
+        self.turnover.coming.insert(key, Coming { batch: self.batch.number, waiter, begun: false });
     }
 
     /// Its standing is durable: now state and manifest.
@@ -141,7 +156,7 @@ impl Driver {
     }
 
     pub(super) fn created(&mut self, key: Key, result: Result<State, Error>) {
-        let Some(Coming { waiter, .. }) = self.coming.remove(&key) else { return };
+        let Some(Coming { waiter, .. }) = self.turnover.coming.remove(&key) else { return };
         let made = result.map_err(|error| error.to_string()).and_then(|state| {
             let machine = (self.shared.machine)(key.group);
             let (hard, start, entries) = (Hard::default(), Start::default(), Vec::new());
@@ -197,7 +212,7 @@ impl Driver {
     fn set_aside(&mut self, key: Key, waiter: Waiter) {
         const REASON: &str = "its group was founded anew without it: what it has is kept, and it never runs again";
         let switching = self.replicas.get(&key).is_some_and(|replica| replica.incoming.switching.is_some());
-        if switching || self.coming.contains_key(&key) {
+        if switching || self.turnover.coming.contains_key(&key) {
             let _ = waiter.send((Answer::Busy, Bytes::new()));
             return;
         }
@@ -211,13 +226,13 @@ impl Driver {
             }
             (stopped.damaged, stopped.hope) = (true, Hope::Replacement);
             REASON.clone_into(&mut stopped.reason);
-            record_of(&mut self.forming, key).damaged = true;
-            self.urgent = true;
+            self.batch.record_of(key).damaged = true;
+            self.batch.urgent = true;
             self.publish_stopped(key);
         } else {
             return done(waiter);
         }
-        self.aside.push(SetAside { key, batch: self.batch, waiter });
+        self.turnover.aside.push(SetAside { key, batch: self.batch.number, waiter });
     }
 
     /// The replica left its group: it stops at once, and goes when the log says so durably.
@@ -238,36 +253,35 @@ impl Driver {
         };
         runtime::probe!("consensus-replica-removed");
         tracing::info!(replica = %key, drive = self.disk.label(), "a replica left its group and is removed");
-        self.forward.retain(|record| record.key != key);
+        self.batch.forward.retain(|record| record.key != key);
         self.held.forget(key);
         self.shared.offers.forget(key);
-        let forming = self.forming.remove(&key).unwrap_or_default();
-        self.forming_bytes -= forming.entries.iter().map(|entry| entry.data.len() + 16).sum::<usize>().min(self.forming_bytes);
-        let hard = forming.hard;
+        let hard = self.batch.withdraw(key).hard;
         let record = Record { key, hard, start: Some(start), reset: true, removed: true, ..Record::default() };
-        self.forming.insert(key, record);
-        self.urgent = true;
-        self.gone.insert(key);
+        self.batch.records.insert(key, record);
+        self.batch.urgent = true;
+        self.turnover.gone.insert(key);
         self.dirty.remove(&key);
         self.shared.disconnect(key);
-        self.leaving.push(Leaving { key, batch: self.batch, state, waiter });
+        self.turnover.leaving.push(Leaving { key, batch: self.batch.number, state, waiter });
     }
 
     /// A batch is durable: what waited for its standing is made, what left goes.
     pub(super) fn members_durable(&mut self) {
-        let coming = self.coming.iter().filter(|(key, coming)| coming.batch <= self.durable_of(**key) && !coming.begun);
+        let coming = self.turnover.coming.iter().filter(|(key, coming)| coming.batch <= self.durable_of(**key) && !coming.begun);
         for key in coming.map(|(key, _)| *key).collect::<Vec<_>>() {
-            self.coming.get_mut(&key).expect("it was there").begun = true;
+            self.turnover.coming.get_mut(&key).expect("it was there").begun = true;
             self.make(key);
         }
         let (told, wait) =
-            std::mem::take(&mut self.aside).into_iter().partition(|aside: &SetAside| aside.batch <= self.durable_of(aside.key));
-        self.aside = wait;
+            std::mem::take(&mut self.turnover.aside).into_iter().partition(|aside: &SetAside| aside.batch <= self.durable_of(aside.key));
+        self.turnover.aside = wait;
         let told: Vec<SetAside> = told;
         told.into_iter().for_each(|aside| done(aside.waiter));
-        let (goes, stay) =
-            std::mem::take(&mut self.leaving).into_iter().partition(|leaving: &Leaving| leaving.batch <= self.durable_of(leaving.key));
-        self.leaving = stay;
+        let (goes, stay) = std::mem::take(&mut self.turnover.leaving)
+            .into_iter()
+            .partition(|leaving: &Leaving| leaving.batch <= self.durable_of(leaving.key));
+        self.turnover.leaving = stay;
         let goes: Vec<Leaving> = goes;
         for Leaving { key, state, waiter, .. } in goes {
             waiter.into_iter().for_each(done);

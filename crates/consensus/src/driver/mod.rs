@@ -13,7 +13,8 @@
 //! answer ([`Driver::switched`]). Cutting the log (`upkeep`): checkpoint durable, then the new start in the log, then
 //! segments go ([`Driver::checkpointed`]).
 
-mod crippled;
+mod batch;
+mod healing;
 mod install;
 mod intake;
 mod members;
@@ -21,9 +22,10 @@ mod offering;
 mod order;
 mod outbox;
 mod room;
+mod stopped;
 mod upkeep;
 
-pub(crate) use crippled::{Hope, Stopped};
+pub(crate) use stopped::{Hope, Stopped};
 
 use crate::input::Input;
 use crate::log::{Key, Log, Record};
@@ -31,14 +33,15 @@ use crate::replica::Replica;
 use crate::reserved::{InUse, Reserve, Reserved};
 use crate::state::{Applied, Error, Meta, State};
 use crate::switchboard::Switchboard;
-use crippled::Step;
+use batch::NextBatch;
 use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
-use members::{Coming, Leaving, SetAside};
+use healing::Step;
+use members::Turnover;
 use offering::Offered;
-use outbox::Outgoing;
-use protocol::{DriveId, NodeId};
+use outbox::Outbox;
+use protocol::DriveId;
 use raft::eraftpb::Message;
 use room::Held;
 use runtime::disk::Disk;
@@ -65,6 +68,17 @@ enum Done {
     Removed,
 }
 
+/// The jobs under way that occupy a thread of the drive for long.
+#[derive(Default)]
+struct JobCounts {
+    /// Checkpoints and freezes.
+    long: usize,
+    /// Snapshots that are being frozen and hashed.
+    freezes: usize,
+    /// Snapshots that are being fetched.
+    fetches: usize,
+}
+
 pub(crate) struct Driver {
     shared: Arc<Switchboard>,
     drive: DriveId,
@@ -73,36 +87,18 @@ pub(crate) struct Driver {
     inbox: Receiver<Input>,
     replicas: BTreeMap<Key, Replica>,
     stopped: BTreeMap<Key, Stopped>,
-    /// Replicas that lived on this drive and left their groups.
-    gone: BTreeSet<Key>,
-    coming: BTreeMap<Key, Coming>,
-    leaving: Vec<Leaving>,
-    aside: Vec<SetAside>,
+    turnover: Turnover,
     /// `None` while a batch is being written.
     log: Option<Box<Log>>,
-    /// The batch that is being gathered, by replica; its number; whether somebody waits for it.
-    forming: BTreeMap<Key, Record>,
-    forward: Vec<Record>,
-    forming_bytes: usize,
-    batch: u64,
-    urgent: bool,
-    /// A term or vote is in the batch that is being gathered.
-    votes: bool,
+    batch: NextBatch,
     /// The last batch that was written, but for what is held of it: see [`Driver::durable_of`].
     durable_batch: u64,
     held: Held,
     /// Bytes of entries for which the log surely has room, about.
     log_room: usize,
-    /// Jobs under way that take long.
-    long_jobs: usize,
-    /// Of them those that make snapshots ready.
-    freezes: usize,
-    /// Snapshots that are being fetched.
-    fetches: usize,
+    running: JobCounts,
     dirty: BTreeSet<Key>,
-    outgoing: BTreeMap<NodeId, Outgoing>,
-    /// Bytes of frames that may wait to be sent to one node.
-    outbox_bytes: usize,
+    outbox: Outbox,
     jobs: FuturesUnordered<BoxFuture<'static, Done>>,
     next_tick: Instant,
     ticks: u64,
@@ -131,25 +127,14 @@ impl Driver {
             dirty: replicas.keys().copied().collect(),
             replicas,
             stopped,
-            gone,
-            coming: BTreeMap::new(),
-            leaving: Vec::new(),
-            aside: Vec::new(),
+            turnover: Turnover::new(gone),
             log_room: log.room(),
             log: Some(Box::new(log)),
-            forming: BTreeMap::new(),
-            forward: Vec::new(),
-            forming_bytes: 0,
-            batch: 1,
-            urgent: false,
-            votes: false,
+            batch: NextBatch::first(),
             durable_batch: 0,
             held: Held::default(),
-            long_jobs: 0,
-            freezes: 0,
-            fetches: 0,
-            outgoing: BTreeMap::new(),
-            outbox_bytes: shared.outbox_bytes(),
+            running: JobCounts::default(),
+            outbox: Outbox { frames: BTreeMap::new(), bytes_max: shared.outbox_bytes() },
             jobs: FuturesUnordered::new(),
             next_tick: time::now() + shared.settings.tick,
             ticks: 0,
@@ -168,7 +153,7 @@ impl Driver {
         self.turn();
         loop {
             // Taking more input while the next batch is full would only grow memory.
-            let room = self.forming_bytes < TURN_BYTES_MAX;
+            let room = self.batch.bytes < TURN_BYTES_MAX;
             runtime::select! {
                 () = time::sleep_until(self.next_tick) => self.tick(),
                 Some(done) = self.jobs.next(), if !self.jobs.is_empty() => self.finished(done),
@@ -198,20 +183,24 @@ impl Driver {
             self.publish(key);
         }
         self.write_batch();
-        for node in self.outgoing.keys().copied().collect::<Vec<_>>() {
+        for node in self.outbox.frames.keys().copied().collect::<Vec<_>>() {
             self.flush(node);
         }
     }
 
     /// There is room for another one: whoever waits for it looks again.
     fn long_job_ended(&mut self) {
-        self.long_jobs -= 1;
+        assert!(self.running.long > self.running.freezes, "the job was counted when it began, and every freeze is a long job");
+        self.running.long -= 1;
         self.dirty.extend(self.replicas.iter().filter(|(_, replica)| replica.checkpoint.wanted).map(|(key, _)| *key));
     }
 
     fn finished(&mut self, done: Done) {
         match done {
             Done::Logged { log, batch, result } => {
+                assert!(self.log.is_none(), "the job that writes a batch holds the only log");
+                assert_eq!(batch + 1, self.batch.number, "one batch is written at a time");
+                assert!(batch > self.durable_batch, "batches become durable in order");
                 self.log_room = log.room();
                 self.log = Some(log);
                 match result {

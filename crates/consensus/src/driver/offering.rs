@@ -38,7 +38,7 @@ pub(super) async fn freeze(key: Key, state: Arc<State>, shared: Arc<Switchboard>
 
 impl Driver {
     fn freeze_ended(&mut self) {
-        self.freezes -= 1;
+        self.running.freezes -= 1;
         self.long_job_ended();
     }
 

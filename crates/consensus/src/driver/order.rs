@@ -1,7 +1,7 @@
 //! What everything rests on, in this order and in this file alone: **persist, send, apply, acknowledge**.
 
 use super::{Done, Driver, offering};
-use crate::log::{Hard, Key, Record, Start};
+use crate::log::{Hard, Key, Start};
 use crate::manifest::{Manifest, state_name};
 use crate::members::Change;
 use crate::replica::{Query, Switching, Waiting};
@@ -9,11 +9,9 @@ use crate::state::{Applied, Error, State, catching};
 use crate::wire::{Answer, SnapshotOffer};
 use bytes::Bytes;
 use protocol::wire;
-use raft::eraftpb::Entry;
 use runtime::disk::{self, Lane};
 use runtime::probe::waypoint;
 use runtime::time;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -55,7 +53,7 @@ impl Driver {
             let entries = ready.take_entries();
             let store = replica.raw.mut_store();
             if let Some(hard) = hard {
-                self.votes |= (hard.term, hard.vote) != (store.hard.term, store.hard.vote);
+                self.batch.votes |= (hard.term, hard.vote) != (store.hard.term, store.hard.vote);
                 store.hard = hard;
             }
             if !ready.snapshot().is_empty() {
@@ -75,20 +73,20 @@ impl Driver {
             store.append(&entries);
             replica.raw.advance_append_async(ready);
             if hard.is_some() || !entries.is_empty() {
-                let record = record_of(&mut self.forming, key);
+                let record = self.batch.record_of(key);
                 if !runtime::planted("vote-not-persisted") {
                     record.hard = hard.or(record.hard);
                 }
-                self.forming_bytes += append_to(record, entries);
+                self.batch.append(key, entries);
             }
-            self.urgent |= sync;
+            self.batch.urgent |= sync;
             if !sync && replica.waiting.is_empty() {
                 // Nothing new to persist, and nothing before it under way: it may go at once.
                 replica.raw.on_persist_ready(number);
                 messages.extend(persisted);
             } else {
                 let before = replica.waiting.back().map_or(0, |waiting| waiting.batch);
-                let batch = if sync { self.batch } else { before };
+                let batch = if sync { self.batch.number } else { before };
                 replica.waiting.push_back(Waiting { number, batch, messages: persisted, snapshot: None });
             }
         }
@@ -102,19 +100,19 @@ impl Driver {
     /// room (`room`) all later ones wait behind those.
     pub(super) fn write_batch(&mut self) {
         let again = self.held.is_due();
-        if !(self.urgent || again) {
+        if !(self.batch.urgent || again) {
             return;
         }
         let Some(mut log) = self.log.take() else { return };
         let mut records = if again { self.held.take() } else { Vec::new() };
         let waits = |key: &Key| !again && self.held.has(*key);
-        records.extend(self.forward.extract_if(.., |record| !waits(&record.key)));
-        records.extend(self.forming.extract_if(.., |key, _| !waits(key)).map(|(_, record)| record));
-        self.forming_bytes = 0;
-        self.urgent = false;
-        let votes = std::mem::take(&mut self.votes);
-        let batch = self.batch;
-        self.batch += 1;
+        records.extend(self.batch.forward.extract_if(.., |record| !waits(&record.key)));
+        records.extend(self.batch.records.extract_if(.., |key, _| !waits(key)).map(|(_, record)| record));
+        self.batch.bytes = 0;
+        self.batch.urgent = false;
+        let votes = std::mem::take(&mut self.batch.votes);
+        let batch = self.batch.number;
+        self.batch.number += 1;
         let disk = self.disk.clone();
         self.jobs.push(Box::pin(async move {
             if votes {
@@ -158,110 +156,146 @@ impl Driver {
 
     /// Apply: start the next job on the state of a replica, if none is under way; and answer queries.
     pub(super) fn start_jobs(&mut self, key: Key) {
-        let Some(replica) = self.replicas.get_mut(&key) else { return };
-        let disk = self.disk.clone();
-        let queries = replica.take_answerable();
-        if !queries.is_empty() {
-            // Group, and the queries that one transaction answers.
-            runtime::probe::tell("consensus-read-transaction", &[key.group.0, queries.len() as u64]);
-            let (state, machine) = (replica.state.clone(), replica.machine.clone());
-            let run = disk.clone();
-            self.jobs.push(Box::pin(async move {
-                let result = disk::run(&run, move || catching(|| answer_queries(&state, machine.as_ref(), queries))).await;
-                Done::Queried { key, result }
-            }));
+        // These two only read the state, so they run beside any other job.
+        self.start_queries(key);
+        self.start_freeze(key);
+        let Some(replica) = self.replicas.get(&key).filter(|replica| !replica.job) else { return };
+        if replica.incoming.switching.is_some() {
+            self.start_switch(key);
+        } else if replica.checkpoint.wanted && replica.applied > replica.durable && self.running.long < LONG_JOBS_MAX {
+            self.start_checkpoint(key);
+        } else if !replica.apply.is_empty() {
+            self.start_apply(key);
         }
+    }
+
+    /// Answer, in one transaction, all queries whose read index is applied.
+    fn start_queries(&mut self, key: Key) {
+        let Some(replica) = self.replicas.get_mut(&key) else { return };
+        let queries = replica.take_answerable();
+        if queries.is_empty() {
+            return;
+        }
+        // Group, and the queries that one transaction answers.
+        runtime::probe::tell("consensus-read-transaction", &[key.group.0, queries.len() as u64]);
+        let (state, machine) = (replica.state.clone(), replica.machine.clone());
+        let disk = self.disk.clone();
+        self.jobs.push(Box::pin(async move {
+            let result = disk::run(&disk, move || catching(|| answer_queries(&state, machine.as_ref(), queries))).await;
+            Done::Queried { key, result }
+        }));
+    }
+
+    /// Freeze the rows for a snapshot, if a peer needs one and the drive has a thread to spare.
+    fn start_freeze(&mut self, key: Key) {
+        let Some(replica) = self.replicas.get_mut(&key) else { return };
         if replica.offers.freezing {
             // The one that is coming will do.
             replica.raw.store().take_wanted();
-        } else if self.freezes < FREEZES_MAX
-            && self.long_jobs < LONG_JOBS_MAX
+        } else if self.running.freezes < FREEZES_MAX
+            && self.running.long < LONG_JOBS_MAX
             && self.shared.offers.has_room()
             && replica.raw.store().take_wanted()
         {
             replica.offers.freezing = true;
-            self.freezes += 1;
-            self.long_jobs += 1;
-            let freezing = offering::freeze(key, replica.state.clone(), self.shared.clone(), disk.clone());
+            self.running.freezes += 1;
+            self.running.long += 1;
+            let freezing = offering::freeze(key, replica.state.clone(), self.shared.clone(), self.disk.clone());
             self.jobs.push(Box::pin(freezing));
         }
-        if replica.job {
-            return;
+    }
+
+    /// Point the manifest to the snapshot that Raft accepted. [`Driver::switched`] resets the log afterwards.
+    fn start_switch(&mut self, key: Key) {
+        let Some(replica) = self.replicas.get_mut(&key) else { return };
+        let disk = self.disk.clone();
+        let Some(switching) = &mut replica.incoming.switching else { return };
+        let Some(fetched) = switching.fetched.take() else { return };
+        replica.job = true;
+        let manifest = Manifest { drive: self.drive, key, file: fetched.file };
+        let old = std::mem::replace(&mut replica.state, Arc::new(fetched.state));
+        let old_name = state_name(key, std::mem::replace(&mut replica.file, fetched.file));
+        if runtime::planted("log-reset-before-state-is-durable") {
+            return self.switch_out_of_order(manifest);
         }
-        if let Some(switching) = &mut replica.incoming.switching {
-            let Some(fetched) = switching.fetched.take() else { return };
-            replica.job = true;
-            let manifest = Manifest { drive: self.drive, key, file: fetched.file };
-            let old = std::mem::replace(&mut replica.state, Arc::new(fetched.state));
-            let old_name = state_name(key, std::mem::replace(&mut replica.file, fetched.file));
-            if runtime::planted("log-reset-before-state-is-durable") {
-                // The planted bug lets the manifest name the new state when the log is long reset.
-                self.jobs.push(Box::pin(async move {
-                    time::sleep(Duration::from_millis(500)).await;
-                    waypoint("consensus-snapshot-before-log-reset").await;
-                    let _ = disk::run(&disk.clone(), move || manifest.write(disk.as_ref())).await;
-                    Done::Removed
-                }));
-                self.jobs.push(Box::pin(std::future::ready(Done::Switched { key, result: Ok(()) })));
-                return;
-            }
-            self.jobs.push(Box::pin(async move {
-                let run = disk.clone();
-                waypoint("consensus-snapshot-before-manifest").await;
-                let result = disk::run(&run, move || {
-                    manifest.write(disk.as_ref())?;
-                    fetched.in_use.store(true, Ordering::Relaxed);
-                    // Readers may still hold it; its name can go, now or when the replica is opened next.
-                    drop(old);
-                    let _ = disk.remove(&old_name);
-                    Ok(())
-                })
-                .await;
-                waypoint("consensus-snapshot-before-log-reset").await;
-                Done::Switched { key, result }
-            }));
-        } else if replica.checkpoint.wanted && replica.applied > replica.durable && self.long_jobs < LONG_JOBS_MAX {
-            replica.job = true;
-            self.long_jobs += 1;
-            replica.checkpoint.wanted = false;
-            let state = replica.state.clone();
-            self.jobs.push(Box::pin(async move {
-                waypoint("consensus-before-checkpoint").await;
-                let result = disk::run(&disk, move || {
-                    // The planted bug cuts behind what was applied, durable or not.
-                    if runtime::planted("log-cut-before-checkpoint") { Ok(state.meta()) } else { catching(|| state.checkpoint()) }
-                })
-                .await;
-                waypoint("consensus-checkpoint-before-log-cut").await;
-                Done::Checkpointed { key, result }
-            }));
-        } else if !replica.apply.is_empty() {
-            replica.job = true;
-            let mut entries = Vec::new();
-            let mut bytes = 0;
-            while bytes < APPLY_JOB_BYTES
-                && let Some(entry) = replica.apply.pop_front()
-            {
-                bytes += entry.data.len();
-                entries.push(entry);
-            }
-            let (state, machine) = (replica.state.clone(), replica.machine.clone());
-            let leads = replica.leads();
-            self.jobs.push(Box::pin(async move {
-                let result = disk::run(&disk, move || catching(|| state.apply(machine.as_ref(), &entries))).await;
-                if leads {
-                    waypoint("consensus-leader-before-answer").await;
-                }
-                for (change, _) in result.iter().flat_map(|applied| &applied.changes).filter(|_| leads) {
-                    match change {
-                        Change::Exchange { .. } | Change::Enter(_) => waypoint("consensus-leader-entered-joint").await,
-                        Change::Leave => waypoint("consensus-leader-left-joint").await,
-                        Change::AddLearner(_) | Change::Release | Change::RemoveLearner(_) | Change::Raise(_) => {}
-                    }
-                }
-                Done::Applied { key, result }
-            }));
+        self.jobs.push(Box::pin(async move {
+            let run = disk.clone();
+            waypoint("consensus-snapshot-before-manifest").await;
+            let result = disk::run(&run, move || {
+                manifest.write(disk.as_ref())?;
+                fetched.in_use.store(true, Ordering::Relaxed);
+                // Readers may still hold it; its name can go, now or when the replica is opened next.
+                drop(old);
+                let _ = disk.remove(&old_name);
+                Ok(())
+            })
+            .await;
+            waypoint("consensus-snapshot-before-log-reset").await;
+            Done::Switched { key, result }
+        }));
+    }
+
+    /// A planted bug: report the switch at once, and write the manifest long after the log was reset.
+    fn switch_out_of_order(&mut self, manifest: Manifest) {
+        let (key, disk) = (manifest.key, self.disk.clone());
+        self.jobs.push(Box::pin(async move {
+            time::sleep(Duration::from_millis(500)).await;
+            waypoint("consensus-snapshot-before-log-reset").await;
+            let _ = disk::run(&disk.clone(), move || manifest.write(disk.as_ref())).await;
+            Done::Removed
+        }));
+        self.jobs.push(Box::pin(std::future::ready(Done::Switched { key, result: Ok(()) })));
+    }
+
+    /// Make the state durable. [`Driver::checkpointed`] cuts the log afterwards.
+    fn start_checkpoint(&mut self, key: Key) {
+        let Some(replica) = self.replicas.get_mut(&key) else { return };
+        let disk = self.disk.clone();
+        replica.job = true;
+        self.running.long += 1;
+        replica.checkpoint.wanted = false;
+        let state = replica.state.clone();
+        self.jobs.push(Box::pin(async move {
+            waypoint("consensus-before-checkpoint").await;
+            let result = disk::run(&disk, move || {
+                // The planted bug cuts behind what was applied, durable or not.
+                if runtime::planted("log-cut-before-checkpoint") { Ok(state.meta()) } else { catching(|| state.checkpoint()) }
+            })
+            .await;
+            waypoint("consensus-checkpoint-before-log-cut").await;
+            Done::Checkpointed { key, result }
+        }));
+    }
+
+    /// Apply the next committed entries in one transaction.
+    fn start_apply(&mut self, key: Key) {
+        let Some(replica) = self.replicas.get_mut(&key) else { return };
+        let disk = self.disk.clone();
+        replica.job = true;
+        let mut entries = Vec::new();
+        let mut bytes = 0;
+        while bytes < APPLY_JOB_BYTES
+            && let Some(entry) = replica.apply.pop_front()
+        {
+            bytes += entry.data.len();
+            entries.push(entry);
         }
+        let (state, machine) = (replica.state.clone(), replica.machine.clone());
+        let leads = replica.leads();
+        self.jobs.push(Box::pin(async move {
+            let result = disk::run(&disk, move || catching(|| state.apply(machine.as_ref(), &entries))).await;
+            if leads {
+                waypoint("consensus-leader-before-answer").await;
+            }
+            for (change, _) in result.iter().flat_map(|applied| &applied.changes).filter(|_| leads) {
+                match change {
+                    Change::Exchange { .. } | Change::Enter(_) => waypoint("consensus-leader-entered-joint").await,
+                    Change::Leave => waypoint("consensus-leader-left-joint").await,
+                    Change::AddLearner(_) | Change::Release | Change::RemoveLearner(_) | Change::Raise(_) => {}
+                }
+            }
+            Done::Applied { key, result }
+        }));
     }
 
     /// Acknowledge: the transaction is committed, proposers and readers may know.
@@ -296,20 +330,6 @@ impl Driver {
             self.compare(key);
         }
     }
-}
-
-pub(super) fn record_of(forming: &mut BTreeMap<Key, Record>, key: Key) -> &mut Record {
-    forming.entry(key).or_insert_with(|| Record { key, ..Record::default() })
-}
-
-/// Append to what a record holds, replacing what stands there from the first one on. Returns the bytes added.
-pub(super) fn append_to(record: &mut Record, entries: Vec<Entry>) -> usize {
-    let bytes = entries.iter().map(|entry| entry.data.len() + 16).sum();
-    if let Some(first) = entries.first() {
-        record.entries.retain(|entry| entry.index < first.index);
-    }
-    record.entries.extend(entries);
-    bytes
 }
 
 fn answer_queries(state: &State, machine: &dyn crate::StateMachine, queries: Vec<Query>) -> Result<(), Error> {

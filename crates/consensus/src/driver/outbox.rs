@@ -9,6 +9,7 @@ use protocol::limits::COMMAND_BYTES_MAX;
 use protocol::{NodeId, ReplicaId};
 use raft::eraftpb::{Entry, Message, MessageType};
 use runtime::time;
+use std::collections::BTreeMap;
 
 /// Bytes of entries in one frame to another node, about.
 const FRAME_BYTES: usize = 1 << 20;
@@ -38,6 +39,13 @@ fn shorten(message: &mut Message, mut room: usize, mut first: bool) -> bool {
     left
 }
 
+/// The frames that the present turn gathers.
+pub(super) struct Outbox {
+    pub frames: BTreeMap<NodeId, Outgoing>,
+    /// Bytes that may wait to be sent to one node.
+    pub bytes_max: usize,
+}
+
 #[derive(Default)]
 pub(super) struct Outgoing {
     frame: Frame,
@@ -60,10 +68,10 @@ impl Driver {
                 self.shared.pass_on(key, node, message);
                 continue;
             }
-            let outgoing = self.outgoing.entry(node).or_default();
+            let outgoing = self.outbox.frames.entry(node).or_default();
             if !message.entries.is_empty() {
                 let waits = outgoing.bytes + self.shared.rpc.queued_bytes(node);
-                if shorten(&mut message, self.outbox_bytes.saturating_sub(waits).min(MESSAGE_BYTES), waits == 0) {
+                if shorten(&mut message, self.outbox.bytes_max.saturating_sub(waits).min(MESSAGE_BYTES), waits == 0) {
                     runtime::probe!("consensus-append-shortened-by-its-sender");
                     // What was left out is sent again when the other one has answered, or at its next heartbeat.
                     replica.raw.report_unreachable(message.to);
@@ -84,13 +92,13 @@ impl Driver {
         if node == self.shared.node {
             self.shared.route(note.to(), Input::Note { from: node, note });
         } else {
-            self.outgoing.entry(node).or_default().frame.notes.push(note);
+            self.outbox.frames.entry(node).or_default().frame.notes.push(note);
         }
     }
 
     /// All that this turn has to say to a node, in one frame.
     pub(super) fn flush(&mut self, node: NodeId) {
-        let Some(outgoing) = self.outgoing.remove(&node) else { return };
+        let Some(outgoing) = self.outbox.frames.remove(&node) else { return };
         let meta = protocol::wire::encode(&outgoing.frame);
         self.shared.rpc.cast(node, wire::MESSAGES, meta.into(), outgoing.body);
     }

@@ -1,6 +1,5 @@
 //! Bounding what grows: memory and drive space of the log. And the end of a replica, of all of them, of the driver.
 
-use super::order::record_of;
 use super::room::Held;
 use super::{Done, Driver, Hope, Stopped};
 use crate::log::{Key, Record};
@@ -84,7 +83,7 @@ impl Driver {
         let crowded = self.log.as_ref().is_some_and(|log| log.segments() > settings.segments_max || log.is_short());
         let pinning = if crowded { self.log.as_ref().map(|log| log.pinned_by()).unwrap_or_default() } else { Vec::new() };
         let (heaviest, tail) = (self.heaviest(now), self.tail_bytes());
-        let mut room = Room::beside(&self.forward, self.log_room);
+        let mut room = Room::beside(&self.batch.forward, self.log_room);
         for replica in self.replicas.values_mut() {
             let old = replica.checkpoint.dirty_since.is_some_and(|since| now.saturating_duration_since(since) >= settings.checkpoint_after);
             let full = replica.checkpoint.applied_bytes >= settings.checkpoint_bytes;
@@ -108,11 +107,11 @@ impl Driver {
                 let upto = kept.map_or(replica.durable, |from| from.min(replica.durable));
                 let store = replica.raw.mut_store();
                 let start = store.cut(upto, 0);
-                let record = record_of(&mut self.forming, replica.key);
+                let record = self.batch.record_of(replica.key);
                 record.start = start.or(record.start);
                 record.entries = store.iter().cloned().collect();
-                self.forming_bytes += store.bytes();
-                self.urgent = true;
+                self.batch.bytes += store.bytes();
+                self.batch.urgent = true;
             } else if !ahead
                 && replica.incoming.switching.is_none()
                 && replica.kept_from(now).is_none()
@@ -120,8 +119,8 @@ impl Driver {
             {
                 // Less stays than at its last checkpoint, and there is none that it would have to make.
                 if let Some(start) = replica.raw.mut_store().cut(replica.durable, tail) {
-                    record_of(&mut self.forming, replica.key).start = Some(start);
-                    self.urgent = true;
+                    self.batch.record_of(replica.key).start = Some(start);
+                    self.batch.urgent = true;
                 }
             }
         }
@@ -129,8 +128,8 @@ impl Driver {
             if let Some(stopped) = self.stopped.get(&key).filter(|stopped| !stopped.is_waking() && !self.held.has(key)) {
                 let records = stopped.records(key);
                 if room.take(bytes_of(&records)) {
-                    self.forward.extend(records);
-                    self.urgent = true;
+                    self.batch.forward.extend(records);
+                    self.batch.urgent = true;
                 }
             }
         }
@@ -175,8 +174,8 @@ impl Driver {
         let store = replica.raw.mut_store();
         let start = store.cut(kept_from.map_or(meta.applied, |from| from.min(meta.applied)), tail);
         if let Some(start) = store.cut(meta.applied, kept.max(tail)).or(start) {
-            record_of(&mut self.forming, key).start = Some(start);
-            self.urgent = true;
+            self.batch.record_of(key).start = Some(start);
+            self.batch.urgent = true;
         }
     }
 
@@ -212,7 +211,7 @@ impl Driver {
         (stopped.file, stopped.next_file, stopped.full) = (replica.file, replica.next_file, full);
         stopped.last_members = Some(replica.members.clone());
         if let Some((at, pause)) = replica.healed_at {
-            stopped.relapsed(at, pause);
+            stopped.backoff.relapsed(at, pause);
         }
         if let Some(switching) = &mut replica.incoming.switching
             && switching.fetched.is_none()
@@ -222,8 +221,8 @@ impl Driver {
             stopped.hope = Hope::Fetch;
         }
         if damaged {
-            record_of(&mut self.forming, key).damaged = !runtime::planted("set-aside-until-the-next-start");
-            self.urgent = true;
+            self.batch.record_of(key).damaged = !runtime::planted("set-aside-until-the-next-start");
+            self.batch.urgent = true;
         }
         self.stopped.insert(key, stopped);
         self.publish_stopped(key);
@@ -242,10 +241,7 @@ impl Driver {
             self.stop(key, reason, Stop::Log);
         }
         self.held = Held::default();
-        self.forming.clear();
-        self.forward.clear();
-        self.forming_bytes = 0;
-        self.urgent = false;
+        self.batch.clear();
     }
 
     pub(super) fn may_close(&self) -> bool {

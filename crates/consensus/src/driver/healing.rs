@@ -5,22 +5,18 @@
 //! gives to the others of its group. It runs again in this order: the missing entries and, if need be, a state in a new
 //! file are fetched; the manifest names that file; all of its log is written anew and synced; then Raft begins.
 
+use super::stopped::{Hope, Stopped};
 use super::upkeep::{Room, bytes_of};
 use super::{Done, Driver};
 use crate::Client;
-use crate::StateMachine;
-use crate::budget::Share;
-use crate::log::{Key, Record, Start};
+use crate::log::{Key, Start};
 use crate::manifest::{Manifest, state_name};
-use crate::members::Members;
 use crate::place::ReplicaPlace;
 use crate::refetch::{Patient, Testimony};
 use crate::replica::{Opened, Replica};
 use crate::reserved::Reserved;
 use crate::snapshot::{self, Source, Target};
 use crate::state::{Error, State, catching};
-use crate::status::ReplicaStatus;
-use crate::store::weight;
 use crate::wire::{FETCH, Fetch, Fetched, SnapshotOffer, join_entries, split_entries};
 use protocol::limits::COMMAND_BYTES_MAX;
 use protocol::wire::{decode, encode};
@@ -31,7 +27,6 @@ use runtime::rpc::{Class, Reply, Rpc};
 use runtime::sync::oneshot;
 use runtime::time::{self, Instant};
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 /// Entries asked for at once, and bytes of them in one answer, about: what stands before a lost entry leaves room for it.
@@ -39,59 +34,6 @@ const ENTRIES_MAX: usize = 1024;
 const ANSWER_BYTES: usize = COMMAND_BYTES_MAX + (64 << 10);
 /// The longest that one of the others is waited for.
 const ANSWER_WAIT: Duration = Duration::from_secs(2);
-/// Between two attempts: at first, and at most.
-const PAUSE: Duration = Duration::from_millis(250);
-const PAUSE_MAX: Duration = Duration::from_secs(10);
-/// A replica that stops within this time after it was healed is healed more slowly.
-const RELAPSE: Duration = Duration::from_secs(60);
-
-/// What can be done for a replica that does not run.
-pub(crate) enum Hope {
-    /// Nothing but another replica in its place.
-    Replacement,
-    /// What it lost can be fetched.
-    Fetch,
-    /// Nothing in this life: it is good, and of a newer program.
-    NewerProgram,
-    /// Its drive had no room: once the state is closed everywhere it is opened again.
-    Reopen(Weak<State>),
-}
-
-/// A replica that does not run.
-pub(crate) struct Stopped {
-    pub patient: Patient,
-    /// Whether its vote is known. Without it, and for ever, it is not healed.
-    pub voted: bool,
-    /// Must not run again, and the log says so.
-    pub damaged: bool,
-    /// `None` if no group is known that it is of.
-    pub machine: Option<Arc<dyn StateMachine>>,
-    pub hope: Hope,
-    /// Its state, if that is good.
-    pub state: Option<State>,
-    /// Who belonged to its group, as it last knew while its state was open; see [`Stopped::members`].
-    pub last_members: Option<Members>,
-    /// Numbers of its state file and of the next new one.
-    pub file: u64,
-    pub next_file: u64,
-    pub reason: String,
-    /// It lost nothing: there was no room.
-    pub full: bool,
-    /// How far its healing is.
-    progress: Option<String>,
-    /// The others have cut what is missing: a state that covers this index is asked for.
-    state_wanted: Option<u64>,
-    /// A job works for it.
-    busy: bool,
-    /// Its log is in this batch: it runs when the batch is durable.
-    waking: Option<u64>,
-    at: Instant,
-    pause: Duration,
-    /// Between the first attempts after a step forward: longer for one that stops again and again.
-    pause_first: Duration,
-    /// The memory of what is left of its log, and of what was fetched.
-    share: Share,
-}
 
 /// A finished job for a replica that does not run.
 pub(super) enum Step {
@@ -99,121 +41,6 @@ pub(super) enum Step {
     /// A state was fetched, and the manifest names it; or not.
     Installed(u64, Result<State, Error>),
     Reopened(Result<State, Error>),
-}
-
-impl Stopped {
-    pub(crate) fn new(
-        patient: Patient,
-        voted: bool,
-        damaged: bool,
-        machine: Option<Arc<dyn StateMachine>>,
-        hope: Hope,
-        reason: String,
-        share: Share,
-    ) -> Stopped {
-        let (state, last_members, file, next_file) = (None, None, 0, 1);
-        let (state_wanted, busy, waking, progress) = (None, false, None, None);
-        let (at, pause, pause_first) = (time::now(), PAUSE, PAUSE);
-        let mut stopped = Stopped {
-            patient,
-            voted,
-            damaged,
-            machine,
-            hope,
-            state,
-            last_members,
-            file,
-            next_file,
-            reason,
-            full: false,
-            progress,
-            state_wanted,
-            busy,
-            waking,
-            at,
-            pause,
-            pause_first,
-            share,
-        };
-        stopped.weigh();
-        stopped
-    }
-
-    /// Count what it holds.
-    fn weigh(&mut self) {
-        self.share.set(self.patient.entries.values().map(weight).sum());
-    }
-
-    /// It was healed at `at` after pauses that began at `pause`: not long ago, and it is not tried again so soon.
-    pub(super) fn relapsed(&mut self, at: Instant, pause: Duration) {
-        if time::now().saturating_duration_since(at) < RELAPSE {
-            self.pause_first = (pause * 2).min(PAUSE_MAX);
-            self.pause = self.pause_first;
-            self.later();
-        }
-    }
-
-    /// Something was achieved: go on at once.
-    fn forward(&mut self) {
-        self.at = time::now();
-        self.pause = self.pause_first;
-    }
-
-    /// Who belongs to its group by what it knows itself, if that can be read: which founding it is of shows by nothing else.
-    pub(super) fn members(&self) -> Option<Members> {
-        self.state.as_ref().map(|state| state.meta().members).or_else(|| self.last_members.clone())
-    }
-
-    /// The records that write all that is left of it into the log anew.
-    pub(super) fn records(&self, key: Key) -> Vec<Record> {
-        let mut records = self.patient.records(Record { key, damaged: self.damaged, ..Record::default() });
-        if !self.voted {
-            // A vote that is not known must not come to be one by being repeated.
-            records[0].hard = None;
-        }
-        records
-    }
-
-    pub(crate) fn status(&self, key: Key, drive: protocol::DriveId) -> ReplicaStatus {
-        ReplicaStatus {
-            group: key.group,
-            replica: key.replica,
-            drive,
-            term: self.patient.hard.term,
-            leader: None,
-            applied: self.patient.applied.map_or(0, |applied| applied.index),
-            committed: self.patient.hard.commit,
-            persisted: None,
-            state_hash: 0,
-            members: None,
-            trouble: Some(match &self.progress {
-                Some(progress) => format!("{}; {progress}", self.reason),
-                None => self.reason.clone(),
-            }),
-            to_be_replaced: matches!(self.hope, Hope::Replacement),
-            program_too_old: matches!(self.hope, Hope::NewerProgram),
-            healed: None,
-        }
-    }
-
-    /// A job for it is under way yet.
-    pub(super) fn hold(&mut self) {
-        self.busy = true;
-    }
-
-    pub(super) fn is_waking(&self) -> bool {
-        self.waking.is_some()
-    }
-
-    /// Whether nothing is under way for it.
-    pub(super) fn is_idle(&self) -> bool {
-        !self.busy && self.waking.is_none()
-    }
-
-    fn later(&mut self) {
-        self.at = time::now() + self.pause;
-        self.pause = (self.pause * 2).min(PAUSE_MAX);
-    }
 }
 
 impl Driver {
@@ -275,7 +102,7 @@ impl Driver {
         if self.disk.closed().is_some() || self.failed.is_some() || self.closing.is_some() {
             return;
         }
-        let due = |stopped: &Stopped| !stopped.busy && stopped.waking.is_none() && stopped.at <= now;
+        let due = |stopped: &Stopped| stopped.is_idle() && stopped.backoff.at <= now;
         let due: Vec<Key> = self.stopped.iter().filter(|(_, stopped)| due(stopped)).map(|(key, _)| *key).collect();
         for key in due {
             let stopped = self.stopped.get_mut(&key).expect("it was there");
@@ -284,7 +111,7 @@ impl Driver {
             }
             match &stopped.hope {
                 Hope::Replacement | Hope::NewerProgram => {}
-                Hope::Reopen(open) if open.strong_count() > 0 => stopped.later(),
+                Hope::Reopen(open) if open.strong_count() > 0 => stopped.backoff.later(),
                 Hope::Reopen(_) => self.reopen(key),
                 Hope::Fetch if stopped.patient.lost.is_empty() && stopped.state.is_some() => self.wake(key),
                 Hope::Fetch => self.ask(key),
@@ -298,10 +125,11 @@ impl Driver {
         // Whoever is asked reads all of its state for one.
         let may_fetch = self.may_fetch();
         let Some(stopped) = self.stopped.get_mut(&key) else { return };
-        stopped.busy = true;
-        stopped.later();
+        stopped.healing.busy = true;
+        stopped.backoff.later();
         let wanted = stopped.patient.wanted(ENTRIES_MAX);
-        let state = stopped.state_wanted.or(stopped.patient.applied.is_none().then_some(stopped.patient.start.index)).filter(|_| may_fetch);
+        let state =
+            stopped.healing.state_wanted.or(stopped.patient.applied.is_none().then_some(stopped.patient.start.index)).filter(|_| may_fetch);
         let asked = Fetch { group: key.group, to: key.replica, from: key.replica, wanted, state };
         let others: Vec<ReplicaPlace> = members.all().filter(|place| place.replica != key.replica).copied().collect();
         let rpc = self.shared.rpc.clone();
@@ -320,9 +148,9 @@ impl Driver {
     }
 
     pub(super) fn healing(&mut self, key: Key, step: Step) {
-        self.fetches -= usize::from(matches!(step, Step::Installed(..)));
+        self.running.fetches -= usize::from(matches!(step, Step::Installed(..)));
         let Some(stopped) = self.stopped.get_mut(&key) else { return };
-        stopped.busy = false;
+        stopped.healing.busy = false;
         match step {
             Step::Heard(heard) => self.heard(key, heard),
             Step::Installed(file, Ok(state)) => {
@@ -330,9 +158,9 @@ impl Driver {
                 let meta = state.meta();
                 stopped.patient.cover(Start { index: meta.applied, term: meta.term });
                 stopped.weigh();
-                stopped.state_wanted = None;
+                stopped.healing.state_wanted = None;
                 let old = std::mem::replace(&mut stopped.file, file);
-                stopped.forward();
+                stopped.backoff.forward();
                 let before = stopped.state.replace(state);
                 if old != 0 {
                     self.remove_file(state_name(key, old), before);
@@ -342,7 +170,7 @@ impl Driver {
                 if error.is_newer() {
                     stopped.hope = Hope::NewerProgram;
                 }
-                stopped.progress = Some(format!("a state could not be fetched: {error}"));
+                stopped.healing.progress = Some(format!("a state could not be fetched: {error}"));
                 self.remove_file(state_name(key, file), None);
             }
             Step::Reopened(Ok(state)) => {
@@ -357,7 +185,7 @@ impl Driver {
                 stopped.patient.cover(Start { index: meta.applied, term: meta.term });
                 stopped.weigh();
                 stopped.state = Some(state);
-                stopped.at = time::now();
+                stopped.backoff.at = time::now();
             }
             Step::Reopened(Err(error)) if error.is_full() => {}
             Step::Reopened(Err(error)) if error.is_newer() => stopped.hope = Hope::NewerProgram,
@@ -377,7 +205,7 @@ impl Driver {
         stopped.weigh();
         tracing::info!(replica = %key, ?cure, witnesses = witnesses.len(), "a crippled replica heard its group");
         let lost = stopped.patient.lost.len();
-        stopped.progress = Some(match &cure.contradiction {
+        stopped.healing.progress = Some(match &cure.contradiction {
             Some(told) => told.clone(),
             None => format!("{lost} entries are missing yet, {} of them at all {} who answered", cure.missing, witnesses.len()),
         });
@@ -385,9 +213,9 @@ impl Driver {
             return;
         }
         if cure.found > 0 || cure.superseded.is_some() || cure.doubted.is_some() {
-            stopped.forward();
+            stopped.backoff.forward();
         }
-        stopped.state_wanted = cure.state;
+        stopped.healing.state_wanted = cure.state;
         // The newest state that does.
         let needed = cure.state.filter(|_| cure.found == 0);
         let offers = heard.into_iter().filter_map(|(source, _, offer)| Some((source, offer?)));
@@ -401,10 +229,10 @@ impl Driver {
     /// Fetch a state into a new file and let the manifest name it.
     fn install(&mut self, key: Key, source: Source, offer: SnapshotOffer) {
         let Some(stopped) = self.stopped.get_mut(&key) else { return };
-        stopped.busy = true;
+        stopped.healing.busy = true;
         let file = stopped.next_file;
         stopped.next_file += 1;
-        self.fetches += 1;
+        self.running.fetches += 1;
         let (fetched, in_use) = Reserved::for_fetched(self.reserve.clone());
         let target = Target { disk: fetched, key, file, machine: (self.shared.machine)(key.group) };
         let (rpc, settings, disk) = (self.shared.rpc.clone(), self.shared.settings.clone(), self.disk.clone());
@@ -429,8 +257,8 @@ impl Driver {
     /// Open the state again that no longer went on because there was no room.
     fn reopen(&mut self, key: Key) {
         let Some(stopped) = self.stopped.get_mut(&key) else { return };
-        stopped.busy = true;
-        stopped.later();
+        stopped.healing.busy = true;
+        stopped.backoff.later();
         let name = state_name(key, stopped.file);
         let (disk, settings) = (self.disk.clone(), self.shared.settings.clone());
         let known = (self.shared.machine)(key.group).version();
@@ -447,27 +275,25 @@ impl Driver {
         stopped.patient.lean_on_state();
         if stopped.patient.hard.commit > stopped.patient.last() {
             stopped.hope = Hope::Replacement;
-            stopped.progress = Some("what was committed is not there after all".to_owned());
+            stopped.healing.progress = Some("what was committed is not there after all".to_owned());
             return self.publish_stopped(key);
         }
         let records = stopped.records(key);
-        if !Room::beside(&self.forward, self.log_room).take(bytes_of(&records)) {
+        if !Room::beside(&self.batch.forward, self.log_room).take(bytes_of(&records)) {
             // Others wake with this batch, or the log has no room for all of it: it is tried again with the next tick.
             return;
         }
-        stopped.waking = Some(self.batch);
+        stopped.healing.waking = Some(self.batch.number);
         // What it was about to write is in there, or was given up.
-        if let Some(record) = self.forming.remove(&key) {
-            self.forming_bytes -= record.entries.iter().map(|entry| entry.data.len() + 16).sum::<usize>().min(self.forming_bytes);
-        }
+        self.batch.withdraw(key);
         self.held.forget(key);
-        self.forward.extend(records);
-        self.urgent = true;
+        self.batch.forward.extend(records);
+        self.batch.urgent = true;
     }
 
     /// A batch is durable: replicas whose logs are in it run.
     pub(super) fn wake_durable(&mut self) {
-        let awake = |(key, stopped): &(&Key, &Stopped)| stopped.waking.is_some_and(|batch| batch <= self.durable_of(**key));
+        let awake = |(key, stopped): &(&Key, &Stopped)| stopped.healing.waking.is_some_and(|batch| batch <= self.durable_of(**key));
         let keys: Vec<Key> = self.stopped.iter().filter(awake).map(|(key, _)| *key).collect();
         for key in keys {
             let Some(mut stopped) = self.stopped.remove(&key) else { continue };
@@ -480,7 +306,7 @@ impl Driver {
                     runtime::probe!("consensus-crippled-replica-runs-again");
                     tracing::warn!(replica = %key, reason = stopped.reason, "a replica is whole again and runs");
                     replica.next_file = replica.next_file.max(stopped.next_file);
-                    replica.healed_at = Some((time::now(), stopped.pause_first));
+                    replica.healed_at = Some((time::now(), stopped.backoff.pause_first));
                     replica.healed = (!stopped.full).then_some(stopped.reason);
                     if replica.votes_alone() {
                         let _ = replica.raw.campaign();
@@ -490,7 +316,7 @@ impl Driver {
                 }
                 Err(error) => {
                     tracing::error!(replica = %key, %error, "a replica that was healed does not run");
-                    (stopped.hope, stopped.waking, stopped.reason) = (Hope::Replacement, None, error.to_string());
+                    (stopped.hope, stopped.healing.waking, stopped.reason) = (Hope::Replacement, None, error.to_string());
                     self.stopped.insert(key, stopped);
                     self.publish_stopped(key);
                 }
@@ -501,7 +327,7 @@ impl Driver {
     /// A job that was under way when a replica stopped has ended.
     pub(super) fn job_ended(&mut self, key: Key) {
         if let Some(stopped) = self.stopped.get_mut(&key) {
-            stopped.busy = false;
+            stopped.healing.busy = false;
         }
     }
 

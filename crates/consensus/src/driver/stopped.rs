@@ -1,0 +1,190 @@
+//! A replica that does not run: what is left of it, what can be done for it, and when to try next.
+//!
+//! Always holds: a stopped replica has no Raft, so it neither votes nor acknowledges. A lost vote is never written back as an empty one.
+
+use crate::StateMachine;
+use crate::budget::Share;
+use crate::log::{Key, Record};
+use crate::members::Members;
+use crate::refetch::Patient;
+use crate::state::State;
+use crate::status::ReplicaStatus;
+use crate::store::weight;
+use runtime::time::{self, Instant};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+/// Between two attempts: at first, and at most.
+const PAUSE: Duration = Duration::from_millis(250);
+const PAUSE_MAX: Duration = Duration::from_secs(10);
+/// A replica that stops within this time after it was healed is healed more slowly.
+const RELAPSE: Duration = Duration::from_secs(60);
+
+/// What can be done for a replica that does not run.
+pub(crate) enum Hope {
+    /// Nothing but another replica in its place.
+    Replacement,
+    /// What it lost can be fetched.
+    Fetch,
+    /// Nothing in this life: it is good, and of a newer program.
+    NewerProgram,
+    /// Its drive had no room: once the state is closed everywhere it is opened again.
+    Reopen(Weak<State>),
+}
+
+/// A replica that does not run.
+pub(crate) struct Stopped {
+    pub patient: Patient,
+    /// Whether its vote is known. Without it, and for ever, it is not healed.
+    pub voted: bool,
+    /// Must not run again, and the log says so.
+    pub damaged: bool,
+    /// `None` if no group is known that it is of.
+    pub machine: Option<Arc<dyn StateMachine>>,
+    pub hope: Hope,
+    /// Its state, if that is good.
+    pub state: Option<State>,
+    /// Who belonged to its group, as it last knew while its state was open; see [`Stopped::members`].
+    pub last_members: Option<Members>,
+    /// Numbers of its state file and of the next new one.
+    pub file: u64,
+    pub next_file: u64,
+    pub reason: String,
+    /// It lost nothing: there was no room.
+    pub full: bool,
+    pub(super) healing: HealingProgress,
+    pub(super) backoff: Backoff,
+    /// The memory of what is left of its log, and of what was fetched.
+    share: Share,
+}
+
+impl Stopped {
+    pub(crate) fn new(
+        patient: Patient,
+        voted: bool,
+        damaged: bool,
+        machine: Option<Arc<dyn StateMachine>>,
+        hope: Hope,
+        reason: String,
+        share: Share,
+    ) -> Stopped {
+        let backoff = Backoff { at: time::now(), pause: PAUSE, pause_first: PAUSE };
+        let mut stopped = Stopped {
+            patient,
+            voted,
+            damaged,
+            machine,
+            hope,
+            state: None,
+            last_members: None,
+            file: 0,
+            next_file: 1,
+            reason,
+            full: false,
+            healing: HealingProgress::default(),
+            backoff,
+            share,
+        };
+        stopped.weigh();
+        stopped
+    }
+
+    /// Count what it holds.
+    pub(super) fn weigh(&mut self) {
+        self.share.set(self.patient.entries.values().map(weight).sum());
+    }
+
+    /// Who belongs to its group by what it knows itself, if that can be read: which founding it is of shows by nothing else.
+    pub(super) fn members(&self) -> Option<Members> {
+        self.state.as_ref().map(|state| state.meta().members).or_else(|| self.last_members.clone())
+    }
+
+    /// The records that write all that is left of it into the log anew.
+    pub(super) fn records(&self, key: Key) -> Vec<Record> {
+        let mut records = self.patient.records(Record { key, damaged: self.damaged, ..Record::default() });
+        if !self.voted {
+            // A vote that is not known must not come to be one by being repeated.
+            records[0].hard = None;
+        }
+        records
+    }
+
+    pub(crate) fn status(&self, key: Key, drive: protocol::DriveId) -> ReplicaStatus {
+        ReplicaStatus {
+            group: key.group,
+            replica: key.replica,
+            drive,
+            term: self.patient.hard.term,
+            leader: None,
+            applied: self.patient.applied.map_or(0, |applied| applied.index),
+            committed: self.patient.hard.commit,
+            persisted: None,
+            state_hash: 0,
+            members: None,
+            trouble: Some(match &self.healing.progress {
+                Some(progress) => format!("{}; {progress}", self.reason),
+                None => self.reason.clone(),
+            }),
+            to_be_replaced: matches!(self.hope, Hope::Replacement),
+            program_too_old: matches!(self.hope, Hope::NewerProgram),
+            healed: None,
+        }
+    }
+
+    /// A job for it is under way yet.
+    pub(super) fn hold(&mut self) {
+        self.healing.busy = true;
+    }
+
+    pub(super) fn is_waking(&self) -> bool {
+        self.healing.waking.is_some()
+    }
+
+    /// Whether nothing is under way for it.
+    pub(super) fn is_idle(&self) -> bool {
+        !self.healing.busy && self.healing.waking.is_none()
+    }
+}
+
+#[derive(Default)]
+pub(super) struct HealingProgress {
+    /// How far its healing is.
+    pub progress: Option<String>,
+    /// The others have cut what is missing: a state that covers this index is asked for.
+    pub state_wanted: Option<u64>,
+    /// A job works for it.
+    pub busy: bool,
+    /// Its log is in this batch: it runs when the batch is durable.
+    pub waking: Option<u64>,
+}
+
+/// When the next attempt at healing is due.
+pub(super) struct Backoff {
+    pub at: Instant,
+    pause: Duration,
+    /// Between the first attempts after a step forward: longer for one that stops again and again.
+    pub pause_first: Duration,
+}
+
+impl Backoff {
+    /// It was healed at `at` after pauses that began at `pause`: not long ago, and it is not tried again so soon.
+    pub(super) fn relapsed(&mut self, at: Instant, pause: Duration) {
+        if time::now().saturating_duration_since(at) < RELAPSE {
+            self.pause_first = (pause * 2).min(PAUSE_MAX);
+            self.pause = self.pause_first;
+            self.later();
+        }
+    }
+
+    /// Something was achieved: go on at once.
+    pub(super) fn forward(&mut self) {
+        self.at = time::now();
+        self.pause = self.pause_first;
+    }
+
+    /// Schedule the next attempt, and double the pause.
+    pub(super) fn later(&mut self) {
+        self.at = time::now() + self.pause;
+        self.pause = (self.pause * 2).min(PAUSE_MAX);
+    }
+}
