@@ -100,7 +100,8 @@ impl Share {
             let before = all.fetch_add(bytes - self.bytes, Ordering::Relaxed);
             self.budget.note(before + bytes - self.bytes + self.budget.queued.load(Ordering::Relaxed));
         } else {
-            all.fetch_sub(self.bytes - bytes, Ordering::Relaxed);
+            let before = all.fetch_sub(self.bytes - bytes, Ordering::Relaxed);
+            assert!(before >= self.bytes, "the total includes every share");
         }
         self.bytes = bytes;
     }

@@ -56,6 +56,15 @@ struct FoundReplica {
     patient: Patient,
 }
 
+/// What became of one replica when its drive was opened.
+enum ReplicaOutcome {
+    Runs(Box<FoundReplica>),
+    /// The drive goes on without it. It may be healed later.
+    LeftOut(Box<Left>),
+    /// The whole drive is left out.
+    DriveFails(Error),
+}
+
 impl Opening {
     pub fn open(mut self) -> Result<Found, Error> {
         self.disk.create_folder(FOLDER)?;
@@ -85,9 +94,10 @@ impl Opening {
         }
         for key in keys.into_iter().filter(|key| !gone.contains(key)) {
             let one = recovered.remove(&key).unwrap_or_default();
-            match self.open_replica(key, one, &mut resets)? {
-                Ok(replica) => replicas.push(replica),
-                Err(left) => stopped.push((key, self.founding.contains_key(&key.group), *left)),
+            match self.open_replica(key, one, &mut resets) {
+                ReplicaOutcome::Runs(replica) => replicas.push(*replica),
+                ReplicaOutcome::LeftOut(left) => stopped.push((key, self.founding.contains_key(&key.group), *left)),
+                ReplicaOutcome::DriveFails(error) => return Err(error),
             }
         }
         // What was begun to be created and never answered for is no replica yet: it may be created again. And where another founding was
@@ -103,23 +113,22 @@ impl Opening {
         Ok(Found { log, reserve, held, replicas, stopped, gone })
     }
 
-    /// Open one replica; the inner error leaves it out, the outer one the whole drive.
-    fn open_replica(&self, key: Key, recovered: Recovered, resets: &mut Vec<Record>) -> Result<Result<FoundReplica, Box<Left>>, Error> {
-        let Settings { cache_bytes, mark_interval, .. } = self.settings;
+    /// Open one replica. Records that must be written before it runs are added to `resets`.
+    fn open_replica(&self, key: Key, recovered: Recovered, resets: &mut Vec<Record>) -> ReplicaOutcome {
         let (voted, damaged) = (recovered.hard.is_some(), recovered.damaged);
         // A first start may have ended between the manifest and the first vote.
         let fresh = self.bootstrap == Bootstrap::First && recovered.start.index == 0 && recovered.last() == 0;
         let mut patient = patient_of(recovered);
         let out = |patient: Patient, final_word: bool, members: Option<Members>, reason: String| {
             let left = Left { final_word, damaged, members, ..Left::new(patient, voted || fresh, reason) };
-            Ok(Err(Box::new(left)))
+            ReplicaOutcome::LeftOut(Box::new(left))
         };
         let Some(spec) = self.founding.get(&key.group) else {
             return out(patient, true, None, "no group names this replica".to_owned());
         };
         let manifest = match Manifest::read(self.disk.as_ref(), self.drive, key) {
             Ok(manifest) => manifest,
-            Err(Error::Disk(error)) => return Err(error.into()),
+            Err(Error::Disk(error)) => return ReplicaOutcome::DriveFails(error.into()),
             // Which file holds the state is not known, so there is none.
             Err(error) => return out(patient, !voted, None, error.to_string()),
         };
@@ -133,22 +142,15 @@ impl Opening {
                 return out(patient, true, self.members_of(manifest), reason.to_owned());
             }
             Some(manifest) => {
-                manifest.remove_strays(&self.disk)?;
+                if let Err(error) = manifest.remove_strays(&self.disk) {
+                    return ReplicaOutcome::DriveFails(error.into());
+                }
                 self.open_state(manifest)
             }
-            None if fresh => {
-                let meta = Meta { key, applied: 0, term: 0, members: Members::founding(spec), state_hash: 0, marks: Vec::new() };
-                let name = state_name(key, 1);
-                // Not made, the replica is not there, and made by the next start: the drive counts as new until then.
-                let state = State::create(&self.disk, &name, cache_bytes, mark_interval, meta).map_err(|error| Error::Create {
-                    drive: self.disk.label().to_owned(),
-                    what: name,
-                    detail: error.to_string(),
-                })?;
-                blocking_waypoint("consensus-founder-without-manifest");
-                Manifest { drive: self.drive, key, file: 1 }.write(self.disk.as_ref())?;
-                Ok(state)
-            }
+            None if fresh => match self.create_founder(key, spec) {
+                Ok(state) => Ok(state),
+                Err(error) => return ReplicaOutcome::DriveFails(error),
+            },
             None => return out(patient, true, None, "it is missing from a drive that had it: it has to be replaced".to_owned()),
         };
         if !voted {
@@ -159,42 +161,45 @@ impl Opening {
             Ok(state) if state.meta().applied < patient.start.index => {
                 let reason = format!("its state ends at {}, its log begins after {}", state.meta().applied, patient.start.index);
                 let left = Left { file, members: Some(state.meta().members), ..Left::new(patient, true, reason) };
-                return Ok(Err(Box::new(left)));
+                return ReplicaOutcome::LeftOut(Box::new(left));
             }
             Ok(state) => state,
             Err(error) => {
                 let left = Left { file, newer: error.is_newer(), full: error.is_full(), ..Left::new(patient, true, error.to_string()) };
-                return Ok(Err(Box::new(left)));
+                return ReplicaOutcome::LeftOut(Box::new(left));
             }
         };
         let meta = state.meta();
-        let applied = Start { index: meta.applied, term: meta.term };
-        let own = patient.entries.get(&meta.applied).map(|entry| entry.term);
-        let known = if meta.applied == patient.start.index { Some(patient.start.term) } else { own };
-        patient.applied = Some(applied);
-        if known != Some(meta.term) {
-            // A snapshot was switched to, and the log not yet reset: the state stands, the log goes.
-            runtime::probe!("consensus-log-reset-at-start");
-            patient.cover(applied);
-            resets.extend(patient.records(Record { key, ..Record::default() }));
-        } else if patient.lean_on_state() {
-            resets.extend(patient.records(Record { key, ..Record::default() }));
-        }
+        align_log(key, &mut patient, &meta, resets);
         let last = patient.last();
         if patient.hard.commit > last {
             // Nothing showed that bytes are gone, so votes may be gone as well.
             let reason = format!("entries up to {} were committed, its log ends at {last}", patient.hard.commit);
             return out(patient, true, Some(meta.members), reason);
         }
-        let mut reason = patient.damage().map(|lost| format!("its log lost {lost}"));
-        if reason.is_some() && runtime::planted("crippled-replica-votes") {
+        if !patient.lost.is_empty() && runtime::planted("crippled-replica-votes") {
             patient.forget_lost();
-            reason = None;
         }
-        Ok(match reason {
-            Some(reason) => Err(Box::new(Left { file, state: Some(state), ..Left::new(patient, true, reason) })),
-            None => Ok(FoundReplica { key, state, file, patient }),
-        })
+        match patient.damage().map(|lost| format!("its log lost {lost}")) {
+            Some(reason) => ReplicaOutcome::LeftOut(Box::new(Left { file, state: Some(state), ..Left::new(patient, true, reason) })),
+            None => ReplicaOutcome::Runs(Box::new(FoundReplica { key, state, file, patient })),
+        }
+    }
+
+    /// Create the state and the manifest of one of a group's first voters.
+    fn create_founder(&self, key: Key, spec: &GroupSpec) -> Result<State, Error> {
+        let Settings { cache_bytes, mark_interval, .. } = self.settings;
+        let meta = Meta { key, applied: 0, term: 0, members: Members::founding(spec), state_hash: 0, marks: Vec::new() };
+        let name = state_name(key, 1);
+        // Not made, the replica is not there, and made by the next start: the drive counts as new until then.
+        let state = State::create(&self.disk, &name, cache_bytes, mark_interval, meta).map_err(|error| Error::Create {
+            drive: self.disk.label().to_owned(),
+            what: name,
+            detail: error.to_string(),
+        })?;
+        blocking_waypoint("consensus-founder-without-manifest");
+        Manifest { drive: self.drive, key, file: 1 }.write(self.disk.as_ref())?;
+        Ok(state)
     }
 
     fn open_state(&self, manifest: &Manifest) -> Result<State, state::Error> {
@@ -207,6 +212,22 @@ impl Opening {
     /// shows it that it left.
     fn members_of(&self, manifest: &Manifest) -> Option<Members> {
         self.open_state(manifest).ok().map(|state| state.meta().members)
+    }
+}
+
+/// Let the log begin after the state if it does not match the state, or has lost entries that the state covers.
+fn align_log(key: Key, patient: &mut Patient, meta: &Meta, resets: &mut Vec<Record>) {
+    let applied = Start { index: meta.applied, term: meta.term };
+    let own = patient.entries.get(&meta.applied).map(|entry| entry.term);
+    let known = if meta.applied == patient.start.index { Some(patient.start.term) } else { own };
+    patient.applied = Some(applied);
+    if known != Some(meta.term) {
+        // A snapshot was switched to, and the log not yet reset: the state stands, the log goes.
+        runtime::probe!("consensus-log-reset-at-start");
+        patient.cover(applied);
+        resets.extend(patient.records(Record { key, ..Record::default() }));
+    } else if patient.lean_on_state() {
+        resets.extend(patient.records(Record { key, ..Record::default() }));
     }
 }
 

@@ -222,6 +222,7 @@ impl Encoded {
                 sector::push(&mut bytes, header, payload);
             }
         }
+        assert_eq!(bytes.len(), self.sectors() * SECTOR_BYTES, "every sector states the length of its batch");
         bytes
     }
 }

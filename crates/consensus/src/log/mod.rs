@@ -270,6 +270,7 @@ impl Log {
         }
         active.next_sector += u32::try_from(bytes.len() / SECTOR_BYTES).expect("batches are bounded");
         active.next_batch += 1;
+        assert_eq!(encoded.head.records.len(), records.len(), "the records that are noted are those that were written");
         self.table.clone_from(&encoded.head.records);
         for record in records {
             let standing = self.standing.entry(record.key).or_default();
@@ -311,6 +312,7 @@ impl Log {
         let encoded = Encoded::new(self.drive, self.table.clone(), before, &all);
         let bytes_min = (encoded.sectors() * SECTOR_BYTES) as u64;
         let generation = self.next_generation;
+        assert!(self.generations.last().is_none_or(|last| *last < generation), "old sectors must not pass for new ones");
         let file = self.spares.begin(generation, bytes_min)?;
         self.next_generation += 1;
         self.disk.sync_dir(FOLDER)?;
@@ -332,6 +334,7 @@ impl Log {
 
     /// Let go of the oldest segments while nothing in them is needed.
     fn cut(&mut self) -> Result<(), Error> {
+        assert_eq!(self.generations.len(), self.live.len(), "each segment has its list of needed entries");
         while self.generations.len() > 1 && self.live[0].is_empty() {
             runtime::probe!("consensus-log-segment-cut");
             match self.retire(self.generations[0]) {
