@@ -1,15 +1,10 @@
 //! Real hosts over loopback and real folders.
-#![cfg(not(madsim))]
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
-mod cluster;
-mod machine;
-
+use crate::cluster::{Cluster, GROUP, healed, list, quick, session, within};
+use crate::machine::{BROKEN_LIST, Lists, append};
 use bytes::Bytes;
-use cluster::{Cluster, GROUP, healed, list, quick, session, within};
 use consensus::client::Error;
 use consensus::{Bootstrap, GroupSpec, Host, HostDrive, ReplicaPlace, Rows, RowsMut, Settings, StateMachine};
-use machine::{BROKEN_LIST, Lists, append};
 use protocol::{ClusterId, DriveId, GroupId, NodeId, ReplicaId};
 use runtime::rpc::{Rpc, Secret};
 use runtime::time;

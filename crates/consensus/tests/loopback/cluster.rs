@@ -1,5 +1,4 @@
 //! Hosts of one process on loopback, each with a folder as its drive.
-#![allow(dead_code, reason = "not every test needs all of it")]
 
 use crate::machine::{Lists, numbers};
 use bytes::Bytes;

@@ -1,15 +1,10 @@
 //! Drives without room: at one moment only, the worst one, and for as long as others leave none.
-#![cfg(not(madsim))]
-#![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "a test that cannot go on fails, and looks at real files")]
+#![allow(clippy::disallowed_methods, reason = "these tests look at real files")]
 
-mod cluster;
-mod filled;
-mod machine;
-
-use cluster::{Cluster, GROUP, healed, list, quick, session, within};
+use crate::cluster::{Cluster, GROUP, healed, list, quick, session, within};
+use crate::filled::Filled;
+use crate::machine::append;
 use consensus::{Bootstrap, Settings};
-use filled::Filled;
-use machine::append;
 use protocol::GroupId;
 use runtime::disk::{Disk, DiskFile, Entry, Error, Lane, Open, Result, Space};
 use runtime::time::{self, Instant};

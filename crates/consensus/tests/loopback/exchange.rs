@@ -1,15 +1,10 @@
 //! Who belongs to a group, and where: exchanges of voters, and what must not be believed, over loopback and real folders.
-#![cfg(not(madsim))]
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
-mod cluster;
-mod machine;
-
-use cluster::{Cluster, GROUP, list, quick, session, within};
+use crate::cluster::{Cluster, GROUP, list, quick, session, within};
+use crate::machine::{Lists, append};
 use consensus::client::Error;
 use consensus::members::Change;
 use consensus::{Bootstrap, GroupSpec, Host, HostDrive, Members, ReplicaPlace, Settings};
-use machine::{Lists, append};
 use protocol::{ClusterId, DriveId, GroupId, NodeId, ReplicaId};
 use runtime::rpc::{Rpc, Secret};
 use runtime::time;

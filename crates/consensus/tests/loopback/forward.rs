@@ -1,16 +1,11 @@
 //! A drive whose log is pinned: by groups that cannot commit, with more entries than one batch of it could once hold; by a replica that
 //! does not run.
-#![cfg(not(madsim))]
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
-mod cluster;
-mod machine;
-
+use crate::cluster::{Cluster, GROUP, list, quick, session, within};
+use crate::machine::{append, numbers};
 use bytes::Bytes;
-use cluster::{Cluster, GROUP, list, quick, session, within};
 use consensus::client::Error;
 use consensus::{Bootstrap, GroupSpec, ReplicaPlace, Settings};
-use machine::{append, numbers};
 use protocol::limits::COMMAND_BYTES_MAX;
 use protocol::{DriveId, GroupId, NodeId, ReplicaId};
 use runtime::time;

@@ -1,5 +1,4 @@
 //! Where the simulations' nodes are, what they are called with, and what else is like in all of them.
-#![allow(dead_code, reason = "not every test needs all of it")]
 
 use consensus::{GroupSpec, ReplicaPlace};
 use protocol::{ClusterId, DriveId, GroupId, NodeId, ReplicaId};
@@ -26,10 +25,11 @@ impl Arguments {
     }
 }
 
-/// What this program prints in a process of its own; else what it says of its failure.
+/// Run the present scenario in a new process. Returns its standard output, or its standard error if it fails.
 pub fn in_a_process(arguments: &[&str]) -> Result<String, String> {
     let program = std::env::current_exe().expect("this program");
-    let output = std::process::Command::new(program).args(arguments).output().expect("a process");
+    let scenario = std::env::args().nth(1).expect("a scenario is started by its name");
+    let output = std::process::Command::new(program).arg(scenario).args(arguments).output().expect("a process");
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     if output.status.success() { Ok(text(&output.stdout)) } else { Err(text(&output.stderr)) }
 }

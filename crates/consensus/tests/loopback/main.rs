@@ -1,0 +1,12 @@
+//! Real hosts over loopback, with temporary folders as drives.
+#![cfg(not(madsim))]
+#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
+
+mod cluster;
+mod exchange;
+mod filled;
+mod forward;
+mod hosts;
+#[path = "../machine/mod.rs"]
+mod machine;
+mod no_room;
