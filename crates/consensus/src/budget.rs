@@ -136,24 +136,24 @@ pub(crate) struct Inbox {
 
 impl Inbox {
     /// Room for `bytes`, if there is some. What is larger than all of it is let through alone.
-    pub fn queue(&self, bytes: usize) -> Option<Queued> {
+    pub fn queue(&self, bytes: usize) -> Option<InboxPermit> {
         let with = |queued: usize| (bytes == 0 || queued == 0 || queued + bytes <= self.bytes_max).then_some(queued + bytes);
         self.queued.fetch_update(Ordering::Relaxed, Ordering::Relaxed, with).ok()?;
         let before = self.budget.queued.fetch_add(bytes, Ordering::Relaxed);
         self.budget.note(self.budget.entries.load(Ordering::Relaxed) + before + bytes);
-        Some(Queued { budget: self.budget.clone(), queued: self.queued.clone(), bytes })
+        Some(InboxPermit { budget: self.budget.clone(), queued: self.queued.clone(), bytes })
     }
 }
 
 /// Room that is taken while something waits for a driver.
 #[derive(Debug)]
-pub(crate) struct Queued {
+pub(crate) struct InboxPermit {
     budget: Arc<Budget>,
     queued: Arc<AtomicUsize>,
     bytes: usize,
 }
 
-impl Drop for Queued {
+impl Drop for InboxPermit {
     fn drop(&mut self) {
         self.queued.fetch_sub(self.bytes, Ordering::Relaxed);
         self.budget.queued.fetch_sub(self.bytes, Ordering::Relaxed);

@@ -8,7 +8,7 @@ pub use exchange::GroupView;
 
 use crate::members::Members;
 use crate::place::{GroupSpec, ReplicaPlace};
-use crate::wire::{self, Answer, Propose, Read, SessionWord};
+use crate::wire::{self, Answer, ProposeRequest, ReadRequest, SessionStamp};
 use bytes::Bytes;
 use protocol::limits::COMMAND_BYTES_MAX;
 use protocol::wire::{decode, encode};
@@ -124,7 +124,7 @@ impl Client {
             let reason = format!("a command of {} bytes is larger than {COMMAND_BYTES_MAX}", command.len());
             return Err(Error::Unavailable { group, reason });
         }
-        let word = session.map(|session| SessionWord {
+        let word = session.map(|session| SessionStamp {
             writer: session.id.writer.0,
             counter: session.id.counter,
             lowest_unfinished: session.lowest_unfinished,
@@ -135,7 +135,7 @@ impl Client {
         let mut busy = false;
         while time::now() < deadline {
             let place = tour.place();
-            let meta = encode(&Propose { group, replica: place.replica, session: word });
+            let meta = encode(&ProposeRequest { group, replica: place.replica, session: word });
             // Without a session nobody may ask again, so the only attempt has all the time there is.
             let until = if session.is_some() { deadline.min(time::now() + ATTEMPT) } else { deadline };
             match self.attempt(place, wire::PROPOSE, meta, command.clone(), until).await {
@@ -193,7 +193,7 @@ impl Client {
         let mut turned_away = false;
         while time::now() < deadline {
             let place = tour.place();
-            let meta = encode(&Read { group, replica: place.replica });
+            let meta = encode(&ReadRequest { group, replica: place.replica });
             let until = deadline.min(time::now() + ATTEMPT);
             match self.attempt(place, wire::READ, meta, query.clone(), until).await {
                 Attempt::Reply(reply) => return Ok(reply),

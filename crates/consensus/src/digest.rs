@@ -24,10 +24,10 @@ pub struct RowsDigest {
 
 /// The states of the replicas that run on this node, while they live.
 #[derive(Default)]
-pub(crate) struct States(Mutex<BTreeMap<Key, Shown>>);
+pub(crate) struct States(Mutex<BTreeMap<Key, RegisteredState>>);
 
 #[derive(Clone)]
-struct Shown {
+struct RegisteredState {
     drive: DriveId,
     disk: Arc<dyn Disk>,
     state: Weak<State>,
@@ -36,7 +36,7 @@ struct Shown {
 impl States {
     /// The state that replica `key` has from now on.
     pub fn show(&self, key: Key, drive: DriveId, disk: &Arc<dyn Disk>, state: &Arc<State>) {
-        let shown = Shown { drive, disk: disk.clone(), state: Arc::downgrade(state) };
+        let shown = RegisteredState { drive, disk: disk.clone(), state: Arc::downgrade(state) };
         self.0.lock().expect("no holder panics").insert(key, shown);
     }
 
@@ -44,7 +44,7 @@ impl States {
     pub async fn digests(&self) -> Vec<RowsDigest> {
         let states = self.0.lock().expect("no holder panics").clone();
         let mut digests = Vec::new();
-        for (key, Shown { drive, disk, state }) in states {
+        for (key, RegisteredState { drive, disk, state }) in states {
             let read = move || {
                 let state = state.upgrade()?;
                 Some(catching(|| {

@@ -16,10 +16,10 @@
 //! What was acknowledged by others alone is lost; who decides is told of it before (`keepstone group recover`).
 
 use crate::StateMachine;
-use crate::log::{FOLDER, Hard, Key, Log, Record, Recovered, Start, kind_of};
+use crate::log::{FOLDER, Hard, Key, Log, Record, ReplayedReplica, Start, kind_of};
 use crate::manifest::{self, Manifest, state_name};
 use crate::members::{Change, Members};
-use crate::opening::{patient_of, stands};
+use crate::opening::{damaged_log_of, stands};
 use crate::place::ReplicaPlace;
 use crate::settings::Settings;
 use crate::state::{self, Meta, State, catching};
@@ -102,7 +102,7 @@ pub fn recover_group(
     let terms = survivor.entries.values().map(|entry| entry.term).chain(hard.map(|hard| hard.term)).chain([plan.term]);
     let term = terms.max().unwrap_or(0).checked_add(TERM_STEP + plan.random % TERM_STEP).ok_or_else(|| no("terms have come to an end"))?;
     let rebuilt = catching(|| rebuild(disk, settings, plan, machine, &manifest, survivor, term))??;
-    let Rebuilt { members, key: new, start, old_start } = rebuilt;
+    let RebuiltState { members, key: new, start, old_start } = rebuilt;
     let stands = Hard { term, vote: 0, commit: start.index };
     // The decision: both, or none.
     let decision = [
@@ -125,7 +125,7 @@ fn refused(plan: &RecoveryDecision, reason: String) -> Error {
 }
 
 /// The new replica's state, durable; nothing names it yet.
-struct Rebuilt {
+struct RebuiltState {
     members: Members,
     key: Key,
     start: Start,
@@ -139,9 +139,9 @@ fn rebuild(
     plan: &RecoveryDecision,
     machine: &dyn StateMachine,
     manifest: &Manifest,
-    survivor: Recovered,
+    survivor: ReplayedReplica,
     term: u64,
-) -> Result<Result<Rebuilt, Error>, state::Error> {
+) -> Result<Result<RebuiltState, Error>, state::Error> {
     let no = |reason: String| Ok(Err(refused(plan, reason)));
     let name = state_name(manifest.key, manifest.file);
     let old = State::open(disk, &name, CACHE_BYTES, settings.mark_interval, manifest.key, machine.version())?;
@@ -150,10 +150,10 @@ fn rebuild(
     if meta.applied < old_start.index {
         return no(format!("its state ends at {}, its log begins after {}", meta.applied, old_start.index));
     }
-    let mut patient = patient_of(survivor);
-    patient.cover(Start { index: meta.applied, term: meta.term });
+    let mut log = damaged_log_of(survivor);
+    log.cover(Start { index: meta.applied, term: meta.term });
     // What follows a gap may have been acknowledged, and cannot be applied.
-    let entries: Vec<_> = (meta.applied + 1..).map_while(|index| patient.entries.remove(&index)).collect();
+    let entries: Vec<_> = (meta.applied + 1..).map_while(|index| log.entries.remove(&index)).collect();
     let whole_to = entries.last().map_or(meta.applied, |entry| entry.index);
     if whole_to < plan.whole_to {
         return no(format!("it is whole to {whole_to}, not to {}", plan.whole_to));
@@ -192,5 +192,5 @@ fn rebuild(
     }
     let start = Start { index: whole_to + 1, term };
     state.recover_group(machine, members.clone(), start)?;
-    Ok(Ok(Rebuilt { members, key, start, old_start }))
+    Ok(Ok(RebuiltState { members, key, start, old_start }))
 }

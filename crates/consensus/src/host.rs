@@ -6,7 +6,7 @@ use crate::driver::Driver;
 use crate::error::Error;
 use crate::input::Input;
 use crate::log::Key;
-use crate::opening::{Found, Opening};
+use crate::opening::{DriveOpener, OpenedDrive};
 use crate::place::{Bootstrap, GroupSpec, HostDrive};
 use crate::settings::Settings;
 use crate::status::ReplicaStatus;
@@ -29,11 +29,11 @@ const SHUT_DOWN_WAIT: Duration = Duration::from_secs(10);
 /// All replicas of this node, running. Dropping it ends them at once, as a crash would.
 pub struct Host {
     shared: Arc<Switchboard>,
-    drivers: Mutex<Vec<Driving>>,
+    drivers: Mutex<Vec<RunningDriver>>,
 }
 
 /// The driver of a drive as it runs, and where its input goes.
-type Driving = (DriveId, Task<()>, Sender<Input>);
+type RunningDriver = (DriveId, Task<()>, Sender<Input>);
 
 /// Run `driver`, and see to it that nobody takes its replicas for running when it has ended.
 async fn drive_replicas(driver: Driver, shared: Arc<Switchboard>, drive: DriveId) {
@@ -117,15 +117,15 @@ impl Host {
         founders.collect()
     }
 
-    async fn open_drive(&self, given: HostDrive, founders: BTreeSet<Key>) -> Result<Found, Error> {
+    async fn open_drive(&self, given: HostDrive, founders: BTreeSet<Key>) -> Result<OpenedDrive, Error> {
         let HostDrive { drive, disk, bootstrap } = given;
         let (settings, founding) = (self.shared.settings.clone(), self.shared.founding.clone());
         let known = founding.keys().map(|group| (*group, (self.shared.machine)(*group).version())).collect();
-        let opening = Opening { disk: disk.clone(), drive, bootstrap, settings, founding, founders, known };
+        let opening = DriveOpener { disk: disk.clone(), drive, bootstrap, settings, founding, founders, known };
         disk::run(&disk, move || opening.open()).await
     }
 
-    fn start_driver(&self, drive: DriveId, found: Found, (sender, receiver): (Sender<Input>, Receiver<Input>)) {
+    fn start_driver(&self, drive: DriveId, found: OpenedDrive, (sender, receiver): (Sender<Input>, Receiver<Input>)) {
         let driver = found.into_driver(self.shared.clone(), drive, receiver);
         let task = task::spawn(drive_replicas(driver, self.shared.clone(), drive));
         self.drivers.lock().expect("no holder panics").push((drive, task, sender));

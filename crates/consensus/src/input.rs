@@ -1,10 +1,10 @@
 //! The messages and requests in the inbox of a drive's driver.
 
-use crate::budget::Queued;
+use crate::budget::InboxPermit;
 use crate::log::Key;
 use crate::members::{Change, Members};
 use crate::replica::{Query, Waiter};
-use crate::wire::{Fetch, Note, TailRequest};
+use crate::wire::{FetchRequest, Note, TailRequest};
 use protocol::NodeId;
 use raft::eraftpb::Message;
 use runtime::rpc::Reply;
@@ -18,7 +18,7 @@ pub(crate) enum Input {
         from: NodeId,
         message: Message,
         /// Held until it is taken, or dropped.
-        queued: Queued,
+        queued: InboxPermit,
     },
     Note {
         from: NodeId,
@@ -27,7 +27,7 @@ pub(crate) enum Input {
     Propose {
         key: Key,
         data: Vec<u8>,
-        queued: Queued,
+        queued: InboxPermit,
         waiter: Waiter,
     },
     Read {
@@ -58,7 +58,7 @@ pub(crate) enum Input {
     Fetch {
         key: Key,
         from: NodeId,
-        asked: Fetch,
+        asked: FetchRequest,
         waiter: oneshot::Sender<Reply>,
     },
     /// Another replica fetches a snapshot, and asks for what was committed meanwhile.

@@ -81,18 +81,18 @@ pub fn read_row(disk: &dyn Disk, drive: DriveId, group: GroupId, key: &[u8]) -> 
     failed.map_or(Ok(None), Err)
 }
 
-fn copy_of(disk: &dyn Disk, name: &str) -> Result<Copy, String> {
+fn copy_of(disk: &dyn Disk, name: &str) -> Result<FileCopy, String> {
     let file = disk.open(name, Open::Existing).map_err(|error| error.to_string())?;
     let mut bytes = vec![0; usize::try_from(file.len().map_err(|error| error.to_string())?).map_err(|error| error.to_string())?];
     file.read_at(0, &mut bytes).map_err(|error| error.to_string())?;
-    Ok(Copy(Mutex::new(bytes)))
+    Ok(FileCopy(Mutex::new(bytes)))
 }
 
 /// A file's bytes in memory as redb's storage.
 #[derive(Debug)]
-pub(crate) struct Copy(Mutex<Vec<u8>>);
+pub(crate) struct FileCopy(Mutex<Vec<u8>>);
 
-impl Copy {
+impl FileCopy {
     fn bytes(&self) -> std::sync::MutexGuard<'_, Vec<u8>> {
         self.0.lock().expect("nothing panics under this lock")
     }
@@ -102,7 +102,7 @@ fn past_the_end() -> io::Error {
     io::Error::new(io::ErrorKind::UnexpectedEof, "past the end")
 }
 
-impl redb::StorageBackend for Copy {
+impl redb::StorageBackend for FileCopy {
     fn len(&self) -> Result<u64, io::Error> {
         Ok(self.bytes().len() as u64)
     }

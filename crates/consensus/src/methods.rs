@@ -3,9 +3,10 @@
 use crate::input::Input;
 use crate::log::Key;
 use crate::replica::{Query, Waiter};
-use crate::switchboard::{Refused, Switchboard};
+use crate::switchboard::{InputRefusal, Switchboard};
 use crate::wire::{
-    self, Answer, Create, Fetch, Frame, PageRequest, ProofRequest, Propose, ProposeChange, Read, Remove, Tail, TailRequest, WhoBelongs,
+    self, Answer, ChangeRequest, CreateRequest, FetchRequest, Frame, MembersRequest, PageRequest, ProofRequest, ProposeRequest,
+    ReadRequest, RemoveRequest, Tail, TailRequest,
 };
 use bytes::Bytes;
 use protocol::limits::COMMAND_BYTES_MAX;
@@ -35,11 +36,11 @@ pub(crate) fn register(shared: &Arc<Switchboard>) {
     shared.rpc.register(SERVICE, Arc::new(serve));
 }
 
-impl From<Refused> for Answer {
-    fn from(refused: Refused) -> Answer {
+impl From<InputRefusal> for Answer {
+    fn from(refused: InputRefusal) -> Answer {
         match refused {
-            Refused::NoReplica => Answer::NoReplica,
-            Refused::Busy => Answer::Busy,
+            InputRefusal::NoReplica => Answer::NoReplica,
+            InputRefusal::Busy => Answer::Busy,
         }
     }
 }
@@ -55,7 +56,7 @@ async fn serve(shared: Arc<Switchboard>, request: Request) -> Reply {
             Reply::default()
         }
         wire::PROPOSE => {
-            let Ok(propose) = decode::<Propose>(&request.meta) else { return answer(Answer::Malformed, Bytes::new()) };
+            let Ok(propose) = decode::<ProposeRequest>(&request.meta) else { return answer(Answer::Malformed, Bytes::new()) };
             if request.body.len() > COMMAND_BYTES_MAX {
                 return answer(Answer::Malformed, Bytes::new());
             }
@@ -68,13 +69,13 @@ async fn serve(shared: Arc<Switchboard>, request: Request) -> Reply {
             ask(&shared, key, request.deadline, |waiter| Input::Propose { key, data, queued, waiter }).await
         }
         wire::READ => {
-            let Ok(read) = decode::<Read>(&request.meta) else { return answer(Answer::Malformed, Bytes::new()) };
+            let Ok(read) = decode::<ReadRequest>(&request.meta) else { return answer(Answer::Malformed, Bytes::new()) };
             let key = Key { group: read.group, replica: read.replica };
             let input = |waiter| Input::Read { key, query: Query { query: request.body, since: time::now(), waiter } };
             ask(&shared, key, request.deadline, input).await
         }
         wire::FETCH => {
-            let Ok(asked) = decode::<Fetch>(&request.meta) else { return answer(Answer::Malformed, Bytes::new()) };
+            let Ok(asked) = decode::<FetchRequest>(&request.meta) else { return answer(Answer::Malformed, Bytes::new()) };
             let key = Key { group: asked.group, replica: asked.to };
             let (waiter, wait) = oneshot::channel();
             if shared.offer(key, Input::Fetch { key, from: request.from, asked, waiter }).is_err() {
@@ -86,21 +87,21 @@ async fn serve(shared: Arc<Switchboard>, request: Request) -> Reply {
             }
         }
         wire::CHANGE => {
-            let Ok(ProposeChange { group, replica, change }) = decode(&request.meta) else { return malformed() };
+            let Ok(ChangeRequest { group, replica, change }) = decode(&request.meta) else { return malformed() };
             let key = Key { group, replica };
             ask(&shared, key, request.deadline, |waiter| Input::Change { key, change, waiter }).await
         }
-        wire::MEMBERS => match decode::<WhoBelongs>(&request.meta) {
+        wire::MEMBERS => match decode::<MembersRequest>(&request.meta) {
             Ok(who) => answer(Answer::Reply, encode(&shared.told(who.group)).into()),
             Err(_) => malformed(),
         },
         wire::CREATE => {
-            let Ok(Create { group, replica, drive }) = decode(&request.meta) else { return malformed() };
+            let Ok(CreateRequest { group, replica, drive }) = decode(&request.meta) else { return malformed() };
             let key = Key { group, replica };
             ask_drive(&shared, drive, request.deadline, |waiter| Input::Create { key, waiter }).await
         }
         wire::REMOVE => {
-            let Ok(Remove { group, replica, drive, members }) = decode(&request.meta) else { return malformed() };
+            let Ok(RemoveRequest { group, replica, drive, members }) = decode(&request.meta) else { return malformed() };
             let key = Key { group, replica };
             match shared.drive_of(key) {
                 Some(drive) => ask_drive(&shared, drive, request.deadline, |waiter| Input::Remove { key, members, waiter }).await,
@@ -124,8 +125,8 @@ async fn serve(shared: Arc<Switchboard>, request: Request) -> Reply {
             let told = |tail: Tail| Reply { meta: encode(&tail).into(), body: Vec::new() };
             match shared.offer(key, Input::Tail { key, from: request.from, asked, waiter }) {
                 Ok(()) => {}
-                Err(Refused::Busy) => return told(Tail::Entries(Vec::new())),
-                Err(Refused::NoReplica) => return told(Tail::Gone),
+                Err(InputRefusal::Busy) => return told(Tail::Entries(Vec::new())),
+                Err(InputRefusal::NoReplica) => return told(Tail::Gone),
             }
             match time::timeout_at(request.deadline, wait).await {
                 Ok(Ok(reply)) => reply,
@@ -153,7 +154,7 @@ async fn ask_drive(shared: &Switchboard, drive: DriveId, deadline: time::Instant
     answered(shared.tell(drive, input(waiter)), wait, deadline).await
 }
 
-async fn answered(taken: Result<(), Refused>, wait: oneshot::Receiver<(Answer, Bytes)>, deadline: time::Instant) -> Reply {
+async fn answered(taken: Result<(), InputRefusal>, wait: oneshot::Receiver<(Answer, Bytes)>, deadline: time::Instant) -> Reply {
     match taken {
         Ok(()) => {}
         Err(refused) => return answer(refused.into(), Bytes::new()),

@@ -3,16 +3,16 @@
 //! Always holds: a replica without its vote, with less than it had acknowledged, or on two drives never runs; what left its group is
 //! removed; a replica is made only at the first start of its drive.
 
-use crate::driver::{Driver, Hope, Stopped};
+use crate::driver::{Driver, Remedy, StoppedReplica};
 use crate::error::Error;
 use crate::input::Input;
-use crate::log::{FOLDER, Hard, Key, Log, Record, Recovered, Start};
+use crate::log::{FOLDER, Hard, Key, Log, Record, ReplayedReplica, Start};
 use crate::manifest::{self, Manifest, state_name};
 use crate::members::Members;
 use crate::place::{Bootstrap, GroupSpec};
-use crate::refetch::Patient;
-use crate::replica::{Opened, Replica};
-use crate::reserved::{Reserve, Reserved};
+use crate::refetch::DamagedLog;
+use crate::replica::{Replica, ReplicaParts};
+use crate::reserved::{Reserve, ReservedDisk};
 use crate::settings::Settings;
 use crate::state::{self, Meta, State};
 use crate::switchboard::Switchboard;
@@ -24,7 +24,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
 
 /// What is needed to open a drive; runs where blocking is allowed.
-pub(crate) struct Opening {
+pub(crate) struct DriveOpener {
     pub disk: Arc<dyn Disk>,
     pub drive: DriveId,
     pub bootstrap: Bootstrap,
@@ -37,36 +37,36 @@ pub(crate) struct Opening {
 }
 
 /// An opened drive.
-pub(crate) struct Found {
+pub(crate) struct OpenedDrive {
     log: Log,
     reserve: Arc<Reserve>,
     /// What the log was to say first, and found no room.
     held: Vec<Record>,
-    replicas: Vec<FoundReplica>,
+    replicas: Vec<SoundReplica>,
     /// Each with whether its group is known.
-    stopped: Vec<(Key, bool, Left)>,
+    stopped: Vec<(Key, bool, LeftOutReplica)>,
     /// Replicas that left their groups.
     gone: BTreeSet<Key>,
 }
 
-struct FoundReplica {
+struct SoundReplica {
     key: Key,
     state: State,
     file: u64,
-    patient: Patient,
+    log: DamagedLog,
 }
 
 /// What became of one replica when its drive was opened.
 enum ReplicaOutcome {
-    Runs(Box<FoundReplica>),
+    Runs(Box<SoundReplica>),
     /// The drive goes on without it. It may be healed later.
-    LeftOut(Box<Left>),
+    LeftOut(Box<LeftOutReplica>),
     /// The whole drive is left out.
     DriveFails(Error),
 }
 
-impl Opening {
-    pub fn open(mut self) -> Result<Found, Error> {
+impl DriveOpener {
+    pub fn open(mut self) -> Result<OpenedDrive, Error> {
         self.disk.create_folder(FOLDER)?;
         // Names that a killed process gave may not be durable. A manifest above all: behind the state that it names, the log
         // is reset and the state before is removed.
@@ -77,7 +77,7 @@ impl Opening {
         let create = self.bootstrap == Bootstrap::First;
         let (mut log, mut recovered) = Log::open(self.disk.clone(), self.drive, self.settings.segment_bytes, create, &keys)?;
         let reserve = Reserve::open(self.disk, self.settings.segment_bytes)?;
-        self.disk = Reserved::for_states(reserve.clone());
+        self.disk = ReservedDisk::for_states(reserve.clone());
         keys.extend(manifest::settle_prepared(self.disk.as_ref(), |key| stands(&recovered, key))?);
         let mut replicas = Vec::new();
         let mut stopped = Vec::new();
@@ -102,44 +102,45 @@ impl Opening {
         }
         // What was begun to be created and never answered for is no replica yet: it may be created again. And where another founding was
         // believed, replicas were looked for that never were here.
-        let is_none = |one: &Recovered| one.is_blank() || one.is_rumour();
+        let is_none = |one: &ReplayedReplica| one.is_blank() || one.is_only_named();
         for (key, one) in recovered.into_iter().filter(|(key, one)| !gone.contains(key) && !is_none(one)) {
             let voted = one.hard.is_some();
-            let left = Left::new(patient_of(one), voted, "it is missing from a drive that had it: it has to be replaced".to_owned());
-            stopped.push((key, self.founding.contains_key(&key.group), Left { final_word: true, ..left }));
+            let left =
+                LeftOutReplica::new(damaged_log_of(one), voted, "it is missing from a drive that had it: it has to be replaced".to_owned());
+            stopped.push((key, self.founding.contains_key(&key.group), LeftOutReplica { to_be_replaced: true, ..left }));
         }
         let held = log.write_what_fits(resets)?;
         blocking_waypoint("consensus-drive-opened");
-        Ok(Found { log, reserve, held, replicas, stopped, gone })
+        Ok(OpenedDrive { log, reserve, held, replicas, stopped, gone })
     }
 
     /// Open one replica. Records that must be written before it runs are added to `resets`.
-    fn open_replica(&self, key: Key, recovered: Recovered, resets: &mut Vec<Record>) -> ReplicaOutcome {
+    fn open_replica(&self, key: Key, recovered: ReplayedReplica, resets: &mut Vec<Record>) -> ReplicaOutcome {
         let (voted, damaged) = (recovered.hard.is_some(), recovered.damaged);
         // A first start may have ended between the manifest and the first vote.
         let fresh = self.bootstrap == Bootstrap::First && recovered.start.index == 0 && recovered.last() == 0;
-        let mut patient = patient_of(recovered);
-        let out = |patient: Patient, final_word: bool, members: Option<Members>, reason: String| {
-            let left = Left { final_word, damaged, members, ..Left::new(patient, voted || fresh, reason) };
+        let mut log = damaged_log_of(recovered);
+        let out = |log: DamagedLog, to_be_replaced: bool, members: Option<Members>, reason: String| {
+            let left = LeftOutReplica { to_be_replaced, damaged, members, ..LeftOutReplica::new(log, voted || fresh, reason) };
             ReplicaOutcome::LeftOut(Box::new(left))
         };
         let Some(spec) = self.founding.get(&key.group) else {
-            return out(patient, true, None, "no group names this replica".to_owned());
+            return out(log, true, None, "no group names this replica".to_owned());
         };
         let manifest = match Manifest::read(self.disk.as_ref(), self.drive, key) {
             Ok(manifest) => manifest,
             Err(Error::Disk(error)) => return ReplicaOutcome::DriveFails(error.into()),
             // Which file holds the state is not known, so there is none.
-            Err(error) => return out(patient, !voted, None, error.to_string()),
+            Err(error) => return out(log, !voted, None, error.to_string()),
         };
         let opened = match &manifest {
             Some(manifest) if !voted && !fresh => {
                 let reason = "its term and vote are lost, it might vote a second time: it has to be replaced";
-                return out(patient, true, self.members_of(manifest), reason.to_owned());
+                return out(log, true, self.members_of(manifest), reason.to_owned());
             }
             Some(manifest) if damaged => {
                 let reason = "it was found at an earlier start that it must not run";
-                return out(patient, true, self.members_of(manifest), reason.to_owned());
+                return out(log, true, self.members_of(manifest), reason.to_owned());
             }
             Some(manifest) => {
                 if let Err(error) = manifest.remove_strays(&self.disk) {
@@ -151,38 +152,45 @@ impl Opening {
                 Ok(state) => Ok(state),
                 Err(error) => return ReplicaOutcome::DriveFails(error),
             },
-            None => return out(patient, true, None, "it is missing from a drive that had it: it has to be replaced".to_owned()),
+            None => return out(log, true, None, "it is missing from a drive that had it: it has to be replaced".to_owned()),
         };
         if !voted {
             resets.push(Record { key, hard: Some(Hard::default()), ..Record::default() });
         }
         let file = manifest.map_or(1, |manifest| manifest.file);
         let state = match opened {
-            Ok(state) if state.meta().applied < patient.start.index => {
-                let reason = format!("its state ends at {}, its log begins after {}", state.meta().applied, patient.start.index);
-                let left = Left { file, members: Some(state.meta().members), ..Left::new(patient, true, reason) };
+            Ok(state) if state.meta().applied < log.start.index => {
+                let reason = format!("its state ends at {}, its log begins after {}", state.meta().applied, log.start.index);
+                let left = LeftOutReplica { file, members: Some(state.meta().members), ..LeftOutReplica::new(log, true, reason) };
                 return ReplicaOutcome::LeftOut(Box::new(left));
             }
             Ok(state) => state,
             Err(error) => {
-                let left = Left { file, newer: error.is_newer(), full: error.is_full(), ..Left::new(patient, true, error.to_string()) };
+                let left = LeftOutReplica {
+                    file,
+                    newer: error.is_newer(),
+                    full: error.is_full(),
+                    ..LeftOutReplica::new(log, true, error.to_string())
+                };
                 return ReplicaOutcome::LeftOut(Box::new(left));
             }
         };
         let meta = state.meta();
-        align_log(key, &mut patient, &meta, resets);
-        let last = patient.last();
-        if patient.hard.commit > last {
+        align_log(key, &mut log, &meta, resets);
+        let last = log.last();
+        if log.hard.commit > last {
             // Nothing showed that bytes are gone, so votes may be gone as well.
-            let reason = format!("entries up to {} were committed, its log ends at {last}", patient.hard.commit);
-            return out(patient, true, Some(meta.members), reason);
+            let reason = format!("entries up to {} were committed, its log ends at {last}", log.hard.commit);
+            return out(log, true, Some(meta.members), reason);
         }
-        if !patient.lost.is_empty() && runtime::planted("crippled-replica-votes") {
-            patient.forget_lost();
+        if !log.lost.is_empty() && runtime::planted("crippled-replica-votes") {
+            log.forget_lost();
         }
-        match patient.damage().map(|lost| format!("its log lost {lost}")) {
-            Some(reason) => ReplicaOutcome::LeftOut(Box::new(Left { file, state: Some(state), ..Left::new(patient, true, reason) })),
-            None => ReplicaOutcome::Runs(Box::new(FoundReplica { key, state, file, patient })),
+        match log.damage().map(|lost| format!("its log lost {lost}")) {
+            Some(reason) => {
+                ReplicaOutcome::LeftOut(Box::new(LeftOutReplica { file, state: Some(state), ..LeftOutReplica::new(log, true, reason) }))
+            }
+            None => ReplicaOutcome::Runs(Box::new(SoundReplica { key, state, file, log })),
         }
     }
 
@@ -216,38 +224,38 @@ impl Opening {
 }
 
 /// Let the log begin after the state if it does not match the state, or has lost entries that the state covers.
-fn align_log(key: Key, patient: &mut Patient, meta: &Meta, resets: &mut Vec<Record>) {
+fn align_log(key: Key, log: &mut DamagedLog, meta: &Meta, resets: &mut Vec<Record>) {
     let applied = Start { index: meta.applied, term: meta.term };
-    let own = patient.entries.get(&meta.applied).map(|entry| entry.term);
-    let known = if meta.applied == patient.start.index { Some(patient.start.term) } else { own };
-    patient.applied = Some(applied);
+    let own = log.entries.get(&meta.applied).map(|entry| entry.term);
+    let known = if meta.applied == log.start.index { Some(log.start.term) } else { own };
+    log.applied = Some(applied);
     if known != Some(meta.term) {
         // A snapshot was switched to, and the log not yet reset: the state stands, the log goes.
         runtime::probe!("consensus-log-reset-at-start");
-        patient.cover(applied);
-        resets.extend(patient.records(Record { key, ..Record::default() }));
-    } else if patient.lean_on_state() {
-        resets.extend(patient.records(Record { key, ..Record::default() }));
+        log.cover(applied);
+        resets.extend(log.records(Record { key, ..Record::default() }));
+    } else if log.lean_on_state() {
+        resets.extend(log.records(Record { key, ..Record::default() }));
     }
 }
 
 /// Whether the log knows the replica, which has no manifest yet, and has not let go of it.
-pub(crate) fn stands(recovered: &BTreeMap<Key, Recovered>, key: Key) -> bool {
+pub(crate) fn stands(recovered: &BTreeMap<Key, ReplayedReplica>, key: Key) -> bool {
     recovered.get(&key).is_some_and(|one| !one.removed)
 }
 
-pub(crate) fn patient_of(recovered: Recovered) -> Patient {
-    let Recovered { hard, start, entries, lost, .. } = recovered;
-    Patient { hard: hard.unwrap_or_default(), start, entries, lost, applied: None }
+pub(crate) fn damaged_log_of(recovered: ReplayedReplica) -> DamagedLog {
+    let ReplayedReplica { hard, start, entries, lost, .. } = recovered;
+    DamagedLog { hard: hard.unwrap_or_default(), start, entries, lost, applied: None }
 }
 
 /// A replica that is left out at a start.
-struct Left {
-    patient: Patient,
+struct LeftOutReplica {
+    log: DamagedLog,
     voted: bool,
     damaged: bool,
     /// Nothing can be done for it but to replace it.
-    final_word: bool,
+    to_be_replaced: bool,
     /// It is good, and this program is too old for it.
     newer: bool,
     /// It is good, and there was no room to open it.
@@ -260,13 +268,24 @@ struct Left {
     file: u64,
 }
 
-impl Left {
-    fn new(patient: Patient, voted: bool, reason: String) -> Left {
-        Left { patient, voted, damaged: false, final_word: false, newer: false, full: false, reason, state: None, members: None, file: 0 }
+impl LeftOutReplica {
+    fn new(log: DamagedLog, voted: bool, reason: String) -> LeftOutReplica {
+        LeftOutReplica {
+            log,
+            voted,
+            damaged: false,
+            to_be_replaced: false,
+            newer: false,
+            full: false,
+            reason,
+            state: None,
+            members: None,
+            file: 0,
+        }
     }
 }
 
-impl Found {
+impl OpenedDrive {
     /// Whose driver is to be asked: also of those that do not run, for what is left of them.
     pub fn keys(&self) -> Vec<Key> {
         let stopped = self.stopped.iter().filter(|(_, named, _)| *named).map(|(key, ..)| *key);
@@ -283,13 +302,14 @@ impl Found {
     pub fn stop_those(&mut self, twice: &BTreeSet<Key>) {
         let reason = "it is on two drives of this node, and might vote twice: it has to be replaced";
         for (_, _, left) in self.stopped.iter_mut().filter(|(key, ..)| twice.contains(key)) {
-            (left.final_word, left.reason) = (true, format!("{reason} ({})", left.reason));
+            (left.to_be_replaced, left.reason) = (true, format!("{reason} ({})", left.reason));
         }
         let (stop, run) = std::mem::take(&mut self.replicas).into_iter().partition(|found| twice.contains(&found.key));
         self.replicas = run;
-        let stop: Vec<FoundReplica> = stop;
-        for FoundReplica { key, state, file, patient } in stop {
-            let left = Left { final_word: true, file, state: Some(state), ..Left::new(patient, true, reason.to_owned()) };
+        let stop: Vec<SoundReplica> = stop;
+        for SoundReplica { key, state, file, log } in stop {
+            let left =
+                LeftOutReplica { to_be_replaced: true, file, state: Some(state), ..LeftOutReplica::new(log, true, reason.to_owned()) };
             self.stopped.push((key, true, left));
         }
     }
@@ -298,16 +318,16 @@ impl Found {
         let mut replicas = Vec::new();
         let mut stopped = BTreeMap::new();
         for (key, named, left) in self.stopped {
-            let Left { patient, voted, damaged, final_word, newer, full, reason, state, members, file } = left;
+            let LeftOutReplica { log, voted, damaged, to_be_replaced, newer, full, reason, state, members, file } = left;
             tracing::error!(replica = %key, %drive, reason, "a replica is left out; its group goes on without it");
-            let hope = match (final_word, newer) {
-                (true, _) => Hope::Replacement,
-                (false, true) => Hope::NewerProgram,
-                (false, false) if full => Hope::Reopen(Weak::new()),
-                (false, false) => Hope::Fetch,
+            let remedy = match (to_be_replaced, newer) {
+                (true, _) => Remedy::Replacement,
+                (false, true) => Remedy::NewerProgram,
+                (false, false) if full => Remedy::Reopen(Weak::new()),
+                (false, false) => Remedy::Fetch,
             };
             let machine = named.then(|| (shared.machine)(key.group));
-            let mut one = Stopped::new(patient, voted, damaged, machine, hope, reason, shared.budget.share());
+            let mut one = StoppedReplica::new(log, voted, damaged, machine, remedy, reason, shared.budget.share());
             // Above whatever another life left behind.
             let next_file = next_state_file(self.reserve.disk(), key).max(file + 1);
             (one.state, one.last_members, one.file, one.next_file, one.full) = (state, members, file, next_file, full);
@@ -315,15 +335,16 @@ impl Found {
             stopped.insert(key, one);
         }
         for found in self.replicas {
-            let FoundReplica { key, state, file, patient } = found;
-            let (hard, start, entries) = (patient.hard, patient.start, patient.entries.values().cloned().collect());
-            let opened = Opened { key, machine: (shared.machine)(key.group), state, file, hard, start, entries };
+            let SoundReplica { key, state, file, log } = found;
+            let (hard, start, entries) = (log.hard, log.start, log.entries.values().cloned().collect());
+            let opened = ReplicaParts { key, machine: (shared.machine)(key.group), state, file, hard, start, entries };
             match Replica::new(opened, &shared.settings, &shared.budget) {
                 Ok(replica) => replicas.push(replica),
                 Err(error) => {
                     // What it has stays in the log, and must not pin it.
                     tracing::error!(replica = %key, %drive, %error, "a replica does not run; its group goes on without it");
-                    let mut one = Stopped::new(patient, true, false, None, Hope::Replacement, error.to_string(), shared.budget.share());
+                    let mut one =
+                        StoppedReplica::new(log, true, false, None, Remedy::Replacement, error.to_string(), shared.budget.share());
                     (one.file, one.next_file) = (file, file + 1);
                     shared.publish(key, one.status(key, drive));
                     stopped.insert(key, one);

@@ -32,7 +32,7 @@ use std::collections::BTreeMap;
 
 /// What is left of the log of a replica that does not run.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct Patient {
+pub(crate) struct DamagedLog {
     pub hard: Hard,
     pub start: Start,
     /// Intact entries, by index.
@@ -45,7 +45,7 @@ pub(crate) struct Patient {
 
 /// What another replica says of its log where it was asked.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct Testimony {
+pub(crate) struct PeerReport {
     pub term: u64,
     /// It leads in that term.
     pub leads: bool,
@@ -63,7 +63,7 @@ pub(crate) struct Testimony {
 
 /// What came of hearing the others.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Cure {
+pub(crate) struct RepairPlan {
     /// Entries that were found.
     pub found: u64,
     /// The own entries from here on were never committed and never will be: they are gone.
@@ -79,7 +79,7 @@ pub(crate) struct Cure {
 }
 
 /// What becomes of a lost entry.
-enum Fate {
+enum EntryOutcome {
     /// This is it, or what was committed in its place where it is not known.
     Found(Entry),
     /// The leader has this there; whether it is what was lost nobody knows.
@@ -90,7 +90,7 @@ enum Fate {
     Missing,
 }
 
-impl Patient {
+impl DamagedLog {
     /// The end of the log, lost entries included.
     pub(crate) fn last(&self) -> u64 {
         let lost = self.lost.keys().next_back().copied().unwrap_or(0);
@@ -149,94 +149,94 @@ impl Patient {
         }
     }
 
-    /// Judge what `witnesses` said, and take it over.
-    pub(crate) fn hear(&mut self, witnesses: &[Testimony]) -> Cure {
-        let mut cure = Cure::default();
+    /// Judge what `reports` said, and take it over.
+    pub(crate) fn hear(&mut self, reports: &[PeerReport]) -> RepairPlan {
+        let mut plan = RepairPlan::default();
         // A deposed leader of a lower term may be without entries that a later one committed.
-        let leader = witnesses.iter().find(|one| one.leads && one.term >= self.hard.term);
+        let leader = reports.iter().find(|one| one.leads && one.term >= self.hard.term);
         let acknowledged = leader.map_or(0, |leader| leader.acknowledged);
         if acknowledged > self.last() {
             // Bytes are gone of which nothing showed it, so votes may be gone as well.
-            cure.contradiction = Some(format!("it acknowledged entries up to {acknowledged}, its log ends at {}", self.last()));
-            return cure;
+            plan.contradiction = Some(format!("it acknowledged entries up to {acknowledged}, its log ends at {}", self.last()));
+            return plan;
         }
         if self.applied.is_none() {
-            cure.state = Some(self.start.index);
+            plan.state = Some(self.start.index);
         }
         for (index, term) in self.lost.clone() {
-            match self.judge(index, term, witnesses, leader) {
-                Fate::Found(entry) => {
-                    self.fill(entry, witnesses);
-                    cure.found += 1;
+            match self.judge(index, term, reports, leader) {
+                EntryOutcome::Found(entry) => {
+                    self.fill(entry, reports);
+                    plan.found += 1;
                 }
-                Fate::Replaced(entry) => {
-                    self.fill(entry, witnesses);
-                    cure.found += 1;
-                    cure.doubted = Some(index + 1);
+                EntryOutcome::Replaced(entry) => {
+                    self.fill(entry, reports);
+                    plan.found += 1;
+                    plan.doubted = Some(index + 1);
                     self.doubt(index + 1);
-                    return cure;
+                    return plan;
                 }
-                Fate::Superseded(_) if index <= self.hard.commit => {
-                    cure.contradiction = Some(format!("entry {index} of term {term} was committed, and others have another one there"));
-                    return cure;
+                EntryOutcome::Superseded(_) if index <= self.hard.commit => {
+                    plan.contradiction = Some(format!("entry {index} of term {term} was committed, and others have another one there"));
+                    return plan;
                 }
-                Fate::Superseded(from) => {
+                EntryOutcome::Superseded(from) => {
                     runtime::probe!("consensus-lost-entry-superseded");
-                    cure.superseded = Some(from);
+                    plan.superseded = Some(from);
                     self.end_before(from);
-                    return cure;
+                    return plan;
                 }
-                Fate::InState => cure.state = cure.state.max(Some(index)),
-                Fate::Missing => cure.missing += 1,
+                EntryOutcome::InState => plan.state = plan.state.max(Some(index)),
+                EntryOutcome::Missing => plan.missing += 1,
             }
         }
-        cure
+        plan
     }
 
-    fn judge(&self, index: u64, term: u64, witnesses: &[Testimony], leader: Option<&Testimony>) -> Fate {
-        let very = witnesses.iter().filter_map(|one| one.entries.get(&index)).find(|entry| term != 0 && entry.term == term);
+    fn judge(&self, index: u64, term: u64, reports: &[PeerReport], leader: Option<&PeerReport>) -> EntryOutcome {
+        let very = reports.iter().filter_map(|one| one.entries.get(&index)).find(|entry| term != 0 && entry.term == term);
         if let Some(entry) = very {
-            return Fate::Found(entry.clone());
+            return EntryOutcome::Found(entry.clone());
         }
-        let committed = witnesses.iter().filter(|one| one.commit >= index).find_map(|one| one.entries.get(&index));
+        let committed = reports.iter().filter(|one| one.commit >= index).find_map(|one| one.entries.get(&index));
         let of_leader = leader.and_then(|leader| leader.entries.get(&index));
         if term == 0 {
             match (committed.or(of_leader), of_leader) {
-                (Some(entry), _) if index <= self.hard.commit => return Fate::Found(entry.clone()),
+                (Some(entry), _) if index <= self.hard.commit => return EntryOutcome::Found(entry.clone()),
                 (_, Some(entry)) => return self.judge_unknown(entry, leader),
                 _ => {}
             }
         } else if committed.is_some() {
-            return Fate::Superseded(index);
+            return EntryOutcome::Superseded(index);
         }
         // Every entry of its own term the leader made itself.
-        let disowned = |leader: &Testimony| term < leader.term && (of_leader.is_some() || leader.last < index);
+        let disowned = |leader: &PeerReport| term < leader.term && (of_leader.is_some() || leader.last < index);
         if leader.is_some_and(disowned) {
-            return Fate::Superseded(index);
+            return EntryOutcome::Superseded(index);
         }
-        if witnesses.iter().any(|one| one.start >= index) { Fate::InState } else { Fate::Missing }
+        if reports.iter().any(|one| one.start >= index) { EntryOutcome::InState } else { EntryOutcome::Missing }
     }
 
     /// The leader has `entry` where it is not known what was lost: it may follow only what the leader has before it.
-    fn judge_unknown(&self, entry: &Entry, leader: Option<&Testimony>) -> Fate {
+    fn judge_unknown(&self, entry: &Entry, leader: Option<&PeerReport>) -> EntryOutcome {
         let before = entry.index - 1;
         if before <= self.hard.commit.max(self.start.index) {
-            return Fate::Replaced(entry.clone());
+            return EntryOutcome::Replaced(entry.clone());
         }
-        let Some((leader, own)) = leader.zip(self.entries.get(&before)) else { return Fate::Missing };
+        let Some((leader, own)) = leader.zip(self.entries.get(&before)) else { return EntryOutcome::Missing };
         match leader.entries.get(&before) {
-            Some(other) if other.term == own.term => Fate::Replaced(entry.clone()),
-            Some(_) if own.term < leader.term => Fate::Superseded(before),
-            None if leader.start >= before => Fate::InState,
-            _ => Fate::Missing,
+            Some(other) if other.term == own.term => EntryOutcome::Replaced(entry.clone()),
+            Some(_) if own.term < leader.term => EntryOutcome::Superseded(before),
+            None if leader.start >= before => EntryOutcome::InState,
+            _ => EntryOutcome::Missing,
         }
     }
 
     /// Put an entry in. Who has the same entry has the same before it: what it knows to be committed of that is so here, too.
-    fn fill(&mut self, entry: Entry, witnesses: &[Testimony]) {
+    fn fill(&mut self, entry: Entry, reports: &[PeerReport]) {
         runtime::probe!("consensus-lost-entry-fetched");
-        let has_it = |one: &&Testimony| one.entries.get(&entry.index).is_some_and(|other| other.term == entry.term);
-        let committed = witnesses.iter().filter(has_it).map(|one| one.commit.min(entry.index)).max();
+        let has_it = |one: &&PeerReport| one.entries.get(&entry.index).is_some_and(|other| other.term == entry.term);
+        let committed = reports.iter().filter(has_it).map(|one| one.commit.min(entry.index)).max();
         self.hard.commit = self.hard.commit.max(committed.unwrap_or(0));
         self.reach(entry.term);
         self.lost.remove(&entry.index);
@@ -299,5 +299,4 @@ impl Patient {
 }
 
 #[cfg(test)]
-#[path = "refetch_tests.rs"]
 mod tests;

@@ -13,7 +13,7 @@ mod snapshots;
 mod versions;
 
 pub(crate) use reads::Query;
-pub(crate) use snapshots::{Fetched, Switching};
+pub(crate) use snapshots::{FetchedSnapshot, SnapshotSwitch};
 
 use crate::StateMachine;
 use crate::budget::Budget;
@@ -53,7 +53,7 @@ const DISPUTED: &str = "its replicas hold different states, and no majority agre
 pub(crate) type Waiter = oneshot::Sender<(Answer, Bytes)>;
 
 /// What Raft may learn, and send, when a batch of the log is durable.
-pub(crate) struct Waiting {
+pub(crate) struct PendingReady {
     /// Raft's number of the ready.
     pub number: u64,
     /// The batch that has to be durable.
@@ -87,7 +87,7 @@ pub(crate) struct Replica {
     pub state: Arc<State>,
     /// Number of the state file.
     pub file: u64,
-    pub waiting: VecDeque<Waiting>,
+    pub waiting: VecDeque<PendingReady>,
     /// Committed entries that were not given to a job yet.
     pub apply: VecDeque<Entry>,
     /// A job works on the state.
@@ -111,7 +111,7 @@ pub(crate) struct Replica {
 }
 
 /// The parts that a replica is opened from.
-pub(crate) struct Opened {
+pub(crate) struct ReplicaParts {
     pub key: Key,
     pub machine: Arc<dyn StateMachine>,
     pub state: State,
@@ -122,8 +122,8 @@ pub(crate) struct Opened {
 }
 
 impl Replica {
-    pub(crate) fn new(opened: Opened, settings: &Settings, budget: &Arc<Budget>) -> Result<Replica, raft::Error> {
-        let Opened { key, machine, state, file, mut hard, start, entries } = opened;
+    pub(crate) fn new(opened: ReplicaParts, settings: &Settings, budget: &Arc<Budget>) -> Result<Replica, raft::Error> {
+        let ReplicaParts { key, machine, state, file, mut hard, start, entries } = opened;
         let meta = state.meta();
         // The commit index is written lazily; what was applied had been committed.
         hard.commit = hard.commit.max(meta.applied);

@@ -1,4 +1,4 @@
-//! [`Reserved`]: the drive as states and manifests see it. Where it is full they are given room that was kept for them, so that what
+//! [`ReservedDisk`]: the drive as states and manifests see it. Where it is full they are given room that was kept for them, so that what
 //! was deleted on a full drive can be applied and made durable. The log has its own (`log/spares`), and neither takes from the other.
 
 use crate::log::FOLDER;
@@ -99,21 +99,21 @@ impl Reserve {
 /// Whether a state is in use. One that is being fetched is given no room: nobody knows how large it is.
 pub(crate) type InUse = Arc<AtomicBool>;
 
-pub(crate) struct Reserved {
+pub(crate) struct ReservedDisk {
     reserve: Arc<Reserve>,
     in_use: InUse,
 }
 
-impl Reserved {
+impl ReservedDisk {
     /// The drive for states that are in use, and for what names them.
     pub(crate) fn for_states(reserve: Arc<Reserve>) -> Arc<dyn Disk> {
-        Arc::new(Reserved { reserve, in_use: Arc::new(AtomicBool::new(true)) })
+        Arc::new(ReservedDisk { reserve, in_use: Arc::new(AtomicBool::new(true)) })
     }
 
     /// The drive for a state that is being fetched, and what to set when it comes to be in use.
     pub(crate) fn for_fetched(reserve: Arc<Reserve>) -> (Arc<dyn Disk>, InUse) {
         let in_use = InUse::default();
-        (Arc::new(Reserved { reserve, in_use: in_use.clone() }), in_use)
+        (Arc::new(ReservedDisk { reserve, in_use: in_use.clone() }), in_use)
     }
 
     fn disk(&self) -> &dyn Disk {
@@ -136,7 +136,7 @@ fn with_room<T>(reserve: &Reserve, in_use: &AtomicBool, work: impl Fn() -> Resul
     }
 }
 
-impl Disk for Reserved {
+impl Disk for ReservedDisk {
     fn label(&self) -> &str {
         self.disk().label()
     }
@@ -245,7 +245,7 @@ mod tests {
     #[test]
     fn states_in_use_are_given_room_and_it_is_kept_again_when_there_is_some() {
         let (disk, reserve) = full();
-        let state = Reserved::for_states(reserve.clone()).open("raft/state", Open::New).unwrap();
+        let state = ReservedDisk::for_states(reserve.clone()).open("raft/state", Open::New).unwrap();
         for page in 0..4 {
             state.write_at(page * 4096, &[1; 4096]).unwrap();
         }
@@ -261,7 +261,7 @@ mod tests {
     #[test]
     fn a_state_that_is_fetched_is_given_room_when_it_comes_to_be_in_use() {
         let (_, reserve) = full();
-        let (disk, in_use) = Reserved::for_fetched(reserve);
+        let (disk, in_use) = ReservedDisk::for_fetched(reserve);
         let state = disk.open("raft/state", Open::New).unwrap();
         assert!(matches!(state.write_at(0, &[1]), Err(Error::Full { .. })));
         in_use.store(true, Ordering::Relaxed);

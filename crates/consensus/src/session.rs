@@ -6,7 +6,7 @@
 //! ends only by what its writer says.
 
 use crate::rows::{StateHash, StorageFailure, decode_value, encode_value};
-use crate::wire::{Answer, SessionWord};
+use crate::wire::{Answer, SessionStamp};
 use bytes::Bytes;
 use redb::ReadableTable;
 use std::panic::resume_unwind;
@@ -63,7 +63,7 @@ fn put_bounds(table: &mut Table<'_>, hash: &mut StateHash, writer: u64, lowest: 
 }
 
 /// Before a command is applied: forget what its writer has finished, and say if the command must not be applied.
-pub(crate) fn begin(table: &mut Table<'_>, hash: &mut StateHash, session: SessionWord) -> Option<(Answer, Bytes)> {
+pub(crate) fn begin(table: &mut Table<'_>, hash: &mut StateHash, session: SessionStamp) -> Option<(Answer, Bytes)> {
     let (mut lowest, mut kept) = bounds(table, session.writer);
     if session.lowest_unfinished > lowest && session.lowest_unfinished <= session.counter {
         let end = session.lowest_unfinished + u64::from(runtime::planted("reply-forgotten-one-command-early"));
@@ -101,7 +101,7 @@ pub(crate) fn begin(table: &mut Table<'_>, hash: &mut StateHash, session: Sessio
 }
 
 /// After a command was applied: keep its reply.
-pub(crate) fn finish(table: &mut Table<'_>, hash: &mut StateHash, session: SessionWord, reply: &[u8]) {
+pub(crate) fn finish(table: &mut Table<'_>, hash: &mut StateHash, session: SessionStamp, reply: &[u8]) {
     let (lowest, kept) = bounds(table, session.writer);
     let mut row = vec![if reply.len() <= REPLY_BYTES_MAX { KEPT } else { NOT_KEPT }];
     if reply.len() <= REPLY_BYTES_MAX {
@@ -154,8 +154,8 @@ mod tests {
         transaction.abort().unwrap();
     }
 
-    fn word(counter: u64, lowest_unfinished: u64) -> SessionWord {
-        SessionWord { writer: 5, counter, lowest_unfinished }
+    fn word(counter: u64, lowest_unfinished: u64) -> SessionStamp {
+        SessionStamp { writer: 5, counter, lowest_unfinished }
     }
 
     #[test]

@@ -10,7 +10,7 @@ mod tail;
 pub(crate) use fetch::{Source, Target, fetch};
 
 use crate::log::Key;
-use crate::state::Frozen;
+use crate::state::FrozenRows;
 use crate::wire::{Page, PageRequest, Proof, SnapshotOffer};
 use bytes::{BufMut, BytesMut};
 use protocol::wire::encode;
@@ -23,8 +23,8 @@ use std::time::Duration;
 
 /// Most snapshots that a node holds frozen; each keeps old pages of its database from being reused.
 const FROZEN_MAX: usize = 64;
-struct Held {
-    frozen: Arc<Frozen>,
+struct HeldSnapshot {
+    frozen: Arc<FrozenRows>,
     /// Number of its rows, and the hash over them, when all were read.
     proof: Option<(u64, u64)>,
     disk: Arc<dyn Disk>,
@@ -34,12 +34,12 @@ struct Held {
 /// The snapshots that this node offers.
 #[derive(Default)]
 pub(crate) struct Offers {
-    held: Mutex<BTreeMap<u64, Held>>,
+    held: Mutex<BTreeMap<u64, HeldSnapshot>>,
 }
 
 impl Offers {
     /// Offer frozen rows under a new token. Their proof is owed, see [`prove`](Self::prove).
-    pub(crate) fn add(&self, disk: Arc<dyn Disk>, frozen: Arc<Frozen>) -> SnapshotOffer {
+    pub(crate) fn add(&self, disk: Arc<dyn Disk>, frozen: Arc<FrozenRows>) -> SnapshotOffer {
         let token = runtime::entropy::u64();
         let meta = &frozen.meta;
         let offer = SnapshotOffer {
@@ -50,7 +50,7 @@ impl Offers {
             state_hash: meta.state_hash,
             marks: meta.marks.clone(),
         };
-        let one = Held { frozen, proof: None, disk, last_used: time::now() };
+        let one = HeldSnapshot { frozen, proof: None, disk, last_used: time::now() };
         self.held.lock().expect("no holder panics").insert(token, one);
         offer
     }

@@ -57,7 +57,7 @@ pub(crate) struct State {
 }
 
 /// The outcome of applying a run of entries.
-pub(crate) struct Applied {
+pub(crate) struct AppliedEntries {
     pub meta: Meta,
     /// Index, term and answer of every command and change.
     pub answers: Vec<(u64, u64, Answer, Bytes)>,
@@ -155,7 +155,7 @@ impl State {
     }
 
     /// Apply consecutive committed entries, without syncing.
-    pub(crate) fn apply(&self, machine: &dyn StateMachine, entries: &[Entry]) -> Result<Applied, Error> {
+    pub(crate) fn apply(&self, machine: &dyn StateMachine, entries: &[Entry]) -> Result<AppliedEntries, Error> {
         let mut meta = self.meta();
         let mut hash = StateHash(meta.state_hash);
         let mut answers = Vec::with_capacity(entries.len());
@@ -205,7 +205,7 @@ impl State {
         write_meta(&transaction, &meta)?;
         transaction.commit()?;
         *self.meta.lock().expect("no holder panics") = meta.clone();
-        Ok(Applied { meta, answers, changes, bytes })
+        Ok(AppliedEntries { meta, answers, changes, bytes })
     }
 
     /// The group is founded anew from this state: it has `members` from now on, as of an entry at `at` that no log holds. Durable when
@@ -252,12 +252,12 @@ impl State {
     }
 
     /// Hold the rows as they are, for sending them as a snapshot.
-    pub(crate) fn freeze(&self) -> Result<Frozen, Error> {
+    pub(crate) fn freeze(&self) -> Result<FrozenRows, Error> {
         let transaction = self.database.begin_read()?;
         let table = transaction.open_table(META)?;
         let stored = table.get(META_KEY)?.ok_or_else(|| Error::new("the row that says what was applied is missing".to_owned()))?;
         let meta = decode(decode_value(META_KEY.as_bytes(), stored.value())?).map_err(|error| Error::new(error.to_string()))?;
-        let frozen = Frozen { meta, tables: [transaction.open_table(ROWS)?, transaction.open_table(SESSIONS)?] };
+        let frozen = FrozenRows { meta, tables: [transaction.open_table(ROWS)?, transaction.open_table(SESSIONS)?] };
         Ok(frozen)
     }
 
@@ -278,7 +278,7 @@ impl State {
     }
 
     /// Add all rows of another state, without syncing.
-    pub(crate) fn copy(&self, of: &Frozen, page_bytes: usize) -> Result<(), Error> {
+    pub(crate) fn copy(&self, of: &FrozenRows, page_bytes: usize) -> Result<(), Error> {
         for table in [0, 1] {
             let mut after: Option<Bytes> = None;
             loop {
@@ -344,17 +344,17 @@ fn apply_one(
 }
 
 /// The rows of a replica as they were at one applied index.
-pub(crate) struct Frozen {
+pub(crate) struct FrozenRows {
     pub meta: Meta,
     tables: [redb::ReadOnlyTable<&'static [u8], &'static [u8]>; 2],
 }
 
 /// Rows of one page, and whether it is the last of its table.
-pub(crate) type Rowsful = (Vec<(Bytes, Bytes)>, bool);
+pub(crate) type RowsPage = (Vec<(Bytes, Bytes)>, bool);
 
-impl Frozen {
+impl FrozenRows {
     /// Rows after `after` (from the first one, if `None`), about `bytes_max` bytes of them.
-    pub(crate) fn page(&self, table: u8, after: Option<&[u8]>, bytes_max: usize) -> Result<Rowsful, Error> {
+    pub(crate) fn page(&self, table: u8, after: Option<&[u8]>, bytes_max: usize) -> Result<RowsPage, Error> {
         let table = &self.tables[usize::from(table.min(1))];
         let from = after.map_or(Bound::Unbounded, Bound::Excluded);
         catching(|| {

@@ -36,7 +36,7 @@ struct Group {
 }
 
 /// A storage with sums.
-pub(crate) struct Summed<B> {
+pub(crate) struct SummedStorage<B> {
     inner: B,
     groups: Mutex<Groups>,
     /// From when it is set nothing is written.
@@ -110,9 +110,9 @@ fn header_sum(header: &[u8; HEADER_BYTES]) -> [u8; 4] {
     (checksum(CrcAlgorithm::Crc32Iscsi, &header[..HEADER_PAYLOAD_BYTES]) as u32).to_le_bytes()
 }
 
-impl<B: StorageBackend> Summed<B> {
-    pub(crate) fn new(inner: B, closed: Arc<AtomicBool>) -> Summed<B> {
-        Summed { inner, groups: Mutex::default(), closed }
+impl<B: StorageBackend> SummedStorage<B> {
+    pub(crate) fn new(inner: B, closed: Arc<AtomicBool>) -> SummedStorage<B> {
+        SummedStorage { inner, groups: Mutex::default(), closed }
     }
 
     fn check_open(&self) -> io::Result<()> {
@@ -161,13 +161,13 @@ impl<B: StorageBackend> Summed<B> {
     }
 }
 
-impl<B> std::fmt::Debug for Summed<B> {
+impl<B> std::fmt::Debug for SummedStorage<B> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str("Summed(..)")
     }
 }
 
-impl<B: StorageBackend> StorageBackend for Summed<B> {
+impl<B: StorageBackend> StorageBackend for SummedStorage<B> {
     fn len(&self) -> Result<u64, io::Error> {
         let bytes = self.inner.len()?;
         if !bytes.is_multiple_of(BLOCK_BYTES) {
@@ -257,7 +257,7 @@ mod tests {
 
     fn database(disk: &MemoryDisk) -> Result<redb::Database, redb::DatabaseError> {
         let file = disk.open(NAME, Open::OrNew).unwrap();
-        redb::Builder::new().set_cache_size(64 << 10).create_with_backend(Summed::new(Backend(file), Arc::default()))
+        redb::Builder::new().set_cache_size(64 << 10).create_with_backend(SummedStorage::new(Backend(file), Arc::default()))
     }
 
     /// Write `rows` rows with values of `bytes`, durably.
@@ -349,7 +349,7 @@ mod tests {
     #[test]
     fn what_stands_elsewhere_and_what_stood_there_before_is_not_believed() {
         let disk = MemoryDisk::default();
-        let file = Summed::new(Backend(disk.open(NAME, Open::OrNew).unwrap()), Arc::default());
+        let file = SummedStorage::new(Backend(disk.open(NAME, Open::OrNew).unwrap()), Arc::default());
         let block = |filled: u8| vec![filled; BLOCK_BYTES as usize];
         file.set_len(8 * BLOCK_BYTES).unwrap();
         file.write(0, b"header").unwrap();
@@ -364,7 +364,8 @@ mod tests {
             change(&mut shown);
             disk.set(NAME, shown);
             let mut out = block(0);
-            let read = Summed::new(Backend(disk.open(NAME, Open::Existing).unwrap()), Arc::default()).read(number * BLOCK_BYTES, &mut out);
+            let read =
+                SummedStorage::new(Backend(disk.open(NAME, Open::Existing).unwrap()), Arc::default()).read(number * BLOCK_BYTES, &mut out);
             disk.set(NAME, good);
             read.is_ok().then(|| out[0])
         };

@@ -3,7 +3,7 @@
 //! Always holds: a replica stays on one drive of its node. No call waits for a driver: an input that finds the inbox full is refused.
 
 use crate::StateMachine;
-use crate::budget::{Budget, Inbox, Queued};
+use crate::budget::{Budget, Inbox, InboxPermit};
 use crate::client::Directory;
 use crate::digest::States;
 use crate::input::Input;
@@ -13,7 +13,7 @@ use crate::settings::Settings;
 use crate::snapshot::Offers;
 use crate::status::ReplicaStatus;
 use crate::store::weight;
-use crate::wire::Told;
+use crate::wire::MembersReply;
 use protocol::{DriveId, GroupId, NodeId};
 use raft::eraftpb::{Message, MessageType};
 use runtime::rpc::Rpc;
@@ -28,7 +28,7 @@ const INBOX_MAX: usize = 4096;
 type MachineOf = dyn Fn(GroupId) -> Arc<dyn StateMachine> + Send + Sync;
 
 /// Why an input was not taken.
-pub(crate) enum Refused {
+pub(crate) enum InputRefusal {
     NoReplica,
     Busy,
 }
@@ -103,26 +103,26 @@ impl Switchboard {
     }
 
     /// Give `input` to the driver of `key`; what cannot be taken at once comes back.
-    pub(crate) fn offer(&self, key: Key, input: Input) -> Result<(), Refused> {
+    pub(crate) fn offer(&self, key: Key, input: Input) -> Result<(), InputRefusal> {
         self.tell(self.route_of(key)?, input)
     }
 
-    fn route_of(&self, key: Key) -> Result<DriveId, Refused> {
-        self.routes.lock().expect("no holder panics").get(&key).copied().ok_or(Refused::NoReplica)
+    fn route_of(&self, key: Key) -> Result<DriveId, InputRefusal> {
+        self.routes.lock().expect("no holder panics").get(&key).copied().ok_or(InputRefusal::NoReplica)
     }
 
     /// Room for `bytes` that are to wait for the driver of `key`.
-    pub(crate) fn queue(&self, key: Key, bytes: usize) -> Result<Queued, Refused> {
-        let (_, inbox) = self.driver_of(self.route_of(key)?).ok_or(Refused::NoReplica)?;
-        inbox.queue(bytes).ok_or(Refused::Busy)
+    pub(crate) fn queue(&self, key: Key, bytes: usize) -> Result<InboxPermit, InputRefusal> {
+        let (_, inbox) = self.driver_of(self.route_of(key)?).ok_or(InputRefusal::NoReplica)?;
+        inbox.queue(bytes).ok_or(InputRefusal::Busy)
     }
 
     /// Give `input` to the driver of `drive`.
-    pub(crate) fn tell(&self, drive: DriveId, input: Input) -> Result<(), Refused> {
-        let (driver, _) = self.driver_of(drive).ok_or(Refused::NoReplica)?;
+    pub(crate) fn tell(&self, drive: DriveId, input: Input) -> Result<(), InputRefusal> {
+        let (driver, _) = self.driver_of(drive).ok_or(InputRefusal::NoReplica)?;
         driver.try_send(input).map_err(|error| match error {
-            TrySendError::Full(_) => Refused::Busy,
-            TrySendError::Closed(_) => Refused::NoReplica,
+            TrySendError::Full(_) => InputRefusal::Busy,
+            TrySendError::Closed(_) => InputRefusal::NoReplica,
         })
     }
 
@@ -158,12 +158,12 @@ impl Switchboard {
     }
 
     /// What is known of a group here, the newest of it.
-    pub(crate) fn told(&self, group: GroupId) -> Option<Told> {
+    pub(crate) fn told(&self, group: GroupId) -> Option<MembersReply> {
         let members = self.directory.members(group)?;
         let status = self.statuses();
         let here = status.iter().filter(|(key, _)| key.group == group).filter_map(|(_, (status, _))| status.leader.zip(Some(status.term)));
         let leader = here.max_by_key(|(_, term)| *term).map(|(leader, _)| leader);
-        Some(Told { members, leader })
+        Some(MembersReply { members, leader })
     }
 
     /// Give Raft's `message`, which node `from` sent, to the driver of `key`, or drop it: Raft sends what matters again.

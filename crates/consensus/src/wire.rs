@@ -89,7 +89,7 @@ pub(crate) struct SnapshotOffer {
 
 /// Ask `to` for entries that `from` lost, and for a state that covers index `state`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Fetch {
+pub(crate) struct FetchRequest {
     pub group: GroupId,
     pub to: ReplicaId,
     pub from: ReplicaId,
@@ -97,9 +97,9 @@ pub(crate) struct Fetch {
     pub state: Option<u64>,
 }
 
-/// The answer: see [`crate::refetch::Testimony`]. The data of entries follow in the body.
+/// The answer: see [`crate::refetch::PeerReport`]. The data of entries follow in the body.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Fetched {
+pub(crate) struct FetchReply {
     pub term: u64,
     pub leads: bool,
     pub commit: u64,
@@ -182,50 +182,50 @@ impl Note {
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Propose {
+pub(crate) struct ProposeRequest {
     pub group: GroupId,
     pub replica: ReplicaId,
-    pub session: Option<SessionWord>,
+    pub session: Option<SessionStamp>,
 }
 
 /// A session as it stands in an entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct SessionWord {
+pub(crate) struct SessionStamp {
     pub writer: u64,
     pub counter: u64,
     pub lowest_unfinished: u64,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Read {
+pub(crate) struct ReadRequest {
     pub group: GroupId,
     pub replica: ReplicaId,
 }
 
 /// Propose `change` to a replica. Answered with a `Result<Members, ChangeRefusal>` in the body.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct ProposeChange {
+pub(crate) struct ChangeRequest {
     pub group: GroupId,
     pub replica: ReplicaId,
     pub change: Change,
 }
 
-/// Answered with an `Option<Told>` in the body.
+/// Answered with an `Option<MembersReply>` in the body.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct WhoBelongs {
+pub(crate) struct MembersRequest {
     pub group: GroupId,
 }
 
 /// What a node knows of a group.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Told {
+pub(crate) struct MembersReply {
     pub members: Members,
     pub leader: Option<ReplicaId>,
 }
 
 /// Create the replica on `drive` of the node that is asked.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Create {
+pub(crate) struct CreateRequest {
     pub group: GroupId,
     pub replica: ReplicaId,
     pub drive: DriveId,
@@ -233,7 +233,7 @@ pub(crate) struct Create {
 
 /// Remove a replica. `members` is the proof: a configuration of its group that it left, newer than what it knows itself.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Remove {
+pub(crate) struct RemoveRequest {
     pub group: GroupId,
     pub replica: ReplicaId,
     /// Where its group has it.
@@ -438,7 +438,7 @@ impl SnapshotOffer {
 
 /// A command as it stands in an entry: version (1), whether a session follows (1), writer, counter and lowest
 /// unfinished (8 each, little endian), then the command.
-pub(crate) fn encode_command(session: Option<SessionWord>, command: &[u8]) -> Vec<u8> {
+pub(crate) fn encode_command(session: Option<SessionStamp>, command: &[u8]) -> Vec<u8> {
     let mut data = Vec::with_capacity(command.len() + 26);
     data.push(wire::FORMAT_VERSION);
     data.push(u8::from(session.is_some()));
@@ -452,7 +452,7 @@ pub(crate) fn encode_command(session: Option<SessionWord>, command: &[u8]) -> Ve
 }
 
 /// Take apart what [`encode_command`] made.
-pub(crate) fn decode_command(data: &[u8]) -> Option<(Option<SessionWord>, &[u8])> {
+pub(crate) fn decode_command(data: &[u8]) -> Option<(Option<SessionStamp>, &[u8])> {
     let ([version, session], rest) = data.split_first_chunk::<2>()?;
     if *version != wire::FORMAT_VERSION {
         return None;
@@ -463,7 +463,7 @@ pub(crate) fn decode_command(data: &[u8]) -> Option<(Option<SessionWord>, &[u8])
             let (writer, rest) = rest.split_first_chunk()?;
             let (counter, rest) = rest.split_first_chunk()?;
             let (lowest, command) = rest.split_first_chunk()?;
-            let session = SessionWord {
+            let session = SessionStamp {
                 writer: u64::from_le_bytes(*writer),
                 counter: u64::from_le_bytes(*counter),
                 lowest_unfinished: u64::from_le_bytes(*lowest),
@@ -574,7 +574,7 @@ mod tests {
 
     #[test]
     fn golden_bytes_of_a_command() {
-        let session = SessionWord { writer: 2, counter: 3, lowest_unfinished: 1 };
+        let session = SessionStamp { writer: 2, counter: 3, lowest_unfinished: 1 };
         let encoded = encode_command(Some(session), b"x");
         assert_eq!(encoded, [1, 1, 2, 0, 0, 0, 0, 0, 0, 0, 3, 0, 0, 0, 0, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, b'x']);
         assert_eq!(decode_command(&encoded), Some((Some(session), b"x".as_slice())));

@@ -4,7 +4,7 @@
 use super::{ATTEMPT, Attempt, Client, Error};
 use crate::members::{Change, ChangeRefusal, Members};
 use crate::place::ReplicaPlace;
-use crate::wire::{self, Create, ProposeChange, Remove, Told, WhoBelongs};
+use crate::wire::{self, ChangeRequest, CreateRequest, MembersReply, MembersRequest, RemoveRequest};
 use bytes::Bytes;
 use protocol::wire::{decode, encode};
 use protocol::{GroupId, NodeId, ReplicaId};
@@ -33,7 +33,7 @@ impl Client {
         let known = self.known(group)?;
         let until = deadline.min(time::now() + ATTEMPT);
         let nodes: BTreeSet<NodeId> = known.all().map(|place| place.node).collect();
-        let newest = |told: Vec<Told>| told.into_iter().max_by_key(|told| (told.members.version, told.leader.is_some()));
+        let newest = |told: Vec<MembersReply>| told.into_iter().max_by_key(|told| (told.members.version, told.leader.is_some()));
         let mut told = newest(self.ask_nodes(group, nodes, until).await);
         if told.as_ref().is_none_or(|told| told.leader.is_none()) {
             // The group may have moved to other nodes, and those that it left know no more than this one.
@@ -41,7 +41,7 @@ impl Client {
             told = newest(all.into_iter().chain(told).collect());
         }
         match told {
-            Some(Told { members, leader }) => Ok(GroupView { members, leader }),
+            Some(MembersReply { members, leader }) => Ok(GroupView { members, leader }),
             None => Err(Error::Unavailable { group, reason: "none of its nodes answers".to_owned() }),
         }
     }
@@ -63,7 +63,7 @@ impl Client {
     }
 
     /// What every node that this one has an address of knows of a group; taken in.
-    pub(super) async fn ask_all_members(&self, group: GroupId, until: Instant) -> Vec<Told> {
+    pub(super) async fn ask_all_members(&self, group: GroupId, until: Instant) -> Vec<MembersReply> {
         runtime::probe!("consensus-client-asked-everybody");
         let rpc = &self.inner.rpc;
         let nodes = rpc.known_peers().into_iter().chain([rpc.node()]).collect();
@@ -71,15 +71,15 @@ impl Client {
     }
 
     /// What `nodes` know of a group; taken in.
-    pub(super) async fn ask_nodes(&self, group: GroupId, nodes: BTreeSet<NodeId>, until: Instant) -> Vec<Told> {
+    pub(super) async fn ask_nodes(&self, group: GroupId, nodes: BTreeSet<NodeId>, until: Instant) -> Vec<MembersReply> {
         let asked = nodes.into_iter().map(|node| self.ask_members(group, node, until));
         futures::future::join_all(asked).await.into_iter().flatten().collect()
     }
 
     /// What `node` knows of a group; taken in.
-    pub(super) async fn ask_members(&self, group: GroupId, node: NodeId, until: Instant) -> Option<Told> {
-        let received = self.send(node, wire::MEMBERS, encode(&WhoBelongs { group }), Bytes::new(), until).await.ok()?;
-        let told: Told = decode::<Option<Told>>(&received.body).ok()??;
+    pub(super) async fn ask_members(&self, group: GroupId, node: NodeId, until: Instant) -> Option<MembersReply> {
+        let received = self.send(node, wire::MEMBERS, encode(&MembersRequest { group }), Bytes::new(), until).await.ok()?;
+        let told: MembersReply = decode::<Option<MembersReply>>(&received.body).ok()??;
         if told.members.group != group || !told.members.is_sound() {
             return None;
         }
@@ -93,7 +93,7 @@ impl Client {
         let mut reason = "no time was left".to_owned();
         while time::now() < deadline {
             let place = tour.place();
-            let meta = encode(&ProposeChange { group, replica: place.replica, change });
+            let meta = encode(&ChangeRequest { group, replica: place.replica, change });
             match self.attempt(place, wire::CHANGE, meta, Bytes::new(), deadline.min(time::now() + STEP)).await {
                 Attempt::Reply(reply) => {
                     let told = decode::<Result<Members, ChangeRefusal>>(&reply);
@@ -125,13 +125,13 @@ impl Client {
 
     /// Create the replica `place`, which belongs to nothing yet; done already if it is there.
     pub async fn create_replica(&self, group: GroupId, place: ReplicaPlace, deadline: Instant) -> Result<(), Error> {
-        let meta = encode(&Create { group, replica: place.replica, drive: place.drive });
+        let meta = encode(&CreateRequest { group, replica: place.replica, drive: place.drive });
         self.tell_node(group, place, wire::CREATE, meta, deadline).await
     }
 
     /// Remove the replica `place`, which left its group, as `members` proves; done already if it is not there.
     pub async fn remove_replica(&self, group: GroupId, place: ReplicaPlace, members: &Members, deadline: Instant) -> Result<(), Error> {
-        let meta = encode(&Remove { group, replica: place.replica, drive: place.drive, members: members.clone() });
+        let meta = encode(&RemoveRequest { group, replica: place.replica, drive: place.drive, members: members.clone() });
         self.tell_node(group, place, wire::REMOVE, meta, deadline).await
     }
 

@@ -5,19 +5,19 @@
 //! gives to the others of its group. It runs again in this order: the missing entries and, if need be, a state in a new
 //! file are fetched; the manifest names that file; all of its log is written anew and synced; then Raft begins.
 
-use super::stopped::{Hope, Stopped};
-use super::upkeep::{Room, bytes_of};
-use super::{Done, Driver};
+use super::stopped::{Remedy, StoppedReplica};
+use super::upkeep::{ForwardRoom, bytes_of};
+use super::{Driver, FinishedJob};
 use crate::Client;
 use crate::log::{Key, Start};
 use crate::manifest::{Manifest, state_name};
 use crate::place::ReplicaPlace;
-use crate::refetch::{Patient, Testimony};
-use crate::replica::{Opened, Replica};
-use crate::reserved::Reserved;
+use crate::refetch::{DamagedLog, PeerReport};
+use crate::replica::{Replica, ReplicaParts};
+use crate::reserved::ReservedDisk;
 use crate::snapshot::{self, Source, Target};
 use crate::state::{Error, State, catching};
-use crate::wire::{FETCH, Fetch, Fetched, SnapshotOffer, join_entries, split_entries};
+use crate::wire::{FETCH, FetchReply, FetchRequest, SnapshotOffer, join_entries, split_entries};
 use protocol::limits::COMMAND_BYTES_MAX;
 use protocol::wire::{decode, encode};
 use raft::eraftpb::Entry;
@@ -36,8 +36,8 @@ const ANSWER_BYTES: usize = COMMAND_BYTES_MAX + (64 << 10);
 const ANSWER_WAIT: Duration = Duration::from_secs(2);
 
 /// A finished job for a replica that does not run.
-pub(super) enum Step {
-    Heard(Vec<(Source, Testimony, Option<SnapshotOffer>)>),
+pub(super) enum HealingStep {
+    Heard(Vec<(Source, PeerReport, Option<SnapshotOffer>)>),
     /// A state was fetched, and the manifest names it; or not.
     Installed(u64, Result<State, Error>),
     Reopened(Result<State, Error>),
@@ -46,29 +46,29 @@ pub(super) enum Step {
 impl Driver {
     /// Another replica lost something of its log and asks what this one has of it. Served from memory, whether this one runs
     /// or not: intact entries are what they are.
-    pub(super) fn serve_fetch(&mut self, key: Key, asked: &Fetch, waiter: oneshot::Sender<Reply>) {
-        let mut testimony = Testimony::default();
+    pub(super) fn serve_fetch(&mut self, key: Key, asked: &FetchRequest, waiter: oneshot::Sender<Reply>) {
+        let mut report = PeerReport::default();
         let mut offer = None;
         let wanted = asked.wanted.iter().take(ENTRIES_MAX).flat_map(|run| run.names()).map(|(index, _)| index).take(ENTRIES_MAX);
         let mut bytes = 0;
         let mut take = |entry: &Entry| {
             if bytes < ANSWER_BYTES {
                 bytes += entry.data.len() + 16;
-                testimony.entries.insert(entry.index, entry.clone());
+                report.entries.insert(entry.index, entry.clone());
             }
         };
         if let Some(replica) = self.replicas.get_mut(&key) {
             let store = replica.raw.store();
             wanted.filter_map(|index| store.entry(index)).for_each(&mut take);
             let raft = &replica.raw.raft;
-            testimony.term = raft.term;
-            testimony.leads = replica.leads();
+            report.term = raft.term;
+            report.leads = replica.leads();
             // As of the entries in the store, see `serve_tail`.
-            testimony.commit = store.hard.commit;
-            testimony.start = store.start.index;
-            testimony.last = store.last();
-            if let Some(progress) = raft.prs().get(asked.from.0).filter(|_| testimony.leads) {
-                testimony.acknowledged = progress.matched;
+            report.commit = store.hard.commit;
+            report.start = store.start.index;
+            report.last = store.last();
+            if let Some(progress) = raft.prs().get(asked.from.0).filter(|_| report.leads) {
+                report.acknowledged = progress.matched;
             }
             if let Some(index) = asked.state {
                 offer = store.offer.clone().filter(|offer| offer.index >= index);
@@ -80,19 +80,19 @@ impl Driver {
             }
         } else if let Some(stopped) = self.stopped.get(&key).filter(|stopped| stopped.voted) {
             runtime::probe!("consensus-entries-served-by-a-crippled-replica");
-            let patient = &stopped.patient;
-            wanted.filter_map(|index| patient.entries.get(&index)).for_each(&mut take);
-            testimony.term = patient.hard.term;
-            testimony.commit = patient.hard.commit;
-            testimony.start = patient.start.index;
-            testimony.last = patient.last();
+            let log = &stopped.log;
+            wanted.filter_map(|index| log.entries.get(&index)).for_each(&mut take);
+            report.term = log.hard.term;
+            report.commit = log.hard.commit;
+            report.start = log.start.index;
+            report.last = log.last();
         } else {
             return;
         }
         let mut body = Vec::new();
-        let entries = split_entries(testimony.entries.values(), &mut body);
-        let Testimony { term, leads, commit, start, last, acknowledged, .. } = testimony;
-        let meta = encode(&Fetched { term, leads, commit, start, last, acknowledged, entries, offer });
+        let entries = split_entries(report.entries.values(), &mut body);
+        let PeerReport { term, leads, commit, start, last, acknowledged, .. } = report;
+        let meta = encode(&FetchReply { term, leads, commit, start, last, acknowledged, entries, offer });
         let _ = waiter.send(Reply { meta: meta.into(), body });
     }
 
@@ -102,19 +102,19 @@ impl Driver {
         if self.disk.closed().is_some() || self.failed.is_some() || self.closing.is_some() {
             return;
         }
-        let due = |stopped: &Stopped| stopped.is_idle() && stopped.backoff.at <= now;
+        let due = |stopped: &StoppedReplica| stopped.is_idle() && stopped.backoff.at <= now;
         let due: Vec<Key> = self.stopped.iter().filter(|(_, stopped)| due(stopped)).map(|(key, _)| *key).collect();
         for key in due {
             let stopped = self.stopped.get_mut(&key).expect("it was there");
             if stopped.machine.is_none() || !stopped.voted || stopped.damaged {
                 continue;
             }
-            match &stopped.hope {
-                Hope::Replacement | Hope::NewerProgram => {}
-                Hope::Reopen(open) if open.strong_count() > 0 => stopped.backoff.later(),
-                Hope::Reopen(_) => self.reopen(key),
-                Hope::Fetch if stopped.patient.lost.is_empty() && stopped.state.is_some() => self.wake(key),
-                Hope::Fetch => self.ask(key),
+            match &stopped.remedy {
+                Remedy::Replacement | Remedy::NewerProgram => {}
+                Remedy::Reopen(open) if open.strong_count() > 0 => stopped.backoff.later(),
+                Remedy::Reopen(_) => self.reopen(key),
+                Remedy::Fetch if stopped.log.lost.is_empty() && stopped.state.is_some() => self.wake(key),
+                Remedy::Fetch => self.ask(key),
             }
         }
     }
@@ -127,10 +127,9 @@ impl Driver {
         let Some(stopped) = self.stopped.get_mut(&key) else { return };
         stopped.healing.busy = true;
         stopped.backoff.later();
-        let wanted = stopped.patient.wanted(ENTRIES_MAX);
-        let state =
-            stopped.healing.state_wanted.or(stopped.patient.applied.is_none().then_some(stopped.patient.start.index)).filter(|_| may_fetch);
-        let asked = Fetch { group: key.group, to: key.replica, from: key.replica, wanted, state };
+        let wanted = stopped.log.wanted(ENTRIES_MAX);
+        let state = stopped.healing.state_wanted.or(stopped.log.applied.is_none().then_some(stopped.log.start.index)).filter(|_| may_fetch);
+        let asked = FetchRequest { group: key.group, to: key.replica, from: key.replica, wanted, state };
         let others: Vec<ReplicaPlace> = members.all().filter(|place| place.replica != key.replica).copied().collect();
         let rpc = self.shared.rpc.clone();
         let client = Client::with_directory(rpc.clone(), self.shared.directory.clone());
@@ -143,20 +142,20 @@ impl Driver {
                 // They may have left: whoever is there now is asked the next time.
                 let _ = client.members(key.group, deadline + ANSWER_WAIT).await;
             }
-            Done::Healing { key, step: Step::Heard(heard) }
+            FinishedJob::Healing { key, step: HealingStep::Heard(heard) }
         }));
     }
 
-    pub(super) fn healing(&mut self, key: Key, step: Step) {
-        self.running.fetches -= usize::from(matches!(step, Step::Installed(..)));
+    pub(super) fn healing(&mut self, key: Key, step: HealingStep) {
+        self.running.fetches -= usize::from(matches!(step, HealingStep::Installed(..)));
         let Some(stopped) = self.stopped.get_mut(&key) else { return };
         stopped.healing.busy = false;
         match step {
-            Step::Heard(heard) => self.heard(key, heard),
-            Step::Installed(file, Ok(state)) => {
+            HealingStep::Heard(heard) => self.heard(key, heard),
+            HealingStep::Installed(file, Ok(state)) => {
                 runtime::probe!("consensus-state-refetched");
                 let meta = state.meta();
-                stopped.patient.cover(Start { index: meta.applied, term: meta.term });
+                stopped.log.cover(Start { index: meta.applied, term: meta.term });
                 stopped.weigh();
                 stopped.healing.state_wanted = None;
                 let old = std::mem::replace(&mut stopped.file, file);
@@ -166,31 +165,31 @@ impl Driver {
                     self.remove_file(state_name(key, old), before);
                 }
             }
-            Step::Installed(file, Err(error)) => {
+            HealingStep::Installed(file, Err(error)) => {
                 if error.is_newer() {
-                    stopped.hope = Hope::NewerProgram;
+                    stopped.remedy = Remedy::NewerProgram;
                 }
                 stopped.healing.progress = Some(format!("a state could not be fetched: {error}"));
                 self.remove_file(state_name(key, file), None);
             }
-            Step::Reopened(Ok(state)) => {
+            HealingStep::Reopened(Ok(state)) => {
                 runtime::probe!("consensus-state-reopened");
                 let meta = state.meta();
-                stopped.hope = Hope::Fetch;
-                if meta.applied < stopped.patient.start.index {
+                stopped.remedy = Remedy::Fetch;
+                if meta.applied < stopped.log.start.index {
                     // The log was cut behind a checkpoint that is not in it.
                     return self.publish_stopped(key);
                 }
                 // It may be a snapshot that was switched to, and the log not yet reset.
-                stopped.patient.cover(Start { index: meta.applied, term: meta.term });
+                stopped.log.cover(Start { index: meta.applied, term: meta.term });
                 stopped.weigh();
                 stopped.state = Some(state);
                 stopped.backoff.at = time::now();
             }
-            Step::Reopened(Err(error)) if error.is_full() => {}
-            Step::Reopened(Err(error)) if error.is_newer() => stopped.hope = Hope::NewerProgram,
-            Step::Reopened(Err(_)) => {
-                stopped.hope = Hope::Fetch;
+            HealingStep::Reopened(Err(error)) if error.is_full() => {}
+            HealingStep::Reopened(Err(error)) if error.is_newer() => stopped.remedy = Remedy::NewerProgram,
+            HealingStep::Reopened(Err(_)) => {
+                stopped.remedy = Remedy::Fetch;
                 stopped.full = false;
             }
         }
@@ -198,26 +197,26 @@ impl Driver {
     }
 
     /// Take over what may be believed, and fetch a state if one is needed.
-    fn heard(&mut self, key: Key, heard: Vec<(Source, Testimony, Option<SnapshotOffer>)>) {
+    fn heard(&mut self, key: Key, heard: Vec<(Source, PeerReport, Option<SnapshotOffer>)>) {
         let Some(stopped) = self.stopped.get_mut(&key) else { return };
-        let witnesses: Vec<Testimony> = heard.iter().map(|(_, testimony, _)| testimony.clone()).collect();
-        let cure = stopped.patient.hear(&witnesses);
+        let reports: Vec<PeerReport> = heard.iter().map(|(_, report, _)| report.clone()).collect();
+        let plan = stopped.log.hear(&reports);
         stopped.weigh();
-        tracing::info!(replica = %key, ?cure, witnesses = witnesses.len(), "a crippled replica heard its group");
-        let lost = stopped.patient.lost.len();
-        stopped.healing.progress = Some(match &cure.contradiction {
+        tracing::info!(replica = %key, ?plan, reports = reports.len(), "a crippled replica heard its group");
+        let lost = stopped.log.lost.len();
+        stopped.healing.progress = Some(match &plan.contradiction {
             Some(told) => told.clone(),
-            None => format!("{lost} entries are missing yet, {} of them at all {} who answered", cure.missing, witnesses.len()),
+            None => format!("{lost} entries are missing yet, {} of them at all {} who answered", plan.missing, reports.len()),
         });
-        if cure.contradiction.is_some() {
+        if plan.contradiction.is_some() {
             return;
         }
-        if cure.found > 0 || cure.superseded.is_some() || cure.doubted.is_some() {
+        if plan.found > 0 || plan.superseded.is_some() || plan.doubted.is_some() {
             stopped.backoff.forward();
         }
-        stopped.healing.state_wanted = cure.state;
+        stopped.healing.state_wanted = plan.state;
         // The newest state that does.
-        let needed = cure.state.filter(|_| cure.found == 0);
+        let needed = plan.state.filter(|_| plan.found == 0);
         let offers = heard.into_iter().filter_map(|(source, _, offer)| Some((source, offer?)));
         let best = offers.filter(|(_, offer)| needed.is_some_and(|needed| offer.index >= needed)).max_by_key(|(_, offer)| offer.index);
         // If others are fetching it asks again, and may be offered a newer one.
@@ -233,7 +232,7 @@ impl Driver {
         let file = stopped.next_file;
         stopped.next_file += 1;
         self.running.fetches += 1;
-        let (fetched, in_use) = Reserved::for_fetched(self.reserve.clone());
+        let (fetched, in_use) = ReservedDisk::for_fetched(self.reserve.clone());
         let target = Target { disk: fetched, key, file, machine: (self.shared.machine)(key.group) };
         let (rpc, settings, disk) = (self.shared.rpc.clone(), self.shared.settings.clone(), self.disk.clone());
         let manifest = Manifest { drive: self.drive, key, file };
@@ -250,7 +249,7 @@ impl Driver {
                 Err(error) => Err(error),
             };
             waypoint("consensus-snapshot-before-log-reset").await;
-            Done::Healing { key, step: Step::Installed(file, result) }
+            FinishedJob::Healing { key, step: HealingStep::Installed(file, result) }
         }));
     }
 
@@ -265,21 +264,21 @@ impl Driver {
         self.jobs.push(Box::pin(async move {
             let run = disk.clone();
             let open = move || catching(|| State::open(&disk, &name, settings.cache_bytes, settings.mark_interval, key, known));
-            Done::Healing { key, step: Step::Reopened(disk::run(&run, open).await) }
+            FinishedJob::Healing { key, step: HealingStep::Reopened(disk::run(&run, open).await) }
         }));
     }
 
     /// Nothing is missing any more: write the log of a replica anew, and let it run when that is durable.
     fn wake(&mut self, key: Key) {
         let Some(stopped) = self.stopped.get_mut(&key) else { return };
-        stopped.patient.lean_on_state();
-        if stopped.patient.hard.commit > stopped.patient.last() {
-            stopped.hope = Hope::Replacement;
+        stopped.log.lean_on_state();
+        if stopped.log.hard.commit > stopped.log.last() {
+            stopped.remedy = Remedy::Replacement;
             stopped.healing.progress = Some("what was committed is not there after all".to_owned());
             return self.publish_stopped(key);
         }
         let records = stopped.records(key);
-        if !Room::beside(&self.batch.forward, self.log_room).take(bytes_of(&records)) {
+        if !ForwardRoom::beside(&self.batch.forward, self.log_room).take(bytes_of(&records)) {
             // Others wake with this batch, or the log has no room for all of it: it is tried again with the next tick.
             return;
         }
@@ -293,14 +292,14 @@ impl Driver {
 
     /// A batch is durable: replicas whose logs are in it run.
     pub(super) fn wake_durable(&mut self) {
-        let awake = |(key, stopped): &(&Key, &Stopped)| stopped.healing.waking.is_some_and(|batch| batch <= self.durable_of(**key));
+        let awake = |(key, stopped): &(&Key, &StoppedReplica)| stopped.healing.waking.is_some_and(|batch| batch <= self.durable_of(**key));
         let keys: Vec<Key> = self.stopped.iter().filter(awake).map(|(key, _)| *key).collect();
         for key in keys {
             let Some(mut stopped) = self.stopped.remove(&key) else { continue };
             let (Some(machine), Some(state)) = (stopped.machine.clone(), stopped.state.take()) else { continue };
-            let Patient { hard, start, ref entries, .. } = stopped.patient;
+            let DamagedLog { hard, start, ref entries, .. } = stopped.log;
             let entries = entries.values().cloned().collect();
-            let opened = Opened { key, machine, state, file: stopped.file, hard, start, entries };
+            let opened = ReplicaParts { key, machine, state, file: stopped.file, hard, start, entries };
             match Replica::new(opened, &self.shared.settings, &self.shared.budget) {
                 Ok(mut replica) => {
                     runtime::probe!("consensus-crippled-replica-runs-again");
@@ -316,7 +315,7 @@ impl Driver {
                 }
                 Err(error) => {
                     tracing::error!(replica = %key, %error, "a replica that was healed does not run");
-                    (stopped.hope, stopped.healing.waking, stopped.reason) = (Hope::Replacement, None, error.to_string());
+                    (stopped.remedy, stopped.healing.waking, stopped.reason) = (Remedy::Replacement, None, error.to_string());
                     self.stopped.insert(key, stopped);
                     self.publish_stopped(key);
                 }
@@ -338,18 +337,23 @@ impl Driver {
     }
 }
 
-async fn ask_one(rpc: Rpc, place: ReplicaPlace, asked: Fetch, deadline: Instant) -> Option<(Source, Testimony, Option<SnapshotOffer>)> {
+async fn ask_one(
+    rpc: Rpc,
+    place: ReplicaPlace,
+    asked: FetchRequest,
+    deadline: Instant,
+) -> Option<(Source, PeerReport, Option<SnapshotOffer>)> {
     let (wanted, wanted_of) = (asked.wanted.clone(), asked.group);
-    let meta = encode(&Fetch { to: place.replica, ..asked });
+    let meta = encode(&FetchRequest { to: place.replica, ..asked });
     let received = rpc.call(place.node, Class::Bulk, FETCH, 0, meta.into(), Vec::new(), deadline).await.ok()?;
-    let Fetched { term, leads, commit, start, last, acknowledged, entries, offer } = decode(&received.meta).ok()?;
+    let FetchReply { term, leads, commit, start, last, acknowledged, entries, offer } = decode(&received.meta).ok()?;
     let entries = join_entries(entries, received.body)?;
     let offer = offer.filter(|offer| offer.members.group == wanted_of && offer.members.is_sound());
     let asked = |index: u64| wanted.iter().any(|run| (run.first..run.first + run.count).contains(&index));
     let entries = entries.into_iter().filter(|entry| asked(entry.index)).map(|entry| (entry.index, entry)).collect();
     Some((
         Source { node: place.node, replica: place.replica },
-        Testimony { term, leads, commit, start, last, acknowledged, entries },
+        PeerReport { term, leads, commit, start, last, acknowledged, entries },
         offer,
     ))
 }

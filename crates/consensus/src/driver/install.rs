@@ -1,10 +1,10 @@
 //! Taking a snapshot: its rows are fetched before Raft sees the offer, and the log is reset after the manifest was renamed.
 
-use super::{Done, Driver};
+use super::{Driver, FinishedJob};
 use crate::log::Key;
 use crate::manifest::state_name;
-use crate::replica::{Fetched, Replica, Switching, Waiting};
-use crate::reserved::{InUse, Reserved};
+use crate::replica::{FetchedSnapshot, PendingReady, Replica, SnapshotSwitch};
+use crate::reserved::{InUse, ReservedDisk};
 use crate::snapshot::{self, Source, Target};
 use crate::state::{Error, Meta, State};
 use crate::wire::{Note, SnapshotOffer};
@@ -47,12 +47,12 @@ impl Driver {
         replica.next_file += 1;
         self.running.fetches += 1;
         let source = Source { node: from, replica: ReplicaId(message.from) };
-        let (disk, in_use) = Reserved::for_fetched(self.reserve.clone());
+        let (disk, in_use) = ReservedDisk::for_fetched(self.reserve.clone());
         let target = Target { disk, key, file, machine: replica.machine.clone() };
         let (rpc, settings) = (self.shared.rpc.clone(), self.shared.settings.clone());
         self.jobs.push(Box::pin(async move {
             let result = snapshot::fetch(rpc, source, offer, target, settings).await;
-            Done::Fetched { key, message: Box::new(message), file, in_use, result }
+            FinishedJob::Fetched { key, message: Box::new(message), file, in_use, result }
         }));
     }
 
@@ -66,7 +66,7 @@ impl Driver {
         match result {
             Ok(state) => {
                 replica.bring_up_to_date(&mut message, state.meta());
-                replica.incoming.fetched = Some(Fetched { state, file, in_use });
+                replica.incoming.fetched = Some(FetchedSnapshot { state, file, in_use });
                 let _ = replica.raw.step(message);
                 // Raft takes it in this very turn, or never.
                 self.ready(key);
@@ -103,7 +103,7 @@ impl Driver {
                 let _ = disk.remove(&name);
             })
             .await;
-            Done::Removed
+            FinishedJob::Removed
         }));
     }
 
@@ -116,7 +116,7 @@ impl Driver {
         }
         let Some(replica) = self.replicas.get_mut(&key) else { return self.job_ended(key) };
         let Some(switching) = replica.incoming.switching.take() else { return };
-        let Switching { number, start, hard, entries, messages, .. } = switching;
+        let SnapshotSwitch { number, start, hard, entries, messages, .. } = switching;
         replica.job = false;
         replica.applied = start.index;
         replica.durable = start.index;
@@ -130,7 +130,7 @@ impl Driver {
         record.hard = hard.or(record.hard);
         self.batch.append(key, entries);
         self.batch.urgent = true;
-        replica.waiting.push_back(Waiting { number, batch: self.batch.number, messages, snapshot: Some(start.index) });
+        replica.waiting.push_back(PendingReady { number, batch: self.batch.number, messages, snapshot: Some(start.index) });
         replica.proposals.answer_applied(Vec::new(), 0);
         self.dirty.insert(key);
     }

@@ -1,6 +1,6 @@
 //! What comes to a driver from outside: messages, proposals, reads, and time.
 
-use super::upkeep::Stop;
+use super::upkeep::StopCause;
 use super::{Driver, TURN_BYTES_MAX};
 use crate::input::Input;
 use crate::log::Key;
@@ -150,7 +150,7 @@ impl Driver {
                 // The leader counts entries as acknowledged by this replica which it does not have.
                 let reason = format!("acknowledged entries up to {} are missing, the log ends at {}", message.commit, log.last_index());
                 // Nothing showed that bytes are gone, so votes may be gone as well: this is an older copy, or the drive lied.
-                self.stop(key, &reason, Stop::Damaged);
+                self.stop(key, &reason, StopCause::Damaged);
                 return;
             }
             MessageType::MsgAppend => {
@@ -202,7 +202,7 @@ impl Driver {
 
     pub(super) fn compare(&mut self, key: Key) {
         if self.replicas.get_mut(&key).is_some_and(Replica::compare) {
-            self.stop(key, "its state differs from that of a majority of its group", Stop::Damaged);
+            self.stop(key, "its state differs from that of a majority of its group", StopCause::Damaged);
         }
     }
 

@@ -4,14 +4,14 @@
 //! log says that it left, durably, and only then its files go. Whoever crashes in between finds either a standing
 //! without a vote, which may be created again, or a replica that left, whose files are removed at the next start.
 
-use super::stopped::Hope;
-use super::upkeep::Stop;
-use super::{Done, Driver, Stopped};
+use super::stopped::Remedy;
+use super::upkeep::StopCause;
+use super::{Driver, FinishedJob, StoppedReplica};
 use crate::log::{FOLDER, Hard, Key, Record, Start};
 use crate::manifest::{self, Manifest, state_name};
 use crate::members::{Change, Members};
 use crate::place::ReplicaPlace;
-use crate::replica::{Opened, Replica, Waiter};
+use crate::replica::{Replica, ReplicaParts, Waiter};
 use crate::settings::Settings;
 use crate::state::{Error, Meta, State, catching};
 use crate::wire::{Answer, Note};
@@ -26,9 +26,9 @@ use std::sync::Arc;
 pub(super) struct Turnover {
     /// Replicas that lived on this drive and left their groups.
     gone: BTreeSet<Key>,
-    coming: BTreeMap<Key, Coming>,
-    leaving: Vec<Leaving>,
-    aside: Vec<SetAside>,
+    coming: BTreeMap<Key, ComingReplica>,
+    leaving: Vec<LeavingReplica>,
+    aside: Vec<SetAsideReplica>,
 }
 
 impl Turnover {
@@ -38,7 +38,7 @@ impl Turnover {
 }
 
 /// A replica that left, until the log says so durably.
-struct Leaving {
+struct LeavingReplica {
     key: Key,
     /// The batch that says so.
     batch: u64,
@@ -47,14 +47,14 @@ struct Leaving {
 }
 
 /// A replica that is set aside, until the log says so durably.
-struct SetAside {
+struct SetAsideReplica {
     key: Key,
     batch: u64,
     waiter: Waiter,
 }
 
 /// A replica that is being made.
-struct Coming {
+struct ComingReplica {
     /// The batch that gives it a standing in the log.
     batch: u64,
     waiter: Waiter,
@@ -63,12 +63,12 @@ struct Coming {
 
 /// What a configuration proves to a replica that is not in it.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Gone {
+enum Departure {
     Unproved,
     /// It left, and the group has all that it has.
     Left,
     /// The group was founded anew, from another replica.
-    Refounded,
+    GroupRecovered,
 }
 
 fn done(waiter: Waiter) {
@@ -132,7 +132,7 @@ impl Driver {
         let record = self.batch.record_of(key);
         (record.hard, record.start) = (Some(Hard::default()), Some(Start::default()));
         self.batch.urgent = true;
-        self.turnover.coming.insert(key, Coming { batch: self.batch.number, waiter, begun: false });
+        self.turnover.coming.insert(key, ComingReplica { batch: self.batch.number, waiter, begun: false });
     }
 
     /// Its standing is durable: now state and manifest.
@@ -151,16 +151,16 @@ impl Driver {
             waypoint("consensus-replica-standing").await;
             let result = disk::run(&run, move || catching(make)).await;
             waypoint("consensus-replica-made").await;
-            Done::Created { key, result }
+            FinishedJob::Created { key, result }
         }));
     }
 
     pub(super) fn created(&mut self, key: Key, result: Result<State, Error>) {
-        let Some(Coming { waiter, .. }) = self.turnover.coming.remove(&key) else { return };
+        let Some(ComingReplica { waiter, .. }) = self.turnover.coming.remove(&key) else { return };
         let made = result.map_err(|error| error.to_string()).and_then(|state| {
             let machine = (self.shared.machine)(key.group);
             let (hard, start, entries) = (Hard::default(), Start::default(), Vec::new());
-            let opened = Opened { key, machine, state, file: 1, hard, start, entries };
+            let opened = ReplicaParts { key, machine, state, file: 1, hard, start, entries };
             Replica::new(opened, &self.shared.settings, &self.shared.budget).map_err(|error| error.to_string())
         });
         match made {
@@ -179,25 +179,25 @@ impl Driver {
     /// Somebody proved with `members` that the replica left its group.
     pub(super) fn remove_proved(&mut self, key: Key, members: &Members, waiter: Waiter) {
         match self.believes_gone(key, members) {
-            Gone::Unproved => failed(waiter, "nothing proves that it left its group"),
-            Gone::Left => self.remove(key, Some(waiter)),
-            Gone::Refounded if runtime::planted("former-replica-removed") => self.remove(key, Some(waiter)),
-            Gone::Refounded => self.set_aside(key, waiter),
+            Departure::Unproved => failed(waiter, "nothing proves that it left its group"),
+            Departure::Left => self.remove(key, Some(waiter)),
+            Departure::GroupRecovered if runtime::planted("former-replica-removed") => self.remove(key, Some(waiter)),
+            Departure::GroupRecovered => self.set_aside(key, waiter),
         }
     }
 
     /// What `members` proves to the replica, by all that it knows itself.
-    fn believes_gone(&self, key: Key, members: &Members) -> Gone {
+    fn believes_gone(&self, key: Key, members: &Members) -> Departure {
         let running = self.replicas.get(&key).map(|replica| replica.members.clone());
-        let stopped = || self.stopped.get(&key).and_then(Stopped::members);
+        let stopped = || self.stopped.get(&key).and_then(StoppedReplica::members);
         let founded = || self.shared.founding.get(&key.group).map(Members::founding);
         // Where it cannot be read which founding the replica is of, it may be of the first one: what it has may be all that is left of it.
         match running.or_else(stopped).or_else(founded) {
-            Some(own) if !members.proves_gone(key.replica, &own) => Gone::Unproved,
+            Some(own) if !members.proves_gone(key.replica, &own) => Departure::Unproved,
             // One that never had anything has nothing to keep.
-            Some(own) if members.recovery_number() > own.recovery_number() && !self.is_blank(key) => Gone::Refounded,
-            Some(_) => Gone::Left,
-            None => Gone::Unproved,
+            Some(own) if members.recovery_number() > own.recovery_number() && !self.is_blank(key) => Departure::GroupRecovered,
+            Some(_) => Departure::Left,
+            None => Departure::Unproved,
         }
     }
 
@@ -218,13 +218,13 @@ impl Driver {
         }
         if self.replicas.contains_key(&key) {
             runtime::probe!("consensus-replica-set-aside");
-            self.stop(key, REASON, Stop::Damaged);
+            self.stop(key, REASON, StopCause::Damaged);
         } else if let Some(stopped) = self.stopped.get_mut(&key) {
             if !stopped.is_idle() {
                 let _ = waiter.send((Answer::Busy, Bytes::new()));
                 return;
             }
-            (stopped.damaged, stopped.hope) = (true, Hope::Replacement);
+            (stopped.damaged, stopped.remedy) = (true, Remedy::Replacement);
             REASON.clone_into(&mut stopped.reason);
             self.batch.record_of(key).damaged = true;
             self.batch.urgent = true;
@@ -232,7 +232,7 @@ impl Driver {
         } else {
             return done(waiter);
         }
-        self.turnover.aside.push(SetAside { key, batch: self.batch.number, waiter });
+        self.turnover.aside.push(SetAsideReplica { key, batch: self.batch.number, waiter });
     }
 
     /// The replica left its group: it stops at once, and goes when the log says so durably.
@@ -245,7 +245,7 @@ impl Driver {
                 replica.abandon();
                 start
             }
-            (None, Some(stopped)) => stopped.patient.start,
+            (None, Some(stopped)) => stopped.log.start,
             (None, None) => {
                 waiter.into_iter().for_each(done);
                 return;
@@ -263,7 +263,7 @@ impl Driver {
         self.turnover.gone.insert(key);
         self.dirty.remove(&key);
         self.shared.disconnect(key);
-        self.turnover.leaving.push(Leaving { key, batch: self.batch.number, state, waiter });
+        self.turnover.leaving.push(LeavingReplica { key, batch: self.batch.number, state, waiter });
     }
 
     /// A batch is durable: what waited for its standing is made, what left goes.
@@ -273,17 +273,18 @@ impl Driver {
             self.turnover.coming.get_mut(&key).expect("it was there").begun = true;
             self.make(key);
         }
-        let (told, wait) =
-            std::mem::take(&mut self.turnover.aside).into_iter().partition(|aside: &SetAside| aside.batch <= self.durable_of(aside.key));
+        let (told, wait) = std::mem::take(&mut self.turnover.aside)
+            .into_iter()
+            .partition(|aside: &SetAsideReplica| aside.batch <= self.durable_of(aside.key));
         self.turnover.aside = wait;
-        let told: Vec<SetAside> = told;
+        let told: Vec<SetAsideReplica> = told;
         told.into_iter().for_each(|aside| done(aside.waiter));
         let (goes, stay) = std::mem::take(&mut self.turnover.leaving)
             .into_iter()
-            .partition(|leaving: &Leaving| leaving.batch <= self.durable_of(leaving.key));
+            .partition(|leaving: &LeavingReplica| leaving.batch <= self.durable_of(leaving.key));
         self.turnover.leaving = stay;
-        let goes: Vec<Leaving> = goes;
-        for Leaving { key, state, waiter, .. } in goes {
+        let goes: Vec<LeavingReplica> = goes;
+        for LeavingReplica { key, state, waiter, .. } in goes {
             waiter.into_iter().for_each(done);
             let disk = self.disk.clone();
             self.jobs.push(Box::pin(async move {
@@ -297,14 +298,14 @@ impl Driver {
                 if let Err(error) = disk::run(&run, move || catching(remove)).await {
                     tracing::warn!(replica = %key, %error, "files of a replica that left stay until the next start");
                 }
-                Done::Removed
+                FinishedJob::Removed
             }));
         }
     }
 
     /// Replicas that nobody sends entries (any more) ask whether they left for good: what they missed nobody tells them unasked.
     pub(super) fn ask_whether_gone(&mut self) {
-        let forlorn = self.replicas.values().filter(|replica| replica.is_forlorn());
+        let forlorn = self.replicas.values().filter(|replica| replica.may_have_left());
         let asking: Vec<_> = forlorn.map(|replica| (replica.key, replica.others())).collect();
         for (key, others) in asking {
             for other in others {
@@ -316,14 +317,14 @@ impl Driver {
     /// Somebody says that the replica left its group for good, as `members` proves.
     pub(super) fn told_gone(&mut self, key: Key, by: ReplicaId, node: NodeId, members: &Members) {
         // To be set aside it is told by the root group's leader, who waits until that is durable.
-        if self.may_speak(key, by, node) && self.believes_gone(key, members) == Gone::Left {
+        if self.may_speak(key, by, node) && self.believes_gone(key, members) == Departure::Left {
             self.remove(key, None);
         }
     }
 
     /// Who belongs to the group of a replica that does not run, the newest that is known here.
     pub(super) fn members_of_stopped(&self, key: Key) -> Option<Members> {
-        let own = self.stopped.get(&key).and_then(Stopped::members);
+        let own = self.stopped.get(&key).and_then(StoppedReplica::members);
         own.into_iter().chain(self.shared.directory.members(key.group)).max_by_key(|members| members.version)
     }
 

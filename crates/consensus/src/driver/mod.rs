@@ -25,25 +25,25 @@ mod room;
 mod stopped;
 mod upkeep;
 
-pub(crate) use stopped::{Hope, Stopped};
+pub(crate) use stopped::{Remedy, StoppedReplica};
 
 use crate::input::Input;
 use crate::log::{Key, Log, Record};
 use crate::replica::Replica;
-use crate::reserved::{InUse, Reserve, Reserved};
-use crate::state::{Applied, Error, Meta, State};
+use crate::reserved::{InUse, Reserve, ReservedDisk};
+use crate::state::{AppliedEntries, Error, Meta, State};
 use crate::switchboard::Switchboard;
 use batch::NextBatch;
 use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
-use healing::Step;
+use healing::HealingStep;
 use members::Turnover;
-use offering::Offered;
+use offering::OfferedSnapshot;
 use outbox::Outbox;
 use protocol::DriveId;
 use raft::eraftpb::Message;
-use room::Held;
+use room::WaitingRecords;
 use runtime::disk::Disk;
 use runtime::sync::{Receiver, oneshot};
 use runtime::time::{self, Instant};
@@ -54,16 +54,16 @@ use std::sync::Arc;
 const TURN_BYTES_MAX: usize = 4 << 20;
 
 /// A finished job.
-enum Done {
+enum FinishedJob {
     Logged { log: Box<Log>, batch: u64, result: Result<Vec<Record>, crate::Error> },
-    Applied { key: Key, result: Result<Applied, Error> },
+    Applied { key: Key, result: Result<AppliedEntries, Error> },
     Checkpointed { key: Key, result: Result<Meta, Error> },
-    Frozen { key: Key, result: Result<Offered, Error> },
-    Proved { key: Key, frozen: Offered, result: Result<(u64, u64), Error> },
+    Frozen { key: Key, result: Result<OfferedSnapshot, Error> },
+    Proved { key: Key, frozen: OfferedSnapshot, result: Result<(u64, u64), Error> },
     Fetched { key: Key, message: Box<Message>, file: u64, in_use: InUse, result: Result<State, Error> },
     Switched { key: Key, result: Result<(), runtime::disk::Error> },
     Queried { key: Key, result: Result<(), Error> },
-    Healing { key: Key, step: Step },
+    Healing { key: Key, step: HealingStep },
     Created { key: Key, result: Result<State, Error> },
     Removed,
 }
@@ -86,20 +86,20 @@ pub(crate) struct Driver {
     reserve: Arc<Reserve>,
     inbox: Receiver<Input>,
     replicas: BTreeMap<Key, Replica>,
-    stopped: BTreeMap<Key, Stopped>,
+    stopped: BTreeMap<Key, StoppedReplica>,
     turnover: Turnover,
     /// `None` while a batch is being written.
     log: Option<Box<Log>>,
     batch: NextBatch,
     /// The last batch that was written, but for what is held of it: see [`Driver::durable_of`].
     durable_batch: u64,
-    held: Held,
+    held: WaitingRecords,
     /// Bytes of entries for which the log surely has room, about.
     log_room: usize,
     running: JobCounts,
     dirty: BTreeSet<Key>,
     outbox: Outbox,
-    jobs: FuturesUnordered<BoxFuture<'static, Done>>,
+    jobs: FuturesUnordered<BoxFuture<'static, FinishedJob>>,
     next_tick: Instant,
     ticks: u64,
     closing: Option<(Instant, oneshot::Sender<()>)>,
@@ -115,13 +115,13 @@ impl Driver {
         inbox: Receiver<Input>,
         log: Log,
         replicas: Vec<Replica>,
-        stopped: BTreeMap<Key, Stopped>,
+        stopped: BTreeMap<Key, StoppedReplica>,
         gone: BTreeSet<Key>,
     ) -> Driver {
         let replicas: BTreeMap<Key, Replica> = replicas.into_iter().map(|replica| (replica.key, replica)).collect();
         Driver {
             drive,
-            disk: Reserved::for_states(reserve.clone()),
+            disk: ReservedDisk::for_states(reserve.clone()),
             reserve,
             inbox,
             dirty: replicas.keys().copied().collect(),
@@ -132,7 +132,7 @@ impl Driver {
             log: Some(Box::new(log)),
             batch: NextBatch::first(),
             durable_batch: 0,
-            held: Held::default(),
+            held: WaitingRecords::default(),
             running: JobCounts::default(),
             outbox: Outbox { frames: BTreeMap::new(), bytes_max: shared.outbox_bytes() },
             jobs: FuturesUnordered::new(),
@@ -195,9 +195,9 @@ impl Driver {
         self.dirty.extend(self.replicas.iter().filter(|(_, replica)| replica.checkpoint.wanted).map(|(key, _)| *key));
     }
 
-    fn finished(&mut self, done: Done) {
+    fn finished(&mut self, done: FinishedJob) {
         match done {
-            Done::Logged { log, batch, result } => {
+            FinishedJob::Logged { log, batch, result } => {
                 assert!(self.log.is_none(), "the job that writes a batch holds the only log");
                 assert_eq!(batch + 1, self.batch.number, "one batch is written at a time");
                 assert!(batch > self.durable_batch, "batches become durable in order");
@@ -214,23 +214,23 @@ impl Driver {
                     }
                 }
             }
-            Done::Applied { key, result } => self.entries_applied(key, result),
-            Done::Checkpointed { key, result } => {
+            FinishedJob::Applied { key, result } => self.entries_applied(key, result),
+            FinishedJob::Checkpointed { key, result } => {
                 self.long_job_ended();
                 self.checkpointed(key, result);
             }
-            Done::Frozen { key, result } => self.frozen(key, result),
-            Done::Proved { key, frozen, result } => self.proved(key, &frozen, result),
-            Done::Fetched { key, message, file, in_use, result } => self.fetched(key, *message, file, in_use, result),
-            Done::Switched { key, result } => self.switched(key, result),
-            Done::Queried { key, result } => {
+            FinishedJob::Frozen { key, result } => self.frozen(key, result),
+            FinishedJob::Proved { key, frozen, result } => self.proved(key, &frozen, result),
+            FinishedJob::Fetched { key, message, file, in_use, result } => self.fetched(key, *message, file, in_use, result),
+            FinishedJob::Switched { key, result } => self.switched(key, result),
+            FinishedJob::Queried { key, result } => {
                 if let Err(error) = result {
                     self.stop_of(key, &error);
                 }
             }
-            Done::Healing { key, step } => self.healing(key, step),
-            Done::Created { key, result } => self.created(key, result),
-            Done::Removed => {}
+            FinishedJob::Healing { key, step } => self.healing(key, step),
+            FinishedJob::Created { key, result } => self.created(key, result),
+            FinishedJob::Removed => {}
         }
     }
 }

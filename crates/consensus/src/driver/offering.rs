@@ -1,10 +1,10 @@
 //! Offering a snapshot: rows are held frozen and offered at once, their proof follows; and what is committed meanwhile is kept for who fetches
 //! them, within bounds, and handed to it.
 
-use super::{Done, Driver};
+use super::{Driver, FinishedJob};
 use crate::log::Key;
 use crate::settings::Settings;
-use crate::state::{Error, Frozen, State, catching};
+use crate::state::{Error, FrozenRows, State, catching};
 use crate::switchboard::Switchboard;
 use crate::wire::{SnapshotOffer, Tail, TailRequest, split_entries};
 use protocol::wire::encode;
@@ -18,22 +18,22 @@ use std::sync::Arc;
 const ANSWER_BYTES: usize = 1 << 20;
 
 /// Rows that are offered and not proved yet.
-pub(super) struct Offered {
+pub(super) struct OfferedSnapshot {
     offer: SnapshotOffer,
-    frozen: Arc<Frozen>,
+    frozen: Arc<FrozenRows>,
     /// Held as long as they are read: a state that is opened anew would write over their pages.
     state: Arc<State>,
 }
 
 /// Hold the rows of `state` as they are, and offer them.
-pub(super) async fn freeze(key: Key, state: Arc<State>, shared: Arc<Switchboard>, disk: Arc<dyn Disk>) -> Done {
+pub(super) async fn freeze(key: Key, state: Arc<State>, shared: Arc<Switchboard>, disk: Arc<dyn Disk>) -> FinishedJob {
     let held = disk.clone();
     let freeze = move || {
         let frozen = Arc::new(state.freeze()?);
         let offer = shared.offers.add(held, frozen.clone());
-        Ok(Offered { offer, frozen, state })
+        Ok(OfferedSnapshot { offer, frozen, state })
     };
-    Done::Frozen { key, result: disk::run(&disk, move || catching(freeze)).await }
+    FinishedJob::Frozen { key, result: disk::run(&disk, move || catching(freeze)).await }
 }
 
 impl Driver {
@@ -43,10 +43,10 @@ impl Driver {
     }
 
     /// Rows are held: they are offered, and read for their proof.
-    pub(super) fn frozen(&mut self, key: Key, result: Result<Offered, Error>) {
+    pub(super) fn frozen(&mut self, key: Key, result: Result<OfferedSnapshot, Error>) {
         let Some(replica) = self.replicas.get_mut(&key) else {
             // It stopped meanwhile, and what it offered is not to be read any more.
-            if let Ok(Offered { offer, .. }) = result {
+            if let Ok(OfferedSnapshot { offer, .. }) = result {
                 self.shared.offers.withdraw(offer.token);
             }
             return self.freeze_ended();
@@ -65,12 +65,12 @@ impl Driver {
         self.jobs.push(Box::pin(async move {
             let rows = frozen.frozen.clone();
             let result = disk::run(&disk, move || catching(|| rows.digest())).await;
-            Done::Proved { key, frozen, result }
+            FinishedJob::Proved { key, frozen, result }
         }));
     }
 
     /// The rows were read.
-    pub(super) fn proved(&mut self, key: Key, frozen: &Offered, result: Result<(u64, u64), Error>) {
+    pub(super) fn proved(&mut self, key: Key, frozen: &OfferedSnapshot, result: Result<(u64, u64), Error>) {
         self.freeze_ended();
         if let Some(replica) = self.replicas.get_mut(&key) {
             replica.offers.freezing = false;

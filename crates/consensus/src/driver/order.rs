@@ -1,11 +1,11 @@
 //! What everything rests on, in this order and in this file alone: **persist, send, apply, acknowledge**.
 
-use super::{Done, Driver, offering};
+use super::{Driver, FinishedJob, offering};
 use crate::log::{Hard, Key, Start};
 use crate::manifest::{Manifest, state_name};
 use crate::members::Change;
-use crate::replica::{Query, Switching, Waiting};
-use crate::state::{Applied, Error, State, catching};
+use crate::replica::{PendingReady, Query, SnapshotSwitch};
+use crate::state::{AppliedEntries, Error, State, catching};
 use crate::wire::{Answer, SnapshotOffer};
 use bytes::Bytes;
 use protocol::wire;
@@ -67,7 +67,7 @@ impl Driver {
                 let fetched = replica.incoming.fetched.take();
                 assert!(fetched.is_some(), "Raft sees an offer only after its rows were fetched");
                 replica.apply.clear();
-                replica.incoming.switching = Some(Switching { number, start, hard, entries, messages: persisted, fetched });
+                replica.incoming.switching = Some(SnapshotSwitch { number, start, hard, entries, messages: persisted, fetched });
                 break;
             }
             store.append(&entries);
@@ -87,7 +87,7 @@ impl Driver {
             } else {
                 let before = replica.waiting.back().map_or(0, |waiting| waiting.batch);
                 let batch = if sync { self.batch.number } else { before };
-                replica.waiting.push_back(Waiting { number, batch, messages: persisted, snapshot: None });
+                replica.waiting.push_back(PendingReady { number, batch, messages: persisted, snapshot: None });
             }
         }
         if replica.incoming.switching.is_none() {
@@ -121,7 +121,7 @@ impl Driver {
             let done = disk::run_in(&disk, Lane::Log, move || {
                 let looked = if again { log.look_for_room() } else { Ok(()) };
                 let result = looked.and_then(|()| log.write_what_fits(records));
-                Done::Logged { log, batch, result }
+                FinishedJob::Logged { log, batch, result }
             })
             .await;
             waypoint(if votes { "consensus-vote-durable" } else { "consensus-batch-durable" }).await;
@@ -182,7 +182,7 @@ impl Driver {
         let disk = self.disk.clone();
         self.jobs.push(Box::pin(async move {
             let result = disk::run(&disk, move || catching(|| answer_queries(&state, machine.as_ref(), queries))).await;
-            Done::Queried { key, result }
+            FinishedJob::Queried { key, result }
         }));
     }
 
@@ -231,7 +231,7 @@ impl Driver {
             })
             .await;
             waypoint("consensus-snapshot-before-log-reset").await;
-            Done::Switched { key, result }
+            FinishedJob::Switched { key, result }
         }));
     }
 
@@ -242,9 +242,9 @@ impl Driver {
             time::sleep(Duration::from_millis(500)).await;
             waypoint("consensus-snapshot-before-log-reset").await;
             let _ = disk::run(&disk.clone(), move || manifest.write(disk.as_ref())).await;
-            Done::Removed
+            FinishedJob::Removed
         }));
-        self.jobs.push(Box::pin(std::future::ready(Done::Switched { key, result: Ok(()) })));
+        self.jobs.push(Box::pin(std::future::ready(FinishedJob::Switched { key, result: Ok(()) })));
     }
 
     /// Make the state durable. [`Driver::checkpointed`] cuts the log afterwards.
@@ -263,7 +263,7 @@ impl Driver {
             })
             .await;
             waypoint("consensus-checkpoint-before-log-cut").await;
-            Done::Checkpointed { key, result }
+            FinishedJob::Checkpointed { key, result }
         }));
     }
 
@@ -294,12 +294,12 @@ impl Driver {
                     Change::AddLearner(_) | Change::Release | Change::RemoveLearner(_) | Change::Raise(_) => {}
                 }
             }
-            Done::Applied { key, result }
+            FinishedJob::Applied { key, result }
         }));
     }
 
     /// Acknowledge: the transaction is committed, proposers and readers may know.
-    pub(super) fn entries_applied(&mut self, key: Key, result: Result<Applied, Error>) {
+    pub(super) fn entries_applied(&mut self, key: Key, result: Result<AppliedEntries, Error>) {
         let applied = match result {
             Ok(applied) => applied,
             Err(error) => return self.stop_of(key, &error),

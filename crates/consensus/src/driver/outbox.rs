@@ -41,13 +41,13 @@ fn shorten(message: &mut Message, mut room: usize, mut first: bool) -> bool {
 
 /// The frames that the present turn gathers.
 pub(super) struct Outbox {
-    pub frames: BTreeMap<NodeId, Outgoing>,
+    pub frames: BTreeMap<NodeId, OutgoingFrame>,
     /// Bytes that may wait to be sent to one node.
     pub bytes_max: usize,
 }
 
 #[derive(Default)]
-pub(super) struct Outgoing {
+pub(super) struct OutgoingFrame {
     frame: Frame,
     body: Vec<Bytes>,
     bytes: usize,

@@ -3,7 +3,7 @@
 //!
 //! Always holds: of one replica nothing is written before what waits, so that its records stay in their order.
 
-use super::{Done, Driver};
+use super::{Driver, FinishedJob};
 use crate::log::{Key, Record};
 use protocol::limits::COMMAND_BYTES_MAX;
 use runtime::disk;
@@ -16,7 +16,7 @@ const PAUSE: Duration = Duration::from_millis(500);
 
 /// Records for which there was no room.
 #[derive(Default)]
-pub(super) struct Held {
+pub(super) struct WaitingRecords {
     records: Vec<Record>,
     /// The first batch of which something waits, by replica.
     since: BTreeMap<Key, u64>,
@@ -26,7 +26,7 @@ pub(super) struct Held {
     told: bool,
 }
 
-impl Held {
+impl WaitingRecords {
     /// Whether anything of the replica waits.
     pub(super) fn has(&self, key: Key) -> bool {
         self.since.contains_key(&key)
@@ -54,7 +54,7 @@ impl Driver {
     /// A batch was written, but for `left`.
     pub(crate) fn logged(&mut self, batch: u64, left: Vec<Record>) {
         self.durable_batch = batch;
-        let Held { records, since, at, told } = &mut self.held;
+        let WaitingRecords { records, since, at, told } = &mut self.held;
         records.extend(left);
         let waits: BTreeSet<Key> = records.iter().map(|record| record.key).collect();
         since.retain(|key, _| waits.contains(key));
@@ -93,7 +93,7 @@ impl Driver {
             if let Err(error) = disk::run(&disk, move || reserve.fill()).await {
                 tracing::warn!(%error, "no room is kept for the states of a drive");
             }
-            Done::Removed
+            FinishedJob::Removed
         }));
     }
 }

@@ -6,7 +6,7 @@ use crate::StateMachine;
 use crate::budget::Share;
 use crate::log::{Key, Record};
 use crate::members::Members;
-use crate::refetch::Patient;
+use crate::refetch::DamagedLog;
 use crate::state::State;
 use crate::status::ReplicaStatus;
 use crate::store::weight;
@@ -21,7 +21,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(10);
 const RELAPSE: Duration = Duration::from_secs(60);
 
 /// What can be done for a replica that does not run.
-pub(crate) enum Hope {
+pub(crate) enum Remedy {
     /// Nothing but another replica in its place.
     Replacement,
     /// What it lost can be fetched.
@@ -33,18 +33,18 @@ pub(crate) enum Hope {
 }
 
 /// A replica that does not run.
-pub(crate) struct Stopped {
-    pub patient: Patient,
+pub(crate) struct StoppedReplica {
+    pub log: DamagedLog,
     /// Whether its vote is known. Without it, and for ever, it is not healed.
     pub voted: bool,
     /// Must not run again, and the log says so.
     pub damaged: bool,
     /// `None` if no group is known that it is of.
     pub machine: Option<Arc<dyn StateMachine>>,
-    pub hope: Hope,
+    pub remedy: Remedy,
     /// Its state, if that is good.
     pub state: Option<State>,
-    /// Who belonged to its group, as it last knew while its state was open; see [`Stopped::members`].
+    /// Who belonged to its group, as it last knew while its state was open; see [`StoppedReplica::members`].
     pub last_members: Option<Members>,
     /// Numbers of its state file and of the next new one.
     pub file: u64,
@@ -58,23 +58,23 @@ pub(crate) struct Stopped {
     share: Share,
 }
 
-impl Stopped {
+impl StoppedReplica {
     pub(crate) fn new(
-        patient: Patient,
+        log: DamagedLog,
         voted: bool,
         damaged: bool,
         machine: Option<Arc<dyn StateMachine>>,
-        hope: Hope,
+        remedy: Remedy,
         reason: String,
         share: Share,
-    ) -> Stopped {
+    ) -> StoppedReplica {
         let backoff = Backoff { at: time::now(), pause: PAUSE, pause_first: PAUSE };
-        let mut stopped = Stopped {
-            patient,
+        let mut stopped = StoppedReplica {
+            log,
             voted,
             damaged,
             machine,
-            hope,
+            remedy,
             state: None,
             last_members: None,
             file: 0,
@@ -91,7 +91,7 @@ impl Stopped {
 
     /// Count what it holds.
     pub(super) fn weigh(&mut self) {
-        self.share.set(self.patient.entries.values().map(weight).sum());
+        self.share.set(self.log.entries.values().map(weight).sum());
     }
 
     /// Who belongs to its group by what it knows itself, if that can be read: which founding it is of shows by nothing else.
@@ -101,7 +101,7 @@ impl Stopped {
 
     /// The records that write all that is left of it into the log anew.
     pub(super) fn records(&self, key: Key) -> Vec<Record> {
-        let mut records = self.patient.records(Record { key, damaged: self.damaged, ..Record::default() });
+        let mut records = self.log.records(Record { key, damaged: self.damaged, ..Record::default() });
         if !self.voted {
             // A vote that is not known must not come to be one by being repeated.
             records[0].hard = None;
@@ -114,10 +114,10 @@ impl Stopped {
             group: key.group,
             replica: key.replica,
             drive,
-            term: self.patient.hard.term,
+            term: self.log.hard.term,
             leader: None,
-            applied: self.patient.applied.map_or(0, |applied| applied.index),
-            committed: self.patient.hard.commit,
+            applied: self.log.applied.map_or(0, |applied| applied.index),
+            committed: self.log.hard.commit,
             persisted: None,
             state_hash: 0,
             members: None,
@@ -125,8 +125,8 @@ impl Stopped {
                 Some(progress) => format!("{}; {progress}", self.reason),
                 None => self.reason.clone(),
             }),
-            to_be_replaced: matches!(self.hope, Hope::Replacement),
-            program_too_old: matches!(self.hope, Hope::NewerProgram),
+            to_be_replaced: matches!(self.remedy, Remedy::Replacement),
+            program_too_old: matches!(self.remedy, Remedy::NewerProgram),
             healed: None,
         }
     }

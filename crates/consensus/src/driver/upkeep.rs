@@ -1,9 +1,9 @@
 //! Bounding what grows: memory and drive space of the log. And the end of a replica, of all of them, of the driver.
 
-use super::room::Held;
-use super::{Done, Driver, Hope, Stopped};
+use super::room::WaitingRecords;
+use super::{Driver, FinishedJob, Remedy, StoppedReplica};
 use crate::log::{Key, Record};
-use crate::refetch::Patient;
+use crate::refetch::DamagedLog;
 use crate::replica::Replica;
 use crate::settings::Settings;
 use crate::state::{Error, Meta, catching};
@@ -18,16 +18,16 @@ const FORWARD_BYTES: usize = 8 << 20;
 
 /// Room in the next batch for what is written forward: logs of replicas, each as a whole. Those for whom there is none wait for
 /// another batch.
-pub(super) struct Room {
+pub(super) struct ForwardRoom {
     taken: usize,
     /// What the log has.
     log: usize,
 }
 
-impl Room {
+impl ForwardRoom {
     /// What is left beside `records`, in a log that has room for so many bytes.
-    pub(super) fn beside(records: &[Record], log: usize) -> Room {
-        Room { taken: bytes_of(records), log }
+    pub(super) fn beside(records: &[Record], log: usize) -> ForwardRoom {
+        ForwardRoom { taken: bytes_of(records), log }
     }
 
     /// Take room for so many bytes of entries, if there is any.
@@ -48,7 +48,7 @@ pub(super) fn bytes_of(records: &[Record]) -> usize {
 }
 
 /// Why a replica stops.
-pub(super) enum Stop {
+pub(super) enum StopCause {
     /// It must not run again.
     Damaged,
     /// Its state is lost.
@@ -83,7 +83,7 @@ impl Driver {
         let crowded = self.log.as_ref().is_some_and(|log| log.segments() > settings.segments_max || log.is_short());
         let pinning = if crowded { self.log.as_ref().map(|log| log.pinned_by()).unwrap_or_default() } else { Vec::new() };
         let (heaviest, tail) = (self.heaviest(now), self.tail_bytes());
-        let mut room = Room::beside(&self.batch.forward, self.log_room);
+        let mut room = ForwardRoom::beside(&self.batch.forward, self.log_room);
         for replica in self.replicas.values_mut() {
             let old = replica.checkpoint.dirty_since.is_some_and(|since| now.saturating_duration_since(since) >= settings.checkpoint_after);
             let full = replica.checkpoint.applied_bytes >= settings.checkpoint_bytes;
@@ -182,32 +182,32 @@ impl Driver {
     /// The state of a replica cannot be read or written.
     pub(super) fn stop_of(&mut self, key: Key, error: &Error) {
         let why = match error {
-            error if error.is_full() => Stop::Full,
-            error if error.is_newer() => Stop::Newer,
-            _ => Stop::State,
+            error if error.is_full() => StopCause::Full,
+            error if error.is_newer() => StopCause::Newer,
+            _ => StopCause::State,
         };
         self.stop(key, &error.to_string(), why);
     }
 
     /// A replica cannot go on as it is. Whether and how it can be healed is seen to from the next tick on.
-    pub(super) fn stop(&mut self, key: Key, reason: &str, why: Stop) {
+    pub(super) fn stop(&mut self, key: Key, reason: &str, why: StopCause) {
         let Some(mut replica) = self.replicas.remove(&key) else { return };
         tracing::error!(replica = %key, drive = self.disk.label(), reason, "a replica stops; its group goes on without it");
         self.shared.offers.forget(key);
         let store = replica.raw.mut_store();
         let entries = store.iter().map(|entry| (entry.index, entry.clone())).collect();
-        let patient = Patient { hard: store.hard, start: store.start, entries, ..Patient::default() };
-        let hope = match why {
-            Stop::Damaged => Hope::Replacement,
-            Stop::State if runtime::planted("rotten-state-given-up") => Hope::Replacement,
-            Stop::State => Hope::Fetch,
-            Stop::Newer => Hope::NewerProgram,
-            Stop::Full | Stop::Log => Hope::Reopen(Arc::downgrade(&replica.state)),
+        let log = DamagedLog { hard: store.hard, start: store.start, entries, ..DamagedLog::default() };
+        let remedy = match why {
+            StopCause::Damaged => Remedy::Replacement,
+            StopCause::State if runtime::planted("rotten-state-given-up") => Remedy::Replacement,
+            StopCause::State => Remedy::Fetch,
+            StopCause::Newer => Remedy::NewerProgram,
+            StopCause::Full | StopCause::Log => Remedy::Reopen(Arc::downgrade(&replica.state)),
         };
-        let full = matches!(why, Stop::Full);
-        let damaged = matches!(why, Stop::Damaged);
+        let full = matches!(why, StopCause::Full);
+        let damaged = matches!(why, StopCause::Damaged);
         let share = self.shared.budget.share();
-        let mut stopped = Stopped::new(patient, true, damaged, Some(replica.machine.clone()), hope, reason.to_owned(), share);
+        let mut stopped = StoppedReplica::new(log, true, damaged, Some(replica.machine.clone()), remedy, reason.to_owned(), share);
         (stopped.file, stopped.next_file, stopped.full) = (replica.file, replica.next_file, full);
         stopped.last_members = Some(replica.members.clone());
         if let Some((at, pause)) = replica.healed_at {
@@ -218,7 +218,7 @@ impl Driver {
         {
             // A manifest is being written, for a state or a log that are not switched to: another one is fetched after it.
             stopped.hold();
-            stopped.hope = Hope::Fetch;
+            stopped.remedy = Remedy::Fetch;
         }
         if damaged {
             self.batch.record_of(key).damaged = !runtime::planted("set-aside-until-the-next-start");
@@ -231,16 +231,16 @@ impl Driver {
         // Closing it may wait for the drive.
         self.jobs.push(Box::pin(async move {
             disk::run(&disk, move || drop(state)).await;
-            Done::Removed
+            FinishedJob::Removed
         }));
     }
 
     /// The drive is gone.
     pub(super) fn stop_all(&mut self, reason: &str) {
         for key in self.replicas.keys().copied().collect::<Vec<_>>() {
-            self.stop(key, reason, Stop::Log);
+            self.stop(key, reason, StopCause::Log);
         }
-        self.held = Held::default();
+        self.held = WaitingRecords::default();
         self.batch.clear();
     }
 
@@ -277,17 +277,17 @@ mod tests {
 
     #[test]
     fn one_batch_writes_forward_what_fits_and_one_replica_whole() {
-        let mut room = Room::beside(&[], usize::MAX);
+        let mut room = ForwardRoom::beside(&[], usize::MAX);
         let taken = [0, 3, 4, 2, 1, 9].map(|mebibytes| room.take(mebibytes << 20));
         assert_eq!(taken, [true, true, true, false, true, false]);
         // The largest one has its turn when those before it pin nothing any more.
-        let mut room = Room::beside(&[], usize::MAX);
+        let mut room = ForwardRoom::beside(&[], usize::MAX);
         assert_eq!([40, 0, 1].map(|mebibytes| room.take(mebibytes << 20)), [true, false, false]);
         let entry = raft::eraftpb::Entry { data: vec![0; FORWARD_BYTES].into(), ..Default::default() };
         let waking = Record { entries: vec![entry], ..Record::default() };
-        assert!(!Room::beside(&[waking], usize::MAX).take(1));
+        assert!(!ForwardRoom::beside(&[waking], usize::MAX).take(1));
         // On a full drive none is begun that would not come to its end.
-        let mut room = Room::beside(&[], 5 << 20);
+        let mut room = ForwardRoom::beside(&[], 5 << 20);
         assert_eq!([40, 3, 4, 2].map(|mebibytes| room.take(mebibytes << 20)), [false, true, false, true]);
     }
 

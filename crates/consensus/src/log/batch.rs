@@ -7,7 +7,7 @@
 //! A batch is there as a whole or not at all, so all that one replica has can be written anew in one: nobody ever finds half of its log
 //! replaced. How much of several goes into one is the driver's to bound (`driver/upkeep`).
 
-use super::sector::{self, BATCH_SECTORS_MAX, Found, Header, Kind, PAYLOAD_BYTES, SECTOR_BYTES};
+use super::sector::{self, BATCH_SECTORS_MAX, Header, Kind, PAYLOAD_BYTES, SECTOR_BYTES, SectorCondition};
 use super::{Hard, Key, Start};
 use bytes::Bytes;
 use protocol::{DriveId, wire};
@@ -152,21 +152,21 @@ pub(crate) fn type_of(kind: u8) -> Option<EntryType> {
 
 /// Where a batch goes.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Place {
+pub(crate) struct BatchPosition {
     pub generation: u64,
     pub sector: u32,
     pub batch: u32,
 }
 
 /// A batch that is ready to be placed.
-pub(crate) struct Encoded {
+pub(crate) struct EncodedBatch {
     pub head: Head,
     head_bytes: Vec<u8>,
     entries: Vec<u8>,
 }
 
-impl Encoded {
-    pub(crate) fn new(drive: DriveId, previous: Vec<HeadRecord>, before: Option<(u64, u32)>, records: &[Record]) -> Encoded {
+impl EncodedBatch {
+    pub(crate) fn new(drive: DriveId, previous: Vec<HeadRecord>, before: Option<(u64, u32)>, records: &[Record]) -> EncodedBatch {
         let mut entries = Vec::new();
         let mut heads = Vec::with_capacity(records.len());
         for record in records {
@@ -195,7 +195,7 @@ impl Encoded {
         let encoded = wire::encode(&head);
         let mut head_bytes = u32::try_from(encoded.len()).expect("heads are bounded").to_le_bytes().to_vec();
         head_bytes.extend_from_slice(&encoded);
-        Encoded { head, head_bytes, entries }
+        EncodedBatch { head, head_bytes, entries }
     }
 
     fn head_sectors(&self) -> usize {
@@ -208,7 +208,7 @@ impl Encoded {
     }
 
     /// The bytes to write at `place`.
-    pub(crate) fn place(&self, place: Place) -> Vec<u8> {
+    pub(crate) fn place(&self, place: BatchPosition) -> Vec<u8> {
         let count = u32::try_from(self.sectors()).expect("entries and heads are bounded");
         let head = u16::try_from(self.head_sectors()).expect("a head of 31 MB names more replicas than a drive can hold");
         let mut bytes = Vec::with_capacity(self.sectors() * SECTOR_BYTES);
@@ -228,14 +228,14 @@ impl Encoded {
 }
 
 /// A batch as recovery finds it: its sectors, some of which may be bad.
-pub(crate) struct Read<'a> {
+pub(crate) struct StoredBatch<'a> {
     pub bytes: &'a [u8],
-    pub found: &'a [Found],
+    pub found: &'a [SectorCondition],
     /// Sectors of one copy of the head.
     pub head: usize,
 }
 
-impl Read<'_> {
+impl StoredBatch<'_> {
     /// The head, from whichever copy is whole.
     pub(crate) fn decode_head(&self) -> Option<Head> {
         let count = self.found.len();
@@ -255,7 +255,7 @@ impl Read<'_> {
     fn payloads(&self, from: usize, to: usize) -> Option<Vec<u8>> {
         let mut bytes = Vec::with_capacity((to - from) * PAYLOAD_BYTES);
         for index in from..to {
-            let Found::Good(header) = self.found.get(index)? else { return None };
+            let SectorCondition::Good(header) = self.found.get(index)? else { return None };
             bytes.extend_from_slice(sector::payload(&self.bytes[index * SECTOR_BYTES..(index + 1) * SECTOR_BYTES], header));
         }
         Some(bytes)

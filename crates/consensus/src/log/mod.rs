@@ -17,13 +17,13 @@ mod view;
 pub(crate) use batch::{Record, Run, kind_of, runs, type_of};
 pub(crate) use key::{Hard, Key, Start};
 pub use places::{EntrySector, entry_sectors};
-pub(crate) use recovery::Recovered;
+pub(crate) use recovery::ReplayedReplica;
 pub use view::{LogView, LoggedEntry, ReplicaLog};
 
 use crate::error::Error;
-use batch::{Encoded, HeadRecord, Place};
+use batch::{BatchPosition, EncodedBatch, HeadRecord};
 use protocol::DriveId;
-use recovery::{Replayed, Segment, forget_live, note_live, replay};
+use recovery::{ReplayedLog, Segment, forget_live, note_live, replay};
 use runtime::disk::{self, Disk, DiskFile, Open};
 use runtime::probe::blocking_waypoint;
 use sector::SECTOR_BYTES;
@@ -41,7 +41,7 @@ const LIGHT_PARTS: usize = 16;
 
 /// What every segment's first batch repeats of a replica.
 #[derive(Clone, Debug, Default)]
-struct Standing {
+struct ReplicaSummary {
     /// `None` for a replica that has no vote here: it must not come to have one by being repeated.
     hard: Option<Hard>,
     start: Start,
@@ -60,11 +60,11 @@ pub(crate) struct Log {
     /// Entries that each of them holds and that may still be needed: first and last.
     live: Vec<BTreeMap<Key, (u64, u64)>>,
     /// The last segment, unless there is none yet, or the drive does not let its end be written to.
-    active: Option<Active>,
+    active: Option<ActiveSegment>,
     /// Then: which one it is, and where it ends.
     before: Option<(u64, u32)>,
     table: Vec<HeadRecord>,
-    standing: BTreeMap<Key, Standing>,
+    summaries: BTreeMap<Key, ReplicaSummary>,
     spares: Spares,
     next_generation: u64,
     /// Segments in which rot was found.
@@ -72,14 +72,14 @@ pub(crate) struct Log {
 }
 
 /// The segment that is written to.
-struct Active {
+struct ActiveSegment {
     file: Arc<dyn DiskFile>,
     sectors: u32,
     next_sector: u32,
     next_batch: u32,
 }
 
-impl Active {
+impl ActiveSegment {
     /// Sectors that are free.
     fn left(&self) -> usize {
         self.sectors.saturating_sub(self.next_sector) as usize
@@ -117,7 +117,7 @@ impl Log {
         segment_bytes: u64,
         create: bool,
         replicas: &[Key],
-    ) -> Result<(Log, BTreeMap<Key, Recovered>), Error> {
+    ) -> Result<(Log, BTreeMap<Key, ReplayedReplica>), Error> {
         disk.create_folder(FOLDER)?;
         let files = disk.list(FOLDER)?;
         let mut generations: Vec<u64> = files.iter().filter_map(|entry| generation_of(&entry.name)).collect();
@@ -127,7 +127,7 @@ impl Log {
             let file = disk.open(&segment_name(*generation), Open::Existing)?;
             segments.push(Segment::read(file.as_ref(), *generation)?);
         }
-        let Replayed { replicas: mut recovered, chain, live, table, next_batch } = replay(disk.label(), &segments)?;
+        let ReplayedLog { replicas: mut recovered, chain, live, table, next_batch } = replay(disk.label(), &segments)?;
         let rotten = segments.iter().filter(|segment| segment.has_rot()).map(|segment| segment.generation).collect();
         if chain.is_empty() && !create {
             return Err(Error::Damaged {
@@ -145,7 +145,7 @@ impl Log {
             file.sync()?;
             let segment = segments.iter().find(|segment| segment.generation == last).expect("the chain is of these");
             match segment.clear(file.as_ref(), end as usize) {
-                Ok(()) => active = Some(Active { sectors: sectors_of(file.as_ref())?, file, next_sector: end, next_batch }),
+                Ok(()) => active = Some(ActiveSegment { sectors: sectors_of(file.as_ref())?, file, next_sector: end, next_batch }),
                 Err(error @ disk::Error::Closed { .. }) => return Err(error.into()),
                 Err(error) => tracing::warn!(drive = disk.label(), %error, "the Raft log goes on in another segment"),
             }
@@ -153,11 +153,11 @@ impl Log {
         for key in replicas {
             recovered.entry(*key).or_default();
         }
-        let standing = recovered
+        let summaries = recovered
             .iter()
             .map(|(key, one)| {
-                let Recovered { start, damaged, removed, .. } = *one;
-                (*key, Standing { hard: one.hard, start, damaged, removed, lost: one.lost.clone() })
+                let ReplayedReplica { start, damaged, removed, .. } = *one;
+                (*key, ReplicaSummary { hard: one.hard, start, damaged, removed, lost: one.lost.clone() })
             })
             .collect();
         let spares = Spares::found(disk.clone(), segment_bytes, &files);
@@ -170,7 +170,7 @@ impl Log {
             live,
             before,
             table,
-            standing,
+            summaries,
             spares,
             next_generation,
             rotten,
@@ -219,9 +219,9 @@ impl Log {
     /// If there is no room (`Error::is_full`) nothing was written that counts. After any other error nothing is known of the records, and the
     /// drive is closed.
     pub(crate) fn write(&mut self, records: &[Record]) -> Result<(), Error> {
-        let encoded = Encoded::new(self.drive, self.table.clone(), None, records);
+        let encoded = EncodedBatch::new(self.drive, self.table.clone(), None, records);
         let light = !records.iter().any(Record::has_commands);
-        let fits = |active: &Active| encoded.sectors() <= if light { active.left() } else { active.left_for_commands() };
+        let fits = |active: &ActiveSegment| encoded.sectors() <= if light { active.left() } else { active.left_for_commands() };
         if self.active.as_ref().is_some_and(fits) {
             let put = self.put(&encoded, records);
             if put.as_ref().is_err_and(Error::is_full) {
@@ -248,10 +248,10 @@ impl Log {
     }
 
     /// Write one encoded batch at the end of the active segment and sync it.
-    fn put(&mut self, encoded: &Encoded, records: &[Record]) -> Result<(), Error> {
+    fn put(&mut self, encoded: &EncodedBatch, records: &[Record]) -> Result<(), Error> {
         let generation = *self.generations.last().expect("the active one is the last");
         let active = self.active.as_mut().expect("one was begun");
-        let bytes = encoded.place(Place { generation, sector: active.next_sector, batch: active.next_batch });
+        let bytes = encoded.place(BatchPosition { generation, sector: active.next_sector, batch: active.next_batch });
         let written = match active.file.write_at(u64::from(active.next_sector) * SECTOR_BYTES as u64, &bytes) {
             Err(error @ disk::Error::Full { .. }) => return Err(error.into()),
             Err(error) => Err(error),
@@ -273,18 +273,18 @@ impl Log {
         assert_eq!(encoded.head.records.len(), records.len(), "the records that are noted are those that were written");
         self.table.clone_from(&encoded.head.records);
         for record in records {
-            let standing = self.standing.entry(record.key).or_default();
-            standing.hard = record.hard.or(standing.hard);
+            let summary = self.summaries.entry(record.key).or_default();
+            summary.hard = record.hard.or(summary.hard);
             if let Some(start) = record.start {
-                standing.start = start;
-                standing.lost = if record.reset { BTreeMap::new() } else { standing.lost.split_off(&(start.index + 1)) };
+                summary.start = start;
+                summary.lost = if record.reset { BTreeMap::new() } else { summary.lost.split_off(&(start.index + 1)) };
                 forget_live(&mut self.live, record.key, start.index, record.reset);
             }
-            standing.damaged |= record.damaged;
-            standing.lost.extend(record.lost.iter().flat_map(|run| run.names()));
-            standing.removed |= record.removed;
+            summary.damaged |= record.damaged;
+            summary.lost.extend(record.lost.iter().flat_map(|run| run.names()));
+            summary.removed |= record.removed;
             if let Some(first) = record.entries.first() {
-                standing.lost.split_off(&first.index);
+                summary.lost.split_off(&first.index);
                 note_live(&mut self.live, record.key, first.index, record.entries.len() as u64);
             }
         }
@@ -296,7 +296,7 @@ impl Log {
         let last = self.active.as_ref().map(|active| active.next_sector).zip(self.generations.last().copied());
         let before = last.map(|(end, generation)| (generation, end)).or(self.before);
         let mut all: Vec<Record> = self
-            .standing
+            .summaries
             .iter()
             .map(|(key, one)| Record {
                 key: *key,
@@ -309,14 +309,14 @@ impl Log {
             })
             .collect();
         all.extend_from_slice(records);
-        let encoded = Encoded::new(self.drive, self.table.clone(), before, &all);
+        let encoded = EncodedBatch::new(self.drive, self.table.clone(), before, &all);
         let bytes_min = (encoded.sectors() * SECTOR_BYTES) as u64;
         let generation = self.next_generation;
         assert!(self.generations.last().is_none_or(|last| *last < generation), "old sectors must not pass for new ones");
         let file = self.spares.begin(generation, bytes_min)?;
         self.next_generation += 1;
         self.disk.sync_dir(FOLDER)?;
-        let active = Active { sectors: sectors_of(file.as_ref())?, file, next_sector: 0, next_batch: 0 };
+        let active = ActiveSegment { sectors: sectors_of(file.as_ref())?, file, next_sector: 0, next_batch: 0 };
         let former = self.active.replace(active);
         self.generations.push(generation);
         self.live.push(BTreeMap::new());

@@ -7,8 +7,8 @@
 
 #[cfg(test)]
 use super::batch::runs;
-use super::batch::{Head, HeadRecord, Read};
-use super::sector::{Found, Header, SECTOR_BYTES, judge};
+use super::batch::{Head, HeadRecord, StoredBatch};
+use super::sector::{Header, SECTOR_BYTES, SectorCondition, judge};
 use super::{Error, Hard, Key, Start};
 use raft::eraftpb::Entry;
 use runtime::disk::{self, DiskFile};
@@ -21,7 +21,7 @@ const CHUNK_SECTORS: usize = (1 << 20) / SECTOR_BYTES;
 
 /// What the log knows of one replica.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Recovered {
+pub(crate) struct ReplayedReplica {
     pub hard: Option<Hard>,
     pub start: Start,
     /// By index; consecutive from `start.index + 1` but for those that are lost.
@@ -34,7 +34,7 @@ pub(crate) struct Recovered {
     pub removed: bool,
 }
 
-impl Recovered {
+impl ReplayedReplica {
     /// Whether nothing of this replica ever left it: no vote, no entry, no state. One whose vote is not known may have voted.
     pub(crate) fn is_blank(&self) -> bool {
         let never = self.hard == Some(Hard::default());
@@ -42,7 +42,7 @@ impl Recovered {
     }
 
     /// Whether the log only names it: somebody looked for it here, and found nothing. What was ever a replica has a vote, or has lost one.
-    pub(crate) fn is_rumour(&self) -> bool {
+    pub(crate) fn is_only_named(&self) -> bool {
         self.hard.is_none() && !self.damaged && self.start == Start::default() && self.last() == 0 && self.lost.is_empty()
     }
 
@@ -93,7 +93,7 @@ impl Recovered {
     /// Judge what is left when every batch was taken in.
     fn settle(&mut self) {
         if self.removed {
-            *self = Recovered { hard: self.hard, start: self.start, removed: true, ..Recovered::default() };
+            *self = ReplayedReplica { hard: self.hard, start: self.start, removed: true, ..ReplayedReplica::default() };
             return;
         }
         // A tail that was written forward may begin below a start that was recorded in the same batch.
@@ -114,13 +114,13 @@ pub(crate) struct Segment {
     /// As far as batches reach.
     bytes: Vec<u8>,
     /// Of every sector.
-    found: Vec<Found>,
+    found: Vec<SectorCondition>,
     /// Start and shape of each batch of which a good sector is left, by number.
-    batches: BTreeMap<u32, Shape>,
+    batches: BTreeMap<u32, BatchExtent>,
 }
 
 #[derive(Clone, Copy)]
-struct Shape {
+struct BatchExtent {
     sector: usize,
     count: usize,
     head: usize,
@@ -128,7 +128,7 @@ struct Shape {
 
 /// How the last batch of a segment stands.
 #[derive(PartialEq, Eq, Debug)]
-enum Standing {
+enum BatchCondition {
     Whole,
     Torn,
     Rotten,
@@ -147,18 +147,18 @@ impl Segment {
             found.extend(chunk.chunks(SECTOR_BYTES).enumerate().map(|(nth, bytes)| judge(bytes, generation, sector(nth))));
             for at in unreadable {
                 runtime::probe!("consensus-log-sector-unreadable");
-                found[at] = Found::Rotten;
+                found[at] = SectorCondition::Rotten;
             }
             // Most of a segment was never written: only as much is held as has something in it.
-            if found[first..].iter().any(|found| *found != Found::Unwritten) {
+            if found[first..].iter().any(|found| *found != SectorCondition::Unwritten) {
                 bytes.resize(first * SECTOR_BYTES, 0);
                 bytes.extend_from_slice(chunk);
             }
         }
-        let mut batches: BTreeMap<u32, Shape> = BTreeMap::new();
+        let mut batches: BTreeMap<u32, BatchExtent> = BTreeMap::new();
         for (at, one) in found.iter().enumerate() {
-            if let Found::Good(Header { batch, index, count, head, .. }) = one {
-                let shape = Shape { sector: at - *index as usize, count: *count as usize, head: usize::from(*head) };
+            if let SectorCondition::Good(Header { batch, index, count, head, .. }) = one {
+                let shape = BatchExtent { sector: at - *index as usize, count: *count as usize, head: usize::from(*head) };
                 batches.entry(*batch).or_insert(shape);
             }
         }
@@ -167,31 +167,31 @@ impl Segment {
         Ok(Segment { generation, bytes, found, batches })
     }
 
-    fn found_of(&self, shape: Shape) -> &[Found] {
+    fn found_of(&self, shape: BatchExtent) -> &[SectorCondition] {
         let end = (shape.sector + shape.count).min(self.found.len());
         &self.found[shape.sector..end]
     }
 
-    fn batch(&self, shape: Shape) -> Read<'_> {
+    fn batch(&self, shape: BatchExtent) -> StoredBatch<'_> {
         let found = self.found_of(shape);
         let from = shape.sector * SECTOR_BYTES;
-        Read { bytes: &self.bytes[from..from + found.len() * SECTOR_BYTES], found, head: shape.head }
+        StoredBatch { bytes: &self.bytes[from..from + found.len() * SECTOR_BYTES], found, head: shape.head }
     }
 
     /// Whether any sector of it is rotten.
     pub(super) fn has_rot(&self) -> bool {
-        self.found.contains(&Found::Rotten)
+        self.found.contains(&SectorCondition::Rotten)
     }
 
     /// Zero what stands behind the sector `from`, durably: nothing of a torn batch is left that one written there could be mixed up with.
     ///
     /// What is rotten goes first. Left without the good sectors of its batch it would be taken for a whole one that rotted away.
     pub(super) fn clear(&self, file: &dyn DiskFile, from: usize) -> disk::Result<()> {
-        let written = || (from..self.found.len()).filter(|at| self.found[*at] != Found::Unwritten);
+        let written = || (from..self.found.len()).filter(|at| self.found[*at] != SectorCondition::Unwritten);
         let (Some(first), Some(last)) = (written().next(), written().next_back()) else { return Ok(()) };
         runtime::probe!("consensus-log-torn-sectors-cleared");
         let offset = |sector: usize| (sector * SECTOR_BYTES) as u64;
-        let mut rotten = written().filter(|at| self.found[*at] == Found::Rotten).peekable();
+        let mut rotten = written().filter(|at| self.found[*at] == SectorCondition::Rotten).peekable();
         if rotten.peek().is_some() {
             for at in rotten {
                 file.write_at(offset(at), &[0; SECTOR_BYTES])?;
@@ -206,23 +206,27 @@ impl Segment {
     }
 
     /// Its batches in order, each with its first sector.
-    pub(super) fn reads(&self) -> impl Iterator<Item = (usize, Read<'_>)> {
+    pub(super) fn reads(&self) -> impl Iterator<Item = (usize, StoredBatch<'_>)> {
         self.batches.values().map(|shape| (shape.sector, self.batch(*shape)))
     }
 
-    fn standing(&self, shape: Shape) -> Standing {
+    fn condition(&self, shape: BatchExtent) -> BatchCondition {
         let found = self.found_of(shape);
         if found.len() < shape.count {
-            return Standing::Torn;
+            return BatchCondition::Torn;
         }
         let swapped = runtime::planted("torn-and-rot-swapped");
-        let (unwritten, rotten) = if swapped { (Found::Rotten, Found::Unwritten) } else { (Found::Unwritten, Found::Rotten) };
-        if found.contains(&unwritten) {
-            Standing::Torn
-        } else if found.contains(&rotten) {
-            Standing::Rotten
+        let (unwritten, rotten) = if swapped {
+            (SectorCondition::Rotten, SectorCondition::Unwritten)
         } else {
-            Standing::Whole
+            (SectorCondition::Unwritten, SectorCondition::Rotten)
+        };
+        if found.contains(&unwritten) {
+            BatchCondition::Torn
+        } else if found.contains(&rotten) {
+            BatchCondition::Rotten
+        } else {
+            BatchCondition::Whole
         }
     }
 
@@ -232,19 +236,19 @@ impl Segment {
             return Ok(None);
         };
         let end = shape.sector + shape.count;
-        match self.standing(shape) {
-            Standing::Torn if runtime::planted("torn-log-tail-believed") && self.batch(shape).decode_head().is_some() => {
+        match self.condition(shape) {
+            BatchCondition::Torn if runtime::planted("torn-log-tail-believed") && self.batch(shape).decode_head().is_some() => {
                 Ok(Some((last, end)))
             }
-            Standing::Torn => {
+            BatchCondition::Torn => {
                 runtime::probe!("consensus-log-torn-tail-cut");
                 let before = last.checked_sub(1);
                 Ok(before.map(|before| (before, shape.sector)))
             }
-            Standing::Whole | Standing::Rotten => {
+            BatchCondition::Whole | BatchCondition::Rotten => {
                 // Two bad sectors in a row where the next batch would begin may be a whole batch that rotted away.
                 let after = &self.found[end.min(self.found.len())..];
-                if after.iter().take_while(|found| **found == Found::Rotten).count() >= 2 {
+                if after.iter().take_while(|found| **found == SectorCondition::Rotten).count() >= 2 {
                     return Err(what(format!("segment {}: everything after batch {last}", self.generation)));
                 }
                 Ok(Some((last, end)))
@@ -281,8 +285,8 @@ fn read_chunk(file: &dyn DiskFile, first: usize, chunk: &mut [u8]) -> Result<Vec
 }
 
 /// The outcome of reading a log.
-pub(crate) struct Replayed {
-    pub replicas: BTreeMap<Key, Recovered>,
+pub(crate) struct ReplayedLog {
+    pub replicas: BTreeMap<Key, ReplayedReplica>,
     /// Generations that belong to the log, oldest first, each with its length in sectors.
     pub chain: Vec<(u64, u32)>,
     /// Which entries each of them holds that may still be needed.
@@ -294,7 +298,7 @@ pub(crate) struct Replayed {
 }
 
 /// Take in `segments`, which are all that the drive has, oldest first. `label` is the drive as people know it.
-pub(crate) fn replay(label: &str, segments: &[Segment]) -> Result<Replayed, Error> {
+pub(crate) fn replay(label: &str, segments: &[Segment]) -> Result<ReplayedLog, Error> {
     let damaged = |detail: String| Error::Damaged { drive: label.to_owned(), what: "Raft log".to_owned(), detail };
     let mut last = None;
     for (at, segment) in segments.iter().enumerate().rev() {
@@ -304,7 +308,7 @@ pub(crate) fn replay(label: &str, segments: &[Segment]) -> Result<Replayed, Erro
         }
     }
     let Some((mut at, (mut last_batch, mut end))) = last else {
-        let nothing = Replayed { replicas: BTreeMap::new(), chain: Vec::new(), live: Vec::new(), table: Vec::new(), next_batch: 0 };
+        let nothing = ReplayedLog { replicas: BTreeMap::new(), chain: Vec::new(), live: Vec::new(), table: Vec::new(), next_batch: 0 };
         return Ok(nothing);
     };
     // Walk back along the chain: what each first batch says of the segment before it.
@@ -325,7 +329,7 @@ pub(crate) fn replay(label: &str, segments: &[Segment]) -> Result<Replayed, Erro
         at = before;
         let known = &segments[at];
         // Batches beyond the recorded end are torn tails of a start before the next one.
-        let within = |shape: &Shape| sectors.is_none_or(|sectors| shape.sector < sectors);
+        let within = |shape: &BatchExtent| sectors.is_none_or(|sectors| shape.sector < sectors);
         let Some((number, shape)) = known.batches.iter().rfind(|(_, shape)| within(shape)) else {
             return Err(damaged(format!("segment {} is unreadable", known.generation)));
         };
@@ -341,7 +345,7 @@ pub(crate) fn replay(label: &str, segments: &[Segment]) -> Result<Replayed, Erro
     chain.reverse();
     let next_batch = chain.last().map_or(0, |(_, last_batch, ..)| last_batch + 1);
 
-    let mut replicas: BTreeMap<Key, Recovered> = BTreeMap::new();
+    let mut replicas: BTreeMap<Key, ReplayedReplica> = BTreeMap::new();
     let mut live: Vec<BTreeMap<Key, (u64, u64)>> = Vec::new();
     let mut last_table: Vec<HeadRecord> = Vec::new();
     // An unreadable batch waits here for the batch after it, which names what it held.
@@ -383,13 +387,18 @@ pub(crate) fn replay(label: &str, segments: &[Segment]) -> Result<Replayed, Erro
     if let Some(what) = unreadable {
         return Err(damaged(format!("{what}, the last one")));
     }
-    replicas.values_mut().for_each(Recovered::settle);
+    replicas.values_mut().for_each(ReplayedReplica::settle);
     let chain =
         chain.into_iter().map(|(at, _, end, _)| (segments[at].generation, u32::try_from(end).expect("segments are bounded"))).collect();
-    Ok(Replayed { replicas, chain, live, table: last_table, next_batch })
+    Ok(ReplayedLog { replicas, chain, live, table: last_table, next_batch })
 }
 
-fn take(record: &HeadRecord, entries: Option<Vec<Entry>>, replicas: &mut BTreeMap<Key, Recovered>, live: &mut [BTreeMap<Key, (u64, u64)>]) {
+fn take(
+    record: &HeadRecord,
+    entries: Option<Vec<Entry>>,
+    replicas: &mut BTreeMap<Key, ReplayedReplica>,
+    live: &mut [BTreeMap<Key, (u64, u64)>],
+) {
     replicas.entry(record.key).or_default().take(record, entries);
     if let Some(start) = record.start {
         forget_live(live, record.key, start.index, record.reset);

@@ -2,7 +2,7 @@
 
 use super::batch::Record;
 use super::sector::{PAYLOAD_BYTES, SECTOR_BYTES};
-use super::{Active, Error, Key, LIGHT_PARTS, Log};
+use super::{ActiveSegment, Error, Key, LIGHT_PARTS, Log};
 use std::collections::{BTreeMap, BTreeSet};
 
 impl Log {
@@ -17,7 +17,7 @@ impl Log {
             return usize::MAX;
         }
         let spare = self.spares.bytes() as usize / SECTOR_BYTES;
-        let sectors = self.active.as_ref().map_or(0, Active::left_for_commands).max(spare - spare / LIGHT_PARTS);
+        let sectors = self.active.as_ref().map_or(0, ActiveSegment::left_for_commands).max(spare - spare / LIGHT_PARTS);
         // Heads, and what each entry has beside its data, take some.
         sectors * PAYLOAD_BYTES / 8 * 7
     }
@@ -49,7 +49,7 @@ impl Log {
     /// What a checkpoint made superfluous, by a record that waits. It lies below all that does, as nothing is applied before it is durable here.
     fn start_of(&self, record: &Record) -> Option<Record> {
         let start = record.start.filter(|_| !record.reset)?;
-        let news = self.standing.get(&record.key).is_none_or(|known| known.start.index < start.index);
+        let news = self.summaries.get(&record.key).is_none_or(|known| known.start.index < start.index);
         news.then(|| Record { key: record.key, start: Some(start), ..Record::default() })
     }
 }

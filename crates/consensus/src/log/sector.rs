@@ -48,7 +48,7 @@ pub(crate) struct Header {
 
 /// What was found where a sector should be.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Found {
+pub(crate) enum SectorCondition {
     Good(Header),
     /// Zero or of an older generation: never written by this one.
     Unwritten,
@@ -85,22 +85,22 @@ pub(crate) fn push(target: &mut Vec<u8>, header: Header, payload: &[u8]) {
 const ZEROS: [u8; SECTOR_BYTES] = [0; SECTOR_BYTES];
 
 /// Judge the sector that stands at position `at` of a segment of `generation`.
-pub(crate) fn judge(sector: &[u8], generation: u64, at: u32) -> Found {
+pub(crate) fn judge(sector: &[u8], generation: u64, at: u32) -> SectorCondition {
     assert_eq!(sector.len(), SECTOR_BYTES, "the caller cuts sectors");
     if *sector == ZEROS {
-        return Found::Unwritten;
+        return SectorCondition::Unwritten;
     }
     let u16_at = |at: usize| u16::from_le_bytes([sector[at], sector[at + 1]]);
     let u24_at = |at: usize| u32::from_le_bytes([sector[at], sector[at + 1], sector[at + 2], 0]);
     let u32_at = |at: usize| u32::from_le_bytes([sector[at], sector[at + 1], sector[at + 2], sector[at + 3]]);
     if u32_at(0) != crc(&sector[4..]) || sector[4] != FORMAT_VERSION {
-        return Found::Rotten;
+        return SectorCondition::Rotten;
     }
     let kind = match sector[5] {
         1 => Kind::Head,
         2 => Kind::Entries,
         3 => Kind::Tail,
-        _ => return Found::Rotten,
+        _ => return SectorCondition::Rotten,
     };
     let header = Header {
         kind,
@@ -114,16 +114,16 @@ pub(crate) fn judge(sector: &[u8], generation: u64, at: u32) -> Found {
     };
     // Whole, but meant for elsewhere: the drive put it here by mistake.
     if header.sector != at || header.generation > generation {
-        return Found::Rotten;
+        return SectorCondition::Rotten;
     }
     if header.generation < generation {
-        return Found::Unwritten;
+        return SectorCondition::Unwritten;
     }
     let shape = header.head >= 1 && u32::from(header.head) * 2 <= header.count && header.index < header.count;
     if !shape || header.index > at || usize::from(header.used) > PAYLOAD_BYTES {
-        return Found::Rotten;
+        return SectorCondition::Rotten;
     }
-    Found::Good(header)
+    SectorCondition::Good(header)
 }
 
 /// The payload in use of a sector that was judged good.
@@ -143,12 +143,12 @@ mod tests {
     fn a_sector_proves_itself_and_every_flipped_byte_shows() {
         let mut bytes = Vec::new();
         push(&mut bytes, header(), b"abc");
-        assert_eq!(judge(&bytes, 7, 9), Found::Good(header()));
+        assert_eq!(judge(&bytes, 7, 9), SectorCondition::Good(header()));
         assert_eq!(payload(&bytes, &header()), b"abc");
         for at in 0..SECTOR_BYTES {
             let mut rotten = bytes.clone();
             rotten[at] ^= 1;
-            assert_eq!(judge(&rotten, 7, 9), Found::Rotten, "byte {at}");
+            assert_eq!(judge(&rotten, 7, 9), SectorCondition::Rotten, "byte {at}");
         }
     }
 
@@ -156,10 +156,10 @@ mod tests {
     fn old_generations_and_zeros_are_unwritten_and_misplaced_sectors_are_rot() {
         let mut bytes = Vec::new();
         push(&mut bytes, header(), b"abc");
-        assert_eq!(judge(&bytes, 8, 9), Found::Unwritten);
-        assert_eq!(judge(&[0; SECTOR_BYTES], 8, 9), Found::Unwritten);
-        assert_eq!(judge(&bytes, 6, 9), Found::Rotten);
-        assert_eq!(judge(&bytes, 7, 10), Found::Rotten);
+        assert_eq!(judge(&bytes, 8, 9), SectorCondition::Unwritten);
+        assert_eq!(judge(&[0; SECTOR_BYTES], 8, 9), SectorCondition::Unwritten);
+        assert_eq!(judge(&bytes, 6, 9), SectorCondition::Rotten);
+        assert_eq!(judge(&bytes, 7, 10), SectorCondition::Rotten);
     }
 
     #[test]

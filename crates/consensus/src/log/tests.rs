@@ -22,11 +22,11 @@ fn record(key: Key, term: u64, entries: Vec<raft::eraftpb::Entry>) -> Record {
     Record { key, hard: Some(Hard { term, vote: 7, commit: 0 }), entries, ..Record::default() }
 }
 
-fn open(disk: &Arc<MemoryDisk>) -> Result<(Log, BTreeMap<Key, Recovered>), Error> {
+fn open(disk: &Arc<MemoryDisk>) -> Result<(Log, BTreeMap<Key, ReplayedReplica>), Error> {
     Log::open(disk.clone(), DriveId(3), SEGMENT, true, &[A, B])
 }
 
-fn indexes(recovered: &BTreeMap<Key, Recovered>, key: Key) -> Vec<u64> {
+fn indexes(recovered: &BTreeMap<Key, ReplayedReplica>, key: Key) -> Vec<u64> {
     recovered[&key].entries.keys().copied().collect()
 }
 
@@ -42,9 +42,9 @@ fn written(batches: &[Vec<Record>]) -> Arc<MemoryDisk> {
 
 #[test]
 fn a_replica_whose_vote_is_not_known_may_have_voted() {
-    assert!(!Recovered::default().is_blank());
-    assert!(Recovered { hard: Some(Hard::default()), ..Recovered::default() }.is_blank());
-    assert!(!Recovered { hard: Some(Hard { term: 1, vote: 0, commit: 0 }), ..Recovered::default() }.is_blank());
+    assert!(!ReplayedReplica::default().is_blank());
+    assert!(ReplayedReplica { hard: Some(Hard::default()), ..ReplayedReplica::default() }.is_blank());
+    assert!(!ReplayedReplica { hard: Some(Hard { term: 1, vote: 0, commit: 0 }), ..ReplayedReplica::default() }.is_blank());
 }
 
 /// Sectors in use of the only segment.
@@ -315,8 +315,8 @@ fn golden_bytes_of_a_batch() {
         entries: vec![entry(5, 3, 2)],
         ..Record::default()
     }];
-    let encoded = Encoded::new(DriveId(9), vec![], Some((6, 8)), &records);
-    let bytes = encoded.place(Place { generation: 7, sector: 0, batch: 0 });
+    let encoded = EncodedBatch::new(DriveId(9), vec![], Some((6, 8)), &records);
+    let bytes = encoded.place(BatchPosition { generation: 7, sector: 0, batch: 0 });
     assert_eq!(bytes.len(), 3 * SECTOR_BYTES);
     // Length; version; drive; previous generation and sectors; no records before; one record: key, hard, start, not reset,
     // not damaged, not removed, nothing lost, one run of entries (first, count, term), offset, bytes.

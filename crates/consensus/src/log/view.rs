@@ -5,8 +5,8 @@
 //! decided here anew. A batch counts when all its sectors stand on the drive. One that later batches follow and of which
 //! sectors are missing is lost; the table in the next batch names whose entries those were.
 
-use super::batch::{Head, Read, kind_of};
-use super::sector::{Found, Kind, SECTOR_BYTES, judge};
+use super::batch::{Head, StoredBatch, kind_of};
+use super::sector::{Kind, SECTOR_BYTES, SectorCondition, judge};
 use super::{FOLDER, generation_of, segment_name};
 use bytes::Bytes;
 use protocol::{GroupId, ReplicaId};
@@ -55,14 +55,14 @@ impl ReplicaLog {
 /// The log of one drive.
 #[derive(Clone, Default)]
 pub struct LogView {
-    at: Option<Place>,
+    at: Option<ReadCursor>,
     replicas: BTreeMap<(GroupId, ReplicaId), ReplicaLog>,
     lost_batches: u64,
 }
 
 /// Where reading goes on.
 #[derive(Clone, Copy)]
-struct Place {
+struct ReadCursor {
     generation: u64,
     sector: u32,
     /// Number of the next batch.
@@ -71,26 +71,26 @@ struct Place {
     last: (u32, [u8; 4]),
 }
 
-impl Place {
+impl ReadCursor {
     /// Whether the last batch that was read is still there.
     fn stands(&self, disk: &dyn Disk) -> disk::Result<bool> {
         let file = disk.open(&segment_name(self.generation), Open::Existing)?;
         let (bytes, found) = sectors(&file, self.generation, self.last.0, self.last.0 + 1)?;
-        Ok(matches!(found.first(), Some(Found::Good(_))) && bytes.first_chunk() == Some(&self.last.1))
+        Ok(matches!(found.first(), Some(SectorCondition::Good(_))) && bytes.first_chunk() == Some(&self.last.1))
     }
 }
 
 /// A batch whose sectors are all there.
-struct Whole {
+struct WholeBatch {
     head: Head,
     bytes: Vec<u8>,
-    found: Vec<Found>,
+    found: Vec<SectorCondition>,
     head_sectors: usize,
 }
 
-impl Whole {
-    fn read(&self) -> Read<'_> {
-        Read { bytes: &self.bytes, found: &self.found, head: self.head_sectors }
+impl WholeBatch {
+    fn read(&self) -> StoredBatch<'_> {
+        StoredBatch { bytes: &self.bytes, found: &self.found, head: self.head_sectors }
     }
 }
 
@@ -170,10 +170,10 @@ impl LogView {
             };
             let file = disk.open(&segment_name(generation), Open::Existing)?;
             let (_, found) = sectors(&file, generation, from, u32::MAX)?;
-            let lost = |found: &Found| match found {
-                Found::Good(header) => after.is_none_or(|after| header.batch > after),
-                Found::Rotten => true,
-                Found::Unwritten => false,
+            let lost = |found: &SectorCondition| match found {
+                SectorCondition::Good(header) => after.is_none_or(|after| header.batch > after),
+                SectorCondition::Rotten => true,
+                SectorCondition::Unwritten => false,
             };
             if found.iter().any(lost) {
                 return Ok(true);
@@ -186,7 +186,7 @@ impl LogView {
     fn read_on(&mut self, disk: &dyn Disk, generation: u64, end: Option<u32>) -> disk::Result<bool> {
         let file = disk.open(&segment_name(generation), Open::Existing)?;
         let mut changed = false;
-        while let Some(Place { sector, batch, .. }) = self.at {
+        while let Some(ReadCursor { sector, batch, .. }) = self.at {
             if end.is_some_and(|end| sector >= end) {
                 break;
             }
@@ -214,7 +214,7 @@ impl LogView {
         }
     }
 
-    fn take(&mut self, generation: u64, sector: u32, batch: u32, whole: &Whole) {
+    fn take(&mut self, generation: u64, sector: u32, batch: u32, whole: &WholeBatch) {
         for record in &whole.head.records {
             let replica = self.replicas.entry((record.key.group, record.key.replica)).or_default();
             if let Some(hard) = record.hard {
@@ -240,12 +240,12 @@ impl LogView {
         }
         let count = u32::try_from(whole.found.len()).expect("batches are bounded");
         let crc = *whole.bytes.first_chunk().expect("a batch has sectors");
-        self.at = Some(Place { generation, sector: sector + count, batch: batch + 1, last: (sector, crc) });
+        self.at = Some(ReadCursor { generation, sector: sector + count, batch: batch + 1, last: (sector, crc) });
     }
 }
 
 /// Sectors `from..to` of a segment, fewer at its end; those that cannot be read are rotten.
-fn sectors(file: &Arc<dyn DiskFile>, generation: u64, from: u32, to: u32) -> disk::Result<(Vec<u8>, Vec<Found>)> {
+fn sectors(file: &Arc<dyn DiskFile>, generation: u64, from: u32, to: u32) -> disk::Result<(Vec<u8>, Vec<SectorCondition>)> {
     let end = u32::try_from(file.len()? / SECTOR_BYTES as u64).expect("segments are bounded").min(to);
     let count = end.saturating_sub(from) as usize;
     if count == 0 {
@@ -266,31 +266,32 @@ fn sectors(file: &Arc<dyn DiskFile>, generation: u64, from: u32, to: u32) -> dis
     }
     let positions = from..end;
     let judged = bytes.chunks(SECTOR_BYTES).zip(positions).zip(&readable);
-    let found = judged.map(|((sector, at), readable)| if *readable { judge(sector, generation, at) } else { Found::Rotten }).collect();
+    let found =
+        judged.map(|((sector, at), readable)| if *readable { judge(sector, generation, at) } else { SectorCondition::Rotten }).collect();
     Ok((bytes, found))
 }
 
 /// The batch that begins at `sector`, if it is number `batch` and all of it is there.
-fn whole_batch(file: &Arc<dyn DiskFile>, generation: u64, sector: u32, batch: u32) -> disk::Result<Option<Whole>> {
+fn whole_batch(file: &Arc<dyn DiskFile>, generation: u64, sector: u32, batch: u32) -> disk::Result<Option<WholeBatch>> {
     let (_, first) = sectors(file, generation, sector, sector + 1)?;
-    let Some(Found::Good(first)) = first.first().copied() else { return Ok(None) };
+    let Some(SectorCondition::Good(first)) = first.first().copied() else { return Ok(None) };
     if first.index != 0 || first.batch != batch || first.kind != Kind::Head {
         return Ok(None);
     }
     let (bytes, found) = sectors(file, generation, sector, sector.saturating_add(first.count))?;
-    let there = |found: &Found| matches!(found, Found::Good(header) if header.batch == batch);
+    let there = |found: &SectorCondition| matches!(found, SectorCondition::Good(header) if header.batch == batch);
     if found.len() < first.count as usize || !found.iter().all(there) {
         return Ok(None);
     }
     let head_sectors = usize::from(first.head);
-    let head = Read { bytes: &bytes, found: &found, head: head_sectors }.decode_head();
-    Ok(head.map(|head| Whole { head, bytes, found, head_sectors }))
+    let head = StoredBatch { bytes: &bytes, found: &found, head: head_sectors }.decode_head();
+    Ok(head.map(|head| WholeBatch { head, bytes, found, head_sectors }))
 }
 
 /// Where batch number `batch` begins, not far behind `from`.
 fn find_batch(file: &Arc<dyn DiskFile>, generation: u64, from: u32, batch: u32, end: Option<u32>) -> disk::Result<Option<u32>> {
     let to = end.unwrap_or(u32::MAX).min(from.saturating_add(AHEAD_SECTORS));
     let (_, found) = sectors(file, generation, from, to)?;
-    let begins = |found: &Found| matches!(found, Found::Good(header) if header.batch == batch && header.index == 0);
+    let begins = |found: &SectorCondition| matches!(found, SectorCondition::Good(header) if header.batch == batch && header.index == 0);
     Ok((from..).zip(&found).find(|(_, found)| begins(found)).map(|(at, _)| at))
 }

@@ -131,7 +131,7 @@ impl Replica {
 
     /// Whether it may have left without hearing of it: nobody sends it entries, or nobody does any more. A voter would stand
     /// for election, and be told; a learner never does.
-    pub(crate) fn is_forlorn(&self) -> bool {
+    pub(crate) fn may_have_left(&self) -> bool {
         let raft = &self.raw.raft;
         let silence = !self.leads() && raft.election_elapsed >= raft.election_timeout();
         self.is_outside() || (self.members.is_learner(self.key.replica) && silence)

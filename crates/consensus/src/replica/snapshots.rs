@@ -19,25 +19,25 @@ const KEPT_FOR: Duration = Duration::from_secs(10);
 pub(crate) struct IncomingSnapshot {
     /// The number of the state file that it is fetched into.
     pub fetching: Option<u64>,
-    pub fetched: Option<Fetched>,
-    pub switching: Option<Switching>,
+    pub fetched: Option<FetchedSnapshot>,
+    pub switching: Option<SnapshotSwitch>,
 }
 
 /// A snapshot that was fetched and waits for Raft to take or leave it.
-pub(crate) struct Fetched {
+pub(crate) struct FetchedSnapshot {
     pub state: State,
     pub file: u64,
     pub in_use: InUse,
 }
 
 /// A snapshot that Raft took and that is being switched to.
-pub(crate) struct Switching {
+pub(crate) struct SnapshotSwitch {
     pub number: u64,
     pub start: Start,
     pub hard: Option<Hard>,
     pub entries: Vec<Entry>,
     pub messages: Vec<Message>,
-    pub fetched: Option<Fetched>,
+    pub fetched: Option<FetchedSnapshot>,
 }
 
 /// The peers that were offered a snapshot, and their progress.

@@ -38,7 +38,7 @@ fn voter_in(marks: &[(u64, u64)], budget: &Arc<Budget>) -> Replica {
     let meta = Meta { key, applied: 0, term: 0, members, state_hash: 0, marks: marks.to_vec() };
     let state = State::create(&disk, "raft/state", 1 << 20, 1024, meta).unwrap();
     let (hard, start, entries) = (Hard::default(), Start::default(), Vec::new());
-    let opened = Opened { key, machine: Arc::new(Machine), state, file: 1, hard, start, entries };
+    let opened = ReplicaParts { key, machine: Arc::new(Machine), state, file: 1, hard, start, entries };
     Replica::new(opened, &Settings::default(), budget).unwrap()
 }
 
@@ -102,14 +102,14 @@ fn raft_stands_still_while_a_snapshot_is_switched_to() {
         replica.raw.advance_append_async(ready);
         // Of what it had been durable nothing is in its log any more.
         assert_eq!(replica.status(DriveId(1)).persisted, None);
-        (replica, Switching { number, start, hard: None, entries: Vec::new(), messages: Vec::new(), fetched: None })
+        (replica, SnapshotSwitch { number, start, hard: None, entries: Vec::new(), messages: Vec::new(), fetched: None })
     };
     let (mut replica, switching) = offered();
     replica.incoming.switching = Some(switching);
     let now = runtime::time::now();
     (0..100).for_each(|_| assert!(!replica.tick(now)));
     replica.incoming.switching = None;
-    replica.waiting.push_back(Waiting { number: 1, batch: 1, messages: Vec::new(), snapshot: Some(9) });
+    replica.waiting.push_back(PendingReady { number: 1, batch: 1, messages: Vec::new(), snapshot: Some(9) });
     (0..100).for_each(|_| assert!(!replica.tick(now)));
     assert_eq!(replica.raw.raft.state, StateRole::Follower);
     // That this is needed: if it fails, raft-rs has learned to bear it.

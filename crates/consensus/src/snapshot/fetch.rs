@@ -59,7 +59,7 @@ pub(crate) struct Target {
 }
 
 /// Entries that follow a snapshot, asked for again and again while its rows are fetched, before the log of its sender is cut.
-struct Behind {
+struct TailFetcher {
     rpc: Rpc,
     source: Source,
     key: Key,
@@ -76,7 +76,7 @@ struct Behind {
     ended: bool,
 }
 
-impl Behind {
+impl TailFetcher {
     /// Ask for what was committed meanwhile, unless that was done just now. That nothing comes is no error: a state that is older than it could be
     /// is one yet.
     async fn look(&mut self) -> Result<(), Error> {
@@ -178,7 +178,7 @@ pub(crate) async fn fetch(rpc: Rpc, source: Source, offer: SnapshotOffer, target
         disk::run(&disk, create).await?
     };
     let begun = time::now();
-    let mut behind = Behind {
+    let mut fetcher = TailFetcher {
         rpc,
         source,
         key,
@@ -190,20 +190,20 @@ pub(crate) async fn fetch(rpc: Rpc, source: Source, offer: SnapshotOffer, target
         heard: begun,
         ended: false,
     };
-    let result = fill(&mut behind, Arc::new(created), &offer, meta, machine).await;
-    let Behind { disk, tail, .. } = behind;
+    let result = fill(&mut fetcher, Arc::new(created), &offer, meta, machine).await;
+    let TailFetcher { disk, tail, .. } = fetcher;
     disk::run(&disk, move || tail.lock().expect(ALONE).remove()).await;
     result
 }
 
 async fn fill(
-    behind: &mut Behind,
+    fetcher: &mut TailFetcher,
     state: Arc<State>,
     offer: &SnapshotOffer,
     meta: Meta,
     machine: Arc<dyn StateMachine>,
 ) -> Result<State, Error> {
-    let (rpc, from, disk) = (behind.rpc.clone(), behind.source.node, behind.disk.clone());
+    let (rpc, from, disk) = (fetcher.rpc.clone(), fetcher.source.node, fetcher.disk.clone());
     for table in 0..2 {
         let mut page = fetch_page(&rpc, from, PageRequest { token: offer.token, table, after: None }).await?;
         loop {
@@ -223,31 +223,31 @@ async fn fill(
             let (filled, next) = futures::join!(fill, fetch_page(&rpc, from, PageRequest { token: offer.token, table, after }));
             filled?;
             page = next?;
-            behind.look().await?;
+            fetcher.look().await?;
         }
     }
-    let (rows, rows_hash) = behind.look_during(fetch_proof(&rpc, from, offer.token)).await??;
+    let (rows, rows_hash) = fetcher.look_during(fetch_proof(&rpc, from, offer.token)).await??;
     waypoint("consensus-snapshot-before-seal").await;
     let sealed = state.clone();
-    behind.look_during(disk::run(&disk, move || sealed.seal(meta, rows, rows_hash))).await??;
+    fetcher.look_during(disk::run(&disk, move || sealed.seal(meta, rows, rows_hash))).await??;
     for round in 1.. {
-        behind.look().await?;
+        fetcher.look().await?;
         // In the last round nothing more is asked for: it would not be applied any more, and the sender would take it for granted.
-        let last = behind.ended || behind.bytes <= BEHIND_BYTES || round >= ROUNDS_MAX;
-        behind.bytes = 0;
-        let frames = behind.tail.lock().expect(ALONE).len();
+        let last = fetcher.ended || fetcher.bytes <= BEHIND_BYTES || round >= ROUNDS_MAX;
+        fetcher.bytes = 0;
+        let frames = fetcher.tail.lock().expect(ALONE).len();
         if frames == 0 {
             break;
         }
         for _ in 0..frames {
-            let (state, machine, tail) = (state.clone(), machine.clone(), behind.tail.clone());
+            let (state, machine, tail) = (state.clone(), machine.clone(), fetcher.tail.clone());
             let apply = move || {
                 let entries = tail.lock().expect(ALONE).pop()?.unwrap_or_default();
                 catching(|| state.apply(machine.as_ref(), &entries)).map(drop)
             };
             disk::run(&disk, apply).await?;
             if !last {
-                behind.look().await?;
+                fetcher.look().await?;
             }
         }
         let durable = state.clone();
@@ -256,7 +256,7 @@ async fn fill(
             checkpoint.await?;
             break;
         }
-        behind.look_during(checkpoint).await??;
+        fetcher.look_during(checkpoint).await??;
     }
     Ok(Arc::into_inner(state).expect("every job has ended"))
 }

@@ -1,7 +1,7 @@
 //! redb as states use it: over a file with sums, and closed without a write.
 
 use super::{Error, catching};
-use crate::sums::Summed;
+use crate::sums::SummedStorage;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -17,7 +17,7 @@ impl Database {
     /// Open the database in `storage`, or make it if there is nothing yet.
     pub(super) fn new(storage: impl redb::StorageBackend, cache_bytes: usize) -> Result<Database, Error> {
         let closed = Arc::new(AtomicBool::new(false));
-        let storage = Summed::new(storage, closed.clone());
+        let storage = SummedStorage::new(storage, closed.clone());
         let database = redb::Builder::new().set_cache_size(cache_bytes).create_with_backend(storage)?;
         Ok(Database { redb: Some(database), closed })
     }

@@ -4,7 +4,7 @@ use runtime::disk::{Disk, DiskFile, Entry, Error, Lane, Open, Result, Space};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-pub struct Filled {
+pub struct FilledDisk {
     pub disk: Arc<dyn Disk>,
     pub full: Arc<AtomicBool>,
 }
@@ -24,7 +24,7 @@ impl FilledFile {
     }
 }
 
-impl Disk for Filled {
+impl Disk for FilledDisk {
     fn label(&self) -> &str {
         self.disk.label()
     }

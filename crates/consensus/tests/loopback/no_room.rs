@@ -2,7 +2,7 @@
 #![allow(clippy::disallowed_methods, reason = "these tests look at real files")]
 
 use crate::cluster::{Cluster, GROUP, healed, list, quick, session, within};
-use crate::filled::Filled;
+use crate::filled::FilledDisk;
 use crate::machine::append;
 use consensus::{Bootstrap, Settings};
 use protocol::GroupId;
@@ -118,7 +118,7 @@ fn one_full_drive_keeps_no_group_from_taking_commands() {
         let full = Arc::new(AtomicBool::new(false));
         let fitted = |full: &Arc<AtomicBool>| {
             let full = full.clone();
-            move |disk| -> Arc<dyn Disk> { Arc::new(Filled { disk, full }) }
+            move |disk| -> Arc<dyn Disk> { Arc::new(FilledDisk { disk, full }) }
         };
         let mut next = all_groups_go_on(&cluster, 1).await;
         for spares in [true, false] {

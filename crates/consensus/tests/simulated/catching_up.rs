@@ -23,7 +23,7 @@ const WRITERS: u64 = 8;
 /// Entries that a replica lags behind at the most when it has caught up.
 const LAG: u64 = 100;
 
-type Seen = Arc<Mutex<BTreeMap<u64, ReplicaStatus>>>;
+type Statuses = Arc<Mutex<BTreeMap<u64, ReplicaStatus>>>;
 
 fn settings() -> Settings {
     // A checkpoint every 64 commands or so, after which nothing is left of the log; and a snapshot of a thousand pages.
@@ -49,7 +49,7 @@ pub fn main() {
     println!("seed {seed}: {:016x}", side::event_hash());
 }
 
-async fn node(number: u64, drive: SimDrive, seen: Seen) {
+async fn node(number: u64, drive: SimDrive, seen: Statuses) {
     let rpc = rpc(number, MACHINES);
     let drives = vec![HostDrive { drive: DriveId(number), disk: drive.mount(), bootstrap: Bootstrap::First }];
     let (host, failed) = Host::open_with(settings(), rpc.clone(), drives, groups(1, NODES), |_| Arc::new(Lists)).await;
@@ -64,7 +64,7 @@ async fn node(number: u64, drive: SimDrive, seen: Seen) {
 }
 
 async fn scenario(seed: u64) {
-    let seen = Seen::default();
+    let seen = Statuses::default();
     let start = |number: u64| {
         let drive = SimDrive::new(&format!("drive {number}"), 256 << 20);
         let (mounted, seen) = (drive.clone(), seen.clone());

@@ -60,9 +60,9 @@ fn rpc(node: u64) -> Rpc {
 }
 
 /// The most that each node held at any time.
-type Most = Arc<Mutex<BTreeMap<u64, EntryMemory>>>;
+type PeakMemory = Arc<Mutex<BTreeMap<u64, EntryMemory>>>;
 
-async fn node(number: u64, drive: SimDrive, bytes: usize, most: Most) {
+async fn node(number: u64, drive: SimDrive, bytes: usize, most: PeakMemory) {
     let rpc = rpc(number);
     let drives = vec![HostDrive { drive: DriveId(number), disk: drive.mount(), bootstrap: Bootstrap::First }];
     let settings = Settings { entries_bytes: bytes, ..Settings::default() };
@@ -97,7 +97,7 @@ async fn write(client: &Client, group: GroupId, writer: u64) {
 }
 
 async fn scenario(bytes: usize) -> usize {
-    let most = Most::default();
+    let most = PeakMemory::default();
     let nodes: Vec<Machine> = (1..=NODES)
         .map(|number| {
             let drive = SimDrive::new(&format!("drive {number}"), 2 << 30);

@@ -87,7 +87,7 @@ fn settings() -> Settings {
 
 /// What is known of one group's list, by all clients together.
 #[derive(Default)]
-struct Known {
+struct KnownNumbers {
     proposed: BTreeSet<u64>,
     /// Acknowledged numbers, with their place in the list.
     acknowledged: BTreeMap<u64, u64>,
@@ -95,7 +95,7 @@ struct Known {
     seen: Vec<u64>,
 }
 
-impl Known {
+impl KnownNumbers {
     /// Check what a read returned that began when `before` was known.
     fn check(&mut self, list: &[u64], before: &BTreeMap<u64, u64>, seen_before: usize) {
         let mut numbers = BTreeSet::new();
@@ -118,7 +118,7 @@ impl Known {
 
 #[derive(Default)]
 struct World {
-    known: [Mutex<Known>; GROUPS as usize],
+    known: [Mutex<KnownNumbers>; GROUPS as usize],
     status: Mutex<BTreeMap<u64, Vec<ReplicaStatus>>>,
     created: Mutex<BTreeSet<u64>>,
     over: std::sync::atomic::AtomicBool,

@@ -1,6 +1,6 @@
 //! The transcripts in `testdata/refetch`: each file is a claim. Commands, `----`, what comes of them.
 //!
-//! `patient` describes the crippled replica, each `witness` what one of the others says, `hear` judges it, `cover` puts a state
+//! `log` describes the crippled replica, each `report` what one of the others says, `hear` judges it, `cover` puts a state
 //! in, `wanted` tells what is asked for. An entry is `index.term`; the term 0 of a lost one is not known. `state=-` is a state that is lost.
 
 use super::*;
@@ -29,49 +29,49 @@ fn words(line: &str) -> impl Iterator<Item = (&str, &str)> {
     line.split_whitespace().skip(1).map(|word| word.split_once('=').unwrap_or((word, "")))
 }
 
-fn patient(line: &str) -> Patient {
-    let mut patient = Patient { applied: Some(Start::default()), ..Patient::default() };
+fn log(line: &str) -> DamagedLog {
+    let mut log = DamagedLog { applied: Some(Start::default()), ..DamagedLog::default() };
     for (word, value) in words(line) {
         match word {
-            "term" => patient.hard.term = value.parse().unwrap(),
-            "commit" => patient.hard.commit = value.parse().unwrap(),
-            "start" => patient.start = start(value),
-            "entries" => patient.entries = entries(value),
-            "lost" => patient.lost = names(value).into_iter().collect(),
-            "state" => patient.applied = (value != "-").then(|| start(value)),
+            "term" => log.hard.term = value.parse().unwrap(),
+            "commit" => log.hard.commit = value.parse().unwrap(),
+            "start" => log.start = start(value),
+            "entries" => log.entries = entries(value),
+            "lost" => log.lost = names(value).into_iter().collect(),
+            "state" => log.applied = (value != "-").then(|| start(value)),
             other => panic!("{other}"),
         }
     }
-    patient
+    log
 }
 
-fn witness(line: &str) -> Testimony {
-    let mut witness = Testimony::default();
+fn report(line: &str) -> PeerReport {
+    let mut report = PeerReport::default();
     for (word, value) in words(line) {
         match word {
-            "leads" => witness.leads = true,
-            "entries" => witness.entries = entries(value),
-            "term" => witness.term = value.parse().unwrap(),
-            "commit" => witness.commit = value.parse().unwrap(),
-            "start" => witness.start = value.parse().unwrap(),
-            "last" => witness.last = value.parse().unwrap(),
-            "acknowledged" => witness.acknowledged = value.parse().unwrap(),
+            "leads" => report.leads = true,
+            "entries" => report.entries = entries(value),
+            "term" => report.term = value.parse().unwrap(),
+            "commit" => report.commit = value.parse().unwrap(),
+            "start" => report.start = value.parse().unwrap(),
+            "last" => report.last = value.parse().unwrap(),
+            "acknowledged" => report.acknowledged = value.parse().unwrap(),
             other => panic!("{other}"),
         }
     }
-    witness
+    report
 }
 
-fn told(patient: &Patient) -> String {
+fn told(log: &DamagedLog) -> String {
     let name = |(index, term): (u64, u64)| format!(" {index}.{term}");
-    let entries: String = patient.entries.values().map(|entry| name((entry.index, entry.term))).collect();
-    let lost: String = patient.lost.iter().map(|(index, term)| name((*index, *term))).collect();
-    format!("after {}.{} stand{entries} lost{lost}\n", patient.start.index, patient.start.term)
+    let entries: String = log.entries.values().map(|entry| name((entry.index, entry.term))).collect();
+    let lost: String = log.lost.iter().map(|(index, term)| name((*index, *term))).collect();
+    format!("after {}.{} stand{entries} lost{lost}\n", log.start.index, log.start.term)
 }
 
-fn cure_told(cure: &Cure) -> String {
+fn plan_told(plan: &RepairPlan) -> String {
     let mut told = String::new();
-    let Cure { found, superseded, doubted, state, missing, contradiction } = cure;
+    let RepairPlan { found, superseded, doubted, state, missing, contradiction } = plan;
     let numbers = [(*found, "found"), (*missing, "missing")];
     numbers.iter().filter(|(count, _)| *count > 0).for_each(|(count, what)| writeln!(told, "{what} {count}").unwrap());
     let marks = [(superseded, "superseded from"), (doubted, "doubted from"), (state, "needs a state up to")];
@@ -84,16 +84,16 @@ fn cure_told(cure: &Cure) -> String {
 }
 
 fn play(commands: &str) -> String {
-    let mut one = Patient::default();
-    let mut witnesses = Vec::new();
+    let mut one = DamagedLog::default();
+    let mut reports = Vec::new();
     let mut out = String::new();
     for line in commands.lines() {
         match line.split_whitespace().next() {
-            Some("patient") => one = patient(line),
-            Some("witness") => witnesses.push(witness(line)),
+            Some("damaged") => one = log(line),
+            Some("peer") => reports.push(report(line)),
             Some("hear") => {
                 let before = one.hard.commit;
-                out += &cure_told(&one.hear(&std::mem::take(&mut witnesses)));
+                out += &plan_told(&one.hear(&std::mem::take(&mut reports)));
                 if one.hard.commit != before {
                     writeln!(out, "knows committed up to {}", one.hard.commit).unwrap();
                 }
@@ -127,13 +127,13 @@ fn play(commands: &str) -> String {
 }
 
 const TRANSCRIPTS: [&str; 7] = [
-    include_str!("../testdata/refetch/a-state-over-what-is-not-known.txt"),
-    include_str!("../testdata/refetch/an-entry-follows-only-what-the-leader-has-before-it.txt"),
-    include_str!("../testdata/refetch/an-entry-is-given-up-only-if-it-never-was-committed.txt"),
-    include_str!("../testdata/refetch/the-very-entry-is-taken-from-whoever-has-it.txt"),
-    include_str!("../testdata/refetch/what-the-giver-knows-to-be-committed-comes-with-the-entry.txt"),
-    include_str!("../testdata/refetch/what-was-lost-without-a-name-is-replaced-by-the-leaders-log.txt"),
-    include_str!("../testdata/refetch/where-the-others-have-cut-a-state-is-fetched.txt"),
+    include_str!("../../testdata/refetch/a-state-over-what-is-not-known.txt"),
+    include_str!("../../testdata/refetch/an-entry-follows-only-what-the-leader-has-before-it.txt"),
+    include_str!("../../testdata/refetch/an-entry-is-given-up-only-if-it-never-was-committed.txt"),
+    include_str!("../../testdata/refetch/the-very-entry-is-taken-from-whoever-has-it.txt"),
+    include_str!("../../testdata/refetch/what-the-giver-knows-to-be-committed-comes-with-the-entry.txt"),
+    include_str!("../../testdata/refetch/what-was-lost-without-a-name-is-replaced-by-the-leaders-log.txt"),
+    include_str!("../../testdata/refetch/where-the-others-have-cut-a-state-is-fetched.txt"),
 ];
 
 #[test]
