@@ -1,15 +1,14 @@
-//! Memory of a node for entries: one bound for those of all its groups.
+//! A node's memory for entries: one bound for all its groups.
 //!
-//! Always holds: every entry that a replica keeps is counted, once, for as long as it is kept, and so is what waits for a drive's
-//! driver. What is counted is given back when it is let go of, however that comes about. Nobody waits for room: a command that finds
-//! none is refused, an append is shortened to what there is room for, and its leader sends the rest again.
+//! Always holds: every entry that a replica keeps, or that waits for a driver, is counted once until it is dropped. Nothing waits for
+//! memory. A command that does not fit is refused. An append is shortened, and its leader sends the rest again.
 //!
-//! No group is starved by others: [`GROUP_BYTES_MIN`] are always there for each.
+//! No group starves: each may always hold [`GROUP_BYTES_MIN`].
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// Bytes of entries that a group may hold however full its node is, beside the tail that it keeps for those who lag.
+/// Bytes of entries that a group may hold however full its node is, besides its tail for lagging followers.
 pub(crate) const GROUP_BYTES_MIN: usize = 64 << 10;
 /// Beyond it a group takes no more, whatever is free.
 const GROUP_BYTES_MAX: usize = 32 << 20;
@@ -36,7 +35,7 @@ pub(crate) struct Budget {
 pub struct EntryMemory {
     /// Entries of replicas: not committed, not applied, not durable in a state yet, or kept for followers that lag.
     pub entries: usize,
-    /// What waits for the drivers of the drives. Nothing, when nobody sends anything.
+    /// Bytes that wait for the drivers; 0 on an idle node.
     pub queued: usize,
     /// The most that both were together since the node started.
     pub most: usize,

@@ -21,12 +21,12 @@ use std::time::Duration;
 
 /// The longest that one replica is waited for before another is asked.
 const ATTEMPT: Duration = Duration::from_millis(1000);
-/// The longest wait for who belongs, when that is in doubt.
+/// The longest wait for a group's members, when the known ones seem outdated.
 const DOUBT: Duration = Duration::from_millis(300);
 /// Pause after all replicas were asked in vain: first, and longest.
 const PAUSE: Duration = Duration::from_millis(20);
 const PAUSE_MAX: Duration = Duration::from_millis(250);
-/// Between two questions to everybody for who belongs to a group.
+/// The least time between two searches of all nodes for a group.
 const SEARCH_PAUSE: Duration = Duration::from_secs(10);
 
 /// Proposes to and reads from groups; cheap to clone.
@@ -38,9 +38,9 @@ pub struct Client {
 struct Inner {
     rpc: Rpc,
     directory: Arc<Directory>,
-    /// Who led when last heard of.
+    /// The last known leader of each group.
     leaders: Mutex<BTreeMap<GroupId, ReplicaId>>,
-    /// When everybody was last asked who belongs to a group.
+    /// When all nodes were last searched for each group.
     searched: Mutex<BTreeMap<GroupId, Instant>>,
 }
 
@@ -73,7 +73,7 @@ pub enum Error {
 /// One attempt at one replica.
 enum Attempt {
     Reply(Bytes),
-    /// Not taken; with whom the leader may be found.
+    /// Not accepted; may carry a hint at the leader.
     Elsewhere(Option<ReplicaId>, String),
     /// There is no such replica there (any more).
     Missing(String),
@@ -102,7 +102,7 @@ struct Tour {
     /// How often all were asked in vain.
     rounds: usize,
     pause: Duration,
-    /// Somebody was not there: the configuration may be an old one.
+    /// A replica was missing: the configuration may be outdated.
     doubted: bool,
 }
 
@@ -136,7 +136,7 @@ impl Client {
         while time::now() < deadline {
             let place = tour.place();
             let meta = encode(&ProposeRequest { group, replica: place.replica, session: word });
-            // Without a session nobody may ask again, so the only attempt has all the time there is.
+            // Without a session a retry is unsafe, so the only attempt gets all the time.
             let until = if session.is_some() { deadline.min(time::now() + ATTEMPT) } else { deadline };
             match self.attempt(place, wire::PROPOSE, meta, command.clone(), until).await {
                 Attempt::Reply(reply) => {
@@ -184,8 +184,8 @@ impl Client {
         })
     }
 
-    /// Query linearizably (ReadIndex); retried over leader changes until `deadline`. [`Error::Busy`] at once when a second
-    /// replica takes no more: who asks everybody until his deadline multiplies the load that is shed.
+    /// Query linearizably (ReadIndex); retried over leader changes until `deadline`. Returns [`Error::Busy`] as soon as a second replica is
+    /// busy: more retries would multiply the load that is being shed.
     pub async fn read(&self, group: GroupId, query: Bytes, deadline: Instant) -> Result<Bytes, Error> {
         let mut tour = self.tour(group)?;
         let mut reason = "no time was left".to_owned();
@@ -262,7 +262,7 @@ impl Client {
         tour.follow(hint, deadline).await;
     }
 
-    /// Whether it is time to ask everybody for who belongs to `group`; then it is not for a while.
+    /// Whether a search of all nodes for `group` is due. If so, the next one is postponed.
     fn may_search(&self, group: GroupId) -> bool {
         let now = time::now();
         let mut searched = self.inner.searched.lock().expect("no holder panics");
@@ -309,7 +309,7 @@ impl Client {
 }
 
 impl Tour {
-    /// Through whoever may lead by `members`, as `node` begins it; `None` if that is nobody.
+    /// A tour of the possible leaders, for a client on `node`; `None` if there are no voters.
     fn of(group: GroupId, members: &Members, leader: Option<ReplicaId>, node: NodeId) -> Option<Tour> {
         let mut tour = Tour {
             group,

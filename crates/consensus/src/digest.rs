@@ -1,5 +1,5 @@
-//! What the rows of a replica are, for comparing replicas: equal on two of a group that applied the same. The rolling hash is
-//! one of writes, and cannot tell that a row was lost.
+//! Digests of all rows of a replica. Two replicas that applied the same entries have the same digest. The rolling hash covers only writes,
+//! so it cannot show a row that was lost later.
 
 use crate::log::Key;
 use crate::state::{State, catching};

@@ -1,19 +1,18 @@
-//! Founding a group anew from one replica that is left of it, when a majority of its voters is lost for good.
+//! Recovering a group from one replica, after a majority of its voters is lost for good.
 //!
-//! An operator's decision, carried out on a drive whose node does not run. The survivor's state is copied into one of a new replica, all
-//! entries that follow it without a gap are applied to that, committed or not, and the new replica becomes the only voter of a
-//! configuration that no replica of the old one can have known or come to. Others enter beside it when its node runs.
+//! An operator decides this, on a drive whose node does not run. The survivor's state is copied to a new replica. All entries that follow
+//! it without a gap are applied, committed or not. The new replica becomes the only voter, in a configuration that the old group cannot
+//! reach. More voters join when its node runs.
 //!
 //! Always holds:
-//! - until the one batch of the log that is the decision the survivor is as it was; from then on it has left, and the new replica stands with
-//!   term and start. A crash before it leaves files that count for nothing and go with the next start, and all can be done again; a crash
-//!   after it is mended by the next start;
-//! - the new replica has an id that the old group did not give out (ids come one by one, and none more than
-//!   [`ID_STEP_MAX`](crate::members::ID_STEP_MAX) beyond the last one is taken), so nothing that its replicas say is ever taken for a word to it;
-//! - its term is beyond every one that the old group can come to, so that index and term go on naming one entry;
-//! - what the machine gives out once goes on beyond all that the lost replicas can have given out ([`StateMachine::after_recovery`]).
+//! - One batch of the log is the decision. Before it the survivor is unchanged: the next start deletes the new files, and the recovery can
+//!   be repeated. After it the survivor has left and the new replica exists: the next start finishes the work.
+//! - The old group never gave out the new replica's id. Ids are given out one by one, and a step beyond
+//!   [`ID_STEP_MAX`](crate::members::ID_STEP_MAX) is refused. So no message of the old group is addressed to the new replica.
+//! - The new term is beyond any that the old group can reach, so index and term still identify one entry.
+//! - The machine's counters continue beyond any value that the lost replicas handed out ([`StateMachine::after_recovery`]).
 //!
-//! What was acknowledged by others alone is lost; who decides is told of it before (`keepstone group recover`).
+//! Writes that only the lost replicas held are lost. `keepstone group recover` warns the operator first.
 
 use crate::StateMachine;
 use crate::log::{FOLDER, Hard, Key, Log, Record, ReplayedReplica, Start, kind_of};
@@ -34,17 +33,17 @@ const APPLY_BYTES: usize = 1 << 20;
 /// Memory for pages of a database meanwhile, in bytes.
 const CACHE_BYTES: usize = 16 << 20;
 
-/// What is decided.
+/// An operator's decision to recover a group.
 #[derive(Clone, Debug)]
 pub struct RecoveryDecision {
     pub group: GroupId,
-    /// The replica to go on from, and where it is.
+    /// The surviving replica to recover from.
     pub from: ReplicaPlace,
     /// All of its entries up to this are to be in the new state, or nothing is done.
     pub whole_to: u64,
-    /// The newest configuration, committed or not, of which any drive that is left tells.
+    /// The newest configuration, committed or not, on any remaining drive.
     pub newest: Members,
-    /// The greatest term of which any drive that is left tells.
+    /// The highest term on any remaining drive.
     pub term: u64,
     /// When it was decided, in seconds since 1970: of two decisions that know nothing of each other the later one counts.
     pub at_s: u64,
@@ -52,17 +51,17 @@ pub struct RecoveryDecision {
     pub random: u64,
 }
 
-/// What came of it.
+/// The result of a recovery.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RecoveredGroup {
     /// The configuration with which the group goes on.
     pub members: Members,
 }
 
-/// Why the group was not founded anew. Nothing is changed but where it says so.
+/// Why the group was not recovered. Nothing has changed unless the variant says so.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    #[error("drive {drive} has no replica {replica} of group {group} that could be gone on from: {reason}")]
+    #[error("drive {drive} has no replica {replica} of group {group} to recover from: {reason}")]
     Survivor { group: GroupId, replica: ReplicaId, drive: DriveId, reason: String },
     #[error("{0}")]
     State(String),
@@ -71,7 +70,7 @@ pub enum Error {
     #[error(transparent)]
     Disk(#[from] disk::Error),
     /// The decision may be durable, or not.
-    #[error("whether it is done is not known: look at this very drive again before anything else is done ({0})")]
+    #[error("the outcome of the recovery is unknown: inspect this same drive again before you do anything else ({0})")]
     Unknown(crate::Error),
 }
 
@@ -81,7 +80,7 @@ impl From<state::Error> for Error {
     }
 }
 
-/// Found the group anew on a drive whose node does not run. Blocks on the drive; needs as much room as the survivor's state takes.
+/// Recover the group on a drive whose node does not run. Blocks on the drive, and needs room for a copy of the survivor's state.
 pub fn recover_group(
     disk: &Arc<dyn Disk>,
     settings: &Settings,
@@ -100,7 +99,7 @@ pub fn recover_group(
     let manifest = Manifest::read(disk.as_ref(), plan.from.drive, key)?.ok_or_else(|| no("it has no manifest"))?;
     let hard = survivor.hard;
     let terms = survivor.entries.values().map(|entry| entry.term).chain(hard.map(|hard| hard.term)).chain([plan.term]);
-    let term = terms.max().unwrap_or(0).checked_add(TERM_STEP + plan.random % TERM_STEP).ok_or_else(|| no("terms have come to an end"))?;
+    let term = terms.max().unwrap_or(0).checked_add(TERM_STEP + plan.random % TERM_STEP).ok_or_else(|| no("terms are exhausted"))?;
     let rebuilt = catching(|| rebuild(disk, settings, plan, machine, &manifest, survivor, term))??;
     let RebuiltState { members, key: new, start, old_start } = rebuilt;
     let stands = Hard { term, vote: 0, commit: start.index };
@@ -115,7 +114,7 @@ pub fn recover_group(
         .and_then(|()| disk.sync_dir(FOLDER));
     if let Err(error) = tidied {
         // It is decided: the next start of the node does it.
-        tracing::warn!(replica = %key, %error, "files of the replica that was gone on from stay until its node starts");
+        tracing::warn!(replica = %key, %error, "files of the surviving replica stay until its node starts");
     }
     Ok(RecoveredGroup { members })
 }
@@ -156,10 +155,10 @@ fn rebuild(
     let entries: Vec<_> = (meta.applied + 1..).map_while(|index| log.entries.remove(&index)).collect();
     let whole_to = entries.last().map_or(meta.applied, |entry| entry.index);
     if whole_to < plan.whole_to {
-        return no(format!("it is whole to {whole_to}, not to {}", plan.whole_to));
+        return no(format!("its log is complete up to {whole_to}, not up to {}", plan.whole_to));
     }
 
-    // Who belongs when all of them are applied, and by what anybody else knows: the id is needed now.
+    // The new id is needed now. Derive it from the configuration after all entries, and from the newest one on other drives.
     let mut members = meta.members.clone();
     for change in entries.iter().filter(|entry| kind_of(entry) == 1).filter_map(|entry| Change::decode(&entry.data)) {
         let _ = members.take(change);
@@ -167,11 +166,11 @@ fn rebuild(
     members.version = members.version.max(plan.newest.version);
     members.last = members.last.max(plan.newest.last);
     let Some(members) = members.recovered(plan.from.node, plan.from.drive, plan.at_s, plan.random) else {
-        return no("ids or versions have come to an end".to_owned());
+        return no("ids or versions are exhausted".to_owned());
     };
     let key = Key { group: plan.group, replica: members.last };
     let fresh = Meta { key, ..meta };
-    // First of all: it shows what is to go if nothing comes of this.
+    // This comes first: it tells the next start which files to delete if the recovery is interrupted.
     Manifest { drive: plan.from.drive, key, file: 1 }.prepare(disk.as_ref())?;
     let state = State::create(disk, &state_name(key, 1), CACHE_BYTES, settings.mark_interval, fresh.clone())?;
     let frozen = old.freeze()?;

@@ -35,7 +35,7 @@ pub struct Host {
 /// The driver of a drive as it runs, and where its input goes.
 type RunningDriver = (DriveId, Task<()>, Sender<Input>);
 
-/// Run `driver`, and see to it that nobody takes its replicas for running when it has ended.
+/// Run `driver`. When it ends, mark its replicas as not running.
 async fn drive_replicas(driver: Driver, shared: Arc<Switchboard>, drive: DriveId) {
     let ended = AssertUnwindSafe(driver.run()).catch_unwind().await;
     shared.driver_ended(drive, ended.is_err());
@@ -101,7 +101,7 @@ impl Host {
         (host, failed)
     }
 
-    /// Let replicas come to a drive that is new to the cluster, from now on. None is founded there.
+    /// Open a drive that is new to the cluster, so that replicas can be created on it. It starts without any.
     pub async fn add_drive(&self, drive: DriveId, disk: Arc<dyn Disk>) -> Result<(), Error> {
         let found = self.open_drive(HostDrive { drive, disk, bootstrap: Bootstrap::First }, BTreeSet::new()).await?;
         self.start_driver(drive, found, self.shared.attach(drive, 1));
@@ -131,7 +131,7 @@ impl Host {
         self.drivers.lock().expect("no holder panics").push((drive, task, sender));
     }
 
-    /// A client for all groups known to this node. What the replicas here learn of their groups, it knows.
+    /// A client for all groups known to this node. It shares the configurations that the local replicas learn.
     pub fn client(&self) -> Client {
         Client::with_directory(self.shared.rpc.clone(), self.shared.directory.clone())
     }
@@ -153,8 +153,8 @@ impl Host {
         leading.is_some_and(|key| self.shared.offer(key, Input::Transfer { key }).is_ok())
     }
 
-    /// Replicas of this node that nothing heals, so that others have to take their places; at most `max`, and others each time, at
-    /// random, where there are more. Without those that are known to belong to their groups no more: nobody takes a place that there is not.
+    /// Replicas of this node that cannot be healed and must be replaced, except those known to have left their groups. If there are more
+    /// than `max`, each call returns a random selection.
     pub fn to_be_replaced(&self, max: usize) -> Vec<(GroupId, ReplicaId)> {
         let spent: Vec<_> = {
             let status = self.shared.statuses();
@@ -169,14 +169,14 @@ impl Host {
         from_anywhere(&spent, max, runtime::entropy::u64())
     }
 
-    /// Groups of replicas that run on this node that were founded anew, with the era ([`crate::Members::recovery_number`]) that those have applied; at most `max`.
+    /// The recovered groups that have a running replica here, each with its [`crate::Members::recovery_number`]; at most `max`.
     pub fn recovered_groups(&self, max: usize) -> Vec<(GroupId, u64)> {
         let status = self.shared.statuses();
         let eras = status.iter().filter_map(|(key, (status, _))| Some((key.group, status.members.as_ref()?.recovery_number())));
         eras.filter(|(_, era)| *era > 0).take(max).collect()
     }
 
-    /// Drives of this node whose replicas do not run, and can have no new ones, until the node starts again: a bug ended what drives them.
+    /// Drives whose drivers panicked. They run no replicas and accept none until the node restarts.
     pub fn failed_drives(&self) -> BTreeSet<DriveId> {
         self.shared.failed_drives()
     }
@@ -216,7 +216,7 @@ impl Host {
     }
 }
 
-/// So many of `all`, which are more, that follow one another from a place that was drawn on.
+/// `count` consecutive items of `all`, wrapping around, from the position that `drawn` selects.
 fn from_anywhere<T: Copy>(all: &[T], count: usize, drawn: u64) -> Vec<T> {
     let from = (drawn % all.len() as u64) as usize;
     all.iter().cycle().skip(from).take(count).copied().collect()

@@ -50,7 +50,7 @@ pub(crate) enum Input {
         members: Members,
         waiter: Waiter,
     },
-    /// Hand leadership to whoever has most of the log.
+    /// Hand leadership to the voter with the longest log.
     Transfer {
         key: Key,
     },

@@ -1,5 +1,5 @@
-//! What lies on a drive, read without changing it: for the simulator's judge, and for operators
-//! who look at drives of nodes that do not run. It decides nothing, repairs nothing, and takes no locks.
+//! Read-only access to the log and the checkpoints on a drive, for the simulator's judge and for operators of stopped nodes. It repairs
+//! nothing and takes no locks.
 
 use crate::log::Key;
 use crate::manifest::{self, Manifest, state_name};
@@ -12,7 +12,7 @@ use std::sync::Mutex;
 
 pub use crate::log::{EntrySector, LogView, LoggedEntry, ReplicaLog, entry_sectors};
 
-/// Whose command an entry holds.
+/// The session of a logged command.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Session {
     pub writer: u64,
@@ -46,7 +46,7 @@ pub struct Checkpoint {
 /// The checkpoint of a replica, if the drive holds that replica. Works on a copy in memory: opening a state may mend it.
 pub fn read_checkpoint(disk: &dyn Disk, drive: DriveId, group: GroupId, replica: ReplicaId) -> Result<Option<Checkpoint>, String> {
     let key = Key { group, replica };
-    // Whoever has a standing in the log, and asks, may be about to get its manifest.
+    // After an interrupted group recovery, a replica in the log may have only a prepared manifest.
     let found = Manifest::read(disk, drive, key);
     let manifest = match found.and_then(|found| found.map_or_else(|| Manifest::read_prepared(disk, drive, key), |found| Ok(Some(found)))) {
         Ok(Some(manifest)) => manifest,

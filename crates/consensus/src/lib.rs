@@ -47,9 +47,9 @@ pub use status::ReplicaStatus;
 /// `apply` must be a pure function of the rows and the command: no clock, no entropy, no I/O, no hash order.
 /// Sessions, applied index, configuration and the rolling state hash (I9) are kept by this crate beside the rows.
 pub trait StateMachine: Send + Sync + 'static {
-    /// The newest version of commands and rows that this program knows, from 1 on. A group applies its commands at the version
-    /// on which its members agreed ([`RowsMut::version`]); its leader raises that when all of them know a newer one. So what a
-    /// version adds must be refused at the versions before it: some replicas do not know it yet.
+    /// The newest version of commands and rows that this program knows, from 1 on. A group applies commands at the version that its members
+    /// agreed on ([`RowsMut::version`]). The leader raises it when all members know a newer one. Until then the machine must refuse what
+    /// the newer version adds, because some replicas do not know it.
     fn version(&self) -> u32 {
         1
     }
@@ -58,9 +58,9 @@ pub trait StateMachine: Send + Sync + 'static {
     /// that does not decode.
     fn apply(&self, rows: &mut RowsMut<'_>, command: &[u8]) -> Vec<u8>;
 
-    /// The group is founded anew from one replica that was left of it ([`group_recovery`]): others may have applied commands that these
-    /// rows know nothing of, and told their outcomes. Numbers that must never be given out a second time have to be taken beyond any
-    /// that could have been. Called once, in the transaction that founds the group anew; a function of the rows alone.
+    /// The group is being recovered from one replica ([`group_recovery`]). The lost replicas may have applied and acknowledged commands
+    /// that these rows lack. So advance every counter beyond any value that they can have handed out. Called once, in the transaction of
+    /// the recovery; it must depend on the rows alone.
     fn after_recovery(&self, rows: &mut RowsMut<'_>);
 
     /// Answer a query on a snapshot of the rows that is at least as new as the query's arrival.

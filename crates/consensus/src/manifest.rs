@@ -54,8 +54,8 @@ fn list_of(disk: &dyn Disk, suffix: &str) -> Result<Vec<Key>, disk::Error> {
     Ok(disk.list(FOLDER)?.iter().filter_map(|entry| key(&entry.name)).collect())
 }
 
-/// Finish what was cut short when groups were founded anew on this drive: prepared replicas that the log has standing get their manifest, and
-/// are returned; of those that it knows nothing of, everything goes.
+/// Finish interrupted group recoveries on this drive. A prepared replica that is in the log gets its manifest and is returned. The files of
+/// any other prepared replica are deleted.
 pub(crate) fn settle_prepared(disk: &dyn Disk, stands: impl Fn(Key) -> bool) -> Result<Vec<Key>, disk::Error> {
     let (standing, abandoned): (Vec<Key>, Vec<Key>) =
         list_of(disk, &format!(".manifest{PREPARED}"))?.into_iter().partition(|key| stands(*key));
@@ -133,8 +133,7 @@ impl Manifest {
         disk.sync_dir(FOLDER)
     }
 
-    /// Write, durably, what is to be the manifest of a replica of a group that is being founded anew: it counts from when the log has
-    /// the replica standing, see [`settle_prepared`].
+    /// Durably write the future manifest of a recovered group's replica. It counts once the replica is in the log, see [`settle_prepared`].
     pub(crate) fn prepare(&self, disk: &dyn Disk) -> Result<(), disk::Error> {
         self.write_as(disk, &prepared_name(self.key))?;
         disk.sync_dir(FOLDER)

@@ -1,9 +1,12 @@
-//! Who belongs to a group, and how that changes. Pure: every replica computes the same from the same entries.
+//! The members of a group, and how they change. Pure: every replica computes the same from the same entries.
 //!
-//! Always holds: a replica id that left, or was refused for good, never belongs again; a learner is in no quorum; voters
-//! are exchanged, and new ones enter, only through a joint configuration, in which both the voters before and those after have to agree;
-//! a joint configuration is left by an entry of its own, never by itself; and who left it can be asked for its vote until
-//! the voters after have committed an entry alone, for until then some of them may not know that it was left.
+//! Always holds:
+//! - A replica id that left, or was refused for good, never belongs again.
+//! - A learner is in no quorum.
+//! - Voters change only through a joint configuration, which needs majorities of both the old and the new voters.
+//! - A joint configuration is left by an explicit entry, never automatically.
+//! - A voter that left still answers vote requests until the new voters have committed an entry alone. Until then some of them may not know
+//!   that the joint configuration has ended.
 
 use crate::place::{GroupSpec, ReplicaPlace};
 use protocol::{DriveId, GroupId, NodeId, ReplicaId, wire};
@@ -15,7 +18,7 @@ use std::collections::BTreeSet;
 pub const MEMBERS_MAX: usize = 32;
 /// How far beyond the last replica id a new one may be: whatever lies between can never belong.
 pub const ID_STEP_MAX: u64 = 1 << 20;
-/// A group that is founded anew goes on at a multiple of it as its version: no configuration of before is newer.
+/// A recovered group continues at a multiple of this as its configuration version, so that it is newer than every earlier one.
 pub const VERSIONS_PER_RECOVERY: u64 = 1 << 32;
 
 /// The configuration of a group: what its replicas hold beside the applied index, in one transaction with it.
@@ -23,23 +26,23 @@ pub const VERSIONS_PER_RECOVERY: u64 = 1 << 32;
 pub struct Members {
     /// Whose configuration it is: one of another group proves nothing.
     pub group: GroupId,
-    /// Raised by each change that took effect; 0 at the founding.
+    /// Raised by each change that took effect; 0 at the bootstrap.
     pub version: u64,
-    /// Who votes.
+    /// The voters; in a joint configuration, the new ones.
     pub voters: Vec<ReplicaPlace>,
     /// The voters before, while the configuration is joint; else empty.
     pub outgoing: Vec<ReplicaPlace>,
-    /// Who gets entries, and counts for nothing.
+    /// Replicas that receive entries and are in no quorum.
     pub learners: Vec<ReplicaPlace>,
-    /// Who was a voter before, and is kept for those who have not heard yet that the joint configuration was left.
+    /// Former voters, kept for replicas that do not yet know that the joint configuration has ended.
     pub parting: Vec<ReplicaPlace>,
     /// The greatest replica id that ever belonged, or never may: ids up to it that do not belong are gone for good.
     pub last: ReplicaId,
-    /// The version at which the group applies its commands, see [`crate::StateMachine::version`]; 1 at the founding.
+    /// The version at which the group applies its commands, see [`crate::StateMachine::version`]; 1 at the bootstrap.
     pub machine: u32,
 }
 
-/// A step from one configuration to another. Each can be asked for again: what is so already stays as it is.
+/// A step from one configuration to another. Each is idempotent.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Change {
     /// A new replica begins to receive entries.
@@ -48,9 +51,9 @@ pub enum Change {
     Exchange { enters: ReplicaId, leaves: ReplicaId },
     /// Out of it: the voters before are no longer asked.
     Leave,
-    /// The voters after have committed this by themselves: who left is gone for good.
+    /// Committed by the new voters alone: the parting replicas are gone for good.
     Release,
-    /// A learner goes. One that never came is never to come.
+    /// Remove a learner. If it was never added, its id is barred.
     RemoveLearner(ReplicaId),
     /// Commands from here on are applied at this version. A replica whose program does not know it stops until it does.
     Raise(u32),
@@ -58,7 +61,7 @@ pub enum Change {
     Enter(ReplicaId),
 }
 
-/// Why a configuration stays as it is although something else was asked for.
+/// Why a change was refused.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error, Serialize, Deserialize)]
 pub enum ChangeRefusal {
     /// It has to be finished first.
@@ -95,15 +98,14 @@ impl Members {
         }
     }
 
-    /// Which founding the configuration is of: 0 for the first, and later ones are greater.
+    /// 0 if the group was never recovered. Each recovery raises it.
     pub fn recovery_number(&self) -> u64 {
         self.version / VERSIONS_PER_RECOVERY
     }
 
-    /// The configuration with which the group is founded anew on a drive: one voter, under a new id. Its version is beyond every one
-    /// of before, and so are its ids, whoever gave out more of them than is known here. Of two foundings that know nothing of each other
-    /// the one that was decided later (`at_s`, seconds since 1970) is newer, and `random` keeps their ids so far apart that none comes to
-    /// those of the other. `None` if the numbers come to an end.
+    /// The configuration after a group recovery on `drive`: one voter, with a new id. Version and id lie beyond all earlier ones, including
+    /// those unknown here. Of two independent recoveries the later one (`at_s`, seconds since 1970) is newer, and `random` keeps their ids
+    /// apart. `None` on overflow.
     pub fn recovered(&self, node: NodeId, drive: DriveId, at_s: u64, random: u64) -> Option<Members> {
         let step = (1 + random % ID_STEP_MAX) * 2 * ID_STEP_MAX;
         let last = ReplicaId(self.last.0.checked_add(step)?);
@@ -113,7 +115,7 @@ impl Members {
         Some(Members { group: self.group, version, voters, outgoing, learners, parting, last, machine: self.machine })
     }
 
-    /// Everybody who belongs, or is parting, each once.
+    /// All members and parting replicas, each once.
     pub fn all(&self) -> impl Iterator<Item = &ReplicaPlace> {
         self.with_vote().chain(&self.learners).chain(&self.parting)
     }
@@ -138,7 +140,7 @@ impl Members {
         self.is_voter(replica) || self.outgoing.iter().any(|voter| voter.replica == replica)
     }
 
-    /// Everybody whose vote counts, each once: who leads is among them.
+    /// All replicas whose votes count, each once. The leader is among them.
     pub fn with_vote(&self) -> impl Iterator<Item = &ReplicaPlace> {
         self.voters.iter().chain(self.outgoing.iter().filter(|place| !self.is_voter(place.replica)))
     }
@@ -153,7 +155,7 @@ impl Members {
         self.outgoing.is_empty() && self.parting.is_empty()
     }
 
-    /// The step by which whoever leads brings an exchange nearer to its end.
+    /// The leader's next step in an unfinished exchange.
     pub(crate) fn next_step(&self) -> Option<Change> {
         match (self.is_joint(), self.is_settled()) {
             (true, _) => Some(Change::Leave),
@@ -167,8 +169,8 @@ impl Members {
         replica <= self.last && self.place(replica).is_none()
     }
 
-    /// Whether this, which somebody tells of, proves to `replica` that it left for good: it is of its group, newer than `own`, the
-    /// configuration that it knows itself, and all that one knew of ids. A later founding need know nothing of the ids of one before it.
+    /// Whether this configuration proves to `replica`, whose own is `own`, that it left for good. It must be of the same group, be newer,
+    /// and cover all ids that `own` knows. After a group recovery it need not cover the earlier ids.
     pub(crate) fn proves_gone(&self, replica: ReplicaId, own: &Members) -> bool {
         let gone = match self.recovery_number() > own.recovery_number() {
             true => self.place(replica).is_none(),
@@ -177,7 +179,7 @@ impl Members {
         self.group == own.group && self.version > own.version && self.is_sound() && gone
     }
 
-    /// Whether it can be a configuration at all; what came from elsewhere may not be.
+    /// Whether it is well formed. One from a peer, a caller or a drive may not be.
     pub fn is_sound(&self) -> bool {
         let Members { voters, outgoing, learners, parting, .. } = self;
         let lists = [voters, outgoing, learners, parting];
@@ -299,7 +301,7 @@ impl Members {
         sorted(self.to_raft()) == sorted(conf.clone())
     }
 
-    /// The same in Raft's words.
+    /// Convert to the type of raft-rs.
     pub(crate) fn to_raft(&self) -> ConfState {
         let ids = |places: &[ReplicaPlace]| places.iter().map(|place| place.replica.0).collect::<Vec<u64>>();
         let mut conf = ConfState::default();
@@ -311,8 +313,8 @@ impl Members {
 }
 
 impl Change {
-    /// The same in Raft's words; `None` if it is no business of Raft's. Joint configurations are entered explicitly: Raft's
-    /// own leaving of them may never come when the leader changes, so leaders propose it themselves.
+    /// Convert to the type of raft-rs; `None` if the change does not concern Raft. Joint configurations are explicit: Raft's automatic
+    /// leaving may never happen if the leader changes.
     pub(crate) fn to_raft(self) -> Option<ConfChangeV2> {
         let single = |kind, replica: ReplicaId| {
             let mut single = ConfChangeSingle::default();

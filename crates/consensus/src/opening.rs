@@ -1,7 +1,7 @@
 //! Opening a drive: which of its replicas run, which are left out, and why.
 //!
-//! Always holds: a replica without its vote, with less than it had acknowledged, or on two drives never runs; what left its group is
-//! removed; a replica is made only at the first start of its drive.
+//! Always holds: a replica never runs if it lost its vote, has less than it acknowledged, or is on two drives. A replica that left its
+//! group is removed. A missing replica is created only at the first start of its drive.
 
 use crate::driver::{Driver, Remedy, StoppedReplica};
 use crate::error::Error;
@@ -30,7 +30,7 @@ pub(crate) struct DriveOpener {
     pub bootstrap: Bootstrap,
     pub settings: Settings,
     pub founding: BTreeMap<GroupId, GroupSpec>,
-    /// The replicas with which groups were founded on this drive.
+    /// The replicas that the bootstrap put on this drive.
     pub founders: BTreeSet<Key>,
     /// Up to which version this program knows the commands of each group.
     pub known: BTreeMap<GroupId, u32>,
@@ -40,7 +40,7 @@ pub(crate) struct DriveOpener {
 pub(crate) struct OpenedDrive {
     log: Log,
     reserve: Arc<Reserve>,
-    /// What the log was to say first, and found no room.
+    /// Records that must be written first, and found no room.
     held: Vec<Record>,
     replicas: Vec<SoundReplica>,
     /// Each with whether its group is known.
@@ -68,8 +68,8 @@ enum ReplicaOutcome {
 impl DriveOpener {
     pub fn open(mut self) -> Result<OpenedDrive, Error> {
         self.disk.create_folder(FOLDER)?;
-        // Names that a killed process gave may not be durable. A manifest above all: behind the state that it names, the log
-        // is reset and the state before is removed.
+        // A killed process may have left renames that are not durable. That matters most for a manifest: on its evidence the log is reset
+        // and the previous state is removed.
         self.disk.sync_dir(FOLDER)?;
         let mut keys = self.founders.clone();
         keys.extend(manifest::list(self.disk.as_ref())?);
@@ -100,8 +100,8 @@ impl DriveOpener {
                 ReplicaOutcome::DriveFails(error) => return Err(error),
             }
         }
-        // What was begun to be created and never answered for is no replica yet: it may be created again. And where another founding was
-        // believed, replicas were looked for that never were here.
+        // A replica whose creation was never acknowledged may be created again. And a start with other bootstrap settings may have put keys
+        // in the log that never were replicas here.
         let is_none = |one: &ReplayedReplica| one.is_blank() || one.is_only_named();
         for (key, one) in recovered.into_iter().filter(|(key, one)| !gone.contains(key) && !is_none(one)) {
             let voted = one.hard.is_some();
@@ -139,7 +139,7 @@ impl DriveOpener {
                 return out(log, true, self.members_of(manifest), reason.to_owned());
             }
             Some(manifest) if damaged => {
-                let reason = "it was found at an earlier start that it must not run";
+                let reason = "its log records that it must never run again";
                 return out(log, true, self.members_of(manifest), reason.to_owned());
             }
             Some(manifest) => {
@@ -179,7 +179,7 @@ impl DriveOpener {
         align_log(key, &mut log, &meta, resets);
         let last = log.last();
         if log.hard.commit > last {
-            // Nothing showed that bytes are gone, so votes may be gone as well.
+            // The loss left no trace in the log, so votes may be lost as well.
             let reason = format!("entries up to {} were committed, its log ends at {last}", log.hard.commit);
             return out(log, true, Some(meta.members), reason);
         }
@@ -199,7 +199,7 @@ impl DriveOpener {
         let Settings { cache_bytes, mark_interval, .. } = self.settings;
         let meta = Meta { key, applied: 0, term: 0, members: Members::founding(spec), state_hash: 0, marks: Vec::new() };
         let name = state_name(key, 1);
-        // Not made, the replica is not there, and made by the next start: the drive counts as new until then.
+        // On failure the drive still counts as new, so the next start tries again.
         let state = State::create(&self.disk, &name, cache_bytes, mark_interval, meta).map_err(|error| Error::Create {
             drive: self.disk.label().to_owned(),
             what: name,
@@ -216,8 +216,8 @@ impl DriveOpener {
         State::open(&self.disk, &state_name(manifest.key, manifest.file), cache_bytes, mark_interval, manifest.key, known)
     }
 
-    /// Who belonged to the group of a replica that must not run, if that can be read: it may be of an earlier founding than whoever
-    /// shows it that it left.
+    /// The configuration of a replica that must not run, if it is readable. It shows whether the group was recovered without the replica,
+    /// in which case the files must be kept.
     fn members_of(&self, manifest: &Manifest) -> Option<Members> {
         self.open_state(manifest).ok().map(|state| state.meta().members)
     }
@@ -262,7 +262,7 @@ struct LeftOutReplica {
     full: bool,
     reason: String,
     state: Option<State>,
-    /// Who belonged to its group, where its state was good and is not kept open.
+    /// Its configuration, if its state was readable but is not kept open.
     members: Option<Members>,
     /// Number of its state file; 0 if that is not known.
     file: u64,
@@ -286,7 +286,7 @@ impl LeftOutReplica {
 }
 
 impl OpenedDrive {
-    /// Whose driver is to be asked: also of those that do not run, for what is left of them.
+    /// The replicas that get a route to this drive. Stopped ones are included: they serve their intact entries.
     pub fn keys(&self) -> Vec<Key> {
         let stopped = self.stopped.iter().filter(|(_, named, _)| *named).map(|(key, ..)| *key);
         self.replicas.iter().map(|replica| replica.key).chain(stopped).collect()

@@ -24,10 +24,10 @@ pub struct GroupSpec {
 /// Whether a drive may be without its replicas.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Bootstrap {
-    /// The cluster's very first start, as far as this drive can tell: missing replicas are created. A caller passes
-    /// it until [`crate::Host::open`] succeeded once for the drive, and records that durably.
+    /// This is the drive's first start: missing replicas are created. The caller passes it until [`crate::Host::open`] has succeeded once
+    /// for the drive, and records that durably.
     First,
-    /// The drive had its replicas: one that is missing has lost its votes, and must not come back as if it had none.
+    /// The drive has had its replicas. A missing one has lost its vote and is not created again: it could vote twice in one term.
     Again,
 }
 

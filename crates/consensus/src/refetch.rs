@@ -1,30 +1,26 @@
-//! How a replica that lost entries of its log, or its state, gets them back from its group. Pure: what the others say goes
-//! in, what may be believed comes out.
+//! How a damaged replica gets lost entries, or its state, back from its group. Pure: peer reports go in, a repair plan comes out.
 //!
-//! A crippled replica has promised things: its term and vote, and for each entry that it acknowledged, that it has it. Term
-//! and vote are intact (a replica without them is never healed, only replaced). While entries are lost it keeps its
-//! promises by silence: it neither votes nor acknowledges. It runs again when each lost entry was dealt with in one of these
-//! ways, and no other:
+//! A replica has made promises: its term, its vote, and every entry that it acknowledged. Term and vote must be intact, or the replica is
+//! replaced instead of healed. While entries are lost, it keeps its promises by neither voting nor acknowledging. It runs again when each
+//! lost entry is resolved in one of these ways, and no other:
 //!
-//! - **The very entry.** Somebody, crippled or not, has an intact entry of the same index and term. One leader makes the
-//!   entries of a term, each index once: it is the one that was lost. Its bytes are covered by checksums all the way.
-//! - **Committed.** Somebody knows that the index is committed and has an intact entry there. If it is of another term than
-//!   the lost one, the lost one was never committed and never will be: it goes, with all that followed it here. If what was
-//!   lost there is not known, but that it was committed is, then this is it.
-//! - **Disowned by the leader.** Who leads in a term no lower than this replica's has every entry that was or can be
-//!   committed in terms below its own (that this replica takes part in none of those since is what keeps it true). An entry
-//!   of an older term that its log does not have there goes, with all that followed it. An entry whose term is not known is
-//!   replaced by the leader's, with all that follows, once what stands before it here is known to be the leader's, too: logs
-//!   that have an entry in common have all before it in common, and Raft rests on that.
-//! - **In a state.** Where the others have cut their logs, a state that covers the index is fetched.
-//! - **Behind the own checkpoint.** Nobody needs it (that is dealt with before anybody is asked).
+//! - **The same entry.** A peer, damaged or not, has an intact entry with the same index and term. One leader writes the entries of a term,
+//!   each index once, so this is the lost entry. Checksums cover its bytes all the way.
+//! - **Committed.** A peer knows that the index is committed and has an intact entry there. If the terms differ, the lost entry was never
+//!   committed and never will be: it is dropped, with all entries after it. If the lost entry's term is unknown but the replica knows that
+//!   it was committed, the peer's entry is the lost one.
+//! - **Not in the leader's log.** Take a leader whose term is no lower than this replica's. It has every entry that was or can be committed
+//!   in earlier terms; that stays true because this replica takes no further part in them. An entry of an earlier term that the leader
+//!   lacks is dropped, with all entries after it. An entry of unknown term, and all after it, are replaced by the leader's once the
+//!   preceding entry is known to match the leader's. Raft's log matching property requires that check.
+//! - **In a state.** If the peers have cut their logs, a state that covers the index is fetched.
+//! - **Before the replica's own checkpoint.** The entry is not needed, and no peer is asked.
 //!
-//! With an entry comes what its giver knows to be committed, up to there: Raft lets nobody have an entry durably without it,
-//! and looks no further for changes of members that it has to apply before it stands for election. Who has `Leave` would
-//! otherwise campaign among the voters before the exchange that it ends.
+//! An entry is stored together with its sender's commit index, up to that entry. Before Raft stands for election, it looks for membership
+//! changes only up to the commit index. Without it, a replica that holds `Leave` would campaign among the voters from before the exchange.
 //!
-//! An entry that nobody has and no leader disowns may have been acknowledged by a quorum: its replica stays crippled, and
-//! says what it misses. Time never gives an entry up.
+//! An entry that no peer has and no leader rules out may have been acknowledged by a quorum. The replica then stays stopped and reports
+//! what it misses. No timeout ever drops an entry.
 
 use crate::log::{Hard, Record, Run, Start, runs};
 use raft::eraftpb::Entry;
@@ -43,7 +39,7 @@ pub(crate) struct DamagedLog {
     pub applied: Option<Start>,
 }
 
-/// What another replica says of its log where it was asked.
+/// What a peer reports about its log.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct PeerReport {
     pub term: u64,
@@ -61,7 +57,7 @@ pub(crate) struct PeerReport {
     pub entries: BTreeMap<u64, Entry>,
 }
 
-/// What came of hearing the others.
+/// What the peer reports resolved, and what is still needed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct RepairPlan {
     /// Entries that were found.
@@ -72,7 +68,7 @@ pub(crate) struct RepairPlan {
     pub doubted: Option<u64>,
     /// A state that covers this index is needed.
     pub state: Option<u64>,
-    /// Entries of which nobody who answered can say anything.
+    /// Entries that no report resolves.
     pub missing: u64,
     /// What the others say contradicts what this replica knows: it stays as it is.
     pub contradiction: Option<String>,
@@ -82,7 +78,7 @@ pub(crate) struct RepairPlan {
 enum EntryOutcome {
     /// This is it, or what was committed in its place where it is not known.
     Found(Entry),
-    /// The leader has this there; whether it is what was lost nobody knows.
+    /// The leader's entry at that index. It may or may not be the lost one.
     Replaced(Entry),
     /// The own log from this index on was never committed and never will be.
     Superseded(u64),
@@ -149,7 +145,7 @@ impl DamagedLog {
         }
     }
 
-    /// Judge what `reports` said, and take it over.
+    /// Resolve as many lost entries as `reports` allow.
     pub(crate) fn hear(&mut self, reports: &[PeerReport]) -> RepairPlan {
         let mut plan = RepairPlan::default();
         // A deposed leader of a lower term may be without entries that a later one committed.
@@ -232,7 +228,7 @@ impl DamagedLog {
         }
     }
 
-    /// Put an entry in. Who has the same entry has the same before it: what it knows to be committed of that is so here, too.
+    /// Insert an entry. A peer with the same entry has the same log before it, so its commit index holds here up to that entry.
     fn fill(&mut self, entry: Entry, reports: &[PeerReport]) {
         runtime::probe!("consensus-lost-entry-fetched");
         let has_it = |one: &&PeerReport| one.entries.get(&entry.index).is_some_and(|other| other.term == entry.term);
@@ -269,7 +265,7 @@ impl DamagedLog {
         }
     }
 
-    /// The records that write it into a log anew: first that all before is gone, then each run of entries, intact or lost.
+    /// The records that rewrite this log: a reset, then each run of intact or lost entries.
     pub(crate) fn records(&self, head: Record) -> Vec<Record> {
         let key = head.key;
         let mut records = vec![Record { hard: Some(self.hard), start: Some(self.start), reset: true, ..head }];

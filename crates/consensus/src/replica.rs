@@ -1,7 +1,7 @@
-//! One running replica: its Raft state machine, and who waits for what.
+//! One running replica: its Raft state machine and its state. Reads, proposals, snapshots and the other parts are in `replica/`.
 //!
-//! Always holds: what Raft wants sent after persisting waits in `waiting` until the batch that holds it is durable;
-//! at most one job (apply, checkpoint or switch) works on the state at a time, in order.
+//! Always holds: messages that Raft wants sent after persisting stay in `waiting` until their batch is durable. At most one job (apply,
+//! checkpoint or switch) changes the state at a time.
 
 mod handover;
 mod intake;
@@ -46,13 +46,13 @@ const UNCOMMITTED_BYTES_MAX: u64 = 16 << 20;
 /// Kept free beyond it for changes of the members, of which one at a time is under way: load must not hold an exchange up.
 const CHANGES_BYTES: u64 = 64 << 10;
 
-/// What is answered while nobody knows whose state is the right one.
+/// The answer while it is unknown which replica has the right state.
 const DISPUTED: &str = "its replicas hold different states, and no majority agrees on one";
 
-/// Who waits for an answer of the state machine.
+/// The channel to a caller that waits for an answer.
 pub(crate) type Waiter = oneshot::Sender<(Answer, Bytes)>;
 
-/// What Raft may learn, and send, when a batch of the log is durable.
+/// A ready of Raft that waits for its batch of the log to become durable.
 pub(crate) struct PendingReady {
     /// Raft's number of the ready.
     pub number: u64,
@@ -103,9 +103,9 @@ pub(crate) struct Replica {
     pub reads: Reads,
     pub agreement: Agreement,
     handover: Handover,
-    /// What it was healed of in this life.
+    /// The damage that it was healed of since its node started.
     pub healed: Option<String>,
-    /// When, and how patiently.
+    /// When it was healed, and the first pause of that healing's backoff.
     pub healed_at: Option<(Instant, Duration)>,
     pub offers: SnapshotOffers,
 }
@@ -177,7 +177,7 @@ impl Replica {
         self.raw.raft.state == StateRole::Leader
     }
 
-    /// Where the others are, and who leaves among them.
+    /// The other members, including those that are leaving.
     pub(crate) fn others(&self) -> Vec<ReplicaPlace> {
         self.members.all().filter(|place| place.replica != self.key.replica).copied().collect()
     }
@@ -213,10 +213,10 @@ impl Replica {
         self.incoming.switching.is_some() || self.waiting.iter().any(|waiting| waiting.snapshot.is_some())
     }
 
-    /// A tick of Raft's clock at `now`. True if Raft has something to say.
+    /// Advance Raft's clock by one tick. True if Raft has work to do.
     ///
-    /// Raft's time stands still while a snapshot is switched to: a replica that stood for election then would look for the entries between
-    /// what it has applied and what it knows to be committed, which the snapshot has in their place, and raft-rs panics.
+    /// The clock stands still during a switch to a snapshot. A candidate would look for the committed entries that it has not applied. The
+    /// snapshot has replaced them, and raft-rs would panic.
     pub(crate) fn tick(&mut self, now: Instant) -> bool {
         if self.takes_snapshot() {
             runtime::probe!("consensus-tick-while-switching");
@@ -276,7 +276,7 @@ impl Replica {
         queries
     }
 
-    /// Whoever waits hears that this replica is gone.
+    /// Tell all waiting callers that this replica is gone.
     pub(crate) fn abandon(mut self) {
         self.proposals.forget();
         self.reads.abandon();

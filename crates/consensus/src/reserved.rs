@@ -1,5 +1,5 @@
-//! [`ReservedDisk`]: the drive as states and manifests see it. Where it is full they are given room that was kept for them, so that what
-//! was deleted on a full drive can be applied and made durable. The log has its own (`log/spares`), and neither takes from the other.
+//! [`ReservedDisk`]: the drive as states and manifests see it. On a full drive they get space from a reserve, so that deletions can still
+//! be applied and made durable. The log has a separate reserve (`log/spares`).
 
 use crate::log::FOLDER;
 use runtime::disk::{Disk, DiskFile, Entry, Error, Lane, Open, Result, Space};
@@ -73,8 +73,8 @@ impl Reserve {
         Ok(())
     }
 
-    /// Give some of it back to the drive, for who needs it now; false if there was nothing left. Then another one may have been given the last of it
-    /// at this moment, and that may do for both.
+    /// Release a part of the reserve; false if nothing was left. Another caller may just have released the last part, which may be enough
+    /// for both.
     fn give(&self) -> bool {
         let (before, bytes) = {
             let mut bytes = self.bytes();
@@ -85,7 +85,7 @@ impl Reserve {
         let cut = || {
             let file = self.disk.open(&self.name, Open::Existing)?;
             file.set_len(bytes)?;
-            // File systems give out blocks anew only when it is durable that they were given back.
+            // File systems reuse blocks only after their release is durable.
             file.sync()
         };
         let cut = cut();
@@ -96,7 +96,7 @@ impl Reserve {
     }
 }
 
-/// Whether a state is in use. One that is being fetched is given no room: nobody knows how large it is.
+/// Whether a state is in use. One that is being fetched gets no reserved space, because its size is unknown.
 pub(crate) type InUse = Arc<AtomicBool>;
 
 pub(crate) struct ReservedDisk {

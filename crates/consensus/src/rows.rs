@@ -74,7 +74,7 @@ impl StateHash {
 fn or_unwind<T>(result: Result<T, redb::StorageError>) -> T {
     match result {
         Ok(value) => value,
-        // Not a panic of ours: no hook runs and no message is printed; who called the machine catches it.
+        // Not a panic of ours: no hook runs and no message is printed. The caller of the machine catches it.
         Err(error) => std::panic::resume_unwind(Box::new(StorageFailure(error))),
     }
 }

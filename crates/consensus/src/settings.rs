@@ -7,15 +7,15 @@ use std::time::Duration;
 /// What redb needs to work with, in bytes: some hundred pages.
 const CACHE_BYTES_MIN: usize = 512 << 10;
 
-/// What can be tuned. The same for all replicas of a group where it says so.
+/// Sizes and timeouts. They may differ between nodes unless a field says otherwise.
 #[derive(Clone, Debug)]
 pub struct Settings {
     /// Bytes of a segment of the log.
     pub segment_bytes: u64,
     /// Segments of a drive's log beyond which whatever pins the oldest one is written forward.
     pub segments_max: usize,
-    /// Memory for pages of the databases of all replicas of a node, in bytes. Each has the same share, 512 KiB at least; one that comes
-    /// later has as much.
+    /// Memory for the database pages of all replicas of a node, in bytes. Each replica gets an equal share, 512 KiB at least. A replica
+    /// that is created later gets the same amount.
     pub cache_bytes: usize,
     /// Raft's unit of time.
     pub tick: Duration,
@@ -29,13 +29,11 @@ pub struct Settings {
     pub checkpoint_bytes: usize,
     /// Time after which it is in any case.
     pub checkpoint_after: Duration,
-    /// Memory for the entries of all replicas of a node, in bytes, 8 MiB at least. Commands that find no room are refused as busy. Each
-    /// group has its tail (`tail_bytes`) and 64 KiB however little is left, so that none is held up by others: the tails of all may take a
-    /// quarter beyond it, what is kept beside snapshots another, and 500 replicas 32 MiB. What waits for the drives' tasks takes a quarter of it besides, or 4 MiB a drive if that is more, and what waits to be sent another one, or 1 MiB
-    /// for each other node.
+    /// Memory for the entries of all replicas of a node, in bytes, 8 MiB at least. A command that does not fit is refused as busy. Each
+    /// group may always hold its tail (`tail_bytes`) and 64 KiB. `docs/consensus.md` lists what comes on top of this bound.
     pub entries_bytes: usize,
-    /// Of it, memory for entries that are applied, in bytes, for all replicas of a drive: beyond it those with most make checkpoints. All
-    /// drives together have half of `entries_bytes` at most.
+    /// The part of it for applied entries, per drive. Beyond it the replicas with the most entries make checkpoints. All drives together
+    /// get half of `entries_bytes` at most.
     pub log_memory_bytes: usize,
     /// Bytes of entries kept behind a checkpoint, so that a follower that lags a little needs no snapshot; of all replicas of a drive
     /// together half of `log_memory_bytes` at most.
@@ -44,7 +42,7 @@ pub struct Settings {
     pub mark_interval: u64,
     /// Bytes of rows in one page of a snapshot, about.
     pub snapshot_page_bytes: usize,
-    /// Time after which a snapshot that nobody asks for is let go.
+    /// Time after which an offered snapshot that no peer reads is released.
     pub snapshot_idle: Duration,
 }
 
@@ -77,7 +75,7 @@ impl Settings {
         }
     }
 
-    /// With the share of each of `replicas` and `drives` in what all of a node have together.
+    /// Divide the node's memory among `replicas` and `drives`.
     pub(crate) fn shared_by(self, replicas: usize, drives: usize) -> Settings {
         let entries_bytes = self.entries_bytes.max(NODE_BYTES_MIN);
         Settings {

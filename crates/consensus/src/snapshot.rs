@@ -1,8 +1,8 @@
-//! Snapshots: sorted rows that a follower fetches page by page from rows that its leader holds frozen.
+//! Snapshots: a follower fetches sorted rows, page by page, from a frozen view at its leader.
 //!
-//! Raft's own message is only an offer. The follower fetches all rows into a new state file, and beside it what the group commits meanwhile
-//! ([`fetch`]); proves the rows against their count and hash, applies what followed, makes all durable, and only then lets Raft see the
-//! message. So a snapshot is about as new as its group when it is taken, however long it took.
+//! Raft's message is only an offer. The follower fetches all rows into a new state file, and also the entries that the group commits
+//! meanwhile ([`fetch()`]). It verifies the count and hash of the rows, applies the entries and makes all durable. Only then does Raft see
+//! the message. So an installed snapshot is nearly current, however long the transfer took.
 
 mod fetch;
 mod tail;
@@ -73,18 +73,18 @@ impl Offers {
         }
     }
 
-    /// Whether another one may be frozen. None that is being fetched makes room: it would have to begin anew.
+    /// Whether another snapshot may be frozen. None is evicted to make room: its transfer would have to start again.
     pub(crate) fn has_room(&self) -> bool {
         self.held.lock().expect("no holder panics").len() < FROZEN_MAX
     }
 
-    /// Let go of what nobody asked for within `idle`.
+    /// Release the snapshots that no peer has read within `idle`.
     pub(crate) fn expire(&self, idle: Duration) {
         let now = time::now();
         self.held.lock().expect("no holder panics").retain(|_, one| now.saturating_duration_since(one.last_used) < idle);
     }
 
-    /// Let go of what a replica offered: its state is opened anew, and its old pages may be written over.
+    /// Release a replica's snapshots: its state will be reopened, and the old pages may be overwritten.
     pub(crate) fn forget(&self, key: Key) {
         self.held.lock().expect("no holder panics").retain(|_, one| one.frozen.meta.key != key);
     }
@@ -94,7 +94,7 @@ impl Offers {
         self.held.lock().expect("no holder panics").remove(&token);
     }
 
-    /// Time since somebody last asked for the snapshot; `None` if it is gone.
+    /// Time since a peer last read the snapshot; `None` if it is gone.
     pub(crate) fn idle(&self, token: u64) -> Option<Duration> {
         let held = self.held.lock().expect("no holder panics");
         held.get(&token).map(|one| time::now().saturating_duration_since(one.last_used))

@@ -72,7 +72,7 @@ fn read_meta(database: &redb::Database) -> Result<Meta, Error> {
     let stored = table.get(META_KEY)?.ok_or_else(|| Error::new("the row that says what was applied is missing".to_owned()))?;
     let meta: Meta = decode(decode_value(META_KEY.as_bytes(), stored.value())?).map_err(|error| Error::new(error.to_string()))?;
     if meta.members.group != meta.key.group || !meta.members.is_sound() {
-        return Err(Error::new(format!("it is of {}, and has a configuration that cannot be: {:?}", meta.key, meta.members)));
+        return Err(Error::new(format!("it is of {}, and has a malformed configuration: {:?}", meta.key, meta.members)));
     }
     Ok(meta)
 }
@@ -110,8 +110,8 @@ impl State {
             file.set_len(0)?;
             let database = Database::new(Backend(file), cache_bytes)?;
             let mut transaction = database.begin_write()?;
-            // In two phases, as every commit that is to last. After one in a single phase redb looks for the next one's pages first, written or
-            // not, and they are none (see `sums`).
+            // Every durable commit uses two phases. After a one-phase commit, redb would read the next commit's pages even if they were
+            // never written, and they would fail their checksums (see `sums`).
             transaction.set_quick_repair(true);
             transaction.open_table(ROWS)?;
             transaction.open_table(SESSIONS)?;
@@ -208,8 +208,7 @@ impl State {
         Ok(AppliedEntries { meta, answers, changes, bytes })
     }
 
-    /// The group is founded anew from this state: it has `members` from now on, as of an entry at `at` that no log holds. Durable when
-    /// it returns.
+    /// Recover the group from this state: it has `members` from now on, as of an entry at `at` that no log holds. Durable when it returns.
     pub(crate) fn recover_group(&self, machine: &dyn StateMachine, members: Members, at: Start) -> Result<Meta, Error> {
         let mut hash = StateHash(self.meta().state_hash);
         let mut transaction = self.database.begin_write()?;
@@ -315,7 +314,7 @@ fn take_change(hash: &mut StateHash, members: &mut Members, data: &[u8]) -> Resu
     let change = Change::decode(data).ok_or_else(|| Error::new("it holds a change of members that this node does not know".to_owned()))?;
     let taken = members.take(change);
     if taken == Ok(true) {
-        // Replicas that disagree about who belongs must show it (I9).
+        // Replicas that disagree about the members must get different hashes (I9).
         hash.write(StateHash::TAG_MEMBERS, b"members", Some(&encode(members)));
     }
     Ok(taken.map(|changed| changed.then_some(change)))

@@ -13,10 +13,10 @@ pub struct ReplicaStatus {
     pub leader: Option<ReplicaId>,
     pub applied: u64,
     pub committed: u64,
-    /// The last entry of which its drive has said that it is durable, and that entry's term; `None` if there is none yet: the log is
-    /// new, or a snapshot is about to take its place. Nothing is applied before it is durable here, also where this replica leads.
+    /// Index and term of the last durable entry. `None` if the log is new, or a snapshot is about to replace it. A replica applies nothing
+    /// before it is durable on its own drive, even as leader.
     pub persisted: Option<(u64, u64)>,
-    /// Who belongs to its group, as it applied it; `None` if it does not run.
+    /// The applied configuration of its group; `None` if the replica does not run.
     pub members: Option<Members>,
     /// Rolling hash over every row written, comparable between replicas at the same `applied` (I9).
     pub state_hash: u64,
@@ -24,7 +24,7 @@ pub struct ReplicaStatus {
     pub trouble: Option<String>,
     /// Nothing heals it: another replica has to take its place.
     pub to_be_replaced: bool,
-    /// It is good, and stands still until its node runs a newer program.
+    /// The replica is intact, but waits until its node runs a newer program.
     pub program_too_old: bool,
     /// What it had lost and got back from its group since its node started.
     pub healed: Option<String>,

@@ -132,7 +132,7 @@ impl Store {
         self.entries.get(usize::try_from(index.checked_sub(self.start.index + 1)?).ok()?)
     }
 
-    /// Somebody other than Raft wants a snapshot.
+    /// A damaged peer wants a snapshot.
     pub(crate) fn want_offer(&self) {
         self.wanted.store(true, Ordering::Relaxed);
     }
@@ -231,7 +231,7 @@ impl Storage for Store {
 
     fn snapshot(&self, request_index: u64, to: u64) -> Result<Snapshot> {
         match &self.offer {
-            // Whoever installs it must be able to go on from this log, and a new replica find itself in it.
+            // The receiver must be able to continue from this log, and must be in the snapshot's configuration.
             Some(offer)
                 if offer.index >= request_index && offer.index >= self.start.index && offer.members.place(ReplicaId(to)).is_some() =>
             {

@@ -1,11 +1,11 @@
-//! A state's file as redb sees it, each block proved against its sum. redb believes whatever bytes a drive shows: a rotten key hides its row,
-//! a rotten pointer leads to rows of long ago, and nothing of that fails the checksum of a row.
+//! A state's file as redb sees it, with a checksum for each block. redb trusts the bytes that it reads: a rotten key hides its row, and a
+//! rotten pointer leads to old rows. Neither fails the checksum of a row.
 //!
-//! Always holds: bytes that redb gets are those that it wrote there last. Others are an error, like a sector that cannot be read.
+//! Always holds: redb reads the bytes that it last wrote there, or gets an error.
 //!
-//! Sums become durable with what they are of, in the same sync, and never before it is asked for. A power cut may keep the ones without the
-//! others: of pages that the last checkpoint does not name, and that nobody reads as long as every commit that lasts is made in two phases. The
-//! header alone changes in place; it stands in one sector with its sum.
+//! Checksums are written in the sync that makes their blocks durable, and never earlier. A power cut may keep one without the other, but
+//! only for pages that the last checkpoint does not reference. Those are never read, provided that every durable commit uses two phases.
+//! Only the header changes in place; it shares one sector with its checksum.
 //!
 //! Calls block on the drive.
 

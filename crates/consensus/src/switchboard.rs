@@ -37,7 +37,7 @@ pub(crate) enum InputRefusal {
 pub(crate) struct Switchboard {
     pub rpc: Rpc,
     pub node: NodeId,
-    /// The groups as they were founded.
+    /// The groups as they were bootstrapped.
     pub founding: BTreeMap<GroupId, GroupSpec>,
     pub settings: Settings,
     pub offers: Offers,
@@ -49,10 +49,10 @@ pub(crate) struct Switchboard {
     drivers: RwLock<BTreeMap<DriveId, (Sender<Input>, Inbox)>>,
     /// The drive of each replica that runs.
     routes: Mutex<BTreeMap<Key, DriveId>>,
-    /// The drive of this node on which each replica is, comes to be, or was until it left. It never is on another one.
+    /// The drive on which each replica is, is being created, or was until it left.
     homes: Mutex<BTreeMap<Key, DriveId>>,
     status: Mutex<BTreeMap<Key, (ReplicaStatus, bool)>>,
-    /// Drives whose drivers ended though nobody asked them to.
+    /// Drives whose drivers panicked.
     failed: Mutex<BTreeSet<DriveId>>,
     pub states: States,
 }
@@ -102,7 +102,7 @@ impl Switchboard {
         self.failed.lock().expect("no holder panics").clone()
     }
 
-    /// Give `input` to the driver of `key`; what cannot be taken at once comes back.
+    /// Give `input` to the driver of `key`, without waiting.
     pub(crate) fn offer(&self, key: Key, input: Input) -> Result<(), InputRefusal> {
         self.tell(self.route_of(key)?, input)
     }
@@ -157,7 +157,7 @@ impl Switchboard {
         self.statuses().get(&key).map(|(status, _)| status.drive)
     }
 
-    /// What is known of a group here, the newest of it.
+    /// The newest configuration and leader of a group that this node knows.
     pub(crate) fn told(&self, group: GroupId) -> Option<MembersReply> {
         let members = self.directory.members(group)?;
         let status = self.statuses();
@@ -183,7 +183,7 @@ impl Switchboard {
         self.budget.outbox(self.rpc.known_peers().len())
     }
 
-    /// Give an input to the driver of `key`, or drop it: whoever sent it does so again if it matters.
+    /// Give an input to the driver of `key`, or drop it: the sender repeats what matters.
     pub(crate) fn route(&self, key: Key, input: Input) {
         let _ = self.offer(key, input);
     }
@@ -196,7 +196,7 @@ impl Switchboard {
         self.statuses().insert(key, (status, leads));
     }
 
-    /// The driver of `drive` has ended, by a panic or as it was asked to: none of its replicas runs, whatever they said of themselves last.
+    /// The driver of `drive` has ended or panicked. Mark all its replicas as not running.
     pub(crate) fn driver_ended(&self, drive: DriveId, panicked: bool) {
         if panicked {
             tracing::error!(%drive, "the task that drives this drive's replicas panicked; none of them runs until the node starts again");

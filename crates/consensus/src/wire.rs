@@ -1,7 +1,7 @@
-//! What travels between the replicas of a group, and between a client and a group.
+//! The messages between the replicas of a group, and between a client and a group.
 //!
-//! Raft's messages are converted to words of our own: no protobuf is parsed from the network. What cannot occur
-//! (local messages, entries of unknown kinds, gaps) is refused here, before Raft sees it.
+//! Raft's messages are converted to our own types: no protobuf is parsed from the network. Impossible messages (local kinds, unknown kinds
+//! of entries, gaps) are refused here, before Raft sees them.
 
 use crate::log::{Key, Run, kind_of, type_of};
 use crate::members::{Change, Members};
@@ -21,15 +21,15 @@ pub(crate) const READ: Method = Method(0x0203);
 pub(crate) const SNAPSHOT_PAGE: Method = Method(0x0204);
 /// Propose a change of a group's members to a replica.
 pub(crate) const CHANGE: Method = Method(0x0205);
-/// Who belongs to a group, as this node knows it.
+/// The members of a group, as this node knows them.
 pub(crate) const MEMBERS: Method = Method(0x0206);
 /// Create a replica on a drive of this node, which belongs to nothing until its group says so.
 pub(crate) const CREATE: Method = Method(0x0207);
 /// Remove a replica of this node that left its group.
 pub(crate) const REMOVE: Method = Method(0x0208);
-/// What was committed behind a snapshot, for who fetches it.
+/// The entries committed after a snapshot, for the replica that fetches it.
 pub(crate) const SNAPSHOT_TAIL: Method = Method(0x0209);
-/// What the rows of a snapshot are proved by.
+/// The count and hash of a snapshot's rows.
 pub(crate) const SNAPSHOT_PROOF: Method = Method(0x020a);
 
 /// What a replica has of entries that another one of its group lost.
@@ -140,16 +140,16 @@ pub(crate) fn join_entries(entries: Vec<Entry>, mut body: Bytes) -> Option<Vec<e
     body.is_empty().then_some(joined)
 }
 
-/// A word between replicas beside Raft.
+/// A message between replicas that is not part of Raft.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) enum Note {
     /// `from` had this state hash when it had applied `index` (I9).
     Hash { group: GroupId, to: ReplicaId, from: ReplicaId, index: u64, hash: u64 },
     /// `from` could not fetch the snapshot that the leader `to` offered.
     SnapshotFailed { group: GroupId, to: ReplicaId, from: ReplicaId },
-    /// `from` applied a configuration that `to` left for good, this one: it has nothing to say, and may go.
+    /// `to` has left for good, as the configuration that `from` applied proves.
     Gone { group: GroupId, to: ReplicaId, from: ReplicaId, members: Box<Members> },
-    /// Nobody sends `from` entries: has it left for good?
+    /// `from` receives no entries, and asks whether it has left for good.
     AmIGone { group: GroupId, to: ReplicaId, from: ReplicaId },
     /// `from` fetches a snapshot already, which another leader offered.
     SnapshotBusy { group: GroupId, to: ReplicaId, from: ReplicaId },

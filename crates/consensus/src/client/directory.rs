@@ -1,4 +1,4 @@
-//! Where the replicas of groups are, as far as is known: what clients go by. Only ever replaced by something newer.
+//! The clients' cache of where the replicas of each group are. An entry is only ever replaced by a newer one.
 
 use crate::members::Members;
 use crate::place::GroupSpec;
@@ -6,15 +6,14 @@ use protocol::GroupId;
 use std::collections::BTreeMap;
 use std::sync::Mutex;
 
-/// The newest configuration of each group that somebody told of. Being wrong costs a detour, never more: who is asked
-/// in vain names others.
+/// The newest known configuration of each group. An outdated one costs only a detour: the node that is asked names others.
 #[derive(Default)]
 pub(crate) struct Directory {
     groups: Mutex<BTreeMap<GroupId, Members>>,
 }
 
 impl Directory {
-    /// Groups as they were founded.
+    /// The groups as they were bootstrapped.
     pub(crate) fn of<'a>(specs: impl IntoIterator<Item = &'a GroupSpec>) -> Directory {
         let groups = specs.into_iter().map(|spec| (spec.group, Members::founding(spec))).collect();
         Directory { groups: Mutex::new(groups) }
@@ -27,7 +26,7 @@ impl Directory {
     /// Take in a configuration, if it is one of this group and newer than what is known. Groups that are not known stay so.
     pub(crate) fn learn(&self, group: GroupId, members: &Members) {
         if members.group != group || !members.is_sound() {
-            tracing::warn!(%group, ?members, "a configuration that cannot be this group's was not taken in");
+            tracing::warn!(%group, ?members, "ignored a configuration that is malformed or of another group");
             return;
         }
         let mut groups = self.groups.lock().expect("no holder panics");

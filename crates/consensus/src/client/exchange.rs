@@ -1,5 +1,5 @@
-//! Changing who belongs to a group. Each step can be repeated, by anyone, after any crash: what is done already stays
-//! as it is, and what came of the steps before is asked of the group, never remembered.
+//! Changing the members of a group. Any caller can repeat any step after a crash: steps are idempotent, and progress is read from the
+//! group, never remembered.
 
 use super::{ATTEMPT, Attempt, Client, Error};
 use crate::members::{Change, ChangeRefusal, Members};
@@ -22,13 +22,12 @@ const STEP: Duration = Duration::from_secs(3);
 pub struct GroupView {
     /// The newest configuration that any of them applied.
     pub members: Members,
-    /// Who leads, as far as is known.
+    /// The leader, if one is known.
     pub leader: Option<ReplicaId>,
 }
 
 impl Client {
-    /// Who belongs to `group`, by the newest that its nodes know. It may be older than the truth; steps are judged by the
-    /// group itself.
+    /// The newest configuration of `group` that its nodes know. It may be outdated; the group itself checks every change.
     pub async fn members(&self, group: GroupId, deadline: Instant) -> Result<GroupView, Error> {
         let known = self.known(group)?;
         let until = deadline.min(time::now() + ATTEMPT);
@@ -52,12 +51,12 @@ impl Client {
         known.ok_or_else(|| Error::Unavailable { group, reason: "no such group".to_owned() })
     }
 
-    /// Take in a configuration that somebody else told of, if it is newer than what is known.
+    /// Adopt a configuration from another source, if it is newer than the known one.
     pub fn learn(&self, group: GroupId, members: &Members) {
         self.inner.directory.learn(group, members);
     }
 
-    /// Who belongs to `group` by the word of `node` alone; `None` if it does not answer, or knows nothing of it.
+    /// The members of `group` according to `node` alone; `None` if it does not answer or does not know the group.
     pub async fn members_by(&self, group: GroupId, node: NodeId, deadline: Instant) -> Option<Members> {
         self.ask_members(group, node, deadline.min(time::now() + ATTEMPT)).await.map(|told| told.members)
     }
@@ -164,9 +163,9 @@ impl Client {
         self.bring_in(group, enters, None, deadline).await
     }
 
-    /// Put the replica `enters` in the place of the voter `leaves`: create it, let it catch up as a learner, exchange
-    /// them through a joint configuration, and wait until that was left and who left is released. Returns the configuration in
-    /// which it is done. To be asked for again, by anyone, after any error or crash. The replica that left is not removed.
+    /// Replace the voter `leaves` by the replica `enters`. This creates the replica, lets it catch up as a learner, passes through a joint
+    /// configuration, and waits until the old voter is released. Returns the final configuration. Any caller may repeat it after an error
+    /// or a crash. The replica that left is not removed.
     pub async fn exchange(&self, group: GroupId, enters: ReplicaPlace, leaves: ReplicaId, deadline: Instant) -> Result<Members, Error> {
         self.bring_in(group, enters, Some(leaves), deadline).await
     }
@@ -174,7 +173,7 @@ impl Client {
     async fn bring_in(&self, group: GroupId, enters: ReplicaPlace, leaves: Option<ReplicaId>, deadline: Instant) -> Result<Members, Error> {
         let refused = |refused: ChangeRefusal| Error::Unavailable { group, reason: refused.to_string() };
         while time::now() < deadline {
-            // The group's own word: a step that is so already tells the configuration as it is.
+            // If this step is already done, the group answers with its present configuration.
             let mut members = match self.change(group, Change::AddLearner(enters), deadline.min(time::now() + STEP)).await {
                 Ok(Ok(members)) => members,
                 Ok(Err(ChangeRefusal::Joint)) => {
@@ -187,7 +186,7 @@ impl Client {
                 Err(error) => return Err(error),
             };
             if members.is_learner(enters.replica) {
-                // After the group knows of it: nobody may be left with a replica that no record and no group names.
+                // Only after the group has added it: otherwise a crash could leave a replica that nothing references.
                 self.create_replica(group, enters, deadline).await?;
                 let change = match leaves {
                     Some(leaves) => Change::Exchange { enters: enters.replica, leaves },
@@ -200,7 +199,7 @@ impl Client {
                 };
             }
             if !members.is_settled() || members.is_learner(enters.replica) {
-                // Whoever leads brings it to its end.
+                // The leader finishes the exchange.
                 time::sleep(STEP_PAUSE).await;
                 continue;
             }
@@ -208,7 +207,7 @@ impl Client {
                 return match leaves.filter(|leaves| !members.is_gone(*leaves)) {
                     None => Ok(members),
                     Some(leaves) => {
-                        let reason = format!("replica {} is a voter in the place of another than {leaves}", enters.replica);
+                        let reason = format!("replica {} is already a voter, but did not replace {leaves}", enters.replica);
                         Err(Error::Unavailable { group, reason })
                     }
                 };

@@ -1,4 +1,4 @@
-//! Whom a client asks.
+//! Which replicas a client asks.
 
 use super::*;
 use crate::members::Change;
@@ -23,7 +23,7 @@ fn who_is_only_a_voter_before_an_exchange_may_lead_and_is_asked() {
     assert_eq!(tour.place(), place(2));
 }
 
-/// Else the next tour would have nobody to ask, or somebody else's replicas.
+/// Otherwise the next tour would have no replicas to ask, or those of another group.
 #[test]
 fn what_cannot_be_a_configuration_of_the_group_is_not_learned() {
     let (spec, members) = joint();

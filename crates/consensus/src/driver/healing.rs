@@ -1,9 +1,8 @@
-//! Replicas that do not run, and how those that can be healed come to run again. What may be believed of what the others say
-//! is decided in [`crate::refetch`]; here it is asked for, made durable, and acted on.
+//! Healing a stopped replica. [`crate::refetch`] decides what follows from the reports of its peers. This file requests the reports, makes
+//! the result durable and restarts the replica. A stopped replica also serves its intact entries to its peers.
 //!
-//! Always holds: a replica that is here neither votes nor acknowledges, for it has no Raft to do so. What it still has it
-//! gives to the others of its group. It runs again in this order: the missing entries and, if need be, a state in a new
-//! file are fetched; the manifest names that file; all of its log is written anew and synced; then Raft begins.
+//! Always holds, in this order: the missing entries are fetched, and a state into a new file if needed; the manifest points to that file;
+//! the whole log of the replica is rewritten and synced; Raft starts.
 
 use super::stopped::{Remedy, StoppedReplica};
 use super::upkeep::{ForwardRoom, bytes_of};
@@ -119,10 +118,10 @@ impl Driver {
         }
     }
 
-    /// Ask everybody else of the group for what is missing.
+    /// Ask all peers for the missing entries.
     fn ask(&mut self, key: Key) {
         let Some(members) = self.members_of_stopped(key) else { return };
-        // Whoever is asked reads all of its state for one.
+        // Ask for a state only if it can be fetched now: the peer reads all its rows to offer one.
         let may_fetch = self.may_fetch();
         let Some(stopped) = self.stopped.get_mut(&key) else { return };
         stopped.healing.busy = true;
@@ -139,7 +138,7 @@ impl Driver {
             let answers = others.into_iter().map(|place| ask_one(rpc.clone(), place, asked.clone(), deadline));
             let heard: Vec<_> = futures::future::join_all(answers).await.into_iter().flatten().collect();
             if heard.is_empty() {
-                // They may have left: whoever is there now is asked the next time.
+                // The peers may have left. Learn the present members for the next attempt.
                 let _ = client.members(key.group, deadline + ANSWER_WAIT).await;
             }
             FinishedJob::Healing { key, step: HealingStep::Heard(heard) }
@@ -196,17 +195,17 @@ impl Driver {
         self.publish_stopped(key);
     }
 
-    /// Take over what may be believed, and fetch a state if one is needed.
+    /// Apply the peer reports to the damaged log, and fetch a state if one is needed.
     fn heard(&mut self, key: Key, heard: Vec<(Source, PeerReport, Option<SnapshotOffer>)>) {
         let Some(stopped) = self.stopped.get_mut(&key) else { return };
         let reports: Vec<PeerReport> = heard.iter().map(|(_, report, _)| report.clone()).collect();
         let plan = stopped.log.hear(&reports);
         stopped.weigh();
-        tracing::info!(replica = %key, ?plan, reports = reports.len(), "a crippled replica heard its group");
+        tracing::info!(replica = %key, ?plan, reports = reports.len(), "a damaged replica received the reports of its peers");
         let lost = stopped.log.lost.len();
         stopped.healing.progress = Some(match &plan.contradiction {
             Some(told) => told.clone(),
-            None => format!("{lost} entries are missing yet, {} of them at all {} who answered", plan.missing, reports.len()),
+            None => format!("{lost} entries are still missing, {} of them also at all {} peers that answered", plan.missing, reports.len()),
         });
         if plan.contradiction.is_some() {
             return;
@@ -268,7 +267,7 @@ impl Driver {
         }));
     }
 
-    /// Nothing is missing any more: write the log of a replica anew, and let it run when that is durable.
+    /// Nothing is missing any more: rewrite the replica's log. It runs when that is durable.
     fn wake(&mut self, key: Key) {
         let Some(stopped) = self.stopped.get_mut(&key) else { return };
         stopped.log.lean_on_state();

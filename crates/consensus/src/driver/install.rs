@@ -38,7 +38,7 @@ impl Driver {
             let note = Note::SnapshotBusy { group: key.group, to: ReplicaId(message.from), from: key.replica };
             return self.send_note(node, note);
         }
-        // Whoever comes later is offered it again.
+        // If the drive cannot fetch now, the leader offers it again later.
         let Some(from) = from.filter(|_| self.may_fetch()) else { return };
         let Some(replica) = self.replicas.get_mut(&key) else { return };
         runtime::probe!("consensus-snapshot-fetched");
@@ -58,7 +58,7 @@ impl Driver {
 
     pub(super) fn fetched(&mut self, key: Key, mut message: Message, file: u64, in_use: InUse, result: Result<State, Error>) {
         self.running.fetches -= 1;
-        // Whoever fetched it may have stopped since, run again, and fetch another one.
+        // The replica may have stopped and restarted meanwhile, and be fetching another snapshot.
         let Some(replica) = self.replicas.get_mut(&key).filter(|replica| replica.incoming.fetching == Some(file)) else {
             return self.remove_file(state_name(key, file), result.ok());
         };
@@ -137,17 +137,17 @@ impl Driver {
 }
 
 impl Replica {
-    /// An offer as it came, and what was fetched, which may be newer by now. Raft is told of that; and by who leads now, if somebody else does:
-    /// what is committed is no less so in a later term, and all that is answered is how far this replica has it.
+    /// Update the offer in `message` to the fetched state, which may be newer. If the term has advanced, attribute it to the present
+    /// leader. That is safe: committed entries stay committed, and the answer only states how far this replica is.
     fn bring_up_to_date(&self, message: &mut Message, meta: Meta) {
         let Meta { applied: index, term, members, state_hash, marks, .. } = meta;
         message.set_snapshot(SnapshotOffer { index, term, members, token: 0, state_hash, marks }.to_raft());
-        // No log holds what is of a later term than its replica takes part in.
+        // A log never holds an entry of a later term than its replica's.
         let later = self.raw.raft.term.max(term);
         if message.term < later {
             runtime::probe!("consensus-snapshot-taken-in-a-later-term");
             message.term = later;
-            // While nobody is known to lead it stays the sender, whom Raft takes for the leader until the next word of the real one.
+            // If no leader is known, keep the sender. Raft treats it as leader until the real one sends a message.
             let leader = self.leader().filter(|leader| later == self.raw.raft.term && *leader != self.key.replica);
             message.from = leader.map_or(message.from, |leader| leader.0);
         }

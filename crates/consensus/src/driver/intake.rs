@@ -17,13 +17,13 @@ use std::time::Duration;
 const INPUTS_MAX: usize = 256;
 /// The longest that leadership is waited to be taken over at a shutdown.
 const HANDOVER_WAIT: Duration = Duration::from_millis(1500);
-/// Ticks between two questions of a replica that nobody sends entries.
+/// Ticks between two questions of a replica whether it has left its group.
 const OUTSIDE_TICKS: u64 = 16;
 /// Ticks between two looks at whether the drive has room again to be kept for its states.
 const RESERVE_TICKS: u64 = 64;
 /// Silence after which a follower is taken to have given up on an offered snapshot.
 const OFFER_SILENCE: Duration = Duration::from_secs(10);
-/// How much longer one may be silent that fetches another one: each offer has all of a state read.
+/// Extra silence allowed to a follower that is fetching another snapshot: each new offer costs a read of the whole state.
 const OFFER_PAUSE: Duration = Duration::from_secs(30);
 
 impl Driver {
@@ -75,7 +75,7 @@ impl Driver {
                     Some(_) if closing => {
                         let _ = waiter.send((Answer::NotLeader { leader: None }, Bytes::new()));
                     }
-                    // What is taken now waits nobody knows how long. Another drive may have room.
+                    // An accepted command could wait indefinitely. Another drive may have room.
                     Some(replica) if replica.leads() && bytes > room => {
                         let leaves = replica.leave_full_drive(time::now());
                         let _ = waiter.send((if leaves { Answer::Dropped } else { Answer::Busy }, Bytes::new()));
@@ -149,7 +149,7 @@ impl Driver {
             MessageType::MsgHeartbeat if message.term >= replica.raw.raft.term && message.commit > log.last_index() => {
                 // The leader counts entries as acknowledged by this replica which it does not have.
                 let reason = format!("acknowledged entries up to {} are missing, the log ends at {}", message.commit, log.last_index());
-                // Nothing showed that bytes are gone, so votes may be gone as well: this is an older copy, or the drive lied.
+                // The loss left no trace in the log, so votes may be lost as well: this is an older copy, or the drive lied.
                 self.stop(key, &reason, StopCause::Damaged);
                 return;
             }
@@ -180,7 +180,7 @@ impl Driver {
         }
         let Some(replica) = self.replicas.get_mut(&key) else { return };
         match note {
-            // Had it gone, it would have been told.
+            // If the sender had left, `may_speak` would have told it.
             Note::Gone { .. } | Note::AmIGone { .. } => {}
             Note::Knows { from, version, .. } => replica.note_known(from, version),
             Note::Hash { from, index, hash, .. } => {
@@ -208,7 +208,7 @@ impl Driver {
 
     pub(super) fn tick(&mut self) {
         let now = time::now();
-        // After a pause the missed ticks are not made up for: they would depose leaders that nobody missed.
+        // Ticks missed in a pause are skipped: replaying them would depose healthy leaders.
         self.next_tick = (self.next_tick + self.shared.settings.tick).max(now);
         self.ticks += 1;
         let (mut tell, mut at_rest) = (Vec::new(), Vec::new());

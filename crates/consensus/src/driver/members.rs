@@ -1,8 +1,10 @@
-//! Replicas that come and go on a drive while it runs, and changes of who belongs.
+//! Creating and removing replicas on a running drive.
 //!
-//! A replica is created as: its standing in the log, then state and manifest, then it runs. It goes as: it stops, the
-//! log says that it left, durably, and only then its files go. Whoever crashes in between finds either a standing
-//! without a vote, which may be created again, or a replica that left, whose files are removed at the next start.
+//! Creation: a durable record in the log, then the state and the manifest, then the replica runs. After a crash in between, the log has a
+//! replica that never voted, which may be created again.
+//!
+//! Removal: the replica stops, the log durably records that it left, and only then its files are deleted. After a crash in between, the
+//! next start deletes them.
 
 use super::stopped::Remedy;
 use super::upkeep::StopCause;
@@ -55,7 +57,7 @@ struct SetAsideReplica {
 
 /// A replica that is being made.
 struct ComingReplica {
-    /// The batch that gives it a standing in the log.
+    /// The batch with its first record.
     batch: u64,
     waiter: Waiter,
     begun: bool,
@@ -67,7 +69,7 @@ enum Departure {
     Unproved,
     /// It left, and the group has all that it has.
     Left,
-    /// The group was founded anew, from another replica.
+    /// The group was recovered from another replica.
     GroupRecovered,
 }
 
@@ -96,8 +98,7 @@ impl Driver {
         }
     }
 
-    /// Make a replica that belongs to nothing until its group says so. It begins as the founders of its group began:
-    /// the log, or a snapshot, tells it the rest.
+    /// Create an empty replica. It starts with the bootstrap configuration of its group, and learns the rest from the log or a snapshot.
     pub(super) fn create(&mut self, key: Key, waiter: Waiter) {
         if self.replicas.contains_key(&key) {
             return done(waiter);
@@ -111,7 +112,7 @@ impl Driver {
         let Some(spec) = self.shared.founding.get(&key.group) else { return failed(waiter, "there is no such group") };
         if key.replica <= Members::founding(spec).last {
             // It may have voted, here or elsewhere, and what was lost of that must not be forgotten.
-            return failed(waiter, "it was founded with its group, and is never made again");
+            return failed(waiter, "it is one of its group's first voters, and is never created again");
         }
         if let Some(members) = self.shared.directory.members(key.group) {
             let here = |place: &ReplicaPlace| place.node == self.shared.node && place.drive == self.drive;
@@ -135,7 +136,7 @@ impl Driver {
         self.turnover.coming.insert(key, ComingReplica { batch: self.batch.number, waiter, begun: false });
     }
 
-    /// Its standing is durable: now state and manifest.
+    /// The replica's first record is durable: create its state and manifest.
     fn make(&mut self, key: Key) {
         let (disk, drive) = (self.disk.clone(), self.drive);
         let members = Members::founding(&self.shared.founding[&key.group]);
@@ -176,7 +177,7 @@ impl Driver {
         }
     }
 
-    /// Somebody proved with `members` that the replica left its group.
+    /// A caller presents `members` as proof that the replica left its group.
     pub(super) fn remove_proved(&mut self, key: Key, members: &Members, waiter: Waiter) {
         match self.believes_gone(key, members) {
             Departure::Unproved => failed(waiter, "nothing proves that it left its group"),
@@ -191,7 +192,7 @@ impl Driver {
         let running = self.replicas.get(&key).map(|replica| replica.members.clone());
         let stopped = || self.stopped.get(&key).and_then(StoppedReplica::members);
         let founded = || self.shared.founding.get(&key.group).map(Members::founding);
-        // Where it cannot be read which founding the replica is of, it may be of the first one: what it has may be all that is left of it.
+        // If its configuration is unreadable, assume the bootstrap one: the replica may hold the last copy of data from before a recovery.
         match running.or_else(stopped).or_else(founded) {
             Some(own) if !members.proves_gone(key.replica, &own) => Departure::Unproved,
             // One that never had anything has nothing to keep.
@@ -207,10 +208,9 @@ impl Driver {
         self.replicas.get(&key).is_some_and(blank)
     }
 
-    /// The group was founded anew without the replica, which may have what it lost: it never runs again, and all that it has stays for
-    /// whoever looks for it.
+    /// The group was recovered without this replica, which may hold writes that the group lost. Stop it for good and keep its files.
     fn set_aside(&mut self, key: Key, waiter: Waiter) {
-        const REASON: &str = "its group was founded anew without it: what it has is kept, and it never runs again";
+        const REASON: &str = "its group was recovered without it: its files are kept, and it never runs again";
         let switching = self.replicas.get(&key).is_some_and(|replica| replica.incoming.switching.is_some());
         if switching || self.turnover.coming.contains_key(&key) {
             let _ = waiter.send((Answer::Busy, Bytes::new()));
@@ -266,7 +266,7 @@ impl Driver {
         self.turnover.leaving.push(LeavingReplica { key, batch: self.batch.number, state, waiter });
     }
 
-    /// A batch is durable: what waited for its standing is made, what left goes.
+    /// A batch is durable: continue the creations and removals that waited for it.
     pub(super) fn members_durable(&mut self) {
         let coming = self.turnover.coming.iter().filter(|(key, coming)| coming.batch <= self.durable_of(**key) && !coming.begun);
         for key in coming.map(|(key, _)| *key).collect::<Vec<_>>() {
@@ -303,7 +303,7 @@ impl Driver {
         }
     }
 
-    /// Replicas that nobody sends entries (any more) ask whether they left for good: what they missed nobody tells them unasked.
+    /// Replicas that receive no entries ask whether they have left their groups. No peer would tell them unasked.
     pub(super) fn ask_whether_gone(&mut self) {
         let forlorn = self.replicas.values().filter(|replica| replica.may_have_left());
         let asking: Vec<_> = forlorn.map(|replica| (replica.key, replica.others())).collect();
@@ -314,24 +314,24 @@ impl Driver {
         }
     }
 
-    /// Somebody says that the replica left its group for good, as `members` proves.
+    /// A peer reports that the replica left its group, with `members` as proof.
     pub(super) fn told_gone(&mut self, key: Key, by: ReplicaId, node: NodeId, members: &Members) {
-        // To be set aside it is told by the root group's leader, who waits until that is durable.
+        // Only the root group's leader sets a replica aside, because it waits until that is durable.
         if self.may_speak(key, by, node) && self.believes_gone(key, members) == Departure::Left {
             self.remove(key, None);
         }
     }
 
-    /// Who belongs to the group of a replica that does not run, the newest that is known here.
+    /// The newest configuration that this node knows for a stopped replica.
     pub(super) fn members_of_stopped(&self, key: Key) -> Option<Members> {
         let own = self.stopped.get(&key).and_then(StoppedReplica::members);
         own.into_iter().chain(self.shared.directory.members(key.group)).max_by_key(|members| members.version)
     }
 
-    /// Whether `from`, on `node`, may speak to the replica. Those who left for good are told so.
+    /// Whether the replica accepts messages of `from` on `node`. A sender that has left the group is told so.
     pub(super) fn may_speak(&mut self, key: Key, from: ReplicaId, node: NodeId) -> bool {
         let Some(replica) = self.replicas.get_mut(&key) else {
-            // It does not run, and has nothing to say about who left.
+            // A stopped replica never tells a peer that it left.
             let Some(members) = self.members_of_stopped(key).filter(|_| self.stopped.contains_key(&key)) else { return false };
             return !members.is_gone(from) && members.place(from).is_none_or(|place| place.node == node);
         };

@@ -188,7 +188,7 @@ impl Driver {
         }
     }
 
-    /// There is room for another one: whoever waits for it looks again.
+    /// A long job may start again: wake the replicas that wait for a checkpoint.
     fn long_job_ended(&mut self) {
         assert!(self.running.long > self.running.freezes, "the job was counted when it began, and every freeze is a long job");
         self.running.long -= 1;

@@ -1,5 +1,5 @@
-//! Offering a snapshot: rows are held frozen and offered at once, their proof follows; and what is committed meanwhile is kept for who fetches
-//! them, within bounds, and handed to it.
+//! Offering a snapshot. The rows are frozen and offered at once; their count and hash follow. Entries committed meanwhile are kept, within
+//! bounds, and served to the peers that fetch the snapshot.
 
 use super::{Driver, FinishedJob};
 use crate::log::Key;
@@ -21,7 +21,7 @@ const ANSWER_BYTES: usize = 1 << 20;
 pub(super) struct OfferedSnapshot {
     offer: SnapshotOffer,
     frozen: Arc<FrozenRows>,
-    /// Held as long as they are read: a state that is opened anew would write over their pages.
+    /// Held while the rows are read: reopening the state would overwrite their pages.
     state: Arc<State>,
 }
 
@@ -93,7 +93,7 @@ impl Driver {
             Some(replica) if asked.after >= replica.raw.store().start.index => {
                 let mut bytes = 0;
                 let store = replica.raw.store();
-                // As of the entries in the store: Raft may have put others in their place that are not there yet, and know these to be committed.
+                // Use the store's commit index. Raft's may already refer to replacing entries that have not reached the store.
                 let committed = if runtime::planted("snapshot-tail-beyond-the-commit") { store.last() } else { store.hard.commit };
                 let entries = (asked.after + 1..=committed).map_while(|index| store.entry(index)).take_while(|entry| {
                     let more = bytes < ANSWER_BYTES;
@@ -109,7 +109,7 @@ impl Driver {
         let _ = waiter.send(Reply { meta: encode(&tail).into(), body });
     }
 
-    /// Bytes of entries that one replica keeps for those who fetch its snapshot: all together they take a part of the memory for entries.
+    /// Bytes of entries that one replica may keep for peers that fetch its snapshot.
     pub(super) fn kept_bytes(&self, now: Instant) -> usize {
         let Settings { log_memory_bytes, .. } = self.shared.settings;
         let count = self.replicas.values().filter(|replica| replica.kept_from(now).is_some()).count();

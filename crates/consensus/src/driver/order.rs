@@ -1,4 +1,4 @@
-//! What everything rests on, in this order and in this file alone: **persist, send, apply, acknowledge**.
+//! The order that durability rests on, kept in this file alone: **persist, send, apply, acknowledge**.
 
 use super::{Driver, FinishedJob, offering};
 use crate::log::{Hard, Key, Start};
@@ -18,10 +18,10 @@ use std::time::Duration;
 
 /// Bytes of entries given to one apply job.
 const APPLY_JOB_BYTES: usize = 2 << 20;
-/// Jobs at once that keep a thread of the drive for long: checkpoints, and snapshots that are being offered. The drive has few threads
-/// (`runtime::disk`; the log has one of its own), and whoever asks for a row or a shard needs one, too.
+/// Most jobs at once that occupy a thread of the drive for long: checkpoints and freezes. The drive has few threads (`runtime::disk`), and
+/// reads of rows and shards need them too.
 const LONG_JOBS_MAX: usize = 2;
-/// Of them snapshots that are being offered: all of a state is read for one, and checkpoints bound the log meanwhile.
+/// Most freezes among them. A freeze reads the whole state, and checkpoints must bound the log meanwhile.
 const FREEZES_MAX: usize = 1;
 
 impl Driver {
@@ -96,8 +96,8 @@ impl Driver {
         self.send(key, messages);
     }
 
-    /// Persist: everything gathered goes in one write and one sync. Meanwhile the next batch is gathered. Of replicas whose records wait for
-    /// room (`room`) all later ones wait behind those.
+    /// Persist: write the gathered batch with one write and one sync. Meanwhile the next batch is gathered. If a replica has records that
+    /// wait for room (`room`), its later records wait too.
     pub(super) fn write_batch(&mut self) {
         let again = self.held.is_due();
         if !(self.batch.urgent || again) {

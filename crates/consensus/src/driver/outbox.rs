@@ -1,4 +1,4 @@
-//! What leaves a driver for other replicas: all that a turn has to say to a node goes in one frame.
+//! Outgoing messages: all messages of one turn for one node share a frame.
 
 use super::{Driver, TURN_BYTES_MAX};
 use crate::input::Input;
@@ -21,7 +21,7 @@ fn bytes_of(entry: &Entry) -> usize {
     entry.data.len() + 64
 }
 
-/// Leave out of an append the entries for which there is no `room`, in bytes; the `first` one goes in any case, if it is so. True if any was.
+/// Drop from an append the entries beyond `room` bytes. If `first`, keep the first entry in any case. True if any was dropped.
 fn shorten(message: &mut Message, mut room: usize, mut first: bool) -> bool {
     if message.get_msg_type() != MessageType::MsgAppend {
         return false;

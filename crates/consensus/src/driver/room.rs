@@ -1,7 +1,7 @@
-//! Where the log finds no room on its drive. Records for which there is none wait until there is some, each replica's for themselves: all others go
-//! on, and so do reads. Commands are taken only where there is room for them; leaders hand over to who has some.
+//! A log on a full drive. Records that do not fit wait, per replica; other replicas and all reads go on. Commands are accepted only if they
+//! fit, and a leader without room hands leadership over.
 //!
-//! Always holds: of one replica nothing is written before what waits, so that its records stay in their order.
+//! Always holds: the records of a replica stay in order. None is written while an earlier one waits.
 
 use super::{Driver, FinishedJob};
 use crate::log::{Key, Record};
@@ -22,7 +22,7 @@ pub(super) struct WaitingRecords {
     since: BTreeMap<Key, u64>,
     /// When room is looked for again.
     at: Option<Instant>,
-    /// It was said that there is none.
+    /// The lack of room was logged.
     told: bool,
 }
 
@@ -37,13 +37,13 @@ impl WaitingRecords {
         self.at.is_some_and(|at| at <= time::now())
     }
 
-    /// All records, to be tried again. Whose they are stays known until it is known what became of them.
+    /// Take all records for another attempt. Their replicas count as waiting until the result is known.
     pub(super) fn take(&mut self) -> Vec<Record> {
         self.at = None;
         std::mem::take(&mut self.records)
     }
 
-    /// What waits of the replica is needed no more: what follows says all of it.
+    /// Drop the waiting records of a replica: its next records supersede them.
     pub(super) fn forget(&mut self, key: Key) {
         self.records.retain(|record| record.key != key);
         self.since.remove(&key);
@@ -73,7 +73,7 @@ impl Driver {
         }
     }
 
-    /// The last batch of which all that is of the replica is durable.
+    /// The last batch up to which all records of the replica are durable.
     pub(super) fn durable_of(&self, key: Key) -> u64 {
         self.held.since.get(&key).map_or(self.durable_batch, |since| since.saturating_sub(1))
     }

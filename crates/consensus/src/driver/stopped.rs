@@ -22,11 +22,11 @@ const RELAPSE: Duration = Duration::from_secs(60);
 
 /// What can be done for a replica that does not run.
 pub(crate) enum Remedy {
-    /// Nothing but another replica in its place.
+    /// Another replica must replace it.
     Replacement,
     /// What it lost can be fetched.
     Fetch,
-    /// Nothing in this life: it is good, and of a newer program.
+    /// It is intact, but needs a newer program.
     NewerProgram,
     /// Its drive had no room: once the state is closed everywhere it is opened again.
     Reopen(Weak<State>),
@@ -35,16 +35,16 @@ pub(crate) enum Remedy {
 /// A replica that does not run.
 pub(crate) struct StoppedReplica {
     pub log: DamagedLog,
-    /// Whether its vote is known. Without it, and for ever, it is not healed.
+    /// Whether its vote is known. Without its vote it is never healed.
     pub voted: bool,
     /// Must not run again, and the log says so.
     pub damaged: bool,
-    /// `None` if no group is known that it is of.
+    /// `None` if its group is unknown.
     pub machine: Option<Arc<dyn StateMachine>>,
     pub remedy: Remedy,
     /// Its state, if that is good.
     pub state: Option<State>,
-    /// Who belonged to its group, as it last knew while its state was open; see [`StoppedReplica::members`].
+    /// Its configuration when its state was last open; see [`StoppedReplica::members`].
     pub last_members: Option<Members>,
     /// Numbers of its state file and of the next new one.
     pub file: u64,
@@ -94,16 +94,16 @@ impl StoppedReplica {
         self.share.set(self.log.entries.values().map(weight).sum());
     }
 
-    /// Who belongs to its group by what it knows itself, if that can be read: which founding it is of shows by nothing else.
+    /// Its own configuration, if readable. Only this shows its recovery number.
     pub(super) fn members(&self) -> Option<Members> {
         self.state.as_ref().map(|state| state.meta().members).or_else(|| self.last_members.clone())
     }
 
-    /// The records that write all that is left of it into the log anew.
+    /// The records that rewrite all that is left of its log.
     pub(super) fn records(&self, key: Key) -> Vec<Record> {
         let mut records = self.log.records(Record { key, damaged: self.damaged, ..Record::default() });
         if !self.voted {
-            // A vote that is not known must not come to be one by being repeated.
+            // A lost vote must not turn into "has not voted".
             records[0].hard = None;
         }
         records
@@ -167,7 +167,7 @@ pub(super) struct Backoff {
 }
 
 impl Backoff {
-    /// It was healed at `at` after pauses that began at `pause`: not long ago, and it is not tried again so soon.
+    /// The replica was last healed at `at`, with a backoff that began at `pause`. If that was recent, back off twice as long.
     pub(super) fn relapsed(&mut self, at: Instant, pause: Duration) {
         if time::now().saturating_duration_since(at) < RELAPSE {
             self.pause_first = (pause * 2).min(PAUSE_MAX);

@@ -1,4 +1,4 @@
-//! Bounding what grows: memory and drive space of the log. And the end of a replica, of all of them, of the driver.
+//! Bounding the memory and drive space of the log, and stopping replicas and the driver.
 
 use super::room::WaitingRecords;
 use super::{Driver, FinishedJob, Remedy, StoppedReplica};
@@ -16,8 +16,7 @@ use std::sync::Arc;
 /// Bytes of entries that one batch writes forward, about. What one replica has goes whole, however much that is, with nothing beside it.
 const FORWARD_BYTES: usize = 8 << 20;
 
-/// Room in the next batch for what is written forward: logs of replicas, each as a whole. Those for whom there is none wait for
-/// another batch.
+/// Room in the next batch for logs that are written forward. A log goes in whole, or waits for another batch.
 pub(super) struct ForwardRoom {
     taken: usize,
     /// What the log has.
@@ -61,8 +60,7 @@ pub(super) enum StopCause {
     Newer,
 }
 
-/// The largest of `replicas`, by their bytes, that give back `bytes` together; all that give anything, if that is not enough. Behind the bytes of
-/// each stands how many of them stay.
+/// Choose the largest replicas that together free `bytes`, or all that free anything. Each item is (bytes held, bytes that stay, key).
 fn chosen(mut replicas: Vec<(usize, usize, Key)>, mut bytes: usize) -> BTreeSet<Key> {
     replicas.sort_unstable_by(|one, other| other.cmp(one));
     let mut chosen = BTreeSet::new();
@@ -89,7 +87,7 @@ impl Driver {
             let full = replica.checkpoint.applied_bytes >= settings.checkpoint_bytes;
             let heavy = heaviest.contains(&replica.key);
             let pins = pinning.contains(&replica.key);
-            // A checkpoint moves nothing that is kept for who fetches a snapshot.
+            // A checkpoint does not free entries that are kept for a snapshot.
             let kept = replica.kept_from(now);
             let ahead = replica.applied > replica.durable && kept.is_none();
             if old || full || heavy || (pins && ahead) {
@@ -117,7 +115,7 @@ impl Driver {
                 && replica.kept_from(now).is_none()
                 && replica.raw.store().applied_bytes() > tail
             {
-                // Less stays than at its last checkpoint, and there is none that it would have to make.
+                // The tail has shrunk since the last checkpoint, and cutting needs no new one.
                 if let Some(start) = replica.raw.mut_store().cut(replica.durable, tail) {
                     self.batch.record_of(replica.key).start = Some(start);
                     self.batch.urgent = true;

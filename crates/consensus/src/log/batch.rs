@@ -1,11 +1,11 @@
 //! A batch of the log: what one write and one sync make durable, for all replicas of a drive together.
 //!
-//! Layout, in sectors: head, entries, head again. The head has every record of the batch but the data of its entries,
-//! which it names by index and term, and all that the head of the batch before had. So votes, and what each entry was,
-//! stand in three places, and a rotten sector tells exactly whom it hurt.
+//! Layout, in sectors: head, entries, head again. The head holds every record of the batch, with the index and term of each entry but not
+//! its data. It also repeats the records of the previous batch. So votes and the identities of entries are stored three times, and a rotten
+//! sector shows exactly which replicas lost what.
 //!
-//! A batch is there as a whole or not at all, so all that one replica has can be written anew in one: nobody ever finds half of its log
-//! replaced. How much of several goes into one is the driver's to bound (`driver/upkeep`).
+//! A batch is atomic, so a replica's whole log can be rewritten in one and is never found half replaced. The driver bounds how many logs
+//! share a batch (`driver/upkeep`).
 
 use super::sector::{self, BATCH_SECTORS_MAX, Header, Kind, PAYLOAD_BYTES, SECTOR_BYTES, SectorCondition};
 use super::{Hard, Key, Start};

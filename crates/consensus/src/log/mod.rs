@@ -1,9 +1,11 @@
 //! The Raft log of one drive, shared by all replicas that live on it.
 //!
-//! Always holds: one batch is written and synced before the next is begun; a batch is durable when [`Log::write`]
-//! returns. Terms and votes of every replica stand at the beginning of every segment, so that only entries pin an
-//! old one. A start goes on in the last segment, and takes no room: what is left of a torn batch there is zeroed, durably, before
-//! anything is written in its place, hence never mixed with it. A batch that finds no room was not written.
+//! Always holds:
+//! - One batch is written and synced before the next begins. A batch is durable when [`Log::write`] returns.
+//! - Every segment starts with the terms and votes of all replicas, so only entries pin an old segment.
+//! - A start continues in the last segment and needs no free space. It first zeroes the remains of a torn batch, durably, so that they
+//!   never mix with a new one.
+//! - A batch that finds no room counts as not written.
 
 mod batch;
 mod key;
@@ -35,14 +37,14 @@ use std::sync::Arc;
 pub(crate) const FOLDER: &str = "raft";
 /// Batches of a segment after which a spare is tried to be had again, if there is none.
 const SPARE_EVERY: u32 = 64;
-/// One part in this many of each segment, its end, is for batches without commands: votes, and what lets go of older segments, find room where
-/// nothing else does.
+/// One part in this many of each segment, its end, is for batches without commands: votes, and what lets go of older segments, find room
+/// where nothing else does.
 const LIGHT_PARTS: usize = 16;
 
 /// What every segment's first batch repeats of a replica.
 #[derive(Clone, Debug, Default)]
 struct ReplicaSummary {
-    /// `None` for a replica that has no vote here: it must not come to have one by being repeated.
+    /// `None` if the vote is lost or was never written. Repeating it must not turn it into "has not voted".
     hard: Option<Hard>,
     start: Start,
     damaged: bool,
@@ -110,7 +112,7 @@ fn generation_in(name: &str) -> Option<u64> {
 impl Log {
     /// Open the log of a drive, or create it if `create` and there is none.
     ///
-    /// `replicas` are those that live on the drive: they are given a standing in the log if they have none.
+    /// `replicas` are those that live on the drive. Each gets a summary in the log if it has none.
     pub(crate) fn open(
         disk: Arc<dyn Disk>,
         drive: DriveId,
@@ -140,8 +142,8 @@ impl Log {
         let mut active = None;
         if let Some((last, end)) = before {
             let file = disk.open(&segment_name(last), Open::Existing)?;
-            // Who wrote the last batch may have been killed before its sync: it counts as acknowledged from now on. Whatever
-            // stands before it was synced before it was written.
+            // The process may have been killed before it synced the last batch, which counts as acknowledged from now on. All earlier
+            // batches are synced already.
             file.sync()?;
             let segment = segments.iter().find(|segment| segment.generation == last).expect("the chain is of these");
             match segment.clear(file.as_ref(), end as usize) {
@@ -216,8 +218,8 @@ impl Log {
 
     /// Make `records` durable: one write, one sync. Then let go of what they made superfluous.
     ///
-    /// If there is no room (`Error::is_full`) nothing was written that counts. After any other error nothing is known of the records, and the
-    /// drive is closed.
+    /// If there is no room (`Error::is_full`) nothing was written that counts. After any other error nothing is known of the records, and
+    /// the drive is closed.
     pub(crate) fn write(&mut self, records: &[Record]) -> Result<(), Error> {
         let encoded = EncodedBatch::new(self.drive, self.table.clone(), None, records);
         let light = !records.iter().any(Record::has_commands);
@@ -291,7 +293,7 @@ impl Log {
         Ok(())
     }
 
-    /// Begin a new segment: its first batch holds the standing of every replica, and `records`.
+    /// Begin a new segment: its first batch holds the summary of every replica, and `records`.
     fn roll(&mut self, records: &[Record]) -> Result<(), Error> {
         let last = self.active.as_ref().map(|active| active.next_sector).zip(self.generations.last().copied());
         let before = last.map(|(end, generation)| (generation, end)).or(self.before);

@@ -1,4 +1,4 @@
-//! Where on a drive the entries of its log lie, sector by sector: for faults that are to hit certain ones.
+//! The sectors that hold each entry of a log, so that the simulator can aim faults at certain entries.
 
 use super::recovery::Segment;
 use super::{FOLDER, generation_of, segment_name};

@@ -41,7 +41,7 @@ impl ReplayedReplica {
         never && !self.damaged && self.start == Start::default() && self.last() == 0
     }
 
-    /// Whether the log only names it: somebody looked for it here, and found nothing. What was ever a replica has a vote, or has lost one.
+    /// Whether the log has only its key: a start looked for it here and found nothing. A real replica has a vote, or has lost one.
     pub(crate) fn is_only_named(&self) -> bool {
         self.hard.is_none() && !self.damaged && self.start == Start::default() && self.last() == 0 && self.lost.is_empty()
     }
@@ -126,7 +126,7 @@ struct BatchExtent {
     head: usize,
 }
 
-/// How the last batch of a segment stands.
+/// The condition of a segment's last batch.
 #[derive(PartialEq, Eq, Debug)]
 enum BatchCondition {
     Whole,

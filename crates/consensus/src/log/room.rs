@@ -1,4 +1,4 @@
-//! Where there is no room for all: each replica's records wait for themselves, and hold up no other's.
+//! Writing a batch to a full drive: the records of a replica that do not fit wait, and delay no other replica.
 
 use super::batch::Record;
 use super::sector::{PAYLOAD_BYTES, SECTOR_BYTES};
@@ -11,7 +11,7 @@ impl Log {
         Ok(self.spares.make_ahead(self.next_generation)?)
     }
 
-    /// Bytes of entries for which there surely is room, about. While the drive has some nobody need care.
+    /// Approximate bytes of entries that surely fit; unlimited while the drive has free space.
     pub(crate) fn room(&self) -> usize {
         if !self.spares.is_drive_full() {
             return usize::MAX;
@@ -22,8 +22,8 @@ impl Log {
         sectors * PAYLOAD_BYTES / 8 * 7
     }
 
-    /// [`Log::write`] what there is room for. Returned are the records that wait for some, all of each replica, in their order: they are to be
-    /// written before any other of the same replica. An error is none of room.
+    /// [`Log::write`] the records that fit, and return the rest in order. The caller must write those before any later record of the same
+    /// replica. Lack of room is never returned as an error.
     pub(crate) fn write_what_fits(&mut self, mut records: Vec<Record>) -> Result<Vec<Record>, Error> {
         if records.is_empty() || written(self.write(&records))? {
             return Ok(Vec::new());
@@ -46,7 +46,8 @@ impl Log {
         Ok(records)
     }
 
-    /// What a checkpoint made superfluous, by a record that waits. It lies below all that does, as nothing is applied before it is durable here.
+    /// What a checkpoint made superfluous, by a record that waits. It lies below all that does, as nothing is applied before it is durable
+    /// here.
     fn start_of(&self, record: &Record) -> Option<Record> {
         let start = record.start.filter(|_| !record.reset)?;
         let news = self.summaries.get(&record.key).is_none_or(|known| known.start.index < start.index);

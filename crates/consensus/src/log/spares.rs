@@ -1,7 +1,7 @@
-//! Files that wait to become segments: what the log goes on with where a drive is full.
+//! Spare files for future segments, which let the log continue on a full drive.
 //!
-//! Always holds: nothing of them is given back to the drive, whoever shares it would take it. A log with one spare goes on for ever without other room, as
-//! each segment that it lets go of is the next spare.
+//! Always holds: their space is never returned to the file system, where other users of the drive would take it. With one spare a log needs
+//! no further space, because each retired segment becomes the next spare.
 
 use super::{FOLDER, generation_in, sector::SECTOR_BYTES, segment_name};
 use runtime::disk::{self, Disk, Open};

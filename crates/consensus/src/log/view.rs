@@ -1,9 +1,8 @@
-//! [`LogView`]: the log of a drive as it lies there, read without changing it and without a driver: what a judge of raw
-//! drives goes by. Reads on from where it stopped, so that looking often is cheap.
+//! [`LogView`] reads the log of a drive without changing it and without a driver. The judge of raw drives uses it. It continues where it
+//! stopped, so frequent reads are cheap.
 //!
-//! Shares with recovery how a sector, a batch and an entry are decoded, and nothing else: what counts as durable is
-//! decided here anew. A batch counts when all its sectors stand on the drive. One that later batches follow and of which
-//! sectors are missing is lost; the table in the next batch names whose entries those were.
+//! It shares only the decoding of sectors, batches and entries with recovery, and decides independently what is durable. A batch counts
+//! when all its sectors are on the drive. An incomplete batch that others follow is lost; the next batch's head lists its entries.
 
 use super::batch::{Head, StoredBatch, kind_of};
 use super::sector::{Kind, SECTOR_BYTES, SectorCondition, judge};
@@ -157,9 +156,8 @@ impl LogView {
         self.lost_batches
     }
 
-    /// Whether the drive holds batches, or rotten sectors, behind the place where reading ended: what is there is lost, and nobody
-    /// can tell whose terms, votes and entries it held. A last batch that was torn is not such a loss: its sectors are whole or not
-    /// written.
+    /// Whether there are batches or rotten sectors after the point where reading ended. They are lost, and it is unknown which terms, votes
+    /// and entries they held. A torn last batch is no such loss: its sectors are intact or unwritten.
     pub fn is_cut_short(&self, disk: &dyn Disk) -> disk::Result<bool> {
         for entry in disk.list(FOLDER)? {
             let Some(generation) = generation_of(&entry.name) else { continue };

@@ -130,7 +130,7 @@ quickcheck! {
                 raft.apply_conf_change(&change).unwrap();
             }
             assert!(members.is_as(&raft.raft.prs().conf().to_conf_state()), "{change:?}: {before:?} {members:?}");
-            // And whoever starts anew from what was stored is where the others are.
+            // A replica that restarts from the stored configuration agrees with the others.
             assert!(members.is_as(&node(&members).raft.prs().conf().to_conf_state()));
             assert_eq!(members.version, before.version + 1);
             assert!(members.is_sound(), "{members:?}");

@@ -1,4 +1,4 @@
-//! What a replica takes: commands while it leads, and what its leader appends, as far as there is memory for it.
+//! Admission of entries: a replica accepts commands and appends only as far as memory and drive space allow.
 
 use super::{DISPUTED, Replica, UNCOMMITTED_BYTES_MAX, Waiter};
 use crate::log::kind_of;
@@ -10,7 +10,7 @@ use raft::eraftpb::Message;
 impl Replica {
     /// Propose an encoded command; the waiter is answered when it is applied, or certainly never will be.
     pub(crate) fn propose(&mut self, data: Vec<u8>, waiter: Waiter) {
-        // Whoever asked has given up. It was never taken, so it is as if it had never come.
+        // The caller has given up, and the command was not accepted yet: drop it.
         if waiter.is_closed() {
             return;
         }
@@ -51,12 +51,11 @@ impl Replica {
         }
     }
 
-    /// Take from an append the entries for which there is no room, as if they had not been sent: the leader hears up to where this replica
-    /// is, and sends the rest again.
+    /// Drop from an append the entries that do not fit in memory. The leader learns how far this replica got, and sends the rest again.
     ///
-    /// None is withheld for ever, as no room is asked for unless what is held goes away without more entries: what is committed is
-    /// applied and made durable, and what is of this leader's own term it may commit as soon as most have it. What earlier leaders left here
-    /// and nobody knows to be committed stays until an entry of this leader follows it.
+    /// This cannot stall for ever: the limit applies only if the held entries can be freed without further ones. Committed entries are
+    /// applied and checkpointed. Entries of the leader's term commit once a majority has them. Uncommitted entries of earlier terms commit
+    /// only through an entry of this leader, so in that case the append is accepted whole.
     pub(crate) fn shorten(&mut self, message: &mut Message) {
         let (log, store) = (&self.raw.raft.raft_log, self.raw.store());
         let last = log.last_index();

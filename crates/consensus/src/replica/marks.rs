@@ -1,5 +1,7 @@
-//! Marks: indexes at which replicas of a group compare the hashes of their states (I9). All have the same ones in their states, every
-//! so many entries; besides, a replica at rest takes its last entry for one, so that what differs shows where nothing is written for long.
+//! Marks: the indexes at which the replicas of a group compare their state hashes (I9).
+//!
+//! There is a mark every `mark_interval` entries. An idle replica also uses its last entry as one, so that a difference shows in a group
+//! that is rarely written.
 
 use super::Replica;
 use crate::members::MEMBERS_MAX;
@@ -10,7 +12,7 @@ use std::ops::RangeInclusive;
 
 /// Marks of which what the others said is kept.
 const MARKS_MAX: usize = 16;
-/// A replica that applied nothing for so many ticks is at rest, and says what it holds as often as there are powers of two among them.
+/// A replica that has applied nothing for this many ticks is at rest. It reports its hash at each power of two in the range.
 const REST_TICKS: RangeInclusive<u32> = 64..=1024;
 
 /// Whether the state of a replica agrees with the states of its peers.
@@ -21,8 +23,8 @@ pub(crate) struct Agreement {
     pub last_mark_sent: u64,
     rest: Rest,
     pub diverged: bool,
-    /// Others hold another state at some mark, and no majority is known to hold this replica's: it takes nothing and answers nothing, until
-    /// the voters that are not heard of decide.
+    /// A peer has another hash at some mark, and no majority is known to agree with this replica. It refuses commands and queries until the
+    /// remaining voters report.
     pub disputed: bool,
 }
 
@@ -42,8 +44,8 @@ struct Rest {
 }
 
 impl Replica {
-    /// A tick of the clock. Index and hash for the others, if this replica has come to rest: a few times, as a word may be lost, each after
-    /// twice as long.
+    /// Count a tick. Returns the index and hash to report if the replica is at rest. The report is repeated at doubling intervals, because
+    /// a message may be lost.
     pub(crate) fn tick_rest(&mut self) -> Option<(u64, u64)> {
         if self.agreement.rest.applied != self.applied {
             (self.agreement.rest.applied, self.agreement.rest.ticks) = (self.applied, 0);
@@ -64,13 +66,13 @@ impl Replica {
         self.others().into_iter().map(|other| (other.node, note(other.replica))).collect()
     }
 
-    /// Its state is another's: what it had itself at its last rest says nothing of that.
+    /// A snapshot replaced the state, so the hash of the last rest no longer applies.
     pub(crate) fn forget_rest(&mut self) {
         self.agreement.rest = Rest::default();
     }
 
-    /// Another replica had this hash at the mark `index`. It counts as soon as it is known to vote; of those who are no members as far as
-    /// this replica has come, no more are kept than there can be.
+    /// Record a peer's hash at the mark `index`. It counts once the peer is known to be a voter. Hashes of unknown peers are kept up to the
+    /// largest size of a group.
     pub(crate) fn note_hash(&mut self, from: ReplicaId, index: u64, hash: u64) {
         let heard = self.agreement.heard.entry(index).or_default();
         if self.members.place(from).is_some() || heard.len() < MEMBERS_MAX || heard.contains_key(&from) {

@@ -29,8 +29,8 @@ impl Replica {
         if self.raw.raft.lead_transferee.is_some() {
             return answer(Answer::Dropped, waiter);
         }
-        // One at a time: the next is judged by what the one before came to. A new leader first applies what it found. However
-        // many commands wait: whoever leads has to be able to bring an exchange to its end.
+        // One change at a time: each is checked against the result of the previous one. A new leader first applies the log that it
+        // inherited. Waiting commands are no reason to refuse: a leader must be able to finish an exchange under load.
         if self.raw.raft.has_pending_conf() {
             return answer(Answer::Behind, waiter);
         }
@@ -61,20 +61,20 @@ impl Replica {
         self.proposals.insert(index, self.raw.raft.term, waiter);
     }
 
-    /// Whether a learner has most of the log, and has said so to this leader; and the voters after the exchange are enough of them heard of.
+    /// Whether the learner has acknowledged most of the log to this leader, and a majority of the new voters is active.
     fn may_enter(&self, enters: ReplicaId, then: &Members) -> bool {
         let progress = self.raw.raft.prs();
         let heard = |id: ReplicaId| id == self.key.replica || progress.get(id.0).is_some_and(|one| one.recent_active);
         let committed = self.raw.raft.raft_log.committed;
-        // Raft takes a new one for active, and for one that lacks nothing in a short log, before it ever answered.
+        // Before a new learner has ever answered, Raft counts it as active, and in a short log as caught up.
         let answered = |one: &Progress| one.matched > 0 && one.state != ProgressState::Snapshot;
         let caught_up = progress.get(enters.0).is_some_and(|one| answered(one) && one.matched + CAUGHT_UP_ENTRIES >= committed);
         let living = then.voters.iter().filter(|voter| heard(voter.replica)).count();
         caught_up && heard(enters) && living > then.voters.len() / 2
     }
 
-    /// A tick went by: whoever leads brings an exchange of voters to its end, whoever began it. A leader that does not
-    /// stay a voter hands leadership over first, for a while.
+    /// On each tick, the leader advances an unfinished exchange of voters, even one that another leader began. A leader that will not stay
+    /// a voter first tries to hand leadership over.
     pub(crate) fn finish_exchange(&mut self) {
         let Some(step) = self.members.next_step().filter(|_| self.leads()) else {
             self.joint_ticks = 0;
@@ -88,7 +88,7 @@ impl Replica {
             && runtime::planted("joint-left-automatically")
             && !raft.raft_log.match_term(raft.pending_conf_index, raft.term)
         {
-            // The planted bug leaves it to whoever entered the joint configuration, who may lead no more.
+            // The planted bug relies on the leader that entered the joint configuration, which may have been deposed.
             return;
         }
         self.joint_ticks += 1;
@@ -124,13 +124,13 @@ impl Replica {
         self.members.is_gone(self.key.replica)
     }
 
-    /// Whether nobody sends it entries, as far as it knows: a new one, or one that left.
+    /// Whether it is neither voter nor learner in its own configuration: it is new, or it left.
     pub(crate) fn is_outside(&self) -> bool {
         !self.members.has_vote(self.key.replica) && !self.members.is_learner(self.key.replica)
     }
 
-    /// Whether it may have left without hearing of it: nobody sends it entries, or nobody does any more. A voter would stand
-    /// for election, and be told; a learner never does.
+    /// Whether it may have left its group unawares, because no leader sends it entries. A voter would find out by standing for election; a
+    /// learner never stands.
     pub(crate) fn may_have_left(&self) -> bool {
         let raft = &self.raw.raft;
         let silence = !self.leads() && raft.election_elapsed >= raft.election_timeout();
@@ -143,8 +143,8 @@ impl Replica {
         self.members.voters.len() == 1 && alone(&self.members.voters) && alone(&self.members.outgoing)
     }
 
-    /// `from` speaks to this replica from `node`. A replica that lags may be led by one that it has not heard of yet:
-    /// its node is remembered. False for who is not where the configuration has it.
+    /// A message of `from` came from `node`. False if the configuration has `from` on another node. The node of an unknown sender is
+    /// remembered: a lagging replica may not know its leader yet.
     pub(crate) fn meet(&mut self, from: ReplicaId, node: NodeId) -> bool {
         if let Some(known) = self.members.place(from) {
             return known.node == node;

@@ -36,7 +36,7 @@ impl Proposals {
         }
     }
 
-    /// Answer who proposed what was applied, up to `applied`.
+    /// Answer all proposals up to index `applied`.
     pub(crate) fn answer_applied(&mut self, answers: Vec<(u64, u64, Answer, Bytes)>, applied: u64) {
         for (index, term, answer, reply) in answers {
             if let Some(proposal) = self.by_index.remove(&index) {

@@ -16,12 +16,12 @@ use std::collections::BTreeMap;
 const READS_MAX: usize = 4096;
 /// Read indexes under way at once; the queries that come meanwhile share the next one.
 const READ_FLIGHTS_MAX: usize = 4;
-/// Ticks after which a read index that did not come is asked for anew: Raft drops such requests silently.
+/// Ticks after which a read index is requested again: Raft drops such requests silently.
 const READ_TICKS: u64 = 3;
 
 pub(crate) struct Query {
     pub query: Bytes,
-    /// When it came: it sees all that anybody knew to be committed by then.
+    /// When it arrived. It sees every entry that any replica knew to be committed by then.
     pub since: Instant,
     pub waiter: Waiter,
 }

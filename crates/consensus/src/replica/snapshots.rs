@@ -11,7 +11,7 @@ use runtime::time::{self, Instant};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Silence after which nothing is kept any more for who fetches a snapshot, and for whoever a new one is offered to.
+/// How long entries are kept for a peer after an offer, or after its last request.
 const KEPT_FOR: Duration = Duration::from_secs(10);
 
 /// A snapshot on its way in. It passes through the fields in order.
@@ -49,7 +49,7 @@ pub(crate) struct SnapshotOffers {
     pub offered: BTreeMap<u64, Instant>,
     /// When the snapshot was made that is offered.
     pub offered_at: Option<Instant>,
-    /// Who fetches a snapshot: up to where it has what was committed meanwhile, and when it said so.
+    /// For each peer that fetches a snapshot: the last entry that it has, and when it reported that.
     fetched_by: BTreeMap<ReplicaId, (u64, Instant)>,
 }
 
@@ -70,16 +70,16 @@ impl SnapshotOffers {
 }
 
 impl Replica {
-    /// The entry behind which all is kept for who fetches a snapshot, or is about to.
+    /// The index after which all entries are kept, for peers that fetch a snapshot or are about to.
     pub(crate) fn kept_from(&self, now: Instant) -> Option<u64> {
         let lately = |at: Instant| now.saturating_duration_since(at) < KEPT_FOR;
         let fetched = self.offers.fetched_by.values().filter(|(_, at)| lately(*at)).map(|(after, _)| *after).min();
-        // Whoever it was offered to lately may not have begun.
+        // A peer with a recent offer may not have started yet.
         let offered = self.offers.offered_at.filter(|at| lately(*at)).and(self.raw.store().offer.as_ref()).map(|offer| offer.index);
         fetched.into_iter().chain(offered).min()
     }
 
-    /// Bytes of entries that stay behind its checkpoint: a tail of them, or what is kept for who fetches a snapshot.
+    /// Bytes of entries that stay after a checkpoint: `tail`, or up to `kept` while a snapshot is fetched.
     pub(crate) fn stays(&self, tail: usize, kept: usize, now: Instant) -> usize {
         if self.kept_from(now).is_some() { kept.max(tail) } else { tail }
     }

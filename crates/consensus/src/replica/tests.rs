@@ -42,7 +42,7 @@ fn voter_in(marks: &[(u64, u64)], budget: &Arc<Budget>) -> Replica {
     Replica::new(opened, &Settings::default(), budget).unwrap()
 }
 
-/// The leader of three voters of whom the others do not answer.
+/// The leader of three voters whose followers do not answer.
 fn lonely_leader() -> Replica {
     let mut replica = voter(&[]);
     replica.raw.raft.become_candidate();
@@ -244,7 +244,7 @@ fn nobody_but_members_fills_memory_with_what_is_said() {
         assert!(!replica.compare());
     }
     assert!(replica.agreement.heard.len() <= 16);
-    // Who left is forgotten.
+    // A replica that left is forgotten.
     replica.members.voters.retain(|voter| voter.replica != ReplicaId(2));
     replica.note_known(ReplicaId(3), 2);
     assert_eq!(replica.versions.knows.keys().copied().collect::<Vec<_>>(), [ReplicaId(3)]);
@@ -351,13 +351,13 @@ fn a_follower_on_a_full_node_takes_what_finds_room_and_never_nothing_for_ever() 
     let mut empty = follower(&budget, &[], 0);
     assert_eq!(taken(&mut empty, 1, 20, 8 << 10), 7);
     assert_eq!(taken(&mut empty, 1, 3, 1 << 20), 1, "one, however large it is, if it holds nothing");
-    // It has more than its minimum of this leader, who can commit that.
+    // It holds more than its minimum, all of this leader's term, so the leader can commit it.
     let mut holding = follower(&budget, &[3; 10], 8 << 10);
     assert_eq!(taken(&mut holding, 11, 5, 1), 0);
     assert_eq!(taken(&mut holding, 6, 10, 1), 5, "what it has takes no room, and has to be answered");
     drop(others);
     assert_eq!(taken(&mut holding, 11, 5, 1), 5);
-    // Of another leader: nobody commits that before something of this one follows it.
+    // Entries of an earlier leader commit only when one of this leader follows them.
     let (budget, _others) = full_node();
     let mut inherited = follower(&budget, &[1; 10], 8 << 10);
     assert_eq!(taken(&mut inherited, 11, 20, 8 << 10), 20);

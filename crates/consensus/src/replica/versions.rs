@@ -14,9 +14,9 @@ const VERSION_TICKS: u64 = 16;
 
 /// What a leader knows about the programs of the other members.
 pub(super) struct VersionPoll {
-    /// While it leads: up to which version the programs of the others know commands, and at which tick of `ticks` they said so.
+    /// The newest version that each peer's program knows, and the tick at which the peer reported it.
     pub knows: BTreeMap<ReplicaId, (u32, u64)>,
-    /// While it leads: at which tick each of the others was last seen to be active, at the first look at the latest.
+    /// The tick at which each peer was last active, or was first looked at.
     active: BTreeMap<ReplicaId, u64>,
     /// A replica that was not heard for so long has no say in the version of commands.
     away_ticks: u64,
@@ -32,13 +32,13 @@ impl VersionPoll {
 impl Replica {
     /// The program of another replica knows commands up to `version`.
     pub(crate) fn note_known(&mut self, from: ReplicaId, version: u32) {
-        // Of members only, and only as long as they are, or anybody could fill memory.
+        // Keep only present members, so that peers cannot fill memory.
         self.versions.knows.insert(from, (version, self.versions.ticks));
         self.versions.knows.retain(|replica, _| self.members.place(*replica).is_some());
     }
 
-    /// A tick went by. A leader raises the version of the group's commands when all members that are not away for long have said lately
-    /// that they know a newer one; a follower whose program does says so now and then: the leader to tell is returned.
+    /// Count a tick. A leader raises the version once the members know a newer one. A follower that knows a newer one reports it
+    /// periodically: then the leader to report to is returned.
     pub(crate) fn agree_on_version(&mut self) -> Option<ReplicaPlace> {
         self.versions.ticks += 1;
         let own = self.machine.version();

@@ -1,4 +1,5 @@
-//! Fetching a snapshot: its rows, and what its group commits meanwhile, into a state of which nobody knows until it is whole and durable.
+//! Fetching a snapshot: its rows, and the entries that its group commits meanwhile. The new state is unused until it is complete and
+//! durable.
 
 use super::tail::Tail;
 use crate::StateMachine;
@@ -27,7 +28,7 @@ const PAGE_PAUSE: Duration = Duration::from_millis(200);
 const PROOF_PATIENCE: Duration = Duration::from_secs(600);
 /// Between two looks at it while there is other work to do.
 const LOOK_PAUSE: Duration = Duration::from_millis(50);
-/// Answers in one look: pages must not wait for ever because a group commits faster than anybody can take it.
+/// Most answers in one poll: pages must not starve because the group commits faster than this replica can fetch.
 const LOOKS_MAX: usize = 4;
 /// Bytes of entries in the file, beyond which no more are asked for: the state is taken as old as it is then.
 const TAIL_BYTES_MAX: u64 = 8 << 30;
@@ -39,9 +40,9 @@ const BEHIND_BYTES: usize = 512 << 10;
 const ROUNDS_MAX: usize = 16;
 /// Why a lock is there to be had.
 const ALONE: &str = "no holder panics";
-const LET_GO: &str = "the sender let go of it";
+const LET_GO: &str = "the sender released it";
 
-/// Who offers it.
+/// The replica that offers the snapshot.
 #[derive(Clone, Copy)]
 pub(crate) struct Source {
     pub node: NodeId,
@@ -77,8 +78,7 @@ struct TailFetcher {
 }
 
 impl TailFetcher {
-    /// Ask for what was committed meanwhile, unless that was done just now. That nothing comes is no error: a state that is older than it could be
-    /// is one yet.
+    /// Poll for newly committed entries, unless that was just done. Getting none is not an error: an older state is still valid.
     async fn look(&mut self) -> Result<(), Error> {
         if self.ended || time::since(self.asked) < LOOK_PAUSE {
             return Ok(());

@@ -1,7 +1,7 @@
-//! What a group commits while a snapshot of it is fetched: entries, kept in a file beside the rows until these are whole.
+//! The entries that a group commits during a snapshot transfer, kept in a file until the rows are complete.
 //!
-//! Each frame: CRC-32C (4, little endian) of the rest, length of the entries' heads (4), heads, data. Where the frames are is known in memory
-//! alone: a fetch that is cut short begins anew, and the file goes with the next start.
+//! Each frame: CRC-32C (4, little endian) of the rest, length of the entries' heads (4), heads, data. Only memory knows where the frames
+//! are: an interrupted transfer starts again, and the next start deletes the file.
 
 use crate::state::Error;
 use crate::wire::{Entry, join_entries};

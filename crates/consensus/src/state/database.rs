@@ -5,9 +5,9 @@ use crate::sums::SummedStorage;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// A database. What is to last was made to by a checkpoint, and the log has the rest: closing writes nothing. redb would make what was not to
-/// last durable then, after a panic in a single phase, and a power cut in that can leave a file of which neither commit is whole. And
-/// closing may stumble over whatever stopped the replica, wherever its last holder lets go of it: that ends nobody else.
+/// A database that writes nothing when it is closed. Checkpoints and the log already hold everything. On closing, redb would make the
+/// remaining commits durable, after a panic in a single phase; a power cut during that can leave no intact commit. Closing may also hit the
+/// fault that stopped the replica, so panics are caught here.
 pub(super) struct Database {
     redb: Option<redb::Database>,
     closed: Arc<AtomicBool>,

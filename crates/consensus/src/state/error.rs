@@ -1,4 +1,4 @@
-//! What goes wrong with a state, and what may not go further.
+//! Errors of a state, and the barrier that confines a panic to one replica.
 
 use crate::rows::StorageFailure;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -38,7 +38,7 @@ impl Error {
         self.kind == Kind::Newer
     }
 
-    /// A snapshot cannot be had from who offered it.
+    /// A snapshot cannot be fetched from its sender.
     pub(crate) fn of_sender(reason: &str) -> Error {
         Error::new(format!("snapshot: {reason}"))
     }

@@ -1,4 +1,4 @@
-//! Who belongs to a group, and where: exchanges of voters, and what must not be believed, over loopback and real folders.
+//! Exchanges of voters, and configurations that must be rejected, over loopback and real folders.
 
 use crate::cluster::{Cluster, GROUP, list, quick, session, within};
 use crate::machine::{Lists, append};
@@ -67,7 +67,7 @@ fn a_dead_voter_is_exchanged_and_the_one_that_left_never_votes_again() {
         removed(&cluster, dead).await;
         assert!(client.create_replica(GROUP, again, within(2)).await.is_err(), "its log knows that it left");
         cluster.kill(dead).await;
-        // The others live on, and remember over a restart who they are.
+        // The others go on, and remember the configuration over a restart.
         for node in (1..=4).filter(|node| *node != dead) {
             cluster.kill(node).await;
         }
@@ -114,7 +114,7 @@ fn a_learner_that_never_answered_does_not_become_a_voter() {
         add_node(&mut cluster).await;
         let client = cluster.client();
         client.propose(GROUP, session(1, 1), append(1, 1, 0), within(10)).await.unwrap();
-        // Nobody creates it.
+        // The replica is never created.
         client.change(GROUP, Change::AddLearner(place(4)), within(10)).await.unwrap().unwrap();
         let exchange = Change::Exchange { enters: ReplicaId(4), leaves: ReplicaId(3) };
         assert!(client.change(GROUP, exchange, within(1)).await.is_err());
@@ -241,7 +241,7 @@ fn a_replica_that_is_found_on_two_drives_does_not_run_on_either() {
         let host = two_drives(&folders, on(1), Bootstrap::First).await;
         host.client().propose(GROUP, session(1, 1), append(1, 1, 0), within(10)).await.unwrap();
         drop(host);
-        // Somebody has its group founded elsewhere.
+        // The bootstrap settings now put the group elsewhere.
         let host = two_drives(&folders, on(2), Bootstrap::First).await;
         time::sleep(Duration::from_millis(500)).await;
         let status = host.status();

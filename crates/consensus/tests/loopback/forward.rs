@@ -79,7 +79,7 @@ fn a_replica_that_raft_refuses_is_shown_and_pins_nothing() {
         for number in 1..=5 {
             cluster.client().propose(GROUP, session(number, number), append(1, number, 1000), within(10)).await.unwrap();
         }
-        // Who stands for election between two heartbeats: Raft takes no such settings. Each start begins a segment.
+        // Raft refuses an election timeout that is no longer than a heartbeat. Each start begins a segment.
         let sound = std::mem::replace(&mut cluster.settings.election_ticks, 1);
         for _ in 0..8 {
             cluster.kill(1).await;

@@ -267,7 +267,7 @@ fn entries_that_rot_at_different_places_in_two_of_three_logs_are_there_again() {
             file.read_at(sector.offset + 100, &mut byte).unwrap();
             file.write_at(sector.offset + 100, &[!byte[0]]).unwrap();
         }
-        // The third has only the two, so nobody leads before they are whole.
+        // The third needs one of the two for a quorum, so there is no leader until they are healed.
         for node in 1..=2 {
             cluster.open(node, Bootstrap::Again).await;
         }

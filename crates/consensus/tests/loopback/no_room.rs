@@ -96,7 +96,7 @@ const GROUPS: u64 = 4;
 /// Commands for each group at a time: more than the log has room for in what it keeps.
 const COMMANDS: u64 = 60;
 
-/// Every group takes commands without delay, whoever asks; returns the next number.
+/// Every group takes commands from any node without delay; returns the next number.
 async fn all_groups_go_on(cluster: &Cluster, first: u64) -> u64 {
     let clients: Vec<_> = cluster.nodes.values().map(|node| node.host.client()).collect();
     for number in first..first + COMMANDS {

@@ -1,4 +1,5 @@
-//! Readers that come together share the question how far the group is, and the transaction that answers them: counted over a simulated network.
+//! Readers that come together share the question how far the group is, and the transaction that answers them: counted over a simulated
+//! network.
 
 use crate::machine::{Lists, append, numbers};
 use crate::world::{self, address};

@@ -88,7 +88,7 @@ async fn scenario(seed: u64) {
     }
     nodes.insert(LATE, start(LATE));
     if seed.is_multiple_of(2) {
-        // While it fetches, whoever leads is restarted.
+        // The leader is restarted during the transfer.
         sleep(Duration::from_millis(500)).await;
         let leads = |number: &u64| seen.lock().unwrap().get(number).is_some_and(|status| status.leader == Some(status.replica));
         let leader = [1, 2].into_iter().find(leads).expect("one of them leads");

@@ -121,7 +121,7 @@ async fn scenario(bytes: usize) -> usize {
         }
     });
     writing.await;
-    // Nobody sends anything any more: nothing waits.
+    // The clients are done, so the inboxes are empty.
     sleep(Duration::from_secs(5)).await;
     let held = most.lock().unwrap().clone();
     assert!(held.values().all(|held| held.queued == 0), "{held:?}");

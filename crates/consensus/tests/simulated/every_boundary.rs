@@ -1,12 +1,11 @@
-//! A power cut at every single write of a replica's drive: founding, votes, appends, checkpoints, segments that are begun and cut, a
-//! snapshot that is installed. Whatever it leaves, the replica comes back, nothing that was acknowledged is missing, and it holds what the
-//! others hold.
+//! A power cut at every single write of a replica's drive: bootstrap, votes, appends, checkpoints, new and cut segments, and a snapshot.
+//! After each cut the replica comes back, has everything acknowledged, and agrees with its peers.
 //!
-//! Each run cuts behind another operation of the drive, until one is over before its cut. What of the unsynced writes is kept is drawn: `--draw N` draws
-//! anew, `--at N` runs one cut, `--plant NAME` has a planted bug.
+//! Each run cuts one operation later, until a run ends before its cut. `--draw N` varies which unsynced writes survive, `--at N` runs one
+//! cut, `--plant NAME` plants a bug.
 //!
-//! Then the same with a process that is killed first, with something written and not synced, and the power cut behind each of the first
-//! operations of its next life, which reads that back: `--killed N` runs the N-th of these kills alone.
+//! The same is done after killing the process with unsynced writes, cutting at each of the first operations of the restart. `--killed N`
+//! runs only the N-th of these kills.
 
 use crate::machine::{Lists, append, numbers};
 use crate::world::{Arguments, address, groups, rpc};
@@ -23,12 +22,12 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 const NODES: u64 = 3;
-/// The node of whom the power is cut.
+/// The node that loses power.
 const STRUCK: u64 = 1;
 const GROUP: GroupId = GroupId(1);
 /// Commands before the struck node is cut off from the others, and while it is.
 const COMMANDS: u64 = 30;
-/// Where the process is killed, and at which passage: while it is founded, in the midst of commands, and when it takes a snapshot.
+/// The waypoint at which the process is killed, and at which passage: in the bootstrap, among commands, and in a snapshot.
 const KILLS: [(&str, u64); 5] = [
     ("consensus-manifest-renamed", 1),
     ("consensus-manifest-renamed", 2),
@@ -87,7 +86,7 @@ async fn kill_at(machine: &Machine, waypoint: &str, nth: u64) {
     machine.restart();
 }
 
-/// Everything small: a few commands fill a segment, and who misses some needs a snapshot.
+/// Everything is small: a few commands fill a segment, and a replica that misses some needs a snapshot.
 fn settings() -> Settings {
     Settings {
         segment_bytes: 8 << 10,

@@ -125,7 +125,7 @@ struct World {
     outcomes: Mutex<BTreeMap<&'static str, u64>>,
     /// Where each replica ever was.
     homes: Mutex<BTreeMap<(GroupId, ReplicaId), DriveId>>,
-    /// Somebody waits for a leader in an exchange of voters.
+    /// A fault waits for a leader in an exchange of voters.
     hunting: std::sync::atomic::AtomicBool,
     /// Its node.
     prey: Mutex<Option<u64>>,
@@ -244,7 +244,7 @@ async fn operator(world: Arc<World>) {
         }
         let voters = members.voters.clone();
         let draw = |below: usize| (runtime::entropy::u64() % below as u64) as usize;
-        // Now and then whoever leads, which is the harder case.
+        // Sometimes the leader, which is the harder case.
         let leads = view.leader.and_then(|leader| voters.iter().find(|voter| voter.replica == leader)).filter(|_| draw(3) == 0);
         let leaves = leads.copied().unwrap_or(voters[draw(voters.len())]);
         let free: Vec<u64> = (1..=NODES).filter(|node| members.all().all(|place| place.node != NodeId(*node))).collect();
@@ -371,7 +371,7 @@ async fn scenario(seed: u64) -> String {
         sleep(Duration::from_millis(100)).await;
     }
     settle(&world).await;
-    // The last word: read by a machine of its own.
+    // The final read, from a separate machine.
     let last = world.clone();
     let reader = Machine::start("reader", address(NODES + CLIENTS + 1).ip(), Vec::new(), move || {
         let world = last.clone();
@@ -403,7 +403,7 @@ async fn settle(world: &World) {
             of_group.len() == 1
         });
         let led = seen.iter().filter(|one| one.leader == Some(one.replica)).count() as u64 == GROUPS;
-        // Whoever runs is a voter, and so says everybody.
+        // Every running replica is a voter, and all agree on that.
         let belongs = |one: &ReplicaStatus| {
             one.members.as_ref().is_some_and(|members| {
                 let settled = members.is_settled() && members.learners.is_empty() && members.voters.len() as u64 == VOTERS;

@@ -1,13 +1,13 @@
-//! A group of three of which two replicas are lost for good is founded anew from the third, and the power of its drive is cut at every
-//! single write on the way. Then two others enter beside it, and those that were lost come back all the same.
+//! A group loses two of its three replicas and is recovered from the third, with a power cut at every single write. Then two new voters
+//! join, and the lost replicas come back after all.
 //!
-//! Whatever the cut leaves: the survivor is as it was, or the new replica stands; to do it again ends it; every number that was acknowledged,
-//! before and after, is there once and in order; who comes back takes part in nothing and keeps what it has.
+//! After any cut, either the survivor is unchanged or the new replica exists, and repeating the recovery finishes it. Every acknowledged
+//! number is there once and in order. A replica that comes back takes no part and keeps its files.
 //!
-//! And two operators who know nothing of each other found it anew from two survivors: the later one's counts, and the earlier one keeps what
-//! it has, however often it is told and its node is started.
+//! Also, two operators independently recover the group from two survivors. The later recovery wins. The earlier one's replica keeps its
+//! files, over any number of removal requests and restarts.
 //!
-//! `--draw N` draws anew what of the unsynced writes is kept, `--at N` runs one cut.
+//! `--draw N` varies which unsynced writes survive, `--at N` runs one cut.
 
 use crate::machine::{Lists, append, numbers};
 use crate::world::{Arguments, address, groups, place, rpc};
@@ -81,7 +81,7 @@ fn settings() -> Settings {
 struct World {
     created: Mutex<BTreeSet<u64>>,
     status: Mutex<BTreeMap<u64, ReplicaStatus>>,
-    /// These nodes are not to run: the group is founded anew on their drives.
+    /// These nodes must not run: the group is being recovered on their drives.
     decided: Mutex<BTreeSet<u64>>,
     done: AtomicBool,
     /// Commands that may be proposed, and those that were acknowledged.
@@ -199,7 +199,7 @@ async fn begin() -> (Arc<World>, Vec<Machine>, Machine) {
     (world, machines, client)
 }
 
-/// Founded anew on the drives of nodes 1 and 2 both.
+/// The group is recovered on both node 1 and node 2.
 async fn twins() {
     let (world, machines, client) = begin().await;
     for node in [1, 2] {
@@ -227,7 +227,7 @@ async fn twins() {
     });
     let aside = |world: &World| world.status.lock().unwrap().get(&1).is_some_and(|one| one.replica == NEW && one.to_be_replaced);
     until("the earlier one is set aside", &world, |world| telling.is_dead() && aside(world)).await;
-    // Nobody noted that it was told: it is told again, in this life and in the next ones.
+    // The removal request was not recorded as done, so it is repeated, also after restarts.
     let (drive, state) = (&machines[0].drives()[0], format!("raft/g{GROUP}-r{NEW}-1.redb"));
     for life in 0..4 {
         telling.restart();
