@@ -1,6 +1,6 @@
 //! The transcripts in `testdata/refetch`: each file is a claim. Commands, `----`, what comes of them.
 //!
-//! `log` describes the damaged replica, each `report` what one of the others says, `hear` judges it, `cover` puts a state in, `wanted`
+//! `damaged` describes the damaged replica, each `peer` is a peer report, `hear` judges it, `cover` puts a state in, `wanted`
 //! tells what is asked for. An entry is `index.term`; the term 0 of a lost one is not known. `state=-` is a state that is lost.
 
 use super::*;
