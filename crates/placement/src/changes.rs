@@ -7,9 +7,10 @@
 
 use crate::Bucket;
 use crate::commands::Command;
-use crate::root::groups::{self, Group};
-use crate::root::identities::{self, Identity};
+use crate::root::groups;
+use crate::root::identities;
 use crate::root::{buckets, counters, volumes};
+use crate::rows::{Group, Identity};
 use consensus::{Members, Rows, RowsMut, StateMachine};
 use protocol::{DriveId, Volume, VolumeId, wire};
 use runtime::planted;
@@ -315,8 +316,8 @@ mod tests {
     use super::*;
     use crate::commands::{Query, Reply, SECOND};
     use crate::root::testing::Model;
-    use crate::root::works::Plan;
     use crate::root::{Root, numbered};
+    use crate::rows::Plan;
     use consensus::GroupSpec;
     use consensus::members::VERSIONS_PER_RECOVERY;
     use consensus::rows::MemoryRows;

@@ -14,9 +14,8 @@ mod session;
 mod watching;
 
 use crate::cache::Cached;
-use crate::commands::{Command, Query, Reply};
+use crate::commands::{Command, Query, Reply, applied, applied_somehow, decoded, unexpected};
 use crate::leader::{Ask, HEARTBEAT, Road, Told, error_of};
-use crate::service::{applied, applied_somehow, decoded, unexpected};
 use crate::{Bootstrap, Bucket, BucketState, Error, Health, Heartbeat};
 use bytes::Bytes;
 use caches::{Caches, Handed, is_later};

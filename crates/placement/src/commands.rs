@@ -3,14 +3,10 @@
 //! Encoded by [`protocol::wire`]. A variant is never removed or moved, only appended: the log of an older build
 //! must still mean the same.
 
-use crate::root::bucket_settings::Tags;
-use crate::root::groups::Group;
-use crate::root::identities::{Identity, SALT_BYTES};
-use crate::root::new_drives::NewDrive;
-use crate::root::works::{Plan, Work};
+use crate::rows::{Group, Identity, NewDrive, Plan, SALT_BYTES, Tags, Work};
 use crate::{Bootstrap, Bucket, BucketLifecycle, Error};
 use consensus::Members;
-use protocol::{DriveId, Epoch, GroupId, Lifecycle, NodeId, ReplicaId, Scheme, SlotPlace, Versioning, Volume, VolumeId, WriterId};
+use protocol::{DriveId, Epoch, GroupId, Lifecycle, NodeId, ReplicaId, Scheme, SlotPlace, Versioning, Volume, VolumeId, WriterId, wire};
 use serde::{Deserialize, Serialize};
 
 /// From this version on there is work on volumes, drives can be replaced, and no volume is made on a lost drive.
@@ -201,4 +197,25 @@ pub struct Unsealed {
 pub struct Answer {
     pub revision: u64,
     pub result: Result<Reply, Error>,
+}
+
+/// The revision and the reply of an answer, or its error.
+pub(crate) fn decoded(answer: &[u8]) -> Result<(u64, Reply), Error> {
+    let answer: Answer = wire::decode(answer).map_err(|error| Error::Malformed(error.to_string()))?;
+    Ok((answer.revision, answer.result?))
+}
+
+/// The answer to a command, which was applied, whatever it did: one that this program cannot read is no refusal.
+pub(crate) fn applied(answer: &[u8]) -> Result<(u64, Reply), Error> {
+    let answer: Answer = wire::decode(answer).map_err(|error| Error::Unknown(error.to_string()))?;
+    Ok((answer.revision, answer.result?))
+}
+
+/// A command was applied, and its reply is of another kind than this program knows.
+pub(crate) fn applied_somehow(reply: &Reply) -> Error {
+    Error::Unknown(format!("unexpected reply {reply:?}"))
+}
+
+pub(crate) fn unexpected(reply: &Reply) -> Error {
+    Error::Malformed(format!("unexpected reply {reply:?}"))
 }

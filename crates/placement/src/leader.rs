@@ -3,8 +3,7 @@
 //! Every message may be sent again: repeating one does at most what a second one would.
 
 use crate::changes::News;
-use crate::root::new_drives::NewDrive;
-use crate::root::works::Work;
+use crate::rows::{NewDrive, Work};
 use crate::{Error, Health};
 use bytes::Bytes;
 use protocol::layout::SlotAddress;

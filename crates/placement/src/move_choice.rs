@@ -6,7 +6,7 @@
 use crate::allocator::mix;
 use crate::durability::Domain;
 use crate::replicas::{Load, Seat, seats};
-use crate::root::works::Plan;
+use crate::rows::Plan;
 use crate::scheme_choice::promise;
 use protocol::{ClusterMap, DriveId, DriveState, Scheme, SlotIndex, SlotPlace, Volume};
 use std::collections::{BTreeMap, BTreeSet};

@@ -3,10 +3,14 @@
 //! It asks the root's leader what there is to do; nothing is pushed, and no other node makes files here. If it dies, its drives are silent, which the
 //! leader sees anyway. Work that is no more given to it ends in the midst.
 
-use crate::comparing::Pace;
-use crate::fill::Trouble;
-use crate::last_copies::Needed;
+mod comparing;
+mod fill;
+mod last_copies;
+mod proving;
+
 use crate::losses::Losses;
+use fill::Trouble;
+use last_copies::Needed;
 use metadata::Walks;
 use placement::{DriveRoom, Error, Roomy, Work};
 use protocol::{DriveId, GroupId, NodeId, SlotIndex, VolumeId};
@@ -18,12 +22,14 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+pub use comparing::Pace;
+
 /// How often the root's leader is asked for work.
-pub(crate) const ASK_EVERY: Duration = Duration::from_secs(2);
+const ASK_EVERY: Duration = Duration::from_secs(2);
 /// How often it is told which slots have room.
 const TELL_EVERY: Duration = Duration::from_secs(1);
 /// The longest wait for its answer.
-pub(crate) const ANSWER_WAIT: Duration = Duration::from_secs(5);
+const ANSWER_WAIT: Duration = Duration::from_secs(5);
 /// Damaged slots of each drive that it is told of at a time: the others follow when these are mended.
 const DAMAGED_MAX: usize = 8;
 /// Slots with room that it is told of, of each drive and scheme: the emptiest.
@@ -35,23 +41,23 @@ const CHUNKS_AT_ONCE: usize = 2;
 
 /// Fills slots on the drives of a node.
 pub struct Keeper {
-    pub(crate) node: NodeId,
-    pub(crate) placement: placement::Client,
-    pub(crate) storage: storage::Client,
-    pub(crate) server: Arc<storage::Server>,
-    pub(crate) walks: Walks,
+    node: NodeId,
+    placement: placement::Client,
+    storage: storage::Client,
+    server: Arc<storage::Server>,
+    walks: Walks,
     /// All of the cluster: one of them knows whether a blob is named.
-    pub(crate) partitions: Vec<GroupId>,
+    partitions: Vec<GroupId>,
     /// For how long the oldest read of an object lasts that is under way at the gateway of this node.
     reading: Box<dyn Fn() -> Duration + Send + Sync>,
-    pub(crate) chunks: Semaphore,
+    chunks: Semaphore,
     filled_bytes: AtomicU64,
     /// Slots on drives of this node of which parts are lost, some of them at most.
     damaged: Mutex<Vec<(DriveId, VolumeId, SlotIndex)>>,
     /// Objects that cannot be read, as this node knows them.
-    pub(crate) losses: Arc<Losses>,
+    losses: Arc<Losses>,
     /// Slots that their volumes have elsewhere, and without which objects cannot be read.
-    pub(crate) needed: Mutex<Needed>,
+    needed: Mutex<Needed>,
 }
 
 impl Keeper {
@@ -151,12 +157,12 @@ impl Keeper {
         self.filled_bytes.load(Ordering::Relaxed)
     }
 
-    pub(crate) fn note_filled(&self, bytes: usize) {
+    fn note_filled(&self, bytes: usize) {
         self.filled_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
     }
 
     /// Leave the drives to clients after work that took so long.
-    pub(crate) async fn rest(&self, took: Duration) {
+    async fn rest(&self, took: Duration) {
         self.server.pace().rest(took).await;
     }
 

@@ -1,8 +1,7 @@
 //! What is set for buckets and steers no write.
 
 use super::Client;
-use crate::commands::{Command, Query, Reply};
-use crate::service::{applied_somehow, unexpected};
+use crate::commands::{Command, Query, Reply, applied_somehow, unexpected};
 use crate::{BucketLifecycle, Error};
 use protocol::Lifecycle;
 use runtime::time::Instant;

@@ -2,9 +2,9 @@
 
 use super::Client;
 use crate::Error;
-use crate::commands::{Command, Query, Reply};
-use crate::root::groups::{Group, PAGE_MAX};
-use crate::service::unexpected;
+use crate::commands::{Command, Query, Reply, unexpected};
+use crate::root::groups::PAGE_MAX;
+use crate::rows::Group;
 use protocol::{DriveId, GroupId, ROOT};
 use runtime::time::Instant;
 

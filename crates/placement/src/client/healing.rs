@@ -2,12 +2,11 @@
 
 use super::Client;
 use crate::Error;
-use crate::commands::{Query, Reply};
+use crate::commands::{Query, Reply, unexpected};
 use crate::leader::{Ask, DriveRoom, LastCopy, NotFilled, Told};
-use crate::root::new_drives::{NewDrive, current_map};
+use crate::root::new_drives::current_map;
 use crate::root::volumes::{FIRST, PAGE_MAX};
-use crate::root::works::Work;
-use crate::service::unexpected;
+use crate::rows::{NewDrive, Work};
 use protocol::layout::SlotAddress;
 use protocol::{ClusterMap, DriveId, NodeId, SlotIndex, SlotPlace, Volume, VolumeId, VolumeState};
 use runtime::time::Instant;

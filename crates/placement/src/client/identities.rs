@@ -3,9 +3,8 @@
 use super::{Client, PAUSE, patience};
 use crate::Error;
 use crate::cache::Cached;
-use crate::commands::{Command, Query, Reply};
-use crate::root::identities::{Identity, SALT_BYTES};
-use crate::service::{applied_somehow, unexpected};
+use crate::commands::{Command, Query, Reply, applied_somehow, unexpected};
+use crate::rows::{Identity, SALT_BYTES};
 use runtime::sync::Mutex;
 use runtime::time::{Instant, now, timeout_at};
 

@@ -6,7 +6,7 @@
 
 use super::AGE_MAX;
 use crate::cache::Cached;
-use crate::root::identities::Identity;
+use crate::rows::Identity;
 use runtime::planted;
 use runtime::time::Instant;
 use std::collections::BTreeMap;

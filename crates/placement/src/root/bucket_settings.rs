@@ -7,6 +7,7 @@
 
 use super::{Counters, Verdict, buckets, decode_row};
 use crate::commands::Reply;
+use crate::rows::Tags;
 use crate::{Bucket, BucketLifecycle, BucketState, Error};
 use consensus::{Rows, RowsMut};
 use protocol::limits::{BUCKET_TAGS_MAX, TAG_KEY_UNITS_MAX, TAG_VALUE_UNITS_MAX};
@@ -15,9 +16,6 @@ use serde::{Deserialize, Serialize};
 
 const TAGS: &[u8] = b"bucket-tags/";
 const LIFECYCLE: &[u8] = b"bucket-lifecycle/";
-
-/// Key and value, sorted by keys.
-pub type Tags = Vec<(String, String)>;
 
 /// Set the tags of a live bucket in place of those that it has.
 pub(super) fn set_tags(rows: &mut RowsMut<'_>, name: &str, tags: &Tags) -> Result<Verdict, Error> {

@@ -10,11 +10,11 @@
 use super::new_drives::{self, NEW_DRIVES_MAX};
 use super::{Counters, Verdict, decode_row, map, numbered};
 use crate::commands::Reply;
+use crate::rows::{Group, Replacing};
 use crate::{Bootstrap, Error, place_replicas};
 use consensus::members::ID_STEP_MAX;
-use consensus::{GroupSpec, Members, ReplicaPlace, Rows, RowsMut};
+use consensus::{Members, ReplicaPlace, Rows, RowsMut};
 use protocol::{DriveId, DriveState, GroupId, NodeId, ROOT, ReplicaId, wire};
-use serde::{Deserialize, Serialize};
 
 const PREFIX: &[u8] = b"group/";
 const PREFIX_END: &[u8] = b"group0";
@@ -28,66 +28,6 @@ const SKIPPED_IDS: u64 = 1 << 16;
 
 /// Most groups in one answer.
 pub const PAGE_MAX: u32 = 256;
-
-/// The replicas of a group, as the root group has them.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Group {
-    pub group: GroupId,
-    /// Who votes, as of the last replacement that was finished.
-    pub voters: Vec<ReplicaPlace>,
-    /// The greatest replica id that was given out.
-    pub last: ReplicaId,
-    pub replacing: Option<Replacing>,
-    /// The attempt of the last replacement that was finished or abandoned; 0 if there was none.
-    pub ended: u64,
-    /// How many voters it is to have.
-    pub wanted: u8,
-    /// Which founding it is of ([`Members::recovery_number`]), as far as is noted here.
-    pub era: u64,
-    /// The root group itself was founded anew, and may know less of this one than it did: nothing is asked of it before it was asked who
-    /// belongs.
-    pub doubtful: bool,
-    /// Replicas that it had before it was founded anew and that have not been told of it yet: they are where nobody hears them, and
-    /// must not serve when they come back.
-    pub former: Vec<ReplicaPlace>,
-}
-
-/// A replacement that is under way.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Replacing {
-    pub attempt: u64,
-    /// `None` if the new one comes to vote beside the others.
-    pub leaves: Option<ReplicaId>,
-    pub enters: ReplicaPlace,
-}
-
-impl Group {
-    fn founded(spec: GroupSpec) -> Group {
-        let last = spec.voters.iter().map(|voter| voter.replica).max().unwrap_or(ReplicaId(0));
-        let wanted = u8::try_from(spec.voters.len()).expect("a group is founded with five voters at the most");
-        Group {
-            group: spec.group,
-            voters: spec.voters,
-            last,
-            replacing: None,
-            ended: 0,
-            wanted,
-            era: 0,
-            doubtful: false,
-            former: Vec::new(),
-        }
-    }
-
-    /// Whether it has fewer voters than it is to have.
-    pub fn is_short(&self) -> bool {
-        self.voters.len() < usize::from(self.wanted)
-    }
-
-    /// Drives on which it has replicas, or is about to have one.
-    pub fn drives(&self) -> impl Iterator<Item = DriveId> {
-        self.voters.iter().chain(self.replacing.as_ref().map(|replacing| &replacing.enters)).map(|place| place.drive)
-    }
-}
 
 /// Enter all groups with the voters that they are founded with.
 pub(super) fn found(rows: &mut RowsMut<'_>, bootstrap: &Bootstrap) {

@@ -7,38 +7,20 @@
 use super::{Verdict, decode_row, time};
 use crate::Error;
 use crate::commands::Reply;
+use crate::rows::{Identity, SALT_BYTES};
 use consensus::{Rows, RowsMut};
 use protocol::wire;
-use serde::{Deserialize, Serialize};
 
 /// Most identities of a cluster: every gateway keeps all of them.
 pub const IDENTITIES_MAX: usize = 1000;
 /// Longest name of an identity.
 pub const NAME_BYTES_MAX: usize = 64;
-/// Random bytes of a generation.
-pub const SALT_BYTES: usize = 16;
 /// Shortest and longest access key that is drawn for an identity.
 const ACCESS_KEY_BYTES: std::ops::RangeInclusive<usize> = 16..=32;
 
 const PREFIX: &[u8] = b"identity/";
 /// After every key of [`PREFIX`].
 const PREFIX_END: &[u8] = b"identity0";
-
-/// Who may sign requests. Nothing in it is secret.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Identity {
-    pub access_key: String,
-    /// What people call it; nothing depends on it.
-    pub name: String,
-    /// Rises by one whenever its secret key is exchanged for another.
-    pub generation: u64,
-    /// Random, another one in each generation.
-    pub salt: [u8; SALT_BYTES],
-    /// Requests that it signs are refused while this is false.
-    pub enabled: bool,
-    /// Cluster time at which it was made; 0 if the cluster did not know its time yet.
-    pub created_ms: u64,
-}
 
 /// Enter an identity. The same again changes nothing.
 pub(super) fn create(rows: &mut RowsMut<'_>, access_key: String, name: String, salt: [u8; SALT_BYTES]) -> Result<Verdict, Error> {

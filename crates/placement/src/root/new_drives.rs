@@ -5,10 +5,10 @@
 
 use super::{Verdict, decode_row, groups, map, numbered};
 use crate::commands::{Reply, SECOND};
+use crate::rows::NewDrive;
 use crate::{Bootstrap, Error};
 use consensus::{Rows, RowsMut};
 use protocol::{ClusterMap, Drive, DriveId, DriveState, NodeId, SlotPlace, wire};
-use serde::{Deserialize, Serialize};
 
 const PREFIX: &[u8] = b"drive/";
 const PREFIX_END: &[u8] = b"drive0";
@@ -21,14 +21,6 @@ pub const NEW_DRIVES_MAX: usize = 16_384;
 const GIVEN: &[u8] = b"drives-given";
 /// Ordinals that are left out when the group is founded anew: commands that were lost may have given out some.
 const SKIPPED: u16 = 1024;
-
-/// A drive that took the place of another one.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct NewDrive {
-    pub node: NodeId,
-    pub drive: Drive,
-    pub replaces: DriveId,
-}
 
 /// A new drive in the place of `lost`, which was declared lost. The same again is answered with the same drive.
 pub(super) fn replace(rows: &mut RowsMut<'_>, lost: DriveId) -> Result<Verdict, Error> {

@@ -180,7 +180,7 @@ mod tests {
     use crate::allocator::mix;
     use crate::commands::{Command, Query, THIRD};
     use crate::root::testing::{Model, bootstrap};
-    use crate::root::works::Plan;
+    use crate::rows::Plan;
     use protocol::{DriveId, DriveState, NodeId, SlotIndex};
     use std::collections::BTreeMap;
 

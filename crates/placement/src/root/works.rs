@@ -6,37 +6,15 @@
 use super::{Counters, Verdict, decode_row, new_drives, numbered, volumes};
 use crate::Error;
 use crate::commands::Reply;
+use crate::rows::{Plan, Work};
 use consensus::{Rows, RowsMut};
-use protocol::{Epoch, SlotIndex, SlotPlace, Volume, VolumeId, VolumeState, wire};
-use serde::{Deserialize, Serialize};
+use protocol::{Epoch, SlotPlace, Volume, VolumeId, VolumeState, wire};
 
 /// Most works at a time: bounds what a leader holds and what one query returns.
 pub const WORKS_MAX: usize = 1024;
 
 const PREFIX: &[u8] = b"work/";
 const PREFIX_END: &[u8] = b"work0";
-
-/// What is being done to a volume.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Work {
-    pub volume: VolumeId,
-    /// Of the volume, as long as the work goes on. Its slots are fenced under it.
-    pub epoch: Epoch,
-    pub attempt: u64,
-    pub plan: Plan,
-}
-
-/// What a volume is to become. A variant is never removed or moved, only appended.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub enum Plan {
-    /// The slot comes to be on another drive, which is filled first; or, where parts of it are lost, it is made anew where it is.
-    Move {
-        slot: SlotIndex,
-        to: SlotPlace,
-        /// Whether the layout that comes of it is [at risk](Volume::at_risk).
-        at_risk: bool,
-    },
-}
 
 /// Begin it. The same again is answered with what was begun.
 pub(super) fn begin(rows: &mut RowsMut<'_>, counters: &mut Counters, id: VolumeId, epoch: Epoch, plan: Plan) -> Result<Verdict, Error> {
@@ -131,6 +109,7 @@ mod tests {
     use super::*;
     use crate::commands::{Command, Query, SECOND};
     use crate::root::testing::Model;
+    use protocol::SlotIndex;
     use protocol::{DriveId, NodeId};
 
     fn place(node: u64, ordinal: u16) -> SlotPlace {

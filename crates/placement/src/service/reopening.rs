@@ -4,10 +4,10 @@
 //! What nodes say of room on their drives is soft state of the root's leader: it may be wrong, and is gone with it. The state machine judges a reopening, and the
 //! slots do.
 
-use crate::commands::{Command, Query, Reply};
+use super::{DRIVE_AWAY, Inner, State};
+use crate::commands::{Command, Query, Reply, unexpected};
 use crate::leader::{DriveRoom, Roomy};
 use crate::scheme_choice::Choice;
-use crate::service::{DRIVE_AWAY, Inner, State, unexpected};
 use crate::{Error, Work};
 use protocol::{DriveId, Epoch, NodeId, Scheme, SlotIndex, Volume, VolumeId, VolumeState};
 use runtime::time::{Instant, now};

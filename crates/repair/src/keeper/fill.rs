@@ -3,7 +3,7 @@
 //! Invariants (I7): a shard that was rebuilt is what its writer signed, or it is not written; the slot counts only after all of it was read back. Every
 //! blob that a record names is in it, unless what it would take is lost for good.
 
-use crate::keeper::Keeper;
+use super::Keeper;
 use crate::sources::{Found, Holder, Sources};
 use bytes::Bytes;
 use erasure::Code;

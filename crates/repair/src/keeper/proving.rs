@@ -4,7 +4,7 @@
 //! no slot that its volume has elsewhere is known to help; the layout was the same before and after; and its record, read after they had answered, still names the blob. So nothing is taken for lost that is away, on its way
 //! to another drive, or deleted meanwhile. A slot is told that it lacks a blob on the same proof.
 
-use crate::keeper::Keeper;
+use super::Keeper;
 use crate::losses::{Losses, LostObject};
 use erasure::Code;
 use futures::StreamExt;

@@ -4,15 +4,14 @@
 //! What is due is derived from the rows of volumes, page by page, and queued nowhere but in memory. One volume that cannot be helped holds up no
 //! other: it is tried again after pauses that grow.
 
+use super::{Inner, State};
 use crate::Error;
-use crate::commands::{Command, Query, Reply};
+use crate::commands::{Command, Query, Reply, unexpected};
 use crate::leader::NotFilled;
 use crate::move_choice::{Next, Targets, next_move};
-use crate::root::new_drives::NewDrive;
 use crate::root::volumes::PAGE_MAX;
-use crate::root::works::{Plan, Work};
+use crate::rows::{NewDrive, Plan, Work};
 use crate::scheme_choice::Unusable;
-use crate::service::{Inner, State, unexpected};
 use protocol::limits::{HEARTBEAT, SUSPECT_AFTER};
 use protocol::{ClusterMap, DriveId, Epoch, NodeId, SlotIndex, SlotPlace, Volume, VolumeId, VolumeState};
 use runtime::time::{Instant, now, sleep};

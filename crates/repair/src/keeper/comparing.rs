@@ -6,7 +6,7 @@
 //! layout answers and is intact, each blob that any of them or the stray has and a record names is in all of them, and the volume is spread as it should be. Both
 //! work on slots that take shards meanwhile: a blob is named after all slots have it.
 
-use crate::keeper::Keeper;
+use super::Keeper;
 use futures::future::join_all;
 use placement::Error;
 use protocol::layout::SlotAddress;

@@ -1,11 +1,11 @@
 //! The leader's side of watching: a watcher's question stays until there is news for it. A watcher costs the leader the question
 //! that waits, and nothing that grows: what it has not heard yet stands in the ring that all share ([`crate::changes`]), or no more.
 
+use super::Inner;
 use crate::Error;
 use crate::changes::{Changes, News};
 use crate::commands::Query;
 use crate::leader::{HOLD, Refusal, Told, Watch};
-use crate::service::Inner;
 use protocol::wire;
 use runtime::rpc::Request;
 use runtime::time::{Instant, now, sleep_until};

@@ -4,10 +4,11 @@
 //! Always holds: nothing here decides who belongs to a group. The root's rows say what is asked for, the group does it or not,
 //! each step any number of times, and only its own word ends a replacement.
 
-use crate::commands::{Command, Query, Reply};
+use super::Inner;
+use crate::commands::{Command, Query, Reply, unexpected};
 use crate::replicas::{misplaced, replacement};
-use crate::root::groups::{Group, PAGE_MAX, Replacing};
-use crate::service::{Inner, unexpected};
+use crate::root::groups::PAGE_MAX;
+use crate::rows::{Group, Replacing};
 use crate::watch::Spent;
 use crate::{Error, leader};
 use consensus::members::{Change, ChangeRefusal};

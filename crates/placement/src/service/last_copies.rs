@@ -3,13 +3,13 @@
 //!
 //! The nodes that have such files say so. That is soft state of the root's leader, gone with it, and said again every few seconds.
 
+use super::Inner;
+use super::healing::{CHOSEN_MAX, STEP};
 use crate::Error;
-use crate::commands::{Query, Reply};
-use crate::healing::{CHOSEN_MAX, STEP};
+use crate::commands::{Query, Reply, unexpected};
 use crate::leader::LastCopy;
 use crate::move_choice::{Next, way_back};
-use crate::root::works::Plan;
-use crate::service::{Inner, unexpected};
+use crate::rows::Plan;
 use protocol::limits::SUSPECT_AFTER;
 use protocol::{NodeId, SlotIndex, SlotPlace, Volume, VolumeId, VolumeState};
 use runtime::time::{Instant, now, since};

@@ -1,8 +1,8 @@
 //! Slots that their volumes have elsewhere, and without which objects cannot be read: more drives of the layout are lost than there is parity, and a drive that was away
 //! has its file still. The root's leader is told, and has such slots come back; until then a node that fills a slot of the volume reads them as well.
 
-use crate::comparing::{Holders, indices};
-use crate::keeper::{ANSWER_WAIT, ASK_EVERY, Keeper};
+use super::comparing::{Holders, indices};
+use super::{ANSWER_WAIT, ASK_EVERY, Keeper};
 use placement::LastCopy;
 use protocol::layout::SlotAddress;
 use protocol::{DriveId, Epoch, SlotIndex, Volume};

@@ -1,0 +1,164 @@
+//! How the service answers heartbeats and requests, above all a writer's request for volumes.
+//!
+//! Always holds: every node accepts heartbeats, but only the root leader answers requests. It creates or reopens one volume at a time.
+
+use super::{FULL, Inner, State};
+use crate::commands::{Command, Reply, unexpected};
+use crate::leader::{ASK, Ask, HEARTBEAT, Refusal, Told};
+use crate::open_volumes::Decision;
+use crate::{Error, Health, Heartbeat};
+use bytes::Bytes;
+use protocol::{DriveId, NodeId, Volume, wire};
+use runtime::rpc::{Reply as RpcReply, Request};
+use runtime::time::{Instant, now, timeout_at};
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+/// The longest that a writer waits for another volume to be entered while it could have one that is open.
+const WIDEN: Duration = Duration::from_secs(1);
+/// Longest reason of a report that is kept.
+const REASON_BYTES_MAX: usize = 200;
+
+impl Inner {
+    pub(super) async fn serve(&self, request: Request) -> RpcReply {
+        let answer = match request.method {
+            HEARTBEAT => self.heartbeat(&request),
+            ASK => match wire::decode::<Ask>(&request.meta) {
+                Ok(ask) => self.answer(ask, request.from, request.deadline).await,
+                Err(error) => Err(Refusal::Failed(Error::Malformed(error.to_string()))),
+            },
+            other => Err(Refusal::Failed(Error::Malformed(format!("no method {:#06x}", other.0)))),
+        };
+        encoded(&answer)
+    }
+
+    /// Taken also by those who do not lead: the next leader then knows of closed drives at once.
+    fn heartbeat(&self, request: &Request) -> Result<Told, Refusal> {
+        let heartbeat: Heartbeat = wire::decode(&request.meta).map_err(|error| Refusal::Failed(Error::Malformed(error.to_string())))?;
+        if heartbeat.node != request.from {
+            let why = format!("node {} sent a heartbeat as node {}", request.from, heartbeat.node);
+            return Err(Refusal::Failed(Error::Refused(why)));
+        }
+        let mut state = self.state();
+        let founded = state.founded.clone();
+        let map = founded.as_ref().map_or(&self.configured.map, |founded| &founded.bootstrap.map);
+        let node = heartbeat.node;
+        let changed = state.watch.heard(map, heartbeat);
+        let State { watch, volumes, .. } = &mut *state;
+        if volumes.heard(node, |drive| watch.is_full(node, drive)) || changed {
+            self.wake.notify_one();
+        }
+        Ok(Told::Done)
+    }
+
+    async fn answer(&self, ask: Ask, from: NodeId, deadline: Instant) -> Result<Told, Refusal> {
+        self.refuse_unless_leading()?;
+        match ask {
+            Ask::Volumes { avoid } => self.volumes(&avoid, from, deadline).await.map(Told::Volumes),
+            Ask::Built { volume } => self.opened(Command::VolumeBuilt { volume }, deadline).await.map(Told::Volume),
+            Ask::Reopened { volume, epoch } => self.opened(Command::VolumeReopened { volume, epoch }, deadline).await.map(Told::Volume),
+            Ask::Room { drives } => self.hear_of_room(from, drives).map(|()| Told::Done),
+            Ask::LastCopies { slots } => self.hear_of_last_copies(from, slots).map(|()| Told::Done),
+            Ask::Waits => Ok(Told::Waits(self.state().healing.waits())),
+            Ask::LastCopiesOf { volume } => Ok(Told::LastCopies(self.state().last_copies.of(volume))),
+            Ask::Slot { volume, epoch, slot, reason } => self.prepare(deadline).await.map(|()| {
+                let reason: String = reason.chars().take(REASON_BYTES_MAX).collect();
+                if reason == FULL {
+                    self.state().lacks_space(volume, epoch, slot);
+                } else if self.state().slot_failed(volume, epoch, slot, &reason) {
+                    self.wake.notify_one();
+                }
+                Told::Done
+            }),
+            Ask::Unreachable { node } => {
+                runtime::probe!("placement: a gateway reported an unreachable node");
+                self.state().watch.unreachable(node);
+                Ok(Told::Done)
+            }
+            Ask::Health => self.prepare(deadline).await.map(|()| Told::Health(self.health())),
+            Ask::Works { node, damaged, reading_ms } => self.works_of(node, &damaged, reading_ms).map(Told::Works),
+            Ask::Reading => self.reading_ms().map(Told::Reading),
+            Ask::Filled { volume, attempt } => self.filled(volume, attempt, deadline).await.map(|()| Told::Done),
+            Ask::NotFilled { volume, attempt, refusal } => self.not_filled(volume, attempt, &refusal, deadline).await.map(|()| Told::Done),
+            Ask::LeftOn { drive } => Ok(Told::Left(self.state().healing.left_on(drive))),
+            Ask::ReplaceDrive { drive, by_its_node } => self.replace_drive(drive, by_its_node, deadline).await.map(Told::NewDrive),
+        }
+        .map_err(Refusal::Failed)
+    }
+
+    /// Volumes for a writer at `from`: open ones, or one to build or reopen.
+    async fn volumes(&self, avoid: &[DriveId], from: NodeId, deadline: Instant) -> Result<Vec<Volume>, Error> {
+        self.prepare(deadline).await?;
+        let avoid: BTreeSet<DriveId> = avoid.iter().take(crate::root::map::DRIVES_MAX).copied().collect();
+        if let (Decision::Hand(volumes), _) = self.decide(&avoid, from)? {
+            return Ok(volumes);
+        }
+        let _turn = timeout_at(deadline, self.entering.lock()).await.map_err(|_| Error::Busy)?;
+        // Another may have entered one while this one waited.
+        let (choice, slots, meanwhile) = match self.decide(&avoid, from)? {
+            (Decision::Hand(volumes), _) => return Ok(volumes),
+            (Decision::Create { choice, slots }, meanwhile) => (choice, slots, meanwhile),
+        };
+        let limit = if meanwhile.is_empty() { deadline } else { deadline.min(now() + WIDEN) };
+        match self.reopen(choice, &avoid, from, limit).await {
+            Ok(Some(volume)) => return Ok(vec![volume]),
+            Ok(None) => {}
+            Err(_) if !meanwhile.is_empty() => return Ok(meanwhile),
+            Err(error) => return Err(error),
+        }
+        let command = Command::CreateVolume { scheme: choice.scheme, slots, at_risk: choice.at_risk };
+        match self.propose(command, limit).await {
+            Ok((revision, Reply::Volume(volume))) => {
+                tracing::info!(volume = %volume.id, scheme = %volume.scheme, at_risk = volume.at_risk, "entered a volume");
+                self.state().volumes.learn(revision, volume.clone());
+                Ok(vec![volume])
+            }
+            Ok((_, other)) => Err(unexpected(&other)),
+            Err(error) => {
+                // It may have been entered all the same.
+                self.look_again();
+                if meanwhile.is_empty() { Err(error) } else { Ok(meanwhile) }
+            }
+        }
+    }
+
+    /// The decision, and the open volumes that would do if nothing can be created now.
+    fn decide(&self, avoid: &BTreeSet<DriveId>, from: NodeId) -> Result<(Decision, Vec<Volume>), Error> {
+        let mut state = self.state();
+        let founded = state.founded.clone().ok_or_else(|| Error::Unavailable("the cluster is not founded yet".into()))?;
+        let unusable = state.unusable(&founded.bootstrap.map);
+        let reopens = state.reopening.is_able(from);
+        state.volumes.decide(&founded.bootstrap, &founded.allocator, &unusable, avoid, reopens)
+    }
+
+    /// Enter that a volume takes blobs from now on.
+    async fn opened(&self, command: Command, deadline: Instant) -> Result<Volume, Error> {
+        match self.propose(command, deadline).await? {
+            (revision, Reply::Volume(volume)) => {
+                self.state().volumes.learn(revision, volume.clone());
+                Ok(volume)
+            }
+            (_, other) => Err(unexpected(&other)),
+        }
+    }
+
+    fn health(&self) -> Health {
+        let state = self.state();
+        Health {
+            suspected_nodes: state.watch.suspected().into_keys().collect(),
+            closed_drives: state.watch.closed(),
+            cluster_time_held: state.time_held,
+            volumes_open: state.volumes.open(),
+            volumes_sealed: state.volumes.sealed,
+            volumes_at_risk: state.volumes.at_risk,
+        }
+    }
+}
+
+pub(super) fn refuse(refusal: Refusal) -> RpcReply {
+    encoded(&Err(refusal))
+}
+
+pub(super) fn encoded(answer: &Result<Told, Refusal>) -> RpcReply {
+    RpcReply { meta: Bytes::from(wire::encode(answer)), body: Vec::new() }
+}
