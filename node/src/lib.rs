@@ -22,5 +22,5 @@ mod text_notes;
 pub use crate::node::Node;
 pub use crate::serving::HeldBytes;
 pub use crate::settings::Settings;
-pub use repair::Sealed;
+pub use repair::SealedVolume;
 pub use storage::{List, ListedShard};

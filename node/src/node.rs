@@ -168,7 +168,7 @@ impl Node {
         let collector =
             repair::Collector { placement: placement.clone(), storage: clients.1.clone(), walks, after: settings.collect_after };
         tasks.push(collector.run(led(&host, &founded.partitions), refounded(&host)));
-        let pace = repair::Pace { round: settings.scrub_within, strays_stay: settings.rebuild_after };
+        let pace = repair::ComparisonSchedule { round: settings.scrub_within, strays_stay: settings.rebuild_after };
         tasks.push(keeper.run(pace));
         let rounds = Arc::<storage::Rounds>::default();
         tasks.push(storage::scrub(storage.clone(), settings.scrub_within, rounds.clone()));
@@ -278,7 +278,7 @@ impl Node {
     }
 
     /// Seals a volume and fences its slots. Every rewrite of a volume begins with this.
-    pub async fn seal_volume(&self, volume: VolumeId, deadline: Instant) -> Result<repair::Sealed, repair::Error> {
+    pub async fn seal_volume(&self, volume: VolumeId, deadline: Instant) -> Result<repair::SealedVolume, repair::Error> {
         let (placement, storage) = &self.clients;
         repair::seal(placement, storage, volume, deadline).await
     }

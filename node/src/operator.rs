@@ -12,7 +12,7 @@ use crate::settings::Bootstrap;
 use consensus::client::GroupView;
 use consensus::{Members, ReplicaPlace};
 use gateway::secret_keys::SecretKeys;
-use placement::{Error, Group, Replacing};
+use placement::{Error, Group, Replacement};
 use protocol::{ClusterMap, DriveId, GroupId, NodeId, ROOT, ReplicaId};
 use runtime::rpc::{self, Rpc, Secret};
 use runtime::time::Instant;
@@ -174,7 +174,7 @@ impl fmt::Display for ClusterStatus {
             if row.is_short() {
                 write!(f, "  TOO FEW: {} of {} voters", row.voters.len(), row.wanted)?;
                 match row.replacing.filter(|replacing| replacing.leaves.is_none()) {
-                    Some(Replacing { enters, .. }) => {
+                    Some(Replacement { enters, .. }) => {
                         let how_far = view.as_ref().map_or("", |view| how_far(&view.members, enters.replica));
                         writeln!(f, "; replica {} on {} enters{how_far}", enters.replica, self.place(&enters))?;
                     }
@@ -228,7 +228,7 @@ mod tests {
         };
         let map = ClusterMap { cluster: ClusterId(1), version: 1, nodes: (1..=4).map(node).collect() };
         let place = |id: u64| ReplicaPlace { replica: ReplicaId(id), node: NodeId(id), drive: DriveId(id) };
-        let replacing = Some(Replacing { attempt: 1, leaves: Some(ReplicaId(2)), enters: place(4) });
+        let replacing = Some(Replacement { attempt: 1, leaves: Some(ReplicaId(2)), enters: place(4) });
         let row = Group {
             group: GroupId(3),
             voters: (1..=3).map(place).collect(),

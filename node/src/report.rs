@@ -248,7 +248,7 @@ impl Reporter {
 fn lost(losses: &repair::Losses) -> Vec<LostObjects> {
     let object =
         |repair::LostObject { bucket, key, drives }| LostObject { bucket, key, drives: drives.iter().map(|drive| drive.0).collect() };
-    let of = |repair::LostIn { partition, objects, some }| LostObjects {
+    let of = |repair::PartitionLosses { partition, objects, some }| LostObjects {
         partition: partition.0,
         objects,
         some: some.into_iter().map(object).collect(),

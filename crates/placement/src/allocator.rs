@@ -25,11 +25,11 @@ pub struct Allocator {
 pub struct Ring {
     /// Sorted by place.
     points: Vec<(u64, DriveId)>,
-    seats: BTreeMap<DriveId, Seat>,
+    seats: BTreeMap<DriveId, RingDrive>,
 }
 
 /// A drive on a ring.
-struct Seat {
+struct RingDrive {
     node: NodeId,
     /// Number of the rack within the zone.
     rack: usize,
@@ -106,7 +106,7 @@ impl Ring {
             for drive in node.drives.iter().filter(|drive| drive.state == DriveState::In && drive.weight > 0) {
                 let count = (u64::from(drive.weight) * POINTS / 100).clamp(1, POINTS_MAX);
                 points.extend((0..count).map(|point| (mix(mix(drive.id.0) ^ point), drive.id)));
-                seats.insert(drive.id, Seat { node: node.id, rack, points: count });
+                seats.insert(drive.id, RingDrive { node: node.id, rack, points: count });
             }
         }
         points.sort();

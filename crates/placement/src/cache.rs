@@ -34,7 +34,7 @@ impl<V> Entry<V> {
 }
 
 /// What the cache knows of a key.
-pub(crate) enum Cached<V> {
+pub(crate) enum CacheLookup<V> {
     Fresh(V),
     /// Older than the cache's age: good enough where the root cannot be asked.
     Stale(V),
@@ -47,10 +47,10 @@ impl<K: Ord + Clone, V: Clone> Cache<K, V> {
     }
 
     /// `live`: changes are heard of at present, so that what is covered is fresh.
-    pub fn get(&self, key: &K, now: Instant, live: bool) -> Cached<V> {
-        let Some(entry) = self.entries.get(key) else { return Cached::Absent };
+    pub fn get(&self, key: &K, now: Instant, live: bool) -> CacheLookup<V> {
+        let Some(entry) = self.entries.get(key) else { return CacheLookup::Absent };
         let young = entry.since.is_some_and(|since| now.saturating_duration_since(since) < self.age_max);
-        if young || (live && entry.covered) { Cached::Fresh(entry.value.clone()) } else { Cached::Stale(entry.value.clone()) }
+        if young || (live && entry.covered) { CacheLookup::Fresh(entry.value.clone()) } else { CacheLookup::Stale(entry.value.clone()) }
     }
 
     /// The entry, however old.
@@ -128,11 +128,11 @@ mod tests {
         cache.put(2, "two", now, 0, false);
         cache.put(1, "uno", now, 0, false);
         cache.put(3, "three", now, 0, false);
-        assert!(matches!(cache.get(&2, now, true), Cached::Absent));
-        assert!(matches!(cache.get(&1, now, true), Cached::Fresh("uno")));
-        assert!(matches!(cache.get(&3, now + Duration::from_secs(5), true), Cached::Stale("three")));
+        assert!(matches!(cache.get(&2, now, true), CacheLookup::Absent));
+        assert!(matches!(cache.get(&1, now, true), CacheLookup::Fresh("uno")));
+        assert!(matches!(cache.get(&3, now + Duration::from_secs(5), true), CacheLookup::Stale("three")));
         cache.forget(&3);
-        assert!(matches!(cache.get(&3, now, true), Cached::Absent));
+        assert!(matches!(cache.get(&3, now, true), CacheLookup::Absent));
         assert_eq!((cache.entries.len(), cache.order.len()), (1, 1));
     }
 
@@ -143,30 +143,30 @@ mod tests {
         let mut cache = Cache::new(9, Duration::from_secs(5));
         cache.put(1, "one", now, 7, true);
         cache.put(2, "two", now, 7, false);
-        assert!(matches!(cache.get(&1, late, true), Cached::Fresh("one")));
-        assert!(matches!(cache.get(&1, late, false), Cached::Stale("one")));
-        assert!(matches!(cache.get(&2, late, true), Cached::Stale("two")));
+        assert!(matches!(cache.get(&1, late, true), CacheLookup::Fresh("one")));
+        assert!(matches!(cache.get(&1, late, false), CacheLookup::Stale("one")));
+        assert!(matches!(cache.get(&2, late, true), CacheLookup::Stale("two")));
         cache.touch(&2, late);
-        assert!(matches!(cache.get(&2, late, false), Cached::Fresh("two")));
+        assert!(matches!(cache.get(&2, late, false), CacheLookup::Fresh("two")));
         // What was asked for before something else was heard is not put in its place.
         cache.renew(&2, "zwei", now, 9);
         cache.put(2, "two", late, 8, false);
-        assert!(matches!(cache.get(&2, late, true), Cached::Fresh("zwei")));
+        assert!(matches!(cache.get(&2, late, true), CacheLookup::Fresh("zwei")));
         cache.renew(&2, "two", late, 9);
         cache.renew(&3, "three", late, 9);
         assert_eq!((cache.peek(&2), cache.peek(&3)), (Some(&"zwei"), None));
         cache.doubt(8);
-        assert!(matches!(cache.get(&1, now, true), Cached::Stale("one")));
-        assert!(matches!(cache.get(&2, late, true), Cached::Fresh("zwei")));
+        assert!(matches!(cache.get(&1, now, true), CacheLookup::Stale("one")));
+        assert!(matches!(cache.get(&2, late, true), CacheLookup::Fresh("zwei")));
         assert_eq!(cache.covered().collect::<Vec<_>>(), [&"zwei"]);
         cache.doubt_one(&2);
         cache.doubt_one(&3);
-        assert!(matches!(cache.get(&2, late, true), Cached::Stale("zwei")));
+        assert!(matches!(cache.get(&2, late, true), CacheLookup::Stale("zwei")));
         assert_eq!(cache.covered().count(), 0);
         // An answer of the same moment settles it, an older one does not.
         cache.put(2, "two", late, 8, true);
-        assert!(matches!(cache.get(&2, late, true), Cached::Stale("zwei")));
+        assert!(matches!(cache.get(&2, late, true), CacheLookup::Stale("zwei")));
         cache.put(2, "zwei", late, 9, true);
-        assert!(matches!(cache.get(&2, late, true), Cached::Fresh("zwei")));
+        assert!(matches!(cache.get(&2, late, true), CacheLookup::Fresh("zwei")));
     }
 }

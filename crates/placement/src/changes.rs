@@ -56,7 +56,7 @@ pub enum Change {
 
 /// What a watcher is told.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(crate) struct News {
+pub(crate) struct ChangeBatch {
     /// Whoever takes this in knows all changes up to this revision.
     pub revision: u64,
     /// What changed since the revision that was asked for, each with its revision, in order. `None`: that is not known, and what is
@@ -66,9 +66,9 @@ pub(crate) struct News {
     pub more: bool,
 }
 
-impl News {
-    fn anew(revision: u64) -> News {
-        News { revision, changes: None, more: false }
+impl ChangeBatch {
+    fn reset(revision: u64) -> ChangeBatch {
+        ChangeBatch { revision, changes: None, more: false }
     }
 
     /// Whether there is nothing in it but that nothing changed.
@@ -83,11 +83,11 @@ enum Page {
     /// All changes up to `revision`, which is no less than what was asked for.
     Changes { changes: Vec<(u64, Change)>, revision: u64, more: bool },
     /// It does not reach back so far.
-    Anew,
+    Reset,
 }
 
 /// The changes after `base` up to `last`.
-struct Ring {
+struct ChangeRing {
     bounds: Bounds,
     base: u64,
     last: u64,
@@ -96,9 +96,9 @@ struct Ring {
     bytes: usize,
 }
 
-impl Ring {
-    fn new(bounds: Bounds) -> Ring {
-        Ring { bounds, base: 0, last: 0, changes: VecDeque::new(), bytes: 0 }
+impl ChangeRing {
+    fn new(bounds: Bounds) -> ChangeRing {
+        ChangeRing { bounds, base: 0, last: 0, changes: VecDeque::new(), bytes: 0 }
     }
 
     /// A command made `revision`. True if that is news for somebody.
@@ -130,7 +130,7 @@ impl Ring {
     /// What changed after `since`.
     fn page(&self, since: u64) -> Page {
         if since < self.base {
-            return Page::Anew;
+            return Page::Reset;
         }
         let from = self.changes.partition_point(|(revision, ..)| *revision <= since);
         let (mut changes, mut total) = (Vec::new(), 0);
@@ -158,7 +158,7 @@ pub struct Changes {
 }
 
 struct Inner {
-    ring: Mutex<Ring>,
+    ring: Mutex<ChangeRing>,
     /// Counts what watchers are to be woken for.
     signal: watch::Sender<u64>,
     places: Arc<Semaphore>,
@@ -168,37 +168,37 @@ impl Default for Changes {
     fn default() -> Changes {
         let (signal, _) = watch::channel(0);
         let places = Arc::new(Semaphore::new(WATCHERS_MAX));
-        Changes { inner: Arc::new(Inner { ring: Mutex::new(Ring::new(BOUNDS)), signal, places }) }
+        Changes { inner: Arc::new(Inner { ring: Mutex::new(ChangeRing::new(BOUNDS)), signal, places }) }
     }
 }
 
 impl Changes {
     /// The same machine of the root group, whose commands are taken in here as they are applied.
     pub fn fed_by(&self, machine: Arc<dyn StateMachine>) -> Arc<dyn StateMachine> {
-        Arc::new(Fed { machine, changes: self.clone() })
+        Arc::new(WatchedMachine { machine, changes: self.clone() })
     }
 
     /// What to tell a watcher that knows all up to `since`, at a time when the group is at `revision` at least.
-    pub(crate) fn news(&self, since: Option<u64>, revision: u64) -> News {
-        let Some(since) = since.filter(|since| *since <= revision) else { return News::anew(revision) };
+    pub(crate) fn news(&self, since: Option<u64>, revision: u64) -> ChangeBatch {
+        let Some(since) = since.filter(|since| *since <= revision) else { return ChangeBatch::reset(revision) };
         match self.ring().page(since) {
             Page::Changes { changes, revision: reached, more } if more || reached >= revision => {
-                News { revision: reached, changes: Some(changes), more }
+                ChangeBatch { revision: reached, changes: Some(changes), more }
             }
             _ => {
                 runtime::probe!("placement: a watcher was told to begin anew");
-                News::anew(revision)
+                ChangeBatch::reset(revision)
             }
         }
     }
 
     /// What happened after `since`, if anything is known to have.
-    pub(crate) fn news_already(&self, since: u64) -> Option<News> {
+    pub(crate) fn news_already(&self, since: u64) -> Option<ChangeBatch> {
         let ring = self.ring();
         match ring.page(since) {
             Page::Changes { changes, .. } if changes.is_empty() => None,
-            Page::Changes { changes, revision, more } => Some(News { revision, changes: Some(changes), more }),
-            Page::Anew => Some(News::anew(ring.last)),
+            Page::Changes { changes, revision, more } => Some(ChangeBatch { revision, changes: Some(changes), more }),
+            Page::Reset => Some(ChangeBatch::reset(ring.last)),
         }
     }
 
@@ -228,18 +228,18 @@ impl Changes {
         }
     }
 
-    fn ring(&self) -> MutexGuard<'_, Ring> {
+    fn ring(&self) -> MutexGuard<'_, ChangeRing> {
         self.inner.ring.lock().expect("nothing panics under this lock")
     }
 }
 
 /// The root group's machine, watched as it applies.
-struct Fed {
+struct WatchedMachine {
     machine: Arc<dyn StateMachine>,
     changes: Changes,
 }
 
-impl StateMachine for Fed {
+impl StateMachine for WatchedMachine {
     fn version(&self) -> u32 {
         self.machine.version()
     }
@@ -329,11 +329,11 @@ mod tests {
     }
 
     /// A watcher from `since` to the end: what it was told, and whether it had to begin anew.
-    fn follow(ring: &Ring, mut since: u64) -> (Vec<(u64, Change)>, u64, bool) {
+    fn follow(ring: &ChangeRing, mut since: u64) -> (Vec<(u64, Change)>, u64, bool) {
         let (mut told, mut pages) = (Vec::new(), 0);
         loop {
             match ring.page(since) {
-                Page::Anew => return (told, since, true),
+                Page::Reset => return (told, since, true),
                 Page::Changes { changes, revision, more } => {
                     assert!(changes.len() <= ring.bounds.page_changes);
                     assert!(revision > since || !more, "each page brings the watcher forward");
@@ -354,7 +354,7 @@ mod tests {
         // Steps: 0 a revision that nobody watches, 1 to 5 a change, 6 a gap as after a snapshot, 7 what was pushed before again.
         fn holds(steps: Vec<u8>, sinces: Vec<u8>) -> bool {
             let bounds = Bounds { changes: 12, bytes: 40, page_changes: 3, page_bytes: 9 };
-            let mut ring = Ring::new(bounds);
+            let mut ring = ChangeRing::new(bounds);
             let (mut all, mut revision, mut seen_from) = (BTreeMap::new(), 0u64, 0u64);
             for step in steps {
                 match step % 8 {
@@ -378,10 +378,10 @@ mod tests {
                 assert!(ring.changes.len() <= bounds.changes && ring.bytes <= bounds.bytes);
             }
             sinces.into_iter().map(u64::from).chain([0, revision, revision + 1]).all(|since| {
-                let (told, reached, anew) = follow(&ring, since);
+                let (told, reached, reset) = follow(&ring, since);
                 let exact: Vec<(u64, Change)> = all.range(since + 1..).map(|(at, change)| (*at, change.clone())).collect();
                 let after = exact.len();
-                if anew {
+                if reset {
                     // Only one that lags further than the ring can hold, or than this node has seen.
                     told.is_empty() && (since < seen_from || after > 3)
                 } else {
@@ -395,20 +395,20 @@ mod tests {
     #[test]
     fn a_watcher_is_told_no_less_than_the_group_has_done() {
         let changes = Changes::default();
-        assert_eq!(changes.news(None, 7), News::anew(7));
+        assert_eq!(changes.news(None, 7), ChangeBatch::reset(7));
         // This process has applied nothing yet, and the group was at 7 all the time.
         assert!(changes.news(Some(7), 7).is_nothing());
-        assert_eq!(changes.news(Some(6), 7), News::anew(7));
-        assert_eq!(changes.news(Some(8), 7), News::anew(7), "of a group that went back nothing is known");
+        assert_eq!(changes.news(Some(6), 7), ChangeBatch::reset(7));
+        assert_eq!(changes.news(Some(8), 7), ChangeBatch::reset(7), "of a group that went back nothing is known");
         changes.push(8, || Some(drive(8)));
         changes.push(9, || None);
-        let told = News { revision: 9, changes: Some(vec![(8, drive(8))]), more: false };
+        let told = ChangeBatch { revision: 9, changes: Some(vec![(8, drive(8))]), more: false };
         assert_eq!(changes.news(Some(7), 9), told);
         assert_eq!(changes.news_already(7), Some(told));
         assert_eq!(changes.news_already(8), None);
         assert!(changes.news(Some(8), 9).is_nothing());
-        assert_eq!(changes.news(Some(8), 10), News::anew(10), "what the group did since is not in the ring");
-        assert_eq!(changes.news_already(3), Some(News::anew(9)));
+        assert_eq!(changes.news(Some(8), 10), ChangeBatch::reset(10), "what the group did since is not in the ring");
+        assert_eq!(changes.news_already(3), Some(ChangeBatch::reset(9)));
     }
 
     #[test]

@@ -13,12 +13,12 @@ mod roster;
 mod session;
 mod watching;
 
-use crate::cache::Cached;
+use crate::cache::CacheLookup;
 use crate::commands::{Command, Query, Reply, applied, applied_somehow, decoded, unexpected};
-use crate::leader::{Ask, HEARTBEAT, Road, Told, error_of};
+use crate::leader::{HEARTBEAT, LeaderClient, LeaderReply, LeaderRequest, error_of};
 use crate::{Bootstrap, Bucket, BucketState, Error, Health, Heartbeat};
 use bytes::Bytes;
-use caches::{Caches, Handed, is_later};
+use caches::{Caches, OfferedVolumes, is_later};
 use protocol::{ClusterMap, DriveId, Epoch, NodeId, ROOT, SlotIndex, Versioning, Volume, VolumeId, WriterId, limits, wire};
 use runtime::rpc::{Class, Rpc};
 use runtime::sync::{Receiver, Sender, channel};
@@ -62,23 +62,23 @@ pub struct Client {
 
 struct Inner {
     groups: consensus::Client,
-    road: Arc<Road>,
+    leader: Arc<LeaderClient>,
     sessions: Sessions,
     caches: Mutex<Caches>,
     loads: identities::Loads,
-    reports: Sender<Ask>,
+    reports: Sender<LeaderRequest>,
     _reporter: Task<()>,
 }
 
 impl Client {
     /// `groups` know where the root group's replicas are, or were at the founding.
     pub fn new(rpc: Rpc, groups: consensus::Client) -> Client {
-        let road = Arc::new(Road::new(rpc, groups.clone()));
+        let leader = Arc::new(LeaderClient::new(rpc, groups.clone()));
         let (reports, queue) = channel(REPORTS_MAX);
-        let _reporter = runtime::task::spawn(send_reports(road.clone(), queue));
+        let _reporter = runtime::task::spawn(send_reports(leader.clone(), queue));
         let sessions = Sessions::default();
         let (caches, loads) = (Mutex::new(Caches::new()), identities::Loads::default());
-        Client { inner: Arc::new(Inner { groups, road, sessions, caches, loads, reports, _reporter }) }
+        Client { inner: Arc::new(Inner { groups, leader, sessions, caches, loads, reports, _reporter }) }
     }
 
     /// A writer id for this start of a gateway. Retries until `deadline`; an id whose reply is lost is burned.
@@ -104,15 +104,15 @@ impl Client {
     /// Send heartbeats of `pulse` every [`protocol::limits::HEARTBEAT`] until the task is dropped; at once when a
     /// drive closes or opens. `pulse` is called a few times a second for each root node and must not block.
     pub fn heartbeat(&self, pulse: impl Fn() -> Heartbeat + Send + Sync + 'static) -> Task<()> {
-        let (road, pulse) = (self.inner.road.clone(), Arc::new(pulse));
+        let (leader, pulse) = (self.inner.leader.clone(), Arc::new(pulse));
         runtime::task::spawn(async move {
             // Each root node has a rhythm of its own: one that does not answer delays no other.
             let mut hearts: BTreeMap<NodeId, Task<()>> = BTreeMap::new();
             loop {
-                let nodes = road.root_nodes();
+                let nodes = leader.root_nodes();
                 hearts.retain(|node, _| nodes.contains(node));
                 for node in nodes {
-                    let beat = || runtime::task::spawn(send_heartbeats(road.rpc().clone(), node, pulse.clone()));
+                    let beat = || runtime::task::spawn(send_heartbeats(leader.rpc().clone(), node, pulse.clone()));
                     hearts.entry(node).or_insert_with(beat);
                 }
                 sleep(limits::HEARTBEAT).await;
@@ -123,9 +123,9 @@ impl Client {
     /// The cluster map, at most a few seconds old.
     pub async fn map(&self, deadline: Instant) -> Result<Arc<ClusterMap>, Error> {
         let stale = match self.caches().map() {
-            Cached::Fresh(map) => return Ok(map),
-            Cached::Stale(map) => Some(map),
-            Cached::Absent => None,
+            CacheLookup::Fresh(map) => return Ok(map),
+            CacheLookup::Stale(map) => Some(map),
+            CacheLookup::Absent => None,
         };
         let fetched = self.current_map(patience(stale.is_some(), deadline)).await.map(|(revision, map)| {
             let map = Arc::new(map);
@@ -133,7 +133,7 @@ impl Client {
             map
         });
         let map = or_stale(fetched, stale)?;
-        self.caches().put_up_with_map();
+        self.caches().touch_map();
         Ok(map)
     }
 
@@ -229,9 +229,9 @@ impl Client {
     /// [`Error::NoSuchBucket`]. One in state Deleting is returned as such.
     pub async fn bucket(&self, name: &str, deadline: Instant) -> Result<Arc<Bucket>, Error> {
         let stale = match self.caches().bucket(name) {
-            Cached::Fresh(bucket) => return Ok(bucket),
-            Cached::Stale(bucket) => Some(bucket),
-            Cached::Absent => None,
+            CacheLookup::Fresh(bucket) => return Ok(bucket),
+            CacheLookup::Stale(bucket) => Some(bucket),
+            CacheLookup::Absent => None,
         };
         self.fetch_bucket(name, stale, deadline).await
     }
@@ -257,7 +257,7 @@ impl Client {
             self.forget_bucket(name);
         }
         let bucket = or_stale(fetched, stale)?;
-        self.caches().put_up_with_bucket(name);
+        self.caches().touch_bucket(name);
         Ok(bucket)
     }
 
@@ -291,9 +291,9 @@ impl Client {
             return Ok(volume);
         }
         let spare = self.caches().handed.take(avoid, HANDED_STALE_MAX);
-        let answer = self.inner.road.ask(&Ask::Volumes { avoid: avoid.to_vec() }, patience(spare.is_some(), deadline)).await;
+        let answer = self.inner.leader.ask(&LeaderRequest::Volumes { avoid: avoid.to_vec() }, patience(spare.is_some(), deadline)).await;
         let volumes = match answer {
-            Ok(Told::Volumes(volumes)) => Ok(volumes.into_iter().map(Arc::new).collect::<Vec<_>>()),
+            Ok(LeaderReply::Volumes(volumes)) => Ok(volumes.into_iter().map(Arc::new).collect::<Vec<_>>()),
             Ok(other) => Err(Error::Malformed(format!("unexpected answer {other:?}"))),
             Err(error) => Err(error),
         };
@@ -303,23 +303,23 @@ impl Client {
         volumes.iter().for_each(|volume| caches.keep_volume(volume, 0));
         // A list with all that the leader has to hand: not one made for this caller alone.
         if volumes.len() > 1 {
-            caches.handed = Handed { volumes, since: Some(now()), turn: 1 };
+            caches.handed = OfferedVolumes { volumes, since: Some(now()), turn: 1 };
         }
         Ok(first)
     }
 
     /// Every slot of the volume exists durably: it may open. [`Error::Refused`] if it was sealed meanwhile: take another.
     pub async fn volume_built(&self, volume: VolumeId, deadline: Instant) -> Result<Arc<Volume>, Error> {
-        match self.inner.road.ask(&Ask::Built { volume }, deadline).await? {
-            Told::Volume(volume) => Ok(self.keep(volume, 0)),
+        match self.inner.leader.ask(&LeaderRequest::Built { volume }, deadline).await? {
+            LeaderReply::Volume(volume) => Ok(self.keep(volume, 0)),
             other => Err(Error::Malformed(format!("unexpected answer {other:?}"))),
         }
     }
 
     /// Every slot of a volume that was sealed takes shards again under `epoch`, under which it was given out to be reopened. [`Error::Refused`] as above.
     pub async fn volume_reopened(&self, volume: VolumeId, epoch: Epoch, deadline: Instant) -> Result<Arc<Volume>, Error> {
-        match self.inner.road.ask(&Ask::Reopened { volume, epoch }, deadline).await? {
-            Told::Volume(volume) => Ok(self.keep(volume, 0)),
+        match self.inner.leader.ask(&LeaderRequest::Reopened { volume, epoch }, deadline).await? {
+            LeaderReply::Volume(volume) => Ok(self.keep(volume, 0)),
             other => Err(Error::Malformed(format!("unexpected answer {other:?}"))),
         }
     }
@@ -327,14 +327,14 @@ impl Client {
     /// The layout of a volume, possibly cached.
     pub async fn volume(&self, volume: VolumeId, deadline: Instant) -> Result<Arc<Volume>, Error> {
         let stale = match self.caches().volume(volume) {
-            Cached::Fresh(volume) => return Ok(volume),
-            Cached::Stale(volume) => Some(volume),
-            Cached::Absent => None,
+            CacheLookup::Fresh(volume) => return Ok(volume),
+            CacheLookup::Stale(volume) => Some(volume),
+            CacheLookup::Absent => None,
         };
         let fetched = self.fetch_volume(volume, patience(stale.is_some(), deadline)).await;
         let volume = or_stale(fetched, stale)?;
         // Also a stale one counts as new again: else every read waited for a root that does not answer.
-        self.caches().put_up_with_volume(volume.id);
+        self.caches().touch_volume(volume.id);
         Ok(volume)
     }
 
@@ -360,7 +360,7 @@ impl Client {
     pub fn report_slot_at(&self, volume: VolumeId, epoch: Option<Epoch>, slot: SlotIndex, reason: &str) {
         let mut caches = self.caches();
         caches.doubt_volume(volume);
-        let ask = Ask::Slot { volume, epoch, slot, reason: reason.to_string() };
+        let ask = LeaderRequest::Slot { volume, epoch, slot, reason: reason.to_string() };
         self.report(&mut caches, (None, Some(volume)), ask);
     }
 
@@ -377,19 +377,19 @@ impl Client {
     pub fn report_unreachable(&self, node: NodeId) {
         let mut caches = self.caches();
         caches.handed.volumes.retain(|volume| volume.slots.iter().all(|slot| slot.node != node));
-        self.report(&mut caches, (Some(node), None), Ask::Unreachable { node });
+        self.report(&mut caches, (Some(node), None), LeaderRequest::Unreachable { node });
     }
 
     /// Health as the root's leader sees it.
     pub async fn health(&self, deadline: Instant) -> Result<Health, Error> {
-        match self.inner.road.ask(&Ask::Health, deadline).await? {
-            Told::Health(health) => Ok(health),
+        match self.inner.leader.ask(&LeaderRequest::Health, deadline).await? {
+            LeaderReply::Health(health) => Ok(health),
             other => Err(Error::Malformed(format!("unexpected answer {other:?}"))),
         }
     }
 
     /// Hand a report to the reporter, unless the same was handed over just now or too many wait.
-    fn report(&self, caches: &mut Caches, what: (Option<NodeId>, Option<VolumeId>), ask: Ask) {
+    fn report(&self, caches: &mut Caches, what: (Option<NodeId>, Option<VolumeId>), ask: LeaderRequest) {
         if caches.was_reported(what) {
             return;
         }
@@ -495,9 +495,9 @@ async fn pause(deadline: Instant, error: Error) -> Result<(), Error> {
 }
 
 /// Carries reports to the leader, one after another; what cannot be said in time is not worth saying.
-async fn send_reports(road: Arc<Road>, mut queue: Receiver<Ask>) {
+async fn send_reports(leader: Arc<LeaderClient>, mut queue: Receiver<LeaderRequest>) {
     while let Some(ask) = queue.recv().await {
-        if let Err(error) = road.ask(&ask, now() + REPORT_AGE_MAX).await {
+        if let Err(error) = leader.ask(&ask, now() + REPORT_AGE_MAX).await {
             tracing::warn!(?ask, %error, "a report did not reach the root's leader");
         }
     }

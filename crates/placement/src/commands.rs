@@ -161,7 +161,7 @@ pub enum Reply {
     Volume(Volume),
     /// None: the cluster was not founded yet.
     Bootstrap(Option<Bootstrap>),
-    Unsealed(Unsealed),
+    Unsealed(UnsealedVolumes),
     /// Milliseconds since 1970; 0 before the first mark.
     Time {
         now_ms: u64,
@@ -184,7 +184,7 @@ pub enum Reply {
 
 /// The volumes that may still change by writing, and how many there are of each kind.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub struct Unsealed {
+pub struct UnsealedVolumes {
     pub volumes: Vec<Volume>,
     /// Volumes ever created; ids are 1 up to this.
     pub created: u64,

@@ -31,14 +31,14 @@ impl fmt::Display for Domain {
 
 /// How many whole domains of each kind may be lost, whichever they are.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Losses {
+pub struct ToleratedLosses {
     pub drives: usize,
     pub nodes: usize,
     pub racks: usize,
     pub zones: usize,
 }
 
-impl Losses {
+impl ToleratedLosses {
     /// Losses of one kind.
     pub fn of(&self, domain: Domain) -> usize {
         match domain {
@@ -56,21 +56,21 @@ pub struct Durability {
     pub scheme: Scheme,
     /// The map has a distinct drive for every slot. If not, everything below about data is zero.
     pub fits: bool,
-    pub losses: Losses,
+    pub losses: ToleratedLosses,
     /// The widest domain of which the map has more than one.
     pub widest: Domain,
     /// Slots that may still be lost after one widest domain is gone; None: data is lost with it already.
     pub spare_after_widest: Option<usize>,
     /// Without any one widest domain there are still distinct drives for all slots.
     pub writable_after_widest: bool,
-    pub metadata: Metadata,
+    pub metadata: MetadataDurability,
 }
 
 /// What the Raft groups hold.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Metadata {
+pub struct MetadataDurability {
     pub replicas: usize,
-    pub losses: Losses,
+    pub losses: ToleratedLosses,
     /// Replicas that may still be lost after one widest domain is gone; None: no quorum then.
     pub spare_after_widest: Option<usize>,
 }
@@ -84,7 +84,7 @@ pub fn durability(map: &ClusterMap, scheme: Scheme) -> Durability {
     Durability {
         scheme,
         fits: worst.is_some(),
-        losses: worst.as_ref().map_or(Losses::default(), |worst| worst.losses(scheme.parity())),
+        losses: worst.as_ref().map_or(ToleratedLosses::default(), |worst| worst.losses(scheme.parity())),
         widest,
         spare_after_widest: worst.and_then(|worst| scheme.parity().checked_sub(worst.most(widest))),
         writable_after_widest: shape.drives() - most_in_one_widest >= scheme.total(),
@@ -92,12 +92,12 @@ pub fn durability(map: &ClusterMap, scheme: Scheme) -> Durability {
     }
 }
 
-fn metadata(map: &ClusterMap, widest: Domain) -> Metadata {
+fn metadata(map: &ClusterMap, widest: Domain) -> MetadataDurability {
     let Some(group) = place_replicas(map, &[ROOT]).pop() else {
-        return Metadata { replicas: 0, losses: Losses::default(), spare_after_widest: None };
+        return MetadataDurability { replicas: 0, losses: ToleratedLosses::default(), spare_after_widest: None };
     };
     let replicas = group.voters.len();
-    let mut counts = Worst::default();
+    let mut counts = WorstSpread::default();
     let tally = |domain: Domain| {
         let mut by_domain = BTreeMap::<String, usize>::new();
         for voter in &group.voters {
@@ -117,7 +117,7 @@ fn metadata(map: &ClusterMap, widest: Domain) -> Metadata {
     counts.nodes = tally(Domain::Node);
     counts.total = replicas;
     let may_be_lost = (replicas - 1) / 2;
-    Metadata { replicas, losses: counts.losses(may_be_lost), spare_after_widest: may_be_lost.checked_sub(counts.most(widest)) }
+    MetadataDurability { replicas, losses: counts.losses(may_be_lost), spare_after_widest: may_be_lost.checked_sub(counts.most(widest)) }
 }
 
 /// The scheme of the class STANDARD where the operator names none, and whether it is only best effort.
@@ -202,7 +202,7 @@ pub fn describe(map: &ClusterMap, scheme: Scheme, one_disk: bool) -> String {
     )
 }
 
-fn listed(losses: &Losses, widest: Domain) -> String {
+fn listed(losses: &ToleratedLosses, widest: Domain) -> String {
     let kinds = [Domain::Zone, Domain::Rack, Domain::Node, Domain::Drive];
     let counted = kinds.into_iter().filter(|domain| *domain <= widest && losses.of(*domain) > 0);
     let parts: Vec<_> = counted.map(|domain| plural(losses.of(domain), &domain.to_string())).collect();
@@ -233,7 +233,7 @@ pub(crate) struct Shape {
 
 /// The most slots that the allocator may put into each domain of a kind.
 #[derive(Default)]
-pub(crate) struct Worst {
+pub(crate) struct WorstSpread {
     /// Exact, as a multiset; the others are upper bounds each by itself.
     zones: Vec<usize>,
     racks: Vec<usize>,
@@ -277,12 +277,12 @@ impl Shape {
     }
 
     /// The worst spread of `slots` that the allocator may choose; None if they do not fit.
-    pub fn worst(&self, slots: usize) -> Option<Worst> {
+    pub fn worst(&self, slots: usize) -> Option<WorstSpread> {
         if slots == 0 || slots > self.drives() || slots > SLOTS_MAX {
             return None;
         }
         let room = self.domains(Domain::Zone);
-        let mut worst = Worst { zones: fill(slots, &room, None), total: slots, ..Worst::default() };
+        let mut worst = WorstSpread { zones: fill(slots, &room, None), total: slots, ..WorstSpread::default() };
         for (zone, racks) in self.zones.iter().enumerate() {
             let in_zone = fill(slots, &room, Some(zone))[zone];
             let rack_room: Vec<usize> = racks.iter().map(|rack| rack.iter().sum()).collect();
@@ -296,7 +296,7 @@ impl Shape {
     }
 }
 
-impl Worst {
+impl WorstSpread {
     /// The most slots in one domain of a kind.
     pub fn most(&self, domain: Domain) -> usize {
         match domain {
@@ -309,7 +309,7 @@ impl Worst {
 
     /// How many whole domains may be lost so that no more than `parity` slots are lost. The narrower a domain,
     /// the more of them, and never more than would be all of them.
-    fn losses(&self, parity: usize) -> Losses {
+    fn losses(&self, parity: usize) -> ToleratedLosses {
         let most = |counts: &[usize]| {
             let mut sorted = counts.to_vec();
             sorted.sort_by(|a, b| b.cmp(a));
@@ -321,7 +321,7 @@ impl Worst {
             sorted.iter().filter(|count| **count > 0).take_while(within).count()
         };
         let zones = most(&self.zones);
-        Losses { drives: parity.min(self.total), nodes: most(&self.nodes), racks: most(&self.racks), zones }
+        ToleratedLosses { drives: parity.min(self.total), nodes: most(&self.nodes), racks: most(&self.racks), zones }
     }
 }
 
@@ -373,7 +373,7 @@ mod tests {
     fn five_replicas_on_three_zones_have_no_spare_after_a_zone() {
         let metadata = durability(&map(3, 2, 2), scheme("rs(4,2)")).metadata;
         assert_eq!((metadata.replicas, metadata.spare_after_widest), (5, Some(0)));
-        assert_eq!(metadata.losses, Losses { drives: 2, nodes: 2, racks: 2, zones: 1 });
+        assert_eq!(metadata.losses, ToleratedLosses { drives: 2, nodes: 2, racks: 2, zones: 1 });
         let metadata = durability(&map(5, 1, 2), scheme("rs(4,2)")).metadata;
         assert_eq!((metadata.losses.zones, metadata.spare_after_widest), (2, Some(1)));
     }

@@ -2,7 +2,7 @@
 //!
 //! Every message may be sent again: repeating one does at most what a second one would.
 
-use crate::changes::News;
+use crate::changes::ChangeBatch;
 use crate::rows::{NewDrive, Work};
 use crate::{Error, Health};
 use bytes::Bytes;
@@ -18,9 +18,9 @@ use std::time::Duration;
 pub(crate) const SERVICE: u8 = 3;
 /// A [`Heartbeat`](crate::Heartbeat): taken by every node with a root replica, so that the next leader knows.
 pub(crate) const HEARTBEAT: Method = Method(0x0301);
-/// An [`Ask`]: answered by the leader alone.
+/// An [`LeaderRequest`]: answered by the leader alone.
 pub(crate) const ASK: Method = Method(0x0302);
-/// A [`Watch`]: answered by the leader alone, and only when there is news or [`HOLD`] is over.
+/// A [`WatchRequest`]: answered by the leader alone, and only when there is news or [`HOLD`] is over.
 pub(crate) const WATCH: Method = Method(0x0303);
 
 /// The longest that a watcher is kept without news.
@@ -34,7 +34,7 @@ const PAUSE_MAX: Duration = Duration::from_millis(320);
 
 /// What the root's leader is asked or told.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
-pub(crate) enum Ask {
+pub(crate) enum LeaderRequest {
     /// Volumes for writing that use none of these drives.
     Volumes {
         avoid: Vec<DriveId>,
@@ -73,7 +73,7 @@ pub(crate) enum Ask {
     NotFilled {
         volume: VolumeId,
         attempt: u64,
-        refusal: NotFilled,
+        refusal: FillFailure,
     },
     /// A new drive in the place of one that is gone, as its own node says, or somebody else.
     ReplaceDrive {
@@ -118,24 +118,24 @@ pub struct LastCopy {
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub struct DriveRoom {
     pub drive: DriveId,
-    pub slots: Vec<Roomy>,
+    pub slots: Vec<RoomySlot>,
 }
 
 /// A slot that is less than half full, and of which nothing is known to be lost.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
-pub struct Roomy {
+pub struct RoomySlot {
     pub at: SlotAddress,
     pub scheme: Scheme,
     /// Of its file, deleted shards included: what is given back of them makes no room in it.
     pub used_bytes: u64,
 }
 
-/// Why a slot was not filled where the drive has too little space: another one may have more. Words, as they travel in [`NotFilled`].
+/// Why a slot was not filled where the drive has too little space: another one may have more. Words, as they travel in [`FillFailure`].
 pub const NO_ROOM: &str = "the drive that was chosen has too little space, as rebuilding leaves a twentieth of each free";
 
 /// Why a slot was not filled.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
-pub struct NotFilled {
+pub struct FillFailure {
     /// For people.
     pub why: String,
     /// It is for the drive that was to be filled: nothing else comes to it for a while. Else it is for the others.
@@ -146,19 +146,19 @@ pub struct NotFilled {
 
 /// Tell what changed, as soon as something has.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(crate) struct Watch {
+pub(crate) struct WatchRequest {
     /// The asking one knows all changes up to this revision; `None`: it knows nothing.
     pub since: Option<u64>,
 }
 
 /// What the leader answers.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(crate) enum Told {
+pub(crate) enum LeaderReply {
     Done,
     Volumes(Vec<Volume>),
     Volume(Volume),
     Health(Health),
-    News(News),
+    News(ChangeBatch),
     Works(Vec<Work>),
     NewDrive(NewDrive),
     /// `None`: it is not counted yet.
@@ -182,15 +182,15 @@ pub(crate) enum Refusal {
 }
 
 /// Finds the leader among the nodes that hold root replicas, and remembers it.
-pub(crate) struct Road {
+pub(crate) struct LeaderClient {
     rpc: Rpc,
     groups: consensus::Client,
-    last: Mutex<Last>,
+    last: Mutex<LeaderGuess>,
 }
 
 /// What came of asking one node.
 enum Attempt {
-    Told(Told),
+    Answered(LeaderReply),
     /// It does not lead, or does not answer.
     Elsewhere(Error),
     /// It leads, and cannot do it just now.
@@ -200,15 +200,15 @@ enum Attempt {
 }
 
 #[derive(Default)]
-struct Last {
+struct LeaderGuess {
     leader: Option<NodeId>,
     /// Which node is tried next while no leader is known.
     turn: usize,
 }
 
-impl Road {
-    pub fn new(rpc: Rpc, groups: consensus::Client) -> Road {
-        Road { rpc, groups, last: Mutex::default() }
+impl LeaderClient {
+    pub fn new(rpc: Rpc, groups: consensus::Client) -> LeaderClient {
+        LeaderClient { rpc, groups, last: Mutex::default() }
     }
 
     pub fn rpc(&self) -> &Rpc {
@@ -229,7 +229,7 @@ impl Road {
     }
 
     /// Ask until somebody answers as leader, or `deadline`. What may pass (no leader, busy) is asked again.
-    pub async fn ask(&self, ask: &Ask, deadline: Instant) -> Result<Told, Error> {
+    pub async fn ask(&self, ask: &LeaderRequest, deadline: Instant) -> Result<LeaderReply, Error> {
         let meta = Bytes::from(wire::encode(ask));
         let mut why = Error::Unavailable("no node holds the root group".into());
         let mut pause = PAUSE_MIN;
@@ -241,7 +241,7 @@ impl Road {
                     return Err(why);
                 }
                 match self.attempt(&nodes, ASK, meta.clone(), deadline.min(now() + ATTEMPT)).await {
-                    Attempt::Told(told) => return Ok(told),
+                    Attempt::Answered(told) => return Ok(told),
                     Attempt::Failed(error) => return Err(error),
                     Attempt::Elsewhere(error) => why = error,
                     Attempt::Later(error) => {
@@ -260,15 +260,15 @@ impl Road {
     }
 
     /// Ask whoever seems to lead for what changed after `since`, once. An error means that somebody else may lead by now.
-    pub async fn watch(&self, since: Option<u64>) -> Result<News, Error> {
-        let meta = Bytes::from(wire::encode(&Watch { since }));
+    pub async fn watch(&self, since: Option<u64>) -> Result<ChangeBatch, Error> {
+        let meta = Bytes::from(wire::encode(&WatchRequest { since }));
         let nodes = self.root_nodes();
         if nodes.is_empty() {
             return Err(Error::Unavailable("no node holds the root group".into()));
         }
         match self.attempt(&nodes, WATCH, meta, now() + WATCH_ATTEMPT).await {
-            Attempt::Told(Told::News(news)) => Ok(news),
-            Attempt::Told(other) => Err(Error::Malformed(format!("unexpected answer {other:?}"))),
+            Attempt::Answered(LeaderReply::News(news)) => Ok(news),
+            Attempt::Answered(other) => Err(Error::Malformed(format!("unexpected answer {other:?}"))),
             Attempt::Failed(error) | Attempt::Elsewhere(error) | Attempt::Later(error) => Err(error),
         }
     }
@@ -277,21 +277,22 @@ impl Road {
     async fn attempt(&self, nodes: &[NodeId], method: Method, meta: Bytes, limit: Instant) -> Attempt {
         let to = self.next(nodes);
         let received = self.rpc.call(to, Class::Control, method, 0, meta, Vec::new(), limit).await.map_err(|error| error.to_string());
-        let answer = received
-            .and_then(|received| wire::decode::<Result<Told, Refusal>>(&received.meta).map_err(|error| format!("node {to}: {error}")));
+        let answer = received.and_then(|received| {
+            wire::decode::<Result<LeaderReply, Refusal>>(&received.meta).map_err(|error| format!("node {to}: {error}"))
+        });
         match answer {
             Ok(Ok(told)) => {
                 self.last().leader = Some(to);
-                Attempt::Told(told)
+                Attempt::Answered(told)
             }
             Ok(Err(Refusal::NotLeader { hint })) => {
-                self.not(nodes, to, hint.filter(|hint| *hint != to));
+                self.note_not_leader(nodes, to, hint.filter(|hint| *hint != to));
                 Attempt::Elsewhere(Error::Unavailable("the root group has no leader that is known".into()))
             }
             Ok(Err(Refusal::Failed(error @ (Error::Unavailable(_) | Error::Unknown(_) | Error::Busy)))) => Attempt::Later(error),
             Ok(Err(Refusal::Failed(error))) => Attempt::Failed(error),
             Err(reason) => {
-                self.not(nodes, to, None);
+                self.note_not_leader(nodes, to, None);
                 Attempt::Elsewhere(Error::Unavailable(reason))
             }
         }
@@ -303,7 +304,7 @@ impl Road {
     }
 
     /// `node` does not lead or does not answer.
-    fn not(&self, nodes: &[NodeId], node: NodeId, hint: Option<NodeId>) {
+    fn note_not_leader(&self, nodes: &[NodeId], node: NodeId, hint: Option<NodeId>) {
         let mut last = self.last();
         last.leader = hint;
         if hint.is_none() && nodes[last.turn % nodes.len()] == node {
@@ -311,7 +312,7 @@ impl Road {
         }
     }
 
-    fn last(&self) -> MutexGuard<'_, Last> {
+    fn last(&self) -> MutexGuard<'_, LeaderGuess> {
         self.last.lock().expect("nothing panics under this lock")
     }
 }

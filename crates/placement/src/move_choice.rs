@@ -5,7 +5,7 @@
 
 use crate::allocator::mix;
 use crate::durability::Domain;
-use crate::replicas::{Load, Seat, seats};
+use crate::replicas::{DriveLocation, Load, locations};
 use crate::rows::Plan;
 use crate::scheme_choice::promise;
 use protocol::{ClusterMap, DriveId, DriveState, Scheme, SlotIndex, SlotPlace, Volume};
@@ -16,8 +16,8 @@ use std::collections::{BTreeMap, BTreeSet};
 pub fn excess(map: &ClusterMap, scheme: Scheme, slots: &[SlotPlace]) -> usize {
     let Some(domain) = promise(map, scheme) else { return 0 };
     let mut domains: BTreeMap<(&str, &str, u64, u64), usize> = BTreeMap::new();
-    for (seat, _) in seats(map).filter(|(seat, _)| slots.iter().any(|slot| slot.drive == seat.drive)) {
-        let Seat { zone, rack, node, drive } = seat;
+    for (location, _) in locations(map).filter(|(location, _)| slots.iter().any(|slot| slot.drive == location.drive)) {
+        let DriveLocation { zone, rack, node, drive } = location;
         let domain = match domain {
             Domain::Zone => (zone, "", 0, 0),
             Domain::Rack => (zone, rack, 0, 0),
@@ -31,7 +31,7 @@ pub fn excess(map: &ClusterMap, scheme: Scheme, slots: &[SlotPlace]) -> usize {
 
 /// What can be done for a volume now.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Next {
+pub enum NextMove {
     /// There is nothing to move, or no drive for it.
     Nothing,
     /// The drives where a slot belongs have no room for it at present. Elsewhere it would only have to move once more.
@@ -60,7 +60,7 @@ impl Targets {
 }
 
 /// The next move of a volume: of a slot on a drive that is gone, else of one of those that are too many in their domain.
-pub fn next_move(map: &ClusterMap, volume: &Volume, targets: &Targets) -> Next {
+pub fn next_move(map: &ClusterMap, volume: &Volume, targets: &Targets) -> NextMove {
     let plan = |slot: usize| best_move(map, volume, slot, targets);
     let chosen = if let Some(slot) = volume.slots.iter().position(|slot| targets.gone.contains(&slot.drive)) {
         plan(slot)
@@ -74,7 +74,7 @@ pub fn next_move(map: &ClusterMap, volume: &Volume, targets: &Targets) -> Next {
 /// The next move of a volume of which objects cannot be read without `copies`, slots that it has elsewhere by now: one of them comes back to the drive that has its file still,
 /// where next to nothing must be copied. That may leave the zones less even for a while. A drive that takes no slots, as one that was declared lost, is only read
 /// from: the slot comes to another one.
-pub fn way_back(map: &ClusterMap, volume: &Volume, copies: &[(SlotIndex, SlotPlace)], targets: &Targets) -> Next {
+pub fn way_back(map: &ClusterMap, volume: &Volume, copies: &[(SlotIndex, SlotPlace)], targets: &Targets) -> NextMove {
     let back = copies.iter().filter(|(_, place)| targets.take(volume, place.drive)).map(|(slot, to)| moved(map, volume, *slot, *to));
     let best = back.min_by_key(|(Plan::Move { slot, to, .. }, left)| (*left, targets.busy.contains(&to.drive), *slot));
     let elsewhere = || copies.iter().find_map(|(slot, _)| best_move(map, volume, usize::from(slot.0), targets));
@@ -89,12 +89,12 @@ fn best_move(map: &ClusterMap, volume: &Volume, slot: usize, targets: &Targets) 
         others.map(|(_, place)| place.drive).any(|other| other == drive)
     };
     let mut load = Load::default();
-    seats(map).filter(|(seat, _)| stays(seat.drive)).for_each(|(seat, _)| load.add(seat));
-    let taking = seats(map).filter(|(seat, state)| *state == DriveState::In && targets.take(volume, seat.drive));
-    let best = taking.map(|(seat, _)| seat).min_by_key(|seat| {
-        let [zone, rack, node, _] = load.of(seat);
-        let is_busy = busy.contains(&seat.drive);
-        (zone, rack, node, is_busy, coming.get(&seat.drive).copied().unwrap_or(0), mix(volume.id.0 ^ mix(seat.drive.0)))
+    locations(map).filter(|(location, _)| stays(location.drive)).for_each(|(location, _)| load.add(location));
+    let taking = locations(map).filter(|(location, state)| *state == DriveState::In && targets.take(volume, location.drive));
+    let best = taking.map(|(location, _)| location).min_by_key(|location| {
+        let [zone, rack, node, _] = load.of(location);
+        let is_busy = busy.contains(&location.drive);
+        (zone, rack, node, is_busy, coming.get(&location.drive).copied().unwrap_or(0), mix(volume.id.0 ^ mix(location.drive.0)))
     })?;
     let slot = SlotIndex(u8::try_from(slot).expect("a volume has at most 32 slots"));
     Some(moved(map, volume, slot, SlotPlace { node: best.node, drive: best.drive }))
@@ -114,11 +114,11 @@ fn moved(map: &ClusterMap, volume: &Volume, slot: SlotIndex, to: SlotPlace) -> (
     )
 }
 
-fn when_free(chosen: Option<(Plan, usize)>, targets: &Targets) -> Next {
+fn when_free(chosen: Option<(Plan, usize)>, targets: &Targets) -> NextMove {
     match chosen {
-        None => Next::Nothing,
-        Some((Plan::Move { to, .. }, _)) if targets.busy.contains(&to.drive) => Next::Wait,
-        Some((plan, _)) => Next::Move(plan),
+        None => NextMove::Nothing,
+        Some((Plan::Move { to, .. }, _)) if targets.busy.contains(&to.drive) => NextMove::Wait,
+        Some((plan, _)) => NextMove::Move(plan),
     }
 }
 
@@ -142,7 +142,7 @@ mod tests {
     }
 
     /// The move, if there is one.
-    fn chosen(volume: &Volume, gone: &BTreeSet<DriveId>, barred: &BTreeSet<DriveId>, coming: &BTreeMap<DriveId, usize>) -> Next {
+    fn chosen(volume: &Volume, gone: &BTreeSet<DriveId>, barred: &BTreeSet<DriveId>, coming: &BTreeMap<DriveId, usize>) -> NextMove {
         let (gone, barred, coming) = (gone.clone(), barred.clone(), coming.clone());
         next_move(&map(3, 2, 2), volume, &Targets { gone, barred, busy: BTreeSet::new(), coming })
     }
@@ -152,19 +152,19 @@ mod tests {
         // Three zones of two nodes with two drives each; zone z2 has nodes 5 and 6.
         let volume = volume(vec![place(1, 0), place(2, 0), place(3, 0), place(4, 0), place(5, 0), place(6, 0)], false);
         let (none, lost) = (BTreeMap::new(), gone(&[place(5, 0)]));
-        let Next::Move(Plan::Move { slot, to, at_risk }) = chosen(&volume, &lost, &BTreeSet::new(), &none) else { panic!() };
+        let NextMove::Move(Plan::Move { slot, to, at_risk }) = chosen(&volume, &lost, &BTreeSet::new(), &none) else { panic!() };
         assert_eq!((slot, to, at_risk), (SlotIndex(4), place(5, 1), false));
         // Nothing is left in its zone but node 6, which has a slot already.
-        let Next::Move(Plan::Move { to, at_risk, .. }) = chosen(&volume, &lost, &gone(&[place(5, 1)]), &none) else { panic!() };
+        let NextMove::Move(Plan::Move { to, at_risk, .. }) = chosen(&volume, &lost, &gone(&[place(5, 1)]), &none) else { panic!() };
         assert_eq!((to, at_risk), (place(6, 1), false));
         // Nothing at all is left there: another zone has three then, more than there is parity.
         let barred = gone(&[place(5, 1), place(6, 1)]);
-        let Next::Move(Plan::Move { to, at_risk, .. }) = chosen(&volume, &lost, &barred, &none) else { panic!() };
+        let NextMove::Move(Plan::Move { to, at_risk, .. }) = chosen(&volume, &lost, &barred, &none) else { panic!() };
         assert!(to.node.0 < 5 && at_risk, "{to:?}");
         let coming = BTreeMap::from([(to.drive, 1)]);
-        let Next::Move(Plan::Move { to: other, .. }) = chosen(&volume, &lost, &barred, &coming) else { panic!() };
+        let NextMove::Move(Plan::Move { to: other, .. }) = chosen(&volume, &lost, &barred, &coming) else { panic!() };
         assert_ne!(other, to, "the one to which fewer come");
-        assert_eq!(chosen(&volume, &BTreeSet::new(), &BTreeSet::new(), &none), Next::Nothing);
+        assert_eq!(chosen(&volume, &BTreeSet::new(), &BTreeSet::new(), &none), NextMove::Nothing);
     }
 
     #[test]
@@ -173,8 +173,8 @@ mod tests {
         let with = |busy: BTreeSet<DriveId>| {
             next_move(&map(3, 2, 2), &volume, &Targets { gone: gone(&[place(5, 0)]), busy, ..Targets::default() })
         };
-        assert_eq!(with(gone(&[place(5, 1)])), Next::Wait, "on node 6 are two already, and in other zones three");
-        assert!(matches!(with(gone(&[place(6, 1)])), Next::Move(Plan::Move { to, .. }) if to == place(5, 1)));
+        assert_eq!(with(gone(&[place(5, 1)])), NextMove::Wait, "on node 6 are two already, and in other zones three");
+        assert!(matches!(with(gone(&[place(6, 1)])), NextMove::Move(Plan::Move { to, .. }) if to == place(5, 1)));
     }
 
     #[test]
@@ -187,13 +187,13 @@ mod tests {
             let barred = barred.union(&gone(lost)).copied().collect();
             way_back(&map(3, 2, 2), &volume, copies, &Targets { barred, busy: gone(busy), ..Targets::default() })
         };
-        let back = |slot: u8, to: SlotPlace, at_risk| Next::Move(Plan::Move { slot: SlotIndex(slot), to, at_risk });
+        let back = |slot: u8, to: SlotPlace, at_risk| NextMove::Move(Plan::Move { slot: SlotIndex(slot), to, at_risk });
         assert_eq!(way(&copies, &[], &[]), back(0, place(1, 0), true), "three are in zone z2 still");
         assert_eq!(way(&copies, &[place(1, 0)], &[]), back(1, place(2, 0), true));
-        assert_eq!(way(&copies[..1], &[], &[place(1, 0)]), Next::Wait);
-        let Next::Move(Plan::Move { slot, to, .. }) = way(&copies[..1], &[place(1, 0)], &[]) else { panic!("nothing comes back") };
+        assert_eq!(way(&copies[..1], &[], &[place(1, 0)]), NextMove::Wait);
+        let NextMove::Move(Plan::Move { slot, to, .. }) = way(&copies[..1], &[place(1, 0)], &[]) else { panic!("nothing comes back") };
         assert!(slot == SlotIndex(0) && [place(1, 1), place(2, 0), place(2, 1)].contains(&to), "{to:?}");
-        assert_eq!(way(&[], &[], &[]), Next::Nothing);
+        assert_eq!(way(&[], &[], &[]), NextMove::Nothing);
     }
 
     #[test]
@@ -201,7 +201,7 @@ mod tests {
         let map = map(3, 2, 2);
         let mut narrow = volume(vec![place(1, 0), place(2, 0), place(3, 0), place(4, 0), place(1, 1), place(3, 1)], true);
         let mut left = vec![excess(&map, narrow.scheme, &narrow.slots)];
-        while let Next::Move(Plan::Move { slot, to, at_risk }) = chosen(&narrow, &BTreeSet::new(), &BTreeSet::new(), &BTreeMap::new()) {
+        while let NextMove::Move(Plan::Move { slot, to, at_risk }) = chosen(&narrow, &BTreeSet::new(), &BTreeSet::new(), &BTreeMap::new()) {
             assert!(to.node.0 >= 5, "{to:?}");
             (narrow.slots[usize::from(slot.0)], narrow.at_risk) = (to, at_risk);
             left.push(excess(&map, narrow.scheme, &narrow.slots));

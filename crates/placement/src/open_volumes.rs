@@ -2,9 +2,9 @@
 //!
 //! A copy of rows: it may be stale, as everything that it leads to is judged again by the state machine or fenced.
 
-use crate::commands::Unsealed;
+use crate::commands::UnsealedVolumes;
 use crate::root::volumes::FIRST;
-use crate::scheme_choice::{Choice, Unusable, choose_scheme};
+use crate::scheme_choice::{Exclusion, SchemeChoice, choose_scheme};
 use crate::{Allocator, Bootstrap, Error};
 use protocol::{DriveId, Epoch, NodeId, SlotIndex, SlotPlace, Volume, VolumeId, VolumeState};
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,7 +22,7 @@ pub const HANDED_MAX: usize = 4;
 const DOUBT_HEARTBEATS: u8 = 2;
 
 /// A slot that refused for want of space, its own or its drive's.
-struct Doubt {
+struct SpaceRefusal {
     place: SlotPlace,
     epoch: Option<Epoch>,
     why: String,
@@ -43,7 +43,7 @@ pub struct OpenVolumes {
     /// Seals to propose, and why.
     to_seal: BTreeMap<VolumeId, (Epoch, String)>,
     /// Volumes with a slot that is full, or only its drive: they are given to nobody until that is known.
-    doubted: BTreeMap<VolumeId, Doubt>,
+    doubted: BTreeMap<VolumeId, SpaceRefusal>,
     /// Where the next answer starts among equals.
     turn: usize,
     /// Answers that were given while too few were open and some were being built.
@@ -56,12 +56,12 @@ pub enum Decision {
     /// Give these: open ones, or one that is being built and may be built by two.
     Hand(Vec<Volume>),
     /// Make another and give that.
-    Create { choice: Choice, slots: Vec<SlotPlace> },
+    Create { choice: SchemeChoice, slots: Vec<SlotPlace> },
 }
 
 impl OpenVolumes {
     /// Take over what a query returned, unless something newer is known.
-    pub fn refresh(&mut self, revision: u64, unsealed: Unsealed) {
+    pub fn refresh(&mut self, revision: u64, unsealed: UnsealedVolumes) {
         if revision < self.revision {
             return;
         }
@@ -124,7 +124,7 @@ impl OpenVolumes {
 
     /// A slot refused for want of space, and its drive had some when it was last heard of.
     pub fn doubt(&mut self, id: VolumeId, epoch: Option<Epoch>, place: SlotPlace, why: String) {
-        self.doubted.entry(id).or_insert(Doubt { place, epoch, why, heartbeats: 0 });
+        self.doubted.entry(id).or_insert(SpaceRefusal { place, epoch, why, heartbeats: 0 });
     }
 
     /// A heartbeat of `node` came, by which `is_full` says what drives have no space. Volumes with a slot that is full itself are to be sealed;
@@ -134,7 +134,7 @@ impl OpenVolumes {
             doubt.heartbeats += u8::from(doubt.place.node == node);
             doubt.place.node == node && (doubt.heartbeats >= DOUBT_HEARTBEATS || is_full(doubt.place.drive))
         });
-        let full_slots: Vec<(VolumeId, Doubt)> = known.filter(|(_, doubt)| !is_full(doubt.place.drive)).collect();
+        let full_slots: Vec<(VolumeId, SpaceRefusal)> = known.filter(|(_, doubt)| !is_full(doubt.place.drive)).collect();
         full_slots.into_iter().fold(false, |any, (id, doubt)| self.report(id, doubt.epoch, &doubt.why) || any)
     }
 
@@ -166,13 +166,13 @@ impl OpenVolumes {
         &mut self,
         bootstrap: &Bootstrap,
         allocator: &Allocator,
-        unusable: &BTreeMap<DriveId, Unusable>,
+        unusable: &BTreeMap<DriveId, Exclusion>,
         avoid: &BTreeSet<DriveId>,
         reopens: bool,
     ) -> Result<(Decision, Vec<Volume>), Error> {
         let mut excluded = unusable.clone();
         for drive in avoid {
-            excluded.entry(*drive).or_insert(Unusable::Avoided);
+            excluded.entry(*drive).or_insert(Exclusion::Avoided);
         }
         let choice = choose_scheme(&bootstrap.map, bootstrap.scheme, &excluded)?;
         // A volume at risk serves only while nothing better can be made.
@@ -236,18 +236,18 @@ mod tests {
             Bench { allocator: Allocator::new(&bootstrap.map), volumes: OpenVolumes::default(), bootstrap }
         }
 
-        fn decide(&mut self, unusable: &BTreeMap<DriveId, Unusable>, avoid: &[DriveId]) -> Result<Decision, Error> {
+        fn decide(&mut self, unusable: &BTreeMap<DriveId, Exclusion>, avoid: &[DriveId]) -> Result<Decision, Error> {
             let avoid = avoid.iter().copied().collect();
             self.volumes.decide(&self.bootstrap, &self.allocator, unusable, &avoid, true).map(|(decision, _)| decision)
         }
 
         /// Ask, and build at once what is to be made.
-        fn write(&mut self, unusable: &BTreeMap<DriveId, Unusable>, avoid: &[DriveId]) -> Result<Volume, Error> {
+        fn write(&mut self, unusable: &BTreeMap<DriveId, Exclusion>, avoid: &[DriveId]) -> Result<Volume, Error> {
             match self.decide(unusable, avoid)? {
                 Decision::Hand(volumes) => Ok(volumes[0].clone()),
                 Decision::Create { choice, slots } => {
                     let id = VolumeId(self.volumes.created + 1);
-                    let Choice { scheme, at_risk } = choice;
+                    let SchemeChoice { scheme, at_risk } = choice;
                     let (epoch, generation, state) = (Epoch(1), Generation(0), VolumeState::Open);
                     let volume = Volume { id, scheme, epoch, generation, state, slots, at_risk };
                     self.volumes.learn(id.0, volume.clone());
@@ -256,9 +256,9 @@ mod tests {
             }
         }
 
-        fn zone_gone(&self, zone: &str) -> BTreeMap<DriveId, Unusable> {
+        fn zone_gone(&self, zone: &str) -> BTreeMap<DriveId, Exclusion> {
             let nodes = self.bootstrap.map.nodes.iter().filter(|node| node.zone == zone);
-            nodes.flat_map(|node| &node.drives).map(|drive| (drive.id, Unusable::Node("silent".into()))).collect()
+            nodes.flat_map(|node| &node.drives).map(|drive| (drive.id, Exclusion::Node("silent".into()))).collect()
         }
     }
 
@@ -432,9 +432,9 @@ mod tests {
         let mut bench = Bench::new(1, 1, 6);
         let volume = bench.write(&BTreeMap::new(), &[]).unwrap();
         bench.volumes.learn(10, volume.clone());
-        bench.volumes.refresh(9, Unsealed::default());
+        bench.volumes.refresh(9, UnsealedVolumes::default());
         assert_eq!(bench.volumes.open(), 1);
-        bench.volumes.refresh(11, Unsealed { created: 1, sealed: 1, ..Unsealed::default() });
+        bench.volumes.refresh(11, UnsealedVolumes { created: 1, sealed: 1, ..UnsealedVolumes::default() });
         assert_eq!((bench.volumes.open(), bench.volumes.sealed), (0, 1));
     }
 }

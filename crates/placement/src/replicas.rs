@@ -14,10 +14,11 @@ const VOTERS: [usize; 3] = [5, 3, 1];
 /// The voters of `groups` on the drives of `map` that are In: five, or three or one where drives are fewer. None
 /// without drives. A group's place depends only on the groups before it in `groups`.
 pub fn place_replicas(map: &ClusterMap, groups: &[GroupId]) -> Vec<GroupSpec> {
-    let seats: Vec<Seat> = seats(map).filter(|(_, state)| *state == DriveState::In).map(|(seat, _)| seat).collect();
-    let Some(voters) = VOTERS.into_iter().find(|count| *count <= seats.len()) else { return Vec::new() };
+    let locations: Vec<DriveLocation> =
+        locations(map).filter(|(_, state)| *state == DriveState::In).map(|(location, _)| location).collect();
+    let Some(voters) = VOTERS.into_iter().find(|count| *count <= locations.len()) else { return Vec::new() };
     let mut before = Load::default();
-    groups.iter().map(|group| place(*group, &seats, voters, &mut before)).collect()
+    groups.iter().map(|group| place(*group, &locations, voters, &mut before)).collect()
 }
 
 /// The drive for a new replica in the place of `leaves`, or of none, among the `voters` of a group: In, none of `barred`, without a voter of
@@ -30,52 +31,54 @@ pub fn replacement(
     all: &[ReplicaPlace],
     barred: &BTreeSet<DriveId>,
 ) -> Option<(NodeId, DriveId)> {
-    let seat_of = |place: &ReplicaPlace| seats(map).map(|(seat, _)| seat).find(|seat| seat.drive == place.drive);
-    let zone = voters.iter().find(|voter| Some(voter.replica) == leaves).and_then(seat_of).map(|seat| seat.zone);
+    let location_of = |place: &ReplicaPlace| locations(map).map(|(location, _)| location).find(|location| location.drive == place.drive);
+    let zone = voters.iter().find(|voter| Some(voter.replica) == leaves).and_then(location_of).map(|location| location.zone);
     let (mut own, mut before) = (Load::default(), Load::default());
-    voters.iter().filter(|voter| Some(voter.replica) != leaves).filter_map(seat_of).for_each(|seat| own.add(seat));
-    all.iter().filter_map(seat_of).for_each(|seat| before.add(seat));
+    voters.iter().filter(|voter| Some(voter.replica) != leaves).filter_map(location_of).for_each(|location| own.add(location));
+    all.iter().filter_map(location_of).for_each(|location| before.add(location));
     let free = |drive: DriveId| !barred.contains(&drive) && voters.iter().all(|voter| voter.drive != drive);
-    let taking = seats(map).filter(|(seat, state)| *state == DriveState::In && free(seat.drive)).map(|(seat, _)| seat);
-    let best = taking.min_by_key(|seat| {
-        let [in_zone, rest @ ..] = own.of(seat);
-        (in_zone, Some(seat.zone) != zone, rest, before.of(seat), seat.drive)
+    let taking = locations(map).filter(|(location, state)| *state == DriveState::In && free(location.drive)).map(|(location, _)| location);
+    let best = taking.min_by_key(|location| {
+        let [in_zone, rest @ ..] = own.of(location);
+        (in_zone, Some(location.zone) != zone, rest, before.of(location), location.drive)
     });
-    best.map(|seat| (seat.node, seat.drive))
+    best.map(|location| (location.node, location.drive))
 }
 
 /// One of the `voters` of a group that is to go to another drive, as that makes zones more even, or the nodes of its zone. So it is when a zone or node is back that was
 /// away for long. None while a drive of theirs is barred: then each of the others counts. The rest is as with [`replacement`], which says where to.
 pub fn misplaced(map: &ClusterMap, voters: &[ReplicaPlace], all: &[ReplicaPlace], barred: &BTreeSet<DriveId>) -> Option<ReplicaId> {
     let mut own = Load::default();
-    let seat_of = |drive: DriveId| seats(map).map(|(seat, _)| seat).find(|seat| seat.drive == drive);
-    let mut placed: Vec<(ReplicaId, Seat)> = Vec::with_capacity(voters.len());
+    let location_of = |drive: DriveId| locations(map).map(|(location, _)| location).find(|location| location.drive == drive);
+    let mut placed: Vec<(ReplicaId, DriveLocation)> = Vec::with_capacity(voters.len());
     for voter in voters {
-        placed.push((voter.replica, seat_of(voter.drive).filter(|seat| !barred.contains(&seat.drive))?));
+        placed.push((voter.replica, location_of(voter.drive).filter(|location| !barred.contains(&location.drive))?));
     }
-    placed.iter().for_each(|(_, seat)| own.add(*seat));
+    placed.iter().for_each(|(_, location)| own.add(*location));
     // From the fullest zone and node. The first voter is the natural leader.
     placed.reverse();
-    placed.sort_by_key(|(_, seat)| std::cmp::Reverse(own.of(seat)));
-    let is_misplaced = |(replica, seat): &(ReplicaId, Seat)| {
-        let Some(other) = replacement(map, voters, Some(*replica), all, barred).and_then(|(_, drive)| seat_of(drive)) else { return false };
-        let ([in_zone, _, in_node, _], [in_other_zone, _, in_other_node, _]) = (own.of(seat), own.of(&other));
-        in_zone > in_other_zone + 1 || (seat.zone == other.zone && in_node > in_other_node + 1)
+    placed.sort_by_key(|(_, location)| std::cmp::Reverse(own.of(location)));
+    let is_misplaced = |(replica, location): &(ReplicaId, DriveLocation)| {
+        let Some(other) = replacement(map, voters, Some(*replica), all, barred).and_then(|(_, drive)| location_of(drive)) else {
+            return false;
+        };
+        let ([in_zone, _, in_node, _], [in_other_zone, _, in_other_node, _]) = (own.of(location), own.of(&other));
+        in_zone > in_other_zone + 1 || (location.zone == other.zone && in_node > in_other_node + 1)
     };
     placed.iter().find(|placed| is_misplaced(placed)).map(|(replica, _)| *replica)
 }
 
 /// All drives of `map`, whatever their state.
-pub(crate) fn seats(map: &ClusterMap) -> impl Iterator<Item = (Seat<'_>, DriveState)> {
+pub(crate) fn locations(map: &ClusterMap) -> impl Iterator<Item = (DriveLocation<'_>, DriveState)> {
     map.nodes.iter().flat_map(|node| {
-        let seat = |drive: &protocol::Drive| Seat { zone: &node.zone, rack: &node.rack, node: node.id, drive: drive.id };
-        node.drives.iter().map(move |drive| (seat(drive), drive.state))
+        let location = |drive: &protocol::Drive| DriveLocation { zone: &node.zone, rack: &node.rack, node: node.id, drive: drive.id };
+        node.drives.iter().map(move |drive| (location(drive), drive.state))
     })
 }
 
 /// A drive and the domains that it is in.
 #[derive(Clone, Copy)]
-pub(crate) struct Seat<'a> {
+pub(crate) struct DriveLocation<'a> {
     pub zone: &'a str,
     pub rack: &'a str,
     pub node: NodeId,
@@ -95,40 +98,40 @@ pub(crate) struct Load<'a> {
 }
 
 impl<'a> Load<'a> {
-    pub fn add(&mut self, seat: Seat<'a>) {
-        *self.zones.entry(seat.zone).or_default() += 1;
-        *self.racks.entry((seat.zone, seat.rack)).or_default() += 1;
-        *self.nodes.entry(seat.node).or_default() += 1;
-        *self.drives.entry(seat.drive).or_default() += 1;
+    pub fn add(&mut self, location: DriveLocation<'a>) {
+        *self.zones.entry(location.zone).or_default() += 1;
+        *self.racks.entry((location.zone, location.rack)).or_default() += 1;
+        *self.nodes.entry(location.node).or_default() += 1;
+        *self.drives.entry(location.drive).or_default() += 1;
     }
 
     /// Of the zone, the rack, the node and the drive of `seat`.
-    pub fn of(&self, seat: &Seat<'a>) -> [usize; 4] {
+    pub fn of(&self, location: &DriveLocation<'a>) -> [usize; 4] {
         let count = |found: Option<&usize>| found.copied().unwrap_or(0);
         [
-            count(self.zones.get(seat.zone)),
-            count(self.racks.get(&(seat.zone, seat.rack))),
-            count(self.nodes.get(&seat.node)),
-            count(self.drives.get(&seat.drive)),
+            count(self.zones.get(location.zone)),
+            count(self.racks.get(&(location.zone, location.rack))),
+            count(self.nodes.get(&location.node)),
+            count(self.drives.get(&location.drive)),
         ]
     }
 }
 
-fn place<'a>(group: GroupId, seats: &[Seat<'a>], voters: usize, before: &mut Load<'a>) -> GroupSpec {
+fn place<'a>(group: GroupId, locations: &[DriveLocation<'a>], voters: usize, before: &mut Load<'a>) -> GroupSpec {
     let mut own = Load::default();
-    let mut chosen: Vec<Seat> = Vec::with_capacity(voters);
+    let mut chosen: Vec<DriveLocation> = Vec::with_capacity(voters);
     for _ in 0..voters {
-        let free = seats.iter().filter(|seat| !own.drives.contains_key(&seat.drive));
+        let free = locations.iter().filter(|location| !own.drives.contains_key(&location.drive));
         // First what this group needs (zones, racks, nodes apart), then what is even over all groups.
-        let best = free.min_by_key(|seat| (own.of(seat), before.of(seat), seat.drive));
-        let seat = *best.expect("no more voters than drives");
-        own.add(seat);
-        chosen.push(seat);
+        let best = free.min_by_key(|location| (own.of(location), before.of(location), location.drive));
+        let location = *best.expect("no more voters than drives");
+        own.add(location);
+        chosen.push(location);
     }
-    chosen.iter().for_each(|seat| before.add(*seat));
-    let firsts = |seat: &Seat| {
+    chosen.iter().for_each(|location| before.add(*location));
+    let firsts = |location: &DriveLocation| {
         let count = |found: Option<&usize>| found.copied().unwrap_or(0);
-        (count(before.firsts.get(&seat.node)), count(before.firsts_of_drives.get(&seat.drive)))
+        (count(before.firsts.get(&location.node)), count(before.firsts_of_drives.get(&location.drive)))
     };
     let first = (0..chosen.len()).min_by_key(|&index| firsts(&chosen[index])).expect("at least one voter");
     chosen.swap(0, first);
@@ -137,7 +140,7 @@ fn place<'a>(group: GroupId, seats: &[Seat<'a>], voters: usize, before: &mut Loa
     let voters = chosen
         .iter()
         .enumerate()
-        .map(|(index, seat)| ReplicaPlace { replica: replica_id(group, index), node: seat.node, drive: seat.drive })
+        .map(|(index, location)| ReplicaPlace { replica: replica_id(group, index), node: location.node, drive: location.drive })
         .collect();
     GroupSpec { group, voters }
 }

@@ -72,7 +72,7 @@ pub struct Group {
     pub voters: Vec<ReplicaPlace>,
     /// The greatest replica id that was given out.
     pub last: ReplicaId,
-    pub replacing: Option<Replacing>,
+    pub replacing: Option<Replacement>,
     /// The attempt of the last replacement that was finished or abandoned; 0 if there was none.
     pub ended: u64,
     /// How many voters it is to have.
@@ -89,7 +89,7 @@ pub struct Group {
 
 /// A replacement that is under way.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Replacing {
+pub struct Replacement {
     pub attempt: u64,
     /// `None` if the new one comes to vote beside the others.
     pub leaves: Option<ReplicaId>,

@@ -22,7 +22,7 @@ const NAMES_MAX: usize = 16;
 
 /// Why a drive cannot be given a slot.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum Unusable {
+pub enum Exclusion {
     /// Its node is suspected; shown by node, not by drive.
     Node(String),
     /// The drive itself is closed or out.
@@ -35,7 +35,7 @@ pub enum Unusable {
 
 /// What new volumes are made as.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Choice {
+pub struct SchemeChoice {
     pub scheme: Scheme,
     pub at_risk: bool,
 }
@@ -45,7 +45,7 @@ pub struct Choice {
 /// The class's scheme if it survives on these drives what it survives on the whole map. Else, where that is the loss
 /// of a zone: the cheapest scheme that survives the loss of a *living* zone, with no less parity than the class.
 /// Else the class's scheme, marked at risk. Else [`Error::CannotPlace`] with the names of what to bring back.
-pub fn choose_scheme(map: &ClusterMap, class: Scheme, unusable: &BTreeMap<DriveId, Unusable>) -> Result<Choice, Error> {
+pub fn choose_scheme(map: &ClusterMap, class: Scheme, unusable: &BTreeMap<DriveId, Exclusion>) -> Result<SchemeChoice, Error> {
     let excluded: BTreeSet<DriveId> = unusable.keys().copied().collect();
     let shape = Shape::of(map, &excluded);
     let Some(promise) = promise(map, class) else {
@@ -54,7 +54,7 @@ pub fn choose_scheme(map: &ClusterMap, class: Scheme, unusable: &BTreeMap<DriveI
     };
     let survives = |scheme: Scheme| shape.worst(scheme.total()).is_some_and(|worst| worst.most(promise) <= scheme.parity());
     if survives(class) {
-        return Ok(Choice { scheme: class, at_risk: false });
+        return Ok(SchemeChoice { scheme: class, at_risk: false });
     }
     if runtime::planted("narrow-volume-keeps-scheme") {
         return fitting(&shape, map, class, unusable, false);
@@ -66,7 +66,7 @@ pub fn choose_scheme(map: &ClusterMap, class: Scheme, unusable: &BTreeMap<DriveI
         })
     {
         runtime::probe!("placement: a stand-in scheme was chosen while a zone is out");
-        return Ok(Choice { scheme, at_risk: false });
+        return Ok(SchemeChoice { scheme, at_risk: false });
     }
     runtime::probe!("placement: no scheme survives a living zone on the drives left");
     fitting(&shape, map, class, unusable, true)
@@ -94,19 +94,19 @@ fn fitting(
     shape: &Shape,
     map: &ClusterMap,
     scheme: Scheme,
-    unusable: &BTreeMap<DriveId, Unusable>,
+    unusable: &BTreeMap<DriveId, Exclusion>,
     at_risk: bool,
-) -> Result<Choice, Error> {
+) -> Result<SchemeChoice, Error> {
     let (needed, usable) = (scheme.total(), shape.drives());
     if needed <= usable {
-        return Ok(Choice { scheme, at_risk });
+        return Ok(SchemeChoice { scheme, at_risk });
     }
     runtime::probe!("placement: no volume can be placed");
     Err(Error::CannotPlace { scheme, missing: missing(map, needed, usable, unusable) })
 }
 
 /// Names what to bring back: a node by its number and zone, a drive by the label that the operator gave it.
-fn missing(map: &ClusterMap, needed: usize, usable: usize, unusable: &BTreeMap<DriveId, Unusable>) -> String {
+fn missing(map: &ClusterMap, needed: usize, usable: usize, unusable: &BTreeMap<DriveId, Exclusion>) -> String {
     let mut names = full_drives(map, unusable);
     let full = !names.is_empty() && usable + names.len() >= needed;
     if !full {
@@ -129,27 +129,27 @@ fn missing(map: &ClusterMap, needed: usize, usable: usize, unusable: &BTreeMap<D
 }
 
 /// Drives that would do if they had space.
-fn full_drives(map: &ClusterMap, unusable: &BTreeMap<DriveId, Unusable>) -> Vec<String> {
+fn full_drives(map: &ClusterMap, unusable: &BTreeMap<DriveId, Exclusion>) -> Vec<String> {
     let drives = map.nodes.iter().flat_map(|node| &node.drives).filter(|drive| drive.state != DriveState::Out);
     let name = |drive: &protocol::Drive| match unusable.get(&drive.id) {
-        Some(Unusable::Full(why)) => Some(format!("{} ({why})", drive.label)),
+        Some(Exclusion::Full(why)) => Some(format!("{} ({why})", drive.label)),
         _ => None,
     };
     drives.filter_map(name).collect()
 }
 
-fn missing_of(node: &Node, unusable: &BTreeMap<DriveId, Unusable>) -> Vec<String> {
+fn missing_of(node: &Node, unusable: &BTreeMap<DriveId, Exclusion>) -> Vec<String> {
     let mut names = Vec::new();
     for drive in &node.drives {
         match unusable.get(&drive.id) {
-            Some(Unusable::Node(why)) => {
+            Some(Exclusion::Node(why)) => {
                 let labels: Vec<_> = node.drives.iter().map(|drive| drive.label.as_str()).collect();
                 // One line for the node, whatever its drives are.
                 return vec![format!("node {} in zone {} ({why}; {})", node.id, node.zone, labels.join(", "))];
             }
-            Some(Unusable::Full(why)) => names.push(format!("{} (nearly full: {why})", drive.label)),
-            Some(Unusable::Drive(why)) => names.push(format!("{} ({why})", drive.label)),
-            Some(Unusable::Avoided) => names.push(format!("{} (slow or failing for this gateway)", drive.label)),
+            Some(Exclusion::Full(why)) => names.push(format!("{} (nearly full: {why})", drive.label)),
+            Some(Exclusion::Drive(why)) => names.push(format!("{} ({why})", drive.label)),
+            Some(Exclusion::Avoided) => names.push(format!("{} (slow or failing for this gateway)", drive.label)),
             None if drive.state == DriveState::Out => names.push(format!("{} (out)", drive.label)),
             None => {}
         }
@@ -166,21 +166,21 @@ mod tests {
         text.parse().unwrap()
     }
 
-    fn without_zones(map: &ClusterMap, zones: &[&str]) -> BTreeMap<DriveId, Unusable> {
+    fn without_zones(map: &ClusterMap, zones: &[&str]) -> BTreeMap<DriveId, Exclusion> {
         let gone = map.nodes.iter().filter(|node| zones.contains(&node.zone.as_str()));
         let drives = gone.flat_map(|node| &node.drives);
-        drives.map(|drive| (drive.id, Unusable::Node("no heartbeat".into()))).collect()
+        drives.map(|drive| (drive.id, Exclusion::Node("no heartbeat".into()))).collect()
     }
 
-    fn without(map: &ClusterMap, node: usize, drives: &[usize]) -> BTreeMap<DriveId, Unusable> {
-        drives.iter().map(|&drive| (map.nodes[node].drives[drive].id, Unusable::Drive("closed: gone".into()))).collect()
+    fn without(map: &ClusterMap, node: usize, drives: &[usize]) -> BTreeMap<DriveId, Exclusion> {
+        drives.iter().map(|&drive| (map.nodes[node].drives[drive].id, Exclusion::Drive("closed: gone".into()))).collect()
     }
 
     #[test]
     fn with_all_drives_the_class_keeps_its_scheme() {
         for map in [map(3, 2, 2), map(1, 1, 6), map(4, 3, 3)] {
             let choice = choose_scheme(&map, scheme("rs(4,2)"), &BTreeMap::new());
-            assert_eq!(choice, Ok(Choice { scheme: scheme("rs(4,2)"), at_risk: false }));
+            assert_eq!(choice, Ok(SchemeChoice { scheme: scheme("rs(4,2)"), at_risk: false }));
         }
     }
 
@@ -189,7 +189,7 @@ mod tests {
         let map = map(3, 2, 2);
         for zone in ["z0", "z1", "z2"] {
             let choice = choose_scheme(&map, scheme("rs(4,2)"), &without_zones(&map, &[zone]));
-            assert_eq!(choice, Ok(Choice { scheme: scheme("rs(4,4)"), at_risk: false }));
+            assert_eq!(choice, Ok(SchemeChoice { scheme: scheme("rs(4,4)"), at_risk: false }));
         }
     }
 
@@ -197,18 +197,18 @@ mod tests {
     fn with_few_drives_in_two_zones_a_smaller_code_stands_in_or_the_volume_is_marked_at_risk() {
         let small = map(3, 1, 3);
         let choice = choose_scheme(&small, scheme("rs(4,2)"), &without_zones(&small, &["z1"]));
-        assert_eq!(choice, Ok(Choice { scheme: scheme("rs(3,3)"), at_risk: false }));
+        assert_eq!(choice, Ok(SchemeChoice { scheme: scheme("rs(3,3)"), at_risk: false }));
         // All of one zone and none of another: nothing survives the loss of the one that is left.
         let map = map(3, 2, 3);
         let choice = choose_scheme(&map, scheme("rs(4,2)"), &without_zones(&map, &["z0", "z2"]));
-        assert_eq!(choice, Ok(Choice { scheme: scheme("rs(4,2)"), at_risk: true }));
+        assert_eq!(choice, Ok(SchemeChoice { scheme: scheme("rs(4,2)"), at_risk: true }));
     }
 
     #[test]
     fn a_node_lost_inside_a_zone_changes_nothing_where_its_zone_has_drives_enough() {
         let map = map(3, 2, 2);
         let choice = choose_scheme(&map, scheme("rs(4,2)"), &without(&map, 0, &[0, 1]));
-        assert_eq!(choice, Ok(Choice { scheme: scheme("rs(4,2)"), at_risk: false }));
+        assert_eq!(choice, Ok(SchemeChoice { scheme: scheme("rs(4,2)"), at_risk: false }));
     }
 
     #[test]
@@ -224,11 +224,11 @@ mod tests {
     #[test]
     fn where_nothing_but_space_is_missing_that_is_said() {
         let map = map(1, 1, 6);
-        let missing = |unusable: &BTreeMap<DriveId, Unusable>| match choose_scheme(&map, scheme("rs(4,2)"), unusable) {
+        let missing = |unusable: &BTreeMap<DriveId, Exclusion>| match choose_scheme(&map, scheme("rs(4,2)"), unusable) {
             Err(Error::CannotPlace { missing, .. }) => missing,
             other => panic!("{other:?}"),
         };
-        let mut unusable = BTreeMap::from([(map.nodes[0].drives[2].id, Unusable::Full("54 MiB free".into()))]);
+        let mut unusable = BTreeMap::from([(map.nodes[0].drives[2].id, Exclusion::Full("54 MiB free".into()))]);
         let told = missing(&unusable);
         assert_eq!(told, "the store is full: it needs 6 drives, 5 of 6 are usable; free space or add drives: /n1/d2 (54 MiB free)");
         assert!(says_full(&told));
@@ -252,7 +252,7 @@ mod tests {
     fn a_class_that_promises_nothing_is_never_at_risk() {
         let map = map(1, 1, 2);
         let choice = choose_scheme(&map, scheme("replicas(1)"), &without(&map, 0, &[0]));
-        assert_eq!(choice, Ok(Choice { scheme: scheme("replicas(1)"), at_risk: false }));
+        assert_eq!(choice, Ok(SchemeChoice { scheme: scheme("replicas(1)"), at_risk: false }));
     }
 
     /// After an AZ is out and the volume was made, any one living AZ may burn: k slots remain, unless at risk.
@@ -262,7 +262,7 @@ mod tests {
             let map = map(u64::from(zones % 3) + 2, u64::from(nodes % 3) + 1, u16::from(drives % 3) + 1);
             let all: Vec<_> = map.nodes.iter().flat_map(|node| &node.drives).map(|drive| drive.id).collect();
             let mut unusable = without_zones(&map, &["z0"]);
-            unusable.extend(gone.iter().take(4).map(|byte| (all[usize::from(*byte) % all.len()], Unusable::Avoided)));
+            unusable.extend(gone.iter().take(4).map(|byte| (all[usize::from(*byte) % all.len()], Exclusion::Avoided)));
             for class in ["rs(4,2)", "rs(2,1)", "replicas(3)"] {
                 let class = scheme(class);
                 let Ok(choice) = choose_scheme(&map, class, &unusable) else { continue };

@@ -17,15 +17,15 @@ use crate::open_volumes::OpenVolumes;
 use crate::root::new_drives::current_map;
 use crate::root::time::agree;
 use crate::rows::NewDrive;
-use crate::scheme_choice::Unusable;
-use crate::watch::{CLOSED_MAX, Spent, TICK_MAX, Watch};
+use crate::scheme_choice::Exclusion;
+use crate::watch::{CLOSED_MAX, Liveness, SpentReplicas, TICK_MAX};
 use crate::{Allocator, Bootstrap, Error};
 use bytes::Bytes;
 use consensus::Host;
-use healing::{Healing, heal};
+use healing::{RebuildState, heal};
 use last_copies::LastCopies;
 use protocol::{ClusterMap, DriveId, Epoch, GroupId, NodeId, ROOT, ReplicaId, SlotIndex, VolumeId, VolumeState, wire};
-use reopening::Reopening;
+use reopening::ReopenState;
 use replacing::replace_lost;
 use requests::{encoded, refuse};
 use runtime::planted;
@@ -56,11 +56,11 @@ pub const DRIVE_AWAY: &str = "drive unavailable";
 
 /// Runs on every node; acts only while a replica of the root group on it leads.
 pub struct Service {
-    _inner: Arc<Inner>,
+    _root_leader: Arc<RootLeader>,
     _work: Vec<Task<()>>,
 }
 
-pub(crate) struct Inner {
+pub(crate) struct RootLeader {
     host: Arc<Host>,
     pub groups: consensus::Client,
     /// As this node was configured; the stored one, once read, is the truth.
@@ -80,8 +80,8 @@ pub(crate) struct Inner {
 pub(crate) struct State {
     /// The term of our leadership to which the soft state belongs.
     term: Option<u64>,
-    founded: Option<Arc<Founded>>,
-    pub watch: Watch,
+    founded: Option<Arc<StoredCluster>>,
+    pub watch: Liveness,
     pub volumes: OpenVolumes,
     refreshed: Option<Instant>,
     /// The difference between configuration and state was logged in this term.
@@ -90,16 +90,16 @@ pub(crate) struct State {
     time_held: bool,
     /// Drives that were declared lost, as they were last read.
     pub lost: BTreeSet<DriveId>,
-    pub healing: Healing,
-    pub reopening: Reopening,
+    pub healing: RebuildState,
+    pub reopening: ReopenState,
     pub last_copies: LastCopies,
 }
 
 impl State {
     /// Drives that get no new slots, and why.
-    pub fn unusable(&self, map: &ClusterMap) -> BTreeMap<DriveId, Unusable> {
+    pub fn unusable(&self, map: &ClusterMap) -> BTreeMap<DriveId, Exclusion> {
         let mut unusable = self.watch.unusable(map);
-        let lost = self.lost.iter().map(|drive| (*drive, Unusable::Drive("it was declared lost: put a new one in its place".into())));
+        let lost = self.lost.iter().map(|drive| (*drive, Exclusion::Drive("it was declared lost: put a new one in its place".into())));
         unusable.extend(lost);
         unusable
     }
@@ -134,7 +134,7 @@ impl State {
 }
 
 /// The stored cluster and what follows from it.
-struct Founded {
+struct StoredCluster {
     /// With the drives that it has by now.
     bootstrap: Bootstrap,
     allocator: Allocator,
@@ -143,11 +143,11 @@ struct Founded {
     new_drives: Vec<NewDrive>,
 }
 
-impl Founded {
-    fn new(bootstrap: Bootstrap, new_drives: Vec<NewDrive>) -> Founded {
+impl StoredCluster {
+    fn new(bootstrap: Bootstrap, new_drives: Vec<NewDrive>) -> StoredCluster {
         let founding = bootstrap.map;
         let map = current_map(&founding, &new_drives);
-        Founded { allocator: Allocator::new(&map), bootstrap: Bootstrap { map, ..bootstrap }, founding, new_drives }
+        StoredCluster { allocator: Allocator::new(&map), bootstrap: Bootstrap { map, ..bootstrap }, founding, new_drives }
     }
 }
 
@@ -158,7 +158,7 @@ impl Service {
     ///
     /// Slots on drives that are away for `rebuild_after` are rebuilt on others.
     pub fn start(rpc: Rpc, host: Arc<Host>, bootstrap: Bootstrap, changes: Changes, rebuild_after: Duration) -> Service {
-        let inner = Arc::new(Inner {
+        let root_leader = Arc::new(RootLeader {
             groups: host.client(),
             host,
             configured: bootstrap,
@@ -169,7 +169,7 @@ impl Service {
             rebuild_after,
         });
         // Weak: the registry outlives this service, and must not keep it and its host alive.
-        let weak: Weak<Inner> = Arc::downgrade(&inner);
+        let weak: Weak<RootLeader> = Arc::downgrade(&root_leader);
         rpc.register(
             SERVICE,
             Arc::new(move |request| {
@@ -179,55 +179,55 @@ impl Service {
                         return encoded(&pushing::serve(&weak, &changes, &request).await);
                     }
                     match weak.upgrade() {
-                        Some(inner) => inner.serve(request).await,
+                        Some(root_leader) => root_leader.serve(request).await,
                         None => refuse(Refusal::NotLeader { hint: None }),
                     }
                 })
             }),
         );
         let work = vec![
-            runtime::task::spawn(work(inner.clone())),
-            runtime::task::spawn(replace_lost(inner.clone())),
-            runtime::task::spawn(heal(inner.clone())),
+            runtime::task::spawn(work(root_leader.clone())),
+            runtime::task::spawn(replace_lost(root_leader.clone())),
+            runtime::task::spawn(heal(root_leader.clone())),
         ];
-        Service { _inner: inner, _work: work }
+        Service { _root_leader: root_leader, _work: work }
     }
 }
 
 /// Count silence, found the cluster, keep the list of volumes, seal: while leading.
-async fn work(inner: Arc<Inner>) {
+async fn work(root_leader: Arc<RootLeader>) {
     let mut last = now();
     // Since the last mark, or since this node leads: leaders that follow one another fast bring time no further than one.
     let mut led = Duration::ZERO;
     loop {
         runtime::select! {
-            _ = inner.wake.notified() => {}
+            _ = root_leader.wake.notified() => {}
             _ = sleep(TICK) => {}
         }
         let elapsed = now().saturating_duration_since(last);
         last = now();
-        let former = inner.state().term;
-        let Some(term) = inner.lead() else { continue };
+        let former = root_leader.state().term;
+        let Some(term) = root_leader.lead() else { continue };
         if former == Some(term) {
             // Only time led in this term counts, and of a pause no more than a tick.
-            inner.state().watch.tick(elapsed);
+            root_leader.state().watch.tick(elapsed);
             led += elapsed.min(TICK_MAX);
         } else {
             led = Duration::ZERO;
         }
-        if let Err(error) = inner.prepare_within(REFRESH_IDLE, now() + WORK).await {
+        if let Err(error) = root_leader.prepare_within(REFRESH_IDLE, now() + WORK).await {
             tracing::debug!(%error, "the root's leader cannot read its group yet");
             continue;
         }
-        inner.seal_what_failed().await;
+        root_leader.seal_what_failed().await;
         if led >= MARK_EVERY {
             led = Duration::ZERO;
-            inner.mark_time().await;
+            root_leader.mark_time().await;
         }
     }
 }
 
-impl Inner {
+impl RootLeader {
     /// Say who leads instead, unless this node does.
     pub fn refuse_unless_leading(&self) -> Result<(), Refusal> {
         if self.lead().is_some() { Ok(()) } else { Err(Refusal::NotLeader { hint: self.hint() }) }
@@ -313,8 +313,8 @@ impl Inner {
                 let map = founded.as_ref().map_or(&self.configured.map, |founded| &founded.bootstrap.map);
                 state.watch.begin_term(map);
                 state.volumes = OpenVolumes::default();
-                state.healing = Healing::default();
-                state.reopening = Reopening::default();
+                state.healing = RebuildState::default();
+                state.reopening = ReopenState::default();
                 state.last_copies = LastCopies::default();
                 state.refreshed = None;
                 (state.complained, state.time_held) = (false, false);
@@ -384,7 +384,7 @@ impl Inner {
             let differences = differences.join("; ");
             self.complain(|| tracing::error!(%differences, "the configuration differs from the stored cluster, which stands"));
         }
-        self.state().founded = Some(Arc::new(Founded::new(stored, Vec::new())));
+        self.state().founded = Some(Arc::new(StoredCluster::new(stored, Vec::new())));
         self.read_drives(deadline).await
     }
 
@@ -396,7 +396,7 @@ impl Inner {
         state.lost = lost.into_iter().collect();
         if let Some(founded) = state.founded.clone().filter(|founded| founded.new_drives != new) {
             let bootstrap = Bootstrap { map: founded.founding.clone(), ..founded.bootstrap.clone() };
-            state.founded = Some(Arc::new(Founded::new(bootstrap, new)));
+            state.founded = Some(Arc::new(StoredCluster::new(bootstrap, new)));
         }
         Ok(())
     }
@@ -410,7 +410,7 @@ impl Inner {
     }
 
     /// Replicas that nothing heals, as their nodes said.
-    pub fn spent(&self) -> Spent {
+    pub fn spent(&self) -> SpentReplicas {
         self.state().watch.spent()
     }
 

@@ -4,7 +4,7 @@
 //! paused for an hour has heard nobody for one tick. A new leader believes that everybody lives, until it has led
 //! for [`SUSPECT_AFTER`] without hearing from them. Suspicion only steers new data away; nothing is lost by it.
 
-use crate::scheme_choice::Unusable;
+use crate::scheme_choice::Exclusion;
 use crate::{DriveHealth, Heartbeat, REFOUNDED_MAX, TO_BE_REPLACED_MAX};
 use consensus::ReplicaPlace;
 use protocol::limits::{SUSPECT_AFTER, left_by_rebuilding, takes_slots};
@@ -24,12 +24,12 @@ const DRIVES_PER_NODE_MAX: usize = 1024;
 
 /// Nodes as they were last heard of.
 #[derive(Default)]
-pub struct Watch {
-    nodes: BTreeMap<NodeId, Seen>,
+pub struct Liveness {
+    nodes: BTreeMap<NodeId, NodeHealth>,
 }
 
 #[derive(Default)]
-struct Seen {
+struct NodeHealth {
     incarnation: u64,
     /// Led and ran without hearing from it.
     silence: Duration,
@@ -52,13 +52,13 @@ struct Seen {
 
 /// Replicas that nothing heals, as their nodes say. A node speaks for the replicas on it, and for no others.
 #[derive(Default)]
-pub struct Spent {
+pub struct SpentReplicas {
     replicas: BTreeSet<(NodeId, GroupId, ReplicaId)>,
     /// Drives of which all replicas are spent, and that can have no new ones: their logs are damaged, or they are closed for long.
     drives: BTreeSet<DriveId>,
 }
 
-impl Spent {
+impl SpentReplicas {
     /// Whether the replica of `group` at `place` is one of them.
     pub fn has(&self, group: GroupId, place: &ReplicaPlace) -> bool {
         self.drives.contains(&place.drive) || self.replicas.contains(&(place.node, group, place.replica))
@@ -75,7 +75,7 @@ impl Spent {
     }
 }
 
-impl Watch {
+impl Liveness {
     /// This process begins to lead (again): everybody is assumed alive. What drives said of themselves stays.
     pub fn begin_term(&mut self, map: &ClusterMap) {
         for node in &map.nodes {
@@ -135,7 +135,16 @@ impl Watch {
         let mut refounded = heartbeat.refounded;
         refounded.truncate(REFOUNDED_MAX);
         let (incarnation, clock_ms) = (heartbeat.incarnation, Some(heartbeat.clock_ms));
-        *seen = Seen { incarnation, heard: true, drives, closed: closed_for, clock_ms, to_be_replaced, refounded, ..Seen::default() };
+        *seen = NodeHealth {
+            incarnation,
+            heard: true,
+            drives,
+            closed: closed_for,
+            clock_ms,
+            to_be_replaced,
+            refounded,
+            ..NodeHealth::default()
+        };
         seen.unreachable = unreachable;
         changed
     }
@@ -163,12 +172,12 @@ impl Watch {
 
     /// Whether a drive of the node has no space for slots, as far as is known.
     pub fn is_full(&self, node: NodeId, drive: DriveId) -> bool {
-        self.nodes.get(&node).is_some_and(|seen| matches!(seen.trouble(drive), Some(Unusable::Full(_))))
+        self.nodes.get(&node).is_some_and(|seen| matches!(seen.trouble(drive), Some(Exclusion::Full(_))))
     }
 
     /// Nodes to which nothing new goes, and why.
     pub fn suspected(&self) -> BTreeMap<NodeId, String> {
-        let why = |seen: &Seen| {
+        let why = |seen: &NodeHealth| {
             if seen.silence >= SUSPECT_AFTER {
                 Some(format!("no heartbeat for {} s", seen.silence.as_secs()))
             } else {
@@ -185,8 +194,8 @@ impl Watch {
     }
 
     /// Replicas that nothing heals. What a node said of them stands until it says otherwise: they do not come back while it is silent.
-    pub fn spent(&self) -> Spent {
-        let mut spent = Spent::default();
+    pub fn spent(&self) -> SpentReplicas {
+        let mut spent = SpentReplicas::default();
         for (node, seen) in &self.nodes {
             spent.replicas.extend(seen.to_be_replaced.iter().map(|(group, replica)| (*node, *group, *replica)));
             spent.drives.extend(seen.drives.values().filter(|drive| drive.without_replicas).map(|drive| drive.drive));
@@ -265,14 +274,14 @@ impl Watch {
     }
 
     /// Drives of `map` that get no new slots, and why.
-    pub fn unusable(&self, map: &ClusterMap) -> BTreeMap<DriveId, Unusable> {
+    pub fn unusable(&self, map: &ClusterMap) -> BTreeMap<DriveId, Exclusion> {
         let suspected = self.suspected();
         let mut unusable = BTreeMap::new();
         for node in &map.nodes {
             let seen = self.nodes.get(&node.id);
             for drive in &node.drives {
                 let why = match (suspected.get(&node.id), seen) {
-                    (Some(why), _) => Some(Unusable::Node(why.clone())),
+                    (Some(why), _) => Some(Exclusion::Node(why.clone())),
                     (None, Some(seen)) if seen.heard => seen.trouble(drive.id),
                     (None, _) => None,
                 };
@@ -283,17 +292,17 @@ impl Watch {
     }
 }
 
-impl Seen {
+impl NodeHealth {
     /// Why a drive of the node takes no slots, by what the node said of it.
-    fn trouble(&self, drive: DriveId) -> Option<Unusable> {
-        let Some(health) = self.drives.get(&drive) else { return Some(Unusable::Drive("its node does not have it".into())) };
+    fn trouble(&self, drive: DriveId) -> Option<Exclusion> {
+        let Some(health) = self.drives.get(&drive) else { return Some(Exclusion::Drive("its node does not have it".into())) };
         let DriveHealth { free_bytes, total_bytes, .. } = *health;
         let takes_slots = total_bytes == 0 || takes_slots(free_bytes, total_bytes) || runtime::planted("nearly-full-drive-takes-slots");
         match &health.closed {
-            Some(why) => Some(Unusable::Drive(format!("closed: {why}"))),
+            Some(why) => Some(Exclusion::Drive(format!("closed: {why}"))),
             None if self.full.contains(&drive) || !takes_slots => {
                 runtime::probe!("placement: a drive is nearly full");
-                Some(Unusable::Full(format!("{} MiB free", free_bytes >> 20)))
+                Some(Exclusion::Full(format!("{} MiB free", free_bytes >> 20)))
             }
             None => None,
         }
@@ -317,14 +326,14 @@ mod tests {
         Heartbeat { node: NodeId(node), incarnation: 1, drives, clock_ms: 1000 + node, to_be_replaced: Vec::new(), refounded: Vec::new() }
     }
 
-    fn led(watch: &mut Watch, seconds: u64) {
+    fn led(watch: &mut Liveness, seconds: u64) {
         (0..seconds * 2).for_each(|_| watch.tick(Duration::from_millis(500)));
     }
 
     #[test]
     fn a_new_leader_believes_in_everybody_until_it_has_led_long_enough() {
         let map = map(3, 1, 2);
-        let mut watch = Watch::default();
+        let mut watch = Liveness::default();
         watch.begin_term(&map);
         led(&mut watch, 14);
         watch.heard(&map, heartbeat(2, &[]));
@@ -338,7 +347,7 @@ mod tests {
     #[test]
     fn a_leader_that_was_paused_suspects_nobody_for_it() {
         let map = map(3, 1, 2);
-        let mut watch = Watch::default();
+        let mut watch = Liveness::default();
         watch.begin_term(&map);
         watch.tick(Duration::from_secs(3600));
         assert!(watch.suspected().is_empty());
@@ -347,7 +356,7 @@ mod tests {
     #[test]
     fn the_clock_of_a_silent_node_is_not_known() {
         let map = map(3, 1, 2);
-        let mut watch = Watch::default();
+        let mut watch = Liveness::default();
         watch.begin_term(&map);
         watch.heard(&map, heartbeat(2, &[]));
         led(&mut watch, 14);
@@ -359,7 +368,7 @@ mod tests {
     #[test]
     fn a_report_counts_at_once_and_until_the_next_heartbeat() {
         let map = map(3, 1, 2);
-        let mut watch = Watch::default();
+        let mut watch = Liveness::default();
         watch.begin_term(&map);
         watch.heard(&map, heartbeat(3, &[]));
         watch.unreachable(NodeId(3));
@@ -367,7 +376,7 @@ mod tests {
         assert_eq!(watch.suspected().len(), 1);
         let unusable = watch.unusable(&map);
         assert_eq!(unusable.len(), 2);
-        assert!(unusable.values().all(|why| matches!(why, Unusable::Node(_))));
+        assert!(unusable.values().all(|why| matches!(why, Exclusion::Node(_))));
         watch.heard(&map, heartbeat(3, &[]));
         assert!(watch.unusable(&map).is_empty());
     }
@@ -377,7 +386,7 @@ mod tests {
         let map = map(3, 1, 2);
         let (group, replica) = (GroupId(4), ReplicaId(9));
         let place = |node: u64, ordinal| ReplicaPlace { replica, node: NodeId(node), drive: DriveId::at_bootstrap(NodeId(node), ordinal) };
-        let mut watch = Watch::default();
+        let mut watch = Liveness::default();
         watch.begin_term(&map);
         watch.heard(&map, heartbeat(1, &[]));
         assert!(watch.spent().is_empty());
@@ -404,9 +413,9 @@ mod tests {
     fn a_drive_that_stays_closed_keeps_no_replicas_and_one_that_comes_back_keeps_all() {
         let map = map(3, 1, 2);
         let drive = DriveId::at_bootstrap(NodeId(1), 1);
-        let mut watch = Watch::default();
-        let spent = |watch: &Watch| watch.spent().drives().collect::<Vec<_>>();
-        let says = |watch: &mut Watch, seconds: u64, closed: &[u16]| {
+        let mut watch = Liveness::default();
+        let spent = |watch: &Liveness| watch.spent().drives().collect::<Vec<_>>();
+        let says = |watch: &mut Liveness, seconds: u64, closed: &[u16]| {
             for _ in 0..seconds {
                 watch.heard(&map, heartbeat(1, closed));
                 led(watch, 1);
@@ -438,7 +447,7 @@ mod tests {
     #[test]
     fn who_knows_of_the_latest_founding_of_a_group_is_asked_about_it() {
         let map = map(3, 1, 2);
-        let mut watch = Watch::default();
+        let mut watch = Liveness::default();
         watch.begin_term(&map);
         let says = |node, refounded: &[(u64, u64)]| {
             let refounded = refounded.iter().map(|(group, era)| (GroupId(*group), *era)).collect();
@@ -455,7 +464,7 @@ mod tests {
     #[test]
     fn slots_leave_a_node_that_stays_away_and_wait_longer_for_much_at_once() {
         let (map, after) = (map(3, 4, 2), Duration::from_secs(600));
-        let mut watch = Watch::default();
+        let mut watch = Liveness::default();
         watch.begin_term(&map);
         let mut minutes = |count: u64, away: &[u64], closed: &[u64]| {
             for _ in 0..count * 60 {
@@ -487,7 +496,7 @@ mod tests {
     #[test]
     fn closed_missing_and_nearly_full_drives_get_nothing_new() {
         let map = map(3, 1, 2);
-        let mut watch = Watch::default();
+        let mut watch = Liveness::default();
         watch.begin_term(&map);
         assert!(watch.heard(&map, heartbeat(1, &[])));
         assert!(!watch.heard(&map, heartbeat(1, &[])));

@@ -12,7 +12,7 @@
 //!
 //! That blobs are noted first, and only deleted when they are still not named `after` later, is for the writers' sake. What is noted is forgotten with the process.
 
-use crate::sources::{Found, Sources};
+use crate::sources::{ListedBlob, Sources};
 use futures::future::join_all;
 use metadata::Walks;
 use protocol::layout::SlotAddress;
@@ -52,7 +52,7 @@ pub struct Auditor {
 }
 
 /// Blobs of a volume that nobody named when they were found, each with the bytes of its shards.
-struct Noted {
+struct OrphanCandidates {
     since: Instant,
     tries: u32,
     blobs: Vec<(BlobId, u64)>,
@@ -84,7 +84,7 @@ impl Auditor {
                     }
                     match self.unnamed(id, room).await {
                         Ok(blobs) if blobs.is_empty() => {}
-                        Ok(blobs) => _ = noted.insert(id, Noted { since: now(), tries: TRIES, blobs }),
+                        Ok(blobs) => _ = noted.insert(id, OrphanCandidates { since: now(), tries: TRIES, blobs }),
                         Err(error) => tracing::debug!(volume = %id, error, "a volume is audited another time"),
                     }
                 }
@@ -106,16 +106,16 @@ impl Auditor {
     }
 
     /// Let this time pass, and delete meanwhile what was noted long enough ago.
-    async fn rest(&self, time: Duration, noted: &mut BTreeMap<VolumeId, Noted>) {
+    async fn rest(&self, time: Duration, noted: &mut BTreeMap<VolumeId, OrphanCandidates>) {
         let until = now() + time;
         loop {
             let due: Vec<VolumeId> = noted.iter().filter(|(_, noted)| since(noted.since) >= self.after).map(|(id, _)| *id).collect();
             for id in due {
-                let Some(Noted { tries, blobs, .. }) = noted.remove(&id) else { continue };
+                let Some(OrphanCandidates { tries, blobs, .. }) = noted.remove(&id) else { continue };
                 if let Err(error) = self.bury(id, &blobs).await {
                     tracing::debug!(volume = %id, error, "blobs that no record names stay for now");
                     if tries > 1 {
-                        noted.insert(id, Noted { since: now(), tries: tries - 1, blobs });
+                        noted.insert(id, OrphanCandidates { since: now(), tries: tries - 1, blobs });
                     }
                 }
             }
@@ -231,7 +231,7 @@ impl Auditor {
 }
 
 /// What the shards take that were found of a blob.
-fn bytes(volume: &Volume, found: &Found) -> u64 {
+fn bytes(volume: &Volume, found: &ListedBlob) -> u64 {
     let blob = found.holders.first().map_or(0, |holder| u64::from(holder.header.blob_bytes));
     blob * found.holders.len() as u64 / volume.scheme.data() as u64
 }

@@ -42,7 +42,7 @@ pub struct Collector {
 
 /// What this node knows of a partition that it leads.
 #[derive(Default)]
-struct Led {
+struct LedPartition {
     /// When it had which last revision, by this node's own time.
     notes: VecDeque<(Revision, Instant)>,
     /// Where the next round goes on in the queue, if the last one did not come to its end.
@@ -51,7 +51,7 @@ struct Led {
     pauses: BTreeMap<VolumeId, (Instant, Duration)>,
 }
 
-impl Led {
+impl LedPartition {
     fn note_failure(&mut self, volume: VolumeId) {
         let pause = self.pauses.get(&volume).map_or(PAUSE_MIN, |(_, last)| (*last * 2).min(PAUSE_MAX));
         self.pauses.insert(volume, (now() + pause, pause));
@@ -67,7 +67,7 @@ impl Collector {
         refounded: impl Fn() -> BTreeSet<GroupId> + Send + Sync + 'static,
     ) -> Task<()> {
         spawn(async move {
-            let mut all: BTreeMap<GroupId, Led> = BTreeMap::new();
+            let mut all: BTreeMap<GroupId, LedPartition> = BTreeMap::new();
             loop {
                 sleep((self.after / ROUNDS_OF_WAIT).min(ROUND_MAX)).await;
                 let anew = refounded();
@@ -83,7 +83,7 @@ impl Collector {
         })
     }
 
-    async fn round(&self, partition: GroupId, led: &mut Led) -> Result<(), String> {
+    async fn round(&self, partition: GroupId, led: &mut LedPartition) -> Result<(), String> {
         let (_, last) = self.walks.lifecycles(partition, None, soon()).await.map_err(|error| error.to_string())?;
         let reading = self.placement.reading(soon()).await.map_err(|error| error.to_string())?;
         let Some(reading) = reading else { return Ok(()) };
@@ -108,7 +108,7 @@ impl Collector {
     }
 
     /// Collect entries up to this revision, some pages of them.
-    async fn collect(&self, partition: GroupId, due: Revision, led: &mut Led) -> Result<(), String> {
+    async fn collect(&self, partition: GroupId, due: Revision, led: &mut LedPartition) -> Result<(), String> {
         for _ in 0..PAGES {
             let mut entries = self.walks.garbage(partition, led.after, ENTRIES, soon()).await.map_err(|error| error.to_string())?;
             let last = entries.last().map(|last| last.id);
@@ -122,7 +122,7 @@ impl Collector {
         Ok(())
     }
 
-    async fn collect_together(&self, partition: GroupId, entries: &[Garbage], led: &mut Led) {
+    async fn collect_together(&self, partition: GroupId, entries: &[Garbage], led: &mut LedPartition) {
         let mut volumes: BTreeMap<VolumeId, Vec<BlobId>> = BTreeMap::new();
         for blob in entries.iter().flat_map(|entry| &entry.blobs) {
             volumes.entry(blob.volume).or_default().push(blob.blob);

@@ -9,10 +9,10 @@ mod last_copies;
 mod proving;
 
 use crate::losses::Losses;
-use fill::Trouble;
-use last_copies::Needed;
+use fill::FillError;
+use last_copies::NeededStrays;
 use metadata::Walks;
-use placement::{DriveRoom, Error, Roomy, Work};
+use placement::{DriveRoom, Error, RoomySlot, Work};
 use protocol::{DriveId, GroupId, NodeId, SlotIndex, VolumeId};
 use runtime::sync::Semaphore;
 use runtime::task::{Task, spawn};
@@ -22,7 +22,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-pub use comparing::Pace;
+pub use comparing::ComparisonSchedule;
 
 /// How often the root's leader is asked for work.
 const ASK_EVERY: Duration = Duration::from_secs(2);
@@ -57,7 +57,7 @@ pub struct Keeper {
     /// Objects that cannot be read, as this node knows them.
     losses: Arc<Losses>,
     /// Slots that their volumes have elsewhere, and without which objects cannot be read.
-    needed: Mutex<Needed>,
+    needed: Mutex<NeededStrays>,
 }
 
 impl Keeper {
@@ -88,13 +88,13 @@ impl Keeper {
     }
 
     /// Do the work that there is, and compare slots at `pace`, until the task is dropped.
-    pub fn run(self: &Arc<Keeper>, pace: Pace) -> Task<()> {
+    pub fn run(self: &Arc<Keeper>, schedule: ComparisonSchedule) -> Task<()> {
         let keeper = self.clone();
         spawn(async move {
             let mut under_way: BTreeMap<u64, Task<()>> = BTreeMap::new();
             // Apart from the questions: a drive that fails may take long to tell.
             let _looking = spawn(keeper.clone().look_for_damage());
-            let _comparing = spawn(keeper.clone().compare_slots(pace));
+            let _comparing = spawn(keeper.clone().compare_slots(schedule));
             let _telling = spawn(keeper.clone().tell_room());
             let _needed = spawn(keeper.clone().tell_last_copies());
             loop {
@@ -131,7 +131,7 @@ impl Keeper {
             for (id, drive) in self.server.open_drives() {
                 // Of a drive that is still being read what was said before counts.
                 let Some(slots) = drive.roomy_slots(ROOMY_MAX) else { continue };
-                let slots = slots.into_iter().map(|(at, scheme, used_bytes)| Roomy { at, scheme, used_bytes }).collect();
+                let slots = slots.into_iter().map(|(at, scheme, used_bytes)| RoomySlot { at, scheme, used_bytes }).collect();
                 told.push(DriveRoom { drive: id, slots });
             }
             if let Err(error) = self.placement.tell_room(told, now() + ANSWER_WAIT).await {
@@ -173,8 +173,8 @@ impl Keeper {
             let until = now() + ANSWER_WAIT;
             let told = match &outcome {
                 Ok(()) => self.placement.filled(&work, until).await,
-                Err(Trouble::Over) => return,
-                Err(Trouble::Stuck(refusal)) => self.placement.not_filled(&work, refusal.clone(), until).await,
+                Err(FillError::Over) => return,
+                Err(FillError::Stuck(refusal)) => self.placement.not_filled(&work, refusal.clone(), until).await,
             };
             match told {
                 Ok(()) => return,

@@ -21,7 +21,7 @@ pub struct LostObject {
 
 /// What is lost in one partition.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct LostIn {
+pub struct PartitionLosses {
     pub partition: GroupId,
     /// As far as a walk has come.
     pub objects: u64,
@@ -34,14 +34,14 @@ pub struct Losses(Mutex<State>);
 
 #[derive(Default)]
 struct State {
-    found: BTreeMap<GroupId, Found>,
+    found: BTreeMap<GroupId, LossTally>,
     /// How often something gave reason to look at all partitions at once, and up to which of these that was done.
     sought: u64,
     looked: u64,
 }
 
 #[derive(Default)]
-struct Found {
+struct LossTally {
     kept: BTreeMap<StoredPosition, LostObject>,
     /// Beyond those that are kept: in this walk so far, and in the last one.
     more: u64,
@@ -50,11 +50,11 @@ struct Found {
 
 impl Losses {
     /// What is lost, by partition.
-    pub fn told(&self) -> Vec<LostIn> {
-        let of = |(partition, found): (&GroupId, &Found)| {
+    pub fn told(&self) -> Vec<PartitionLosses> {
+        let of = |(partition, found): (&GroupId, &LossTally)| {
             let rows: BTreeSet<&[u8]> = found.kept.keys().map(|at| at.row.as_slice()).collect();
             let objects = rows.len() as u64 + found.more.max(found.more_before);
-            (objects > 0).then(|| LostIn { partition: *partition, objects, some: found.kept.values().cloned().collect() })
+            (objects > 0).then(|| PartitionLosses { partition: *partition, objects, some: found.kept.values().cloned().collect() })
         };
         self.state().found.iter().filter_map(of).collect()
     }

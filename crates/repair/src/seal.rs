@@ -9,14 +9,14 @@ use storage::List;
 
 /// A volume that takes no more blobs.
 #[derive(Clone, Debug)]
-pub struct Sealed {
+pub struct SealedVolume {
     /// As the root group has it: sealed, under the epoch of the fences.
     pub volume: Arc<Volume>,
     /// Slot by slot what it holds, or why it was not fenced.
     pub lists: Vec<Result<List, storage::Error>>,
 }
 
-impl Sealed {
+impl SealedVolume {
     /// The lists from which absence can be told: of fenced slots without damage.
     pub fn intact(&self) -> impl Iterator<Item = (SlotPlace, &List)> {
         let fenced = self.volume.slots.iter().zip(&self.lists);
@@ -37,7 +37,12 @@ pub enum Error {
 
 /// Seal `volume`, or fence it again: the root group raises its epoch (unless it is sealed already), then every slot that
 /// can be reached until `deadline` makes the fence durable and gives its list.
-pub async fn seal(placement: &placement::Client, storage: &storage::Client, volume: VolumeId, deadline: Instant) -> Result<Sealed, Error> {
+pub async fn seal(
+    placement: &placement::Client,
+    storage: &storage::Client,
+    volume: VolumeId,
+    deadline: Instant,
+) -> Result<SealedVolume, Error> {
     let refused = |error| Error::Placement { volume, error };
     let mut known = placement.refresh_volume(volume, deadline).await.map_err(refused)?;
     while known.state != VolumeState::Sealed {
@@ -58,5 +63,5 @@ pub async fn seal(placement: &placement::Client, storage: &storage::Client, volu
         runtime::probe!("repair: too few slots fenced");
         return Err(Error::TooFew { volume, fenced, needed, last });
     }
-    Ok(Sealed { volume: known, lists })
+    Ok(SealedVolume { volume: known, lists })
 }

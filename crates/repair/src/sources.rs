@@ -42,7 +42,7 @@ struct Source {
 
 /// A blob of which some slots have shards.
 #[derive(Clone, Debug)]
-pub(crate) struct Found {
+pub(crate) struct ListedBlob {
     pub blob: BlobId,
     pub holders: Vec<Holder>,
 }
@@ -145,7 +145,7 @@ impl Sources {
     }
 
     /// The next blob of any list; `None` at the end of all.
-    pub async fn next(&mut self) -> Option<Found> {
+    pub async fn next(&mut self) -> Option<ListedBlob> {
         if self.all.iter().any(Source::lacks_page) {
             self.read_on().await;
         }
@@ -156,7 +156,7 @@ impl Sources {
                 holders.push(Holder { slot: source.slot, place: source.place, header, is_former: source.is_former });
             }
         }
-        Some(Found { blob, holders })
+        Some(ListedBlob { blob, holders })
     }
 
     /// Fetch the next page of each list that has none at hand.

@@ -7,14 +7,14 @@ use super::ledger::Ledger;
 use crate::violation::Violation;
 use drive::file_name;
 use drive::inspect::SlotView;
-use node::Sealed;
+use node::SealedVolume;
 use protocol::layout::SlotAddress;
 use protocol::{DriveId, Epoch, SlotIndex};
 use runtime::disk::{Disk, Open};
 use std::collections::BTreeSet;
 
 /// At the moment of the answer: the header of each slot that was fenced, as a loss of power would leave it, says so.
-pub fn judge_headers(sealed: &Sealed, drives: &Drives) -> Vec<Missing> {
+pub fn judge_headers(sealed: &SealedVolume, drives: &Drives) -> Vec<Missing> {
     let (volume, mut found) = (&sealed.volume, Vec::new());
     for ((index, place), list) in (0..).zip(&volume.slots).zip(&sealed.lists) {
         let at = SlotAddress { volume: volume.id, generation: volume.generation, slot: SlotIndex(index) };
@@ -38,12 +38,12 @@ fn header(disk: &dyn Disk, at: SlotAddress, epoch: Epoch) -> Result<(), String> 
 
 /// What is wrong with `sealed`, the volumes that were sealed during the run. Lists of `touched` drives are left out:
 /// faults took something from them, which need not have been noticed when they were listed.
-pub fn judge(sealed: &[Sealed], ledger: &Ledger, touched: &BTreeSet<DriveId>) -> Vec<Violation> {
+pub fn judge(sealed: &[SealedVolume], ledger: &Ledger, touched: &BTreeSet<DriveId>) -> Vec<Violation> {
     let mut found = Vec::new();
     for line in &ledger.0 {
         for (blob, written) in line.stripes.iter().map(|stripe| (stripe.blob, stripe.written)) {
             // What was written after a volume was reopened is in no list of before.
-            let is_before = |sealed: &&Sealed| written.is_none_or(|written| written <= sealed.volume.epoch);
+            let is_before = |sealed: &&SealedVolume| written.is_none_or(|written| written <= sealed.volume.epoch);
             for sealed in sealed.iter().filter(|sealed| sealed.volume.id == blob.volume).filter(is_before) {
                 let lists = sealed.intact().filter(|(place, _)| !touched.contains(&place.drive));
                 for (place, list) in lists {
@@ -98,7 +98,7 @@ mod tests {
             slots: vec![place(1), place(2)],
             at_risk: false,
         });
-        let sealed = |second| [Sealed { volume: volume.clone(), lists: vec![Ok(list(&[blob.blob])), Ok(second)] }];
+        let sealed = |second| [SealedVolume { volume: volume.clone(), lists: vec![Ok(list(&[blob.blob])), Ok(second)] }];
         let ledger = Ledger(vec![Line {
             bucket: BucketId(1),
             key: "k".into(),

@@ -170,7 +170,7 @@ impl Judge {
     }
 
     /// A volume was sealed, as its answer says at this moment: a fence is durable before it is answered.
-    pub fn fenced(&self, sealed: &node::Sealed) {
+    pub fn fenced(&self, sealed: &node::SealedVolume) {
         let found = fences::judge_headers(sealed, &self.drives());
         self.state.lock().expect("nothing panics under this lock").missing.extend(found);
     }
@@ -333,7 +333,7 @@ impl Judge {
     }
 
     /// The run is over, all is healed, and each bucket was read back: everything that is wrong.
-    pub async fn end(&self, history: &History, read_back: &BTreeMap<String, Standing>, sealed: &[node::Sealed]) -> Vec<Violation> {
+    pub async fn end(&self, history: &History, read_back: &BTreeMap<String, Standing>, sealed: &[node::SealedVolume]) -> Vec<Violation> {
         let over_ns = side::elapsed_ns();
         self.watch();
         let (touched, rotten_states, voters_full) = {

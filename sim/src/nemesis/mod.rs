@@ -72,7 +72,7 @@ pub struct Deeds {
     /// New drives that their nodes did not take, and why.
     pub refused_new: Vec<String>,
     /// What fenced slots said that they hold.
-    pub sealed: Vec<node::Sealed>,
+    pub sealed: Vec<node::SealedVolume>,
 }
 
 impl Deeds {

@@ -5,8 +5,8 @@
 
 use super::roster::Roster;
 use super::{AGE_MAX, BUCKETS_MAX, REPORT_EVERY, REPORTS_MAX, VOLUMES_MAX};
-use crate::cache::{Cache, Cached};
-use crate::changes::{Change, News};
+use crate::cache::{Cache, CacheLookup};
+use crate::changes::{Change, ChangeBatch};
 use crate::root::volumes::FIRST;
 use crate::rows::Identity;
 use crate::{Bucket, BucketState};
@@ -26,7 +26,7 @@ pub(super) struct Caches {
     volumes: Cache<VolumeId, Arc<Volume>>,
     /// All identities, if they were asked for.
     roster: Option<Roster>,
-    pub handed: Handed,
+    pub handed: OfferedVolumes,
     /// What was reported lately, with its epoch and reason left out.
     reported: Cache<(Option<NodeId>, Option<VolumeId>), ()>,
     /// All changes up to this revision are known here; `None` before the first news.
@@ -37,7 +37,7 @@ pub(super) struct Caches {
 
 /// The open volumes of the leader's last answer.
 #[derive(Default)]
-pub(super) struct Handed {
+pub(super) struct OfferedVolumes {
     pub volumes: Vec<Arc<Volume>>,
     pub since: Option<Instant>,
     pub turn: usize,
@@ -51,7 +51,7 @@ impl Caches {
             buckets: Cache::new(BUCKETS_MAX, AGE_MAX),
             volumes: Cache::new(VOLUMES_MAX, AGE_MAX),
             roster: None,
-            handed: Handed::default(),
+            handed: OfferedVolumes::default(),
             reported: Cache::new(REPORTS_MAX * 4, REPORT_EVERY),
             revision: None,
             heard: None,
@@ -74,7 +74,7 @@ impl Caches {
     }
 
     /// Take in what changed, as was asked at `asked`.
-    pub fn hear(&mut self, news: &News, asked: Instant, now: Instant) {
+    pub fn hear(&mut self, news: &ChangeBatch, asked: Instant, now: Instant) {
         match &news.changes {
             None => {
                 runtime::probe!("placement: a watcher began anew");
@@ -122,7 +122,7 @@ impl Caches {
         revision > 0 && self.revision.is_some_and(|known| revision >= known)
     }
 
-    pub fn map(&self) -> Cached<Arc<ClusterMap>> {
+    pub fn map(&self) -> CacheLookup<Arc<ClusterMap>> {
         self.map.get(&(), now(), self.is_live(now()))
     }
 
@@ -132,11 +132,11 @@ impl Caches {
     }
 
     /// The root cannot be asked: what is cached counts as young again, else everybody waited for it.
-    pub fn put_up_with_map(&mut self) {
+    pub fn touch_map(&mut self) {
         self.map.touch(&(), now());
     }
 
-    pub fn bucket(&self, name: &str) -> Cached<Arc<Bucket>> {
+    pub fn bucket(&self, name: &str) -> CacheLookup<Arc<Bucket>> {
         self.buckets.get(&name.to_string(), now(), self.is_live(now()))
     }
 
@@ -150,7 +150,7 @@ impl Caches {
         }
     }
 
-    pub fn put_up_with_bucket(&mut self, name: &str) {
+    pub fn touch_bucket(&mut self, name: &str) {
         self.buckets.touch(&name.to_string(), now());
     }
 
@@ -164,7 +164,7 @@ impl Caches {
         self.buckets.doubt_one(name);
     }
 
-    pub fn volume(&self, volume: VolumeId) -> Cached<Arc<Volume>> {
+    pub fn volume(&self, volume: VolumeId) -> CacheLookup<Arc<Volume>> {
         self.volumes.get(&volume, now(), self.is_live(now()))
     }
 
@@ -195,7 +195,7 @@ impl Caches {
         }
     }
 
-    pub fn put_up_with_volume(&mut self, volume: VolumeId) {
+    pub fn touch_volume(&mut self, volume: VolumeId) {
         self.volumes.touch(&volume, now());
     }
 
@@ -210,7 +210,7 @@ impl Caches {
     }
 
     pub fn was_reported(&self, what: (Option<NodeId>, Option<VolumeId>)) -> bool {
-        matches!(self.reported.get(&what, now(), false), Cached::Fresh(()))
+        matches!(self.reported.get(&what, now(), false), CacheLookup::Fresh(()))
     }
 
     pub fn note_reported(&mut self, what: (Option<NodeId>, Option<VolumeId>)) {
@@ -218,9 +218,9 @@ impl Caches {
     }
 
     /// The identity, or `None` within if there is none.
-    pub fn identity(&self, access_key: &str) -> Cached<Option<Identity>> {
+    pub fn identity(&self, access_key: &str) -> CacheLookup<Option<Identity>> {
         let live = self.is_live(now());
-        self.roster.as_ref().map_or(Cached::Absent, |roster| roster.get(access_key, now(), live))
+        self.roster.as_ref().map_or(CacheLookup::Absent, |roster| roster.get(access_key, now(), live))
     }
 
     /// Keep all identities as they were at `revision`, when they were asked for at `asked`.
@@ -265,7 +265,7 @@ pub(super) fn is_later(volume: &Volume, known: &Volume) -> bool {
     far(volume) > far(known)
 }
 
-impl Handed {
+impl OfferedVolumes {
     /// The next volume that uses none of `avoid`, if the list is no older than `age_max`.
     pub fn take(&mut self, avoid: &[DriveId], age_max: Duration) -> Option<Arc<Volume>> {
         if now().saturating_duration_since(self.since?) >= age_max || self.volumes.is_empty() {
@@ -299,13 +299,13 @@ mod tests {
         }
     }
 
-    fn told(revision: u64, bucket: Option<Bucket>) -> News {
+    fn told(revision: u64, bucket: Option<Bucket>) -> ChangeBatch {
         let change = Change::Bucket { name: "photos".into(), bucket };
-        News { revision, changes: Some(vec![(revision, change)]), more: false }
+        ChangeBatch { revision, changes: Some(vec![(revision, change)]), more: false }
     }
 
-    fn nothing(revision: u64) -> News {
-        News { revision, changes: Some(Vec::new()), more: false }
+    fn nothing(revision: u64) -> ChangeBatch {
+        ChangeBatch { revision, changes: Some(Vec::new()), more: false }
     }
 
     fn volume(state: VolumeState, epoch: u64) -> Arc<Volume> {
@@ -323,15 +323,15 @@ mod tests {
 
     fn attempt(caches: &Caches) -> Option<u64> {
         match caches.bucket("photos") {
-            Cached::Fresh(bucket) => Some(bucket.attempt),
-            Cached::Stale(_) | Cached::Absent => None,
+            CacheLookup::Fresh(bucket) => Some(bucket.attempt),
+            CacheLookup::Stale(_) | CacheLookup::Absent => None,
         }
     }
 
     #[test]
     fn what_is_told_renews_what_is_cached_and_removes_what_is_gone() {
         let mut caches = Caches::new();
-        caches.hear(&News { revision: 4, changes: None, more: false }, now(), now());
+        caches.hear(&ChangeBatch { revision: 4, changes: None, more: false }, now(), now());
         caches.keep_bucket(&Arc::new(bucket(1, BucketState::Live)), 4);
         caches.hear(&told(6, Some(bucket(2, BucketState::Live))), now(), now());
         assert_eq!((attempt(&caches), caches.revision()), (Some(2), Some(6)));
@@ -340,13 +340,13 @@ mod tests {
         assert_eq!(attempt(&caches), None);
         // It is not entered because somebody else made it: whoever asks for it will.
         caches.hear(&told(8, Some(bucket(4, BucketState::Live))), now(), now());
-        assert!(matches!(caches.bucket("photos"), Cached::Absent));
+        assert!(matches!(caches.bucket("photos"), CacheLookup::Absent));
     }
 
     #[test]
     fn an_answer_that_comes_after_later_changes_were_told_is_not_covered() {
         let mut caches = Caches::new();
-        caches.hear(&News { revision: 4, changes: None, more: false }, now(), now());
+        caches.hear(&ChangeBatch { revision: 4, changes: None, more: false }, now(), now());
         caches.hear(&told(9, None), now(), now());
         // Asked before the deletion at 9, and it came after it.
         caches.keep_bucket(&Arc::new(bucket(1, BucketState::Live)), 8);
@@ -355,7 +355,7 @@ mod tests {
         assert_eq!(caches.covered().0.len(), 1);
         caches.unheard();
         assert!(caches.covered().0.is_empty() && !caches.is_live(now()));
-        caches.hear(&News { more: true, ..nothing(12) }, now(), now());
+        caches.hear(&ChangeBatch { more: true, ..nothing(12) }, now(), now());
         assert!(!caches.is_live(now()), "the rest is not known yet");
         caches.hear(&nothing(13), now(), now());
         assert_eq!(caches.covered().0.len(), 1);
@@ -367,9 +367,9 @@ mod tests {
         let mut caches = Caches::new();
         caches.hear(&nothing(4), now(), now());
         caches.keep_bucket(&Arc::new(bucket(1, BucketState::Live)), 5);
-        caches.hear(&News { revision: 9, changes: None, more: false }, now(), now());
-        assert!(matches!(caches.bucket("photos"), Cached::Stale(_)), "it serves if the root cannot be asked");
-        caches.put_up_with_bucket("photos");
+        caches.hear(&ChangeBatch { revision: 9, changes: None, more: false }, now(), now());
+        assert!(matches!(caches.bucket("photos"), CacheLookup::Stale(_)), "it serves if the root cannot be asked");
+        caches.touch_bucket("photos");
         assert_eq!(attempt(&caches), Some(1));
         assert!(caches.covered().0.is_empty());
     }
@@ -388,23 +388,23 @@ mod tests {
             caches.covered_identities().map(|all| all.into_iter().map(|identity| identity.access_key).collect::<Vec<_>>())
         };
         let mut caches = Caches::new();
-        assert!(matches!(caches.identity("A"), Cached::Absent));
+        assert!(matches!(caches.identity("A"), CacheLookup::Absent));
         // Nothing is heard of changes yet; when it is, the same list of the same revision is covered.
         caches.keep_identities(vec![identity("A")], 7, now());
-        caches.hear(&News { revision: 7, changes: None, more: false }, now(), now());
+        caches.hear(&ChangeBatch { revision: 7, changes: None, more: false }, now(), now());
         assert_eq!(names(&caches), None);
         caches.keep_identities(vec![identity("A")], 7, now());
         assert_eq!(names(&caches), Some(vec!["A".to_owned()]));
         let told = |access_key: &str, identity: Option<Identity>| Change::Identity { access_key: access_key.into(), identity };
         let changes = vec![(8, told("B", Some(identity("B")))), (9, told("A", None))];
-        caches.hear(&News { revision: 9, changes: Some(changes), more: false }, now(), now());
+        caches.hear(&ChangeBatch { revision: 9, changes: Some(changes), more: false }, now(), now());
         assert_eq!(names(&caches), Some(vec!["B".to_owned()]));
         // Asked before that, and come after it.
         caches.keep_identities(vec![identity("A")], 8, now());
         assert_eq!(names(&caches), Some(vec!["B".to_owned()]));
-        caches.hear(&News { revision: 12, changes: None, more: false }, now(), now());
+        caches.hear(&ChangeBatch { revision: 12, changes: None, more: false }, now(), now());
         assert_eq!(names(&caches), None);
-        assert!(matches!(caches.identity("B"), Cached::Fresh(Some(_))), "it is young, and no older than that");
+        assert!(matches!(caches.identity("B"), CacheLookup::Fresh(Some(_))), "it is young, and no older than that");
         caches.keep_identities(vec![identity("C")], 12, now());
         assert_eq!(names(&caches), Some(vec!["C".to_owned()]));
     }
@@ -415,14 +415,14 @@ mod tests {
         caches.hear(&nothing(4), now(), now());
         let open = volume(VolumeState::Open, 1);
         caches.keep_volume(&open, 4);
-        caches.handed = Handed { volumes: vec![open.clone()], since: Some(now()), turn: 0 };
+        caches.handed = OfferedVolumes { volumes: vec![open.clone()], since: Some(now()), turn: 0 };
         caches.doubt_volume(VolumeId(3));
         assert!(caches.handed.take(&[], Duration::from_secs(1)).is_none());
-        assert!(matches!(caches.volume(VolumeId(3)), Cached::Stale(stale) if stale == open));
+        assert!(matches!(caches.volume(VolumeId(3)), CacheLookup::Stale(stale) if stale == open));
         assert_eq!(caches.last_known(VolumeId(3)), Some(&open));
         assert!(caches.covered().1.is_empty());
         caches.keep_volume(&open, 4);
-        assert!(matches!(caches.volume(VolumeId(3)), Cached::Fresh(_)));
+        assert!(matches!(caches.volume(VolumeId(3)), CacheLookup::Fresh(_)));
     }
 
     #[test]
@@ -431,9 +431,9 @@ mod tests {
         caches.hear(&nothing(4), now(), now());
         let open = volume(VolumeState::Open, 1);
         caches.keep_volume(&open, 0);
-        caches.handed = Handed { volumes: vec![open.clone()], since: Some(now()), turn: 0 };
+        caches.handed = OfferedVolumes { volumes: vec![open.clone()], since: Some(now()), turn: 0 };
         let sealed = volume(VolumeState::Sealed, 2);
-        caches.hear(&News { changes: Some(vec![(5, Change::Volume((*sealed).clone()))]), ..nothing(5) }, now(), now());
+        caches.hear(&ChangeBatch { changes: Some(vec![(5, Change::Volume((*sealed).clone()))]), ..nothing(5) }, now(), now());
         assert!(caches.handed.take(&[], Duration::from_secs(1)).is_none());
         assert_eq!(caches.covered().1, std::slice::from_ref(&sealed));
         // An older answer of the leader comes late.

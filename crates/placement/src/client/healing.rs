@@ -3,7 +3,7 @@
 use super::Client;
 use crate::Error;
 use crate::commands::{Query, Reply, unexpected};
-use crate::leader::{Ask, DriveRoom, LastCopy, NotFilled, Told};
+use crate::leader::{DriveRoom, FillFailure, LastCopy, LeaderReply, LeaderRequest};
 use crate::root::new_drives::current_map;
 use crate::root::volumes::{FIRST, PAGE_MAX};
 use crate::rows::{NewDrive, Work};
@@ -24,16 +24,16 @@ impl Client {
         deadline: Instant,
     ) -> Result<Vec<Work>, Error> {
         let reading_ms = u64::try_from(reading.as_millis()).unwrap_or(u64::MAX);
-        match self.inner.road.ask(&Ask::Works { node, damaged: damaged.to_vec(), reading_ms }, deadline).await? {
-            Told::Works(works) => Ok(works),
+        match self.inner.leader.ask(&LeaderRequest::Works { node, damaged: damaged.to_vec(), reading_ms }, deadline).await? {
+            LeaderReply::Works(works) => Ok(works),
             other => Err(Error::Malformed(format!("unexpected answer {other:?}"))),
         }
     }
 
     /// Tell what room there is in slots on drives of this node: sealed volumes are reopened by that. A leader of an older program refuses it as [`Error::Malformed`].
     pub async fn tell_room(&self, drives: Vec<DriveRoom>, deadline: Instant) -> Result<(), Error> {
-        match self.inner.road.ask(&Ask::Room { drives }, deadline).await? {
-            Told::Done => Ok(()),
+        match self.inner.leader.ask(&LeaderRequest::Room { drives }, deadline).await? {
+            LeaderReply::Done => Ok(()),
             other => Err(Error::Malformed(format!("unexpected answer {other:?}"))),
         }
     }
@@ -41,24 +41,24 @@ impl Client {
     /// Tell which slots on drives of this node have shards that are needed and that no drive of the layout gives: they are to come back. What was told before counts
     /// no more. A leader of an older program refuses it as [`Error::Malformed`].
     pub async fn tell_last_copies(&self, slots: Vec<LastCopy>, deadline: Instant) -> Result<(), Error> {
-        match self.inner.road.ask(&Ask::LastCopies { slots }, deadline).await? {
-            Told::Done => Ok(()),
+        match self.inner.leader.ask(&LeaderRequest::LastCopies { slots }, deadline).await? {
+            LeaderReply::Done => Ok(()),
             other => Err(Error::Malformed(format!("unexpected answer {other:?}"))),
         }
     }
 
     /// Such slots of `volume`, as their nodes told it: they can be read like those of the layout.
     pub async fn last_copies(&self, volume: VolumeId, deadline: Instant) -> Result<Vec<(SlotIndex, SlotPlace)>, Error> {
-        match self.inner.road.ask(&Ask::LastCopiesOf { volume }, deadline).await? {
-            Told::LastCopies(slots) => Ok(slots),
+        match self.inner.leader.ask(&LeaderRequest::LastCopiesOf { volume }, deadline).await? {
+            LeaderReply::LastCopies(slots) => Ok(slots),
             other => Err(Error::Malformed(format!("unexpected answer {other:?}"))),
         }
     }
 
     /// For how long the oldest read of an object lasts that is under way at any gateway, at most; `None` while that is not known.
     pub async fn reading(&self, deadline: Instant) -> Result<Option<Duration>, Error> {
-        match self.inner.road.ask(&Ask::Reading, deadline).await? {
-            Told::Reading(reading_ms) => Ok(reading_ms.map(Duration::from_millis)),
+        match self.inner.leader.ask(&LeaderRequest::Reading, deadline).await? {
+            LeaderReply::Reading(reading_ms) => Ok(reading_ms.map(Duration::from_millis)),
             other => Err(Error::Malformed(format!("unexpected answer {other:?}"))),
         }
     }
@@ -108,17 +108,17 @@ impl Client {
     /// it was finished or given up.
     pub async fn filled(&self, work: &Work, deadline: Instant) -> Result<(), Error> {
         let Work { volume, attempt, .. } = *work;
-        match self.inner.road.ask(&Ask::Filled { volume, attempt }, deadline).await? {
-            Told::Done => Ok(()),
+        match self.inner.leader.ask(&LeaderRequest::Filled { volume, attempt }, deadline).await? {
+            LeaderReply::Done => Ok(()),
             other => Err(Error::Malformed(format!("unexpected answer {other:?}"))),
         }
     }
 
     /// The slot cannot be filled there, or not now.
-    pub async fn not_filled(&self, work: &Work, refusal: NotFilled, deadline: Instant) -> Result<(), Error> {
+    pub async fn not_filled(&self, work: &Work, refusal: FillFailure, deadline: Instant) -> Result<(), Error> {
         let Work { volume, attempt, .. } = *work;
-        match self.inner.road.ask(&Ask::NotFilled { volume, attempt, refusal }, deadline).await? {
-            Told::Done => Ok(()),
+        match self.inner.leader.ask(&LeaderRequest::NotFilled { volume, attempt, refusal }, deadline).await? {
+            LeaderReply::Done => Ok(()),
             other => Err(Error::Malformed(format!("unexpected answer {other:?}"))),
         }
     }
@@ -126,16 +126,16 @@ impl Client {
     /// A new drive in the place of `drive`, which is lost for good from now on; the same one however often it is asked for. Its own node may say so as soon as
     /// it is not heard of any more, others after a minute: until then it is [`Error::Unavailable`].
     pub async fn replace_drive(&self, drive: DriveId, by_its_node: bool, deadline: Instant) -> Result<NewDrive, Error> {
-        match self.inner.road.ask(&Ask::ReplaceDrive { drive, by_its_node }, deadline).await? {
-            Told::NewDrive(new) => Ok(new),
+        match self.inner.leader.ask(&LeaderRequest::ReplaceDrive { drive, by_its_node }, deadline).await? {
+            LeaderReply::NewDrive(new) => Ok(new),
             other => Err(Error::Malformed(format!("unexpected answer {other:?}"))),
         }
     }
 
     /// For what volumes wait of which a slot could not be rebuilt. Some may be whole by now.
     pub async fn waits(&self, deadline: Instant) -> Result<BTreeMap<VolumeId, String>, Error> {
-        match self.inner.road.ask(&Ask::Waits, deadline).await {
-            Ok(Told::Waits(waits)) => Ok(waits.into_iter().collect()),
+        match self.inner.leader.ask(&LeaderRequest::Waits, deadline).await {
+            Ok(LeaderReply::Waits(waits)) => Ok(waits.into_iter().collect()),
             Ok(other) => Err(Error::Malformed(format!("unexpected answer {other:?}"))),
             // A leader of an older program does not tell.
             Err(Error::Malformed(_)) => Ok(BTreeMap::new()),
@@ -145,8 +145,8 @@ impl Client {
 
     /// How many volumes have a slot on a drive that is gone; `None` while that is not counted.
     pub async fn left_on(&self, drive: DriveId, deadline: Instant) -> Result<Option<u64>, Error> {
-        match self.inner.road.ask(&Ask::LeftOn { drive }, deadline).await? {
-            Told::Left(left) => Ok(left),
+        match self.inner.leader.ask(&LeaderRequest::LeftOn { drive }, deadline).await? {
+            LeaderReply::Left(left) => Ok(left),
             other => Err(Error::Malformed(format!("unexpected answer {other:?}"))),
         }
     }

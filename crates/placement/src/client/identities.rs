@@ -2,7 +2,7 @@
 
 use super::{Client, PAUSE, patience};
 use crate::Error;
-use crate::cache::Cached;
+use crate::cache::CacheLookup;
 use crate::commands::{Command, Query, Reply, applied_somehow, unexpected};
 use crate::rows::{Identity, SALT_BYTES};
 use runtime::sync::Mutex;
@@ -54,20 +54,20 @@ impl Client {
     /// while what is known is fresh.
     pub async fn identity(&self, access_key: &str, deadline: Instant) -> Result<Option<Identity>, Error> {
         let known = self.caches().identity(access_key);
-        if let Cached::Fresh(found) = known {
+        if let CacheLookup::Fresh(found) = known {
             return Ok(found);
         }
-        let is_known = matches!(known, Cached::Stale(Some(_)));
+        let is_known = matches!(known, CacheLookup::Stale(Some(_)));
         let loaded = self.load_identities(patience(is_known, deadline)).await;
         // Judged again: the process may have stood still meanwhile, and what was asked for before is as old as that.
         let mut caches = self.caches();
         match (loaded, caches.identity(access_key)) {
-            (Ok(()), Cached::Fresh(found) | Cached::Stale(found)) => Ok(found),
-            (Ok(()), Cached::Absent) => Err(Error::Unavailable("what the root group said of identities came too late".into())),
+            (Ok(()), CacheLookup::Fresh(found) | CacheLookup::Stale(found)) => Ok(found),
+            (Ok(()), CacheLookup::Absent) => Err(Error::Unavailable("what the root group said of identities came too late".into())),
             // That there is none is not said of old knowledge: whoever was made since would be told so.
             (
                 Err(Error::Unavailable(_) | Error::Unknown(_) | Error::Busy),
-                Cached::Fresh(found @ Some(_)) | Cached::Stale(found @ Some(_)),
+                CacheLookup::Fresh(found @ Some(_)) | CacheLookup::Stale(found @ Some(_)),
             ) => {
                 runtime::probe!("placement: a known identity was served while the root could not be asked");
                 caches.excuse_identities();

@@ -5,7 +5,7 @@
 //! node's own monotonic clock, not when its answer came: an answer may have lain in a buffer while the process stood still.
 
 use super::AGE_MAX;
-use crate::cache::Cached;
+use crate::cache::CacheLookup;
 use crate::rows::Identity;
 use runtime::planted;
 use runtime::time::Instant;
@@ -80,15 +80,19 @@ impl Roster {
 
     /// The identity, or `None` within if there is none. Absent: it is too long ago that this was known. `live`: changes are heard of at
     /// present.
-    pub fn get(&self, access_key: &str, now: Instant, live: bool) -> Cached<Option<Identity>> {
+    pub fn get(&self, access_key: &str, now: Instant, live: bool) -> CacheLookup<Option<Identity>> {
         let age = now.saturating_duration_since(self.true_at);
         if age >= IDENTITY_AGE_MAX && !planted("removed-identity-still-served") {
             runtime::probe!("placement: what is known of identities became too old");
-            return Cached::Absent;
+            return CacheLookup::Absent;
         }
         let found = self.rows.get(access_key).cloned();
         let excused = self.excused.is_some_and(|at| now.saturating_duration_since(at) < EXCUSED);
-        if (live && self.covered) || age < AGE_MAX || (excused && found.is_some()) { Cached::Fresh(found) } else { Cached::Stale(found) }
+        if (live && self.covered) || age < AGE_MAX || (excused && found.is_some()) {
+            CacheLookup::Fresh(found)
+        } else {
+            CacheLookup::Stale(found)
+        }
     }
 
     /// All of them, if every change is told.
@@ -108,11 +112,11 @@ mod tests {
         Identity { access_key: access_key.into(), name: String::new(), generation, salt: [7; 16], enabled: true, created_ms: 5 }
     }
 
-    fn generation(cached: Cached<Option<Identity>>) -> (&'static str, Option<u64>) {
+    fn generation(cached: CacheLookup<Option<Identity>>) -> (&'static str, Option<u64>) {
         match cached {
-            Cached::Fresh(found) => ("fresh", found.map(|identity| identity.generation)),
-            Cached::Stale(found) => ("stale", found.map(|identity| identity.generation)),
-            Cached::Absent => ("absent", None),
+            CacheLookup::Fresh(found) => ("fresh", found.map(|identity| identity.generation)),
+            CacheLookup::Stale(found) => ("stale", found.map(|identity| identity.generation)),
+            CacheLookup::Absent => ("absent", None),
         }
     }
 

@@ -1,7 +1,7 @@
 //! The session of one client with the root group: a writer id of its own and the numbers of its commands.
 //!
 //! Invariant: `lowest_unfinished` of a session is at or below every command that may still be retried, and a number
-//! is used for one command only. A command is finished when its [`Turn`] is dropped, also if its caller gave up.
+//! is used for one command only. A command is finished when its [`PendingCommand`] is dropped, also if its caller gave up.
 
 use crate::Error;
 use consensus::client::Session;
@@ -24,14 +24,14 @@ struct Numbers {
 }
 
 /// One command under way.
-pub(super) struct Turn {
+pub(super) struct PendingCommand {
     session: Session,
     numbers: Arc<Mutex<Numbers>>,
 }
 
 impl Sessions {
     /// Number a command. `open` fetches the writer id, before the first.
-    pub async fn begin(&self, open: impl AsyncFnOnce() -> Result<WriterId, Error>) -> Result<Turn, Error> {
+    pub async fn begin(&self, open: impl AsyncFnOnce() -> Result<WriterId, Error>) -> Result<PendingCommand, Error> {
         if let Some(turn) = self.number() {
             return Ok(turn);
         }
@@ -44,7 +44,7 @@ impl Sessions {
         Ok(self.number().expect("the writer id was just set"))
     }
 
-    fn number(&self) -> Option<Turn> {
+    fn number(&self) -> Option<PendingCommand> {
         let mut numbers = lock(&self.numbers);
         let writer = numbers.writer?;
         numbers.last += 1;
@@ -53,17 +53,17 @@ impl Sessions {
         let lowest_unfinished = numbers.unfinished.first().copied().expect("this very command is unfinished");
         let session = Session { id: CommandId { writer, counter }, lowest_unfinished };
         runtime::probe::never_twice("command", &[protocol::ROOT.0, writer.0, counter]);
-        Some(Turn { session, numbers: self.numbers.clone() })
+        Some(PendingCommand { session, numbers: self.numbers.clone() })
     }
 }
 
-impl Turn {
+impl PendingCommand {
     pub fn session(&self) -> Session {
         self.session
     }
 }
 
-impl Drop for Turn {
+impl Drop for PendingCommand {
     fn drop(&mut self) {
         lock(&self.numbers).unfinished.remove(&self.session.id.counter);
     }

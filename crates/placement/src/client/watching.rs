@@ -3,7 +3,7 @@
 //! Nothing rests on it but how fresh the caches are: while it is not answered they go by age.
 
 use super::{Client, Inner, PAUSE};
-use crate::changes::{Change, News};
+use crate::changes::{Change, ChangeBatch};
 use crate::{Bucket, Group};
 use protocol::Volume;
 use runtime::task::Task;
@@ -30,20 +30,20 @@ impl Client {
 }
 
 /// Whoever ends the watch ends what is believed because of it.
-struct Hearing(Arc<Inner>);
+struct WatchGuard(Arc<Inner>);
 
-impl Drop for Hearing {
+impl Drop for WatchGuard {
     fn drop(&mut self) {
         self.0.caches().unheard();
     }
 }
 
 async fn watch(inner: Arc<Inner>) {
-    let Hearing(inner) = &Hearing(inner);
+    let WatchGuard(inner) = &WatchGuard(inner);
     let mut pause = PAUSE;
     loop {
         let (since, asked) = (inner.caches().revision(), now());
-        match inner.road.watch(since).await {
+        match inner.leader.watch(since).await {
             Ok(news) => {
                 pause = PAUSE;
                 let (revision, told) = (news.revision, news.changes.as_ref().map(Vec::len));
@@ -63,7 +63,7 @@ async fn watch(inner: Arc<Inner>) {
 
 impl Inner {
     /// Groups got other replicas: learn where they are before somebody looks for them in vain.
-    async fn meet_groups(&self, news: News) {
+    async fn meet_groups(&self, news: ChangeBatch) {
         let changed = news.changes.into_iter().flatten().filter_map(|(_, change)| match change {
             Change::Group(group) if group.replacing.is_none() => Some(group),
             _ => None,

@@ -10,7 +10,7 @@
 use super::new_drives::{self, NEW_DRIVES_MAX};
 use super::{Counters, Verdict, decode_row, map, numbered};
 use crate::commands::Reply;
-use crate::rows::{Group, Replacing};
+use crate::rows::{Group, Replacement};
 use crate::{Bootstrap, Error, place_replicas};
 use consensus::members::ID_STEP_MAX;
 use consensus::{Members, ReplicaPlace, Rows, RowsMut};
@@ -65,7 +65,7 @@ pub(super) fn begin_replace(
     counters.attempt += 1;
     row.last = ReplicaId(row.last.0 + 1);
     let enters = ReplicaPlace { replica: row.last, node, drive };
-    row.replacing = Some(Replacing { attempt: counters.attempt, leaves, enters });
+    row.replacing = Some(Replacement { attempt: counters.attempt, leaves, enters });
     store(rows, &row);
     Ok(Verdict::Changed(Reply::Group(row)))
 }
@@ -83,7 +83,7 @@ pub(super) fn abandon_replace(rows: &mut RowsMut<'_>, group: GroupId, attempt: u
     end_replace(rows, group, attempt, |_, _| {})
 }
 
-fn end_replace(rows: &mut RowsMut<'_>, group: GroupId, attempt: u64, end: impl FnOnce(&mut Group, Replacing)) -> Result<Verdict, Error> {
+fn end_replace(rows: &mut RowsMut<'_>, group: GroupId, attempt: u64, end: impl FnOnce(&mut Group, Replacement)) -> Result<Verdict, Error> {
     let mut row = find(rows, group)?;
     match row.replacing {
         Some(replacing) if replacing.attempt == attempt => {
@@ -111,12 +111,12 @@ pub(super) fn note_members(rows: &mut RowsMut<'_>, members: &Members) -> Result<
         return Err(Error::Refused(format!("this cannot be a configuration of group {}", members.group)));
     }
     if anew {
-        if let Some(Replacing { attempt, enters, .. }) = row.replacing.take() {
+        if let Some(Replacement { attempt, enters, .. }) = row.replacing.take() {
             row.ended = attempt;
             row.former.push(enters);
         }
         row.former.append(&mut row.voters);
-    } else if let Some(Replacing { attempt, enters, leaves }) = row.replacing
+    } else if let Some(Replacement { attempt, enters, leaves }) = row.replacing
         && (members.is_gone(enters.replica) || members.is_voter(enters.replica) && leaves.is_none_or(|leaves| members.is_gone(leaves)))
     {
         // It came to its end, one way or the other.
@@ -414,7 +414,7 @@ mod tests {
     #[test]
     fn the_bytes_of_a_group_row_stay_as_documented() {
         let place = |replica| ReplicaPlace { replica: ReplicaId(replica), node: NodeId(2), drive: DriveId(300) };
-        let replacing = Some(Replacing { attempt: 7, leaves: Some(ReplicaId(1)), enters: place(4) });
+        let replacing = Some(Replacement { attempt: 7, leaves: Some(ReplicaId(1)), enters: place(4) });
         let former = vec![place(3)];
         let row = Group {
             group: GroupId(5),

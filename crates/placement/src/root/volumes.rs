@@ -5,7 +5,7 @@
 
 use super::{Counters, Verdict, decode_row, map, new_drives, numbered, works};
 use crate::Error;
-use crate::commands::{Reply, Unsealed};
+use crate::commands::{Reply, UnsealedVolumes};
 use consensus::{Rows, RowsMut};
 use protocol::{Epoch, Generation, Scheme, SlotPlace, Volume, VolumeId, VolumeState, wire};
 use std::collections::BTreeSet;
@@ -132,7 +132,7 @@ pub(super) fn query_unsealed(rows: &Rows<'_>, counters: &Counters) -> Reply {
     });
     let volumes = keys.iter().map(|key| decode_row(rows.get(key)).expect("an index row stands for a volume row")).collect();
     let (sealed, at_risk) = (counters.volumes_sealed, counters.volumes_at_risk);
-    Reply::Unsealed(Unsealed { volumes, created: counters.volume, sealed, at_risk })
+    Reply::Unsealed(UnsealedVolumes { volumes, created: counters.volume, sealed, at_risk })
 }
 
 /// That one more volume may be unsealed.
@@ -203,7 +203,7 @@ mod tests {
         }
     }
 
-    fn unsealed(model: &Model) -> Unsealed {
+    fn unsealed(model: &Model) -> UnsealedVolumes {
         match model.query(Query::Unsealed).result {
             Ok(Reply::Unsealed(unsealed)) => unsealed,
             other => panic!("{other:?}"),
@@ -222,7 +222,7 @@ mod tests {
         let sealed = volume(&mut model, Command::SealVolume { volume: made.id, epoch: Epoch(1) });
         assert_eq!((sealed.state, sealed.epoch), (VolumeState::Sealed, Epoch(2)));
         assert_eq!(model.query(Query::Volume { volume: made.id }).result, Ok(Reply::Volume(sealed)));
-        assert_eq!(unsealed(&model), Unsealed { volumes: vec![], created: 1, sealed: 1, at_risk: 0 });
+        assert_eq!(unsealed(&model), UnsealedVolumes { volumes: vec![], created: 1, sealed: 1, at_risk: 0 });
     }
 
     #[test]
@@ -254,7 +254,7 @@ mod tests {
         let building = volume(&mut model, reopen(2));
         assert_eq!((building.state, building.epoch, &building.slots), (VolumeState::Building, Epoch(3), &made.slots));
         assert_eq!(volume(&mut model, reopen(2)), building, "said twice, it was begun once");
-        assert_eq!(unsealed(&model), Unsealed { volumes: vec![building.clone()], created: 1, sealed: 0, at_risk: 0 });
+        assert_eq!(unsealed(&model), UnsealedVolumes { volumes: vec![building.clone()], created: 1, sealed: 0, at_risk: 0 });
         let opened = |epoch| Command::VolumeReopened { volume: made.id, epoch: Epoch(epoch) };
         for late in [Command::VolumeBuilt { volume: made.id }, opened(1), opened(2), opened(4)] {
             assert!(matches!(model.apply(late).result, Err(Error::Refused(_))));

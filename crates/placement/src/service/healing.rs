@@ -4,14 +4,14 @@
 //! What is due is derived from the rows of volumes, page by page, and queued nowhere but in memory. One volume that cannot be helped holds up no
 //! other: it is tried again after pauses that grow.
 
-use super::{Inner, State};
+use super::{RootLeader, State};
 use crate::Error;
 use crate::commands::{Command, Query, Reply, unexpected};
-use crate::leader::NotFilled;
-use crate::move_choice::{Next, Targets, next_move};
+use crate::leader::FillFailure;
+use crate::move_choice::{NextMove, Targets, next_move};
 use crate::root::volumes::PAGE_MAX;
 use crate::rows::{NewDrive, Plan, Work};
-use crate::scheme_choice::Unusable;
+use crate::scheme_choice::Exclusion;
 use protocol::limits::{HEARTBEAT, SUSPECT_AFTER};
 use protocol::{ClusterMap, DriveId, Epoch, NodeId, SlotIndex, SlotPlace, Volume, VolumeId, VolumeState};
 use runtime::time::{Instant, now, sleep};
@@ -58,13 +58,13 @@ const DRIVE_PAUSE: Duration = Duration::from_secs(60);
 
 /// What the leader believes of work on volumes.
 #[derive(Default)]
-pub(crate) struct Healing {
+pub(crate) struct RebuildState {
     /// All work, as it was last read; `None` before that.
     works: Option<Vec<Work>>,
     /// Since when it leads.
     since: Option<Instant>,
     /// When each node last asked for its work: others run older programs, and would never do it. And since when the oldest read was under way there.
-    keepers: BTreeMap<NodeId, Keeper>,
+    keepers: BTreeMap<NodeId, KeeperReport>,
     /// Volumes that could not be helped: how often, and until when they wait.
     pauses: BTreeMap<VolumeId, (u32, Instant)>,
     /// Drives that could not be filled, and until when they are left alone.
@@ -79,7 +79,7 @@ pub(crate) struct Healing {
 }
 
 #[derive(Clone, Copy)]
-struct Keeper {
+struct KeeperReport {
     asked: Instant,
     reading: Duration,
 }
@@ -143,19 +143,19 @@ impl Survey {
 }
 
 /// Move slots, while leading.
-pub(crate) async fn heal(inner: Arc<Inner>) {
+pub(crate) async fn heal(root_leader: Arc<RootLeader>) {
     loop {
         sleep(LOOK).await;
-        if inner.term().is_none() {
+        if root_leader.term().is_none() {
             continue;
         }
-        if let Err(error) = inner.look_after_volumes().await {
+        if let Err(error) = root_leader.look_after_volumes().await {
             tracing::debug!(%error, "the root's leader cannot look after volumes yet");
         }
     }
 }
 
-impl Inner {
+impl RootLeader {
     async fn look_after_volumes(&self) -> Result<(), Error> {
         // Also says whether the cluster is founded.
         self.with_gone(|_, _, _| ())?;
@@ -177,7 +177,7 @@ impl Inner {
             })?;
             if is_hopeless {
                 runtime::probe!("placement: a move was given up as its target is away");
-                let refusal = NotFilled { why: "its new drive is away".into(), target: true, seen: Epoch(0) };
+                let refusal = FillFailure { why: "its new drive is away".into(), target: true, seen: Epoch(0) };
                 self.not_filled(work.volume, work.attempt, &refusal, now() + STEP).await?;
             }
         }
@@ -200,7 +200,7 @@ impl Inner {
             if survey.gone != *gone && is_first {
                 *survey = Survey { gone: gone.clone(), ..Survey::default() };
             }
-            survey.away = unusable.into_iter().filter(|(_, why)| !matches!(why, Unusable::Full(_))).map(|(drive, _)| drive).collect();
+            survey.away = unusable.into_iter().filter(|(_, why)| !matches!(why, Exclusion::Full(_))).map(|(drive, _)| drive).collect();
             is_calm || survey.begins.is_some_and(|begins| now() < begins)
         })?;
         if is_idle {
@@ -237,15 +237,15 @@ impl Inner {
             };
             let next = self.with_gone(|state, map, gone| {
                 let next = next_move(map, &volume, &state.targets(map, gone));
-                if next != Next::Wait {
+                if next != NextMove::Wait {
                     state.healing.survey.due.retain(|(_, due)| *due != id);
                 }
-                if next == Next::Nothing && volume.slots.iter().any(|slot| gone.contains(&slot.drive)) {
+                if next == NextMove::Nothing && volume.slots.iter().any(|slot| gone.contains(&slot.drive)) {
                     state.healing.note_wait(id, NO_DRIVE);
                 }
                 next
             })?;
-            let Next::Move(plan) = next else { continue };
+            let NextMove::Move(plan) = next else { continue };
             if volume.state != VolumeState::Sealed {
                 self.state().volumes.report(
                     id,
@@ -320,7 +320,7 @@ impl Inner {
     /// The work that `node` is to do. Not before it was read in this term: a node that is told of none gives up what it has begun.
     pub fn works_of(&self, node: NodeId, damaged: &[(DriveId, VolumeId, SlotIndex)], reading_ms: u64) -> Result<Vec<Work>, Error> {
         let healing = &mut self.state().healing;
-        healing.keepers.insert(node, Keeper { asked: now(), reading: Duration::from_millis(reading_ms).min(READS_MAX) });
+        healing.keepers.insert(node, KeeperReport { asked: now(), reading: Duration::from_millis(reading_ms).min(READS_MAX) });
         healing.damaged.insert(node, damaged.iter().take(DAMAGED_MAX).copied().collect());
         let its = |work: &&Work| matches!(work.plan, Plan::Move { to, .. } if to.node == node);
         let works =
@@ -372,8 +372,8 @@ impl Inner {
     }
 
     /// A slot cannot be filled there, or not now: the volume is left alone for a while, and so is the drive if it is to blame.
-    pub async fn not_filled(&self, volume: VolumeId, attempt: u64, refusal: &NotFilled, deadline: Instant) -> Result<(), Error> {
-        let NotFilled { why, target, seen } = refusal;
+    pub async fn not_filled(&self, volume: VolumeId, attempt: u64, refusal: &FillFailure, deadline: Instant) -> Result<(), Error> {
+        let FillFailure { why, target, seen } = refusal;
         self.propose(Command::AbandonWork { volume, attempt, seen: *seen }, deadline).await?;
         tracing::warn!(%volume, why, "a slot is not rebuilt yet; it is tried again later");
         let healing = &mut self.state().healing;
@@ -429,7 +429,7 @@ impl State {
     }
 }
 
-impl Healing {
+impl RebuildState {
     /// Volumes for which drives are sought now: some of those that are due, going on behind the last one.
     fn due(&mut self) -> Vec<VolumeId> {
         let may_begin = |(_, volume): &&(usize, VolumeId)| self.is_free(*volume);

@@ -3,12 +3,12 @@
 //!
 //! The nodes that have such files say so. That is soft state of the root's leader, gone with it, and said again every few seconds.
 
-use super::Inner;
+use super::RootLeader;
 use super::healing::{CHOSEN_MAX, STEP};
 use crate::Error;
 use crate::commands::{Query, Reply, unexpected};
 use crate::leader::LastCopy;
-use crate::move_choice::{Next, way_back};
+use crate::move_choice::{NextMove, way_back};
 use crate::rows::Plan;
 use protocol::limits::SUSPECT_AFTER;
 use protocol::{NodeId, SlotIndex, SlotPlace, Volume, VolumeId, VolumeState};
@@ -55,7 +55,7 @@ impl LastCopies {
     }
 }
 
-impl Inner {
+impl RootLeader {
     /// What `node` says of such slots on its drives: all of them.
     pub fn hear_of_last_copies(&self, node: NodeId, mut slots: Vec<LastCopy>) -> Result<(), Error> {
         let mut state = self.state();
@@ -88,7 +88,7 @@ impl Inner {
                 let copies = state.last_copies.needed(&volume);
                 way_back(map, &volume, &copies, &state.targets(map, gone))
             })?;
-            let Next::Move(plan) = next else { continue };
+            let NextMove::Move(plan) = next else { continue };
             if volume.state != VolumeState::Sealed {
                 self.state().volumes.report(id, Some(volume.epoch), "objects in it cannot be read, and slots that it had before have them");
                 continue;

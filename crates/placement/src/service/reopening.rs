@@ -4,10 +4,10 @@
 //! What nodes say of room on their drives is soft state of the root's leader: it may be wrong, and is gone with it. The state machine judges a reopening, and the
 //! slots do.
 
-use super::{DRIVE_AWAY, Inner, State};
+use super::{DRIVE_AWAY, RootLeader, State};
 use crate::commands::{Command, Query, Reply, unexpected};
-use crate::leader::{DriveRoom, Roomy};
-use crate::scheme_choice::Choice;
+use crate::leader::{DriveRoom, RoomySlot};
+use crate::scheme_choice::SchemeChoice;
 use crate::{Error, Work};
 use protocol::{DriveId, Epoch, NodeId, Scheme, SlotIndex, Volume, VolumeId, VolumeState};
 use runtime::time::{Instant, now};
@@ -34,12 +34,12 @@ const UNKNOWN_FOR: Duration = Duration::from_secs(60);
 
 /// What the leader believes of sealed volumes.
 #[derive(Default)]
-pub(crate) struct Reopening {
+pub(crate) struct ReopenState {
     /// Nodes whose programs can reopen slots.
     able: BTreeSet<NodeId>,
     /// Slots with room by drive, as its node said last. That counts until it says something else: a sealed slot gets no fuller, and a drive that is away is
     /// not used anyway.
-    room: BTreeMap<DriveId, BTreeSet<Roomy>>,
+    room: BTreeMap<DriveId, BTreeSet<RoomySlot>>,
     /// Drives that can be used and of which nothing was said yet: since when that is noticed.
     unsaid: BTreeMap<DriveId, Instant>,
     /// When each volume was reopened last, and how often in vain.
@@ -52,7 +52,7 @@ pub(crate) struct Reopening {
     under_way: BTreeMap<VolumeId, Instant>,
 }
 
-impl Reopening {
+impl ReopenState {
     /// Whether this node can reopen slots.
     pub fn is_able(&self, node: NodeId) -> bool {
         self.able.contains(&node)
@@ -120,7 +120,7 @@ impl Reopening {
     /// Whether what was said is of the very slots of this layout.
     fn has_room(&self, volume: &Volume) -> bool {
         volume.slots.iter().zip(0..).all(|(place, index)| {
-            let is_it = |slot: &Roomy| {
+            let is_it = |slot: &RoomySlot| {
                 (slot.at.volume, slot.at.generation, slot.at.slot) == (volume.id, volume.generation, SlotIndex(index))
                     && slot.scheme == volume.scheme
             };
@@ -152,7 +152,7 @@ impl State {
     }
 
     /// Whether this volume, with this work on it, can take blobs again of a writer that gets none of these drives.
-    fn can_reopen(&self, volume: &Volume, work: Option<&Work>, choice: Choice, barred: &BTreeSet<DriveId>) -> bool {
+    fn can_reopen(&self, volume: &Volume, work: Option<&Work>, choice: SchemeChoice, barred: &BTreeSet<DriveId>) -> bool {
         // As with open ones: a volume at risk serves only while nothing better can be made.
         let fits = volume.scheme == choice.scheme && (choice.at_risk || !volume.at_risk);
         let is_idle = volume.state == VolumeState::Sealed && work.is_none() && !self.healing.is_damaged(volume);
@@ -178,7 +178,7 @@ impl State {
     }
 }
 
-impl Inner {
+impl RootLeader {
     /// What `node` says of room on its drives. Of others it says nothing.
     pub fn hear_of_room(&self, node: NodeId, drives: Vec<DriveRoom>) -> Result<(), Error> {
         let mut state = self.state();
@@ -191,7 +191,7 @@ impl Inner {
     /// a moment.
     pub async fn reopen(
         &self,
-        choice: Choice,
+        choice: SchemeChoice,
         avoid: &BTreeSet<DriveId>,
         node: NodeId,
         deadline: Instant,
@@ -283,18 +283,19 @@ mod tests {
     }
 
     /// Slot i of each volume is on drive i: these volumes, and how much of them is used.
-    fn said(reopening: &mut Reopening, drive: u64, volumes: &[(u64, u64)]) {
-        let slots = volumes.iter().map(|(volume, used_bytes)| Roomy { at: at(*volume, drive), scheme: scheme(), used_bytes: *used_bytes });
+    fn said(reopening: &mut ReopenState, drive: u64, volumes: &[(u64, u64)]) {
+        let slots =
+            volumes.iter().map(|(volume, used_bytes)| RoomySlot { at: at(*volume, drive), scheme: scheme(), used_bytes: *used_bytes });
         reopening.hear(NodeId(1), vec![DriveRoom { drive: DriveId(drive), slots: slots.collect() }]);
     }
 
-    fn candidates(reopening: &Reopening, now: Instant) -> Vec<u64> {
+    fn candidates(reopening: &ReopenState, now: Instant) -> Vec<u64> {
         reopening.candidates(scheme(), |_| true, now).into_iter().map(|volume| volume.0).collect()
     }
 
     #[test]
     fn a_volume_has_room_once_all_its_slots_are_said_to_and_the_emptiest_comes_first() {
-        let (mut reopening, now) = (Reopening::default(), runtime::time::now());
+        let (mut reopening, now) = (ReopenState::default(), runtime::time::now());
         (0..DRIVES - 1).for_each(|drive| said(&mut reopening, drive, &[(1, 50), (2, 20), (3, 30)]));
         assert!(candidates(&reopening, now).is_empty());
         said(&mut reopening, DRIVES - 1, &[(1, 50), (2, 90)]);
@@ -314,7 +315,7 @@ mod tests {
 
     #[test]
     fn a_volume_that_fails_again_after_it_was_reopened_waits_twice_as_long_each_time() {
-        let (mut reopening, begun) = (Reopening::default(), runtime::time::now());
+        let (mut reopening, begun) = (ReopenState::default(), runtime::time::now());
         (0..DRIVES).for_each(|drive| said(&mut reopening, drive, &[(1, 50)]));
         reopening.note_failure(VolumeId(1), begun);
         assert_eq!(candidates(&reopening, begun), [1], "it was not reopened before");
@@ -334,7 +335,7 @@ mod tests {
 
     #[test]
     fn a_drive_of_which_nothing_was_said_is_waited_for_but_not_for_long() {
-        let (mut reopening, now) = (Reopening::default(), runtime::time::now());
+        let (mut reopening, now) = (ReopenState::default(), runtime::time::now());
         let drives = || (0..DRIVES).map(DriveId);
         assert!(reopening.is_awaiting(drives(), now));
         (1..DRIVES).for_each(|drive| said(&mut reopening, drive, &[]));

@@ -4,12 +4,12 @@
 //! Always holds: nothing here decides who belongs to a group. The root's rows say what is asked for, the group does it or not,
 //! each step any number of times, and only its own word ends a replacement.
 
-use super::Inner;
+use super::RootLeader;
 use crate::commands::{Command, Query, Reply, unexpected};
 use crate::replicas::{misplaced, replacement};
 use crate::root::groups::PAGE_MAX;
-use crate::rows::{Group, Replacing};
-use crate::watch::Spent;
+use crate::rows::{Group, Replacement};
+use crate::watch::SpentReplicas;
 use crate::{Error, leader};
 use consensus::members::{Change, ChangeRefusal};
 use consensus::{Members, ReplicaPlace};
@@ -40,27 +40,27 @@ const GROUPS_AT_ONCE: usize = 4;
 const TOLD_AT_ONCE: usize = 16;
 
 /// Replace what is lost and what is spent, while leading.
-pub(crate) async fn replace_lost(inner: Arc<Inner>) {
-    let mut places: Places<BoxFuture<'static, Result<(), Error>>> = Places::default();
+pub(crate) async fn replace_lost(root_leader: Arc<RootLeader>) {
+    let mut queue: GroupQueue<BoxFuture<'static, Result<(), Error>>> = GroupQueue::default();
     // The term in which nothing was under way that an earlier leader had begun.
     let mut settled = None;
-    let look = |settled: Option<u64>, spread: Option<Misplaced>| {
-        let inner = inner.clone();
+    let look = |settled: Option<u64>, spread: Option<MisplacedReplicas>| {
+        let root_leader = root_leader.clone();
         Box::pin(async move {
             sleep(LOOK).await;
-            let term = inner.term()?;
-            Some((term, inner.look(settled == Some(term), spread).await))
+            let term = root_leader.term()?;
+            Some((term, root_leader.look(settled == Some(term), spread).await))
         })
     };
     // Looks since it leads, and which replicas were found misplaced by the last one that asked for that.
-    let (mut count, mut spread) = (1u32, Misplaced::new());
+    let (mut count, mut spread) = (1u32, MisplacedReplicas::new());
     let mut complaints: BTreeMap<GroupId, String> = BTreeMap::new();
-    let mut looking = look(None, Some(Misplaced::new()));
-    let mut telling = Box::pin(inner.tell_all_former());
+    let mut looking = look(None, Some(MisplacedReplicas::new()));
+    let mut telling = Box::pin(root_leader.tell_all_former());
     loop {
         runtime::select! {
             () = &mut telling => {}
-            Some((group, outcome)) = places.next() => {
+            Some((group, outcome)) = queue.next() => {
                 match outcome.map_err(|error| error.to_string()) {
                     Ok(()) => _ = complaints.remove(&group),
                     Err(error) if complaints.get(&group) == Some(&error) => tracing::debug!(%group, error, "a replica is not replaced yet"),
@@ -73,14 +73,14 @@ pub(crate) async fn replace_lost(inner: Arc<Inner>) {
             found = &mut looking => {
                 match found {
                     // Whoever leads now goes on.
-                    None => (places, count, spread) = (Places::default(), 0, Misplaced::new()),
+                    None => (queue, count, spread) = (GroupQueue::default(), 0, MisplacedReplicas::new()),
                     Some((_, Err(error))) => tracing::debug!(%error, "the root's leader cannot look for replicas to replace"),
                     Some((term, Ok((due, groups, why)))) => {
                         spread.clone_from(&why.misplaced);
-                        settled = (due.is_empty() && places.is_empty()).then_some(term);
-                        places.line_up(due.into_iter().map(|row| {
-                            let (group, inner, groups, why) = (row.group, inner.clone(), groups.clone(), why.clone());
-                            (group, async move { inner.replace_in(&row, &groups, &why).await }.boxed())
+                        settled = (due.is_empty() && queue.is_empty()).then_some(term);
+                        queue.line_up(due.into_iter().map(|row| {
+                            let (group, root_leader, groups, why) = (row.group, root_leader.clone(), groups.clone(), why.clone());
+                            (group, async move { root_leader.replace_in(&row, &groups, &why).await }.boxed())
                         }));
                     }
                 }
@@ -92,10 +92,10 @@ pub(crate) async fn replace_lost(inner: Arc<Inner>) {
 }
 
 /// Of groups that are spread worse than they could be: the replica that is to go elsewhere.
-type Misplaced = BTreeMap<GroupId, ReplicaId>;
+type MisplacedReplicas = BTreeMap<GroupId, ReplicaId>;
 
 /// Groups in which something is to be done, so many of them at a time. One that does not come to its end keeps its own place and no other's.
-struct Places<F: Future> {
+struct GroupQueue<F: Future> {
     under_way: FuturesUnordered<BoxFuture<'static, (GroupId, F::Output)>>,
     busy: BTreeSet<GroupId>,
     /// The others, as they were found last.
@@ -105,13 +105,13 @@ struct Places<F: Future> {
     count: u64,
 }
 
-impl<F: Future> Default for Places<F> {
-    fn default() -> Places<F> {
-        Places { under_way: FuturesUnordered::new(), busy: BTreeSet::new(), waiting: VecDeque::new(), ended: BTreeMap::new(), count: 0 }
+impl<F: Future> Default for GroupQueue<F> {
+    fn default() -> GroupQueue<F> {
+        GroupQueue { under_way: FuturesUnordered::new(), busy: BTreeSet::new(), waiting: VecDeque::new(), ended: BTreeMap::new(), count: 0 }
     }
 }
 
-impl<F: Future + Send + 'static> Places<F> {
+impl<F: Future + Send + 'static> GroupQueue<F> {
     /// This is to be done now. What is under way goes on. Who had no turn comes first, and the root last of those: who leads it may have to
     /// hand it over, and what is under way here with it.
     fn line_up(&mut self, due: impl Iterator<Item = (GroupId, F)>) {
@@ -146,17 +146,17 @@ impl<F: Future + Send + 'static> Places<F> {
 }
 
 /// Why replicas are to be replaced.
-struct Why {
+struct ReplacementReasons {
     lost: BTreeSet<DriveId>,
-    spent: Spent,
+    spent: SpentReplicas,
     /// Drives that are closed, or whose nodes are silent, for long.
     out_of_reach: BTreeSet<DriveId>,
     /// Groups that were founded anew: the latest era, and by which node's word.
     refounded: BTreeMap<GroupId, (u64, NodeId)>,
-    misplaced: Misplaced,
+    misplaced: MisplacedReplicas,
 }
 
-impl Why {
+impl ReplacementReasons {
     /// A voter that is to be replaced, or none if one is to enter beside the others, with the reason. Never one that others say it
     /// of, or that votes no more.
     fn of(&self, row: &Group) -> Option<(Option<ReplicaId>, &'static str)> {
@@ -189,17 +189,21 @@ impl Why {
     }
 }
 
-impl Inner {
+impl RootLeader {
     /// The groups in which something is to be done, all groups, and why. `settled`: nothing is under way that is not known. `spread` is what was found misplaced before; `None`:
     /// that is found out now.
-    async fn look(&self, settled: bool, spread: Option<Misplaced>) -> Result<(Vec<Group>, Arc<Vec<Group>>, Arc<Why>), Error> {
+    async fn look(
+        &self,
+        settled: bool,
+        spread: Option<MisplacedReplicas>,
+    ) -> Result<(Vec<Group>, Arc<Vec<Group>>, Arc<ReplacementReasons>), Error> {
         let lost: BTreeSet<DriveId> = match self.read(Query::LostDrives, now() + STEP).await? {
             (_, Reply::Drives(drives)) => drives.into_iter().collect(),
             (_, other) => return Err(unexpected(&other)),
         };
         let (spent, out_of_reach, refounded) = (self.spent(), self.out_of_reach(), self.refounded());
         let is_thorough = spread.is_none();
-        let mut why = Why { lost, spent, out_of_reach, refounded, misplaced: spread.unwrap_or_default() };
+        let mut why = ReplacementReasons { lost, spent, out_of_reach, refounded, misplaced: spread.unwrap_or_default() };
         let is_calm = why.lost.is_empty() && why.spent.is_empty() && why.out_of_reach.is_empty() && why.refounded.is_empty();
         if settled && !is_thorough && is_calm && why.misplaced.is_empty() {
             return Ok((Vec::new(), Arc::default(), Arc::new(why)));
@@ -217,7 +221,7 @@ impl Inner {
     }
 
     /// Bring one group a step further, to the end if it can be.
-    async fn replace_in(&self, row: &Group, groups: &[Group], why: &Why) -> Result<(), Error> {
+    async fn replace_in(&self, row: &Group, groups: &[Group], why: &ReplacementReasons) -> Result<(), Error> {
         let knows_better = why.knows_better(row);
         if row.doubtful || knows_better.is_some() {
             // The next look sees what comes of it.
@@ -228,7 +232,7 @@ impl Inner {
             None if why.of(row).is_none() => return Ok(()),
             None => self.begin(row, groups, why).await?,
         };
-        let Replacing { leaves, enters, .. } = replacing;
+        let Replacement { leaves, enters, .. } = replacing;
         if why.bars(row.group, &enters) && self.abandon(row.group, replacing).await? {
             return Ok(());
         }
@@ -304,7 +308,7 @@ impl Inner {
         }
     }
 
-    async fn begin(&self, row: &Group, groups: &[Group], why: &Why) -> Result<Replacing, Error> {
+    async fn begin(&self, row: &Group, groups: &[Group], why: &ReplacementReasons) -> Result<Replacement, Error> {
         let Some((leaves, reason)) = why.of(row) else { return Err(Error::Refused("nothing is to be replaced".into())) };
         // Without a majority nothing would come of it, and an id would be burned for nothing.
         let view = self.groups.members(row.group, now() + STEP).await.map_err(leader::error_of)?;
@@ -326,7 +330,7 @@ impl Inner {
         let begin = Command::BeginReplace { group: row.group, leaves, node, drive };
         match self.propose(begin, now() + STEP).await? {
             (_, Reply::Group(Group { replacing: Some(replacing), .. })) => {
-                let Replacing { leaves, enters, .. } = replacing;
+                let Replacement { leaves, enters, .. } = replacing;
                 tracing::warn!(group = %row.group, ?leaves, enters = %enters.replica, %node, %drive, reason, "a replica is to enter");
                 Ok(replacing)
             }
@@ -334,8 +338,8 @@ impl Inner {
         }
     }
 
-    async fn finish(&self, row: &Group, replacing: Replacing, members: &Members) -> Result<(), Error> {
-        let Replacing { attempt, leaves, enters } = replacing;
+    async fn finish(&self, row: &Group, replacing: Replacement, members: &Members) -> Result<(), Error> {
+        let Replacement { attempt, leaves, enters } = replacing;
         self.propose(Command::FinishReplace { group: row.group, attempt }, now() + STEP).await?;
         runtime::probe!("placement: a lost replica was replaced");
         tracing::warn!(group = %row.group, ?leaves, enters = %enters.replica, "a replica entered");
@@ -348,8 +352,8 @@ impl Inner {
 
     /// Have the group refuse the new replica for good. False if it has taken it as a voter already: then the exchange is to be
     /// finished, and the new replica replaced in its turn.
-    async fn abandon(&self, group: GroupId, replacing: Replacing) -> Result<bool, Error> {
-        let Replacing { attempt, enters, .. } = replacing;
+    async fn abandon(&self, group: GroupId, replacing: Replacement) -> Result<bool, Error> {
+        let Replacement { attempt, enters, .. } = replacing;
         match self.groups.change(group, Change::RemoveLearner(enters.replica), now() + STEP).await.map_err(leader::error_of)? {
             Ok(_) => {
                 runtime::probe!("placement: a replacement was abandoned");
@@ -383,22 +387,22 @@ mod tests {
 
     #[test]
     fn a_group_that_is_stuck_keeps_its_own_place_and_no_other() {
-        let mut places = Places::default();
+        let mut queue = GroupQueue::default();
         let work = |group: u64| -> (GroupId, BoxFuture<'static, ()>) {
             let stuck = (3..6).contains(&group);
             (GroupId(group), if stuck { futures::future::pending().boxed() } else { futures::future::ready(()).boxed() })
         };
-        places.line_up((0..9).map(work));
+        queue.line_up((0..9).map(work));
         let mut ended = Vec::new();
-        while let Some(Some((group, ()))) = places.next().now_or_never() {
+        while let Some(Some((group, ()))) = queue.next().now_or_never() {
             ended.push(group.0);
         }
         assert_eq!(ended, [1, 2, 6, 7, 8, 0], "the root last");
         // Who was found since does not wait for the stuck ones, and one that failed goes behind it.
-        places.line_up([9, 1, 4].into_iter().map(work));
-        let next = |places: &mut Places<BoxFuture<'static, ()>>| places.next().now_or_never().flatten().map(|(group, ())| group.0);
-        assert_eq!([next(&mut places), next(&mut places), next(&mut places)], [Some(9), Some(1), None]);
-        assert!(!places.is_empty());
+        queue.line_up([9, 1, 4].into_iter().map(work));
+        let next = |queue: &mut GroupQueue<BoxFuture<'static, ()>>| queue.next().now_or_never().flatten().map(|(group, ())| group.0);
+        assert_eq!([next(&mut queue), next(&mut queue), next(&mut queue)], [Some(9), Some(1), None]);
+        assert!(!queue.is_empty());
     }
 
     #[test]
@@ -429,8 +433,13 @@ mod tests {
                 watch.heard(&map, heartbeat);
             }
             let lost = lost.iter().copied().collect();
-            let why =
-                Why { lost, spent: watch.spent(), out_of_reach: BTreeSet::new(), refounded: BTreeMap::new(), misplaced: BTreeMap::new() };
+            let why = ReplacementReasons {
+                lost,
+                spent: watch.spent(),
+                out_of_reach: BTreeSet::new(),
+                refounded: BTreeMap::new(),
+                misplaced: BTreeMap::new(),
+            };
             why.of(&row).map(|(leaves, reason)| (leaves.expect("none is short").0, reason))
         };
         assert_eq!(due(vec![says(2, 2, false)], &[]), Some((2, "nothing heals it")));
@@ -439,9 +448,9 @@ mod tests {
         assert_eq!(due(vec![says(3, 9, true)], &[]), Some((3, "nothing heals it")), "the log of its drive is damaged");
         assert_eq!(due(vec![says(2, 2, false)], &[drive(3, 0)]), Some((3, "its drive is lost")));
         assert_eq!(due(Vec::new(), &[drive(3, 1)]), None);
-        let mut why = Why {
+        let mut why = ReplacementReasons {
             lost: BTreeSet::new(),
-            spent: Spent::default(),
+            spent: SpentReplicas::default(),
             out_of_reach: BTreeSet::from([drive(3, 0)]),
             refounded: BTreeMap::new(),
             misplaced: BTreeMap::from([(GroupId(7), ReplicaId(1))]),

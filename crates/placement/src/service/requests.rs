@@ -2,9 +2,9 @@
 //!
 //! Always holds: every node accepts heartbeats, but only the root leader answers requests. It creates or reopens one volume at a time.
 
-use super::{FULL, Inner, State};
+use super::{FULL, RootLeader, State};
 use crate::commands::{Command, Reply, unexpected};
-use crate::leader::{ASK, Ask, HEARTBEAT, Refusal, Told};
+use crate::leader::{ASK, HEARTBEAT, LeaderReply, LeaderRequest, Refusal};
 use crate::open_volumes::Decision;
 use crate::{Error, Health, Heartbeat};
 use bytes::Bytes;
@@ -19,11 +19,11 @@ const WIDEN: Duration = Duration::from_secs(1);
 /// Longest reason of a report that is kept.
 const REASON_BYTES_MAX: usize = 200;
 
-impl Inner {
+impl RootLeader {
     pub(super) async fn serve(&self, request: Request) -> RpcReply {
         let answer = match request.method {
             HEARTBEAT => self.heartbeat(&request),
-            ASK => match wire::decode::<Ask>(&request.meta) {
+            ASK => match wire::decode::<LeaderRequest>(&request.meta) {
                 Ok(ask) => self.answer(ask, request.from, request.deadline).await,
                 Err(error) => Err(Refusal::Failed(Error::Malformed(error.to_string()))),
             },
@@ -33,7 +33,7 @@ impl Inner {
     }
 
     /// Taken also by those who do not lead: the next leader then knows of closed drives at once.
-    fn heartbeat(&self, request: &Request) -> Result<Told, Refusal> {
+    fn heartbeat(&self, request: &Request) -> Result<LeaderReply, Refusal> {
         let heartbeat: Heartbeat = wire::decode(&request.meta).map_err(|error| Refusal::Failed(Error::Malformed(error.to_string())))?;
         if heartbeat.node != request.from {
             let why = format!("node {} sent a heartbeat as node {}", request.from, heartbeat.node);
@@ -48,40 +48,46 @@ impl Inner {
         if volumes.heard(node, |drive| watch.is_full(node, drive)) || changed {
             self.wake.notify_one();
         }
-        Ok(Told::Done)
+        Ok(LeaderReply::Done)
     }
 
-    async fn answer(&self, ask: Ask, from: NodeId, deadline: Instant) -> Result<Told, Refusal> {
+    async fn answer(&self, ask: LeaderRequest, from: NodeId, deadline: Instant) -> Result<LeaderReply, Refusal> {
         self.refuse_unless_leading()?;
         match ask {
-            Ask::Volumes { avoid } => self.volumes(&avoid, from, deadline).await.map(Told::Volumes),
-            Ask::Built { volume } => self.opened(Command::VolumeBuilt { volume }, deadline).await.map(Told::Volume),
-            Ask::Reopened { volume, epoch } => self.opened(Command::VolumeReopened { volume, epoch }, deadline).await.map(Told::Volume),
-            Ask::Room { drives } => self.hear_of_room(from, drives).map(|()| Told::Done),
-            Ask::LastCopies { slots } => self.hear_of_last_copies(from, slots).map(|()| Told::Done),
-            Ask::Waits => Ok(Told::Waits(self.state().healing.waits())),
-            Ask::LastCopiesOf { volume } => Ok(Told::LastCopies(self.state().last_copies.of(volume))),
-            Ask::Slot { volume, epoch, slot, reason } => self.prepare(deadline).await.map(|()| {
+            LeaderRequest::Volumes { avoid } => self.volumes(&avoid, from, deadline).await.map(LeaderReply::Volumes),
+            LeaderRequest::Built { volume } => self.opened(Command::VolumeBuilt { volume }, deadline).await.map(LeaderReply::Volume),
+            LeaderRequest::Reopened { volume, epoch } => {
+                self.opened(Command::VolumeReopened { volume, epoch }, deadline).await.map(LeaderReply::Volume)
+            }
+            LeaderRequest::Room { drives } => self.hear_of_room(from, drives).map(|()| LeaderReply::Done),
+            LeaderRequest::LastCopies { slots } => self.hear_of_last_copies(from, slots).map(|()| LeaderReply::Done),
+            LeaderRequest::Waits => Ok(LeaderReply::Waits(self.state().healing.waits())),
+            LeaderRequest::LastCopiesOf { volume } => Ok(LeaderReply::LastCopies(self.state().last_copies.of(volume))),
+            LeaderRequest::Slot { volume, epoch, slot, reason } => self.prepare(deadline).await.map(|()| {
                 let reason: String = reason.chars().take(REASON_BYTES_MAX).collect();
                 if reason == FULL {
                     self.state().lacks_space(volume, epoch, slot);
                 } else if self.state().slot_failed(volume, epoch, slot, &reason) {
                     self.wake.notify_one();
                 }
-                Told::Done
+                LeaderReply::Done
             }),
-            Ask::Unreachable { node } => {
+            LeaderRequest::Unreachable { node } => {
                 runtime::probe!("placement: a gateway reported an unreachable node");
                 self.state().watch.unreachable(node);
-                Ok(Told::Done)
+                Ok(LeaderReply::Done)
             }
-            Ask::Health => self.prepare(deadline).await.map(|()| Told::Health(self.health())),
-            Ask::Works { node, damaged, reading_ms } => self.works_of(node, &damaged, reading_ms).map(Told::Works),
-            Ask::Reading => self.reading_ms().map(Told::Reading),
-            Ask::Filled { volume, attempt } => self.filled(volume, attempt, deadline).await.map(|()| Told::Done),
-            Ask::NotFilled { volume, attempt, refusal } => self.not_filled(volume, attempt, &refusal, deadline).await.map(|()| Told::Done),
-            Ask::LeftOn { drive } => Ok(Told::Left(self.state().healing.left_on(drive))),
-            Ask::ReplaceDrive { drive, by_its_node } => self.replace_drive(drive, by_its_node, deadline).await.map(Told::NewDrive),
+            LeaderRequest::Health => self.prepare(deadline).await.map(|()| LeaderReply::Health(self.health())),
+            LeaderRequest::Works { node, damaged, reading_ms } => self.works_of(node, &damaged, reading_ms).map(LeaderReply::Works),
+            LeaderRequest::Reading => self.reading_ms().map(LeaderReply::Reading),
+            LeaderRequest::Filled { volume, attempt } => self.filled(volume, attempt, deadline).await.map(|()| LeaderReply::Done),
+            LeaderRequest::NotFilled { volume, attempt, refusal } => {
+                self.not_filled(volume, attempt, &refusal, deadline).await.map(|()| LeaderReply::Done)
+            }
+            LeaderRequest::LeftOn { drive } => Ok(LeaderReply::Left(self.state().healing.left_on(drive))),
+            LeaderRequest::ReplaceDrive { drive, by_its_node } => {
+                self.replace_drive(drive, by_its_node, deadline).await.map(LeaderReply::NewDrive)
+            }
         }
         .map_err(Refusal::Failed)
     }
@@ -159,6 +165,6 @@ pub(super) fn refuse(refusal: Refusal) -> RpcReply {
     encoded(&Err(refusal))
 }
 
-pub(super) fn encoded(answer: &Result<Told, Refusal>) -> RpcReply {
+pub(super) fn encoded(answer: &Result<LeaderReply, Refusal>) -> RpcReply {
     RpcReply { meta: Bytes::from(wire::encode(answer)), body: Vec::new() }
 }

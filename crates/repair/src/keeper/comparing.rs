@@ -37,7 +37,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(600);
 
 /// How often slots are compared.
 #[derive(Clone, Copy, Debug)]
-pub struct Pace {
+pub struct ComparisonSchedule {
     /// Each slot is compared once in this time, and soon after its drive came.
     pub round: Duration,
     /// A slot that is none of its volume's any more stays for this long after it was seen.
@@ -45,7 +45,7 @@ pub struct Pace {
 }
 
 /// What was seen of a slot.
-enum Seen {
+enum SlotFinding {
     /// It lacks nothing that a record names and others have.
     Whole,
     /// Its volume has it here still; it was compared not long ago.
@@ -63,13 +63,13 @@ enum Seen {
 
 /// What is known of the slots of a drive since it came.
 #[derive(Default)]
-struct Looked {
-    slots: BTreeMap<SlotAddress, Next>,
+struct DriveSchedule {
+    slots: BTreeMap<SlotAddress, NextCheck>,
     /// The last one that was looked at: those that fail must not keep others from their turn.
     last: Option<SlotAddress>,
 }
 
-struct Next {
+struct NextCheck {
     due: Instant,
     /// When it is to be compared. Before that it is only looked whether its volume has it here still.
     compared: Instant,
@@ -77,7 +77,7 @@ struct Next {
     stray_since: Option<Instant>,
 }
 
-impl Looked {
+impl DriveSchedule {
     /// The next slots whose turn has come.
     fn due(&mut self, drive: &Drive) -> Vec<(SlotAddress, Option<Arc<Slot>>)> {
         let mut all = drive.read_slots();
@@ -101,28 +101,32 @@ impl Looked {
         self.slots.get(&at).and_then(|next| next.stray_since).map_or(Duration::ZERO, since)
     }
 
-    fn note(&mut self, at: SlotAddress, seen: &Result<Seen, String>, pace: Pace) {
+    fn note(&mut self, at: SlotAddress, seen: &Result<SlotFinding, String>, schedule: ComparisonSchedule) {
         self.last = Some(at);
         let former = self.slots.get(&at);
         let stray_since = former.and_then(|next| next.stray_since);
         let failures = former.map_or(0, |next| next.failures);
         let again = PAUSE_MIN.saturating_mul(1 << failures.min(16)).min(PAUSE_MAX);
         let compared = former.map_or(now(), |next| next.compared);
-        let soon = now() + pace.strays_stay.max(LOOK);
+        let soon = now() + schedule.strays_stay.max(LOOK);
         let next = match seen {
-            Ok(Seen::Gone) => {
+            Ok(SlotFinding::Gone) => {
                 self.slots.remove(&at);
                 return;
             }
-            Ok(Seen::Whole | Seen::Unknown) => Next { due: soon, compared: now() + pace.round, failures: 0, stray_since: None },
-            Ok(Seen::Placed) => Next { due: soon, compared, failures: 0, stray_since: None },
-            // More drives may be lost at any moment.
-            Ok(Seen::Stray) => {
-                Next { due: soon.min(now() + STRAY_LOOK), compared: now(), failures: 0, stray_since: stray_since.or(Some(now())) }
+            Ok(SlotFinding::Whole | SlotFinding::Unknown) => {
+                NextCheck { due: soon, compared: now() + schedule.round, failures: 0, stray_since: None }
             }
-            Ok(Seen::Needed(_)) => Next { due: now() + PAUSE_MIN, compared: now(), failures: 0, stray_since: stray_since.or(Some(now())) },
-            Ok(Seen::Damaged) => Next { due: now() + again, compared: now(), failures: failures + 1, stray_since: None },
-            Err(_) => Next { due: now() + again, compared: now(), failures: failures + 1, stray_since },
+            Ok(SlotFinding::Placed) => NextCheck { due: soon, compared, failures: 0, stray_since: None },
+            // More drives may be lost at any moment.
+            Ok(SlotFinding::Stray) => {
+                NextCheck { due: soon.min(now() + STRAY_LOOK), compared: now(), failures: 0, stray_since: stray_since.or(Some(now())) }
+            }
+            Ok(SlotFinding::Needed(_)) => {
+                NextCheck { due: now() + PAUSE_MIN, compared: now(), failures: 0, stray_since: stray_since.or(Some(now())) }
+            }
+            Ok(SlotFinding::Damaged) => NextCheck { due: now() + again, compared: now(), failures: failures + 1, stray_since: None },
+            Err(_) => NextCheck { due: now() + again, compared: now(), failures: failures + 1, stray_since },
         };
         self.slots.insert(at, next);
     }
@@ -130,7 +134,7 @@ impl Looked {
 
 impl Keeper {
     /// Compare the slots of this node's drives with the others of their volumes, each drive by itself, as long as it is polled.
-    pub(crate) async fn compare_slots(self: Arc<Keeper>, pace: Pace) {
+    pub(crate) async fn compare_slots(self: Arc<Keeper>, schedule: ComparisonSchedule) {
         let mut under_way: BTreeMap<DriveId, (Weak<Drive>, Task<()>)> = BTreeMap::new();
         loop {
             let open = self.server.open_drives();
@@ -139,7 +143,7 @@ impl Keeper {
                 let is_known = under_way.get(&id).is_some_and(|(known, _)| known.ptr_eq(&Arc::downgrade(&drive)));
                 if !is_known {
                     let here = SlotPlace { node: self.node, drive: id };
-                    under_way.insert(id, (Arc::downgrade(&drive), spawn(self.clone().compare_drive(drive, here, pace))));
+                    under_way.insert(id, (Arc::downgrade(&drive), spawn(self.clone().compare_drive(drive, here, schedule))));
                 }
             }
             sleep(LOOK).await;
@@ -147,8 +151,8 @@ impl Keeper {
     }
 
     /// Ends when the drive is closed: what is held of it must go then.
-    async fn compare_drive(self: Arc<Keeper>, drive: Arc<Drive>, here: SlotPlace, pace: Pace) {
-        let mut looked = Looked::default();
+    async fn compare_drive(self: Arc<Keeper>, drive: Arc<Drive>, here: SlotPlace, schedule: ComparisonSchedule) {
+        let mut looked = DriveSchedule::default();
         let mut never_made = BTreeMap::new();
         while drive.disk().closed().is_none() {
             self.look_for_absent(&drive, here, &mut never_made).await;
@@ -156,9 +160,9 @@ impl Keeper {
                 if drive.disk().closed().is_some() {
                     return;
                 }
-                let (begun, stays) = (now(), looked.stray_for(at) < pace.strays_stay);
+                let (begun, stays) = (now(), looked.stray_for(at) < schedule.strays_stay);
                 let seen = match looked.is_to_be_compared(at) {
-                    false if self.is_placed(at, here).await => Ok(Seen::Placed),
+                    false if self.is_placed(at, here).await => Ok(SlotFinding::Placed),
                     // A drive may hang for ever.
                     _ => timeout(LOOK_MAX, self.look_at(&drive, here, at, slot, stays))
                         .await
@@ -169,11 +173,11 @@ impl Keeper {
                         tracing::warn!(slot = %at, error, "a slot that its volume has elsewhere stays for now")
                     }
                     Err(error) => tracing::debug!(slot = %at, error, "a slot is compared another time"),
-                    Ok(Seen::Needed(epoch)) => self.note_needed(here.drive, at, Some(*epoch)),
-                    Ok(Seen::Stray) => {}
+                    Ok(SlotFinding::Needed(epoch)) => self.note_needed(here.drive, at, Some(*epoch)),
+                    Ok(SlotFinding::Stray) => {}
                     Ok(_) => self.note_needed(here.drive, at, None),
                 }
-                looked.note(at, &seen, pace);
+                looked.note(at, &seen, schedule);
                 self.rest(since(begun)).await;
             }
             sleep(LOOK).await;
@@ -225,7 +229,7 @@ impl Keeper {
         at: SlotAddress,
         slot: Option<Arc<Slot>>,
         stays: bool,
-    ) -> Result<Seen, String> {
+    ) -> Result<SlotFinding, String> {
         // What is only compared may be so with a layout that this node has at hand: what is said of a slot that came elsewhere is of no weight.
         let known = self.placement.volume(at.volume, soon()).await.ok().filter(|volume| is_at(volume, at, here));
         let (volume, work) = match known {
@@ -233,7 +237,7 @@ impl Keeper {
             None => match self.placement.volume_and_work(at.volume, soon()).await {
                 Err(Error::NoSuchVolume) => {
                     tracing::warn!(drive = drive.disk().label(), slot = %at, "the cluster knows no such volume: the slot is left alone");
-                    return Ok(Seen::Unknown);
+                    return Ok(SlotFinding::Unknown);
                 }
                 known => known.map_err(|error| error.to_string())?,
             },
@@ -244,13 +248,13 @@ impl Keeper {
         slot.iter().for_each(|slot| slot.note_stray(!is_at(&volume, at, here)));
         match slot {
             Some(slot) if is_at(&volume, at, here) => self.compare(&volume, drive, &slot).await,
-            None if is_at(&volume, at, here) => Ok(Seen::Damaged),
+            None if is_at(&volume, at, here) => Ok(SlotFinding::Damaged),
             slot => {
                 let seen = match stays {
-                    true => Ok(Seen::Stray),
+                    true => Ok(SlotFinding::Stray),
                     false => self.remove_stray(&volume, drive, here, at, slot.clone()).await,
                 };
-                let Some(slot) = slot.filter(|_| !matches!(seen, Ok(Seen::Gone))) else { return seen };
+                let Some(slot) = slot.filter(|_| !matches!(seen, Ok(SlotFinding::Gone))) else { return seen };
                 // Where that cannot be told now, it stays as it was said last.
                 let needed = self.has_last_copies(&volume, &slot, seen.is_err()).await;
                 if needed == Ok(false) {
@@ -260,7 +264,7 @@ impl Keeper {
                     probe!("repair: objects cannot be read without a slot that came elsewhere");
                     let label = drive.disk().label();
                     tracing::warn!(drive = label, slot = %at, "objects cannot be read without this slot, which its volume has elsewhere");
-                    return Ok(Seen::Needed(volume.epoch));
+                    return Ok(SlotFinding::Needed(volume.epoch));
                 }
                 seen
             }
@@ -268,7 +272,7 @@ impl Keeper {
     }
 
     /// Compare a slot with the others of its volume.
-    async fn compare(&self, volume: &Volume, drive: &Arc<Drive>, slot: &Slot) -> Result<Seen, String> {
+    async fn compare(&self, volume: &Volume, drive: &Arc<Drive>, slot: &Slot) -> Result<SlotFinding, String> {
         let at = slot.address();
         let others: Vec<SlotIndex> = indices(volume).filter(|index| *index != at.slot).collect();
         let digests = self.digests(volume, &others).await;
@@ -276,7 +280,7 @@ impl Keeper {
         if own.intact && digests.iter().all(|digest| *digest == Ok(own)) {
             // What was set aside when it was made anew is of no use to anybody.
             drive.remove_set_aside(at).await.map_err(|error| error.to_string())?;
-            return Ok(Seen::Whole);
+            return Ok(SlotFinding::Whole);
         }
         if digests.iter().flatten().all(|digest| *digest == own) {
             // Nothing would come of their lists.
@@ -297,7 +301,7 @@ impl Keeper {
                 let (label, blobs) = (drive.disk().label(), lost.len());
                 tracing::error!(drive = label, slot = %at, blobs, "a slot lacks what others have and it must have: it is made anew from them");
                 slot.note_lacking(&lost);
-                return Ok(Seen::Damaged);
+                return Ok(SlotFinding::Damaged);
             }
             if next.is_none() {
                 break;
@@ -305,7 +309,7 @@ impl Keeper {
             after = next;
         }
         match digests.into_iter().find_map(Result::err) {
-            None => Ok(Seen::Whole),
+            None => Ok(SlotFinding::Whole),
             Some(error) => Err(error.to_string()),
         }
     }
@@ -318,7 +322,7 @@ impl Keeper {
         here: SlotPlace,
         at: SlotAddress,
         slot: Option<Arc<Slot>>,
-    ) -> Result<Seen, String> {
+    ) -> Result<SlotFinding, String> {
         let has = |at| !matches!(drive.slot(at), Err(storage::Refusal::NotFound));
         let horizon = self.placement.built_up_to(here.drive, has, soon()).await.map_err(|error| error.to_string())?;
         if horizon < at.volume {
@@ -337,7 +341,7 @@ impl Keeper {
         drive.remove_slot(at, slot, horizon).await.map_err(|error| error.to_string())?;
         probe!("repair: a stray slot was removed");
         tracing::info!(drive = drive.disk().label(), slot = %at, "a slot that is whole elsewhere was removed");
-        Ok(Seen::Gone)
+        Ok(SlotFinding::Gone)
     }
 
     /// That all slots of the layout are whole, and a stray one has nothing that they lack.

@@ -4,11 +4,11 @@
 //! blob that a record names is in it, unless what it would take is lost for good.
 
 use super::Keeper;
-use crate::sources::{Found, Holder, Sources};
+use crate::sources::{Holder, ListedBlob, Sources};
 use bytes::Bytes;
 use erasure::Code;
 use futures::stream::{FuturesUnordered, StreamExt, iter};
-use placement::{NotFilled, Plan, Work};
+use placement::{FillFailure, Plan, Work};
 use protocol::layout::{ShardAddress, ShardHeader, SlotAddress};
 use protocol::limits::SHARD_BLOCK_BYTES;
 use protocol::{BlobId, Epoch, SlotIndex, SlotPlace, Volume, VolumeState};
@@ -36,32 +36,32 @@ const LATER_PAUSE: Duration = Duration::from_secs(3);
 
 /// Why a slot was not filled.
 #[derive(Debug)]
-pub(crate) enum Trouble {
+pub(crate) enum FillError {
     /// The work is no more.
     Over,
     /// It cannot be done there, or not now.
-    Stuck(NotFilled),
+    Stuck(FillFailure),
 }
 
 /// Something passed, or will: it is for none of the drives.
-fn stuck(why: impl ToString) -> Trouble {
-    Trouble::Stuck(NotFilled { why: why.to_string(), target: false, seen: Epoch(0) })
+fn stuck(why: impl ToString) -> FillError {
+    FillError::Stuck(FillFailure { why: why.to_string(), target: false, seen: Epoch(0) })
 }
 
 /// The drive that is filled refused something.
-fn refused(error: impl Into<storage::Error>) -> Trouble {
+fn refused(error: impl Into<storage::Error>) -> FillError {
     let why = match error.into() {
         storage::Error::Full => placement::NO_ROOM.to_owned(),
         error => error.to_string(),
     };
-    Trouble::Stuck(NotFilled { why, target: true, seen: Epoch(0) })
+    FillError::Stuck(FillFailure { why, target: true, seen: Epoch(0) })
 }
 
 /// A shard for the slot that is filled.
 type Shard = (BlobId, ShardHeader, Bytes);
 
 /// What came of a blob.
-enum Rebuilt {
+enum RebuildOutcome {
     Shard(Shard),
     /// Fewer slots have it than it takes: they say so themselves.
     Gap,
@@ -73,13 +73,13 @@ enum Rebuilt {
 
 /// Blobs that the new slot does not get.
 #[derive(Default)]
-struct Missing {
+struct MissingBlobs {
     gaps: BTreeSet<BlobId>,
     dead: BTreeSet<BlobId>,
 }
 
 /// What became of a read of a whole shard.
-enum Read {
+enum ShardRead {
     Intact(Bytes),
     /// It is not what its writer signed.
     Lost,
@@ -90,11 +90,11 @@ enum Read {
 
 impl Keeper {
     /// Fill the slot of `work` on its new drive. When this returns it is whole and durable there, and no reader knows of it yet.
-    pub(crate) async fn fill(&self, work: &Work) -> Result<(), Trouble> {
+    pub(crate) async fn fill(&self, work: &Work) -> Result<(), FillError> {
         let Plan::Move { slot, to, .. } = work.plan;
         let volume = self.placement.refresh_volume(work.volume, now() + ANSWER_WAIT).await.map_err(stuck)?;
         if volume.state != VolumeState::Sealed || volume.epoch != work.epoch {
-            return Err(Trouble::Over);
+            return Err(FillError::Over);
         }
         // A leader of an older program knows of none.
         let copies = self.placement.last_copies(work.volume, now() + ANSWER_WAIT).await.unwrap_or_default();
@@ -103,7 +103,7 @@ impl Keeper {
         let (answered, needed, seen) = (sources.answered(), volume.scheme.data(), sources.epoch_seen());
         if answered < needed || seen > volume.epoch {
             let why = format!("{answered} slots answer, {needed} are needed: {}", sources.failures());
-            return Err(Trouble::Stuck(NotFilled { why, target: false, seen }));
+            return Err(FillError::Stuck(FillFailure { why, target: false, seen }));
         }
         let at = SlotAddress { volume: volume.id, generation: volume.generation, slot };
         let bytes = sources.slot_bytes(|header| shard_bytes(&volume, header)).await;
@@ -115,8 +115,8 @@ impl Keeper {
         if filling.is_in_place() && runtime::planted("stale-file-adopted-unread") {
             return Ok(());
         }
-        let (mut missing, mut later, mut filled) = (Missing::default(), Vec::new(), false);
-        let mut left_behind: Vec<Found> = Vec::new();
+        let (mut missing, mut later, mut filled) = (MissingBlobs::default(), Vec::new(), false);
+        let mut left_behind: Vec<ListedBlob> = Vec::new();
         loop {
             let chunk = next_chunk(&mut sources, &volume).await;
             let is_second = filled && runtime::planted("rebuild-ends-with-the-first-chunk");
@@ -125,7 +125,7 @@ impl Keeper {
             }
             filled = true;
             // What only a file lists that was left behind there may have been deleted while nobody could tell it.
-            let (alone, chunk): (Vec<Found>, Vec<Found>) =
+            let (alone, chunk): (Vec<ListedBlob>, Vec<ListedBlob>) =
                 chunk.into_iter().partition(|found| found.holders.iter().all(|holder| holder.is_former));
             left_behind.extend(alone);
             if chunk.is_empty() {
@@ -137,7 +137,7 @@ impl Keeper {
             }
         }
         let named = self.named(left_behind.iter().map(|found| found.blob)).await?;
-        let (living, dead): (Vec<Found>, Vec<Found>) = left_behind.into_iter().partition(|found| named.contains(&found.blob));
+        let (living, dead): (Vec<ListedBlob>, Vec<ListedBlob>) = left_behind.into_iter().partition(|found| named.contains(&found.blob));
         missing.dead.extend(dead.into_iter().map(|found| found.blob));
         for chunk in chunks(living.into_iter(), &volume) {
             later.extend(self.rebuild(&volume, slot, chunk, &mut filling, &mut missing).await?);
@@ -180,23 +180,23 @@ impl Keeper {
         &self,
         volume: &Volume,
         slot: SlotIndex,
-        chunk: Vec<Found>,
+        chunk: Vec<ListedBlob>,
         filling: &mut Filling,
-        missing: &mut Missing,
-    ) -> Result<Vec<Found>, Trouble> {
+        missing: &mut MissingBlobs,
+    ) -> Result<Vec<ListedBlob>, FillError> {
         let _chunk = self.chunks.acquire().await.expect("never closed");
         let (mut shards, mut bytes, mut later) = (Vec::with_capacity(chunk.len()), 0, Vec::new());
         let each: Vec<_> = chunk.iter().map(|found| self.shard(volume, slot, found)).collect();
-        let rebuilt: Vec<Rebuilt> = iter(each).buffered(BLOBS_AT_ONCE).collect().await;
+        let rebuilt: Vec<RebuildOutcome> = iter(each).buffered(BLOBS_AT_ONCE).collect().await;
         for (found, rebuilt) in chunk.into_iter().zip(rebuilt) {
             match rebuilt {
-                Rebuilt::Shard(shard) => {
+                RebuildOutcome::Shard(shard) => {
                     bytes += shard.2.len();
                     shards.push(shard);
                 }
-                Rebuilt::Gap => _ = missing.gaps.insert(found.blob),
-                Rebuilt::Dead => _ = missing.dead.insert(found.blob),
-                Rebuilt::Later => later.push(found),
+                RebuildOutcome::Gap => _ = missing.gaps.insert(found.blob),
+                RebuildOutcome::Dead => _ = missing.dead.insert(found.blob),
+                RebuildOutcome::Later => later.push(found),
             }
         }
         let _turn = self.server.pace().turn().await;
@@ -216,7 +216,7 @@ impl Keeper {
         gaps: &BTreeSet<BlobId>,
         sources: &Sources,
         may_lack: bool,
-    ) -> Result<bool, Trouble> {
+    ) -> Result<bool, FillError> {
         let named = match runtime::planted("half-written-blob-counts-as-a-loss") {
             true => gaps.clone(),
             false => self.named(gaps.iter().copied()).await?,
@@ -250,7 +250,7 @@ impl Keeper {
     }
 
     /// Whether the drive that has the slot keeps none any more, as the root's leader believes, and so it is with all that did not give their lists.
-    async fn are_gone(&self, volume: &Volume, slot: SlotIndex, to: SlotPlace, sources: &Sources) -> Result<bool, Trouble> {
+    async fn are_gone(&self, volume: &Volume, slot: SlotIndex, to: SlotPlace, sources: &Sources) -> Result<bool, FillError> {
         let drive = volume.slots[usize::from(slot.0)].drive;
         if drive == to.drive {
             return Ok(false);
@@ -264,7 +264,7 @@ impl Keeper {
     }
 
     /// Which of these blobs some record names, or has named until a moment ago.
-    pub(crate) async fn named(&self, blobs: impl Iterator<Item = BlobId>) -> Result<BTreeSet<BlobId>, Trouble> {
+    pub(crate) async fn named(&self, blobs: impl Iterator<Item = BlobId>) -> Result<BTreeSet<BlobId>, FillError> {
         let (all, mut named) = (blobs.collect::<Vec<_>>(), BTreeSet::new());
         if all.is_empty() {
             return Ok(named);
@@ -284,18 +284,18 @@ impl Keeper {
     }
 
     /// The shard of a blob for this slot: copied if somebody has it, else from any k others.
-    async fn shard(&self, volume: &Volume, slot: SlotIndex, found: &Found) -> Rebuilt {
-        let Some((header, holders)) = agreed(found) else { return Rebuilt::Gap };
+    async fn shard(&self, volume: &Volume, slot: SlotIndex, found: &ListedBlob) -> RebuildOutcome {
+        let Some((header, holders)) = agreed(found) else { return RebuildOutcome::Gap };
         let (mut is_later, mut is_dead) = (false, false);
         for holder in holders.iter().filter(|holder| holder.slot == slot) {
             match self.read(volume, found.blob, holder).await {
-                Read::Intact(bytes) => {
+                ShardRead::Intact(bytes) => {
                     runtime::probe!("repair: a shard was copied");
-                    return Rebuilt::Shard((found.blob, header.clone(), bytes));
+                    return RebuildOutcome::Shard((found.blob, header.clone(), bytes));
                 }
-                Read::Later => is_later = true,
-                Read::Lost => {}
-                Read::Dead => is_dead = true,
+                ShardRead::Later => is_later = true,
+                ShardRead::Lost => {}
+                ShardRead::Dead => is_dead = true,
             }
         }
         let code = Code { data: volume.scheme.data(), parity: volume.scheme.parity() };
@@ -306,16 +306,16 @@ impl Keeper {
         reads.extend(waiting.by_ref().take(code.data).map(read));
         while let Some((from, outcome)) = reads.next().await {
             match outcome {
-                Read::Intact(bytes) => {
+                ShardRead::Intact(bytes) => {
                     // Of a slot that was left behind somewhere the layout may have the same shard.
                     if shards[usize::from(from.0)].replace(bytes).is_some() {
                         reads.extend(waiting.next().map(read));
                     }
                 }
-                Read::Lost if waiting.clone().next().is_some() && runtime::planted("stranger-10") => {}
+                ShardRead::Lost if waiting.clone().next().is_some() && runtime::planted("stranger-10") => {}
                 outcome => {
-                    is_later |= matches!(outcome, Read::Later);
-                    is_dead |= matches!(outcome, Read::Dead);
+                    is_later |= matches!(outcome, ShardRead::Later);
+                    is_dead |= matches!(outcome, ShardRead::Dead);
                     reads.extend(waiting.next().map(read));
                 }
             }
@@ -328,22 +328,22 @@ impl Keeper {
         let Ok(bytes) = rebuilt else {
             // Where k others still have it, a slot has merely lost it; and a deletion that is under way comes here, too, before it counts.
             return if is_dead {
-                Rebuilt::Dead
+                RebuildOutcome::Dead
             } else if is_later {
-                Rebuilt::Later
+                RebuildOutcome::Later
             } else {
-                Rebuilt::Gap
+                RebuildOutcome::Gap
             };
         };
         if erasure::checksum(&bytes) != header.shard_checksums[usize::from(slot.0)] {
             tracing::error!(volume = %volume.id, blob = ?found.blob, "shards that are all as signed do not make another one that is");
-            return Rebuilt::Gap;
+            return RebuildOutcome::Gap;
         }
-        Rebuilt::Shard((found.blob, header.clone(), bytes))
+        RebuildOutcome::Shard((found.blob, header.clone(), bytes))
     }
 
     /// A whole shard, as its writer signed it.
-    async fn read(&self, volume: &Volume, blob: BlobId, holder: &Holder) -> Read {
+    async fn read(&self, volume: &Volume, blob: BlobId, holder: &Holder) -> ShardRead {
         let Holder { slot, place, header, .. } = holder;
         let at = SlotAddress { volume: volume.id, generation: volume.generation, slot: *slot };
         let blocks = u32::try_from(shard_bytes(volume, header).div_ceil(SHARD_BLOCK_BYTES)).expect("a blob has at most 32 MiB");
@@ -352,17 +352,17 @@ impl Keeper {
             Ok(read)
                 if read.header == *header && header.shard_checksums.get(usize::from(slot.0)) == Some(&erasure::checksum(&read.bytes)) =>
             {
-                Read::Intact(read.bytes)
+                ShardRead::Intact(read.bytes)
             }
-            Err(storage::Error::NotFound) => Read::Dead,
-            Ok(_) | Err(storage::Error::Corrupt { .. }) => Read::Lost,
-            Err(_) => Read::Later,
+            Err(storage::Error::NotFound) => ShardRead::Dead,
+            Ok(_) | Err(storage::Error::Corrupt { .. }) => ShardRead::Lost,
+            Err(_) => ShardRead::Later,
         }
     }
 }
 
 /// The same blobs in runs of a bounded size.
-fn chunks(all: impl Iterator<Item = Found>, volume: &Volume) -> Vec<Vec<Found>> {
+fn chunks(all: impl Iterator<Item = ListedBlob>, volume: &Volume) -> Vec<Vec<ListedBlob>> {
     let (mut chunks, mut bytes) = (vec![Vec::new()], 0);
     for found in all {
         let last = chunks.last_mut().expect("there is one from the start");
@@ -376,12 +376,12 @@ fn chunks(all: impl Iterator<Item = Found>, volume: &Volume) -> Vec<Vec<Found>> 
     chunks
 }
 
-fn blob_bytes(volume: &Volume, found: &Found) -> usize {
+fn blob_bytes(volume: &Volume, found: &ListedBlob) -> usize {
     found.holders.first().map_or(0, |holder| shard_bytes(volume, &holder.header)) * volume.scheme.data()
 }
 
 /// Some blobs that follow one another; none at the end.
-async fn next_chunk(sources: &mut Sources, volume: &Volume) -> Vec<Found> {
+async fn next_chunk(sources: &mut Sources, volume: &Volume) -> Vec<ListedBlob> {
     let (mut chunk, mut bytes) = (Vec::new(), 0);
     while chunk.len() < CHUNK_BLOBS && bytes < CHUNK_BYTES {
         let Some(found) = sources.next().await else { break };
@@ -397,7 +397,7 @@ fn shard_bytes(volume: &Volume, header: &ShardHeader) -> usize {
 }
 
 /// What most holders say that was signed, and which of them say so. `None` if it is not of such a volume at all.
-fn agreed(found: &Found) -> Option<(&ShardHeader, Vec<&Holder>)> {
+fn agreed(found: &ListedBlob) -> Option<(&ShardHeader, Vec<&Holder>)> {
     let with = |header: &ShardHeader| found.holders.iter().filter(|holder| holder.header == *header).collect::<Vec<_>>();
     let most = found.holders.iter().map(|holder| &holder.header).max_by_key(|header| with(header).len())?;
     Some((most, with(most)))

@@ -18,7 +18,7 @@ const PATIENCE: Duration = Duration::from_secs(8);
 const TOLD_MAX: usize = 256;
 
 /// Such slots on the drives of this node: since when that is known, and of which epoch of their volumes it was found last.
-pub(crate) type Needed = BTreeMap<(DriveId, SlotAddress), (Instant, Epoch)>;
+pub(crate) type NeededStrays = BTreeMap<(DriveId, SlotAddress), (Instant, Epoch)>;
 
 impl Keeper {
     /// Whether `stray`, a slot that its volume has elsewhere, has shards of blobs that records name, of which the layout gives too few now, and not this one. As long as enough

@@ -66,7 +66,7 @@ impl Keeper {
 
 /// How closely slots are looked at.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Care {
+enum CheckDepth {
     /// By a layout that is at hand.
     Quick,
     /// By the root group's, which must not change meanwhile.
@@ -77,7 +77,7 @@ enum Care {
 
 /// What slots said of blobs.
 #[derive(Default)]
-struct Seen {
+struct BlobFindings {
     /// These cannot be read. With drives that were declared lost, and may have what is missing.
     lost: BTreeMap<BlobId, BTreeSet<DriveId>>,
     /// Others can, and these slots lack them.
@@ -86,8 +86,8 @@ struct Seen {
     is_partial: bool,
 }
 
-impl Seen {
-    fn take(&mut self, other: Seen) {
+impl BlobFindings {
+    fn take(&mut self, other: BlobFindings) {
         self.lost.extend(other.lost);
         self.lacking.extend(other.lacking);
         self.is_partial |= other.is_partial;
@@ -155,7 +155,7 @@ impl Prover {
         while goes_on() {
             let begun = now();
             let page = self.walks.stored(partition, at, BLOBS, soon()).await.map_err(|error| error.to_string())?;
-            let seen = self.look(&page.entries, Care::Quick).await?;
+            let seen = self.look(&page.entries, CheckDepth::Quick).await?;
             sleep(since(begun) * REST).await;
             is_whole &= !seen.is_partial;
             let suspects: Vec<StoredEntry> = page.entries.into_iter().filter(|stored| seen.concerns(stored)).collect();
@@ -174,7 +174,7 @@ impl Prover {
 
     /// Look once more at what seemed to lack something, and tell of what does. Whether all could be looked at.
     async fn judge(&self, partition: GroupId, suspects: Vec<StoredEntry>) -> Result<bool, String> {
-        let mut seen = self.look(&suspects, Care::Exact).await?;
+        let mut seen = self.look(&suspects, CheckDepth::Exact).await?;
         let mut named = BTreeSet::new();
         for stored in suspects {
             // What was deleted before the slots answered is not missed.
@@ -234,7 +234,7 @@ impl Prover {
     async fn is_lost(&self, partition: GroupId, at: &StoredPosition) -> Result<bool, String> {
         let Some(stored) = self.still(partition, at).await? else { return Ok(false) };
         // What was found rotten is forgotten when a node starts anew: what seems to be back is read.
-        for care in [Care::Exact, Care::Reading] {
+        for care in [CheckDepth::Exact, CheckDepth::Reading] {
             let seen = self.look(std::slice::from_ref(&stored), care).await?;
             if !seen.lost.is_empty() {
                 return Ok(true);
@@ -266,12 +266,12 @@ impl Prover {
     }
 
     /// Ask the slots of all volumes concerned.
-    async fn look(&self, stored: &[StoredEntry], care: Care) -> Result<Seen, String> {
+    async fn look(&self, stored: &[StoredEntry], care: CheckDepth) -> Result<BlobFindings, String> {
         let mut volumes: BTreeMap<VolumeId, Vec<BlobRef>> = BTreeMap::new();
         for named in stored.iter().flat_map(|stored| &stored.blobs) {
             volumes.entry(named.volume).or_default().push(*named);
         }
-        let mut all = Seen::default();
+        let mut all = BlobFindings::default();
         if volumes.is_empty() {
             return Ok(all);
         }
@@ -281,29 +281,36 @@ impl Prover {
         for (volume, seen) in seen {
             all.take(seen.unwrap_or_else(|error| {
                 tracing::debug!(%volume, error, "whether all blobs of a volume can be read is not known");
-                Seen { is_partial: true, ..Seen::default() }
+                BlobFindings { is_partial: true, ..BlobFindings::default() }
             }));
         }
         Ok(all)
     }
 
-    async fn look_at(&self, id: VolumeId, blobs: &[BlobRef], gone: &[DriveId], care: Care) -> Result<Seen, String> {
+    async fn look_at(&self, id: VolumeId, blobs: &[BlobRef], gone: &[DriveId], care: CheckDepth) -> Result<BlobFindings, String> {
         let volume = match care {
-            Care::Quick => (*self.placement.volume(id, soon()).await.map_err(|error| error.to_string())?).clone(),
-            Care::Exact | Care::Reading => self.at_rest(id).await?,
+            CheckDepth::Quick => (*self.placement.volume(id, soon()).await.map_err(|error| error.to_string())?).clone(),
+            CheckDepth::Exact | CheckDepth::Reading => self.at_rest(id).await?,
         };
-        let mut seen = Seen::default();
+        let mut seen = BlobFindings::default();
         for blobs in blobs.chunks(SOUGHT_MAX) {
             self.ask(&volume, blobs, gone, care, &mut seen).await?;
         }
-        if care != Care::Quick && self.at_rest(id).await?.epoch != volume.epoch {
+        if care != CheckDepth::Quick && self.at_rest(id).await?.epoch != volume.epoch {
             return Err("its layout has changed".to_owned());
         }
         Ok(seen)
     }
 
     /// Ask all slots of a volume for these blobs.
-    async fn ask(&self, volume: &Volume, blobs: &[BlobRef], gone: &[DriveId], care: Care, seen: &mut Seen) -> Result<(), String> {
+    async fn ask(
+        &self,
+        volume: &Volume,
+        blobs: &[BlobRef],
+        gone: &[DriveId],
+        care: CheckDepth,
+        seen: &mut BlobFindings,
+    ) -> Result<(), String> {
         let asked: Vec<BlobId> = blobs.iter().map(|named| named.blob).collect();
         let slots: Vec<(SlotAddress, SlotPlace)> = slots(volume).collect();
         let answers = join_all(slots.iter().map(|(at, place)| self.storage.held(*place, *at, asked.clone(), false, soon()))).await;
@@ -320,7 +327,7 @@ impl Prover {
         for named in blobs {
             let has = |slot: &&(_, _, _, BTreeSet<BlobId>)| !slot.3.contains(&named.blob);
             let holders: Vec<(SlotAddress, SlotPlace)> = answered.iter().filter(has).map(|(at, place, ..)| (*at, *place)).collect();
-            let sound = answered.iter().filter(has).filter(|(_, _, intact, _)| *intact && care != Care::Reading).count();
+            let sound = answered.iter().filter(has).filter(|(_, _, intact, _)| *intact && care != CheckDepth::Reading).count();
             let needed = volume.scheme.data();
             if sound >= needed {
                 for (at, place, ..) in answered.iter().filter(|(_, _, intact, absent)| *intact && absent.contains(&named.blob)) {
