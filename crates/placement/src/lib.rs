@@ -28,6 +28,6 @@ pub use heartbeat::{DriveHealth, Health, Heartbeat, REFOUNDED_MAX, TO_BE_REPLACE
 pub use leader::{DriveRoom, FillFailure, LastCopy, NO_ROOM, RoomySlot};
 pub use replicas::{place_replicas, replacement};
 pub use root::Root;
-pub use root::new_drives::current_map;
+pub use root::drives::current_map;
 pub use rows::{Bootstrap, Bucket, BucketLifecycle, BucketState, Group, Identity, NewDrive, Plan, Replacement, SALT_BYTES, Tags, Work};
 pub use service::Service;

@@ -3,24 +3,24 @@
 //! Its whole state is in its rows (README.md lists them). `apply` is a pure function of rows and command; a refused
 //! command changes no row, an accepted one that changes something raises `revision` by one.
 
-pub mod bucket_settings;
 pub mod buckets;
+pub mod drives;
 pub mod groups;
 pub mod identities;
 pub mod map;
-pub mod new_drives;
 pub mod time;
 pub mod volumes;
-pub mod works;
 pub mod writers;
 
-use crate::Error;
 use crate::commands::{Answer, Command, Query, Reply, THIRD};
+use crate::{Bootstrap, Error};
+use buckets::settings;
 use bytes::Bytes;
 use consensus::{Rows, RowsMut, StateMachine};
 use protocol::wire;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use volumes::works;
 
 /// The root group's state machine. Its whole state is in its rows.
 #[derive(Default)]
@@ -90,7 +90,7 @@ impl StateMachine for Root {
         }
         rows.put(COUNTERS, &wire::encode(&counters));
         groups::doubt(rows);
-        new_drives::skip(rows);
+        drives::skip(rows);
     }
 
     fn query(&self, rows: &Rows<'_>, query: &[u8]) -> Vec<u8> {
@@ -103,15 +103,15 @@ impl StateMachine for Root {
             Ok(Query::Unsealed) => Ok(volumes::query_unsealed(rows, &counters)),
             Ok(Query::Time) => Ok(Reply::Time { now_ms: time::now_ms(rows.get(time::row())) }),
             Ok(Query::Groups { from, max }) => Ok(groups::query_page(rows, from, max)),
-            Ok(Query::LostDrives) => Ok(groups::query_lost(rows)),
-            Ok(Query::BucketTags { name }) => bucket_settings::query_tags(rows, &name),
-            Ok(Query::BucketLifecycle { name }) => bucket_settings::query_lifecycle(rows, &name),
+            Ok(Query::LostDrives) => Ok(drives::query_lost(rows)),
+            Ok(Query::BucketTags { name }) => settings::query_tags(rows, &name),
+            Ok(Query::BucketLifecycle { name }) => settings::query_lifecycle(rows, &name),
             Ok(Query::Identities) => Ok(identities::query(rows)),
             Ok(Query::UnfinishedBuckets { after }) => Ok(buckets::query_unfinished(rows, &after)),
             Ok(Query::Volumes { after, max }) => Ok(volumes::query_page(rows, after, max)),
             Ok(Query::Works) => Ok(works::query(rows)),
             Ok(Query::VolumeAndWork { volume }) => works::query_volume(rows, volume),
-            Ok(Query::NewDrives) => Ok(new_drives::query(rows)),
+            Ok(Query::NewDrives) => Ok(drives::query(rows)),
             Err(error) => Err(Error::Malformed(error.to_string())),
         };
         wire::encode(&Answer { revision: counters.revision, result })
@@ -120,7 +120,7 @@ impl StateMachine for Root {
 
 fn apply_command(rows: &mut RowsMut<'_>, counters: &mut Counters, command: Command) -> Result<Verdict, Error> {
     match command {
-        Command::Bootstrap(bootstrap) => map::bootstrap(rows, &bootstrap),
+        Command::Bootstrap(bootstrap) => apply_bootstrap(rows, &bootstrap),
         Command::OpenWriter => Ok(writers::open(counters)),
         Command::BeginCreateBucket { name, owner, created_ms } => buckets::begin_create(rows, counters, name, owner, created_ms),
         Command::FinishCreateBucket { name, attempt } => buckets::finish_create(rows, &name, attempt),
@@ -137,10 +137,10 @@ fn apply_command(rows: &mut RowsMut<'_>, counters: &mut Counters, command: Comma
         Command::AbandonReplace { group, attempt } => groups::abandon_replace(rows, group, attempt),
         Command::NoteMembers { members } => groups::note_members(rows, &members),
         Command::FormerTold { group, replica } => groups::former_told(rows, group, replica),
-        Command::LoseDrive { drive } => groups::lose_drive(rows, drive),
-        Command::SetBucketTags { name, tags } => bucket_settings::set_tags(rows, &name, &tags),
-        Command::BeginSetLifecycle { name, lifecycle } => bucket_settings::begin_set_lifecycle(rows, counters, &name, lifecycle),
-        Command::FinishSetLifecycle { name, attempt } => bucket_settings::finish_set_lifecycle(rows, &name, attempt),
+        Command::LoseDrive { drive } => drives::lose_drive(rows, drive),
+        Command::SetBucketTags { name, tags } => settings::set_tags(rows, &name, &tags),
+        Command::BeginSetLifecycle { name, lifecycle } => settings::begin_set_lifecycle(rows, counters, &name, lifecycle),
+        Command::FinishSetLifecycle { name, attempt } => settings::finish_set_lifecycle(rows, &name, attempt),
         Command::CreateIdentity { access_key, name, salt } => identities::create(rows, access_key, name, salt),
         Command::RotateIdentity { access_key, salt } => identities::rotate(rows, &access_key, salt),
         Command::SetIdentityEnabled { access_key, enabled } => identities::set_enabled(rows, &access_key, enabled),
@@ -149,10 +149,19 @@ fn apply_command(rows: &mut RowsMut<'_>, counters: &mut Counters, command: Comma
         Command::BeginWork { volume, epoch, plan } => works::begin(rows, counters, volume, epoch, plan),
         Command::FinishWork { volume, attempt } => works::finish(rows, counters, volume, attempt),
         Command::AbandonWork { volume, attempt, seen } => works::abandon(rows, volume, attempt, seen),
-        Command::ReplaceDrive { drive } => new_drives::replace(rows, drive),
+        Command::ReplaceDrive { drive } => drives::replace(rows, drive),
         Command::ReopenVolume { volume, epoch } => volumes::reopen(rows, counters, volume, epoch),
         Command::VolumeReopened { volume, epoch } => volumes::open(rows, volume, epoch),
     }
+}
+
+/// Store the bootstrap and, the first time, the rows of all groups.
+fn apply_bootstrap(rows: &mut RowsMut<'_>, bootstrap: &Bootstrap) -> Result<Verdict, Error> {
+    let verdict = map::bootstrap(rows, bootstrap)?;
+    if matches!(verdict, Verdict::Changed(_)) {
+        groups::found(rows, bootstrap);
+    }
+    Ok(verdict)
 }
 
 /// The counters as they are stored.
@@ -178,7 +187,6 @@ pub(crate) mod testing {
     //! A root group in memory and small maps, for the tests of this crate.
 
     use super::*;
-    use crate::Bootstrap;
     use consensus::rows::MemoryRows;
     use protocol::{ClusterId, ClusterMap, Drive, DriveId, DriveState, GroupId, Node, NodeId};
 

@@ -14,7 +14,7 @@ use crate::changes::Changes;
 use crate::commands::{Command, Query, Reply, decoded, unexpected};
 use crate::leader::{Refusal, SERVICE, WATCH, error_of};
 use crate::open_volumes::OpenVolumes;
-use crate::root::new_drives::current_map;
+use crate::root::drives::current_map;
 use crate::root::time::agree;
 use crate::rows::NewDrive;
 use crate::scheme_choice::Exclusion;

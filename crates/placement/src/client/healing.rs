@@ -4,7 +4,7 @@ use super::Client;
 use crate::Error;
 use crate::commands::{Query, Reply, unexpected};
 use crate::leader::{DriveRoom, FillFailure, LastCopy, LeaderReply, LeaderRequest};
-use crate::root::new_drives::current_map;
+use crate::root::drives::current_map;
 use crate::root::volumes::{FIRST, PAGE_MAX};
 use crate::rows::{NewDrive, Work};
 use protocol::layout::SlotAddress;

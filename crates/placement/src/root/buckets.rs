@@ -3,7 +3,9 @@
 //! Invariants: an incarnation id and an attempt number are given out once, ever; a finish acts only for the attempt
 //! that the row carries, so of two racing CreateBucket, or CreateBucket and DeleteBucket, one is told StaleAttempt.
 
-use super::{Counters, Verdict, bucket_settings, decode_row, map};
+pub mod settings;
+
+use super::{Counters, Verdict, decode_row, map};
 use crate::allocator::mix;
 use crate::commands::Reply;
 use crate::{Bootstrap, Bucket, BucketState, Error};
@@ -96,7 +98,7 @@ pub(super) fn finish_delete(
         // A creation that was taken over ends so.
         (BucketState::Deleting | BucketState::Creating, true) => {
             rows.remove(&key(name));
-            bucket_settings::remove(rows, name);
+            settings::remove(rows, name);
             counters.buckets -= 1;
             Ok(Verdict::Changed(Reply::Done))
         }
@@ -116,7 +118,7 @@ pub(super) fn take_over(rows: &mut RowsMut<'_>, counters: &mut Counters, name: &
     let bucket = of_attempt(rows, name, attempt)?;
     match bucket.state {
         BucketState::Creating | BucketState::Deleting => runtime::probe!("placement: a bucket that was left half done was taken over"),
-        BucketState::Live if bucket.setting.is_some() || bucket_settings::is_lifecycle_being_set(rows, name) => {}
+        BucketState::Live if bucket.setting.is_some() || settings::is_lifecycle_being_set(rows, name) => {}
         // It was finished under that attempt.
         BucketState::Live => return Err(Error::StaleAttempt),
     }
@@ -191,7 +193,7 @@ pub(super) fn query_unfinished(rows: &Rows<'_>, after: &str) -> Reply {
     rows.scan(&behind(after), PREFIX_END, &mut |_, value| {
         let bucket: Option<Bucket> = decode_row(Some(bytes::Bytes::copy_from_slice(value)));
         let unfinished = |bucket: &Bucket| {
-            bucket.state != BucketState::Live || bucket.setting.is_some() || bucket_settings::is_lifecycle_being_set_in(rows, &bucket.name)
+            bucket.state != BucketState::Live || bucket.setting.is_some() || settings::is_lifecycle_being_set_in(rows, &bucket.name)
         };
         found.extend(bucket.filter(unfinished));
         found.len() < LIST_BUCKETS_MAX

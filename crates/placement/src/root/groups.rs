@@ -7,8 +7,7 @@
 //! abandonment acts only under it; a replica id is given out once, whatever became of it; no two replicas of a group are on one
 //! drive; a lost drive is given none.
 
-use super::new_drives::{self, NEW_DRIVES_MAX};
-use super::{Counters, Verdict, decode_row, map, numbered};
+use super::{Counters, Verdict, decode_row, drives, map, numbered};
 use crate::commands::Reply;
 use crate::rows::{Group, Replacement};
 use crate::{Bootstrap, Error, place_replicas};
@@ -18,9 +17,6 @@ use protocol::{DriveId, DriveState, GroupId, NodeId, ROOT, ReplicaId, wire};
 
 const PREFIX: &[u8] = b"group/";
 const PREFIX_END: &[u8] = b"group0";
-/// Drives that will not come back with what they held; empty values.
-const LOST: &[u8] = b"lost/";
-const LOST_END: &[u8] = b"lost0";
 
 /// Replica ids of each group that are left out when the root group is founded anew. A group refuses ids that are more than
 /// [`ID_STEP_MAX`] beyond its last one.
@@ -156,19 +152,6 @@ pub(super) fn doubt(rows: &mut RowsMut<'_>) {
     }
 }
 
-/// The drive will not come back with what it held: its replicas are to be replaced, and it is given none.
-pub(super) fn lose_drive(rows: &mut RowsMut<'_>, drive: DriveId) -> Result<Verdict, Error> {
-    if new_drives::known(rows, &bootstrap(rows)?.map, drive).is_none() {
-        return Err(Error::Refused(format!("drive {drive} is not known")));
-    }
-    let key = numbered(LOST, drive.0);
-    if rows.get(&key).is_some() {
-        return Ok(Verdict::Unchanged(Reply::Done));
-    }
-    rows.put(&key, &[]);
-    Ok(Verdict::Changed(Reply::Done))
-}
-
 /// Groups with ids from `from` on, at most `max` and [`PAGE_MAX`].
 pub(super) fn query_page(rows: &Rows<'_>, from: GroupId, max: u32) -> Reply {
     let mut groups = Vec::new();
@@ -180,40 +163,20 @@ pub(super) fn query_page(rows: &Rows<'_>, from: GroupId, max: u32) -> Reply {
     Reply::Groups(groups)
 }
 
-/// All drives that are lost.
-pub(super) fn query_lost(rows: &Rows<'_>) -> Reply {
-    let mut drives = Vec::new();
-    rows.scan(LOST, LOST_END, &mut |key, _| {
-        let number = key[LOST.len()..].try_into().expect("keys end in a number of 8 bytes");
-        drives.push(DriveId(u64::from_be_bytes(number)));
-        drives.len() < map::DRIVES_MAX + NEW_DRIVES_MAX
-    });
-    Reply::Drives(drives)
-}
-
 /// The leader chose by what it believed; what is believed here is the state.
 fn check(rows: &RowsMut<'_>, row: &Group, node: NodeId, drive: DriveId) -> Result<(), String> {
-    let bootstrap = bootstrap(rows).map_err(|error| error.to_string())?;
-    let Some((on, known)) = new_drives::known(rows, &bootstrap.map, drive) else { return Err(format!("drive {drive} is not known")) };
+    let bootstrap = map::stored(rows).map_err(|error| error.to_string())?;
+    let Some((on, known)) = drives::known(rows, &bootstrap.map, drive) else { return Err(format!("drive {drive} is not known")) };
     if on != node {
         return Err(format!("drive {drive} is on node {on}, not {node}"));
     }
-    if known.state != DriveState::In || is_lost(rows, drive) {
+    if known.state != DriveState::In || drives::is_lost(rows, drive) {
         return Err(format!("drive {drive} ({}) is out or lost", known.label));
     }
     if row.drives().any(|other| other == drive) {
         return Err(format!("group {} has a replica on drive {drive} ({}) already", row.group, known.label));
     }
     Ok(())
-}
-
-/// Whether the drive was declared lost.
-pub(super) fn is_lost(rows: &RowsMut<'_>, drive: DriveId) -> bool {
-    rows.get(&numbered(LOST, drive.0)).is_some()
-}
-
-pub(super) fn bootstrap(rows: &RowsMut<'_>) -> Result<Bootstrap, Error> {
-    decode_row(rows.get(map::BOOTSTRAP)).ok_or_else(|| Error::Unavailable("the cluster is not founded yet".into()))
 }
 
 pub(crate) fn find(rows: &RowsMut<'_>, group: GroupId) -> Result<Group, Error> {

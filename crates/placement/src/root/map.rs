@@ -2,7 +2,7 @@
 //!
 //! Invariant: written once. A process that comes with another configuration is refused and told what differs.
 
-use super::{Verdict, decode_row, groups};
+use super::{Verdict, decode_row};
 use crate::commands::Reply;
 use crate::durability::durability;
 use crate::{Bootstrap, Error};
@@ -33,8 +33,12 @@ pub(super) fn bootstrap(rows: &mut RowsMut<'_>, wanted: &Bootstrap) -> Result<Ve
     }
     wanted.check().map_err(Error::Refused)?;
     rows.put(BOOTSTRAP, &wire::encode(wanted));
-    groups::found(rows, wanted);
     Ok(Verdict::Changed(Reply::Done))
+}
+
+/// The stored bootstrap; an error before there is one.
+pub(super) fn stored(rows: &RowsMut<'_>) -> Result<Bootstrap, Error> {
+    decode_row(rows.get(BOOTSTRAP)).ok_or_else(|| Error::Unavailable("the cluster is not founded yet".into()))
 }
 
 impl Bootstrap {

@@ -3,7 +3,9 @@
 //! Invariants: an id is given out once; a volume has as many slots as its scheme, on distinct drives that were known
 //! and In when it was made; it takes blobs only after every slot was reported durable, and open under its epoch; an epoch only rises.
 
-use super::{Counters, Verdict, decode_row, map, new_drives, numbered, works};
+pub mod works;
+
+use super::{Counters, Verdict, decode_row, drives, map, numbered};
 use crate::Error;
 use crate::commands::{Reply, UnsealedVolumes};
 use consensus::{Rows, RowsMut};
@@ -81,7 +83,7 @@ pub(super) fn reopen(rows: &mut RowsMut<'_>, counters: &mut Counters, id: Volume
     if works::is_worked_on(rows, id) {
         return Err(Error::Refused(format!("volume {id} is worked on")));
     }
-    volume.slots.iter().try_for_each(|slot| new_drives::check_takes(rows, *slot)).map_err(Error::Refused)?;
+    volume.slots.iter().try_for_each(|slot| drives::check_takes(rows, *slot)).map_err(Error::Refused)?;
     check_room(rows)?;
     counters.volumes_sealed -= 1;
     let volume = Volume { state: VolumeState::Building, epoch: next, ..volume };
@@ -158,7 +160,7 @@ fn check(rows: &RowsMut<'_>, scheme: Scheme, slots: &[SlotPlace]) -> Result<(), 
     }
     let mut used = BTreeSet::new();
     for slot in slots {
-        new_drives::check_takes(rows, *slot)?;
+        drives::check_takes(rows, *slot)?;
         if !used.insert(slot.drive) {
             return Err(format!("two slots on drive {}", slot.drive));
         }

@@ -3,9 +3,9 @@
 //! Invariants: at most one work on a volume at a time, under an attempt number that is never used again; a finish or an abandonment acts
 //! only under it. What a work leads to becomes true in one command, under the next epoch: caches take a row for newer by its epoch.
 
-use super::{Counters, Verdict, decode_row, new_drives, numbered, volumes};
 use crate::Error;
 use crate::commands::Reply;
+use crate::root::{Counters, Verdict, decode_row, drives, numbered, volumes};
 use crate::rows::{Plan, Work};
 use consensus::{Rows, RowsMut};
 use protocol::{Epoch, SlotPlace, Volume, VolumeId, VolumeState, wire};
@@ -17,7 +17,7 @@ const PREFIX: &[u8] = b"work/";
 const PREFIX_END: &[u8] = b"work0";
 
 /// Begin it. The same again is answered with what was begun.
-pub(super) fn begin(rows: &mut RowsMut<'_>, counters: &mut Counters, id: VolumeId, epoch: Epoch, plan: Plan) -> Result<Verdict, Error> {
+pub(crate) fn begin(rows: &mut RowsMut<'_>, counters: &mut Counters, id: VolumeId, epoch: Epoch, plan: Plan) -> Result<Verdict, Error> {
     let volume = volumes::find_mut(rows, id).ok_or(Error::NoSuchVolume)?;
     if let Some(work) = find(rows, id).filter(|_| !runtime::planted("two-works-on-a-volume")) {
         let is_same = work.plan == plan && work.epoch == epoch;
@@ -42,7 +42,7 @@ pub(super) fn begin(rows: &mut RowsMut<'_>, counters: &mut Counters, id: VolumeI
 }
 
 /// What was planned is true from now on. Answers with the volume as it is then.
-pub(super) fn finish(rows: &mut RowsMut<'_>, counters: &mut Counters, id: VolumeId, attempt: u64) -> Result<Verdict, Error> {
+pub(crate) fn finish(rows: &mut RowsMut<'_>, counters: &mut Counters, id: VolumeId, attempt: u64) -> Result<Verdict, Error> {
     let is_it = |work: &Work| work.attempt == attempt || runtime::planted("two-works-on-a-volume");
     let work = find(rows, id).filter(is_it).ok_or(Error::StaleAttempt)?;
     let mut volume = volumes::find_mut(rows, id).ok_or(Error::NoSuchVolume)?;
@@ -59,7 +59,7 @@ pub(super) fn finish(rows: &mut RowsMut<'_>, counters: &mut Counters, id: Volume
 
 /// It is given up. `seen` is the greatest epoch that a slot of the volume was found at: one beyond the volume's own can only come from a command
 /// that was lost when the root group was founded anew. Without it no slot could ever be fenced again.
-pub(super) fn abandon(rows: &mut RowsMut<'_>, id: VolumeId, attempt: u64, seen: Epoch) -> Result<Verdict, Error> {
+pub(crate) fn abandon(rows: &mut RowsMut<'_>, id: VolumeId, attempt: u64, seen: Epoch) -> Result<Verdict, Error> {
     find(rows, id).filter(|work| work.attempt == attempt).ok_or(Error::StaleAttempt)?;
     let volume = volumes::find_mut(rows, id).ok_or(Error::NoSuchVolume)?;
     rows.remove(&numbered(PREFIX, id.0));
@@ -68,7 +68,7 @@ pub(super) fn abandon(rows: &mut RowsMut<'_>, id: VolumeId, attempt: u64, seen: 
     Ok(Verdict::Changed(Reply::Volume(volume)))
 }
 
-pub(super) fn query(rows: &Rows<'_>) -> Reply {
+pub(crate) fn query(rows: &Rows<'_>) -> Reply {
     let mut works = Vec::new();
     rows.scan(PREFIX, PREFIX_END, &mut |_, value| {
         works.push(wire::decode::<Work>(value).expect("rows of the root group are written by this state machine"));
@@ -77,7 +77,7 @@ pub(super) fn query(rows: &Rows<'_>) -> Reply {
     Reply::Works(works)
 }
 
-pub(super) fn query_volume(rows: &Rows<'_>, id: VolumeId) -> Result<Reply, Error> {
+pub(crate) fn query_volume(rows: &Rows<'_>, id: VolumeId) -> Result<Reply, Error> {
     let Reply::Volume(volume) = volumes::query(rows, id)? else { return Err(Error::NoSuchVolume) };
     Ok(Reply::VolumeAndWork(volume, decode_row(rows.get(&numbered(PREFIX, id.0)))))
 }
@@ -92,7 +92,7 @@ fn check(rows: &RowsMut<'_>, volume: &Volume, plan: &Plan) -> Result<(), String>
     if volume.slots.iter().enumerate().any(is_elsewhere) {
         return Err(format!("volume {} has a slot on drive {} already", volume.id, to.drive));
     }
-    new_drives::check_takes(rows, *to)
+    drives::check_takes(rows, *to)
 }
 
 /// Whether there is work on a volume.

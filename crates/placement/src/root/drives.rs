@@ -3,7 +3,7 @@
 //! Invariants: an id is given out once, and none that a founding can give; a lost drive is replaced by one other, however often that is
 //! asked for. The founding itself never changes: what nodes derive from it, they derive for ever.
 
-use super::{Verdict, decode_row, groups, map, numbered};
+use super::{Verdict, decode_row, map, numbered};
 use crate::commands::{Reply, SECOND};
 use crate::rows::NewDrive;
 use crate::{Bootstrap, Error};
@@ -12,6 +12,9 @@ use protocol::{ClusterMap, Drive, DriveId, DriveState, NodeId, SlotPlace, wire};
 
 const PREFIX: &[u8] = b"drive/";
 const PREFIX_END: &[u8] = b"drive0";
+/// Drives that will not come back with what they held; empty values.
+const LOST: &[u8] = b"lost/";
+const LOST_END: &[u8] = b"lost0";
 
 /// The first ordinal of such a drive in its node. Those of a founding follow from the node's file, from 0 on.
 pub const FIRST_ORDINAL: u16 = 1 << 15;
@@ -24,13 +27,13 @@ const SKIPPED: u16 = 1024;
 
 /// A new drive in the place of `lost`, which was declared lost. The same again is answered with the same drive.
 pub(super) fn replace(rows: &mut RowsMut<'_>, lost: DriveId) -> Result<Verdict, Error> {
-    let founding = groups::bootstrap(rows)?.map;
+    let founding = map::stored(rows)?.map;
     let all = all(|from, to, visit| rows.scan(from, to, visit));
     if let Some(known) = all.iter().find(|new| new.replaces == lost) {
         return Ok(Verdict::Unchanged(Reply::NewDrive(known.clone())));
     }
     let Some((node, former)) = find(&founding, &all, lost) else { return Err(Error::Refused(format!("drive {lost} is not known"))) };
-    if !groups::is_lost(rows, lost) {
+    if !is_lost(rows, lost) {
         return Err(Error::Refused(format!("drive {lost} ({}) was not declared lost", former.label)));
     }
     let given: u16 = decode_row(rows.get(GIVEN)).unwrap_or(0);
@@ -86,11 +89,40 @@ pub(super) fn check_takes(rows: &RowsMut<'_>, place: SlotPlace) -> Result<(), St
         return Err(format!("drive {} is on node {node}, not {}", place.drive, place.node));
     }
     // Replicas whose program does not know that rule must come to the same.
-    let lost = rows.version() >= SECOND && groups::is_lost(rows, place.drive);
+    let lost = rows.version() >= SECOND && is_lost(rows, place.drive);
     if drive.state != DriveState::In || lost {
         return Err(format!("drive {} ({}) is out", place.drive, drive.label));
     }
     Ok(())
+}
+
+/// The drive will not come back with what it held: its replicas are to be replaced, and it is given none.
+pub(super) fn lose_drive(rows: &mut RowsMut<'_>, drive: DriveId) -> Result<Verdict, Error> {
+    if known(rows, &map::stored(rows)?.map, drive).is_none() {
+        return Err(Error::Refused(format!("drive {drive} is not known")));
+    }
+    let key = numbered(LOST, drive.0);
+    if rows.get(&key).is_some() {
+        return Ok(Verdict::Unchanged(Reply::Done));
+    }
+    rows.put(&key, &[]);
+    Ok(Verdict::Changed(Reply::Done))
+}
+
+/// All drives that are lost.
+pub(super) fn query_lost(rows: &Rows<'_>) -> Reply {
+    let mut drives = Vec::new();
+    rows.scan(LOST, LOST_END, &mut |key, _| {
+        let number = key[LOST.len()..].try_into().expect("keys end in a number of 8 bytes");
+        drives.push(DriveId(u64::from_be_bytes(number)));
+        drives.len() < map::DRIVES_MAX + NEW_DRIVES_MAX
+    });
+    Reply::Drives(drives)
+}
+
+/// Whether the drive was declared lost.
+pub(super) fn is_lost(rows: &RowsMut<'_>, drive: DriveId) -> bool {
+    rows.get(&numbered(LOST, drive.0)).is_some()
 }
 
 fn find<'a>(founding: &'a ClusterMap, new: &'a [NewDrive], drive: DriveId) -> Option<(NodeId, &'a Drive)> {

@@ -5,8 +5,8 @@
 //! the bucket's once a finish under its attempt says that every partition has it; one that is left half done is gone on with by
 //! whoever asks for it, or replaced by the next one.
 
-use super::{Counters, Verdict, buckets, decode_row};
 use crate::commands::Reply;
+use crate::root::{Counters, Verdict, buckets, decode_row};
 use crate::rows::Tags;
 use crate::{Bucket, BucketLifecycle, BucketState, Error};
 use consensus::{Rows, RowsMut};
@@ -18,7 +18,7 @@ const TAGS: &[u8] = b"bucket-tags/";
 const LIFECYCLE: &[u8] = b"bucket-lifecycle/";
 
 /// Set the tags of a live bucket in place of those that it has.
-pub(super) fn set_tags(rows: &mut RowsMut<'_>, name: &str, tags: &Tags) -> Result<Verdict, Error> {
+pub(crate) fn set_tags(rows: &mut RowsMut<'_>, name: &str, tags: &Tags) -> Result<Verdict, Error> {
     check_live(buckets::find_mut(rows, name).map(|bucket| bucket.state))?;
     check(tags)?;
     let key = key(TAGS, name);
@@ -35,7 +35,7 @@ pub(super) fn set_tags(rows: &mut RowsMut<'_>, name: &str, tags: &Tags) -> Resul
 }
 
 /// The tags of a bucket that exists.
-pub(super) fn query_tags(rows: &Rows<'_>, name: &str) -> Result<Reply, Error> {
+pub(crate) fn query_tags(rows: &Rows<'_>, name: &str) -> Result<Reply, Error> {
     check_exists(rows, name)?;
     Ok(Reply::Tags(decode_row(rows.get(&key(TAGS, name))).unwrap_or_default()))
 }
@@ -50,7 +50,7 @@ struct LifecycleRow {
 }
 
 /// Begin to set the lifecycle of a live bucket, under a new attempt. `None`: go on with what is under way, if anything is.
-pub(super) fn begin_set_lifecycle(
+pub(crate) fn begin_set_lifecycle(
     rows: &mut RowsMut<'_>,
     counters: &mut Counters,
     name: &str,
@@ -80,7 +80,7 @@ pub(super) fn begin_set_lifecycle(
 }
 
 /// Every partition has it, for the current attempt only.
-pub(super) fn finish_set_lifecycle(rows: &mut RowsMut<'_>, name: &str, attempt: u64) -> Result<Verdict, Error> {
+pub(crate) fn finish_set_lifecycle(rows: &mut RowsMut<'_>, name: &str, attempt: u64) -> Result<Verdict, Error> {
     let bucket = buckets::of_attempt(rows, name, attempt)?;
     if bucket.state != BucketState::Live {
         // The attempt belongs to a creation or deletion.
@@ -97,7 +97,7 @@ pub(super) fn finish_set_lifecycle(rows: &mut RowsMut<'_>, name: &str, attempt: 
 }
 
 /// The lifecycle of a bucket that exists.
-pub(super) fn query_lifecycle(rows: &Rows<'_>, name: &str) -> Result<Reply, Error> {
+pub(crate) fn query_lifecycle(rows: &Rows<'_>, name: &str) -> Result<Reply, Error> {
     check_exists(rows, name)?;
     let bucket = buckets::find(rows, name).ok_or(Error::NoSuchBucket)?;
     let row: LifecycleRow = decode_row(rows.get(&key(LIFECYCLE, name))).unwrap_or_default();
