@@ -22,7 +22,7 @@ pub struct Allocator {
 }
 
 /// The drives of one zone around a circle.
-pub struct Ring {
+struct Ring {
     /// Sorted by place.
     points: Vec<(u64, DriveId)>,
     seats: BTreeMap<DriveId, RingDrive>,
@@ -33,7 +33,6 @@ struct RingDrive {
     node: NodeId,
     /// Number of the rack within the zone.
     rack: usize,
-    points: u64,
 }
 
 /// Fewer drives can be used than a volume has slots.
@@ -90,6 +89,7 @@ impl Allocator {
             });
             let zone = zone.expect("a draw below the total falls into one share");
             taken[zone] += 1;
+            assert!(taken[zone] <= room[zone], "only zones with a free drive are drawn");
             zones.push(zone);
         }
         zones
@@ -106,7 +106,7 @@ impl Ring {
             for drive in node.drives.iter().filter(|drive| drive.state == DriveState::In && drive.weight > 0) {
                 let count = (u64::from(drive.weight) * POINTS / 100).clamp(1, POINTS_MAX);
                 points.extend((0..count).map(|point| (mix(mix(drive.id.0) ^ point), drive.id)));
-                seats.insert(drive.id, RingDrive { node: node.id, rack, points: count });
+                seats.insert(drive.id, RingDrive { node: node.id, rack });
             }
         }
         points.sort();
@@ -114,13 +114,15 @@ impl Ring {
     }
 
     /// The drive that owns the place `at`: the first at or after it.
-    pub fn owner(&self, at: u64) -> Option<DriveId> {
+    #[cfg(test)]
+    fn owner(&self, at: u64) -> Option<DriveId> {
         self.from(at).next()
     }
 
     /// The share of `drive` in all points of this ring, as (its, all).
-    pub fn share(&self, drive: DriveId) -> (u64, u64) {
-        (self.seats.get(&drive).map_or(0, |seat| seat.points), self.points.len() as u64)
+    #[cfg(test)]
+    fn share(&self, drive: DriveId) -> (u64, u64) {
+        (self.points.iter().filter(|(_, owner)| *owner == drive).count() as u64, self.points.len() as u64)
     }
 
     /// Points once around from `at`; a drive occurs as often as it has points.

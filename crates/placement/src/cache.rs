@@ -72,6 +72,7 @@ impl<K: Ord + Clone, V: Clone> Cache<K, V> {
         self.entered += 1;
         self.order.insert(self.entered, key.clone());
         self.entries.insert(key, Entry { value, since: Some(now), revision, covered, order: self.entered });
+        assert_eq!(self.entries.len(), self.order.len(), "an entry without a place in the order would never be evicted");
     }
 
     /// The key has `value` since `revision`: if it is cached as of before, it is from then on. Covered, as this was heard of.

@@ -129,6 +129,7 @@ impl ChangeRing {
 
     /// What changed after `since`.
     fn page(&self, since: u64) -> Page {
+        assert!(self.base <= self.last, "the ring drops only revisions that it has seen");
         if since < self.base {
             return Page::Reset;
         }

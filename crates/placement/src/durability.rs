@@ -283,6 +283,7 @@ impl Shape {
         }
         let room = self.domains(Domain::Zone);
         let mut worst = WorstSpread { zones: fill(slots, &room, None), total: slots, ..WorstSpread::default() };
+        assert_eq!(worst.zones.iter().sum::<usize>(), slots, "all slots fit: there are at least as many drives");
         for (zone, racks) in self.zones.iter().enumerate() {
             let in_zone = fill(slots, &room, Some(zone))[zone];
             let rack_room: Vec<usize> = racks.iter().map(|rack| rack.iter().sum()).collect();

@@ -129,6 +129,7 @@ fn place<'a>(group: GroupId, locations: &[DriveLocation<'a>], voters: usize, bef
         chosen.push(location);
     }
     chosen.iter().for_each(|location| before.add(*location));
+    assert_eq!(own.drives.len(), voters, "the voters of a group are on distinct drives");
     let firsts = |location: &DriveLocation| {
         let count = |found: Option<&usize>| found.copied().unwrap_or(0);
         (count(before.firsts.get(&location.node)), count(before.firsts_of_drives.get(&location.drive)))

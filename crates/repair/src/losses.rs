@@ -78,6 +78,7 @@ impl Losses {
 
     pub(crate) fn end_seeking(&self, sought: u64) {
         let mut state = self.state();
+        assert!(sought <= state.sought, "the number came from `sought`, which only rises");
         state.looked = state.looked.max(sought);
     }
 

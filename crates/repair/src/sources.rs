@@ -156,6 +156,7 @@ impl Sources {
                 holders.push(Holder { slot: source.slot, place: source.place, header, is_former: source.is_former });
             }
         }
+        assert!(!holders.is_empty(), "the smallest blob id came from the front of some page");
         Some(ListedBlob { blob, holders })
     }
 
@@ -190,6 +191,7 @@ impl Source {
     }
 
     fn take(&mut self, Page { shards, intact, next }: Page) {
+        assert!(self.page.is_empty(), "replacing an unread page would drop its blobs from the merged list");
         self.intact &= intact;
         // A page that does not go on would be asked for without end.
         let goes_on = next.filter(|next| Some(*next) > self.after);

@@ -40,7 +40,8 @@ impl Sessions {
             return Ok(turn);
         }
         let writer = open().await?;
-        lock(&self.numbers).writer = Some(writer);
+        let former = lock(&self.numbers).writer.replace(writer);
+        assert!(former.is_none(), "the writer id is fetched once, under the opening lock");
         Ok(self.number().expect("the writer id was just set"))
     }
 

@@ -188,6 +188,7 @@ impl Keeper {
         let (mut shards, mut bytes, mut later) = (Vec::with_capacity(chunk.len()), 0, Vec::new());
         let each: Vec<_> = chunk.iter().map(|found| self.shard(volume, slot, found)).collect();
         let rebuilt: Vec<RebuildOutcome> = iter(each).buffered(BLOBS_AT_ONCE).collect().await;
+        assert_eq!(rebuilt.len(), chunk.len(), "a blob without an outcome would be left out of the slot unnoticed");
         for (found, rebuilt) in chunk.into_iter().zip(rebuilt) {
             match rebuilt {
                 RebuildOutcome::Shard(shard) => {
