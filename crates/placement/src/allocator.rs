@@ -1,8 +1,9 @@
-//! Which drives a new volume gets. Pure and deterministic: same map, same number, same exclusions, same drives.
+//! Chooses the drives of a new volume. Pure and deterministic: the same map, volume number and exclusions give the same drives.
 //!
-//! One consistent-hash ring per zone, each drive on it as many times as its weight says. A volume's slots are spread
-//! over zones as evenly as their drives allow, in each zone over racks, in each rack over nodes; what is left to
-//! choose, the ring chooses. Invariant: never two slots on one drive, never a slot on an excluded drive.
+//! Each zone has a consistent-hash ring, on which a drive has points in proportion to its weight. Slots are spread as evenly as possible
+//! over zones, then racks, then nodes. The ring breaks the remaining ties.
+//!
+//! Always holds: no two slots share a drive, and no slot is on an excluded drive.
 
 use protocol::{ClusterMap, DriveId, DriveState, NodeId, SlotPlace};
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,8 +12,8 @@ use std::collections::{BTreeMap, BTreeSet};
 const POINTS: u64 = 64;
 /// Most points of one drive.
 const POINTS_MAX: u64 = 6400;
-/// Distinct drives that are looked at from a place on the ring before racks and nodes are weighed: exact in zones
-/// of up to so many drives, and in larger ones more than enough to find as many racks as a volume has slots.
+/// Distinct drives taken from the ring before racks and nodes are balanced. The result is exact in zones up to this size. In larger zones
+/// it is more than enough to find a rack for each slot.
 const LOOK_AHEAD: usize = 4096;
 
 /// The rings of one cluster map.

@@ -1,7 +1,6 @@
-//! A bounded cache of what the root group said. Entries are safe to be stale: what they lead to is fenced.
+//! A bounded cache of the root group's answers. Stale entries are safe, because every action based on them is fenced.
 //!
-//! An entry is *covered* if whoever fills the cache hears of every change to it that came after it. Then it is fresh for as long as
-//! that holds, whatever its age.
+//! An entry is *covered* if the cache will receive every later change to it. While the watch is live, a covered entry is fresh at any age.
 
 use runtime::time::Instant;
 use std::collections::BTreeMap;
@@ -21,7 +20,7 @@ struct Entry<V> {
     value: V,
     /// `None`: too old, whatever the time.
     since: Option<Instant>,
-    /// The revision of the root group of which it is; 0 if that is not known.
+    /// The root revision at which the value was read; 0 if unknown.
     revision: u64,
     covered: bool,
     order: u64,
@@ -46,7 +45,7 @@ impl<K: Ord + Clone, V: Clone> Cache<K, V> {
         Cache { entries: BTreeMap::new(), order: BTreeMap::new(), entered: 0, max, age_max }
     }
 
-    /// `live`: changes are heard of at present, so that what is covered is fresh.
+    /// `live`: the watch is live, so covered entries are fresh.
     pub fn get(&self, key: &K, now: Instant, live: bool) -> CacheLookup<V> {
         let Some(entry) = self.entries.get(key) else { return CacheLookup::Absent };
         let young = entry.since.is_some_and(|since| now.saturating_duration_since(since) < self.age_max);
@@ -58,7 +57,7 @@ impl<K: Ord + Clone, V: Clone> Cache<K, V> {
         self.entries.get(key).map(|entry| &entry.value)
     }
 
-    /// Enter what is as of `revision` (0: not known), unless the entry is of a later one.
+    /// Insert a value read at `revision` (0 if unknown), unless the cached one is newer.
     pub fn put(&mut self, key: K, value: V, now: Instant, revision: u64, covered: bool) {
         if revision > 0 && self.entries.get(&key).is_some_and(|known| known.revision > revision) {
             return;
@@ -75,7 +74,7 @@ impl<K: Ord + Clone, V: Clone> Cache<K, V> {
         assert_eq!(self.entries.len(), self.order.len(), "an entry without a place in the order would never be evicted");
     }
 
-    /// The key has `value` since `revision`: if it is cached as of before, it is from then on. Covered, as this was heard of.
+    /// Apply a pushed change to an older cached entry, which becomes covered. An absent key stays absent.
     pub fn renew(&mut self, key: &K, value: V, now: Instant, revision: u64) {
         if let Some(entry) = self.entries.get_mut(key).filter(|entry| entry.revision < revision) {
             *entry = Entry { value, since: Some(now), revision, covered: true, order: entry.order };
@@ -89,12 +88,12 @@ impl<K: Ord + Clone, V: Clone> Cache<K, V> {
         }
     }
 
-    /// Nothing is known of changes up to `revision`: entries of before it are too old from now on.
+    /// Changes up to `revision` may have been missed: mark all older entries stale.
     pub fn doubt(&mut self, revision: u64) {
         self.entries.values_mut().filter(|entry| entry.revision < revision).for_each(Entry::doubt);
     }
 
-    /// There is a reason to ask for this one again: it is too old from now on. Not forgotten: nothing better may be had for long.
+    /// Mark one entry stale. It is kept, because the root may be unreachable for a long time.
     pub fn doubt_one<Q: Ord + ?Sized>(&mut self, key: &Q)
     where
         K: std::borrow::Borrow<Q>,
@@ -149,7 +148,7 @@ mod tests {
         assert!(matches!(cache.get(&2, late, true), CacheLookup::Stale("two")));
         cache.touch(&2, late);
         assert!(matches!(cache.get(&2, late, false), CacheLookup::Fresh("two")));
-        // What was asked for before something else was heard is not put in its place.
+        // A late answer does not overwrite a newer pushed change.
         cache.renew(&2, "zwei", now, 9);
         cache.put(2, "two", late, 8, false);
         assert!(matches!(cache.get(&2, late, true), CacheLookup::Fresh("zwei")));

@@ -1,9 +1,11 @@
-//! What changed in the rows of the root group lately, for those who keep copies of them: a ring in memory, fed by every replica of
-//! the root group on this node as it applies commands. Soft state: it is in no row, and gone with the process.
+//! Recent changes to the root group's rows, for clients that cache them. They are kept in a ring in memory, and are lost with the process.
 //!
-//! Always holds: what is told of the revisions after `since` up to some revision is all that changed there, in order, or else that it
-//! is not known ([`Page::Anew`]). That rests on two things: a revision stands for one command, and its outcome is the same on every
-//! replica (I9). So whoever applies it first may tell of it, also before its transaction is committed: the command is.
+//! Every root replica feeds its node's ring as it applies commands, so the next leader also knows the recent past. After a gap (a restart
+//! or a snapshot) the ring starts empty.
+//!
+//! Always holds: a watcher gets either all changes in a range of revisions, in order, or a reset. A revision stands for one command, whose
+//! outcome is the same on every replica (I9). So two replicas on a node can share the ring, and the first to apply a command may publish
+//! it. It need not wait for its database transaction: Raft has already committed the command.
 
 use crate::Bucket;
 use crate::commands::Command;
@@ -19,7 +21,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard};
 
-/// Watchers that one node keeps waiting at a time; the others ask again later, and go by age meanwhile.
+/// Most watchers that wait at one node. Others retry later; meanwhile their caches expire by age.
 const WATCHERS_MAX: usize = 2048;
 
 /// What bounds the ring and what one answer takes from it.
@@ -33,10 +35,10 @@ struct Bounds {
 
 const BOUNDS: Bounds = Bounds { changes: 8192, bytes: 2 << 20, page_changes: 1024, page_bytes: 256 << 10 };
 
-/// A row that changed, as it is since then.
+/// A changed row, with its new value.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Change {
-    /// The cluster was founded, or what it was founded with is another now: to be read again.
+    /// The cluster was bootstrapped, or its map changed. The watcher must read it again.
     Bootstrap,
     /// `None`: there is no bucket of this name.
     Bucket {
@@ -54,15 +56,15 @@ pub enum Change {
     },
 }
 
-/// What a watcher is told.
+/// One answer to a watcher.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct ChangeBatch {
-    /// Whoever takes this in knows all changes up to this revision.
+    /// With this batch the watcher knows all changes up to this revision.
     pub revision: u64,
-    /// What changed since the revision that was asked for, each with its revision, in order. `None`: that is not known, and what is
-    /// cached from before `revision` may be anything.
+    /// The changes after the requested revision, in order, each with its revision. `None` is a reset: entries cached before `revision` may
+    /// be outdated.
     pub changes: Option<Vec<(u64, Change)>>,
-    /// There is more to be had at once.
+    /// Another page is ready.
     pub more: bool,
 }
 
@@ -71,7 +73,7 @@ impl ChangeBatch {
         ChangeBatch { revision, changes: None, more: false }
     }
 
-    /// Whether there is nothing in it but that nothing changed.
+    /// Whether the batch only confirms that nothing changed.
     pub fn is_nothing(&self) -> bool {
         self.changes.as_ref().is_some_and(Vec::is_empty)
     }
@@ -91,7 +93,7 @@ struct ChangeRing {
     bounds: Bounds,
     base: u64,
     last: u64,
-    /// By revision, with the bytes of each. Revisions that changed no row that anybody watches are not among them.
+    /// In revision order, each with its encoded size. Revisions that changed no watched row are left out.
     changes: VecDeque<(u64, Change, usize)>,
     bytes: usize,
 }
@@ -101,7 +103,7 @@ impl ChangeRing {
         ChangeRing { bounds, base: 0, last: 0, changes: VecDeque::new(), bytes: 0 }
     }
 
-    /// A command made `revision`. True if that is news for somebody.
+    /// Record the command that made `revision`. True if watchers must be woken.
     fn push(&mut self, revision: u64, change: Option<Change>) -> bool {
         if revision <= self.last {
             // Another replica on this node was first, or a state was opened again as of an earlier checkpoint.
@@ -109,7 +111,7 @@ impl ChangeRing {
         }
         let gap = revision != self.last + 1;
         if gap {
-            // A snapshot was installed, or the process began: what lies between nobody here has seen.
+            // A snapshot was installed or the process restarted: this node has not seen the revisions in between.
             self.changes.clear();
             self.bytes = 0;
             self.base = revision - 1;
@@ -174,12 +176,12 @@ impl Default for Changes {
 }
 
 impl Changes {
-    /// The same machine of the root group, whose commands are taken in here as they are applied.
+    /// Wrap the root state machine so that the commands it applies feed the ring.
     pub fn fed_by(&self, machine: Arc<dyn StateMachine>) -> Arc<dyn StateMachine> {
         Arc::new(WatchedMachine { machine, changes: self.clone() })
     }
 
-    /// What to tell a watcher that knows all up to `since`, at a time when the group is at `revision` at least.
+    /// The answer for a watcher that knows all changes up to `since`, when the group has reached at least `revision`.
     pub(crate) fn news(&self, since: Option<u64>, revision: u64) -> ChangeBatch {
         let Some(since) = since.filter(|since| *since <= revision) else { return ChangeBatch::reset(revision) };
         match self.ring().page(since) {
@@ -203,7 +205,7 @@ impl Changes {
         }
     }
 
-    /// A place among those who wait; `None` if there is none.
+    /// A permit for one waiting watcher; `None` if too many wait.
     pub(crate) fn place(&self) -> Option<OwnedSemaphorePermit> {
         self.inner.places.clone().try_acquire_owned().ok()
     }
@@ -213,7 +215,7 @@ impl Changes {
         self.inner.signal.subscribe()
     }
 
-    /// Have all who wait look.
+    /// Wake all waiting watchers.
     pub(crate) fn wake(&self) {
         self.inner.signal.send_modify(|count| *count += 1);
     }
@@ -255,9 +257,9 @@ impl StateMachine for WatchedMachine {
         reply
     }
 
-    /// The node does not run meanwhile, so nobody watches.
+    /// The node is stopped during a group recovery, so there are no watchers.
     fn after_recovery(&self, rows: &mut RowsMut<'_>) {
-        self.machine.after_recovery(rows);
+        self.machine.refounded(rows);
     }
 
     fn query(&self, rows: &Rows<'_>, query: &[u8]) -> Vec<u8> {
@@ -265,14 +267,14 @@ impl StateMachine for WatchedMachine {
     }
 }
 
-/// The row that `command`, which changed something, was about, as it is now; `None` if nobody watches it. No command changes two
-/// rows, but the founding.
+/// The current value of the row that `command` changed; `None` if that row is not watched. Only the bootstrap changes more than one watched
+/// row.
 fn changed(rows: &RowsMut<'_>, command: &[u8]) -> Option<Change> {
     let volume = |id: VolumeId| volumes::find_mut(rows, id).map(Change::Volume);
     match wire::decode::<Command>(command).ok()? {
         // The map has another drive then.
         Command::Bootstrap(_) | Command::ReplaceDrive { .. } => Some(Change::Bootstrap),
-        // Tags of buckets are asked for each time; so is what a lifecycle says, but its attempt is the bucket's.
+        // Bucket tags and lifecycle rules are never cached. A lifecycle's attempt is, as part of the bucket row.
         Command::OpenWriter | Command::MarkTime { .. } | Command::SetBucketTags { .. } => None,
         Command::BeginCreateBucket { name, .. }
         | Command::FinishCreateBucket { name, .. }
@@ -329,7 +331,7 @@ mod tests {
         Change::LostDrive(DriveId(id))
     }
 
-    /// A watcher from `since` to the end: what it was told, and whether it had to begin anew.
+    /// Follow the ring from `since` to the end: the changes received, and whether there was a reset.
     fn follow(ring: &ChangeRing, mut since: u64) -> (Vec<(u64, Change)>, u64, bool) {
         let (mut told, mut pages) = (Vec::new(), 0);
         loop {
@@ -352,7 +354,7 @@ mod tests {
 
     #[test]
     fn whoever_asks_is_told_exactly_what_changed_or_to_begin_anew() {
-        // Steps: 0 a revision that nobody watches, 1 to 5 a change, 6 a gap as after a snapshot, 7 what was pushed before again.
+        // Steps: 0 an unwatched revision, 1 to 5 a change, 6 a gap as after a snapshot, 7 a repeated push.
         fn holds(steps: Vec<u8>, sinces: Vec<u8>) -> bool {
             let bounds = Bounds { changes: 12, bytes: 40, page_changes: 3, page_bytes: 9 };
             let mut ring = ChangeRing::new(bounds);

@@ -1,8 +1,8 @@
-//! Client of the placement service: cached map, buckets and volumes; heartbeats.
+//! Client of the placement service: cached map, buckets and volumes, and heartbeats.
 //!
-//! What changes buckets goes as a command with a session straight to the root group; what concerns volumes goes to
-//! its leader's [`Service`](crate::Service). Caches are bounded and safe to be stale: what they lead to is fenced.
-//! Where the root cannot be asked, a stale entry serves on. Changes that the leader tells of keep them fresh ([`Client::watch`]).
+//! Bucket commands go straight to the root group, with a session. Volume requests go to the leader's [`Service`](crate::Service). Caches
+//! are bounded, and [`Client::watch`] keeps them fresh. While the root is unreachable, stale entries are served. That is safe, because
+//! every action based on them is fenced.
 
 mod bucket_settings;
 mod caches;
@@ -31,19 +31,19 @@ use std::time::Duration;
 
 pub use roster::IDENTITY_AGE_MAX;
 
-/// After so long the root is asked again, unless it tells of changes by itself.
+/// Age at which a cached entry is fetched again, unless the watch covers it.
 const AGE_MAX: Duration = Duration::from_secs(5);
 const BUCKETS_MAX: usize = 4096;
 const VOLUMES_MAX: usize = 65_536;
-/// Open volumes are taken from the last answer for so long, in turns.
+/// How long the open volumes of the last answer are used, round robin.
 const HANDED_AGE_MAX: Duration = Duration::from_secs(1);
-/// And for so long, if the root does not answer within [`PATIENCE`].
+/// The same, if the root does not answer within [`PATIENCE`].
 const HANDED_STALE_MAX: Duration = Duration::from_secs(60);
 /// The wait for the root where a stale entry would do.
 const PATIENCE: Duration = Duration::from_millis(500);
 /// Reports on their way to the leader.
 const REPORTS_MAX: usize = 64;
-/// One report of a kind in so long.
+/// Shortest interval between two reports about the same node or volume.
 const REPORT_EVERY: Duration = Duration::from_millis(500);
 /// The longest that a report is worth sending.
 const REPORT_AGE_MAX: Duration = Duration::from_secs(3);
@@ -54,7 +54,7 @@ const ATTEMPT: Duration = Duration::from_secs(2);
 /// Between two attempts at the root group.
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// Talks to the root group; cheap to clone. Caches are safe to be stale: what they lead to is fenced.
+/// Talks to the root group and caches its answers. Cheap to clone.
 #[derive(Clone)]
 pub struct Client {
     inner: Arc<Inner>,
@@ -71,7 +71,7 @@ struct Inner {
 }
 
 impl Client {
-    /// `groups` know where the root group's replicas are, or were at the founding.
+    /// `groups` knows where the root replicas are, or were at bootstrap.
     pub fn new(rpc: Rpc, groups: consensus::Client) -> Client {
         let leader = Arc::new(LeaderClient::new(rpc, groups.clone()));
         let (reports, queue) = channel(REPORTS_MAX);
@@ -85,7 +85,7 @@ impl Client {
     pub async fn open_writer(&self, deadline: Instant) -> Result<WriterId, Error> {
         loop {
             let command = Bytes::from(wire::encode(&Command::OpenWriter));
-            // Without a session an attempt waits for one replica alone, which may be dead: not for long.
+            // Without a session an attempt goes to a single replica. That one may be dead, so keep the wait short.
             let limit = deadline.min(now() + ATTEMPT);
             let answer = self.inner.groups.propose(ROOT, None, command, limit).await.map_err(error_of);
             let error = match answer.and_then(|answer| decoded(&answer)) {
@@ -137,7 +137,7 @@ impl Client {
         Ok(map)
     }
 
-    /// What the cluster was founded with, whatever files say by now: waits until it is founded.
+    /// The stored bootstrap, regardless of the current configuration files. Waits until the cluster is bootstrapped.
     pub async fn founding(&self, deadline: Instant) -> Result<Bootstrap, Error> {
         self.founded(deadline).await.map(|(_, bootstrap)| bootstrap)
     }
@@ -152,8 +152,8 @@ impl Client {
         }
     }
 
-    /// Cluster time, in milliseconds since 1970: what expires is judged by it. A lower bound, for good: it never goes back, no single
-    /// clock moves it, and whoever keeps an answer is only late. 0 until the cluster has run for some seconds.
+    /// Cluster time in milliseconds since 1970, which decides expiry. It never goes back, so an answer remains a lower bound for ever. No
+    /// single clock can move it. It is 0 during the cluster's first seconds.
     pub async fn cluster_time_ms(&self, deadline: Instant) -> Result<u64, Error> {
         match self.query(Query::Time, deadline).await? {
             (_, Reply::Time { now_ms }) => Ok(now_ms),
@@ -192,8 +192,8 @@ impl Client {
         self.done(name, Command::FinishDeleteBucket { name: name.to_string(), attempt, removed }, deadline).await
     }
 
-    /// Take over the creation, deletion or setting that stands under `attempt`, to end it under a new one. [`Error::StaleAttempt`] if that was ended,
-    /// or somebody has begun another.
+    /// Take over the creation, deletion or setting begun under `attempt`, to finish it under a new one. [`Error::StaleAttempt`] if it has
+    /// ended or another one has begun.
     pub async fn take_over_bucket(&self, name: &str, attempt: u64, deadline: Instant) -> Result<Bucket, Error> {
         let taken = self.bucket_command(Command::TakeOverBucket { name: name.to_string(), attempt }, deadline).await;
         self.doubt_bucket(name);
@@ -252,7 +252,7 @@ impl Client {
             Ok((_, other)) => Err(unexpected(&other)),
             Err(error) => Err(error),
         };
-        // Only if the root says so: while it cannot be asked, what is known of the bucket is all that leads to its objects.
+        // Forget it only if the root says so. While the root is unreachable, the cached row is the only way to the bucket's objects.
         if fetched == Err(Error::NoSuchBucket) {
             self.forget_bucket(name);
         }
@@ -279,13 +279,15 @@ impl Client {
         }
     }
 
-    /// An open volume of class STANDARD that uses none of `avoid` and no suspected node or closed drive; chosen
-    /// among the open ones, or a new one: then in state Building, whose slots the caller creates before
-    /// [`volume_built`](Self::volume_built). One that is Building under a later epoch than the first was sealed and has blobs: the caller reopens its slots before
-    /// [`volume_reopened`](Self::volume_reopened), and makes none. Two callers may be given the same one: both may.
+    /// A volume of class STANDARD that uses none of `avoid`, no suspected node and no closed drive. Two callers may get the same one, and
+    /// both may proceed.
     ///
-    /// [`Error::CannotPlace`] names also drives that are merely avoided: a caller that avoids some for slowness only
-    /// may ask again without.
+    /// - Open: ready for writes.
+    /// - Building at the first epoch: the caller creates its slots, then calls [`volume_built`](Self::volume_built).
+    /// - Building at a later epoch: it was sealed and holds blobs. The caller reopens its slots, never creates one, and calls
+    ///   [`volume_reopened`](Self::volume_reopened).
+    ///
+    /// [`Error::CannotPlace`] also lists avoided drives. A caller that avoids drives only for being slow may ask again without them.
     pub async fn volume_for_writing(&self, avoid: &[DriveId], deadline: Instant) -> Result<Arc<Volume>, Error> {
         if let Some(volume) = self.caches().handed.take(avoid, HANDED_AGE_MAX) {
             return Ok(volume);
@@ -301,7 +303,7 @@ impl Client {
         let first = volumes.first().cloned().ok_or_else(|| Error::Malformed("no volume in the answer".into()))?;
         let mut caches = self.caches();
         volumes.iter().for_each(|volume| caches.keep_volume(volume, 0));
-        // A list with all that the leader has to hand: not one made for this caller alone.
+        // Cache only the leader's general list, not a single volume made for this caller.
         if volumes.len() > 1 {
             caches.handed = OfferedVolumes { volumes, since: Some(now()), turn: 1 };
         }
@@ -316,7 +318,7 @@ impl Client {
         }
     }
 
-    /// Every slot of a volume that was sealed takes shards again under `epoch`, under which it was given out to be reopened. [`Error::Refused`] as above.
+    /// Report that every slot of the volume was reopened at `epoch`. [`Error::Refused`] if it was sealed again meanwhile.
     pub async fn volume_reopened(&self, volume: VolumeId, epoch: Epoch, deadline: Instant) -> Result<Arc<Volume>, Error> {
         match self.inner.leader.ask(&LeaderRequest::Reopened { volume, epoch }, deadline).await? {
             LeaderReply::Volume(volume) => Ok(self.keep(volume, 0)),
@@ -333,12 +335,12 @@ impl Client {
         };
         let fetched = self.fetch_volume(volume, patience(stale.is_some(), deadline)).await;
         let volume = or_stale(fetched, stale)?;
-        // Also a stale one counts as new again: else every read waited for a root that does not answer.
+        // Reset the age of a stale entry too. Otherwise every read would wait for an unreachable root.
         self.caches().touch_volume(volume.id);
         Ok(volume)
     }
 
-    /// Whether more has become of the volume than `known`, as far as this client heard: it was sealed, say.
+    /// Whether this client knows a later state of the volume than `known`, for example that it was sealed.
     pub fn is_outdated(&self, known: &Volume) -> bool {
         self.caches().last_known(known.id).is_some_and(|last| is_later(last, known))
     }
@@ -349,14 +351,14 @@ impl Client {
         self.fetch_volume(volume, deadline).await
     }
 
-    /// A slot takes no more shards (drive closed, shard refused as sealed or full): the root seals the volume under a
-    /// raised epoch. The caller does not wait for it. Not for a shard that cannot be read: that its own node says.
+    /// Report that a slot takes no more shards: its drive closed, or it is sealed or full. The root leader may then seal the volume; the
+    /// caller does not wait. An unreadable shard is reported by its own node instead.
     pub fn report_slot(&self, volume: VolumeId, slot: SlotIndex, reason: &str) {
         let epoch = self.caches().last_known(volume).map(|volume| volume.epoch);
         self.report_slot_at(volume, epoch, slot, reason);
     }
 
-    /// [`report_slot`](Self::report_slot) of a slot that refused what was sent under `epoch`: a volume that is further by now is left alone.
+    /// Like [`report_slot`](Self::report_slot), for a write sent at `epoch`. Ignored if the volume's epoch has changed.
     pub fn report_slot_at(&self, volume: VolumeId, epoch: Option<Epoch>, slot: SlotIndex, reason: &str) {
         let mut caches = self.caches();
         caches.doubt_volume(volume);
@@ -364,8 +366,8 @@ impl Client {
         self.report(&mut caches, (None, Some(volume)), ask);
     }
 
-    /// Take the volume out of those that writers are given, under a raised epoch, if it is still at `epoch`. Answers with
-    /// the volume as it is then. Its slots know nothing of it until they are fenced.
+    /// Seal the volume and raise its epoch, if it is still at `epoch`. Returns the resulting volume. Its slots accept writes until they are
+    /// fenced.
     pub async fn seal_volume(&self, volume: VolumeId, epoch: Epoch, deadline: Instant) -> Result<Arc<Volume>, Error> {
         match self.command(Command::SealVolume { volume, epoch }, deadline).await? {
             (revision, Reply::Volume(volume)) => Ok(self.keep(volume, revision)),
@@ -445,7 +447,7 @@ impl Client {
         }
     }
 
-    /// Ask linearizably; the answer comes with the revision of which it is.
+    /// A linearizable query. Returns the revision that it saw, and the reply.
     async fn query(&self, query: Query, deadline: Instant) -> Result<(u64, Reply), Error> {
         let bytes = Bytes::from(wire::encode(&query));
         loop {
@@ -469,7 +471,7 @@ impl Inner {
     }
 }
 
-/// What was fetched, or where the root could not be asked what was known before.
+/// The fetched value, or the stale one if the root was unreachable.
 fn or_stale<T>(fetched: Result<T, Error>, stale: Option<T>) -> Result<T, Error> {
     match (fetched, stale) {
         (Err(Error::Unavailable(_) | Error::Unknown(_) | Error::Busy), Some(stale)) => {
@@ -494,7 +496,7 @@ async fn pause(deadline: Instant, error: Error) -> Result<(), Error> {
     Ok(())
 }
 
-/// Carries reports to the leader, one after another; what cannot be said in time is not worth saying.
+/// Send reports to the leader one by one. A report that cannot be delivered in time is dropped.
 async fn send_reports(leader: Arc<LeaderClient>, mut queue: Receiver<LeaderRequest>) {
     while let Some(ask) = queue.recv().await {
         if let Err(error) = leader.ask(&ask, now() + REPORT_AGE_MAX).await {
@@ -515,7 +517,7 @@ async fn send_heartbeats(rpc: Rpc, to: NodeId, pulse: Arc<impl Fn() -> Heartbeat
             let deadline = sent + limits::HEARTBEAT;
             match rpc.call(to, Class::Control, HEARTBEAT, 0, meta, Vec::new(), deadline).await {
                 Ok(_) => last = Some((sent, closed)),
-                // Said to nobody: the change is said again.
+                // `last` is unchanged, so the heartbeat is sent again.
                 Err(error) => tracing::debug!(%to, %error, "a heartbeat was lost"),
             }
         }

@@ -1,7 +1,7 @@
-//! Commands to and queries of the root group, and its answers: what crosses the Raft log.
+//! The root group's commands, queries and replies.
 //!
-//! Encoded by [`protocol::wire`]. A variant is never removed or moved, only appended: the log of an older build
-//! must still mean the same.
+//! They are encoded by [`protocol::wire`]. Variants are only appended, never removed or moved: a log written by an older build must keep
+//! its meaning.
 
 use crate::rows::{Group, Identity, NewDrive, Plan, SALT_BYTES, Tags, Work};
 use crate::{Bootstrap, Bucket, BucketLifecycle, Error};
@@ -17,7 +17,7 @@ pub const THIRD: u32 = 3;
 /// What changes the root group's state.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Command {
-    /// Found the cluster. Accepted once; the same again is accepted and changes nothing.
+    /// Bootstrap the cluster. Accepted once; repeating it changes nothing.
     Bootstrap(Bootstrap),
     /// A new writer id.
     OpenWriter,
@@ -27,7 +27,7 @@ pub enum Command {
     FinishCreateBucket { name: String, attempt: u64 },
     /// Live or Deleting to Deleting, under a new attempt.
     BeginDeleteBucket { name: String },
-    /// Remove, or back to Live, for the current attempt only. Also removes what was never Live, which its creator left.
+    /// Remove the bucket or return it to Live, for the current attempt only. Also removes an abandoned creation.
     FinishDeleteBucket { name: String, attempt: u64, removed: bool },
     /// A volume on drives that the leader chose; judged again inside the state machine.
     CreateVolume { scheme: Scheme, slots: Vec<SlotPlace>, at_risk: bool },
@@ -50,32 +50,31 @@ pub enum Command {
     AbandonReplace { group: GroupId, attempt: u64 },
     /// The drive will not come back with what it held. For good.
     LoseDrive { drive: DriveId },
-    /// Set the tags of a live bucket in place of those that it has.
+    /// Replace the tags of a live bucket.
     SetBucketTags { name: String, tags: Tags },
-    /// Begin to set the lifecycle of a live bucket, one without rules to have none, under a new attempt. `None`: go on with
-    /// what is under way, if anything is.
+    /// Begin to set the lifecycle of a live bucket, under a new attempt. Empty rules remove it. `None` resumes the pending change, if any.
     BeginSetLifecycle { name: String, lifecycle: Option<Lifecycle> },
     /// Every partition has it, for the current attempt only.
     FinishSetLifecycle { name: String, attempt: u64 },
-    /// A new identity. Whoever proposes it draws access key and salt.
+    /// A new identity. The proposer draws the access key and the salt.
     CreateIdentity { access_key: String, name: String, salt: [u8; SALT_BYTES] },
     /// The next generation of an identity, and with it another secret key.
     RotateIdentity { access_key: String, salt: [u8; SALT_BYTES] },
-    /// Refuse what an identity signs, or take it again.
+    /// Enable or disable an identity.
     SetIdentityEnabled { access_key: String, enabled: bool },
-    /// For good.
+    /// Remove an identity permanently.
     RemoveIdentity { access_key: String },
-    /// What a group says of itself, which was founded anew, or of which the root group knows too little since it was itself.
+    /// Record a group's actual members, after a recovery of that group or of the root group.
     NoteMembers { members: Members },
-    /// A former replica of a group that was founded anew has been told so.
+    /// A former replica of a recovered group was notified and has stopped.
     FormerTold { group: GroupId, replica: ReplicaId },
-    /// Take over the creation, deletion or setting that stands under this attempt, to end it under a new one.
+    /// Take over the creation, deletion or setting begun under this attempt, to finish it under a new one.
     TakeOverBucket { name: String, attempt: u64 },
     /// Begin work on a volume that is sealed at `epoch`, under a new attempt.
     BeginWork { volume: VolumeId, epoch: Epoch, plan: Plan },
-    /// The work is done: the volume is from now on as it was planned, under the next epoch. For the current attempt only.
+    /// Switch the volume to the planned layout, at the next epoch. For the current attempt only.
     FinishWork { volume: VolumeId, attempt: u64 },
-    /// The work is given up: nothing of the volume changes but its epoch, if some slot was seen at a later one. For the current attempt only.
+    /// Abandon the work, and raise the volume's epoch to `seen` if that is higher. For the current attempt only.
     AbandonWork { volume: VolumeId, attempt: u64, seen: Epoch },
     /// A new drive takes the place of a lost one in its node.
     ReplaceDrive { drive: DriveId },
@@ -86,7 +85,7 @@ pub enum Command {
 }
 
 impl Command {
-    /// The version of the root group's commands ([`consensus::StateMachine::version`]) from which on there is this one.
+    /// The command version ([`consensus::StateMachine::version`]) that introduced this command.
     pub fn since(&self) -> u32 {
         match self {
             Command::BeginWork { .. } | Command::FinishWork { .. } | Command::AbandonWork { .. } | Command::ReplaceDrive { .. } => SECOND,
@@ -96,7 +95,7 @@ impl Command {
     }
 }
 
-/// What is asked without changing anything.
+/// A read of the root group's state.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Query {
     Bootstrap,
@@ -143,15 +142,15 @@ pub enum Query {
     },
     /// All work on volumes.
     Works,
-    /// A volume together with the work on it: of one moment.
+    /// A volume and the work on it, read atomically.
     VolumeAndWork {
         volume: VolumeId,
     },
-    /// Drives that were given to nodes after the founding.
+    /// Drives that were added after bootstrap.
     NewDrives,
 }
 
-/// What a command or query came to.
+/// The result of a successful command or query.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Reply {
     Done,
@@ -159,7 +158,7 @@ pub enum Reply {
     Bucket(Bucket),
     Buckets(Vec<Bucket>),
     Volume(Volume),
-    /// None: the cluster was not founded yet.
+    /// `None` before bootstrap.
     Bootstrap(Option<Bootstrap>),
     Unsealed(UnsealedVolumes),
     /// Milliseconds since 1970; 0 before the first mark.
@@ -205,13 +204,13 @@ pub(crate) fn decoded(answer: &[u8]) -> Result<(u64, Reply), Error> {
     Ok((answer.revision, answer.result?))
 }
 
-/// The answer to a command, which was applied, whatever it did: one that this program cannot read is no refusal.
+/// Decode the answer to an applied command. An unreadable answer means an unknown outcome, not a refusal.
 pub(crate) fn applied(answer: &[u8]) -> Result<(u64, Reply), Error> {
     let answer: Answer = wire::decode(answer).map_err(|error| Error::Unknown(error.to_string()))?;
     Ok((answer.revision, answer.result?))
 }
 
-/// A command was applied, and its reply is of another kind than this program knows.
+/// The error for an applied command whose reply has an unexpected kind.
 pub(crate) fn applied_somehow(reply: &Reply) -> Error {
     Error::Unknown(format!("unexpected reply {reply:?}"))
 }

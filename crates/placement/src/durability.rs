@@ -1,7 +1,7 @@
-//! Which losses a scheme survives on a map, for data and for metadata. Pure arithmetic; README.md shows it.
+//! Computes which losses a scheme survives on a map, for data and for metadata. Pure; `docs/placement.md` shows the arithmetic.
 //!
-//! Claims are conservative: where the allocator may choose, the worst of its choices is counted. Failure domains
-//! are nested, drive < node < rack < zone; a domain of which there is only one is not counted as one that can fail.
+//! Claims are conservative: where the allocator has a choice, the worst one counts. Failure domains nest: drive < node < rack < zone. If
+//! the map has only one domain of a kind, its failure is not considered.
 
 use crate::replicas::place_replicas;
 use protocol::limits::SLOTS_MAX;
@@ -50,7 +50,7 @@ impl ToleratedLosses {
     }
 }
 
-/// What a class holds on a map. It is as durable as the weaker of data and metadata.
+/// The losses that a class survives on a map. It is as durable as the weaker of data and metadata.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Durability {
     pub scheme: Scheme,
@@ -66,7 +66,7 @@ pub struct Durability {
     pub metadata: MetadataDurability,
 }
 
-/// What the Raft groups hold.
+/// The losses that the Raft groups survive.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct MetadataDurability {
     pub replicas: usize,
@@ -120,11 +120,10 @@ fn metadata(map: &ClusterMap, widest: Domain) -> MetadataDurability {
     MetadataDurability { replicas, losses: counts.losses(may_be_lost), spare_after_widest: may_be_lost.checked_sub(counts.most(widest)) }
 }
 
-/// The scheme of the class STANDARD where the operator names none, and whether it is only best effort.
+/// The default scheme of the class STANDARD, and whether it is only best effort.
 ///
-/// The cheapest (then the widest, up to 15 slots) that keeps one spare after the widest domain is lost and whose
-/// slots still fit on distinct drives then. On a single machine folders are the domain and nobody expects the next
-/// disk to be there at once: rs(4,2) from six drives up.
+/// It is the cheapest scheme of up to 15 slots that, after losing the widest domain, keeps one spare and still fits on distinct drives.
+/// Ties go to the wider scheme. On a single machine it need not fit after a loss: rs(4,2) is used from six drives up.
 pub fn default_scheme(map: &ClusterMap) -> (Scheme, bool) {
     let shape = Shape::of(map, &BTreeSet::new());
     let widest = shape.widest();
@@ -348,7 +347,7 @@ mod tests {
         text.parse().unwrap()
     }
 
-    /// DESIGN's table: spare losses after a zone is gone over 3, 4, 5 and 6 zones.
+    /// Spare losses after a zone is gone, over 3, 4, 5 and 6 zones.
     #[test]
     fn the_table_of_spare_losses_after_a_zone_is_gone() {
         let table: [(&str, [Option<usize>; 4]); 7] = [

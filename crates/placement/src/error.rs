@@ -16,7 +16,7 @@ pub enum Error {
     /// Another attempt at this bucket began since (I11).
     #[error("stale attempt")]
     StaleAttempt,
-    /// No volume can be placed: which drives to bring back, by name, for people.
+    /// No volume can be placed. `missing` tells the operator which drives to bring back.
     #[error("cannot place a volume of {scheme}: {missing}")]
     CannotPlace { scheme: Scheme, missing: String },
     #[error("no such volume")]

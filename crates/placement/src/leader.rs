@@ -1,6 +1,6 @@
-//! The messages of service 3 and the way to who answers them: the node whose root replica leads.
+//! The messages of RPC service 3, and the client that finds the root leader.
 //!
-//! Every message may be sent again: repeating one does at most what a second one would.
+//! Every request is safe to retry: a duplicate does no more than a second request would.
 
 use crate::changes::ChangeBatch;
 use crate::rows::{NewDrive, Work};
@@ -25,14 +25,14 @@ pub(crate) const WATCH: Method = Method(0x0303);
 
 /// The longest that a watcher is kept without news.
 pub(crate) const HOLD: Duration = Duration::from_secs(10);
-/// And the longest that it waits for that: whoever answers first makes sure that it is up to date.
+/// The watcher's timeout. It leaves the leader time for its linearizable reads.
 const WATCH_ATTEMPT: Duration = Duration::from_secs(13);
 /// The longest wait for one node before another is tried.
 const ATTEMPT: Duration = Duration::from_millis(1500);
 const PAUSE_MIN: Duration = Duration::from_millis(20);
 const PAUSE_MAX: Duration = Duration::from_millis(320);
 
-/// What the root's leader is asked or told.
+/// A request or report to the root leader.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub(crate) enum LeaderRequest {
     /// Volumes for writing that use none of these drives.
@@ -55,27 +55,27 @@ pub(crate) enum LeaderRequest {
         node: NodeId,
     },
     Health,
-    /// Work on volumes that this node is to do: it has the drives that are to be filled. Slots on its drives of which parts are lost come along.
+    /// Fetch the work whose targets are on this node, and report the node's damaged slots.
     Works {
         node: NodeId,
         damaged: Vec<(DriveId, VolumeId, SlotIndex)>,
-        /// For how long the oldest read of an object lasts that is under way at its gateway.
+        /// The age of the oldest object read in progress at its gateway.
         reading_ms: u64,
     },
-    /// For how long the oldest read of an object lasts that is under way anywhere.
+    /// The age of the oldest object read in progress at any gateway.
     Reading,
     /// The slot is whole on its new drive.
     Filled {
         volume: VolumeId,
         attempt: u64,
     },
-    /// It cannot be filled there, or not now.
+    /// The fill failed.
     NotFilled {
         volume: VolumeId,
         attempt: u64,
         refusal: FillFailure,
     },
-    /// A new drive in the place of one that is gone, as its own node says, or somebody else.
+    /// Replace a drive that is gone. `by_its_node`: the request comes from the drive's own node.
     ReplaceDrive {
         drive: DriveId,
         by_its_node: bool,
@@ -89,11 +89,11 @@ pub(crate) enum LeaderRequest {
         volume: VolumeId,
         epoch: Epoch,
     },
-    /// What room there is in slots on drives of the asking node, which can reopen volumes.
+    /// The sender's slots that have room. Also shows that the sender can reopen volumes.
     Room {
         drives: Vec<DriveRoom>,
     },
-    /// Slots on drives of the asking node without which some objects cannot be read, though their volumes have them elsewhere. All of them, some at most.
+    /// The sender's stray slots that hold last copies, up to a limit. Replaces its previous report.
     LastCopies {
         slots: Vec<LastCopy>,
     },
@@ -101,16 +101,16 @@ pub(crate) enum LeaderRequest {
     LastCopiesOf {
         volume: VolumeId,
     },
-    /// For what volumes wait that are not whole.
+    /// Volumes whose rebuild is blocked.
     Waits,
 }
 
-/// A slot that its volume has elsewhere, with shards that no drive of the layout gives although records name their blobs.
+/// A stray slot with shards of referenced blobs that the layout cannot supply.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub struct LastCopy {
     pub at: SlotAddress,
     pub drive: DriveId,
-    /// Of its volume, when that was found.
+    /// The volume's epoch when this was found.
     pub epoch: Epoch,
 }
 
@@ -121,33 +121,33 @@ pub struct DriveRoom {
     pub slots: Vec<RoomySlot>,
 }
 
-/// A slot that is less than half full, and of which nothing is known to be lost.
+/// A slot that is less than half full and has no known damage.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub struct RoomySlot {
     pub at: SlotAddress,
     pub scheme: Scheme,
-    /// Of its file, deleted shards included: what is given back of them makes no room in it.
+    /// The file's size, including deleted shards: reclaiming them makes no room in the slot.
     pub used_bytes: u64,
 }
 
-/// Why a slot was not filled where the drive has too little space: another one may have more. Words, as they travel in [`FillFailure`].
+/// The [`FillFailure::why`] of a target drive with too little space.
 pub const NO_ROOM: &str = "the drive that was chosen has too little space, as rebuilding leaves a twentieth of each free";
 
 /// Why a slot was not filled.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub struct FillFailure {
-    /// For people.
+    /// The reason, for operators.
     pub why: String,
-    /// It is for the drive that was to be filled: nothing else comes to it for a while. Else it is for the others.
+    /// The target drive is at fault, and gets no work for a while.
     pub target: bool,
     /// The greatest epoch at which a slot of the volume was found.
     pub seen: Epoch,
 }
 
-/// Tell what changed, as soon as something has.
+/// A long poll for changes.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct WatchRequest {
-    /// The asking one knows all changes up to this revision; `None`: it knows nothing.
+    /// The watcher knows all changes up to this revision; `None` if it knows nothing.
     pub since: Option<u64>,
 }
 
@@ -163,15 +163,15 @@ pub(crate) enum LeaderReply {
     NewDrive(NewDrive),
     /// `None`: it is not counted yet.
     Left(Option<u64>),
-    /// `None`: not all nodes have told it to this leader yet.
+    /// `None`: not all nodes have reported to this leader yet.
     Reading(Option<u64>),
-    /// Slots that their volume has elsewhere, and where they are.
+    /// Stray slots and their locations.
     LastCopies(Vec<(SlotIndex, SlotPlace)>),
     /// Volumes, and for what each waits.
     Waits(Vec<(VolumeId, String)>),
 }
 
-/// Why it does not.
+/// Why a request was refused.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) enum Refusal {
     /// Ask this one, if it is known.
@@ -188,14 +188,14 @@ pub(crate) struct LeaderClient {
     last: Mutex<LeaderGuess>,
 }
 
-/// What came of asking one node.
+/// The outcome of asking one node.
 enum Attempt {
     Answered(LeaderReply),
     /// It does not lead, or does not answer.
     Elsewhere(Error),
     /// It leads, and cannot do it just now.
     Later(Error),
-    /// It is not to be had.
+    /// A final error: retrying does not help.
     Failed(Error),
 }
 
@@ -215,7 +215,7 @@ impl LeaderClient {
         &self.rpc
     }
 
-    /// The nodes with replicas of the root group, as far as is known here, and the one that was found to lead it: it may be newer than that.
+    /// The nodes known to hold root replicas, plus the last known leader, which may have joined since.
     pub fn root_nodes(&self) -> Vec<NodeId> {
         let mut nodes: Vec<NodeId> = Vec::new();
         for place in self.groups.known(ROOT).iter().flat_map(|members| members.all()) {
@@ -228,7 +228,7 @@ impl LeaderClient {
         nodes
     }
 
-    /// Ask until somebody answers as leader, or `deadline`. What may pass (no leader, busy) is asked again.
+    /// Send the request until the leader answers or `deadline` passes. Transient errors are retried.
     pub async fn ask(&self, ask: &LeaderRequest, deadline: Instant) -> Result<LeaderReply, Error> {
         let meta = Bytes::from(wire::encode(ask));
         let mut why = Error::Unavailable("no node holds the root group".into());
@@ -259,7 +259,7 @@ impl LeaderClient {
         }
     }
 
-    /// Ask whoever seems to lead for what changed after `since`, once. An error means that somebody else may lead by now.
+    /// Ask the presumed leader once for the changes after `since`. After an error another node may be the leader.
     pub async fn watch(&self, since: Option<u64>) -> Result<ChangeBatch, Error> {
         let meta = Bytes::from(wire::encode(&WatchRequest { since }));
         let nodes = self.root_nodes();
@@ -317,7 +317,7 @@ impl LeaderClient {
     }
 }
 
-/// What a group's client says, in this crate's words.
+/// Convert an error of the consensus client.
 pub(crate) fn error_of(error: consensus::client::Error) -> Error {
     use consensus::client::Error as Groups;
     match error {

@@ -1,7 +1,7 @@
-//! Which slot of a sealed volume comes to another drive, and to which. Pure.
+//! Chooses which slot of a sealed volume moves, and to which drive. Pure.
 //!
-//! Invariant: what is chosen leaves the slots of a volume on distinct drives, and over zones, then racks, then nodes as even as the drives
-//! that take slots allow.
+//! Always holds: the slots of a volume stay on distinct drives. Except when a last copy moves back, they are spread over zones, then racks,
+//! then nodes as evenly as the usable drives allow.
 
 use crate::allocator::mix;
 use crate::durability::Domain;
@@ -11,8 +11,8 @@ use crate::scheme_choice::promise;
 use protocol::{ClusterMap, DriveId, DriveState, Scheme, SlotIndex, SlotPlace, Volume};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Slots of the volume that are too many in their domain, of the widest kind that the scheme survives the loss of on the whole map: more than there is
-/// parity. As long as there are any, the volume is [at risk](Volume::at_risk).
+/// The number of slots beyond the parity count, summed over failure domains. The domains are the widest whose loss the scheme survives on
+/// the whole map. Above zero the volume is [at risk](Volume::at_risk).
 pub fn excess(map: &ClusterMap, scheme: Scheme, slots: &[SlotPlace]) -> usize {
     let Some(domain) = promise(map, scheme) else { return 0 };
     let mut domains: BTreeMap<(&str, &str, u64, u64), usize> = BTreeMap::new();
@@ -34,7 +34,7 @@ pub fn excess(map: &ClusterMap, scheme: Scheme, slots: &[SlotPlace]) -> usize {
 pub enum NextMove {
     /// There is nothing to move, or no drive for it.
     Nothing,
-    /// The drives where a slot belongs have no room for it at present. Elsewhere it would only have to move once more.
+    /// The best targets are busy. On any other drive the slot would have to move again later.
     Wait,
     Move(Plan),
 }
@@ -42,13 +42,13 @@ pub enum NextMove {
 /// Drives as targets of moves.
 #[derive(Clone, Default, Debug)]
 pub struct Targets {
-    /// They keep no slots.
+    /// Drives whose slots must move away.
     pub gone: BTreeSet<DriveId>,
-    /// They are given none.
+    /// Drives that take no slots.
     pub barred: BTreeSet<DriveId>,
-    /// They are given none now.
+    /// Drives that take no more work for now.
     pub busy: BTreeSet<DriveId>,
-    /// Slots that are on their way to them.
+    /// The number of moves in progress onto each drive.
     pub coming: BTreeMap<DriveId, usize>,
 }
 
@@ -59,7 +59,7 @@ impl Targets {
     }
 }
 
-/// The next move of a volume: of a slot on a drive that is gone, else of one of those that are too many in their domain.
+/// The next move of a volume: a slot on a drive that is gone, or else a slot in an overfull domain.
 pub fn next_move(map: &ClusterMap, volume: &Volume, targets: &Targets) -> NextMove {
     let plan = |slot: usize| best_move(map, volume, slot, targets);
     let chosen = if let Some(slot) = volume.slots.iter().position(|slot| targets.gone.contains(&slot.drive)) {
@@ -71,9 +71,8 @@ pub fn next_move(map: &ClusterMap, volume: &Volume, targets: &Targets) -> NextMo
     when_free(chosen, targets)
 }
 
-/// The next move of a volume of which objects cannot be read without `copies`, slots that it has elsewhere by now: one of them comes back to the drive that has its file still,
-/// where next to nothing must be copied. That may leave the zones less even for a while. A drive that takes no slots, as one that was declared lost, is only read
-/// from: the slot comes to another one.
+/// The next move of a volume that needs the stray slots `copies`. One slot moves back to the drive that still has its file, even if zones
+/// become less even. A drive that takes no slots, such as one declared lost, is only a source: the slot moves to another drive.
 pub fn way_back(map: &ClusterMap, volume: &Volume, copies: &[(SlotIndex, SlotPlace)], targets: &Targets) -> NextMove {
     let back = copies.iter().filter(|(_, place)| targets.take(volume, place.drive)).map(|(slot, to)| moved(map, volume, *slot, *to));
     let best = back.min_by_key(|(Plan::Move { slot, to, .. }, left)| (*left, targets.busy.contains(&to.drive), *slot));
@@ -81,7 +80,7 @@ pub fn way_back(map: &ClusterMap, volume: &Volume, copies: &[(SlotIndex, SlotPla
     when_free(best.or_else(elsewhere), targets)
 }
 
-/// A slot comes to the drive where it belongs; with those that are too many in their domains then.
+/// The move of a slot to its best drive, and the resulting [`excess`].
 fn best_move(map: &ClusterMap, volume: &Volume, slot: usize, targets: &Targets) -> Option<(Plan, usize)> {
     let Targets { gone, busy, coming, .. } = targets;
     let stays = |drive: DriveId| {

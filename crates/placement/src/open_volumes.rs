@@ -1,6 +1,6 @@
-//! The volumes that are not sealed, as the root's leader knows them, and which of them it gives to writers. Pure.
+//! The root leader's view of unsealed volumes, and its choice among them for writers. Pure.
 //!
-//! A copy of rows: it may be stale, as everything that it leads to is judged again by the state machine or fenced.
+//! The view is a copy of rows and may be stale. Every action based on it is checked by the state machine or fenced by the slots.
 
 use crate::commands::UnsealedVolumes;
 use crate::root::volumes::FIRST;
@@ -11,14 +11,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// Volumes that are kept open for each scheme at least, so that writers spread over drives.
 pub const OPEN_MIN: usize = 4;
-/// Most volumes of a scheme that are usable at once, whoever avoids what.
+/// Most usable volumes of a scheme, whichever drives the writers avoid.
 pub const OPEN_MAX: usize = 64;
-/// While fewer than [`OPEN_MIN`] are open, one answer in so many is a volume that is being built: whoever began may have given it up.
+/// While fewer than [`OPEN_MIN`] are open, every n-th answer is a Building volume: its first builder may have given up.
 const BUILD_ALONG_EVERY: usize = 16;
 /// Most volumes that one answer hands out.
 pub const HANDED_MAX: usize = 4;
 
-/// Heartbeats of a node after which it is known why a slot on it refused for want of space: the first may have been on its way already.
+/// Heartbeats needed to tell a full slot from a full drive. The first may have been sent before the refusal.
 const DOUBT_HEARTBEATS: u8 = 2;
 
 /// A slot that refused for want of space, its own or its drive's.
@@ -26,7 +26,7 @@ struct SpaceRefusal {
     place: SlotPlace,
     epoch: Option<Epoch>,
     why: String,
-    /// Of its node, since then.
+    /// Heartbeats from its node since the refusal.
     heartbeats: u8,
 }
 
@@ -42,7 +42,7 @@ pub struct OpenVolumes {
     pub at_risk: u64,
     /// Seals to propose, and why.
     to_seal: BTreeMap<VolumeId, (Epoch, String)>,
-    /// Volumes with a slot that is full, or only its drive: they are given to nobody until that is known.
+    /// Volumes withheld from writers until it is known whether the slot or its drive is full.
     doubted: BTreeMap<VolumeId, SpaceRefusal>,
     /// Where the next answer starts among equals.
     turn: usize,
@@ -94,8 +94,8 @@ impl OpenVolumes {
         self.volumes.contains_key(&id)
     }
 
-    /// Whether the volume is being made for the first time. While a drive of it is away it waits: nothing is in it yet, and sealed it could never be
-    /// reopened, as some of its slots were not made.
+    /// Whether the volume is in its first build. Such a volume waits for a missing drive. It is empty, and if sealed without all its slots
+    /// it could never be reopened.
     pub fn is_new(&self, id: VolumeId) -> bool {
         self.volumes.get(&id).is_some_and(is_new)
     }
@@ -111,8 +111,7 @@ impl OpenVolumes {
         self.volumes.values().filter(|volume| volume.state == VolumeState::Open).count() as u64
     }
 
-    /// A slot failed for good: seal, if the volume is still at `epoch` (the reporter's; None: not known to it).
-    /// True if there is something new to do.
+    /// Queue a seal for a failed slot, if the volume is still at the reporter's `epoch` (`None` if unknown). True if the seal is new.
     pub fn report(&mut self, id: VolumeId, epoch: Option<Epoch>, why: &str) -> bool {
         let Some(volume) = self.volumes.get(&id) else { return false };
         if epoch.is_some_and(|epoch| epoch != volume.epoch) || self.to_seal.contains_key(&id) {
@@ -122,13 +121,13 @@ impl OpenVolumes {
         true
     }
 
-    /// A slot refused for want of space, and its drive had some when it was last heard of.
+    /// A slot refused for lack of space, although its drive had space at the last heartbeat.
     pub fn doubt(&mut self, id: VolumeId, epoch: Option<Epoch>, place: SlotPlace, why: String) {
         self.doubted.entry(id).or_insert(SpaceRefusal { place, epoch, why, heartbeats: 0 });
     }
 
-    /// A heartbeat of `node` came, by which `is_full` says what drives have no space. Volumes with a slot that is full itself are to be sealed;
-    /// those that only lacked space on a drive go on when it has some. True if there is something new to do.
+    /// Take a heartbeat of `node` into account. A volume with a full slot is sealed. One whose drive is full resumes when there is space.
+    /// True if a seal was queued.
     pub fn heard(&mut self, node: NodeId, is_full: impl Fn(DriveId) -> bool) -> bool {
         let known = self.doubted.extract_if(.., |_, doubt| {
             doubt.heartbeats += u8::from(doubt.place.node == node);
@@ -144,7 +143,7 @@ impl OpenVolumes {
         Some((*volume.slots.get(usize::from(slot.0))?, volume.state))
     }
 
-    /// Queue the sealing of every volume that has a slot on a closed drive; of those that are being made only where it keeps no slots.
+    /// Queue a seal for every volume with a slot on one of these drives. With `keep_slots`, volumes in their first build are spared.
     pub fn close_drives(&mut self, closed: &[(DriveId, String)], keep_slots: bool) {
         for (drive, why) in closed {
             let on_it = |volume: &&Volume| volume.slots.iter().any(|slot| slot.drive == *drive) && !(keep_slots && is_new(volume));
@@ -160,8 +159,9 @@ impl OpenVolumes {
         self.to_seal.iter().take(max).map(|(volume, (epoch, why))| (*volume, *epoch, why.clone())).collect()
     }
 
-    /// Decide for a writer that avoids `avoid`, on drives of which `unusable` can take nothing. One that runs an older program cannot reopen slots (`reopens`),
-    /// and is given no volume for that. With [`Decision::Create`] come the open volumes that it may have if none can be created now.
+    /// Decide for a writer that avoids the drives `avoid`. `reopens` is false for an older build, which gets no volume to reopen.
+    ///
+    /// [`Decision::Create`] comes with the open volumes to fall back on if creation fails.
     pub fn decide(
         &mut self,
         bootstrap: &Bootstrap,
@@ -201,7 +201,7 @@ impl OpenVolumes {
             return Ok((Decision::Hand(handed), Vec::new()));
         }
         if welcome.len() >= OPEN_MIN || healthy.len() >= OPEN_MAX {
-            // Enough are on their way, or too many lie about: build along, or write where one can.
+            // Enough volumes are being built, or too many exist: help to build one, or use an open one.
             let any = building.first().copied().or(open.first().copied());
             return any.map(|volume| (Decision::Hand(vec![volume.clone()]), Vec::new())).ok_or(Error::Busy);
         }

@@ -1,14 +1,14 @@
-//! Where the replicas of all Raft groups live: the static bootstrap. Pure: every node computes the same from the
-//! same map, so nobody has to be asked before the root group exists.
+//! Places the replicas of all Raft groups, at bootstrap and for replacements. Pure: every node computes the same result from the same map,
+//! so nodes can start in any order before the root group exists.
 //!
-//! Invariants: the voters of a group are on distinct drives; over zones, then nodes, they are as even as can be; the
-//! groups' replicas and first voters (the natural first leaders) are even over nodes and drives.
+//! Always holds: the voters of a group are on distinct drives, spread as evenly as possible over zones, then nodes. Across groups, replicas
+//! and first voters (the natural first leaders) are even over nodes and drives.
 
 use consensus::{GroupSpec, ReplicaPlace};
 use protocol::{ClusterMap, DriveId, DriveState, GroupId, NodeId, ReplicaId};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Voters of a group where there are so many drives.
+/// Group sizes. The largest that fits on the drives is used.
 const VOTERS: [usize; 3] = [5, 3, 1];
 
 /// The voters of `groups` on the drives of `map` that are In: five, or three or one where drives are fewer. None
@@ -21,9 +21,11 @@ pub fn place_replicas(map: &ClusterMap, groups: &[GroupId]) -> Vec<GroupSpec> {
     groups.iter().map(|group| place(*group, &locations, voters, &mut before)).collect()
 }
 
-/// The drive for a new replica in the place of `leaves`, or of none, among the `voters` of a group: In, none of `barred`, without a voter of
-/// the group; so that zones, then nodes, come to be as even as can be, in the zone of who leaves if that is as good. `all` are
-/// the replicas of all groups. `None` if there is no such drive.
+/// The drive for a replica that replaces `leaves`, or is added to `voters`; `None` if no drive fits. `all` holds the replicas of all
+/// groups.
+///
+/// The drive is In, not `barred`, and has no voter of the group. It keeps zones, then nodes, as even as possible. Ties go to the zone of
+/// the leaving replica.
 pub fn replacement(
     map: &ClusterMap,
     voters: &[ReplicaPlace],
@@ -45,8 +47,8 @@ pub fn replacement(
     best.map(|location| (location.node, location.drive))
 }
 
-/// One of the `voters` of a group that is to go to another drive, as that makes zones more even, or the nodes of its zone. So it is when a zone or node is back that was
-/// away for long. None while a drive of theirs is barred: then each of the others counts. The rest is as with [`replacement`], which says where to.
+/// A voter whose move would even out the zones, or the nodes of its zone. This happens when a zone or node returns after a long absence.
+/// `None` while any voter's drive is barred, because then all others are needed. [`replacement`] chooses the target.
 pub fn misplaced(map: &ClusterMap, voters: &[ReplicaPlace], all: &[ReplicaPlace], barred: &BTreeSet<DriveId>) -> Option<ReplicaId> {
     let mut own = Load::default();
     let location_of = |drive: DriveId| locations(map).map(|(location, _)| location).find(|location| location.drive == drive);

@@ -1,7 +1,7 @@
-//! The state machine of the root group.
+//! The state machine of the root group. Its rows hold its whole state; `docs/formats/placement.md` lists them.
 //!
-//! Its whole state is in its rows (README.md lists them). `apply` is a pure function of rows and command; a refused
-//! command changes no row, an accepted one that changes something raises `revision` by one.
+//! Always holds: `apply` is a pure function of rows and command. A refused command changes no row. A command that changes something raises
+//! `revision` by one.
 
 pub mod buckets;
 pub mod drives;
@@ -49,7 +49,7 @@ pub struct Counters {
 }
 
 const COUNTERS: &[u8] = b"counters";
-/// Numbers of each kind that are left out when the group is founded anew: more than replicas that were lost can have given out.
+/// How far a group recovery advances each counter: more than lost commands can have used.
 const SKIPPED: u64 = 1 << 32;
 
 /// The verdict on a command: what to reply, and whether rows were written (then the counters are too).
@@ -67,7 +67,8 @@ impl StateMachine for Root {
         let mut counters = counters(rows);
         let verdict = match wire::decode::<Command>(command) {
             Ok(command) if command.since() <= rows.version() => apply_command(rows, &mut counters, command),
-            // A fixed text: replies are replicated state, and another build may say it in other words. What not all replicas know is read by none.
+            // The text is fixed, because replies are replicated state and builds may word decoding errors differently. Until all replicas
+            // know a command, all refuse it.
             _ => Err(Error::Malformed("the root group cannot read this command".to_owned())),
         };
         let result = match verdict {

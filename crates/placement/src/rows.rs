@@ -25,7 +25,7 @@ pub struct Bootstrap {
 /// Life of a bucket in the root group.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum BucketState {
-    /// Not every partition is known to have opened it. Invisible to readers; CreateBucket by anyone goes on with it.
+    /// Some partitions may not have opened it yet. Invisible to readers; any CreateBucket resumes it.
     Creating,
     Live,
     /// A DeleteBucket is under way (or died on its way): the next attempt goes on or reopens.
@@ -47,7 +47,7 @@ pub struct Bucket {
     pub partitions: Vec<GroupId>,
     /// As it was last set in every partition. Partitions judge by their own rows, never by this.
     pub versioning: Versioning,
-    /// What it is being set to: some partitions may have it already. Whoever meets it goes on with it or with another.
+    /// A pending change, which some partitions may already have. The next request resumes or replaces it.
     pub setting: Option<Versioning>,
 }
 
@@ -57,7 +57,7 @@ pub struct BucketLifecycle {
     pub bucket: Bucket,
     /// As it was last set in every partition; without rules: the bucket has none.
     pub set: Lifecycle,
-    /// What it is being set to: some partitions may have it already. Whoever meets it goes on with it or with another.
+    /// A pending change, which some partitions may already have. The next request resumes or replaces it.
     pub setting: Option<Lifecycle>,
 }
 
@@ -68,7 +68,7 @@ pub type Tags = Vec<(String, String)>;
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Group {
     pub group: GroupId,
-    /// Who votes, as of the last replacement that was finished.
+    /// The voters after the last finished replacement.
     pub voters: Vec<ReplicaPlace>,
     /// The greatest replica id that was given out.
     pub last: ReplicaId,
@@ -77,13 +77,11 @@ pub struct Group {
     pub ended: u64,
     /// How many voters it is to have.
     pub wanted: u8,
-    /// Which founding it is of ([`Members::recovery_number`]), as far as is noted here.
+    /// The last recorded recovery number ([`consensus::Members::recovery_number`]).
     pub era: u64,
-    /// The root group itself was founded anew, and may know less of this one than it did: nothing is asked of it before it was asked who
-    /// belongs.
+    /// After a group recovery this row may be outdated. The group must be asked for its members before any change.
     pub doubtful: bool,
-    /// Replicas that it had before it was founded anew and that have not been told of it yet: they are where nobody hears them, and
-    /// must not serve when they come back.
+    /// Replicas from before a group recovery that have not been notified yet. They must not serve if they return.
     pub former: Vec<ReplicaPlace>,
 }
 
@@ -91,7 +89,7 @@ pub struct Group {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Replacement {
     pub attempt: u64,
-    /// `None` if the new one comes to vote beside the others.
+    /// `None` if the new voter is added without replacing one.
     pub leaves: Option<ReplicaId>,
     pub enters: ReplicaPlace,
 }
@@ -127,7 +125,7 @@ impl Group {
 /// Random bytes of a generation.
 pub const SALT_BYTES: usize = 16;
 
-/// Who may sign requests. Nothing in it is secret.
+/// An identity that may sign requests. Nothing in it is secret.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Identity {
     pub access_key: String,
@@ -151,11 +149,11 @@ pub struct NewDrive {
     pub replaces: DriveId,
 }
 
-/// What is being done to a volume.
+/// A move or rebuild in progress on a volume.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Work {
     pub volume: VolumeId,
-    /// Of the volume, as long as the work goes on. Its slots are fenced under it.
+    /// The volume's epoch during the work. Its slots are fenced at this epoch.
     pub epoch: Epoch,
     pub attempt: u64,
     pub plan: Plan,
@@ -164,7 +162,7 @@ pub struct Work {
 /// What a volume is to become. A variant is never removed or moved, only appended.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Plan {
-    /// The slot comes to be on another drive, which is filled first; or, where parts of it are lost, it is made anew where it is.
+    /// Fill the slot on the drive `to`, then switch the layout. For a damaged slot, `to` is its current drive.
     Move {
         slot: SlotIndex,
         to: SlotPlace,

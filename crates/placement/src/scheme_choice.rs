@@ -1,7 +1,7 @@
-//! The scheme of new volumes while drives are missing. Pure.
+//! Chooses the scheme of new volumes while drives are missing. Pure.
 //!
-//! Invariant: a volume that is not marked at risk survives the loss of one domain of the widest kind that its class
-//! survives on the whole map; so an AZ that burns after another came back takes no such volume with it.
+//! Always holds: unless marked at risk, a volume survives the loss of the widest domain that its class survives on the whole map. So a
+//! volume written during one zone's outage also survives the later loss of another zone.
 
 use crate::Error;
 use crate::durability::{Domain, Shape, cheaper, durability};
@@ -9,15 +9,15 @@ use protocol::limits::SLOTS_MAX;
 use protocol::{ClusterMap, DriveId, DriveState, Node, Scheme};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// How [`Error::CannotPlace`] begins to say what is missing if it is nothing but space. Words, as older programs decode that error, too.
+/// The prefix of `missing` in [`Error::CannotPlace`] when only space is lacking. It is text, because older builds decode this error too.
 const STORE_FULL: &str = "the store is full";
 
-/// Whether what is missing, by an [`Error::CannotPlace`], is nothing but space: bringing drives back does not help.
+/// Whether an [`Error::CannotPlace`] is due only to lack of space.
 pub fn says_full(missing: &str) -> bool {
     missing.starts_with(STORE_FULL)
 }
 
-/// Names of what is missing in one message to people, at most.
+/// Most drives or nodes that one message lists.
 const NAMES_MAX: usize = 16;
 
 /// Why a drive cannot be given a slot.
@@ -33,23 +33,24 @@ pub enum Exclusion {
     Avoided,
 }
 
-/// What new volumes are made as.
+/// The scheme for new volumes, and whether they are at risk.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct SchemeChoice {
     pub scheme: Scheme,
     pub at_risk: bool,
 }
 
-/// Choose for a new volume of a class of `class` on the drives of `map` that are not in `unusable`.
+/// Choose the scheme of a new volume on the usable drives. The first rule that applies wins:
 ///
-/// The class's scheme if it survives on these drives what it survives on the whole map. Else, where that is the loss
-/// of a zone: the cheapest scheme that survives the loss of a *living* zone, with no less parity than the class.
-/// Else the class's scheme, marked at risk. Else [`Error::CannotPlace`] with the names of what to bring back.
+/// - The scheme `class`, if it survives on these drives what it survives on the whole map.
+/// - If the class survives a zone: the cheapest scheme with no less parity that survives the loss of a *remaining* zone.
+/// - The scheme `class`, marked at risk.
+/// - [`Error::CannotPlace`], which lists what to bring back.
 pub fn choose_scheme(map: &ClusterMap, class: Scheme, unusable: &BTreeMap<DriveId, Exclusion>) -> Result<SchemeChoice, Error> {
     let excluded: BTreeSet<DriveId> = unusable.keys().copied().collect();
     let shape = Shape::of(map, &excluded);
     let Some(promise) = promise(map, class) else {
-        // The class was founded as best effort: it promises nothing, so nothing is at risk.
+        // A best-effort class promises nothing, so nothing is at risk.
         return fitting(&shape, map, class, unusable, false);
     };
     let survives = |scheme: Scheme| shape.worst(scheme.total()).is_some_and(|worst| worst.most(promise) <= scheme.parity());

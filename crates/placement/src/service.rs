@@ -1,7 +1,8 @@
-//! What the root group's leader does beside its state machine: heartbeats, reports, choosing drives.
+//! What the root leader does outside the state machine: it tracks heartbeats, chooses drives, seals volumes and schedules repair. This file
+//! holds the shared state and the periodic tick; `service/` has one part per job.
 //!
-//! Everything here is soft state: it may be wrong or lost at any time. What it decides becomes true only as a
-//! command, judged again by the state machine; two who both believe that they lead harm nobody.
+//! Always holds: all state here is soft, and may be wrong or lost at any time. A decision takes effect only as a command, which the state
+//! machine checks again. So two nodes that both believe they lead do no harm.
 
 mod healing;
 mod last_copies;
@@ -39,19 +40,19 @@ use std::time::Duration;
 
 /// Interval at which the leader counts silence and looks for work.
 const TICK: Duration = Duration::from_millis(500);
-/// The list of unsealed volumes is fetched again when somebody asks and it is as old as this.
+/// Age at which a request refreshes the list of unsealed volumes.
 const REFRESH: Duration = Duration::from_secs(1);
-/// And when it is as old as this, though nobody asks: all changes pass through the leader, so an idle one may be idle.
+/// Age at which the list is refreshed without a request. It can be long, because changes pass through the leader.
 const REFRESH_IDLE: Duration = Duration::from_secs(30);
 /// The longest that the leader waits for its own group in its own work.
 const WORK: Duration = Duration::from_secs(2);
-/// The leader brings cluster time forward so often, by its own ticks.
+/// How often the leader advances cluster time, counted in its own ticks.
 pub const MARK_EVERY: Duration = Duration::from_secs(10);
 /// Seals proposed at a time.
 const SEALS_AT_ONCE: usize = 16;
 /// How gateways report a slot that refused for want of space, its own or its drive's.
 pub const FULL: &str = "full";
-/// And one whose drive is closed or gone: it may be back soon.
+/// How gateways report a slot whose drive is closed or missing. The drive may be back soon.
 pub const DRIVE_AWAY: &str = "drive unavailable";
 
 /// Runs on every node; acts only while a replica of the root group on it leads.
@@ -65,14 +66,14 @@ pub(crate) struct RootLeader {
     pub groups: consensus::Client,
     /// As this node was configured; the stored one, once read, is the truth.
     configured: Bootstrap,
-    /// What watchers are told.
+    /// Recent changes, for watchers.
     pub changes: Changes,
     state: Mutex<State>,
-    /// Held while a volume is being entered, so that a crowd of writers enters one and not one each.
+    /// Held while a volume is created, so that concurrent writers do not create one each.
     entering: runtime::sync::Mutex<()>,
     /// There is something to seal.
     wake: Notify,
-    /// After how long the slots of a drive that is away come to others.
+    /// How long a drive may be away before its slots are rebuilt elsewhere.
     pub rebuild_after: Duration,
 }
 
@@ -110,18 +111,19 @@ impl State {
         Ok(founded.bootstrap.map.node(node).iter().flat_map(|node| &node.drives).map(|drive| drive.id).collect())
     }
 
-    /// Drives that keep no slots: lost ones, and those that are away for `after`.
+    /// Drives whose slots must move: those declared lost, and those away for `after`.
     fn gone(&self, map: &ClusterMap, after: Duration) -> BTreeSet<DriveId> {
         self.watch.out(map, &self.lost, after).into_iter().chain(self.lost.iter().copied()).collect()
     }
 
-    /// A slot refused for want of space. If its drive has none the volume stays as it is, is given to nobody meanwhile, and goes on when there is
-    /// some. Sealed, it would be replaced by another one each time that a drive fills up.
+    /// A slot refused for lack of space. If its drive is full, the volume is withheld from writers until there is space. Sealing it would
+    /// cost a new volume each time a drive fills up.
     fn lacks_space(&mut self, volume: VolumeId, epoch: Option<Epoch>, slot: SlotIndex) {
         let Some((place, state)) = self.volumes.slot(volume, slot) else { return };
         self.reopening.forget(volume);
         if state == VolumeState::Building {
-            // No shard was sent to it since it was made or reopened, so it is not the slot that is full. The next heartbeat may say so, too.
+            // No shard was sent to it since it was made or reopened, so it is not the slot that is full. The next heartbeat may say so,
+            // too.
             self.watch.full(place.node, place.drive);
         }
         if self.watch.is_full(place.node, place.drive) {
@@ -138,7 +140,7 @@ struct StoredCluster {
     /// With the drives that it has by now.
     bootstrap: Bootstrap,
     allocator: Allocator,
-    /// The map as it was founded, and what came to it since.
+    /// The bootstrap map, and the drives added since.
     founding: ClusterMap,
     new_drives: Vec<NewDrive>,
 }
@@ -152,9 +154,8 @@ impl StoredCluster {
 }
 
 impl Service {
-    /// Register the placement methods (service 3) with `rpc` and run. Proposes `bootstrap` once if the root
-    /// group is empty; panics never, and logs loudly if the stored cluster differs from it. `changes` are fed by the root
-    /// group's replicas on this node.
+    /// Register RPC service 3 and start the leader's tasks. Proposes `bootstrap` if the root group is empty, and logs an error if the
+    /// stored cluster differs. The root replicas on this node must feed `changes`.
     ///
     /// Slots on drives that are away for `rebuild_after` are rebuilt on others.
     pub fn start(rpc: Rpc, host: Arc<Host>, bootstrap: Bootstrap, changes: Changes, rebuild_after: Duration) -> Service {
@@ -194,10 +195,10 @@ impl Service {
     }
 }
 
-/// Count silence, found the cluster, keep the list of volumes, seal: while leading.
+/// The leader's tick: count silence, bootstrap the cluster, refresh and seal volumes, and advance cluster time.
 async fn work(root_leader: Arc<RootLeader>) {
     let mut last = now();
-    // Since the last mark, or since this node leads: leaders that follow one another fast bring time no further than one.
+    // Time led since the last mark in this term. So frequent leader changes cannot speed up cluster time.
     let mut led = Duration::ZERO;
     loop {
         runtime::select! {
@@ -228,12 +229,12 @@ async fn work(root_leader: Arc<RootLeader>) {
 }
 
 impl RootLeader {
-    /// Say who leads instead, unless this node does.
+    /// Refuse with a leader hint, unless this node leads.
     pub fn refuse_unless_leading(&self) -> Result<(), Refusal> {
         if self.lead().is_some() { Ok(()) } else { Err(Refusal::NotLeader { hint: self.hint() }) }
     }
 
-    /// Have the list of unsealed volumes read before anything is decided by it again.
+    /// Refresh the list of unsealed volumes before the next decision.
     pub fn look_again(&self) {
         self.state().refreshed = None;
     }
@@ -277,8 +278,7 @@ impl RootLeader {
         }
     }
 
-    /// Bring cluster time forward to what the voters' clocks show. Their readings go as they came: how old they are nobody could
-    /// say but this node's clock, which is one of them.
+    /// Advance cluster time from the voters' clocks. Readings are not corrected for their age: that would rely on this node's clock.
     async fn mark_time(&self) {
         let Ok(members) = self.groups.known(ROOT) else { return };
         let clocks: Vec<(ReplicaId, Option<u64>)> = {
@@ -299,13 +299,13 @@ impl RootLeader {
         }
     }
 
-    /// The term in which this node leads the root group. What was believed in an earlier one is forgotten first.
+    /// The term in which this node leads the root group. A new term resets the soft state.
     fn lead(&self) -> Option<u64> {
         let term = self.host.leads(ROOT);
         let mut state = self.state();
         if term != state.term {
             state.term = term;
-            // Watchers go to whoever leads now.
+            // Watchers must move to the new leader.
             self.changes.wake();
             if let Some(term) = term {
                 tracing::info!(term, "this node leads the root group");
@@ -323,13 +323,13 @@ impl RootLeader {
         term
     }
 
-    /// Who leads, as far as the replica here knows.
+    /// The leader, according to the local replica.
     fn hint(&self) -> Option<NodeId> {
         let root = self.host.status().into_iter().find(|replica| replica.group == ROOT)?;
         Some(self.groups.known(ROOT).ok()?.place(root.leader?)?.node)
     }
 
-    /// Have the stored cluster and a list of volumes that is not too old for an answer.
+    /// Load the stored cluster, and refresh the list of volumes if it is too old.
     pub async fn prepare(&self, deadline: Instant) -> Result<(), Error> {
         self.prepare_within(REFRESH, deadline).await
     }
@@ -360,7 +360,7 @@ impl RootLeader {
         }
     }
 
-    /// Read the stored cluster; found it if there is none.
+    /// Read the stored cluster, or bootstrap it if there is none.
     async fn found(&self, deadline: Instant) -> Result<(), Error> {
         let stored = match self.read(Query::Bootstrap, deadline).await? {
             (_, Reply::Bootstrap(Some(stored))) => stored,
@@ -371,7 +371,7 @@ impl RootLeader {
                 }
                 founded?;
                 tracing::info!(cluster = %self.configured.map.cluster, scheme = %self.configured.scheme, "founded the cluster");
-                // Two leaders may have founded it, with one result: read which.
+                // Two leaders may have proposed a bootstrap: read which one won.
                 match self.read(Query::Bootstrap, deadline).await? {
                     (_, Reply::Bootstrap(Some(stored))) => stored,
                     (_, other) => return Err(unexpected(&other)),
@@ -388,7 +388,7 @@ impl RootLeader {
         self.read_drives(deadline).await
     }
 
-    /// Read which drives were lost, and which came since the founding.
+    /// Read the lost drives and their replacements.
     pub async fn read_drives(&self, deadline: Instant) -> Result<(), Error> {
         let (_, Reply::Drives(lost)) = self.read(Query::LostDrives, deadline).await? else { return Err(unexpected(&Reply::Done)) };
         let (_, Reply::NewDrives(new)) = self.read(Query::NewDrives, deadline).await? else { return Err(unexpected(&Reply::Done)) };
@@ -401,7 +401,7 @@ impl RootLeader {
         Ok(())
     }
 
-    /// Do with the stored map, and with the drives that keep no slots, as far as is believed here.
+    /// Call `choose` with the soft state, the current map, and the drives whose slots must move.
     pub fn with_gone<T>(&self, choose: impl FnOnce(&mut State, &ClusterMap, &BTreeSet<DriveId>) -> T) -> Result<T, Error> {
         let mut state = self.state();
         let founded = state.founded.clone().ok_or_else(|| Error::Unavailable("the cluster is not founded yet".into()))?;
@@ -409,24 +409,24 @@ impl RootLeader {
         Ok(choose(&mut state, &founded.bootstrap.map, &gone))
     }
 
-    /// Replicas that nothing heals, as their nodes said.
+    /// Replicas that their nodes report as beyond repair.
     pub fn spent(&self) -> SpentReplicas {
         self.state().watch.spent()
     }
 
-    /// Drives whose replicas are to be on others, as they are closed or their nodes silent for long.
+    /// Drives whose replicas must move, because they have long been closed or silent.
     pub fn out_of_reach(&self) -> BTreeSet<DriveId> {
         let state = self.state();
         let Some(founded) = &state.founded else { return BTreeSet::new() };
         state.watch.out(&founded.bootstrap.map, &state.lost, self.rebuild_after.max(CLOSED_MAX))
     }
 
-    /// Groups that were founded anew, as nodes with a replica of them say: the latest era, and by which node's word.
+    /// Recovered groups: the highest recovery number, and the node that reported it.
     pub fn refounded(&self) -> BTreeMap<GroupId, (u64, NodeId)> {
         self.state().watch.refounded()
     }
 
-    /// Whether the node is not heard, as far as is believed here.
+    /// Whether the node is suspected.
     pub fn is_silent(&self, node: NodeId) -> bool {
         self.state().watch.suspected().contains_key(&node)
     }
@@ -442,7 +442,7 @@ impl RootLeader {
         self.host.leads(ROOT)
     }
 
-    /// Do with the stored map and the drives that get no new replicas, as far as is believed here.
+    /// Call `choose` with the current map and the drives that get no new replicas.
     pub fn with_unusable<T>(&self, choose: impl FnOnce(&ClusterMap, &BTreeSet<DriveId>) -> T) -> Result<T, Error> {
         let state = self.state();
         let founded = state.founded.as_ref().ok_or_else(|| Error::Unavailable("the cluster is not founded yet".into()))?;
@@ -451,7 +451,7 @@ impl RootLeader {
         Ok(choose(map, &unusable))
     }
 
-    /// Whether the drive gets no new replicas, as far as is believed here.
+    /// Whether the drive gets no new replicas.
     pub fn is_barred(&self, drive: DriveId) -> bool {
         self.with_unusable(|_, unusable| unusable.contains(&drive)).unwrap_or(false)
     }

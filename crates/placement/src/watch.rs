@@ -1,8 +1,9 @@
-//! What the root's leader believes about nodes and drives: soft state, gone with the process, never in a log.
+//! The root leader's view of node and drive health. It is soft state. Heartbeats never enter the Raft log, where each node would cost a
+//! write per second.
 //!
-//! Silence is counted in ticks in which this process ran and led, never by comparing two times: a leader that was
-//! paused for an hour has heard nobody for one tick. A new leader believes that everybody lives, until it has led
-//! for [`SUSPECT_AFTER`] without hearing from them. Suspicion only steers new data away; nothing is lost by it.
+//! Silence is counted in ticks during which this process ran and led, never as a difference of two times. So an hour's pause of the leader
+//! counts as one tick. A new leader assumes that every node is alive until it has led for [`SUSPECT_AFTER`]. Suspicion only steers new data
+//! away; it seals nothing and loses nothing.
 
 use crate::scheme_choice::Exclusion;
 use crate::{DriveHealth, Heartbeat, REFOUNDED_MAX, TO_BE_REPLACED_MAX};
@@ -14,15 +15,15 @@ use std::time::Duration;
 
 /// The most silence that one tick may add, whatever the clock says.
 pub const TICK_MAX: Duration = Duration::from_secs(1);
-/// A drive that is closed for this long, as its own node says all the while, keeps no voters: others are made elsewhere. Until then a
-/// start of its node may bring it back. Metadata is small, so it does not wait as long as data does.
+/// Voters on a drive are replaced once its node has reported it closed for this long. Until then a restart may bring it back. Metadata is
+/// small, so it waits less than data.
 pub const CLOSED_MAX: Duration = Duration::from_secs(60);
-/// How many times as long slots stay where they are when much is away at once.
+/// The factor by which rebuilds are delayed when many drives are away at once.
 const STORM_PATIENCE: u32 = 6;
 /// Most drives that a heartbeat may carry.
 const DRIVES_PER_NODE_MAX: usize = 1024;
 
-/// Nodes as they were last heard of.
+/// The last known health of every node.
 #[derive(Default)]
 pub struct Liveness {
     nodes: BTreeMap<NodeId, NodeHealth>,
@@ -31,26 +32,26 @@ pub struct Liveness {
 #[derive(Default)]
 struct NodeHealth {
     incarnation: u64,
-    /// Led and ran without hearing from it.
+    /// Time led since its last heartbeat.
     silence: Duration,
     /// A gateway could not reach it, and it was not heard since.
     unreachable: bool,
     /// By its last heartbeat; empty before the first.
     drives: BTreeMap<DriveId, DriveHealth>,
-    /// Those of them that are closed: led and ran, and heard from the node, since that is known.
+    /// How long each drive has been closed, counting only time led while the node was heard.
     closed: BTreeMap<DriveId, Duration>,
     heard: bool,
     /// What its clock showed in its last heartbeat.
     clock_ms: Option<u64>,
     /// Its drives that refused a slot for want of space, since then.
     full: BTreeSet<DriveId>,
-    /// Replicas on it that nothing heals, by its last heartbeat.
+    /// Its replicas that are beyond repair, from its last heartbeat.
     to_be_replaced: Vec<(GroupId, ReplicaId)>,
-    /// Groups on it that were founded anew, and their eras, by its last heartbeat.
+    /// Its recovered groups and their recovery numbers, from its last heartbeat.
     refounded: Vec<(GroupId, u64)>,
 }
 
-/// Replicas that nothing heals, as their nodes say. A node speaks for the replicas on it, and for no others.
+/// Replicas that are beyond repair. A node's report counts only for its own replicas.
 #[derive(Default)]
 pub struct SpentReplicas {
     replicas: BTreeSet<(NodeId, GroupId, ReplicaId)>,
@@ -76,7 +77,7 @@ impl SpentReplicas {
 }
 
 impl Liveness {
-    /// This process begins to lead (again): everybody is assumed alive. What drives said of themselves stays.
+    /// This process becomes leader: assume that all nodes are alive. Reported drive health is kept.
     pub fn begin_term(&mut self, map: &ClusterMap) {
         for node in &map.nodes {
             self.nodes.entry(node.id).or_default();
@@ -116,7 +117,7 @@ impl Liveness {
         let its = |health: &DriveHealth| node.drives.iter().any(|drive| drive.id == health.drive);
         let mut drives: BTreeMap<_, _> =
             heartbeat.drives.into_iter().take(DRIVES_PER_NODE_MAX).filter(its).map(|health| (health.drive, health)).collect();
-        // One that it does not name is as good as closed: nobody would ever hear more of it.
+        // A drive missing from the heartbeat counts as closed. Otherwise its loss would never be noticed.
         for drive in node.drives.iter().filter(|drive| drive.state == DriveState::In) {
             drives.entry(drive.id).or_insert_with(|| DriveHealth {
                 drive: drive.id,
@@ -187,13 +188,13 @@ impl Liveness {
         self.nodes.iter().filter_map(|(node, seen)| Some((*node, why(seen)?))).collect()
     }
 
-    /// What the node's clock showed when it was last heard, as it was then: it is not known how long ago by any clock that may be
-    /// trusted. `None` if it is silent.
+    /// The clock reading in the node's last heartbeat; `None` if the node is silent. It is not corrected for age, because no single clock
+    /// is trusted.
     pub fn clock_ms(&self, node: NodeId) -> Option<u64> {
         self.nodes.get(&node).filter(|seen| seen.silence < SUSPECT_AFTER)?.clock_ms
     }
 
-    /// Replicas that nothing heals. What a node said of them stands until it says otherwise: they do not come back while it is silent.
+    /// Replicas that are beyond repair. A report holds until the node's next one: silence repairs nothing.
     pub fn spent(&self) -> SpentReplicas {
         let mut spent = SpentReplicas::default();
         for (node, seen) in &self.nodes {
@@ -206,7 +207,7 @@ impl Liveness {
         spent
     }
 
-    /// Groups that were founded anew, as nodes with a replica of them say: the latest era, and by which node's word.
+    /// Recovered groups: the highest recovery number, and the node that reported it.
     pub fn refounded(&self) -> BTreeMap<GroupId, (u64, NodeId)> {
         let mut most = BTreeMap::new();
         for (node, seen) in &self.nodes {
@@ -241,10 +242,11 @@ impl Liveness {
         silence.max(seen.closed.get(&drive).copied())
     }
 
-    /// Drives whose slots are to come to other ones, as they are closed, or their nodes silent, for `after`. While much is away at once it is taken for
-    /// something that passes (a switch, a power cut, an upgrade), and waited for six times as long: more than a node and a tenth of all
-    /// drives, or a zone. `lost` drives are no part of that: they are away for good. Nor is what went after a drive was out: its slots are being rebuilt, which must
-    /// not stop just when more is lost.
+    /// Drives whose slots must move, because they have been closed or silent for `after`.
+    ///
+    /// A large outage is probably temporary (a switch, a power cut, an upgrade), so it gets six times as long. Large means a whole zone, or
+    /// more than one node and more than a tenth of all drives. Drives in `lost` do not count. Nor do failures that began after a drive was
+    /// out: its rebuild must not stop just when more is lost.
     pub fn out(&self, map: &ClusterMap, lost: &BTreeSet<DriveId>, after: Duration) -> BTreeSet<DriveId> {
         let (mut away, mut total) = (Vec::new(), 0);
         let mut zones = BTreeMap::<&str, usize>::new();
@@ -255,7 +257,7 @@ impl Liveness {
                 away.extend(self.away_for(node.id, drive.id).map(|since| (since, node, drive.id)));
             }
         }
-        // Together with a drive that is away for `since` are those that went before it was out.
+        // The outage of a drive that has been away for `since` includes all drives that failed before it was out.
         let is_much = |since: Duration| {
             let (mut drives, mut nodes, mut left) = (0, BTreeSet::new(), zones.clone());
             for (_, node, _) in away.iter().filter(|(other, ..)| *other + after > since) {
@@ -432,7 +434,7 @@ mod tests {
         assert_eq!(spent(&watch), [drive]);
         says(&mut watch, 1, &[]);
         assert!(spent(&watch).is_empty());
-        // Of a node that is silent nobody knows that it does not bring it back; and each leader sees for itself.
+        // A silent node may yet bring the drive back, and each leader counts from zero.
         says(&mut watch, 40, &[1]);
         led(&mut watch, 3600);
         assert!(spent(&watch).is_empty());

@@ -1,4 +1,4 @@
-//! The root group for real: hosts over folders, sockets on loopback, service and client together.
+//! Tests of a real root group: hosts on folders, sockets on loopback, and the service with its client.
 #![cfg(not(madsim))]
 #![allow(clippy::disallowed_methods, clippy::disallowed_types, clippy::unwrap_used, reason = "a test of real files and sockets")]
 

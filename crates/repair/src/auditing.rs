@@ -1,16 +1,17 @@
-//! The audit of sealed volumes: gives back the space of blobs that no record names. Gateways that died leave such behind, and commits whose outcome nobody learned.
+//! Audits sealed volumes and reclaims orphan blobs. Dead gateways and commits of unknown outcome leave them behind.
 //!
-//! Always holds: a blob is deleted only after every partition refuses for good whatever would name it, as the floor of its writer was raised there, and after every
-//! partition then said that it does not name it. Whatever is late does not matter:
-//! - A commit that was sent long ago, and arrives now, is in its partition's log before the floor, and the answer tells of it; or behind it, and is refused.
-//! - Parts of an upload under way are named however long it takes, and so is what waits in a queue to be given back. A copy has blobs of its own.
-//! - A gateway that lives on is refused nothing but what it wrote before a blob that was found `after` ago: its counter only rises. So a floor costs a body that takes
-//!   longer than that to arrive, and its client is told to try again.
-//! - A partition that is away, or is being restored, does not answer. One that was founded anew, or put back from a backup, may have lost the commands that named
-//!   blobs, and floors: from then on nothing is deleted from here.
-//! - A shard that arrives after the deletion is refused by its slot. One that comes to a slot with work on the volume, which began meanwhile, is found in the next round.
+//! Always holds: a blob is deleted only after two steps. First its writer's floor is raised in every partition, so that no later commit can
+//! reference it. Then every partition confirms that it has no reference. Late events do no harm:
 //!
-//! That blobs are noted first, and only deleted when they are still not named `after` later, is for the writers' sake. What is noted is forgotten with the process.
+//! - A delayed commit is either before the floor in the log, and shows in the answer, or after it, and is refused.
+//! - Parts of an unfinished upload count as referenced, and so do blobs in a garbage queue. A copy has blobs of its own.
+//! - A live gateway's counter only rises, so the floor refuses only blobs older than one that was found `after` ago. An upload that takes
+//!   longer than that fails, and its client is asked to retry.
+//! - A partition that is down or being restored does not answer. One that was recovered or restored from a backup may have lost references
+//!   and floors, so from then on the audit deletes nothing.
+//! - A slot refuses a shard that arrives after its tombstone. A shard copied by a rebuild that began meanwhile is found in the next round.
+//!
+//! The delay `after` protects slow writers; safety does not depend on it. Candidates are kept only in memory.
 
 use crate::sources::{ListedBlob, Sources};
 use futures::future::join_all;
@@ -24,34 +25,34 @@ use std::time::Duration;
 
 /// The longest wait for one answer.
 const WAIT: Duration = Duration::from_secs(10);
-/// Blobs that are asked after in one question.
+/// Blobs per query for references.
 const ASKED_AT_ONCE: usize = 1000;
-/// After each such question the walk rests so many times as long as it took.
+/// After each query the audit rests for this multiple of its duration.
 const REST: u32 = 4;
-/// Blobs that are noted at a time, for all volumes: some MiB. What finds no room is found in a later round.
+/// Most candidates over all volumes, a few MiB. The rest are found in a later round.
 const NOTED_MAX: usize = 250_000;
-/// The longest time between two looks at what was noted, or for sealed volumes where there were none.
+/// The longest interval between checks for due candidates, or for sealed volumes when there were none.
 const LOOK_MAX: Duration = Duration::from_secs(60);
-/// The longest pause between two volumes: where there are few of them, a node that starts often still comes to all.
+/// The longest pause between two volumes, so that a node that restarts often still reaches all of them.
 const PAUSE_MAX: Duration = Duration::from_secs(3600);
-/// How often it is tried to delete what was noted in a volume.
+/// Attempts to delete the candidates of a volume.
 const TRIES: u32 = 5;
 
-/// Audits the volumes of which this node has the first slot that answers.
+/// Audits each volume whose first responding slot is on this node.
 pub struct Auditor {
     pub node: NodeId,
     pub placement: placement::Client,
     pub storage: storage::Client,
     pub walks: Walks,
-    /// All of the cluster.
+    /// All partitions of the cluster.
     pub partitions: Vec<GroupId>,
     /// Each volume is looked at once in this time.
     pub round: Duration,
-    /// What is not named must still not be so long after it was found.
+    /// The delay between finding an orphan blob and deleting it.
     pub after: Duration,
 }
 
-/// Blobs of a volume that nobody named when they were found, each with the bytes of its shards.
+/// Blobs of a volume that were unreferenced when found, each with the size of its shards.
 struct OrphanCandidates {
     since: Instant,
     tries: u32,
@@ -72,7 +73,7 @@ impl Auditor {
                     self.rest(self.round.min(LOOK_MAX), &mut noted).await;
                     continue;
                 }
-                // A node that starts more often than once in a round would never come to the last ones.
+                // Start at random, or a node that restarts within each round would never reach the last volumes.
                 let first = runtime::entropy::u64() % volumes.len() as u64;
                 volumes.rotate_left(usize::try_from(first).expect("less than a length"));
                 let (until, pause) = (now() + self.round, self.round / u32::try_from(volumes.len()).unwrap_or(u32::MAX));
@@ -105,7 +106,7 @@ impl Auditor {
         }
     }
 
-    /// Let this time pass, and delete meanwhile what was noted long enough ago.
+    /// Wait for `time`, and meanwhile delete the candidates that become due.
     async fn rest(&self, time: Duration, noted: &mut BTreeMap<VolumeId, OrphanCandidates>) {
         let until = now() + time;
         loop {
@@ -127,7 +128,7 @@ impl Auditor {
         }
     }
 
-    /// Blobs in the slots of a volume that no partition names now, `room` at most, with the bytes of their shards. None of one that another node looks at.
+    /// Up to `room` unreferenced blobs of a volume, with the size of their shards. Empty if another node audits the volume.
     async fn unnamed(&self, id: VolumeId, room: usize) -> Result<Vec<(BlobId, u64)>, String> {
         let volume = self.at_rest(id).await?;
         let answers = self.fence(&volume).await;
@@ -156,7 +157,7 @@ impl Auditor {
         Ok(unnamed)
     }
 
-    /// Delete those of these blobs that no record names, and none ever will. The error says why that is not certain, or not done everywhere.
+    /// Delete the candidates that are not referenced and never can be. The error says why that is uncertain or incomplete.
     async fn bury(&self, id: VolumeId, noted: &[(BlobId, u64)]) -> Result<(), String> {
         self.at_rest(id).await?;
         let founding = self.placement.founding(soon()).await.map_err(|error| error.to_string())?;
@@ -176,7 +177,7 @@ impl Auditor {
                 self.walks.raise_floor(*partition, writer, up_to, soon()).await.map_err(|error| error.to_string())?;
             }
         }
-        // From here on a blob that is not named never will be.
+        // From here on an unreferenced blob stays unreferenced.
         let mut left = noted.to_vec();
         for asked in noted.chunks(ASKED_AT_ONCE) {
             let named = self.named(asked.iter().map(|(blob, _)| *blob).collect()).await?;
@@ -196,7 +197,7 @@ impl Auditor {
         Ok(())
     }
 
-    /// Which of these blobs some partition names.
+    /// Which of these blobs some partition references.
     async fn named(&self, asked: Vec<BlobId>) -> Result<BTreeSet<BlobId>, String> {
         let mut named = BTreeSet::new();
         for partition in &self.partitions {
@@ -230,7 +231,7 @@ impl Auditor {
     }
 }
 
-/// What the shards take that were found of a blob.
+/// The total size of a blob's listed shards.
 fn bytes(volume: &Volume, found: &ListedBlob) -> u64 {
     let blob = found.holders.first().map_or(0, |holder| u64::from(holder.header.blob_bytes));
     blob * found.holders.len() as u64 / volume.scheme.data() as u64

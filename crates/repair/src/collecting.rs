@@ -1,8 +1,10 @@
-//! Giving back the space of what was deleted: partition after partition, by the node that leads it.
+//! Garbage collection: the leader of each partition reclaims the blobs in its garbage queue.
 //!
-//! Always holds: an entry of the queue goes only after its blobs were buried on all slots of their volumes, and the root group then said, in one answer, that the
-//! layout is still that one and that no work is under way on it. So a slot that is copied later is copied with its tombstones, and one that was copied before is found out. What an object
-//! consisted of when a read of it began stays until that read has ended.
+//! Always holds: an entry leaves the queue only after two steps. First its blobs get tombstones on all slots. Then the root group confirms,
+//! in one answer, that the epoch is unchanged and no work is in progress. So a later rebuild does not copy the blobs, and an earlier one is
+//! detected.
+//!
+//! The blobs of an object stay until the reads that began before its deletion have ended.
 
 use futures::StreamExt;
 use futures::stream::iter;
@@ -16,14 +18,14 @@ use std::time::Duration;
 
 /// The longest wait for one answer.
 const WAIT: Duration = Duration::from_secs(10);
-/// Between two rounds, and how many of them the shortest wait for reads takes at least.
+/// The longest interval between rounds, and the least number of rounds per grace period.
 const ROUND_MAX: Duration = Duration::from_secs(15);
 const ROUNDS_OF_WAIT: u32 = 4;
-/// Entries that are looked at together, and volumes that are buried in at a time.
+/// Entries per page, and how many volumes and entries are handled concurrently.
 const ENTRIES: u32 = 256;
 const VOLUMES_AT_ONCE: usize = 4;
 const ENTRIES_AT_ONCE: usize = 8;
-/// Moments at which a partition's last revision is remembered, at most.
+/// Most revisions that are noted per grace period.
 const NOTES_MAX: u32 = 256;
 /// Pages of the queue that one round looks at.
 const PAGES: usize = 64;
@@ -31,23 +33,23 @@ const PAGES: usize = 64;
 const PAUSE_MIN: Duration = Duration::from_secs(5);
 const PAUSE_MAX: Duration = Duration::from_secs(600);
 
-/// Gives back what was deleted.
+/// The garbage collector.
 pub struct Collector {
     pub placement: placement::Client,
     pub storage: storage::Client,
     pub walks: Walks,
-    /// Deleted bytes stay for so long at least, also when nobody reads.
+    /// The shortest grace period, which applies even without reads.
     pub after: Duration,
 }
 
 /// What this node knows of a partition that it leads.
 #[derive(Default)]
 struct LedPartition {
-    /// When it had which last revision, by this node's own time.
+    /// The partition's latest revision at several moments of this node's monotonic clock.
     notes: VecDeque<(Revision, Instant)>,
     /// Where the next round goes on in the queue, if the last one did not come to its end.
     after: Option<GarbageId>,
-    /// Volumes in which deletion failed: until when they are left alone, and for how long then.
+    /// Volumes in which deletion failed: the end and the length of their backoff.
     pauses: BTreeMap<VolumeId, (Instant, Duration)>,
 }
 
@@ -59,8 +61,8 @@ impl LedPartition {
 }
 
 impl Collector {
-    /// Collect in the partitions that `led` says this node leads, until the task is dropped. Not in those that `refounded` names: founded anew from a replica that
-    /// may have missed deletions, they may name what is gone.
+    /// Collect in the partitions that `led` returns, until the task is dropped. Recovered partitions (`refounded`) are skipped: they may
+    /// have missed deletions, and so reference blobs that are gone.
     pub fn run(
         self,
         led: impl Fn() -> Vec<GroupId> + Send + Sync + 'static,
@@ -72,7 +74,7 @@ impl Collector {
                 sleep((self.after / ROUNDS_OF_WAIT).min(ROUND_MAX)).await;
                 let anew = refounded();
                 let partitions: Vec<GroupId> = led().into_iter().filter(|partition| !anew.contains(partition)).collect();
-                // Who leads again later begins anew: what was noted before says nothing of the time between.
+                // Drop the notes when leadership is lost: they say nothing about the time until it returns.
                 all.retain(|partition, _| partitions.contains(partition));
                 for partition in partitions {
                     if let Err(error) = self.round(partition, all.entry(partition).or_default()).await {
@@ -87,7 +89,7 @@ impl Collector {
         let (_, last) = self.walks.lifecycles(partition, None, soon()).await.map_err(|error| error.to_string())?;
         let reading = self.placement.reading(soon()).await.map_err(|error| error.to_string())?;
         let Some(reading) = reading else { return Ok(()) };
-        // What began to be read before a deletion began before its revision was noted.
+        // A read that began before a deletion also began before that deletion's revision was noted.
         let wait = reading + self.after;
         let apart = wait / NOTES_MAX;
         if led.notes.back().is_none_or(|(_, noted)| now().saturating_duration_since(*noted) >= apart) {
@@ -149,7 +151,7 @@ impl Collector {
         let done = entries.iter().filter(|entry| entry.blobs.iter().all(|blob| buried.contains(&blob.volume)));
         iter(done)
             .for_each_concurrent(ENTRIES_AT_ONCE, async |entry| {
-                // Of one that has more steps the next round does the next.
+                // If the entry needs more steps, the next round does the next one.
                 match self.walks.collect(partition, entry.id, entry.through, soon()).await {
                     Ok(_) => probe!("repair: deleted bytes were given back"),
                     Err(error) => tracing::debug!(%partition, %error, "an entry of the queue stays for now"),

@@ -1,7 +1,7 @@
-//! Walks that carry out the lifecycles of buckets, partition after partition.
+//! Walks over partitions to carry out bucket lifecycles.
 //!
-//! Always holds: what goes is judged by the partition, in the command that removes it; a walk only says where to look, and brings
-//! readings of cluster time. No clock of this node has a part in it: its timers say how often, never what.
+//! Always holds: the partition decides what expires, in the command that removes it. A walk only says where to look and supplies cluster
+//! time. This node's clock sets how often it walks, never what expires.
 
 use metadata::{Cursor, Error, Walks};
 use protocol::{BucketId, GroupId, Revision};
@@ -12,11 +12,11 @@ use std::time::Duration;
 
 /// The longest wait for one answer.
 const WAIT: Duration = Duration::from_secs(10);
-/// Between two readings of cluster time that must differ: it goes on every ten seconds.
+/// Interval between readings of cluster time, which advances every ten seconds.
 const SETTLE_PAUSE: Duration = Duration::from_secs(3);
-/// Readings until a round goes without marks: time enough for two steps, and as much again.
+/// Readings before a round gives up on age marks: twice the time that two steps need.
 const SETTLE_TRIES: u32 = 16;
-/// After each answer a walk rests so many times as long as that took: it takes a fifth of what a partition can do at most.
+/// After each answer a walk rests for this multiple of its duration. So it uses at most a fifth of a partition's time.
 const REST: u32 = 4;
 const REST_MIN: Duration = Duration::from_millis(1);
 
@@ -48,7 +48,7 @@ struct Walker {
 
 impl Walker {
     async fn round(&self, partitions: Vec<GroupId>) -> Result<(), placement::Error> {
-        // What these revisions speak of was made before time is read.
+        // Read revisions first: every row up to them then exists before the time is read.
         let mut seen: Vec<(GroupId, Revision)> = Vec::new();
         for partition in partitions {
             match self.walks.lifecycles(partition, None, soon()).await {
@@ -74,10 +74,11 @@ impl Walker {
         Ok(())
     }
 
-    /// Cluster time, and whether it tells when this was called, too: that it was no earlier than what most clocks of the root
-    /// voters showed then. While no majority agrees it stands, and then catches up in steps, so that what is made meanwhile would
-    /// count as made long before it was. So it must go on, by less than such a step, and twice: the first time it may have been read from what
-    /// the clocks had shown before this process, or the whole cluster, was suspended; the second time nodes have been heard of since.
+    /// Read cluster time, and whether it is fit for an age mark: no earlier than most root voters' clocks at the time of this call.
+    ///
+    /// Cluster time stops while no majority agrees, and then catches up in maximal steps. Objects created meanwhile would seem much older
+    /// than they are. So it must advance twice, each time by less than a maximal step. The first advance may use readings from before this
+    /// process or the whole cluster was suspended. The second uses newer heartbeats.
     async fn read_time(&self) -> Result<(u64, bool), placement::Error> {
         if planted("expired-by-the-walkers-clock") {
             return Ok((runtime::time::wall_ms(), true));
@@ -112,7 +113,7 @@ impl Walker {
                 match self.walk_bucket(partition, bucket, cursor, now_ms, &mut removed).await {
                     // It is being deleted.
                     Ok(()) | Err(Error::Closed | Error::NotOpen) => {}
-                    // It has another lifecycle by now, or somebody else walks here at a later time: the rest is for him, or for the next round.
+                    // The lifecycle has changed, or another node is walking with a later time. That node or the next round does the rest.
                     Err(Error::StaleAttempt) => return Ok(removed),
                     Err(error) => return Err(error),
                 }
@@ -139,7 +140,7 @@ impl Walker {
                 continue;
             }
             if !ahead.due && (cursor.at.is_empty() || planted("interrupted-lifecycle-walk-never-begins-anew")) {
-                // From the first row to the last, and nothing to say.
+                // Nothing is due from the first row to the last, so no command is needed.
                 return Ok(());
             }
             let (begun, walk) = (now(), cursor.walk);

@@ -1,7 +1,7 @@
-//! The keeper of a node's drives: does the work on volumes that has a drive of this node as its target.
+//! The keeper of a node's drives: carries out the work whose target is on this node. `keeper/` has one part per job.
 //!
-//! It asks the root's leader what there is to do; nothing is pushed, and no other node makes files here. If it dies, its drives are silent, which the
-//! leader sees anyway. Work that is no more given to it ends in the midst.
+//! It polls the root leader for work, and cancels work that the leader no longer lists. No other node fills or removes slots here. If the
+//! keeper dies, its drives go silent with it, which the leader notices anyway.
 
 mod comparing;
 mod fill;
@@ -26,15 +26,15 @@ pub use comparing::ComparisonSchedule;
 
 /// How often the root's leader is asked for work.
 const ASK_EVERY: Duration = Duration::from_secs(2);
-/// How often it is told which slots have room.
+/// How often slots with room are reported.
 const TELL_EVERY: Duration = Duration::from_secs(1);
 /// The longest wait for its answer.
 const ANSWER_WAIT: Duration = Duration::from_secs(5);
-/// Damaged slots of each drive that it is told of at a time: the others follow when these are mended.
+/// Most damaged slots per drive in one report. The others follow once these are rebuilt.
 const DAMAGED_MAX: usize = 8;
-/// Slots with room that it is told of, of each drive and scheme: the emptiest.
+/// Most slots with room in one report, per drive and scheme. The emptiest are chosen.
 const ROOMY_MAX: usize = 32;
-/// Before what was done is told once more.
+/// The pause before an outcome is reported again.
 const PAUSE: Duration = Duration::from_secs(1);
 /// Chunks of blobs that are rebuilt at a time, for all slots together: each is held in memory.
 const CHUNKS_AT_ONCE: usize = 2;
@@ -46,17 +46,17 @@ pub struct Keeper {
     storage: storage::Client,
     server: Arc<storage::Server>,
     walks: Walks,
-    /// All of the cluster: one of them knows whether a blob is named.
+    /// All partitions of the cluster. Any of them may reference a blob.
     partitions: Vec<GroupId>,
-    /// For how long the oldest read of an object lasts that is under way at the gateway of this node.
+    /// The age of the oldest object read in progress at this node's gateway.
     reading: Box<dyn Fn() -> Duration + Send + Sync>,
     chunks: Semaphore,
     filled_bytes: AtomicU64,
-    /// Slots on drives of this node of which parts are lost, some of them at most.
+    /// Some of this node's damaged slots.
     damaged: Mutex<Vec<(DriveId, VolumeId, SlotIndex)>>,
     /// Objects that cannot be read, as this node knows them.
     losses: Arc<Losses>,
-    /// Slots that their volumes have elsewhere, and without which objects cannot be read.
+    /// Stray slots that hold last copies.
     needed: Mutex<NeededStrays>,
 }
 
@@ -87,12 +87,12 @@ impl Keeper {
         })
     }
 
-    /// Do the work that there is, and compare slots at `pace`, until the task is dropped.
+    /// Carry out work, and compare slots on `schedule`, until the task is dropped.
     pub fn run(self: &Arc<Keeper>, schedule: ComparisonSchedule) -> Task<()> {
         let keeper = self.clone();
         spawn(async move {
             let mut under_way: BTreeMap<u64, Task<()>> = BTreeMap::new();
-            // Apart from the questions: a drive that fails may take long to tell.
+            // Separate from polling, because a failing drive may be slow to answer.
             let _looking = spawn(keeper.clone().look_for_damage());
             let _comparing = spawn(keeper.clone().compare_slots(schedule));
             let _telling = spawn(keeper.clone().tell_room());
@@ -114,7 +114,7 @@ impl Keeper {
         })
     }
 
-    /// Keep up what is known of damaged slots.
+    /// Keep the list of damaged slots current.
     async fn look_for_damage(self: Arc<Keeper>) {
         loop {
             let damaged = self.server.damaged_slots(DAMAGED_MAX).await;
@@ -124,12 +124,12 @@ impl Keeper {
         }
     }
 
-    /// Tell the root's leader which slots have room, those of volumes that take blobs now included: it is to know when they are sealed.
+    /// Report slots with room. Open volumes are included, so that the leader already knows when they get sealed.
     async fn tell_room(self: Arc<Keeper>) {
         loop {
             let mut told = Vec::new();
             for (id, drive) in self.server.open_drives() {
-                // Of a drive that is still being read what was said before counts.
+                // While a drive is still loading, its previous report stands.
                 let Some(slots) = drive.roomy_slots(ROOMY_MAX) else { continue };
                 let slots = slots.into_iter().map(|(at, scheme, used_bytes)| RoomySlot { at, scheme, used_bytes }).collect();
                 told.push(DriveRoom { drive: id, slots });
@@ -142,7 +142,7 @@ impl Keeper {
         }
     }
 
-    /// Slots on drives of this node of which parts are lost, 8 of each drive at most.
+    /// This node's damaged slots, at most 8 per drive.
     pub fn damaged(&self) -> Vec<(DriveId, VolumeId, SlotIndex)> {
         self.damaged.lock().expect("nothing panics under this lock").clone()
     }

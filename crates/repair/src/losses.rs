@@ -1,6 +1,7 @@
-//! Objects that cannot be read, as this node has found them: some by name, and how many there are.
+//! The unreadable objects that this node has found: their count, and some of their names.
 //!
-//! Always holds: memory is bounded, however much is lost; an object is entered only after it was proved to be lost, and stays until it was deleted or can be read again.
+//! Always holds: memory is bounded, however much is lost. An object is recorded only after its loss was proved. It stays until it is
+//! deleted or readable again.
 
 use metadata::StoredPosition;
 use protocol::{DriveId, GroupId};
@@ -23,19 +24,19 @@ pub struct LostObject {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct PartitionLosses {
     pub partition: GroupId,
-    /// As far as a walk has come.
+    /// The number of lost objects found so far.
     pub objects: u64,
     pub some: Vec<LostObject>,
 }
 
-/// What was found so far.
+/// The lost objects that this node has found.
 #[derive(Default)]
 pub struct Losses(Mutex<State>);
 
 #[derive(Default)]
 struct State {
     found: BTreeMap<GroupId, LossTally>,
-    /// How often something gave reason to look at all partitions at once, and up to which of these that was done.
+    /// The number of requests to search all partitions, and how many of them were served.
     sought: u64,
     looked: u64,
 }
@@ -59,18 +60,18 @@ impl Losses {
         self.state().found.iter().filter_map(of).collect()
     }
 
-    /// Whether a slot was made without something that a record names, and it is not known yet which objects that concerns.
+    /// Whether a slot was rebuilt without a referenced blob, and the affected objects are not known yet.
     pub fn is_seeking(&self) -> bool {
         let state = self.state();
         state.looked < state.sought
     }
 
-    /// Something that records name is lost: all partitions are to be walked over now, whichever nodes lead them.
+    /// A referenced blob is lost: request a walk over all partitions now, whichever nodes lead them.
     pub(crate) fn seek(&self) {
         self.state().sought += 1;
     }
 
-    /// What is sought now, if anything is: to be told to [`Losses::end_seeking`].
+    /// The number of the pending search, if any. Pass it to [`Losses::end_seeking`].
     pub(crate) fn sought(&self) -> Option<u64> {
         let state = self.state();
         (state.looked < state.sought).then_some(state.sought)
@@ -97,7 +98,7 @@ impl Losses {
         }
     }
 
-    /// What stands there cannot be read. Whether that is told for the first time, as far as is remembered.
+    /// Record an unreadable object. True unless it is already known by name.
     pub(crate) fn enter(&self, partition: GroupId, at: StoredPosition, object: LostObject) -> bool {
         let mut state = self.state();
         let found = state.found.entry(partition).or_default();
@@ -118,7 +119,7 @@ impl Losses {
         state.found.iter().flat_map(|(partition, found)| found.kept.keys().map(|at| (*partition, at.clone()))).collect()
     }
 
-    /// What stood there was deleted, or can be read again.
+    /// The object was deleted or is readable again.
     pub(crate) fn forget(&self, partition: GroupId, at: &StoredPosition) {
         let mut state = self.state();
         let Some(found) = state.found.get_mut(&partition) else { return };

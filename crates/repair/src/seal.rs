@@ -1,4 +1,7 @@
-//! Sealing a volume: no blob becomes safe on it any more, and what is safe is known.
+//! Seals a volume and lists its slots. Used by tests and the simulator.
+//!
+//! Raising the epoch at the root does not stop a gateway that has not heard of it; fencing the slots does. After one slot is fenced, no new
+//! blob can reach all n. Every acknowledged blob is then in every intact list.
 
 use futures::future::join_all;
 use protocol::layout::SlotAddress;
@@ -17,7 +20,7 @@ pub struct SealedVolume {
 }
 
 impl SealedVolume {
-    /// The lists from which absence can be told: of fenced slots without damage.
+    /// The lists that can prove absence: those of fenced slots without damage.
     pub fn intact(&self) -> impl Iterator<Item = (SlotPlace, &List)> {
         let fenced = self.volume.slots.iter().zip(&self.lists);
         fenced.filter_map(|(place, list)| list.as_ref().ok().filter(|list| list.intact).map(|list| (*place, list)))
@@ -46,7 +49,7 @@ pub async fn seal(
     let refused = |error| Error::Placement { volume, error };
     let mut known = placement.refresh_volume(volume, deadline).await.map_err(refused)?;
     while known.state != VolumeState::Sealed {
-        // Somebody else may raise the epoch in between: the command answers with the volume as it is then.
+        // Another caller may raise the epoch in between. The command returns the volume as it is then.
         known = placement.seal_volume(volume, known.epoch, deadline).await.map_err(refused)?;
     }
     let lists = join_all(known.slots.iter().zip(0..).map(|(place, slot)| {

@@ -1,6 +1,6 @@
-//! What the slots of a sealed volume hold, merged in the order of blobs: a page of each list at a time, however long they are.
+//! Merges the blob lists of a sealed volume's slots in blob order. Only one page of each list is in memory.
 //!
-//! Invariant: a list counts only from a slot that is fenced under the volume's epoch, before its first page and after each.
+//! Always holds: a list counts only from a slot that is fenced at the volume's epoch, before its first page and after each.
 
 use futures::future::join_all;
 use protocol::layout::{ShardHeader, SlotAddress};
@@ -28,7 +28,7 @@ pub(crate) struct Sources {
 struct Source {
     slot: SlotIndex,
     place: SlotPlace,
-    /// Its file was left behind where the slot was once: it may lack what was written since.
+    /// It is a stray slot, and may lack later writes.
     is_former: bool,
     page: VecDeque<ListedShard>,
     after: Option<BlobId>,
@@ -47,18 +47,18 @@ pub(crate) struct ListedBlob {
     pub holders: Vec<Holder>,
 }
 
-/// A slot that lists a shard, and what is signed with it there.
+/// A slot that lists a shard, with the shard's header.
 #[derive(Clone, Debug)]
 pub(crate) struct Holder {
     pub slot: SlotIndex,
     pub place: SlotPlace,
     pub header: ShardHeader,
-    /// It is a file that was left behind.
+    /// It is a stray slot.
     pub is_former: bool,
 }
 
 impl Sources {
-    /// Fence all slots of `volume` that can be reached, and the files that may have been `left_behind` of some where they are not any more.
+    /// Fence all reachable slots of `volume`, and the possible stray slots `left_behind`.
     pub async fn open(storage: storage::Client, volume: &Volume, mut left_behind: Vec<(SlotIndex, SlotPlace)>) -> Sources {
         let source = |slot, place, is_former| Source {
             slot,
@@ -71,7 +71,7 @@ impl Sources {
             failed: None,
         };
         let layout = volume.slots.iter().zip(0..).map(|(place, index)| source(SlotIndex(index), *place, false));
-        // Where a slot is made anew in its place that is no other file.
+        // The target of an in-place rebuild is already in the layout.
         left_behind.retain(|(slot, place)| volume.slots.get(usize::from(slot.0)).is_some_and(|present| present != place));
         left_behind.sort_by_key(|(slot, place)| (*slot, place.drive));
         left_behind.dedup();
@@ -82,7 +82,7 @@ impl Sources {
         sources
     }
 
-    /// Slots that are fenced, here or there, or have no file in the layout: none of these takes a shard any more without being made anew.
+    /// The number of slots that take no more shards: fenced in the layout or as a stray slot, or without a file in the layout.
     pub fn answered(&self) -> usize {
         let is_absent = |source: &Source| !source.is_former && matches!(source.failed, Some(storage::Error::NotFound));
         let answered = self.all.iter().filter(|source| source.failed.is_none() || is_absent(source));
@@ -94,7 +94,7 @@ impl Sources {
         self.layout().all(|source| source.failed.is_some())
     }
 
-    /// How much a slot of the volume takes, about, by what `shard_bytes` says of a shard: as much as that of which the most is known.
+    /// Estimate the size of a slot from the source that lists the most bytes.
     pub async fn slot_bytes(&self, shard_bytes: impl Fn(&ShardHeader) -> usize) -> u64 {
         let listed = |source: &Source| source.page.iter().map(|listed| (shard_bytes(&listed.header) + SECTOR_BYTES) as u64).sum::<u64>();
         let Some((source, bytes)) = self.all.iter().map(|source| (source, listed(source))).max_by_key(|(_, bytes)| *bytes) else {
@@ -103,7 +103,7 @@ impl Sources {
         if source.at_end || bytes == 0 {
             return bytes;
         }
-        // The first page of a longer list speaks for the others.
+        // Extrapolate from the first page.
         let at = SlotAddress { volume: self.volume, generation: self.generation, slot: source.slot };
         let digest = self.storage.digest(source.place, at, now() + PAGE_WAIT).await;
         let shown = source.page.len() as u64;
@@ -119,16 +119,17 @@ impl Sources {
         self.all.iter().filter_map(seen).max().unwrap_or(Epoch(0))
     }
 
-    /// Whether every blob that was acknowledged has come by now: each is in every intact list, and what can be restored at all is in one of
-    /// more lists than there is parity.
+    /// Whether the lists covered every acknowledged blob. One intact list is enough. So are more lists than there is parity: any restorable
+    /// blob is in one of them.
     pub fn are_complete(&self) -> bool {
         let whole: Vec<&Source> = self.layout().filter(|source| source.at_end).collect();
-        // Where a volume was sealed before it was built nobody has a file, and nothing was ever acknowledged.
+        // A volume sealed before it was built has no files, and no blob in it was ever acknowledged.
         let absent = self.layout().filter(|source| matches!(source.failed, Some(storage::Error::NotFound))).count();
         whole.iter().any(|source| source.intact) || whole.len() + absent > self.parity
     }
 
-    /// Whether all slots of the layout but `slot` gave their whole list, or are on drives that are `lost` for good: nothing more is to be had from them.
+    /// Whether all slots of the layout but `slot` gave their whole list, or are on drives that are `lost` for good: nothing more is to be
+    /// had from them.
     pub fn all_answered_but(&self, slot: SlotIndex, lost: &[DriveId]) -> bool {
         self.layout().all(|source| source.at_end || source.slot == slot || lost.contains(&source.place.drive))
     }

@@ -1,4 +1,4 @@
-//! What is set for buckets and steers no write.
+//! Client calls for bucket tags and lifecycles. Writes do not depend on these settings, and they are not cached.
 
 use super::Client;
 use crate::commands::{Command, Query, Reply, applied_somehow, unexpected};
@@ -7,7 +7,7 @@ use protocol::Lifecycle;
 use runtime::time::Instant;
 
 impl Client {
-    /// Set the tags of a live bucket in place of those that it has; none removes them. Sorted by their keys, each key once.
+    /// Replace the tags of a live bucket; an empty list removes them. Tags must be sorted by key, each key once.
     pub async fn set_bucket_tags(&self, name: &str, tags: Vec<(String, String)>, deadline: Instant) -> Result<(), Error> {
         match self.command(Command::SetBucketTags { name: name.to_string(), tags }, deadline).await? {
             (_, Reply::Done) => Ok(()),
@@ -23,15 +23,15 @@ impl Client {
         }
     }
 
-    /// Begin to set the lifecycle of a live bucket under a new attempt, one without rules to have none; `None`: go on with what
-    /// is under way. If nothing is, the answer has nothing to set.
+    /// Begin to set the lifecycle of a live bucket, under a new attempt. Empty rules remove it. `None` resumes the pending change; if there
+    /// is none, the answer has nothing to set.
     pub async fn begin_set_lifecycle(&self, name: &str, lifecycle: Option<Lifecycle>, deadline: Instant) -> Result<BucketLifecycle, Error> {
         let begun = self.command(Command::BeginSetLifecycle { name: name.to_string(), lifecycle }, deadline).await;
         self.doubt_bucket(name);
         lifecycle_of(begun?.1)
     }
 
-    /// Every partition has the lifecycle under `attempt`: it is the bucket's.
+    /// Make the pending lifecycle final, once every partition has it under `attempt`.
     pub async fn finish_set_lifecycle(&self, name: &str, attempt: u64, deadline: Instant) -> Result<(), Error> {
         self.done(name, Command::FinishSetLifecycle { name: name.to_string(), attempt }, deadline).await
     }

@@ -1,7 +1,7 @@
-//! What a client knows without asking: caches, and how changes that the root's leader tells of keep them fresh.
+//! The client's caches, and how pushed changes keep them fresh.
 //!
-//! Always holds: an entry is covered only if every change to it after the revision of which it is will be told, or was. An answer
-//! to a question may come after later changes were told of: then the entry goes by its age, as without a watch.
+//! Always holds: an entry is covered only if the client has received, or will receive, every change after the entry's revision. The answer
+//! to a query may arrive after later changes were pushed. Such an entry expires by age, as it would without a watch.
 
 use super::roster::Roster;
 use super::{AGE_MAX, BUCKETS_MAX, REPORT_EVERY, REPORTS_MAX, VOLUMES_MAX};
@@ -15,11 +15,11 @@ use runtime::time::{Instant, now};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A watch of which nothing was heard for so long is no longer believed: longer than a question without news takes.
+/// A watch that is silent for this long is no longer live. Longer than the leader holds an idle request.
 const LIVE: Duration = Duration::from_secs(13);
 
 pub(super) struct Caches {
-    /// Whose they are: random, for the simulator.
+    /// A random id of this client, for the simulator.
     client: u64,
     map: Cache<(), Arc<ClusterMap>>,
     buckets: Cache<String, Arc<Bucket>>,
@@ -31,7 +31,7 @@ pub(super) struct Caches {
     reported: Cache<(Option<NodeId>, Option<VolumeId>), ()>,
     /// All changes up to this revision are known here; `None` before the first news.
     revision: Option<u64>,
-    /// When that was last heard to be all, if the watch stands.
+    /// When the watch last caught up; `None` after it failed.
     heard: Option<Instant>,
 }
 
@@ -63,17 +63,17 @@ impl Caches {
         self.revision
     }
 
-    /// Whether changes are heard of at present.
+    /// Whether the watch is live.
     pub fn is_live(&self, now: Instant) -> bool {
         self.heard.is_some_and(|heard| now.saturating_duration_since(heard) < LIVE)
     }
 
-    /// Nothing is heard of changes: entries go by their age.
+    /// The watch failed: entries expire by age.
     pub fn unheard(&mut self) {
         self.heard = None;
     }
 
-    /// Take in what changed, as was asked at `asked`.
+    /// Apply the answer to a watch request that was sent at `asked`.
     pub fn hear(&mut self, news: &ChangeBatch, asked: Instant, now: Instant) {
         match &news.changes {
             None => {
@@ -112,12 +112,12 @@ impl Caches {
                 self.map.doubt(revision);
                 self.handed.volumes.retain(|handed| handed.slots.iter().all(|slot| slot.drive != *drive));
             }
-            // Who looks for a group asks its nodes.
+            // Groups are not cached here: the consensus client asks their nodes.
             Change::Group(_) => {}
         }
     }
 
-    /// Whether what is as of `revision` is covered: no change after it was told of before it came.
+    /// Whether a value read at `revision` is covered: no later revision was pushed before it arrived.
     fn is_covered(&self, revision: u64) -> bool {
         revision > 0 && self.revision.is_some_and(|known| revision >= known)
     }
@@ -131,7 +131,7 @@ impl Caches {
         self.map.put((), map, now(), revision, covered);
     }
 
-    /// The root cannot be asked: what is cached counts as young again, else everybody waited for it.
+    /// Reset the age of the cached map, so that not every caller waits for an unreachable root.
     pub fn touch_map(&mut self) {
         self.map.touch(&(), now());
     }
@@ -140,7 +140,7 @@ impl Caches {
         self.buckets.get(&name.to_string(), now(), self.is_live(now()))
     }
 
-    /// Only live ones are kept: of the others the root is asked each time.
+    /// Only live buckets are cached. Others are fetched each time.
     pub fn keep_bucket(&mut self, bucket: &Arc<Bucket>, revision: u64) {
         if bucket.state == BucketState::Live {
             let covered = self.is_covered(revision);
@@ -159,7 +159,7 @@ impl Caches {
         self.buckets.forget(name);
     }
 
-    /// The bucket may have changed: the root is asked again. What is cached serves on where it cannot be.
+    /// The bucket may have changed: fetch it next time. The cached row still serves if the root is unreachable.
     pub fn doubt_bucket(&mut self, name: &str) {
         self.buckets.doubt_one(name);
     }
@@ -173,8 +173,8 @@ impl Caches {
         self.volumes.peek(&volume)
     }
 
-    /// Cache a volume as the root says it is; `revision` is 0 where that is not known. One that is being made is about to change, and nobody reads from it. One that is
-    /// being reopened is kept: what is reported of it must name its epoch.
+    /// Cache a volume; `revision` is 0 if unknown. A volume in its first build is skipped: it is about to change and has no readers. One
+    /// that is being reopened is kept, because reports about it must carry its epoch.
     pub fn keep_volume(&mut self, volume: &Arc<Volume>, revision: u64) {
         if volume.state == VolumeState::Building && volume.epoch == FIRST {
             return;
@@ -182,7 +182,7 @@ impl Caches {
         if volume.state == VolumeState::Sealed {
             self.handed.volumes.retain(|handed| handed.id != volume.id);
         }
-        // A volume only goes forward: of which revision it is need not be known to tell that it is no newer than what is there.
+        // Epoch and state only advance, so two values can be ordered without their revisions.
         match self.volumes.peek(&volume.id) {
             Some(known) if revision == 0 && !is_later(volume, known) => self.volumes.touch(&volume.id, now()),
             known => {
@@ -199,8 +199,8 @@ impl Caches {
         self.volumes.touch(&volume, now());
     }
 
-    /// The volume may have changed: writers get another one, and the root is asked again. Its layout is all that leads to what it holds,
-    /// so it stays until something newer is known.
+    /// The volume may have changed: stop offering it to writers, and fetch it next time. Reads need its layout, so the entry stays until a
+    /// newer one arrives.
     pub fn doubt_volume(&mut self, volume: VolumeId) {
         self.volumes.doubt_one(&volume);
         if runtime::planted("layout-in-doubt-forgotten") {
@@ -227,7 +227,7 @@ impl Caches {
     pub fn keep_identities(&mut self, identities: Vec<Identity>, revision: u64, asked: Instant) {
         let told = self.revision;
         match self.roster.as_mut().filter(|roster| roster.is_later_than(revision, told)) {
-            // Then the rows that are known are of a moment that came after that question.
+            // The cached rows are newer than this answer, so they were current at `asked` or later.
             Some(roster) => roster.confirm_as_listed(asked),
             None => self.roster = Some(Roster::new(identities, revision, asked, self.is_covered(revision))),
         }
@@ -238,12 +238,12 @@ impl Caches {
         self.roster.iter_mut().for_each(|roster| roster.excuse(now()));
     }
 
-    /// All identities that are what they are whatever their age; `None` while that is not known of any.
+    /// All identities, if a live watch covers them.
     pub fn covered_identities(&self) -> Option<Vec<Identity>> {
         self.roster.as_ref().filter(|_| self.is_live(now()))?.covered()
     }
 
-    /// Buckets and volumes that are fresh whatever their age; nothing while changes are not heard of.
+    /// The buckets and volumes that a live watch covers.
     pub fn covered(&self) -> (Vec<Arc<Bucket>>, Vec<Arc<Volume>>) {
         if !self.is_live(now()) {
             return (Vec::new(), Vec::new());
@@ -278,7 +278,7 @@ impl OfferedVolumes {
     }
 }
 
-// Outside of any simulation: the caches read the time, and unit tests have no machine whose time it were.
+// Not under the simulator: the caches read the clock, and unit tests have no simulated machine.
 #[cfg(test)]
 #[cfg(not(madsim))]
 mod tests {
@@ -338,7 +338,7 @@ mod tests {
         assert_eq!(caches.covered().0.len(), 1);
         caches.hear(&told(7, Some(bucket(3, BucketState::Deleting))), now(), now());
         assert_eq!(attempt(&caches), None);
-        // It is not entered because somebody else made it: whoever asks for it will.
+        // A push alone does not add an entry; the first lookup does.
         caches.hear(&told(8, Some(bucket(4, BucketState::Live))), now(), now());
         assert!(matches!(caches.bucket("photos"), CacheLookup::Absent));
     }

@@ -1,4 +1,4 @@
-//! What an operator asks of groups and lost drives.
+//! Client calls for groups and lost drives, used by operator commands.
 
 use super::Client;
 use crate::Error;
@@ -9,8 +9,7 @@ use protocol::{DriveId, GroupId, ROOT};
 use runtime::time::Instant;
 
 impl Client {
-    /// The drive will not come back with what it held: the root's leader replaces its replicas. For good; said twice, it is
-    /// said once.
+    /// Declare a drive lost, so that the root leader replaces its replicas and rebuilds its slots. Permanent and idempotent.
     pub async fn lose_drive(&self, drive: DriveId, deadline: Instant) -> Result<(), Error> {
         match self.command(Command::LoseDrive { drive }, deadline).await? {
             (_, Reply::Done) => Ok(()),

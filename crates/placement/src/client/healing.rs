@@ -1,4 +1,4 @@
-//! What nodes ask that have drives to fill, and what a new drive takes the place of.
+//! Client calls for repair: fetching work, reporting its outcome, and replacing drives.
 
 use super::Client;
 use crate::Error;
@@ -14,8 +14,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 impl Client {
-    /// Work on volumes that `node` is to do, as the root's leader believes. It is judged again when it is finished. `damaged` are slots on its drives of which parts
-    /// are lost, some of them at most: they are to be made anew. The oldest read of an object that is under way at its gateway lasts for `reading`.
+    /// The work that the root leader has for `node`. The state machine checks it again when it finishes.
+    ///
+    /// `damaged` lists some of the node's damaged slots, which need a rebuild. `reading` is the age of the oldest object read in progress
+    /// at its gateway.
     pub async fn works(
         &self,
         node: NodeId,
@@ -30,7 +32,8 @@ impl Client {
         }
     }
 
-    /// Tell what room there is in slots on drives of this node: sealed volumes are reopened by that. A leader of an older program refuses it as [`Error::Malformed`].
+    /// Report which slots on this node have room, so that sealed volumes can be reopened. A leader running an older build answers
+    /// [`Error::Malformed`].
     pub async fn tell_room(&self, drives: Vec<DriveRoom>, deadline: Instant) -> Result<(), Error> {
         match self.inner.leader.ask(&LeaderRequest::Room { drives }, deadline).await? {
             LeaderReply::Done => Ok(()),
@@ -38,8 +41,8 @@ impl Client {
         }
     }
 
-    /// Tell which slots on drives of this node have shards that are needed and that no drive of the layout gives: they are to come back. What was told before counts
-    /// no more. A leader of an older program refuses it as [`Error::Malformed`].
+    /// Report this node's stray slots that hold last copies, replacing the previous report. A leader running an older build answers
+    /// [`Error::Malformed`].
     pub async fn tell_last_copies(&self, slots: Vec<LastCopy>, deadline: Instant) -> Result<(), Error> {
         match self.inner.leader.ask(&LeaderRequest::LastCopies { slots }, deadline).await? {
             LeaderReply::Done => Ok(()),
@@ -47,7 +50,7 @@ impl Client {
         }
     }
 
-    /// Such slots of `volume`, as their nodes told it: they can be read like those of the layout.
+    /// The stray slots of `volume` that were reported to hold last copies. They can be read like slots of the layout.
     pub async fn last_copies(&self, volume: VolumeId, deadline: Instant) -> Result<Vec<(SlotIndex, SlotPlace)>, Error> {
         match self.inner.leader.ask(&LeaderRequest::LastCopiesOf { volume }, deadline).await? {
             LeaderReply::LastCopies(slots) => Ok(slots),
@@ -55,7 +58,7 @@ impl Client {
         }
     }
 
-    /// For how long the oldest read of an object lasts that is under way at any gateway, at most; `None` while that is not known.
+    /// An upper bound on the age of the oldest object read in progress at any gateway; `None` while unknown.
     pub async fn reading(&self, deadline: Instant) -> Result<Option<Duration>, Error> {
         match self.inner.leader.ask(&LeaderRequest::Reading, deadline).await? {
             LeaderReply::Reading(reading_ms) => Ok(reading_ms.map(Duration::from_millis)),
@@ -63,7 +66,7 @@ impl Client {
         }
     }
 
-    /// A volume and the work on it, as they are together at this moment.
+    /// A volume and the work on it, from one linearizable read.
     pub async fn volume_and_work(&self, volume: VolumeId, deadline: Instant) -> Result<(Volume, Option<Work>), Error> {
         match self.query(Query::VolumeAndWork { volume }, deadline).await? {
             (_, Reply::VolumeAndWork(volume, work)) => Ok((volume, work)),
@@ -71,8 +74,8 @@ impl Client {
         }
     }
 
-    /// Nobody has reason to make a slot on `drive` any more for a volume up to this one: those that belong there have been made, as far as `has` knows them, or their
-    /// volumes were given up. One that is opened again is not made anew.
+    /// The highest volume id up to which no slot needs to be created on `drive` any more. Each such slot exists according to `has`, or its
+    /// volume is past its first build. Reopening never creates slots.
     pub async fn built_up_to(&self, drive: DriveId, has: impl Fn(SlotAddress) -> bool, deadline: Instant) -> Result<VolumeId, Error> {
         let unsealed = match self.query(Query::Unsealed, deadline).await? {
             (_, Reply::Unsealed(unsealed)) => unsealed,
@@ -104,8 +107,8 @@ impl Client {
         }
     }
 
-    /// The slot of this work is whole on its new drive, and durable: from now on it is there. [`Error::StaleAttempt`]: the work is no more, as
-    /// it was finished or given up.
+    /// Report that the slot is complete and durable on its target, which switches the layout. [`Error::StaleAttempt`] if the work was
+    /// already finished or abandoned.
     pub async fn filled(&self, work: &Work, deadline: Instant) -> Result<(), Error> {
         let Work { volume, attempt, .. } = *work;
         match self.inner.leader.ask(&LeaderRequest::Filled { volume, attempt }, deadline).await? {
@@ -114,7 +117,7 @@ impl Client {
         }
     }
 
-    /// The slot cannot be filled there, or not now.
+    /// Report that the fill failed. The leader abandons the work and retries later.
     pub async fn not_filled(&self, work: &Work, refusal: FillFailure, deadline: Instant) -> Result<(), Error> {
         let Work { volume, attempt, .. } = *work;
         match self.inner.leader.ask(&LeaderRequest::NotFilled { volume, attempt, refusal }, deadline).await? {
@@ -123,8 +126,10 @@ impl Client {
         }
     }
 
-    /// A new drive in the place of `drive`, which is lost for good from now on; the same one however often it is asked for. Its own node may say so as soon as
-    /// it is not heard of any more, others after a minute: until then it is [`Error::Unavailable`].
+    /// Declare `drive` lost for good and get the drive that replaces it. Repeating the call returns the same drive.
+    ///
+    /// The answer is [`Error::Unavailable`] unless the drive is lost or closed, or its node has been silent: for 5 s if `by_its_node`,
+    /// otherwise for a minute.
     pub async fn replace_drive(&self, drive: DriveId, by_its_node: bool, deadline: Instant) -> Result<NewDrive, Error> {
         match self.inner.leader.ask(&LeaderRequest::ReplaceDrive { drive, by_its_node }, deadline).await? {
             LeaderReply::NewDrive(new) => Ok(new),
@@ -132,7 +137,7 @@ impl Client {
         }
     }
 
-    /// For what volumes wait of which a slot could not be rebuilt. Some may be whole by now.
+    /// Volumes whose rebuild is blocked, each with the reason. Some may have been rebuilt since.
     pub async fn waits(&self, deadline: Instant) -> Result<BTreeMap<VolumeId, String>, Error> {
         match self.inner.leader.ask(&LeaderRequest::Waits, deadline).await {
             Ok(LeaderReply::Waits(waits)) => Ok(waits.into_iter().collect()),
@@ -151,7 +156,7 @@ impl Client {
         }
     }
 
-    /// Drives that nodes were given after the founding.
+    /// Drives that were added after bootstrap.
     pub async fn new_drives(&self, deadline: Instant) -> Result<Vec<NewDrive>, Error> {
         match self.query(Query::NewDrives, deadline).await {
             Ok((_, Reply::NewDrives(new))) => Ok(new),
@@ -162,7 +167,7 @@ impl Client {
         }
     }
 
-    /// The map with the drives that there are by now, and a revision of which it is at least.
+    /// The map with all replacement drives, and a lower bound on its revision.
     pub(super) async fn current_map(&self, deadline: Instant) -> Result<(u64, ClusterMap), Error> {
         let (revision, founding) = self.founded(deadline).await?;
         let new = self.new_drives(deadline).await?;

@@ -1,4 +1,4 @@
-//! Identities of S3: what an operator does with them, and what a gateway knows of them.
+//! Client calls for S3 identities: an operator's changes, and a gateway's lookups.
 
 use super::{Client, PAUSE, patience};
 use crate::Error;
@@ -8,11 +8,11 @@ use crate::rows::{Identity, SALT_BYTES};
 use runtime::sync::Mutex;
 use runtime::time::{Instant, now, timeout_at};
 
-/// The last load of all identities: when it began, and what came of it. Held while one is under way, so that a crowd asks once.
+/// The start and result of the last load of all identities. Locked during a load, so that concurrent callers share one.
 pub(super) type Loads = Mutex<Option<(Instant, Result<(), Error>)>>;
 
 impl Client {
-    /// Enter an identity. `access_key` and `salt` are random; said twice, it is said once.
+    /// Create an identity. The caller draws `access_key` and `salt` at random. Idempotent.
     pub async fn create_identity(
         &self,
         access_key: &str,
@@ -29,7 +29,7 @@ impl Client {
         identity_of(self.command(Command::RotateIdentity { access_key: access_key.to_owned(), salt }, deadline).await?.1)
     }
 
-    /// Refuse what an identity signs, or take it again. Gateways know within [`IDENTITY_AGE_MAX`](crate::IDENTITY_AGE_MAX).
+    /// Enable or disable an identity. Gateways know within [`IDENTITY_AGE_MAX`](crate::IDENTITY_AGE_MAX).
     pub async fn set_identity_enabled(&self, access_key: &str, enabled: bool, deadline: Instant) -> Result<Identity, Error> {
         identity_of(self.command(Command::SetIdentityEnabled { access_key: access_key.to_owned(), enabled }, deadline).await?.1)
     }
@@ -47,11 +47,11 @@ impl Client {
         Ok(self.list_identities(deadline).await?.1)
     }
 
-    /// The identity of this access key as it was at most [`IDENTITY_AGE_MAX`](crate::IDENTITY_AGE_MAX) ago; `None` if there is none. While
-    /// changes are heard of it is what it is now, but for the way here. An error: it is not known any more, and the root cannot be asked.
+    /// The identity of this access key, at most [`IDENTITY_AGE_MAX`](crate::IDENTITY_AGE_MAX) old; `None` if there is none. With a live
+    /// watch it lags only by the network delay. Fails if the cache is too old and the root is unreachable.
     ///
-    /// Whatever access keys are asked for, known or not, the root is asked for all at once, by one caller at a time, and not at all
-    /// while what is known is fresh.
+    /// A lookup fetches all identities at once, one caller at a time, and nothing while the cache is fresh. So guessing access keys puts no
+    /// load on the root.
     pub async fn identity(&self, access_key: &str, deadline: Instant) -> Result<Option<Identity>, Error> {
         let known = self.caches().identity(access_key);
         if let CacheLookup::Fresh(found) = known {
@@ -59,12 +59,12 @@ impl Client {
         }
         let is_known = matches!(known, CacheLookup::Stale(Some(_)));
         let loaded = self.load_identities(patience(is_known, deadline)).await;
-        // Judged again: the process may have stood still meanwhile, and what was asked for before is as old as that.
+        // Check the age again: the process may have been paused since the query was sent.
         let mut caches = self.caches();
         match (loaded, caches.identity(access_key)) {
             (Ok(()), CacheLookup::Fresh(found) | CacheLookup::Stale(found)) => Ok(found),
             (Ok(()), CacheLookup::Absent) => Err(Error::Unavailable("what the root group said of identities came too late".into())),
-            // That there is none is not said of old knowledge: whoever was made since would be told so.
+            // Never claim absence from a stale cache: a newly created identity would be called unknown.
             (
                 Err(Error::Unavailable(_) | Error::Unknown(_) | Error::Busy),
                 CacheLookup::Fresh(found @ Some(_)) | CacheLookup::Stale(found @ Some(_)),
@@ -77,7 +77,7 @@ impl Client {
         }
     }
 
-    /// All identities that this client takes for what they are without asking; `None` while it takes none.
+    /// All identities, if a live watch covers them.
     pub fn covered_identities(&self) -> Option<Vec<Identity>> {
         self.caches().covered_identities()
     }
@@ -86,7 +86,7 @@ impl Client {
     async fn load_identities(&self, limit: Instant) -> Result<(), Error> {
         let came = now();
         let Ok(mut last) = timeout_at(limit, self.inner.loads.lock()).await else { return Err(Error::Busy) };
-        // Whoever had the turn meanwhile asked for all who were waiting.
+        // A load that began after this call serves this caller too.
         if let Some((_, result)) = last.as_ref().filter(|(asked, _)| *asked >= came) {
             return result.clone();
         }

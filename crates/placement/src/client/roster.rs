@@ -1,8 +1,8 @@
-//! All identities of the cluster, as a client knows them: so that one whom nobody knows costs the root no more than one whom everybody
-//! knows, and so that one who was removed is refused in time, whatever is cut off.
+//! The client's copy of all identities. Keeping all of them makes an unknown access key as cheap as a known one. Bounding their age ensures
+//! that a removed identity is refused in time, even behind a network partition.
 //!
-//! Always holds: at [`Roster::true_at`], or later, the rows were what the root group had. That moment is when the root was *asked*, by this
-//! node's own monotonic clock, not when its answer came: an answer may have lain in a buffer while the process stood still.
+//! Always holds: the rows matched the root group at [`Roster::true_at`] or later. That is when the request was *sent*, by this node's
+//! monotonic clock. The arrival time would not do: an answer may sit in a buffer while the process is paused.
 
 use super::AGE_MAX;
 use crate::cache::CacheLookup;
@@ -12,10 +12,10 @@ use runtime::time::Instant;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// The longest that an identity is taken for what it was: from then on whoever removed, disabled or rotated it may rely on that no
-/// gateway takes its former secret key. Longer than two questions of a watch take, so that a gateway that is told of changes need not ask.
+/// The longest that a cached identity is trusted. This long after a removal, disabling or rotation, no gateway accepts the old secret key.
+/// It exceeds two watch requests, so a gateway with a live watch never has to fetch.
 pub const IDENTITY_AGE_MAX: Duration = Duration::from_secs(30);
-/// The root could not be asked: for so long it is not asked again on behalf of those who are known.
+/// After a failed fetch, lookups of known identities skip the root for this long.
 const EXCUSED: Duration = Duration::from_secs(1);
 
 pub(super) struct Roster {
@@ -23,7 +23,7 @@ pub(super) struct Roster {
     /// All changes up to it are in the rows.
     revision: u64,
     true_at: Instant,
-    /// Every change after `revision` was told, or will be.
+    /// Every change after `revision` was or will be received.
     covered: bool,
     excused: Option<Instant>,
 }
@@ -41,13 +41,13 @@ impl Roster {
         self.revision.max(covered_to) > revision
     }
 
-    /// What this identity is since `revision`; `None`: there is none.
+    /// Apply a pushed change; `None` removes the identity.
     pub fn take(&mut self, revision: u64, access_key: &str, identity: Option<&Identity>) {
         if revision <= self.revision {
             return;
         }
         if self.covered {
-            // Else changes of others may have been missed between: this one is taken, and the rest is as old as it was.
+            // An uncovered roster may have missed other changes, so its revision must not advance.
             self.revision = revision;
         }
         match identity {
@@ -61,14 +61,14 @@ impl Roster {
         self.covered &= self.revision >= revision;
     }
 
-    /// The root was asked at `asked` what changed, and all of that was taken in.
+    /// The answer to a watch request sent at `asked` was applied in full.
     pub fn confirm(&mut self, asked: Instant) {
         if self.covered {
             self.true_at = self.true_at.max(asked);
         }
     }
 
-    /// The root was asked at `asked` for all, and had nothing later.
+    /// A listing requested at `asked` had nothing newer.
     pub fn confirm_as_listed(&mut self, asked: Instant) {
         self.true_at = self.true_at.max(asked);
     }
@@ -78,8 +78,7 @@ impl Roster {
         self.excused = Some(now);
     }
 
-    /// The identity, or `None` within if there is none. Absent: it is too long ago that this was known. `live`: changes are heard of at
-    /// present.
+    /// Look up an identity; the inner `None` means that there is none. `Absent` if the roster is too old. `live`: the watch is live.
     pub fn get(&self, access_key: &str, now: Instant, live: bool) -> CacheLookup<Option<Identity>> {
         let age = now.saturating_duration_since(self.true_at);
         if age >= IDENTITY_AGE_MAX && !planted("removed-identity-still-served") {
@@ -95,13 +94,13 @@ impl Roster {
         }
     }
 
-    /// All of them, if every change is told.
+    /// All identities, if the roster is covered.
     pub fn covered(&self) -> Option<Vec<Identity>> {
         self.covered.then(|| self.rows.values().cloned().collect())
     }
 }
 
-// Outside of any simulation: unit tests have no machine whose time it were.
+// Not under the simulator: unit tests have no simulated machine, and so no clock.
 #[cfg(test)]
 #[cfg(not(madsim))]
 mod tests {
@@ -133,7 +132,7 @@ mod tests {
         assert_eq!(generation(roster.get("A", at(49), true)), ("fresh", Some(1)));
         assert_eq!(generation(roster.get("A", at(49), false)), ("stale", Some(1)));
         assert_eq!(generation(roster.get("A", at(50), false)), ("absent", None));
-        // Who is not told of changes gains nothing by being told of others.
+        // A watch answer does not make an uncovered roster younger.
         roster.doubt(9);
         roster.confirm(at(40));
         assert_eq!(generation(roster.get("A", at(24), true)), ("fresh", Some(1)), "it is young");

@@ -1,6 +1,6 @@
-//! Hearing of changes: one question stays with whoever leads the root group, and is asked again as soon as it is answered.
+//! The client's watch: one long poll waits at the root leader, and is sent again as soon as it is answered.
 //!
-//! Nothing rests on it but how fresh the caches are: while it is not answered they go by age.
+//! Only the freshness of the caches depends on it. While it fails, entries expire by age.
 
 use super::{Client, Inner, PAUSE};
 use crate::changes::{Change, ChangeBatch};
@@ -11,25 +11,25 @@ use runtime::time::{now, sleep};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The longest pause before somebody is asked again.
+/// The longest pause before a retry.
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 /// The longest that the nodes of a group are waited for.
 const ASK_GROUP: Duration = Duration::from_secs(1);
 
 impl Client {
-    /// Hear of changes of buckets, volumes, groups, identities and the map from the root's leader until the task is dropped, so that
-    /// the caches of this client are as fresh as they can be. One request waits at a time.
+    /// Keep the caches fresh until the task is dropped, by receiving changes to buckets, volumes, groups, identities and the map from the
+    /// root leader.
     pub fn watch(&self) -> Task<()> {
         runtime::task::spawn(watch(self.inner.clone()))
     }
 
-    /// Buckets and volumes that this client takes for what they are without asking, however long it has known them.
+    /// The cached buckets and volumes that a live watch covers.
     pub fn covered(&self) -> (Vec<Arc<Bucket>>, Vec<Arc<Volume>>) {
         self.caches().covered()
     }
 }
 
-/// Whoever ends the watch ends what is believed because of it.
+/// Marks the watch as not live when its task ends.
 struct WatchGuard(Arc<Inner>);
 
 impl Drop for WatchGuard {
@@ -62,7 +62,7 @@ async fn watch(inner: Arc<Inner>) {
 }
 
 impl Inner {
-    /// Groups got other replicas: learn where they are before somebody looks for them in vain.
+    /// Look up the new replicas of changed groups, before a request goes to the old ones.
     async fn meet_groups(&self, news: ChangeBatch) {
         let changed = news.changes.into_iter().flatten().filter_map(|(_, change)| match change {
             Change::Group(group) if group.replacing.is_none() => Some(group),

@@ -1,7 +1,7 @@
-//! Buckets in the root group: names, incarnations and the attempts that create and delete them.
+//! Buckets in the root group: names, incarnations, and the attempts that create and delete them.
 //!
-//! Invariants: an incarnation id and an attempt number are given out once, ever; a finish acts only for the attempt
-//! that the row carries, so of two racing CreateBucket, or CreateBucket and DeleteBucket, one is told StaleAttempt.
+//! Always holds: incarnation ids and attempt numbers are never reused. A finish acts only under the attempt in the row. So when
+//! CreateBucket races with another CreateBucket or a DeleteBucket, one of them gets `StaleAttempt`.
 
 pub mod settings;
 
@@ -113,7 +113,7 @@ pub(super) fn finish_delete(
     }
 }
 
-/// Take over the creation, deletion or setting that stands under `attempt`, to end it under a new one: nobody has begun anything since.
+/// Take over the creation, deletion or setting begun under `attempt`, if no other has begun since. It gets a new attempt.
 pub(super) fn take_over(rows: &mut RowsMut<'_>, counters: &mut Counters, name: &str, attempt: u64) -> Result<Verdict, Error> {
     let bucket = of_attempt(rows, name, attempt)?;
     match bucket.state {
@@ -201,7 +201,7 @@ pub(super) fn query_unfinished(rows: &Rows<'_>, after: &str) -> Reply {
     Reply::Buckets(found)
 }
 
-/// The bucket, if `attempt` is the one that it stands under.
+/// The bucket, if `attempt` is its current attempt.
 pub(super) fn of_attempt(rows: &RowsMut<'_>, name: &str, attempt: u64) -> Result<Bucket, Error> {
     let bucket = find_mut(rows, name).ok_or(Error::NoSuchBucket)?;
     if bucket.attempt == attempt {

@@ -1,7 +1,7 @@
-//! Drives that nodes were given after the founding, each in the place of one that was lost.
+//! Drives that were declared lost, and the drives that replace them.
 //!
-//! Invariants: an id is given out once, and none that a founding can give; a lost drive is replaced by one other, however often that is
-//! asked for. The founding itself never changes: what nodes derive from it, they derive for ever.
+//! Always holds: a drive id is never reused and never collides with a bootstrap id. A lost drive gets one replacement, however often that
+//! is requested. The bootstrap row never changes, so what nodes derive from it stays valid.
 
 use super::{Verdict, decode_row, map, numbered};
 use crate::commands::{Reply, SECOND};
@@ -16,16 +16,16 @@ const PREFIX_END: &[u8] = b"drive0";
 const LOST: &[u8] = b"lost/";
 const LOST_END: &[u8] = b"lost0";
 
-/// The first ordinal of such a drive in its node. Those of a founding follow from the node's file, from 0 on.
+/// The first ordinal of a replacement drive. Bootstrap drives count from 0, in the order of the node's configuration.
 pub const FIRST_ORDINAL: u16 = 1 << 15;
 /// Most of them that a cluster ever has.
 pub const NEW_DRIVES_MAX: usize = 16_384;
 /// How many ordinals were given out, over all nodes.
 const GIVEN: &[u8] = b"drives-given";
-/// Ordinals that are left out when the group is founded anew: commands that were lost may have given out some.
+/// Ordinals that a group recovery skips, because lost commands may have used some.
 const SKIPPED: u16 = 1024;
 
-/// A new drive in the place of `lost`, which was declared lost. The same again is answered with the same drive.
+/// Add a drive in place of `lost`, which must have been declared lost. Repeating it returns the same drive.
 pub(super) fn replace(rows: &mut RowsMut<'_>, lost: DriveId) -> Result<Verdict, Error> {
     let founding = map::stored(rows)?.map;
     let all = all(|from, to, visit| rows.scan(from, to, visit));
@@ -47,7 +47,7 @@ pub(super) fn replace(rows: &mut RowsMut<'_>, lost: DriveId) -> Result<Verdict, 
     Ok(Verdict::Changed(Reply::NewDrive(new)))
 }
 
-/// The group itself was founded anew.
+/// Skip ordinals after a recovery of the root group.
 pub(super) fn skip(rows: &mut RowsMut<'_>) {
     let given: Option<u16> = decode_row(rows.get(GIVEN));
     rows.put(GIVEN, &wire::encode(&given.unwrap_or(0).saturating_add(SKIPPED)));
@@ -57,7 +57,7 @@ pub(super) fn query(rows: &Rows<'_>) -> Reply {
     Reply::NewDrives(all(|from, to, visit| rows.scan(from, to, visit)))
 }
 
-/// The founding's map with the drives that it has by now; those that were replaced take nothing any more.
+/// The bootstrap map plus all replacement drives. Replaced drives are marked Out.
 pub fn current_map(founding: &ClusterMap, new: &[NewDrive]) -> ClusterMap {
     let mut map = founding.clone();
     map.version += new.len() as u64;
@@ -81,14 +81,14 @@ pub(super) fn known(rows: &RowsMut<'_>, founding: &ClusterMap, drive: DriveId) -
     }
 }
 
-/// That a drive can be given a slot.
+/// Check that a drive can take a slot.
 pub(super) fn check_takes(rows: &RowsMut<'_>, place: SlotPlace) -> Result<(), String> {
     let Some(bootstrap) = decode_row::<Bootstrap>(rows.get(map::BOOTSTRAP)) else { return Err("the cluster is not founded yet".into()) };
     let Some((node, drive)) = known(rows, &bootstrap.map, place.drive) else { return Err(format!("drive {} is not known", place.drive)) };
     if node != place.node {
         return Err(format!("drive {} is on node {node}, not {}", place.drive, place.node));
     }
-    // Replicas whose program does not know that rule must come to the same.
+    // Gated by version, so that replicas of older builds reach the same result.
     let lost = rows.version() >= SECOND && is_lost(rows, place.drive);
     if drive.state != DriveState::In || lost {
         return Err(format!("drive {} ({}) is out", place.drive, drive.label));

@@ -1,11 +1,13 @@
-//! Which replicas vote in each group, which of them is being replaced by which, and which drives are lost.
+//! The voters of each group, and the replacement in progress.
 //!
-//! The group itself decides who belongs to it. These rows say what was asked of it, so that whoever leads the root group next
-//! asks for the same and for nothing else; and what came of it, for whoever looks for the group or for a drive to use.
+//! A group decides its own membership. These rows record what was requested, so that the next root leader requests exactly the same. They
+//! also record the outcome, for finding groups and choosing drives.
 //!
-//! Invariants: one replacement of a group at a time, under an attempt number that is never used again; a finish or an
-//! abandonment acts only under it; a replica id is given out once, whatever became of it; no two replicas of a group are on one
-//! drive; a lost drive is given none.
+//! Always holds:
+//!
+//! - A group has one replacement at a time, under an attempt that is never reused. Only that attempt can finish or abandon it.
+//! - A replica id is never reused, even if its replica never joined.
+//! - No two replicas of a group share a drive, and a lost drive gets none.
 
 use super::{Counters, Verdict, decode_row, drives, map, numbered};
 use crate::commands::Reply;
@@ -18,14 +20,13 @@ use protocol::{DriveId, DriveState, GroupId, NodeId, ROOT, ReplicaId, wire};
 const PREFIX: &[u8] = b"group/";
 const PREFIX_END: &[u8] = b"group0";
 
-/// Replica ids of each group that are left out when the root group is founded anew. A group refuses ids that are more than
-/// [`ID_STEP_MAX`] beyond its last one.
+/// Replica ids that each group skips when the root group is recovered. A group refuses ids more than [`ID_STEP_MAX`] beyond its last one.
 const SKIPPED_IDS: u64 = 1 << 16;
 
 /// Most groups in one answer.
 pub const PAGE_MAX: u32 = 256;
 
-/// Enter all groups with the voters that they are founded with.
+/// Store all groups with their bootstrap voters.
 pub(super) fn found(rows: &mut RowsMut<'_>, bootstrap: &Bootstrap) {
     let mut groups = vec![ROOT];
     groups.extend(&bootstrap.partitions);
@@ -34,8 +35,7 @@ pub(super) fn found(rows: &mut RowsMut<'_>, bootstrap: &Bootstrap) {
     }
 }
 
-/// Put a new replica on `drive` in the place of the voter `leaves`, or beside the others where voters are too few. The same again is
-/// answered with what was begun.
+/// Begin to replace the voter `leaves` with a new replica on `drive`, or to add a voter to a group that is short of one. Idempotent.
 pub(super) fn begin_replace(
     rows: &mut RowsMut<'_>,
     counters: &mut Counters,
@@ -94,8 +94,8 @@ fn end_replace(rows: &mut RowsMut<'_>, group: GroupId, attempt: u64, end: impl F
     }
 }
 
-/// The group has `members` now: it was founded anew, or its row was doubtful. If it was founded anew, its replicas of before, and one that was
-/// about to enter, are noted as former ones.
+/// Record the members of a group that was recovered or whose row is doubtful. After a recovery, its earlier voters and any entering replica
+/// become former replicas.
 pub(super) fn note_members(rows: &mut RowsMut<'_>, members: &Members) -> Result<Verdict, Error> {
     let mut row = find(rows, members.group)?;
     let anew = members.recovery_number() > row.era;
@@ -121,15 +121,15 @@ pub(super) fn note_members(rows: &mut RowsMut<'_>, members: &Members) -> Result<
     }
     row.former.retain(|place| members.place(place.replica).is_none());
     row.voters.clone_from(&members.voters);
-    // Ids that are left out for lost commands must not come to be out of the group's reach.
+    // Skipping ids must not take them beyond what the group accepts.
     row.last = row.last.clamp(members.last, ReplicaId(members.last.0 + ID_STEP_MAX / 2));
-    // One node's word may be old: the group itself is asked next.
+    // One node's report may be outdated: the group itself is asked next.
     (row.era, row.doubtful) = (members.recovery_number(), anew);
     store(rows, &row);
     Ok(Verdict::Changed(Reply::Group(row)))
 }
 
-/// A former replica knows that the group was founded anew without it.
+/// A former replica was notified of the group recovery.
 pub(super) fn former_told(rows: &mut RowsMut<'_>, group: GroupId, replica: ReplicaId) -> Result<Verdict, Error> {
     let mut row = find(rows, group)?;
     let Some(at) = row.former.iter().position(|place| place.replica == replica) else { return Ok(Verdict::Unchanged(Reply::Group(row))) };
@@ -138,7 +138,7 @@ pub(super) fn former_told(rows: &mut RowsMut<'_>, group: GroupId, replica: Repli
     Ok(Verdict::Changed(Reply::Group(row)))
 }
 
-/// The root group itself was founded anew: commands that nobody here knows may have given out ids of replicas, and exchanged some.
+/// The root group was recovered. Lost commands may have used replica ids and exchanged voters.
 pub(super) fn doubt(rows: &mut RowsMut<'_>) {
     let mut groups = Vec::new();
     rows.scan(PREFIX, PREFIX_END, &mut |_, value| {
@@ -163,7 +163,7 @@ pub(super) fn query_page(rows: &Rows<'_>, from: GroupId, max: u32) -> Reply {
     Reply::Groups(groups)
 }
 
-/// The leader chose by what it believed; what is believed here is the state.
+/// The leader chose from its soft state. Check the choice against the rows.
 fn check(rows: &RowsMut<'_>, row: &Group, node: NodeId, drive: DriveId) -> Result<(), String> {
     let bootstrap = map::stored(rows).map_err(|error| error.to_string())?;
     let Some((on, known)) = drives::known(rows, &bootstrap.map, drive) else { return Err(format!("drive {drive} is not known")) };
@@ -321,12 +321,12 @@ mod tests {
         assert_eq!((entering.leaves, entering.enters.replica.0), (None, noted.last.0 + 1));
         let finished = group_of(model.apply(Command::FinishReplace { group, attempt: entering.attempt }).result);
         assert_eq!(finished.voters, [noted.voters[0], entering.enters]);
-        // Who came back was told.
+        // The replica that returned was notified.
         let told = Command::FormerTold { group, replica: leaves };
         let left = group_of(model.apply(told.clone()).result);
         assert_eq!(left.former.len(), 5);
         assert_eq!(group_of(model.apply(told).result), left);
-        // Somebody who knew nothing of that founded it anew from another survivor, later: that counts, whoever it is heard of from first.
+        // An operator who did not know that recovered it again from another survivor. The later recovery wins, whichever is reported first.
         let other = before.voters[0];
         let later = known.recovered(other.node, other.drive, 9, 600).unwrap();
         let noted = group_of(model.apply(Command::NoteMembers { members: later.clone() }).result);

@@ -1,8 +1,8 @@
-//! Identities of S3 in the root group: who may sign requests, beside the one that stands in each node's own file.
+//! The S3 identities that may sign requests, in addition to the one in each node's configuration file.
 //!
-//! Always holds: no row has a secret. The secret key of an identity follows from the cluster's secret and from what its row says of its
-//! present generation (`gateway::secret_keys`), and whoever sees only rows, logs and snapshots learns nothing of it. What is random in a
-//! row was drawn by whoever proposed it: replicas draw nothing. A generation of an access key has one salt, and a later one another.
+//! Always holds: no row contains a secret. A secret key is derived from the cluster secret and the identity's current generation
+//! (`gateway::secret_keys`). Rows, logs and snapshots alone reveal nothing about it. The proposer draws all random values; replicas draw
+//! none. Each generation has its own salt.
 
 use super::{Verdict, decode_row, time};
 use crate::Error;
@@ -22,7 +22,7 @@ const PREFIX: &[u8] = b"identity/";
 /// After every key of [`PREFIX`].
 const PREFIX_END: &[u8] = b"identity0";
 
-/// Enter an identity. The same again changes nothing.
+/// Create an identity. Idempotent.
 pub(super) fn create(rows: &mut RowsMut<'_>, access_key: String, name: String, salt: [u8; SALT_BYTES]) -> Result<Verdict, Error> {
     if !ACCESS_KEY_BYTES.contains(&access_key.len()) || !access_key.bytes().all(|byte| byte.is_ascii_alphanumeric()) {
         return Err(Error::Malformed("the access key of an identity has 16 to 32 letters and digits".into()));
@@ -53,7 +53,7 @@ pub(super) fn rotate(rows: &mut RowsMut<'_>, access_key: &str, salt: [u8; SALT_B
     Ok(store(rows, Identity { generation, salt, enabled, ..identity }))
 }
 
-/// Refuse what it signs, or take it again.
+/// Enable or disable an identity.
 pub(super) fn set_enabled(rows: &mut RowsMut<'_>, access_key: &str, enabled: bool) -> Result<Verdict, Error> {
     let identity = find(rows, access_key).ok_or(Error::NoSuchIdentity)?;
     if identity.enabled == enabled {
@@ -62,7 +62,7 @@ pub(super) fn set_enabled(rows: &mut RowsMut<'_>, access_key: &str, enabled: boo
     Ok(store(rows, Identity { enabled, ..identity }))
 }
 
-/// For good: what its secret key signs is never taken again.
+/// Remove an identity. Its secret key is never accepted again.
 pub(super) fn remove(rows: &mut RowsMut<'_>, access_key: &str) -> Result<Verdict, Error> {
     find(rows, access_key).ok_or(Error::NoSuchIdentity)?;
     rows.remove(&key(access_key));

@@ -1,6 +1,6 @@
-//! The founding of the cluster: map, partitions, the scheme of the class STANDARD and the region.
+//! The bootstrap row: cluster map, partitions, the scheme of the class STANDARD, and the region.
 //!
-//! Invariant: written once. A process that comes with another configuration is refused and told what differs.
+//! Always holds: the row is written once. A different bootstrap is refused with a list of the differences.
 
 use super::{Verdict, decode_row};
 use crate::commands::Reply;
@@ -42,8 +42,8 @@ pub(super) fn stored(rows: &RowsMut<'_>) -> Result<Bootstrap, Error> {
 }
 
 impl Bootstrap {
-    /// Whether a cluster can be founded like this; the error says what to change. Callers should ask before they
-    /// start anything, as the root group asks again and refuses.
+    /// Check that a cluster can be bootstrapped like this; the error says what to change. Call it before starting anything, because the
+    /// root group runs the same check.
     pub fn check(&self) -> Result<(), String> {
         check_map(&self.map)?;
         let partitions: BTreeSet<_> = self.partitions.iter().collect();
@@ -67,13 +67,12 @@ impl Bootstrap {
         Ok(())
     }
 
-    /// Whether both found the same cluster, wherever its nodes are reached and in whatever order they are listed.
+    /// Whether both describe the same cluster, ignoring node addresses and node order.
     pub fn is_same_as(&self, other: &Bootstrap) -> bool {
         self.differences(other).is_empty()
     }
 
-    /// What `configured` says otherwise than this founding, for people. Not the addresses of nodes, which may change, nor the order in which
-    /// they are listed.
+    /// How `configured` differs from this bootstrap, for operators. Node addresses and node order are ignored.
     pub fn differences(&self, configured: &Bootstrap) -> Vec<String> {
         let mut found = Vec::new();
         let (stored, wanted) = (&self.map, &configured.map);
@@ -105,7 +104,7 @@ impl Bootstrap {
     }
 }
 
-/// What the configuration says otherwise of one node.
+/// How the configuration of one node differs.
 fn differences_of(stored: &Node, configured: &Node) -> Vec<String> {
     let mut found = Vec::new();
     let mut compare = |what: &str, stored: String, configured: String| {
@@ -119,7 +118,7 @@ fn differences_of(stored: &Node, configured: &Node) -> Vec<String> {
     found
 }
 
-/// The founding in the rows of the root group, of which `row` gives one by its key.
+/// Read the bootstrap through `row`, which looks up a root row by key.
 pub fn founding_in(row: impl FnOnce(&[u8]) -> Result<Option<Vec<u8>>, String>) -> Result<Option<Bootstrap>, String> {
     row(BOOTSTRAP)?.map(|row| wire::decode(&row).map_err(|error| error.to_string())).transpose()
 }

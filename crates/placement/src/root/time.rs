@@ -1,11 +1,13 @@
-//! Cluster time: what expires is judged by it. The leader gathers what the root voters' clocks showed, and a command brings
-//! all of it; here the median is taken.
+//! Cluster time, which decides expiry. The leader proposes the clock readings of all root voters in one command. The state machine takes
+//! their median.
 //!
-//! Always holds: cluster time never goes back, and a mark brings it forward by [`STEP_MS_MAX`] at most, the first one
-//! excepted. It moves only while the clocks of a majority of the voters are heard and agree within [`AGREE_MS`], and is no later than
-//! one of those that agree: at most `(n - 1) / 2` of `n` clocks, showing whatever, be they fast, slow or silent, neither hasten nor delay
-//! it; and where more are wild, it stands unless those that are agree. A reading is as old as its way here, and older ones do no
-//! harm: cluster time is a lower bound.
+//! Always holds:
+//!
+//! - Cluster time never goes back. Each mark but the first advances it by at most [`STEP_MS_MAX`].
+//! - It moves only while a majority of the voters report clocks within [`AGREE_MS`] of each other, and never past all of those.
+//! - So a minority of wrong or silent clocks can neither speed it up nor slow it down. If more are wrong, it stops unless they agree.
+//!
+//! Delayed readings do no harm, because cluster time is a lower bound.
 
 use super::{Verdict, decode_row};
 use crate::Error;
@@ -18,11 +20,11 @@ use std::collections::BTreeSet;
 
 const TIME: &[u8] = b"time";
 
-/// Furthest that one mark goes, in milliseconds: thirty times [`crate::service::MARK_EVERY`]. So clocks of which most are wrong at
-/// once do limited harm, and after a month in which the cluster was off cluster time catches up in a day.
+/// Largest advance of one mark: thirty times [`crate::service::MARK_EVERY`]. It limits the harm when most clocks are wrong together. After
+/// a month of downtime, cluster time catches up in a day.
 pub const STEP_MS_MAX: u64 = 5 * 60 * 1000;
 
-/// Furthest that the readings of clocks lie apart which agree, in milliseconds: a minute, and as long as a node's last word may be old.
+/// Largest difference between clocks that agree: a minute, plus the greatest age of a reading.
 pub const AGREE_MS: u64 = 60_000 + SUSPECT_AFTER.as_millis() as u64;
 
 /// Most voters that a mark may name.
@@ -40,7 +42,7 @@ pub(super) fn mark(rows: &mut RowsMut<'_>, clocks: &[(ReplicaId, Option<u64>)]) 
         probe!("placement: cluster time was held as no majority of the clocks agrees");
         return Ok(Verdict::Unchanged(Reply::Time { now_ms: known }));
     }
-    // It is one of those that agree: a majority of neighbours has the middle among it.
+    // The median is among the agreeing clocks: any majority of adjacent values includes the middle one.
     let shown = median(shown.into_iter().map(Option::unwrap_or_default).collect());
     let next = if known == 0 { shown } else { shown.min(known.saturating_add(STEP_MS_MAX)) };
     if next < shown {

@@ -1,7 +1,10 @@
 //! Volumes in the root group.
 //!
-//! Invariants: an id is given out once; a volume has as many slots as its scheme, on distinct drives that were known
-//! and In when it was made; it takes blobs only after every slot was reported durable, and open under its epoch; an epoch only rises.
+//! Always holds:
+//!
+//! - A volume id is never reused, and an epoch only rises.
+//! - A volume has as many slots as its scheme, on distinct drives that were known and In at its creation.
+//! - It takes blobs only after every slot was reported durable and open at its epoch.
 
 pub mod works;
 
@@ -12,7 +15,7 @@ use consensus::{Rows, RowsMut};
 use protocol::{Epoch, Generation, Scheme, SlotPlace, Volume, VolumeId, VolumeState, wire};
 use std::collections::BTreeSet;
 
-/// Of a volume that was never sealed. One that is Building under a later epoch has blobs.
+/// The epoch of a volume that was never sealed. A Building volume at a later epoch holds blobs.
 pub const FIRST: Epoch = Epoch(1);
 /// Most volumes that are not sealed: bounds what a leader holds and what one query returns.
 pub const UNSEALED_MAX: usize = 4096;
@@ -50,8 +53,8 @@ pub(super) fn create(
     Ok(Verdict::Changed(Reply::Volume(volume)))
 }
 
-/// All slots of the volume take shards under `epoch`, so it takes blobs. Repeating it is harmless; a volume that was sealed meanwhile stays as it is,
-/// also if it is being reopened by now: that its slots were opened under an earlier epoch says nothing.
+/// Open the volume: all its slots take shards at `epoch`. Idempotent. A late report is refused, even if the volume is being reopened,
+/// because it says nothing about the slots at the new epoch.
 pub(super) fn open(rows: &mut RowsMut<'_>, id: VolumeId, epoch: Epoch) -> Result<Verdict, Error> {
     let volume = find_mut(rows, id).ok_or(Error::NoSuchVolume)?;
     let is_late = volume.epoch != epoch;
@@ -69,8 +72,10 @@ pub(super) fn open(rows: &mut RowsMut<'_>, id: VolumeId, epoch: Epoch) -> Result
     }
 }
 
-/// A sealed volume becomes Building under the next epoch. All its slots are there, and each is opened under that epoch before it takes blobs. If that is given
-/// up it is sealed as ever, under the epoch after: no slot is ever at a later one than its volume. The same again is answered with what was begun.
+/// Make a sealed volume Building at the next epoch. Idempotent.
+///
+/// The row is raised before any slot is reopened, and an abandoned reopening seals at the epoch after. So no slot is ever ahead of its
+/// volume, where it would refuse every fence.
 pub(super) fn reopen(rows: &mut RowsMut<'_>, counters: &mut Counters, id: VolumeId, epoch: Epoch) -> Result<Verdict, Error> {
     let volume = find_mut(rows, id).ok_or(Error::NoSuchVolume)?;
     let next = Epoch(epoch.0.saturating_add(1));
@@ -94,7 +99,7 @@ pub(super) fn reopen(rows: &mut RowsMut<'_>, counters: &mut Counters, id: Volume
     Ok(Verdict::Changed(Reply::Volume(volume)))
 }
 
-/// Answers with the volume as it is afterwards: also under another epoch, where nothing is changed (I11).
+/// Seal the volume and return it. At any other epoch nothing changes (I11).
 pub(super) fn seal(rows: &mut RowsMut<'_>, counters: &mut Counters, id: VolumeId, epoch: Epoch) -> Result<Verdict, Error> {
     let volume = find_mut(rows, id).ok_or(Error::NoSuchVolume)?;
     if volume.epoch != epoch || volume.state == VolumeState::Sealed {
@@ -137,7 +142,7 @@ pub(super) fn query_unsealed(rows: &Rows<'_>, counters: &Counters) -> Reply {
     Reply::Unsealed(UnsealedVolumes { volumes, created: counters.volume, sealed, at_risk })
 }
 
-/// That one more volume may be unsealed.
+/// Check that one more volume may be unsealed.
 fn check_room(rows: &RowsMut<'_>) -> Result<(), Error> {
     let mut unsealed = 0;
     rows.scan(UNSEALED, UNSEALED_END, &mut |_, _| {
@@ -150,7 +155,7 @@ fn check_room(rows: &RowsMut<'_>) -> Result<(), Error> {
     Err(Error::Refused(format!("{UNSEALED_MAX} volumes are building or open, which is the limit")))
 }
 
-/// The leader chose by what it believed; what is believed here is the state.
+/// The leader chose from its soft state. Check the choice against the rows.
 fn check(rows: &RowsMut<'_>, scheme: Scheme, slots: &[SlotPlace]) -> Result<(), String> {
     if scheme.total() == 0 || scheme.total() > protocol::limits::SLOTS_MAX || scheme.data() == 0 {
         return Err(format!("{scheme} is not a scheme"));
@@ -283,7 +288,7 @@ mod tests {
         assert_eq!(unsealed(&model).sealed, 1);
     }
 
-    /// Gateways that make and reopen volumes, and die or stand still at any step; slots that are fenced for work. Their words come in any order.
+    /// Gateways build and reopen volumes, and die or pause at any step. Slots are fenced for work. Messages arrive in any order.
     #[test]
     fn whatever_is_given_up_no_slot_is_ahead_of_its_volume_and_no_open_volume_is_ahead_of_a_slot() {
         for seed in 0..300u64 {

@@ -1,8 +1,8 @@
-//! Slots on drives that are gone come to other drives. The root's leader finds out which, chooses where to, and enters the work; the node that
-//! has the new drive does it (`repair`). Whoever leads next goes on from the rows.
+//! Schedules the rebuild of slots that are damaged or whose drives are gone. The root leader chooses a target drive and records the work.
+//! The target's node carries it out (crate `repair`). The next leader continues from the rows.
 //!
-//! What is due is derived from the rows of volumes, page by page, and queued nowhere but in memory. One volume that cannot be helped holds up no
-//! other: it is tried again after pauses that grow.
+//! Due volumes are derived from the volume rows, page by page, and queued only in memory. A volume that cannot be rebuilt blocks no other:
+//! it is retried with exponential backoff.
 
 use super::{RootLeader, State};
 use crate::Error;
@@ -19,17 +19,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Between two looks at what is due.
+/// Interval between scheduling passes.
 const LOOK: Duration = Duration::from_secs(2);
 /// The longest wait for the root group.
 pub(crate) const STEP: Duration = Duration::from_secs(5);
-/// Pages of volumes that one look reads.
+/// Pages of volumes that one pass reads.
 const PAGES_A_LOOK: usize = 8;
 /// Between two walks over all volumes.
 const ROUND_PAUSE: Duration = Duration::from_secs(10);
-/// And where the last one found nothing on a drive that is gone.
+/// The same, if the last walk found nothing to do.
 const CLEAN_PAUSE: Duration = Duration::from_secs(120);
-/// A drive that is to be filled and is away for so long is given up.
+/// Work is abandoned when its target has been away for this long.
 const TARGET_PATIENCE: Duration = Duration::from_secs(60);
 /// Reads that last longer are not waited for.
 const READS_MAX: Duration = Duration::from_secs(86_400);
@@ -37,43 +37,44 @@ const READS_MAX: Duration = Duration::from_secs(86_400);
 const UNHEARD_READS: Duration = Duration::from_secs(3600);
 /// Damaged slots of a node that are known at a time.
 const DAMAGED_MAX: usize = 256;
-/// Volumes that take blobs are sealed no more often for a damaged slot. They are reopened when it is whole, so that none is used up by it; but so long a gateway
-/// may take to look for another one: all at once would leave writers without any.
+/// Shortest interval between two seals for damaged slots. A gateway may need this long to find another volume, so sealing all at once would
+/// leave writers with none. The volumes can be reopened after the rebuild.
 const SEAL_EVERY: Duration = Duration::from_secs(5);
-/// Volumes for which one look chooses drives.
+/// Most volumes for which one pass chooses targets.
 pub(crate) const CHOSEN_MAX: usize = 64;
 /// Volumes that are known to be due at a time: those with the fewest slots left.
 const DUE_MAX: usize = 1024;
-/// Slots that come to one drive at a time, and to all of one node.
+/// Most concurrent rebuilds onto one drive, and onto one node.
 const COMING_TO_DRIVE_MAX: usize = 2;
 const COMING_TO_NODE_MAX: usize = 8;
-/// A volume that could not be helped is tried again after this long, then after twice as long each time.
+/// First backoff after a failed rebuild. It doubles each time.
 const PAUSE_MIN: Duration = Duration::from_secs(10);
 const PAUSE_MAX: Duration = Duration::from_secs(3600);
-/// For what a volume waits that no drive can take a slot of.
+/// The reason shown for a volume that has no possible target drive.
 const NO_DRIVE: &str =
     "no drive is free that has no slot of it, and a twentieth of its space left: bring one back, replace one, or make room";
 /// A drive that could not be filled is given nothing else for this long.
 const DRIVE_PAUSE: Duration = Duration::from_secs(60);
 
-/// What the leader believes of work on volumes.
+/// The leader's soft state about rebuilds.
 #[derive(Default)]
 pub(crate) struct RebuildState {
     /// All work, as it was last read; `None` before that.
     works: Option<Vec<Work>>,
-    /// Since when it leads.
+    /// When this leader first read the work rows.
     since: Option<Instant>,
-    /// When each node last asked for its work: others run older programs, and would never do it. And since when the oldest read was under way there.
+    /// Each node's last request for work, with the age of its oldest read. A node that never asks runs an older build and would never do
+    /// the work.
     keepers: BTreeMap<NodeId, KeeperReport>,
-    /// Volumes that could not be helped: how often, and until when they wait.
+    /// Volumes whose rebuild failed: the number of failures, and the end of the backoff.
     pauses: BTreeMap<VolumeId, (u32, Instant)>,
     /// Drives that could not be filled, and until when they are left alone.
     refused: BTreeMap<DriveId, Instant>,
-    /// For what volumes wait of which a slot is to be rebuilt.
+    /// Why the rebuild of each volume is blocked.
     waits: BTreeMap<VolumeId, String>,
-    /// Slots of which parts are lost, as their nodes said last.
+    /// Damaged slots, from each node's last report.
     damaged: BTreeMap<NodeId, Vec<(DriveId, VolumeId, SlotIndex)>>,
-    /// When a volume was sealed last so that one of its slots can be made anew.
+    /// When a volume was last sealed because of a damaged slot.
     sealed: Option<Instant>,
     survey: Survey,
 }
@@ -87,15 +88,15 @@ struct KeeperReport {
 /// A walk over all volumes that never ends while something is due.
 #[derive(Default)]
 struct Survey {
-    /// The drives that keep no slots, as of when it began.
+    /// The drives that were gone when the survey began.
     gone: BTreeSet<DriveId>,
     /// Drives from which nothing can be read at present.
     away: BTreeSet<DriveId>,
     /// The last volume that it read.
     at: Option<VolumeId>,
-    /// Of the next round.
+    /// When the next round begins.
     begins: Option<Instant>,
-    /// By the slots that can be read now, beyond those that are needed.
+    /// Due volumes, ordered by their number of spare readable slots.
     due: BTreeSet<(usize, VolumeId)>,
     /// The last one for which drives were sought.
     sought: Option<(usize, VolumeId)>,
@@ -114,7 +115,7 @@ impl Survey {
     /// The last volume was read.
     fn end_round(&mut self) {
         let left = std::mem::take(&mut self.left);
-        // Nothing new comes to a drive that is gone: what is clean stays so, but for what was on its way when it went.
+        // A drive that is gone gets no new slots. So a clean result stays clean, except for work that was already in flight.
         let pause = if left.is_empty() && self.due.is_empty() { CLEAN_PAUSE } else { ROUND_PAUSE };
         self.left_before = Some(left);
         self.begins = Some(now() + pause);
@@ -124,14 +125,14 @@ impl Survey {
         let is_whole = volume.slots.iter().all(|slot| !self.gone.contains(&slot.drive));
         let is_due = match volume.state {
             VolumeState::Sealed => !is_whole || volume.at_risk,
-            // Those on a drive that went are sealed for that. One at risk would stay so while nobody writes to it.
+            // Open volumes on a drive that is gone get sealed anyway. An idle one at risk would never be sealed otherwise.
             VolumeState::Open => is_whole && volume.at_risk,
             VolumeState::Building => false,
         };
         if !is_due {
             return;
         }
-        // A drive that was declared lost may be there yet, and is read as long as it is.
+        // A drive that was declared lost still serves as a source while it answers.
         let readable = volume.slots.iter().filter(|slot| !self.away.contains(&slot.drive)).count();
         // With fewer than are needed there is nothing to fill a slot from: it is looked at again in the next round.
         let Some(spare) = readable.checked_sub(volume.scheme.data()) else { return };
@@ -182,7 +183,8 @@ impl RootLeader {
             }
         }
         self.state().end_late_reopenings();
-        // Before all others: objects cannot be read until then. But one that did not come back may be helped by what else there is to do for its volume.
+        // Last copies go first, because objects are unreadable until then. Those that failed before go after the other moves, which may
+        // help their volumes.
         self.bring_slots_back(false).await?;
         self.survey().await?;
         self.begin_moves().await?;
@@ -190,7 +192,7 @@ impl RootLeader {
         self.mend_damaged().await
     }
 
-    /// Read on over the volumes, from the beginning if other drives are gone by now.
+    /// Continue the walk over the volumes. Restart it if the set of gone drives has changed.
     async fn survey(&self) -> Result<(), Error> {
         let is_idle = self.with_gone(|state, map, gone| {
             let unusable = state.watch.unusable(map);
@@ -227,7 +229,7 @@ impl RootLeader {
         Ok(())
     }
 
-    /// Enter work for volumes that are due, those with the fewest slots left first, as far as the drives where they belong take some.
+    /// Begin work on due volumes, fewest spare slots first, as far as their targets have capacity.
     async fn begin_moves(&self) -> Result<(), Error> {
         let due = self.state().healing.due();
         for id in due {
@@ -263,7 +265,7 @@ impl RootLeader {
         Ok(())
     }
 
-    /// Have slots of which parts are lost made anew where they are. For that their volumes must be sealed, one after another of those that are not.
+    /// Begin in-place rebuilds of damaged slots. Unsealed volumes are sealed first, one at a time.
     async fn mend_damaged(&self) -> Result<(), Error> {
         let damaged: Vec<_> = {
             let healing = &self.state().healing;
@@ -278,7 +280,7 @@ impl RootLeader {
                 Err(Error::NoSuchVolume) => continue,
                 Err(error) => return Err(error),
             };
-            // A slot that came to another drive meanwhile is none of this volume's any more.
+            // If the slot has moved meanwhile, the damaged file is a stray slot.
             if volume.slots.get(usize::from(slot.0)) != Some(&to) || !self.state().healing.takes(node, drive) {
                 continue;
             }
@@ -299,7 +301,7 @@ impl RootLeader {
         Ok(())
     }
 
-    /// Enter work on a volume. False if something changed since it was read: the next look finds out.
+    /// Record work on a volume. False if the state has changed since it was read; the next pass sees the change.
     pub async fn begin_work(&self, volume: &Volume, plan: Plan) -> Result<bool, Error> {
         match self.propose(Command::BeginWork { volume: volume.id, epoch: volume.epoch, plan }, now() + STEP).await {
             Ok((_, Reply::Work(work))) => {
@@ -317,7 +319,7 @@ impl RootLeader {
         }
     }
 
-    /// The work that `node` is to do. Not before it was read in this term: a node that is told of none gives up what it has begun.
+    /// The work for `node`. Fails until the rows were read in this term, because an empty answer makes the node cancel its work.
     pub fn works_of(&self, node: NodeId, damaged: &[(DriveId, VolumeId, SlotIndex)], reading_ms: u64) -> Result<Vec<Work>, Error> {
         let healing = &mut self.state().healing;
         healing.keepers.insert(node, KeeperReport { asked: now(), reading: Duration::from_millis(reading_ms).min(READS_MAX) });
@@ -328,9 +330,11 @@ impl RootLeader {
         Ok(works.iter().filter(its).copied().collect())
     }
 
-    /// For how long the oldest read of an object lasts that is under way at any gateway; one that lasts for more than a day is not waited for. A gateway that is not heard may
-    /// go on reading, and counts for an hour at least. `None` while not all of them can have told it, and while a node runs a program that does not: that would take
-    /// deleted shards for damage, too.
+    /// The age of the oldest object read in progress at any gateway, capped at a day. A silent gateway may still be reading, and counts as
+    /// at least an hour.
+    ///
+    /// `None` until all nodes have had time to report, and while a live node does not report. Such a node runs an older build, which would
+    /// also take deleted shards for damage.
     pub fn reading_ms(&self) -> Result<Option<u64>, Error> {
         self.with_gone(|state, map, _| {
             let healing = &state.healing;
@@ -342,7 +346,7 @@ impl RootLeader {
                 longest = longest.max(match keeper {
                     Some((keeper, ago)) if ago < SUSPECT_AFTER => keeper.reading + ago,
                     _ if is_heard => return None,
-                    // Nobody knows how long it goes on: space must come back all the same.
+                    // Its reads could last any time, but space must be reclaimed eventually.
                     Some((keeper, _)) => UNHEARD_READS.max(keeper.reading),
                     None => UNHEARD_READS,
                 });
@@ -352,7 +356,7 @@ impl RootLeader {
         })
     }
 
-    /// A slot is whole on its new drive: from now on it is there.
+    /// A slot is complete on its target: switch the layout.
     pub async fn filled(&self, volume: VolumeId, attempt: u64, deadline: Instant) -> Result<(), Error> {
         match self.propose(Command::FinishWork { volume, attempt }, deadline).await? {
             (_, Reply::Volume(volume)) => {
@@ -361,7 +365,7 @@ impl RootLeader {
                 let healing = &mut self.state().healing;
                 healing.works.iter_mut().for_each(|works| works.retain(|work| work.volume != volume.id));
                 healing.pauses.remove(&volume.id);
-                // What was said of it before is over; its node says so again if not.
+                // Earlier damage reports are outdated. Nodes repeat those that still apply.
                 healing.damaged.values_mut().for_each(|slots| slots.retain(|(_, damaged, _)| *damaged != volume.id));
                 // Another slot of it may be due.
                 healing.survey.take(&volume);
@@ -371,7 +375,7 @@ impl RootLeader {
         }
     }
 
-    /// A slot cannot be filled there, or not now: the volume is left alone for a while, and so is the drive if it is to blame.
+    /// A fill failed: abandon the work and back off from the volume, and from the target if it was at fault.
     pub async fn not_filled(&self, volume: VolumeId, attempt: u64, refusal: &FillFailure, deadline: Instant) -> Result<(), Error> {
         let FillFailure { why, target, seen } = refusal;
         self.propose(Command::AbandonWork { volume, attempt, seen: *seen }, deadline).await?;
@@ -382,7 +386,7 @@ impl RootLeader {
         Ok(())
     }
 
-    /// A new drive in the place of `drive`, which must be gone. The same one as long as it is asked for.
+    /// Replace `drive`, which must be gone. Repeating the call returns the same new drive.
     pub async fn replace_drive(&self, drive: DriveId, by_its_node: bool, deadline: Instant) -> Result<NewDrive, Error> {
         self.prepare(deadline).await?;
         // A node that starts again is silent for a while, too: only it knows whether its drive is there.
@@ -395,7 +399,7 @@ impl RootLeader {
             return Err(Error::Unavailable(format!("drive {drive} is in use, or was a moment ago: nothing replaces a drive that serves")));
         }
         let replace = Command::ReplaceDrive { drive };
-        // Before the drive is given up for good: nothing could take its place.
+        // Check before the drive is declared lost for good: otherwise nothing could replace it.
         if self.version() < Some(replace.since()) {
             let why = "not all replicas of the root group have said that their programs can replace drives; one that is away is not waited for after 70 minutes";
             return Err(Error::Unavailable(why.into()));
@@ -411,7 +415,7 @@ impl RootLeader {
 }
 
 impl State {
-    /// Drives as targets of moves, as far as is believed.
+    /// Which drives can be targets of moves, according to the soft state.
     pub fn targets(&self, map: &ClusterMap, gone: &BTreeSet<DriveId>) -> Targets {
         let (unusable, healing) = (self.unusable(map), &self.healing);
         let mut targets = Targets { gone: gone.clone(), coming: healing.coming(), ..Targets::default() };
@@ -430,14 +434,14 @@ impl State {
 }
 
 impl RebuildState {
-    /// Volumes for which drives are sought now: some of those that are due, going on behind the last one.
+    /// The due volumes for this pass, continuing after the last one of the previous pass.
     fn due(&mut self) -> Vec<VolumeId> {
         let may_begin = |(_, volume): &&(usize, VolumeId)| self.is_free(*volume);
         let Survey { due, sought, .. } = &self.survey;
         let behind = |one: &&(usize, VolumeId)| sought.is_none_or(|sought| **one > sought);
         let in_turn = due.iter().filter(behind).chain(due.iter().filter(|one| !behind(one)));
         let chosen: Vec<(usize, VolumeId)> = in_turn.filter(may_begin).take(CHOSEN_MAX).copied().collect();
-        // Fewer than could be: the next look begins with the neediest.
+        // If the batch is not full, the next pass begins with the most urgent volume again.
         self.survey.sought = chosen.last().copied().filter(|_| chosen.len() == CHOSEN_MAX);
         chosen.into_iter().map(|(_, volume)| volume).collect()
     }
@@ -452,7 +456,7 @@ impl RebuildState {
         self.works.iter().flatten().any(|work| work.volume == volume) && !runtime::planted("two-works-on-a-volume")
     }
 
-    /// Whether parts of a slot that has its place in the volume are lost, as its node says.
+    /// Whether a slot of the volume's layout was reported damaged.
     pub fn is_damaged(&self, volume: &Volume) -> bool {
         let is_its = |drive: DriveId, slot: SlotIndex| volume.slots.get(usize::from(slot.0)).is_some_and(|place| place.drive == drive);
         self.damaged.values().flatten().any(|(drive, damaged, slot)| *damaged == volume.id && is_its(*drive, *slot))
@@ -463,12 +467,12 @@ impl RebuildState {
         !self.is_worked_on(volume) && self.pauses.get(&volume).is_none_or(|(_, until)| now() >= *until)
     }
 
-    /// Whether the last work on a volume came to nothing.
+    /// Whether the last work on a volume failed.
     pub fn has_failed(&self, volume: VolumeId) -> bool {
         self.pauses.contains_key(&volume)
     }
 
-    /// There is reason to hope that a volume can be helped that could not before.
+    /// End the volume's backoff, because a retry may succeed now.
     pub fn try_again(&mut self, volume: VolumeId) {
         self.pauses.remove(&volume);
     }
@@ -485,7 +489,7 @@ impl RebuildState {
         }
     }
 
-    /// For what volumes wait.
+    /// Blocked volumes, each with the reason.
     pub fn waits(&self) -> Vec<(VolumeId, String)> {
         self.waits.iter().map(|(volume, why)| (*volume, why.clone())).collect()
     }
@@ -507,7 +511,7 @@ impl RebuildState {
         self.pauses.insert(volume, (failures + 1, now() + pause));
     }
 
-    /// Slots that are to come to each drive.
+    /// The number of rebuilds in progress onto each drive.
     fn coming(&self) -> BTreeMap<DriveId, usize> {
         let mut coming = BTreeMap::new();
         for Work { plan: Plan::Move { to, .. }, .. } in self.works.iter().flatten() {

@@ -1,7 +1,7 @@
-//! Slots come back to drives that had them before, if objects cannot be read without: a drive that was away has its files still, and others that took over its slots
-//! may be lost since, more of them than there is parity.
+//! Moves slots back to stray files that hold the last copies of some shards. A drive that was away still has its files. Meanwhile the
+//! layout may have lost more drives than there is parity.
 //!
-//! The nodes that have such files say so. That is soft state of the root's leader, gone with it, and said again every few seconds.
+//! Nodes report such files every few seconds. The reports are soft state of the root leader.
 
 use super::RootLeader;
 use super::healing::{CHOSEN_MAX, STEP};
@@ -15,25 +15,25 @@ use protocol::{NodeId, SlotIndex, SlotPlace, Volume, VolumeId, VolumeState};
 use runtime::time::{Instant, now, since};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Such slots of a node that are known at a time.
+/// Most reported slots that are kept per node.
 const KNOWN_MAX: usize = 256;
 
-/// What nodes said last of such slots on their drives.
+/// Each node's latest report of last copies.
 #[derive(Default)]
 pub(crate) struct LastCopies {
     told: BTreeMap<NodeId, (Instant, Vec<LastCopy>)>,
-    /// The last volume that was looked at: one that cannot be helped holds up no other.
+    /// Where the next pass continues, so that a stuck volume blocks no other.
     last: Option<VolumeId>,
 }
 
 impl LastCopies {
-    /// What counts of it: a node that is silent for a while may have lost them.
+    /// Recent reports only: a silent node may have lost its files.
     fn all(&self) -> impl Iterator<Item = (SlotPlace, &LastCopy)> {
         let heard = self.told.iter().filter(|(_, (at, _))| since(*at) < SUSPECT_AFTER);
         heard.flat_map(|(node, (_, slots))| slots.iter().map(|slot| (SlotPlace { node: *node, drive: slot.drive }, slot)))
     }
 
-    /// Those of a volume, whatever became of it since they were found.
+    /// The last copies of a volume, at whatever epoch they were found.
     pub fn of(&self, volume: VolumeId) -> Vec<(SlotIndex, SlotPlace)> {
         self.all().filter(|(_, slot)| slot.at.volume == volume).map(|(place, slot)| (slot.at.slot, place)).collect()
     }
@@ -56,21 +56,22 @@ impl LastCopies {
 }
 
 impl RootLeader {
-    /// What `node` says of such slots on its drives: all of them.
+    /// Replace the report of `node`.
     pub fn hear_of_last_copies(&self, node: NodeId, mut slots: Vec<LastCopy>) -> Result<(), Error> {
         let mut state = self.state();
         let its = state.drives_of(node)?;
         slots.retain(|slot| its.contains(&slot.drive));
         slots.truncate(KNOWN_MAX);
         let known: BTreeSet<VolumeId> = state.last_copies.all().map(|(_, slot)| slot.at.volume).collect();
-        // What could not be helped before may be now.
+        // With a new source, a rebuild that failed may succeed.
         let new = slots.iter().map(|slot| slot.at.volume).filter(|volume| !known.contains(volume));
         new.for_each(|volume| state.healing.try_again(volume));
         state.last_copies.told.insert(node, (now(), slots));
         Ok(())
     }
 
-    /// Enter work for volumes of which objects cannot be read without such a slot: one after another, until they can. `again`: for those where that has failed, else for the others.
+    /// Begin to move back one slot of each volume that has last copies. `again` selects the volumes whose last work failed; otherwise the
+    /// rest are taken.
     pub async fn bring_slots_back(&self, again: bool) -> Result<(), Error> {
         let volumes = {
             let state = &mut *self.state();

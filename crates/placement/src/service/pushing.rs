@@ -1,5 +1,7 @@
-//! The leader's side of watching: a watcher's question stays until there is news for it. A watcher costs the leader the question
-//! that waits, and nothing that grows: what it has not heard yet stands in the ring that all share ([`crate::changes`]), or no more.
+//! The leader's side of the watch: a request is held until something changes.
+//!
+//! A slow watcher costs the leader only its waiting request. Unsent changes are in the shared ring ([`crate::changes`]), or the watcher is
+//! reset.
 
 use super::RootLeader;
 use crate::Error;
@@ -12,10 +14,10 @@ use runtime::time::{Instant, now, sleep_until};
 use std::sync::Weak;
 use std::time::Duration;
 
-/// The longest wait for the group's own word.
+/// The longest wait for a linearizable read.
 const READ: Duration = Duration::from_secs(1);
 
-/// Answer a watcher. The service may end meanwhile: a question that waits does not keep it.
+/// Answer a watcher. A waiting request does not keep the service alive.
 pub(crate) async fn serve(weak: &Weak<RootLeader>, changes: &Changes, request: &Request) -> Result<LeaderReply, Refusal> {
     let WatchRequest { since } = wire::decode(&request.meta).map_err(|error| Refusal::Failed(Error::Malformed(error.to_string())))?;
     let gone = || Refusal::NotLeader { hint: None };
@@ -23,7 +25,7 @@ pub(crate) async fn serve(weak: &Weak<RootLeader>, changes: &Changes, request: &
         runtime::probe!("placement: too many watchers");
         return Err(Refusal::Failed(Error::Busy));
     };
-    // The group's own word first: what happened while the watcher was away, or before this node led, wakes nobody.
+    // Read the group first: changes from before this request, or before this node led, raise no signal.
     let first = weak.upgrade().ok_or_else(gone)?.news(since).await?;
     let Some(since) = since.filter(|_| first.is_nothing()) else { return Ok(LeaderReply::News(first)) };
     let mut signal = changes.signal();
@@ -48,7 +50,7 @@ impl RootLeader {
     async fn news(&self, since: Option<u64>) -> Result<ChangeBatch, Refusal> {
         self.refuse_unless_leading()?;
         let until: Instant = now() + READ;
-        // Whatever is asked: each answer has the revision.
+        // Any query will do: every answer carries the revision.
         let (revision, _) = self.read(Query::Time, until).await.map_err(Refusal::Failed)?;
         Ok(self.changes.news(since, revision))
     }

@@ -1,8 +1,7 @@
-//! Sealed volumes take blobs again, before new ones are made: records name volumes, so two that are half empty can never become one, and their number
-//! would grow with every drive that fails for a moment.
+//! Reopens sealed volumes before new ones are created. Records refer to volumes, so two half-empty volumes can never be merged. Without
+//! reopening, their number would grow with every brief drive failure.
 //!
-//! What nodes say of room on their drives is soft state of the root's leader: it may be wrong, and is gone with it. The state machine judges a reopening, and the
-//! slots do.
+//! The nodes' reports of room are soft state and may be wrong. The state machine and the slots check each reopening.
 
 use super::{DRIVE_AWAY, RootLeader, State};
 use crate::commands::{Command, Query, Reply, unexpected};
@@ -18,29 +17,29 @@ use std::time::Duration;
 const LOOKED_AT_MAX: usize = 16;
 /// Slots of a drive that are known to have room.
 const ROOMY_MAX: usize = 256;
-/// How long is waited for what a node says of a drive that can be used. Else each new leader would have volumes made that nobody needs.
+/// How long to wait for the first room report of a usable drive. Without it each new leader would create needless volumes.
 const PATIENCE: Duration = Duration::from_secs(3);
 /// A volume that does not fit is looked at again after this long.
 const ASIDE: Duration = Duration::from_secs(10);
-/// One that was reopened in vain waits for so long, and then twice as long each time, if it happens within [`COUNTS`].
+/// First backoff for a volume that fails after being reopened. It doubles with each failure within [`COUNTS`].
 const WAIT_MIN: Duration = Duration::from_secs(1);
 const COUNTS: Duration = Duration::from_secs(3600);
-/// Volumes of which is remembered that they were reopened, or do not fit.
+/// Most volumes that are remembered as reopened, or as set aside.
 const REMEMBERED_MAX: usize = 4096;
 /// A volume whose slots are not reopened by then is sealed again.
 const REOPENED_WITHIN: Duration = Duration::from_secs(60);
 /// While not all replicas of the root group know the command, it is tried again after this long.
 const UNKNOWN_FOR: Duration = Duration::from_secs(60);
 
-/// What the leader believes of sealed volumes.
+/// The leader's soft state about sealed volumes.
 #[derive(Default)]
 pub(crate) struct ReopenState {
     /// Nodes whose programs can reopen slots.
     able: BTreeSet<NodeId>,
-    /// Slots with room by drive, as its node said last. That counts until it says something else: a sealed slot gets no fuller, and a drive that is away is
-    /// not used anyway.
+    /// Slots with room, from each drive's last report. Reports do not expire: a sealed slot gets no fuller, and a missing drive is not used
+    /// anyway.
     room: BTreeMap<DriveId, BTreeSet<RoomySlot>>,
-    /// Drives that can be used and of which nothing was said yet: since when that is noticed.
+    /// Usable drives without a report, and when that was first noticed.
     unsaid: BTreeMap<DriveId, Instant>,
     /// When each volume was reopened last, and how often in vain.
     reopened: BTreeMap<VolumeId, (Instant, u32)>,
@@ -65,12 +64,12 @@ impl ReopenState {
         }
     }
 
-    /// A slot of the volume may be full: what was said of it counts no more.
+    /// A slot of the volume may be full: drop the reports about it.
     pub fn forget(&mut self, volume: VolumeId) {
         self.room.values_mut().for_each(|slots| slots.retain(|slot| slot.at.volume != volume));
     }
 
-    /// A slot of the volume failed, and not for its drive. If it was reopened within the hour it waits, twice as long each time.
+    /// A slot failed for a reason other than its drive. A reopened volume backs off, twice as long for each failure within an hour.
     fn note_failure(&mut self, volume: VolumeId, now: Instant) {
         let Some((at, failures)) = self.reopened.get_mut(&volume) else { return };
         if now.saturating_duration_since(*at) >= COUNTS {
@@ -117,7 +116,7 @@ impl ReopenState {
         whole.into_iter().map(|(_, volume)| volume).collect()
     }
 
-    /// Whether what was said is of the very slots of this layout.
+    /// Whether room was reported for exactly the slots of this layout.
     fn has_room(&self, volume: &Volume) -> bool {
         volume.slots.iter().zip(0..).all(|(place, index)| {
             let is_it = |slot: &RoomySlot| {
@@ -128,7 +127,7 @@ impl ReopenState {
         })
     }
 
-    /// Whether something may be said in a moment of one of these drives, which can be used.
+    /// Whether the first report of one of these drives is still worth waiting for.
     fn is_awaiting(&mut self, usable: impl Iterator<Item = DriveId>, now: Instant) -> bool {
         let unsaid = usable.filter(|drive| !self.room.contains_key(drive));
         self.unsaid = unsaid.map(|drive| (drive, self.unsaid.get(&drive).copied().unwrap_or(now))).collect();
@@ -137,26 +136,26 @@ impl ReopenState {
 }
 
 impl State {
-    /// A slot failed for good, as a gateway says. True if its volume is to be sealed for it.
+    /// A gateway reported a failed slot. True if a seal was queued.
     pub fn slot_failed(&mut self, volume: VolumeId, epoch: Option<Epoch>, slot: SlotIndex, reason: &str) -> bool {
         let is_of_drive = reason == DRIVE_AWAY;
         if is_of_drive && self.volumes.is_new(volume) {
             return false;
         }
         let is_news = self.volumes.report(volume, epoch, &format!("slot {slot}: {reason}"));
-        // A drive that comes and goes is no fault of the volume. While it waited others would be made on the same drives.
+        // No backoff for a flapping drive: meanwhile new volumes would be created on the same drives, without end.
         if is_news && !is_of_drive {
             self.reopening.note_failure(volume, now());
         }
         is_news
     }
 
-    /// Whether this volume, with this work on it, can take blobs again of a writer that gets none of these drives.
+    /// Whether the volume can be reopened for a writer that must not use the `barred` drives.
     fn can_reopen(&self, volume: &Volume, work: Option<&Work>, choice: SchemeChoice, barred: &BTreeSet<DriveId>) -> bool {
         // As with open ones: a volume at risk serves only while nothing better can be made.
         let fits = volume.scheme == choice.scheme && (choice.at_risk || !volume.at_risk);
         let is_idle = volume.state == VolumeState::Sealed && work.is_none() && !self.healing.is_damaged(volume);
-        // What was said of room may be of a file that was left behind.
+        // The room report may have been about a stray slot.
         let is_there = volume.slots.iter().all(|place| !barred.contains(&place.drive));
         let is_worn = volume.epoch.0 > 8 && runtime::planted("often-moved-volume-stays-sealed");
         fits && is_idle && is_there && !is_worn && self.reopening.has_room(volume)
@@ -179,7 +178,7 @@ impl State {
 }
 
 impl RootLeader {
-    /// What `node` says of room on its drives. Of others it says nothing.
+    /// Record a room report. Only the drives of `node` count.
     pub fn hear_of_room(&self, node: NodeId, drives: Vec<DriveRoom>) -> Result<(), Error> {
         let mut state = self.state();
         let its = state.drives_of(node)?;
@@ -187,8 +186,7 @@ impl RootLeader {
         Ok(())
     }
 
-    /// A sealed volume for a writer at `node` for whom one would be made otherwise, if there is any: its slots are to be reopened. [`Error::Busy`]: that will be known in
-    /// a moment.
+    /// Begin to reopen a sealed volume for a writer at `node`, if one fits. [`Error::Busy`] while room reports are awaited.
     pub async fn reopen(
         &self,
         choice: SchemeChoice,
@@ -224,7 +222,7 @@ impl RootLeader {
             let (volume, work) = match self.read(Query::VolumeAndWork { volume: id }, deadline).await {
                 Ok((_, Reply::VolumeAndWork(volume, work))) => (volume, work),
                 Ok((_, other)) => return Err(unexpected(&other)),
-                // A file of a volume that was never entered, or not in this life of the root group.
+                // The volume was never recorded, or its row was lost in a recovery of the root group.
                 Err(Error::NoSuchVolume) => {
                     self.state().reopening.set_aside(id, now(), COUNTS);
                     continue;

@@ -1,8 +1,8 @@
-//! Replacing replicas whose drives are lost or out of reach for long, or that nothing heals as their nodes say, and those that a zone has too many of. The root's leader chooses a drive, asks the
-//! group for the exchange, and writes down what came of it; whoever leads next goes on from what is written.
+//! Replaces Raft replicas that are lost, long unreachable, beyond repair or badly spread. The root leader chooses a drive, asks the group
+//! to exchange the voter, and records the outcome. The next leader continues from the rows.
 //!
-//! Always holds: nothing here decides who belongs to a group. The root's rows say what is asked for, the group does it or not,
-//! each step any number of times, and only its own word ends a replacement.
+//! Always holds: only the group decides its membership. The root's rows record the request, every step can be repeated, and only the
+//! group's answer ends a replacement.
 
 use super::RootLeader;
 use crate::commands::{Command, Query, Reply, unexpected};
@@ -22,11 +22,11 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Between two looks at what is to be replaced.
+/// Interval between passes.
 const LOOK: Duration = Duration::from_secs(2);
-/// Every so many looks also at how replicas are spread.
+/// Every n-th pass also checks how replicas are spread.
 const SPREAD_EVERY: u32 = 30;
-/// Why a replica goes that is as good as any.
+/// The reason for moving a healthy replica.
 const MISPLACED: &str = "its zone or node has too many of the group";
 /// The longest that one group is waited for at a time: a learner may have to fetch a whole state.
 const EXCHANGE: Duration = Duration::from_secs(60);
@@ -42,7 +42,7 @@ const TOLD_AT_ONCE: usize = 16;
 /// Replace what is lost and what is spent, while leading.
 pub(crate) async fn replace_lost(root_leader: Arc<RootLeader>) {
     let mut queue: GroupQueue<BoxFuture<'static, Result<(), Error>>> = GroupQueue::default();
-    // The term in which nothing was under way that an earlier leader had begun.
+    // The term in which no replacement begun by an earlier leader was found.
     let mut settled = None;
     let look = |settled: Option<u64>, spread: Option<MisplacedReplicas>| {
         let root_leader = root_leader.clone();
@@ -52,7 +52,7 @@ pub(crate) async fn replace_lost(root_leader: Arc<RootLeader>) {
             Some((term, root_leader.look(settled == Some(term), spread).await))
         })
     };
-    // Looks since it leads, and which replicas were found misplaced by the last one that asked for that.
+    // Passes since this node became leader, and the result of the last check of the spread.
     let (mut count, mut spread) = (1u32, MisplacedReplicas::new());
     let mut complaints: BTreeMap<GroupId, String> = BTreeMap::new();
     let mut looking = look(None, Some(MisplacedReplicas::new()));
@@ -72,7 +72,7 @@ pub(crate) async fn replace_lost(root_leader: Arc<RootLeader>) {
             }
             found = &mut looking => {
                 match found {
-                    // Whoever leads now goes on.
+                    // The new leader continues.
                     None => (queue, count, spread) = (GroupQueue::default(), 0, MisplacedReplicas::new()),
                     Some((_, Err(error))) => tracing::debug!(%error, "the root's leader cannot look for replicas to replace"),
                     Some((term, Ok((due, groups, why)))) => {
@@ -91,10 +91,10 @@ pub(crate) async fn replace_lost(root_leader: Arc<RootLeader>) {
     }
 }
 
-/// Of groups that are spread worse than they could be: the replica that is to go elsewhere.
+/// For each badly spread group, the replica to move.
 type MisplacedReplicas = BTreeMap<GroupId, ReplicaId>;
 
-/// Groups in which something is to be done, so many of them at a time. One that does not come to its end keeps its own place and no other's.
+/// Runs work for a few groups at a time. A stuck group occupies one place and blocks no other.
 struct GroupQueue<F: Future> {
     under_way: FuturesUnordered<BoxFuture<'static, (GroupId, F::Output)>>,
     busy: BTreeSet<GroupId>,
@@ -112,8 +112,8 @@ impl<F: Future> Default for GroupQueue<F> {
 }
 
 impl<F: Future + Send + 'static> GroupQueue<F> {
-    /// This is to be done now. What is under way goes on. Who had no turn comes first, and the root last of those: who leads it may have to
-    /// hand it over, and what is under way here with it.
+    /// Replace the waiting work; running work continues. Groups that have had no turn go first, with the root group last among them.
+    /// Changing the root group may move its leadership, which ends all work here.
     fn line_up(&mut self, due: impl Iterator<Item = (GroupId, F)>) {
         let mut due: Vec<_> = due.filter(|(group, _)| !self.busy.contains(group)).collect();
         due.sort_by_key(|(group, _)| (self.ended.get(group).copied(), *group == ROOT, *group));
@@ -130,7 +130,7 @@ impl<F: Future + Send + 'static> GroupQueue<F> {
         }
     }
 
-    /// What comes to its end next; `None` if nothing is under way.
+    /// The next work to finish; `None` if none is running.
     async fn next(&mut self) -> Option<(GroupId, F::Output)> {
         let (group, outcome) = self.under_way.next().await?;
         self.busy.remove(&group);
@@ -151,14 +151,14 @@ struct ReplacementReasons {
     spent: SpentReplicas,
     /// Drives that are closed, or whose nodes are silent, for long.
     out_of_reach: BTreeSet<DriveId>,
-    /// Groups that were founded anew: the latest era, and by which node's word.
+    /// Recovered groups: the highest recovery number, and the node that reported it.
     refounded: BTreeMap<GroupId, (u64, NodeId)>,
     misplaced: MisplacedReplicas,
 }
 
 impl ReplacementReasons {
-    /// A voter that is to be replaced, or none if one is to enter beside the others, with the reason. Never one that others say it
-    /// of, or that votes no more.
+    /// The voter to replace, or `None` within to add a voter, and the reason. Only current voters count, and only reports from their own
+    /// nodes.
     fn of(&self, row: &Group) -> Option<(Option<ReplicaId>, &'static str)> {
         let lost = row.voters.iter().find(|voter| self.lost.contains(&voter.drive));
         let spent = || row.voters.iter().find(|voter| self.spent.has(row.group, voter) && !runtime::planted("spent-replica-kept"));
@@ -172,7 +172,7 @@ impl ReplacementReasons {
         replaced.or_else(enters).or_else(spread)
     }
 
-    /// The node that knows of a later founding of the group than its row.
+    /// A node that knows of a later group recovery than the row does.
     fn knows_better(&self, row: &Group) -> Option<NodeId> {
         self.refounded.get(&row.group).filter(|(era, _)| *era > row.era).map(|(_, node)| *node)
     }
@@ -190,8 +190,8 @@ impl ReplacementReasons {
 }
 
 impl RootLeader {
-    /// The groups in which something is to be done, all groups, and why. `settled`: nothing is under way that is not known. `spread` is what was found misplaced before; `None`:
-    /// that is found out now.
+    /// Returns the groups that need work, all groups, and the reasons. `settled`: no unknown replacement is in progress. `spread` holds the
+    /// misplaced replicas found earlier; `None` computes them again.
     async fn look(
         &self,
         settled: bool,
@@ -251,16 +251,16 @@ impl RootLeader {
         }
     }
 
-    /// `node` has a replica of a group that was founded anew, or the group's row is doubtful: the row becomes what the group is.
+    /// Update the row to the group's actual members. Either `node` has a replica of the recovered group, or the row is doubtful.
     async fn note_members(&self, row: &Group, node: Option<NodeId>) -> Result<(), Error> {
         let (group, until) = (row.group, now() + STEP);
         let members = match node {
             Some(node) => self.groups.members_by(group, node, until).await.filter(|members| members.recovery_number() > row.era),
-            // A step that changes nothing, as no such learner is: what the group itself answers is the truth.
+            // This step changes nothing, but its answer is authoritative.
             None => self.groups.change(group, Change::Release, until).await.map_err(leader::error_of)?.ok(),
         };
         let Some(members) = members else { return Err(Error::Unavailable(format!("nobody who has group {group} answers"))) };
-        // Nobody remembers why they were taken.
+        // No row explains these learners: remove them.
         let unknown = |learner: &&ReplicaPlace| node.is_none() && row.replacing.is_none_or(|replacing| replacing.enters != **learner);
         for learner in members.learners.iter().filter(unknown) {
             let _ = self.groups.change(group, Change::RemoveLearner(learner.replica), now() + STEP).await;
@@ -272,8 +272,8 @@ impl RootLeader {
         Ok(())
     }
 
-    /// Go on telling former replicas, while leading. Not as a step of their groups, which may wait long for another voter: most of them
-    /// together would go on as the group that they were.
+    /// Keep notifying former replicas while this node leads. This runs apart from replacements, which may wait long for a voter. Meanwhile
+    /// a majority of former replicas could carry on as the old group.
     async fn tell_all_former(&self) {
         loop {
             sleep(LOOK).await;
@@ -286,7 +286,7 @@ impl RootLeader {
         }
     }
 
-    /// Replicas of before a group was founded anew, of whom those come back that were taken for lost: they must serve no more.
+    /// Stop the replicas from before a group recovery. They were presumed lost, and must not serve if they return.
     async fn tell_former(&self, row: &Group) {
         let Ok(members) = self.groups.known(row.group) else { return };
         if runtime::planted("former-replica-not-told") {
@@ -398,7 +398,7 @@ mod tests {
             ended.push(group.0);
         }
         assert_eq!(ended, [1, 2, 6, 7, 8, 0], "the root last");
-        // Who was found since does not wait for the stuck ones, and one that failed goes behind it.
+        // A newly due group does not wait for the stuck ones, and a failed one queues behind it.
         queue.line_up([9, 1, 4].into_iter().map(work));
         let next = |queue: &mut GroupQueue<BoxFuture<'static, ()>>| queue.next().now_or_never().flatten().map(|(group, ())| group.0);
         assert_eq!([next(&mut queue), next(&mut queue), next(&mut queue)], [Some(9), Some(1), None]);

@@ -14,7 +14,7 @@ use runtime::time::{Instant, now, timeout_at};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// The longest that a writer waits for another volume to be entered while it could have one that is open.
+/// The longest that a writer waits for a new volume when an open one would do.
 const WIDEN: Duration = Duration::from_secs(1);
 /// Longest reason of a report that is kept.
 const REASON_BYTES_MAX: usize = 200;
@@ -32,7 +32,7 @@ impl RootLeader {
         encoded(&answer)
     }
 
-    /// Taken also by those who do not lead: the next leader then knows of closed drives at once.
+    /// Followers accept heartbeats too, so that the next leader knows of closed drives at once.
     fn heartbeat(&self, request: &Request) -> Result<LeaderReply, Refusal> {
         let heartbeat: Heartbeat = wire::decode(&request.meta).map_err(|error| Refusal::Failed(Error::Malformed(error.to_string())))?;
         if heartbeat.node != request.from {
@@ -100,7 +100,7 @@ impl RootLeader {
             return Ok(volumes);
         }
         let _turn = timeout_at(deadline, self.entering.lock()).await.map_err(|_| Error::Busy)?;
-        // Another may have entered one while this one waited.
+        // Another request may have created a volume while this one waited.
         let (choice, slots, meanwhile) = match self.decide(&avoid, from)? {
             (Decision::Hand(volumes), _) => return Ok(volumes),
             (Decision::Create { choice, slots }, meanwhile) => (choice, slots, meanwhile),

@@ -1,10 +1,14 @@
-//! Comparing what the slots of a volume hold. A drive may have lost a shard, or the whole file of a slot, without a trace, or come back as an old copy of itself:
-//! no checksum tells that, but the other slots do. What is missing is made anew as what is damaged. And slots that came to other drives while theirs was away go,
-//! once nothing in them is needed.
+//! Compares the slots of a volume, and removes stray slots. A drive may silently lose a shard or a slot file, or return as an old copy of
+//! itself. No checksum shows that, but the other slots do. A slot that lacks shards is rebuilt like a damaged one.
 //!
-//! Always holds: a slot lacks only what a record names and enough others have, looked at again after the record was. A stray slot goes only when every slot of the
-//! layout answers and is intact, each blob that any of them or the stray has and a record names is in all of them, and the volume is spread as it should be. Both
-//! work on slots that take shards meanwhile: a blob is named after all slots have it.
+//! Always holds:
+//!
+//! - A blob counts as missing only if enough other slots have it, a record references it, and the slot still lacks it after the record was
+//!   read.
+//! - A stray slot is removed only if the volume is not at risk and all slots of the layout answer and are intact. They must all hold every
+//!   referenced blob that any of them or the stray slot holds.
+//!
+//! Both rules also hold for open volumes, because a blob is referenced only after all slots have it.
 
 use super::Keeper;
 use futures::future::join_all;
@@ -19,49 +23,49 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 use storage::{Digest, Drive, IDS_PAGE_MAX, Slot};
 
-/// How often slots are looked for whose turn has come.
+/// How often to check for slots that are due.
 const LOOK: Duration = Duration::from_secs(2);
 /// Slots that are chosen at a time.
 const TURN: usize = 256;
 /// The longest wait for an answer. A slot may have to be read first.
 const WAIT: Duration = Duration::from_secs(30);
-/// How long it counts that nothing is in any slot of a volume.
+/// How long to remember that all slots of a volume are empty.
 const NEVER_MADE: Duration = Duration::from_secs(3600);
 /// The longest look at one slot.
 const LOOK_MAX: Duration = Duration::from_secs(600);
-/// The longest time between two looks at whether a slot is needed that its volume has elsewhere.
+/// The longest interval between two checks of a stray slot.
 const STRAY_LOOK: Duration = Duration::from_secs(60);
-/// Before a slot is looked at again for which not all could be asked: first, and at most.
+/// First and longest backoff after an incomplete comparison.
 const PAUSE_MIN: Duration = Duration::from_secs(10);
 const PAUSE_MAX: Duration = Duration::from_secs(600);
 
 /// How often slots are compared.
 #[derive(Clone, Copy, Debug)]
 pub struct ComparisonSchedule {
-    /// Each slot is compared once in this time, and soon after its drive came.
+    /// Each slot is compared once in this time, and soon after its drive is mounted.
     pub round: Duration,
-    /// A slot that is none of its volume's any more stays for this long after it was seen.
+    /// A stray slot stays for at least this long after it was found.
     pub strays_stay: Duration,
 }
 
-/// What was seen of a slot.
+/// The result of checking a slot.
 enum SlotFinding {
-    /// It lacks nothing that a record names and others have.
+    /// It has every referenced blob that the others have.
     Whole,
-    /// Its volume has it here still; it was compared not long ago.
+    /// It is still in the layout, and was compared recently.
     Placed,
-    /// It has a place in its volume, and must be made anew.
+    /// It is in the layout and needs a rebuild.
     Damaged,
     /// Its volume has this slot elsewhere.
     Stray,
-    /// The same, and objects cannot be read without it, as of this epoch of its volume.
+    /// A stray slot that holds last copies, as of this epoch.
     Needed(Epoch),
     Gone,
     /// The root group does not know its volume. Its file stays for people to look at.
     Unknown,
 }
 
-/// What is known of the slots of a drive since it came.
+/// When each slot of a drive is checked next.
 #[derive(Default)]
 struct DriveSchedule {
     slots: BTreeMap<SlotAddress, NextCheck>,
@@ -71,7 +75,7 @@ struct DriveSchedule {
 
 struct NextCheck {
     due: Instant,
-    /// When it is to be compared. Before that it is only looked whether its volume has it here still.
+    /// When the next full comparison is due. Earlier checks only confirm that the slot is in the layout.
     compared: Instant,
     failures: u32,
     stray_since: Option<Instant>,
@@ -150,7 +154,7 @@ impl Keeper {
         }
     }
 
-    /// Ends when the drive is closed: what is held of it must go then.
+    /// Ends when the drive closes, to release all references to it.
     async fn compare_drive(self: Arc<Keeper>, drive: Arc<Drive>, here: SlotPlace, schedule: ComparisonSchedule) {
         let mut looked = DriveSchedule::default();
         let mut never_made = BTreeMap::new();
@@ -184,8 +188,8 @@ impl Keeper {
         }
     }
 
-    /// Others asked for slots that are not here. Those that must be count as damaged.
-    /// `never_made` are some that were none: to ask after these has others ask, too.
+    /// Check the absent slots that other nodes asked for. Those that should be here count as damaged. `never_made` remembers slots that
+    /// were never created, because checking one makes the other nodes check theirs.
     async fn look_for_absent(&self, drive: &Arc<Drive>, here: SlotPlace, never_made: &mut BTreeMap<SlotAddress, Instant>) {
         never_made.retain(|_, until| now() < *until);
         for at in drive.take_absent() {
@@ -214,7 +218,7 @@ impl Keeper {
         }
     }
 
-    /// Whether the volume has its slot here, as far as this node is told of changes. Where it is not known, that is taken for granted.
+    /// Whether the cached layout has the slot here. Assumes so if the layout is unavailable.
     async fn is_placed(&self, at: SlotAddress, here: SlotPlace) -> bool {
         match self.placement.volume(at.volume, soon()).await {
             Ok(volume) => is_at(&volume, at, here),
@@ -230,7 +234,7 @@ impl Keeper {
         slot: Option<Arc<Slot>>,
         stays: bool,
     ) -> Result<SlotFinding, String> {
-        // What is only compared may be so with a layout that this node has at hand: what is said of a slot that came elsewhere is of no weight.
+        // A cached layout is enough for comparing: the leader ignores damage reports about a slot that has moved.
         let known = self.placement.volume(at.volume, soon()).await.ok().filter(|volume| is_at(volume, at, here));
         let (volume, work) = match known {
             Some(volume) => ((*volume).clone(), None),
@@ -255,7 +259,7 @@ impl Keeper {
                     false => self.remove_stray(&volume, drive, here, at, slot.clone()).await,
                 };
                 let Some(slot) = slot.filter(|_| !matches!(seen, Ok(SlotFinding::Gone))) else { return seen };
-                // Where that cannot be told now, it stays as it was said last.
+                // If the check fails, the previous result stands.
                 let needed = self.has_last_copies(&volume, &slot, seen.is_err()).await;
                 if needed == Ok(false) {
                     self.note_needed(here.drive, at, None);
@@ -278,7 +282,7 @@ impl Keeper {
         let digests = self.digests(volume, &others).await;
         let own = Digest::from(slot.digest());
         if own.intact && digests.iter().all(|digest| *digest == Ok(own)) {
-            // What was set aside when it was made anew is of no use to anybody.
+            // The file that a rebuild set aside is no longer needed.
             drive.remove_set_aside(at).await.map_err(|error| error.to_string())?;
             return Ok(SlotFinding::Whole);
         }
@@ -290,7 +294,7 @@ impl Keeper {
         let mut after = None;
         loop {
             let (held, next) = self.held(volume, &sources, None, after).await?;
-            // What fewer have cannot be made anew: a record that names it is told of by others.
+            // A blob on fewer than k slots cannot be rebuilt. If it is referenced, `proving` reports it.
             let restorable =
                 held.into_iter().filter(|(_, holders)| holders.slots() >= volume.scheme.data()).map(|(blob, _)| blob).collect();
             let lacking = slot.lacks(restorable).await.map_err(|error| error.to_string())?;
@@ -314,7 +318,7 @@ impl Keeper {
         }
     }
 
-    /// Remove a slot that its volume has elsewhere, if nothing in it is needed.
+    /// Remove a stray slot, if nothing in it is needed.
     async fn remove_stray(
         &self,
         volume: &Volume,
@@ -331,7 +335,7 @@ impl Keeper {
         if !runtime::planted("stray-removed-uncompared") {
             self.check_needless(volume, slot.as_deref()).await?;
         }
-        // The last word is the root group's: from now on its file may be what the slot is filled from.
+        // Ask the root group last: work that began meanwhile may use this file as a source.
         let (then, work) = self.placement.volume_and_work(volume.id, soon()).await.map_err(|error| error.to_string())?;
         if then.epoch != volume.epoch || work.is_some() {
             return Err("its volume changes".to_owned());
@@ -344,10 +348,10 @@ impl Keeper {
         Ok(SlotFinding::Gone)
     }
 
-    /// That all slots of the layout are whole, and a stray one has nothing that they lack.
+    /// Check that all slots of the layout are complete, and lack nothing that the stray slot has.
     async fn check_needless(&self, volume: &Volume, stray: Option<&Slot>) -> Result<(), String> {
         if volume.at_risk {
-            // Its slots come back to where they belong first, and a file that is there saves most of the way.
+            // The slot may move back here, and this file would then save most of the transfer.
             return Err("its volume is not spread as it should be".to_owned());
         }
         let layout: Vec<SlotIndex> = indices(volume).collect();
@@ -377,7 +381,7 @@ impl Keeper {
             }
             after = next;
         }
-        // Last, as the answers tell it.
+        // Checked last, because the answers above reveal a group recovery.
         match self.partitions.iter().all(|partition| self.walks.is_as_founded(*partition)) {
             true => Ok(()),
             false => Err("a partition may have forgotten what it named".to_owned()),
@@ -388,7 +392,7 @@ impl Keeper {
         join_all(slots.iter().map(|index| self.storage.digest(place(volume, *index), address(volume, *index), soon()))).await
     }
 
-    /// The next blobs after `after` that any of `slots` or `stray` has, and which of them do; and where to go on, if there may be more.
+    /// The next page of blobs in `slots` or `stray`, each with its holders, and the cursor if there may be more.
     pub(crate) async fn held(
         &self,
         volume: &Volume,
@@ -412,14 +416,14 @@ impl Keeper {
         Ok((held, through))
     }
 
-    /// Which of these blobs some record names.
+    /// Which of these blobs are referenced.
     pub(crate) async fn named_now(&self, blobs: Vec<BlobId>) -> Result<Vec<BlobId>, String> {
         let named = self.named(blobs.into_iter()).await.map_err(|trouble| format!("{trouble:?}"))?;
         Ok(named.into_iter().collect())
     }
 }
 
-/// Which slots have a blob: a bit for each of the layout, and the last one for a slot that came elsewhere.
+/// The slots that hold a blob: one bit for each slot of the layout, and the top bit for a stray slot.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Holders(u64);
 

@@ -1,7 +1,8 @@
-//! Filling one slot of a sealed volume on another drive, from what the others have.
+//! Fills one slot of a sealed volume on a target drive, from the other slots.
 //!
-//! Invariants (I7): a shard that was rebuilt is what its writer signed, or it is not written; the slot counts only after all of it was read back. Every
-//! blob that a record names is in it, unless what it would take is lost for good.
+//! Always holds (I7): a rebuilt shard is written only if it matches its writer's checksum. The slot counts only after all of it was read
+//! back. It holds every referenced blob, with two exceptions (see `check_gaps`): the sources are lost for good, or the slot moves back to
+//! save last copies while they are away.
 
 use super::Keeper;
 use crate::sources::{Holder, ListedBlob, Sources};
@@ -22,14 +23,14 @@ use storage::Filling;
 const ANSWER_WAIT: Duration = Duration::from_secs(10);
 /// The longest wait for a shard.
 const SHARD_WAIT: Duration = Duration::from_secs(10);
-/// Blobs that are rebuilt together, and synced once: so many, or until they have so many bytes.
+/// Limits of a chunk: the blobs that are rebuilt together and synced once.
 const CHUNK_BLOBS: usize = 64;
 const CHUNK_BYTES: usize = 16 << 20;
-/// Of them, blobs whose shards are read at a time: more would wait for their turn at the slots until it is too late.
+/// Blobs of a chunk that are read concurrently. More would time out while they wait for their turn at the sources.
 const BLOBS_AT_ONCE: usize = 8;
-/// Blobs that are asked after in one question.
+/// Blobs per query for references.
 const NAMED_AT_ONCE: usize = 10_000;
-/// Blobs that slots do not give at the moment are tried again at the end: so many of them, so often, after such a pause.
+/// Blobs that are unreadable for the moment are retried at the end: the most blobs, the tries, and the pause between tries.
 const LATER_MAX: usize = 10_000;
 const LATER_TRIES: usize = 5;
 const LATER_PAUSE: Duration = Duration::from_secs(3);
@@ -37,18 +38,18 @@ const LATER_PAUSE: Duration = Duration::from_secs(3);
 /// Why a slot was not filled.
 #[derive(Debug)]
 pub(crate) enum FillError {
-    /// The work is no more.
+    /// The work was finished or abandoned.
     Over,
     /// It cannot be done there, or not now.
     Stuck(FillFailure),
 }
 
-/// Something passed, or will: it is for none of the drives.
+/// A failure for which the target drive is not at fault.
 fn stuck(why: impl ToString) -> FillError {
     FillError::Stuck(FillFailure { why: why.to_string(), target: false, seen: Epoch(0) })
 }
 
-/// The drive that is filled refused something.
+/// A failure of the target drive.
 fn refused(error: impl Into<storage::Error>) -> FillError {
     let why = match error.into() {
         storage::Error::Full => placement::NO_ROOM.to_owned(),
@@ -60,10 +61,10 @@ fn refused(error: impl Into<storage::Error>) -> FillError {
 /// A shard for the slot that is filled.
 type Shard = (BlobId, ShardHeader, Bytes);
 
-/// What came of a blob.
+/// The outcome for one blob.
 enum RebuildOutcome {
     Shard(Shard),
-    /// Fewer slots have it than it takes: they say so themselves.
+    /// Too few slots have it, by their own answers.
     Gap,
     /// It was deleted since the slots listed it.
     Dead,
@@ -78,10 +79,10 @@ struct MissingBlobs {
     dead: BTreeSet<BlobId>,
 }
 
-/// What became of a read of a whole shard.
+/// The outcome of reading a whole shard.
 enum ShardRead {
     Intact(Bytes),
-    /// It is not what its writer signed.
+    /// It does not match its writer's checksum.
     Lost,
     /// It was there when the slot gave its list: it was deleted since, or lost with the slot's file.
     Dead,
@@ -124,7 +125,7 @@ impl Keeper {
                 break;
             }
             filled = true;
-            // What only a file lists that was left behind there may have been deleted while nobody could tell it.
+            // A blob that only stray slots list may have been deleted while their drives were away.
             let (alone, chunk): (Vec<ListedBlob>, Vec<ListedBlob>) =
                 chunk.into_iter().partition(|found| found.holders.iter().all(|holder| holder.is_former));
             left_behind.extend(alone);
@@ -169,13 +170,13 @@ impl Keeper {
         missing.gaps.append(&mut missing.dead);
         filling.finish_in_turns(missing.gaps, || self.server.pace().turn()).await.map_err(refused)?;
         if is_poorer && !self.are_gone(&volume, slot, to, &sources).await? {
-            // What it lacks is there again, and would leave the layout. The file here is a stray again.
+            // The switch would drop a returned drive that has the missing blobs. The file here stays a stray slot.
             return Err(stuck("a drive is back that has what this slot lacks"));
         }
         Ok(())
     }
 
-    /// Put the shards of these blobs into the slot. Those that slots do not give now come back.
+    /// Write the shards of these blobs into the slot. Returns the blobs to retry later.
     async fn rebuild(
         &self,
         volume: &Volume,
@@ -206,9 +207,13 @@ impl Keeper {
         Ok(later)
     }
 
-    /// Blobs of which fewer slots have shards than it takes. Broken and hedged writes leave such behind in every volume: no record names them. One that is
-    /// named waits for the slots that do not answer, and is lost only if there are none, and the drive that had this slot is lost for good. With `may_lack` the slot comes here to
-    /// save other ones, and this one waits for its drive: what is there stays, and is told of if it comes back. True if it lacks some for that.
+    /// Decide whether the slot may lack the `gaps`: blobs with too few shards to rebuild.
+    ///
+    /// Broken and hedged writes leave unreferenced gaps in every volume; those are ignored. A referenced gap waits for silent slots. It is
+    /// lost only if none is left to wait for and the slot's former drive was declared lost.
+    ///
+    /// With `may_lack` the slot moves here to save other blobs, and goes without the gaps. Their shards stay on the former drive, which
+    /// reports them if it returns. Returns true in that case.
     async fn check_gaps(
         &self,
         volume: &Volume,
@@ -250,7 +255,7 @@ impl Keeper {
         Ok(false)
     }
 
-    /// Whether the drive that has the slot keeps none any more, as the root's leader believes, and so it is with all that did not give their lists.
+    /// Whether the root leader counts as gone both the slot's current drive and all drives that gave no complete list.
     async fn are_gone(&self, volume: &Volume, slot: SlotIndex, to: SlotPlace, sources: &Sources) -> Result<bool, FillError> {
         let drive = volume.slots[usize::from(slot.0)].drive;
         if drive == to.drive {
@@ -264,13 +269,13 @@ impl Keeper {
         Ok(true)
     }
 
-    /// Which of these blobs some record names, or has named until a moment ago.
+    /// Which of these blobs are referenced, or were until a moment ago.
     pub(crate) async fn named(&self, blobs: impl Iterator<Item = BlobId>) -> Result<BTreeSet<BlobId>, FillError> {
         let (all, mut named) = (blobs.collect::<Vec<_>>(), BTreeSet::new());
         if all.is_empty() {
             return Ok(named);
         }
-        // What a partition names that this node does not know would pass for garbage.
+        // Blobs referenced by a partition that this node does not know would pass for garbage.
         let founding = self.placement.founding(now() + ANSWER_WAIT).await.map_err(stuck)?;
         if founding.partitions != self.partitions {
             return Err(stuck("this node knows other partitions than the cluster has: start it again"));
@@ -284,7 +289,7 @@ impl Keeper {
         Ok(named)
     }
 
-    /// The shard of a blob for this slot: copied if somebody has it, else from any k others.
+    /// This slot's shard of a blob: copied if a source has it, otherwise computed from any k others.
     async fn shard(&self, volume: &Volume, slot: SlotIndex, found: &ListedBlob) -> RebuildOutcome {
         let Some((header, holders)) = agreed(found) else { return RebuildOutcome::Gap };
         let (mut is_later, mut is_dead) = (false, false);
@@ -308,7 +313,7 @@ impl Keeper {
         while let Some((from, outcome)) = reads.next().await {
             match outcome {
                 ShardRead::Intact(bytes) => {
-                    // Of a slot that was left behind somewhere the layout may have the same shard.
+                    // A stray slot and a slot of the layout may supply the same shard.
                     if shards[usize::from(from.0)].replace(bytes).is_some() {
                         reads.extend(waiting.next().map(read));
                     }
@@ -327,7 +332,8 @@ impl Keeper {
         yield_now().await;
         drop(turn);
         let Ok(bytes) = rebuilt else {
-            // Where k others still have it, a slot has merely lost it; and a deletion that is under way comes here, too, before it counts.
+            // `NotFound` counts as a deletion only if fewer than k shards remain. Otherwise the blob is rebuilt, and a deletion in progress
+            // reaches this slot before it completes.
             return if is_dead {
                 RebuildOutcome::Dead
             } else if is_later {
@@ -343,7 +349,7 @@ impl Keeper {
         RebuildOutcome::Shard((found.blob, header.clone(), bytes))
     }
 
-    /// A whole shard, as its writer signed it.
+    /// Read a whole shard and verify its writer's checksum.
     async fn read(&self, volume: &Volume, blob: BlobId, holder: &Holder) -> ShardRead {
         let Holder { slot, place, header, .. } = holder;
         let at = SlotAddress { volume: volume.id, generation: volume.generation, slot: *slot };
@@ -397,7 +403,7 @@ fn shard_bytes(volume: &Volume, header: &ShardHeader) -> usize {
     erasure::shard_bytes(code, header.blob_bytes as usize)
 }
 
-/// What most holders say that was signed, and which of them say so. `None` if it is not of such a volume at all.
+/// The header on which most holders agree, and those holders. `None` if there are no holders.
 fn agreed(found: &ListedBlob) -> Option<(&ShardHeader, Vec<&Holder>)> {
     let with = |header: &ShardHeader| found.holders.iter().filter(|holder| holder.header == *header).collect::<Vec<_>>();
     let most = found.holders.iter().map(|holder| &holder.header).max_by_key(|header| with(header).len())?;

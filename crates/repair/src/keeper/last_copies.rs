@@ -1,5 +1,7 @@
-//! Slots that their volumes have elsewhere, and without which objects cannot be read: more drives of the layout are lost than there is parity, and a drive that was away
-//! has its file still. The root's leader is told, and has such slots come back; until then a node that fills a slot of the volume reads them as well.
+//! Finds and reports stray slots that hold last copies. The layout has lost more drives than there is parity, but a drive that was away
+//! still has its file.
+//!
+//! The root leader moves such slots back. Until then, every rebuild in the volume also uses them as sources.
 
 use super::comparing::{Holders, indices};
 use super::{ANSWER_WAIT, ASK_EVERY, Keeper};
@@ -12,24 +14,24 @@ use std::sync::Arc;
 use std::time::Duration;
 use storage::Slot;
 
-/// Others may merely be starting: a slot is told of if it is needed for so long.
+/// A slot is reported only after being needed for this long: other nodes may just be restarting.
 const PATIENCE: Duration = Duration::from_secs(8);
-/// Slots that the leader is told of at a time.
+/// Most slots in one report.
 const TOLD_MAX: usize = 256;
 
-/// Such slots on the drives of this node: since when that is known, and of which epoch of their volumes it was found last.
+/// This node's stray slots with last copies: when each was first found, and the volume's epoch at the latest check.
 pub(crate) type NeededStrays = BTreeMap<(DriveId, SlotAddress), (Instant, Epoch)>;
 
 impl Keeper {
-    /// Whether `stray`, a slot that its volume has elsewhere, has shards of blobs that records name, of which the layout gives too few now, and not this one. As long as enough
-    /// slots answer that have the same, and nothing is known to be missing in them, that is only looked for if `thorough`.
+    /// Whether `stray` has a shard that the layout lacks, of a referenced blob with fewer than k shards in the layout. If k slots are
+    /// intact and all digests match, lists are compared only if `thorough`.
     pub(crate) async fn has_last_copies(&self, volume: &Volume, stray: &Slot, thorough: bool) -> Result<bool, String> {
         let (at, data) = (stray.address(), volume.scheme.data());
         let layout: Vec<SlotIndex> = indices(volume).collect();
         let digests = self.digests(volume, &layout).await;
         let whole = layout.iter().zip(&digests).filter(|(_, digest)| digest.as_ref().is_ok_and(|digest| digest.intact));
         let whole: Vec<SlotIndex> = whole.map(|(index, _)| *index).collect();
-        // One that came back may lack what others have, and be whole by its own word.
+        // A slot that moved back may lack blobs and still call itself intact.
         let are_alike = digests.iter().flatten().all(|digest| digests.iter().flatten().next() == Some(digest));
         if whole.len() >= data && are_alike && !thorough {
             return Ok(false);
@@ -49,7 +51,7 @@ impl Keeper {
         }
     }
 
-    /// What a look at a slot has shown. `None`: objects can be read without it.
+    /// Record the result of a check. `None`: the slot holds no last copies.
     pub(crate) fn note_needed(&self, drive: DriveId, at: SlotAddress, epoch: Option<Epoch>) {
         let mut needed = self.needed.lock().expect("nothing panics under this lock");
         match epoch {
@@ -58,7 +60,7 @@ impl Keeper {
         }
     }
 
-    /// Tell the root's leader of them, as long as there are some, and once when there are none any more.
+    /// Report last copies while there are any, and send one empty report afterwards.
     pub(crate) async fn tell_last_copies(self: Arc<Keeper>) {
         let mut told = false;
         loop {

@@ -1,8 +1,14 @@
-//! Walks from records to shards: whether all that is stored can be read. Comparing finds what some slots of a volume lack; what too few of them have only its record can tell.
+//! Walks from records to shards, to check that every stored object is readable. Comparing slots finds what some of them lack. A blob that
+//! too few slots hold looks like an orphan, and only its record shows the loss.
 //!
-//! Always holds: an object counts as lost only if all slots of a volume answered, but for those on drives that were declared lost, and what they have of a blob does not make it;
-//! no slot that its volume has elsewhere is known to help; the layout was the same before and after; and its record, read after they had answered, still names the blob. So nothing is taken for lost that is away, on its way
-//! to another drive, or deleted meanwhile. A slot is told that it lacks a blob on the same proof.
+//! Always holds: an object counts as lost only if all of this is true:
+//!
+//! - All slots answered, except those on drives declared lost, and their shards do not suffice for a blob.
+//! - No stray slot is known to help.
+//! - The layout was the same before and after.
+//! - The record, read after the slots answered, still references the blob.
+//!
+//! So a blob that is away, moving or just deleted never counts as lost. Telling a slot that it lacks a blob needs the same proof.
 
 use super::Keeper;
 use crate::losses::{Losses, LostObject};
@@ -24,18 +30,18 @@ use storage::SOUGHT_MAX;
 
 /// The longest wait for one answer. A slot may have to be read first.
 const WAIT: Duration = Duration::from_secs(30);
-/// Blobs that one page of a walk has, about, and volumes that are asked for them at a time.
+/// Approximate blobs per page, and volumes that are asked concurrently.
 const BLOBS: u32 = 1000;
 const VOLUMES_AT_ONCE: usize = 4;
 /// After each page a walk rests so many times as long as it took.
 const REST: u32 = 4;
-/// Between the two looks that it takes to call something lost, at most. So often it is also looked whether what is lost was deleted, or is back.
+/// The longest interval between the two checks that prove a loss, and between later checks of a lost object.
 const APART_MAX: Duration = Duration::from_secs(180);
-/// A node that begins to lead a partition walks over it so much later, at most: leaders may change often.
+/// The longest delay before a partition's new leader walks over it. Leaders may change often.
 const FIRST_MAX: Duration = Duration::from_secs(600);
-/// Shares of a round: before a first walk, between two looks, and before a walk is done again that could not see all.
+/// A round divided by this is the pause before a first walk, between two checks, and before repeating an incomplete walk.
 const SHARES: u32 = 8;
-/// Walks for what a slot was made without, where slots do not answer.
+/// Attempts to find the objects that a rebuild left out, while slots do not answer.
 const SEEKS: u32 = 5;
 /// Buckets that are asked for at a time.
 const BUCKETS: u32 = 1000;
@@ -45,7 +51,7 @@ struct Prover {
     placement: placement::Client,
     storage: storage::Client,
     walks: Walks,
-    /// All of the cluster.
+    /// All partitions of the cluster.
     partitions: Vec<GroupId>,
     /// Each partition is walked over once in this time.
     round: Duration,
@@ -67,20 +73,20 @@ impl Keeper {
 /// How closely slots are looked at.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum CheckDepth {
-    /// By a layout that is at hand.
+    /// Use the cached layout.
     Quick,
-    /// By the root group's, which must not change meanwhile.
+    /// Use the root group's layout, which must not change meanwhile.
     Exact,
-    /// And what they have is read.
+    /// Also read the shards.
     Reading,
 }
 
 /// What slots said of blobs.
 #[derive(Default)]
 struct BlobFindings {
-    /// These cannot be read. With drives that were declared lost, and may have what is missing.
+    /// Unreadable blobs, each with the drives declared lost that may hold the missing shards.
     lost: BTreeMap<BlobId, BTreeSet<DriveId>>,
-    /// Others can, and these slots lack them.
+    /// Slots that lack readable blobs.
     lacking: BTreeMap<SlotAddress, (SlotPlace, Vec<BlobId>)>,
     /// Slots did not answer, or layouts changed.
     is_partial: bool,
@@ -130,7 +136,7 @@ impl Prover {
         }
     }
 
-    /// A slot was made without what it should have: find out which objects that concerns.
+    /// A slot was rebuilt without some referenced blobs: find the affected objects.
     async fn seek(&self) {
         for _ in 0..SEEKS {
             let Some(sought) = self.losses.sought() else { return };
@@ -144,11 +150,11 @@ impl Prover {
                 sleep(self.share().min(FIRST_MAX)).await;
             }
         }
-        // The walks of their leaders go on.
+        // Give up. The regular walks of the partition leaders continue.
         self.losses.sought().iter().for_each(|sought| self.losses.end_seeking(*sought));
     }
 
-    /// Over all that is stored in a partition, as long as it `goes_on`. Whether all of it could be looked at.
+    /// Walk over a partition while `goes_on` holds. True if everything could be checked.
     async fn walk(&self, partition: GroupId, goes_on: impl Fn() -> bool) -> Result<bool, String> {
         let (mut at, mut is_whole) = (StoredPosition::default(), true);
         self.losses.begin_walk(partition);
@@ -172,7 +178,7 @@ impl Prover {
         Err("it has another leader, or something is more urgent".to_owned())
     }
 
-    /// Look once more at what seemed to lack something, and tell of what does. Whether all could be looked at.
+    /// Check the suspects again, and report confirmed losses. True if all could be checked.
     async fn judge(&self, partition: GroupId, suspects: Vec<StoredEntry>) -> Result<bool, String> {
         let mut seen = self.look(&suspects, CheckDepth::Exact).await?;
         let mut named = BTreeSet::new();
@@ -233,7 +239,7 @@ impl Prover {
 
     async fn is_lost(&self, partition: GroupId, at: &StoredPosition) -> Result<bool, String> {
         let Some(stored) = self.still(partition, at).await? else { return Ok(false) };
-        // What was found rotten is forgotten when a node starts anew: what seems to be back is read.
+        // A node forgets known rot when it restarts, so read the shards before calling an object readable again.
         for care in [CheckDepth::Exact, CheckDepth::Reading] {
             let seen = self.look(std::slice::from_ref(&stored), care).await?;
             if !seen.lost.is_empty() {
@@ -246,7 +252,7 @@ impl Prover {
         Ok(false)
     }
 
-    /// What stands there now.
+    /// The entry at this position now.
     async fn still(&self, partition: GroupId, at: &StoredPosition) -> Result<Option<StoredEntry>, String> {
         let page = self.walks.stored(partition, at.clone(), 1, soon()).await.map_err(|error| error.to_string())?;
         Ok(page.entries.into_iter().next().filter(|stored| stored.at == *at))
@@ -336,7 +342,7 @@ impl Prover {
             } else if is_silent {
                 seen.is_partial = true;
             } else if holders.len() < needed || !self.can_be_read(volume, named, &holders).await? {
-                // Slots that came elsewhere may have it, and come back then.
+                // Stray slots may hold it, and will then move back.
                 match self.placement.last_copies(volume.id, soon()).await {
                     Ok(copies) if !copies.is_empty() => seen.is_partial = true,
                     _ => _ = seen.lost.insert(named.blob, away.clone()),

@@ -1,9 +1,7 @@
-//! What is set for a bucket and steers no write: its tags and its lifecycle. Rows beside those of the buckets, so that listings
-//! of buckets stay small.
+//! Bucket tags and lifecycles. They have rows of their own, so that bucket listings stay small.
 //!
-//! Always holds: a row stands only while its bucket does; a bucket of the same name that comes later begins without. A lifecycle is
-//! the bucket's once a finish under its attempt says that every partition has it; one that is left half done is gone on with by
-//! whoever asks for it, or replaced by the next one.
+//! Always holds: these rows go with their bucket, and a later bucket of the same name starts without them. A lifecycle is final once a
+//! finish under its attempt confirms that every partition has it. The next request resumes or replaces a half-done change.
 
 use crate::commands::Reply;
 use crate::root::{Counters, Verdict, buckets, decode_row};
@@ -17,7 +15,7 @@ use serde::{Deserialize, Serialize};
 const TAGS: &[u8] = b"bucket-tags/";
 const LIFECYCLE: &[u8] = b"bucket-lifecycle/";
 
-/// Set the tags of a live bucket in place of those that it has.
+/// Replace the tags of a live bucket.
 pub(crate) fn set_tags(rows: &mut RowsMut<'_>, name: &str, tags: &Tags) -> Result<Verdict, Error> {
     check_live(buckets::find_mut(rows, name).map(|bucket| bucket.state))?;
     check(tags)?;

@@ -1,7 +1,7 @@
-//! Work on volumes that are sealed: what is to become of one, as it was last asked for.
+//! Work on sealed volumes: the planned move or rebuild of one slot.
 //!
-//! Invariants: at most one work on a volume at a time, under an attempt number that is never used again; a finish or an abandonment acts
-//! only under it. What a work leads to becomes true in one command, under the next epoch: caches take a row for newer by its epoch.
+//! Always holds: a volume has at most one work, under an attempt that is never reused. Only that attempt can finish or abandon it. One
+//! command switches the layout and raises the epoch, because caches order layouts by epoch.
 
 use crate::Error;
 use crate::commands::Reply;
@@ -16,7 +16,7 @@ pub const WORKS_MAX: usize = 1024;
 const PREFIX: &[u8] = b"work/";
 const PREFIX_END: &[u8] = b"work0";
 
-/// Begin it. The same again is answered with what was begun.
+/// Begin the work. Repeating it returns the same work.
 pub(crate) fn begin(rows: &mut RowsMut<'_>, counters: &mut Counters, id: VolumeId, epoch: Epoch, plan: Plan) -> Result<Verdict, Error> {
     let volume = volumes::find_mut(rows, id).ok_or(Error::NoSuchVolume)?;
     if let Some(work) = find(rows, id).filter(|_| !runtime::planted("two-works-on-a-volume")) {
@@ -41,7 +41,7 @@ pub(crate) fn begin(rows: &mut RowsMut<'_>, counters: &mut Counters, id: VolumeI
     Ok(Verdict::Changed(Reply::Work(work)))
 }
 
-/// What was planned is true from now on. Answers with the volume as it is then.
+/// Switch to the planned layout, and return the resulting volume.
 pub(crate) fn finish(rows: &mut RowsMut<'_>, counters: &mut Counters, id: VolumeId, attempt: u64) -> Result<Verdict, Error> {
     let is_it = |work: &Work| work.attempt == attempt || runtime::planted("two-works-on-a-volume");
     let work = find(rows, id).filter(is_it).ok_or(Error::StaleAttempt)?;
@@ -57,8 +57,8 @@ pub(crate) fn finish(rows: &mut RowsMut<'_>, counters: &mut Counters, id: Volume
     Ok(Verdict::Changed(Reply::Volume(volume)))
 }
 
-/// It is given up. `seen` is the greatest epoch that a slot of the volume was found at: one beyond the volume's own can only come from a command
-/// that was lost when the root group was founded anew. Without it no slot could ever be fenced again.
+/// Abandon the work. `seen` is the highest epoch found on a slot. It exceeds the volume's only if a recovery of the root group lost
+/// commands. The volume then adopts it, or that slot could never be fenced again.
 pub(crate) fn abandon(rows: &mut RowsMut<'_>, id: VolumeId, attempt: u64, seen: Epoch) -> Result<Verdict, Error> {
     find(rows, id).filter(|work| work.attempt == attempt).ok_or(Error::StaleAttempt)?;
     let volume = volumes::find_mut(rows, id).ok_or(Error::NoSuchVolume)?;
@@ -82,7 +82,7 @@ pub(crate) fn query_volume(rows: &Rows<'_>, id: VolumeId) -> Result<Reply, Error
     Ok(Reply::VolumeAndWork(volume, decode_row(rows.get(&numbered(PREFIX, id.0)))))
 }
 
-/// The leader chose by what it believed; what is believed here is the state.
+/// The leader chose from its soft state. Check the choice against the rows.
 fn check(rows: &RowsMut<'_>, volume: &Volume, plan: &Plan) -> Result<(), String> {
     let Plan::Move { slot, to, at_risk: _ } = plan;
     if usize::from(slot.0) >= volume.slots.len() {
@@ -173,7 +173,7 @@ mod tests {
     fn no_slot_goes_to_a_drive_of_the_volume_or_to_one_that_is_lost_and_no_open_volume_is_worked_on() {
         let (mut model, _) = with_a_sealed_volume();
         assert!(matches!(begin(&mut model, to(1, 0)), Err(Error::Refused(_))));
-        // Where it is it can be made anew.
+        // A slot can be rebuilt in place.
         let anew = begin(&mut model, to(2, 2)).unwrap();
         model.apply(Command::AbandonWork { volume: VolumeId(1), attempt: anew.attempt, seen: Epoch(0) }).result.unwrap();
         assert!(matches!(begin(&mut model, to(3, 0)), Err(Error::Refused(_))));
