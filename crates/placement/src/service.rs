@@ -61,6 +61,7 @@ pub struct Service {
     _work: Vec<Task<()>>,
 }
 
+/// What the tasks of the service share. It exists on every node, and acts only while the node leads the root group.
 pub(crate) struct RootLeader {
     host: Arc<Host>,
     pub groups: consensus::Client,
@@ -247,7 +248,7 @@ impl RootLeader {
             state.volumes.close_drives(&closed, true);
             if let Some(founded) = state.founded.clone().filter(|_| !planted("open-volumes-on-a-lost-node-never-sealed")) {
                 let gone = state.gone(&founded.bootstrap.map, self.rebuild_after);
-                let gone: Vec<_> = gone.into_iter().map(|drive| (drive, "it keeps no slots".to_owned())).collect();
+                let gone: Vec<_> = gone.into_iter().map(|drive| (drive, "it is lost or has been away for too long".to_owned())).collect();
                 state.volumes.close_drives(&gone, false);
             }
             state.volumes.seals(SEALS_AT_ONCE)
@@ -290,7 +291,7 @@ impl RootLeader {
         if held && !std::mem::replace(&mut self.state().time_held, held) {
             tracing::error!(
                 ?clocks,
-                "no majority of the root voters' clocks agrees: cluster time stands, and nothing expires; set them right"
+                "no majority of the root voters' clocks agrees: cluster time has stopped and nothing expires; correct the clocks"
             );
         }
         self.state().time_held = held;
@@ -367,10 +368,10 @@ impl RootLeader {
             (_, Reply::Bootstrap(None)) => {
                 let founded = self.propose(Command::Bootstrap(self.configured.clone()), deadline).await;
                 if let Err(Error::Refused(why)) = &founded {
-                    self.complain(|| tracing::error!(%why, "the cluster cannot be founded as configured"));
+                    self.complain(|| tracing::error!(%why, "the cluster cannot be bootstrapped as configured"));
                 }
                 founded?;
-                tracing::info!(cluster = %self.configured.map.cluster, scheme = %self.configured.scheme, "founded the cluster");
+                tracing::info!(cluster = %self.configured.map.cluster, scheme = %self.configured.scheme, "bootstrapped the cluster");
                 // Two leaders may have proposed a bootstrap: read which one won.
                 match self.read(Query::Bootstrap, deadline).await? {
                     (_, Reply::Bootstrap(Some(stored))) => stored,
@@ -382,7 +383,7 @@ impl RootLeader {
         let differences = stored.differences(&self.configured);
         if !differences.is_empty() {
             let differences = differences.join("; ");
-            self.complain(|| tracing::error!(%differences, "the configuration differs from the stored cluster, which stands"));
+            self.complain(|| tracing::error!(%differences, "the configuration differs from the stored cluster; the stored values apply"));
         }
         self.state().founded = Some(Arc::new(StoredCluster::new(stored, Vec::new())));
         self.read_drives(deadline).await

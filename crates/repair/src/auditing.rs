@@ -114,7 +114,7 @@ impl Auditor {
             for id in due {
                 let Some(OrphanCandidates { tries, blobs, .. }) = noted.remove(&id) else { continue };
                 if let Err(error) = self.bury(id, &blobs).await {
-                    tracing::debug!(volume = %id, error, "blobs that no record names stay for now");
+                    tracing::debug!(volume = %id, error, "orphan blobs could not be deleted yet");
                     if tries > 1 {
                         noted.insert(id, OrphanCandidates { since: now(), tries: tries - 1, blobs });
                     }
@@ -162,7 +162,7 @@ impl Auditor {
         self.at_rest(id).await?;
         let founding = self.placement.founding(soon()).await.map_err(|error| error.to_string())?;
         if founding.partitions != self.partitions {
-            return Err("this node knows other partitions than the cluster has: start it again".to_owned());
+            return Err("this node's list of partitions differs from the cluster's: restart the node".to_owned());
         }
         let mut floors: BTreeMap<WriterId, u64> = BTreeMap::new();
         for (blob, _) in noted {
@@ -206,7 +206,7 @@ impl Auditor {
             }
             named.extend(self.walks.named(*partition, asked.clone(), soon()).await.map_err(|error| error.to_string())?);
             if !self.walks.is_as_founded(*partition) {
-                return Err(format!("partition {partition} was founded anew, and may have forgotten what it named"));
+                return Err(format!("partition {partition} went through a group recovery and may have lost references"));
             }
         }
         Ok(named)

@@ -78,7 +78,7 @@ impl Collector {
                 all.retain(|partition, _| partitions.contains(partition));
                 for partition in partitions {
                     if let Err(error) = self.round(partition, all.entry(partition).or_default()).await {
-                        tracing::debug!(%partition, error, "what was deleted is given back another time");
+                        tracing::debug!(%partition, error, "garbage collection failed; it will be retried");
                     }
                 }
             }

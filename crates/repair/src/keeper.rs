@@ -107,7 +107,7 @@ impl Keeper {
                         }
                     }
                     // A leader of an older program knows of no work.
-                    Err(error) => tracing::debug!(%error, "no answer to the question for work"),
+                    Err(error) => tracing::debug!(%error, "the request for work failed"),
                 }
                 sleep(ASK_EVERY).await;
             }
@@ -168,7 +168,7 @@ impl Keeper {
 
     async fn carry_out(self: Arc<Keeper>, work: Work) {
         let outcome = self.fill(&work).await;
-        tracing::debug!(volume = %work.volume, ?outcome, "some work came to its end");
+        tracing::debug!(volume = %work.volume, ?outcome, "a fill ended");
         loop {
             let until = now() + ANSWER_WAIT;
             let told = match &outcome {
@@ -179,9 +179,9 @@ impl Keeper {
             match told {
                 Ok(()) => return,
                 Err(error @ (Error::StaleAttempt | Error::Refused(_) | Error::NoSuchVolume)) => {
-                    return tracing::debug!(volume = %work.volume, %error, "some work was for nothing");
+                    return tracing::debug!(volume = %work.volume, %error, "the outcome of a fill was refused");
                 }
-                Err(error) => tracing::debug!(%error, "the root's leader does not know yet what came of some work"),
+                Err(error) => tracing::debug!(%error, "the outcome of a fill could not be reported yet"),
             }
             sleep(PAUSE).await;
         }

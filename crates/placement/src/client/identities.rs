@@ -63,7 +63,7 @@ impl Client {
         let mut caches = self.caches();
         match (loaded, caches.identity(access_key)) {
             (Ok(()), CacheLookup::Fresh(found) | CacheLookup::Stale(found)) => Ok(found),
-            (Ok(()), CacheLookup::Absent) => Err(Error::Unavailable("what the root group said of identities came too late".into())),
+            (Ok(()), CacheLookup::Absent) => Err(Error::Unavailable("the list of identities from the root group arrived too late".into())),
             // Never claim absence from a stale cache: a newly created identity would be called unknown.
             (
                 Err(Error::Unavailable(_) | Error::Unknown(_) | Error::Busy),

@@ -47,12 +47,12 @@ async fn watch(inner: Arc<Inner>) {
             Ok(news) => {
                 pause = PAUSE;
                 let (revision, told) = (news.revision, news.changes.as_ref().map(Vec::len));
-                tracing::debug!(?since, revision, ?told, "heard of changes of the root group");
+                tracing::debug!(?since, revision, ?told, "received changes of the root group");
                 inner.caches().hear(&news, asked, now());
                 inner.meet_groups(news).await;
             }
             Err(error) => {
-                tracing::debug!(?since, %error, "nobody tells of changes of the root group");
+                tracing::debug!(?since, %error, "the watch of the root group failed");
                 inner.caches().unheard();
                 sleep(pause).await;
                 pause = (pause * 2).min(PAUSE_MAX);

@@ -158,7 +158,7 @@ pub(crate) async fn heal(root_leader: Arc<RootLeader>) {
 
 impl RootLeader {
     async fn look_after_volumes(&self) -> Result<(), Error> {
-        // Also says whether the cluster is founded.
+        // Also says whether the cluster is bootstrapped.
         self.with_gone(|_, _, _| ())?;
         self.read_drives(now() + STEP).await?;
         let works = match self.read(Query::Works, now() + STEP).await? {
@@ -249,17 +249,13 @@ impl RootLeader {
             })?;
             let NextMove::Move(plan) = next else { continue };
             if volume.state != VolumeState::Sealed {
-                self.state().volumes.report(
-                    id,
-                    Some(volume.epoch),
-                    "it may not survive what its scheme promises, and there are better places for it",
-                );
+                self.state().volumes.report(id, Some(volume.epoch), "it is at risk, and better drives are available");
                 continue;
             }
             if self.begin_work(&volume, plan).await? {
                 let Plan::Move { slot, to, .. } = plan;
                 runtime::probe!("placement: a slot is to come to another drive");
-                tracing::info!(volume = %id, %slot, drive = %to.drive, "a slot is to be rebuilt");
+                tracing::info!(volume = %id, %slot, drive = %to.drive, "a slot rebuild was scheduled");
             }
         }
         Ok(())
@@ -295,7 +291,7 @@ impl RootLeader {
             let plan = Plan::Move { slot, to, at_risk: volume.at_risk };
             if self.begin_work(&volume, plan).await? {
                 runtime::probe!("placement: a damaged slot is to be made anew");
-                tracing::warn!(volume = %id, %slot, %drive, "parts of a slot are lost: it is made anew from the others");
+                tracing::warn!(volume = %id, %slot, %drive, "a slot is damaged: rebuilding it from the other slots");
             }
         }
         Ok(())
@@ -326,7 +322,7 @@ impl RootLeader {
         healing.damaged.insert(node, damaged.iter().take(DAMAGED_MAX).copied().collect());
         let its = |work: &&Work| matches!(work.plan, Plan::Move { to, .. } if to.node == node);
         let works =
-            healing.works.as_ref().ok_or_else(|| Error::Unavailable("the root's leader does not know yet what there is to do".into()))?;
+            healing.works.as_ref().ok_or_else(|| Error::Unavailable("the root leader has not loaded the list of work yet".into()))?;
         Ok(works.iter().filter(its).copied().collect())
     }
 
@@ -401,7 +397,7 @@ impl RootLeader {
         let replace = Command::ReplaceDrive { drive };
         // Check before the drive is declared lost for good: otherwise nothing could replace it.
         if self.version() < Some(replace.since()) {
-            let why = "not all replicas of the root group have said that their programs can replace drives; one that is away is not waited for after 70 minutes";
+            let why = "not all replicas of the root group have confirmed that their build can replace drives; an unreachable one is ignored after 70 minutes";
             return Err(Error::Unavailable(why.into()));
         }
         self.propose(Command::LoseDrive { drive }, deadline).await?;

@@ -91,13 +91,13 @@ impl RootLeader {
             })?;
             let NextMove::Move(plan) = next else { continue };
             if volume.state != VolumeState::Sealed {
-                self.state().volumes.report(id, Some(volume.epoch), "objects in it cannot be read, and slots that it had before have them");
+                self.state().volumes.report(id, Some(volume.epoch), "objects in it are unreadable, and stray slots hold their shards");
                 continue;
             }
             if self.begin_work(&volume, plan).await? {
                 let Plan::Move { slot, to, .. } = plan;
                 runtime::probe!("placement: a slot comes back as objects cannot be read without it");
-                tracing::warn!(volume = %id, %slot, drive = %to.drive, "objects cannot be read: a slot comes back that has shards of them");
+                tracing::warn!(volume = %id, %slot, drive = %to.drive, "objects cannot be read: moving back a stray slot that holds their shards");
             }
         }
         Ok(())

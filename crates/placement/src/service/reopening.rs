@@ -237,7 +237,7 @@ impl RootLeader {
             match self.propose(Command::ReopenVolume { volume: id, epoch: volume.epoch }, deadline).await {
                 Ok((revision, Reply::Volume(volume))) => {
                     runtime::probe!("placement: a sealed volume is reopened");
-                    tracing::info!(%id, epoch = %volume.epoch, scheme = %volume.scheme, "a sealed volume is to take blobs again");
+                    tracing::info!(%id, epoch = %volume.epoch, scheme = %volume.scheme, "reopening a sealed volume");
                     let mut state = self.state();
                     state.volumes.learn(revision, volume.clone());
                     state.reopening.note_reopened(id, now());

@@ -36,7 +36,7 @@ const STEP: Duration = Duration::from_secs(5);
 const REMOVE: Duration = Duration::from_secs(1);
 /// Groups at a time: each sends a state over the network.
 const GROUPS_AT_ONCE: usize = 4;
-/// Groups at a time whose former replicas are told: a message each.
+/// Groups at a time whose former replicas are notified: one message each.
 const TOLD_AT_ONCE: usize = 16;
 
 /// Replace what is lost and what is spent, while leading.
@@ -163,8 +163,8 @@ impl ReplacementReasons {
         let lost = row.voters.iter().find(|voter| self.lost.contains(&voter.drive));
         let spent = || row.voters.iter().find(|voter| self.spent.has(row.group, voter) && !runtime::planted("spent-replica-kept"));
         let away = || row.voters.iter().find(|voter| self.out_of_reach.contains(&voter.drive));
-        let leaves = lost.map(|voter| (voter, "its drive is lost")).or_else(|| spent().map(|voter| (voter, "nothing heals it")));
-        let leaves = leaves.or_else(|| away().map(|voter| (voter, "its drive is out of reach for long")));
+        let leaves = lost.map(|voter| (voter, "its drive is lost")).or_else(|| spent().map(|voter| (voter, "it is beyond repair")));
+        let leaves = leaves.or_else(|| away().map(|voter| (voter, "its drive has been unreachable for too long")));
         let replaced = leaves.map(|(voter, reason)| (Some(voter.replica), reason));
         let enters = || row.is_short().then_some((None, "its group has too few voters"));
         let misplaced = || self.misplaced.get(&row.group).filter(|replica| row.voters.iter().any(|voter| voter.replica == **replica));
@@ -259,7 +259,7 @@ impl RootLeader {
             // This step changes nothing, but its answer is authoritative.
             None => self.groups.change(group, Change::Release, until).await.map_err(leader::error_of)?.ok(),
         };
-        let Some(members) = members else { return Err(Error::Unavailable(format!("nobody who has group {group} answers"))) };
+        let Some(members) = members else { return Err(Error::Unavailable(format!("no replica of group {group} answers"))) };
         // No row explains these learners: remove them.
         let unknown = |learner: &&ReplicaPlace| node.is_none() && row.replacing.is_none_or(|replacing| replacing.enters != **learner);
         for learner in members.learners.iter().filter(unknown) {
@@ -268,7 +268,7 @@ impl RootLeader {
         let (version, voters) = (members.version, members.voters.len());
         self.propose(Command::NoteMembers { members }, now() + STEP).await?;
         runtime::probe!("placement: what a recovered group is was noted");
-        tracing::warn!(%group, version, voters, "who belongs to a group was noted after a recovery");
+        tracing::warn!(%group, version, voters, "recorded the members of a group after a group recovery");
         Ok(())
     }
 
@@ -301,9 +301,11 @@ impl RootLeader {
             };
             match told {
                 Ok(()) => {
-                    tracing::warn!(group = %row.group, replica = %place.replica, "a former replica knows that its group was founded anew")
+                    tracing::warn!(group = %row.group, replica = %place.replica, "a former replica was notified of its group's recovery")
                 }
-                Err(error) => tracing::debug!(group = %row.group, replica = %place.replica, %error, "a former replica is not told yet"),
+                Err(error) => {
+                    tracing::debug!(group = %row.group, replica = %place.replica, %error, "a former replica could not be notified yet")
+                }
             }
         }
     }
@@ -331,7 +333,7 @@ impl RootLeader {
         match self.propose(begin, now() + STEP).await? {
             (_, Reply::Group(Group { replacing: Some(replacing), .. })) => {
                 let Replacement { leaves, enters, .. } = replacing;
-                tracing::warn!(group = %row.group, ?leaves, enters = %enters.replica, %node, %drive, reason, "a replica is to enter");
+                tracing::warn!(group = %row.group, ?leaves, enters = %enters.replica, %node, %drive, reason, "adding a replica");
                 Ok(replacing)
             }
             (_, other) => Err(unexpected(&other)),
@@ -342,7 +344,7 @@ impl RootLeader {
         let Replacement { attempt, leaves, enters } = replacing;
         self.propose(Command::FinishReplace { group: row.group, attempt }, now() + STEP).await?;
         runtime::probe!("placement: a lost replica was replaced");
-        tracing::warn!(group = %row.group, ?leaves, enters = %enters.replica, "a replica entered");
+        tracing::warn!(group = %row.group, ?leaves, enters = %enters.replica, "added a replica");
         if let Some(place) = row.voters.iter().find(|voter| Some(voter.replica) == leaves) {
             // It may be gone with its drive.
             let _ = self.groups.remove_replica(row.group, *place, members, now() + REMOVE).await;
@@ -442,10 +444,10 @@ mod tests {
             };
             why.of(&row).map(|(leaves, reason)| (leaves.expect("none is short").0, reason))
         };
-        assert_eq!(due(vec![says(2, 2, false)], &[]), Some((2, "nothing heals it")));
+        assert_eq!(due(vec![says(2, 2, false)], &[]), Some((2, "it is beyond repair")));
         assert_eq!(due(vec![says(1, 2, false)], &[]), None, "it is another node's");
         assert_eq!(due(vec![says(2, 4, false)], &[]), None, "it does not vote, or no more");
-        assert_eq!(due(vec![says(3, 9, true)], &[]), Some((3, "nothing heals it")), "the log of its drive is damaged");
+        assert_eq!(due(vec![says(3, 9, true)], &[]), Some((3, "it is beyond repair")), "the log of its drive is damaged");
         assert_eq!(due(vec![says(2, 2, false)], &[drive(3, 0)]), Some((3, "its drive is lost")));
         assert_eq!(due(Vec::new(), &[drive(3, 1)]), None);
         let mut why = ReplacementReasons {
@@ -455,7 +457,7 @@ mod tests {
             refounded: BTreeMap::new(),
             misplaced: BTreeMap::from([(GroupId(7), ReplicaId(1))]),
         };
-        assert_eq!(why.of(&row), Some((Some(ReplicaId(3)), "its drive is out of reach for long")));
+        assert_eq!(why.of(&row), Some((Some(ReplicaId(3)), "its drive has been unreachable for too long")));
         why.out_of_reach.clear();
         assert_eq!(why.of(&row).and_then(|(leaves, _)| leaves), Some(ReplicaId(1)), "when nothing else is to be done");
     }

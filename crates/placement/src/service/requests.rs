@@ -115,7 +115,7 @@ impl RootLeader {
         let command = Command::CreateVolume { scheme: choice.scheme, slots, at_risk: choice.at_risk };
         match self.propose(command, limit).await {
             Ok((revision, Reply::Volume(volume))) => {
-                tracing::info!(volume = %volume.id, scheme = %volume.scheme, at_risk = volume.at_risk, "entered a volume");
+                tracing::info!(volume = %volume.id, scheme = %volume.scheme, at_risk = volume.at_risk, "created a volume");
                 self.state().volumes.learn(revision, volume.clone());
                 Ok(vec![volume])
             }

@@ -174,7 +174,7 @@ impl Keeper {
                 };
                 match &seen {
                     Err(error) if !stays && !looked.has_failed(at) => {
-                        tracing::warn!(slot = %at, error, "a slot that its volume has elsewhere stays for now")
+                        tracing::warn!(slot = %at, error, "a stray slot cannot be removed yet")
                     }
                     Err(error) => tracing::debug!(slot = %at, error, "a slot is compared another time"),
                     Ok(SlotFinding::Needed(epoch)) => self.note_needed(here.drive, at, Some(*epoch)),
@@ -209,7 +209,7 @@ impl Keeper {
                         continue;
                     }
                     probe!("repair: the file of a slot was missed");
-                    tracing::error!(drive = drive.disk().label(), slot = %at, "the file of a slot is gone: it is made anew from the others");
+                    tracing::error!(drive = drive.disk().label(), slot = %at, "the file of a slot is gone: rebuilding it from the other slots");
                     drive.miss_slot(at);
                 }
                 Ok((_, None)) | Err(Error::NoSuchVolume) => {}
@@ -267,7 +267,7 @@ impl Keeper {
                 if needed == Ok(true) {
                     probe!("repair: objects cannot be read without a slot that came elsewhere");
                     let label = drive.disk().label();
-                    tracing::warn!(drive = label, slot = %at, "objects cannot be read without this slot, which its volume has elsewhere");
+                    tracing::warn!(drive = label, slot = %at, "objects cannot be read without this stray slot");
                     return Ok(SlotFinding::Needed(volume.epoch));
                 }
                 seen
@@ -303,7 +303,7 @@ impl Keeper {
             if !lost.is_empty() && !runtime::planted("vanished-shard-not-missed") {
                 probe!("repair: a shard was missed");
                 let (label, blobs) = (drive.disk().label(), lost.len());
-                tracing::error!(drive = label, slot = %at, blobs, "a slot lacks what others have and it must have: it is made anew from them");
+                tracing::error!(drive = label, slot = %at, blobs, "a slot lacks referenced blobs: rebuilding it from the other slots");
                 slot.note_lacking(&lost);
                 return Ok(SlotFinding::Damaged);
             }
@@ -344,7 +344,7 @@ impl Keeper {
         probe::waypoint("repair-before-removing-a-stray").await;
         drive.remove_slot(at, slot, horizon).await.map_err(|error| error.to_string())?;
         probe!("repair: a stray slot was removed");
-        tracing::info!(drive = drive.disk().label(), slot = %at, "a slot that is whole elsewhere was removed");
+        tracing::info!(drive = drive.disk().label(), slot = %at, "removed a stray slot");
         Ok(SlotFinding::Gone)
     }
 
@@ -384,7 +384,7 @@ impl Keeper {
         // Checked last, because the answers above reveal a group recovery.
         match self.partitions.iter().all(|partition| self.walks.is_as_founded(*partition)) {
             true => Ok(()),
-            false => Err("a partition may have forgotten what it named".to_owned()),
+            false => Err("a recovered partition may have lost references".to_owned()),
         }
     }
 

@@ -146,7 +146,7 @@ impl Keeper {
         let may_lack = saves && self.are_gone(&volume, slot, to, &sources).await?;
         let is_complete = sources.are_complete() || (may_lack && sources.are_left_behind());
         if !is_complete {
-            return Err(stuck(format!("too few lists of what it holds came whole: {}", sources.failures())));
+            return Err(stuck(format!("too few slots gave a complete list of their blobs: {}", sources.failures())));
         }
         if !later.is_empty() && runtime::planted("rebuild-leaves-out-what-is-hard-to-get") {
             later.clear();
@@ -233,11 +233,11 @@ impl Keeper {
         let drive = volume.slots[usize::from(slot.0)].drive;
         if drive == to.drive {
             // Blocks of a damaged shard may be whole, and readers can use them: the file stays.
-            return Err(stuck(format!("{} blobs of it are damaged in too many slots to be made anew", named.len())));
+            return Err(stuck(format!("{} blobs of it are damaged in too many slots to be rebuilt", named.len())));
         }
         if may_lack {
             runtime::probe!("repair: a slot came back without all that its volume had");
-            tracing::error!(volume = %volume.id, blobs = named.len(), first = ?named.first(), "parts of objects cannot be read, nor made anew, until more drives are back");
+            tracing::error!(volume = %volume.id, blobs = named.len(), first = ?named.first(), "parts of objects cannot be read or rebuilt until more drives are back");
             self.losses.seek();
             return Ok(true);
         }
@@ -278,7 +278,7 @@ impl Keeper {
         // Blobs referenced by a partition that this node does not know would pass for garbage.
         let founding = self.placement.founding(now() + ANSWER_WAIT).await.map_err(stuck)?;
         if founding.partitions != self.partitions {
-            return Err(stuck("this node knows other partitions than the cluster has: start it again"));
+            return Err(stuck("this node's list of partitions differs from the cluster's: restart the node"));
         }
         for asked in all.chunks(NAMED_AT_ONCE) {
             for partition in &self.partitions {
@@ -343,7 +343,7 @@ impl Keeper {
             };
         };
         if erasure::checksum(&bytes) != header.shard_checksums[usize::from(slot.0)] {
-            tracing::error!(volume = %volume.id, blob = ?found.blob, "shards that are all as signed do not make another one that is");
+            tracing::error!(volume = %volume.id, blob = ?found.blob, "a shard computed from intact shards does not match its writer's checksum");
             return RebuildOutcome::Gap;
         }
         RebuildOutcome::Shard((found.blob, header.clone(), bytes))

@@ -201,7 +201,7 @@ impl Prover {
                 continue;
             }
             probe!("repair: a walk from records missed a shard");
-            tracing::error!(slot = %at, blobs = blobs.len(), "a slot lacks what records name and others have: it is made anew from them");
+            tracing::error!(slot = %at, blobs = blobs.len(), "a walk over records found a slot that lacks referenced blobs: rebuilding it from the other slots");
             // Comparing finds it, too, if this is not heard.
             let _ = self.storage.held(place, at, blobs, true, soon()).await;
         }
