@@ -192,6 +192,7 @@ mod tests {
     use super::*;
     use crate::commands::{Command, Query};
     use crate::root::testing::Model;
+    use consensus::GroupSpec;
     use consensus::{Change, StateMachine};
 
     fn groups(model: &Model) -> Vec<Group> {

@@ -51,8 +51,7 @@ const COMING_TO_NODE_MAX: usize = 8;
 const PAUSE_MIN: Duration = Duration::from_secs(10);
 const PAUSE_MAX: Duration = Duration::from_secs(3600);
 /// The reason shown for a volume that has no possible target drive.
-const NO_DRIVE: &str =
-    "no drive is free that has no slot of it, and a twentieth of its space left: bring one back, replace one, or make room";
+const NO_DRIVE: &str = "no drive is free (it needs 5% free space and no slot of this volume): bring one back, replace one, or make room";
 /// A drive that could not be filled is given nothing else for this long.
 const DRIVE_PAUSE: Duration = Duration::from_secs(60);
 

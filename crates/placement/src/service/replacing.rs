@@ -384,7 +384,7 @@ impl RootLeader {
 mod tests {
     use super::*;
     use crate::root::testing::map;
-    use crate::watch::Watch;
+    use crate::watch::Liveness;
     use crate::{DriveHealth, Heartbeat};
 
     #[test]
@@ -430,7 +430,7 @@ mod tests {
         };
         let due = |heartbeats: Vec<Heartbeat>, lost: &[DriveId]| {
             let map = map(3, 1, 2);
-            let mut watch = Watch::default();
+            let mut watch = Liveness::default();
             for heartbeat in heartbeats {
                 watch.heard(&map, heartbeat);
             }
