@@ -259,7 +259,7 @@ impl StateMachine for WatchedMachine {
 
     /// The node is stopped during a group recovery, so there are no watchers.
     fn after_recovery(&self, rows: &mut RowsMut<'_>) {
-        self.machine.refounded(rows);
+        self.machine.after_recovery(rows);
     }
 
     fn query(&self, rows: &Rows<'_>, query: &[u8]) -> Vec<u8> {
