@@ -2,12 +2,16 @@
 //! alternate: one place goes to the next scenario in line, so that each keeps its share, the next to what is like a run that
 //! reached probes which few others reach: another seed of its scenario, or its plan varied. Pure.
 //!
+//! No two runs share a seed: knobs and drawn requests follow from the seed alone, so they would share those too. The first seed also
+//! shuffles the scenarios, so that short sweeps of different commits run different ones.
+//!
 //! Invariant: a place follows from the arguments and from how the runs of places long before it ended, never from how many run
 //! at once or which of them ended first. So hunts for planted bugs meet the same runs as a sweep.
 
 use std::collections::BTreeMap;
 
 use rand::Rng;
+use rand::seq::SliceRandom;
 use runtime::side::stream_for;
 
 use super::rarity::{Rarity, Reached};
@@ -68,7 +72,8 @@ struct Line {
 
 impl Order {
     /// `strict`: no turn goes towards rare states. Neither does one if there is a single scenario.
-    pub fn new(scenarios: Vec<String>, firsts: Vec<u64>, places: u64, strict: bool) -> Order {
+    pub fn new(mut scenarios: Vec<String>, firsts: Vec<u64>, places: u64, strict: bool) -> Order {
+        scenarios.shuffle(&mut stream_for(firsts.first().copied().unwrap_or(0), "sweep order", 0, 0));
         let strict = strict || scenarios.len() < 2;
         let scenarios: Vec<Line> = scenarios.into_iter().map(|scenario| Line { scenario, seeds: 0 }).collect();
         let places = if scenarios.is_empty() || firsts.is_empty() { 0 } else { places };
@@ -127,10 +132,11 @@ impl Order {
     }
 
     fn seed_of(&mut self, line: usize) -> Turn {
+        let lines = self.scenarios.len() as u64;
         let Line { scenario, seeds } = &mut self.scenarios[line];
         let index = *seeds;
         *seeds += 1;
-        Turn::Seed { scenario: scenario.clone(), seed: seed(&self.firsts, index), index }
+        Turn::Seed { scenario: scenario.clone(), seed: seed(&self.firsts, index * lines + line as u64), index }
     }
 
     fn towards_rare_states(&mut self, place: u64) -> Option<Turn> {
@@ -145,7 +151,7 @@ impl Order {
     }
 }
 
-/// The `index`-th seed of every scenario.
+/// The `index`-th seed of a sweep.
 fn seed(firsts: &[u64], index: u64) -> u64 {
     let ranges = firsts.len() as u64;
     firsts[(index % ranges) as usize].wrapping_add(index / ranges)
@@ -191,8 +197,22 @@ mod tests {
     #[test]
     fn every_scenario_has_a_run_before_any_has_two() {
         let turns = all(order(9, 9), 1);
-        let scenarios: BTreeSet<Source> = turns.iter().map(source).collect();
-        assert_eq!(scenarios, (0..9).map(|number| Source::Seed { scenario: format!("s{number}"), seed: 1 }).collect());
+        assert_eq!(turns.iter().map(Turn::scenario).collect::<BTreeSet<_>>().len(), 9);
+    }
+
+    #[test]
+    fn no_two_runs_share_a_seed() {
+        let seed_of = |turn: &Turn| match turn {
+            Turn::Seed { seed, .. } | Turn::Varied { seed, .. } => *seed,
+        };
+        assert_eq!(all(order(9, 200), 1).iter().map(seed_of).collect::<BTreeSet<_>>().len(), 200);
+    }
+
+    #[test]
+    fn short_sweeps_from_different_seeds_come_to_every_scenario() {
+        let short = |first| all(Order::new((0..9).map(|number| format!("s{number}")).collect(), vec![first], 3, false), 1);
+        let turns: Vec<Turn> = (0..40).flat_map(short).collect();
+        assert_eq!(turns.iter().map(Turn::scenario).collect::<BTreeSet<_>>().len(), 9);
     }
 
     #[test]

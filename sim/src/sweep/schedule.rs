@@ -142,7 +142,9 @@ mod tests {
                 _ => None,
             })
             .collect();
-        assert_eq!(seeds, [("s0", 5), ("s1", 5), ("s0", 6), ("s1", 6)]);
+        let (first, second) = (seeds[0].0, seeds[1].0);
+        assert_ne!(first, second);
+        assert_eq!(seeds, [(first, 5), (second, 6), (first, 7), (second, 8)]);
     }
 
     #[test]
