@@ -1,4 +1,4 @@
-//! Collects what the sources declare where it stands: the names of probes, waypoints and planted bugs; and the compiler.
+//! Collects what the sources declare where it stands: the names of probes, waypoints, planted bugs and shrinkable limits; and the compiler.
 //! So no list of them can be out of date.
 
 use std::collections::BTreeMap;
@@ -9,7 +9,8 @@ use std::process::Command;
 /// Folders below the root whose sources run inside a simulation.
 const FOLDERS: [&str; 3] = ["crates", "node", "jepsen-like"];
 /// What comes before a name, and what it declares.
-const MARKS: [(&str, &str); 3] = [("probe!(\"", "PROBES"), ("waypoint(\"", "PROBES"), ("planted(\"", "PLANTED")];
+const MARKS: [(&str, &str); 4] =
+    [("shrinkable(\"", "LIMITS"), ("probe!(\"", "PROBES"), ("waypoint(\"", "PROBES"), ("planted(\"", "PLANTED")];
 
 fn main() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("this crate lies one folder below the root");
@@ -19,7 +20,7 @@ fn main() {
         collect(&root.join(folder), &mut files);
     }
     files.sort();
-    let mut found: BTreeMap<&str, BTreeMap<String, String>> = BTreeMap::from([("PROBES", BTreeMap::new()), ("PLANTED", BTreeMap::new())]);
+    let mut found: BTreeMap<&str, BTreeMap<String, String>> = MARKS.iter().map(|(_, list)| (*list, BTreeMap::new())).collect();
     for file in &files {
         let text = std::fs::read_to_string(file).unwrap_or_else(|error| panic!("{}: {error}", file.display()));
         let path = file.strip_prefix(root).unwrap_or(file).display().to_string();
@@ -29,7 +30,7 @@ fn main() {
             for (mark, list) in MARKS {
                 for rest in code.split(mark).skip(1) {
                     if let Some((name, _)) = rest.split_once('"') {
-                        let list = found.get_mut(list).expect("both lists are there");
+                        let list = found.get_mut(list).expect("all lists are there");
                         list.entry(name.to_owned()).or_insert_with(|| format!("{path}:{}", number + 1));
                     }
                 }

@@ -64,6 +64,7 @@ pub fn run(plan: Plan, source: &Source, options: &Options) -> Result<ExitCode, S
         side::record_events(Box::new(std::io::BufWriter::with_capacity(1 << 16, file)));
     }
     side::plant(options.bug.clone());
+    side::shrink_limits(plan.knobs.small_limits.clone());
     judge::watch_panics();
 
     let watch = if options.timeline.is_some() { Watch::on() } else { Watch::off() };

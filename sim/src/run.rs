@@ -133,7 +133,7 @@ pub async fn run(plan: Plan, watch: Watch) -> Report {
     judge.losses_are_told(healed).await;
     let read_back = clients_machine.spawn(async move { work.read_all(SETTLE_MAX).await }).await;
     report.violations.extend(calm::work(&cluster, &judge, &plan, &clients_machine, &clients, &deeds).await);
-    judge.space_returns(&clients_machine).await;
+    judge.space_returns(&clients_machine, &plan).await;
     drop(judging);
     let history = recorder.history();
     watch.finish(&plan, &scenario.claim, &deeds.deeds, &history);

@@ -166,7 +166,7 @@ impl Slot {
         self.open()?;
         let file = self.file.clone();
         disk::run_if_awaited(&self.disk, move || {
-            let page = file.list(after, LIST_PAGE_MAX)?;
+            let page = file.list(after, runtime::shrinkable("shard-page", LIST_PAGE_MAX, 7))?;
             // Checked after reading. Epochs never repeat, so the slot was fenced the whole time.
             match file.fence_state() {
                 (slot, true) if slot == epoch => Ok(page),
@@ -315,7 +315,9 @@ impl Slot {
                 Operation::Append { bytes, .. } => bytes.len(),
                 Operation::Fence { .. } | Operation::Reopen { .. } | Operation::Bury { .. } | Operation::Index | Operation::GiveBack => 0,
             };
-            if !batch.is_empty() && (batch.len() == COMMIT_OPERATIONS_MAX || bytes + size > COMMIT_BYTES_MAX) {
+            if !batch.is_empty()
+                && (batch.len() == runtime::shrinkable("group-commit", COMMIT_OPERATIONS_MAX, 2) || bytes + size > COMMIT_BYTES_MAX)
+            {
                 break;
             }
             let next = queue.waiting.pop_front().expect("looked at above");

@@ -201,7 +201,7 @@ impl SlotFile {
         catalog: Catalog,
         state: State,
     ) -> Result<SlotFile, E> {
-        let (disk, limit) = (disk.clone(), slot_bytes(disk.space()?.total));
+        let (disk, limit) = (disk.clone(), runtime::shrinkable("slot-bytes", slot_bytes(disk.space()?.total), 4 << 20));
         let (writing, walking, state) = (Mutex::default(), Mutex::default(), Mutex::new(state));
         Ok(SlotFile { disk, file, name, frame, limit, catalog, writing, walking, state })
     }

@@ -564,7 +564,14 @@ impl Cursor {
         };
         let deadline = runtime::time::now() + BLOB_WAIT;
         let metadata = &self.path.cluster.metadata;
-        let rows = metadata.completed_parts(&self.source.bucket, &self.source.key, *upload, first, PART_ROWS, deadline);
+        let rows = metadata.completed_parts(
+            &self.source.bucket,
+            &self.source.key,
+            *upload,
+            first,
+            runtime::shrinkable("read-part-page", PART_ROWS, 1),
+            deadline,
+        );
         let rows = rows.await.map_err(Error::Metadata)?;
         let mut found = Vec::new();
         let (mut index, mut start) = (self.next_part, self.next_start);

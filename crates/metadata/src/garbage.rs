@@ -116,7 +116,7 @@ fn next_step(rows: &impl Read, condemned: &GarbageContent, through: u16) -> Resu
     let mut step = Step { blobs: Vec::new(), numbers: Vec::new(), through: 0, more: false };
     let mut take = |key: &[u8], value: &[u8]| -> Result<bool, Error> {
         let row: PartRow = decode(key, value)?;
-        let full = step.numbers.len() >= STEP_PARTS_MAX || step.blobs.len() >= STEP_BLOBS;
+        let full = step.numbers.len() >= runtime::shrinkable("garbage-parts", STEP_PARTS_MAX, 1) || step.blobs.len() >= STEP_BLOBS;
         if full || row.part.number > through {
             step.more = true;
             return Ok(false);

@@ -148,7 +148,7 @@ pub(crate) fn abort(rows: &mut RowsMut<'_>, bucket: BucketId, key: &str, upload:
 /// Give up uploads of a bucket that is about to go, at most `max` of them; whether none is left.
 pub(crate) fn discard(rows: &mut RowsMut<'_>, bucket: BucketId, attempt: u64, max: u32) -> Result<bool, Error> {
     let Some(mut row) = bucket::closed(rows, bucket, attempt)? else { return Ok(true) };
-    let max = max.min(DISCARDED_MAX) as usize;
+    let max = max.min(runtime::shrinkable("discarded-uploads", DISCARDED_MAX, 1)) as usize;
     let mut doomed = Vec::new();
     let mut left = false;
     let mut failed = None;

@@ -141,7 +141,7 @@ impl Auditor {
         while unnamed.len() < room {
             let begun = now();
             let mut listed = BTreeMap::new();
-            while listed.len() < ASKED_AT_ONCE
+            while listed.len() < runtime::shrinkable("audit-page", ASKED_AT_ONCE, 16)
                 && let Some(found) = sources.next().await
             {
                 listed.insert(found.blob, bytes(&volume, &found));
@@ -179,7 +179,7 @@ impl Auditor {
         }
         // From here on an unreferenced blob stays unreferenced.
         let mut left = noted.to_vec();
-        for asked in noted.chunks(ASKED_AT_ONCE) {
+        for asked in noted.chunks(runtime::shrinkable("orphan-batch", ASKED_AT_ONCE, 2)) {
             let named = self.named(asked.iter().map(|(blob, _)| *blob).collect()).await?;
             left.retain(|(blob, _)| !named.contains(blob));
         }

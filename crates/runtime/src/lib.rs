@@ -16,7 +16,7 @@ pub mod time;
 #[cfg_attr(not(madsim), path = "production/mod.rs")]
 pub mod side;
 
-pub use probe::planted;
+pub use probe::{planted, shrinkable};
 
 /// `select!` that polls its branches in the order in which they are written: the random start branch of the
 /// plain macro is drawn from a process-wide counter and would break replay.

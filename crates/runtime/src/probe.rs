@@ -6,6 +6,13 @@ pub fn planted(name: &'static str) -> bool {
     crate::side::planted(name)
 }
 
+/// The size of a page, batch or file: `usual` in production, `small` in a simulation whose plan lists `name`. Short runs then cross
+/// borders that production crosses only with millions of objects. All nodes of a run get the same answer, from its start to its end.
+#[inline(always)]
+pub fn shrinkable<T>(name: &'static str, usual: T, small: T) -> T {
+    if crate::side::is_shrunk(name) { small } else { usual }
+}
+
 /// Feed the event hash of a simulation with something that happened: a reply to a client, a step of the nemesis. Nothing
 /// in production.
 #[inline(always)]

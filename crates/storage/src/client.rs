@@ -194,7 +194,7 @@ impl Client {
     pub async fn bury_everywhere(&self, volume: &Volume, blobs: &[BlobId], wait: Duration) -> Result<(), (SlotIndex, Error)> {
         let slots = volume.slots.iter().zip(0..).map(async |(place, slot)| {
             let at = SlotAddress { volume: volume.id, generation: volume.generation, slot: SlotIndex(slot) };
-            for blobs in blobs.chunks(messages::BURIED_MAX) {
+            for blobs in blobs.chunks(runtime::shrinkable("tombstone-batch", messages::BURIED_MAX, 3)) {
                 self.bury(*place, at, blobs.to_vec(), now() + wait).await.map_err(|error| (at.slot, error))?;
             }
             Ok(())

@@ -101,7 +101,9 @@ async fn pages(
             request = if value.is_empty() { request } else { request.query(name, value) };
         }
         request = match (&next, second) {
-            (Some(token), true) => request.query("continuation-token", token),
+            (Some(token), true) if listing.after.is_empty() => request.query("continuation-token", token),
+            // The paginators of SDKs repeat the first request, and add the token.
+            (Some(token), true) => request.query("continuation-token", token).query("start-after", listing.after),
             (Some(marker), false) => request.query("marker", marker),
             (None, _) if listing.after.is_empty() => request,
             (None, true) => request.query("start-after", listing.after),

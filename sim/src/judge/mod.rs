@@ -278,9 +278,9 @@ impl Judge {
         self.state.lock().expect("nothing panics under this lock").found.extend(found);
     }
 
-    /// All faults are healed, and clients are done: whether the space of what they deleted returns, where the scenario says so. Asked from `machine`.
-    pub async fn space_returns(&self, machine: &Machine) {
-        if self.scenario.expect.queues_empty {
+    /// All faults are healed, and clients are done: whether the space of what they deleted returns, where `plan` lets expect it. Asked from `machine`.
+    pub async fn space_returns(&self, machine: &Machine, plan: &Plan) {
+        if queues::is_expected(&self.scenario, plan) {
             let mut found = queues::judge(&self.cluster, machine, runtime::time::now() + SPACE_WITHIN).await;
             if found.is_empty() {
                 found = orphans::risen(&self.without_record());

@@ -1,7 +1,10 @@
 //! Space comes back: soon after the last fault nothing that was deleted waits for its bytes to be given back.
 
+use super::redundancy;
 use crate::cluster::Cluster;
+use crate::plan::Plan;
 use crate::violation::Violation;
+use jepsen_like::scenario::{Fault, Scenario};
 use protocol::GroupId;
 use runtime::side::Machine;
 use runtime::time::{Instant, now, sleep};
@@ -11,6 +14,17 @@ use std::time::Duration;
 /// Between two looks, and the longest wait for an answer.
 const LOOK: Duration = Duration::from_secs(2);
 const ANSWER: Duration = Duration::from_secs(5);
+
+/// With a longer grace for reads, in milliseconds, a run would mostly wait.
+const GRACE_MS_MAX: u64 = 2_000;
+
+/// Whether the queues must be empty at the end of a run of `plan`: the scenario says so, or the grace is short and every slot comes back.
+pub fn is_expected(scenario: &Scenario, plan: &Plan) -> bool {
+    // A recovered partition collects nothing.
+    let collects = plan.faults.iter().all(|planned| !planned.beyond && planned.fault != Fault::GroupsRecovered);
+    let is_soon = plan.knobs.collect_after_ms <= GRACE_MS_MAX && redundancy::expected(scenario, plan).is_some();
+    scenario.expect.queues_empty || (collects && is_soon)
+}
 
 /// Wait until the queues of all partitions are empty, until `deadline`; asks as an operator on `machine`.
 pub async fn judge(cluster: &Arc<Cluster>, machine: &Machine, deadline: Instant) -> Vec<Violation> {

@@ -2,13 +2,15 @@
 //! Small limits reach in seconds what production reaches in days.
 
 use super::Shape;
-use jepsen_like::scenario;
+use crate::inventory;
+use jepsen_like::scenario::Scenario;
 use node::settings::{AUDIT_AFTER, COLLECT_AFTER, CONNECTIONS_MAX, ConsensusSettings, REBUILD_AFTER, SCRUB_WITHIN};
 use protocol::limits::{GATEWAY_BYTES_MAX, INLINE_BYTES_MAX};
 use rand::Rng;
 use rand_chacha::ChaCha12Rng;
 use runtime::side::{Habits, Link, WriteBack, stream_for};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// Capacity of a drive where the scenario does not say.
@@ -90,6 +92,9 @@ pub struct Knobs {
     /// Time after which what no record names is deleted, if none names it then.
     #[serde(default = "audit_after_ms")]
     pub audit_after_ms: u64,
+    /// Names of the limits that have their small value: see [`runtime::shrinkable`].
+    #[serde(default)]
+    pub small_limits: BTreeSet<String>,
 }
 
 /// All nodes share one process.
@@ -163,8 +168,13 @@ impl Knobs {
     }
 
     /// The knobs that `seed` draws, but for those that the scenario fixes. Each has a stream of its own.
-    pub fn draw(seed: u64, shape: &Shape, fixed: &scenario::Knobs) -> Knobs {
+    pub fn draw(seed: u64, shape: &Shape, scenario: &Scenario) -> Knobs {
+        let (fixed, expect) = (&scenario.knobs, &scenario.expect);
         let mut knobs = Knobs::draw_all(seed, shape);
+        // Small slots fill up, which seals volumes and makes new ones; and they hold no large shard.
+        if expect.none_sealed || expect.slots_max.is_some() || expect.nothing_grows || fixed.blob_bytes.is_some() {
+            knobs.small_limits.remove("slot-bytes");
+        }
         let size = |bytes: Option<u64>, drawn: usize| bytes.map_or(drawn, |bytes| usize::try_from(bytes).expect("64 bits"));
         knobs.blob_bytes = size(fixed.blob_bytes, knobs.blob_bytes);
         knobs.inline_bytes_max = size(fixed.inline_bytes_max, knobs.inline_bytes_max);
@@ -215,7 +225,10 @@ impl Knobs {
             })
             .collect();
         let checkpoint_bytes = *one(&mut stream("checkpoint"), &[8 << 20, 256 << 10, 16 << 10]);
+        let small_share = *one(&mut stream("limits"), &[0.0, 0.3, 0.8]);
+        let limits = inventory::LIMITS.iter().map(|(name, _)| (*name).to_owned());
         Knobs {
+            small_limits: limits.filter(|name| stream(name).random_bool(small_share)).collect(),
             latency_us,
             tail,
             bytes_per_second: *one(&mut stream("bandwidth"), &[None, None, None, Some(20 << 20)]),

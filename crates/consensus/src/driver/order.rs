@@ -274,7 +274,7 @@ impl Driver {
         replica.job = true;
         let mut entries = Vec::new();
         let mut bytes = 0;
-        while bytes < APPLY_JOB_BYTES
+        while bytes < runtime::shrinkable("apply-job", APPLY_JOB_BYTES, 1 << 10)
             && let Some(entry) = replica.apply.pop_front()
         {
             bytes += entry.data.len();

@@ -82,7 +82,7 @@ impl Driver {
                 outgoing.frame.messages.push(converted);
                 outgoing.bytes += bytes;
             }
-            if outgoing.bytes >= FRAME_BYTES {
+            if outgoing.bytes >= runtime::shrinkable("raft-frame", FRAME_BYTES, 4 << 10) {
                 self.flush(node);
             }
         }

@@ -102,11 +102,12 @@ impl SlotFile {
         let mut writer = Writer::begin(&self.disk, &self.name)?;
         let mut after = None;
         loop {
-            let fates = self.fates(after, ROWS_AT_ONCE)?;
+            let page_max = runtime::shrinkable("index-page", ROWS_AT_ONCE, 7);
+            let fates = self.fates(after, page_max)?;
             for (blob, fate) in &fates {
                 writer.add(*blob, *fate)?;
             }
-            after = fates.last().filter(|_| fates.len() == ROWS_AT_ONCE).map(|(blob, _)| *blob);
+            after = fates.last().filter(|_| fates.len() == page_max).map(|(blob, _)| *blob);
             if after.is_none() {
                 break;
             }

@@ -190,7 +190,7 @@ impl SlotFile {
             if gap.end - gap.start < RUN_BYTES_MIN {
                 continue;
             }
-            if runs.len() >= RUNS_AT_ONCE || bytes >= BYTES_AT_ONCE {
+            if runs.len() >= runtime::shrinkable("hole-batch", RUNS_AT_ONCE, 2) || bytes >= BYTES_AT_ONCE {
                 next = Some(gap.start);
                 break;
             }
@@ -230,13 +230,14 @@ impl SlotFile {
     fn living(&self) -> Result<LiveSectors, Refusal> {
         let (mut living, mut after) = (LiveSectors::new(self.end()), None::<BlobId>);
         loop {
-            let fates = self.fates(after, FATES_AT_ONCE)?;
+            let page_max = runtime::shrinkable("hole-page", FATES_AT_ONCE, 7);
+            let fates = self.fates(after, page_max)?;
             for (_, fate) in &fates {
                 if let BlobState::Living(entry) = fate {
                     living.add(entry.offset..entry.offset + u64::from(entry.header_bytes) + u64::from(entry.shard_bytes));
                 }
             }
-            after = fates.last().filter(|_| fates.len() == FATES_AT_ONCE).map(|(blob, _)| *blob);
+            after = fates.last().filter(|_| fates.len() == page_max).map(|(blob, _)| *blob);
             if after.is_none() {
                 return Ok(living);
             }

@@ -52,7 +52,7 @@ impl SlotFile {
     pub(crate) fn lacking_in(&self, other: &SlotFile, given_up: &BTreeSet<BlobId>) -> Result<Option<BlobId>, Refusal> {
         let mut after = None;
         loop {
-            let page = self.page(after, LACKING_AT_ONCE)?;
+            let page = self.page(after, runtime::shrinkable("lacking-page", LACKING_AT_ONCE, 7))?;
             let Some((last, _)) = page.last() else { return Ok(None) };
             after = Some(*last);
             for (blob, _) in page {
@@ -224,10 +224,11 @@ impl SlotFile {
         let _writing = self.writing.lock().expect("a panic here ends the process");
         let mut after = None;
         loop {
-            let fates = former.fates(after, DEAD_AT_ONCE)?;
+            let page_max = runtime::shrinkable("tombstone-page", DEAD_AT_ONCE, 7);
+            let fates = former.fates(after, page_max)?;
             let dead: Vec<BlobId> = fates.iter().filter(|(_, fate)| *fate == BlobState::Dead).map(|(blob, _)| *blob).collect();
             self.bury(&dead)?;
-            after = fates.last().filter(|_| fates.len() == DEAD_AT_ONCE).map(|(blob, _)| *blob);
+            after = fates.last().filter(|_| fates.len() == page_max).map(|(blob, _)| *blob);
             if after.is_none() {
                 return Ok(());
             }

@@ -207,7 +207,7 @@ impl Operations {
         let mut after = 0;
         loop {
             let list = |bucket: BucketRef| async move {
-                match metadata.list_parts(&bucket, key, id, after, PART_ROWS, deadline).await {
+                match metadata.list_parts(&bucket, key, id, after, runtime::shrinkable("part-page", PART_ROWS, 1), deadline).await {
                     Ok(page) => Ok(Some(page)),
                     Err(metadata::Error::NoSuchUpload) => Ok(None),
                     Err(other) => Err(other),
@@ -255,7 +255,7 @@ impl Operations {
         let (metadata, key) = (&self.cluster.metadata, input.key.as_str());
         let mut rows: Vec<metadata::Part> = Vec::new();
         let (upload, truncated) = loop {
-            let wanted = (max - u32::try_from(rows.len()).unwrap_or(max)).clamp(1, PART_ROWS);
+            let wanted = (max - u32::try_from(rows.len()).unwrap_or(max)).clamp(1, runtime::shrinkable("part-page", PART_ROWS, 1));
             let list = |bucket: BucketRef| async move { metadata.list_parts(&bucket, key, id, after, wanted, deadline).await };
             let (_, (upload, page, more)) = self.in_bucket(&input.bucket, deadline, list).await?;
             if max == 0 {

@@ -93,7 +93,7 @@ impl Client {
 
     /// Volumes with ids after `after`, in their order; none: there are no more.
     pub async fn volumes(&self, after: VolumeId, deadline: Instant) -> Result<Vec<Volume>, Error> {
-        match self.query(Query::Volumes { after, max: PAGE_MAX }, deadline).await? {
+        match self.query(Query::Volumes { after, max: runtime::shrinkable("volume-page", PAGE_MAX, 5) }, deadline).await? {
             (_, Reply::Volumes(volumes)) => Ok(volumes),
             (_, other) => Err(unexpected(&other)),
         }

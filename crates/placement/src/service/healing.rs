@@ -209,7 +209,8 @@ impl RootLeader {
         }
         for _ in 0..PAGES_A_LOOK {
             let after = self.state().healing.survey.at.unwrap_or(VolumeId(0));
-            let page = match self.read(Query::Volumes { after, max: PAGE_MAX }, now() + STEP).await? {
+            let page = match self.read(Query::Volumes { after, max: runtime::shrinkable("volume-page", PAGE_MAX, 5) }, now() + STEP).await?
+            {
                 (_, Reply::Volumes(page)) => page,
                 (_, other) => return Err(unexpected(&other)),
             };

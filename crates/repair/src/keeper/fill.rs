@@ -280,7 +280,7 @@ impl Keeper {
         if founding.partitions != self.partitions {
             return Err(stuck("this node's list of partitions differs from the cluster's: restart the node"));
         }
-        for asked in all.chunks(NAMED_AT_ONCE) {
+        for asked in all.chunks(runtime::shrinkable("gap-batch", NAMED_AT_ONCE, 2)) {
             for partition in &self.partitions {
                 let found = self.walks.named(*partition, asked.to_vec(), now() + ANSWER_WAIT).await;
                 named.extend(found.map_err(stuck)?);
@@ -390,7 +390,7 @@ fn blob_bytes(volume: &Volume, found: &ListedBlob) -> usize {
 /// Some blobs that follow one another; none at the end.
 async fn next_chunk(sources: &mut Sources, volume: &Volume) -> Vec<ListedBlob> {
     let (mut chunk, mut bytes) = (Vec::new(), 0);
-    while chunk.len() < CHUNK_BLOBS && bytes < CHUNK_BYTES {
+    while chunk.len() < runtime::shrinkable("rebuild-chunk", CHUNK_BLOBS, 8) && bytes < CHUNK_BYTES {
         let Some(found) = sources.next().await else { break };
         bytes += blob_bytes(volume, &found);
         chunk.push(found);

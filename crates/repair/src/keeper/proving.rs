@@ -160,7 +160,8 @@ impl Prover {
         self.losses.begin_walk(partition);
         while goes_on() {
             let begun = now();
-            let page = self.walks.stored(partition, at, BLOBS, soon()).await.map_err(|error| error.to_string())?;
+            let blobs_max = runtime::shrinkable("record-page", BLOBS, 16);
+            let page = self.walks.stored(partition, at, blobs_max, soon()).await.map_err(|error| error.to_string())?;
             let seen = self.look(&page.entries, CheckDepth::Quick).await?;
             sleep(since(begun) * REST).await;
             is_whole &= !seen.is_partial;
@@ -299,7 +300,7 @@ impl Prover {
             CheckDepth::Exact | CheckDepth::Reading => self.at_rest(id).await?,
         };
         let mut seen = BlobFindings::default();
-        for blobs in blobs.chunks(SOUGHT_MAX) {
+        for blobs in blobs.chunks(runtime::shrinkable("lookup-batch", SOUGHT_MAX, 5)) {
             self.ask(&volume, blobs, gone, care, &mut seen).await?;
         }
         if care != CheckDepth::Quick && self.at_rest(id).await?.epoch != volume.epoch {

@@ -30,6 +30,11 @@ pub(crate) fn entropy_stream(_purpose: &str) -> ChaCha12Rng {
 }
 
 #[inline(always)]
+pub(crate) fn is_shrunk(_name: &'static str) -> bool {
+    false
+}
+
+#[inline(always)]
 pub(crate) fn planted(_name: &'static str) -> bool {
     false
 }

@@ -38,7 +38,7 @@ pub use net::{
     set_link, set_slow_accept, unblock,
 };
 pub use pages::shared_page_bytes;
-pub use probes::{listen, places_of_bugs, plant, probes};
+pub use probes::{listen, places_of_bugs, plant, probes, shrink_limits};
 pub use run::{Settings, run};
 pub use waypoint::{ArmedWaypoint, ReachedWaypoint, arm_waypoint};
 
@@ -48,7 +48,7 @@ pub(crate) use event::note;
 pub(crate) use ids::never_twice;
 pub(crate) use net::{TcpListener, TcpStream};
 pub use probes::probe;
-pub(crate) use probes::{planted, tell};
+pub(crate) use probes::{is_shrunk, planted, tell};
 pub(crate) use waypoint::{blocking_waypoint, waypoint};
 
 /// Refused: a simulation's drives are handed over by the simulator.

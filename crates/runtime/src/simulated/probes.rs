@@ -9,6 +9,7 @@ pub type Listener = Box<dyn Fn(&'static str, &[u64]) + Send + Sync>;
 static PLANTED: OnceLock<BTreeSet<String>> = OnceLock::new();
 /// Places of planted bugs that code came to, whether they are switched on or not.
 static PLACES: Mutex<BTreeSet<&'static str>> = Mutex::new(BTreeSet::new());
+static SHRUNK: OnceLock<BTreeSet<String>> = OnceLock::new();
 static LISTENER: OnceLock<Listener> = OnceLock::new();
 static PROBES: Mutex<BTreeMap<&'static str, u64>> = Mutex::new(BTreeMap::new());
 
@@ -25,6 +26,16 @@ pub(crate) fn planted(name: &'static str) -> bool {
 /// Names of the planted bugs whose places were reached in this process. If one was not, the run with it would be the same.
 pub fn places_of_bugs() -> BTreeSet<&'static str> {
     PLACES.lock().expect("nothing panics under this lock").clone()
+}
+
+/// Give the [`shrinkable`](crate::shrinkable) limits `names` their small values, for the whole life of this process. Panics if it was
+/// done before.
+pub fn shrink_limits(names: BTreeSet<String>) {
+    SHRUNK.set(names).expect("limits are shrunk once, before the simulation starts");
+}
+
+pub(crate) fn is_shrunk(name: &'static str) -> bool {
+    SHRUNK.get().is_some_and(|shrunk| shrunk.contains(name))
 }
 
 pub(crate) fn tell(kind: &'static str, numbers: &[u64]) {
