@@ -309,7 +309,8 @@ fn choose(rows: &impl Read, upload: UploadId, named: &[NamedPart]) -> Result<(Ve
         return Err(Error::InvalidPart { number: part.number });
     }
     let all_but_last = &chosen[..chosen.len().saturating_sub(1)];
-    if let Some(small) = all_but_last.iter().find(|part| part.bytes < PART_BYTES_MIN) {
+    let bytes_min = runtime::shrinkable("part-bytes", PART_BYTES_MIN, 160 << 10);
+    if let Some(small) = all_but_last.iter().find(|part| part.bytes < bytes_min) {
         return Err(Error::EntityTooSmall { number: small.number });
     }
     Ok((chosen, unnamed))

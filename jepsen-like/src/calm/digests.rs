@@ -5,7 +5,7 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 
 use super::ask::Calm;
 use super::object::sum;
-use crate::s3::{Checksum, Content, Payload, Request, complete_upload};
+use crate::s3::{Checksum, Content, Payload, Request, complete_upload, part_bytes_min};
 
 pub(super) async fn work(calm: &mut Calm) {
     let bucket = calm.bucket("digests").await;
@@ -49,8 +49,8 @@ async fn copied(calm: &mut Calm, bucket: &str, kind: Checksum) {
 
 /// An upload with checksums of `kind`: that of the whole is made of those of its parts.
 async fn in_parts(calm: &mut Calm, bucket: &str, kind: Checksum) {
-    let mut object = calm.object(bucket, "in parts", (5 << 20) + 999);
-    let (first, last) = (object.contents[0].slice(0, 5 << 20), object.contents[0].slice(5 << 20, 999));
+    let mut object = calm.object(bucket, "in parts", part_bytes_min() + 999);
+    let (first, last) = (object.contents[0].slice(0, part_bytes_min()), object.contents[0].slice(part_bytes_min(), 999));
     // A CRC64 is always that of the whole object, a hash never.
     let composite = kind != Checksum::Crc64Nvme;
     let begin = Request::object("POST", bucket, &object.key).query("uploads", "").header("x-amz-checksum-algorithm", kind.name());

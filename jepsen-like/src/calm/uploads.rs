@@ -3,10 +3,7 @@
 use super::ask::{Answer, Calm};
 use super::copies::source;
 use super::object::{Object, sum};
-use crate::s3::{Content, Request, complete_upload};
-
-/// Every part but the last has at least so many bytes.
-const PART_BYTES_MIN: u64 = 5 << 20;
+use crate::s3::{Content, Request, complete_upload, part_bytes_min};
 
 /// An upload under way.
 struct Upload {
@@ -76,11 +73,11 @@ async fn send(calm: &mut Calm, upload: &mut Upload, number: u16, bytes: u64) {
 async fn in_parts(calm: &mut Calm, upload: &mut Upload) {
     send(calm, upload, 9, 777).await;
     send(calm, upload, 2, 30).await;
-    send(calm, upload, 2, PART_BYTES_MIN + 1).await;
+    send(calm, upload, 2, part_bytes_min() + 1).await;
     let bucket = upload.bucket.clone();
-    let mut from = calm.object(&bucket, "source of a part", PART_BYTES_MIN + 70_000);
+    let mut from = calm.object(&bucket, "source of a part", part_bytes_min() + 70_000);
     calm.put(&mut from).await;
-    let (first, bytes) = (60_001, PART_BYTES_MIN);
+    let (first, bytes) = (60_001, part_bytes_min());
     let range = format!("bytes={first}-{}", first + bytes - 1);
     let request =
         upload.request("PUT").query("partNumber", "5").header("x-amz-copy-source", source(&from)).header("x-amz-copy-source-range", range);
@@ -178,7 +175,7 @@ async fn numbered(calm: &mut Calm, object: &Object, upload: &Upload) {
         first += bytes;
     }
     // Across the borders of parts.
-    for border in [PART_BYTES_MIN + 1, object.bytes() - 777] {
+    for border in [part_bytes_min() + 1, object.bytes() - 777] {
         let answer = calm.good(object.request("GET").header("range", format!("bytes={}-{}", border - 3, border + 4))).await;
         calm.holds(&answer, object.slice(border - 3, 8));
     }

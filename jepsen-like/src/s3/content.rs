@@ -65,12 +65,14 @@ impl Content {
             position += take as u64;
         }
         let mut index = position / 8;
-        let mut words = rest.chunks_exact_mut(8);
-        for eight in &mut words {
-            eight.copy_from_slice(&self.word(index).to_le_bytes());
+        let row: [u64; ROW_WORDS as usize] = std::array::from_fn(|column| word(self.seed, column as u64));
+        let (words, tail) = rest.as_chunks_mut::<8>();
+        for eight in words {
+            let column = index % ROW_WORDS;
+            let is_repeated = self.repeats && column < ROW_WORDS - 1;
+            *eight = if is_repeated { row[column as usize] } else { self.word(index) }.to_le_bytes();
             index += 1;
         }
-        let tail = words.into_remainder();
         let count = tail.len();
         tail.copy_from_slice(&self.word(index).to_le_bytes()[..count]);
     }

@@ -30,3 +30,8 @@ pub use request::{Auth, Payload, Request, Tamper};
 pub use sign::Credentials;
 pub use verbs::{BucketPage, Condition, Head, List, ListKind, Listed, Page, Part, Written};
 pub use xml::{Element, complete_upload, escape};
+
+/// The fewest bytes of every part of an upload but the last: 5 MiB, unless a simulation shrinks the server's limit of the same name.
+pub fn part_bytes_min() -> u64 {
+    runtime::shrinkable("part-bytes", 5 << 20, 160 << 10)
+}

@@ -226,13 +226,15 @@ impl Knobs {
             .collect();
         let checkpoint_bytes = *one(&mut stream("checkpoint"), &[8 << 20, 256 << 10, 16 << 10]);
         let small_share = *one(&mut stream("limits"), &[0.0, 0.3, 0.8]);
+        // Parts of 5 MiB make a run much dearer.
+        let share_of = |name: &str| if name == "part-bytes" { 0.9 } else { small_share };
         let limits = inventory::LIMITS.iter().map(|(name, _)| (*name).to_owned());
         Knobs {
-            small_limits: limits.filter(|name| stream(name).random_bool(small_share)).collect(),
+            small_limits: limits.filter(|name| stream(name).random_bool(share_of(name))).collect(),
             latency_us,
             tail,
             bytes_per_second: *one(&mut stream("bandwidth"), &[None, None, None, Some(20 << 20)]),
-            blob_bytes: *one(&mut stream("blob"), &[256 << 10, 64 << 10, 1 << 20]),
+            blob_bytes: *one(&mut stream("blob"), &[256 << 10, 256 << 10, 64 << 10, 64 << 10, 1 << 20]),
             inline_bytes_max: *one(&mut stream("inline"), &[INLINE_BYTES_MAX, 0, 512]),
             gateway_bytes_max: *one(&mut stream("gateway"), &[GATEWAY_BYTES_MAX, GATEWAY_BYTES_MAX, 4 << 20, 1 << 20]),
             drive_bytes: DRIVE_BYTES,

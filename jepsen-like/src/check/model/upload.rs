@@ -9,9 +9,7 @@ use super::judge;
 use crate::check::Violation;
 use crate::check::search::{Machine, Span};
 use crate::history::{Action, History, Operation, Outcome, Part, PartPage, Refusal, Value};
-
-/// S3's least size of all parts but the last.
-const PART_BYTES_MIN: u64 = 5 << 20;
+use crate::s3::part_bytes_min;
 
 /// Check every upload of `history`.
 pub fn uploads(history: &History) -> Vec<Violation> {
@@ -156,7 +154,7 @@ fn apply(state: &State, action: &Action) -> Result<State, Refusal> {
                 return Err(Refusal::InvalidPart);
             }
             let but_last = &named[..named.len().saturating_sub(1)];
-            if but_last.iter().any(|part| part.value.bytes < PART_BYTES_MIN) {
+            if but_last.iter().any(|part| part.value.bytes < part_bytes_min()) {
                 return Err(Refusal::EntityTooSmall);
             }
             Ok(State::Completed(named.clone()))
@@ -174,7 +172,7 @@ mod tests {
     use crate::history::ListedUpload;
 
     fn big(id: u64) -> Value {
-        Value { id, bytes: PART_BYTES_MIN }
+        Value { id, bytes: part_bytes_min() }
     }
 
     fn part(number: u16, value: Value) -> Action {

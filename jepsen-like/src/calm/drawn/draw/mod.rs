@@ -11,7 +11,7 @@ use super::super::Borders;
 use super::ask::{After, Ask, Conditions, Dress, List, Listing, Since, Versioning, What, When};
 use super::date;
 use super::model::{Bucket, Model, Version};
-use crate::s3::{Checksum, Content};
+use crate::s3::{Checksum, Content, part_bytes_min};
 use crate::workload::Draws;
 
 /// Keys whose names must be escaped somewhere, one of which is a folder of others.
@@ -24,8 +24,8 @@ const LONG_AGO: &str = "Thu, 01 Jan 1998 00:00:00 GMT";
 const FAR_AHEAD: &str = "Thu, 01 Jan 2099 00:00:00 GMT";
 /// Bytes of a stripe of a shard.
 const BLOCK_BYTES: u64 = 64 << 10;
-/// Parts of 5 MiB that a run sends: they cost more than all else.
-const LARGE_PARTS: u32 = 3;
+/// Bytes that a run sends in parts which are large enough to stand before others: they cost more than all else.
+const LARGE_PARTS_BYTES: u64 = 15 << 20;
 
 /// Draws one request after another.
 pub(super) struct Drawer {
@@ -33,12 +33,12 @@ pub(super) struct Drawer {
     borders: Borders,
     /// Contents that were made.
     contents: u64,
-    large_parts: u32,
+    large_parts: u64,
 }
 
 impl Drawer {
     pub fn new(seed: u64, borders: Borders) -> Drawer {
-        Drawer { draws: Draws::new(seed, "calm, drawn"), borders, contents: 0, large_parts: LARGE_PARTS }
+        Drawer { draws: Draws::new(seed, "calm, drawn"), borders, contents: 0, large_parts: LARGE_PARTS_BYTES / part_bytes_min() }
     }
 
     pub fn gateway(&mut self, gateways: usize) -> usize {

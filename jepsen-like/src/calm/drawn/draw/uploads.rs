@@ -3,8 +3,9 @@
 use time::OffsetDateTime;
 
 use super::super::ask::{Ask, Complete, Conditions, Named, What};
-use super::super::model::{Bucket, Model, PART_BYTES_MIN, Upload};
+use super::super::model::{Bucket, Model, Upload};
 use super::{Drawer, NOBODYS_ETAG};
+use crate::s3::part_bytes_min;
 
 impl Drawer {
     pub(super) fn upload(&mut self, model: &Model, bucket: &Bucket, key: String, clock: Option<OffsetDateTime>) -> Ask {
@@ -22,8 +23,8 @@ impl Drawer {
         let what = match self.draws.below(16) {
             0..5 => {
                 let large = self.large_parts > 0 && number < 3 && !self.draws.once_in(3);
-                self.large_parts -= u32::from(large);
-                let bytes = if large { PART_BYTES_MIN + self.draws.below(70_000) } else { self.length().max(1) };
+                self.large_parts -= u64::from(large);
+                let bytes = if large { part_bytes_min() + self.draws.below(70_000) } else { self.length().max(1) };
                 let mut digest = self.digest(true);
                 digest.kind = digest.kind.and(upload.kind);
                 digest.spoilt &= digest.kind.is_some() || digest.md5;
@@ -60,7 +61,7 @@ impl Drawer {
             if with_sums { named } else { Named { sum: None, ..named } }
         };
         let all: Vec<Named> = upload.parts.keys().map(named).collect();
-        let large = |part: &&Named| upload.parts[&part.number].bytes() >= PART_BYTES_MIN;
+        let large = |part: &&Named| upload.parts[&part.number].bytes() >= part_bytes_min();
         let mut parts: Vec<Named> = all.iter().filter(large).cloned().collect();
         // The last one may be small.
         let last = parts.last().map_or(0, |part| part.number);

@@ -18,7 +18,7 @@ use crate::s3::{Checksum, Content, Element};
 use super::ask::{After, Ask, Dress, List, Versioning, What, checksum, element};
 use super::right::{Right, Text};
 
-pub(super) use uploads::{PART_BYTES_MIN, Upload};
+pub(super) use uploads::Upload;
 
 /// All buckets that are asked.
 #[derive(Clone, Debug, Default)]

@@ -3,7 +3,7 @@
 use super::super::ask::{Complete, Conditions, Copy, Digest, Listing, Named, Put, Read, Source, Tags};
 use super::super::right::{Body, Document};
 use super::*;
-use crate::s3::Payload;
+use crate::s3::{Payload, part_bytes_min};
 
 const NO_DIGEST: Digest = Digest { kind: None, md5: false, spoilt: false };
 
@@ -99,7 +99,7 @@ fn an_upload_is_completed_by_what_its_parts_are_now() {
     let mut buckets = Buckets::new(Versioning::Never);
     buckets.ask("k", What::Begin { dress: Dress::default(), kind: None, whole: None });
     let upload = buckets.model.buckets[0].uploads[0].id.clone();
-    let contents = [Content::repeating(1, PART_BYTES_MIN), Content::repeating(2, 7), Content::repeating(3, PART_BYTES_MIN)];
+    let contents = [Content::repeating(1, part_bytes_min()), Content::repeating(2, 7), Content::repeating(3, part_bytes_min())];
     for (number, content) in [(3, contents[1]), (1, contents[0]), (1, contents[2])] {
         buckets.ask("k", What::Part { upload: upload.clone(), number, content, digest: NO_DIGEST });
     }
@@ -113,7 +113,10 @@ fn an_upload_is_completed_by_what_its_parts_are_now() {
     assert_eq!(end(&complete(vec![])), (400, "MalformedXML"));
     assert_eq!(end(&complete(vec![named(1, 2), named(3, 1)])), (200, ""));
     let second = buckets.ask("k", What::Read(Read { part: Some(2), ..Read::default() }));
-    assert_eq!(second.headers["content-range"], Text::is(format!("bytes {PART_BYTES_MIN}-{}/{}", PART_BYTES_MIN + 6, PART_BYTES_MIN + 7)));
+    assert_eq!(
+        second.headers["content-range"],
+        Text::is(format!("bytes {}-{}/{}", part_bytes_min(), part_bytes_min() + 6, part_bytes_min() + 7))
+    );
     assert_eq!(end(&buckets.ask("k", What::Parts { upload, after: None, max: None })), (404, "NoSuchUpload"));
 }
 

@@ -11,10 +11,8 @@ use super::super::ask::{Complete, Conditions, Digest, Dress, Named, checksum};
 use super::super::right::{Body, Document, Right, Text};
 use super::copies::Found;
 use super::{Bucket, Learning, Stored, Sum, etag};
-use crate::s3::{Checksum, Content};
+use crate::s3::{Checksum, Content, part_bytes_min};
 
-/// Every part but the last has at least so many bytes.
-pub(in super::super) const PART_BYTES_MIN: u64 = 5 << 20;
 /// Rows of a page that has no limit.
 const ROWS_MAX: u32 = 1000;
 
@@ -91,7 +89,7 @@ impl Upload {
             (parts.is_empty(), (400, "MalformedXML")),
             (parts.windows(2).any(|two| two[0].number >= two[1].number), (400, "InvalidPartOrder")),
             (found.iter().any(Option::is_none), (400, "InvalidPart")),
-            (found.iter().rev().skip(1).flatten().any(|part| part.bytes() < PART_BYTES_MIN), (400, "EntityTooSmall")),
+            (found.iter().rev().skip(1).flatten().any(|part| part.bytes() < part_bytes_min()), (400, "EntityTooSmall")),
             (complete.bytes.is_some_and(|announced| announced != bytes), (400, "InvalidRequest")),
         ];
         faults.into_iter().filter(|(is, _)| *is).map(|(_, end)| end).collect()
