@@ -4,6 +4,7 @@ mod bench;
 mod blank;
 mod circles;
 mod clients;
+mod early_build;
 mod edges;
 mod invariants;
 mod links;

@@ -7,6 +7,7 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use crate::early_build::EarlyBuild;
 use crate::workspace::{self, Flavour};
 
 /// Wall time of the sweep.
@@ -28,6 +29,8 @@ struct Step {
     commands: Vec<Command>,
     /// All must succeed for the step to be possible on this machine; each with what is missing if it does not. Nothing is installed.
     needs: Vec<(Command, &'static str)>,
+    /// Builds what the commands need. It starts with the step before, and takes the processor time which that leaves.
+    build: Option<Command>,
 }
 
 #[derive(Default)]
@@ -87,7 +90,7 @@ fn parse(arguments: &[String]) -> Result<Options, String> {
 
 fn steps(wall: u32) -> Result<Vec<Step>, String> {
     let this = std::env::current_exe().map_err(|error| format!("where this program lies: {error}"))?;
-    let step = |name, what: &str, commands| Step { name, what: what.to_owned(), commands, needs: Vec::new() };
+    let step = |name, what: &str, commands| Step { name, what: what.to_owned(), commands, needs: Vec::new(), build: None };
     let deny = |arguments: &[&str]| {
         let mut command = workspace::cargo(Flavour::Production);
         command.arg("deny").args(arguments);
@@ -107,6 +110,8 @@ fn steps(wall: u32) -> Result<Vec<Step>, String> {
     let lints = ["--all-targets", "--", "--deny", "warnings"];
     let mut simulated = workspace::tests(Flavour::Simulation, "test");
     simulated.arg("--no-fail-fast");
+    let mut build_simulated = workspace::tests(Flavour::Simulation, "test");
+    build_simulated.arg("--no-run");
     let mut sweep = Command::new(workspace::simulator());
     sweep.current_dir(workspace::root()).args(["sweep", "all", "--commit", "--fresh", "--wall", &wall.to_string()]);
     sweep.args(["--json".as_ref(), workspace::root().join("target/ci/sweep.json").as_os_str()]);
@@ -124,7 +129,7 @@ fn steps(wall: u32) -> Result<Vec<Step>, String> {
         step("clippy", "clippy, production", vec![cargo(Flavour::Production, "clippy", &lints)]),
         step("clippy-sim", "clippy, simulation", vec![cargo(Flavour::Simulation, "clippy", &lints)]),
         step("tests", "tests, production", vec![cargo(Flavour::Production, "test", &["--no-fail-fast"])]),
-        step("tests-sim", "tests inside the simulator", vec![simulated]),
+        Step { build: Some(build_simulated), ..step("tests-sim", "tests inside the simulator", vec![simulated]) },
         step(
             "sweep",
             &format!("all scenarios for {wall} s: past failures, seeds of the commit, fresh seeds, the canary"),
@@ -133,14 +138,17 @@ fn steps(wall: u32) -> Result<Vec<Step>, String> {
     ])
 }
 
-fn run_steps(steps: Vec<Step>, verbose: bool) -> Result<ExitCode, String> {
+fn run_steps(mut steps: Vec<Step>, verbose: bool) -> Result<ExitCode, String> {
     let logs = workspace::root().join("target/ci");
     std::fs::create_dir_all(&logs).map_err(|error| format!("{}: {error}", logs.display()))?;
     let count = steps.len();
+    let mut builds = Vec::new();
     let begun = Instant::now();
     let mut total = Counts::default();
     let mut skipped = Vec::new();
-    for (index, mut step) in steps.into_iter().enumerate() {
+    for index in 0..count {
+        builds.extend(steps.get(index + 1).and_then(|next| EarlyBuild::start(next.build.as_ref()?)));
+        let step = &mut steps[index];
         println!("[{}/{count}] {}", index + 1, step.what);
         if let Some(reason) = missing(&mut step.needs) {
             println!("      SKIPPED {}: {reason}", step.name);
@@ -299,7 +307,7 @@ mod tests {
         let step = |name, command: &str| {
             let mut shell = Command::new("sh");
             shell.args(["-c", command]);
-            Step { name, what: name.to_owned(), commands: vec![shell], needs: Vec::new() }
+            Step { name, what: name.to_owned(), commands: vec![shell], needs: Vec::new(), build: None }
         };
         let marker = std::env::temp_dir().join(format!("keepstone-ci-{}", std::process::id()));
         let touch = format!("touch {}", marker.display());
