@@ -48,7 +48,7 @@ use runtime::disk::Disk;
 use runtime::sync::{Receiver, oneshot};
 use runtime::time::{self, Instant};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 /// Bytes taken in one turn, and bytes of a batch that waits, beyond which no more input is taken.
 const TURN_BYTES_MAX: usize = 4 << 20;
@@ -56,8 +56,8 @@ const TURN_BYTES_MAX: usize = 4 << 20;
 /// A finished job.
 enum FinishedJob {
     Logged { log: Box<Log>, batch: u64, result: Result<Vec<Record>, crate::Error> },
-    Applied { key: Key, result: Result<AppliedEntries, Error> },
-    Checkpointed { key: Key, result: Result<Meta, Error> },
+    Applied { key: Key, origin: Weak<State>, result: Result<AppliedEntries, Error> },
+    Checkpointed { key: Key, origin: Weak<State>, result: Result<Meta, Error> },
     Frozen { key: Key, result: Result<OfferedSnapshot, Error> },
     Proved { key: Key, frozen: OfferedSnapshot, result: Result<(u64, u64), Error> },
     Fetched { key: Key, message: Box<Message>, file: u64, in_use: InUse, result: Result<State, Error> },
@@ -195,6 +195,14 @@ impl Driver {
         self.dirty.extend(self.replicas.iter().filter(|(_, replica)| replica.checkpoint.wanted).map(|(key, _)| *key));
     }
 
+    /// Whether the replica still runs on the state that a job worked on. A replica can stop and be healed while the job is stalled.
+    /// The job's indexes are then wrong for it: they could move `applied`, or cut the log beyond the new state.
+    ///
+    /// A snapshot is not switched to during an apply or a checkpoint, so a replica that kept running always gets its result.
+    fn runs_on(&self, key: Key, origin: &Weak<State>) -> bool {
+        self.replicas.get(&key).is_some_and(|replica| std::ptr::eq(Arc::as_ptr(&replica.state), origin.as_ptr()))
+    }
+
     fn finished(&mut self, done: FinishedJob) {
         match done {
             FinishedJob::Logged { log, batch, result } => {
@@ -214,10 +222,16 @@ impl Driver {
                     }
                 }
             }
-            FinishedJob::Applied { key, result } => self.entries_applied(key, result),
-            FinishedJob::Checkpointed { key, result } => {
+            FinishedJob::Applied { key, origin, result } => {
+                if self.runs_on(key, &origin) {
+                    self.entries_applied(key, result);
+                }
+            }
+            FinishedJob::Checkpointed { key, origin, result } => {
                 self.long_job_ended();
-                self.checkpointed(key, result);
+                if self.runs_on(key, &origin) {
+                    self.checkpointed(key, result);
+                }
             }
             FinishedJob::Frozen { key, result } => self.frozen(key, result),
             FinishedJob::Proved { key, frozen, result } => self.proved(key, &frozen, result),

@@ -255,6 +255,7 @@ impl Driver {
         self.running.long += 1;
         replica.checkpoint.wanted = false;
         let state = replica.state.clone();
+        let origin = Arc::downgrade(&state);
         self.jobs.push(Box::pin(async move {
             waypoint("consensus-before-checkpoint").await;
             let result = disk::run(&disk, move || {
@@ -263,7 +264,7 @@ impl Driver {
             })
             .await;
             waypoint("consensus-checkpoint-before-log-cut").await;
-            FinishedJob::Checkpointed { key, result }
+            FinishedJob::Checkpointed { key, origin, result }
         }));
     }
 
@@ -281,6 +282,7 @@ impl Driver {
             entries.push(entry);
         }
         let (state, machine) = (replica.state.clone(), replica.machine.clone());
+        let origin = Arc::downgrade(&state);
         let leads = replica.leads();
         self.jobs.push(Box::pin(async move {
             let result = disk::run(&disk, move || catching(|| state.apply(machine.as_ref(), &entries))).await;
@@ -294,7 +296,7 @@ impl Driver {
                     Change::AddLearner(_) | Change::Release | Change::RemoveLearner(_) | Change::Raise(_) => {}
                 }
             }
-            FinishedJob::Applied { key, result }
+            FinishedJob::Applied { key, origin, result }
         }));
     }
 
