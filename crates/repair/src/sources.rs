@@ -201,3 +201,26 @@ impl Source {
         self.page = shards.into();
     }
 }
+
+/// Interpret the root leader's answer about last copies. A leader of an older build cannot decode the request, and knows of none. Any other
+/// failure leaves the question open.
+pub(crate) fn reported_copies<T>(answer: Result<Vec<T>, placement::Error>) -> Result<Vec<T>, placement::Error> {
+    match answer {
+        Err(placement::Error::Malformed(_)) => Ok(Vec::new()),
+        answer => answer,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use placement::Error;
+
+    #[test]
+    fn a_failed_request_does_not_mean_that_there_are_no_last_copies() {
+        for error in [Error::Busy, Error::Unavailable(String::new()), Error::Unknown(String::new())] {
+            assert!(reported_copies::<()>(Err(error)).is_err());
+        }
+        assert!(reported_copies::<()>(Err(Error::Malformed(String::new()))).is_ok_and(|copies| copies.is_empty()));
+    }
+}

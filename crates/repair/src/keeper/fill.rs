@@ -5,7 +5,7 @@
 //! save last copies while they are away.
 
 use super::Keeper;
-use crate::sources::{Holder, ListedBlob, Sources};
+use crate::sources::{Holder, ListedBlob, Sources, reported_copies};
 use bytes::Bytes;
 use erasure::Code;
 use futures::stream::{FuturesUnordered, StreamExt, iter};
@@ -84,9 +84,22 @@ enum ShardRead {
     Intact(Bytes),
     /// It does not match its writer's checksum.
     Lost,
-    /// It was there when the slot gave its list: it was deleted since, or lost with the slot's file.
+    /// A slot of the layout listed it, still has its file, and no longer has the shard.
     Dead,
     Later,
+}
+
+/// The outcome for a blob with too few readable shards. `listed` slots of the layout listed it, and `dead` of them no longer have it.
+/// `is_later` says that some source could not be read now.
+///
+/// One slot's absence proves no deletion: its drive may have returned as an old copy. A deletion goes to all slots, so a retry sees it on
+/// the others. If not, the work is abandoned, and the next attempt gets new lists.
+fn without_enough_shards(listed: usize, dead: usize, parity: usize, is_later: bool) -> RebuildOutcome {
+    match dead {
+        0 if !is_later => RebuildOutcome::Gap,
+        1.. if dead == listed || dead > parity => RebuildOutcome::Dead,
+        _ => RebuildOutcome::Later,
+    }
 }
 
 impl Keeper {
@@ -97,8 +110,7 @@ impl Keeper {
         if volume.state != VolumeState::Sealed || volume.epoch != work.epoch {
             return Err(FillError::Over);
         }
-        // A leader of an older program knows of none.
-        let copies = self.placement.last_copies(work.volume, now() + ANSWER_WAIT).await.unwrap_or_default();
+        let copies = reported_copies(self.placement.last_copies(work.volume, now() + ANSWER_WAIT).await).map_err(stuck)?;
         let saves = !copies.is_empty();
         let mut sources = Sources::open(self.storage.clone(), &volume, copies.into_iter().chain([(slot, to)]).collect()).await;
         let (answered, needed, seen) = (sources.answered(), volume.scheme.data(), sources.epoch_seen());
@@ -292,7 +304,7 @@ impl Keeper {
     /// This slot's shard of a blob: copied if a source has it, otherwise computed from any k others.
     async fn shard(&self, volume: &Volume, slot: SlotIndex, found: &ListedBlob) -> RebuildOutcome {
         let Some((header, holders)) = agreed(found) else { return RebuildOutcome::Gap };
-        let (mut is_later, mut is_dead) = (false, false);
+        let (mut is_later, mut dead) = (false, 0);
         for holder in holders.iter().filter(|holder| holder.slot == slot) {
             match self.read(volume, found.blob, holder).await {
                 ShardRead::Intact(bytes) => {
@@ -301,7 +313,7 @@ impl Keeper {
                 }
                 ShardRead::Later => is_later = true,
                 ShardRead::Lost => {}
-                ShardRead::Dead => is_dead = true,
+                ShardRead::Dead => dead += 1,
             }
         }
         let code = Code { data: volume.scheme.data(), parity: volume.scheme.parity() };
@@ -321,7 +333,7 @@ impl Keeper {
                 ShardRead::Lost if waiting.clone().next().is_some() && runtime::planted("stranger-10") => {}
                 outcome => {
                     is_later |= matches!(outcome, ShardRead::Later);
-                    is_dead |= matches!(outcome, ShardRead::Dead);
+                    dead += usize::from(matches!(outcome, ShardRead::Dead));
                     reads.extend(waiting.next().map(read));
                 }
             }
@@ -334,13 +346,8 @@ impl Keeper {
         let Ok(bytes) = rebuilt else {
             // `NotFound` counts as a deletion only if fewer than k shards remain. Otherwise the blob is rebuilt, and a deletion in progress
             // reaches this slot before it completes.
-            return if is_dead {
-                RebuildOutcome::Dead
-            } else if is_later {
-                RebuildOutcome::Later
-            } else {
-                RebuildOutcome::Gap
-            };
+            let listed = holders.iter().filter(|holder| !holder.is_former).count();
+            return without_enough_shards(listed, dead, code.parity, is_later);
         };
         if erasure::checksum(&bytes) != header.shard_checksums[usize::from(slot.0)] {
             tracing::error!(volume = %volume.id, blob = ?found.blob, "a shard computed from intact shards does not match its writer's checksum");
@@ -361,7 +368,11 @@ impl Keeper {
             {
                 ShardRead::Intact(read.bytes)
             }
-            Err(storage::Error::NotFound) => ShardRead::Dead,
+            // A drive that lost the whole file gives the same answer. A stray slot gets no tombstones.
+            Err(storage::Error::NotFound) if !holder.is_former => {
+                let has_file = self.storage.digest(*place, at, now() + SHARD_WAIT).await.is_ok();
+                if has_file { ShardRead::Dead } else { ShardRead::Later }
+            }
             Ok(_) | Err(storage::Error::Corrupt { .. }) => ShardRead::Lost,
             Err(_) => ShardRead::Later,
         }
@@ -408,4 +419,23 @@ fn agreed(found: &ListedBlob) -> Option<(&ShardHeader, Vec<&Holder>)> {
     let with = |header: &ShardHeader| found.holders.iter().filter(|holder| holder.header == *header).collect::<Vec<_>>();
     let most = found.holders.iter().map(|holder| &holder.header).max_by_key(|header| with(header).len())?;
     Some((most, with(most)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_blob_that_few_slots_lack_does_not_count_as_deleted() {
+        for is_later in [false, true] {
+            for dead in [1, 2] {
+                assert!(matches!(without_enough_shards(5, dead, 2, is_later), RebuildOutcome::Later));
+            }
+            assert!(matches!(without_enough_shards(5, 3, 2, is_later), RebuildOutcome::Dead));
+            assert!(matches!(without_enough_shards(2, 2, 2, is_later), RebuildOutcome::Dead));
+        }
+        // Only stray slots list it.
+        assert!(matches!(without_enough_shards(0, 0, 2, true), RebuildOutcome::Later));
+        assert!(matches!(without_enough_shards(0, 0, 2, false), RebuildOutcome::Gap));
+    }
 }

@@ -4,7 +4,7 @@
 //! Always holds: an object counts as lost only if all of this is true:
 //!
 //! - All slots answered, except those on drives declared lost, and their shards do not suffice for a blob.
-//! - No stray slot is known to help.
+//! - The root leader answered that it knows of no stray slot that helps.
 //! - The layout was the same before and after.
 //! - The record, read after the slots answered, still references the blob.
 //!
@@ -12,6 +12,7 @@
 
 use super::Keeper;
 use crate::losses::{Losses, LostObject};
+use crate::sources::reported_copies;
 use erasure::Code;
 use futures::StreamExt;
 use futures::future::{join, join_all};
@@ -344,9 +345,10 @@ impl Prover {
                 seen.is_partial = true;
             } else if holders.len() < needed || !self.can_be_read(volume, named, &holders).await? {
                 // Stray slots may hold it, and will then move back.
-                match self.placement.last_copies(volume.id, soon()).await {
-                    Ok(copies) if !copies.is_empty() => seen.is_partial = true,
-                    _ => _ = seen.lost.insert(named.blob, away.clone()),
+                match reported_copies(self.placement.last_copies(volume.id, soon()).await) {
+                    Ok(copies) if copies.is_empty() => _ = seen.lost.insert(named.blob, away.clone()),
+                    Ok(_) => seen.is_partial = true,
+                    Err(error) => return Err(error.to_string()),
                 }
             }
         }
