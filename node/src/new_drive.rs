@@ -40,9 +40,10 @@ pub enum Drive {
 pub async fn run(command: Drive) -> Result<(), String> {
     let Drive::Replace { folder, drive, wait } = command;
     check(&folder)?;
+    let device = fs::metadata(&folder).map_err(|error| told(&folder, &error))?.dev();
     let request = folder.join(drive::REQUEST);
     fs::write(&request, print(runtime::time::wall_ms(), drive.map(DriveId))).map_err(|error| told(&request, &error))?;
-    let outcome = wait_for(&folder, &request, Duration::from_secs(wait)).await;
+    let outcome = wait_for(&folder, device, Duration::from_secs(wait)).await;
     if outcome.is_err() {
         // A request that is left behind could take effect unexpectedly.
         let _ = fs::remove_file(&request);
@@ -50,21 +51,45 @@ pub async fn run(command: Drive) -> Result<(), String> {
     outcome
 }
 
-async fn wait_for(folder: &Path, request: &Path, wait: Duration) -> Result<(), String> {
+/// The text of a file; `None` only if it does not exist.
+fn read_note(path: &Path) -> Result<Option<String>, String> {
+    match fs::read_to_string(path) {
+        Ok(text) => Ok(Some(text)),
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(format!("{}. The state of the replacement is unknown: see `keepstone status`", told(path, &error))),
+    }
+}
+
+/// What is left to rebuild on the new drive, which lies on `device`; `None` if the rebuild is complete.
+fn left_to_rebuild(folder: &Path, device: u64) -> Result<Option<String>, String> {
+    let left = read_note(&folder.join(LEFT))?;
+    // Checked after the read: the note is also missing when the whole disk is.
+    if !has_superblock(folder) || !fs::metadata(folder).is_ok_and(|found| found.dev() == device) {
+        let folder = folder.display();
+        return Err(format!("{folder} holds neither the request nor the new drive. Is its disk still mounted? See `keepstone status`"));
+    }
+    Ok(left)
+}
+
+fn has_superblock(folder: &Path) -> bool {
+    folder.join("superblock-a").exists() || folder.join("superblock-b").exists()
+}
+
+async fn wait_for(folder: &Path, device: u64, wait: Duration) -> Result<(), String> {
     let begun = now();
     let (mut silent, mut said) = (true, None);
     while now().saturating_duration_since(begun) < wait {
-        let answer = fs::read_to_string(request);
-        if let Ok(answer) = &answer
+        let answer = read_note(&folder.join(drive::REQUEST))?;
+        if let Some(answer) = &answer
             && let Some(why) = answer.strip_prefix(REFUSED)
         {
             return Err(format!("{}: {}", folder.display(), why.trim()));
         }
-        if answer.is_err() {
+        if answer.is_none() {
+            let left = left_to_rebuild(folder, device)?;
             if std::mem::take(&mut silent) {
                 println!("{}: the drive is replaced", folder.display());
             }
-            let left = fs::read_to_string(folder.join(LEFT)).ok();
             if left.is_none() {
                 println!("the rebuild is complete");
                 return Ok(());
@@ -103,7 +128,7 @@ fn check(folder: &Path) -> Result<(), String> {
     let device = |path: &Path| fs::metadata(path).map(|found| found.dev()).ok();
     let Some(parent) = fs::canonicalize(folder).ok().and_then(|path| path.parent().map(Path::to_path_buf)) else { return Ok(()) };
     let siblings = fs::read_dir(&parent).into_iter().flatten().flatten().map(|entry| entry.path());
-    let mut drives = siblings.filter(|path| path.join("superblock-a").exists() || path.join("superblock-b").exists()).peekable();
+    let mut drives = siblings.filter(|path| has_superblock(path)).peekable();
     let all_are_mounted = drives.peek().is_some() && drives.all(|path| device(&path) != device(&parent));
     if all_are_mounted && device(folder) == device(&parent) {
         return Err(format!(
@@ -116,4 +141,25 @@ fn check(folder: &Path) -> Result<(), String> {
 
 fn told(path: &Path, error: &std::io::Error) -> String {
     format!("{}: {error}", path.display())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_rebuild_is_complete_only_if_the_drive_is_there_without_its_note() {
+        let temporary = tempfile::tempdir().unwrap();
+        let folder = temporary.path();
+        let device = fs::metadata(folder).unwrap().dev();
+        assert!(left_to_rebuild(&folder.join("vanished"), device).is_err());
+        assert!(left_to_rebuild(folder, device).is_err(), "an empty mount point");
+        fs::write(folder.join("superblock-a"), "").unwrap();
+        assert_eq!(left_to_rebuild(folder, device), Ok(None));
+        assert!(left_to_rebuild(folder, device + 1).is_err(), "a drive that was hidden under the mount");
+        fs::write(folder.join(LEFT), "3 volumes").unwrap();
+        assert_eq!(left_to_rebuild(folder, device), Ok(Some("3 volumes".to_owned())));
+        fs::write(folder.join(LEFT), [0xff]).unwrap();
+        assert!(left_to_rebuild(folder, device).is_err(), "an unreadable note");
+    }
 }
