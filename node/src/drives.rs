@@ -87,7 +87,7 @@ pub fn is_first_start(drives: &[DriveFolder]) -> bool {
                 true
             }
             Ok(Inspection::Formatted(_)) => is_unused(disk),
-            Ok(Inspection::Foreign { .. } | Inspection::Corrupt { .. }) | Err(_) => false,
+            Ok(Inspection::Foreign { .. } | Inspection::Corrupt { .. } | Inspection::NewerFormat { .. }) | Err(_) => false,
         }
     });
     unused && has_empty
@@ -107,6 +107,7 @@ pub fn bootstrap(cluster: ClusterId, node: NodeId, drives: &[DriveFolder]) -> Re
             Inspection::Foreign { example } => {
                 return Err(Error::Refused { label, reason: format!("holds files that Keepstone did not write, such as {example}") });
             }
+            Inspection::NewerFormat { detail } => return Err(Error::Refused { label, reason: detail }),
             Inspection::Corrupt { detail } => return Err(Error::Refused { label, reason: format!("superblock damaged: {detail}") }),
         }
     }

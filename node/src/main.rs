@@ -258,6 +258,7 @@ fn drives_at(paths: &[PathBuf]) -> Result<Drives, String> {
                 )));
             }
             drive::Inspection::Formatted(identity) => drives.push((identity.drive, disk)),
+            drive::Inspection::NewerFormat { detail } => return Err(told(detail)),
             _ => return Err(told("not a Keepstone drive".to_owned())),
         }
     }

@@ -32,6 +32,10 @@ pub enum Inspection {
     Corrupt {
         detail: String,
     },
+    /// A newer build wrote a copy of the superblock. The drive is not damaged. `detail` says what to do.
+    NewerFormat {
+        detail: String,
+    },
     Formatted(Identity),
 }
 
@@ -59,12 +63,18 @@ struct Superblock {
 enum SuperblockCopy {
     Missing,
     Bad(String),
+    /// Its checksum matches, and it has this later format version.
+    Newer(u32),
     Intact(Superblock),
 }
 
 /// Find out what the folder holds, without changing it.
 pub fn inspect(disk: &Arc<dyn Disk>) -> disk::Result<Inspection> {
     let copies = [read(disk, 0)?, read(disk, 1)?];
+    // One copy is enough: the other is then outdated, and a mount would overwrite the newer one.
+    if let [SuperblockCopy::Newer(version), _] | [_, SuperblockCopy::Newer(version)] = &copies {
+        return Ok(Inspection::NewerFormat { detail: newer_format(*version) });
+    }
     if let Some((_, newest)) = newest(&copies) {
         return Ok(Inspection::Formatted(newest.identity));
     }
@@ -73,7 +83,7 @@ pub fn inspect(disk: &Arc<dyn Disk>) -> disk::Result<Inspection> {
         .zip(&copies)
         .filter_map(|(name, copy)| match copy {
             SuperblockCopy::Bad(reason) => Some(format!("{name}: {reason}")),
-            SuperblockCopy::Missing | SuperblockCopy::Intact(_) => None,
+            SuperblockCopy::Missing | SuperblockCopy::Newer(_) | SuperblockCopy::Intact(_) => None,
         })
         .collect();
     if !reasons.is_empty() {
@@ -99,6 +109,7 @@ pub fn format(disk: &Arc<dyn Disk>, cluster: ClusterId, drive: DriveId) -> Resul
         Inspection::Empty => {}
         Inspection::Foreign { example } => return refuse(format!("not formatted: it holds files (`{example}`). Give an empty folder")),
         Inspection::Corrupt { detail } => return refuse(format!("not formatted: it holds a damaged superblock ({detail}) and maybe data")),
+        Inspection::NewerFormat { detail } => return refuse(format!("not formatted: {detail}")),
         Inspection::Formatted(identity) => {
             return refuse(format!("not formatted: it is drive {} of cluster {} already", identity.drive, identity.cluster));
         }
@@ -139,6 +150,7 @@ pub fn mount(disk: &Arc<dyn Disk>, cluster: ClusterId, drive: DriveId) -> Result
                 "corrupted superblock: {detail}. The drive is left alone; restore the two superblock files, or replace the drive"
             ));
         }
+        Inspection::NewerFormat { detail } => return refuse(detail),
         Inspection::Formatted(identity) if identity.cluster != cluster => {
             return refuse(format!(
                 "belongs to another cluster: {}, and this one is {cluster}. Correct its path; it will not be touched",
@@ -159,6 +171,7 @@ pub fn mount(disk: &Arc<dyn Disk>, cluster: ClusterId, drive: DriveId) -> Result
     // The other copy may have been newer before it was damaged: its mount number is skipped.
     let raise = match &copies[other] {
         SuperblockCopy::Intact(_) => 1,
+        SuperblockCopy::Newer(version) => return refuse(newer_format(*version)),
         SuperblockCopy::Missing | SuperblockCopy::Bad(_) => {
             runtime::probe!("superblock copy lost");
             tracing::warn!(drive = disk.label(), copy = COPIES[other], "a copy of the superblock was damaged; it is rewritten");
@@ -178,10 +191,14 @@ pub fn mount(disk: &Arc<dyn Disk>, cluster: ClusterId, drive: DriveId) -> Result
     Ok(identity)
 }
 
+fn newer_format(version: u32) -> String {
+    format!("its superblock has format version {version}, this build reads {FORMAT_VERSION}. The drive is not damaged: start a newer build")
+}
+
 fn newest(copies: &[SuperblockCopy; 2]) -> Option<(usize, Superblock)> {
     let intact = |position: usize| match &copies[position] {
         SuperblockCopy::Intact(superblock) => Some((position, *superblock)),
-        SuperblockCopy::Missing | SuperblockCopy::Bad(_) => None,
+        SuperblockCopy::Missing | SuperblockCopy::Bad(_) | SuperblockCopy::Newer(_) => None,
     };
     match (intact(0), intact(1)) {
         (Some(a), Some(b)) => Some(if a.1.sequence >= b.1.sequence { a } else { b }),
@@ -204,10 +221,7 @@ fn read(disk: &Arc<dyn Disk>, copy: usize) -> disk::Result<SuperblockCopy> {
         Err(error @ disk::Error::Io { .. }) => return Ok(SuperblockCopy::Bad(error.to_string())),
         Err(error) => return Err(error),
     }
-    Ok(match decode(&sector) {
-        Ok(superblock) => SuperblockCopy::Intact(superblock),
-        Err(reason) => SuperblockCopy::Bad(reason),
-    })
+    Ok(decode(&sector))
 }
 
 fn encode(superblock: &Superblock) -> Vec<u8> {
@@ -226,18 +240,20 @@ fn encode(superblock: &Superblock) -> Vec<u8> {
     sector
 }
 
-fn decode(sector: &[u8; SECTOR_BYTES]) -> Result<Superblock, String> {
+fn decode(sector: &[u8; SECTOR_BYTES]) -> SuperblockCopy {
     let mut fields = &sector[..];
     if fields[..8] != MAGIC[..] {
-        return Err("not a superblock".to_string());
+        return SuperblockCopy::Bad("not a superblock".to_string());
     }
     fields.advance(8);
-    let format_version = fields.get_u32_le();
-    if format_version != FORMAT_VERSION {
-        return Err(format!("format version {format_version}, this build reads {FORMAT_VERSION}: start a newer build"));
-    }
+    // Before the version, so that rot does not pass for a newer format.
     if !crc_holds(sector) {
-        return Err("its checksum does not match".to_string());
+        return SuperblockCopy::Bad("its checksum does not match".to_string());
+    }
+    match fields.get_u32_le() {
+        0 => return SuperblockCopy::Bad("format version 0".to_string()),
+        FORMAT_VERSION => {}
+        version => return SuperblockCopy::Newer(version),
     }
     fields.advance(4);
     let sequence = fields.get_u64_le();
@@ -245,7 +261,7 @@ fn decode(sector: &[u8; SECTOR_BYTES]) -> Result<Superblock, String> {
     let drive = DriveId(fields.get_u64_le());
     let uuid = fields.get_u128_le();
     let mounts = fields.get_u64_le();
-    Ok(Superblock { sequence, identity: Identity { cluster, drive, uuid, mounts } })
+    SuperblockCopy::Intact(Superblock { sequence, identity: Identity { cluster, drive, uuid, mounts } })
 }
 
 #[cfg(test)]
@@ -273,7 +289,7 @@ mod tests {
             let identity = Identity { cluster: ClusterId(1), drive: DriveId(2), uuid: 3, mounts: 4 };
             let mut sector: [u8; SECTOR_BYTES] = encode(&Superblock { sequence: 1, identity }).try_into().unwrap();
             sector[position % SECTOR_BYTES] ^= flip;
-            decode(&sector).is_ok() == (flip == 0)
+            matches!((decode(&sector), flip), (SuperblockCopy::Intact(_), 0) | (SuperblockCopy::Bad(_), 1..))
         }
         quickcheck::quickcheck(holds as fn(usize, u8) -> bool);
     }

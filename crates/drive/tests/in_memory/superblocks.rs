@@ -93,3 +93,27 @@ fn rot_of_one_copy_neither_refuses_the_drive_nor_repeats_a_mount_number() {
         }
     }
 }
+
+#[test]
+fn a_superblock_of_a_newer_build_is_left_alone_and_rot_does_not_pass_for_one() {
+    let copies = ["superblock-a", "superblock-b"];
+    for newer in [&copies[..1], &copies[1..], &copies[..]] {
+        let disk = MemoryDisk::new();
+        format(&disk.disk(), CLUSTER, DRIVE).unwrap();
+        for copy in newer {
+            let mut sector = disk.content(copy);
+            sector[8] = 2;
+            let checksum = crc_fast::checksum(crc_fast::CrcAlgorithm::Crc32Iscsi, &sector[..508]) as u32;
+            sector[508..].copy_from_slice(&checksum.to_le_bytes());
+            disk.set_content(copy, sector);
+        }
+        let before = copies.map(|copy| disk.content(copy));
+        let said = refusal(&disk, CLUSTER, DRIVE);
+        assert!(said.contains("start a newer build") && !said.contains("replace"), "{said}");
+        assert!(format(&disk.disk(), CLUSTER, DRIVE).is_err());
+        assert_eq!(copies.map(|copy| disk.content(copy)), before);
+        copies.iter().for_each(|copy| disk.rot(copy, 8));
+        let said = refusal(&disk, CLUSTER, DRIVE);
+        assert!(said.contains("corrupted superblock") && !said.contains("newer"), "{said}");
+    }
+}
