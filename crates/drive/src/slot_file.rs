@@ -282,7 +282,11 @@ impl SlotFile {
         };
         let slot = SlotFile::new::<Error>(disk, file, name, frame, recovered.catalog, state)?;
         // A crash may have come between a tombstone and this.
-        recovered.buried.iter().for_each(|entry| _ = slot.give_back(entry));
+        recovered
+            .buried
+            .iter()
+            .filter(|_| !runtime::planted("punch-not-repeated-after-a-crash"))
+            .for_each(|entry| _ = slot.give_back(entry));
         Ok(slot)
     }
 

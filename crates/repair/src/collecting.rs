@@ -72,8 +72,7 @@ impl Collector {
             let mut all: BTreeMap<GroupId, LedPartition> = BTreeMap::new();
             loop {
                 sleep((self.after / ROUNDS_OF_WAIT).min(ROUND_MAX)).await;
-                let anew = refounded();
-                let partitions: Vec<GroupId> = led().into_iter().filter(|partition| !anew.contains(partition)).collect();
+                let partitions = collectable(&refounded(), led());
                 // Drop the notes when leadership is lost: they say nothing about the time until it returns.
                 all.retain(|partition, _| partitions.contains(partition));
                 for partition in partitions {
@@ -166,9 +165,11 @@ impl Collector {
 
     /// Delete the shards of these blobs on all slots of their volume, for good. The error says why that is not certain.
     async fn bury(&self, id: VolumeId, blobs: &[BlobId]) -> Result<(), String> {
-        let (volume, _) = self.placement.volume_and_work(id, soon()).await.map_err(|error| error.to_string())?;
+        let (volume, earlier_work) = self.placement.volume_and_work(id, soon()).await.map_err(|error| error.to_string())?;
         self.storage.bury_everywhere(&volume, blobs, WAIT).await.map_err(|(slot, error)| format!("slot {slot}: {error}"))?;
-        if runtime::planted("queue-entry-removed-while-a-slot-moves") {
+        if runtime::planted("queue-entry-removed-while-a-slot-moves")
+            || (earlier_work.is_none() && runtime::planted("root-asked-only-before-the-tombstones"))
+        {
             return Ok(());
         }
         let (then, work) = self.placement.volume_and_work(id, soon()).await.map_err(|error| error.to_string())?;
@@ -180,6 +181,21 @@ impl Collector {
     }
 }
 
+/// The partitions among `led` whose garbage may be collected.
+fn collectable(recovered: &BTreeSet<GroupId>, led: Vec<GroupId>) -> Vec<GroupId> {
+    led.into_iter().filter(|partition| !recovered.contains(partition)).collect()
+}
+
 fn soon() -> Instant {
     now() + WAIT
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_recovered_partition_is_not_collected() {
+        assert_eq!(collectable(&BTreeSet::from([GroupId(2)]), vec![GroupId(1), GroupId(2)]), [GroupId(1)]);
+    }
 }

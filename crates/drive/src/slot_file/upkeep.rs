@@ -201,7 +201,10 @@ impl SlotFile {
             bytes.extend(record.encode(&self.frame));
             end += record.total_bytes();
         }
-        // Allowed on a drive that takes no more shards, because deleting frees space.
+        if end > self.limit && runtime::planted("full-slot-refuses-tombstones") {
+            return Err(Refusal::Full);
+        }
+        // Allowed in a slot or on a drive that takes no more shards, because deleting frees space.
         let written = self.file.write_at(start, &bytes).and_then(|()| self.file.sync());
         if let Err(error) = written {
             self.undo(start, &error);

@@ -52,6 +52,7 @@ struct Inner {
     no_files: bool,
     /// Jobs wait here while the drive stalls.
     stalled: Option<Vec<Job>>,
+    before_read: Option<Job>,
 }
 
 type Job = Box<dyn FnOnce() + Send>;
@@ -162,6 +163,11 @@ impl MemoryDisk {
     /// How often something was read.
     pub fn reads(&self) -> u64 {
         self.inner().reads
+    }
+
+    /// Run `job` once, just before the next read of a file.
+    pub fn before_next_read(&self, job: impl FnOnce() + Send + 'static) {
+        self.inner().before_read = Some(Box::new(job));
     }
 
     /// Jobs wait from now on.
@@ -355,6 +361,10 @@ impl MemoryFile {
 
 impl DiskFile for MemoryFile {
     fn read_at(&self, offset: u64, target: &mut [u8]) -> Result<()> {
+        let before = self.disk.inner().before_read.take();
+        if let Some(job) = before {
+            job();
+        }
         let mut inner = self.disk.inner();
         inner.reads += 1;
         inner.check()?;

@@ -7,6 +7,7 @@ use drive::{Operation, Refusal, SlotFile, file_name};
 use protocol::layout::SlotAddress;
 use protocol::{Epoch, Generation, Scheme, SlotIndex, VolumeId};
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 const AT: SlotAddress = SlotAddress { volume: VolumeId(7), generation: Generation(0), slot: SlotIndex(1) };
 const SCHEME: Scheme = Scheme::ReedSolomon { k: 2, m: 1 };
@@ -54,6 +55,27 @@ fn deleted_shards_are_gone_for_good_with_their_bytes_and_others_stay() {
     let syncs = disk.syncs();
     assert_eq!(again.write(vec![bury(&[2, 3])]), [Ok(())]);
     assert_eq!(disk.syncs(), syncs, "said twice, it is done once");
+}
+
+#[test]
+fn a_shard_that_is_punched_during_its_read_is_not_taken_for_rot() {
+    let disk = MemoryDisk::new();
+    let slot = Arc::new(SlotFile::create(&disk.disk(), AT, Epoch(1), SCHEME).unwrap());
+    assert_eq!(slot.write(vec![append(2)]), [Ok(())]);
+    let deleting = slot.clone();
+    disk.before_next_read(move || assert_eq!(deleting.write(vec![bury(&[2])]), [Ok(())]));
+    assert_eq!(read(&slot, 2), Err(Refusal::NotFound));
+}
+
+#[test]
+fn a_drive_that_takes_no_more_shards_takes_tombstones() {
+    let disk = MemoryDisk::new();
+    let slot = SlotFile::create(&disk.disk(), AT, Epoch(1), SCHEME).unwrap();
+    assert_eq!(slot.write(vec![append(2), append(6)]), [Ok(()), Ok(())]);
+    // Less than the 2% that shards must leave free.
+    disk.set_capacity(slot.end() + 2048);
+    assert_eq!(slot.write(vec![append(4), bury(&[2])]), [Err(Refusal::Full), Ok(())]);
+    assert_eq!(read(&slot, 2), Err(Refusal::NotFound));
 }
 
 fn remove_index(disk: &MemoryDisk) {
