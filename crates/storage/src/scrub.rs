@@ -40,7 +40,11 @@ pub fn scrub(server: Arc<Server>, round: Duration, rounds: Arc<Rounds>) -> Task<
         loop {
             let open = server.open_drives();
             under_way.retain(|id, _| open.iter().any(|(open, _)| open == id));
+            let is_running = !under_way.is_empty();
             for (id, drive) in open {
+                if is_running && !under_way.contains_key(&id) && runtime::planted("stranger-19") {
+                    continue;
+                }
                 let is_known = under_way.get(&id).is_some_and(|(known, _)| known.ptr_eq(&Arc::downgrade(&drive)));
                 if !is_known {
                     under_way
