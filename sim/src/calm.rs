@@ -4,9 +4,9 @@
 
 use crate::cluster::Cluster;
 use crate::judge::Judge;
-use crate::nemesis::Deeds;
+use crate::nemesis::FaultLog;
 use crate::plan::{DRIVE_BYTES, Plan};
-use crate::said::Asking;
+use crate::said::StatusRoute;
 use crate::violation::Violation;
 use crate::{identities, late};
 use jepsen_like::calm::{Borders, Calm, Nodes};
@@ -45,7 +45,7 @@ pub async fn work(
     plan: &Plan,
     asking: &Machine,
     clients: &[Client],
-    deeds: &Deeds,
+    deeds: &FaultLog,
 ) -> Vec<Violation> {
     if plan.faults.iter().any(|fault| fault.beyond) || plan.knobs.drive_bytes < DRIVE_BYTES {
         return Vec::new();
@@ -79,7 +79,7 @@ pub async fn work(
     if let Some(rotting) = rotting {
         found.extend(late::ends(judge, plan, rotting).await);
     }
-    let looking = Asking { cluster, judge, machine: asking };
+    let looking = StatusRoute { cluster, judge, machine: asking };
     match extra {
         Extra::FarAway => {}
         Extra::CutOff => found.extend(looking.cut_off(&mut random).await),
@@ -133,7 +133,7 @@ fn nodes(cluster: &Arc<Cluster>) -> Nodes {
 }
 
 /// Whether everything is in reach without one zone: there are three at least, and no drive or replica was lost or moved.
-fn may_lose_a_zone(plan: &Plan, deeds: &Deeds) -> bool {
+fn may_lose_a_zone(plan: &Plan, deeds: &FaultLog) -> bool {
     let unharmed = deeds.damaged.is_empty() && deeds.rotten_states.is_empty() && deeds.exchanged.is_empty();
     plan.shape.zones >= 3 && unharmed && plan.faults.iter().all(|fault| !MOVE_REPLICAS.contains(&fault.fault))
 }

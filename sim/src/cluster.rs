@@ -1,7 +1,7 @@
 //! A simulated cluster: machines with drives that run the very node of production.
 
 use crate::next;
-use crate::plan::{Knobs, Place, Plan, Shape};
+use crate::plan::{Knobs, DriveAddress, Plan, Shape};
 use jepsen_like::s3::{Client, Credentials};
 use node::config::{ClusterFile, ClusterNode};
 use node::drives::{self, DriveFolder, OpenFolder, RefusedDrive};
@@ -37,12 +37,12 @@ pub struct Cluster {
     /// The file that says so.
     file: ClusterFile,
     /// By machine.
-    seats: Vec<Arc<Mutex<Seat>>>,
+    seats: Vec<Arc<Mutex<MachineState>>>,
 }
 
 /// What the simulator and the lives of one machine share.
 #[derive(Default)]
-struct Seat {
+struct MachineState {
     /// The node that runs at present.
     running: Weak<Node>,
     /// Tells it to end in order.
@@ -54,15 +54,15 @@ struct Seat {
     /// Its next lives run the next program.
     upgraded: bool,
     /// Its next lives do this instead of running a node.
-    errand: Option<Errand>,
+    errand: Option<OfflineTask>,
     /// What its next lives find in their configuration.
-    edited: Option<Edited>,
+    edited: Option<EditedConfig>,
     /// The present life found its folders listed the other way round.
     reversed: bool,
 }
 
 /// What stands in an edited configuration.
-struct Edited {
+struct EditedConfig {
     configured: settings::Bootstrap,
     /// The folders of the node's drives are listed the other way round.
     drives_reversed: bool,
@@ -70,7 +70,7 @@ struct Edited {
 
 /// What an operator does on a machine whose node does not run, with his tool.
 #[derive(Clone)]
-pub struct Errand {
+pub struct OfflineTask {
     /// The drive, by ordinal, that he works on.
     pub drive: usize,
     pub work: Arc<Work>,
@@ -94,7 +94,7 @@ impl Cluster {
             let slots: Vec<DriveFolder> = drives.iter().map(|drive| Ok(drive.mount())).collect();
             drives::bootstrap(bootstrap.map.cluster, node.id, &slots).expect("new drives are empty");
             drop(slots);
-            let seat: Arc<Mutex<Seat>> = Arc::default();
+            let seat: Arc<Mutex<MachineState>> = Arc::default();
             seats.push(seat.clone());
             let settings = settings::Settings {
                 node: node.id,
@@ -142,12 +142,12 @@ impl Cluster {
     }
 
     /// The next lives of a machine do an errand instead of running its node; they end when it is done.
-    pub fn send(&self, index: usize, errand: Option<Errand>) {
+    pub fn send(&self, index: usize, errand: Option<OfflineTask>) {
         lock(&self.seats[index]).errand = errand;
     }
 
     /// Let a node's next life find `drive` in this place, or its own again.
-    pub fn show(&self, place: Place, drive: Option<SimDrive>) {
+    pub fn show(&self, place: DriveAddress, drive: Option<SimDrive>) {
         let mut seat = lock(&self.seats[place.node]);
         match drive {
             Some(drive) => seat.shown.insert(place.drive, drive),
@@ -156,10 +156,10 @@ impl Cluster {
     }
 
     /// Drives that their nodes have refused at some start, and why.
-    pub fn refused(&self) -> BTreeMap<Place, String> {
-        let of_node = |(node, seat): (usize, &Arc<Mutex<Seat>>)| {
+    pub fn refused(&self) -> BTreeMap<DriveAddress, String> {
+        let of_node = |(node, seat): (usize, &Arc<Mutex<MachineState>>)| {
             let refused = lock(seat).refused.clone();
-            refused.into_iter().map(move |(drive, reason)| (Place { node, drive }, reason))
+            refused.into_iter().map(move |(drive, reason)| (DriveAddress { node, drive }, reason))
         };
         self.seats.iter().enumerate().flat_map(of_node).collect()
     }
@@ -190,7 +190,7 @@ impl Cluster {
 }
 
 /// What a node finds when it opens the folder of a drive again.
-fn folders(seat: &Arc<Mutex<Seat>>, drives: &[SimDrive]) -> OpenFolder {
+fn folders(seat: &Arc<Mutex<MachineState>>, drives: &[SimDrive]) -> OpenFolder {
     let (seat, drives) = (seat.clone(), drives.to_vec());
     Arc::new(move |place| {
         let seat = lock(&seat);
@@ -200,10 +200,10 @@ fn folders(seat: &Arc<Mutex<Seat>>, drives: &[SimDrive]) -> OpenFolder {
 }
 
 /// One life of a machine: the node runs until it is told to end. One that finds no drive ends by itself, as production's does.
-async fn live(mut settings: settings::Settings, drives: Vec<SimDrive>, seat: Arc<Mutex<Seat>>) {
+async fn live(mut settings: settings::Settings, drives: Vec<SimDrive>, seat: Arc<Mutex<MachineState>>) {
     let (id, stop) = (settings.node, Arc::new(Notify::new()));
     let errand = lock(&seat).errand.clone();
-    if let Some(Errand { drive, work }) = errand {
+    if let Some(OfflineTask { drive, work }) = errand {
         let mounted: Vec<_> = drives::ids(id).zip(drives.iter().map(SimDrive::mount)).collect();
         let Some((_, disk)) = mounted.get(drive).cloned() else { return };
         return disk::run(&disk, move || work(&mounted, &settings.consensus)).await;
@@ -256,7 +256,7 @@ async fn live(mut settings: settings::Settings, drives: Vec<SimDrive>, seat: Arc
     }
 }
 
-fn lock(seat: &Mutex<Seat>) -> MutexGuard<'_, Seat> {
+fn lock(seat: &Mutex<MachineState>) -> MutexGuard<'_, MachineState> {
     seat.lock().expect("nothing panics under this lock")
 }
 
@@ -296,7 +296,7 @@ fn file(shape: &Shape, knobs: &Knobs) -> ClusterFile {
 }
 
 /// `file` after an operator was at it: one to all of its lists are other ones.
-fn edited(file: &ClusterFile, random: &mut ChaCha12Rng) -> Edited {
+fn edited(file: &ClusterFile, random: &mut ChaCha12Rng) -> EditedConfig {
     let mut file = file.clone();
     let edits = random.random_range(1..=3);
     for _ in 0..edits {
@@ -317,7 +317,7 @@ fn edited(file: &ClusterFile, random: &mut ChaCha12Rng) -> Edited {
         }
     }
     let (configured, _) = settings::configured(&file).expect("the cluster's id stays");
-    Edited { configured, drives_reversed: random.random() }
+    EditedConfig { configured, drives_reversed: random.random() }
 }
 
 fn gateway_settings(listen: SocketAddr, knobs: &Knobs) -> settings::GatewaySettings {

@@ -9,7 +9,7 @@ use runtime::side;
 use crate::leaks::{self, Leak};
 use crate::once::{self, Options};
 use crate::processes::Source;
-use crate::which::{self, Which};
+use crate::which::{self, RunSelector};
 use crate::{bugs, diff, durability, inventory, report, scenarios, shrink, sweep};
 
 /// Run Keepstone's own node code in a simulated cluster, under a seed.
@@ -69,7 +69,7 @@ struct Run {
 #[derive(Args)]
 struct Replay {
     #[command(flatten)]
-    which: Which,
+    which: RunSelector,
     #[command(flatten)]
     options: Options,
 }

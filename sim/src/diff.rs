@@ -9,7 +9,7 @@ use std::process::{Child, ExitCode};
 use clap::Args;
 
 use crate::processes::{self, Source};
-use crate::which::Which;
+use crate::which::RunSelector;
 
 /// Events that are shown before the first that differs.
 const BEFORE: usize = 10;
@@ -20,7 +20,7 @@ const AFTER: usize = 5;
 #[derive(Args)]
 pub struct Arguments {
     #[command(flatten)]
-    which: Which,
+    which: RunSelector,
     /// A record that `run --events FILE` wrote; twice
     #[arg(long, value_name = "FILE", conflicts_with_all = ["scenario", "plan"])]
     events: Vec<PathBuf>,
@@ -79,7 +79,7 @@ impl Drop for Record {
 
 /// Where two records part.
 #[derive(Debug, Default, PartialEq, Eq)]
-struct Parting {
+struct Divergence {
     /// Events that both have.
     same: u64,
     /// The last of them.
@@ -89,8 +89,8 @@ struct Parting {
     second: Vec<String>,
 }
 
-fn compare(first: &mut dyn BufRead, second: &mut dyn BufRead) -> std::io::Result<Parting> {
-    let mut parting = Parting::default();
+fn compare(first: &mut dyn BufRead, second: &mut dyn BufRead) -> std::io::Result<Divergence> {
+    let mut parting = Divergence::default();
     let (mut one, mut other) = (Vec::new(), Vec::new());
     loop {
         one.clear();
@@ -129,8 +129,8 @@ fn text(line: &[u8]) -> String {
     String::from_utf8_lossy(line).trim_end().to_owned()
 }
 
-fn describe(parting: &Parting) -> String {
-    let Parting { same, before, first, second } = parting;
+fn describe(parting: &Divergence) -> String {
+    let Divergence { same, before, first, second } = parting;
     if first.is_empty() && second.is_empty() {
         return match same {
             0 => "no events: neither run came to its first".to_owned(),
@@ -155,7 +155,7 @@ fn describe(parting: &Parting) -> String {
 mod tests {
     use super::*;
 
-    fn compared(one: &str, other: &str) -> Parting {
+    fn compared(one: &str, other: &str) -> Divergence {
         compare(&mut one.as_bytes(), &mut other.as_bytes()).unwrap()
     }
 

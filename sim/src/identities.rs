@@ -32,7 +32,7 @@ const OBEY_WITHIN: Duration = Duration::from_secs(60);
 
 /// How a secret key stands, since which simulated nanosecond.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Standing {
+enum SecretState {
     Good(u64),
     Ended(u64),
     /// A command is under way, or its outcome is not known.
@@ -42,7 +42,7 @@ enum Standing {
 /// Every secret key that was issued, and how often gateways said what.
 #[derive(Default)]
 pub struct Book {
-    keys: Mutex<Vec<(Credentials, Standing)>>,
+    keys: Mutex<Vec<(Credentials, SecretState)>>,
     said: Mutex<BTreeMap<&'static str, usize>>,
 }
 
@@ -55,14 +55,14 @@ impl Book {
         keys.len() - 1
     }
 
-    fn set(&self, index: usize, standing: Standing) {
+    fn set(&self, index: usize, standing: SecretState) {
         self.keys()[index].1 = standing;
     }
 
     /// Whom to ask for next: in turns somebody who was ended for longer than the bound, and anybody.
     fn choose(&self, turn: usize) -> Option<(usize, Credentials)> {
         let keys = self.keys();
-        let long_ended = |standing: &Standing| matches!(standing, Standing::Ended(since) if side::elapsed_ns() >= since + nanos(BOUND));
+        let long_ended = |standing: &SecretState| matches!(standing, SecretState::Ended(since) if side::elapsed_ns() >= since + nanos(BOUND));
         let ended: Vec<usize> = (0..keys.len()).filter(|index| turn.is_multiple_of(2) && long_ended(&keys[*index].1)).collect();
         // The youngest first: the others were asked for already.
         let index = match ended.len() {
@@ -74,7 +74,7 @@ impl Book {
     }
 
     /// Whether `said` at some time since `began` breaks the promise.
-    fn judge(&self, index: usize, gateway: usize, said: Said, began: u64) -> Option<Violation> {
+    fn judge(&self, index: usize, gateway: usize, said: AuthVerdict, began: u64) -> Option<Violation> {
         let keys = self.keys();
         let (credentials, standing) = &keys[index];
         let long = |since: u64| began >= since + nanos(BOUND);
@@ -88,32 +88,32 @@ impl Book {
             )
         };
         match (said, *standing) {
-            (Said::Taken, Standing::Ended(since)) if long(since) => {
+            (AuthVerdict::Taken, SecretState::Ended(since)) if long(since) => {
                 Some(Violation::new("ended-identity-refused", text("takes the former secret key of", since)))
             }
-            (Said::Refused, Standing::Good(since)) if long(since) => Some(Violation::new("good-identity-served", text("refuses", since))),
+            (AuthVerdict::Refused, SecretState::Good(since)) if long(since) => Some(Violation::new("good-identity-served", text("refuses", since))),
             _ => None,
         }
     }
 
     /// Those who stand, and the last ones that do not, with what is to be said to them.
-    fn settled(&self) -> Vec<(Credentials, Said)> {
+    fn settled(&self) -> Vec<(Credentials, AuthVerdict)> {
         let keys = self.keys();
         let row = |index: usize, said| (keys[index].0.clone(), said);
-        let good = (0..keys.len()).filter(|index| matches!(keys[*index].1, Standing::Good(_))).map(|index| row(index, Said::Taken));
-        let ended = (0..keys.len()).rev().filter(|index| matches!(keys[*index].1, Standing::Ended(_)));
-        good.chain(ended.take(ENDED_ASKED).map(|index| row(index, Said::Refused))).collect()
+        let good = (0..keys.len()).filter(|index| matches!(keys[*index].1, SecretState::Good(_))).map(|index| row(index, AuthVerdict::Taken));
+        let ended = (0..keys.len()).rev().filter(|index| matches!(keys[*index].1, SecretState::Ended(_)));
+        good.chain(ended.take(ENDED_ASKED).map(|index| row(index, AuthVerdict::Refused))).collect()
     }
 
-    fn keys(&self) -> MutexGuard<'_, Vec<(Credentials, Standing)>> {
+    fn keys(&self) -> MutexGuard<'_, Vec<(Credentials, SecretState)>> {
         self.keys.lock().expect("nothing panics under this lock")
     }
 
-    fn count(&self, said: Said) {
+    fn count(&self, said: AuthVerdict) {
         let what = match said {
-            Said::Taken => "requests of identities taken",
-            Said::Refused => "requests of identities refused",
-            Said::Nothing => return,
+            AuthVerdict::Taken => "requests of identities taken",
+            AuthVerdict::Refused => "requests of identities refused",
+            AuthVerdict::Nothing => return,
         };
         *self.said.lock().expect("nothing panics under this lock").entry(what).or_default() += 1;
     }
@@ -125,12 +125,12 @@ impl Book {
     }
 }
 
-fn good() -> Standing {
-    Standing::Good(side::elapsed_ns())
+fn good() -> SecretState {
+    SecretState::Good(side::elapsed_ns())
 }
 
-fn ended() -> Standing {
-    Standing::Ended(side::elapsed_ns())
+fn ended() -> SecretState {
+    SecretState::Ended(side::elapsed_ns())
 }
 
 fn nanos(time: Duration) -> u64 {
@@ -138,7 +138,7 @@ fn nanos(time: Duration) -> u64 {
 }
 
 /// One that stands, by the number of its present secret key.
-struct Owned {
+struct LiveIdentity {
     access_key: String,
     key: usize,
     enabled: bool,
@@ -146,7 +146,7 @@ struct Owned {
 
 /// The operator's work until `until`. A command of unknown outcome ends what is known of its identity.
 pub async fn work(operator: Operator, book: Arc<Book>, until: Instant) {
-    let mut owned: Vec<Owned> = Vec::new();
+    let mut owned: Vec<LiveIdentity> = Vec::new();
     for step in 0_usize.. {
         if time::now() >= until {
             return;
@@ -163,30 +163,30 @@ pub async fn work(operator: Operator, book: Arc<Book>, until: Instant) {
         match chosen {
             None => {
                 if let Ok(issued) = operator.create_identity("simulated", deadline).await {
-                    owned.push(Owned { access_key: issued.identity.access_key.clone(), key: book.issue(&issued, true), enabled: true });
+                    owned.push(LiveIdentity { access_key: issued.identity.access_key.clone(), key: book.issue(&issued, true), enabled: true });
                 }
             }
             Some(one) => {
                 let (key, before) = (one.key, book.keys()[one.key].1);
-                book.set(key, Standing::Unknown);
+                book.set(key, SecretState::Unknown);
                 match what {
                     1 => {
                         if let Ok(issued) = operator.rotate_identity(&one.access_key, deadline).await {
                             book.set(key, ended());
-                            owned.push(Owned { key: book.issue(&issued, one.enabled), ..one });
+                            owned.push(LiveIdentity { key: book.issue(&issued, one.enabled), ..one });
                         }
                     }
                     3 | 4 => {
                         let enabled = !one.enabled;
                         if operator.set_identity_enabled(&one.access_key, enabled, deadline).await.is_ok() {
                             book.set(key, if enabled { good() } else { ended() });
-                            owned.push(Owned { enabled, ..one });
+                            owned.push(LiveIdentity { enabled, ..one });
                         }
                     }
                     5 => {
                         if operator.remove_identity(&one.access_key, deadline).await.is_ok() {
                             // One that was ended before stays so.
-                            book.set(key, if matches!(before, Standing::Ended(_)) { before } else { ended() });
+                            book.set(key, if matches!(before, SecretState::Ended(_)) { before } else { ended() });
                         }
                     }
                     _ => {
@@ -202,7 +202,7 @@ pub async fn work(operator: Operator, book: Arc<Book>, until: Instant) {
 
 /// What a gateway makes of who sends a request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Said {
+enum AuthVerdict {
     Taken,
     Refused,
     /// It cannot be reached, or cannot say.
@@ -210,12 +210,12 @@ enum Said {
 }
 
 /// Ask with a request that is refused for itself as soon as its sender is known, by a gateway alone.
-async fn ask(client: &Client, credentials: &Credentials) -> Said {
+async fn ask(client: &Client, credentials: &Credentials) -> AuthVerdict {
     let request = Request::bucket("PUT", "not-a-bucket-s3alias").timeout(ASK);
     match client.with_credentials(credentials.clone()).call_whole(&request).await.map_err(|error| error.code().map(str::to_owned)) {
-        Err(Some(code)) if code == "InvalidBucketName" => Said::Taken,
-        Err(Some(code)) if code == "InvalidAccessKeyId" || code == "SignatureDoesNotMatch" => Said::Refused,
-        _ => Said::Nothing,
+        Err(Some(code)) if code == "InvalidBucketName" => AuthVerdict::Taken,
+        Err(Some(code)) if code == "InvalidAccessKeyId" || code == "SignatureDoesNotMatch" => AuthVerdict::Refused,
+        _ => AuthVerdict::Nothing,
     }
 }
 
@@ -230,7 +230,7 @@ pub async fn watch(clients: &[Client], book: &Book, until: Instant) -> Vec<Viola
             if turn % 5 == 4 {
                 // Each is another one: nothing that is remembered of one helps with the next.
                 let stranger = Credentials::new(format!("KSSTRANGER{turn:08}"), "secret of a stranger");
-                if ask(client, &stranger).await == Said::Taken {
+                if ask(client, &stranger).await == AuthVerdict::Taken {
                     let text = format!("the gateway of node {} takes {}", gateway + 1, stranger.access_key);
                     found.push(Violation::new("stranger-refused", text));
                 }
@@ -263,7 +263,7 @@ pub async fn ends(clients: &[Client], book: &Book) -> Vec<Violation> {
             for (credentials, expected) in book.settled() {
                 let said = ask(client, &credentials).await;
                 if said != expected {
-                    let check = if expected == Said::Taken { "good-identity-served" } else { "ended-identity-refused" };
+                    let check = if expected == AuthVerdict::Taken { "good-identity-served" } else { "ended-identity-refused" };
                     let text =
                         format!("the gateway of node {} in the end: {said:?}, not {expected:?}: {}", gateway + 1, credentials.access_key);
                     found.push(Violation::new(check, text));

@@ -3,8 +3,8 @@
 use crate::cluster::{Cluster, client_address};
 use crate::judge::Judge;
 use crate::lifecycle::Lifecycles;
-use crate::nemesis::{self, Deeds};
-use crate::plan::{Place, Plan};
+use crate::nemesis::{self, FaultLog};
+use crate::plan::{DriveAddress, Plan};
 use crate::timeline::Watch;
 use crate::violation::Violation;
 use crate::{calm, identities};
@@ -37,7 +37,7 @@ pub struct Report {
     pub tally: BTreeMap<String, usize>,
     pub violations: Vec<Violation>,
     /// What the nemesis did.
-    pub deeds: Deeds,
+    pub deeds: FaultLog,
     /// Simulated time from start to end.
     pub took: Duration,
 }
@@ -138,7 +138,7 @@ pub async fn run(plan: Plan, watch: Watch) -> Report {
     let history = recorder.history();
     watch.finish(&plan, &scenario.claim, &deeds.deeds, &history);
     let ids =
-        |places: &BTreeSet<Place>| places.iter().map(|place| cluster.bootstrap.map.nodes[place.node].drives[place.drive].id).collect();
+        |places: &BTreeSet<DriveAddress>| places.iter().map(|place| cluster.bootstrap.map.nodes[place.node].drives[place.drive].id).collect();
     judge.explain(&ids(&deeds.damaged), &ids(&deeds.rotten_states), &ids(&deeds.exchanged));
     report.violations.extend(judge.end(&history, &read_back, &deeds.sealed).await);
     report.violations.extend(refused_without_reason(&cluster, &deeds));
@@ -172,9 +172,9 @@ async fn cut_founding(cluster: &Cluster, seed: u64) {
 }
 
 /// A drive that no fault has touched is one that its node takes at every start.
-fn refused_without_reason(cluster: &Cluster, deeds: &Deeds) -> Vec<Violation> {
+fn refused_without_reason(cluster: &Cluster, deeds: &FaultLog) -> Vec<Violation> {
     let refused = cluster.refused().into_iter().filter(|(place, _)| !deeds.damaged.contains(place));
-    let text = |(place, reason): (Place, String)| format!("{place} is good, and its node refused it: {reason}");
+    let text = |(place, reason): (DriveAddress, String)| format!("{place} is good, and its node refused it: {reason}");
     refused.map(|refused| Violation::new("good-drive-refused", text(refused))).collect()
 }
 

@@ -30,14 +30,14 @@ const HEALTH_MS: std::ops::Range<u64> = 100..900;
 const COUNTED: u32 = 3;
 
 /// Which node asks, and which it asks.
-pub struct Asking<'a> {
+pub struct StatusRoute<'a> {
     pub cluster: &'a Arc<Cluster>,
     pub judge: &'a Arc<Judge>,
     /// From where.
     pub machine: &'a Machine,
 }
 
-impl Asking<'_> {
+impl StatusRoute<'_> {
     /// Compare what is said now with what is so.
     pub async fn in_the_calm(&self, random: &mut ChaCha12Rng) -> Vec<Violation> {
         let mut found = self.agrees("In the calm").await;

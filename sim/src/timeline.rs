@@ -14,8 +14,8 @@ use runtime::time::{self, Instant};
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::Cluster;
-use crate::nemesis::{Deed, Stage};
-use crate::plan::{Aim, Place, Plan, Planned, Shape};
+use crate::nemesis::{FaultEvent, Stage};
+use crate::plan::{Aim, DriveAddress, Plan, PlannedFault, Shape};
 use crate::violation::Violation;
 
 /// Between two looks.
@@ -35,18 +35,18 @@ pub struct Timeline {
     pub lanes: Vec<Lane>,
     pub faults: Vec<Bar>,
     /// What the nemesis really did.
-    pub deeds: Vec<Done>,
+    pub deeds: Vec<TimelineFault>,
     /// What the simulator did to machines, drives, links and clocks: time, kind, what.
     pub marks: Vec<(u64, String, String)>,
     /// As the history has them.
     pub operations: Vec<serde_json::Value>,
     /// All of them.
-    pub violations: Vec<Found>,
+    pub violations: Vec<TimelineViolation>,
 }
 
 /// A broken promise.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Found {
+pub struct TimelineViolation {
     /// `None`: when all was over.
     pub at_us: Option<u64>,
     pub check: String,
@@ -77,7 +77,7 @@ pub enum Kind {
 
 /// Something that the nemesis did.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Done {
+pub struct TimelineFault {
     pub at_us: u64,
     /// Index into [`Timeline::faults`].
     pub fault: usize,
@@ -99,10 +99,10 @@ pub struct Bar {
 
 /// Watches a run, or does not; cheap to clone.
 #[derive(Clone)]
-pub struct Watch(Option<Arc<Mutex<Watching>>>);
+pub struct Watch(Option<Arc<Mutex<WatchState>>>);
 
 #[derive(Default)]
-struct Watching {
+struct WatchState {
     timeline: Timeline,
     /// Index into `timeline.lanes`.
     lanes: BTreeMap<String, usize>,
@@ -140,13 +140,13 @@ impl Watch {
     }
 
     /// What was planned, what the nemesis and the clients did.
-    pub fn finish(&self, plan: &Plan, claim: &str, deeds: &[Deed], history: &History) {
+    pub fn finish(&self, plan: &Plan, claim: &str, deeds: &[FaultEvent], history: &History) {
         let Some(watching) = &self.0 else { return };
         let timeline = &mut lock(watching).timeline;
         (timeline.scenario, timeline.seed, timeline.claim) = (plan.scenario.clone(), plan.seed, claim.to_owned());
         timeline.faults = plan.faults.iter().map(|fault| bar(fault, &plan.shape)).collect();
-        let fault = |deed: &Deed| plan.faults.iter().position(|fault| fault.number == deed.number);
-        let done = |deed: &Deed| Some(Done { at_us: micros(deed.at), fault: fault(deed)?, stage: deed.stage, what: deed.what.clone() });
+        let fault = |deed: &FaultEvent| plan.faults.iter().position(|fault| fault.number == deed.number);
+        let done = |deed: &FaultEvent| Some(TimelineFault { at_us: micros(deed.at), fault: fault(deed)?, stage: deed.stage, what: deed.what.clone() });
         timeline.deeds = deeds.iter().filter_map(done).collect();
         timeline.operations = history.operations.iter().filter_map(|operation| serde_json::to_value(operation).ok()).collect();
     }
@@ -155,16 +155,16 @@ impl Watch {
     pub fn take(&self, found: &[Violation]) -> Option<Timeline> {
         let watching = &mut *lock(self.0.as_ref()?);
         let at_us = |violation: &Violation| violation.found_ns.map(|ns| ns.saturating_sub(watching.began_ns) / 1000);
-        let found = found.iter().map(|one| Found { at_us: at_us(one), check: one.check.clone(), text: one.text.clone() }).collect();
+        let found = found.iter().map(|one| TimelineViolation { at_us: at_us(one), check: one.check.clone(), text: one.text.clone() }).collect();
         Some(Timeline { violations: found, ..std::mem::take(&mut watching.timeline) })
     }
 }
 
-fn lock(watching: &Arc<Mutex<Watching>>) -> MutexGuard<'_, Watching> {
+fn lock(watching: &Arc<Mutex<WatchState>>) -> MutexGuard<'_, WatchState> {
     watching.lock().expect("nothing panics under this lock")
 }
 
-impl Watching {
+impl WatchState {
     fn mark(&mut self, ns: u64, kind: &'static str, bytes: &[u8]) {
         let rare = !kind.starts_with("frame ") && !kind.starts_with("bytes ") && !kind.starts_with("disk ") && !kind.starts_with("file ");
         // Texts only: all else is traffic.
@@ -205,7 +205,7 @@ impl Watching {
     }
 }
 
-fn look(watching: &mut Watching, cluster: &Cluster, shape: &Shape, began: Instant, number: u64) {
+fn look(watching: &mut WatchState, cluster: &Cluster, shape: &Shape, began: Instant, number: u64) {
     let us = time::now().duration_since(began).as_micros() as u64;
     if number == 0 {
         watching.began_ns = side::elapsed_ns();
@@ -236,7 +236,7 @@ fn look(watching: &mut Watching, cluster: &Cluster, shape: &Shape, began: Instan
             if state == "open" && !paused {
                 reachable.insert(drive.label().to_owned());
             }
-            watching.note(us, Kind::Drive, &Place { node: index, drive: position }.to_string(), &name, state);
+            watching.note(us, Kind::Drive, &DriveAddress { node: index, drive: position }.to_string(), &name, state);
         }
         for replica in running.iter().flat_map(|node| node.host().status()) {
             let claim = leaders.entry(replica.group.0).or_insert((0, None));
@@ -285,12 +285,12 @@ fn volumes(cluster: &Cluster, shape: &Shape, reachable: &BTreeSet<String>) -> St
     format!("{whole} whole, {reduced} reduced, {lost} unreadable")
 }
 
-fn bar(fault: &Planned, shape: &Shape) -> Bar {
+fn bar(fault: &PlannedFault, shape: &Shape) -> Bar {
     let lanes = match &fault.aim {
         Aim::Nodes(nodes) => nodes.iter().map(|node| format!("node-{}", node + 1)).collect(),
         Aim::Groups(_) => Vec::new(),
         Aim::RootLeader => vec!["root group".to_owned()],
-        other => other.places(shape).unwrap_or_default().iter().map(Place::to_string).collect(),
+        other => other.places(shape).unwrap_or_default().iter().map(DriveAddress::to_string).collect(),
     };
     let (from_us, until_us) = (micros(fault.from()), micros(fault.until()));
     Bar { from_us, until_us, fault: fault.fault.name().to_owned(), text: fault.to_string(), lanes }
@@ -306,7 +306,7 @@ mod tests {
 
     #[test]
     fn a_state_lasts_until_another_one_is_seen() {
-        let mut watching = Watching::default();
+        let mut watching = WatchState::default();
         for (us, state) in [(0, "up"), (100, "up"), (200, "down"), (300, "up")] {
             watching.note(us, Kind::Node, "node-1", "zone 0", state.to_owned());
         }
@@ -317,7 +317,7 @@ mod tests {
 
     #[test]
     fn pauses_are_known_from_events_and_traffic_is_not_kept() {
-        let mut watching = Watching::default();
+        let mut watching = WatchState::default();
         watching.mark(5_000, "machine pause", b"node-1");
         watching.mark(6_000, "frame sent", b"abc");
         assert!(watching.paused.contains("node-1"));

@@ -10,7 +10,7 @@ use crate::scenarios;
 
 /// A run, as the command line names it.
 #[derive(Args)]
-pub struct Which {
+pub struct RunSelector {
     /// A scenario, with --seed
     scenario: Option<String>,
     #[arg(long, requires = "scenario")]
@@ -20,7 +20,7 @@ pub struct Which {
     plan: Vec<PathBuf>,
 }
 
-impl Which {
+impl RunSelector {
     /// The one run that is named; it exists.
     pub fn one(&self) -> Result<Source, String> {
         match &self.all()?[..] {

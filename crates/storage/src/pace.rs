@@ -152,13 +152,13 @@ struct State {
     paid: Instant,
     /// Stretches in which requests came to a node that was left alone.
     alone: VecDeque<(Instant, Instant)>,
-    seen: [Seen; KINDS],
+    seen: [RequestLatencies; KINDS],
     reckoned: Instant,
 }
 
 /// What requests of a kind took.
 #[derive(Default)]
-struct Seen {
+struct RequestLatencies {
     alone: Times,
     /// All since there is background work.
     beside: Times,
@@ -286,7 +286,7 @@ impl State {
 
     /// How many times as long the slowest requests take as when the node is left alone, of the kind that suffers most.
     fn slower(&self) -> Option<f64> {
-        let of_kind = |seen: &Seen| {
+        let of_kind = |seen: &RequestLatencies| {
             let fewest = seen.alone.count().min(seen.beside.count());
             // The p99, or the highest percentile that so few of them tell.
             let share = (ABOVE / fewest).max(0.01);

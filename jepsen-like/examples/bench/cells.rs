@@ -100,12 +100,12 @@ pub async fn run(server: &Server, plan: &Plan) -> Result<Vec<Cell>, String> {
             let (put, keys) = put_cell(server, plan, &prefix, size, concurrency).await?;
             note(&put);
             cells.push(put);
-            let get = get_cell(server, plan, &prefix, size, keys, Asking::AtOnce(concurrency)).await?;
+            let get = get_cell(server, plan, &prefix, size, keys, RequestPacing::AtOnce(concurrency)).await?;
             note(&get);
             let rate = get.operations_per_s() * LOAD;
             cells.push(get);
             if size == 4 << 10 && concurrency > 1 {
-                let loaded = get_cell(server, plan, &prefix, size, keys, Asking::AtRate(rate)).await?;
+                let loaded = get_cell(server, plan, &prefix, size, keys, RequestPacing::AtRate(rate)).await?;
                 note(&loaded);
                 cells.push(loaded);
             }
@@ -164,14 +164,14 @@ async fn put_cell(server: &Server, plan: &Plan, prefix: &str, size: u64, concurr
 
 /// How requests follow each other.
 #[derive(Clone, Copy)]
-pub enum Asking {
+pub enum RequestPacing {
     /// So many at once, each when one was answered.
     AtOnce(usize),
     /// So many a second.
     AtRate(f64),
 }
 
-async fn get_cell(server: &Server, plan: &Plan, prefix: &str, size: u64, keys: u64, asking: Asking) -> Result<Cell, String> {
+async fn get_cell(server: &Server, plan: &Plan, prefix: &str, size: u64, keys: u64, asking: RequestPacing) -> Result<Cell, String> {
     let before = server.usage().await;
     let (client, name) = (server.client.clone(), prefix.to_owned());
     let get = move |index| {
@@ -187,8 +187,8 @@ async fn get_cell(server: &Server, plan: &Plan, prefix: &str, size: u64, keys: u
         }
     };
     let (verb, concurrency, measured) = match asking {
-        Asking::AtOnce(concurrency) => (Verb::Get, concurrency, measure(plan.cell, concurrency, u64::MAX, get).await?),
-        Asking::AtRate(rate) => (Verb::GetUnderLoad, UNDER_WAY_MAX, measure_at(plan.cell, rate, get).await?),
+        RequestPacing::AtOnce(concurrency) => (Verb::Get, concurrency, measure(plan.cell, concurrency, u64::MAX, get).await?),
+        RequestPacing::AtRate(rate) => (Verb::GetUnderLoad, UNDER_WAY_MAX, measure_at(plan.cell, rate, get).await?),
     };
     let after = server.usage().await;
     // Outside the measured time: what is fast and wrong does not count.
@@ -250,19 +250,19 @@ async fn pages_cell(server: &Server, plan: &Plan) -> Result<Cell, String> {
             _ => break,
         }
     }
-    let measured = Measured { seconds: begun.elapsed().as_secs_f64(), latencies };
+    let measured = Measurement { seconds: begun.elapsed().as_secs_f64(), latencies };
     let after = server.usage().await;
     Ok(cell(Verb::List, plan.list_keys, 1, measured, &before, &after))
 }
 
-pub struct Measured {
+pub struct Measurement {
     pub seconds: f64,
     pub latencies: Vec<Duration>,
 }
 
 /// Call `operation` with 0, 1, 2, ... from `concurrency` tasks until `time` or `limit` is reached; each task does at
 /// least one.
-pub async fn measure<F, O>(time: Duration, concurrency: usize, limit: u64, operation: F) -> Result<Measured, String>
+pub async fn measure<F, O>(time: Duration, concurrency: usize, limit: u64, operation: F) -> Result<Measurement, String>
 where
     F: Fn(u64) -> O + Clone + Send + 'static,
     O: Future<Output = Result<(), String>> + Send + 'static,
@@ -290,12 +290,12 @@ where
     for worker in workers {
         latencies.extend(worker.await?);
     }
-    Ok(Measured { seconds: begun.elapsed().as_secs_f64(), latencies })
+    Ok(Measurement { seconds: begun.elapsed().as_secs_f64(), latencies })
 }
 
 /// Call `operation` `rate` times a second for `time`. The time of one counts from when its turn was, so one that had to wait
 /// because the server was behind is as slow as a client found it.
-pub async fn measure_at<F, O>(time: Duration, rate: f64, operation: F) -> Result<Measured, String>
+pub async fn measure_at<F, O>(time: Duration, rate: f64, operation: F) -> Result<Measurement, String>
 where
     F: Fn(u64) -> O + Clone + Send + 'static,
     O: Future<Output = Result<(), String>> + Send + 'static,
@@ -324,10 +324,10 @@ where
     for worker in workers {
         latencies.extend(worker.await?);
     }
-    Ok(Measured { seconds: begun.elapsed().as_secs_f64(), latencies })
+    Ok(Measurement { seconds: begun.elapsed().as_secs_f64(), latencies })
 }
 
-fn cell(verb: Verb, size: u64, concurrency: usize, mut measured: Measured, before: &Usage, after: &Usage) -> Cell {
+fn cell(verb: Verb, size: u64, concurrency: usize, mut measured: Measurement, before: &Usage, after: &Usage) -> Cell {
     measured.latencies.sort_unstable();
     let operations = measured.latencies.len() as u64;
     let at = |share: f64| measured.latencies[((operations - 1) as f64 * share) as usize];

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use futures::future::{try_join, try_join_all};
 use jepsen_like::s3::{Payload, Request, Source};
 
-use crate::cells::{self, Asking, Plan};
+use crate::cells::{self, RequestPacing, Plan};
 use crate::limits::Limits;
 use crate::servers::{self, Server};
 
@@ -141,11 +141,11 @@ async fn deletes(binary: &Path, folder: &Path, plan: &Plan) -> Result<Vec<Upkeep
 /// Put so many bytes; returns the number of objects.
 async fn fill(server: &Server, bytes: u64) -> Result<u64, String> {
     let objects = (bytes / OBJECT_BYTES).max(1);
-    put(server, "filled", OBJECT_BYTES, Duration::MAX, Asking::AtOnce(8), objects).await?;
+    put(server, "filled", OBJECT_BYTES, Duration::MAX, RequestPacing::AtOnce(8), objects).await?;
     Ok(objects)
 }
 
-async fn put(server: &Server, prefix: &str, size: u64, time: Duration, asking: Asking, limit: u64) -> Result<Vec<Duration>, String> {
+async fn put(server: &Server, prefix: &str, size: u64, time: Duration, asking: RequestPacing, limit: u64) -> Result<Vec<Duration>, String> {
     let (client, name) = (server.client.clone(), prefix.to_owned());
     let put = move |index| {
         let (client, name) = (client.clone(), name.clone());
@@ -156,8 +156,8 @@ async fn put(server: &Server, prefix: &str, size: u64, time: Duration, asking: A
         }
     };
     match asking {
-        Asking::AtOnce(concurrency) => cells::measure(time, concurrency, limit, put).await,
-        Asking::AtRate(rate) => cells::measure_at(time, rate, put).await,
+        RequestPacing::AtOnce(concurrency) => cells::measure(time, concurrency, limit, put).await,
+        RequestPacing::AtRate(rate) => cells::measure_at(time, rate, put).await,
     }
     .map(|measured| measured.latencies)
 }
@@ -176,7 +176,7 @@ async fn requests(server: &Server, prefix: &str, time: Duration) -> Result<[Vec<
         }
     });
     let gets = async { gets.await.map(|measured| measured.latencies) };
-    let (puts, gets) = try_join(put(server, prefix, SMALL_BYTES, time, Asking::AtRate(PUTS_PER_S), u64::MAX), gets).await?;
+    let (puts, gets) = try_join(put(server, prefix, SMALL_BYTES, time, RequestPacing::AtRate(PUTS_PER_S), u64::MAX), gets).await?;
     Ok([puts, gets])
 }
 

@@ -41,7 +41,7 @@ pub struct Calm {
     contents: u64,
     found: Vec<Finding>,
     lasting: Vec<Request>,
-    remembered: Vec<(Request, Told)>,
+    remembered: Vec<(Request, StableReply)>,
     /// Called when a change was answered.
     changed: Box<dyn Fn() + Send + Sync>,
     /// Calls that were named.
@@ -73,7 +73,7 @@ pub(super) struct Answer {
 
 /// What of an answer must stay.
 #[derive(Clone, PartialEq, Eq, Debug)]
-struct Told {
+struct StableReply {
     status: u16,
     code: String,
     headers: BTreeMap<String, String>,
@@ -95,7 +95,7 @@ impl Answer {
         (200..300).contains(&self.status) && self.code.is_empty()
     }
 
-    fn told(&self) -> Told {
+    fn told(&self) -> StableReply {
         let headers = self.headers.iter().filter(|(name, _)| !FLEETING.contains(&name.as_str()));
         let body = match std::str::from_utf8(&self.body) {
             // Refusals name the request.
@@ -103,7 +103,7 @@ impl Answer {
             Ok(text) if text.len() <= KEPT_BYTES => text.to_owned(),
             _ => format!("{} bytes with the MD5 {}", self.body.len(), hex::encode(Md5::digest(&self.body))),
         };
-        Told {
+        StableReply {
             status: self.status,
             code: self.code.clone(),
             headers: headers.map(|(name, value)| (name.clone(), value.clone())).collect(),
@@ -322,9 +322,9 @@ impl Answer {
     }
 }
 
-impl Told {
+impl StableReply {
     /// What differs from `before`, for people.
-    fn difference(&self, before: &Told, answer: &Answer) -> String {
+    fn difference(&self, before: &StableReply, answer: &Answer) -> String {
         if (self.status, &self.code) != (before.status, &before.code) {
             return format!("{}, before {} {}", answer.end(), before.status, before.code);
         }

@@ -34,7 +34,7 @@ pub struct Nodes {
 
 /// What a change replaces as a whole.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum What {
+enum BucketSetting {
     Lifecycle,
     Versioning,
     BucketTags,
@@ -43,21 +43,21 @@ enum What {
 }
 
 /// Those that take several steps are drawn more often.
-const DRAWN: [What; 8] = [
-    What::Lifecycle,
-    What::Lifecycle,
-    What::Lifecycle,
-    What::Versioning,
-    What::Versioning,
-    What::BucketTags,
-    What::Object,
-    What::ObjectTags,
+const DRAWN: [BucketSetting; 8] = [
+    BucketSetting::Lifecycle,
+    BucketSetting::Lifecycle,
+    BucketSetting::Lifecycle,
+    BucketSetting::Versioning,
+    BucketSetting::Versioning,
+    BucketSetting::BucketTags,
+    BucketSetting::Object,
+    BucketSetting::ObjectTags,
 ];
 
-impl What {
+impl BucketSetting {
     /// States that can be told apart; of two, every other number is the same.
     fn state(self, number: u64) -> u64 {
-        if self == What::Versioning { number % 2 } else { number }
+        if self == BucketSetting::Versioning { number % 2 } else { number }
     }
 
     /// The request that brings state `number` about.
@@ -68,19 +68,19 @@ impl What {
         let (of_bucket, of_object) = (Request::bucket("PUT", bucket), Request::object("PUT", bucket, KEY));
         let tags = || tags::document(&[("number", &number.to_string())]);
         match self {
-            What::Lifecycle => {
+            BucketSetting::Lifecycle => {
                 let rule = format!("<ID>{number}</ID><Status>Enabled</Status><Filter><Prefix>old/</Prefix></Filter>");
                 let expiration = "<Expiration><Days>3650</Days></Expiration>";
                 let body = format!("<LifecycleConfiguration><Rule>{rule}{expiration}</Rule></LifecycleConfiguration>");
                 set(of_bucket, "lifecycle", body)
             }
-            What::Versioning => {
+            BucketSetting::Versioning => {
                 let status = ["Enabled", "Suspended"][usize::from(number % 2 == 1)];
                 set(of_bucket, "versioning", format!("<VersioningConfiguration><Status>{status}</Status></VersioningConfiguration>"))
             }
-            What::BucketTags => set(of_bucket, "tagging", tags()),
-            What::Object => of_object.source(number.to_string()),
-            What::ObjectTags => set(of_object, "tagging", tags()),
+            BucketSetting::BucketTags => set(of_bucket, "tagging", tags()),
+            BucketSetting::Object => of_object.source(number.to_string()),
+            BucketSetting::ObjectTags => set(of_object, "tagging", tags()),
         }
     }
 
@@ -88,11 +88,11 @@ impl What {
     fn question(self, bucket: &str) -> Request {
         let of_bucket = Request::bucket("GET", bucket);
         match self {
-            What::Lifecycle => of_bucket.query("lifecycle", ""),
-            What::Versioning => of_bucket.query("versioning", ""),
-            What::BucketTags => of_bucket.query("tagging", ""),
-            What::Object => Request::object("GET", bucket, KEY),
-            What::ObjectTags => Request::object("GET", bucket, KEY).query("tagging", ""),
+            BucketSetting::Lifecycle => of_bucket.query("lifecycle", ""),
+            BucketSetting::Versioning => of_bucket.query("versioning", ""),
+            BucketSetting::BucketTags => of_bucket.query("tagging", ""),
+            BucketSetting::Object => Request::object("GET", bucket, KEY),
+            BucketSetting::ObjectTags => Request::object("GET", bucket, KEY).query("tagging", ""),
         }
     }
 
@@ -100,10 +100,10 @@ impl What {
     fn shown(self, answer: &Answer) -> Option<u64> {
         let root = answer.xml();
         match self {
-            What::Lifecycle => root.child("Rule")?.text_of("ID").parse().ok(),
-            What::Versioning => ["Enabled", "Suspended"].iter().position(|status| root.text_of("Status") == *status).map(|at| at as u64),
-            What::BucketTags | What::ObjectTags => tags::shown(&root).first()?.1.parse().ok(),
-            What::Object => std::str::from_utf8(&answer.body).ok()?.parse().ok(),
+            BucketSetting::Lifecycle => root.child("Rule")?.text_of("ID").parse().ok(),
+            BucketSetting::Versioning => ["Enabled", "Suspended"].iter().position(|status| root.text_of("Status") == *status).map(|at| at as u64),
+            BucketSetting::BucketTags | BucketSetting::ObjectTags => tags::shown(&root).first()?.1.parse().ok(),
+            BucketSetting::Object => std::str::from_utf8(&answer.body).ok()?.parse().ok(),
         }
     }
 }
@@ -114,7 +114,7 @@ impl Calm {
         for round in 0..ROUNDS {
             let what = DRAWN[self.draws.one_of(DRAWN.len())];
             let bucket = self.bucket(&format!("cut-off-{round}")).await;
-            if what == What::ObjectTags {
+            if what == BucketSetting::ObjectTags {
                 self.good(Request::object("PUT", &bucket, KEY).source("tagged")).await;
             }
             if let Err(text) = self.cut_off(nodes, what, &bucket).await {
@@ -125,7 +125,7 @@ impl Calm {
     }
 
     /// One change that is cut off, perhaps one beside it, and perhaps one after them.
-    async fn cut_off(&mut self, nodes: &Nodes, what: What, bucket: &str) -> Result<(), String> {
+    async fn cut_off(&mut self, nodes: &Nodes, what: BucketSetting, bucket: &str) -> Result<(), String> {
         let begun = time::now();
         self.insist(what, bucket, 0, 0).await?;
         let took = time::since(begun);
@@ -179,7 +179,7 @@ impl Calm {
     }
 
     /// Bring state `number` about, through one gateway after another, from `first` on.
-    async fn insist(&self, what: What, bucket: &str, number: u64, first: usize) -> Result<(), String> {
+    async fn insist(&self, what: BucketSetting, bucket: &str, number: u64, first: usize) -> Result<(), String> {
         let (request, deadline, mut gateway) = (what.change(bucket, number), time::now() + PATIENCE, first);
         loop {
             let answer = self.ask_of(gateway, &request).await;
@@ -195,7 +195,7 @@ impl Calm {
     }
 
     /// The state that a gateway shows.
-    async fn state_of(&self, what: What, bucket: &str, gateway: usize) -> Result<Option<u64>, String> {
+    async fn state_of(&self, what: BucketSetting, bucket: &str, gateway: usize) -> Result<Option<u64>, String> {
         let (request, deadline) = (what.question(bucket), time::now() + PATIENCE);
         loop {
             let answer = self.ask_of(gateway, &request).await;

@@ -5,7 +5,7 @@ use super::object::Object;
 
 /// What of an object a range names.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Named {
+enum SelectedBytes {
     /// From this byte to that one, both included.
     Bytes(u64, u64),
     /// It counts for nothing: the whole object is sent.
@@ -22,23 +22,23 @@ pub(super) async fn work(calm: &mut Calm, object: &Object) {
         if length > 0 {
             let first = calm.draws.below(length);
             let last = calm.draws.between(first, length - 1);
-            asked.push((format!("bytes={first}-{last}"), Named::Bytes(first, last)));
+            asked.push((format!("bytes={first}-{last}"), SelectedBytes::Bytes(first, last)));
         }
     }
     for (text, named) in asked {
         let request = object.request("GET").header("range", &text);
         match named {
-            Named::Nothing => {
+            SelectedBytes::Nothing => {
                 let answer = calm.refused(request, 416, "InvalidRange").await;
                 calm.same(&answer, "the range", answer.header("content-range"), &format!("bytes */{length}"));
             }
-            Named::Whole => {
+            SelectedBytes::Whole => {
                 let answer = calm.good(request).await;
                 calm.same(&answer, "the status", answer.status, 200);
                 calm.describes(&answer, object);
                 calm.holds(&answer, object.contents.clone());
             }
-            Named::Bytes(first, last) => {
+            SelectedBytes::Bytes(first, last) => {
                 let answer = calm.good(request).await;
                 calm.same(&answer, "the status", answer.status, 206);
                 calm.same(&answer, "the range", answer.header("content-range"), &format!("bytes {first}-{last}/{length}"));
@@ -73,18 +73,18 @@ async fn download(calm: &mut Calm, object: &Object) {
 }
 
 /// Ranges of an object of `length` bytes, and what each names. Around each border that lies in it: up to it, over it, from it on.
-fn ranges(length: u64, borders: &[u64]) -> Vec<(String, Named)> {
-    let bytes = |first: u64, last: u64| if first < length { Named::Bytes(first, last.min(length - 1)) } else { Named::Nothing };
+fn ranges(length: u64, borders: &[u64]) -> Vec<(String, SelectedBytes)> {
+    let bytes = |first: u64, last: u64| if first < length { SelectedBytes::Bytes(first, last.min(length - 1)) } else { SelectedBytes::Nothing };
     let mut all = vec![
         ("bytes=0-0".to_owned(), bytes(0, 0)),
         ("bytes=0-".to_owned(), bytes(0, u64::MAX)),
         (format!("bytes=0-{length}"), bytes(0, length)),
-        (format!("bytes={length}-"), Named::Nothing),
-        (format!("bytes={length}-{}", length + 7), Named::Nothing),
-        ("bytes=-0".to_owned(), Named::Nothing),
-        ("bytes=5-2".to_owned(), Named::Whole),
-        ("bytes=0-0,2-3".to_owned(), Named::Whole),
-        ("lines=1-2".to_owned(), Named::Whole),
+        (format!("bytes={length}-"), SelectedBytes::Nothing),
+        (format!("bytes={length}-{}", length + 7), SelectedBytes::Nothing),
+        ("bytes=-0".to_owned(), SelectedBytes::Nothing),
+        ("bytes=5-2".to_owned(), SelectedBytes::Whole),
+        ("bytes=0-0,2-3".to_owned(), SelectedBytes::Whole),
+        ("lines=1-2".to_owned(), SelectedBytes::Whole),
         (format!("bytes=-{}", length + 9), bytes(0, u64::MAX)),
         ("bytes=-1".to_owned(), bytes(length.saturating_sub(1), u64::MAX)),
         (format!("bytes={}-{}", length.saturating_sub(1), length.saturating_sub(1)), bytes(length.saturating_sub(1), u64::MAX)),
@@ -108,11 +108,11 @@ mod tests {
     #[test]
     fn ranges_name_bytes_of_the_object_and_no_others() {
         let of = |length: u64, text: &str| ranges(length, &[4]).into_iter().find(|(asked, _)| asked == text).unwrap().1;
-        assert_eq!(of(10, "bytes=0-10"), Named::Bytes(0, 9));
-        assert_eq!(of(10, "bytes=3-4"), Named::Bytes(3, 4));
-        assert_eq!(of(10, "bytes=-4"), Named::Bytes(6, 9));
-        assert_eq!(of(10, "bytes=-1"), Named::Bytes(9, 9));
-        assert_eq!(of(10, "bytes=10-"), Named::Nothing);
-        assert!(ranges(0, &[4]).iter().all(|(_, named)| matches!(named, Named::Nothing | Named::Whole)));
+        assert_eq!(of(10, "bytes=0-10"), SelectedBytes::Bytes(0, 9));
+        assert_eq!(of(10, "bytes=3-4"), SelectedBytes::Bytes(3, 4));
+        assert_eq!(of(10, "bytes=-4"), SelectedBytes::Bytes(6, 9));
+        assert_eq!(of(10, "bytes=-1"), SelectedBytes::Bytes(9, 9));
+        assert_eq!(of(10, "bytes=10-"), SelectedBytes::Nothing);
+        assert!(ranges(0, &[4]).iter().all(|(_, named)| matches!(named, SelectedBytes::Nothing | SelectedBytes::Whole)));
     }
 }

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::Violation;
 use super::register::registers;
-use crate::history::{Action, History, ListedVersion, Operation, Outcome, Seen, Told, Value};
+use crate::history::{Action, History, ListedVersion, Operation, Outcome, ObservedObject, VersionAttributes, Value};
 
 /// As clients call the null version, which may be another one tomorrow.
 const NULL: &str = "null";
@@ -25,7 +25,7 @@ enum Name<'a> {
 }
 
 /// What was told of each version, and where first.
-type Stories<'a> = BTreeMap<(&'a str, &'a str, Name<'a>), BTreeMap<&'a Told, &'a Operation>>;
+type Stories<'a> = BTreeMap<(&'a str, &'a str, Name<'a>), BTreeMap<&'a VersionAttributes, &'a Operation>>;
 
 /// Check that the answers of `history` agree.
 pub fn answers(history: &History) -> Vec<Violation> {
@@ -87,8 +87,8 @@ fn stories(history: &History) -> Stories<'_> {
         };
         let key = operation.key.as_str();
         match &operation.outcome {
-            Outcome::Read(Seen::Value(value)) => operation.told.iter().for_each(|told| tell(key, Name::Value(*value), told)),
-            Outcome::Found { seen: Seen::Value(value), version } => {
+            Outcome::Read(ObservedObject::Value(value)) => operation.told.iter().for_each(|told| tell(key, Name::Value(*value), told)),
+            Outcome::Found { seen: ObservedObject::Value(value), version } => {
                 for told in &operation.told {
                     tell(key, Name::Value(*value), told);
                     if let Some(id) = version.as_deref().filter(|id| *id != NULL) {
@@ -169,19 +169,19 @@ fn completes(history: &History) -> Vec<Violation> {
 mod tests {
     use super::*;
     use crate::check::read_back::tests::{Log, value};
-    use crate::history::{Listed, Page, Part};
+    use crate::history::{ListedKey, Page, Part};
 
-    fn told(modified_s: u64, headers: &str) -> Told {
-        Told { modified_s, headers: (!headers.is_empty()).then(|| headers.to_owned()) }
+    fn told(modified_s: u64, headers: &str) -> VersionAttributes {
+        VersionAttributes { modified_s, headers: (!headers.is_empty()).then(|| headers.to_owned()) }
     }
 
     /// A reading of value `id` that told this.
-    fn read(log: &mut Log, id: u64, told: Told) {
+    fn read(log: &mut Log, id: u64, told: VersionAttributes) {
         log.get(Some(id)).history.operations.last_mut().unwrap().told = vec![told];
     }
 
     fn list(log: &mut Log, id: u64, modified_s: u64) {
-        let page = Page { keys: vec![Listed { key: "k".to_owned(), value: Some(value(id)) }], ..Page::default() };
+        let page = Page { keys: vec![ListedKey { key: "k".to_owned(), value: Some(value(id)) }], ..Page::default() };
         log.end(Action::ListUploads, Outcome::Listed(page)).history.operations.last_mut().unwrap().told = vec![told(modified_s, "")];
     }
 
@@ -226,7 +226,7 @@ mod tests {
     fn a_version_id_means_one_version() {
         let mut log = Log::default();
         let found = |log: &mut Log, id: &str, modified_s| {
-            let outcome = Outcome::Found { seen: Seen::Value(value(1)), version: Some(id.to_owned()) };
+            let outcome = Outcome::Found { seen: ObservedObject::Value(value(1)), version: Some(id.to_owned()) };
             log.end(Action::Get, outcome).history.operations.last_mut().unwrap().told = vec![told(modified_s, "a")];
         };
         log.unknown(Action::Put(value(1))).put(1);

@@ -52,11 +52,11 @@ struct Order<'a> {
     /// The greatest beginning so far.
     begun: u64,
     culprit: Option<usize>,
-    states: Vec<Held>,
+    states: Vec<RegisterState>,
 }
 
 /// A state of the register, in the order of the revisions.
-struct Held {
+struct RegisterState {
     state: Option<Value>,
     /// The greatest beginning of all up to the step that made it.
     begun: u64,
@@ -264,7 +264,7 @@ impl<'a> Order<'a> {
         if let Some(before) = self.states.last_mut() {
             before.until = place;
         }
-        self.states.push(Held { state: self.state, begun: self.begun, until: self.ordered.len() });
+        self.states.push(RegisterState { state: self.state, begun: self.begun, until: self.ordered.len() });
     }
 
     /// Find a place for each result without a revision: as early as those before it in real time allow.
@@ -275,7 +275,7 @@ impl<'a> Order<'a> {
             return Ok(());
         }
         rest.sort_by_key(|index| self.steps[*index].begun);
-        let mut index_of = Places::new(&self.states);
+        let mut index_of = StateIndex::new(&self.states);
         // Ends of those placed, with their places; the greatest place of those that ended before now.
         let mut ends: std::collections::BinaryHeap<Reverse<(u64, usize)>> = std::collections::BinaryHeap::new();
         let mut floor = 0;
@@ -304,15 +304,15 @@ impl<'a> Order<'a> {
 }
 
 /// Finds states.
-struct Places {
+struct StateIndex {
     of: BTreeMap<Option<Value>, Vec<usize>>,
     /// The next state at or behind each that differs from it.
     differs: Vec<usize>,
     absent: Vec<usize>,
 }
 
-impl Places {
-    fn new(states: &[Held]) -> Places {
+impl StateIndex {
+    fn new(states: &[RegisterState]) -> StateIndex {
         let mut of: BTreeMap<Option<Value>, Vec<usize>> = BTreeMap::new();
         for (place, held) in states.iter().enumerate() {
             of.entry(held.state).or_default().push(place);
@@ -322,11 +322,11 @@ impl Places {
             differs[place] = if states[place].state == states[place + 1].state { differs[place + 1] } else { place + 1 };
         }
         let absent = of.get(&None).cloned().unwrap_or_default();
-        Places { of, differs, absent }
+        StateIndex { of, differs, absent }
     }
 
     /// The first state from `from` on that `effect` may have seen.
-    fn first(&mut self, effect: &Effect, from: usize, states: &[Held]) -> Option<usize> {
+    fn first(&mut self, effect: &Effect, from: usize, states: &[RegisterState]) -> Option<usize> {
         let behind = |places: &Vec<usize>| places.get(places.partition_point(|place| *place < from)).copied();
         match effect {
             Effect::Read(Some(value)) => self.of.get(&Some(*value)).and_then(behind),

@@ -2,7 +2,7 @@
 
 use super::Verdict;
 use super::register::{Effect, Step};
-use super::search::{Found, Machine, Span, search};
+use super::search::{SearchResult, Machine, Span, search};
 use crate::history::Value;
 
 /// States of the search for one key after which it gives up.
@@ -35,9 +35,9 @@ pub(super) fn judge(steps: &[Step<'_>]) -> Verdict {
     }
     let spans: Vec<Span> = steps.iter().map(|step| Span { begun: step.begun, ended: step.ended }).collect();
     match search(&spans, &Register(steps), None, STATES_MAX) {
-        Found::Explained => Verdict::Linearizable,
-        Found::GivenUp => Verdict::Undecided(format!("given up after {STATES_MAX} states")),
-        Found::Impossible { placed, stuck } => Verdict::Violated(explain(steps, placed, stuck)),
+        SearchResult::Explained => Verdict::Linearizable,
+        SearchResult::GivenUp => Verdict::Undecided(format!("given up after {STATES_MAX} states")),
+        SearchResult::Impossible { placed, stuck } => Verdict::Violated(explain(steps, placed, stuck)),
     }
 }
 

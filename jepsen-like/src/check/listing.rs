@@ -89,7 +89,7 @@ fn entry<'k>(list: &List, key: &'k str) -> Option<&'k str> {
 
 /// Where a page goes on.
 #[derive(Clone, Copy)]
-struct Behind<'a> {
+struct ResumePoint<'a> {
     /// This entry, if any was shown or named.
     after: Option<&'a str>,
     /// Since when what is behind it may have been read; `None`: only by the page that goes on.
@@ -101,8 +101,8 @@ pub(super) fn ranges(history: &History) -> (Vec<Range<'_>>, Vec<Violation>) {
     let mut violations = Vec::new();
     let mut ranges: Vec<Range<'_>> = Vec::new();
     // Pages of each listing, by their tokens.
-    let mut tokens: BTreeMap<(u64, &str), Behind<'_>> = BTreeMap::new();
-    let mut markers: BTreeMap<(u64, &str), Behind<'_>> = BTreeMap::new();
+    let mut tokens: BTreeMap<(u64, &str), ResumePoint<'_>> = BTreeMap::new();
+    let mut markers: BTreeMap<(u64, &str), ResumePoint<'_>> = BTreeMap::new();
     for operation in &history.operations {
         let (Action::List(list), Outcome::Listed(page)) = (&operation.action, &operation.outcome) else { continue };
         let mut say = |key: &str, reason: String| {
@@ -110,10 +110,10 @@ pub(super) fn ranges(history: &History) -> (Vec<Range<'_>>, Vec<Violation>) {
             violations.push(Violation::Listing { key: key.to_owned(), reason });
         };
         let (behind, continued) = match &list.after {
-            After::Start => (Behind { after: None, since: None }, false),
+            After::Start => (ResumePoint { after: None, since: None }, false),
             After::Key(key) => match markers.get(&(list.listing, key.as_str())) {
                 Some(behind) => (*behind, true),
-                None => (Behind { after: Some(key), since: None }, false),
+                None => (ResumePoint { after: Some(key), since: None }, false),
             },
             After::Token(token) => match tokens.get(&(list.listing, token.as_str())) {
                 Some(behind) => (*behind, true),
@@ -134,8 +134,8 @@ pub(super) fn ranges(history: &History) -> (Vec<Range<'_>>, Vec<Violation>) {
         judge_page(&range, last, &mut say);
         if let Some(next) = &page.next {
             let behind = match last {
-                Some(_) => Behind { after: last, since: None },
-                None => Behind { after: behind.after, since: Some(since) },
+                Some(_) => ResumePoint { after: last, since: None },
+                None => ResumePoint { after: behind.after, since: Some(since) },
             };
             match list.kind {
                 ListKind::V1 => markers.insert((list.listing, next), behind),

@@ -16,9 +16,9 @@ mod tests;
 pub use answers::{answers, times};
 pub use linearizable::{Verdicts, linearizable, linearizable_by_revision, linearizable_by_search, linearizable_by_zones};
 pub use listing::listings;
-pub use read_back::{Final, listing, read_back};
+pub use read_back::{FinalRead, listing, read_back};
 
-use crate::history::{Seen, Value};
+use crate::history::{ObservedObject, Value};
 
 /// What one method says of one key.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -61,7 +61,7 @@ pub enum Violation {
     Undecided { key: String, reasons: String },
     /// I1: what was acknowledged is gone, or what was replaced is back.
     #[error("{key}: reads {found:?} at the end; acceptable: {acceptable:?}")]
-    Lost { key: String, found: Seen, acceptable: Vec<Seen> },
+    Lost { key: String, found: ObservedObject, acceptable: Vec<ObservedObject> },
     /// I1: it cannot be read although all faults are healed.
     #[error("{key}: not readable at the end: {reason}")]
     Unreadable { key: String, reason: String },

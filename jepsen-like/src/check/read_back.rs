@@ -6,14 +6,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::Violation;
 use super::model::version::versioned;
 use super::register::{Effect, Step, registers};
-use crate::history::{Action, History, Operation, Seen};
+use crate::history::{Action, History, Operation, ObservedObject};
 
 /// What a key gave at the end: what was seen, or why it cannot be read.
-pub type Final = Result<Seen, String>;
+pub type FinalRead = Result<ObservedObject, String>;
 
 /// Compare what every key of `bucket` gave at the end with what `history` allows. Keys of the history that `finals`
 /// lacks are unreadable.
-pub fn read_back(history: &History, bucket: &str, finals: &BTreeMap<String, Final>) -> Vec<Violation> {
+pub fn read_back(history: &History, bucket: &str, finals: &BTreeMap<String, FinalRead>) -> Vec<Violation> {
     let mut violations = Vec::new();
     // Of many buckets, each is judged by its own operations, unless something was copied from another.
     let from_elsewhere = |operation: &Operation| matches!(&operation.action, Action::Copy(source) if source.bucket != operation.bucket);
@@ -27,7 +27,7 @@ pub fn read_back(history: &History, bucket: &str, finals: &BTreeMap<String, Fina
         let steps = registers.get(&(bucket, key)).map_or(&[][..], Vec::as_slice);
         let key = key.to_owned();
         let found = match finals.get(&key) {
-            Some(Ok(Seen::Wrong(reason))) => {
+            Some(Ok(ObservedObject::Wrong(reason))) => {
                 violations.push(Violation::WrongBytes { key, begun: u64::MAX, reason: reason.clone() });
                 continue;
             }
@@ -50,7 +50,7 @@ pub fn read_back(history: &History, bucket: &str, finals: &BTreeMap<String, Fina
 }
 
 /// Compare a listing at rest with what reads gave.
-pub fn listing(finals: &BTreeMap<String, Final>, listed: &[String]) -> Vec<Violation> {
+pub fn listing(finals: &BTreeMap<String, FinalRead>, listed: &[String]) -> Vec<Violation> {
     let mut violations = Vec::new();
     let mut say = |key: &str, reason: &str| violations.push(Violation::Listing { key: key.to_owned(), reason: reason.to_owned() });
     if let Some(pair) = listed.windows(2).find(|pair| pair[0].as_bytes() >= pair[1].as_bytes()) {
@@ -59,8 +59,8 @@ pub fn listing(finals: &BTreeMap<String, Final>, listed: &[String]) -> Vec<Viola
     let shown: BTreeSet<&str> = listed.iter().map(String::as_str).collect();
     for (key, found) in finals {
         match (found, shown.contains(key.as_str())) {
-            (Ok(Seen::Absent), true) => say(key, "listed, but reads say that it does not exist"),
-            (Ok(Seen::Value(_)), false) => say(key, "readable, but not listed"),
+            (Ok(ObservedObject::Absent), true) => say(key, "listed, but reads say that it does not exist"),
+            (Ok(ObservedObject::Value(_)), false) => say(key, "readable, but not listed"),
             _ => {}
         }
     }
@@ -73,21 +73,21 @@ pub fn listing(finals: &BTreeMap<String, Final>, listed: &[String]) -> Vec<Viola
 }
 
 /// What the last write to a key may have been: any that no acknowledged write wholly follows.
-fn acceptable(steps: &[Step<'_>]) -> Vec<Seen> {
+fn acceptable(steps: &[Step<'_>]) -> Vec<ObservedObject> {
     // A failed condition or a read changes nothing; what was certainly not done is no step.
     let writes: Vec<&Step<'_>> = steps.iter().filter(|step| !step.effect.only_reads()).collect();
     let last_begun = writes.iter().filter(|write| write.ended.is_some()).map(|write| write.begun).max();
     let mut acceptable = Vec::new();
     if last_begun.is_none() {
-        acceptable.push(Seen::Absent);
+        acceptable.push(ObservedObject::Absent);
     }
     for write in writes {
         if last_begun.is_some_and(|begun| write.end() < begun) {
             continue;
         }
         let seen = match &write.effect {
-            Effect::WriteOneOf(values) => values.iter().copied().map(Seen::Value).collect(),
-            effect => vec![effect.writes().map_or(Seen::Absent, Seen::Value)],
+            Effect::WriteOneOf(values) => values.iter().copied().map(ObservedObject::Value).collect(),
+            effect => vec![effect.writes().map_or(ObservedObject::Absent, ObservedObject::Value)],
         };
         for seen in seen {
             if !acceptable.contains(&seen) {
@@ -163,11 +163,11 @@ pub(super) mod tests {
         }
 
         pub(crate) fn get(&mut self, id: Option<u64>) -> &mut Log {
-            self.end(Action::Get, Outcome::Read(id.map_or(Seen::Absent, |id| Seen::Value(value(id)))))
+            self.end(Action::Get, Outcome::Read(id.map_or(ObservedObject::Absent, |id| ObservedObject::Value(value(id)))))
         }
     }
 
-    fn judge(log: &Log, found: Final) -> Vec<Violation> {
+    fn judge(log: &Log, found: FinalRead) -> Vec<Violation> {
         read_back(&log.history, "b", &[("k".to_owned(), found)].into())
     }
 
@@ -175,11 +175,11 @@ pub(super) mod tests {
     fn the_last_acknowledged_write_must_be_there() {
         let mut log = Log::default();
         log.put(1).put(2);
-        assert_eq!(judge(&log, Ok(Seen::Value(value(2)))), []);
-        for found in [Seen::Value(value(1)), Seen::Absent, Seen::Value(value(3))] {
+        assert_eq!(judge(&log, Ok(ObservedObject::Value(value(2)))), []);
+        for found in [ObservedObject::Value(value(1)), ObservedObject::Absent, ObservedObject::Value(value(3))] {
             assert!(matches!(judge(&log, Ok(found))[..], [Violation::Lost { .. }]));
         }
-        assert!(matches!(judge(&log, Ok(Seen::Wrong("x".to_owned())))[..], [Violation::WrongBytes { .. }]));
+        assert!(matches!(judge(&log, Ok(ObservedObject::Wrong("x".to_owned())))[..], [Violation::WrongBytes { .. }]));
         assert!(matches!(judge(&log, Err("503".to_owned()))[..], [Violation::Unreadable { .. }]));
         assert!(matches!(read_back(&log.history, "b", &BTreeMap::new())[..], [Violation::Unreadable { .. }]));
     }
@@ -188,8 +188,8 @@ pub(super) mod tests {
     fn an_acknowledged_delete_must_hold() {
         let mut log = Log::default();
         log.put(1).delete();
-        assert_eq!(judge(&log, Ok(Seen::Absent)), []);
-        assert!(matches!(judge(&log, Ok(Seen::Value(value(1))))[..], [Violation::Lost { .. }]));
+        assert_eq!(judge(&log, Ok(ObservedObject::Absent)), []);
+        assert!(matches!(judge(&log, Ok(ObservedObject::Value(value(1))))[..], [Violation::Lost { .. }]));
     }
 
     #[test]
@@ -197,18 +197,18 @@ pub(super) mod tests {
         let mut log = Log::default();
         log.put(1).unknown(Action::Put(value(2))).put(3);
         for id in [2, 3] {
-            assert_eq!(judge(&log, Ok(Seen::Value(value(id)))), []);
+            assert_eq!(judge(&log, Ok(ObservedObject::Value(value(id)))), []);
         }
-        assert!(matches!(judge(&log, Ok(Seen::Value(value(1))))[..], [Violation::Lost { .. }]));
-        assert!(matches!(judge(&log, Ok(Seen::Absent))[..], [Violation::Lost { .. }]));
+        assert!(matches!(judge(&log, Ok(ObservedObject::Value(value(1))))[..], [Violation::Lost { .. }]));
+        assert!(matches!(judge(&log, Ok(ObservedObject::Absent))[..], [Violation::Lost { .. }]));
     }
 
     #[test]
     fn a_refused_write_is_nowhere() {
         let mut log = Log::default();
         log.end(Action::Put(value(1)), Outcome::NotDone("403".to_owned()));
-        assert_eq!(judge(&log, Ok(Seen::Absent)), []);
-        assert!(matches!(judge(&log, Ok(Seen::Value(value(1))))[..], [Violation::Lost { .. }]));
+        assert_eq!(judge(&log, Ok(ObservedObject::Absent)), []);
+        assert!(matches!(judge(&log, Ok(ObservedObject::Value(value(1))))[..], [Violation::Lost { .. }]));
     }
 
     #[test]
@@ -217,14 +217,14 @@ pub(super) mod tests {
         let (a, b) = (log.begin(Action::Put(value(1))), log.begin(Action::Put(value(2))));
         log.finish(a, Outcome::Done).finish(b, Outcome::Done);
         for id in [1, 2] {
-            assert_eq!(judge(&log, Ok(Seen::Value(value(id)))), []);
+            assert_eq!(judge(&log, Ok(ObservedObject::Value(value(id)))), []);
         }
     }
 
     #[test]
     fn a_listing_shows_exactly_what_reads_show() {
-        let finals: BTreeMap<String, Final> =
-            [("a".to_owned(), Ok(Seen::Value(value(1)))), ("b".to_owned(), Ok(Seen::Absent)), ("c".to_owned(), Ok(Seen::Value(value(2))))]
+        let finals: BTreeMap<String, FinalRead> =
+            [("a".to_owned(), Ok(ObservedObject::Value(value(1)))), ("b".to_owned(), Ok(ObservedObject::Absent)), ("c".to_owned(), Ok(ObservedObject::Value(value(2))))]
                 .into();
         let judge = |keys: &[&str]| listing(&finals, &keys.iter().map(|key| (*key).to_owned()).collect::<Vec<_>>()).len();
         assert_eq!(judge(&["a", "c"]), 0);

@@ -16,7 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::Violation;
 use super::listing::{Cover, Range};
 use super::model::version::versioned;
-use crate::history::{Action, History, Operation, Outcome, Refusal, Seen, Source, Value};
+use crate::history::{Action, History, Operation, Outcome, Refusal, ObservedObject, Source, Value};
 
 /// What a write asks of the version that it replaces.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -159,7 +159,7 @@ fn deleted_buckets(history: &History) -> BTreeSet<&str> {
 }
 
 /// Values that each key can have held, whoever wrote them.
-type Held<'a> = BTreeMap<(&'a str, &'a str), BTreeSet<Value>>;
+type PossibleValues<'a> = BTreeMap<(&'a str, &'a str), BTreeSet<Value>>;
 
 /// Everything but copies of unknown outcome and listings.
 fn direct(history: &History) -> Registers<'_> {
@@ -183,7 +183,7 @@ fn direct(history: &History) -> Registers<'_> {
         if let Action::Copy(Source { bucket, key }) = &operation.action {
             let seen = match &operation.outcome {
                 Outcome::Copied(value) => Some(Some(*value)),
-                Outcome::Read(Seen::Absent) => Some(None),
+                Outcome::Read(ObservedObject::Absent) => Some(None),
                 _ => None,
             };
             let steps = registers.entry((bucket, key)).or_default();
@@ -244,8 +244,8 @@ fn effect(operation: &Operation) -> Option<Effect> {
         (Action::Delete, _) => Effect::Remove,
         (Action::DeleteIfMatches(expected), Outcome::PreconditionFailed) => Effect::Failed(Condition::Matches(*expected)),
         (Action::DeleteIfMatches(expected), _) => Effect::RemoveIf(Condition::Matches(*expected)),
-        (Action::Get | Action::GetIfMatches(_) | Action::Head, Outcome::Read(Seen::Absent)) => Effect::Read(None),
-        (Action::Get | Action::GetIfMatches(_) | Action::Head, Outcome::Read(Seen::Value(value))) => Effect::Read(Some(*value)),
+        (Action::Get | Action::GetIfMatches(_) | Action::Head, Outcome::Read(ObservedObject::Absent)) => Effect::Read(None),
+        (Action::Get | Action::GetIfMatches(_) | Action::Head, Outcome::Read(ObservedObject::Value(value))) => Effect::Read(Some(*value)),
         (Action::GetIfMatches(expected), Outcome::PreconditionFailed) => Effect::Failed(Condition::Matches(*expected)),
         (Action::Get | Action::GetIfMatches(_), Outcome::BehindEnd(bytes)) => Effect::Present(Some(*bytes)),
         (Action::Copy(_), Outcome::Copied(value)) => Effect::Write(*value),
@@ -279,7 +279,7 @@ fn copies<'a>(history: &'a History, registers: &mut Registers<'a>) {
         return;
     }
     let written = |steps: &Vec<Step<'_>>| steps.iter().filter_map(|step| step.effect.writes()).collect();
-    let mut held: Held<'_> = registers.iter().map(|(place, steps)| (*place, written(steps))).collect();
+    let mut held: PossibleValues<'_> = registers.iter().map(|(place, steps)| (*place, written(steps))).collect();
     // Copies of copies: until nothing is added.
     loop {
         let before: usize = held.values().map(BTreeSet::len).sum();
@@ -317,7 +317,7 @@ pub(super) fn told(effect: &Effect) -> Option<Value> {
 pub(super) fn plainly_wrong(history: &History, registers: &Registers<'_>) -> Vec<Violation> {
     let mut violations = Vec::new();
     for operation in &history.operations {
-        if let Outcome::Read(Seen::Wrong(reason)) | Outcome::Found { seen: Seen::Wrong(reason), .. } = &operation.outcome {
+        if let Outcome::Read(ObservedObject::Wrong(reason)) | Outcome::Found { seen: ObservedObject::Wrong(reason), .. } = &operation.outcome {
             let (key, begun, reason) = (operation.key.clone(), operation.begun, reason.clone());
             violations.push(Violation::WrongBytes { key, begun, reason });
         }

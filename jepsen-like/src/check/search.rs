@@ -15,7 +15,7 @@ pub(super) struct Span {
 
 /// What the search came to.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Found {
+pub(super) enum SearchResult {
     Explained,
     /// At best `placed` operations fit; then the end of `stuck` came first.
     Impossible {
@@ -40,10 +40,10 @@ pub(super) trait Machine {
 }
 
 /// Search from `initial`; give up after `states_max` states.
-pub(super) fn search<M: Machine>(spans: &[Span], machine: &M, initial: M::State, states_max: usize) -> Found {
+pub(super) fn search<M: Machine>(spans: &[Span], machine: &M, initial: M::State, states_max: usize) -> SearchResult {
     let mut entries = Entries::new(spans);
     let mut to_place = entries.end_of.iter().flatten().count();
-    let mut placed = Placed::new(spans.len());
+    let mut placed = PlacedOperations::new(spans.len());
     let mut state = initial;
     let mut tried: BTreeSet<(usize, Vec<u64>, M::State)> = BTreeSet::new();
     // What was placed: its entry, the way, the state before.
@@ -70,7 +70,7 @@ pub(super) fn search<M: Machine>(spans: &[Span], machine: &M, initial: M::State,
                 continue;
             }
             if tried.len() > states_max {
-                return Found::GivenUp;
+                return SearchResult::GivenUp;
             }
             stack.push((entry, way, std::mem::replace(&mut state, after)));
             entries.unlink(entry);
@@ -86,7 +86,7 @@ pub(super) fn search<M: Machine>(spans: &[Span], machine: &M, initial: M::State,
             best = (stack.len(), operation);
         }
         loop {
-            let Some((undone, its_way, before)) = stack.pop() else { return Found::Impossible { placed: best.0, stuck: best.1 } };
+            let Some((undone, its_way, before)) = stack.pop() else { return SearchResult::Impossible { placed: best.0, stuck: best.1 } };
             let operation = entries.all[undone].0;
             state = before;
             placed.set(operation, false);
@@ -101,7 +101,7 @@ pub(super) fn search<M: Machine>(spans: &[Span], machine: &M, initial: M::State,
             }
         }
     }
-    Found::Explained
+    SearchResult::Explained
 }
 
 /// Beginnings and ends in the order of the run: a linked list from which placed ones are taken out.
@@ -151,7 +151,7 @@ impl Entries {
 }
 
 /// The set of operations that are placed.
-struct Placed {
+struct PlacedOperations {
     words: Vec<u64>,
     /// All words before this one are full.
     full: usize,
@@ -159,9 +159,9 @@ struct Placed {
     empty: usize,
 }
 
-impl Placed {
-    fn new(count: usize) -> Placed {
-        Placed { words: vec![0; count / 64 + 1], full: 0, empty: 0 }
+impl PlacedOperations {
+    fn new(count: usize) -> PlacedOperations {
+        PlacedOperations { words: vec![0; count / 64 + 1], full: 0, empty: 0 }
     }
 
     fn set(&mut self, operation: usize, placed: bool) {

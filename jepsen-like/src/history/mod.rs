@@ -24,9 +24,9 @@ mod recorder;
 mod told;
 mod value;
 
-pub use page::{After, List, ListKind, Listed, ListedUpload, ListedVersion, Page, PartPage, VersionList, VersionPage};
-pub use recorder::{Begun, Recorder, Reply};
-pub use told::Told;
+pub use page::{After, List, ListKind, ListedKey, ListedUpload, ListedVersion, Page, PartPage, VersionList, VersionPage};
+pub use recorder::{PendingOperation, Recorder, Reply};
+pub use told::VersionAttributes;
 pub use value::Value;
 
 use std::collections::BTreeMap;
@@ -57,7 +57,7 @@ pub enum Action {
     /// [`Outcome::Read`]: the value that ETag, length and user metadata name.
     Head,
     /// CopyObject of this source to the operation's key: [`Outcome::Copied`]; [`Outcome::Read`] of
-    /// [`Seen::Absent`] if the source did not exist.
+    /// [`ObservedObject::Absent`] if the source did not exist.
     Copy(Source),
     /// One page of a listing; each page is an operation of its own: [`Outcome::Listed`].
     List(List),
@@ -95,17 +95,17 @@ pub enum Action {
     SetVersioning(bool),
     /// [`Outcome::Versioning`].
     GetVersioning,
-    /// GET of the version of this id: [`Outcome::Found`], of [`Seen::Absent`] if it is not there or a marker.
+    /// GET of the version of this id: [`Outcome::Found`], of [`ObservedObject::Absent`] if it is not there or a marker.
     GetVersion(String),
     /// DELETE of the version of this id: [`Outcome::Made`].
     DeleteVersion(String),
     /// CopyObject of a version of another key, of which its reader knows that it is this value, to the operation's key, with the tags of
-    /// that value: [`Outcome::Made`], [`Outcome::Found`] of [`Seen::Absent`] if the version is not there.
+    /// that value: [`Outcome::Made`], [`Outcome::Found`] of [`ObservedObject::Absent`] if the version is not there.
     CopyVersion { from: String, version: String, value: Value },
     /// One page of ListObjectVersions: [`Outcome::Versions`].
     ListVersions(VersionList),
     /// PutObjectTagging of the tags of this number, or DeleteObjectTagging; of the current
-    /// version, or of that of the id: [`Outcome::Tagged`], [`Outcome::Found`] of [`Seen::Absent`] if there is no object.
+    /// version, or of that of the id: [`Outcome::Tagged`], [`Outcome::Found`] of [`ObservedObject::Absent`] if there is no object.
     SetTags { version: Option<String>, tags: Option<u64> },
     /// GetObjectTagging: [`Outcome::Tags`], [`Outcome::Found`] as with `SetTags`.
     GetTags(Option<String>),
@@ -132,7 +132,7 @@ pub struct Part {
 /// What a GET or HEAD saw.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Seen {
+pub enum ObservedObject {
     /// NoSuchKey.
     Absent,
     /// Every byte of it.
@@ -161,7 +161,7 @@ pub enum Refusal {
 pub enum Outcome {
     /// A write, delete or other change was acknowledged.
     Done,
-    Read(Seen),
+    Read(ObservedObject),
     /// The range that was asked for lies behind the end of the object, which has so many bytes.
     BehindEnd(u64),
     /// A copy was acknowledged, with the ETag of this value.
@@ -178,7 +178,7 @@ pub enum Outcome {
     Made(Option<String>),
     /// What was read, and the version id told with it.
     Found {
-        seen: Seen,
+        seen: ObservedObject,
         version: Option<String>,
     },
     Versions(VersionPage),
@@ -223,7 +223,7 @@ pub struct Operation {
     pub revision: Option<u64>,
     /// What the reply told of the versions that it showed: of the one that was read, or of each key or version of a page.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub told: Vec<Told>,
+    pub told: Vec<VersionAttributes>,
 }
 
 /// All operations of a run in the order in which they began.
@@ -337,9 +337,9 @@ impl History {
         for operation in &self.operations {
             let name = match &operation.outcome {
                 Outcome::Done => "done".to_owned(),
-                Outcome::Read(Seen::Absent) => "read absent".to_owned(),
-                Outcome::Read(Seen::Value(_)) => "read".to_owned(),
-                Outcome::Read(Seen::Wrong(_)) => "read WRONG".to_owned(),
+                Outcome::Read(ObservedObject::Absent) => "read absent".to_owned(),
+                Outcome::Read(ObservedObject::Value(_)) => "read".to_owned(),
+                Outcome::Read(ObservedObject::Wrong(_)) => "read WRONG".to_owned(),
                 Outcome::BehindEnd(_) => "range behind the end".to_owned(),
                 Outcome::Copied(_) => "copied".to_owned(),
                 Outcome::Begun(_) => "upload begun".to_owned(),
@@ -348,9 +348,9 @@ impl History {
                 Outcome::Uploads(_) => "uploads listed".to_owned(),
                 Outcome::Buckets(_) => "buckets listed".to_owned(),
                 Outcome::Made(_) => "version made".to_owned(),
-                Outcome::Found { seen: Seen::Value(_), .. } => "version read".to_owned(),
-                Outcome::Found { seen: Seen::Absent, .. } => "no version".to_owned(),
-                Outcome::Found { seen: Seen::Wrong(_), .. } => "version read WRONG".to_owned(),
+                Outcome::Found { seen: ObservedObject::Value(_), .. } => "version read".to_owned(),
+                Outcome::Found { seen: ObservedObject::Absent, .. } => "no version".to_owned(),
+                Outcome::Found { seen: ObservedObject::Wrong(_), .. } => "version read WRONG".to_owned(),
                 Outcome::Versions(_) => "page of versions listed".to_owned(),
                 Outcome::Tagged(_) => "tags set".to_owned(),
                 Outcome::Tags { .. } => "tags read".to_owned(),
@@ -384,14 +384,14 @@ mod tests {
             ended_us: Some(7),
             outcome,
             revision: Some(8),
-            told: vec![Told { modified_s: 9, headers: None }],
+            told: vec![VersionAttributes { modified_s: 9, headers: None }],
         };
         let mut history = History {
             operations: vec![
                 operation(Action::Put(value), Outcome::Done),
                 operation(Action::PutIfMatches { value, expected: value }, Outcome::PreconditionFailed),
-                operation(Action::Get, Outcome::Read(Seen::Value(value))),
-                operation(Action::Get, Outcome::Read(Seen::Absent)),
+                operation(Action::Get, Outcome::Read(ObservedObject::Value(value))),
+                operation(Action::Get, Outcome::Read(ObservedObject::Absent)),
                 operation(Action::GetIfMatches(value), Outcome::BehindEnd(900)),
                 operation(Action::DeleteIfMatches(value), Outcome::PreconditionFailed),
                 operation(Action::Complete { upload: "u".to_owned(), parts: Vec::new(), if_absent: true }, Outcome::Done),

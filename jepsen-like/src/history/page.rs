@@ -40,7 +40,7 @@ pub struct List {
 
 /// A key as a listing shows it.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Listed {
+pub struct ListedKey {
     pub key: String,
     /// The value that ETag and length name; `None`: nobody compared them.
     pub value: Option<Value>,
@@ -50,7 +50,7 @@ pub struct Listed {
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Page {
     /// In the order of the reply.
-    pub keys: Vec<Listed>,
+    pub keys: Vec<ListedKey>,
     /// Common prefixes in the order of the reply.
     pub prefixes: Vec<String>,
     pub truncated: bool,

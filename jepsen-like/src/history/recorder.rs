@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Mutex};
 
-use super::{Action, History, Operation, Outcome, Told};
+use super::{Action, History, Operation, Outcome, VersionAttributes};
 
 /// Writes a history while it happens; shared by all clients of a run.
 pub struct Recorder {
@@ -25,7 +25,7 @@ pub struct Reply {
     /// See [`Operation::revision`].
     pub revision: Option<u64>,
     /// See [`Operation::told`].
-    pub told: Vec<Told>,
+    pub told: Vec<VersionAttributes>,
 }
 
 impl Reply {
@@ -44,7 +44,7 @@ impl From<Outcome> for Reply {
 
 /// A begun operation.
 #[derive(Clone, Copy, Debug)]
-pub struct Begun(usize);
+pub struct PendingOperation(usize);
 
 impl Default for Recorder {
     fn default() -> Recorder {
@@ -62,7 +62,7 @@ impl Recorder {
     }
 
     /// Just before the first byte is sent.
-    pub fn begin(&self, client: u32, bucket: &str, key: &str, action: Action) -> Begun {
+    pub fn begin(&self, client: u32, bucket: &str, key: &str, action: Action) -> PendingOperation {
         let begun_us = self.elapsed_us();
         let mut state = self.state.lock().expect("nothing panics under it");
         let begun = state.next;
@@ -72,7 +72,7 @@ impl Recorder {
         let (ended, ended_us, revision, told) = (None, None, None, Vec::new());
         let operation = Operation { client, bucket, key, action, begun, begun_us, ended, ended_us, outcome, revision, told };
         state.history.operations.push(operation);
-        Begun(state.history.operations.len() - 1)
+        PendingOperation(state.history.operations.len() - 1)
     }
 
     /// Call `observer` with each operation at the moment at which its client has the reply, before the client goes on.
@@ -82,7 +82,7 @@ impl Recorder {
     }
 
     /// Just after the last byte was received.
-    pub fn end(&self, begun: Begun, reply: impl Into<Reply>) {
+    pub fn end(&self, begun: PendingOperation, reply: impl Into<Reply>) {
         let Reply { outcome, revision, told } = reply.into();
         let ended_us = self.elapsed_us();
         let mut state = self.state.lock().expect("nothing panics under it");
@@ -117,7 +117,7 @@ impl Recorder {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::history::Seen;
+    use crate::history::ObservedObject;
 
     #[test]
     fn an_observer_sees_each_operation_as_it_ends() {
@@ -127,7 +127,7 @@ mod tests {
         let first = recorder.begin(1, "b", "k", Action::Get);
         let second = recorder.begin(2, "b", "k", Action::Delete);
         recorder.end(second, Reply::new(Outcome::Done, Some(7)));
-        recorder.end(first, Outcome::Read(Seen::Absent));
+        recorder.end(first, Outcome::Read(ObservedObject::Absent));
         let (seen, history) = (seen.lock().unwrap().clone(), recorder.history());
         assert_eq!(seen, [history.operations[1].clone(), history.operations[0].clone()]);
         assert_eq!((seen[0].revision, seen[0].ended, seen[1].revision, seen[1].ended), (Some(7), Some(2), None, Some(3)));

@@ -16,7 +16,7 @@ use runtime::time::{self, Instant};
 
 use super::body::Outgoing;
 use super::content::{Content, Mismatch, Verifier};
-use super::request::{self, Auth, Prepared, Request};
+use super::request::{self, Auth, PreparedRequest, Request};
 use super::sign::Credentials;
 use super::xml::Element;
 
@@ -164,7 +164,7 @@ impl Client {
         format!("http://{}{}", self.host, self.prepare(request).target)
     }
 
-    fn prepare(&self, request: &Request) -> Prepared {
+    fn prepare(&self, request: &Request) -> PreparedRequest {
         let prepare = |request: &Request| request::prepare(request, &self.credentials, &self.region, &self.host, time::wall_ms());
         if self.headers.is_empty() {
             return prepare(request);
@@ -377,7 +377,7 @@ fn refusal(status: u16, root: &Element) -> Error {
     Error::Refused { status, code: root.text_of("Code").to_owned(), message: root.text_of("Message").to_owned() }
 }
 
-fn hyper_request(prepared: Prepared) -> Result<hyper::Request<Outgoing>, Error> {
+fn hyper_request(prepared: PreparedRequest) -> Result<hyper::Request<Outgoing>, Error> {
     let mut builder = hyper::Request::builder().method(prepared.method.as_str()).uri(prepared.target);
     for (name, value) in &prepared.headers {
         let value = http::HeaderValue::from_bytes(value.as_bytes()).map_err(|error| Error::Unsent(format!("header {name}: {error}")))?;

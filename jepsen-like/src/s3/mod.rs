@@ -28,7 +28,7 @@ pub use client::{CONNECTIONS, Client, Error, REPLY_BYTES_MAX, Reply, Step, TIMEO
 pub use content::{Content, Mismatch, Verifier};
 pub use request::{Auth, Payload, Request, Tamper};
 pub use sign::Credentials;
-pub use verbs::{BucketPage, Condition, Head, List, ListKind, Listed, Page, Part, Written};
+pub use verbs::{BucketPage, Condition, Head, List, ListKind, ListingRow, Page, Part, WriteReply};
 pub use xml::{Element, complete_upload, escape};
 
 /// The fewest bytes of every part of an upload but the last: 5 MiB, unless a simulation shrinks the server's limit of the same name.

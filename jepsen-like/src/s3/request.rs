@@ -153,7 +153,7 @@ impl Request {
 }
 
 /// A request ready to be sent: signed, framed.
-pub(super) struct Prepared {
+pub(super) struct PreparedRequest {
     pub method: String,
     /// Path and query.
     pub target: String,
@@ -162,7 +162,7 @@ pub(super) struct Prepared {
 }
 
 /// Sign and frame `request`. `now_ms` is the caller's clock.
-pub(super) fn prepare(request: &Request, credentials: &Credentials, region: &str, host: &str, now_ms: u64) -> Prepared {
+pub(super) fn prepare(request: &Request, credentials: &Credentials, region: &str, host: &str, now_ms: u64) -> PreparedRequest {
     let tamper = &request.tamper;
     let at_ms = tamper.at_ms.unwrap_or(now_ms);
     let region = tamper.region.as_deref().unwrap_or(region);
@@ -235,7 +235,7 @@ pub(super) fn prepare(request: &Request, credentials: &Credentials, region: &str
         target = format!("{target}?{text}{}", tamper.unsigned_query);
     }
     let manner = Manner { abort_after: tamper.abort_after, pace: tamper.pace };
-    Prepared { method: request.method.clone(), target, headers, body: Outgoing::new(request.source.clone(), chunking, manner) }
+    PreparedRequest { method: request.method.clone(), target, headers, body: Outgoing::new(request.source.clone(), chunking, manner) }
 }
 
 /// Framing of the body, without its signer.
@@ -303,11 +303,11 @@ fn spoil_last(spoil: bool, query: &mut [(String, String)]) {
 mod tests {
     use super::*;
 
-    fn prepared(request: &Request) -> Prepared {
+    fn prepared(request: &Request) -> PreparedRequest {
         prepare(request, &Credentials::new("AK", "SK"), "us-east-1", "127.0.0.1:9000", 1_369_353_600_000)
     }
 
-    fn value<'a>(prepared: &'a Prepared, name: &str) -> Option<&'a str> {
+    fn value<'a>(prepared: &'a PreparedRequest, name: &str) -> Option<&'a str> {
         prepared.headers.iter().find(|(n, _)| n == name).map(|(_, value)| value.as_str())
     }
 

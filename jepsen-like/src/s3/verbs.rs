@@ -36,7 +36,7 @@ impl Condition {
 
 /// What a write answers.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
-pub struct Written {
+pub struct WriteReply {
     /// With its quotes.
     pub etag: String,
     pub version_id: Option<String>,
@@ -59,7 +59,7 @@ pub struct Head {
 
 /// A row of a listing.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
-pub struct Listed {
+pub struct ListingRow {
     pub key: String,
     pub etag: String,
     pub bytes: u64,
@@ -69,7 +69,7 @@ pub struct Listed {
 /// A page of a listing.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct Page {
-    pub objects: Vec<Listed>,
+    pub objects: Vec<ListingRow>,
     pub prefixes: Vec<String>,
     pub truncated: bool,
     /// Continuation token (V2) or next marker (V1; the last key if the server gave none).
@@ -147,19 +147,19 @@ impl Client {
         bucket_page_of(&self.call(&request).await?.xml().await?)
     }
 
-    pub async fn put(&self, bucket: &str, key: &str, source: impl Into<Source>) -> Result<Written, Error> {
+    pub async fn put(&self, bucket: &str, key: &str, source: impl Into<Source>) -> Result<WriteReply, Error> {
         self.put_with(Request::object("PUT", bucket, key).source(source)).await
     }
 
     /// PUT under a condition.
-    pub async fn put_if(&self, bucket: &str, key: &str, source: impl Into<Source>, condition: &Condition) -> Result<Written, Error> {
+    pub async fn put_if(&self, bucket: &str, key: &str, source: impl Into<Source>, condition: &Condition) -> Result<WriteReply, Error> {
         self.put_with(condition.apply(Request::object("PUT", bucket, key).source(source))).await
     }
 
     /// PUT with headers, payload mode and timeout of the caller's choice.
-    pub async fn put_with(&self, request: Request) -> Result<Written, Error> {
+    pub async fn put_with(&self, request: Request) -> Result<WriteReply, Error> {
         let (headers, _) = self.call_whole(&request).await?;
-        Ok(Written { etag: text(&headers, "etag"), version_id: optional(&headers, "x-amz-version-id") })
+        Ok(WriteReply { etag: text(&headers, "etag"), version_id: optional(&headers, "x-amz-version-id") })
     }
 
     /// GET into memory (at most [`super::client::REPLY_BYTES_MAX`]).
@@ -200,12 +200,12 @@ impl Client {
     }
 
     /// CopyObject.
-    pub async fn copy(&self, from_bucket: &str, from_key: &str, bucket: &str, key: &str) -> Result<Written, Error> {
+    pub async fn copy(&self, from_bucket: &str, from_key: &str, bucket: &str, key: &str) -> Result<WriteReply, Error> {
         let source = format!("/{}/{}", super::sign::encode(from_bucket), super::sign::encode_path(from_key));
         let reply = self.call(&Request::object("PUT", bucket, key).header("x-amz-copy-source", source)).await?;
         let version_id = optional(&reply.headers, "x-amz-version-id");
         let root = reply.xml().await?;
-        Ok(Written { etag: root.text_of("ETag").to_owned(), version_id })
+        Ok(WriteReply { etag: root.text_of("ETag").to_owned(), version_id })
     }
 
     /// One page.
@@ -233,7 +233,7 @@ impl Client {
     }
 
     /// Every object under `prefix`, in order, page by page; at most `keys_max` of them.
-    pub async fn list_all(&self, bucket: &str, prefix: &str, keys_max: usize) -> Result<Vec<Listed>, Error> {
+    pub async fn list_all(&self, bucket: &str, prefix: &str, keys_max: usize) -> Result<Vec<ListingRow>, Error> {
         let mut all = Vec::new();
         let mut list = List { prefix: prefix.to_owned(), ..List::default() };
         loop {
@@ -301,16 +301,16 @@ impl Client {
     }
 
     /// CompleteMultipartUpload.
-    pub async fn complete_upload(&self, bucket: &str, key: &str, upload: &str, parts: &[(u16, String)]) -> Result<Written, Error> {
+    pub async fn complete_upload(&self, bucket: &str, key: &str, upload: &str, parts: &[(u16, String)]) -> Result<WriteReply, Error> {
         self.complete_upload_with(Request::object("POST", bucket, key), upload, parts).await
     }
 
     /// CompleteMultipartUpload with headers; `request` is a POST of the object.
-    pub async fn complete_upload_with(&self, request: Request, upload: &str, parts: &[(u16, String)]) -> Result<Written, Error> {
+    pub async fn complete_upload_with(&self, request: Request, upload: &str, parts: &[(u16, String)]) -> Result<WriteReply, Error> {
         let reply = self.call(&request.query("uploadId", upload).source(xml::complete_upload(parts))).await?;
         let version_id = optional(&reply.headers, "x-amz-version-id");
         let root = reply.xml().await?;
-        Ok(Written { etag: root.text_of("ETag").to_owned(), version_id })
+        Ok(WriteReply { etag: root.text_of("ETag").to_owned(), version_id })
     }
 
     pub async fn abort_upload(&self, bucket: &str, key: &str, upload: &str) -> Result<(), Error> {
@@ -392,7 +392,7 @@ fn page_of(root: &Element, kind: ListKind) -> Result<Page, Error> {
     };
     let mut page = Page { truncated: root.text_of("IsTruncated") == "true", ..Page::default() };
     for row in root.all("Contents") {
-        page.objects.push(Listed {
+        page.objects.push(ListingRow {
             key: decode(row.text_of("Key"))?,
             etag: row.text_of("ETag").to_owned(),
             bytes: number(row, "Size")?,

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use http::HeaderMap;
 
-use crate::history::{Outcome, Refusal, Reply, Seen, Told};
+use crate::history::{Outcome, Refusal, Reply, ObservedObject, VersionAttributes};
 use crate::s3::{self, Client, Error, REPLY_BYTES_MAX, Request};
 
 /// The revision that a reply saw or made, see [`crate::history::Operation::revision`].
@@ -20,7 +20,7 @@ const OF_A_VERSION: [&str; 7] =
     ["cache-control", "content-disposition", "content-encoding", "content-language", "content-type", "etag", "expires"];
 
 /// Why a request has no good reply, and what the head of the bad one said, if there was any.
-pub(super) struct Refused {
+pub(super) struct FailedRequest {
     pub error: Error,
     pub revision: Option<u64>,
     pub headers: HeaderMap,
@@ -44,13 +44,13 @@ pub(super) async fn ask(client: &Client, request: &Request) -> Answer {
             let headers = std::mem::take(&mut reply.headers);
             Answer { result: reply.bytes(REPLY_BYTES_MAX).await.map(|bytes| (headers, bytes)), revision }
         }
-        Err(Refused { error, revision, .. }) => Answer { result: Err(error), revision },
+        Err(FailedRequest { error, revision, .. }) => Answer { result: Err(error), revision },
     }
 }
 
 /// Send `request` and wait for the head of a good reply; a refusal is read whole.
-pub(super) async fn head(client: &Client, request: &Request) -> Result<(s3::Reply, Option<u64>), Refused> {
-    let unanswered = |error| Refused { error, revision: None, headers: HeaderMap::new() };
+pub(super) async fn head(client: &Client, request: &Request) -> Result<(s3::Reply, Option<u64>), FailedRequest> {
+    let unanswered = |error| FailedRequest { error, revision: None, headers: HeaderMap::new() };
     let reply = client.send(request).await.map_err(unanswered)?;
     let revision = reply.header(REVISION_HEADER).parse().ok();
     if reply.status < 400 {
@@ -58,16 +58,16 @@ pub(super) async fn head(client: &Client, request: &Request) -> Result<(s3::Repl
     }
     let headers = reply.headers.clone();
     // One that is cut is no refusal: nothing is known.
-    Err(Refused { error: reply.into_refusal().await.unwrap_or_else(|error| error), revision, headers })
+    Err(FailedRequest { error: reply.into_refusal().await.unwrap_or_else(|error| error), revision, headers })
 }
 
 /// What a reply's headers tell of the version that they show.
-pub(super) fn told(headers: &HeaderMap) -> Told {
+pub(super) fn told(headers: &HeaderMap) -> VersionAttributes {
     let stays = |name: &str| OF_A_VERSION.contains(&name) || name.starts_with("x-amz-meta-");
     let of_version = headers.iter().filter(|(name, _)| stays(name.as_str()));
     let mut lines: Vec<String> = of_version.map(|(name, value)| format!("{name}: {}", String::from_utf8_lossy(value.as_bytes()))).collect();
     lines.sort_unstable();
-    Told::new(text(headers, "last-modified"), Some(lines.join(", ")))
+    VersionAttributes::new(text(headers, "last-modified"), Some(lines.join(", ")))
 }
 
 /// What came of a reading whose body was not what it should be.
@@ -118,7 +118,7 @@ pub(super) fn is_no_such_key(error: &Error) -> bool {
 
 /// A complete reply that says what cannot be.
 pub(super) fn wrong(reason: String) -> Outcome {
-    Outcome::Read(Seen::Wrong(reason))
+    Outcome::Read(ObservedObject::Wrong(reason))
 }
 
 /// A header's text; empty if there is none.

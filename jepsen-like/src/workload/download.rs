@@ -6,9 +6,9 @@ use std::sync::Arc;
 use runtime::{task, time};
 
 use super::range::Range;
-use super::reading::{self, Asked};
+use super::reading::{self, ReadOptions};
 use super::repeats::{is_repeated, pause_before};
-use super::step::{Place, Step};
+use super::step::{KeyAddress, Step};
 use super::worker::{Work, Worker, names};
 use crate::history::{Action, Outcome, Value};
 use crate::s3::{Client, Condition};
@@ -17,13 +17,13 @@ use crate::s3::{Client, Condition};
 const RANGES_MAX: u64 = 12;
 
 impl Worker {
-    pub(super) async fn download(&mut self, step: &Step, client: &Client, at: Place, range_bytes: u64, lanes: u64) {
+    pub(super) async fn download(&mut self, step: &Step, client: &Client, at: KeyAddress, range_bytes: u64, lanes: u64) {
         let ((bucket, key), work) = (names(step, at), self.work.clone());
         let range_bytes = range_bytes.max(1);
         // Half of the tools learn the length from the first range.
         let from = if step.number.is_multiple_of(2) { range_bytes } else { 0 };
         let known = if from > 0 {
-            let asked = Asked { range: Some(Range::Closed(0, from - 1)), condition: None };
+            let asked = ReadOptions { range: Some(Range::Closed(0, from - 1)), condition: None };
             self.read(step, at, Action::Get, reading::get(client, &work.values, &bucket, &key, &asked)).await
         } else {
             self.read(step, at, Action::Head, reading::head_object(client, &work.values, &bucket, &key)).await
@@ -62,7 +62,7 @@ struct Lane {
 impl Lane {
     /// False if there is no use in going on.
     async fn fetch(&self, range: Range) -> bool {
-        let asked = Asked { range: Some(range), condition: Some((Condition::Matches(self.etag.clone()), self.value)) };
+        let asked = ReadOptions { range: Some(range), condition: Some((Condition::Matches(self.etag.clone()), self.value)) };
         for number in 1..=self.step.tries {
             if number > 1 {
                 time::sleep(pause_before(number, self.step.name())).await;

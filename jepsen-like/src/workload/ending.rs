@@ -7,12 +7,12 @@ use std::time::Duration;
 use runtime::time::{self, Instant};
 
 use super::listing;
-use super::reading::{self, Asked};
+use super::reading::{self, ReadOptions};
 use super::tags;
 use super::versions;
 use super::worker::Work;
-use crate::check::{self, Final, Violation};
-use crate::history::{Action, After, List, ListKind, Outcome, Refusal, Seen};
+use crate::check::{self, FinalRead, Violation};
+use crate::history::{Action, After, List, ListKind, Outcome, Refusal, ObservedObject};
 
 /// The client of these reads in the history: linearizability covers them.
 pub const READER: u32 = u32::MAX;
@@ -23,16 +23,16 @@ const PAGE_KEYS: u32 = 7;
 
 /// A bucket as it stands.
 #[derive(Clone, Debug)]
-pub struct Standing {
+pub struct BucketContents {
     /// What each key that anybody ever used gave.
-    pub finals: BTreeMap<String, Final>,
+    pub finals: BTreeMap<String, FinalRead>,
     /// All keys that a listing shows, or why there is none.
     pub listed: Result<Vec<String>, String>,
 }
 
 impl Work {
     /// Read every key, and list every bucket, of the history; each is tried until it answers or `patience` is over.
-    pub async fn read_all(&self, patience: Duration) -> BTreeMap<String, Standing> {
+    pub async fn read_all(&self, patience: Duration) -> BTreeMap<String, BucketContents> {
         let deadline = time::now() + patience;
         let mut used: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
         let mut versioned = BTreeSet::new();
@@ -72,20 +72,20 @@ impl Work {
             {
                 listed = Err(reason);
             }
-            standing.insert(bucket, Standing { finals, listed });
+            standing.insert(bucket, BucketContents { finals, listed });
         }
         standing
     }
 
-    async fn read_one(&self, bucket: &str, key: &str, first: usize, deadline: Instant) -> Final {
+    async fn read_one(&self, bucket: &str, key: &str, first: usize, deadline: Instant) -> FinalRead {
         let mut attempt = first;
         loop {
             let begun = self.recorder.begin(READER, bucket, key, Action::Get);
-            let (reply, _) = reading::get(self.client(attempt), &self.values, bucket, key, &Asked::default()).await;
+            let (reply, _) = reading::get(self.client(attempt), &self.values, bucket, key, &ReadOptions::default()).await;
             self.recorder.end(begun, reply.clone());
             match reply.outcome {
                 Outcome::Read(seen) => return Ok(seen),
-                Outcome::Refused(Refusal::NoSuchBucket) => return Ok(Seen::Absent),
+                Outcome::Refused(Refusal::NoSuchBucket) => return Ok(ObservedObject::Absent),
                 other if time::now() >= deadline => return Err(reason(other)),
                 _ => {}
             }

@@ -7,7 +7,7 @@ use super::answer::{failed, wrong};
 use super::repeats::{is_repeated, pause_before};
 use super::step::BUCKETS_PREFIX;
 use super::worker::Work;
-use crate::history::{self, Action, After, List, Listed, Outcome, Page, Reply, Told};
+use crate::history::{self, Action, After, List, ListedKey, Outcome, Page, Reply, VersionAttributes};
 use crate::s3::{self, BucketPage, Client};
 
 /// Pages of one listing at most: with small pages of many keys the rest says nothing new.
@@ -79,8 +79,8 @@ async fn page(work: &Work, client: &Client, bucket: &str, list: &List) -> Reply 
         {
             return wrong(format!("{} is listed with {} bytes, and the ETag of {value:?}", row.key, row.bytes)).into();
         }
-        told.push(Told::new(&row.last_modified, None));
-        keys.push(Listed { key: row.key, value: named });
+        told.push(VersionAttributes::new(&row.last_modified, None));
+        keys.push(ListedKey { key: row.key, value: named });
     }
     let outcome = Outcome::Listed(Page { keys, prefixes: page.prefixes, truncated: page.truncated, next: page.next });
     Reply { outcome, revision: None, told }

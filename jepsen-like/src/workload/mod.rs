@@ -24,8 +24,8 @@ mod worker;
 
 pub use draw::draw;
 pub use draws::Draws;
-pub use ending::{READER, Standing};
-pub use step::{First, Naming, Place, PlannedAction, PlannedList, Rudeness, Step, UploadName, VersionAction, bucket_name, key_name};
+pub use ending::{READER, BucketContents};
+pub use step::{RangeStart, Naming, KeyAddress, PlannedAction, PlannedList, Rudeness, Step, UploadName, VersionAction, bucket_name, key_name};
 pub use worker::Work;
 
 use crate::scenario::{Scenario, WorkloadKind};

@@ -4,7 +4,7 @@ use http::HeaderMap;
 
 use super::answer::{ask, condition_failed, failed, is_no_such_key, text, wrong};
 use super::values::Values;
-use crate::history::{Action, Outcome, Reply, Seen, Value};
+use crate::history::{Action, Outcome, Reply, ObservedObject, Value};
 use crate::s3::{Checksum, Client, Condition, Element, Payload, Request};
 
 /// User metadata that names the value that was put: `id:bytes`.
@@ -121,7 +121,7 @@ pub(super) async fn copy(client: &Client, values: &Values, bucket: &str, from: &
     if let Err(error) = &answer.result
         && is_no_such_key(error)
     {
-        return Reply::new(Outcome::Read(Seen::Absent), answer.revision);
+        return Reply::new(Outcome::Read(ObservedObject::Absent), answer.revision);
     }
     answer.told(|_, body| {
         let root = match whole_document(body) {

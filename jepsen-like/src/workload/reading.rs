@@ -2,11 +2,11 @@
 
 use http::HeaderMap;
 
-use super::answer::{Refused, ask, failed, head, is_no_such_key, seen, text, told, wrong};
+use super::answer::{FailedRequest, ask, failed, head, is_no_such_key, seen, text, told, wrong};
 use super::objects::{VALUE_HEADER, content_type};
 use super::range::Range;
 use super::values::Values;
-use crate::history::{Outcome, Reply, Seen, Told, Value};
+use crate::history::{Outcome, Reply, ObservedObject, VersionAttributes, Value};
 use crate::s3::{Client, Condition, Error, Request};
 
 /// What S3 says of objects that came without a type.
@@ -14,18 +14,18 @@ const NO_TYPE: &str = "binary/octet-stream";
 
 /// What a GET asks beside the key.
 #[derive(Clone, Default)]
-pub(super) struct Asked {
+pub(super) struct ReadOptions {
     pub range: Option<Range>,
     /// On the ETag of this value.
     pub condition: Option<(Condition, Value)>,
 }
 
-impl Asked {
+impl ReadOptions {
     /// What it means that it was refused.
-    fn refused(&self, refused: &Refused) -> Outcome {
+    fn refused(&self, refused: &FailedRequest) -> Outcome {
         let status = refused.error.status();
         match (&self.condition, self.range) {
-            _ if is_no_such_key(&refused.error) => Outcome::Read(Seen::Absent),
+            _ if is_no_such_key(&refused.error) => Outcome::Read(ObservedObject::Absent),
             (Some((Condition::Matches(_), _)), _) if status == Some(412) => Outcome::PreconditionFailed,
             (_, Some(range)) if status == Some(416) => {
                 range.refused(text(&refused.headers, "content-range")).map_or_else(wrong, Outcome::BehindEnd)
@@ -49,7 +49,7 @@ impl Asked {
 }
 
 /// GET; also the ETag that was shown.
-pub(super) async fn get(client: &Client, values: &Values, bucket: &str, key: &str, asked: &Asked) -> (Reply, String) {
+pub(super) async fn get(client: &Client, values: &Values, bucket: &str, key: &str, asked: &ReadOptions) -> (Reply, String) {
     let mut request = Request::object("GET", bucket, key);
     if let Some(range) = asked.range {
         request = request.header("range", range.header());
@@ -68,8 +68,8 @@ pub(super) async fn get(client: &Client, values: &Values, bucket: &str, key: &st
     }
     if let (304, Some((_, value))) = (status, &asked.condition) {
         // Nothing but the time and the ETag needs to be shown.
-        let told = Told { headers: None, ..told };
-        let outcome = reply.verify_all(Vec::new()).await.map_or_else(seen, |()| Outcome::Read(Seen::Value(*value)));
+        let told = VersionAttributes { headers: None, ..told };
+        let outcome = reply.verify_all(Vec::new()).await.map_or_else(seen, |()| Outcome::Read(ObservedObject::Value(*value)));
         return (Reply { outcome, revision, told: vec![told] }, etag);
     }
     let value = match shown(&reply.headers, values) {
@@ -81,7 +81,7 @@ pub(super) async fn get(client: &Client, values: &Values, bucket: &str, key: &st
         Some(Ok((from, length))) => values.slice(value, from, length),
         Some(Err(reason)) => return (Reply::new(wrong(reason), revision), etag),
     };
-    let outcome = reply.verify_all(contents).await.map_or_else(seen, |()| Outcome::Read(Seen::Value(value)));
+    let outcome = reply.verify_all(contents).await.map_or_else(seen, |()| Outcome::Read(ObservedObject::Value(value)));
     (Reply { outcome, revision, told: vec![told] }, etag)
 }
 
@@ -89,16 +89,16 @@ pub(super) async fn head_object(client: &Client, values: &Values, bucket: &str, 
     let answer = ask(client, &Request::object("HEAD", bucket, key)).await;
     // A HEAD has no body that could say what is missing; workloads with buckets that go do not use it.
     if let Err(Error::Refused { status: 404, .. }) = &answer.result {
-        return (Reply::new(Outcome::Read(Seen::Absent), answer.revision), String::new());
+        return (Reply::new(Outcome::Read(ObservedObject::Absent), answer.revision), String::new());
     }
     let headers = answer.result.as_ref().map(|(headers, _)| headers.clone()).unwrap_or_default();
     let reply = answer.told(|headers, _| match shown(headers, values) {
-        Ok(value) if text(headers, "content-length") == value.bytes.to_string() => Outcome::Read(Seen::Value(value)),
+        Ok(value) if text(headers, "content-length") == value.bytes.to_string() => Outcome::Read(ObservedObject::Value(value)),
         Ok(value) => wrong(format!("content-length is {}, not {}", text(headers, "content-length"), value.bytes)),
         Err(reason) => wrong(reason),
     });
     let etag = text(&headers, "etag").to_owned();
-    let is_shown = matches!(reply.outcome, Outcome::Read(Seen::Value(_)));
+    let is_shown = matches!(reply.outcome, Outcome::Read(ObservedObject::Value(_)));
     (Reply { told: is_shown.then(|| told(&headers)).into_iter().collect(), ..reply }, etag)
 }
 
@@ -155,11 +155,11 @@ mod tests {
 
     #[test]
     fn a_condition_that_was_not_kept_is_seen() {
-        let asked = |condition| Asked { range: None, condition: Some((condition, Value { id: 1, bytes: 100 })) };
+        let asked = |condition| ReadOptions { range: None, condition: Some((condition, Value { id: 1, bytes: 100 })) };
         let (same, other) = (asked(Condition::Matches("e".to_owned())), asked(Condition::Differs("e".to_owned())));
         assert_eq!([same.contradicted(200, "e"), other.contradicted(200, "f"), other.contradicted(304, "e")], [None, None, None]);
         for (asked, status, etag) in
-            [(&same, 206, "f"), (&same, 304, "e"), (&other, 200, "e"), (&other, 304, "f"), (&Asked::default(), 304, "e")]
+            [(&same, 206, "f"), (&same, 304, "e"), (&other, 200, "e"), (&other, 304, "f"), (&ReadOptions::default(), 304, "e")]
         {
             assert!(asked.contradicted(status, etag).is_some(), "{status} {etag}");
         }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::answer::{Refused, ask, failed, head, wrong};
+use super::answer::{FailedRequest, ask, failed, head, wrong};
 use super::objects::{put_request, written};
 use super::step::Rudeness;
 use super::values::Values;
@@ -125,7 +125,7 @@ pub(super) async fn hang_up(client: &Client, bucket: &str, key: &str) -> Reply {
             drop(reply);
             (Outcome::Unknown("rude, hung up".to_owned()), revision)
         }
-        Err(Refused { error, revision, .. }) => (failed(&error), revision),
+        Err(FailedRequest { error, revision, .. }) => (failed(&error), revision),
     };
     Reply::new(outcome, revision)
 }

@@ -44,33 +44,33 @@ pub struct Step {
 pub enum PlannedAction {
     Put {
         #[serde(rename = "k")]
-        at: Place,
+        at: KeyAddress,
         #[serde(rename = "b")]
         bytes: u64,
     },
     PutIfAbsent {
         #[serde(rename = "k")]
-        at: Place,
+        at: KeyAddress,
         #[serde(rename = "b")]
         bytes: u64,
     },
     /// If the key still has the value that this client last knew; without condition if it knows none.
     PutIfMatches {
         #[serde(rename = "k")]
-        at: Place,
+        at: KeyAddress,
         #[serde(rename = "b")]
         bytes: u64,
     },
-    Delete(Place),
+    Delete(KeyAddress),
     /// If the key still has the value that this client last knew; without condition if it knows none.
-    DeleteIfMatches(Place),
+    DeleteIfMatches(KeyAddress),
     /// DeleteObjects of different keys of one bucket; in the history a delete of each.
-    DeleteMany(Vec<Place>),
-    Get(Place),
+    DeleteMany(Vec<KeyAddress>),
+    Get(KeyAddress),
     /// The last bytes, or all from byte number `bytes` on, counted from 1.
     GetRange {
         #[serde(rename = "k")]
-        at: Place,
+        at: KeyAddress,
         #[serde(rename = "e", default, skip_serializing_if = "is_false")]
         from_end: bool,
         #[serde(rename = "b")]
@@ -79,27 +79,27 @@ pub enum PlannedAction {
     /// So many bytes from there on. They may reach beyond the end, and a range that begins there cannot be satisfied.
     GetClosed {
         #[serde(rename = "k")]
-        at: Place,
+        at: KeyAddress,
         #[serde(rename = "f")]
-        first: First,
+        first: RangeStart,
         #[serde(rename = "b")]
         bytes: u64,
     },
     /// Its length, and then all of it in ranges of so many bytes, several at once, as long as its ETag stays.
     Download {
         #[serde(rename = "k")]
-        at: Place,
+        at: KeyAddress,
         #[serde(rename = "b")]
         range_bytes: u64,
         #[serde(rename = "l")]
         lanes: u8,
     },
     /// Only if it is not what this client last knew.
-    Revalidate(Place),
-    Head(Place),
+    Revalidate(KeyAddress),
+    Head(KeyAddress),
     /// All pages, one after another.
     List(PlannedList),
-    CreateUpload(Place),
+    CreateUpload(KeyAddress),
     UploadPart {
         #[serde(rename = "u")]
         upload: UploadName,
@@ -116,7 +116,7 @@ pub enum PlannedAction {
         #[serde(rename = "p")]
         part: u16,
         #[serde(rename = "f")]
-        from: Place,
+        from: KeyAddress,
         /// Where the range begins, in thousandths of the value's length.
         #[serde(rename = "s")]
         start_per_mille: u16,
@@ -152,12 +152,12 @@ pub enum PlannedAction {
     ListUploads(u32),
     Copy {
         #[serde(rename = "f")]
-        from: Place,
+        from: KeyAddress,
         #[serde(rename = "k")]
-        to: Place,
+        to: KeyAddress,
     },
     /// Onto itself, with other metadata.
-    CopyOntoItself(Place),
+    CopyOntoItself(KeyAddress),
     CreateBucket(u32),
     DeleteBucket(u32),
     HeadBucket(u32),
@@ -175,7 +175,7 @@ pub enum PlannedAction {
         #[serde(rename = "m")]
         manner: Rudeness,
         #[serde(rename = "k")]
-        at: Place,
+        at: KeyAddress,
         #[serde(rename = "b")]
         bytes: u64,
     },
@@ -189,27 +189,27 @@ pub enum VersionAction {
     Plain(Box<PlannedAction>),
     /// GET by id: one of the versions that this client knows of the key, counted from the latest; the null version if it
     /// knows none.
-    Get(Place, u32),
+    Get(KeyAddress, u32),
     /// DELETE by id, of what `Get` would read.
-    Delete(Place, u32),
+    Delete(KeyAddress, u32),
     /// CopyObject of the version that this client last knew of a key, unless the other key ever was of that value: versions of one key are
     /// told apart by their values.
     Copy {
         #[serde(rename = "f")]
-        from: Place,
+        from: KeyAddress,
         #[serde(rename = "k")]
-        to: Place,
+        to: KeyAddress,
     },
     /// PutObjectTagging, or without tags DeleteObjectTagging; of the current version, or of what `Get` would read.
     SetTags {
         #[serde(rename = "k")]
-        at: Place,
+        at: KeyAddress,
         #[serde(rename = "i")]
         pick: Option<u32>,
         #[serde(rename = "d")]
         none: bool,
     },
-    GetTags(Place, Option<u32>),
+    GetTags(KeyAddress, Option<u32>),
     /// All pages, one after another.
     List {
         #[serde(rename = "p")]
@@ -225,7 +225,7 @@ pub enum VersionAction {
 /// Where a range begins, by the length that its client last knew of the object.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum First {
+pub enum RangeStart {
     /// In thousandths of the length.
     PerMille(u16),
     LastByte,
@@ -235,7 +235,7 @@ pub enum First {
 
 /// A key: number of the workload's bucket, number of the key.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
-pub struct Place(pub u32, pub u32);
+pub struct KeyAddress(pub u32, pub u32);
 
 /// Which upload is meant.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
@@ -402,7 +402,7 @@ mod tests {
     #[test]
     fn a_step_is_one_short_line_and_comes_back() {
         let actions = [
-            PlannedAction::Put { at: Place(0, 12), bytes: 90211 },
+            PlannedAction::Put { at: KeyAddress(0, 12), bytes: 90211 },
             PlannedAction::UploadPart { upload: UploadName::Own(2), part: 3, bytes: 70 },
             PlannedAction::List(PlannedList {
                 bucket: 0,
@@ -416,9 +416,9 @@ mod tests {
             PlannedAction::DeleteBucket(2),
             PlannedAction::ListBuckets { prefix: "work-0-".to_owned(), buckets_max: Some(1) },
             PlannedAction::ListBuckets { prefix: String::new(), buckets_max: None },
-            PlannedAction::Rude { manner: Rudeness::WrongTrailer, at: Place(0, 1), bytes: 7 },
-            PlannedAction::GetClosed { at: Place(0, 1), first: First::PerMille(7), bytes: 7 },
-            PlannedAction::GetClosed { at: Place(0, 1), first: First::End, bytes: 7 },
+            PlannedAction::Rude { manner: Rudeness::WrongTrailer, at: KeyAddress(0, 1), bytes: 7 },
+            PlannedAction::GetClosed { at: KeyAddress(0, 1), first: RangeStart::PerMille(7), bytes: 7 },
+            PlannedAction::GetClosed { at: KeyAddress(0, 1), first: RangeStart::End, bytes: 7 },
         ];
         for action in actions {
             let step = Step { workload: 0, client: 3, number: 17, at_us: 2_400_310, endpoint: 4, tries: 3, action };
@@ -439,7 +439,7 @@ mod tests {
         let keys: std::collections::BTreeSet<String> = (0..1000).map(key_name).collect();
         assert_eq!(keys.len(), 1000);
         let step = |workload, client, number| {
-            let action = PlannedAction::Get(Place(0, 0));
+            let action = PlannedAction::Get(KeyAddress(0, 0));
             Step { workload, client, number, at_us: 0, endpoint: 0, tries: 1, action }.name()
         };
         assert_eq!(step(2, 3, 41), 2_000_030_000_041);

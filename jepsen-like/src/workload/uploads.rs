@@ -14,11 +14,11 @@ use crate::s3::{Client, Condition, Payload, Request, complete_upload};
 /// All uploads of a run.
 #[derive(Default)]
 pub(super) struct Uploads {
-    begun: Mutex<Begun>,
+    begun: Mutex<StartedUploads>,
 }
 
 #[derive(Default)]
-struct Begun {
+struct StartedUploads {
     /// By workload, client and number of the step.
     uploads: BTreeMap<(u32, u32, u32), Upload>,
     /// By workload and client.

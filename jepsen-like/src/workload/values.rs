@@ -13,11 +13,11 @@ use crate::s3::{Content, Source};
 /// All values of a run.
 #[derive(Default)]
 pub(super) struct Values {
-    known: Mutex<Known>,
+    known: Mutex<KnownValues>,
 }
 
 #[derive(Default)]
-struct Known {
+struct KnownValues {
     /// Bytes of those that are not simply the stream of their own name: compositions and slices.
     contents: BTreeMap<Value, Vec<Content>>,
     /// As an object or part put in one piece has it: the MD5 of its bytes.
@@ -125,7 +125,7 @@ impl Values {
     }
 }
 
-impl Known {
+impl KnownValues {
     fn name(&mut self, etag: String, value: Value) {
         let named = self.by_etag.entry(etag).or_insert(Some(value));
         if *named != Some(value) {

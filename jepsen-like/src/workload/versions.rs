@@ -1,14 +1,14 @@
 //! Operations on a bucket whose versioning is set: their replies tell version ids, and versions are read and deleted by
 //! them.
 
-use super::answer::{Refused, ask, failed, head, told, version, wrong};
+use super::answer::{FailedRequest, ask, failed, head, told, version, wrong};
 use super::objects;
 use super::reading::shown;
-use super::step::{Place, PlannedAction, Step, VersionAction, bucket_name};
+use super::step::{KeyAddress, PlannedAction, Step, VersionAction, bucket_name};
 use super::tags;
 use super::values::Values;
 use super::worker::{Work, Worker, names};
-use crate::history::{Action, ListedVersion, Outcome, Reply, Seen, Told, Value, VersionList, VersionPage};
+use crate::history::{Action, ListedVersion, Outcome, Reply, ObservedObject, VersionAttributes, Value, VersionList, VersionPage};
 use crate::s3::{Client, Element, Error, Request};
 
 /// As clients call the null version. Another one may take its place, so it is not copied.
@@ -120,12 +120,12 @@ impl Worker {
         self.learn(step, at, &action, reply.outcome);
     }
 
-    fn learn(&mut self, step: &Step, at: Place, action: &Action, outcome: Outcome) {
+    fn learn(&mut self, step: &Step, at: KeyAddress, action: &Action, outcome: Outcome) {
         let place = (step.workload, at);
         let value = match (action, &outcome) {
             (Action::Put(value) | Action::PutIfAbsent(value) | Action::PutIfMatches { value, .. }, Outcome::Made(_))
             | (Action::CopyVersion { value, .. }, Outcome::Made(_)) => Some(*value),
-            (_, Outcome::Found { seen: Seen::Value(value), .. }) => Some(*value),
+            (_, Outcome::Found { seen: ObservedObject::Value(value), .. }) => Some(*value),
             _ => None,
         };
         match value {
@@ -142,7 +142,7 @@ impl Worker {
     }
 
     /// One of the versions that this client was told of, counted from the latest. It may be gone.
-    fn pick(&self, step: &Step, at: Place, from_latest: u32) -> String {
+    fn pick(&self, step: &Step, at: KeyAddress, from_latest: u32) -> String {
         let known = self.versions.get(&(step.workload, at)).map_or(&[][..], Vec::as_slice);
         let picked = known.iter().rev().nth(usize::try_from(from_latest).unwrap_or(0) % known.len().max(1));
         picked.cloned().unwrap_or_else(|| "null".to_owned())
@@ -157,18 +157,18 @@ pub(super) async fn get(client: &Client, values: &Values, bucket: &str, key: &st
     }
     let (reply, revision) = match head(client, &request).await {
         Ok(reply) => reply,
-        Err(Refused { error, revision, .. }) => return Reply::new(missing(&error), revision),
+        Err(FailedRequest { error, revision, .. }) => return Reply::new(missing(&error), revision),
     };
     let (told, told_id) = (told(&reply.headers), version(&reply.headers));
     let found = |seen| Outcome::Found { seen, version: told_id.clone() };
     let outcome = match (shown(&reply.headers, values), id) {
-        (Err(reason), _) => found(Seen::Wrong(reason)),
+        (Err(reason), _) => found(ObservedObject::Wrong(reason)),
         (Ok(_), Some(id)) if told_id.as_deref().is_some_and(|told| told != id) => {
-            found(Seen::Wrong(format!("version {told_id:?}, not {id}")))
+            found(ObservedObject::Wrong(format!("version {told_id:?}, not {id}")))
         }
         (Ok(value), _) => match reply.verify_all(values.contents(value)).await {
-            Ok(()) => found(Seen::Value(value)),
-            Err(Error::WrongBytes(mismatch)) => found(Seen::Wrong(mismatch.to_string())),
+            Ok(()) => found(ObservedObject::Value(value)),
+            Err(Error::WrongBytes(mismatch)) => found(ObservedObject::Wrong(mismatch.to_string())),
             // Cut: it was no complete reply.
             Err(error) => Outcome::Unknown(error.to_string()),
         },
@@ -203,7 +203,7 @@ async fn copy(client: &Client, values: &Values, bucket: &str, (from, id): (&str,
 pub(super) fn missing(error: &Error) -> Outcome {
     match (error.status(), error.code()) {
         (Some(404), Some("NoSuchKey" | "NoSuchVersion")) | (Some(405), Some("MethodNotAllowed")) => {
-            Outcome::Found { seen: Seen::Absent, version: None }
+            Outcome::Found { seen: ObservedObject::Absent, version: None }
         }
         _ => failed(error),
     }
@@ -212,11 +212,11 @@ pub(super) fn missing(error: &Error) -> Outcome {
 async fn head_object(client: &Client, values: &Values, bucket: &str, key: &str) -> Reply {
     let answer = ask(client, &Request::object("HEAD", bucket, key)).await;
     if let Err(Error::Refused { status: 404, .. }) = &answer.result {
-        return Reply::new(Outcome::Found { seen: Seen::Absent, version: None }, answer.revision);
+        return Reply::new(Outcome::Found { seen: ObservedObject::Absent, version: None }, answer.revision);
     }
     let told = answer.result.as_ref().map(|(headers, _)| told(headers)).into_iter().collect();
     let found = |headers: &http::HeaderMap| Outcome::Found {
-        seen: shown(headers, values).map_or_else(Seen::Wrong, Seen::Value),
+        seen: shown(headers, values).map_or_else(ObservedObject::Wrong, ObservedObject::Value),
         version: version(headers),
     };
     Reply { told, ..answer.told(|headers, _| found(headers)) }
@@ -284,8 +284,8 @@ fn rows(root: &Element) -> impl Iterator<Item = &Element> {
 }
 
 /// What each row tells beside its value.
-fn times(root: &Element) -> Vec<Told> {
-    rows(root).map(|row| Told::new(row.text_of("LastModified"), None)).collect()
+fn times(root: &Element) -> Vec<VersionAttributes> {
+    rows(root).map(|row| VersionAttributes::new(row.text_of("LastModified"), None)).collect()
 }
 
 /// A page, and where the next one begins.
@@ -343,7 +343,7 @@ mod tests {
     fn what_is_not_there_or_a_marker_is_absent() {
         let refused = |status, code: &str| Error::Refused { status, code: code.to_owned(), message: String::new() };
         for (status, code) in [(404, "NoSuchKey"), (404, "NoSuchVersion"), (405, "MethodNotAllowed")] {
-            assert!(matches!(missing(&refused(status, code)), Outcome::Found { seen: Seen::Absent, .. }));
+            assert!(matches!(missing(&refused(status, code)), Outcome::Found { seen: ObservedObject::Absent, .. }));
         }
         assert!(matches!(missing(&refused(400, "InvalidArgument")), Outcome::NotDone(_)));
         assert!(matches!(setting(b"<VersioningConfiguration/>"), Outcome::Versioning(None)));

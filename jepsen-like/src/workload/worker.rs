@@ -11,13 +11,13 @@ use super::draw::TINY_BYTES;
 use super::listing;
 use super::objects;
 use super::range::Range;
-use super::reading::{self, Asked};
+use super::reading::{self, ReadOptions};
 use super::repeats::{self, is_repeated, pause_before};
 use super::rude;
-use super::step::{First, Place, PlannedAction, PlannedList, Rudeness, Step, UploadName, bucket_name, key_name};
+use super::step::{RangeStart, KeyAddress, PlannedAction, PlannedList, Rudeness, Step, UploadName, bucket_name, key_name};
 use super::uploads::{self, CopiedRange, Upload, Uploads};
 use super::values::Values;
-use crate::history::{Action, After, List, ListKind, Outcome, Part, Recorder, Refusal, Reply, Seen, Source, Value};
+use crate::history::{Action, After, List, ListKind, Outcome, Part, Recorder, Refusal, Reply, ObservedObject, Source, Value};
 use crate::s3::{Client, Condition};
 
 /// Longest wait of a client for one reply; what takes longer has an unknown outcome. Longer than servers keep a caller in
@@ -100,11 +100,11 @@ impl Work {
 pub(super) struct Worker {
     pub(super) work: Arc<Work>,
     /// What it last knew of a key, with the ETag that it has there.
-    pub(super) known: BTreeMap<(u32, Place), (Value, String)>,
+    pub(super) known: BTreeMap<(u32, KeyAddress), (Value, String)>,
     /// Version ids that it was told of a key, the latest last.
-    pub(super) versions: BTreeMap<(u32, Place), Vec<String>>,
+    pub(super) versions: BTreeMap<(u32, KeyAddress), Vec<String>>,
     /// The version that it last knew to be an object, with its value.
-    pub(super) copyable: BTreeMap<(u32, Place), (String, Value)>,
+    pub(super) copyable: BTreeMap<(u32, KeyAddress), (String, Value)>,
     /// Gateways that accepted no connection, and until when they are left alone.
     shunned: BTreeMap<usize, Instant>,
     /// How often it has asked for the present step, and whether the last try failed so that SDKs ask again.
@@ -180,20 +180,20 @@ impl Worker {
                 }
             }
             PlannedAction::DeleteMany(places) => self.delete_many(step, client, places).await,
-            PlannedAction::Get(at) => self.get(step, client, *at, Asked::default()).await,
+            PlannedAction::Get(at) => self.get(step, client, *at, ReadOptions::default()).await,
             PlannedAction::GetRange { at, from_end, bytes } => {
                 let range = if *from_end { Range::Last((*bytes).max(1)) } else { Range::From((*bytes).max(1) - 1) };
-                self.get(step, client, *at, Asked { range: Some(range), condition: None }).await;
+                self.get(step, client, *at, ReadOptions { range: Some(range), condition: None }).await;
             }
             PlannedAction::GetClosed { at, first, bytes } => {
                 let length = self.known.get(&(step.workload, *at)).map_or(*bytes, |(value, _)| value.bytes);
                 let first = match first {
-                    First::PerMille(part) => length * u64::from(*part) / 1000,
-                    First::LastByte => length.max(1) - 1,
-                    First::End => length,
+                    RangeStart::PerMille(part) => length * u64::from(*part) / 1000,
+                    RangeStart::LastByte => length.max(1) - 1,
+                    RangeStart::End => length,
                 };
                 let range = Some(Range::Closed(first, first + (*bytes).max(1) - 1));
-                self.get(step, client, *at, Asked { range, condition: None }).await;
+                self.get(step, client, *at, ReadOptions { range, condition: None }).await;
             }
             PlannedAction::Download { at, range_bytes, lanes } => {
                 self.download(step, client, *at, *range_bytes, u64::from((*lanes).max(1))).await;
@@ -202,7 +202,7 @@ impl Worker {
                 // An ETag of several values would not tell which of them stands.
                 let known = self.known.get(&(step.workload, *at)).filter(|(value, etag)| work.values.named(etag) == Some(Some(*value)));
                 let condition = known.map(|(value, etag)| (Condition::Differs(etag.clone()), *value));
-                self.get(step, client, *at, Asked { range: None, condition }).await;
+                self.get(step, client, *at, ReadOptions { range: None, condition }).await;
             }
             PlannedAction::Head(at) => {
                 let (bucket, key) = names(step, *at);
@@ -256,7 +256,7 @@ impl Worker {
     }
 
     /// Record `action` around what carries it out.
-    pub(super) async fn record(&mut self, step: &Step, at: Place, action: Action, carried_out: impl Future<Output = Reply>) -> Reply {
+    pub(super) async fn record(&mut self, step: &Step, at: KeyAddress, action: Action, carried_out: impl Future<Output = Reply>) -> Reply {
         let (bucket, key) = names(step, at);
         self.record_in(step, &bucket, &key, action, carried_out).await
     }
@@ -280,7 +280,7 @@ impl Worker {
         reply
     }
 
-    async fn put(&mut self, step: &Step, client: &Client, at: Place, action: Action) {
+    async fn put(&mut self, step: &Step, client: &Client, at: KeyAddress, action: Action) {
         let (bucket, key) = names(step, at);
         let work = self.work.clone();
         let reply = self.record(step, at, action.clone(), objects::put(client, &work.values, &bucket, &key, &action)).await;
@@ -297,8 +297,8 @@ impl Worker {
     }
 
     /// One request, and an operation for each key: they are done or not independently of one another.
-    async fn delete_many(&mut self, step: &Step, client: &Client, places: &[Place]) {
-        let Some(Place(bucket, _)) = places.first() else { return };
+    async fn delete_many(&mut self, step: &Step, client: &Client, places: &[KeyAddress]) {
+        let Some(KeyAddress(bucket, _)) = places.first() else { return };
         let bucket = bucket_name(step.workload, *bucket);
         let keys: Vec<String> = places.iter().map(|at| key_name(at.1)).collect();
         let begin = |key: &String| self.work.recorder.begin(step.client_name(), &bucket, key, Action::Delete);
@@ -312,7 +312,7 @@ impl Worker {
         }
     }
 
-    async fn get(&mut self, step: &Step, client: &Client, at: Place, asked: Asked) {
+    async fn get(&mut self, step: &Step, client: &Client, at: KeyAddress, asked: ReadOptions) {
         let (bucket, key) = names(step, at);
         let work = self.work.clone();
         self.read(step, at, Action::Get, reading::get(client, &work.values, &bucket, &key, &asked)).await;
@@ -322,7 +322,7 @@ impl Worker {
     pub(super) async fn read(
         &mut self,
         step: &Step,
-        at: Place,
+        at: KeyAddress,
         action: Action,
         reading: impl Future<Output = (Reply, String)>,
     ) -> Option<(Value, String)> {
@@ -334,7 +334,7 @@ impl Worker {
         };
         let reply = self.record(step, at, action, told).await;
         match reply.outcome {
-            Outcome::Read(Seen::Value(value)) => {
+            Outcome::Read(ObservedObject::Value(value)) => {
                 self.known.insert((step.workload, at), (value, etag.clone()));
                 return Some((value, etag));
             }
@@ -359,7 +359,7 @@ impl Worker {
         let _ = listing::list(&self.work, step.client_name(), client, &bucket_name(step.workload, planned.bucket), first, step.tries).await;
     }
 
-    async fn copy(&mut self, step: &Step, client: &Client, from: Place, to: Place) {
+    async fn copy(&mut self, step: &Step, client: &Client, from: KeyAddress, to: KeyAddress) {
         let ((bucket, from_key), (_, key)) = (names(step, from), names(step, to));
         let action = Action::Copy(Source { bucket: bucket.clone(), key: from_key.clone() });
         let work = self.work.clone();
@@ -387,7 +387,7 @@ impl Worker {
         self.record_in(step, &name, "", action, carried_out).await;
     }
 
-    async fn rude(&mut self, step: &Step, client: &Client, manner: Rudeness, at: Place, value: Value) {
+    async fn rude(&mut self, step: &Step, client: &Client, manner: Rudeness, at: KeyAddress, value: Value) {
         let (bucket, key) = names(step, at);
         let work = self.work.clone();
         match manner {
@@ -473,6 +473,6 @@ impl Worker {
     }
 }
 
-pub(super) fn names(step: &Step, at: Place) -> (String, String) {
+pub(super) fn names(step: &Step, at: KeyAddress) -> (String, String) {
     (bucket_name(step.workload, at.0), key_name(at.1))
 }

@@ -3,9 +3,9 @@
 
 use crate::server::Up;
 use jepsen_like::check;
-use jepsen_like::history::{Outcome, Recorder, Seen};
+use jepsen_like::history::{Outcome, Recorder, ObservedObject};
 use jepsen_like::scenario::Scenario;
-use jepsen_like::workload::{self, Standing, Work};
+use jepsen_like::workload::{self, BucketContents, Work};
 use runtime::process::block_on;
 use std::sync::Arc;
 use std::time::Duration;
@@ -47,11 +47,11 @@ fn every_workload_runs_on_real_processes_without_a_wrong_answer() {
         (recorder.history(), standing)
     });
 
-    let is_wrong = |outcome: &Outcome| matches!(outcome, Outcome::Read(Seen::Wrong(_)) | Outcome::Found { seen: Seen::Wrong(_), .. });
+    let is_wrong = |outcome: &Outcome| matches!(outcome, Outcome::Read(ObservedObject::Wrong(_)) | Outcome::Found { seen: ObservedObject::Wrong(_), .. });
     let wrong = history.operations.iter().find(|operation| is_wrong(&operation.outcome));
     assert!(wrong.is_none(), "{wrong:?}");
     assert!(standing.len() > KINDS.len() - 2 + 3, "each workload has a bucket, that of buckets three, and that of many more");
-    for (bucket, Standing { finals, listed }) in &standing {
+    for (bucket, BucketContents { finals, listed }) in &standing {
         assert_eq!(check::read_back(&history, bucket, finals), [], "{bucket}");
         assert_eq!(check::listing(finals, listed.as_ref().unwrap()), [], "{bucket}");
     }

@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::time::Duration;
 
-use super::learned::{Learned, Lesson};
+use super::learned::{LessonFile, Lesson};
 use crate::outcome::Outcome;
 use crate::processes::{Driver, Run, Source};
 use crate::progress::Progress;
@@ -31,7 +31,7 @@ pub enum Aim {
 /// A planted bug and what is known of it.
 struct Bug {
     name: String,
-    found: Option<Find>,
+    found: Option<FirstDetection>,
     /// Places that had their chance to find it.
     ended: u64,
     /// Of these, how many came to its place in the code.
@@ -42,7 +42,7 @@ struct Bug {
 }
 
 /// The lowest place that found a bug.
-struct Find {
+struct FirstDetection {
     place: u64,
     source: Source,
     scenario: String,
@@ -50,7 +50,7 @@ struct Find {
 }
 
 /// A place whose run without any bug has ended.
-struct Open {
+struct OpenPlace {
     source: Source,
     scenario: String,
     /// Checks that fail in it without any bug.
@@ -68,10 +68,10 @@ pub struct Hunt {
     scenarios: Vec<String>,
     /// Folder of the varied plans.
     varied: PathBuf,
-    open: BTreeMap<u64, Open>,
+    open: BTreeMap<u64, OpenPlace>,
     /// Places that are done with.
     done: u64,
-    learned: Learned,
+    learned: LessonFile,
     wall: Option<Duration>,
     /// The time was over.
     stopped: bool,
@@ -79,7 +79,7 @@ pub struct Hunt {
 }
 
 impl Hunt {
-    pub fn new(bugs: &[&str], order: Order, scenarios: Vec<String>, varied: PathBuf, learned: Learned, wall: Option<Duration>) -> Hunt {
+    pub fn new(bugs: &[&str], order: Order, scenarios: Vec<String>, varied: PathBuf, learned: LessonFile, wall: Option<Duration>) -> Hunt {
         let bug = |name: &&str| Bug { name: (*name).to_owned(), found: None, ended: 0, reached: 0, met: false, under_way: 0 };
         let bugs = bugs.iter().map(bug).collect();
         let (open, progress) = (BTreeMap::new(), Progress::new("bugs"));
@@ -122,7 +122,7 @@ impl Hunt {
     /// The run of a place without any bug has ended: see which bugs are to be tried in it.
     fn open(&mut self, place: u64, scenario: String, run: Run, lesson: Lesson) {
         self.order.ended(place, run.source.clone(), &scenario, lesson.reached);
-        let open = Open { source: run.source, scenario, fails: lesson.checks, waiting: Vec::new(), under_way: 0 };
+        let open = OpenPlace { source: run.source, scenario, fails: lesson.checks, waiting: Vec::new(), under_way: 0 };
         self.open.insert(place, open);
         let mut together = Vec::new();
         for number in 0..self.bugs.len() {
@@ -163,7 +163,7 @@ impl Hunt {
         let check = lesson.checks.difference(&open.fails).next();
         match (group, check) {
             ([number], Some(check)) if lesson.is_conclusive() => {
-                let find = Find { place, source: open.source.clone(), scenario: open.scenario.clone(), check: check.clone() };
+                let find = FirstDetection { place, source: open.source.clone(), scenario: open.scenario.clone(), check: check.clone() };
                 self.find(*number, find);
             }
             ([_, _, ..], Some(_)) => {
@@ -180,7 +180,7 @@ impl Hunt {
     }
 
     /// A bug was found: it need not be tried at any higher place.
-    fn find(&mut self, number: usize, find: Find) {
+    fn find(&mut self, number: usize, find: FirstDetection) {
         if !self.bugs[number].is_wanted_at(find.place) {
             return;
         }
@@ -223,7 +223,7 @@ impl Bug {
 
     fn verdict(&self) -> String {
         let name = &self.name;
-        let Some(Find { place, source, scenario, check }) = &self.found else {
+        let Some(FirstDetection { place, source, scenario, check }) = &self.found else {
             return format!("{name} missed ({} seeds; its code was reached in {} of them)", self.ended, self.reached);
         };
         let run = match source {
@@ -277,7 +277,7 @@ mod tests {
     fn hunt(bugs: &[&str], places: u64) -> Hunt {
         let scenarios = vec!["a".to_owned(), "b".to_owned()];
         let order = Order::new(scenarios.clone(), vec![1], places, true);
-        Hunt::new(bugs, order, scenarios, PathBuf::new(), Learned::nothing(), None)
+        Hunt::new(bugs, order, scenarios, PathBuf::new(), LessonFile::nothing(), None)
     }
 
     /// A run that fails `checks` and comes to the places of `bugs`.

@@ -14,7 +14,7 @@ use sha2::{Digest, Sha256};
 use crate::outcome::Outcome;
 use crate::processes::{self, Run};
 use crate::scenarios;
-use crate::sweep::Reached;
+use crate::sweep::ReachedProbes;
 
 /// What must be the same for a run to end the same: the first line.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -66,14 +66,14 @@ pub struct Lesson {
     pub places: BTreeSet<String>,
     /// Of a run without any bug: what it means for the order.
     #[serde(default, skip_serializing_if = "Reached::is_nothing")]
-    pub reached: Reached,
+    pub reached: ReachedProbes,
 }
 
 impl Lesson {
     pub fn of(run: &Run, outcome: &Outcome) -> Lesson {
         let lesson = Lesson { checks: outcome.checks(), ended: outcome.hash.is_some(), ..Lesson::default() };
         match run.bugs[..] {
-            [] => Lesson { places: outcome.places.clone(), reached: Reached::by(outcome), ..lesson },
+            [] => Lesson { places: outcome.places.clone(), reached: ReachedProbes::by(outcome), ..lesson },
             _ => lesson,
         }
     }
@@ -92,14 +92,14 @@ struct Line {
 }
 
 /// Lessons by run, and the file that they are added to.
-pub struct Learned {
+pub struct LessonFile {
     lessons: BTreeMap<String, Lesson>,
     file: Option<File>,
 }
 
-impl Learned {
+impl LessonFile {
     /// What `path` holds if it is of `origin`. Otherwise, and if it is to be forgotten, it begins anew; says whether something was lost by that.
-    pub fn open(path: &Path, origin: &Origin, forget: bool) -> Result<(Learned, bool), String> {
+    pub fn open(path: &Path, origin: &Origin, forget: bool) -> Result<(LessonFile, bool), String> {
         let failed = |error: std::io::Error| format!("{}: {error}", path.display());
         let (mut same, mut lessons) = (false, BTreeMap::new());
         let present = File::open(path).ok();
@@ -122,13 +122,13 @@ impl Learned {
             file.set_len(0).map_err(failed)?;
             file.write_all(&line(origin)).map_err(failed)?;
         }
-        Ok((Learned { lessons, file: Some(file) }, lost && !same))
+        Ok((LessonFile { lessons, file: Some(file) }, lost && !same))
     }
 
     /// Nothing, and nothing is kept.
     #[cfg(test)]
-    pub fn nothing() -> Learned {
-        Learned { lessons: BTreeMap::new(), file: None }
+    pub fn nothing() -> LessonFile {
+        LessonFile { lessons: BTreeMap::new(), file: None }
     }
 
     /// How many runs are known.
@@ -183,7 +183,7 @@ mod tests {
     #[test]
     fn what_was_learned_is_known_to_the_next_hunt_but_for_a_torn_line() {
         let path = scratch("torn");
-        let (mut learned, lost) = Learned::open(&path, &origin("a"), false).unwrap();
+        let (mut learned, lost) = LessonFile::open(&path, &origin("a"), false).unwrap();
         assert!(!lost);
         learned.keep(&run(1), &lesson("lost")).unwrap();
         learned.keep(&run(2), &lesson("late")).unwrap();
@@ -191,13 +191,13 @@ mod tests {
         let bytes = std::fs::read(&path).unwrap();
         std::fs::write(&path, &bytes[..bytes.len() - 9]).unwrap();
 
-        let (mut learned, lost) = Learned::open(&path, &origin("a"), false).unwrap();
+        let (mut learned, lost) = LessonFile::open(&path, &origin("a"), false).unwrap();
         assert_eq!((learned.runs(), lost), (1, false));
         assert_eq!(learned.take(&run(1)), Some(lesson("lost")));
         assert_eq!(learned.take(&run(2)), None);
         learned.keep(&run(2), &lesson("late")).unwrap();
         drop(learned);
-        let (mut learned, _) = Learned::open(&path, &origin("a"), false).unwrap();
+        let (mut learned, _) = LessonFile::open(&path, &origin("a"), false).unwrap();
         assert_eq!((learned.runs(), learned.take(&run(2))), (2, Some(lesson("late"))));
         std::fs::remove_file(path).unwrap();
     }
@@ -206,7 +206,7 @@ mod tests {
     fn what_another_program_learned_is_forgotten_and_so_is_what_shall_be() {
         let path = scratch("anew");
         for (program, forget, lost) in [("a", false, false), ("b", false, true), ("b", true, true)] {
-            let (mut learned, told) = Learned::open(&path, &origin(program), forget).unwrap();
+            let (mut learned, told) = LessonFile::open(&path, &origin(program), forget).unwrap();
             assert_eq!((learned.runs(), told), (0, lost), "{program}");
             learned.keep(&run(1), &lesson("lost")).unwrap();
         }
@@ -216,9 +216,9 @@ mod tests {
     #[test]
     fn a_run_that_was_killed_for_time_is_not_kept() {
         let path = scratch("killed");
-        let (mut learned, _) = Learned::open(&path, &origin("a"), false).unwrap();
+        let (mut learned, _) = LessonFile::open(&path, &origin("a"), false).unwrap();
         learned.keep(&run(1), &lesson(processes::INCONCLUSIVE[0])).unwrap();
-        assert_eq!(Learned::open(&path, &origin("a"), false).unwrap().0.runs(), 0);
+        assert_eq!(LessonFile::open(&path, &origin("a"), false).unwrap().0.runs(), 0);
         std::fs::remove_file(path).unwrap();
     }
 }

@@ -14,7 +14,7 @@ use clap::Args;
 use crate::sweep::Order;
 use crate::{inventory, processes, reproduce, scenarios};
 use hunt::Hunt;
-use learned::{Learned, Origin};
+use learned::{LessonFile, Origin};
 
 /// Where hunts keep what they learned, below the root.
 const FOLDER: &str = "target/simulation/hunt";
@@ -71,7 +71,7 @@ pub fn run(arguments: &Arguments) -> Result<ExitCode, String> {
     let wanted: Vec<&str> = inventory::PLANTED.iter().map(|(name, _)| *name).filter(|name| is_wanted(name)).collect();
 
     let folder = reproduce::root().join(FOLDER);
-    let (learned, lost) = Learned::open(&folder.join("learned.jsonl"), &Origin::here()?, arguments.forget)?;
+    let (learned, lost) = LessonFile::open(&folder.join("learned.jsonl"), &Origin::here()?, arguments.forget)?;
     if lost && !arguments.forget {
         println!("the program or a scenario has changed since the last hunt: this one begins anew");
     }

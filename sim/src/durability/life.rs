@@ -2,11 +2,11 @@
 //!
 //! Its metadata lives on the same drives. When a group has no quorum any more the life ends; what was seen until then counts.
 
-use super::tally::{Seen, Tally};
+use super::tally::{LifeTotals, Tally};
 use crate::cluster::{Cluster, client_address};
 use crate::judge::Judge;
 use crate::nemesis::replaced;
-use crate::plan::{DRIVE_BYTES, Place, Plan};
+use crate::plan::{DRIVE_BYTES, DriveAddress, Plan};
 use crate::run;
 use jepsen_like::s3::Client;
 use node::replacement::REFUSED;
@@ -69,20 +69,20 @@ struct World {
 }
 
 struct State {
-    living: BTreeMap<Place, DriveId>,
+    living: BTreeMap<DriveAddress, DriveId>,
     tally: Tally,
 }
 
 impl Life {
     /// Live it.
-    pub async fn live(self) -> Result<Seen, String> {
+    pub async fn live(self) -> Result<LifeTotals, String> {
         let plan = Plan::draw("durability", CLUSTER, self.seed).map_err(|error| error.to_string())?;
         side::set_default_link(plan.knobs.link());
         let cluster = Arc::new(Cluster::start(&plan));
         let office = Machine::start("clients", client_address(0), Vec::new(), std::future::pending::<()>);
         let scenario = plan.scenario().map_err(|error| error.to_string())?;
         let judge = Judge::new(&scenario, cluster.clone());
-        let ids = |place: &Place| cluster.bootstrap.map.nodes[place.node].drives[place.drive].id;
+        let ids = |place: &DriveAddress| cluster.bootstrap.map.nodes[place.node].drives[place.drive].id;
         let living = plan.shape.drives().iter().map(|place| (*place, ids(place))).collect();
         let state = Mutex::new(State { living, tally: Tally::default() });
         let world = Arc::new(World { life: self, cluster: cluster.clone(), judge, began: time::now(), state });
@@ -123,7 +123,7 @@ impl World {
     fn begin(&self) {
         self.look();
         let mut state = self.state.lock().expect("nothing panics under this lock");
-        state.tally.seen = Seen::default();
+        state.tally.seen = LifeTotals::default();
     }
 
     fn look(&self) -> u64 {
@@ -140,7 +140,7 @@ impl World {
     }
 
     /// The drive in this place fails now.
-    fn strike(&self, place: Place) -> Option<DriveId> {
+    fn strike(&self, place: DriveAddress) -> Option<DriveId> {
         // What was rebuilt a moment ago.
         self.look();
         let former = self.state.lock().expect("nothing panics under this lock").living.remove(&place);
@@ -152,13 +152,13 @@ impl World {
         former
     }
 
-    fn drive(&self, place: Place) -> &SimDrive {
+    fn drive(&self, place: DriveAddress) -> &SimDrive {
         &self.cluster.machines[place.node].drives()[place.drive]
     }
 }
 
 /// The drives that are in this place one after another fail.
-async fn fail(world: Arc<World>, place: Place) {
+async fn fail(world: Arc<World>, place: DriveAddress) {
     let mut random = stream_for(world.life.seed, "when drives fail", place.node as u64, place.drive as u64);
     loop {
         let share: f64 = random.random();

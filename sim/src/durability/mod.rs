@@ -12,7 +12,7 @@ use life::Life;
 use runtime::side;
 use std::process::ExitCode;
 use std::time::Duration;
-use tally::Seen;
+use tally::LifeTotals;
 
 #[derive(Args, Clone)]
 pub struct Arguments {
@@ -46,7 +46,7 @@ pub fn run(arguments: &Arguments) -> Result<ExitCode, String> {
         println!("{}", serde_json::to_string(&seen).map_err(|error| error.to_string())?);
         return Ok(ExitCode::SUCCESS);
     }
-    let mut all = Seen::default();
+    let mut all = LifeTotals::default();
     for seed in arguments.from..arguments.from + arguments.seeds {
         let seen = elsewhere(arguments, seed)?;
         println!("seed {seed}: {seen}");
@@ -58,7 +58,7 @@ pub fn run(arguments: &Arguments) -> Result<ExitCode, String> {
 }
 
 /// One life in this process.
-fn one(arguments: &Arguments) -> Result<Seen, String> {
+fn one(arguments: &Arguments) -> Result<LifeTotals, String> {
     if let Some(filter) = &arguments.log {
         once::log(filter)?;
     }
@@ -78,7 +78,7 @@ fn one(arguments: &Arguments) -> Result<Seen, String> {
 }
 
 /// One life in a process of its own.
-fn elsewhere(arguments: &Arguments, seed: u64) -> Result<Seen, String> {
+fn elsewhere(arguments: &Arguments, seed: u64) -> Result<LifeTotals, String> {
     let Arguments { seconds, drive_lasts, volumes, .. } = arguments;
     let words = format!("durability --json --from {seed} --seconds {seconds} --drive-lasts {drive_lasts} --volumes {volumes}");
     let words: Vec<String> = words.split(' ').map(str::to_owned).collect();

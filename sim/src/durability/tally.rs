@@ -12,7 +12,7 @@ const PARITY: usize = 2;
 
 /// What was seen of some lives.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
-pub struct Seen {
+pub struct LifeTotals {
     /// Seconds.
     pub lasted: f64,
     /// Seconds, summed over the volumes that were not lost.
@@ -29,8 +29,8 @@ pub struct Seen {
     pub violations: BTreeSet<String>,
 }
 
-impl Seen {
-    pub fn add(&mut self, other: &Seen) {
+impl LifeTotals {
+    pub fn add(&mut self, other: &LifeTotals) {
         self.lasted += other.lasted;
         self.volumes_lasted += other.volumes_lasted;
         self.failures += other.failures;
@@ -60,9 +60,9 @@ impl Seen {
     }
 }
 
-impl fmt::Display for Seen {
+impl fmt::Display for LifeTotals {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Seen { lasted, volumes_lasted, failures, lost, fatal, rebuilt: [first, next], without_quorum, violations } = self;
+        let LifeTotals { lasted, volumes_lasted, failures, lost, fatal, rebuilt: [first, next], without_quorum, violations } = self;
         write!(formatter, "{lasted:.0} s, {:.1} volumes, {failures} drives failed, ", volumes_lasted / lasted)?;
         write!(formatter, "{lost} volumes lost in {fatal} moments; a slot is back after {:.1} s", first.mean())?;
         write!(formatter, " (deviation {:.1}, {} times), a second one {:.1} s later", first.deviation(), first.count, next.mean())?;
@@ -80,15 +80,15 @@ impl fmt::Display for Seen {
 /// Follows the volumes of one life.
 #[derive(Default)]
 pub struct Tally {
-    pub seen: Seen,
-    volumes: BTreeMap<VolumeId, Standing>,
+    pub seen: LifeTotals,
+    volumes: BTreeMap<VolumeId, VolumeHealth>,
     lost: BTreeSet<VolumeId>,
     at: f64,
 }
 
 /// How a volume stands.
 #[derive(Clone, Copy, Default)]
-struct Standing {
+struct VolumeHealth {
     lacking: usize,
     /// When it was whole last, or a slot of it was rebuilt.
     since: f64,
@@ -119,9 +119,9 @@ impl Tally {
                 lost += 1;
             } else if lacking < known.lacking {
                 self.seen.rebuilt[usize::from(known.then)].note(now - known.since);
-                *known = Standing { lacking, since: now, then: lacking > 0 };
+                *known = VolumeHealth { lacking, since: now, then: lacking > 0 };
             } else if known.lacking == 0 {
-                *known = Standing { lacking, since: now, then: false };
+                *known = VolumeHealth { lacking, since: now, then: false };
             } else {
                 known.lacking = lacking;
             }
@@ -158,7 +158,7 @@ mod tests {
         assert_eq!(look(30.0, [6, 7, 2, 3, 4, 5], &[0, 1, 6, 7]), 0);
         assert_eq!(look(31.0, [6, 7, 2, 3, 4, 5], &[0, 1, 6, 7, 2]), 1);
         assert_eq!(look(40.0, [6, 7, 2, 3, 4, 5], &[0, 1, 6, 7, 2, 3]), 0, "it is lost once");
-        let Seen { lost, volumes_lasted, rebuilt: [one, two], .. } = tally.seen;
+        let LifeTotals { lost, volumes_lasted, rebuilt: [one, two], .. } = tally.seen;
         assert_eq!((lost, volumes_lasted, one.count, one.mean(), two.count, two.mean()), (1, 31.0, 1, 8.0, 1, 2.0));
     }
 }

@@ -4,7 +4,7 @@
 use super::drives::Drives;
 use super::logs::Logs;
 use super::slots::Slots;
-use super::witness::{Version, Written};
+use super::witness::{Version, WitnessedWrite};
 use crate::violation::Violation;
 use jepsen_like::history::{Action, Operation, Outcome, Value};
 use node::inspect;
@@ -42,7 +42,7 @@ pub fn is_promise(operation: &Operation) -> bool {
     promise(operation).is_some()
 }
 
-fn keeps(written: &Written, promise: &Promise<'_>, revision: Option<u64>) -> bool {
+fn keeps(written: &WitnessedWrite, promise: &Promise<'_>, revision: Option<u64>) -> bool {
     let kept = match (promise, &written.version) {
         (Promise::Value(value), Some(version)) => version.value.as_deref() == Some(&format!("{}:{}", value.id, value.bytes)),
         (Promise::Version, Some(_)) | (Promise::Deleted, None) => true,
@@ -52,29 +52,29 @@ fn keeps(written: &Written, promise: &Promise<'_>, revision: Option<u64>) -> boo
 }
 
 /// Something that is missing of what was acknowledged.
-pub struct Missing {
+pub struct MissingItem {
     /// The drive that should hold it, where it is one drive.
     pub drive: Option<DriveId>,
     pub what: Violation,
 }
 
-impl Missing {
-    fn of_the_record(text: String) -> Missing {
-        Missing { drive: None, what: Violation::new("acknowledged-record", text) }
+impl MissingItem {
+    fn of_the_record(text: String) -> MissingItem {
+        MissingItem { drive: None, what: Violation::new("acknowledged-record", text) }
     }
 
-    fn of_the_layout(text: String) -> Missing {
-        Missing { drive: None, what: Violation::new("acknowledged-layout", text) }
+    fn of_the_layout(text: String) -> MissingItem {
+        MissingItem { drive: None, what: Violation::new("acknowledged-layout", text) }
     }
 
     /// What `drive` should hold.
-    pub fn of(drive: DriveId, check: &str, text: String) -> Missing {
-        Missing { drive: Some(drive), what: Violation::new(check, text) }
+    pub fn of(drive: DriveId, check: &str, text: String) -> MissingItem {
+        MissingItem { drive: Some(drive), what: Violation::new(check, text) }
     }
 }
 
 /// What is missing of what `operation` acknowledged.
-pub fn judge(operation: &Operation, drives: &Drives, logs: &Logs, slots: &mut Slots) -> Vec<Missing> {
+pub fn judge(operation: &Operation, drives: &Drives, logs: &Logs, slots: &mut Slots) -> Vec<MissingItem> {
     let Some(promise) = promise(operation) else { return Vec::new() };
     let who = format!("I2: {} of {}/{} was acknowledged", name(&operation.action), operation.bucket, operation.key);
     let Some((group, written)) = logs.find(&operation.key, |written| keeps(written, &promise, operation.revision)) else {
@@ -82,17 +82,17 @@ pub fn judge(operation: &Operation, drives: &Drives, logs: &Logs, slots: &mut Sl
         if !logs.sees_all() {
             return Vec::new();
         }
-        return vec![Missing::of_the_record(format!("{who}, but no quorum of synced logs holds its command"))];
+        return vec![MissingItem::of_the_record(format!("{who}, but no quorum of synced logs holds its command"))];
     };
     let mut found = Vec::new();
     let (enough, held, voters) = logs.holders(group, written.index, written.term);
     if !enough {
         let what = format!("{who}, but {held} of {voters} synced logs of group {group} hold its command ({})", written.index);
-        found.push(Missing::of_the_record(what));
+        found.push(MissingItem::of_the_record(what));
     }
     if let Some(version) = &written.version {
         found.extend(
-            missing_shards(written, version, &operation.key, drives, logs, slots).into_iter().map(|missing| Missing {
+            missing_shards(written, version, &operation.key, drives, logs, slots).into_iter().map(|missing| MissingItem {
                 what: Violation { text: format!("{who}, but {}", missing.what.text), ..missing.what },
                 ..missing
             }),
@@ -101,20 +101,20 @@ pub fn judge(operation: &Operation, drives: &Drives, logs: &Logs, slots: &mut Sl
     found
 }
 
-fn missing_shards(written: &Written, version: &Version, key: &str, drives: &Drives, logs: &Logs, slots: &mut Slots) -> Vec<Missing> {
+fn missing_shards(written: &WitnessedWrite, version: &Version, key: &str, drives: &Drives, logs: &Logs, slots: &mut Slots) -> Vec<MissingItem> {
     let home = Home::of(written.bucket, key);
     let mut found = Vec::new();
     for blob in &version.blobs {
         let Some(volume) = inspect::volume(logs.root().rows(), blob.volume) else {
-            found.push(Missing::of_the_layout(format!("its volume {} is unknown to the root group", blob.volume)));
+            found.push(MissingItem::of_the_layout(format!("its volume {} is unknown to the root group", blob.volume)));
             continue;
         };
-        found.extend(layout(&volume, drives).into_iter().map(Missing::of_the_layout));
+        found.extend(layout(&volume, drives).into_iter().map(MissingItem::of_the_layout));
         for slot in 0..volume.slots.len() {
             if let Err(reason) = shard(&volume, slot, blob, home, drives, slots) {
                 let drive = volume.slots[slot].drive;
                 let text = format!("shard {slot} of blob {} in volume {} on {}: {reason}", blob.blob, volume.id, drives.label(drive));
-                found.push(Missing::of(drive, "acknowledged-shard", text));
+                found.push(MissingItem::of(drive, "acknowledged-shard", text));
             }
         }
     }

@@ -17,7 +17,7 @@ const WITHIN: Duration = Duration::from_secs(15);
 const PAUSE: Duration = Duration::from_millis(100);
 
 /// What one node takes for granted.
-pub(super) struct Kept {
+pub(super) struct NodeCache {
     node: usize,
     buckets: Vec<Arc<node::inspect::Bucket>>,
     volumes: Vec<Arc<Volume>>,
@@ -25,7 +25,7 @@ pub(super) struct Kept {
 }
 
 /// Whether what each node that runs takes for granted comes to be what the rows are.
-pub(super) async fn judge(cluster: &Cluster, differing: impl Fn(&Kept) -> Vec<String>) -> Vec<Violation> {
+pub(super) async fn judge(cluster: &Cluster, differing: impl Fn(&NodeCache) -> Vec<String>) -> Vec<Violation> {
     let deadline = time::now() + WITHIN;
     loop {
         let mut wrong = Vec::new();
@@ -33,7 +33,7 @@ pub(super) async fn judge(cluster: &Cluster, differing: impl Fn(&Kept) -> Vec<St
             let Some(node) = cluster.node(index) else { continue };
             // On its machine: whether changes are heard of is judged by its clock.
             let ((buckets, volumes), identities) = machine.spawn(async move { (node.covered(), node.covered_identities()) }).await;
-            wrong.extend(differing(&Kept { node: index, buckets, volumes, identities }));
+            wrong.extend(differing(&NodeCache { node: index, buckets, volumes, identities }));
         }
         if wrong.is_empty() || time::now() >= deadline {
             return wrong.into_iter().map(|text| Violation::new("cached-as-told", text)).collect();
@@ -43,7 +43,7 @@ pub(super) async fn judge(cluster: &Cluster, differing: impl Fn(&Kept) -> Vec<St
 }
 
 /// Where it is not what the rows of the root group are.
-pub(super) fn differing(kept: &Kept, root: &MemoryRows) -> Vec<String> {
+pub(super) fn differing(kept: &NodeCache, root: &MemoryRows) -> Vec<String> {
     let (mut found, node) = (Vec::new(), kept.node + 1);
     for bucket in &kept.buckets {
         let row = node::inspect::bucket(root, &bucket.name);

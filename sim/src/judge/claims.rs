@@ -13,7 +13,7 @@ const REMEMBERED_NS: u64 = 120_000_000_000;
 
 /// A claim that some drives do not bear out.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Unkept {
+pub struct BrokenClaim {
     /// Drives that do not hold what they should.
     lacking: BTreeSet<DriveId>,
     /// So many may lack it.
@@ -21,7 +21,7 @@ pub struct Unkept {
     what: Violation,
 }
 
-impl Unkept {
+impl BrokenClaim {
     /// The violation, unless what happened to the drives in `excused` explains it.
     pub fn unless(self, excused: &BTreeSet<DriveId>) -> Option<Violation> {
         (self.lacking.difference(excused).count() > self.bearable).then_some(self.what)
@@ -31,7 +31,7 @@ impl Unkept {
 /// What was claimed so far.
 #[derive(Default)]
 pub struct Claims {
-    unkept: Vec<Unkept>,
+    unkept: Vec<BrokenClaim>,
     /// Claims that were told already.
     told: BTreeSet<(&'static str, GroupId, u64)>,
     /// Groups and terms whose leader was seen to have the votes: who gave them may leave later.
@@ -97,7 +97,7 @@ impl Claims {
 }
 
 /// The last entry that a replica calls durable lies on its drive.
-fn persisted(replica: &ReplicaStatus, logs: &Logs) -> Option<Unkept> {
+fn persisted(replica: &ReplicaStatus, logs: &Logs) -> Option<BrokenClaim> {
     let (index, term) = replica.persisted?;
     let held = logs.log(replica.group, replica.replica, replica.drive).is_some_and(|log| log.holds(index, term));
     if index == 0 || held {
@@ -109,12 +109,12 @@ fn persisted(replica: &ReplicaStatus, logs: &Logs) -> Option<Unkept> {
         replica.group,
         drives::name(replica.drive)
     );
-    Some(Unkept { lacking: BTreeSet::from([replica.drive]), bearable: 0, what: Violation::new("entries-persisted", text) })
+    Some(BrokenClaim { lacking: BTreeSet::from([replica.drive]), bearable: 0, what: Violation::new("entries-persisted", text) })
 }
 
 /// Who leads a term has the votes of a majority in that term, each on its voter's drive. `start`: when it stood for election, it had
 /// applied as much.
-fn votes(leader: &ReplicaStatus, start: u64, logs: &Logs) -> Option<Unkept> {
+fn votes(leader: &ReplicaStatus, start: u64, logs: &Logs) -> Option<BrokenClaim> {
     let voters = &logs.members(leader.group).voters;
     // A group of one leads before its drive has answered; nothing that it says leaves before.
     let bearable = (voters.len() - 1) / 2;
@@ -141,7 +141,7 @@ fn votes(leader: &ReplicaStatus, start: u64, logs: &Logs) -> Option<Unkept> {
         voters.len(),
         without.join(", ")
     );
-    Some(Unkept { lacking, bearable, what: Violation::new("votes-persisted", text) })
+    Some(BrokenClaim { lacking, bearable, what: Violation::new("votes-persisted", text) })
 }
 
 #[cfg(test)]
@@ -184,7 +184,7 @@ mod tests {
     #[test]
     fn drives_that_faults_struck_excuse_a_missing_vote_of_theirs_and_no_other() {
         let what = Violation::new("votes-persisted", "");
-        let unkept = Unkept { lacking: [1, 2, 3].map(DriveId).into(), bearable: 2, what: what.clone() };
+        let unkept = BrokenClaim { lacking: [1, 2, 3].map(DriveId).into(), bearable: 2, what: what.clone() };
         assert_eq!(unkept.clone().unless(&BTreeSet::new()), Some(what.clone()));
         assert_eq!(unkept.clone().unless(&BTreeSet::from([DriveId(9)])), Some(what));
         assert_eq!(unkept.unless(&BTreeSet::from([DriveId(2)])), None);

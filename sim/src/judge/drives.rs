@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 /// Where a drive stands.
 #[derive(Clone)]
-pub struct Place {
+pub struct DriveLocation {
     pub drive: SimDrive,
     /// What would be left of it if power failed, at each look.
     durable: Arc<dyn Disk>,
@@ -22,7 +22,7 @@ pub struct Place {
 }
 
 /// All drives of a cluster.
-pub struct Drives(BTreeMap<DriveId, Place>);
+pub struct Drives(BTreeMap<DriveId, DriveLocation>);
 
 impl Drives {
     /// The drives as the cluster was founded: position, not content.
@@ -30,7 +30,7 @@ impl Drives {
         let mut places = BTreeMap::new();
         for (machine, node) in cluster.bootstrap.map.nodes.iter().enumerate() {
             for (drive, listed) in cluster.machines[machine].drives().iter().zip(&node.drives) {
-                places.insert(listed.id, Place { drive: drive.clone(), durable: drive.durable(), machine, zone: node.zone.clone() });
+                places.insert(listed.id, DriveLocation { drive: drive.clone(), durable: drive.durable(), machine, zone: node.zone.clone() });
             }
         }
         Drives(places)
@@ -44,7 +44,7 @@ impl Drives {
             let Some(place) = places.get(former).cloned() else { continue };
             let grave = SimDrive::new(place.drive.label(), 0);
             grave.fail_for_good("replaced");
-            places.insert(*former, Place { durable: grave.durable(), drive: grave, ..place.clone() });
+            places.insert(*former, DriveLocation { durable: grave.durable(), drive: grave, ..place.clone() });
             places.insert(*id, place);
         }
         (places.len() > self.0.len()).then_some(Drives(places))
@@ -55,7 +55,7 @@ impl Drives {
         self.0[&id].durable.clone()
     }
 
-    pub fn get(&self, id: DriveId) -> Option<&Place> {
+    pub fn get(&self, id: DriveId) -> Option<&DriveLocation> {
         self.0.get(&id)
     }
 
@@ -68,7 +68,7 @@ impl Drives {
         self.0.get(&id).map_or_else(|| format!("drive {id}"), |place| place.drive.label().to_string())
     }
 
-    pub fn iter(&self) -> impl Iterator<Item = (DriveId, &Place)> {
+    pub fn iter(&self) -> impl Iterator<Item = (DriveId, &DriveLocation)> {
         self.0.iter().map(|(id, place)| (*id, place))
     }
 }
@@ -111,7 +111,7 @@ impl CountedDamage {
 
 /// Why the shards and replicas of a drive are out of reach.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum Out {
+pub enum OutageCause {
     /// It is gone, has failed, or its node has closed it.
     Drive,
     /// Its machine does not run.
@@ -123,7 +123,7 @@ pub enum Out {
 /// What faults did to the drives, as of one moment.
 #[derive(Default)]
 pub struct Harm {
-    out: BTreeMap<DriveId, Out>,
+    out: BTreeMap<DriveId, OutageCause>,
     marks: BTreeMap<(DriveId, String), Vec<FaultMark>>,
 }
 
@@ -142,11 +142,11 @@ impl Harm {
         let mut harm = Harm::default();
         for (id, place) in drives.iter() {
             let out = if !living.contains(place.zone.as_str()) {
-                Some(Out::Zone)
+                Some(OutageCause::Zone)
             } else if dead[place.machine] {
-                Some(Out::Machine)
+                Some(OutageCause::Machine)
             } else if place.drive.gone().is_some() || place.drive.has_failed() || closed.contains(&id) {
-                Some(Out::Drive)
+                Some(OutageCause::Drive)
             } else {
                 None
             };
@@ -159,7 +159,7 @@ impl Harm {
     }
 
     /// Why a drive is out of reach, if it is.
-    pub fn out(&self, id: DriveId) -> Option<Out> {
+    pub fn out(&self, id: DriveId) -> Option<OutageCause> {
         self.out.get(&id).copied()
     }
 

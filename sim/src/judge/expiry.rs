@@ -15,14 +15,14 @@ use std::fmt;
 pub struct Expiry {
     lifecycles: BTreeMap<BucketId, Lifecycle>,
     /// By key, the oldest first.
-    versions: BTreeMap<(BucketId, String), Vec<One>>,
+    versions: BTreeMap<(BucketId, String), Vec<TrackedVersion>>,
     /// Cluster time when they were begun, at least.
     uploads: BTreeMap<(BucketId, UploadId), u64>,
     /// Readings of cluster time that were brought since they were last taken.
     readings: Vec<u64>,
 }
 
-struct One {
+struct TrackedVersion {
     revision: Revision,
     id: VersionId,
     /// `None`: it is a delete marker.
@@ -114,7 +114,7 @@ impl Expiry {
         if id == VersionId::Null {
             self.remove(bucket, key, id);
         }
-        self.versions.entry((bucket, key.to_owned())).or_default().push(One { revision, id, object, made_ms });
+        self.versions.entry((bucket, key.to_owned())).or_default().push(TrackedVersion { revision, id, object, made_ms });
     }
 
     fn remove(&mut self, bucket: BucketId, key: &str, id: VersionId) {
@@ -145,7 +145,7 @@ impl Expiry {
             Some(Expiration::Markers(_)) | None => false,
         };
         let chosen = |rule: &&Rule| rule.enabled && rule.filter.prefix.as_ref().is_none_or(|prefix| gone.key.starts_with(prefix.as_str()));
-        let said = |one: &One| format!("{one} that was made at most {} before", ago(now_ms, one.made_ms));
+        let said = |one: &TrackedVersion| format!("{one} that was made at most {} before", ago(now_ms, one.made_ms));
         let any = |object: Option<&Object>, doomed: &dyn Fn(&Rule) -> bool| {
             lifecycle.rules.iter().filter(chosen).any(|rule| asks_for(&rule.filter, object) && doomed(rule))
         };
@@ -204,7 +204,7 @@ fn named(what: ExpiryTarget) -> String {
     }
 }
 
-impl fmt::Display for One {
+impl fmt::Display for TrackedVersion {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.object {
             None => write!(formatter, "a marker (revision {})", self.revision),

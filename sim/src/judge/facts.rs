@@ -2,7 +2,7 @@
 //! `keepstone status` and of the metrics.
 
 use super::Judge;
-use super::drives::{Drives, Harm, Out};
+use super::drives::{Drives, Harm, OutageCause};
 use super::logs::Logs;
 use super::slots;
 use crate::cluster::Cluster;
@@ -47,7 +47,7 @@ impl Judge {
 
 /// What the running nodes make of their drives and replicas.
 #[derive(Default)]
-struct Present {
+struct LiveState {
     /// Drives that are in use, and those of them that can have replicas.
     open: BTreeSet<DriveId>,
     with_replicas: BTreeSet<DriveId>,
@@ -56,9 +56,9 @@ struct Present {
     damaged: bool,
 }
 
-impl Present {
-    fn of(nodes: &[Arc<Node>], drives: &Drives, harm: &Harm) -> Present {
-        let mut present = Present::default();
+impl LiveState {
+    fn of(nodes: &[Arc<Node>], drives: &Drives, harm: &Harm) -> LiveState {
+        let mut present = LiveState::default();
         for node in nodes {
             let status = node.storage().status();
             present.damaged |= status.iter().any(|drive| drive.damage > 0);
@@ -100,10 +100,10 @@ impl Spares {
 fn truth(cluster: &Cluster, drives: &Drives, harm: &Harm, logs: &Logs) -> Truth {
     let root = logs.root().rows();
     let nodes: Vec<Arc<Node>> = (0..cluster.machines.len()).filter_map(|index| cluster.node(index)).collect();
-    let present = Present::of(&nodes, drives, harm);
+    let present = LiveState::of(&nodes, drives, harm);
     let lost: BTreeSet<DriveId> = inspect::lost_drives(root).into_iter().collect();
     let away: Vec<u64> = (0..).zip(&cluster.machines).filter(|(_, machine)| machine.is_dead()).map(|(index, _)| index + 1).collect();
-    let failed = harm.outs().filter(|drive| harm.out(*drive) == Some(Out::Drive));
+    let failed = harm.outs().filter(|drive| harm.out(*drive) == Some(OutageCause::Drive));
     let closed: BTreeSet<DriveId> = failed.chain(present.refused.iter().copied()).filter(|drive| !lost.contains(drive)).collect();
     let closed: Vec<u64> = closed.into_iter().map(|drive| drive.0).collect();
     let all = inspect::volumes(root);

@@ -1,7 +1,7 @@
 //! A fence is durable before it is answered (I11), and of fenced volumes: every blob that a record names is in every intact list (I2, I11). A list was taken at the fence, so
 //! that a blob that is missing from it became safe behind the fence, or was never whole.
 
-use super::acknowledged::Missing;
+use super::acknowledged::MissingItem;
 use super::drives::{self, Drives};
 use super::ledger::Ledger;
 use crate::violation::Violation;
@@ -14,7 +14,7 @@ use runtime::disk::{Disk, Open};
 use std::collections::BTreeSet;
 
 /// At the moment of the answer: the header of each slot that was fenced, as a loss of power would leave it, says so.
-pub fn judge_headers(sealed: &SealedVolume, drives: &Drives) -> Vec<Missing> {
+pub fn judge_headers(sealed: &SealedVolume, drives: &Drives) -> Vec<MissingItem> {
     let (volume, mut found) = (&sealed.volume, Vec::new());
     for ((index, place), list) in (0..).zip(&volume.slots).zip(&sealed.lists) {
         let at = SlotAddress { volume: volume.id, generation: volume.generation, slot: SlotIndex(index) };
@@ -23,7 +23,7 @@ pub fn judge_headers(sealed: &SealedVolume, drives: &Drives) -> Vec<Missing> {
         {
             let (id, epoch, drive) = (volume.id, volume.epoch, drives.label(place.drive));
             let text = format!("I11: slot {index} of volume {id} on {drive} answered that it is fenced at epoch {epoch}, but {reason}");
-            found.push(Missing::of(place.drive, "fence-durable", text));
+            found.push(MissingItem::of(place.drive, "fence-durable", text));
         }
     }
     found

@@ -1,7 +1,7 @@
 //! [`Ledger`]: every version that a key has, down to its shards, and how each of them stands on the raw drives.
 
 use super::acknowledged;
-use super::drives::{Drives, Harm, Out};
+use super::drives::{Drives, Harm, OutageCause};
 use super::logs::Logs;
 use super::slots::Slots;
 use super::witness::Version;
@@ -9,7 +9,7 @@ use crate::violation::Violation;
 use bytes::Bytes;
 use drive::file_name;
 use erasure::Code;
-use jepsen_like::check::Final;
+use jepsen_like::check::FinalRead;
 use node::inspect;
 use protocol::{BlobRef, BucketId, Epoch, GroupId, Home};
 use runtime::side::Corruption;
@@ -18,25 +18,25 @@ use std::fmt;
 
 /// How one shard stands.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Standing {
+pub enum ShardState {
     Intact,
     /// Written and synced, but the drive shows something else.
     Marked(Corruption),
     /// Out of reach.
-    Out(Out),
+    Out(OutageCause),
     /// Not there, or not what was written; why.
     Missing(String),
 }
 
-impl fmt::Display for Standing {
+impl fmt::Display for ShardState {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Standing::Intact => formatter.write_str("intact"),
-            Standing::Marked(wrong) => write!(formatter, "struck by a fault ({wrong:?})"),
-            Standing::Out(Out::Drive) => formatter.write_str("out of reach with its drive"),
-            Standing::Out(Out::Machine) => formatter.write_str("out of reach with its node"),
-            Standing::Out(Out::Zone) => formatter.write_str("out of reach with its zone"),
-            Standing::Missing(reason) => write!(formatter, "not there: {reason}"),
+            ShardState::Intact => formatter.write_str("intact"),
+            ShardState::Marked(wrong) => write!(formatter, "struck by a fault ({wrong:?})"),
+            ShardState::Out(OutageCause::Drive) => formatter.write_str("out of reach with its drive"),
+            ShardState::Out(OutageCause::Machine) => formatter.write_str("out of reach with its node"),
+            ShardState::Out(OutageCause::Zone) => formatter.write_str("out of reach with its zone"),
+            ShardState::Missing(reason) => write!(formatter, "not there: {reason}"),
         }
     }
 }
@@ -47,7 +47,7 @@ pub struct Stripe {
     pub blob: BlobRef,
     /// Shards that are needed.
     pub need: usize,
-    pub shards: Vec<Standing>,
+    pub shards: Vec<ShardState>,
     /// The epoch of its volume when it was written, as its shards say; those that were rebuilt say a later one.
     pub written: Option<Epoch>,
 }
@@ -55,15 +55,15 @@ pub struct Stripe {
 impl Stripe {
     /// Shards that may yet be lost; `None`: it is lost.
     pub fn spare(&self) -> Option<usize> {
-        self.shards.iter().filter(|shard| **shard == Standing::Intact).count().checked_sub(self.need)
+        self.shards.iter().filter(|shard| **shard == ShardState::Intact).count().checked_sub(self.need)
     }
 }
 
 impl fmt::Display for Stripe {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let intact = self.shards.iter().filter(|shard| **shard == Standing::Intact).count();
+        let intact = self.shards.iter().filter(|shard| **shard == ShardState::Intact).count();
         write!(formatter, "of blob {} {intact} shards are intact and {} are needed", self.blob.blob, self.need)?;
-        let mut others = self.shards.iter().enumerate().filter(|(_, shard)| **shard != Standing::Intact);
+        let mut others = self.shards.iter().enumerate().filter(|(_, shard)| **shard != ShardState::Intact);
         others.try_for_each(|(index, shard)| write!(formatter, ", shard {index} is {shard}"))
     }
 }
@@ -126,9 +126,9 @@ impl Ledger {
                     line.wrong = Some(format!("volume {} is unknown to the root group", blob.volume));
                     continue;
                 };
-                let (mut shards, mut written): (Vec<Result<Bytes, Standing>>, Vec<Epoch>) = Default::default();
+                let (mut shards, mut written): (Vec<Result<Bytes, ShardState>>, Vec<Epoch>) = Default::default();
                 for (slot, place) in volume.slots.iter().enumerate() {
-                    let shard = acknowledged::shard(&volume, slot, blob, home, drives, slots).map_err(Standing::Missing);
+                    let shard = acknowledged::shard(&volume, slot, blob, home, drives, slots).map_err(ShardState::Missing);
                     written.extend(shard.as_ref().ok().map(|shard| shard.view.epoch));
                     shards.push(shard.and_then(|shard| {
                         let name = file_name(shard.view.address.at);
@@ -136,15 +136,15 @@ impl Ledger {
                         let mark =
                             [&shard.view.fields, &shard.view.bytes].into_iter().find_map(|bytes| harm.mark(place.drive, &name, bytes));
                         match (harm.out(place.drive), mark) {
-                            (Some(out), _) => Err(Standing::Out(out)),
-                            (None, Some(mark)) => Err(Standing::Marked(mark.wrong)),
+                            (Some(out), _) => Err(ShardState::Out(out)),
+                            (None, Some(mark)) => Err(ShardState::Marked(mark.wrong)),
                             (None, None) => Ok(shard.bytes),
                         }
                     }));
                 }
                 let code = Code { data: volume.scheme.data(), parity: volume.scheme.parity() };
                 line.wrong = line.wrong.or_else(|| decode(code, blob, &shards).err());
-                let shards = shards.into_iter().map(|shard| shard.err().unwrap_or(Standing::Intact)).collect();
+                let shards = shards.into_iter().map(|shard| shard.err().unwrap_or(ShardState::Intact)).collect();
                 line.stripes.push(Stripe { blob: *blob, need: code.data, shards, written: written.into_iter().min() });
             }
             lines.push(line);
@@ -173,7 +173,7 @@ pub fn without_quorum(harm: &Harm, logs: &Logs) -> BTreeSet<GroupId> {
 }
 
 /// Keys that were read although the ledger calls them lost: the ledger is wrong, or what was read is.
-pub fn readable_though_lost(lost: &BTreeSet<&str>, finals: &BTreeMap<String, Final>) -> Vec<Violation> {
+pub fn readable_though_lost(lost: &BTreeSet<&str>, finals: &BTreeMap<String, FinalRead>) -> Vec<Violation> {
     let read = |key: &&&str| finals.get(**key).is_some_and(|found| found.is_ok());
     lost.iter()
         .filter(read)
@@ -182,7 +182,7 @@ pub fn readable_though_lost(lost: &BTreeSet<&str>, finals: &BTreeMap<String, Fin
 }
 
 /// That the intact shards make the blob: from data shards first, then from parity as far as it goes.
-fn decode(code: Code, blob: &BlobRef, shards: &[Result<Bytes, Standing>]) -> Result<(), String> {
+fn decode(code: Code, blob: &BlobRef, shards: &[Result<Bytes, ShardState>]) -> Result<(), String> {
     let all: Vec<Option<Bytes>> = shards.iter().map(|shard| shard.as_ref().ok().cloned()).collect();
     let present: Vec<usize> = (0..all.len()).filter(|index| all[*index].is_some()).collect();
     if present.len() < code.data {
@@ -201,12 +201,12 @@ fn decode(code: Code, blob: &BlobRef, shards: &[Result<Bytes, Standing>]) -> Res
 #[cfg(test)]
 mod tests {
     use super::*;
-    use jepsen_like::history::Seen;
+    use jepsen_like::history::ObservedObject;
     use protocol::{BlobId, VolumeId, WriterId};
 
     const CODE: Code = Code { data: 4, parity: 2 };
 
-    fn blob_and_shards() -> (BlobRef, Vec<Result<Bytes, Standing>>) {
+    fn blob_and_shards() -> (BlobRef, Vec<Result<Bytes, ShardState>>) {
         let bytes = Bytes::from((0..5000u32).map(|number| number.to_le_bytes()[0]).collect::<Vec<u8>>());
         let blob = BlobRef {
             volume: VolumeId(1),
@@ -231,8 +231,8 @@ mod tests {
     fn a_version_is_at_risk_without_spare_shards_and_lost_below_k() {
         let (blob, _) = blob_and_shards();
         let line = |damaged: usize| {
-            let mut shards = vec![Standing::Intact; 6];
-            shards[..damaged].fill(Standing::Marked(Corruption::Rotten));
+            let mut shards = vec![ShardState::Intact; 6];
+            shards[..damaged].fill(ShardState::Marked(Corruption::Rotten));
             let version = Version { etag: String::new(), value: None, blobs: vec![blob] };
             Line {
                 bucket: BucketId(1),
@@ -250,7 +250,7 @@ mod tests {
 
     #[test]
     fn the_ledger_may_not_call_lost_what_can_be_read() {
-        let finals: BTreeMap<String, Final> = [("a".to_string(), Ok(Seen::Absent)), ("b".to_string(), Err("503".to_string()))].into();
+        let finals: BTreeMap<String, FinalRead> = [("a".to_string(), Ok(ObservedObject::Absent)), ("b".to_string(), Err("503".to_string()))].into();
         assert_eq!(readable_though_lost(&BTreeSet::from(["b"]), &finals).len(), 0);
         assert_eq!(readable_though_lost(&BTreeSet::from(["a", "b"]), &finals).len(), 1);
     }

@@ -5,8 +5,8 @@
 //! to a group is read from its log as well, change by change.
 
 use super::drives::Drives;
-use super::refoundings::{Anew, Planned, Refoundings};
-use super::witness::{Version, Witness, Written};
+use super::refoundings::{RecoveredGroup, PlannedRecovery, Refoundings};
+use super::witness::{Version, Witness, WitnessedWrite};
 use crate::next;
 use crate::violation::Violation;
 use consensus::group_recovery::RecoveryDecision;
@@ -99,7 +99,7 @@ impl Logs {
     }
 
     /// A group is what it was decided to be: it goes on with all that the survivor's log had, committed or not.
-    fn found_anew(&mut self, planned: Planned, known_ms: u64) -> Option<Violation> {
+    fn found_anew(&mut self, planned: PlannedRecovery, known_ms: u64) -> Option<Violation> {
         let group = planned.members.group;
         let mut next = self.witnesses[&group].applied() + 1;
         while let Some(entry) = planned.entries.get(&next).filter(|_| next < planned.index) {
@@ -112,7 +112,7 @@ impl Logs {
         let before = self.members(group).clone();
         self.refoundings.done(&planned, &before);
         self.witnesses.get_mut(&group).expect("one for each group").refounded(planned.index);
-        let Planned { from, members, index, .. } = planned;
+        let PlannedRecovery { from, members, index, .. } = planned;
         self.groups.get_mut(&group).expect("one for each group").push((index, members));
         (next != index).then(|| {
             let text = format!("group {group} goes on from replica {} as of {}, and {} was committed", from.replica, index - 1, next - 1);
@@ -173,7 +173,7 @@ impl Logs {
     }
 
     /// Groups that were founded anew.
-    pub fn founded_anew(&self) -> &BTreeMap<GroupId, Anew> {
+    pub fn founded_anew(&self) -> &BTreeMap<GroupId, RecoveredGroup> {
         self.refoundings.all()
     }
 
@@ -252,7 +252,7 @@ impl Logs {
     }
 
     /// The write of `key` that `is` picks, the newest first, with its group.
-    pub fn find(&self, key: &str, is: impl Fn(&Written) -> bool) -> Option<(GroupId, &Written)> {
+    pub fn find(&self, key: &str, is: impl Fn(&WitnessedWrite) -> bool) -> Option<(GroupId, &WitnessedWrite)> {
         self.partitions().find_map(|witness| Some((witness.group, witness.written(key).iter().rev().find(|written| is(written))?)))
     }
 
@@ -262,7 +262,7 @@ impl Logs {
     }
 
     /// Every key's version at present.
-    pub fn living(&self) -> impl Iterator<Item = (GroupId, &str, &Written, &Version)> {
+    pub fn living(&self) -> impl Iterator<Item = (GroupId, &str, &WitnessedWrite, &Version)> {
         self.partitions()
             .flat_map(|witness| witness.living().into_iter().map(|(key, written, version)| (witness.group, key, written, version)))
     }

@@ -1,7 +1,7 @@
 //! What nodes tell of objects that cannot be read: all that are lost, soon after the last fault, and never one of which enough is left.
 
 use super::acknowledged;
-use super::drives::{Drives, Harm, Out};
+use super::drives::{Drives, Harm, OutageCause};
 use super::ledger::Ledger;
 use super::logs::Logs;
 use super::slots::Slots;
@@ -51,7 +51,7 @@ pub fn readable(blob: BlobId, drives: &Drives, harm: &Harm, logs: &Logs, slots: 
         let Some(named) = version.blobs.iter().find(|named| named.blob == blob) else { continue };
         let volume = inspect::volume(logs.root().rows(), named.volume)?;
         let mut whole = 0;
-        for (slot, place) in volume.slots.iter().enumerate().filter(|(_, place)| harm.out(place.drive) != Some(Out::Drive)) {
+        for (slot, place) in volume.slots.iter().enumerate().filter(|(_, place)| harm.out(place.drive) != Some(OutageCause::Drive)) {
             let Ok(shard) = acknowledged::shard(&volume, slot, named, Home::of(written.bucket, key), drives, slots) else { continue };
             let name = file_name(shard.view.address.at);
             let is_marked = [&shard.view.fields, &shard.view.bytes].into_iter().any(|bytes| harm.mark(place.drive, &name, bytes).is_some());

@@ -41,7 +41,7 @@ mod witness;
 
 pub use facts::{Facts, words};
 pub use panics::watch_panics;
-pub use witness::Accepted;
+pub use witness::AcceptedCommand;
 
 use crate::cluster::Cluster;
 use crate::plan::Plan;
@@ -54,7 +54,7 @@ use jepsen_like::check;
 use jepsen_like::history::{History, Operation};
 use jepsen_like::s3::Client;
 use jepsen_like::scenario::{Acknowledged, Scenario};
-use jepsen_like::workload::{self, Standing};
+use jepsen_like::workload::{self, ShardState};
 use ledger::Ledger;
 use logs::Logs;
 use protocol::{BlobId, BucketId, DriveId, GroupId, Home, ROOT, ReplicaId};
@@ -93,7 +93,7 @@ struct State {
     slots: Slots,
     found: Vec<Violation>,
     /// Of what was acknowledged, by the drive that should have held it.
-    missing: Vec<acknowledged::Missing>,
+    missing: Vec<acknowledged::MissingItem>,
     claims: Claims,
     volumes: Volumes,
     growth: growth::Growth,
@@ -166,7 +166,7 @@ impl Judge {
         }
         state.struck.extend(harm.marked().cloned());
         state.touched.extend(harm.marked().map(|(drive, _)| *drive));
-        state.touched.extend(harm.outs().filter(|drive| harm.out(*drive) == Some(drives::Out::Drive)));
+        state.touched.extend(harm.outs().filter(|drive| harm.out(*drive) == Some(drives::OutageCause::Drive)));
     }
 
     /// A volume was sealed, as its answer says at this moment: a fence is durable before it is answered.
@@ -196,7 +196,7 @@ impl Judge {
     }
 
     /// Commands that a group accepted lately, the oldest first.
-    pub fn accepted(&self, group: GroupId) -> Vec<Accepted> {
+    pub fn accepted(&self, group: GroupId) -> Vec<AcceptedCommand> {
         self.advanced().logs.witness(group).accepted().cloned().collect()
     }
 
@@ -333,7 +333,7 @@ impl Judge {
     }
 
     /// The run is over, all is healed, and each bucket was read back: everything that is wrong.
-    pub async fn end(&self, history: &History, read_back: &BTreeMap<String, Standing>, sealed: &[node::SealedVolume]) -> Vec<Violation> {
+    pub async fn end(&self, history: &History, read_back: &BTreeMap<String, ShardState>, sealed: &[node::SealedVolume]) -> Vec<Violation> {
         let over_ns = side::elapsed_ns();
         self.watch();
         let (touched, rotten_states, voters_full) = {
@@ -346,7 +346,7 @@ impl Judge {
             let groups = logs.groups().map(|group| (group, logs.members(group).clone())).collect();
             let lost: BTreeSet<DriveId> = node::inspect::lost_drives(logs.root().rows()).into_iter().collect();
             let heal = rotten_states.difference(&lost).copied().collect();
-            replicas::Placed {
+            replicas::GroupPlacement {
                 founded: node::inspect::groups(&self.cluster.bootstrap),
                 groups,
                 lost,
@@ -538,9 +538,9 @@ impl Judge {
     }
 
     /// What the clients saw. Beyond the budget, keys may be unreadable that the ledger calls lost or that are out of reach, and no others.
-    fn judge_history(&self, history: &History, read_back: &BTreeMap<String, Standing>, ledger: &Ledger) -> Vec<Violation> {
+    fn judge_history(&self, history: &History, read_back: &BTreeMap<String, ShardState>, ledger: &Ledger) -> Vec<Violation> {
         let (mut violations, mut found): (Vec<check::Violation>, Vec<Violation>) = (Vec::new(), Vec::new());
-        for (bucket, Standing { finals, listed }) in read_back {
+        for (bucket, ShardState { finals, listed }) in read_back {
             let lost = self.lost_keys(bucket, ledger);
             let mut unsound = check::read_back(history, bucket, finals);
             let silent = self.out_of_reach(bucket, finals.keys());

@@ -43,7 +43,7 @@ pub fn judge(history: &History, most: Duration) -> Vec<Violation> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use jepsen_like::history::{Action, Seen};
+    use jepsen_like::history::{Action, ObservedObject};
 
     fn operation(begun_s: u64, outcome: Outcome) -> Operation {
         let line = r#"{"client":0,"bucket":"b","key":"k","action":"get","begun":0,"begun_us":0,"ended":1,"ended_us":0,"outcome":"done","revision":null}"#;
@@ -55,7 +55,7 @@ mod tests {
     fn a_key_may_fail_for_a_while_but_no_longer() {
         let history = |good_at: Option<u64>| {
             let outcome =
-                |second| if Some(second) == good_at { Outcome::Read(Seen::Absent) } else { Outcome::Unknown("503 SlowDown".to_owned()) };
+                |second| if Some(second) == good_at { Outcome::Read(ObservedObject::Absent) } else { Outcome::Unknown("503 SlowDown".to_owned()) };
             History { operations: (0..20).map(|second| operation(second, outcome(second))).collect() }
         };
         let most = Duration::from_secs(12);

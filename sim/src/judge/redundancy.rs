@@ -1,7 +1,7 @@
 //! Redundancy comes back: soon after the last fault every version that a key has is whole again on the raw drives, all n shards of each blob, whatever was
 //! lost with drives that do not come back.
 
-use super::ledger::{Ledger, Line, Standing};
+use super::ledger::{Ledger, Line, ShardState};
 use crate::plan::{Aim, Plan, budget};
 use crate::violation::Violation;
 use jepsen_like::scenario::{Fault, Redundancy, Scenario};
@@ -65,6 +65,6 @@ pub async fn judge(ledger: impl Fn() -> Ledger, deadline: Instant) -> Vec<Violat
 
 /// What is missing of a version.
 fn lack(line: &Line) -> Option<String> {
-    let stripe = line.stripes.iter().find(|stripe| stripe.shards.iter().any(|shard| *shard != Standing::Intact))?;
+    let stripe = line.stripes.iter().find(|stripe| stripe.shards.iter().any(|shard| *shard != ShardState::Intact))?;
     Some(format!("{} is not whole on the raw drives: {stripe}", line.key))
 }

@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 
 /// A refounding that an operator is about to make.
 #[derive(Clone)]
-pub struct Planned {
+pub struct PlannedRecovery {
     /// The replica that is gone on from.
     pub from: ReplicaPlace,
     /// Who the group is then: one voter.
@@ -23,13 +23,13 @@ pub struct Planned {
     pub entries: BTreeMap<u64, LoggedEntry>,
 }
 
-impl Planned {
-    fn new(plan: &RecoveryDecision, disk: &dyn Disk) -> Option<Planned> {
+impl PlannedRecovery {
+    fn new(plan: &RecoveryDecision, disk: &dyn Disk) -> Option<PlannedRecovery> {
         let mut view = LogView::default();
         view.advance(disk).ok()?;
         let entries = view.replica(plan.group, plan.from.replica)?.entries.clone();
         let members = plan.newest.recovered(plan.from.node, plan.from.drive, plan.at_s, plan.random)?;
-        Some(Planned { from: plan.from, members, index: plan.whole_to + 1, entries })
+        Some(PlannedRecovery { from: plan.from, members, index: plan.whole_to + 1, entries })
     }
 
     fn is_decided(&self, view: &LogView) -> bool {
@@ -40,7 +40,7 @@ impl Planned {
 
 /// A group that was founded anew.
 #[derive(Clone)]
-pub struct Anew {
+pub struct RecoveredGroup {
     /// The replica with which it was: those with lower ids are of before.
     pub first: ReplicaId,
     pub index: u64,
@@ -51,38 +51,38 @@ pub struct Anew {
 /// What operators plan, and what came of it.
 #[derive(Default)]
 pub struct Refoundings {
-    planned: BTreeMap<GroupId, Planned>,
-    anew: BTreeMap<GroupId, Anew>,
+    planned: BTreeMap<GroupId, PlannedRecovery>,
+    anew: BTreeMap<GroupId, RecoveredGroup>,
 }
 
 impl Refoundings {
     /// An operator begins; the survivor's drive holds `disk`. What was planned before and not decided by now never will be.
     pub fn expect(&mut self, plan: &RecoveryDecision, disk: &dyn Disk) {
         self.planned.remove(&plan.group);
-        self.planned.extend(Planned::new(plan, disk).map(|planned| (plan.group, planned)));
+        self.planned.extend(PlannedRecovery::new(plan, disk).map(|planned| (plan.group, planned)));
     }
 
     /// What was decided since the last call, by what the drives' logs hold.
-    pub fn decided(&mut self, views: &BTreeMap<DriveId, LogView>) -> Vec<Planned> {
-        let is_decided = |_: &GroupId, planned: &mut Planned| views.get(&planned.from.drive).is_some_and(|view| planned.is_decided(view));
+    pub fn decided(&mut self, views: &BTreeMap<DriveId, LogView>) -> Vec<PlannedRecovery> {
+        let is_decided = |_: &GroupId, planned: &mut PlannedRecovery| views.get(&planned.from.drive).is_some_and(|view| planned.is_decided(view));
         self.planned.extract_if(.., is_decided).map(|(_, planned)| planned).collect()
     }
 
     /// `planned` was decided; `before` belonged to the group until then.
-    pub fn done(&mut self, planned: &Planned, before: &Members) {
+    pub fn done(&mut self, planned: &PlannedRecovery, before: &Members) {
         let (group, first, index) = (planned.members.group, planned.members.last, planned.index);
         let mut former: Vec<ReplicaPlace> = before.with_vote().filter(|place| place.replica != planned.from.replica).copied().collect();
         former.extend(self.anew.remove(&group).into_iter().flat_map(|earlier| earlier.former));
-        self.anew.insert(group, Anew { first, index, former });
+        self.anew.insert(group, RecoveredGroup { first, index, former });
     }
 
     /// How a group was founded anew the last time, if it was.
-    pub fn of(&self, group: GroupId) -> Option<&Anew> {
+    pub fn of(&self, group: GroupId) -> Option<&RecoveredGroup> {
         self.anew.get(&group)
     }
 
     /// All groups that were founded anew.
-    pub fn all(&self) -> &BTreeMap<GroupId, Anew> {
+    pub fn all(&self) -> &BTreeMap<GroupId, RecoveredGroup> {
         &self.anew
     }
 }

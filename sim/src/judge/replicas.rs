@@ -2,7 +2,7 @@
 //! explains; what its group can give back to it, it has again soon; and one that nothing heals is replaced soon.
 
 use super::drives::{self, Drives, Harm};
-use super::refoundings::Anew;
+use super::refoundings::RecoveredGroup;
 use crate::cluster::Cluster;
 use crate::violation::Violation;
 use consensus::{GroupSpec, Members, ReplicaPlace, RowsDigest};
@@ -18,7 +18,7 @@ const SETTLE_MAX: Duration = Duration::from_secs(60);
 const FULL_MAX: Duration = Duration::from_secs(240);
 
 /// Who belongs to each group by the logs, and the drives that the root group calls lost.
-pub(super) struct Placed {
+pub(super) struct GroupPlacement {
     /// The groups as they began.
     pub founded: Vec<GroupSpec>,
     pub groups: Vec<(GroupId, Members)>,
@@ -26,12 +26,12 @@ pub(super) struct Placed {
     /// Drives whose replicas have lost nothing but states: their groups give them others, and they stay who they are.
     pub heal: BTreeSet<DriveId>,
     /// Groups that were founded anew.
-    pub anew: BTreeMap<GroupId, Anew>,
+    pub anew: BTreeMap<GroupId, RecoveredGroup>,
     /// Each group must have its full number of voters, and all must run.
     pub full: bool,
 }
 
-impl Placed {
+impl GroupPlacement {
     /// Replicas that were replaced although they only had to be healed.
     fn replaced_without_need(&self) -> Vec<Violation> {
         let stays = |group: GroupId, replica: ReplicaId| {
@@ -123,7 +123,7 @@ pub(super) async fn compare(
     cluster: &Cluster,
     drives: &Drives,
     touched: &BTreeSet<DriveId>,
-    placed: impl Fn() -> Placed,
+    placed: impl Fn() -> GroupPlacement,
 ) -> Vec<Violation> {
     let begun = time::now();
     loop {
@@ -188,9 +188,9 @@ pub(super) async fn compare_rows(cluster: &Cluster, touched: &BTreeSet<DriveId>)
 }
 
 /// The replicas that run by group, what has to come to be otherwise soon, and those that do not run and should.
-type Gathered = (BTreeMap<u64, Vec<Replica>>, Vec<Violation>, Vec<Violation>);
+type GatheredReplicas = (BTreeMap<u64, Vec<Replica>>, Vec<Violation>, Vec<Violation>);
 
-fn gather(cluster: &Cluster, drives: &Drives, touched: &BTreeSet<DriveId>, placed: &Placed) -> Gathered {
+fn gather(cluster: &Cluster, drives: &Drives, touched: &BTreeSet<DriveId>, placed: &GroupPlacement) -> GatheredReplicas {
     let harm = Harm::now(drives, cluster);
     let refused: BTreeSet<DriveId> = cluster.refused().into_keys().filter_map(|place| drives.at(place.node, place.drive)).collect();
     let explained = |drive: DriveId| touched.contains(&drive) || harm.out(drive).is_some();

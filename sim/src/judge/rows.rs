@@ -73,12 +73,12 @@ fn count(rows: &MemoryRows, family: u8) -> u32 {
 
 /// What the rows of a partition name.
 #[derive(Default)]
-struct Named {
+struct ReferencedBlobs {
     blobs: BTreeSet<BlobId>,
     found: Vec<String>,
 }
 
-impl Named {
+impl ReferencedBlobs {
     fn add(&mut self, blobs: &[BlobRef]) {
         for blob in blobs.iter().map(|blob| blob.blob) {
             if !self.blobs.insert(blob) {
@@ -92,7 +92,7 @@ impl Named {
 type KeyBytes = Vec<u8>;
 
 fn partition(rows: &MemoryRows) -> Vec<String> {
-    let mut named = Named::default();
+    let mut named = ReferencedBlobs::default();
     // Uploads whose parts are wanted yet, or wait to be given back.
     let mut uploads: BTreeSet<[u8; 16]> = BTreeSet::new();
     // Objects, their bytes, and uploads under way.
@@ -134,7 +134,7 @@ fn partition(rows: &MemoryRows) -> Vec<String> {
             named.found.push(format!("part {} is of an upload that nothing names", row.part.number));
         }
     });
-    let Named { blobs, mut found } = named;
+    let ReferencedBlobs { blobs, mut found } = named;
     found.extend(indexed(rows, &blobs));
     found.extend(counts(rows, &counted, newest));
     each(rows, keys::NULLS, |key, revision: Revision| {

@@ -14,7 +14,7 @@ use std::fmt;
 /// What was accepted so far in one partition.
 #[derive(Default)]
 pub struct Rules {
-    buckets: BTreeMap<BucketId, Standing>,
+    buckets: BTreeMap<BucketId, BucketState>,
     /// By writer, the counter up to which nothing new may be named.
     settled: BTreeMap<WriterId, u64>,
     /// The last revision that a write of a key made.
@@ -24,7 +24,7 @@ pub struct Rules {
 }
 
 /// An incarnation of a bucket, as the accepted commands left it.
-struct Standing {
+struct BucketState {
     state: State,
     /// The highest that was obeyed.
     attempt: u64,
@@ -34,13 +34,13 @@ struct Standing {
     versions: BTreeSet<(String, VersionId)>,
 }
 
-impl Standing {
-    fn new(state: State, attempt: u64, share: Share) -> Standing {
-        Standing { state, attempt, share, versioning: Versioning::Unversioned, versions: BTreeSet::new() }
+impl BucketState {
+    fn new(state: State, attempt: u64, share: Share) -> BucketState {
+        BucketState { state, attempt, share, versioning: Versioning::Unversioned, versions: BTreeSet::new() }
     }
 
     /// How a bucket stands, for people.
-    fn words(known: Option<&Standing>) -> String {
+    fn words(known: Option<&BucketState>) -> String {
         known.map_or_else(|| "unknown here".to_owned(), |standing| format!("{} under attempt {}", standing.state, standing.attempt))
     }
 
@@ -150,14 +150,14 @@ impl Rules {
                     (standing.attempt, standing.versioning) = (*attempt, *versioning);
                 }
                 known => {
-                    let known = Standing::words(known.as_deref());
+                    let known = BucketState::words(known.as_deref());
                     fence(format!("bucket {bucket} obeyed attempt {attempt} to set its versioning to {versioning:?}; it is {known}"));
                 }
             },
             Command::SetLifecycle { bucket, attempt, .. } if accepted::<()>(reply).is_some() => match self.buckets.get_mut(bucket) {
                 Some(standing) if standing.state == State::Open && *attempt >= standing.attempt => standing.attempt = *attempt,
                 known => {
-                    let known = Standing::words(known.as_deref());
+                    let known = BucketState::words(known.as_deref());
                     fence(format!("bucket {bucket} obeyed attempt {attempt} to have another lifecycle; it is {known}"));
                 }
             },
@@ -199,7 +199,7 @@ impl Rules {
     }
 
     fn obey(&mut self, bucket: BucketId, attempt: u64, share: Share, state: State, fence: &mut impl FnMut(String)) {
-        let standing = self.buckets.entry(bucket).or_insert(Standing::new(state, attempt, share));
+        let standing = self.buckets.entry(bucket).or_insert(BucketState::new(state, attempt, share));
         if attempt < standing.attempt {
             fence(format!("bucket {bucket} obeyed attempt {attempt} to be {state} after it had obeyed {}", standing.attempt));
         }
@@ -214,10 +214,10 @@ impl Rules {
     }
 
     /// The standing of a bucket that took a write to `key`.
-    fn write(&mut self, bucket: BucketId, key: &str, fence: &mut impl FnMut(String)) -> &mut Standing {
+    fn write(&mut self, bucket: BucketId, key: &str, fence: &mut impl FnMut(String)) -> &mut BucketState {
         let nowhere = Share { index: 0, of: 0 };
         let known = self.buckets.contains_key(&bucket);
-        let standing = self.buckets.entry(bucket).or_insert(Standing::new(State::Closed, 0, nowhere));
+        let standing = self.buckets.entry(bucket).or_insert(BucketState::new(State::Closed, 0, nowhere));
         if !known {
             fence(format!("bucket {bucket} took a write to {key}, and was never opened there"));
         } else if standing.state != State::Open {

@@ -25,9 +25,9 @@ struct Identity {
 
 /// Blobs as they were met.
 #[derive(Default)]
-struct Met(BTreeMap<BlobId, Identity>);
+struct VisitedBlobs(BTreeMap<BlobId, Identity>);
 
-impl Met {
+impl VisitedBlobs {
     /// Whether `blob` was met before as another one.
     fn differs(&mut self, blob: BlobId, identity: Identity) -> bool {
         *self.0.entry(blob).or_insert_with(|| identity.clone()) != identity
@@ -39,7 +39,7 @@ impl Met {
 pub fn judge(drives: &Drives, struck: &BTreeSet<(DriveId, String)>) -> Vec<Violation> {
     let say = |text: String| Violation::new("slot-sound", text);
     let mut found = Vec::new();
-    let mut met = Met::default();
+    let mut met = VisitedBlobs::default();
     for (id, place) in drives.iter() {
         let disk = drives.durable(id);
         let label = drives.label(id);
@@ -87,7 +87,7 @@ fn judge_dead(disk: &dyn Disk, at: SlotAddress) -> Result<Vec<String>, String> {
     Ok(found)
 }
 
-fn judge_slot(disk: &dyn Disk, at: SlotAddress, met: &mut Met) -> Result<Vec<String>, String> {
+fn judge_slot(disk: &dyn Disk, at: SlotAddress, met: &mut VisitedBlobs) -> Result<Vec<String>, String> {
     let file = disk.open(&file_name(at), Open::Existing).map_err(|error| error.to_string())?;
     let slot = SlotView::open(&*file).map_err(|error| error.to_string())??;
     let mut found = Vec::new();
@@ -132,7 +132,7 @@ mod tests {
         let blob = BlobId { writer: WriterId(1), counter: 2 };
         let home = Home { bucket: BucketId(1), key_hash: 5 };
         let identity = Identity { home, volume: VolumeId(1), bytes: 9, checksum: 7, shard_checksums: vec![1, 2] };
-        let mut met = Met::default();
+        let mut met = VisitedBlobs::default();
         assert!(!met.differs(blob, identity.clone()));
         assert!(!met.differs(blob, identity.clone()));
         assert!(met.differs(blob, Identity { checksum: 8, ..identity.clone() }));

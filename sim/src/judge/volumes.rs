@@ -1,7 +1,7 @@
 //! A volume takes blobs only after every slot of it is durable: whatever the root group calls open has all its slot files, and these are open under its epoch. No slot
 //! is ever at a later epoch than its volume: it would refuse every fence.
 
-use super::acknowledged::Missing;
+use super::acknowledged::MissingItem;
 use super::drives::Drives;
 use super::logs::Logs;
 use super::rows;
@@ -33,7 +33,7 @@ pub struct Volumes {
 
 impl Volumes {
     /// What is missing of the volumes that were opened since the last call, and what must not be anywhere.
-    pub fn judge(&mut self, logs: &Logs, drives: &Drives) -> (Vec<Missing>, Vec<Violation>) {
+    pub fn judge(&mut self, logs: &Logs, drives: &Drives) -> (Vec<MissingItem>, Vec<Violation>) {
         if logs.root().applied() == self.applied {
             return Default::default();
         }
@@ -121,13 +121,13 @@ pub fn sealed(root: &MemoryRows) -> Vec<Violation> {
     sealed.map(|volume| Violation::new("sealed-for-nothing", format!("volume {} is at epoch {}", volume.id, volume.epoch))).collect()
 }
 
-fn missing_slots(volume: &Volume, drives: &Drives) -> Vec<Missing> {
+fn missing_slots(volume: &Volume, drives: &Drives) -> Vec<MissingItem> {
     let mut found = Vec::new();
     for (index, place) in (0..).zip(&volume.slots) {
         let at = SlotAddress { volume: volume.id, generation: volume.generation, slot: SlotIndex(index) };
         if let Err(reason) = slot(drives.durable(place.drive).as_ref(), at, volume.epoch) {
             let text = format!("I2: volume {} is open, but slot {index} on {}: {reason}", volume.id, drives.label(place.drive));
-            found.push(Missing::of(place.drive, "open-volume-built", text));
+            found.push(MissingItem::of(place.drive, "open-volume-built", text));
         }
     }
     found

@@ -25,7 +25,7 @@ const VALUE: &str = "value";
 
 /// A write of a key that was applied.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Written {
+pub struct WitnessedWrite {
     pub bucket: BucketId,
     /// Where in the group's log.
     pub index: u64,
@@ -49,7 +49,7 @@ pub struct Version {
 
 /// A command as it stands in the log, with its place in its writer's session.
 #[derive(Clone)]
-pub struct Accepted {
+pub struct AcceptedCommand {
     pub session: Session,
     pub command: Bytes,
 }
@@ -61,8 +61,8 @@ pub struct Witness {
     rows: MemoryRows,
     applied: u64,
     writers: BTreeMap<u64, Writer>,
-    written: BTreeMap<String, Vec<Written>>,
-    accepted: VecDeque<Accepted>,
+    written: BTreeMap<String, Vec<WitnessedWrite>>,
+    accepted: VecDeque<AcceptedCommand>,
     rules: Rules,
     expiry: Expiry,
     broken: Vec<Violation>,
@@ -117,27 +117,27 @@ impl Witness {
     }
 
     /// Commands that were applied lately, the oldest first.
-    pub fn accepted(&self) -> impl Iterator<Item = &Accepted> {
+    pub fn accepted(&self) -> impl Iterator<Item = &AcceptedCommand> {
         self.accepted.iter()
     }
 
     /// Writes of `key` in whatever bucket, in their order.
-    pub fn written(&self, key: &str) -> &[Written] {
+    pub fn written(&self, key: &str) -> &[WitnessedWrite] {
         self.written.get(key).map_or(&[], Vec::as_slice)
     }
 
     /// The key that has this home, if it was ever written.
     pub fn key_of(&self, home: Home) -> Option<&str> {
-        let is = |key: &str, written: &[Written]| written.iter().any(|one| Home::of(one.bucket, key) == home);
+        let is = |key: &str, written: &[WitnessedWrite]| written.iter().any(|one| Home::of(one.bucket, key) == home);
         self.written.iter().find(|(key, written)| is(key, written)).map(|(key, _)| key.as_str())
     }
 
     /// The versions that keys have at present, also those that are not current.
-    pub fn living(&self) -> Vec<(&str, &Written, &Version)> {
+    pub fn living(&self) -> Vec<(&str, &WitnessedWrite, &Version)> {
         let rows = self.rows.rows();
         let mut living = Vec::new();
         for (key, written) in &self.written {
-            let stands = |one: &&Written| rows.get(&keys::object(one.bucket, key, one.revision)).is_some();
+            let stands = |one: &&WitnessedWrite| rows.get(&keys::object(one.bucket, key, one.revision)).is_some();
             let standing = written.iter().filter(stands);
             living.extend(standing.filter_map(|one| Some((key.as_str(), one, one.version.as_ref()?))));
         }
@@ -160,7 +160,7 @@ impl Witness {
             return;
         }
         if let Some(session) = session {
-            self.accepted.push_back(Accepted { session, command: Bytes::copy_from_slice(command) });
+            self.accepted.push_back(AcceptedCommand { session, command: Bytes::copy_from_slice(command) });
             self.accepted.drain(..self.accepted.len().saturating_sub(ACCEPTED_MAX));
         }
         let reply = self.machine.apply(&mut self.rows.rows_mut(), command);
@@ -215,7 +215,7 @@ impl Witness {
             _ => return,
         };
         let applied_at = self.rows.rows_mut().version();
-        self.written.entry(key).or_default().push(Written { bucket, index, term, revision, applied_at, version });
+        self.written.entry(key).or_default().push(WitnessedWrite { bucket, index, term, revision, applied_at, version });
     }
 
     fn version(&self, record: &Record) -> Version {

@@ -9,7 +9,7 @@ mod rules;
 
 use crate::violation::Violation;
 use jepsen_like::s3::{Client, Error, Request};
-use ruled::Ruled;
+use ruled::RuledBuckets;
 use runtime::time::{self, Instant};
 use std::time::Duration;
 
@@ -24,13 +24,13 @@ pub struct Lifecycles {
     day: Duration,
     /// Metadata partitions.
     partitions: usize,
-    ruled: Ruled,
+    ruled: RuledBuckets,
 }
 
 impl Lifecycles {
     /// As `seed` draws them, with days of this length.
     pub fn draw(seed: u64, day: Duration, partitions: u16) -> Lifecycles {
-        Lifecycles { day, partitions: usize::from(partitions), ruled: Ruled::draw(seed) }
+        Lifecycles { day, partitions: usize::from(partitions), ruled: RuledBuckets::draw(seed) }
     }
 
     /// Make the buckets, with their rules, until `deadline`.

@@ -26,20 +26,20 @@ pub struct Version {
 }
 
 /// The versions of a key, the oldest first.
-pub type Standing = Vec<Version>;
+pub type VersionStack = Vec<Version>;
 
 /// A key, and how it may stand by now.
 #[derive(Clone, Debug)]
 pub struct Key {
     name: String,
     objects: BTreeMap<u64, Object>,
-    ways: BTreeSet<Standing>,
+    ways: BTreeSet<VersionStack>,
 }
 
 impl Key {
     /// One that was never written.
     pub fn new(name: &str) -> Key {
-        Key { name: name.to_owned(), objects: BTreeMap::new(), ways: BTreeSet::from([Standing::new()]) }
+        Key { name: name.to_owned(), objects: BTreeMap::new(), ways: BTreeSet::from([VersionStack::new()]) }
     }
 
     pub fn name(&self) -> &str {
@@ -53,7 +53,7 @@ impl Key {
 
     /// Some time goes by under `rules`.
     pub fn pass(&mut self, rules: &[Rule], versioning: Versioning) {
-        let mut new: Vec<Standing> = self.ways.iter().cloned().collect();
+        let mut new: Vec<VersionStack> = self.ways.iter().cloned().collect();
         while let Some(standing) = new.pop() {
             for next in self.next(&standing, rules, versioning) {
                 if self.ways.insert(next.clone()) {
@@ -77,7 +77,7 @@ impl Key {
 
     /// The current object was given these tags; `found`: there was one.
     pub fn tag(&mut self, tags: Vec<(String, String)>, found: bool) {
-        let current = |standing: &Standing| standing.last().and_then(|version| version.object);
+        let current = |standing: &VersionStack| standing.last().and_then(|version| version.object);
         // Under nothing but markers there is the last one written, in every way in which there is an object at all.
         let number = self.ways.iter().filter_map(current).max();
         self.change(|standing| (current(standing).is_some() == found).then(|| standing.clone()));
@@ -87,17 +87,17 @@ impl Key {
     }
 
     /// All ways in which it may stand, and of these the ones in which `rules` leave it for good.
-    pub fn ends(&self, rules: &[Rule], versioning: Versioning) -> (&BTreeSet<Standing>, BTreeSet<Standing>) {
-        let is_end = |standing: &&Standing| self.next(standing, rules, versioning).is_empty();
+    pub fn ends(&self, rules: &[Rule], versioning: Versioning) -> (&BTreeSet<VersionStack>, BTreeSet<VersionStack>) {
+        let is_end = |standing: &&VersionStack| self.next(standing, rules, versioning).is_empty();
         (&self.ways, self.ways.iter().filter(is_end).cloned().collect())
     }
 
-    fn change(&mut self, change: impl Fn(&Standing) -> Option<Standing>) {
+    fn change(&mut self, change: impl Fn(&VersionStack) -> Option<VersionStack>) {
         self.ways = self.ways.iter().filter_map(change).collect();
     }
 
     /// What it is after one thing more has gone.
-    fn next(&self, standing: &[Version], rules: &[Rule], versioning: Versioning) -> Vec<Standing> {
+    fn next(&self, standing: &[Version], rules: &[Rule], versioning: Versioning) -> Vec<VersionStack> {
         let enabled = || rules.iter().filter(|rule| rule.enabled && has_prefix(&rule.filter, &self.name));
         let mut next = Vec::new();
         for (at, version) in standing.iter().enumerate() {
@@ -133,14 +133,14 @@ pub fn aborts(rules: &[Rule], key: &str) -> bool {
 }
 
 /// `version` comes on top; a key has one null version at most.
-fn with(standing: &[Version], version: Version) -> Standing {
+fn with(standing: &[Version], version: Version) -> VersionStack {
     let stays = |other: &&Version| !(version.null && other.null);
     standing.iter().filter(stays).copied().chain([version]).collect()
 }
 
-fn deleted(standing: &[Version], versioning: Versioning) -> Standing {
+fn deleted(standing: &[Version], versioning: Versioning) -> VersionStack {
     match versioning {
-        Versioning::Unversioned => Standing::new(),
+        Versioning::Unversioned => VersionStack::new(),
         Versioning::Enabled => with(standing, Version { object: None, null: false }),
         Versioning::Suspended => with(standing, Version { object: None, null: true }),
     }
@@ -200,7 +200,7 @@ mod tests {
         texts(&key.ends(rules, versioning).1)
     }
 
-    fn texts(standings: &BTreeSet<Standing>) -> Vec<String> {
+    fn texts(standings: &BTreeSet<VersionStack>) -> Vec<String> {
         let version = |version: &Version| version.object.map_or_else(|| "m".to_owned(), |number| number.to_string());
         let mut texts: Vec<String> = standings.iter().map(|standing| standing.iter().map(version).collect()).collect();
         texts.sort();

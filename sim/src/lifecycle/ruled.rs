@@ -1,8 +1,8 @@
-//! [`Ruled`]: buckets under rules of all kinds. What is written in them is drawn before the run, and entered in the model of its key as soon
+//! [`RuledBuckets`]: buckets under rules of all kinds. What is written in them is drawn before the run, and entered in the model of its key as soon
 //! as its outcome is known; a key with a write of unknown outcome is left out from then on. When all days are over, what the model
 //! lets go must be gone, and all else must be there, byte for byte and with its tags.
 
-use super::model::{Key, Object, Standing, Version, aborts};
+use super::model::{Key, Object, VersionStack, Version, aborts};
 use super::rules::{self, DAYS_SOON_MAX, FOLDERS, SIZES, TAGS};
 use super::{LAG, insist, versioning};
 use crate::violation::Violation;
@@ -75,7 +75,7 @@ struct Upload {
 
 /// The buckets, and what is done in them.
 #[derive(Clone)]
-pub struct Ruled {
+pub struct RuledBuckets {
     steps: Vec<Step>,
     buckets: Vec<Bucket>,
     /// Writes by the ETags of their contents.
@@ -83,10 +83,10 @@ pub struct Ruled {
 }
 
 /// What a listing shows of a key, the oldest version first, each with its id.
-type Listed = BTreeMap<String, Vec<(Version, String)>>;
+type ListedVersions = BTreeMap<String, Vec<(Version, String)>>;
 
-impl Ruled {
-    pub fn draw(seed: u64) -> Ruled {
+impl RuledBuckets {
+    pub fn draw(seed: u64) -> RuledBuckets {
         let stream = |purpose| stream_for(seed, purpose, 0, 0);
         let (mut of_rules, mut of_steps) = (stream("lifecycle rules"), stream("lifecycle steps"));
         let keys = || FOLDERS.iter().flat_map(|folder| (0..KEYS_IN_FOLDER).map(move |number| format!("{folder}{number}")));
@@ -114,7 +114,7 @@ impl Ruled {
                 steps.insert(of_rules.random_range(steps.len() / 4..steps.len()), Step::Rules(bucket, rules));
             }
         }
-        Ruled { steps, buckets, written: BTreeMap::new() }
+        RuledBuckets { steps, buckets, written: BTreeMap::new() }
     }
 
     /// Make the buckets, with their rules.
@@ -162,7 +162,7 @@ impl Ruled {
     }
 
     async fn act(&mut self, client: &Client, number: u64, bucket: usize, name: &str, act: Act) {
-        let Ruled { buckets, written, .. } = self;
+        let RuledBuckets { buckets, written, .. } = self;
         let Bucket { name: bucket, versioning, rules, keys, .. } = &mut buckets[bucket];
         let (bucket, Some(mut key)): (&str, _) = (bucket, keys.remove(name)) else { return };
         let request = |method| Request::object(method, bucket, name);
@@ -239,9 +239,9 @@ impl Ruled {
         Ok(bucket.judge(&listed, &uploads))
     }
 
-    async fn list(&self, client: &Client, bucket: &str) -> Result<Listed, Error> {
+    async fn list(&self, client: &Client, bucket: &str) -> Result<ListedVersions, Error> {
         let root = client.call(&Request::bucket("GET", bucket).query("versions", "")).await?.xml().await?;
-        let mut listed = Listed::new();
+        let mut listed = ListedVersions::new();
         // The newest first.
         for row in root.children.iter().rev() {
             let object = match row.name.as_str() {
@@ -314,12 +314,12 @@ impl Bucket {
     }
 
     /// What is gone that no rule takes, and what is there yet that some rule must take, by the listings of versions and of uploads.
-    fn judge(&self, listed: &Listed, uploads: &BTreeSet<&str>) -> (Vec<Violation>, Vec<String>) {
+    fn judge(&self, listed: &ListedVersions, uploads: &BTreeSet<&str>) -> (Vec<Violation>, Vec<String>) {
         let (mut wrong, mut late) = (Vec::new(), Vec::new());
         for key in self.keys.values() {
-            let standing: Standing = listed.get(key.name()).into_iter().flatten().map(|(version, _)| *version).collect();
+            let standing: VersionStack = listed.get(key.name()).into_iter().flatten().map(|(version, _)| *version).collect();
             let (ways, ends) = key.ends(&self.rules, self.versioning);
-            let text = |may: &BTreeSet<Standing>| {
+            let text = |may: &BTreeSet<VersionStack>| {
                 let may: Vec<String> = may.iter().take(WAYS_TOLD).map(|way| words(key, way)).collect();
                 format!("{} of {} is {}, and by its rules may be {}", key.name(), self.name, words(key, &standing), may.join(", or "))
             };
@@ -433,7 +433,7 @@ mod tests {
     #[test]
     fn a_seed_draws_the_same_and_few_steps_for_each_key() {
         let places = |seed| -> Vec<(usize, String)> {
-            let steps = Ruled::draw(seed).steps.into_iter();
+            let steps = RuledBuckets::draw(seed).steps.into_iter();
             steps.filter_map(|step| if let Step::Key(bucket, key, _) = step { Some((bucket, key)) } else { None }).collect()
         };
         assert_eq!(places(7), places(7));

@@ -1,7 +1,7 @@
 //! What a fault strikes, as far as only the run can tell: leaders, the node at a waypoint, drives that hold something.
 
 use super::World;
-use crate::plan::{Aim, Place, Planned, node_names, sides};
+use crate::plan::{Aim, DriveAddress, PlannedFault, node_names, sides};
 use jepsen_like::scenario::Strikes;
 use protocol::{DriveId, GroupId, NodeId, ROOT, VolumeId};
 use rand::Rng;
@@ -15,11 +15,11 @@ pub const LOGS: &str = "raft";
 
 /// What is struck.
 #[derive(Clone, Default, Debug)]
-pub struct Struck {
+pub struct FaultTarget {
     pub nodes: Vec<usize>,
     /// Nodes in an arrangement.
     pub groups: Vec<Vec<usize>>,
-    pub drives: Vec<Place>,
+    pub drives: Vec<DriveAddress>,
     /// Where on the drives; "" is anywhere.
     pub folder: &'static str,
     pub clients: bool,
@@ -30,7 +30,7 @@ pub struct Struck {
     pub partitions: Vec<GroupId>,
 }
 
-impl std::fmt::Display for Struck {
+impl std::fmt::Display for FaultTarget {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         if self.clients {
             return write!(formatter, "the clients");
@@ -42,7 +42,7 @@ impl std::fmt::Display for Struck {
             return write!(formatter, "all {} partitions", self.partitions.len());
         }
         if !self.drives.is_empty() {
-            let drives: Vec<String> = self.drives.iter().map(Place::to_string).collect();
+            let drives: Vec<String> = self.drives.iter().map(DriveAddress::to_string).collect();
             return formatter.write_str(&drives.join(", "));
         }
         if !self.groups.is_empty() {
@@ -56,13 +56,13 @@ impl World {
     /// What `planned` strikes now; `None` if there is nothing. `first` is what the fault struck that it follows.
     pub(super) fn resolve(
         &self,
-        planned: &Planned,
+        planned: &PlannedFault,
         reached: Option<&ReachedWaypoint>,
-        first: Option<&Struck>,
+        first: Option<&FaultTarget>,
         random: &mut ChaCha12Rng,
-    ) -> Option<Struck> {
+    ) -> Option<FaultTarget> {
         let of_drives = planned.fault.strikes() == Strikes::Drives;
-        let mut struck = Struck::default();
+        let mut struck = FaultTarget::default();
         match &planned.aim {
             Aim::Nodes(nodes) => struck.nodes = nodes.clone(),
             Aim::Groups(groups) => struck.groups = groups.clone(),
@@ -110,8 +110,8 @@ impl World {
     }
 
     /// The drives that hold something in `folder` that was ever written.
-    fn holding(&self, among: &[Place], folder: &str) -> Vec<Place> {
-        let holds = |place: &&Place| {
+    fn holding(&self, among: &[DriveAddress], folder: &str) -> Vec<DriveAddress> {
+        let holds = |place: &&DriveAddress| {
             let drive = self.drive(**place);
             drive.gone().is_none() && drive.files().iter().any(|file| file.bytes > 0 && file.name.starts_with(folder))
         };
@@ -144,9 +144,9 @@ impl World {
     }
 
     /// Where a drive of a node is.
-    pub(super) fn place(&self, node: usize, drive: DriveId) -> Option<Place> {
+    pub(super) fn place(&self, node: usize, drive: DriveId) -> Option<DriveAddress> {
         let ids = ::node::drives::ids(NodeId(node as u64 + 1));
-        ids.take(self.shape.drives_per_node).position(|id| id == drive).map(|drive| Place { node, drive })
+        ids.take(self.shape.drives_per_node).position(|id| id == drive).map(|drive| DriveAddress { node, drive })
     }
 }
 

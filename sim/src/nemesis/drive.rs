@@ -3,8 +3,8 @@
 //! log.
 
 use super::aim::SHARDS;
-use super::{Blow, World};
-use crate::plan::{Place, Planned};
+use super::{FaultStrike, World};
+use crate::plan::{DriveAddress, PlannedFault};
 use jepsen_like::scenario::Fault;
 use rand::Rng;
 use rand_chacha::ChaCha12Rng;
@@ -24,13 +24,13 @@ const SECTOR_BYTES: u64 = 512;
 const DRAWS_MAX: usize = 20;
 
 /// Take the copies that an old-drive fault will bring back.
-pub fn copies(world: &World, planned: &Planned, random: &mut ChaCha12Rng) -> Vec<(Place, SimDrive)> {
+pub fn copies(world: &World, planned: &PlannedFault, random: &mut ChaCha12Rng) -> Vec<(DriveAddress, SimDrive)> {
     let Some(struck) = world.resolve(planned, None, None, &mut random.clone()) else { return Vec::new() };
     struck.drives.iter().map(|place| (*place, world.drive(*place).copy("an old copy"))).collect()
 }
 
 /// Strike and heal.
-pub async fn carry_out(blow: &Blow<'_>, copies: Vec<(Place, SimDrive)>, random: &mut ChaCha12Rng) {
+pub async fn carry_out(blow: &FaultStrike<'_>, copies: Vec<(DriveAddress, SimDrive)>, random: &mut ChaCha12Rng) {
     let (world, places) = (blow.world, &blow.struck.drives);
     let folder = match blow.planned.fault {
         // A log that forgets what it acknowledged is more than any quorum bears: see `budget`.
@@ -73,7 +73,7 @@ pub async fn carry_out(blow: &Blow<'_>, copies: Vec<(Place, SimDrive)>, random: 
 }
 
 /// Change drives while their machines are down.
-async fn exchange(world: &World, places: &[Place], change: impl FnOnce()) {
+async fn exchange(world: &World, places: &[DriveAddress], change: impl FnOnce()) {
     let mut nodes: Vec<usize> = places.iter().map(|place| place.node).collect();
     nodes.sort_unstable();
     nodes.dedup();
@@ -85,7 +85,7 @@ async fn exchange(world: &World, places: &[Place], change: impl FnOnce()) {
 }
 
 /// The first place's drive shows in the second place as well, whose node starts again and finds it there.
-async fn mounted_twice(blow: &Blow<'_>) {
+async fn mounted_twice(blow: &FaultStrike<'_>) {
     let world = blow.world;
     let [one, again] = blow.struck.drives[..] else { return blow.let_go() };
     world.kill(again.node);
@@ -100,7 +100,7 @@ async fn mounted_twice(blow: &Blow<'_>) {
 }
 
 /// Shards cannot be reached for a moment, just when their node starts and reads them.
-async fn unreadable(blow: &Blow<'_>, random: &mut ChaCha12Rng) {
+async fn unreadable(blow: &FaultStrike<'_>, random: &mut ChaCha12Rng) {
     let (world, places) = (blow.world, &blow.struck.drives);
     let nodes: BTreeSet<usize> = places.iter().map(|place| place.node).collect();
     nodes.iter().for_each(|node| world.kill(*node));
@@ -121,7 +121,7 @@ async fn unreadable(blow: &Blow<'_>, random: &mut ChaCha12Rng) {
 }
 
 /// Full, slow or stuck, for a while.
-async fn condition(blow: &Blow<'_>, random: &mut ChaCha12Rng) {
+async fn condition(blow: &FaultStrike<'_>, random: &mut ChaCha12Rng) {
     let (world, number, fault) = (blow.world, blow.planned.number, blow.planned.fault);
     // Full at once, in the middle of some later write, or to where it takes no shards and everything else.
     let free = match random.random_range(0..3) {
@@ -190,7 +190,7 @@ pub(super) fn anywhere<'f>(drive: &SimDrive, files: &'f [Entry], random: &mut Ch
 }
 
 impl World {
-    fn set_conditions(&self, place: Place) {
+    fn set_conditions(&self, place: DriveAddress) {
         let conditions = self.standing().drives.entry(place).or_default().clone();
         let drive = self.drive(place);
         drive.set_free(conditions.full.values().min().copied());
@@ -201,7 +201,7 @@ impl World {
 
     /// A drive that is healed serves again only after its node's start, if its process has closed it; replicas that stopped for
     /// want of room run again by themselves.
-    async fn restart_if_it_gave_up(&self, place: Place) {
+    async fn restart_if_it_gave_up(&self, place: DriveAddress) {
         let patience = time::now() + BY_ITSELF;
         while time::now() < patience && self.gave_up(place, false) && !self.gave_up(place, true) {
             time::sleep(LOOK).await;
@@ -214,7 +214,7 @@ impl World {
     }
 
     /// Whether something of a drive does not run; with `closed`, whether its process has closed it altogether.
-    fn gave_up(&self, place: Place, closed: bool) -> bool {
+    fn gave_up(&self, place: DriveAddress, closed: bool) -> bool {
         let id = self.id(place);
         self.cluster.node(place.node).is_some_and(|node| {
             let stopped = node.host().status().iter().any(|replica| replica.drive == id && replica.trouble.is_some());

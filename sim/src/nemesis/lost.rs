@@ -1,6 +1,6 @@
 //! A drive is declared lost, through some node, as an operator would: its replicas are replaced by others elsewhere.
 
-use super::{Blow, Stage};
+use super::{FaultStrike, Stage};
 use rand::Rng;
 use rand_chacha::ChaCha12Rng;
 use runtime::{side::Machine, time};
@@ -11,7 +11,7 @@ const ATTEMPT: Duration = Duration::from_secs(8);
 const ATTEMPTS: usize = 8;
 
 /// Strike: there is nothing to heal, a lost drive stays lost.
-pub async fn carry_out(blow: &Blow<'_>, random: &mut ChaCha12Rng) {
+pub async fn carry_out(blow: &FaultStrike<'_>, random: &mut ChaCha12Rng) {
     let world = blow.world;
     blow.let_go();
     for place in &blow.struck.drives {

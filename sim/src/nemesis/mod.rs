@@ -1,7 +1,7 @@
 //! The nemesis: carries the faults of a plan out on simulated machines, links, clocks and drives, and heals them.
 //!
 //! Invariant: faults that overlap compose. What several hold (a dead machine, a full drive, a slow link) stays as long as
-//! one of them does: each effect is counted, or kept with the number of its fault, in [`Standing`].
+//! one of them does: each effect is counted, or kept with the number of its fault, in [`ActiveFaults`].
 //!
 //! A strike that finds nothing to strike (no leader, no shard, a waypoint that is not reached) does nothing and says so.
 
@@ -20,8 +20,8 @@ mod stray;
 
 use crate::cluster::Cluster;
 use crate::judge::Judge;
-use crate::plan::{Moment, Place, Plan, Planned, Shape};
-use aim::Struck;
+use crate::plan::{Moment, DriveAddress, Plan, PlannedFault, Shape};
+use aim::FaultTarget;
 use jepsen_like::scenario::{Fault, Strikes};
 use protocol::{DriveId, NodeId};
 use runtime::side::{self, Machine, ReachedWaypoint, SimDrive};
@@ -29,14 +29,14 @@ use runtime::sync::Notify;
 use runtime::task;
 use runtime::time::{self, Instant};
 use serde::{Deserialize, Serialize};
-use standing::Standing;
+use standing::ActiveFaults;
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 /// What the nemesis did, for the timeline of a run.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Deed {
+pub struct FaultEvent {
     /// Number of the fault in the plan.
     pub number: u64,
     /// After the start of the workloads.
@@ -61,23 +61,23 @@ pub enum Stage {
 
 /// All that the nemesis did.
 #[derive(Clone, Default, Debug)]
-pub struct Deeds {
-    pub deeds: Vec<Deed>,
+pub struct FaultLog {
+    pub deeds: Vec<FaultEvent>,
     /// Drives of which bytes were lost, changed or taken away; a node may refuse them.
-    pub damaged: BTreeSet<Place>,
+    pub damaged: BTreeSet<DriveAddress>,
     /// Drives of which the state of some replica rotted: that alone is healed.
-    pub rotten_states: BTreeSet<Place>,
+    pub rotten_states: BTreeSet<DriveAddress>,
     /// Places where another drive or an old copy was put.
-    pub exchanged: BTreeSet<Place>,
+    pub exchanged: BTreeSet<DriveAddress>,
     /// New drives that their nodes did not take, and why.
     pub refused_new: Vec<String>,
     /// What fenced slots said that they hold.
     pub sealed: Vec<node::SealedVolume>,
 }
 
-impl Deeds {
+impl FaultLog {
     /// Faults that found nothing to strike.
-    pub fn idle(&self) -> impl Iterator<Item = &Deed> {
+    pub fn idle(&self) -> impl Iterator<Item = &FaultEvent> {
         self.deeds.iter().filter(|deed| deed.stage == Stage::Idle)
     }
 }
@@ -90,22 +90,22 @@ struct World {
     clients: Machine,
     shape: Shape,
     start: Instant,
-    standing: Mutex<Standing>,
+    standing: Mutex<ActiveFaults>,
     /// Some fault is over.
     over: Notify,
-    done: Mutex<Deeds>,
+    done: Mutex<FaultLog>,
 }
 
 /// Let the plan's faults strike, each healed after its time, counted from `start`; returns when all are healed and what is
 /// not running was started again, as an operator would.
-pub async fn carry_out(cluster: &Arc<Cluster>, judge: &Arc<Judge>, clients: &Machine, plan: &Plan, start: Instant) -> Deeds {
+pub async fn carry_out(cluster: &Arc<Cluster>, judge: &Arc<Judge>, clients: &Machine, plan: &Plan, start: Instant) -> FaultLog {
     let world = Arc::new(World {
         cluster: cluster.clone(),
         judge: judge.clone(),
         clients: clients.clone(),
         shape: plan.shape,
         start,
-        standing: Mutex::new(Standing::new(plan)),
+        standing: Mutex::new(ActiveFaults::new(plan)),
         over: Notify::new(),
         done: Mutex::default(),
     });
@@ -121,14 +121,14 @@ pub async fn carry_out(cluster: &Arc<Cluster>, judge: &Arc<Judge>, clients: &Mac
 }
 
 /// One fault, from its time to its healing. Those that follow it hear of its end.
-async fn strike(world: Arc<World>, planned: Planned) {
+async fn strike(world: Arc<World>, planned: PlannedFault) {
     let struck = carry_out_one(&world, &planned).await;
     world.standing().over.insert(planned.number, struck);
     world.over.notify_waiters();
 }
 
 /// What it struck, if anything.
-async fn carry_out_one(world: &Arc<World>, planned: &Planned) -> Option<Struck> {
+async fn carry_out_one(world: &Arc<World>, planned: &PlannedFault) -> Option<FaultTarget> {
     let idle = |what: String| {
         world.note(planned, Stage::Idle, what);
         None
@@ -171,7 +171,7 @@ async fn carry_out_one(world: &Arc<World>, planned: &Planned) -> Option<Struck> 
         struck.drives = copies.iter().map(|(place, _)| *place).collect();
     }
     world.note(planned, Stage::Struck, format!("{} {struck}", planned.fault.name()));
-    let blow = Blow { world, planned, struck, held: Mutex::new(reached) };
+    let blow = FaultStrike { world, planned, struck, held: Mutex::new(reached) };
     match planned.fault.strikes() {
         _ if rot::strikes(planned.fault) => rot::carry_out(&blow, &mut random).await,
         _ if planned.fault == Fault::GroupsRecovered => recover::carry_out(&blow, &mut random).await,
@@ -193,15 +193,15 @@ async fn carry_out_one(world: &Arc<World>, planned: &Planned) -> Option<Struck> 
 }
 
 /// A fault that strikes now.
-struct Blow<'a> {
+struct FaultStrike<'a> {
     world: &'a Arc<World>,
-    planned: &'a Planned,
-    struck: Struck,
+    planned: &'a PlannedFault,
+    struck: FaultTarget,
     /// A task that stands at the waypoint, until the fault has struck.
     held: Mutex<Option<ReachedWaypoint>>,
 }
 
-impl Blow<'_> {
+impl FaultStrike<'_> {
     /// The fault has struck: who stands at the waypoint goes on.
     fn let_go(&self) {
         self.held.lock().expect("nothing panics under this lock").take();
@@ -215,12 +215,12 @@ impl Blow<'_> {
 }
 
 impl World {
-    fn standing(&self) -> MutexGuard<'_, Standing> {
+    fn standing(&self) -> MutexGuard<'_, ActiveFaults> {
         self.standing.lock().expect("nothing panics under this lock")
     }
 
     /// Wait until the fault `number` is over: what it struck.
-    async fn struck_by(&self, number: u64) -> Option<Struck> {
+    async fn struck_by(&self, number: u64) -> Option<FaultTarget> {
         loop {
             let news = self.over.notified();
             if let Some(struck) = self.standing().over.get(&number) {
@@ -234,21 +234,21 @@ impl World {
         &self.cluster.machines[node]
     }
 
-    fn drive(&self, place: Place) -> &SimDrive {
+    fn drive(&self, place: DriveAddress) -> &SimDrive {
         &self.machine(place.node).drives()[place.drive]
     }
 
-    fn id(&self, place: Place) -> DriveId {
+    fn id(&self, place: DriveAddress) -> DriveId {
         ::node::drives::ids(NodeId(place.node as u64 + 1)).nth(place.drive).expect("a node has few drives")
     }
 
-    fn note(&self, planned: &Planned, stage: Stage, what: String) {
+    fn note(&self, planned: &PlannedFault, stage: Stage, what: String) {
         runtime::probe::note_event("nemesis", what.as_bytes());
-        let deed = Deed { number: planned.number, at: time::now().saturating_duration_since(self.start), stage, what };
+        let deed = FaultEvent { number: planned.number, at: time::now().saturating_duration_since(self.start), stage, what };
         self.done.lock().expect("nothing panics under this lock").deeds.push(deed);
     }
 
-    fn damaged(&self, places: &[Place]) {
+    fn damaged(&self, places: &[DriveAddress]) {
         self.done.lock().expect("nothing panics under this lock").damaged.extend(places);
     }
 }

@@ -4,7 +4,7 @@
 //! the latest in the plan shows.
 
 use super::standing::End;
-use super::{Blow, World};
+use super::{FaultStrike, World};
 use jepsen_like::scenario::{Fault, Side};
 use rand::Rng;
 use rand::seq::SliceRandom;
@@ -14,7 +14,7 @@ use runtime::time;
 use std::time::Duration;
 
 /// Strike and heal.
-pub async fn carry_out(blow: &Blow<'_>, random: &mut ChaCha12Rng) {
+pub async fn carry_out(blow: &FaultStrike<'_>, random: &mut ChaCha12Rng) {
     let world = blow.world;
     let struck: Vec<End> =
         if blow.struck.clients { vec![End::Clients] } else { blow.struck.nodes.iter().map(|node| End::Node(*node)).collect() };
@@ -116,7 +116,7 @@ fn between(groups: &[Vec<usize>], apart: impl Fn(usize, usize) -> bool) -> Cut {
 }
 
 /// Silence that comes and goes.
-async fn flap(blow: &Blow<'_>, cut: &Cut, random: &mut ChaCha12Rng) {
+async fn flap(blow: &FaultStrike<'_>, cut: &Cut, random: &mut ChaCha12Rng) {
     blow.let_go();
     let end = time::now() + blow.planned.lasts();
     while time::now() < end {
@@ -127,7 +127,7 @@ async fn flap(blow: &Blow<'_>, cut: &Cut, random: &mut ChaCha12Rng) {
 }
 
 /// The struck are cut off one after another in the first half of the time, and come back in another order in the second.
-async fn swizzle(blow: &Blow<'_>, random: &mut ChaCha12Rng) {
+async fn swizzle(blow: &FaultStrike<'_>, random: &mut ChaCha12Rng) {
     blow.let_go();
     let world = blow.world;
     let mut nodes = blow.struck.nodes.clone();
@@ -146,7 +146,7 @@ async fn swizzle(blow: &Blow<'_>, random: &mut ChaCha12Rng) {
 }
 
 /// Let all directions to and from the struck be like `link`.
-async fn change(blow: &Blow<'_>, struck: &[End], link: &Link) {
+async fn change(blow: &FaultStrike<'_>, struck: &[End], link: &Link) {
     let (world, number) = (blow.world, blow.planned.number);
     let ways = Cut::both(struck, &world.everybody());
     for way in &ways.0 {
@@ -160,7 +160,7 @@ async fn change(blow: &Blow<'_>, struck: &[End], link: &Link) {
     }
 }
 
-async fn slow_accept(blow: &Blow<'_>, random: &mut ChaCha12Rng) {
+async fn slow_accept(blow: &FaultStrike<'_>, random: &mut ChaCha12Rng) {
     let (world, number) = (blow.world, blow.planned.number);
     let pause = Duration::from_millis(random.random_range(50..1500));
     for node in &blow.struck.nodes {

@@ -1,6 +1,6 @@
 //! Faults of processes: killed with and without a sound, cut from power, paused, restarted in order, and leaders moved.
 
-use super::{Blow, World};
+use super::{FaultStrike, World};
 use jepsen_like::scenario::Fault;
 use rand::Rng;
 use rand_chacha::ChaCha12Rng;
@@ -22,7 +22,7 @@ enum Death<'a> {
 }
 
 /// Strike and heal; false: the fault is none of processes.
-pub async fn carry_out(blow: &Blow<'_>, random: &mut ChaCha12Rng) -> bool {
+pub async fn carry_out(blow: &FaultStrike<'_>, random: &mut ChaCha12Rng) -> bool {
     let (world, nodes) = (blow.world, &blow.struck.nodes);
     match blow.planned.fault {
         Fault::Kill => nodes.iter().for_each(|node| world.take_down(*node, Death::Kill)),
@@ -57,7 +57,7 @@ pub async fn carry_out(blow: &Blow<'_>, random: &mut ChaCha12Rng) -> bool {
 }
 
 /// Wait until some drive of the struck nodes has stopped halfway through a write, at most as long as the fault lasts.
-async fn mid_write(blow: &Blow<'_>, random: &mut ChaCha12Rng) {
+async fn mid_write(blow: &FaultStrike<'_>, random: &mut ChaCha12Rng) {
     let machines: Vec<_> = blow.struck.nodes.iter().map(|node| blow.world.machine(*node)).collect();
     let mut lost = Vec::new();
     for drive in machines.iter().filter(|machine| !machine.is_dead()).flat_map(|machine| machine.drives()) {
@@ -70,7 +70,7 @@ async fn mid_write(blow: &Blow<'_>, random: &mut ChaCha12Rng) {
     }
 }
 
-async fn pause(blow: &Blow<'_>) {
+async fn pause(blow: &FaultStrike<'_>) {
     let (world, nodes) = (blow.world, &blow.struck.nodes);
     let mut paused = Vec::new();
     for node in nodes.iter().copied().filter(|node| !world.machine(*node).is_dead()) {
@@ -95,7 +95,7 @@ async fn pause(blow: &Blow<'_>) {
 }
 
 /// Each node in its turn: an orderly stop, and a start.
-async fn rolling_restart(blow: &Blow<'_>, random: &mut ChaCha12Rng) {
+async fn rolling_restart(blow: &FaultStrike<'_>, random: &mut ChaCha12Rng) {
     let (world, nodes) = (blow.world, &blow.struck.nodes);
     blow.let_go();
     let turn = blow.planned.lasts() / nodes.len().max(1) as u32;

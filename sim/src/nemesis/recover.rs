@@ -7,8 +7,8 @@
 //!
 //! They come back one after another, each when the one before was told: most of the former voters together would go on as the group that they were.
 
-use super::{Blow, Stage, World};
-use crate::cluster::Errand;
+use super::{FaultStrike, Stage, World};
+use crate::cluster::OfflineTask;
 use crate::plan::node_names;
 use ::node::recover::{Plan, RecoveryRequest, Refusal, carry_out as tool, plan};
 use ::node::settings::ConsensusSettings;
@@ -42,7 +42,7 @@ const TOLD_MAX: Duration = Duration::from_secs(60);
 const LOOK: Duration = Duration::from_millis(50);
 
 /// Strike, recover, and heal.
-pub async fn carry_out(blow: &Blow<'_>, random: &mut ChaCha12Rng) {
+pub async fn carry_out(blow: &FaultStrike<'_>, random: &mut ChaCha12Rng) {
     let (world, lost) = (blow.world, &blow.struck.nodes);
     blow.let_go();
     let left: Vec<usize> = (0..world.shape.nodes()).filter(|node| !lost.contains(node)).collect();
@@ -102,7 +102,7 @@ fn take_down(world: &World, nodes: &[usize], random: &mut ChaCha12Rng) {
 }
 
 /// What the operator does for one group: the replica with which it goes on.
-async fn recover(blow: &Blow<'_>, group: GroupId, left: &[usize], random: &mut ChaCha12Rng) -> Option<ReplicaId> {
+async fn recover(blow: &FaultStrike<'_>, group: GroupId, left: &[usize], random: &mut ChaCha12Rng) -> Option<ReplicaId> {
     let world = blow.world;
     let note = |what: String| world.note(blow.planned, Stage::Told, what);
     let cut = random.random_bool(0.5).then(|| random.random_range(0..OPERATIONS_UNTIL_CUT));
@@ -159,7 +159,7 @@ async fn run(world: &World, plan: Plan, cut: Option<u64>, random: &mut ChaCha12R
         *told.lock().expect("nothing panics under this lock") = Some(done);
     };
     let machine: &Machine = world.machine(place.node);
-    world.cluster.send(place.node, Some(Errand { drive: place.drive, work: Arc::new(work) }));
+    world.cluster.send(place.node, Some(OfflineTask { drive: place.drive, work: Arc::new(work) }));
     if let Some(operations) = cut {
         world.drive(place).cut_power_after(operations, random);
     }

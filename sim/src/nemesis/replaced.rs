@@ -1,7 +1,7 @@
 //! A drive fails for good, and an operator swaps it for an empty disk. His word is a file in its folder, as `keepstone drive replace` writes it; the node does the
 //! rest, while it runs or when it starts.
 
-use super::{Blow, Stage};
+use super::{FaultStrike, Stage};
 use crate::plan::DRIVE_BYTES;
 use ::drive::{Inspection, REQUEST};
 use ::node::replacement::{REFUSED, print};
@@ -22,7 +22,7 @@ const LOOK: Duration = Duration::from_millis(500);
 const PATIENCE: Duration = Duration::from_secs(180);
 
 /// Strike: each drive until its node has taken the new one.
-pub(super) async fn carry_out(blow: &Blow<'_>, random: &mut ChaCha12Rng) {
+pub(super) async fn carry_out(blow: &FaultStrike<'_>, random: &mut ChaCha12Rng) {
     let world = blow.world;
     world.damaged(&blow.struck.drives);
     blow.let_go();

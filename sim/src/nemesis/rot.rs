@@ -2,8 +2,8 @@
 //! and the databases of replicas.
 
 use super::drive::anywhere;
-use super::{Blow, World};
-use crate::plan::Place;
+use super::{FaultStrike, World};
+use crate::plan::DriveAddress;
 use consensus::inspect::{EntrySector, LogView, entry_sectors};
 use jepsen_like::scenario::Fault;
 use protocol::GroupId;
@@ -28,7 +28,7 @@ pub fn strikes(fault: Fault) -> bool {
 }
 
 /// Strike and heal.
-pub async fn carry_out(blow: &Blow<'_>, random: &mut ChaCha12Rng) {
+pub async fn carry_out(blow: &FaultStrike<'_>, random: &mut ChaCha12Rng) {
     let world = blow.world;
     if blow.planned.fault == Fault::StateRot {
         // Pages that a process has in memory rot unseen: every other time it is gone, and its next life reads them.
@@ -73,7 +73,7 @@ pub async fn carry_out(blow: &Blow<'_>, random: &mut ChaCha12Rng) {
 }
 
 /// Entries in the log of a drive that are still needed and were committed.
-fn committed(world: &World, place: Place) -> BTreeSet<(GroupId, u64)> {
+fn committed(world: &World, place: DriveAddress) -> BTreeSet<(GroupId, u64)> {
     let mut view = LogView::default();
     if view.advance(world.drive(place).inspect().as_ref()).is_err() {
         return BTreeSet::new();
@@ -87,7 +87,7 @@ fn committed(world: &World, place: Place) -> BTreeSet<(GroupId, u64)> {
 
 impl World {
     /// Flip bits in every sector of the log that was written.
-    fn ruin_log(&self, place: Place, random: &mut ChaCha12Rng) {
+    fn ruin_log(&self, place: DriveAddress, random: &mut ChaCha12Rng) {
         let drive = self.drive(place);
         let looking = drive.inspect();
         for file in drive.files().into_iter().filter(|file| file.name.starts_with("raft/log-")) {
@@ -103,7 +103,7 @@ impl World {
     }
 
     /// Flip bits in sectors of one database.
-    fn rot_state(&self, place: Place, random: &mut ChaCha12Rng) {
+    fn rot_state(&self, place: DriveAddress, random: &mut ChaCha12Rng) {
         let drive = self.drive(place);
         let states: Vec<_> = drive.files().into_iter().filter(|file| file.name.ends_with(".redb")).collect();
         let share: f64 = random.random();
@@ -118,7 +118,7 @@ impl World {
     }
 
     /// Flip bits in a few sectors that `choose` takes.
-    fn rot(&self, place: Place, random: &mut ChaCha12Rng, mut choose: impl FnMut(&EntrySector) -> bool) {
+    fn rot(&self, place: DriveAddress, random: &mut ChaCha12Rng, mut choose: impl FnMut(&EntrySector) -> bool) {
         let drive = self.drive(place);
         let mut sectors = entry_sectors(drive.inspect().as_ref()).unwrap_or_default();
         for _ in 0..SECTORS {

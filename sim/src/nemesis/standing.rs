@@ -1,7 +1,7 @@
 //! What faults hold at present, so that healing one does not heal what another still holds.
 
-use super::aim::Struck;
-use crate::plan::{Place, Plan, Planned};
+use super::aim::FaultTarget;
+use crate::plan::{DriveAddress, Plan, PlannedFault};
 use runtime::side::{Clock, Link};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -35,7 +35,7 @@ pub struct Conditions {
 }
 
 /// What all faults hold together.
-pub struct Standing {
+pub struct ActiveFaults {
     pub processes: Vec<Process>,
     /// By node: what each fault adds to its clock; the plan's own knob has the number `u64::MAX`.
     pub clocks: Vec<BTreeMap<u64, Clock>>,
@@ -43,14 +43,14 @@ pub struct Standing {
     pub links: BTreeMap<(End, End), BTreeMap<u64, Link>>,
     /// By node, by fault: the longest shows.
     pub accepts: Vec<BTreeMap<u64, Duration>>,
-    pub drives: BTreeMap<Place, Conditions>,
+    pub drives: BTreeMap<DriveAddress, Conditions>,
     /// Faults that are over, by number, with what each struck.
-    pub over: BTreeMap<u64, Option<Struck>>,
+    pub over: BTreeMap<u64, Option<FaultTarget>>,
 }
 
-impl Standing {
+impl ActiveFaults {
     /// At the start of a plan only its knobs hold.
-    pub fn new(plan: &Plan) -> Standing {
+    pub fn new(plan: &Plan) -> ActiveFaults {
         let nodes = plan.shape.nodes();
         let knob = |node: usize| {
             let knob = plan.knobs.clocks[node];
@@ -58,8 +58,8 @@ impl Standing {
         };
         // A plan that was made smaller may lack what others follow.
         let lacks = |number: &u64| plan.faults.iter().all(|fault| fault.number != *number);
-        let over = plan.faults.iter().filter_map(Planned::follows).filter(lacks).map(|number| (number, None)).collect();
-        Standing {
+        let over = plan.faults.iter().filter_map(PlannedFault::follows).filter(lacks).map(|number| (number, None)).collect();
+        ActiveFaults {
             processes: vec![Process::default(); nodes],
             clocks: (0..nodes).map(knob).collect(),
             links: BTreeMap::new(),

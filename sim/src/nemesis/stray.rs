@@ -1,8 +1,8 @@
 //! What fences of metadata are for: commands of gateways that know old things, settlements of what such gateways left, and
 //! commands that arrive a second time. Whether they were refused is judged by the logs (`judge/rules.rs`).
 
-use super::{Blow, Stage, World};
-use crate::judge::Accepted;
+use super::{FaultStrike, Stage, World};
+use crate::judge::AcceptedCommand;
 use bytes::Bytes;
 use consensus::client::Session;
 use jepsen_like::scenario::Fault;
@@ -26,7 +26,7 @@ const KEYS_MAX: usize = 100;
 const DUPLICATES: usize = 4;
 
 /// Strike: there is nothing to heal. Who stands at a waypoint goes on when all is answered.
-pub async fn carry_out(blow: &Blow<'_>, random: &mut ChaCha12Rng) {
+pub async fn carry_out(blow: &FaultStrike<'_>, random: &mut ChaCha12Rng) {
     let world = blow.world;
     let share: f64 = random.random();
     let running: Vec<usize> = (0..world.cluster.machines.len()).filter(|node| world.cluster.node(*node).is_some()).collect();
@@ -39,7 +39,7 @@ pub async fn carry_out(blow: &Blow<'_>, random: &mut ChaCha12Rng) {
     let client = Client::new(groups.clone(), WriterId(u64::MAX - blow.planned.number));
     drop(node);
     let deadline = time::now() + PATIENCE;
-    let (commands, what): (Vec<Sent>, &str) = match blow.planned.fault {
+    let (commands, what): (Vec<StrayBatch>, &str) = match blow.planned.fault {
         Fault::StrayCommands => (strays(world, &blow.struck.partitions, blow.planned.number), "stray commands"),
         Fault::OrphansSettled => (settlements(world), "settlements"),
         Fault::LateDuplicates => (duplicates(world, &blow.struck.partitions, random), "late duplicates"),
@@ -62,17 +62,17 @@ pub async fn carry_out(blow: &Blow<'_>, random: &mut ChaCha12Rng) {
 }
 
 /// What is sent to one partition.
-enum Sent {
+enum StrayBatch {
     Put { to: GroupId, bucket: BucketId, key: String },
     Settle { to: GroupId, writer: WriterId, asked: Vec<(Home, BlobId)> },
     Again { to: GroupId, session: Session, command: Bytes },
 }
 
-impl Sent {
+impl StrayBatch {
     /// Whether it was accepted, or had been: a command that its writer may still ask for again gets its first reply.
     async fn send(self, client: &Client, groups: &consensus::Client, deadline: Instant) -> bool {
         match self {
-            Sent::Put { to, bucket, key } => {
+            StrayBatch::Put { to, bucket, key } => {
                 let record = Record {
                     revision: Revision(0),
                     null: true,
@@ -88,46 +88,46 @@ impl Sent {
                 let bucket = BucketRef { id: bucket, partitions: vec![to] };
                 client.put(&bucket, &key, record, Preconditions::default(), deadline).await.result.is_ok()
             }
-            Sent::Settle { to, writer, asked } => {
+            StrayBatch::Settle { to, writer, asked } => {
                 let up_to = asked.iter().map(|(_, blob)| blob.counter).max().unwrap_or(0);
                 client.settle(to, writer, up_to, asked, deadline).await.is_ok()
             }
-            Sent::Again { to, session, command } => groups.propose(to, Some(session), command, deadline).await.is_ok(),
+            StrayBatch::Again { to, session, command } => groups.propose(to, Some(session), command, deadline).await.is_ok(),
         }
     }
 }
 
 /// To each partition, writes that it must refuse.
-fn strays(world: &World, partitions: &[GroupId], number: u64) -> Vec<Sent> {
+fn strays(world: &World, partitions: &[GroupId], number: u64) -> Vec<StrayBatch> {
     let mut sent = Vec::new();
     let buckets = world.judge.buckets();
     for to in partitions {
-        sent.push(Sent::Put { to: *to, bucket: BucketId(u64::MAX - number), key: "never-opened".to_string() });
+        sent.push(StrayBatch::Put { to: *to, bucket: BucketId(u64::MAX - number), key: "never-opened".to_string() });
         for (bucket, of) in &buckets {
             let elsewhere = |key: &String| of.get((key_hash(*bucket, key) % of.len().max(1) as u64) as usize) != Some(to);
             let keys = (0..KEYS_MAX).map(|number| format!("stray-{number}")).filter(elsewhere).take(STRAYS);
-            sent.extend(keys.map(|key| Sent::Put { to: *to, bucket: *bucket, key }));
+            sent.extend(keys.map(|key| StrayBatch::Put { to: *to, bucket: *bucket, key }));
         }
     }
     sent
 }
 
 /// Some of the commands that each partition accepted lately.
-fn duplicates(world: &World, partitions: &[GroupId], random: &mut ChaCha12Rng) -> Vec<Sent> {
+fn duplicates(world: &World, partitions: &[GroupId], random: &mut ChaCha12Rng) -> Vec<StrayBatch> {
     let mut sent = Vec::new();
     for to in partitions {
         let accepted = world.judge.accepted(*to);
-        sent.extend(accepted.choose_multiple(random, DUPLICATES).map(|Accepted { session, command }| {
+        sent.extend(accepted.choose_multiple(random, DUPLICATES).map(|AcceptedCommand { session, command }| {
             let id = CommandId { writer: WriterId(session.writer), counter: session.counter };
             let session = Session { id, lowest_unfinished: session.lowest_unfinished };
-            Sent::Again { to: *to, session, command: command.clone() }
+            StrayBatch::Again { to: *to, session, command: command.clone() }
         }));
     }
     sent
 }
 
 /// Each writer's blobs that no record names, to the partitions that would name them.
-fn settlements(world: &World) -> Vec<Sent> {
+fn settlements(world: &World) -> Vec<StrayBatch> {
     let buckets = world.judge.buckets();
     let mut asked: BTreeMap<(GroupId, WriterId), Vec<(Home, BlobId)>> = BTreeMap::new();
     for (home, blob) in world.judge.orphans() {
@@ -135,5 +135,5 @@ fn settlements(world: &World) -> Vec<Sent> {
         let to = of[(home.key_hash % of.len() as u64) as usize];
         asked.entry((to, blob.writer)).or_default().push((home, blob));
     }
-    asked.into_iter().map(|((to, writer), asked)| Sent::Settle { to, writer, asked }).collect()
+    asked.into_iter().map(|((to, writer), asked)| StrayBatch::Settle { to, writer, asked }).collect()
 }

@@ -2,7 +2,7 @@
 //! recovered after the end of a process is in the system's memory alone until then.
 
 use super::draw::{micros, pick};
-use super::{Aim, Moment, Place, Planned, Shape};
+use super::{Aim, Moment, DriveAddress, PlannedFault, Shape};
 use jepsen_like::scenario::{Fault, Strikes};
 use rand::Rng;
 use rand_chacha::ChaCha12Rng;
@@ -21,7 +21,7 @@ const FAULTS: [Fault; 4] = [Fault::PowerCut, Fault::PowerCut, Fault::PowerCutMid
 const ALL_IN: u32 = 4;
 
 /// The moment of a fault that follows `first` with a gap within `range`: short ones are as common as long ones.
-pub fn after(first: &Planned, range: &RangeInclusive<Duration>, random: &mut ChaCha12Rng) -> Moment {
+pub fn after(first: &PlannedFault, range: &RangeInclusive<Duration>, random: &mut ChaCha12Rng) -> Moment {
     let share: f64 = random.random();
     let gap = *range.start() + range.end().saturating_sub(*range.start()).mul_f64(share.powi(4));
     Moment::After {
@@ -33,8 +33,8 @@ pub fn after(first: &Planned, range: &RangeInclusive<Duration>, random: &mut Cha
 }
 
 /// What `first` strikes, as `fault` strikes it, as far as it is known before the run.
-pub fn same(fault: Fault, first: &Planned, shape: &Shape, random: &mut ChaCha12Rng) -> Aim {
-    let places: Vec<Place> = match &first.aim {
+pub fn same(fault: Fault, first: &PlannedFault, shape: &Shape, random: &mut ChaCha12Rng) -> Aim {
+    let places: Vec<DriveAddress> = match &first.aim {
         Aim::Nodes(_) | Aim::Groups(_) | Aim::Drives(_) => first.aim.places(shape).expect("known by their numbers"),
         _ => return Aim::TheSame,
     };
@@ -47,7 +47,7 @@ pub fn same(fault: Fault, first: &Planned, shape: &Shape, random: &mut ChaCha12R
 }
 
 /// Another death after `first`, if that is one and is drawn to be followed. Its number is `apart` from that of the first.
-pub fn strike(first: &Planned, shape: &Shape, apart: u64, random: &mut ChaCha12Rng) -> Option<Planned> {
+pub fn strike(first: &PlannedFault, shape: &Shape, apart: u64, random: &mut ChaCha12Rng) -> Option<PlannedFault> {
     let is_death = matches!(first.fault, Fault::Kill | Fault::KillSilently | Fault::PowerCut | Fault::PowerCutMidWrite);
     if !is_death || !random.random_ratio(1, ONE_IN) {
         return None;
@@ -55,7 +55,7 @@ pub fn strike(first: &Planned, shape: &Shape, apart: u64, random: &mut ChaCha12R
     let when = after(first, &GAP, random);
     let fault = FAULTS[random.random_range(0..FAULTS.len())];
     let of_all = random.random_ratio(1, ALL_IN);
-    Some(Planned {
+    Some(PlannedFault {
         number: first.number + apart,
         when,
         lasts_us: random.random_range(LASTS_MS) * 1_000,

@@ -29,7 +29,7 @@
 //! and what follows them, count for durability only. A fault that is marked as beyond the budget is not asked about, but what it damages and takes
 //! away counts for those that are.
 
-use super::{Aim, Moment, Place, Planned, Shape};
+use super::{Aim, Moment, DriveAddress, PlannedFault, Shape};
 use jepsen_like::scenario::Fault;
 use rand::Rng;
 use std::collections::{BTreeMap, BTreeSet};
@@ -130,13 +130,13 @@ pub struct Budget {
     in_haste: bool,
     /// Faults of which it is known when they strike.
     timed: BTreeSet<u64>,
-    damaged: BTreeSet<Place>,
+    damaged: BTreeSet<DriveAddress>,
     /// Of them, those in whose place an empty one was put, and until when they count.
-    replaced: BTreeMap<Place, Duration>,
+    replaced: BTreeMap<DriveAddress, Duration>,
     /// In which time what was on these is whole elsewhere, if that is promised.
     mended_within: Option<Duration>,
     /// Drives that lost the state of some replica.
-    stateless: BTreeSet<Place>,
+    stateless: BTreeSet<DriveAddress>,
     /// Drives that will be damaged, which ones shows during the run.
     unknown: usize,
     outages: Vec<Outage>,
@@ -147,7 +147,7 @@ struct Outage {
     from: Duration,
     until: Duration,
     /// What it takes away: one of these, which one shows during the run or changes meanwhile.
-    either: Vec<BTreeSet<Place>>,
+    either: Vec<BTreeSet<DriveAddress>>,
     /// More than the cluster serves through: nothing else overlaps it.
     alone: bool,
     /// See [`gives_all_back`].
@@ -176,7 +176,7 @@ impl Budget {
     }
 
     /// The fault as it may strike: with fewer drives to choose among, or not at all.
-    pub fn admit(&mut self, mut fault: Planned) -> Option<Planned> {
+    pub fn admit(&mut self, mut fault: PlannedFault) -> Option<PlannedFault> {
         for (place, _) in self.replaced.extract_if(.., |_, until| *until <= fault.from()) {
             self.damaged.remove(&place);
             self.stateless.remove(&place);
@@ -220,7 +220,7 @@ impl Budget {
     }
 
     /// The drives among `all` that `fault` may damage.
-    fn damage(&self, fault: &Planned, all: BTreeSet<Place>) -> Option<BTreeSet<Place>> {
+    fn damage(&self, fault: &PlannedFault, all: BTreeSet<DriveAddress>) -> Option<BTreeSet<DriveAddress>> {
         if !matches!(fault.aim, Aim::Shards { .. } | Aim::Logs { .. }) {
             return (fault.beyond || self.may_damage(&all, 0, fault)).then_some(all);
         }
@@ -229,8 +229,8 @@ impl Budget {
         }
         // One of them is chosen here; if another one would be too many, one that is damaged already.
         let mut random = fault.stream();
-        let any: Vec<Place> = all.iter().copied().collect();
-        let damaged: Vec<Place> =
+        let any: Vec<DriveAddress> = all.iter().copied().collect();
+        let damaged: Vec<DriveAddress> =
             all.iter().filter(|place| self.damaged.contains(place) || self.stateless.contains(place)).copied().collect();
         for choices in [any, damaged] {
             if choices.is_empty() {
@@ -244,8 +244,8 @@ impl Budget {
         None
     }
 
-    fn may_damage(&self, more: &BTreeSet<Place>, unknown: usize, fault: &Planned) -> bool {
-        let damaged: BTreeSet<Place> = self.damaged.union(more).copied().collect();
+    fn may_damage(&self, more: &BTreeSet<DriveAddress>, unknown: usize, fault: &PlannedFault) -> bool {
+        let damaged: BTreeSet<DriveAddress> = self.damaged.union(more).copied().collect();
         if damaged.union(&self.stateless).count() + self.unknown + unknown > damage_max(&self.shape) {
             return false;
         }
@@ -257,9 +257,9 @@ impl Budget {
     }
 
     /// What `fault` takes away, if it may.
-    fn outage(&self, fault: &Planned) -> Option<Outage> {
-        let of_node = |node| self.shape.drives_of(node).collect::<BTreeSet<Place>>();
-        let either: Vec<BTreeSet<Place>> = match (&fault.aim, fault.fault) {
+    fn outage(&self, fault: &PlannedFault) -> Option<Outage> {
+        let of_node = |node| self.shape.drives_of(node).collect::<BTreeSet<DriveAddress>>();
+        let either: Vec<BTreeSet<DriveAddress>> = match (&fault.aim, fault.fault) {
             // One after another.
             (Aim::Nodes(nodes), Fault::RollingRestart | Fault::RollingUpgrade | Fault::ConfigurationEdited) => {
                 nodes.iter().copied().map(of_node).collect()
@@ -296,7 +296,7 @@ impl Budget {
     }
 
     /// Whether all that `outages` may take away together, and what is damaged, leaves everything in reach.
-    fn within_reach(&self, damaged: &BTreeSet<Place>, outages: &[&Outage]) -> bool {
+    fn within_reach(&self, damaged: &BTreeSet<DriveAddress>, outages: &[&Outage]) -> bool {
         let (known, unknown): (Vec<&Outage>, Vec<&Outage>) = outages.iter().copied().partition(|outage| outage.either.len() == 1);
         let mut away = damaged.clone();
         known.iter().for_each(|outage| away.extend(&outage.either[0]));
@@ -308,7 +308,7 @@ impl Budget {
         }
     }
 
-    fn leaves_enough(&self, away: &BTreeSet<Place>) -> bool {
+    fn leaves_enough(&self, away: &BTreeSet<DriveAddress>) -> bool {
         let (shape, voters) = (&self.shape, voters(self.shape.drives().len()));
         let spare = |seats: usize, spare: usize| lost_at_most(shape, away, seats) + self.unknown <= spare;
         spare(shape.scheme.total(), shape.scheme.parity()) && spare(voters, (voters - 1) / 2)
@@ -327,7 +327,7 @@ pub fn voters(drives: usize) -> usize {
 }
 
 /// Of `spread` seats on distinct drives, even over zones and within them over nodes, the most that `away` takes.
-fn lost_at_most(shape: &Shape, away: &BTreeSet<Place>, spread: usize) -> usize {
+fn lost_at_most(shape: &Shape, away: &BTreeSet<DriveAddress>, spread: usize) -> usize {
     let of_zone = spread.div_ceil(shape.zones);
     let of_node = of_zone.div_ceil(shape.nodes_per_zone);
     let of_nodes = |node: usize| away.iter().filter(|place| place.node == node).count().min(of_node);

@@ -7,7 +7,7 @@
 
 use super::again;
 use super::budget::Budget;
-use super::{Aim, Error, Moment, Place, Planned, Shape};
+use super::{Aim, Error, Moment, DriveAddress, PlannedFault, Shape};
 use jepsen_like::scenario::{self, Fault, Nemesis, Scenario, Side, Strikes, Target, Unit, When};
 use rand::Rng;
 use rand::seq::SliceRandom;
@@ -24,9 +24,9 @@ const LASTS: RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_
 const NUMBERS: u64 = 1_000_000;
 
 /// The faults that `seed` draws, in the order of their times.
-pub fn faults(scenario: &Scenario, shape: &Shape, seed: u64) -> Result<Vec<Planned>, Error> {
+pub fn faults(scenario: &Scenario, shape: &Shape, seed: u64) -> Result<Vec<PlannedFault>, Error> {
     let mut drawn = Vec::new();
-    let mut before: Vec<Planned> = Vec::new();
+    let mut before: Vec<PlannedFault> = Vec::new();
     let some_again: bool = stream_for(seed, "plan again", 0, 0).random();
     for (index, nemesis) in scenario.nemeses.iter().enumerate() {
         let stream = |purpose: String| stream_for(seed, &format!("plan nemesis {index} {purpose}"), 0, 0);
@@ -42,8 +42,8 @@ pub fn faults(scenario: &Scenario, shape: &Shape, seed: u64) -> Result<Vec<Plann
         before.clone_from(&of_this);
         let is_followed = scenario.nemeses.get(index + 1).is_some_and(|next| matches!(next.when, When::After(_)));
         if some_again && !is_followed {
-            let again = |first: &Planned| again::strike(first, shape, NUMBERS / 2, &mut stream(format!("again {}", first.number)));
-            let more: Vec<Planned> = of_this.iter().filter_map(again).collect();
+            let again = |first: &PlannedFault| again::strike(first, shape, NUMBERS / 2, &mut stream(format!("again {}", first.number)));
+            let more: Vec<PlannedFault> = of_this.iter().filter_map(again).collect();
             of_this.extend(more);
         }
         let may_be_left_out = scenario.nemeses.len() > 1 && !nemesis.always;
@@ -55,7 +55,7 @@ pub fn faults(scenario: &Scenario, shape: &Shape, seed: u64) -> Result<Vec<Plann
     let in_haste = stream_for(seed, "plan haste", 0, 0).random();
     let mut budget = Budget::new(*shape, in_haste).mending(scenario.expect.mended_within);
     let mut admitted = BTreeSet::new();
-    let mut faults: Vec<Planned> = Vec::new();
+    let mut faults: Vec<PlannedFault> = Vec::new();
     for fault in drawn {
         if fault.follows().is_none_or(|first| admitted.contains(&first))
             && let Some(fault) = budget.admit(fault)
@@ -64,7 +64,7 @@ pub fn faults(scenario: &Scenario, shape: &Shape, seed: u64) -> Result<Vec<Plann
             faults.push(fault);
         }
     }
-    let always = |fault: &Planned| scenario.nemeses[(fault.number / NUMBERS) as usize].always;
+    let always = |fault: &PlannedFault| scenario.nemeses[(fault.number / NUMBERS) as usize].always;
     let mut swarm = stream_for(seed, "plan swarm", 0, 0);
     match swarm.random_range(0..16) {
         0 => faults.retain(always),
@@ -85,7 +85,7 @@ pub fn faults(scenario: &Scenario, shape: &Shape, seed: u64) -> Result<Vec<Plann
 /// When a nemesis strikes; `before` are the strikes of the one before it.
 fn moments(
     nemesis: &Nemesis,
-    before: &[Planned],
+    before: &[PlannedFault],
     scenario: &Scenario,
     stream: &impl Fn(String) -> ChaCha12Rng,
 ) -> Result<Vec<Moment>, Error> {
@@ -100,7 +100,7 @@ fn moments(
             (0..count).map(|number| Moment::At { us: micros(time(number)) }).collect()
         }
         When::After(gap) => {
-            let after = |(number, first): (usize, &Planned)| again::after(first, gap, &mut stream(format!("gap {number}")));
+            let after = |(number, first): (usize, &PlannedFault)| again::after(first, gap, &mut stream(format!("gap {number}")));
             before.iter().enumerate().map(after).collect()
         }
         When::On { waypoint, nth, during } => {
@@ -119,7 +119,7 @@ fn moments(
     })
 }
 
-fn strike(nemesis: &Nemesis, shape: &Shape, number: u64, when: Moment, random: &mut ChaCha12Rng) -> Result<Planned, Error> {
+fn strike(nemesis: &Nemesis, shape: &Shape, number: u64, when: Moment, random: &mut ChaCha12Rng) -> Result<PlannedFault, Error> {
     // Always drawn in this order, so that an aim that draws more shifts nothing.
     let draw = random.random();
     let (share, age): (f64, f64) = (random.random(), random.random());
@@ -141,7 +141,7 @@ fn strike(nemesis: &Nemesis, shape: &Shape, number: u64, when: Moment, random: &
         _ if fault.ends() => lasts,
         _ => Duration::ZERO,
     };
-    let mut planned = Planned {
+    let mut planned = PlannedFault {
         number,
         when,
         lasts_us: micros(lasts),
@@ -193,11 +193,11 @@ fn aim(fault: Fault, target: Target, shape: &Shape, random: &mut ChaCha12Rng) ->
 
 /// Drives that a fault strikes together. A drive that is mounted twice comes with the place where it shows again, one of
 /// another node. So do two that are swapped: a node finds its own drives in any order, as where its configuration was edited.
-fn drives(fault: Fault, count: usize, shape: &Shape, random: &mut ChaCha12Rng) -> Vec<Place> {
+fn drives(fault: Fault, count: usize, shape: &Shape, random: &mut ChaCha12Rng) -> Vec<DriveAddress> {
     let mut chosen = pick(count, &shape.drives(), random);
     if matches!(fault, Fault::DriveMountedTwice | Fault::DrivesSwapped) {
         chosen.truncate(1);
-        let elsewhere: Vec<Place> = shape.drives().into_iter().filter(|place| place.node != chosen[0].node).collect();
+        let elsewhere: Vec<DriveAddress> = shape.drives().into_iter().filter(|place| place.node != chosen[0].node).collect();
         chosen.extend(pick(1, &elsewhere, random));
     }
     chosen

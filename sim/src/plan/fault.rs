@@ -1,6 +1,6 @@
 //! A fault of a plan: what strikes, when, where and for how long.
 
-use super::{Place, Shape, node_names, sides};
+use super::{DriveAddress, Shape, node_names, sides};
 use jepsen_like::scenario::{Fault, Side};
 use rand::SeedableRng;
 use rand_chacha::ChaCha12Rng;
@@ -10,7 +10,7 @@ use std::time::Duration;
 /// A fault of the plan.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Planned {
+pub struct PlannedFault {
     /// Its name in the plan, which stays when others are removed.
     pub number: u64,
     pub when: Moment,
@@ -50,14 +50,14 @@ pub enum Aim {
     Nodes(Vec<usize>),
     /// All nodes, in an arrangement of groups.
     Groups(Vec<Vec<usize>>),
-    Drives(Vec<Place>),
+    Drives(Vec<DriveAddress>),
     /// One of these drives, one that holds shards; if none does, nothing.
     Shards {
-        among: Vec<Place>,
+        among: Vec<DriveAddress>,
     },
     /// One of these drives, one that holds a log; if none does, nothing.
     Logs {
-        among: Vec<Place>,
+        among: Vec<DriveAddress>,
     },
     /// The node that leads the root group then, or its drive with that replica; if none does, nothing.
     RootLeader,
@@ -75,7 +75,7 @@ pub enum Aim {
     Partitions,
 }
 
-impl Planned {
+impl PlannedFault {
     /// When it strikes at the earliest, from the start of the workloads.
     pub fn from(&self) -> Duration {
         match self.when {
@@ -109,7 +109,7 @@ impl Planned {
 
 impl Aim {
     /// Every drive that it may strike, or take out of reach; `None` if that is not known before the run.
-    pub fn places(&self, shape: &Shape) -> Option<Vec<Place>> {
+    pub fn places(&self, shape: &Shape) -> Option<Vec<DriveAddress>> {
         match self {
             Aim::Nodes(nodes) => Some(nodes.iter().flat_map(|node| shape.drives_of(*node)).collect()),
             Aim::Groups(groups) => Some(groups.iter().flatten().flat_map(|node| shape.drives_of(*node)).collect()),
@@ -120,7 +120,7 @@ impl Aim {
     }
 }
 
-impl std::fmt::Display for Planned {
+impl std::fmt::Display for PlannedFault {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let seconds = |us: u64| us as f64 / 1e6;
         match &self.when {
@@ -151,8 +151,8 @@ impl std::fmt::Display for Planned {
     }
 }
 
-fn listed(places: &[Place]) -> String {
-    places.iter().map(Place::to_string).collect::<Vec<_>>().join(", ")
+fn listed(places: &[DriveAddress]) -> String {
+    places.iter().map(DriveAddress::to_string).collect::<Vec<_>>().join(", ")
 }
 
 fn is_false(flag: &bool) -> bool {

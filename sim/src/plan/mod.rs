@@ -12,9 +12,9 @@ mod fault;
 mod knobs;
 mod shape;
 
-pub use fault::{Aim, Moment, Planned};
+pub use fault::{Aim, Moment, PlannedFault};
 pub use knobs::{DRIVE_BYTES, Knobs};
-pub use shape::{Place, Shape, node_names, sides};
+pub use shape::{DriveAddress, Shape, node_names, sides};
 
 use jepsen_like::scenario::{Scenario, Target};
 use jepsen_like::workload::{self, Step};
@@ -37,7 +37,7 @@ pub struct Plan {
     pub shape: Shape,
     pub knobs: Knobs,
     /// In the order of the times at which they strike at the earliest.
-    pub faults: Vec<Planned>,
+    pub faults: Vec<PlannedFault>,
     /// What clients do, in the order of their times.
     pub steps: Vec<Step>,
 }

@@ -18,13 +18,13 @@ pub struct Shape {
 /// A drive, by the index of its node and its own in that node.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Place {
+pub struct DriveAddress {
     pub node: usize,
     pub drive: usize,
 }
 
 /// As the labels of drives have it.
-impl std::fmt::Display for Place {
+impl std::fmt::Display for DriveAddress {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(formatter, "node {} drive {}", self.node + 1, self.drive + 1)
     }
@@ -69,12 +69,12 @@ impl Shape {
     }
 
     /// The drives of a node.
-    pub fn drives_of(&self, node: usize) -> impl Iterator<Item = Place> {
-        (0..self.drives_per_node).map(move |drive| Place { node, drive })
+    pub fn drives_of(&self, node: usize) -> impl Iterator<Item = DriveAddress> {
+        (0..self.drives_per_node).map(move |drive| DriveAddress { node, drive })
     }
 
     /// Every drive.
-    pub fn drives(&self) -> Vec<Place> {
+    pub fn drives(&self) -> Vec<DriveAddress> {
         (0..self.nodes()).flat_map(|node| self.drives_of(node)).collect()
     }
 }

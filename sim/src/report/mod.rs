@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use crate::processes::{self, Run};
 use crate::reproduce;
 use crate::timeline::Timeline;
-use crate::which::Which;
+use crate::which::RunSelector;
 
 const PAGE: &str = include_str!("page.html");
 const SCRIPT: &str = include_str!("page.js");
@@ -26,7 +26,7 @@ const NAME_WORDS_MAX: usize = 10;
 #[derive(Args)]
 pub struct Arguments {
     #[command(flatten)]
-    which: Which,
+    which: RunSelector,
     /// Where the page goes; default: target/simulation/reports/SCENARIO-SEED.html
     #[arg(long, value_name = "FILE")]
     to: Option<PathBuf>,
@@ -187,7 +187,7 @@ impl Names {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::timeline::Found;
+    use crate::timeline::TimelineViolation;
 
     fn timeline(operations: usize) -> Timeline {
         let operation = |number: usize| {
@@ -196,7 +196,7 @@ mod tests {
         };
         Timeline {
             scenario: "smoke".to_owned(),
-            violations: vec![Found { at_us: None, check: "lost".to_owned(), text: "key-0003: reads </script> at the end".to_owned() }],
+            violations: vec![TimelineViolation { at_us: None, check: "lost".to_owned(), text: "key-0003: reads </script> at the end".to_owned() }],
             operations: (0..operations).map(operation).collect(),
             ..Timeline::default()
         }
@@ -224,7 +224,7 @@ mod tests {
     fn all_violations_are_shown_by_check() {
         let mut timeline = timeline(80);
         let found =
-            |number: usize| Found { at_us: Some(number as u64), check: format!("check-{}", number % 2), text: format!("key-{number:04}") };
+            |number: usize| TimelineViolation { at_us: Some(number as u64), check: format!("check-{}", number % 2), text: format!("key-{number:04}") };
         timeline.violations = (0..3000).map(found).collect();
         let shown = shown(&timeline, "");
         let counts: Vec<usize> = shown["checks"].as_array().unwrap().iter().map(|check| check["found"].as_array().unwrap().len()).collect();

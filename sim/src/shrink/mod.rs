@@ -23,7 +23,7 @@ use crate::processes::{self, Driver, Run, Source};
 use crate::progress::Progress;
 use crate::reproduce;
 use crate::violation::Violation;
-use crate::which::{self, Which};
+use crate::which::{self, RunSelector};
 use parts::{Kind, without};
 use search::Search;
 
@@ -36,7 +36,7 @@ const SEEDS: [u64; 3] = [1, 4, 12];
 #[derive(Args)]
 pub struct Arguments {
     #[command(flatten)]
-    which: Which,
+    which: RunSelector,
     /// Where the small plan goes; default: target/simulation/shrunk/SCENARIO-SEED.json
     #[arg(long, value_name = "FILE")]
     to: Option<PathBuf>,

@@ -20,9 +20,9 @@ use crate::progress::Progress;
 use crate::reproduce::{self, Origin};
 use crate::scenarios;
 pub use order::Order;
-pub use rarity::Reached;
+pub use rarity::ReachedProbes;
 pub use schedule::Purpose;
-use schedule::{Next, Schedule};
+use schedule::{NextRun, Schedule};
 use summary::{Finding, Summary};
 pub use vary::source;
 
@@ -207,21 +207,21 @@ impl Sweep {
 }
 
 impl Driver for Sweep {
-    type Tag = (Next, Run);
+    type Tag = (NextRun, Run);
 
     fn next(&mut self) -> Option<(Self::Tag, Run)> {
         let over = self.wall.is_some_and(|wall| self.progress.elapsed() >= wall);
         let next = self.schedule.next(over)?;
         let mut bugs = self.bugs.clone();
         let source = match &next {
-            Next::PastFailure(path) => Source::Plan(path.clone()),
-            Next::Canary { seed } => {
+            NextRun::PastFailure(path) => Source::Plan(path.clone()),
+            NextRun::Canary { seed } => {
                 let (scenario, bug) = schedule::CANARY;
                 bugs = vec![bug.to_owned()];
                 Source::Seed { scenario: scenario.to_owned(), seed: *seed }
             }
-            Next::Place(_, turn) => source(turn, &self.scenarios, &self.varied),
-            Next::Again { scenario, seed } => Source::Seed { scenario: scenario.clone(), seed: *seed },
+            NextRun::Place(_, turn) => source(turn, &self.scenarios, &self.varied),
+            NextRun::Again { scenario, seed } => Source::Seed { scenario: scenario.clone(), seed: *seed },
         };
         let run = Run { source, bugs };
         Some(((next, run.clone()), run))
@@ -229,8 +229,8 @@ impl Driver for Sweep {
 
     fn ended(&mut self, (next, run): Self::Tag, outcome: Outcome) {
         let purpose = next.purpose();
-        if let Next::Place(place, turn) = next {
-            self.schedule.order.ended(place, run.source.clone(), turn.scenario(), Reached::by(&outcome));
+        if let NextRun::Place(place, turn) = next {
+            self.schedule.order.ended(place, run.source.clone(), turn.scenario(), ReachedProbes::by(&outcome));
         }
         let key = (outcome.scenario.clone(), outcome.seed);
         let mut differs = false;

@@ -14,7 +14,7 @@ use rand::Rng;
 use rand::seq::SliceRandom;
 use runtime::side::stream_for;
 
-use super::rarity::{Rarity, Reached};
+use super::rarity::{Rarity, ReachedProbes};
 use crate::processes::Source;
 
 /// A turn knows of all runs but the last so many before it. More than that never run at once.
@@ -58,7 +58,7 @@ pub struct Order {
     /// Strict turns that were handed out.
     turns: u64,
     /// What ended and no turn knows of yet, by place.
-    ended: BTreeMap<u64, (Source, String, Reached)>,
+    ended: BTreeMap<u64, (Source, String, ReachedProbes)>,
     /// Places that turns know of.
     weighed: u64,
     rarity: Rarity,
@@ -109,7 +109,7 @@ impl Order {
     }
 
     /// How the run of a place ended. Every place must be told, or later ones are never handed out.
-    pub fn ended(&mut self, place: u64, source: Source, scenario: &str, reached: Reached) {
+    pub fn ended(&mut self, place: u64, source: Source, scenario: &str, reached: ReachedProbes) {
         if !self.strict {
             self.ended.insert(place, (source, scenario.to_owned(), reached));
         }
@@ -167,9 +167,9 @@ mod tests {
     }
 
     /// The scenario `s0` reaches what no other does; every run reaches something common.
-    fn reached(turn: &Turn) -> Reached {
+    fn reached(turn: &Turn) -> ReachedProbes {
         let rare = (turn.scenario() == "s0").then_some(("rare", 1));
-        Reached::of(rare.into_iter().chain([("common", 9)]))
+        ReachedProbes::of(rare.into_iter().chain([("common", 9)]))
     }
 
     fn source(turn: &Turn) -> Source {

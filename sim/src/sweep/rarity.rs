@@ -13,22 +13,22 @@ const WORTHY_MAX: usize = 256;
 /// Where a run came: probes, each with the power of two that says how often. Nothing if the run failed: what is like it would
 /// fail again and show nothing new.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub struct Reached(BTreeMap<String, u32>);
+pub struct ReachedProbes(BTreeMap<String, u32>);
 
-impl Reached {
-    pub fn by(outcome: &Outcome) -> Reached {
+impl ReachedProbes {
+    pub fn by(outcome: &Outcome) -> ReachedProbes {
         if outcome.failed() {
-            return Reached::default();
+            return ReachedProbes::default();
         }
-        Reached::of(outcome.probes.iter().map(|(probe, count)| (probe.as_str(), *count)))
+        ReachedProbes::of(outcome.probes.iter().map(|(probe, count)| (probe.as_str(), *count)))
     }
 
     pub fn is_nothing(&self) -> bool {
         self.0.is_empty()
     }
 
-    pub fn of<'a>(probes: impl IntoIterator<Item = (&'a str, u64)>) -> Reached {
-        Reached(probes.into_iter().map(|(probe, count)| (probe.to_owned(), u64::BITS - count.leading_zeros())).collect())
+    pub fn of<'a>(probes: impl IntoIterator<Item = (&'a str, u64)>) -> ReachedProbes {
+        ReachedProbes(probes.into_iter().map(|(probe, count)| (probe.to_owned(), u64::BITS - count.leading_zeros())).collect())
     }
 }
 
@@ -39,11 +39,11 @@ pub struct Rarity {
     runs: BTreeMap<String, u64>,
     /// How often a run reached a probe, as powers of two.
     levels: BTreeSet<(String, u32)>,
-    worthy: VecDeque<Worthy>,
+    worthy: VecDeque<NovelRun>,
 }
 
 /// A run that reached what none before it had.
-struct Worthy {
+struct NovelRun {
     source: Source,
     scenario: String,
     probes: Vec<String>,
@@ -53,14 +53,14 @@ struct Worthy {
 
 impl Rarity {
     /// Take a run into account, and keep it if it reached something new.
-    pub fn weigh(&mut self, source: Source, scenario: String, reached: Reached) {
+    pub fn weigh(&mut self, source: Source, scenario: String, reached: ReachedProbes) {
         let mut new = false;
         for (probe, level) in &reached.0 {
             *self.runs.entry(probe.clone()).or_default() += 1;
             new |= self.levels.insert((probe.clone(), *level));
         }
         if new {
-            self.worthy.push_back(Worthy { source, scenario, probes: reached.0.into_keys().collect(), picked: 0 });
+            self.worthy.push_back(NovelRun { source, scenario, probes: reached.0.into_keys().collect(), picked: 0 });
             if self.worthy.len() > WORTHY_MAX {
                 self.worthy.pop_front();
             }
@@ -81,7 +81,7 @@ impl Rarity {
     }
 
     /// What one run alone reached weighs as much as four things that two runs reached.
-    fn weight(&self, worthy: &Worthy) -> f64 {
+    fn weight(&self, worthy: &NovelRun) -> f64 {
         let rare: f64 = worthy.probes.iter().map(|probe| 1.0 / (self.runs[probe] as f64).powi(2)).sum();
         rare / f64::from(1 + worthy.picked)
     }
@@ -98,7 +98,7 @@ mod tests {
     fn weighed(runs: &[&[(&str, u64)]]) -> Rarity {
         let mut rarity = Rarity::default();
         for (seed, probes) in runs.iter().enumerate() {
-            rarity.weigh(source(seed as u64), "a".to_owned(), Reached::of(probes.iter().copied()));
+            rarity.weigh(source(seed as u64), "a".to_owned(), ReachedProbes::of(probes.iter().copied()));
         }
         rarity
     }
@@ -122,6 +122,6 @@ mod tests {
     #[test]
     fn a_run_that_failed_reached_nothing() {
         let probes = [("x".to_owned(), 3)].into();
-        assert_eq!(Reached::by(&Outcome { probes, ..Outcome::default() }), Reached::default());
+        assert_eq!(ReachedProbes::by(&Outcome { probes, ..Outcome::default() }), ReachedProbes::default());
     }
 }

@@ -29,7 +29,7 @@ pub enum Purpose {
 
 /// What is to be run.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Next {
+pub enum NextRun {
     PastFailure(PathBuf),
     Canary {
         seed: u64,
@@ -42,14 +42,14 @@ pub enum Next {
     },
 }
 
-impl Next {
+impl NextRun {
     pub fn purpose(&self) -> Purpose {
         match self {
-            Next::PastFailure(_) => Purpose::PastFailure,
-            Next::Canary { .. } => Purpose::Canary,
-            Next::Place(_, Turn::Seed { .. }) => Purpose::Seed,
-            Next::Place(_, Turn::Varied { .. }) => Purpose::Varied,
-            Next::Again { .. } => Purpose::Again,
+            NextRun::PastFailure(_) => Purpose::PastFailure,
+            NextRun::Canary { .. } => Purpose::Canary,
+            NextRun::Place(_, Turn::Seed { .. }) => Purpose::Seed,
+            NextRun::Place(_, Turn::Varied { .. }) => Purpose::Varied,
+            NextRun::Again { .. } => Purpose::Again,
         }
     }
 }
@@ -77,15 +77,15 @@ impl Schedule {
     }
 
     /// The next run. When `over`, no more places are begun.
-    pub fn next(&mut self, over: bool) -> Option<Next> {
+    pub fn next(&mut self, over: bool) -> Option<NextRun> {
         if let Some(path) = self.past.pop_front() {
-            return Some(Next::PastFailure(path));
+            return Some(NextRun::PastFailure(path));
         }
         if std::mem::take(&mut self.canary_waiting) {
-            return Some(Next::Canary { seed: self.canary_seed });
+            return Some(NextRun::Canary { seed: self.canary_seed });
         }
         if let Some((scenario, seed)) = self.again.pop_front() {
-            return Some(Next::Again { scenario, seed });
+            return Some(NextRun::Again { scenario, seed });
         }
         if over {
             return None;
@@ -97,7 +97,7 @@ impl Schedule {
         {
             self.again.push_back((scenario.clone(), *seed));
         }
-        Some(Next::Place(place, turn))
+        Some(NextRun::Place(place, turn))
     }
 
     /// The canary's run passed: whether it is tried under another seed.
@@ -112,18 +112,18 @@ impl Schedule {
 mod tests {
     use super::*;
     use crate::processes::Source;
-    use crate::sweep::rarity::Reached;
+    use crate::sweep::rarity::ReachedProbes;
 
     fn schedule(scenarios: usize, firsts: &[u64], places: u64) -> Schedule {
         let scenarios = (0..scenarios).map(|number| format!("s{number}")).collect();
         Schedule::new(Order::new(scenarios, firsts.to_vec(), places, false), firsts[0], vec!["s0-1.json".into()])
     }
 
-    fn all(mut schedule: Schedule) -> Vec<Next> {
+    fn all(mut schedule: Schedule) -> Vec<NextRun> {
         let mut all = Vec::new();
         while let Some(next) = schedule.next(false) {
-            if let Next::Place(place, turn) = &next {
-                schedule.order.ended(*place, Source::Plan("plan.json".into()), turn.scenario(), Reached::default());
+            if let NextRun::Place(place, turn) = &next {
+                schedule.order.ended(*place, Source::Plan("plan.json".into()), turn.scenario(), ReachedProbes::default());
             }
             all.push(next);
         }
@@ -133,12 +133,12 @@ mod tests {
     #[test]
     fn past_failures_come_first_then_the_canary_then_scenarios_in_turns() {
         let runs = all(schedule(2, &[5], 4));
-        let purposes: Vec<Purpose> = runs.iter().map(Next::purpose).collect();
+        let purposes: Vec<Purpose> = runs.iter().map(NextRun::purpose).collect();
         assert_eq!(purposes[..4], [Purpose::PastFailure, Purpose::Canary, Purpose::Seed, Purpose::Again]);
         let seeds: Vec<(&str, u64)> = runs
             .iter()
             .filter_map(|next| match next {
-                Next::Place(_, Turn::Seed { scenario, seed, .. }) => Some((scenario.as_str(), *seed)),
+                NextRun::Place(_, Turn::Seed { scenario, seed, .. }) => Some((scenario.as_str(), *seed)),
                 _ => None,
             })
             .collect();
@@ -151,7 +151,7 @@ mod tests {
     fn every_scenario_is_compared_in_time() {
         let runs = all(schedule(25, &[1], 250));
         for name in (0..25).map(|number| format!("s{number}")) {
-            assert!(runs.iter().any(|next| matches!(next, Next::Again { scenario, .. } if *scenario == name)), "{name}");
+            assert!(runs.iter().any(|next| matches!(next, NextRun::Again { scenario, .. } if *scenario == name)), "{name}");
         }
     }
 

@@ -17,7 +17,7 @@ use sha2::{Digest, Sha256};
 
 use super::order::Turn;
 use crate::plan::budget::Budget;
-use crate::plan::{Knobs, Moment, Plan, Planned, Shape};
+use crate::plan::{Knobs, Moment, Plan, PlannedFault, Shape};
 use crate::processes::Source;
 use crate::{scenarios, which};
 
@@ -108,14 +108,14 @@ fn mixed(own: &Knobs, other: &Knobs, seed: u64) -> Knobs {
 }
 
 /// About half of the faults that one of `lenders` draws, if any of them lends some to `scenario`.
-fn lent(scenario: &Scenario, lenders: &[String], seed: u64, random: &mut ChaCha12Rng) -> Result<Vec<Planned>, String> {
+fn lent(scenario: &Scenario, lenders: &[String], seed: u64, random: &mut ChaCha12Rng) -> Result<Vec<PlannedFault>, String> {
     let until = u64::try_from(scenario.until().as_micros()).expect("a scenario is shorter than a life");
     let mut lenders = lenders.to_vec();
     lenders.shuffle(random);
     for lender in lenders {
         if lends(&scenarios::load(&lender)?, scenario) {
             let faults = scenarios::draw(&lender, seed)?.faults.into_iter();
-            let lent: Vec<Planned> = faults.filter(|_| random.random()).filter_map(|fault| before_end(until, fault)).collect();
+            let lent: Vec<PlannedFault> = faults.filter(|_| random.random()).filter_map(|fault| before_end(until, fault)).collect();
             // A seed may leave all faults of a scenario out.
             if !lent.is_empty() {
                 return Ok(lent);
@@ -126,7 +126,7 @@ fn lent(scenario: &Scenario, lenders: &[String], seed: u64, random: &mut ChaCha1
 }
 
 /// The fault under a number of its own, and so the one that it follows.
-fn renumbered(mut fault: Planned, first: u64) -> Planned {
+fn renumbered(mut fault: PlannedFault, first: u64) -> PlannedFault {
     fault.number += first;
     if let Moment::After { number, .. } = &mut fault.when {
         *number += first;
@@ -135,7 +135,7 @@ fn renumbered(mut fault: Planned, first: u64) -> Planned {
 }
 
 /// The fault, if it strikes while clients work.
-fn before_end(end_us: u64, mut fault: Planned) -> Option<Planned> {
+fn before_end(end_us: u64, mut fault: PlannedFault) -> Option<PlannedFault> {
     if let Moment::Reached { until_us, .. } = &mut fault.when {
         *until_us = end_us.min(*until_us);
     }
@@ -181,17 +181,17 @@ fn is_plain(scenario: &Scenario) -> bool {
 }
 
 /// Let one of the faults strike just after another one.
-fn strike_together(faults: &mut [Planned], random: &mut ChaCha12Rng) {
+fn strike_together(faults: &mut [PlannedFault], random: &mut ChaCha12Rng) {
     // What others follow stays: their times are counted from its own.
-    let followed: BTreeSet<u64> = faults.iter().filter_map(Planned::follows).collect();
-    let times = |fault: &Planned| match fault.when {
+    let followed: BTreeSet<u64> = faults.iter().filter_map(PlannedFault::follows).collect();
+    let times = |fault: &PlannedFault| match fault.when {
         Moment::At { us } if !followed.contains(&fault.number) => Some(us),
         _ => None,
     };
     let all: Vec<u64> = faults.iter().filter_map(times).collect();
     let (Some(time), Some(last)) = (all.choose(random), all.iter().max()) else { return };
     let time = last.min(&(time + random.random_range(0..TOGETHER_US))).to_owned();
-    let mut movable: Vec<&mut Planned> = faults.iter_mut().filter(|fault| times(fault).is_some()).collect();
+    let mut movable: Vec<&mut PlannedFault> = faults.iter_mut().filter(|fault| times(fault).is_some()).collect();
     if let Some(fault) = movable.choose_mut(random) {
         fault.when = Moment::At { us: time };
         fault.copied_us = fault.copied_us.map(|copied| copied.min(time));
@@ -220,7 +220,7 @@ mod tests {
             assert_eq!((&plan.text, plan.shape), (&like.text, like.shape));
             let numbers: std::collections::BTreeSet<u64> = plan.faults.iter().map(|fault| fault.number).collect();
             assert_eq!(numbers.len(), plan.faults.len(), "seed {seed}");
-            assert!(plan.faults.is_sorted_by_key(Planned::from));
+            assert!(plan.faults.is_sorted_by_key(PlannedFault::from));
         }
     }
 

@@ -11,18 +11,18 @@ use super::super::object::tag_text;
 pub(super) struct Ask {
     pub bucket: String,
     pub key: String,
-    pub what: What,
+    pub what: RequestKind,
 }
 
 #[derive(Clone, Debug)]
-pub(super) enum What {
+pub(super) enum RequestKind {
     Put(Put),
     Read(Read),
     Delete { version: Option<String>, conditions: Conditions },
     DeleteMany { entries: Vec<Entry>, quiet: bool },
     Copy(Copy),
     Tags { change: Tags, version: Option<String> },
-    Begin { dress: Dress, kind: Option<Checksum>, whole: Option<bool> },
+    Begin { dress: ObjectHeaders, kind: Option<Checksum>, whole: Option<bool> },
     Part { upload: String, number: u32, content: Content, digest: Digest },
     PartCopy { upload: String, number: u32, source: Source, range: Option<(u64, u64)> },
     Parts { upload: String, after: Option<u32>, max: Option<u32> },
@@ -42,7 +42,7 @@ pub(super) enum Versioning {
 
 /// What an object has beside its bytes.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(super) struct Dress {
+pub(super) struct ObjectHeaders {
     /// By their lower-case names.
     pub headers: BTreeMap<String, String>,
     pub tags: Vec<(String, String)>,
@@ -61,7 +61,7 @@ pub(super) struct Digest {
 #[derive(Clone, Debug)]
 pub(super) struct Put {
     pub content: Content,
-    pub dress: Dress,
+    pub dress: ObjectHeaders,
     pub payload: Payload,
     pub digest: Digest,
     pub conditions: Conditions,
@@ -122,7 +122,7 @@ pub(super) struct Copy {
     /// Whether the directive says REPLACE; `None` without one.
     pub metadata: Option<bool>,
     pub tagging: Option<bool>,
-    pub dress: Dress,
+    pub dress: ObjectHeaders,
     pub kind: Option<Checksum>,
 }
 
@@ -141,7 +141,7 @@ pub(super) enum Tags {
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct Named {
+pub(super) struct NamedPart {
     pub number: u16,
     pub etag: String,
     pub sum: Option<(Checksum, String)>,
@@ -150,7 +150,7 @@ pub(super) struct Named {
 #[derive(Clone, Debug)]
 pub(super) struct Complete {
     pub upload: String,
-    pub parts: Vec<Named>,
+    pub parts: Vec<NamedPart>,
     /// `x-amz-mp-object-size`.
     pub bytes: Option<u64>,
     /// What the checksum of the whole object is to be.
@@ -219,7 +219,7 @@ impl Source {
     }
 }
 
-impl Dress {
+impl ObjectHeaders {
     fn dress(&self, request: Request) -> Request {
         let request = self.headers.iter().fold(request, |request, (name, value)| request.header(name, value));
         if self.tags.is_empty() { request } else { request.header("x-amz-tagging", tag_text(&self.tags)) }
@@ -274,24 +274,24 @@ impl Ask {
         let object = |method: &str| Request::object(method, &self.bucket, &self.key);
         let of_upload = |method: &str, upload: &str| object(method).query("uploadId", upload);
         match &self.what {
-            What::Put(put) => put.request(object("PUT")),
-            What::Read(read) => read.request(object(if read.head { "HEAD" } else { "GET" })),
-            What::Delete { version, conditions } => conditions.dress(versioned(object("DELETE"), version), ""),
-            What::DeleteMany { entries, quiet } => {
+            RequestKind::Put(put) => put.request(object("PUT")),
+            RequestKind::Read(read) => read.request(object(if read.head { "HEAD" } else { "GET" })),
+            RequestKind::Delete { version, conditions } => conditions.dress(versioned(object("DELETE"), version), ""),
+            RequestKind::DeleteMany { entries, quiet } => {
                 let rows: String = entries.iter().map(Entry::row).collect();
                 let body = format!("<Delete>{rows}<Quiet>{quiet}</Quiet></Delete>");
                 document(Request::bucket("POST", &self.bucket).query("delete", ""), body)
             }
-            What::Copy(copy) => copy.request(object("PUT")),
-            What::Tags { change: Tags::Get, version } => versioned(object("GET").query("tagging", ""), version),
-            What::Tags { change: Tags::Delete, version } => versioned(object("DELETE").query("tagging", ""), version),
-            What::Tags { change: Tags::Put(tags), version } => {
+            RequestKind::Copy(copy) => copy.request(object("PUT")),
+            RequestKind::Tags { change: Tags::Get, version } => versioned(object("GET").query("tagging", ""), version),
+            RequestKind::Tags { change: Tags::Delete, version } => versioned(object("DELETE").query("tagging", ""), version),
+            RequestKind::Tags { change: Tags::Put(tags), version } => {
                 let row =
                     |(name, value): &(String, String)| format!("<Tag><Key>{}</Key><Value>{}</Value></Tag>", escape(name), escape(value));
                 let rows: String = tags.iter().map(row).collect();
                 document(versioned(object("PUT").query("tagging", ""), version), format!("<Tagging><TagSet>{rows}</TagSet></Tagging>"))
             }
-            What::Begin { dress, kind, whole } => {
+            RequestKind::Begin { dress, kind, whole } => {
                 let mut request = dress.dress(object("POST").query("uploads", ""));
                 if let Some(kind) = kind {
                     request = request.header("x-amz-checksum-algorithm", kind.name());
@@ -301,22 +301,22 @@ impl Ask {
                     None => request,
                 }
             }
-            What::Part { upload, number, content, digest } => {
+            RequestKind::Part { upload, number, content, digest } => {
                 let request = of_upload("PUT", upload).query("partNumber", number.to_string());
                 digest.dress(request.source(*content).payload(Payload::Unsigned), *content)
             }
-            What::PartCopy { upload, number, source, range } => {
+            RequestKind::PartCopy { upload, number, source, range } => {
                 let request = source.dress(of_upload("PUT", upload).query("partNumber", number.to_string()));
                 let range = range.map(|(first, last)| format!("bytes={first}-{last}"));
                 range.into_iter().fold(request, |request, range| request.header("x-amz-copy-source-range", range))
             }
-            What::Parts { upload, after, max } => {
+            RequestKind::Parts { upload, after, max } => {
                 let request =
                     after.iter().fold(of_upload("GET", upload), |request, after| request.query("part-number-marker", after.to_string()));
                 max.iter().fold(request, |request, max| request.query("max-parts", max.to_string()))
             }
-            What::Complete(complete) => {
-                let rows: String = complete.parts.iter().map(Named::row).collect();
+            RequestKind::Complete(complete) => {
+                let rows: String = complete.parts.iter().map(NamedPart::row).collect();
                 let body = format!("<CompleteMultipartUpload>{rows}</CompleteMultipartUpload>");
                 let request = of_upload("POST", &complete.upload).source(body);
                 let request = complete.sum.iter().fold(request, |request, (kind, value)| request.header(kind.header(), value));
@@ -324,9 +324,9 @@ impl Ask {
                     complete.bytes.iter().fold(request, |request, bytes| request.header("x-amz-mp-object-size", bytes.to_string()));
                 complete.conditions.dress(request, "")
             }
-            What::Abort { upload } => of_upload("DELETE", upload),
-            What::List(list) => list.request(Request::bucket("GET", &self.bucket)),
-            What::Versioning(versioning) => {
+            RequestKind::Abort { upload } => of_upload("DELETE", upload),
+            RequestKind::List(list) => list.request(Request::bucket("GET", &self.bucket)),
+            RequestKind::Versioning(versioning) => {
                 let body = format!("<VersioningConfiguration><Status>{versioning:?}</Status></VersioningConfiguration>");
                 document(Request::bucket("PUT", &self.bucket).query("versioning", ""), body)
             }
@@ -342,7 +342,7 @@ impl Entry {
     }
 }
 
-impl Named {
+impl NamedPart {
     fn row(&self) -> String {
         let sum = self.sum.as_ref().map(|(kind, value)| format!("<{0}>{value}</{0}>", element(*kind)));
         format!("<Part><PartNumber>{}</PartNumber><ETag>{}</ETag>{}</Part>", self.number, escape(&self.etag), sum.unwrap_or_default())
@@ -444,7 +444,7 @@ mod tests {
         let conditions = Conditions { matches: Some("\"a\"".to_owned()), ..Conditions::default() };
         let read =
             Read { version: Some("null".to_owned()), range: Some("bytes=0-".to_owned()), conditions, checksums: true, ..Read::default() };
-        let ask = Ask { bucket: "b".to_owned(), key: "k".to_owned(), what: What::Read(read) };
+        let ask = Ask { bucket: "b".to_owned(), key: "k".to_owned(), what: RequestKind::Read(read) };
         let expected = "GET /b/k?versionId=null [if-match: \"a\"] [range: bytes=0-] [x-amz-checksum-mode: ENABLED]";
         assert_eq!(shown(&ask.request()), expected);
     }
@@ -462,10 +462,10 @@ mod tests {
             conditions: Conditions::default(),
             metadata: Some(true),
             tagging: Some(false),
-            dress: Dress::default(),
+            dress: ObjectHeaders::default(),
             kind: Some(Checksum::Sha1),
         };
-        let text = shown(&Ask { bucket: "b".to_owned(), key: "k".to_owned(), what: What::Copy(copy) }.request());
+        let text = shown(&Ask { bucket: "b".to_owned(), key: "k".to_owned(), what: RequestKind::Copy(copy) }.request());
         for part in ["/from/a%2Bb?versionId=null", "[x-amz-metadata-directive: REPLACE]", "[x-amz-tagging-directive: COPY]", "SHA1"] {
             assert!(text.contains(part), "{text} has no {part}");
         }

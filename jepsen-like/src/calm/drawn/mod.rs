@@ -16,7 +16,7 @@ use time::format_description::well_known::Rfc2822;
 
 use super::ask::{Answer, Calm};
 use crate::s3::Request;
-use ask::{Ask, Versioning, What, shown};
+use ask::{Ask, Versioning, RequestKind, shown};
 use draw::Drawer;
 use model::{Bucket, Model};
 
@@ -30,7 +30,7 @@ pub(super) async fn work(calm: &mut Calm) {
         let bucket = calm.bucket(&format!("drawn-{name}")).await;
         run.model.buckets.push(Bucket::new(&bucket));
         if let Some(versioning) = versioning {
-            run.ask(calm, 0, Ask { bucket, key: String::new(), what: What::Versioning(versioning) }).await;
+            run.ask(calm, 0, Ask { bucket, key: String::new(), what: RequestKind::Versioning(versioning) }).await;
         }
     }
     let mut asked = 0;

@@ -1,4 +1,4 @@
-//! [`Right`]: the answer that a request must have, as far as it can be known, and what another answer has instead.
+//! [`ExpectedReply`]: the answer that a request must have, as far as it can be known, and what another answer has instead.
 
 use std::collections::BTreeMap;
 
@@ -30,7 +30,7 @@ const SHOWN_CHARACTERS: usize = 300;
 
 /// The answer that is right.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Right {
+pub(super) struct ExpectedReply {
     /// Status and code. Several where a request has several faults, or where S3's documents leave it open: then none of them changes
     /// anything.
     pub ends: Vec<(u16, &'static str)>,
@@ -95,21 +95,21 @@ impl Text {
     }
 }
 
-impl Right {
-    pub fn good(status: u16) -> Right {
-        Right { ends: vec![(status, "")], ..Right::default() }
+impl ExpectedReply {
+    pub fn good(status: u16) -> ExpectedReply {
+        ExpectedReply { ends: vec![(status, "")], ..ExpectedReply::default() }
     }
 
-    pub fn refused(status: u16, code: &'static str) -> Right {
-        Right { ends: vec![(status, code)], ..Right::default() }
+    pub fn refused(status: u16, code: &'static str) -> ExpectedReply {
+        ExpectedReply { ends: vec![(status, code)], ..ExpectedReply::default() }
     }
 
-    pub fn with(mut self, name: &str, value: impl ToString) -> Right {
+    pub fn with(mut self, name: &str, value: impl ToString) -> ExpectedReply {
         self.headers.insert(name.to_owned(), Text::is(value));
         self
     }
 
-    pub fn with_text(mut self, name: &str, text: Text) -> Right {
+    pub fn with_text(mut self, name: &str, text: Text) -> ExpectedReply {
         self.headers.insert(name.to_owned(), text);
         self
     }
@@ -208,7 +208,7 @@ mod tests {
     #[test]
     fn an_answer_is_wrong_by_status_header_or_byte() {
         let content = Content::repeating(3, 10);
-        let right = Right { body: Body::Bytes(vec![content]), ..Right::good(200).with("etag", "\"a\"") };
+        let right = ExpectedReply { body: Body::Bytes(vec![content]), ..ExpectedReply::good(200).with("etag", "\"a\"") };
         let differs = |status, all: &[(&str, &str)], body: &[u8]| right.differences(false, (status, ""), &headers(all), body).len();
         assert_eq!(differs(200, &[("etag", "\"a\""), ("date", "1")], &content.bytes()), 0);
         assert_eq!(differs(206, &[("etag", "\"a\"")], &content.bytes()), 1);
@@ -219,7 +219,7 @@ mod tests {
 
     #[test]
     fn a_refusal_is_one_of_those_that_are_right() {
-        let right = Right { ends: vec![(404, "NoSuchKey"), (412, "PreconditionFailed")], ..Right::default() };
+        let right = ExpectedReply { ends: vec![(404, "NoSuchKey"), (412, "PreconditionFailed")], ..ExpectedReply::default() };
         assert!(right.differences(false, (412, "PreconditionFailed"), &headers(&[("etag", "x")]), b"").is_empty());
         assert_eq!(right.differences(false, (412, "NoSuchKey"), &headers(&[]), b"").len(), 1);
         assert!(right.differences(true, (404, ""), &headers(&[]), b"").is_empty());

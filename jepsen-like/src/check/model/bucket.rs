@@ -30,7 +30,7 @@ pub fn buckets(history: &History, standing: &[&str]) -> Vec<Violation> {
     let mut violations = Vec::new();
     for name in names {
         let exists = standing.contains(&name);
-        let own: Vec<(&Operation, Deed)> = history.operations.iter().filter_map(|one| Some((one, deed(one, name)?))).collect();
+        let own: Vec<(&Operation, BucketEffect)> = history.operations.iter().filter_map(|one| Some((one, deed(one, name)?))).collect();
         // The bucket alone, then with each of its keys.
         violations.extend(judge_key(name, "", &own, &[], exists));
         if !mortal.contains(name) {
@@ -48,7 +48,7 @@ pub fn buckets(history: &History, standing: &[&str]) -> Vec<Violation> {
 
 /// What an operation does to the bucket itself.
 #[derive(Clone, PartialEq, Eq, Debug)]
-enum Deed {
+enum BucketEffect {
     Create,
     Delete,
     /// It proves that the bucket exists.
@@ -60,31 +60,31 @@ enum Deed {
 }
 
 /// What `operation` does to the bucket `name`, or tells of it.
-fn deed(operation: &Operation, name: &str) -> Option<Deed> {
+fn deed(operation: &Operation, name: &str) -> Option<BucketEffect> {
     if let (Action::ListBuckets { prefix, .. }, Outcome::Buckets(listed)) = (&operation.action, &operation.outcome) {
         let named = listed.iter().any(|one| one == name);
-        return name.starts_with(prefix).then_some(if named { Deed::Exists } else { Deed::Missing });
+        return name.starts_with(prefix).then_some(if named { BucketEffect::Exists } else { BucketEffect::Missing });
     }
     if operation.bucket != name {
         return None;
     }
     Some(match (&operation.action, &operation.outcome) {
-        (Action::CreateBucket, Outcome::Done | Outcome::Unknown(_)) => Deed::Create,
-        (Action::DeleteBucket, Outcome::Done | Outcome::Unknown(_)) => Deed::Delete,
-        (Action::CreateBucket, Outcome::Refused(Refusal::BucketExists)) => Deed::Exists,
-        (Action::DeleteBucket, Outcome::Refused(Refusal::BucketNotEmpty)) => Deed::Exists,
+        (Action::CreateBucket, Outcome::Done | Outcome::Unknown(_)) => BucketEffect::Create,
+        (Action::DeleteBucket, Outcome::Done | Outcome::Unknown(_)) => BucketEffect::Delete,
+        (Action::CreateBucket, Outcome::Refused(Refusal::BucketExists)) => BucketEffect::Exists,
+        (Action::DeleteBucket, Outcome::Refused(Refusal::BucketNotEmpty)) => BucketEffect::Exists,
         // Which of a copy's two buckets is missing it does not say.
         (Action::Copy(_), Outcome::Refused(_)) => return None,
-        (_, Outcome::Refused(Refusal::NoSuchBucket)) => Deed::Missing,
-        (Action::HeadBucket, Outcome::Done) => Deed::Exists,
-        (Action::List(_), Outcome::Listed(_)) | (Action::CreateUpload, Outcome::Begun(_)) => Deed::Exists,
-        (_, Outcome::Parts(_) | Outcome::Uploads(_)) => Deed::Exists,
-        (Action::UploadPart { .. } | Action::Abort { .. }, Outcome::Done) => Deed::Exists,
+        (_, Outcome::Refused(Refusal::NoSuchBucket)) => BucketEffect::Missing,
+        (Action::HeadBucket, Outcome::Done) => BucketEffect::Exists,
+        (Action::List(_), Outcome::Listed(_)) | (Action::CreateUpload, Outcome::Begun(_)) => BucketEffect::Exists,
+        (_, Outcome::Parts(_) | Outcome::Uploads(_)) => BucketEffect::Exists,
+        (Action::UploadPart { .. } | Action::Abort { .. }, Outcome::Done) => BucketEffect::Exists,
         _ => return None,
     })
 }
 
-fn judge_key(bucket: &str, key: &str, own: &[(&Operation, Deed)], steps: &[Step<'_>], exists: bool) -> Option<Violation> {
+fn judge_key(bucket: &str, key: &str, own: &[(&Operation, BucketEffect)], steps: &[Step<'_>], exists: bool) -> Option<Violation> {
     let end = |operation: &Operation| if matches!(operation.outcome, Outcome::Unknown(_)) { None } else { operation.ended };
     let of_bucket = own.iter().map(|(one, deed)| (*one, Span { begun: one.begun, ended: end(one) }, deed.clone()));
     // Those are among the bucket's own.
@@ -93,9 +93,9 @@ fn judge_key(bucket: &str, key: &str, own: &[(&Operation, Deed)], steps: &[Step<
     };
     let of_key = steps.iter().filter(|step| !is_own(step)).map(|step| {
         let span = Span { begun: step.begun, ended: step.ended };
-        (step.operation, span, Deed::Key(step.effect.clone()))
+        (step.operation, span, BucketEffect::Key(step.effect.clone()))
     });
-    let mut all: Vec<(&Operation, Span, Deed)> = of_bucket.chain(of_key).collect();
+    let mut all: Vec<(&Operation, Span, BucketEffect)> = of_bucket.chain(of_key).collect();
     all.sort_by_key(|(_, span, _)| span.begun);
     let operations: Vec<&Operation> = all.iter().map(|(operation, ..)| *operation).collect();
     let spans: Vec<Span> = all.iter().map(|(_, span, _)| *span).collect();
@@ -110,13 +110,13 @@ struct State {
     held: Option<Value>,
 }
 
-struct Bucket(Vec<Deed>);
+struct Bucket(Vec<BucketEffect>);
 
 impl Machine for Bucket {
     type State = State;
 
     fn ways(&self, operation: usize) -> usize {
-        if let Deed::Key(effect) = &self.0[operation] { effect.ways() } else { 1 }
+        if let BucketEffect::Key(effect) = &self.0[operation] { effect.ways() } else { 1 }
     }
 
     /// The reference model.
@@ -124,21 +124,21 @@ impl Machine for Bucket {
         let State { exists, held } = *state;
         match &self.0[operation] {
             // One of its own that exists is created once more in S3's first region, and nothing changes.
-            Deed::Create if exists => Some(*state),
-            Deed::Create => Some(State { exists: true, held: None }),
-            Deed::Delete => (exists && held.is_none()).then_some(State { exists: false, held: None }),
-            Deed::Exists => exists.then_some(*state),
-            Deed::Missing => (!exists).then_some(*state),
-            Deed::Key(effect) if exists => effect.apply(held, way).map(|held| State { exists, held }),
-            Deed::Key(_) => None,
+            BucketEffect::Create if exists => Some(*state),
+            BucketEffect::Create => Some(State { exists: true, held: None }),
+            BucketEffect::Delete => (exists && held.is_none()).then_some(State { exists: false, held: None }),
+            BucketEffect::Exists => exists.then_some(*state),
+            BucketEffect::Missing => (!exists).then_some(*state),
+            BucketEffect::Key(effect) if exists => effect.apply(held, way).map(|held| State { exists, held }),
+            BucketEffect::Key(_) => None,
         }
     }
 
     fn only_reads(&self, operation: usize) -> bool {
         match &self.0[operation] {
-            Deed::Exists | Deed::Missing => true,
-            Deed::Create | Deed::Delete => false,
-            Deed::Key(effect) => effect.only_reads(),
+            BucketEffect::Exists | BucketEffect::Missing => true,
+            BucketEffect::Create | BucketEffect::Delete => false,
+            BucketEffect::Key(effect) => effect.only_reads(),
         }
     }
 }
@@ -181,7 +181,7 @@ fn judge_refusals(bucket: &str, history: &History, registers: &Registers<'_>) ->
 mod tests {
     use super::*;
     use crate::check::read_back::tests::{Log, value};
-    use crate::history::Seen;
+    use crate::history::ObservedObject;
 
     fn holds(log: &mut Log) -> bool {
         holds_with(log, &[])
@@ -265,7 +265,7 @@ mod tests {
             log.finish(put, put_outcome).finish(delete, delete_outcome).end(Action::Get, last);
             holds(&mut log)
         };
-        let seen = || Outcome::Read(Seen::Value(value(1)));
+        let seen = || Outcome::Read(ObservedObject::Value(value(1)));
         assert!(race(Outcome::Done, refused(Refusal::BucketNotEmpty), seen()));
         assert!(race(refused(Refusal::NoSuchBucket), Outcome::Done, refused(Refusal::NoSuchBucket)));
         assert!(race(Outcome::NotDone("409 OperationAborted".to_owned()), Outcome::Done, refused(Refusal::NoSuchBucket)));

@@ -10,7 +10,7 @@ pub use upload::uploads;
 pub use version::versions;
 
 use super::Violation;
-use super::search::{Found, Machine, Span, search};
+use super::search::{SearchResult, Machine, Span, search};
 use crate::history::Operation;
 
 /// States of one search after which it gives up.
@@ -25,9 +25,9 @@ fn judge<M: Machine>(object: &str, operations: &[&Operation], spans: &[Span], ma
         format!("[{}..{until}] client {} {:?}{key} -> {:?}", operation.begun, operation.client, operation.action, operation.outcome)
     };
     let explanation = match search(spans, machine, initial, STATES_MAX) {
-        Found::Explained => return None,
-        Found::GivenUp => format!("undecided after {STATES_MAX} states: fewer clients at once, or fewer unknown outcomes"),
-        Found::Impossible { placed, stuck } if stuck < spans.len() => {
+        SearchResult::Explained => return None,
+        SearchResult::GivenUp => format!("undecided after {STATES_MAX} states: fewer clients at once, or fewer unknown outcomes"),
+        SearchResult::Impossible { placed, stuck } if stuck < spans.len() => {
             let around = (0..spans.len()).filter(|index| {
                 let overlaps = spans[*index].begun < spans[stuck].ended.unwrap_or(u64::MAX);
                 *index != stuck && overlaps && index + 12 > stuck
@@ -35,7 +35,7 @@ fn judge<M: Machine>(object: &str, operations: &[&Operation], spans: &[Span], ma
             let around: Vec<String> = around.take(24).map(describe).collect();
             format!("at best {placed} operations fit; then not\n    {}\n  around it:\n    {}", describe(stuck), around.join("\n    "))
         }
-        Found::Impossible { placed, .. } => format!("only {placed} of {} operations fit", spans.len()),
+        SearchResult::Impossible { placed, .. } => format!("only {placed} of {} operations fit", spans.len()),
     };
     Some(Violation::Model { object: object.to_owned(), explanation })
 }

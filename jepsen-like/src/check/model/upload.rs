@@ -98,7 +98,7 @@ fn list(state: &State, action: &Action) -> Option<PartPage> {
 
 /// Uploads of a key that were begun by requests of unknown outcome.
 #[derive(Default)]
-struct Unnamed<'a> {
+struct UnknownUploads<'a> {
     /// When each was asked for.
     begun: Vec<u64>,
     /// Names that listings showed and that no reply told.
@@ -109,7 +109,7 @@ struct Unnamed<'a> {
 /// as many of a key as were asked for.
 fn strangers(history: &History, known: &BTreeMap<(&str, &str, &str), Vec<&Operation>>) -> Vec<Violation> {
     let mut violations = Vec::new();
-    let mut unnamed: BTreeMap<(&str, &str), Unnamed<'_>> = BTreeMap::new();
+    let mut unnamed: BTreeMap<(&str, &str), UnknownUploads<'_>> = BTreeMap::new();
     for operation in &history.operations {
         if let (Action::CreateUpload, Outcome::Unknown(_)) = (&operation.action, &operation.outcome) {
             unnamed.entry((&operation.bucket, &operation.key)).or_default().begun.push(operation.begun);

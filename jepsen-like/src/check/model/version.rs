@@ -11,7 +11,7 @@ use super::judge;
 use crate::check::Violation;
 use crate::check::register::Condition;
 use crate::check::search::{Machine, Span};
-use crate::history::{Action, History, ListedVersion, Operation, Outcome, Seen, Value};
+use crate::history::{Action, History, ListedVersion, Operation, Outcome, ObservedObject, Value};
 
 /// As clients call the null version.
 const NULL: &str = "null";
@@ -44,8 +44,8 @@ pub fn versions(history: &History) -> Vec<Violation> {
 /// The versioning of the bucket as it is set and asked for.
 fn judge_setting(bucket: &str, own: &[&Operation]) -> Option<Violation> {
     let deed = |operation: &Operation| match (&operation.action, &operation.outcome) {
-        (Action::SetVersioning(enabled), Outcome::Done | Outcome::Unknown(_)) => Some(Deed::Set(*enabled)),
-        (Action::GetVersioning, Outcome::Versioning(seen)) => Some(Deed::Mode(mode(*seen))),
+        (Action::SetVersioning(enabled), Outcome::Done | Outcome::Unknown(_)) => Some(VersionEffect::Set(*enabled)),
+        (Action::GetVersioning, Outcome::Versioning(seen)) => Some(VersionEffect::Mode(mode(*seen))),
         _ => None,
     };
     search(&format!("versioning of bucket {bucket}"), own, deed)
@@ -67,7 +67,7 @@ fn is_copied(key: &str, operation: &Operation) -> bool {
     matches!(&operation.action, Action::CopyVersion { from, .. } if from == key && operation.key != key)
 }
 
-fn search(object: &str, operations: &[&Operation], deed: impl Fn(&Operation) -> Option<Deed>) -> Option<Violation> {
+fn search(object: &str, operations: &[&Operation], deed: impl Fn(&Operation) -> Option<VersionEffect>) -> Option<Violation> {
     let (mut kept, mut spans, mut deeds) = (Vec::new(), Vec::new(), Vec::new());
     for operation in operations {
         let Some(deed) = deed(operation) else { continue };
@@ -123,7 +123,7 @@ struct Item {
 
 /// Which version is meant.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Named {
+enum VersionSelector {
     Null,
     Is(Content),
     /// A marker of a deletion of unknown outcome: any of those.
@@ -132,9 +132,9 @@ enum Named {
 
 /// A version as a listing shows it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-struct Shown {
+struct ShownVersion {
     null: bool,
-    named: Named,
+    named: VersionSelector,
     latest: bool,
 }
 
@@ -142,14 +142,14 @@ struct Shown {
 #[derive(Clone, PartialEq, Eq, Debug)]
 struct Page {
     /// It goes on behind this version of the key.
-    behind: Option<Named>,
-    shown: Vec<Shown>,
+    behind: Option<VersionSelector>,
+    shown: Vec<ShownVersion>,
     /// It goes beyond the key.
     whole: bool,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
-enum Deed {
+enum VersionEffect {
     Set(bool),
     Mode(Mode),
     /// In this mode, if the reply told it.
@@ -164,29 +164,29 @@ enum Deed {
         condition: Option<Condition>,
         mode: Option<Mode>,
     },
-    DeleteNamed(Named),
+    DeleteNamed(VersionSelector),
     /// Its current object; with `null` if the reply told an id.
     Read {
         seen: Option<Value>,
         null: Option<bool>,
     },
     ReadNamed {
-        named: Named,
+        named: VersionSelector,
         seen: Option<Value>,
     },
     List(Page),
     /// Of the version that is named, or of the current one; with `null` if the reply told its id.
     SetTags {
-        named: Option<Named>,
+        named: Option<VersionSelector>,
         tags: Option<u64>,
         null: Option<bool>,
     },
     Tags {
-        named: Option<Named>,
+        named: Option<VersionSelector>,
         tags: Option<u64>,
         null: Option<bool>,
     },
-    NoTags(Option<Named>),
+    NoTags(Option<VersionSelector>),
 }
 
 /// What version ids of one key mean.
@@ -232,98 +232,98 @@ impl<'a> Names<'a> {
                         object(&mut names, id, value)?;
                     }
                 }
-                (_, Outcome::Found { seen: Seen::Value(value), version: Some(id) }) if is_ours => object(&mut names, id, *value)?,
+                (_, Outcome::Found { seen: ObservedObject::Value(value), version: Some(id) }) if is_ours => object(&mut names, id, *value)?,
                 _ => {}
             }
         }
         Ok(names)
     }
 
-    fn named(&self, id: &str) -> Named {
+    fn named(&self, id: &str) -> VersionSelector {
         match (self.objects.get(id), self.markers.get(id)) {
-            _ if id == NULL => Named::Null,
-            (Some(value), _) => Named::Is(Content::Object(*value)),
-            (None, Some(begun)) => Named::Is(Content::Marker(*begun)),
-            (None, None) => Named::SomeMarker,
+            _ if id == NULL => VersionSelector::Null,
+            (Some(value), _) => VersionSelector::Is(Content::Object(*value)),
+            (None, Some(begun)) => VersionSelector::Is(Content::Marker(*begun)),
+            (None, None) => VersionSelector::SomeMarker,
         }
     }
 
-    fn shown(&self, version: &ListedVersion) -> Shown {
+    fn shown(&self, version: &ListedVersion) -> ShownVersion {
         let named = match version.value {
-            Some(value) => Named::Is(Content::Object(value)),
-            None if version.id == NULL => Named::SomeMarker,
+            Some(value) => VersionSelector::Is(Content::Object(value)),
+            None if version.id == NULL => VersionSelector::SomeMarker,
             None => self.named(&version.id),
         };
-        Shown { null: version.id == NULL, named, latest: version.latest }
+        ShownVersion { null: version.id == NULL, named, latest: version.latest }
     }
 
     /// What an operation does to the key, or tells of it.
-    fn deed(&self, key: &str, operation: &Operation) -> Option<Deed> {
+    fn deed(&self, key: &str, operation: &Operation) -> Option<VersionEffect> {
         let told = |made: &Outcome| match made {
             Outcome::Made(id) => Some(Mode::of(id.as_deref())),
             _ => None,
         };
         let put = |value: Value, condition| match &operation.outcome {
-            made @ (Outcome::Made(_) | Outcome::Unknown(_)) => Some(Deed::Put { value, condition, mode: told(made) }),
-            Outcome::PreconditionFailed => condition.map(Deed::Failed),
+            made @ (Outcome::Made(_) | Outcome::Unknown(_)) => Some(VersionEffect::Put { value, condition, mode: told(made) }),
+            Outcome::PreconditionFailed => condition.map(VersionEffect::Failed),
             _ => None,
         };
         if is_copied(key, operation) {
             let Action::CopyVersion { version, value, .. } = &operation.action else { return None };
             let seen = match operation.outcome {
                 Outcome::Made(_) => Some(*value),
-                Outcome::Found { seen: Seen::Absent, .. } => None,
+                Outcome::Found { seen: ObservedObject::Absent, .. } => None,
                 _ => return None,
             };
-            return Some(Deed::ReadNamed { named: self.named(version), seen });
+            return Some(VersionEffect::ReadNamed { named: self.named(version), seen });
         }
         match (&operation.action, &operation.outcome) {
-            (Action::SetVersioning(enabled), Outcome::Done | Outcome::Unknown(_)) => Some(Deed::Set(*enabled)),
+            (Action::SetVersioning(enabled), Outcome::Done | Outcome::Unknown(_)) => Some(VersionEffect::Set(*enabled)),
             (Action::Put(value), _) => put(*value, None),
             (Action::CopyVersion { value, .. }, _) => put(*value, None),
             (Action::Complete { if_absent, .. }, Outcome::Done) => {
                 let condition = if_absent.then_some(Condition::Absent);
-                Some(Deed::Put { value: operation.writes()?, condition, mode: Some(Mode::Unversioned) })
+                Some(VersionEffect::Put { value: operation.writes()?, condition, mode: Some(Mode::Unversioned) })
             }
             (Action::Complete { if_absent, .. }, _) => put(operation.writes()?, if_absent.then_some(Condition::Absent)),
             (Action::PutIfAbsent(value), _) => put(*value, Some(Condition::Absent)),
             (Action::PutIfMatches { value, expected }, _) => put(*value, Some(Condition::Matches(*expected))),
             (Action::Delete, made @ (Outcome::Made(_) | Outcome::Unknown(_))) => {
-                Some(Deed::Delete { begun: operation.begun, condition: None, mode: told(made) })
+                Some(VersionEffect::Delete { begun: operation.begun, condition: None, mode: told(made) })
             }
             (Action::DeleteIfMatches(expected), made @ (Outcome::Made(_) | Outcome::Unknown(_))) => {
                 let condition = Some(Condition::Matches(*expected));
-                Some(Deed::Delete { begun: operation.begun, condition, mode: told(made) })
+                Some(VersionEffect::Delete { begun: operation.begun, condition, mode: told(made) })
             }
-            (Action::DeleteIfMatches(expected), Outcome::PreconditionFailed) => Some(Deed::Failed(Condition::Matches(*expected))),
-            (Action::DeleteVersion(id), Outcome::Made(_) | Outcome::Unknown(_)) => Some(Deed::DeleteNamed(self.named(id))),
-            (Action::Get | Action::Head, Outcome::Found { seen: Seen::Value(value), version }) => {
-                Some(Deed::Read { seen: Some(*value), null: version.as_ref().map(|id| id == NULL) })
+            (Action::DeleteIfMatches(expected), Outcome::PreconditionFailed) => Some(VersionEffect::Failed(Condition::Matches(*expected))),
+            (Action::DeleteVersion(id), Outcome::Made(_) | Outcome::Unknown(_)) => Some(VersionEffect::DeleteNamed(self.named(id))),
+            (Action::Get | Action::Head, Outcome::Found { seen: ObservedObject::Value(value), version }) => {
+                Some(VersionEffect::Read { seen: Some(*value), null: version.as_ref().map(|id| id == NULL) })
             }
-            (Action::Get | Action::Head, Outcome::Found { seen: Seen::Absent, .. } | Outcome::Read(Seen::Absent)) => {
-                Some(Deed::Read { seen: None, null: None })
+            (Action::Get | Action::Head, Outcome::Found { seen: ObservedObject::Absent, .. } | Outcome::Read(ObservedObject::Absent)) => {
+                Some(VersionEffect::Read { seen: None, null: None })
             }
             // The reading of every key at the end.
-            (Action::Get, Outcome::Read(Seen::Value(value))) => Some(Deed::Read { seen: Some(*value), null: None }),
-            (Action::GetVersion(id), Outcome::Found { seen: Seen::Value(value), .. }) => {
-                Some(Deed::ReadNamed { named: self.named(id), seen: Some(*value) })
+            (Action::Get, Outcome::Read(ObservedObject::Value(value))) => Some(VersionEffect::Read { seen: Some(*value), null: None }),
+            (Action::GetVersion(id), Outcome::Found { seen: ObservedObject::Value(value), .. }) => {
+                Some(VersionEffect::ReadNamed { named: self.named(id), seen: Some(*value) })
             }
-            (Action::GetVersion(id), Outcome::Found { seen: Seen::Absent, .. }) => {
-                Some(Deed::ReadNamed { named: self.named(id), seen: None })
+            (Action::GetVersion(id), Outcome::Found { seen: ObservedObject::Absent, .. }) => {
+                Some(VersionEffect::ReadNamed { named: self.named(id), seen: None })
             }
             (Action::SetTags { version, tags }, Outcome::Tagged(told)) => {
                 let null = told.as_ref().map(|id| id == NULL);
-                Some(Deed::SetTags { named: version.as_deref().map(|id| self.named(id)), tags: *tags, null })
+                Some(VersionEffect::SetTags { named: version.as_deref().map(|id| self.named(id)), tags: *tags, null })
             }
             (Action::SetTags { version, tags }, Outcome::Unknown(_)) => {
-                Some(Deed::SetTags { named: version.as_deref().map(|id| self.named(id)), tags: *tags, null: None })
+                Some(VersionEffect::SetTags { named: version.as_deref().map(|id| self.named(id)), tags: *tags, null: None })
             }
             (Action::GetTags(version), Outcome::Tags { tags, version: told }) => {
                 let null = told.as_ref().map(|id| id == NULL);
-                Some(Deed::Tags { named: version.as_deref().map(|id| self.named(id)), tags: *tags, null })
+                Some(VersionEffect::Tags { named: version.as_deref().map(|id| self.named(id)), tags: *tags, null })
             }
-            (Action::SetTags { version, .. } | Action::GetTags(version), Outcome::Found { seen: Seen::Absent, .. }) => {
-                Some(Deed::NoTags(version.as_deref().map(|id| self.named(id))))
+            (Action::SetTags { version, .. } | Action::GetTags(version), Outcome::Found { seen: ObservedObject::Absent, .. }) => {
+                Some(VersionEffect::NoTags(version.as_deref().map(|id| self.named(id))))
             }
             (Action::ListVersions(list), Outcome::Versions(page)) => {
                 let behind = match &list.behind {
@@ -336,7 +336,7 @@ impl<'a> Names<'a> {
                     return None;
                 }
                 let shown = page.versions.iter().filter(|version| version.key == key).map(|version| self.shown(version)).collect();
-                Some(Deed::List(Page { behind, shown, whole: last.is_none_or(|last| last.key != key) }))
+                Some(VersionEffect::List(Page { behind, shown, whole: last.is_none_or(|last| last.key != key) }))
             }
             _ => None,
         }
@@ -365,13 +365,13 @@ impl State {
         State { mode: self.mode, items: kept.chain([Item { content, null, tags }]).collect() }
     }
 
-    fn without(&self, named: Named) -> State {
+    fn without(&self, named: VersionSelector) -> State {
         // A marker that nobody knows by name is not deleted by name.
-        State { mode: self.mode, items: self.items.iter().filter(|item| named == Named::SomeMarker || !item.is(named)).copied().collect() }
+        State { mode: self.mode, items: self.items.iter().filter(|item| named == VersionSelector::SomeMarker || !item.is(named)).copied().collect() }
     }
 
     /// Place of the object that is named, or of the current one.
-    fn object(&self, named: Option<Named>) -> Option<usize> {
+    fn object(&self, named: Option<VersionSelector>) -> Option<usize> {
         let place = match named {
             None => self.items.len().checked_sub(1),
             Some(named) => self.items.iter().position(|item| item.is(named)),
@@ -393,7 +393,7 @@ impl State {
             };
         match page.behind {
             None => fits(0),
-            Some(behind) => match newest.iter().position(|item| behind != Named::SomeMarker && item.is(behind)) {
+            Some(behind) => match newest.iter().position(|item| behind != VersionSelector::SomeMarker && item.is(behind)) {
                 Some(place) => fits(place + 1),
                 // It is gone: the page goes on where it stood.
                 None => (0..=newest.len()).any(fits),
@@ -410,16 +410,16 @@ impl Item {
         }
     }
 
-    fn is(&self, named: Named) -> bool {
+    fn is(&self, named: VersionSelector) -> bool {
         match named {
-            Named::Null => self.null,
-            Named::Is(content) => self.content == content,
-            Named::SomeMarker => matches!(self.content, Content::Marker(_)),
+            VersionSelector::Null => self.null,
+            VersionSelector::Is(content) => self.content == content,
+            VersionSelector::SomeMarker => matches!(self.content, Content::Marker(_)),
         }
     }
 }
 
-struct Stack(Vec<Deed>);
+struct Stack(Vec<VersionEffect>);
 
 impl Machine for Stack {
     type State = State;
@@ -428,36 +428,36 @@ impl Machine for Stack {
     fn step(&self, state: &State, operation: usize, _: usize) -> Option<State> {
         let in_mode = |mode: &Option<Mode>| mode.is_none_or(|mode| mode == state.mode);
         let fits = match &self.0[operation] {
-            Deed::Set(enabled) => return Some(State { mode: mode(Some(*enabled)), items: state.items.clone() }),
-            Deed::Put { value, condition, mode } => {
+            VersionEffect::Set(enabled) => return Some(State { mode: mode(Some(*enabled)), items: state.items.clone() }),
+            VersionEffect::Put { value, condition, mode } => {
                 // Of a null version a write is told no id, whichever mode made it.
                 let fits = mode.is_none_or(|mode| (mode == Mode::Enabled) == (state.mode == Mode::Enabled));
                 let holds = fits && condition.is_none_or(|condition| condition.holds(state.current()));
                 return holds.then(|| state.add(Content::Object(*value)));
             }
-            Deed::Delete { mode, .. } if !in_mode(mode) => return None,
-            Deed::Delete { condition: Some(condition), .. } if !condition.holds(state.current()) => return None,
-            Deed::Delete { .. } if state.mode == Mode::Unversioned => return Some(State::default()),
-            Deed::Delete { begun, .. } => return Some(state.add(Content::Marker(*begun))),
-            Deed::DeleteNamed(named) => return Some(state.without(*named)),
-            Deed::Mode(seen) => *seen == state.mode,
-            Deed::Failed(condition) => !condition.holds(state.current()),
-            Deed::Read { seen, null } => {
+            VersionEffect::Delete { mode, .. } if !in_mode(mode) => return None,
+            VersionEffect::Delete { condition: Some(condition), .. } if !condition.holds(state.current()) => return None,
+            VersionEffect::Delete { .. } if state.mode == Mode::Unversioned => return Some(State::default()),
+            VersionEffect::Delete { begun, .. } => return Some(state.add(Content::Marker(*begun))),
+            VersionEffect::DeleteNamed(named) => return Some(state.without(*named)),
+            VersionEffect::Mode(seen) => *seen == state.mode,
+            VersionEffect::Failed(condition) => !condition.holds(state.current()),
+            VersionEffect::Read { seen, null } => {
                 *seen == state.current() && null.is_none_or(|null| state.items.last().is_some_and(|item| item.null == null))
             }
-            Deed::ReadNamed { named, seen } => *seen == state.items.iter().find(|item| item.is(*named)).and_then(Item::value),
-            Deed::List(page) => state.is_shown(page),
-            Deed::SetTags { named, tags, null } => {
+            VersionEffect::ReadNamed { named, seen } => *seen == state.items.iter().find(|item| item.is(*named)).and_then(Item::value),
+            VersionEffect::List(page) => state.is_shown(page),
+            VersionEffect::SetTags { named, tags, null } => {
                 let place = state.object(*named)?;
                 let mut after = state.clone();
                 after.items[place].tags = *tags;
                 return null.is_none_or(|null| after.items[place].null == null).then_some(after);
             }
-            Deed::Tags { named, tags, null } => {
+            VersionEffect::Tags { named, tags, null } => {
                 let item = state.items[state.object(*named)?];
                 item.tags == *tags && null.is_none_or(|null| item.null == null)
             }
-            Deed::NoTags(named) => state.object(*named).is_none(),
+            VersionEffect::NoTags(named) => state.object(*named).is_none(),
         };
         fits.then(|| state.clone())
     }
@@ -465,13 +465,13 @@ impl Machine for Stack {
     fn only_reads(&self, operation: usize) -> bool {
         matches!(
             self.0[operation],
-            Deed::Mode(_)
-                | Deed::Failed(_)
-                | Deed::Read { .. }
-                | Deed::ReadNamed { .. }
-                | Deed::List(_)
-                | Deed::Tags { .. }
-                | Deed::NoTags(_)
+            VersionEffect::Mode(_)
+                | VersionEffect::Failed(_)
+                | VersionEffect::Read { .. }
+                | VersionEffect::ReadNamed { .. }
+                | VersionEffect::List(_)
+                | VersionEffect::Tags { .. }
+                | VersionEffect::NoTags(_)
         )
     }
 }

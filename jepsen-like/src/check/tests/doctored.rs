@@ -43,7 +43,7 @@ impl Tail {
     }
 
     fn read(&mut self, id: Option<u64>, revision: u64) {
-        self.push(Action::Get, Outcome::Read(id.map_or(Seen::Absent, |id| Seen::Value(value(id)))), revision);
+        self.push(Action::Get, Outcome::Read(id.map_or(ObservedObject::Absent, |id| ObservedObject::Value(value(id)))), revision);
     }
 }
 

@@ -3,7 +3,7 @@
 use quickcheck::{Gen, QuickCheck};
 
 use super::*;
-use crate::history::{After, List, ListKind, Listed, Operation, Page};
+use crate::history::{After, List, ListKind, ListedKey, Operation, Page};
 use crate::workload::Draws;
 
 /// A bucket of concurrent writers and listings, each key of a page read at a moment of its own.
@@ -105,7 +105,7 @@ impl Bucket {
             }
             match rolled {
                 Some(_) => page.prefixes.push(entry.to_owned()),
-                None => page.keys.push(Listed { key: name.to_owned(), value: Some(*value) }),
+                None => page.keys.push(ListedKey { key: name.to_owned(), value: Some(*value) }),
             }
         }
         page
@@ -157,7 +157,7 @@ fn listed(kind: ListKind, delimiter: &str, pages: Pages<'_>) -> Vec<Violation> {
             after: after.clone(),
             keys_max: Some(if next.is_some() { u32::try_from(keys.len() + prefixes.len()).unwrap().max(1) } else { 1000 }),
         };
-        let keys = keys.iter().map(|key| Listed { key: (*key).to_owned(), value: None }).collect();
+        let keys = keys.iter().map(|key| ListedKey { key: (*key).to_owned(), value: None }).collect();
         let prefixes = prefixes.iter().map(|prefix| (*prefix).to_owned()).collect();
         let page = Page { keys, prefixes, truncated: next.is_some(), next: next.map(str::to_owned) };
         let index = bucket.begin("", Action::List(list));
@@ -259,7 +259,7 @@ fn a_page_shows_what_was_there_in_its_own_time() {
         if !during {
             index = bucket.begin("", Action::List(list));
         }
-        let keys = keys.iter().map(|key| Listed { key: (*key).to_owned(), value: None }).collect();
+        let keys = keys.iter().map(|key| ListedKey { key: (*key).to_owned(), value: None }).collect();
         bucket.end(index, Outcome::Listed(Page { keys, ..Page::default() }));
         listings(&bucket.history).is_empty()
     };

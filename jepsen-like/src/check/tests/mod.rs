@@ -93,7 +93,7 @@ fn concurrent_writes_may_take_effect_in_either_order_but_in_one() {
 #[test]
 fn wrong_bytes_and_values_from_nowhere_are_found() {
     let mut log = Log::default();
-    log.end(Action::Get, Outcome::Read(Seen::Wrong("byte 7".to_owned())));
+    log.end(Action::Get, Outcome::Read(ObservedObject::Wrong("byte 7".to_owned())));
     assert!(matches!(verdict(log)[..], [Violation::WrongBytes { .. }]));
     let mut log = Log::default();
     log.put(1).get(Some(9));

@@ -92,7 +92,7 @@ pub(super) fn take_effect(action: &Action, register: &mut Option<Value>, revisio
         Action::DeleteIfMatches(expected) if *register != Some(expected) => (Outcome::PreconditionFailed, Some(*revision)),
         Action::Delete if register.is_none() => (Outcome::Done, Some(*revision)),
         Action::Delete | Action::DeleteIfMatches(_) => done(register, revision, None),
-        _ => (Outcome::Read(register.map_or(Seen::Absent, Seen::Value)), Some(*revision)),
+        _ => (Outcome::Read(register.map_or(ObservedObject::Absent, ObservedObject::Value)), Some(*revision)),
     }
 }
 
@@ -169,7 +169,7 @@ fn damage(history: &mut History, draws: &mut Draws) {
         // Another result.
         1 | 2 => match operations[one].outcome.clone() {
             Outcome::Read(_) => {
-                let seen = if draws.below(3) == 0 { Seen::Absent } else { Seen::Value(value(1 + draws.below(count))) };
+                let seen = if draws.below(3) == 0 { ObservedObject::Absent } else { ObservedObject::Value(value(1 + draws.below(count))) };
                 operations[one].outcome = Outcome::Read(seen);
             }
             Outcome::Done

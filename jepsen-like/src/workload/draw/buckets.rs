@@ -1,7 +1,7 @@
 //! Buckets: few that many fight for, and many that come one after another.
 
 use super::{Drawing, RACED_BUCKETS};
-use crate::workload::step::{Place, PlannedAction, bucket_name};
+use crate::workload::step::{KeyAddress, PlannedAction, bucket_name};
 
 /// Where there are many buckets, each has so many keys.
 const KEYS_OF_A_BUCKET: usize = 3;
@@ -9,7 +9,7 @@ const KEYS_OF_A_BUCKET: usize = 3;
 impl Drawing<'_> {
     pub(super) fn buckets(&mut self) -> PlannedAction {
         let bucket = u32::try_from(self.draws.below(u64::from(RACED_BUCKETS))).expect("few buckets");
-        let at = Place(bucket, self.key());
+        let at = KeyAddress(bucket, self.key());
         match self.draws.below(26) {
             0..=3 => PlannedAction::CreateBucket(bucket),
             4..=7 => PlannedAction::DeleteBucket(bucket),
@@ -40,11 +40,11 @@ impl Drawing<'_> {
             let bucket = self.next_bucket;
             self.next_bucket += u32::try_from(self.workload.clients).expect("a scenario has few clients");
             let bytes = self.bytes();
-            self.waiting.push_back(PlannedAction::Put { at: Place(bucket, key), bytes });
+            self.waiting.push_back(PlannedAction::Put { at: KeyAddress(bucket, key), bytes });
             return PlannedAction::CreateBucket(bucket);
         }
         let bucket = u32::try_from(self.draws.below(u64::from(begun) + 1)).expect("few buckets");
-        let at = Place(bucket, key);
+        let at = KeyAddress(bucket, key);
         match self.draws.below(22) {
             0..=8 => PlannedAction::Put { at, bytes: self.bytes() },
             9..=12 => PlannedAction::Get(at),

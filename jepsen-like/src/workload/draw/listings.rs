@@ -1,7 +1,7 @@
 //! Listings, and what changes while they are made.
 
 use super::Drawing;
-use crate::workload::step::{Place, PlannedAction, PlannedList, WIDE_FROM, key_name};
+use crate::workload::step::{KeyAddress, PlannedAction, PlannedList, WIDE_FROM, key_name};
 
 impl Drawing<'_> {
     pub(super) fn listing_among_writes(&mut self) -> PlannedAction {
@@ -26,7 +26,7 @@ impl Drawing<'_> {
 
     fn delete_many(&mut self) -> PlannedAction {
         let count = self.draws.between(1, 8);
-        let places: std::collections::BTreeSet<Place> = (0..count).map(|_| self.place()).collect();
+        let places: std::collections::BTreeSet<KeyAddress> = (0..count).map(|_| self.place()).collect();
         PlannedAction::DeleteMany(places.into_iter().collect())
     }
 

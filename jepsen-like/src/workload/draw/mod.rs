@@ -10,7 +10,7 @@ mod versions;
 use std::collections::VecDeque;
 
 use super::draws::Draws;
-use super::step::{Place, PlannedAction, Step};
+use super::step::{KeyAddress, PlannedAction, Step};
 use crate::scenario::{Scenario, Workload, WorkloadKind};
 
 /// Buckets that a workload of buckets creates and deletes.
@@ -118,8 +118,8 @@ impl<'a> Drawing<'a> {
         }
     }
 
-    fn place(&mut self) -> Place {
-        Place(0, self.key())
+    fn place(&mut self) -> KeyAddress {
+        KeyAddress(0, self.key())
     }
 
     fn key(&mut self) -> u32 {

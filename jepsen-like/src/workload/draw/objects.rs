@@ -1,7 +1,7 @@
 //! Objects: written, read and deleted one by one, politely or not.
 
 use super::Drawing;
-use crate::workload::step::{First, Place, PlannedAction, Rudeness};
+use crate::workload::step::{RangeStart, KeyAddress, PlannedAction, Rudeness};
 
 impl Drawing<'_> {
     pub(super) fn object(&mut self) -> PlannedAction {
@@ -19,7 +19,7 @@ impl Drawing<'_> {
     }
 
     /// How browsers, caches and transfer tools read an object.
-    pub(super) fn reading(&mut self, at: Place) -> PlannedAction {
+    pub(super) fn reading(&mut self, at: KeyAddress) -> PlannedAction {
         match self.draws.below(16) {
             0..=8 => PlannedAction::Get(at),
             9..=12 => self.closed_range(at),
@@ -32,12 +32,12 @@ impl Drawing<'_> {
         }
     }
 
-    fn closed_range(&mut self, at: Place) -> PlannedAction {
+    fn closed_range(&mut self, at: KeyAddress) -> PlannedAction {
         let first = match self.draws.below(8) {
-            0 => First::LastByte,
-            1 => First::End,
-            2 => First::PerMille(0),
-            _ => First::PerMille(u16::try_from(self.draws.below(1000)).expect("below 1000")),
+            0 => RangeStart::LastByte,
+            1 => RangeStart::End,
+            2 => RangeStart::PerMille(0),
+            _ => RangeStart::PerMille(u16::try_from(self.draws.below(1000)).expect("below 1000")),
         };
         let bytes = if self.draws.once_in(6) { 1 } else { self.bytes().max(1) };
         PlannedAction::GetClosed { at, first, bytes }

@@ -1,7 +1,7 @@
 //! Uploads and copies.
 
 use super::{Drawing, PART_BYTES_MIN};
-use crate::workload::step::{Naming, Place, PlannedAction, UploadName};
+use crate::workload::step::{Naming, KeyAddress, PlannedAction, UploadName};
 
 impl Drawing<'_> {
     pub(super) fn multipart(&mut self) -> PlannedAction {
@@ -31,7 +31,7 @@ impl Drawing<'_> {
     }
 
     /// A whole upload: its first step now, the others one after another.
-    fn upload(&mut self, at: Place) -> PlannedAction {
+    fn upload(&mut self, at: KeyAddress) -> PlannedAction {
         let upload = UploadName::Own(self.number);
         let count = [1, 1, 1, 1, 2, 2, 3][self.draws.one_of(7)];
         // Parts of 5 MiB are dear: some uploads have none and must be refused.

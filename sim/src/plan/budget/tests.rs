@@ -10,7 +10,7 @@ fn shape(k: u8, m: u8) -> Shape {
 }
 
 /// A fault of any kind anywhere; times close enough to overlap often.
-fn any_fault(random: &mut ChaCha12Rng, number: u64, shape: &Shape) -> Planned {
+fn any_fault(random: &mut ChaCha12Rng, number: u64, shape: &Shape) -> PlannedFault {
     let fault = Fault::ALL[random.random_range(0..Fault::ALL.len())];
     let node = random.random_range(0..shape.nodes());
     let aim = match random.random_range(0..6) {
@@ -21,7 +21,7 @@ fn any_fault(random: &mut ChaCha12Rng, number: u64, shape: &Shape) -> Planned {
         4 => Aim::Drives(shape.drives_of(node).collect()),
         _ => Aim::Nodes(vec![node]),
     };
-    Planned {
+    PlannedFault {
         side: None,
         copied_us: None,
         number,
@@ -34,21 +34,21 @@ fn any_fault(random: &mut ChaCha12Rng, number: u64, shape: &Shape) -> Planned {
     }
 }
 
-fn admitted(seed: u64, shape: Shape) -> Vec<Planned> {
+fn admitted(seed: u64, shape: Shape) -> Vec<PlannedFault> {
     let mut random = ChaCha12Rng::seed_from_u64(seed);
-    let mut faults: Vec<Planned> = (0..20).map(|number| any_fault(&mut random, number, &shape)).collect();
+    let mut faults: Vec<PlannedFault> = (0..20).map(|number| any_fault(&mut random, number, &shape)).collect();
     faults.sort_by_key(|fault| (fault.from(), fault.number));
     let mut budget = Budget::new(shape, false);
     faults.into_iter().filter_map(|fault| budget.admit(fault)).collect()
 }
 
 /// `seats` even over zones, then nodes, on distinct drives: a layout as the allocator makes them, another one each time.
-fn layout(seats: usize, shape: &Shape, random: &mut ChaCha12Rng) -> BTreeSet<Place> {
-    let mut chosen: BTreeSet<Place> = BTreeSet::new();
+fn layout(seats: usize, shape: &Shape, random: &mut ChaCha12Rng) -> BTreeSet<DriveAddress> {
+    let mut chosen: BTreeSet<DriveAddress> = BTreeSet::new();
     for _ in 0..seats {
-        let mut free: Vec<Place> = shape.drives().into_iter().filter(|place| !chosen.contains(place)).collect();
+        let mut free: Vec<DriveAddress> = shape.drives().into_iter().filter(|place| !chosen.contains(place)).collect();
         free.shuffle(random);
-        let load = |place: &Place| {
+        let load = |place: &DriveAddress| {
             let in_zone = chosen.iter().filter(|other| shape.zone_of(other.node) == shape.zone_of(place.node)).count();
             (in_zone, chosen.iter().filter(|other| other.node == place.node).count())
         };
@@ -59,7 +59,7 @@ fn layout(seats: usize, shape: &Shape, random: &mut ChaCha12Rng) -> BTreeSet<Pla
 }
 
 /// Judged by layouts themselves, not by the bounds that the budget uses.
-fn keeps_enough(shape: &Shape, away: &BTreeSet<Place>, random: &mut ChaCha12Rng) -> bool {
+fn keeps_enough(shape: &Shape, away: &BTreeSet<DriveAddress>, random: &mut ChaCha12Rng) -> bool {
     (0..20).all(|_| {
         let stripe = layout(shape.scheme.total(), shape, random);
         let voters = layout(5, shape, random);
@@ -68,7 +68,7 @@ fn keeps_enough(shape: &Shape, away: &BTreeSet<Place>, random: &mut ChaCha12Rng)
 }
 
 /// What a fault takes away at some moment.
-fn taken(fault: &Planned, shape: &Shape, random: &mut ChaCha12Rng) -> BTreeSet<Place> {
+fn taken(fault: &PlannedFault, shape: &Shape, random: &mut ChaCha12Rng) -> BTreeSet<DriveAddress> {
     match (&fault.aim, fault.fault) {
         (Aim::Nodes(nodes), Fault::RollingRestart | Fault::RollingUpgrade | Fault::ConfigurationEdited) => {
             shape.drives_of(nodes[random.random_range(0..nodes.len())]).collect()
@@ -125,9 +125,9 @@ fn the_limit_of_damage_is_the_weaker_of_data_and_metadata() {
     assert_eq!(damage_max(&small), 1);
 }
 
-fn planned(fault: Fault, at_s: u64, aim: Aim) -> Planned {
+fn planned(fault: Fault, at_s: u64, aim: Aim) -> PlannedFault {
     let lasts_us = if cost(fault) == Cost::Outage { 2_000_000 } else { 0 };
-    Planned {
+    PlannedFault {
         number: at_s,
         when: Moment::At { us: at_s * 1_000_000 },
         lasts_us,
@@ -146,7 +146,7 @@ fn a_zone_may_be_away_alone_but_not_together_with_another_node() {
     assert!(budget.admit(planned(Fault::Partition, 1, Aim::Nodes(vec![0, 1]))).is_some());
     assert!(budget.admit(planned(Fault::Kill, 2, Aim::Nodes(vec![2]))).is_none());
     assert!(budget.admit(planned(Fault::Kill, 2, Aim::Nodes(vec![1]))).is_some());
-    assert!(budget.admit(planned(Fault::BitRot, 2, Aim::Drives(vec![Place { node: 3, drive: 0 }]))).is_none());
+    assert!(budget.admit(planned(Fault::BitRot, 2, Aim::Drives(vec![DriveAddress { node: 3, drive: 0 }]))).is_none());
     assert!(budget.admit(planned(Fault::PowerCut, 20, Aim::Nodes((0..6).collect()))).is_some());
     assert!(budget.admit(planned(Fault::Kill, 21, Aim::Nodes(vec![2]))).is_none());
 }
@@ -159,7 +159,7 @@ fn power_may_fail_again_at_once_but_not_while_rotten_entries_are_fetched() {
     assert!(calm.admit(planned(Fault::PowerCut, 2, all())).is_none());
     let follows = |fault, at_s: u64, number| {
         let us = at_s * 1_000_000;
-        Planned { when: Moment::After { number, gap_us: 0, from_us: us, until_us: us }, ..planned(fault, at_s, all()) }
+        PlannedFault { when: Moment::After { number, gap_us: 0, from_us: us, until_us: us }, ..planned(fault, at_s, all()) }
     };
     assert!(calm.admit(follows(Fault::PowerCut, 3, 1)).is_some());
 
@@ -175,7 +175,7 @@ fn power_may_fail_again_at_once_but_not_while_rotten_entries_are_fetched() {
 fn rot_goes_on_where_there_is_rot_when_no_other_drive_may_be_damaged() {
     let mut budget = Budget::new(shape(4, 2), false);
     let all = Aim::Shards { among: shape(4, 2).drives() };
-    let struck: BTreeSet<Place> = (1..=50)
+    let struck: BTreeSet<DriveAddress> = (1..=50)
         .map(|at| budget.admit(planned(Fault::BitRot, at * 10, all.clone())).unwrap().aim.places(&shape(4, 2)).unwrap())
         .inspect(|places| assert_eq!(places.len(), 1))
         .flatten()
@@ -188,11 +188,11 @@ fn states_that_rot_count_as_lost_and_hold_no_outage_off() {
     let mut budget = Budget::new(shape(4, 2), false);
     let all = Aim::Logs { among: shape(4, 2).drives() };
     let strike = |budget: &mut Budget, at: u64| budget.admit(planned(Fault::StateRot, at * 10, all.clone())).unwrap().aim;
-    let struck: BTreeSet<Place> = (1..=50).flat_map(|at| strike(&mut budget, at).places(&shape(4, 2)).unwrap()).collect();
+    let struck: BTreeSet<DriveAddress> = (1..=50).flat_map(|at| strike(&mut budget, at).places(&shape(4, 2)).unwrap()).collect();
     assert_eq!(struck.len(), 2);
     let elsewhere = |node: usize| struck.iter().all(|place| place.node != node);
     let node = (0..6).find(|node| elsewhere(*node)).unwrap();
-    assert!(budget.admit(planned(Fault::BitRot, 600, Aim::Drives(vec![Place { node, drive: 0 }]))).is_none());
+    assert!(budget.admit(planned(Fault::BitRot, 600, Aim::Drives(vec![DriveAddress { node, drive: 0 }]))).is_none());
     assert!(budget.admit(planned(Fault::Kill, 610, Aim::Nodes(vec![node]))).is_some());
 }
 
@@ -202,12 +202,12 @@ fn beyond_the_budget_everything_is_admitted_and_counted() {
     let mut many = planned(Fault::DriveGone, 1, Aim::Drives(shape(4, 2).drives()));
     many.beyond = true;
     assert!(budget.admit(many).is_some());
-    assert!(budget.admit(planned(Fault::BitRot, 2, Aim::Drives(vec![Place { node: 0, drive: 0 }]))).is_none());
+    assert!(budget.admit(planned(Fault::BitRot, 2, Aim::Drives(vec![DriveAddress { node: 0, drive: 0 }]))).is_none());
 }
 
 #[test]
 fn drives_that_were_replaced_count_until_they_are_mended() {
-    let replaced = |at: u64, node| planned(Fault::DriveReplaced, at, Aim::Drives(vec![Place { node, drive: 0 }]));
+    let replaced = |at: u64, node| planned(Fault::DriveReplaced, at, Aim::Drives(vec![DriveAddress { node, drive: 0 }]));
     let outcome = |mended: Option<Duration>| {
         let mut budget = Budget::new(shape(4, 2), false).mending(mended);
         [(0, 0), (10, 2), (50, 4), (100, 4), (101, 1)].map(|(at, node)| budget.admit(replaced(at, node)).is_some())

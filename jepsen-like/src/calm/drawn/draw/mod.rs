@@ -8,7 +8,7 @@ mod ways;
 use time::OffsetDateTime;
 
 use super::super::Borders;
-use super::ask::{After, Ask, Conditions, Dress, List, Listing, Since, Versioning, What, When};
+use super::ask::{After, Ask, Conditions, ObjectHeaders, List, Listing, Since, Versioning, RequestKind, When};
 use super::date;
 use super::model::{Bucket, Model, Version};
 use crate::s3::{Checksum, Content, part_bytes_min};
@@ -50,15 +50,15 @@ impl Drawer {
         let bucket = &model.buckets[self.draws.one_of(model.buckets.len())];
         let key = self.key();
         let what = match self.draws.below(100) {
-            0..17 => What::Put(self.put(bucket, &key)),
-            17..47 => What::Read(self.read(bucket, &key, clock)),
+            0..17 => RequestKind::Put(self.put(bucket, &key)),
+            17..47 => RequestKind::Read(self.read(bucket, &key, clock)),
             47..53 => self.delete(bucket, &key),
             53..56 => self.delete_many(bucket),
-            56..68 => What::Copy(self.copy(model, bucket, &key, clock)),
+            56..68 => RequestKind::Copy(self.copy(model, bucket, &key, clock)),
             68..76 => self.tags(bucket, &key),
             76..90 => return self.upload(model, bucket, key, clock),
-            90..98 => What::List(self.list(bucket)),
-            _ => What::Versioning(if self.draws.once_in(2) { Versioning::Enabled } else { Versioning::Suspended }),
+            90..98 => RequestKind::List(self.list(bucket)),
+            _ => RequestKind::Versioning(if self.draws.once_in(2) { Versioning::Enabled } else { Versioning::Suspended }),
         };
         Ask { bucket: bucket.name.clone(), key, what }
     }
@@ -93,8 +93,8 @@ impl Drawer {
         }
     }
 
-    fn dress(&mut self) -> Dress {
-        let mut dress = Dress::default();
+    fn dress(&mut self) -> ObjectHeaders {
+        let mut dress = ObjectHeaders::default();
         let headers = [
             ("content-type", "text/plain; charset=utf-8"),
             ("content-type", "image/png"),

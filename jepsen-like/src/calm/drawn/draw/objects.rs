@@ -3,7 +3,7 @@
 use time::OffsetDateTime;
 
 use super::super::super::object::payload;
-use super::super::ask::{Conditions, Copy, Digest, Entry, Put, Read, Source, Tags, What};
+use super::super::ask::{Conditions, Copy, Digest, Entry, Put, Read, Source, Tags, RequestKind};
 use super::super::model::{Bucket, Model};
 use super::{BLOCK_BYTES, Drawer, KEYS, NOBODYS_ETAG};
 use crate::s3::Payload;
@@ -81,18 +81,18 @@ impl Drawer {
         }
     }
 
-    pub(super) fn delete(&mut self, bucket: &Bucket, key: &str) -> What {
+    pub(super) fn delete(&mut self, bucket: &Bucket, key: &str) -> RequestKind {
         let version = self.version(bucket, key);
         let mut conditions = Conditions::default();
         if self.draws.once_in(3) {
             let etag = bucket.current(key).map(|object| object.etag.as_str());
             conditions.matches = Some(if self.draws.once_in(4) { "*".to_owned() } else { self.etags(bucket, key, etag) });
         }
-        What::Delete { version, conditions }
+        RequestKind::Delete { version, conditions }
     }
 
     /// Of each key either itself or some of its versions: in which order those of one key go, nobody promises.
-    pub(super) fn delete_many(&mut self, bucket: &Bucket) -> What {
+    pub(super) fn delete_many(&mut self, bucket: &Bucket) -> RequestKind {
         let mut entries = Vec::new();
         for key in KEYS {
             let key = key.to_owned();
@@ -119,7 +119,7 @@ impl Drawer {
         if entries.is_empty() {
             entries.push(Entry { key: "never there".to_owned(), version: Some(super::NOBODYS_ID.to_owned()), etag: None });
         }
-        What::DeleteMany { entries, quiet: self.draws.once_in(3) }
+        RequestKind::DeleteMany { entries, quiet: self.draws.once_in(3) }
     }
 
     /// What a copy takes from, mostly something that is there.
@@ -153,7 +153,7 @@ impl Drawer {
         }
     }
 
-    pub(super) fn tags(&mut self, bucket: &Bucket, key: &str) -> What {
+    pub(super) fn tags(&mut self, bucket: &Bucket, key: &str) -> RequestKind {
         let version = self.version(bucket, key);
         let change = match self.draws.below(8) {
             0..3 => Tags::Get,
@@ -165,6 +165,6 @@ impl Drawer {
             }
             _ => Tags::Put(self.some_tags()),
         };
-        What::Tags { change, version }
+        RequestKind::Tags { change, version }
     }
 }

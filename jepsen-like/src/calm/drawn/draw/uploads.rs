@@ -2,19 +2,19 @@
 
 use time::OffsetDateTime;
 
-use super::super::ask::{Ask, Complete, Conditions, Named, What};
+use super::super::ask::{Ask, Complete, Conditions, NamedPart, RequestKind};
 use super::super::model::{Bucket, Model, Upload};
 use super::{Drawer, NOBODYS_ETAG};
 use crate::s3::part_bytes_min;
 
 impl Drawer {
     pub(super) fn upload(&mut self, model: &Model, bucket: &Bucket, key: String, clock: Option<OffsetDateTime>) -> Ask {
-        let ask = |key: &str, what: What| Ask { bucket: bucket.name.clone(), key: key.to_owned(), what };
+        let ask = |key: &str, what: RequestKind| Ask { bucket: bucket.name.clone(), key: key.to_owned(), what };
         let under_way = bucket.uploads.iter().filter(|upload| upload.made.is_none()).count();
         if bucket.uploads.is_empty() || self.draws.once_in(if under_way == 0 { 2 } else { 10 }) {
             let kind = if self.draws.once_in(2) { Some(self.checksum()) } else { None };
             let whole = if self.draws.once_in(3) { Some(self.draws.once_in(2)) } else { None };
-            return ask(&key, What::Begin { dress: self.dress(), kind, whole });
+            return ask(&key, RequestKind::Begin { dress: self.dress(), kind, whole });
         }
         // Also those that were completed.
         let upload = self.one(&bucket.uploads);
@@ -28,7 +28,7 @@ impl Drawer {
                 let mut digest = self.digest(true);
                 digest.kind = digest.kind.and(upload.kind);
                 digest.spoilt &= digest.kind.is_some() || digest.md5;
-                What::Part { upload: id, number, content: self.content(bytes), digest }
+                RequestKind::Part { upload: id, number, content: self.content(bytes), digest }
             }
             5..8 => {
                 let source = self.source(model, clock);
@@ -42,11 +42,11 @@ impl Drawer {
                 } else {
                     None
                 };
-                What::PartCopy { upload: id, number, source, range }
+                RequestKind::PartCopy { upload: id, number, source, range }
             }
-            8..10 => What::Parts { upload: id, after: *self.one(&[None, Some(1), Some(2)]), max: *self.one(&[None, Some(1), Some(2)]) },
-            10 if self.draws.once_in(2) => What::Abort { upload: id },
-            _ => What::Complete(self.complete(bucket, upload)),
+            8..10 => RequestKind::Parts { upload: id, after: *self.one(&[None, Some(1), Some(2)]), max: *self.one(&[None, Some(1), Some(2)]) },
+            10 if self.draws.once_in(2) => RequestKind::Abort { upload: id },
+            _ => RequestKind::Complete(self.complete(bucket, upload)),
         };
         ask(&upload.key, what)
     }
@@ -58,14 +58,14 @@ impl Drawer {
         let with_sums = self.draws.once_in(2);
         let named = |number: &u16| {
             let named = upload.named(*number);
-            if with_sums { named } else { Named { sum: None, ..named } }
+            if with_sums { named } else { NamedPart { sum: None, ..named } }
         };
-        let all: Vec<Named> = upload.parts.keys().map(named).collect();
-        let large = |part: &&Named| upload.parts[&part.number].bytes() >= part_bytes_min();
-        let mut parts: Vec<Named> = all.iter().filter(large).cloned().collect();
+        let all: Vec<NamedPart> = upload.parts.keys().map(named).collect();
+        let large = |part: &&NamedPart| upload.parts[&part.number].bytes() >= part_bytes_min();
+        let mut parts: Vec<NamedPart> = all.iter().filter(large).cloned().collect();
         // The last one may be small.
         let last = parts.last().map_or(0, |part| part.number);
-        let small: Vec<&Named> = all.iter().filter(|part| part.number > last).collect();
+        let small: Vec<&NamedPart> = all.iter().filter(|part| part.number > last).collect();
         if !small.is_empty() {
             parts.push((*self.one(&small)).clone());
         }
@@ -75,7 +75,7 @@ impl Drawer {
             0 => parts.clone_from(&all),
             1 => parts = all.iter().rev().cloned().collect(),
             2 => parts.clear(),
-            3 => parts.push(Named { number: 9_999, etag: NOBODYS_ETAG.to_owned(), sum: None }),
+            3 => parts.push(NamedPart { number: 9_999, etag: NOBODYS_ETAG.to_owned(), sum: None }),
             4 => parts.iter_mut().take(1).for_each(|part| part.etag = NOBODYS_ETAG.to_owned()),
             // A checksum of other bytes.
             5 => parts.iter_mut().filter_map(|part| part.sum.as_mut()).for_each(|(kind, value)| *value = kind.of(b"other")),

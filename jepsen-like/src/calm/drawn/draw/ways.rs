@@ -1,6 +1,6 @@
 //! Every way in which an object can be read, crossed with every other: what is drawn meets few of them.
 
-use super::super::ask::{Ask, Read, What};
+use super::super::ask::{Ask, Read, RequestKind};
 use super::super::model::Bucket;
 use super::{Drawer, NOBODYS_ETAG};
 
@@ -40,7 +40,7 @@ impl Drawer {
                     let version = id.clone().filter(|_| self.draws.once_in(2));
                     let if_range = range.as_ref().filter(|_| self.draws.once_in(6)).map(|_| NOBODYS_ETAG.to_owned());
                     let read = Read { head, version, range: range.clone(), if_range, part, checksums, ..Read::default() };
-                    all.push(Ask { bucket: bucket.name.clone(), key: key.clone(), what: What::Read(read) });
+                    all.push(Ask { bucket: bucket.name.clone(), key: key.clone(), what: RequestKind::Read(read) });
                 }
             }
         }

@@ -1,19 +1,19 @@
 //! CopyObject: what goes with the bytes, and what comes with the request.
 
-use super::super::ask::{Copy, Dress, Source};
-use super::super::right::{Body, Document, Right, Text};
-use super::{Bucket, Model, Stored};
+use super::super::ask::{Copy, ObjectHeaders, Source};
+use super::super::right::{Body, Document, ExpectedReply, Text};
+use super::{Bucket, Model, StoredObject};
 
 /// What a copy takes from.
-pub(super) struct Found {
-    pub object: Stored,
+pub(super) struct ResolvedSource {
+    pub object: StoredObject,
     /// How the answer names its version, if it does: `null` is told to reads and deletions alone.
     pub id: Option<Text>,
 }
 
-impl Found {
+impl ResolvedSource {
     /// On an answer that tells which version was copied.
-    pub fn on(&self, right: Right) -> Right {
+    pub fn on(&self, right: ExpectedReply) -> ExpectedReply {
         match &self.id {
             Some(id) => right.with_text("x-amz-copy-source-version-id", id.clone()),
             None => right,
@@ -23,19 +23,19 @@ impl Found {
 
 impl Model {
     /// The object that `source` names, or the refusal.
-    pub(super) fn source(&self, source: &Source) -> Result<Found, Right> {
+    pub(super) fn source(&self, source: &Source) -> Result<ResolvedSource, ExpectedReply> {
         let bucket = self.bucket(&source.bucket);
         let version = bucket.find(&source.key, &source.version).map_err(|missing| missing.refusal_of_source())?;
         let object = version.object.clone().expect("markers are not found");
         match source.conditions.of_source(&object.etag) {
-            Some((status, code)) => Err(Right::refused(status, code)),
-            None => Ok(Found { object, id: (bucket.tells_ids() && !version.null).then(|| bucket.id_text(&source.key, version)) }),
+            Some((status, code)) => Err(ExpectedReply::refused(status, code)),
+            None => Ok(ResolvedSource { object, id: (bucket.tells_ids() && !version.null).then(|| bucket.id_text(&source.key, version)) }),
         }
     }
 }
 
 impl Bucket {
-    pub(super) fn copy(&mut self, key: &str, copy: &Copy, source: Result<Found, Right>) -> Option<Right> {
+    pub(super) fn copy(&mut self, key: &str, copy: &Copy, source: Result<ResolvedSource, ExpectedReply>) -> Option<ExpectedReply> {
         let mut ends = copy.conditions.of_write(self.current(key).map(|object| object.etag.as_str()));
         let onto_itself = copy.source.bucket == self.name && copy.source.key == key;
         if onto_itself && copy.metadata != Some(true) {
@@ -47,19 +47,19 @@ impl Bucket {
         }
         let source = match source {
             Ok(source) if ends.is_empty() => source,
-            Ok(_) => return Some(Right { ends, ..Right::default() }),
-            Err(refused) => return Some(Right { ends: [refused.ends, ends].concat(), ..Right::default() }),
+            Ok(_) => return Some(ExpectedReply { ends, ..ExpectedReply::default() }),
+            Err(refused) => return Some(ExpectedReply { ends: [refused.ends, ends].concat(), ..ExpectedReply::default() }),
         };
         let (of_source, of_request) = (&source.object.dress, &copy.dress);
-        let dress = Dress {
+        let dress = ObjectHeaders {
             headers: if copy.metadata == Some(true) { of_request.headers.clone() } else { of_source.headers.clone() },
             tags: if copy.tagging == Some(true) { of_request.tags.clone() } else { of_source.tags.clone() },
         };
-        let object = Stored::whole(source.object.contents.clone(), dress, copy.kind.unwrap_or(source.object.sum.kind));
+        let object = StoredObject::whole(source.object.contents.clone(), dress, copy.kind.unwrap_or(source.object.sum.kind));
         let mut texts = object.sum.texts();
         texts.push(("ETag", Text::is(&object.etag)));
         self.add(key, Some(object));
-        let right = source.on(self.made(Right::good(200)));
-        Some(Right { body: Body::Document(Document { texts, ..Document::default() }), ..right })
+        let right = source.on(self.made(ExpectedReply::good(200)));
+        Some(ExpectedReply { body: Body::Document(Document { texts, ..Document::default() }), ..right })
     }
 }

@@ -1,7 +1,7 @@
 //! Listings: pages of keys, or of versions, with common prefixes.
 
 use super::super::ask::{After, List, Listing};
-use super::super::right::{Body, Document, Right, Row, Text};
+use super::super::right::{Body, Document, ExpectedReply, Row, Text};
 use super::{Bucket, Learning, Version};
 use crate::s3::Element;
 
@@ -79,7 +79,7 @@ impl Bucket {
         lines
     }
 
-    pub(super) fn list(&mut self, list: &List) -> Right {
+    pub(super) fn list(&mut self, list: &List) -> ExpectedReply {
         let lines = self.lines(list);
         let max = list.max.unwrap_or(ENTRIES_MAX).min(ENTRIES_MAX);
         let limit = usize::try_from(max).expect("64 bits");
@@ -142,6 +142,6 @@ impl Bucket {
             Listing::Versions => vec![("Version", objects), ("DeleteMarker", markers), ("CommonPrefixes", prefixes)],
             _ => vec![("Contents", objects), ("CommonPrefixes", prefixes)],
         };
-        Right { body: Body::Document(Document { texts, rows, escaped: list.escaped, ..Document::default() }), ..Right::good(200) }
+        ExpectedReply { body: Body::Document(Document { texts, rows, escaped: list.escaped, ..Document::default() }), ..ExpectedReply::good(200) }
     }
 }

@@ -15,8 +15,8 @@ use std::collections::BTreeMap;
 
 use crate::s3::{Checksum, Content, Element};
 
-use super::ask::{After, Ask, Dress, List, Versioning, What, checksum, element};
-use super::right::{Right, Text};
+use super::ask::{After, Ask, ObjectHeaders, List, Versioning, RequestKind, checksum, element};
+use super::right::{ExpectedReply, Text};
 
 pub(super) use uploads::Upload;
 
@@ -48,17 +48,17 @@ pub(super) struct Version {
     /// Its id is `null`.
     pub null: bool,
     /// `None`: a delete marker.
-    pub object: Option<Stored>,
+    pub object: Option<StoredObject>,
     /// Its Last-Modified, once a read has told it.
     pub modified: String,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct Stored {
+pub(super) struct StoredObject {
     pub contents: Vec<Content>,
     /// With its quotes.
     pub etag: String,
-    pub dress: Dress,
+    pub dress: ObjectHeaders,
     pub sum: Sum,
     /// Lengths of the parts that it was uploaded in, if it was.
     pub parts: Vec<u64>,
@@ -90,7 +90,7 @@ enum Learning {
 }
 
 /// Why a read has no object.
-enum Missing {
+enum AbsenceReason {
     /// No id has this form.
     BadId,
     Key,
@@ -104,36 +104,36 @@ enum Missing {
 impl Model {
     /// The right answer to `ask`, after which the model is as the bucket is; `None` if S3's documents do not settle it: then it must not
     /// be asked.
-    pub fn answer(&mut self, ask: &Ask) -> Option<Right> {
+    pub fn answer(&mut self, ask: &Ask) -> Option<ExpectedReply> {
         let source = match &ask.what {
-            What::Copy(copy) => Some(self.source(&copy.source)),
-            What::PartCopy { source, .. } => Some(self.source(source)),
+            RequestKind::Copy(copy) => Some(self.source(&copy.source)),
+            RequestKind::PartCopy { source, .. } => Some(self.source(source)),
             _ => None,
         };
         let bucket = self.bucket_mut(&ask.bucket);
         let key = ask.key.as_str();
         bucket.learning.clear();
         Some(match (&ask.what, source) {
-            (What::Put(put), _) => bucket.put(key, put),
-            (What::Read(read), _) => bucket.read(key, read)?,
-            (What::Delete { version, conditions }, _) => bucket.delete(key, version, conditions),
-            (What::DeleteMany { entries, quiet }, _) => bucket.delete_many(entries, *quiet),
-            (What::Copy(copy), Some(source)) => bucket.copy(key, copy, source)?,
-            (What::Tags { change, version }, _) => bucket.tags(key, change, version),
-            (What::Begin { dress, kind, whole }, _) => bucket.begin(key, dress, *kind, *whole)?,
-            (What::Part { upload, number, content, digest }, _) => bucket.part(upload, *number, *content, *digest)?,
-            (What::PartCopy { upload, number, range, source: asked }, Some(source)) => {
+            (RequestKind::Put(put), _) => bucket.put(key, put),
+            (RequestKind::Read(read), _) => bucket.read(key, read)?,
+            (RequestKind::Delete { version, conditions }, _) => bucket.delete(key, version, conditions),
+            (RequestKind::DeleteMany { entries, quiet }, _) => bucket.delete_many(entries, *quiet),
+            (RequestKind::Copy(copy), Some(source)) => bucket.copy(key, copy, source)?,
+            (RequestKind::Tags { change, version }, _) => bucket.tags(key, change, version),
+            (RequestKind::Begin { dress, kind, whole }, _) => bucket.begin(key, dress, *kind, *whole)?,
+            (RequestKind::Part { upload, number, content, digest }, _) => bucket.part(upload, *number, *content, *digest)?,
+            (RequestKind::PartCopy { upload, number, range, source: asked }, Some(source)) => {
                 bucket.part_copy(upload, *number, *range, &asked.conditions, source)
             }
-            (What::Parts { upload, after, max }, _) => bucket.parts(upload, *after, *max),
-            (What::Complete(complete), _) => bucket.complete(key, complete)?,
-            (What::Abort { upload }, _) => bucket.abort(upload),
-            (What::List(list), _) => bucket.list(list),
-            (What::Versioning(versioning), _) => {
+            (RequestKind::Parts { upload, after, max }, _) => bucket.parts(upload, *after, *max),
+            (RequestKind::Complete(complete), _) => bucket.complete(key, complete)?,
+            (RequestKind::Abort { upload }, _) => bucket.abort(upload),
+            (RequestKind::List(list), _) => bucket.list(list),
+            (RequestKind::Versioning(versioning), _) => {
                 bucket.versioning = *versioning;
-                Right::good(200)
+                ExpectedReply::good(200)
             }
-            (What::Copy(_) | What::PartCopy { .. }, None) => unreachable!("sources of copies were looked up above"),
+            (RequestKind::Copy(_) | RequestKind::PartCopy { .. }, None) => unreachable!("sources of copies were looked up above"),
         })
     }
 
@@ -213,7 +213,7 @@ impl Bucket {
     }
 
     /// What a key shows to those that name no version.
-    pub fn current(&self, key: &str) -> Option<&Stored> {
+    pub fn current(&self, key: &str) -> Option<&StoredObject> {
         self.keys.get(key)?.last()?.object.as_ref()
     }
 
@@ -222,21 +222,21 @@ impl Bucket {
         self.find(key, version).ok()
     }
 
-    fn find(&self, key: &str, version: &Option<String>) -> Result<&Version, Missing> {
+    fn find(&self, key: &str, version: &Option<String>) -> Result<&Version, AbsenceReason> {
         let versions = self.keys.get(key).map_or(&[][..], Vec::as_slice);
         let Some(id) = version else {
-            let newest = versions.last().ok_or(Missing::Key)?;
-            return if newest.object.is_some() { Ok(newest) } else { Err(Missing::Hidden(self.id_text(key, newest))) };
+            let newest = versions.last().ok_or(AbsenceReason::Key)?;
+            return if newest.object.is_some() { Ok(newest) } else { Err(AbsenceReason::Hidden(self.id_text(key, newest))) };
         };
         if id != "null" && !(id.len() == 32 && id.bytes().all(|byte| byte.is_ascii_hexdigit())) {
-            return Err(Missing::BadId);
+            return Err(AbsenceReason::BadId);
         }
-        let found = versions.iter().find(|version| self.id(key, version) == *id).ok_or(Missing::Version)?;
-        if found.object.is_some() { Ok(found) } else { Err(Missing::Marker(self.id_text(key, found))) }
+        let found = versions.iter().find(|version| self.id(key, version) == *id).ok_or(AbsenceReason::Version)?;
+        if found.object.is_some() { Ok(found) } else { Err(AbsenceReason::Marker(self.id_text(key, found))) }
     }
 
     /// A new version on top of the others, or in the place of the null version: an object, or a marker. Tells its number.
-    fn add(&mut self, key: &str, object: Option<Stored>) -> u64 {
+    fn add(&mut self, key: &str, object: Option<StoredObject>) -> u64 {
         let null = self.versioning != Versioning::Enabled;
         self.made += 1;
         let versions = self.keys.entry(key.to_owned()).or_default();
@@ -250,30 +250,30 @@ impl Bucket {
     }
 
     /// The answer to what made an object: it names the new version, but for the null version.
-    fn made(&self, right: Right) -> Right {
+    fn made(&self, right: ExpectedReply) -> ExpectedReply {
         if self.versioning == Versioning::Enabled { right.with_text("x-amz-version-id", Text::Id) } else { right }
     }
 }
 
-impl Missing {
+impl AbsenceReason {
     /// The answer to a request for it.
-    fn refusal(self) -> Right {
-        let marked = |right: Right, id: Text| right.with("x-amz-delete-marker", "true").with_text("x-amz-version-id", id);
+    fn refusal(self) -> ExpectedReply {
+        let marked = |right: ExpectedReply, id: Text| right.with("x-amz-delete-marker", "true").with_text("x-amz-version-id", id);
         match self {
-            Missing::BadId => Right::refused(400, "InvalidArgument"),
-            Missing::Key => Right::refused(404, "NoSuchKey"),
-            Missing::Version => Right::refused(404, "NoSuchVersion"),
-            Missing::Hidden(id) => marked(Right::refused(404, "NoSuchKey"), id),
-            Missing::Marker(id) => marked(Right::refused(405, "MethodNotAllowed"), id),
+            AbsenceReason::BadId => ExpectedReply::refused(400, "InvalidArgument"),
+            AbsenceReason::Key => ExpectedReply::refused(404, "NoSuchKey"),
+            AbsenceReason::Version => ExpectedReply::refused(404, "NoSuchVersion"),
+            AbsenceReason::Hidden(id) => marked(ExpectedReply::refused(404, "NoSuchKey"), id),
+            AbsenceReason::Marker(id) => marked(ExpectedReply::refused(405, "MethodNotAllowed"), id),
         }
     }
 }
 
-impl Stored {
+impl StoredObject {
     /// An object that came in one piece, or was copied.
-    fn whole(contents: Vec<Content>, dress: Dress, kind: Checksum) -> Stored {
+    fn whole(contents: Vec<Content>, dress: ObjectHeaders, kind: Checksum) -> StoredObject {
         let sum = Sum { kind, value: checksum(kind, &contents), whole: true };
-        Stored { etag: etag(&contents), contents, dress, sum, parts: Vec::new() }
+        StoredObject { etag: etag(&contents), contents, dress, sum, parts: Vec::new() }
     }
 
     pub fn bytes(&self) -> u64 {
@@ -287,7 +287,7 @@ impl Sum {
     }
 
     /// On an answer that shows it in headers.
-    fn on(&self, right: Right) -> Right {
+    fn on(&self, right: ExpectedReply) -> ExpectedReply {
         right.with(self.kind.header(), &self.value).with("x-amz-checksum-type", self.type_name())
     }
 

@@ -2,8 +2,8 @@
 
 use super::super::super::object::slice;
 use super::super::ask::Read;
-use super::super::right::{Body, Right, Text};
-use super::{Bucket, Learning, Missing, Stored, Version};
+use super::super::right::{Body, ExpectedReply, Text};
+use super::{Bucket, Learning, AbsenceReason, StoredObject, Version};
 use crate::s3::Checksum;
 
 /// Most parts of an upload.
@@ -38,7 +38,7 @@ fn bytes(range: &str, length: u64) -> Bytes {
 }
 
 impl Bucket {
-    pub(super) fn read(&mut self, key: &str, read: &Read) -> Option<Right> {
+    pub(super) fn read(&mut self, key: &str, read: &Read) -> Option<ExpectedReply> {
         let object = self.shown(key, &read.version).and_then(|version| version.object.as_ref());
         if object.zip(read.part).and_then(|(object, part)| object.part(part)).is_some_and(|(_, length)| length == 0) {
             // No range says that it has no bytes.
@@ -58,7 +58,7 @@ impl Bucket {
         if !faults.is_empty() {
             // Which fault is told of several, S3 does not say.
             faults.extend(right.ends.into_iter().filter(|(status, _)| *status >= 300));
-            return Some(Right { ends: faults, ..Right::default() });
+            return Some(ExpectedReply { ends: faults, ..ExpectedReply::default() });
         }
         if right.is_good()
             && let Ok(Version { number, modified, .. }) = self.find(key, &read.version)
@@ -70,10 +70,10 @@ impl Bucket {
         Some(right)
     }
 
-    fn found(&self, key: &str, version: &Version, read: &Read) -> Right {
+    fn found(&self, key: &str, version: &Version, read: &Read) -> ExpectedReply {
         let object = version.object.as_ref().expect("markers are not found");
         if let Some((status, code)) = read.conditions.of_read(&object.etag) {
-            let refused = Right::refused(status, code);
+            let refused = ExpectedReply::refused(status, code);
             return if status == 304 { refused.with("etag", &object.etag) } else { refused };
         }
         let length = object.bytes();
@@ -82,8 +82,8 @@ impl Bucket {
             read.range.as_ref().filter(|_| read.if_range.as_ref().is_none_or(is_of)).map_or(Bytes::All, |range| bytes(range, length));
         let part = read.part.map(|part| object.part(part));
         let (status, first, last) = match (part, range) {
-            (Some(None), _) => return Right::refused(416, "InvalidPartNumber"),
-            (None, Bytes::None) => return Right::refused(416, "InvalidRange").with("content-range", format!("bytes */{length}")),
+            (Some(None), _) => return ExpectedReply::refused(416, "InvalidPartNumber"),
+            (None, Bytes::None) => return ExpectedReply::refused(416, "InvalidRange").with("content-range", format!("bytes */{length}")),
             (Some(Some((first, length))), _) => (206, first, first + length - 1),
             (None, Bytes::Some(first, last)) => (206, first, last),
             (None, Bytes::All) => (200, 0, length.saturating_sub(1)),
@@ -116,7 +116,7 @@ impl Bucket {
     }
 }
 
-impl Stored {
+impl StoredObject {
     /// First byte and length of a part, counted from 1. What came in one piece has one.
     fn part(&self, number: u32) -> Option<(u64, u64)> {
         let whole = [self.bytes()];
@@ -127,9 +127,9 @@ impl Stored {
     }
 
     /// The headers that it came with, and those that the reader wishes in their place.
-    fn described(&self, read: &Read) -> Right {
+    fn described(&self, read: &Read) -> ExpectedReply {
         let mut right =
-            Right::good(200).with("etag", &self.etag).with("accept-ranges", "bytes").with("content-type", "binary/octet-stream");
+            ExpectedReply::good(200).with("etag", &self.etag).with("accept-ranges", "bytes").with("content-type", "binary/octet-stream");
         for (name, value) in &self.dress.headers {
             right = right.with(name, value);
         }
@@ -140,12 +140,12 @@ impl Stored {
     }
 }
 
-impl Missing {
+impl AbsenceReason {
     /// The answer to a request that would copy it.
-    pub(super) fn refusal_of_source(self) -> Right {
+    pub(super) fn refusal_of_source(self) -> ExpectedReply {
         match self {
-            Missing::Marker(_) => Right::refused(400, "InvalidRequest"),
-            Missing::Hidden(_) => Right::refused(404, "NoSuchKey"),
+            AbsenceReason::Marker(_) => ExpectedReply::refused(400, "InvalidRequest"),
+            AbsenceReason::Hidden(_) => ExpectedReply::refused(404, "NoSuchKey"),
             other => other.refusal(),
         }
     }

@@ -7,10 +7,10 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 use md5::Digest as _;
 
 use super::super::super::object::{slice, sum};
-use super::super::ask::{Complete, Conditions, Digest, Dress, Named, checksum};
-use super::super::right::{Body, Document, Right, Text};
-use super::copies::Found;
-use super::{Bucket, Learning, Stored, Sum, etag};
+use super::super::ask::{Complete, Conditions, Digest, ObjectHeaders, NamedPart, checksum};
+use super::super::right::{Body, Document, ExpectedReply, Text};
+use super::copies::ResolvedSource;
+use super::{Bucket, Learning, StoredObject, Sum, etag};
 use crate::s3::{Checksum, Content, part_bytes_min};
 
 /// Rows of a page that has no limit.
@@ -20,13 +20,13 @@ const ROWS_MAX: u32 = 1000;
 pub(in super::super) struct Upload {
     pub id: String,
     pub key: String,
-    dress: Dress,
+    dress: ObjectHeaders,
     /// The checksum that was asked for, if one was.
     pub kind: Option<Checksum>,
     whole: bool,
     pub parts: BTreeMap<u16, Part>,
     /// ETags of parts that were replaced.
-    pub former: Vec<Named>,
+    pub former: Vec<NamedPart>,
     pub made: Option<Made>,
 }
 
@@ -35,7 +35,7 @@ pub(in super::super) struct Upload {
 pub(in super::super) struct Made {
     /// The request that completed it, and its answer.
     pub by: Complete,
-    right: Right,
+    right: ExpectedReply,
     /// Number of the version that it made.
     number: u64,
 }
@@ -63,7 +63,7 @@ impl Upload {
         let part = Part { etag: etag(&contents), sum: checksum(self.sum_kind(), &contents), contents };
         let number = u16::try_from(number).expect("numbers were checked");
         if let Some(former) = self.parts.insert(number, part.clone()) {
-            self.former.push(Named { number, etag: former.etag, sum: None });
+            self.former.push(NamedPart { number, etag: former.etag, sum: None });
         }
         part
     }
@@ -75,7 +75,7 @@ impl Upload {
             parts.iter().map(|named| self.parts.get(&named.number).filter(|part| part.etag == named.etag)).collect();
         // Of those that have these numbers now, whatever their ETags are.
         let bytes: u64 = parts.iter().filter_map(|named| self.parts.get(&named.number)).map(Part::bytes).sum();
-        let fits = |(named, part): (&Named, &Option<&Part>)| {
+        let fits = |(named, part): (&NamedPart, &Option<&Part>)| {
             named.sum.as_ref().zip(part.as_ref()).is_none_or(|((kind, value), part)| *kind == self.sum_kind() && *value == part.sum)
         };
         let other_sums = !parts.iter().zip(&found).all(fits);
@@ -96,19 +96,19 @@ impl Upload {
     }
 
     /// The part as a client names it that knows its checksum, if the upload has any.
-    pub fn named(&self, number: u16) -> Named {
+    pub fn named(&self, number: u16) -> NamedPart {
         let part = &self.parts[&number];
-        Named { number, etag: part.etag.clone(), sum: self.kind.map(|kind| (kind, part.sum.clone())) }
+        NamedPart { number, etag: part.etag.clone(), sum: self.kind.map(|kind| (kind, part.sum.clone())) }
     }
 
     /// The checksum of the whole object that these parts make, if that is what the upload has.
-    pub fn sum_of(&self, named: &[Named]) -> Option<(Checksum, String)> {
+    pub fn sum_of(&self, named: &[NamedPart]) -> Option<(Checksum, String)> {
         let kind = self.kind.filter(|_| self.whole && !named.is_empty())?;
         Some((kind, self.made_of(named).sum.value))
     }
 
     /// The object that these parts make.
-    fn made_of(&self, named: &[Named]) -> Stored {
+    fn made_of(&self, named: &[NamedPart]) -> StoredObject {
         let parts: Vec<&Part> = named.iter().map(|named| &self.parts[&named.number]).collect();
         let contents: Vec<Content> = parts.iter().flat_map(|part| part.contents.clone()).collect();
         let sums: Vec<u8> = parts.iter().flat_map(|part| sum(&part.contents)).collect();
@@ -119,7 +119,7 @@ impl Upload {
             let raw: Vec<u8> = parts.iter().flat_map(|part| BASE64.decode(&part.sum).expect("made by us")).collect();
             format!("{}-{}", kind.of(&raw), parts.len())
         };
-        Stored {
+        StoredObject {
             contents,
             etag: format!("\"{}-{}\"", hex::encode(md5::Md5::digest(&sums)), parts.len()),
             dress: self.dress.clone(),
@@ -140,17 +140,17 @@ impl Bucket {
         self.uploads.iter_mut().find(|upload| upload.id == id && upload.made.is_none())
     }
 
-    pub(super) fn begin(&mut self, key: &str, dress: &Dress, kind: Option<Checksum>, whole: Option<bool>) -> Option<Right> {
+    pub(super) fn begin(&mut self, key: &str, dress: &ObjectHeaders, kind: Option<Checksum>, whole: Option<bool>) -> Option<ExpectedReply> {
         let can_be_whole = !matches!(kind, Some(Checksum::Sha1 | Checksum::Sha256));
         let can_be_composite = !matches!(kind, None | Some(Checksum::Crc64Nvme));
         let right = match (kind, whole) {
             // A type without an algorithm: nothing says what it is of.
             (None, Some(_)) => return None,
             (Some(_), Some(whole)) if !(if whole { can_be_whole } else { can_be_composite }) => {
-                return Some(Right::refused(400, "InvalidRequest"));
+                return Some(ExpectedReply::refused(400, "InvalidRequest"));
             }
-            (None, None) => Right::good(200),
-            (Some(kind), _) => Right::good(200).with("x-amz-checksum-algorithm", kind.name()),
+            (None, None) => ExpectedReply::good(200),
+            (Some(kind), _) => ExpectedReply::good(200).with("x-amz-checksum-algorithm", kind.name()),
         };
         let whole = whole.unwrap_or(!can_be_composite);
         self.uploads.push(Upload {
@@ -166,10 +166,10 @@ impl Bucket {
         self.learning.push(Learning::Upload);
         let texts = vec![("Bucket", Text::is(&self.name)), ("Key", Text::is(key))];
         let right = if kind.is_some() { right.with("x-amz-checksum-type", if whole { "FULL_OBJECT" } else { "COMPOSITE" }) } else { right };
-        Some(Right { body: Body::Document(Document { texts, ..Document::default() }), ..right })
+        Some(ExpectedReply { body: Body::Document(Document { texts, ..Document::default() }), ..right })
     }
 
-    pub(super) fn part(&mut self, upload: &str, number: u32, content: Content, digest: Digest) -> Option<Right> {
+    pub(super) fn part(&mut self, upload: &str, number: u32, content: Content, digest: Digest) -> Option<ExpectedReply> {
         let mut ends = Vec::new();
         if !numbered(number) {
             ends.push((400, "InvalidArgument"));
@@ -179,17 +179,17 @@ impl Bucket {
         }
         let Some(upload) = self.under_way(upload) else {
             ends.push((404, "NoSuchUpload"));
-            return Some(Right { ends, ..Right::default() });
+            return Some(ExpectedReply { ends, ..ExpectedReply::default() });
         };
         if !ends.is_empty() {
-            return Some(Right { ends, ..Right::default() });
+            return Some(ExpectedReply { ends, ..ExpectedReply::default() });
         }
         // Documents forbid another kind than the upload's, and do not say how it is refused.
         if digest.kind.is_some() && upload.kind.is_some() && digest.kind != upload.kind {
             return None;
         }
         let part = upload.store(number, vec![content]);
-        let right = Right::good(200).with("etag", &part.etag);
+        let right = ExpectedReply::good(200).with("etag", &part.etag);
         Some(match (upload.kind, digest.kind) {
             (Some(kind), Some(_)) => right.with(kind.header(), &part.sum),
             // Whether a checksum is told that was not sent, or is not kept, is left open.
@@ -204,8 +204,8 @@ impl Bucket {
         number: u32,
         range: Option<(u64, u64)>,
         _judged_with_the_source: &Conditions,
-        source: Result<Found, Right>,
-    ) -> Right {
+        source: Result<ResolvedSource, ExpectedReply>,
+    ) -> ExpectedReply {
         let mut ends = Vec::new();
         if !numbered(number) {
             ends.push((400, "InvalidArgument"));
@@ -221,8 +221,8 @@ impl Bucket {
         }
         let (upload, source) = match (upload, source) {
             (Some(upload), Ok(source)) if ends.is_empty() => (upload, source),
-            (_, Ok(_)) => return Right { ends, ..Right::default() },
-            (_, Err(refused)) => return Right { ends: [refused.ends, ends].concat(), ..Right::default() },
+            (_, Ok(_)) => return ExpectedReply { ends, ..ExpectedReply::default() },
+            (_, Err(refused)) => return ExpectedReply { ends: [refused.ends, ends].concat(), ..ExpectedReply::default() },
         };
         let contents = match range {
             Some((first, last)) => slice(&source.object.contents, first, last - first + 1),
@@ -233,12 +233,12 @@ impl Bucket {
         if let Some(kind) = upload.kind {
             texts.extend(Sum { kind, value: part.sum, whole: true }.texts());
         }
-        Right { body: Body::Document(Document { texts, ..Document::default() }), ..source.on(Right::good(200)) }
+        ExpectedReply { body: Body::Document(Document { texts, ..Document::default() }), ..source.on(ExpectedReply::good(200)) }
     }
 
-    pub(super) fn parts(&mut self, upload: &str, after: Option<u32>, max: Option<u32>) -> Right {
+    pub(super) fn parts(&mut self, upload: &str, after: Option<u32>, max: Option<u32>) -> ExpectedReply {
         let name = Text::is(&self.name);
-        let Some(upload) = self.under_way(upload) else { return Right::refused(404, "NoSuchUpload") };
+        let Some(upload) = self.under_way(upload) else { return ExpectedReply::refused(404, "NoSuchUpload") };
         let limit = usize::try_from(max.unwrap_or(ROWS_MAX).min(ROWS_MAX)).expect("64 bits");
         let behind = upload.parts.iter().filter(|(number, _)| u32::from(**number) > after.unwrap_or(0));
         let all: Vec<(&u16, &Part)> = behind.collect();
@@ -256,10 +256,10 @@ impl Bucket {
             texts.push(("NextPartNumberMarker", Text::is(all[limit - 1].0)));
         }
         let rows = vec![("Part", all.iter().take(limit).map(row).collect())];
-        Right { body: Body::Document(Document { texts, rows, ..Document::default() }), ..Right::good(200) }
+        ExpectedReply { body: Body::Document(Document { texts, rows, ..Document::default() }), ..ExpectedReply::good(200) }
     }
 
-    pub(super) fn complete(&mut self, key: &str, complete: &Complete) -> Option<Right> {
+    pub(super) fn complete(&mut self, key: &str, complete: &Complete) -> Option<ExpectedReply> {
         let made = self.uploads.iter().find(|upload| upload.id == complete.upload).and_then(|upload| upload.made.as_ref());
         if let Some(made) = made {
             // The same once more has the same answer. Documents do not say what another one has.
@@ -274,17 +274,17 @@ impl Bucket {
             if complete.parts.is_empty() {
                 ends.push((400, "MalformedXML"));
             }
-            return Some(Right { ends, ..Right::default() });
+            return Some(ExpectedReply { ends, ..ExpectedReply::default() });
         };
         ends.extend(upload.faults(complete));
         if !ends.is_empty() {
-            return Some(Right { ends, ..Right::default() });
+            return Some(ExpectedReply { ends, ..ExpectedReply::default() });
         }
         let object = upload.made_of(&complete.parts);
         let mut texts = vec![("Bucket", Text::is(&self.name)), ("Key", Text::is(key)), ("ETag", Text::is(&object.etag))];
         texts.extend(object.sum.texts());
         let number = self.add(key, Some(object));
-        let right = Right { body: Body::Document(Document { texts, ..Document::default() }), ..self.made(Right::good(200)) };
+        let right = ExpectedReply { body: Body::Document(Document { texts, ..Document::default() }), ..self.made(ExpectedReply::good(200)) };
         self.uploads
             .iter_mut()
             .filter(|upload| upload.id == complete.upload)
@@ -292,13 +292,13 @@ impl Bucket {
         Some(right)
     }
 
-    pub(super) fn abort(&mut self, upload: &str) -> Right {
-        let Some(at) = self.uploads.iter().position(|one| one.id == upload) else { return Right::refused(404, "NoSuchUpload") };
+    pub(super) fn abort(&mut self, upload: &str) -> ExpectedReply {
+        let Some(at) = self.uploads.iter().position(|one| one.id == upload) else { return ExpectedReply::refused(404, "NoSuchUpload") };
         if self.uploads[at].made.is_some() {
             // There is nothing left to give up: a success or a refusal, as documents have it.
-            return Right { ends: vec![(404, "NoSuchUpload"), (204, "")], ..Right::default() };
+            return ExpectedReply { ends: vec![(404, "NoSuchUpload"), (204, "")], ..ExpectedReply::default() };
         }
         self.uploads.remove(at);
-        Right::good(204)
+        ExpectedReply::good(204)
     }
 }

@@ -1,44 +1,44 @@
 //! PUT, DELETE, DeleteObjects and tags.
 
 use super::super::ask::{Conditions, Entry, Put, Tags, Versioning};
-use super::super::right::{Body, Document, Right, Row, Text};
-use super::{Bucket, Missing, Stored};
+use super::super::right::{Body, Document, ExpectedReply, Row, Text};
+use super::{Bucket, AbsenceReason, StoredObject};
 use crate::s3::{Checksum, Payload};
 
 /// Most tags of an object.
 const TAGS_MAX: usize = 10;
 
 impl Bucket {
-    pub(super) fn put(&mut self, key: &str, put: &Put) -> Right {
+    pub(super) fn put(&mut self, key: &str, put: &Put) -> ExpectedReply {
         let mut ends = put.conditions.of_write(self.current(key).map(|object| object.etag.as_str()));
         if put.digest.spoilt {
             ends.push((400, "BadDigest"));
         }
         if !ends.is_empty() {
-            return Right { ends, ..Right::default() };
+            return ExpectedReply { ends, ..ExpectedReply::default() };
         }
         // What nobody asks for is made all the same.
         let kind = match put.payload {
             Payload::UnsignedTrailer { checksum, .. } | Payload::SignedChunksTrailer { checksum, .. } => checksum,
             _ => put.digest.kind.unwrap_or(Checksum::Crc64Nvme),
         };
-        let object = Stored::whole(vec![put.content], put.dress.clone(), kind);
-        let right = object.sum.on(Right::good(200).with("etag", &object.etag));
+        let object = StoredObject::whole(vec![put.content], put.dress.clone(), kind);
+        let right = object.sum.on(ExpectedReply::good(200).with("etag", &object.etag));
         self.add(key, Some(object));
         self.made(right)
     }
 
-    pub(super) fn delete(&mut self, key: &str, version: &Option<String>, conditions: &Conditions) -> Right {
+    pub(super) fn delete(&mut self, key: &str, version: &Option<String>, conditions: &Conditions) -> ExpectedReply {
         let ends = conditions.of_deletion(self.current(key).map(|object| object.etag.as_str()));
         let missing = version.as_ref().and_then(|_| self.find(key, version).err());
         match missing {
-            Some(Missing::BadId) => return Right { ends: [vec![(400, "InvalidArgument")], ends].concat(), ..Right::default() },
+            Some(AbsenceReason::BadId) => return ExpectedReply { ends: [vec![(400, "InvalidArgument")], ends].concat(), ..ExpectedReply::default() },
             // Whether a condition is judged where nothing would be deleted, S3 does not say.
-            Some(Missing::Version) if !ends.is_empty() => return Right { ends: [vec![(204, "")], ends].concat(), ..Right::default() },
-            _ if !ends.is_empty() => return Right { ends, ..Right::default() },
+            Some(AbsenceReason::Version) if !ends.is_empty() => return ExpectedReply { ends: [vec![(204, "")], ends].concat(), ..ExpectedReply::default() },
+            _ if !ends.is_empty() => return ExpectedReply { ends, ..ExpectedReply::default() },
             _ => {}
         }
-        let right = Right::good(204);
+        let right = ExpectedReply::good(204);
         match version {
             Some(id) => {
                 let marker = self.remove(key, id);
@@ -75,7 +75,7 @@ impl Bucket {
         removed.object.is_none()
     }
 
-    pub(super) fn delete_many(&mut self, entries: &[Entry], quiet: bool) -> Right {
+    pub(super) fn delete_many(&mut self, entries: &[Entry], quiet: bool) -> ExpectedReply {
         let (mut deleted, mut errors): (Vec<Row>, Vec<Row>) = (Vec::new(), Vec::new());
         for entry in entries {
             let conditions = Conditions { matches: entry.etag.clone(), ..Conditions::default() };
@@ -100,10 +100,10 @@ impl Bucket {
             deleted.clear();
         }
         let document = Document { rows: vec![("Deleted", deleted), ("Error", errors)], unordered: true, ..Document::default() };
-        Right { body: Body::Document(document), ..Right::good(200) }
+        ExpectedReply { body: Body::Document(document), ..ExpectedReply::good(200) }
     }
 
-    pub(super) fn tags(&mut self, key: &str, change: &Tags, version: &Option<String>) -> Right {
+    pub(super) fn tags(&mut self, key: &str, change: &Tags, version: &Option<String>) -> ExpectedReply {
         let mut faults = Vec::new();
         if let Tags::Put(tags) = change {
             if tags.len() > TAGS_MAX {
@@ -115,14 +115,14 @@ impl Bucket {
         }
         let found = match self.find(key, version) {
             Ok(found) => found,
-            Err(missing) => return Right { ends: [faults, missing.refusal().ends].concat(), ..Right::default() },
+            Err(missing) => return ExpectedReply { ends: [faults, missing.refusal().ends].concat(), ..ExpectedReply::default() },
         };
         if !faults.is_empty() {
-            return Right { ends: faults, ..Right::default() };
+            return ExpectedReply { ends: faults, ..ExpectedReply::default() };
         }
         let (number, id) = (found.number, self.id_text(key, found));
         let object = found.object.clone().expect("markers are not found");
-        let mut right = Right::good(if matches!(change, Tags::Delete) { 204 } else { 200 });
+        let mut right = ExpectedReply::good(if matches!(change, Tags::Delete) { 204 } else { 200 });
         if self.tells_ids() {
             right = right.with_text("x-amz-version-id", id);
         }

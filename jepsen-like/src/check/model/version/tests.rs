@@ -9,11 +9,11 @@ fn made(id: &str) -> Outcome {
 }
 
 fn found(id: u64, version: &str) -> Outcome {
-    Outcome::Found { seen: Seen::Value(value(id)), version: Some(version.to_owned()) }
+    Outcome::Found { seen: ObservedObject::Value(value(id)), version: Some(version.to_owned()) }
 }
 
 fn absent() -> Outcome {
-    Outcome::Found { seen: Seen::Absent, version: None }
+    Outcome::Found { seen: ObservedObject::Absent, version: None }
 }
 
 fn line(id: &str, of: Option<u64>, latest: bool) -> ListedVersion {
@@ -222,7 +222,7 @@ fn a_copy_and_an_upload_are_versions_like_others_and_a_copy_reads_its_source() {
     let mut log = log();
     log.end(copy(2), made("a"));
     elsewhere(&mut log);
-    log.end(upload(), made("e")).end(Action::Get, Outcome::Found { seen: Seen::Value(composed), version: Some("e".to_owned()) });
+    log.end(upload(), made("e")).end(Action::Get, Outcome::Found { seen: ObservedObject::Value(composed), version: Some("e".to_owned()) });
     log.end(Action::DeleteVersion("b".to_owned()), made("b")).end(copy(2), absent());
     elsewhere(&mut log);
     log.end(Action::Put(value(9)), made("x"));
@@ -251,6 +251,6 @@ fn registers_leave_such_buckets_to_this_model() {
     let mut log = log();
     log.end(Action::DeleteVersion("d".to_owned()), made("d")).end(Action::Get, found(3, "c"));
     assert!(crate::check::linearizable(&log.history).is_empty());
-    let finals = BTreeMap::from([("k".to_owned(), Ok(Seen::Value(value(3))))]);
+    let finals = BTreeMap::from([("k".to_owned(), Ok(ObservedObject::Value(value(3))))]);
     assert!(crate::check::read_back(&log.history, "b", &finals).is_empty());
 }
