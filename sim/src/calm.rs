@@ -1,6 +1,6 @@
-//! When every fault is healed: changes in the midst of which single gateways die, and each kind of request, whose right answer is known, through all gateways in turn. What the product
-//! says of itself is compared with what is so. Then all nodes lose power, or a zone is away, and whatever lasts must be answered as before: from what drives hold, from other shards, by
-//! other leaders. Trouble that comes after all that must be found and mended, too.
+//! The calm phase, after all faults are healed. It kills single gateways during changes, sends every kind of request through each gateway,
+//! and checks status reports. Then all nodes lose power, or a zone goes down, and durable state must read as before. Damage injected after
+//! that must be found and repaired too.
 
 use crate::cluster::Cluster;
 use crate::judge::Judge;

@@ -1,7 +1,7 @@
 //! A simulated cluster: machines with drives that run the very node of production.
 
 use crate::next;
-use crate::plan::{Knobs, DriveAddress, Plan, Shape};
+use crate::plan::{DriveAddress, Knobs, Plan, Shape};
 use jepsen_like::s3::{Client, Credentials};
 use node::config::{ClusterFile, ClusterNode};
 use node::drives::{self, DriveFolder, OpenFolder, RefusedDrive};
@@ -68,10 +68,10 @@ struct EditedConfig {
     drives_reversed: bool,
 }
 
-/// What an operator does on a machine whose node does not run, with his tool.
+/// An operator command that runs on a machine whose node is stopped.
 #[derive(Clone)]
 pub struct OfflineTask {
-    /// The drive, by ordinal, that he works on.
+    /// The ordinal of the target drive.
     pub drive: usize,
     pub work: Arc<Work>,
 }
@@ -164,7 +164,7 @@ impl Cluster {
         self.seats.iter().enumerate().flat_map(of_node).collect()
     }
 
-    /// An operator of the cluster, as it was founded; to be called on the machine where he sits.
+    /// An operator of the cluster as bootstrapped. Call it on the operator's machine.
     pub fn operator(&self) -> Operator {
         Operator::new(&self.bootstrap, cluster_secret())
     }
@@ -230,7 +230,7 @@ async fn live(mut settings: settings::Settings, drives: Vec<SimDrive>, seat: Arc
     };
     let note = |refused: &[RefusedDrive]| {
         let ordinal = |drive: DriveId| drives::ids(id).take(drives.len()).position(|id| id == drive);
-        // Power that fails while the node starts takes its drives first: that life refuses nobody.
+        // Power that fails while the node starts takes its drives first: that life does not count as a refusal.
         let dark = |reason: &str| reason.contains("power was lost") || reason.contains("its process has ended");
         let refused = refused.iter().filter(|refused| !dark(&refused.reason));
         lock(&seat).refused.extend(refused.filter_map(|refused| Some((ordinal(refused.drive)?, refused.reason.clone()))));

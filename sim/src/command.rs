@@ -24,7 +24,7 @@ struct Cli {
 enum Command {
     /// Run one seed of a scenario; the last line on stdout is the event hash
     Run(Run),
-    /// Run what failed again: a seed, or a saved plan
+    /// Replay a seed or a saved plan
     Replay(Replay),
     /// Run scenarios under many seeds, one process each
     Sweep(sweep::Arguments),
@@ -34,7 +34,7 @@ enum Command {
     Diff(diff::Arguments),
     /// Draw a run as one HTML file
     Report(report::Arguments),
-    /// Let drives fail so often that volumes are lost, and compare how many with what the arithmetic expects
+    /// Fail drives until volumes are lost, and compare the losses with a Markov model
     Durability(durability::Arguments),
     /// Prove that each planted bug is found
     Bugs(bugs::Arguments),
@@ -44,9 +44,9 @@ enum Command {
         #[arg(long, default_value_t = 1)]
         seed: u64,
     },
-    /// Name the scenarios
+    /// List the scenarios
     List,
-    /// Name the probes, and where they stand
+    /// List the probes and their source locations
     Probes,
 }
 

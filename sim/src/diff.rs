@@ -1,4 +1,4 @@
-//! Where two runs part: their event records side by side, as streams, however long they are.
+//! Finds the first event at which two runs differ, by streaming both event records.
 #![allow(clippy::disallowed_methods, reason = "outside of any simulation: processes and their output")]
 
 use std::collections::VecDeque;
@@ -21,7 +21,7 @@ const AFTER: usize = 5;
 pub struct Arguments {
     #[command(flatten)]
     which: RunSelector,
-    /// A record that `run --events FILE` wrote; twice
+    /// An event file from `run --events FILE`; give this option twice
     #[arg(long, value_name = "FILE", conflicts_with_all = ["scenario", "plan"])]
     events: Vec<PathBuf>,
     /// Switch a planted bug on in the second run only
@@ -53,7 +53,7 @@ impl Record {
         let run = processes::Run { source: source.clone(), bugs: bugs.to_vec() };
         let mut arguments = run.arguments();
         arguments.extend(["--events".to_owned(), "-".to_owned()]);
-        let mut child = processes::start(&arguments).map_err(|error| format!("this program does not start again: {error}"))?;
+        let mut child = processes::start(&arguments).map_err(|error| format!("cannot start a simulator process: {error}"))?;
         let stdout = child.stdout.take().expect("piped by start");
         let mut stderr = child.stderr.take().expect("piped by start");
         // Read and forgotten: a full pipe would stop the run.
@@ -70,7 +70,7 @@ impl Record {
 impl Drop for Record {
     fn drop(&mut self) {
         if let Some(child) = &mut self.child {
-            // It may be in the middle of its run; nobody reads on.
+            // It may be in the middle of its run; its output is no longer read.
             let _ = child.kill();
             let _ = child.wait();
         }

@@ -83,7 +83,7 @@ impl Pieces {
     fn take(&self, (class, bytes): (usize, usize)) -> *mut u8 {
         let first = self.free[class].get();
         if !first.is_null() {
-            // SAFETY: it is in the list, so nobody else has it, and it begins with the next one's address.
+            // SAFETY: it is in the list, so it has no other owner, and it begins with the next one's address.
             self.free[class].set(unsafe { first.cast::<*mut u8>().read() });
             return first;
         }

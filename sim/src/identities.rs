@@ -1,6 +1,5 @@
-//! Identities that an operator makes, rotates, disables and removes while faults strike: through the very commands of production, from a
-//! machine of his own. What each gateway says to requests that they sign is compared with what the operator was told: after the bound
-//! that the documents state nothing is taken that was ended, and nothing refused that stands.
+//! Creates, rotates, disables and removes identities under faults, using the production commands on a separate machine. After the
+//! documented delay, every gateway must refuse revoked keys and accept valid ones.
 
 use crate::violation::Violation;
 use jepsen_like::s3::{Client, Credentials, Request};
@@ -59,10 +58,11 @@ impl Book {
         self.keys()[index].1 = standing;
     }
 
-    /// Whom to ask for next: in turns somebody who was ended for longer than the bound, and anybody.
+    /// The next identity to try. Alternates between one revoked for longer than the bound, and any.
     fn choose(&self, turn: usize) -> Option<(usize, Credentials)> {
         let keys = self.keys();
-        let long_ended = |standing: &SecretState| matches!(standing, SecretState::Ended(since) if side::elapsed_ns() >= since + nanos(BOUND));
+        let long_ended =
+            |standing: &SecretState| matches!(standing, SecretState::Ended(since) if side::elapsed_ns() >= since + nanos(BOUND));
         let ended: Vec<usize> = (0..keys.len()).filter(|index| turn.is_multiple_of(2) && long_ended(&keys[*index].1)).collect();
         // The youngest first: the others were asked for already.
         let index = match ended.len() {
@@ -91,16 +91,19 @@ impl Book {
             (AuthVerdict::Taken, SecretState::Ended(since)) if long(since) => {
                 Some(Violation::new("ended-identity-refused", text("takes the former secret key of", since)))
             }
-            (AuthVerdict::Refused, SecretState::Good(since)) if long(since) => Some(Violation::new("good-identity-served", text("refuses", since))),
+            (AuthVerdict::Refused, SecretState::Good(since)) if long(since) => {
+                Some(Violation::new("good-identity-served", text("refuses", since)))
+            }
             _ => None,
         }
     }
 
-    /// Those who stand, and the last ones that do not, with what is to be said to them.
+    /// Valid and recently revoked identities, with the expected verdicts.
     fn settled(&self) -> Vec<(Credentials, AuthVerdict)> {
         let keys = self.keys();
         let row = |index: usize, said| (keys[index].0.clone(), said);
-        let good = (0..keys.len()).filter(|index| matches!(keys[*index].1, SecretState::Good(_))).map(|index| row(index, AuthVerdict::Taken));
+        let good =
+            (0..keys.len()).filter(|index| matches!(keys[*index].1, SecretState::Good(_))).map(|index| row(index, AuthVerdict::Taken));
         let ended = (0..keys.len()).rev().filter(|index| matches!(keys[*index].1, SecretState::Ended(_)));
         good.chain(ended.take(ENDED_ASKED).map(|index| row(index, AuthVerdict::Refused))).collect()
     }
@@ -163,7 +166,11 @@ pub async fn work(operator: Operator, book: Arc<Book>, until: Instant) {
         match chosen {
             None => {
                 if let Ok(issued) = operator.create_identity("simulated", deadline).await {
-                    owned.push(LiveIdentity { access_key: issued.identity.access_key.clone(), key: book.issue(&issued, true), enabled: true });
+                    owned.push(LiveIdentity {
+                        access_key: issued.identity.access_key.clone(),
+                        key: book.issue(&issued, true),
+                        enabled: true,
+                    });
                 }
             }
             Some(one) => {
@@ -200,7 +207,7 @@ pub async fn work(operator: Operator, book: Arc<Book>, until: Instant) {
     }
 }
 
-/// What a gateway makes of who sends a request.
+/// A gateway's verdict on a request's credentials.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum AuthVerdict {
     Taken,
@@ -254,7 +261,7 @@ pub async fn in_the_calm(operator: Operator, clients: &[Client]) -> Vec<Violatio
     ends(clients, &book).await
 }
 
-/// All is healed: every gateway takes exactly those who stand.
+/// All is healed: every gateway takes exactly the valid identities.
 pub async fn ends(clients: &[Client], book: &Book) -> Vec<Violation> {
     let deadline = time::now() + OBEY_WITHIN;
     loop {

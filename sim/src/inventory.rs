@@ -1,5 +1,4 @@
-//! What the sources declare: every probe (and waypoint) and every planted bug, with the place where it stands. Collected
-//! by the build script from `probe!("...")`, `waypoint("...")` and `planted("...")`.
+//! The probes, waypoints, planted bugs and shrinkable limits that the sources declare. The build script collects them.
 
 include!(concat!(env!("OUT_DIR"), "/inventory.rs"));
 

@@ -1,6 +1,5 @@
-//! Trouble that comes late, when all else is healed: volumes were sealed and take blobs again, much was deleted, and now a few shards rot. What works in the background must find
-//! and mend all of it in one round, wherever it lies, and the audit that looks at the same volumes must take nothing that is named. A round that skips something, or ends early,
-//! is noticed by nobody else.
+//! Rots a few shards late in a run, after volumes were reopened and much was deleted. One background round must find and repair them all,
+//! and the audit must remove no referenced blob. No other check notices an incomplete round.
 
 use crate::judge::Judge;
 use crate::plan::Plan;
@@ -16,7 +15,7 @@ use std::time::Duration;
 const ROUND_MS_MAX: u64 = 30_000;
 /// After so long, in milliseconds, others have written to volumes that were sealed, and deleted some of it.
 const LATE_MS: std::ops::Range<u64> = 5_000..25_000;
-/// Once it is found, what rotted is made anew in this time: volumes are sealed for it one after another.
+/// Once it is found, what rotted is rebuilt in this time: volumes are sealed for it one after another.
 const MENDED_WITHIN: Duration = Duration::from_secs(120);
 
 /// Seal all volumes now, so that those which are written to next take blobs again; and where rounds are short let shards rot while clients go on. `None` where

@@ -1,4 +1,4 @@
-//! How one run ended, as its process tells whoever started it: one line of JSON on stdout.
+//! The outcome of a run, passed to the parent process as one JSON line on stdout.
 
 use std::collections::{BTreeMap, BTreeSet};
 

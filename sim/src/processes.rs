@@ -118,9 +118,9 @@ pub fn run_one(run: &Run, limit: Duration) -> Outcome {
     let started = Instant::now();
     let mut outcome = match start(&arguments) {
         Ok(child) => follow(child, limit),
-        Err(error) => failed(ENDED, format!("this program does not start again: {error}")),
+        Err(error) => failed(ENDED, format!("cannot start a simulator process: {error}")),
     };
-    // A run that came to no end did not say what it was.
+    // A run that did not finish did not say what it was.
     match &run.source {
         Source::Seed { scenario, seed } => (outcome.scenario, outcome.seed) = (scenario.clone(), *seed),
         Source::Plan(path) if outcome.scenario.is_empty() => outcome.scenario = path.display().to_string(),

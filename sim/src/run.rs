@@ -137,8 +137,9 @@ pub async fn run(plan: Plan, watch: Watch) -> Report {
     drop(judging);
     let history = recorder.history();
     watch.finish(&plan, &scenario.claim, &deeds.deeds, &history);
-    let ids =
-        |places: &BTreeSet<DriveAddress>| places.iter().map(|place| cluster.bootstrap.map.nodes[place.node].drives[place.drive].id).collect();
+    let ids = |places: &BTreeSet<DriveAddress>| {
+        places.iter().map(|place| cluster.bootstrap.map.nodes[place.node].drives[place.drive].id).collect()
+    };
     judge.explain(&ids(&deeds.damaged), &ids(&deeds.rotten_states), &ids(&deeds.exchanged));
     report.violations.extend(judge.end(&history, &read_back, &deeds.sealed).await);
     report.violations.extend(refused_without_reason(&cluster, &deeds));

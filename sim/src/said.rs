@@ -1,5 +1,5 @@
-//! What the product says of itself, beside what is so: `keepstone status`, metrics and questions of health, in the calm, while a drive is away, and while a gateway
-//! is cut off. Nobody whose requests are answered would notice that any of it is wrong, and an operator would act on it.
+//! Compares `keepstone status`, metrics and health checks with the true state: in the calm, with a drive down, and with a gateway cut off.
+//! Clients would not notice a wrong report, but an operator would act on it.
 
 use crate::cluster::Cluster;
 use crate::judge::{Facts, Judge, words};
@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// In this time all is told as it is: the root's leader looks at the whole cluster every 10 to 40 s, and a new one begins anew.
+/// In this time all is told as it is: the root's leader looks at the whole cluster every 10 to 40 s, and a new one starts over.
 const TOLD_WITHIN: Duration = Duration::from_secs(90);
 /// Between two looks, and the longest that one may take.
 const LOOK: Duration = Duration::from_secs(1);

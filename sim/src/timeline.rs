@@ -146,7 +146,9 @@ impl Watch {
         (timeline.scenario, timeline.seed, timeline.claim) = (plan.scenario.clone(), plan.seed, claim.to_owned());
         timeline.faults = plan.faults.iter().map(|fault| bar(fault, &plan.shape)).collect();
         let fault = |deed: &FaultEvent| plan.faults.iter().position(|fault| fault.number == deed.number);
-        let done = |deed: &FaultEvent| Some(TimelineFault { at_us: micros(deed.at), fault: fault(deed)?, stage: deed.stage, what: deed.what.clone() });
+        let done = |deed: &FaultEvent| {
+            Some(TimelineFault { at_us: micros(deed.at), fault: fault(deed)?, stage: deed.stage, what: deed.what.clone() })
+        };
         timeline.deeds = deeds.iter().filter_map(done).collect();
         timeline.operations = history.operations.iter().filter_map(|operation| serde_json::to_value(operation).ok()).collect();
     }
@@ -155,7 +157,8 @@ impl Watch {
     pub fn take(&self, found: &[Violation]) -> Option<Timeline> {
         let watching = &mut *lock(self.0.as_ref()?);
         let at_us = |violation: &Violation| violation.found_ns.map(|ns| ns.saturating_sub(watching.began_ns) / 1000);
-        let found = found.iter().map(|one| TimelineViolation { at_us: at_us(one), check: one.check.clone(), text: one.text.clone() }).collect();
+        let found =
+            found.iter().map(|one| TimelineViolation { at_us: at_us(one), check: one.check.clone(), text: one.text.clone() }).collect();
         Some(Timeline { violations: found, ..std::mem::take(&mut watching.timeline) })
     }
 }

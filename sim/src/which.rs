@@ -37,7 +37,7 @@ impl RunSelector {
                 Ok(vec![Source::Seed { scenario: scenario.clone(), seed }])
             }
             (None, None) => Ok(self.plan.iter().cloned().map(Source::Plan).collect()),
-            _ => Err("a scenario is named with its --seed".to_owned()),
+            _ => Err("a scenario needs --seed N".to_owned()),
         }
     }
 }

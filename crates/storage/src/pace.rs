@@ -1,12 +1,12 @@
-//! The pace of background work: it follows what clients' requests take.
+//! Paces background work by the latency of client requests.
 //!
-//! What is rebuilt, read for nodes that rebuild, and scrubbed on a node's drives comes in small pieces, and each waits for its turn here. Where no client came
-//! for a second, none waits. Else `load` of them run at a time on average: above 1 some run side by side, below 1 each is followed by a rest.
+//! Rebuilds, reads for the rebuilds of other nodes, and scrubs run in small pieces. Each waits for its turn here, unless no client came
+//! for a second. On average `load` pieces run at once: above 1 they overlap, below 1 each is followed by a rest.
 //!
-//! The load follows two measurements. At the end of each [`PERIOD`] no piece begins for a moment. Requests that come while there is none show what the node can do
-//! when it is left alone. Compared with them are all requests since there is such work, for that is what clients see: a request that meets a piece may be slow at any load, and
-//! what the load decides is how many do. While their p99 is below [`SLOWER`] times that of the others the load rises, and else it falls. So no speed of a drive or
-//! processor has to be known, and none is measured at a start, when it would be wrong.
+//! At the end of each [`PERIOD`] no piece starts for a moment. Requests that meet no piece give the baseline. It is compared with all
+//! requests since background work began: one that meets a piece may be slow at any load, and the load decides how many do. The load
+//! rises while their p99 is below [`SLOWER`] times the baseline, and falls otherwise. So no hardware speed has to be known, or measured
+//! at startup, when it would be wrong.
 //!
 //! Always holds: the load is never below [`LOAD_MIN`], and no piece waits for longer than [`WAIT_MAX`].
 

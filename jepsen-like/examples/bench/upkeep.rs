@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use futures::future::{try_join, try_join_all};
 use jepsen_like::s3::{Payload, Request, Source};
 
-use crate::cells::{self, RequestPacing, Plan};
+use crate::cells::{self, Plan, RequestPacing};
 use crate::limits::Limits;
 use crate::servers::{self, Server};
 
@@ -85,7 +85,7 @@ async fn beside(binary: &Path, folder: &Path, plan: &Plan) -> Result<Vec<Upkeep>
     Ok(found)
 }
 
-/// What a drive's shards take to be rebuilt while nobody asks for anything.
+/// What a drive's shards take to be rebuilt while no client asks for anything.
 async fn rebuild(binary: &Path, folder: &Path, plan: &Plan, limits: &Limits) -> Result<Vec<Upkeep>, String> {
     let server = servers::keepstone(binary, folder).await?;
     server.client.create_bucket(BUCKET).await.map_err(|error| format!("creating a bucket: {error}"))?;

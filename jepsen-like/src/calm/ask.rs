@@ -115,7 +115,7 @@ impl Answer {
 impl Calm {
     /// Asks `clients`, one for each gateway, in turn. What is drawn follows from `seed`.
     pub fn new(clients: &[Client], borders: Borders, seed: u64) -> Calm {
-        assert!(!clients.is_empty(), "somebody must be asked");
+        assert!(!clients.is_empty(), "at least one gateway is needed");
         Calm {
             clients: clients.iter().map(|client| client.with_timeout(TIMEOUT)).collect(),
             turn: 0,
@@ -281,7 +281,7 @@ impl Calm {
     /// Ask once more for all that lasts, after something happened to the cluster, as `when` says: each answer must be what it was. Those
     /// that do not come, or fail, are asked for until `deadline`. Gateways that `serves` does not name are left out.
     pub async fn ask_again(&mut self, when: &str, serves: &[usize], deadline: Instant) {
-        assert!(!serves.is_empty(), "somebody must be asked");
+        assert!(!serves.is_empty(), "at least one gateway is needed");
         for (number, (request, told)) in std::mem::take(&mut self.remembered).into_iter().enumerate() {
             let mut turn = number;
             let answer = loop {

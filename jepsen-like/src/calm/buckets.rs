@@ -1,4 +1,4 @@
-//! Buckets and their settings. One that is made anew under an old name has nothing of the one before.
+//! Buckets and their settings. One that is recreated under an old name has nothing of the one before.
 
 use super::BUCKETS_PREFIX;
 use super::ask::Calm;
@@ -6,7 +6,7 @@ use super::cut_off::Nodes;
 use super::tags;
 use crate::s3::{Element, Request};
 
-/// Rules of all kinds. They concern keys that nobody writes here.
+/// Rules of all kinds. They concern keys that no client writes here.
 const LIFECYCLE: &str = "<LifecycleConfiguration>\
     <Rule><ID>days</ID><Status>Enabled</Status><Filter><Prefix>old/</Prefix></Filter><Expiration><Days>3650</Days></Expiration></Rule>\
     <Rule><ID>both</ID><Status>Disabled</Status><Filter><And><Prefix>old/</Prefix><Tag><Key>k</Key><Value>v</Value></Tag>\

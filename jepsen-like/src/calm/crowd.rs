@@ -26,7 +26,7 @@ pub(super) async fn work(calm: &mut Calm) {
     let writes = join_all(written.iter().map(|object| client.put(&object.bucket, &object.key, object.contents[0])));
     let (reads, writes) = futures::future::join(reads, writes).await;
     for error in reads.into_iter().filter_map(Result::err) {
-        // Whoever holds up others may be cut, or told to come back.
+        // A client that holds up others may be cut, or told to come back.
         if matches!(error, Error::WrongBytes(_) | Error::BadReply(_)) {
             calm.find("right-answer", format!("a GET of {bucket}/{} among others: {error}", object.key));
         }

@@ -101,7 +101,9 @@ impl BucketSetting {
         let root = answer.xml();
         match self {
             BucketSetting::Lifecycle => root.child("Rule")?.text_of("ID").parse().ok(),
-            BucketSetting::Versioning => ["Enabled", "Suspended"].iter().position(|status| root.text_of("Status") == *status).map(|at| at as u64),
+            BucketSetting::Versioning => {
+                ["Enabled", "Suspended"].iter().position(|status| root.text_of("Status") == *status).map(|at| at as u64)
+            }
             BucketSetting::BucketTags | BucketSetting::ObjectTags => tags::shown(&root).first()?.1.parse().ok(),
             BucketSetting::Object => std::str::from_utf8(&answer.body).ok()?.parse().ok(),
         }

@@ -125,7 +125,7 @@ impl Calm {
         bucket
     }
 
-    /// An object of so many bytes that nobody has put yet.
+    /// An object of so many bytes that no client has put yet.
     pub(super) fn object(&mut self, bucket: &str, key: &str, bytes: u64) -> Object {
         let content = Content::repeating(self.content_number(), bytes);
         Object {

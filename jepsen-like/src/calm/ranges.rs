@@ -74,7 +74,8 @@ async fn download(calm: &mut Calm, object: &Object) {
 
 /// Ranges of an object of `length` bytes, and what each names. Around each border that lies in it: up to it, over it, from it on.
 fn ranges(length: u64, borders: &[u64]) -> Vec<(String, SelectedBytes)> {
-    let bytes = |first: u64, last: u64| if first < length { SelectedBytes::Bytes(first, last.min(length - 1)) } else { SelectedBytes::Nothing };
+    let bytes =
+        |first: u64, last: u64| if first < length { SelectedBytes::Bytes(first, last.min(length - 1)) } else { SelectedBytes::Nothing };
     let mut all = vec![
         ("bytes=0-0".to_owned(), bytes(0, 0)),
         ("bytes=0-".to_owned(), bytes(0, u64::MAX)),

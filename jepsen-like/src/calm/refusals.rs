@@ -1,4 +1,4 @@
-//! Requests that must be refused, each with its own status and code: those that do not prove who sends them, whose body is not what they say, whose document is
+//! Requests that must be refused, each with its own status and code: those that do not prove their sender, whose body is not what they say, whose document is
 //! none, and what is not there. None of them may change anything.
 
 use std::time::Duration;
@@ -85,7 +85,7 @@ fn without_proof(object: &Object, now: u64) -> Vec<Case> {
     ]
 }
 
-/// What S3 has and this server has not, and what nobody has.
+/// Unsupported S3 features, and requests that S3 does not have either.
 fn not_there(object: &Object) -> Vec<Case> {
     let own = |method: &str| Request::object(method, &object.bucket, &object.key);
     let put = |request: Request| request.source("other bytes");

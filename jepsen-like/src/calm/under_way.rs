@@ -1,4 +1,4 @@
-//! Requests whose bodies take their time, while somebody else deletes their bucket and makes it anew, sets its versioning, or deletes what is being read. Whatever
+//! Requests whose bodies take their time, while another client deletes their bucket and recreates it, sets its versioning, or deletes what is being read. Whatever
 //! the answer is, it must be true: what was acknowledged is there, and what was refused is not.
 
 use std::time::Duration;
@@ -19,7 +19,7 @@ const BEGUN: Duration = Duration::from_millis(100);
 const LONG_BEFORE: Duration = Duration::from_millis(300);
 /// Longer than sockets hold, so that most of it is read after it was deleted.
 const READ_BYTES: u64 = 2 << 20;
-/// All of it takes so long: more than deleted bytes stay at least where nobody reads them.
+/// All of it takes so long: more than deleted bytes stay at least where no client reads them.
 const READ_TIME: Duration = Duration::from_secs(20);
 
 /// How the body comes.
@@ -80,11 +80,11 @@ async fn made_anew(calm: &mut Calm, form: Form, bytes: u64) {
     }
 }
 
-/// What was acknowledged is there for everybody, and what was refused is not.
+/// What was acknowledged is there for every client, and what was refused is not.
 async fn is_true(calm: &mut Calm, form: Form, object: &Object, answer: &Answer) {
     if form == Form::Part || !answer.is_good() {
         if answer.is_good() || !matches!(answer.status, 404 | 409) {
-            calm.wrong(answer, &format!("{form:?} to a bucket that was made anew meanwhile is answered {} {}", answer.status, answer.code));
+            calm.wrong(answer, &format!("{form:?} to a bucket that was recreated meanwhile is answered {} {}", answer.status, answer.code));
         }
         return calm.shows_nothing_now(object).await;
     }
@@ -143,7 +143,7 @@ async fn read_while_deleted(calm: &mut Calm) {
 }
 
 impl Calm {
-    /// Nobody finds the key.
+    /// No client finds the key.
     async fn shows_nothing_now(&mut self, object: &Object) {
         self.everywhere(&Request::object("GET", &object.bucket, &object.key), 404, "NoSuchKey").await;
     }

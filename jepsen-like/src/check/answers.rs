@@ -1,4 +1,4 @@
-//! Answers must agree: what cannot have changed since somebody was told of it is the same in every later answer, and in every other.
+//! Answers must agree: what cannot have changed since a client was told of it is the same in every later answer, and in every other.
 //!
 //! - A version keeps its time, its ETag, type and metadata, whether a GET, a HEAD, a listing or a 304 shows it. Where several writes may
 //!   have put one value there (copies, repeated PUTs), they made no more versions than they are.
@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::Violation;
 use super::register::registers;
-use crate::history::{Action, History, ListedVersion, Operation, Outcome, ObservedObject, VersionAttributes, Value};
+use crate::history::{Action, History, ListedVersion, ObservedObject, Operation, Outcome, Value, VersionAttributes};
 
 /// As clients call the null version, which may be another one tomorrow.
 const NULL: &str = "null";

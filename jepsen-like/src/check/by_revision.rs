@@ -43,7 +43,7 @@ struct Order<'a> {
     /// Writes of unknown outcome that were not put anywhere yet, by value; and deletes, by their beginning.
     open: BTreeMap<Value, usize>,
     open_deletes: BTreeSet<(u64, usize)>,
-    /// Values that somebody saw.
+    /// Values that a client saw.
     told: BTreeSet<Value>,
     /// What happens was chosen, or a copy of unknown outcome may have written anything, or a conditional delete of unknown outcome
     /// removed it.
@@ -66,7 +66,7 @@ struct RegisterState {
 
 impl<'a> Order<'a> {
     fn new(steps: &'a [Step<'a>]) -> Order<'a> {
-        // Of the same revision: first who made it, then who saw it. A delete of what does not exist only sees: of
+        // Of the same revision: first its write, then its reads. A delete of what does not exist only sees: of
         // several the one that began first is the likeliest to have made it.
         let rank = |step: &Step<'_>| match step.effect {
             Effect::Remove => 1,
@@ -240,7 +240,7 @@ impl<'a> Order<'a> {
             Effect::Read(Some(value)) if self.open.contains_key(&value) => Some(value),
             _ => None,
         });
-        // Else one that nobody saw, and that could take effect just now.
+        // Else one that no client saw, and that could take effect just now.
         let worth = |value: &Value, index: usize| {
             let step = &self.steps[index];
             (self.told.contains(value), step.effect.apply(self.state, 0).is_none(), step.begun)
@@ -293,7 +293,7 @@ impl<'a> Order<'a> {
             match index_of.first(&step.effect, from, &self.states).filter(|place| *place < until) {
                 Some(place) => ends.push(Reverse((step.end(), place))),
                 None => {
-                    // One of unknown outcome that nobody else asked for may explain it.
+                    // One of unknown outcome that no other result asked for may explain it.
                     self.chose |= !self.open.is_empty() || !self.open_deletes.is_empty();
                     return Err(format!("{}\n    fits nowhere in the order of the revisions", step.describe()));
                 }

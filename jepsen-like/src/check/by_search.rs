@@ -2,7 +2,7 @@
 
 use super::Verdict;
 use super::register::{Effect, Step};
-use super::search::{SearchResult, Machine, Span, search};
+use super::search::{Machine, SearchResult, Span, search};
 use crate::history::Value;
 
 /// States of the search for one key after which it gives up.

@@ -47,7 +47,7 @@ pub enum Violation {
     /// I4: a complete reply with wrong bytes.
     #[error("{key}: wrong bytes were returned (operation begun at {begun}): {reason}")]
     WrongBytes { key: String, begun: u64, reason: String },
-    /// A read returned what nobody had asked to be written to this key.
+    /// A read returned a value that no client tried to write to this key.
     #[error("{key}: operation begun at {begun} read {value:?}, which nobody wrote there")]
     NeverWritten { key: String, begun: u64, value: Value },
     /// I3: no order of the operations explains their results.

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::Violation;
 use super::model::version::versioned;
 use super::register::{Effect, Step, registers};
-use crate::history::{Action, History, Operation, ObservedObject};
+use crate::history::{Action, History, ObservedObject, Operation};
 
 /// What a key gave at the end: what was seen, or why it cannot be read.
 pub type FinalRead = Result<ObservedObject, String>;
@@ -223,9 +223,12 @@ pub(super) mod tests {
 
     #[test]
     fn a_listing_shows_exactly_what_reads_show() {
-        let finals: BTreeMap<String, FinalRead> =
-            [("a".to_owned(), Ok(ObservedObject::Value(value(1)))), ("b".to_owned(), Ok(ObservedObject::Absent)), ("c".to_owned(), Ok(ObservedObject::Value(value(2))))]
-                .into();
+        let finals: BTreeMap<String, FinalRead> = [
+            ("a".to_owned(), Ok(ObservedObject::Value(value(1)))),
+            ("b".to_owned(), Ok(ObservedObject::Absent)),
+            ("c".to_owned(), Ok(ObservedObject::Value(value(2)))),
+        ]
+        .into();
         let judge = |keys: &[&str]| listing(&finals, &keys.iter().map(|key| (*key).to_owned()).collect::<Vec<_>>()).len();
         assert_eq!(judge(&["a", "c"]), 0);
         assert_eq!(judge(&["a"]), 1);

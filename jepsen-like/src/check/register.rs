@@ -8,7 +8,7 @@
 //!   know the tries of one call, and answer by what the first one did.
 //! - A page of a listing reads every key of its range: those that it shows, and those that it does not.
 //! - An acknowledged DeleteBucket reads every key of the bucket as absent; so does a refusal with NoSuchBucket its own.
-//! - Buckets whose versioning somebody sets are left out: a key is no register there, and its own model judges it.
+//! - Buckets whose versioning a client sets are left out: a key is no register there, and its own model judges it.
 //! - What was certainly not done, and reads without a result, say nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,7 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::Violation;
 use super::listing::{Cover, Range};
 use super::model::version::versioned;
-use crate::history::{Action, History, Operation, Outcome, Refusal, ObservedObject, Source, Value};
+use crate::history::{Action, History, ObservedObject, Operation, Outcome, Refusal, Source, Value};
 
 /// What a write asks of the version that it replaces.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -48,7 +48,7 @@ pub(super) enum Effect {
     /// The condition did not hold.
     Failed(Condition),
     Read(Option<Value>),
-    /// A listing shows the key, and nobody compared its ETag; or a refused range told how many bytes it has.
+    /// A listing shows the key, and no client compared its ETag; or a refused range told how many bytes it has.
     Present(Option<u64>),
 }
 
@@ -158,7 +158,7 @@ fn deleted_buckets(history: &History) -> BTreeSet<&str> {
     history.operations.iter().filter(may_delete).map(|operation| operation.bucket.as_str()).collect()
 }
 
-/// Values that each key can have held, whoever wrote them.
+/// All values that each key can have held.
 type PossibleValues<'a> = BTreeMap<(&'a str, &'a str), BTreeSet<Value>>;
 
 /// Everything but copies of unknown outcome and listings.
@@ -264,8 +264,8 @@ fn whole(operation: &Operation, effect: Effect) -> Step<'_> {
     Step { operation, effect, begun: operation.begun, ended, revision: operation.revision }
 }
 
-/// Add the copies of unknown outcome. Of what they may have written only that matters which somebody saw, and one value
-/// that nobody did.
+/// Add the copies of unknown outcome. Of what they may have written only that matters which a client saw, and one value
+/// that no client did.
 fn copies<'a>(history: &'a History, registers: &mut Registers<'a>) {
     let open: Vec<(&Operation, &Source)> = history
         .operations
@@ -313,11 +313,13 @@ pub(super) fn told(effect: &Effect) -> Option<Value> {
     }
 }
 
-/// Reads that no order could explain: bytes that are no value's, and values that nobody wrote to this key.
+/// Reads that no order could explain: bytes that are no value's, and values that no client wrote to this key.
 pub(super) fn plainly_wrong(history: &History, registers: &Registers<'_>) -> Vec<Violation> {
     let mut violations = Vec::new();
     for operation in &history.operations {
-        if let Outcome::Read(ObservedObject::Wrong(reason)) | Outcome::Found { seen: ObservedObject::Wrong(reason), .. } = &operation.outcome {
+        if let Outcome::Read(ObservedObject::Wrong(reason)) | Outcome::Found { seen: ObservedObject::Wrong(reason), .. } =
+            &operation.outcome
+        {
             let (key, begun, reason) = (operation.key.clone(), operation.begun, reason.clone());
             violations.push(Violation::WrongBytes { key, begun, reason });
         }

@@ -1,4 +1,4 @@
-//! [`History`]: who asked what, when, and what came back. The only thing that checkers look at.
+//! [`History`]: every request with its client, times and outcome. The only thing that checkers look at.
 //!
 //! As text it is one JSON object a line, one operation each, in the order in which they began:
 //!
@@ -90,7 +90,7 @@ pub enum Action {
     HeadBucket,
     /// All pages of ListBuckets, each of at most `buckets_max`, as one operation: [`Outcome::Buckets`].
     ListBuckets { prefix: String, buckets_max: Option<u32> },
-    /// PutBucketVersioning, Enabled or Suspended: [`Outcome::Done`]. In buckets of which somebody asks it, writes and
+    /// PutBucketVersioning, Enabled or Suspended: [`Outcome::Done`]. In buckets of which a client asks it, writes and
     /// deletions end with [`Outcome::Made`], reads with [`Outcome::Found`].
     SetVersioning(bool),
     /// [`Outcome::Versioning`].

@@ -42,7 +42,7 @@ pub struct List {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct ListedKey {
     pub key: String,
-    /// The value that ETag and length name; `None`: nobody compared them.
+    /// The value that ETag and length name; `None`: no client compared them.
     pub value: Option<Value>,
 }
 

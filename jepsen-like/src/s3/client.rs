@@ -157,7 +157,7 @@ impl Client {
         self.pool.endpoint
     }
 
-    /// The URL that lets anybody send `request`, with its [`Auth::Query`] or [`Auth::QueryV2`]; headers of the
+    /// The URL that lets any client send `request`, with its [`Auth::Query`] or [`Auth::QueryV2`]; headers of the
     /// request must be sent with it.
     pub fn presigned_url(&self, request: &Request) -> String {
         assert!(matches!(request.auth, Auth::Query { .. } | Auth::QueryV2 { .. }), "only a query can carry its own signature");
@@ -284,7 +284,7 @@ impl Pool {
             let (sender, connection) =
                 http1::Builder::new().handshake(runtime::http::Io::new(stream)).await.map_err(|error| Error::Unsent(chain(&error)))?;
             let driver = task::spawn(async move {
-                // Its error reaches whoever waits for the reply.
+                // Its error reaches the caller that waits for the reply.
                 let _ = connection.await;
             });
             Ok((Connection { sender, _driver: driver }, true))

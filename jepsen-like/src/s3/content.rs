@@ -41,7 +41,7 @@ impl Content {
         Content { seed, start: 0, length, repeats: false }
     }
 
-    /// The first `length` bytes of `seed`, in rows that repeat: cheap to hold for whoever compresses.
+    /// The first `length` bytes of `seed`, in rows that repeat: cheap to hold when compressed.
     pub fn repeating(seed: u64, length: u64) -> Content {
         Content { seed, start: 0, length, repeats: true }
     }

@@ -21,7 +21,7 @@ pub enum Payload {
     UnsignedTrailer { chunk_bytes: usize, checksum: Checksum },
 }
 
-/// How the request proves who sends it.
+/// How the request is authenticated.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Auth {
     /// SigV4 in the `authorization` header.

@@ -44,7 +44,7 @@ const V2_SUBRESOURCES: [&str; 25] = [
     "website",
 ];
 
-/// Who signs.
+/// The keys that sign a request.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Credentials {
     pub access_key: String,

@@ -61,7 +61,7 @@ pub struct Knobs {
     pub drive_bytes: Option<u64>,
     /// Bytes of a segment of the log of a drive's replicas.
     pub log_segment_bytes: Option<u64>,
-    /// Bytes of that log that a replica keeps behind its checkpoint for others who lag: one who lacks more takes a snapshot.
+    /// Bytes of that log that a replica keeps behind its checkpoint for peers that lag: one that lacks more takes a snapshot.
     pub log_tail_bytes: Option<u64>,
     /// Bytes of applied commands after which a replica makes its state durable.
     pub checkpoint_bytes: Option<u64>,

@@ -15,7 +15,7 @@ pub enum Strikes {
     Arrangement,
     /// Drives: some, all, those that hold something, or those of the node that leads or that is there.
     Drives,
-    /// Whoever leads a group.
+    /// The leader of a group.
     Leaders,
     /// A volume.
     Volumes,
@@ -33,7 +33,7 @@ enum Property {
 /// Declares the faults, so that name and variant cannot part.
 macro_rules! faults {
     ($($(#[$doc:meta])* $variant:ident = $name:literal, $strikes:ident $(, $property:ident)*;)*) => {
-        /// A fault by its name, which is also what it is in JSON. Whoever runs a scenario refuses by name those that it
+        /// A fault by its name, which is also what it is in JSON. The runner of a scenario refuses by name those that it
         /// cannot produce.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
         pub enum Fault { $($(#[$doc])* $variant,)* }
@@ -88,7 +88,7 @@ faults! {
     /// put in another order. It stays so.
     ConfigurationEdited = "configuration-edited", Nodes;
 
-    /// The struck nodes are taken for lost for good, and groups that had most of their voters there are founded anew by their operator from what
+    /// The struck nodes are taken for lost for good, and groups that had most of their voters there are recovered by their operator from what
     /// the other nodes have, which stand still meanwhile. After its time the lost nodes come back with all that they had, one after another.
     GroupsRecovered = "groups-recovered", Nodes, Ends;
 
@@ -131,7 +131,7 @@ faults! {
     DriveSlow = "drive-slow", Drives, Ends;
     /// Syncs do not come back.
     DriveStuck = "drive-stuck", Drives, Ends;
-    /// The node starts anew, and for a while it cannot open the files of shards on the drive, as if too many were open; or one read of them fails, once. All that
+    /// The node restarts, and for a while it cannot open the files of shards on the drive, as if too many were open; or one read of them fails, once. All that
     /// lies there is well.
     DriveUnreadable = "drive-unreadable", Drives, Ends;
     /// A sync fails, and the dirty pages are dropped.
@@ -199,9 +199,9 @@ impl Serialize for Fault {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Side {
-    /// The struck hear nobody.
+    /// The targets receive nothing.
     In,
-    /// Nobody hears the struck.
+    /// Nothing that the targets send arrives.
     Out,
 }
 

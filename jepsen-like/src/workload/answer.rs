@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use http::HeaderMap;
 
-use crate::history::{Outcome, Refusal, Reply, ObservedObject, VersionAttributes};
+use crate::history::{ObservedObject, Outcome, Refusal, Reply, VersionAttributes};
 use crate::s3::{self, Client, Error, REPLY_BYTES_MAX, Request};
 
 /// The revision that a reply saw or made, see [`crate::history::Operation::revision`].

@@ -12,7 +12,7 @@ use super::tags;
 use super::versions;
 use super::worker::Work;
 use crate::check::{self, FinalRead, Violation};
-use crate::history::{Action, After, List, ListKind, Outcome, Refusal, ObservedObject};
+use crate::history::{Action, After, List, ListKind, ObservedObject, Outcome, Refusal};
 
 /// The client of these reads in the history: linearizability covers them.
 pub const READER: u32 = u32::MAX;
@@ -24,7 +24,7 @@ const PAGE_KEYS: u32 = 7;
 /// A bucket as it stands.
 #[derive(Clone, Debug)]
 pub struct BucketContents {
-    /// What each key that anybody ever used gave.
+    /// What each key that any client ever used gave.
     pub finals: BTreeMap<String, FinalRead>,
     /// All keys that a listing shows, or why there is none.
     pub listed: Result<Vec<String>, String>,
@@ -57,7 +57,7 @@ impl Work {
                 finals.insert(key, found);
             }
             let mut listed = self.list_one(&bucket, number, deadline).await;
-            // A write whose outcome nobody knows may have taken effect between the read and the listing: the read after it tells.
+            // A write whose outcome no client knows may have taken effect between the read and the listing: the read after it tells.
             let disputed = listed.as_ref().map_or_else(|_| Vec::new(), |listed| check::listing(&finals, listed));
             for violation in disputed {
                 if let Violation::Listing { key, .. } = violation

@@ -24,8 +24,10 @@ mod worker;
 
 pub use draw::draw;
 pub use draws::Draws;
-pub use ending::{READER, BucketContents};
-pub use step::{RangeStart, Naming, KeyAddress, PlannedAction, PlannedList, Rudeness, Step, UploadName, VersionAction, bucket_name, key_name};
+pub use ending::{BucketContents, READER};
+pub use step::{
+    KeyAddress, Naming, PlannedAction, PlannedList, RangeStart, Rudeness, Step, UploadName, VersionAction, bucket_name, key_name,
+};
 pub use worker::Work;
 
 use crate::scenario::{Scenario, WorkloadKind};

@@ -4,7 +4,7 @@ use http::HeaderMap;
 
 use super::answer::{ask, condition_failed, failed, is_no_such_key, text, wrong};
 use super::values::Values;
-use crate::history::{Action, Outcome, Reply, ObservedObject, Value};
+use crate::history::{Action, ObservedObject, Outcome, Reply, Value};
 use crate::s3::{Checksum, Client, Condition, Element, Payload, Request};
 
 /// User metadata that names the value that was put: `id:bytes`.

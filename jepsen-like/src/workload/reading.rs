@@ -6,7 +6,7 @@ use super::answer::{FailedRequest, ask, failed, head, is_no_such_key, seen, text
 use super::objects::{VALUE_HEADER, content_type};
 use super::range::Range;
 use super::values::Values;
-use crate::history::{Outcome, Reply, ObservedObject, VersionAttributes, Value};
+use crate::history::{ObservedObject, Outcome, Reply, Value, VersionAttributes};
 use crate::s3::{Client, Condition, Error, Request};
 
 /// What S3 says of objects that came without a type.

@@ -58,7 +58,7 @@ fn refused(manner: Rudeness, error: &Error) -> Outcome {
 /// Status and codes with which S3 refuses it.
 fn expected(manner: Rudeness) -> (u16, &'static [&'static str]) {
     match manner {
-        // Never whole, so there is nobody to read a refusal; but one that is read must say this.
+        // Never whole, so a refusal may go unread; but one that is read must say this.
         Rudeness::Aborted | Rudeness::Truncated | Rudeness::WrongDecodedLength => (400, &["IncompleteBody"]),
         Rudeness::NoTrailer => (400, &["InvalidRequest"]),
         Rudeness::WrongTrailer => (400, &["BadDigest"]),

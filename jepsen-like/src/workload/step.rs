@@ -257,7 +257,7 @@ pub enum Naming {
     ButFirst,
     /// In descending order: must be refused where there are two.
     Descending,
-    /// The last one by the ETag of bytes that nobody uploaded: must be refused.
+    /// The last one by the ETag of bytes that no client uploaded: must be refused.
     Strange,
 }
 

@@ -78,7 +78,7 @@ impl Uploads {
 }
 
 impl Upload {
-    /// The parts that Complete names, in its order; `strange` is a value that nobody uploads. None if there is none.
+    /// The parts that Complete names, in its order; `strange` is a value that no client uploads. None if there is none.
     pub fn named(&self, naming: Naming, strange: Value) -> Option<Vec<Part>> {
         let mut parts: Vec<Part> = self.parts.iter().map(|(number, value)| Part { number: *number, value: *value }).collect();
         match naming {

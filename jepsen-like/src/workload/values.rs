@@ -24,7 +24,7 @@ struct KnownValues {
     sums: BTreeMap<Value, [u8; 16]>,
     /// `None`: values with the same bytes, which it cannot tell apart.
     by_etag: BTreeMap<String, Option<Value>>,
-    /// Slices by their bytes: whoever copies the same range has the same value.
+    /// Slices by their bytes: every copy of the same range has the same value.
     slices: BTreeMap<[u8; 16], Value>,
     /// Parts by their ETags, which a whole of one part has besides.
     parts: BTreeMap<String, Value>,

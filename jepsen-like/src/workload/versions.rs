@@ -8,7 +8,7 @@ use super::step::{KeyAddress, PlannedAction, Step, VersionAction, bucket_name};
 use super::tags;
 use super::values::Values;
 use super::worker::{Work, Worker, names};
-use crate::history::{Action, ListedVersion, Outcome, Reply, ObservedObject, VersionAttributes, Value, VersionList, VersionPage};
+use crate::history::{Action, ListedVersion, ObservedObject, Outcome, Reply, Value, VersionAttributes, VersionList, VersionPage};
 use crate::s3::{Client, Element, Error, Request};
 
 /// As clients call the null version. Another one may take its place, so it is not copied.

@@ -14,10 +14,10 @@ use super::range::Range;
 use super::reading::{self, ReadOptions};
 use super::repeats::{self, is_repeated, pause_before};
 use super::rude;
-use super::step::{RangeStart, KeyAddress, PlannedAction, PlannedList, Rudeness, Step, UploadName, bucket_name, key_name};
+use super::step::{KeyAddress, PlannedAction, PlannedList, RangeStart, Rudeness, Step, UploadName, bucket_name, key_name};
 use super::uploads::{self, CopiedRange, Upload, Uploads};
 use super::values::Values;
-use crate::history::{Action, After, List, ListKind, Outcome, Part, Recorder, Refusal, Reply, ObservedObject, Source, Value};
+use crate::history::{Action, After, List, ListKind, ObservedObject, Outcome, Part, Recorder, Refusal, Reply, Source, Value};
 use crate::s3::{Client, Condition};
 
 /// Longest wait of a client for one reply; what takes longer has an unknown outcome. Longer than servers keep a caller in
@@ -289,7 +289,7 @@ impl Worker {
                 let etag = work.values.etag(*value).expect("made known before it was sent");
                 self.known.insert((step.workload, at), (*value, etag));
             }
-            // What nobody knows is not expected.
+            // What no client knows is not expected.
             _ => {
                 self.known.remove(&(step.workload, at));
             }

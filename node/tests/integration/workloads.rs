@@ -3,7 +3,7 @@
 
 use crate::server::Up;
 use jepsen_like::check;
-use jepsen_like::history::{Outcome, Recorder, ObservedObject};
+use jepsen_like::history::{ObservedObject, Outcome, Recorder};
 use jepsen_like::scenario::Scenario;
 use jepsen_like::workload::{self, BucketContents, Work};
 use runtime::process::block_on;
@@ -47,7 +47,9 @@ fn every_workload_runs_on_real_processes_without_a_wrong_answer() {
         (recorder.history(), standing)
     });
 
-    let is_wrong = |outcome: &Outcome| matches!(outcome, Outcome::Read(ObservedObject::Wrong(_)) | Outcome::Found { seen: ObservedObject::Wrong(_), .. });
+    let is_wrong = |outcome: &Outcome| {
+        matches!(outcome, Outcome::Read(ObservedObject::Wrong(_)) | Outcome::Found { seen: ObservedObject::Wrong(_), .. })
+    };
     let wrong = history.operations.iter().find(|operation| is_wrong(&operation.outcome));
     assert!(wrong.is_none(), "{wrong:?}");
     assert!(standing.len() > KINDS.len() - 2 + 3, "each workload has a bucket, that of buckets three, and that of many more");

@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::time::Duration;
 
-use super::learned::{LessonFile, Lesson};
+use super::learned::{Lesson, LessonFile};
 use crate::outcome::Outcome;
 use crate::processes::{Driver, Run, Source};
 use crate::progress::Progress;
@@ -130,7 +130,7 @@ impl Hunt {
             if !bug.is_wanted_at(place) {
                 continue;
             }
-            // Of a run that came to no end nobody knows what fails in it anyway.
+            // An unfinished run does not show which checks fail without a bug.
             if !lesson.ended || !lesson.places.contains(&bug.name) {
                 bug.ended += 1;
             } else if !std::mem::replace(&mut bug.met, true) {

@@ -1,7 +1,5 @@
-//! What hunts for planted bugs have learned, in a file that outlives them: one line of JSON for each run, written when it ended.
-//! So a hunt that was stopped, however suddenly, is gone on with.
-//!
-//! Invariant: all of it was learned by this very program and with these scenarios. Anything else begins anew.
+//! Saves the results of a hunt for planted bugs, one JSON line per finished run, so that an interrupted hunt can resume. The results hold
+//! for one binary and one set of scenarios. If either changes, the hunt starts over.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
@@ -98,7 +96,7 @@ pub struct LessonFile {
 }
 
 impl LessonFile {
-    /// What `path` holds if it is of `origin`. Otherwise, and if it is to be forgotten, it begins anew; says whether something was lost by that.
+    /// Load `path` if it matches `origin` and is not to be forgotten. Otherwise start empty, and report whether results were discarded.
     pub fn open(path: &Path, origin: &Origin, forget: bool) -> Result<(LessonFile, bool), String> {
         let failed = |error: std::io::Error| format!("{}: {error}", path.display());
         let (mut same, mut lessons) = (false, BTreeMap::new());

@@ -36,7 +36,7 @@ pub struct Arguments {
     /// Scenarios in strict turns, as `sweep --strict`
     #[arg(long)]
     strict: bool,
-    /// Begin no more runs after so many seconds of wall time; the next hunt goes on from there
+    /// Start no run after this many seconds of wall time; the next hunt resumes there
     #[arg(long, value_name = "SECONDS")]
     wall: Option<u64>,
     /// Forget what earlier hunts learned
@@ -48,7 +48,7 @@ pub struct Arguments {
     /// Seconds of wall time that one run may take
     #[arg(long, default_value_t = 300, value_name = "SECONDS")]
     limit: u64,
-    /// Name the planted bugs and where they stand
+    /// List the planted bugs and their source locations
     #[arg(long)]
     list: bool,
 }
@@ -73,12 +73,12 @@ pub fn run(arguments: &Arguments) -> Result<ExitCode, String> {
     let folder = reproduce::root().join(FOLDER);
     let (learned, lost) = LessonFile::open(&folder.join("learned.jsonl"), &Origin::here()?, arguments.forget)?;
     if lost && !arguments.forget {
-        println!("the program or a scenario has changed since the last hunt: this one begins anew");
+        println!("the program or a scenario has changed since the last hunt: this one starts over");
     }
     if learned.runs() > 0 {
         println!("{} runs of earlier hunts are known", learned.runs());
     } else {
-        // Plans that nobody knows any more; there may be none.
+        // Remove obsolete plans, if any.
         let _ = std::fs::remove_dir_all(folder.join("varied"));
     }
     let order = Order::new(chosen.clone(), vec![arguments.from], arguments.seeds, arguments.strict);

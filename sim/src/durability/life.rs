@@ -1,4 +1,4 @@
-//! One cluster whose drives fail at random moments, each for itself, and are replaced by empty ones soon after. Hardly anybody writes: so time flies.
+//! One cluster whose drives fail at random moments, each for itself, and are replaced by empty ones soon after. Writes are rare, so it runs fast.
 //!
 //! Its metadata lives on the same drives. When a group has no quorum any more the life ends; what was seen until then counts.
 
@@ -43,7 +43,7 @@ audit_after = "100h"
 const LOOK: Duration = Duration::from_millis(200);
 /// An operator replaces a drive so soon after it failed.
 const LEFT: Duration = Duration::from_secs(2);
-/// Now and then somebody writes an object.
+/// Now and then a client writes an object.
 const WRITE_EVERY: Duration = Duration::from_secs(20);
 const OBJECT_BYTES: usize = 64 << 10;
 const OBJECTS: u64 = 100;
@@ -183,7 +183,7 @@ async fn fail(world: Arc<World>, place: DriveAddress) {
     }
 }
 
-/// Make volumes that are sealed at once: they are rebuilt as any, and nobody has to fill them.
+/// Make volumes that are sealed at once: they are rebuilt as any, and no client has to fill them.
 async fn make_volumes(cluster: &Cluster, count: usize) -> Result<(), String> {
     let line = cluster.line();
     let groups = consensus::Client::new(line.clone(), node::inspect::groups(&cluster.bootstrap));

@@ -16,13 +16,13 @@ use tally::LifeTotals;
 
 #[derive(Args, Clone)]
 pub struct Arguments {
-    /// Clusters, one after another, each in a process of its own
+    /// Number of clusters to simulate, one process each
     #[arg(long, value_name = "N", default_value_t = 4)]
     seeds: u64,
     /// The first seed
     #[arg(long, value_name = "SEED", default_value_t = 1)]
     from: u64,
-    /// Simulated seconds that each lasts
+    /// Simulated seconds per cluster
     #[arg(long, value_name = "SECONDS", default_value_t = 3600)]
     seconds: u64,
     /// Seconds after which a drive fails, on average
@@ -85,5 +85,5 @@ fn elsewhere(arguments: &Arguments, seed: u64) -> Result<LifeTotals, String> {
     let output = processes::start(&words).and_then(std::process::Child::wait_with_output).map_err(|error| error.to_string())?;
     let printed = String::from_utf8_lossy(&output.stdout);
     let seen = printed.lines().last().and_then(|line| serde_json::from_str(line).ok());
-    seen.ok_or_else(|| format!("seed {seed} came to no end: {}", String::from_utf8_lossy(&output.stderr).trim()))
+    seen.ok_or_else(|| format!("seed {seed} did not finish: {}", String::from_utf8_lossy(&output.stderr).trim()))
 }

@@ -91,17 +91,22 @@ pub fn judge(operation: &Operation, drives: &Drives, logs: &Logs, slots: &mut Sl
         found.push(MissingItem::of_the_record(what));
     }
     if let Some(version) = &written.version {
-        found.extend(
-            missing_shards(written, version, &operation.key, drives, logs, slots).into_iter().map(|missing| MissingItem {
-                what: Violation { text: format!("{who}, but {}", missing.what.text), ..missing.what },
-                ..missing
-            }),
-        );
+        found.extend(missing_shards(written, version, &operation.key, drives, logs, slots).into_iter().map(|missing| MissingItem {
+            what: Violation { text: format!("{who}, but {}", missing.what.text), ..missing.what },
+            ..missing
+        }));
     }
     found
 }
 
-fn missing_shards(written: &WitnessedWrite, version: &Version, key: &str, drives: &Drives, logs: &Logs, slots: &mut Slots) -> Vec<MissingItem> {
+fn missing_shards(
+    written: &WitnessedWrite,
+    version: &Version,
+    key: &str,
+    drives: &Drives,
+    logs: &Logs,
+    slots: &mut Slots,
+) -> Vec<MissingItem> {
     let home = Home::of(written.bucket, key);
     let mut found = Vec::new();
     for blob in &version.blobs {

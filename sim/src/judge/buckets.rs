@@ -1,4 +1,4 @@
-//! No bucket stays half created, deleted or set: what clients and gateways abandon is gone on with soon, whoever hung up or died.
+//! Checks that an abandoned creation, deletion or setting of a bucket is soon finished.
 
 use crate::violation::Violation;
 use runtime::time;
@@ -13,7 +13,7 @@ pub async fn judge(unfinished: impl Fn() -> Vec<String>) -> Vec<Violation> {
     loop {
         let left = unfinished();
         if left.is_empty() || time::now() >= deadline {
-            let text = |bucket| format!("nobody goes on with {bucket}");
+            let text = |bucket| format!("no node finishes the change of {bucket}");
             return left.into_iter().map(|bucket| Violation::new("bucket-left-half-done", text(bucket))).collect();
         }
         time::sleep(Duration::from_secs(1)).await;

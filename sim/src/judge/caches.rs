@@ -1,5 +1,4 @@
-//! A node that is told of the root group's changes takes what it keeps of its rows for what they are, however old it is: then it
-//! must be that, as soon as nothing changes any more.
+//! Checks that cached root rows are current once changes stop. A node that follows the root's changes trusts its cache at any age.
 
 use crate::cluster::Cluster;
 use crate::violation::Violation;

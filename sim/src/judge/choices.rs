@@ -1,5 +1,5 @@
-//! Drives that the root's leader chooses, for new replicas and for slots that move: none that it must know to be away. What is chosen wrongly fails and is chosen
-//! again, so that in the end nothing shows of it but the time that it took.
+//! Checks that the root leader places no replica or slot on a drive that it must know is down. A wrong choice is retried, so it would
+//! otherwise show only as a delay.
 
 use super::drives::{Drives, Harm};
 use crate::violation::Violation;
@@ -17,7 +17,7 @@ const KNOWN_AFTER: Duration = Duration::from_secs(30);
 #[derive(Default)]
 pub struct Choices {
     away: BTreeMap<DriveId, Instant>,
-    /// Who leads the root group in which term, and since when.
+    /// The root group's leader, its term, and since when it leads.
     leader: Option<((u64, ReplicaId), Instant)>,
     judged: BTreeSet<u64>,
 }

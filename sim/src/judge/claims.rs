@@ -34,11 +34,11 @@ pub struct Claims {
     unkept: Vec<BrokenClaim>,
     /// Claims that were told already.
     told: BTreeSet<(&'static str, GroupId, u64)>,
-    /// Groups and terms whose leader was seen to have the votes: who gave them may leave later.
+    /// Groups and terms whose leader was seen to have the votes: the voters may leave later.
     elected: BTreeSet<(GroupId, u64)>,
     /// Up to where each replica had cut its log when it was last looked at: behind that it has never stood for election since.
     starts: BTreeMap<(GroupId, ReplicaId), u64>,
-    /// By group, when somebody first knew that it had committed so far; both rise.
+    /// By group, when a replica first knew that it had committed so far; both rise.
     committed: BTreeMap<GroupId, VecDeque<(u64, u64)>>,
 }
 
@@ -60,7 +60,7 @@ impl Claims {
     /// A query of `group` that came at `came` is answered from a state of `applied`.
     pub fn answered(&mut self, group: GroupId, applied: u64, came: u64) -> Option<Violation> {
         let known = self.committed.get(&group)?;
-        // Of two things that happen in the same instant nobody can say which was first.
+        // Two events in the same instant have no known order.
         let committed = known.iter().rev().find(|(at, _)| *at < came).map(|(_, committed)| *committed)?;
         if applied >= committed || !self.told.insert(("read", group, committed)) {
             return None;
@@ -112,7 +112,7 @@ fn persisted(replica: &ReplicaStatus, logs: &Logs) -> Option<BrokenClaim> {
     Some(BrokenClaim { lacking: BTreeSet::from([replica.drive]), bearable: 0, what: Violation::new("entries-persisted", text) })
 }
 
-/// Who leads a term has the votes of a majority in that term, each on its voter's drive. `start`: when it stood for election, it had
+/// The leader of a term has the votes of a majority in that term, each on its voter's drive. `start`: when it stood for election, it had
 /// applied as much.
 fn votes(leader: &ReplicaStatus, start: u64, logs: &Logs) -> Option<BrokenClaim> {
     let voters = &logs.members(leader.group).voters;
@@ -126,7 +126,7 @@ fn votes(leader: &ReplicaStatus, start: u64, logs: &Logs) -> Option<BrokenClaim>
     let lacking: BTreeSet<DriveId> = voters.iter().filter(|place| lacks(place)).map(|place| place.drive).collect();
     let most =
         |voters: &[consensus::ReplicaPlace]| voters.iter().filter(|place| lacks(place)).count() <= voters.len().saturating_sub(1) / 2;
-    // Elected by those who had the votes by what it had applied then: it may have followed later changes as leader, and the witness may be
+    // Elected by the voters by what it had applied then: it may have followed later changes as leader, and the witness may be
     // behind it.
     let mut then = logs.configurations(leader.group, start, leader.applied).chain(&leader.members);
     if then.any(|members| most(&members.voters) && most(&members.outgoing)) {

@@ -30,7 +30,8 @@ impl Drives {
         let mut places = BTreeMap::new();
         for (machine, node) in cluster.bootstrap.map.nodes.iter().enumerate() {
             for (drive, listed) in cluster.machines[machine].drives().iter().zip(&node.drives) {
-                places.insert(listed.id, DriveLocation { drive: drive.clone(), durable: drive.durable(), machine, zone: node.zone.clone() });
+                places
+                    .insert(listed.id, DriveLocation { drive: drive.clone(), durable: drive.durable(), machine, zone: node.zone.clone() });
             }
         }
         Drives(places)

@@ -1,5 +1,5 @@
-//! [`Expiry`]: what the steps of lifecycles may remove, by what a partition was told, one command after another, and without the
-//! state machine that judged it: only what stands as a rule asks, and is old enough by cluster time whatever any clock shows.
+//! [`Expiry`] checks that lifecycles remove only what matches a rule and is old enough by cluster time. It replays a partition's commands
+//! without the product's state machine.
 
 use crate::violation::Violation;
 use metadata::commands::{Command, Reply};

@@ -1,5 +1,4 @@
-//! What an operator would be told if the product knew all: from the logs, the raw drives and the machines, in words that can be compared with those of
-//! `keepstone status` and of the metrics.
+//! The cluster's true state, from logs, raw drives and machines, for comparison with `keepstone status` and the metrics.
 
 use super::Judge;
 use super::drives::{Drives, Harm, OutageCause};
@@ -142,7 +141,7 @@ fn truth(cluster: &Cluster, drives: &Drives, harm: &Harm, logs: &Logs) -> Truth 
     if is_unwell || is_idle {
         facts.insert("whether all is well".to_owned(), (!is_unwell).to_string());
     }
-    // What rotted there is counted until somebody meets it.
+    // What rotted there is counted until a read finds it.
     let struck: BTreeSet<DriveId> = harm.marked().map(|(drive, _)| *drive).collect();
     facts.extend(present.open.difference(&struck).map(|drive| (format!("drive {drive}"), held(drives, *drive))));
     Truth { facts, spare: volumes.least().min(groups.least()) }

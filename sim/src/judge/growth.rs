@@ -1,5 +1,5 @@
-//! What a cluster keeps follows what is alive, and not how much has befallen it: in the last third of a run there is no more of it than in the first. So a leak
-//! is found that only many failures show, as each leaves a little. And a drive that was replaced is named by nothing soon after.
+//! Finds slow leaks: a cluster must keep no more state in the last third of a run than in the first. References to a replaced drive must
+//! soon be gone too.
 
 use super::drives::Drives;
 use super::logs::Logs;

@@ -1,4 +1,4 @@
-//! For trouble that comes when all is healed: volumes that are sealed without need, shards that may rot, and whether all is whole again.
+//! Supports late damage: finds needlessly sealed volumes and shards that may rot, and checks the repair.
 
 use super::drives::Harm;
 use super::ledger::Ledger;
@@ -80,7 +80,7 @@ impl Judge {
         !self.scenario.expect.none_sealed && self.scenario.expect.slots_max.is_none()
     }
 
-    /// Whether shards that rot now are expected to be made anew within a run.
+    /// Whether shards that rot now are expected to be rebuilt within a run.
     pub fn expects_mending(&self, plan: &crate::plan::Plan) -> bool {
         self.may_make_slots() && redundancy::expected(&self.scenario, plan).is_some()
     }

@@ -1,4 +1,4 @@
-//! Where volumes and groups are, for who asks it while a cluster runs.
+//! Looks up where volumes and groups are during a run.
 
 use super::Judge;
 use crate::violation::Violation;

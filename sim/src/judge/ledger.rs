@@ -91,7 +91,7 @@ impl Line {
         reasons.join("; ")
     }
 
-    /// A stripe of it has fewer shards than are needed, or nobody can tell where it is.
+    /// A stripe of it has fewer shards than are needed, or its location is unknown.
     pub fn is_lost(&self) -> bool {
         self.without_quorum || self.stripes.iter().any(|stripe| stripe.spare().is_none())
     }
@@ -132,7 +132,7 @@ impl Ledger {
                     written.extend(shard.as_ref().ok().map(|shard| shard.view.epoch));
                     shards.push(shard.and_then(|shard| {
                         let name = file_name(shard.view.address.at);
-                        // The zeros behind both harm nobody, whatever becomes of them.
+                        // The zeros behind both do not matter, whatever becomes of them.
                         let mark =
                             [&shard.view.fields, &shard.view.bytes].into_iter().find_map(|bytes| harm.mark(place.drive, &name, bytes));
                         match (harm.out(place.drive), mark) {
@@ -250,7 +250,8 @@ mod tests {
 
     #[test]
     fn the_ledger_may_not_call_lost_what_can_be_read() {
-        let finals: BTreeMap<String, FinalRead> = [("a".to_string(), Ok(ObservedObject::Absent)), ("b".to_string(), Err("503".to_string()))].into();
+        let finals: BTreeMap<String, FinalRead> =
+            [("a".to_string(), Ok(ObservedObject::Absent)), ("b".to_string(), Err("503".to_string()))].into();
         assert_eq!(readable_though_lost(&BTreeSet::from(["b"]), &finals).len(), 0);
         assert_eq!(readable_though_lost(&BTreeSet::from(["a", "b"]), &finals).len(), 1);
     }

@@ -1,11 +1,10 @@
-//! The Raft logs on the raw drives: who holds which command durably.
+//! The Raft logs on the raw drives: which replica holds which command durably.
 //!
-//! What counts as held is decided by the bytes of the drives alone; no node is asked. A node's word is taken only for how
-//! far entries are committed, which decides what the [`Witness`] applies, never whether an acknowledgement was sound. Who belongs
-//! to a group is read from its log as well, change by change.
+//! Only the bytes on the drives decide what is held. Nodes are trusted only for the commit index. That decides what the [`Witness`]
+//! applies, never whether an acknowledgement was sound. Membership is read from the log too.
 
 use super::drives::Drives;
-use super::refoundings::{RecoveredGroup, PlannedRecovery, Refoundings};
+use super::refoundings::{PlannedRecovery, RecoveredGroup, Refoundings};
 use super::witness::{Version, Witness, WitnessedWrite};
 use crate::next;
 use crate::violation::Violation;
@@ -93,7 +92,7 @@ impl Logs {
         key.map_or_else(|| home.to_string(), |key| format!("{key} of bucket {}", home.bucket))
     }
 
-    /// An operator is about to found a group anew from a replica on `disk`.
+    /// An operator is about to recover a group from a replica on `disk`.
     pub fn expect(&mut self, plan: &RecoveryDecision, disk: &dyn Disk) {
         self.refoundings.expect(plan, disk);
     }
@@ -172,7 +171,7 @@ impl Logs {
         members.is_settled() && left.any(has_all)
     }
 
-    /// Groups that were founded anew.
+    /// Groups that were recovered.
     pub fn founded_anew(&self) -> &BTreeMap<GroupId, RecoveredGroup> {
         self.refoundings.all()
     }
@@ -197,7 +196,7 @@ impl Logs {
         self.witnesses.values().filter(|witness| witness.group != ROOT)
     }
 
-    /// Whether the entry `index` of `term` is held durably by those who can have committed it: a majority of the voters, in a
+    /// Whether the entry `index` of `term` is held durably by the replicas that can have committed it: a majority of the voters, in a
     /// joint configuration of both. How many of how many there are, for people.
     pub fn holders(&self, group: GroupId, index: u64, term: u64) -> (bool, usize, usize) {
         if self.refoundings.of(group).is_some_and(|anew| index < anew.index) {
@@ -205,7 +204,7 @@ impl Logs {
             return (true, 1, 1);
         }
         let configurations = &self.groups[&group];
-        // Its leader may have followed the last change before it later than it committed it, and who was a voter then may have
+        // Its leader may have followed the last change before it later than it committed it, and a replica that was a voter then may have
         // left by now.
         let before = configurations.iter().rposition(|(at, _)| *at < index).unwrap_or(0);
         let holds = |log: Option<&ReplicaLog>| log.is_some_and(|log| log.holds(index, term));
@@ -220,7 +219,7 @@ impl Logs {
         self.groups.keys().copied()
     }
 
-    /// Who belongs to a group, as of what its witness applied.
+    /// The members of a group, as of what its witness applied.
     pub fn members(&self, group: GroupId) -> &Members {
         &self.groups[&group].last().expect("the founding one stays").1
     }
@@ -267,7 +266,7 @@ impl Logs {
             .flat_map(|witness| witness.living().into_iter().map(|(key, written, version)| (witness.group, key, written, version)))
     }
 
-    /// What the drives hold of the replicas of a group, without those of before it was founded anew.
+    /// What the drives hold of the replicas of a group, without those of before it was recovered.
     fn logs(&self, group: GroupId) -> impl Iterator<Item = &ReplicaLog> {
         let first = self.refoundings.of(group).map_or(ReplicaId(0), |anew| anew.first);
         let counts = move |(of, replica): &(GroupId, ReplicaId)| *of == group && *replica >= first;
@@ -286,7 +285,7 @@ impl Logs {
                 let changes = entry.change;
                 entries.push((index, entry));
                 if changes {
-                    // What is committed after it shows by who belongs then.
+                    // What is committed after it shows by the new membership.
                     break;
                 }
             }
@@ -299,7 +298,7 @@ impl Logs {
         }
     }
 
-    /// A change of who belongs to a group was committed.
+    /// A membership change was committed.
     fn follow(&mut self, group: GroupId, index: u64, change: Change) {
         let mut members = self.members(group).clone();
         if members.take(change) == Ok(true) {
@@ -308,7 +307,7 @@ impl Logs {
     }
 
     /// The last entry of the greatest term that a majority holds: by Raft's rule, it is committed with all before it. No further
-    /// than to the next change of who belongs: what follows may need other majorities.
+    /// than to the next change of membership: what follows may need other majorities.
     fn surely_committed(&self, group: GroupId) -> u64 {
         let members = self.members(group);
         let term = self.logs(group).map(|log| log.term).max().unwrap_or(0);

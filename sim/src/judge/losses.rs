@@ -1,4 +1,4 @@
-//! What nodes tell of objects that cannot be read: all that are lost, soon after the last fault, and never one of which enough is left.
+//! Checks that nodes report every lost object soon after the last fault, and never a recoverable one.
 
 use super::acknowledged;
 use super::drives::{Drives, Harm, OutageCause};

@@ -1,5 +1,4 @@
-//! What nodes hold on behalf of callers is bounded by rooms from which each request takes its share before it takes memory.
-//! Whoever keeps a share for ever makes them smaller, until nobody is served: when nobody asks for anything, all must be back.
+//! Checks that an idle node has released all memory reservations. Leaked ones would eventually block every request.
 
 use crate::cluster::Cluster;
 use crate::violation::Violation;
@@ -39,7 +38,7 @@ pub(super) async fn judge(cluster: &Cluster) -> Vec<Violation> {
             let text = |(index, held): (&usize, &HeldBytes)| {
                 let HeldBytes { bodies, requests, shards, inboxes } = held;
                 let kept = format!("{bodies} bytes of bodies, {requests} of requests, {shards} of shards, {inboxes} in inboxes");
-                format!("nobody asks for anything, and node {} keeps memory: {kept}", index + 1)
+                format!("no request is running, but node {} keeps memory: {kept}", index + 1)
             };
             return kept().map(|kept| Violation::new("memory-given-back", text(kept))).collect();
         }

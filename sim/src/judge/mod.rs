@@ -187,7 +187,7 @@ impl Judge {
         self.advanced().logs.endangered(away)
     }
 
-    /// An operator is about to found a group anew, as `plan` says.
+    /// An operator is about to recover a group, as `plan` says.
     pub fn expects(&self, plan: &RecoveryDecision) {
         let drives = self.drives();
         let Some(place) = drives.get(plan.from.drive) else { return };
@@ -373,7 +373,7 @@ impl Judge {
             // The slots first: their volumes are ahead of them.
             let epochs = volumes::epochs(&self.drives());
             let state = self.advanced();
-            // Founded anew, the root group may have lost commands that raised epochs.
+            // After a recovery, the root group may have lost commands that raised epochs.
             if !state.logs.founded_anew().contains_key(&ROOT) {
                 found.extend(volumes::ahead(&epochs, state.logs.root().rows(), &self.drives()));
             }
@@ -514,8 +514,7 @@ impl Judge {
         ledger.lost().filter(|line| Some(line.bucket) == id).map(|line| line.key.as_str()).collect()
     }
 
-    /// Which of `keys` nobody can ask for, as faults beyond the budget left the group that would know without a quorum: also of a key that
-    /// nothing stands under nobody can say so then.
+    /// Which of `keys` are unavailable because faults beyond the budget cost their group its quorum. Includes absent keys.
     fn out_of_reach<'a>(&self, bucket: &str, keys: impl Iterator<Item = &'a String>) -> BTreeSet<&'a str> {
         if !self.beyond_budget() {
             return BTreeSet::new();

@@ -1,4 +1,4 @@
-//! A slot that came to another drive is whole there from the moment on in which the root group says so: until then its former place counts.
+//! Checks that a moved slot is complete on its new drive by the time the root group records the move.
 
 use super::acknowledged;
 use super::drives::{Drives, Harm};

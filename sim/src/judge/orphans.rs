@@ -1,4 +1,4 @@
-//! What no record names does not stay: shards of what was deleted, and of what was written in vain.
+//! Checks that unreferenced shards, from deletions and failed writes, are removed.
 
 use super::drives::Drives;
 use super::logs::Logs;

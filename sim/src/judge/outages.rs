@@ -54,8 +54,9 @@ mod tests {
     #[test]
     fn a_key_may_fail_for_a_while_but_no_longer() {
         let history = |good_at: Option<u64>| {
-            let outcome =
-                |second| if Some(second) == good_at { Outcome::Read(ObservedObject::Absent) } else { Outcome::Unknown("503 SlowDown".to_owned()) };
+            let outcome = |second| {
+                if Some(second) == good_at { Outcome::Read(ObservedObject::Absent) } else { Outcome::Unknown("503 SlowDown".to_owned()) }
+            };
             History { operations: (0..20).map(|second| operation(second, outcome(second))).collect() }
         };
         let most = Duration::from_secs(12);

@@ -1,4 +1,4 @@
-//! Space comes back: soon after the last fault nothing that was deleted waits for its bytes to be given back.
+//! Checks that the space of all deleted data is reclaimed soon after the last fault.
 
 use super::redundancy;
 use crate::cluster::Cluster;

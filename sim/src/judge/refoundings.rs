@@ -1,7 +1,5 @@
-//! Groups that their operator founds anew from a replica that is left of them.
-//!
-//! That it was decided is read from the raw log of the survivor's drive: from when the new replica stands there, it is the group, begins with all
-//! that the survivor's log had, and what replicas of before do counts for nothing any more.
+//! Tracks group recoveries. A recovery takes effect when the new replica appears in the raw log of the survivor's drive. The group then
+//! starts with the survivor's whole log, and former replicas no longer count.
 
 use consensus::group_recovery::RecoveryDecision;
 use consensus::inspect::{LogView, LoggedEntry};
@@ -15,7 +13,7 @@ use std::collections::BTreeMap;
 pub struct PlannedRecovery {
     /// The replica that is gone on from.
     pub from: ReplicaPlace,
-    /// Who the group is then: one voter.
+    /// The membership after recovery: one voter.
     pub members: Members,
     /// The entry that stands for the decision, and that no log holds: the one after all that the survivor is whole to.
     pub index: u64,
@@ -38,13 +36,13 @@ impl PlannedRecovery {
     }
 }
 
-/// A group that was founded anew.
+/// A group that was recovered.
 #[derive(Clone)]
 pub struct RecoveredGroup {
     /// The replica with which it was: those with lower ids are of before.
     pub first: ReplicaId,
     pub index: u64,
-    /// Who voted before, but for the survivors: they must be told, and keep what they have.
+    /// The former voters, except the survivors: they must be told, and keep what they have.
     pub former: Vec<ReplicaPlace>,
 }
 
@@ -64,7 +62,8 @@ impl Refoundings {
 
     /// What was decided since the last call, by what the drives' logs hold.
     pub fn decided(&mut self, views: &BTreeMap<DriveId, LogView>) -> Vec<PlannedRecovery> {
-        let is_decided = |_: &GroupId, planned: &mut PlannedRecovery| views.get(&planned.from.drive).is_some_and(|view| planned.is_decided(view));
+        let is_decided =
+            |_: &GroupId, planned: &mut PlannedRecovery| views.get(&planned.from.drive).is_some_and(|view| planned.is_decided(view));
         self.planned.extract_if(.., is_decided).map(|(_, planned)| planned).collect()
     }
 
@@ -76,12 +75,12 @@ impl Refoundings {
         self.anew.insert(group, RecoveredGroup { first, index, former });
     }
 
-    /// How a group was founded anew the last time, if it was.
+    /// How a group was recovered the last time, if it was.
     pub fn of(&self, group: GroupId) -> Option<&RecoveredGroup> {
         self.anew.get(&group)
     }
 
-    /// All groups that were founded anew.
+    /// All groups that were recovered.
     pub fn all(&self) -> &BTreeMap<GroupId, RecoveredGroup> {
         &self.anew
     }

@@ -1,5 +1,5 @@
-//! What no client may be told, whatever strikes within the budget: that the server failed in itself, or that a sound request is not one.
-//! Trouble is 503, or 507 where space is missing: clients then know that they may ask again.
+//! Checks that, within the fault budget, clients see no internal error and no valid request is called invalid. Failures must be 503, or 507
+//! for lack of space, so that clients know to retry.
 
 use crate::violation::Violation;
 use jepsen_like::history::{History, Outcome};

@@ -17,15 +17,15 @@ const SETTLE_MAX: Duration = Duration::from_secs(60);
 /// The same until each group has all its voters: those on closed drives are replaced after a minute.
 const FULL_MAX: Duration = Duration::from_secs(240);
 
-/// Who belongs to each group by the logs, and the drives that the root group calls lost.
+/// The members of each group by the logs, and the drives that the root group calls lost.
 pub(super) struct GroupPlacement {
     /// The groups as they began.
     pub founded: Vec<GroupSpec>,
     pub groups: Vec<(GroupId, Members)>,
     pub lost: BTreeSet<DriveId>,
-    /// Drives whose replicas have lost nothing but states: their groups give them others, and they stay who they are.
+    /// Drives whose replicas have lost nothing but states: their groups give them others, and they keep their ids.
     pub heal: BTreeSet<DriveId>,
-    /// Groups that were founded anew.
+    /// Groups that were recovered.
     pub anew: BTreeMap<GroupId, RecoveredGroup>,
     /// Each group must have its full number of voters, and all must run.
     pub full: bool,
@@ -46,7 +46,7 @@ impl GroupPlacement {
         gone.map(|gone| Violation::new("heals-as-itself", text(gone))).collect()
     }
 
-    /// Whether the replica is of before its group was founded anew.
+    /// Whether the replica predates its group's recovery.
     fn is_former(&self, group: GroupId, replica: ReplicaId) -> bool {
         self.anew.get(&group).is_some_and(|anew| replica < anew.first)
     }
@@ -221,7 +221,7 @@ fn gather(cluster: &Cluster, drives: &Drives, touched: &BTreeSet<DriveId>, place
                 }),
                 Some(reason) if explained(status.drive) => {
                     if !status.to_be_replaced && harm.out(status.drive).is_none() {
-                        unsettled.push(healed(format!("replica {replica} of group {group} on {drive} is crippled yet: {reason}")));
+                        unsettled.push(healed(format!("replica {replica} of group {group} on {drive} is still damaged: {reason}")));
                     }
                     if status.to_be_replaced && placed.heal.contains(&status.drive) {
                         let text =

@@ -1,5 +1,5 @@
-//! Rows that only repeat what other rows say: indexes, counts, queues. Each must agree with those at every moment. What trusts one that does not (a walk over
-//! volumes, the audit, a bucket that is to be deleted) does the wrong thing long afterwards, or nothing for ever.
+//! Checks that derived rows (indexes, counts, queues) always agree with their source rows. A mismatch would mislead a volume walk, the
+//! audit or DeleteBucket much later.
 
 use super::logs::Logs;
 use super::witness::Witness;

@@ -1,6 +1,5 @@
-//! [`Rules`]: what the commands of a partition's log may do, one after another, by what the design says of them and without
-//! the state machine that answered them. So a fence that gives way shows at the first command that passes it (I10, I11), long
-//! before anything is lost by it, and a blob that may not be named when it is named (I5, Home).
+//! [`Rules`] checks each command of a partition's log without the product's state machine. So a broken fence (I10, I11) or a forbidden blob
+//! reference (I5, Home) shows at once, long before data is lost.
 
 use crate::violation::Violation;
 use metadata::commands::{Command, Reply};
@@ -44,7 +43,7 @@ impl BucketState {
         known.map_or_else(|| "unknown here".to_owned(), |standing| format!("{} under attempt {}", standing.state, standing.attempt))
     }
 
-    /// The version id that a write of `revision` makes here, as the one who writes is told it.
+    /// The version id that a write of `revision` makes here, as returned to the client.
     fn told(&self, revision: Revision) -> Option<VersionId> {
         match self.versioning {
             Versioning::Unversioned => None,

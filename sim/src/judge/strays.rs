@@ -1,5 +1,4 @@
-//! What a drive held while it was away, and others have by now, goes: soon after the last fault no drive that can be used has a slot that its volume has elsewhere.
-//! But it goes only when nothing in it is needed.
+//! Checks that stray slots on usable drives are removed soon after the last fault, but never while their shards are needed.
 
 use super::acknowledged;
 use super::drives::{Drives, Harm};

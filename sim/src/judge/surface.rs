@@ -98,7 +98,7 @@ fn judge_slot(disk: &dyn Disk, at: SlotAddress, met: &mut VisitedBlobs) -> Resul
         found.push("a copy of its header is damaged".to_string());
     }
     let scan = scan(&*file, &slot).map_err(|error| error.to_string())?;
-    // Beyond the horizon a write may be torn, if its process ended in the middle of it and nobody has opened the file since.
+    // Beyond the horizon a write may be torn, if its process ended in the middle of it and nothing has opened the file since.
     let gaps = scan.gaps.iter().filter(|gap| gap.start < scan.horizon);
     found.extend(gaps.map(|gap| format!("bytes {} to {} are no record", gap.start, gap.end)));
     for shard in scan.living() {

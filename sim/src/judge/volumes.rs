@@ -65,7 +65,7 @@ impl Volumes {
             let before = self.layouts.insert(volume.id, (volume.epoch, volume.slots.clone()));
             let changed = before.iter().flat_map(|(_, slots)| slots.iter().zip(&volume.slots).enumerate());
             self.arrived.extend(changed.filter(|(_, (from, to))| from != to).map(|(slot, _)| (volume.id, slot)));
-            // Founded anew, the root group may have lost commands that raised it.
+            // After a recovery, the root group may have lost commands that raised it.
             if let Some((epoch, _)) = before.as_ref().filter(|(epoch, _)| *epoch > volume.epoch && !logs.founded_anew().contains_key(&ROOT))
             {
                 let text =
@@ -133,7 +133,7 @@ fn missing_slots(volume: &Volume, drives: &Drives) -> Vec<MissingItem> {
     found
 }
 
-/// That the file of slot `at` is there, and has come to `epoch`. Where a copy of its header is damaged nobody can tell.
+/// That the file of slot `at` is there, and has come to `epoch`. Where a copy of its header is damaged this is unknown.
 fn slot(disk: &dyn Disk, at: SlotAddress, epoch: Epoch) -> Result<(), String> {
     let file = disk.open(&file_name(at), Open::Existing).map_err(|error| error.to_string())?;
     let slot = SlotView::open(&*file).map_err(|error| error.to_string())??;

@@ -149,7 +149,7 @@ impl Witness {
         assert_eq!(index, self.applied + 1, "entries are applied one after another");
         self.applied = index;
         if entry.change {
-            // Who belongs to the group is no business of its state machine; at which version commands are is.
+            // The state machine ignores membership, but tracks the command version.
             if let Some(Change::Raise(version)) = decode_change(&entry.data) {
                 self.rows.set_version(version);
             }
@@ -169,7 +169,7 @@ impl Witness {
         }
     }
 
-    /// The group was founded anew with all that was applied by now, as of the entry `index`.
+    /// The group was recovered with all that was applied by now, as of the entry `index`.
     pub fn refounded(&mut self, index: u64) {
         self.machine.after_recovery(&mut self.rows.rows_mut());
         self.applied = index;

@@ -52,7 +52,7 @@ pub async fn work(clients: &[Client], until: Instant) {
     }
 }
 
-/// All of it goes by itself, if nobody writes any more.
+/// All of it goes by itself, if no client writes any more.
 pub async fn ends(clients: &[Client], day: Duration) -> Option<Violation> {
     let within = day * DAYS + LAG * 2;
     let deadline = time::now() + within;

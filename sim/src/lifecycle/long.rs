@@ -58,7 +58,7 @@ pub async fn work(clients: &[Client], until: Instant) {
     }
 }
 
-/// All that expires goes, if nobody writes any more.
+/// All that expires goes, if no client writes any more.
 pub async fn ends(clients: &[Client], day: Duration) -> Option<Violation> {
     let within = day * DAYS + LAG * 2;
     let deadline = time::now() + within;

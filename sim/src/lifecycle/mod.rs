@@ -1,5 +1,5 @@
-//! Buckets with lifecycles, while faults strike. Not through recorded clients: what goes by itself would be a loss to their models. That
-//! nothing goes too early the logs tell (`judge/expiry.rs`); what goes in the end, and what stays, is seen here as clients see it.
+//! Tests lifecycles under faults. Requests are not recorded, because history checkers would take expiry for loss. `judge/expiry.rs` checks
+//! that nothing expires early. This module checks the final state through S3.
 
 mod all_goes;
 mod long;
@@ -52,7 +52,7 @@ impl Lifecycles {
         futures::future::join3(all_goes::work(clients, until), long, self.ruled.work(clients, until)).await;
     }
 
-    /// Nobody writes any more: what goes by itself, and what stays.
+    /// No client writes any more: what goes by itself, and what stays.
     pub async fn end(&mut self, clients: &[Client]) -> Vec<Violation> {
         let (day, is_made) = (self.day, long::is_made(self.partitions));
         let long = async { if is_made { long::ends(clients, day).await } else { None } };

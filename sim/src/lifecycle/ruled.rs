@@ -2,7 +2,7 @@
 //! as its outcome is known; a key with a write of unknown outcome is left out from then on. When all days are over, what the model
 //! lets go must be gone, and all else must be there, byte for byte and with its tags.
 
-use super::model::{Key, Object, VersionStack, Version, aborts};
+use super::model::{Key, Object, Version, VersionStack, aborts};
 use super::rules::{self, DAYS_SOON_MAX, FOLDERS, SIZES, TAGS};
 use super::{LAG, insist, versioning};
 use crate::violation::Violation;
@@ -25,7 +25,7 @@ const KEYS_IN_FOLDER: usize = 2;
 const UPLOADED: &str = "uploaded";
 /// Few, as the ways in which a key may stand are many times more.
 const STEPS_OF_KEY_MAX: usize = 4;
-/// Longest wait for one reply: whoever has none by then does not know what became of it.
+/// Longest wait for one reply. After it the outcome is unknown.
 const PATIENCE: Duration = Duration::from_secs(10);
 /// Rules that come soon take a current object, then its version, then its marker, each after its days and up to the end of one.
 const DAYS: u32 = 3 * (DAYS_SOON_MAX + 2);
@@ -201,7 +201,7 @@ impl RuledBuckets {
         }
     }
 
-    /// Nobody writes any more: what is wrong with what goes and what stays.
+    /// No client writes any more: what is wrong with what goes and what stays.
     pub async fn end(&mut self, clients: &[Client], day: Duration) -> Vec<Violation> {
         for bucket in &mut self.buckets {
             bucket.pass();
@@ -245,7 +245,7 @@ impl RuledBuckets {
         // The newest first.
         for row in root.children.iter().rev() {
             let object = match row.name.as_str() {
-                // One that nobody wrote has a number that no write has.
+                // One that no client wrote has a number that no write has.
                 "Version" => Some(self.written.get(&bare(row.text_of("ETag"))).map_or(u64::MAX, |(number, _)| *number)),
                 "DeleteMarker" => None,
                 _ => continue,

@@ -55,7 +55,7 @@ fn filter(random: &mut ChaCha12Rng) -> Filter {
         let (key, value) = TAGS[random.random_range(0..2)];
         tags.push((key.to_owned(), value.to_owned()));
     }
-    // Whoever names one tag often means objects that have another one, too.
+    // A rule that names one tag often means objects that have another one, too.
     if random.random_bool(if tags.is_empty() { 0.15 } else { 0.5 }) {
         tags.push((TAGS[2].0.to_owned(), TAGS[2].1.to_owned()));
     }

@@ -1,4 +1,4 @@
-//! Faults of clocks. Those of several faults add up; signatures stay within S3's window of 15 minutes, so that nobody is
+//! Faults of clocks. Those of several faults add up; signatures stay within S3's window of 15 minutes, so that no client is
 //! refused for ever.
 
 use super::{FaultStrike, World};

@@ -20,7 +20,7 @@ mod stray;
 
 use crate::cluster::Cluster;
 use crate::judge::Judge;
-use crate::plan::{Moment, DriveAddress, Plan, PlannedFault, Shape};
+use crate::plan::{DriveAddress, Moment, Plan, PlannedFault, Shape};
 use aim::FaultTarget;
 use jepsen_like::scenario::{Fault, Strikes};
 use protocol::{DriveId, NodeId};
@@ -202,7 +202,7 @@ struct FaultStrike<'a> {
 }
 
 impl FaultStrike<'_> {
-    /// The fault has struck: who stands at the waypoint goes on.
+    /// The fault has struck: the task at the waypoint goes on.
     fn let_go(&self) {
         self.held.lock().expect("nothing panics under this lock").take();
     }

@@ -29,7 +29,7 @@ pub async fn carry_out(blow: &FaultStrike<'_>, random: &mut ChaCha12Rng) -> bool
         Fault::KillSilently => nodes.iter().for_each(|node| world.take_down(*node, Death::Silent)),
         Fault::PowerCut => nodes.iter().for_each(|node| world.take_down(*node, Death::Power(random))),
         Fault::PowerCutMidWrite => {
-            // Who stands at the waypoint goes on, or nothing may ever be written.
+            // The task at the waypoint goes on, or nothing may ever be written.
             blow.let_go();
             mid_write(blow, random).await;
             nodes.iter().for_each(|node| world.take_down(*node, Death::Power(random)));

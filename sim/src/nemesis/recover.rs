@@ -1,8 +1,7 @@
-//! Nodes are taken for lost for good. Groups that had most of their voters there are founded anew from what the other nodes have, by the very
-//! code of the operator's tool on a machine whose node does not run; power may fail while it works. Later the lost nodes come back with all
-//! that they had, and must learn that they are of before.
+//! Tests group recovery. Nodes are declared lost, and the operator's tool recovers the groups that lost their quorum. It runs on a stopped
+//! node, and power may fail meanwhile. The lost nodes later return and must learn that their replicas are obsolete.
 //!
-//! The nodes go in a moment in which one of the others durably has all that anybody has of such a group. So nothing that was acknowledged may be
+//! The nodes go in a moment in which one of the others durably has all that any replica has of such a group. So nothing that was acknowledged may be
 //! missing afterwards, though a survivor has not applied all of it, or does not know that it was committed.
 //!
 //! They come back one after another, each when the one before was told: most of the former voters together would go on as the group that they were.
@@ -29,9 +28,9 @@ use std::time::Duration;
 /// The longest that the moment is waited for, and how often is looked for it.
 const MOMENT_MAX: Duration = Duration::from_secs(20);
 const MOMENT_LOOK: Duration = Duration::from_millis(3);
-/// The longest that those who are left run without the others, until their operator stops them.
+/// The longest that the survivors run without the others, until their operator stops them.
 const ALONE_MAX: Duration = Duration::from_secs(2);
-/// Until he has his tool at hand.
+/// The delay before the operator runs the tool.
 const HANDS: Duration = Duration::from_millis(500);
 /// The longest that the tool works.
 const TOOL_MAX: Duration = Duration::from_secs(60);
@@ -136,7 +135,7 @@ async fn recover(blow: &FaultStrike<'_>, group: GroupId, left: &[usize], random:
     None
 }
 
-/// Whoever is not there is said to be lost, as the tool asks for it.
+/// Absent nodes are declared lost, as the tool asks for it.
 fn wished(found: &Survey, at_s: u64, random: u64) -> Result<Plan, Refusal> {
     match plan(found, &RecoveryRequest::default(), at_s, random) {
         Err(Refusal::NotNamed(missing)) => {
@@ -176,7 +175,7 @@ async fn run(world: &World, plan: Plan, cut: Option<u64>, random: &mut ChaCha12R
     outcome.lock().expect("nothing panics under this lock").take().unwrap_or_else(|| Err("the tool does not end".to_owned()))
 }
 
-/// Wait until a node that came back runs none of the replicas that are of before. `anew`: with which replica each group was founded anew.
+/// Wait until a node that came back runs none of the replicas that are of before. `anew`: with which replica each group was recovered.
 async fn come_back(world: &World, node: usize, anew: &BTreeMap<GroupId, ReplicaId>) -> bool {
     let patience = time::now() + TOLD_MAX;
     let untold = |one: &ReplicaStatus| anew.get(&one.group).is_some_and(|first| one.replica < *first) && !one.to_be_replaced;

@@ -1,5 +1,5 @@
-//! A drive fails for good, and an operator swaps it for an empty disk. His word is a file in its folder, as `keepstone drive replace` writes it; the node does the
-//! rest, while it runs or when it starts.
+//! Replaces a failed drive with an empty disk and writes a replacement request, as `keepstone drive replace` does. The node does the rest,
+//! while running or at its next start.
 
 use super::{FaultStrike, Stage};
 use crate::plan::DRIVE_BYTES;
@@ -17,7 +17,7 @@ use std::time::Duration;
 const LEFT_MS: std::ops::Range<u64> = 200..15_000;
 /// A machine that is off for it is so for so long.
 const HANDS: Duration = Duration::from_secs(1);
-/// How often the operator looks, and when he gives up.
+/// The operator's polling interval and timeout.
 const LOOK: Duration = Duration::from_millis(500);
 const PATIENCE: Duration = Duration::from_secs(180);
 

@@ -1,5 +1,4 @@
-//! Rot that hits what it hits by what that is, not by where chance falls: entries of logs that are whole elsewhere, and those written last;
-//! and the databases of replicas.
+//! Targeted rot: log entries that are intact elsewhere, the newest entries, and replica databases.
 
 use super::drive::anywhere;
 use super::{FaultStrike, World};
@@ -16,7 +15,7 @@ use std::time::Duration;
 
 /// Sectors of a log that rot on each drive.
 const SECTORS: usize = 2;
-/// Sectors of a database that rot, many of which nobody reads any more.
+/// Sectors of a database that rot, many of which nothing reads any more.
 const STATE_SECTORS: usize = 24;
 const SECTOR_BYTES: u64 = 512;
 /// A machine that was killed for what rots is down for so long.

@@ -1,4 +1,4 @@
-//! What faults hold at present, so that healing one does not heal what another still holds.
+//! Tracks active faults, so that healing one does not undo another.
 
 use super::aim::FaultTarget;
 use crate::plan::{DriveAddress, Plan, PlannedFault};

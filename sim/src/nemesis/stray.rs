@@ -1,5 +1,4 @@
-//! What fences of metadata are for: commands of gateways that know old things, settlements of what such gateways left, and
-//! commands that arrive a second time. Whether they were refused is judged by the logs (`judge/rules.rs`).
+//! Tests metadata fences with stale commands, settlements and duplicates. `judge/rules.rs` checks the outcome in the logs.
 
 use super::{FaultStrike, Stage, World};
 use crate::judge::AcceptedCommand;
@@ -25,7 +24,7 @@ const KEYS_MAX: usize = 100;
 /// Commands that arrive again in each partition.
 const DUPLICATES: usize = 4;
 
-/// Strike: there is nothing to heal. Who stands at a waypoint goes on when all is answered.
+/// Strike: there is nothing to heal. The task at a waypoint goes on when all is answered.
 pub async fn carry_out(blow: &FaultStrike<'_>, random: &mut ChaCha12Rng) {
     let world = blow.world;
     let share: f64 = random.random();

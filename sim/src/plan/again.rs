@@ -2,7 +2,7 @@
 //! recovered after the end of a process is in the system's memory alone until then.
 
 use super::draw::{micros, pick};
-use super::{Aim, Moment, DriveAddress, PlannedFault, Shape};
+use super::{Aim, DriveAddress, Moment, PlannedFault, Shape};
 use jepsen_like::scenario::{Fault, Strikes};
 use rand::Rng;
 use rand_chacha::ChaCha12Rng;

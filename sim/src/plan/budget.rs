@@ -4,11 +4,11 @@
 //! stripe and no two voters of a group share a drive:
 //!
 //! - **Durability**, never exceeded within the budget. A drive counts as damaged for ever once bytes on it were lost or
-//!   changed, found or not: nothing repairs yet. A stripe loses at most one shard to each damaged drive, so up to n - k of
+//!   changed, found or not: the budget does not rely on repair. A stripe loses at most one shard to each damaged drive, so up to n - k of
 //!   them leave k intact; a group loses at most one voter to each, so fewer than half of its voters leave it a quorum. The
 //!   limit is the smaller of both. It holds in every layout, also those chosen while a zone was out. Where a scenario says in which time the cluster mends a
 //!   drive that was replaced (`mended`), that drive counts no longer. What a group gives back to its
-//!   replica counts here too, as nobody promises when it does; it holds off no outage, which it soon outlasts.
+//!   replica counts here too, as that has no deadline; it holds off no outage, which it soon outlasts.
 //! - **Reach**. What is down for a while is not lost: it comes back with all that was durable. But a cluster that is mostly
 //!   down acknowledges nothing, and then nothing is tested. So outages that overlap, together with the damaged drives, must
 //!   leave k shards of every stripe and a quorum of every group in reach, in the layouts of a whole cluster: slots and
@@ -20,7 +20,7 @@
 //!   ask for reach, nor does a fault that follows another: only those outages keep apart in which something has to be fetched, or
 //!   sorted out, before the next one may strike.
 //!
-//! A log that silently forgets what it acknowledged (a write that never reached its place, and nobody noticed) is no lost
+//! A log that silently forgets what it acknowledged (a write that never reached its place, unnoticed) is no lost
 //! voter but one that lies: two majorities may have only it in common. No quorum bears that, so within the budget such
 //! writes are lost among shards only; a log may lose one beyond it.
 //!
@@ -29,7 +29,7 @@
 //! and what follows them, count for durability only. A fault that is marked as beyond the budget is not asked about, but what it damages and takes
 //! away counts for those that are.
 
-use super::{Aim, Moment, DriveAddress, PlannedFault, Shape};
+use super::{Aim, DriveAddress, Moment, PlannedFault, Shape};
 use jepsen_like::scenario::Fault;
 use rand::Rng;
 use std::collections::{BTreeMap, BTreeSet};
@@ -59,7 +59,7 @@ pub enum Cost {
 pub fn cost(fault: Fault) -> Cost {
     match fault {
         Fault::DriveGone
-        // The drive stays closed until its node starts again, which nobody promises.
+        // The drive stays closed until its node starts again, which may never happen.
         | Fault::SyncError
         | Fault::SectorError
         | Fault::BitRot
@@ -303,7 +303,7 @@ impl Budget {
         match unknown.as_slice() {
             [] => self.leaves_enough(&away),
             [one] => one.either.iter().all(|places| self.leaves_enough(&away.union(places).copied().collect())),
-            // Which of all the combinations it will be nobody knows: too many at once.
+            // Which of all the combinations it will be is unknown: too many at once.
             _ => false,
         }
     }

@@ -7,7 +7,7 @@
 
 use super::again;
 use super::budget::Budget;
-use super::{Aim, Error, Moment, DriveAddress, PlannedFault, Shape};
+use super::{Aim, DriveAddress, Error, Moment, PlannedFault, Shape};
 use jepsen_like::scenario::{self, Fault, Nemesis, Scenario, Side, Strikes, Target, Unit, When};
 use rand::Rng;
 use rand::seq::SliceRandom;

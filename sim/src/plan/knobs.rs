@@ -77,7 +77,7 @@ pub struct Knobs {
     /// Of it, what the applied entries of a drive may take.
     #[serde(default = "log_memory_bytes")]
     pub log_memory_bytes: usize,
-    /// Time after which a snapshot that nobody asks for is let go.
+    /// Time after which an unused snapshot is released.
     #[serde(default = "snapshot_idle_ms")]
     pub snapshot_idle_ms: u64,
     /// Time after which the slots of a drive that is away are rebuilt.
@@ -106,7 +106,7 @@ fn mark_interval() -> u64 {
     1024
 }
 
-// What a node has where nobody sets it.
+// A node's defaults.
 fn connections_max() -> usize {
     CONNECTIONS_MAX
 }

@@ -62,10 +62,10 @@ pub fn run(arguments: &Arguments) -> Result<ExitCode, String> {
 fn watch(run: &Run, seen: &std::path::Path) -> Result<Timeline, String> {
     let mut arguments = run.arguments();
     arguments.extend(["--json".to_owned(), "--timeline".to_owned(), seen.display().to_string()]);
-    let child = processes::start(&arguments).map_err(|error| format!("this program does not start again: {error}"))?;
+    let child = processes::start(&arguments).map_err(|error| format!("cannot start a simulator process: {error}"))?;
     let output = child.wait_with_output().map_err(|error| format!("waiting for the run: {error}"))?;
     let text = std::fs::read_to_string(seen)
-        .map_err(|_| format!("the run came to no end, so there is nothing to show:\n{}", String::from_utf8_lossy(&output.stderr)))?;
+        .map_err(|_| format!("the run did not finish, so there is nothing to show:\n{}", String::from_utf8_lossy(&output.stderr)))?;
     serde_json::from_str(&text).map_err(|error| format!("the run's timeline cannot be read: {error}"))
 }
 
@@ -196,7 +196,11 @@ mod tests {
         };
         Timeline {
             scenario: "smoke".to_owned(),
-            violations: vec![TimelineViolation { at_us: None, check: "lost".to_owned(), text: "key-0003: reads </script> at the end".to_owned() }],
+            violations: vec![TimelineViolation {
+                at_us: None,
+                check: "lost".to_owned(),
+                text: "key-0003: reads </script> at the end".to_owned(),
+            }],
             operations: (0..operations).map(operation).collect(),
             ..Timeline::default()
         }
@@ -223,8 +227,11 @@ mod tests {
     #[test]
     fn all_violations_are_shown_by_check() {
         let mut timeline = timeline(80);
-        let found =
-            |number: usize| TimelineViolation { at_us: Some(number as u64), check: format!("check-{}", number % 2), text: format!("key-{number:04}") };
+        let found = |number: usize| TimelineViolation {
+            at_us: Some(number as u64),
+            check: format!("check-{}", number % 2),
+            text: format!("key-{number:04}"),
+        };
         timeline.violations = (0..3000).map(found).collect();
         let shown = shown(&timeline, "");
         let counts: Vec<usize> = shown["checks"].as_array().unwrap().iter().map(|check| check["found"].as_array().unwrap().len()).collect();

@@ -46,7 +46,7 @@ pub struct Arguments {
     /// Switch a planted bug on
     #[arg(long, value_name = "NAME")]
     bug: Vec<String>,
-    /// Begin no more runs after so many seconds of wall time
+    /// Start no run after this many seconds of wall time
     #[arg(long, default_value_t = 600, value_name = "SECONDS")]
     wall: u64,
     /// Runs at once; default: one per processor
@@ -102,7 +102,7 @@ pub fn run(arguments: &Arguments) -> Result<ExitCode, String> {
 }
 
 fn remove(workplace: &Path) {
-    // What stays behind lies in target/ and harms nobody.
+    // What stays behind lies in target/ and is harmless.
     let _ = std::fs::remove_dir_all(workplace);
 }
 

@@ -44,16 +44,16 @@ pub struct Arguments {
     /// The first seed; default: 1, unless --commit or --fresh say otherwise
     #[arg(long, value_name = "SEED")]
     from: Option<u64>,
-    /// Seeds that follow from the commit; takes turns with --from and --fresh
+    /// Derive seeds from the commit; alternates with --from and --fresh
     #[arg(long)]
     commit: bool,
-    /// Seeds that nobody has run, printed; takes turns with --from and --commit
+    /// Draw random seeds and print them; alternates with --from and --commit
     #[arg(long)]
     fresh: bool,
-    /// Scenarios in strict turns: none has more runs because it reaches rare states, and no plan is varied
+    /// Run scenarios round-robin, without favouring rare states or varying plans
     #[arg(long)]
     strict: bool,
-    /// Begin no more runs after so many seconds of wall time
+    /// Start no run after this many seconds of wall time
     #[arg(long, value_name = "SECONDS")]
     wall: Option<u64>,
     /// Runs at once; default: one per processor
@@ -100,7 +100,7 @@ pub fn run(arguments: &Arguments) -> Result<ExitCode, String> {
     };
     processes::drive(&mut sweep, arguments.jobs.unwrap_or_else(processes::jobs_here), Duration::from_secs(arguments.limit));
     sweep.progress.end();
-    // Those that failed were saved elsewhere; what stays behind lies in target/ and harms nobody.
+    // Those that failed were saved elsewhere; what stays behind lies in target/ and is harmless.
     let _ = std::fs::remove_dir_all(&sweep.varied);
     let summary = Summary::of(sweep.findings, sweep.canary_found, sweep.progress.elapsed());
     summary.print();

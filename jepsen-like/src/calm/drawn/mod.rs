@@ -1,4 +1,4 @@
-//! A run of requests that nobody wrote down: their kinds, options and headers are drawn from the run's seed, and a model of S3's rules says
+//! A run of generated requests: their kinds, options and headers are drawn from the run's seed, and a model of S3's rules says
 //! the one right answer of each. Fixed requests try each option by itself; faults like to hide where several meet.
 //!
 //! One client asks, one request after another, so there is nothing to excuse. After a wrong answer its bucket is left alone: what it holds
@@ -16,7 +16,7 @@ use time::format_description::well_known::Rfc2822;
 
 use super::ask::{Answer, Calm};
 use crate::s3::Request;
-use ask::{Ask, Versioning, RequestKind, shown};
+use ask::{Ask, RequestKind, Versioning, shown};
 use draw::Drawer;
 use model::{Bucket, Model};
 

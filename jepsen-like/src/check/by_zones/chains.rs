@@ -38,7 +38,7 @@ pub(super) struct Chains {
     /// In the order of their ends.
     pub all: Vec<Chain>,
     pub deletes: Vec<usize>,
-    /// Writes of unknown outcome whose values nobody saw.
+    /// Writes of unknown outcome whose values no client saw.
     pub unseen: Vec<usize>,
     pub absent_reads: Vec<usize>,
     /// Reads that ask for any value, or for another one than they name.
@@ -67,7 +67,7 @@ impl Chains {
             None => Err(Failure::Impossible(format!("nobody wrote {value:?} here: {}", asks.describe()))),
         };
 
-        // Who certainly wrote: those acknowledged, those seen, and those that these follow.
+        // Writes that certainly took effect: those acknowledged, those seen, and those that these follow.
         let mut needed: Vec<usize> = Vec::new();
         let mut reads: BTreeMap<Value, Vec<usize>> = BTreeMap::new();
         // Deletes that asked for a value and found it.

@@ -108,7 +108,7 @@ struct Sweep<'a> {
     ready: Waiting,
     ready_creates: Waiting,
     ready_deletes: Waiting,
-    /// Writes of unknown outcome whose values nobody saw.
+    /// Writes of unknown outcome whose values no client saw.
     ready_unseen: Waiting,
     wait_absence: Waiting,
     wait_presence: Waiting,

@@ -16,7 +16,7 @@ use crate::check::register::{Effect, Registers, Step, registers};
 use crate::check::search::{Machine, Span};
 use crate::history::{Action, History, Operation, Outcome, Refusal, Value};
 
-/// Check every bucket of `history` that somebody created or deleted, and where somebody listed the buckets, all that were
+/// Check every bucket of `history` that a client created or deleted, and where a client listed the buckets, all that were
 /// named or stand; `standing` existed before it began.
 pub fn buckets(history: &History, standing: &[&str]) -> Vec<Violation> {
     let of_bucket = |operation: &&Operation| matches!(operation.action, Action::CreateBucket | Action::DeleteBucket);
@@ -152,7 +152,7 @@ fn judge_refusals(bucket: &str, history: &History, registers: &Registers<'_>) ->
     for operation in &of_bucket {
         match (&operation.action, &operation.outcome) {
             (Action::CreateUpload, Outcome::Begun(id)) => drop(uploads.insert(id, (operation.begun, u64::MAX))),
-            // An upload that nobody can name is never over.
+            // An upload that no client can name is never over.
             (Action::CreateUpload, Outcome::Unknown(_)) => unnamed = unnamed.min(operation.begun),
             (Action::Complete { upload, .. } | Action::Abort { upload }, Outcome::Done | Outcome::Refused(Refusal::NoSuchUpload)) => {
                 let ended = operation.ended.unwrap_or(u64::MAX);
@@ -345,7 +345,7 @@ mod tests {
             &|log| {
                 log.end(list(""), named(&["b"])).done(Action::CreateBucket);
             },
-            // It misses one that somebody tries to delete, and cannot.
+            // It misses one that a client tries to delete, and cannot.
             &|log| {
                 let deleting = log.done(Action::CreateBucket).put(1).begin(Action::DeleteBucket);
                 log.end(list(""), named(&[])).finish(deleting, refused(Refusal::BucketNotEmpty));
@@ -359,7 +359,7 @@ mod tests {
                 let creating = log.begin(Action::CreateBucket);
                 log.end(list(""), named(&["b"])).end(Action::Get, refused(Refusal::NoSuchBucket)).finish(creating, Outcome::Done);
             },
-            // Nobody ever created it.
+            // No client ever created it.
             &|log| {
                 log.done(Action::CreateBucket).end(list(""), named(&["b", "c"]));
             },

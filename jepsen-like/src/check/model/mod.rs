@@ -10,7 +10,7 @@ pub use upload::uploads;
 pub use version::versions;
 
 use super::Violation;
-use super::search::{SearchResult, Machine, Span, search};
+use super::search::{Machine, SearchResult, Span, search};
 use crate::history::Operation;
 
 /// States of one search after which it gives up.

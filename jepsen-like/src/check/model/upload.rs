@@ -105,7 +105,7 @@ struct UnknownUploads<'a> {
     names: BTreeSet<&'a str>,
 }
 
-/// Uploads that a listing shows although nobody can have begun them: those of unknown outcome may have any name, but only
+/// Uploads that a listing shows although no client can have begun them: those of unknown outcome may have any name, but only
 /// as many of a key as were asked for.
 fn strangers(history: &History, known: &BTreeMap<(&str, &str, &str), Vec<&Operation>>) -> Vec<Violation> {
     let mut violations = Vec::new();
@@ -296,7 +296,7 @@ mod tests {
         list_uploads(&mut log, &["u"]);
         log.done(abort()).end(list_parts(0, 1000), Outcome::Refused(Refusal::NoSuchUpload));
         list_uploads(&mut log, &[]);
-        // One whose name nobody was told.
+        // One whose name no client was told.
         log.unknown(Action::CreateUpload);
         list_uploads(&mut log, &["v"]);
         list_uploads(&mut log, &[]);

@@ -1,4 +1,4 @@
-//! A bucket whose versioning somebody sets, one of its keys at a time: a stack of versions, of which one may be null.
+//! A bucket whose versioning a client sets, one of its keys at a time: a stack of versions, of which one may be null.
 //! Writes put a version on top; while versioning is not enabled it is null and takes the place of the null one before.
 //! Nothing else goes but by its name. So every acknowledged version stays readable until it is deleted by name, the one
 //! on top is current, their order is that of the writes, and a listing of versions shows them all.
@@ -11,12 +11,12 @@ use super::judge;
 use crate::check::Violation;
 use crate::check::register::Condition;
 use crate::check::search::{Machine, Span};
-use crate::history::{Action, History, ListedVersion, Operation, Outcome, ObservedObject, Value};
+use crate::history::{Action, History, ListedVersion, ObservedObject, Operation, Outcome, Value};
 
 /// As clients call the null version.
 const NULL: &str = "null";
 
-/// Buckets whose versioning somebody sets: no register explains their keys, and this model alone judges them.
+/// Buckets whose versioning a client sets: no register explains their keys, and this model alone judges them.
 pub(in crate::check) fn versioned(history: &History) -> BTreeSet<&str> {
     let sets = |operation: &&Operation| matches!(operation.action, Action::SetVersioning(_));
     history.operations.iter().filter(sets).map(|operation| operation.bucket.as_str()).collect()
@@ -366,8 +366,11 @@ impl State {
     }
 
     fn without(&self, named: VersionSelector) -> State {
-        // A marker that nobody knows by name is not deleted by name.
-        State { mode: self.mode, items: self.items.iter().filter(|item| named == VersionSelector::SomeMarker || !item.is(named)).copied().collect() }
+        // A marker that no client knows by name is not deleted by name.
+        State {
+            mode: self.mode,
+            items: self.items.iter().filter(|item| named == VersionSelector::SomeMarker || !item.is(named)).copied().collect(),
+        }
     }
 
     /// Place of the object that is named, or of the current one.

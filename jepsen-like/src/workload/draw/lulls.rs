@@ -1,5 +1,4 @@
-//! Lulls: somebody does nothing for long, and then all that was put off at once. So it is with whoever sleeps, and with a gateway
-//! that a load balancer leaves out for a while. What was kept meanwhile has grown old: connections, what is known of buckets, sessions.
+//! Lulls: a client or gateway idles for long, then gets a burst of work. By then its connections, cached buckets and sessions are stale.
 
 use std::collections::BTreeMap;
 

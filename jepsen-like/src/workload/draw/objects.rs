@@ -1,7 +1,7 @@
 //! Objects: written, read and deleted one by one, politely or not.
 
 use super::Drawing;
-use crate::workload::step::{RangeStart, KeyAddress, PlannedAction, Rudeness};
+use crate::workload::step::{KeyAddress, PlannedAction, RangeStart, Rudeness};
 
 impl Drawing<'_> {
     pub(super) fn object(&mut self) -> PlannedAction {

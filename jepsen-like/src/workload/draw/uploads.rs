@@ -1,7 +1,7 @@
 //! Uploads and copies.
 
 use super::{Drawing, PART_BYTES_MIN};
-use crate::workload::step::{Naming, KeyAddress, PlannedAction, UploadName};
+use crate::workload::step::{KeyAddress, Naming, PlannedAction, UploadName};
 
 impl Drawing<'_> {
     pub(super) fn multipart(&mut self) -> PlannedAction {
@@ -17,7 +17,7 @@ impl Drawing<'_> {
                 self.list_parts(UploadName::LatestOf(other))
             }
             5 if self.workload.clients > 1 => {
-                // Somebody else's upload, while its owner is at it.
+                // Another client's upload in progress.
                 let other = u32::try_from(self.draws.one_of(self.workload.clients)).expect("few clients");
                 let upload = UploadName::LatestOf(other);
                 if self.draws.once_in(2) {

@@ -8,7 +8,7 @@ mod ways;
 use time::OffsetDateTime;
 
 use super::super::Borders;
-use super::ask::{After, Ask, Conditions, ObjectHeaders, List, Listing, Since, Versioning, RequestKind, When};
+use super::ask::{After, Ask, Conditions, List, Listing, ObjectHeaders, RequestKind, Since, Versioning, When};
 use super::date;
 use super::model::{Bucket, Model, Version};
 use crate::s3::{Checksum, Content, part_bytes_min};
@@ -122,7 +122,7 @@ impl Drawer {
         tags[from..].iter().map(|(name, value)| ((*name).to_owned(), format!("{value}{number}"))).collect()
     }
 
-    /// Mostly no version; else one of the key's, or one that nobody has, or what is no id.
+    /// Mostly no version; else one of the key's, or one that does not exist, or what is no id.
     fn version(&mut self, bucket: &Bucket, key: &str) -> Option<String> {
         match self.draws.below(16) {
             0..8 => None,

@@ -3,7 +3,7 @@
 use time::OffsetDateTime;
 
 use super::super::super::object::payload;
-use super::super::ask::{Conditions, Copy, Digest, Entry, Put, Read, Source, Tags, RequestKind};
+use super::super::ask::{Conditions, Copy, Digest, Entry, Put, Read, RequestKind, Source, Tags};
 use super::super::model::{Bucket, Model};
 use super::{BLOCK_BYTES, Drawer, KEYS, NOBODYS_ETAG};
 use crate::s3::Payload;
@@ -91,7 +91,7 @@ impl Drawer {
         RequestKind::Delete { version, conditions }
     }
 
-    /// Of each key either itself or some of its versions: in which order those of one key go, nobody promises.
+    /// Of each key either itself or some of its versions: in which order those of one key go, is unspecified.
     pub(super) fn delete_many(&mut self, bucket: &Bucket) -> RequestKind {
         let mut entries = Vec::new();
         for key in KEYS {

@@ -44,7 +44,9 @@ impl Drawer {
                 };
                 RequestKind::PartCopy { upload: id, number, source, range }
             }
-            8..10 => RequestKind::Parts { upload: id, after: *self.one(&[None, Some(1), Some(2)]), max: *self.one(&[None, Some(1), Some(2)]) },
+            8..10 => {
+                RequestKind::Parts { upload: id, after: *self.one(&[None, Some(1), Some(2)]), max: *self.one(&[None, Some(1), Some(2)]) }
+            }
             10 if self.draws.once_in(2) => RequestKind::Abort { upload: id },
             _ => RequestKind::Complete(self.complete(bucket, upload)),
         };

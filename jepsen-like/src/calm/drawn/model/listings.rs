@@ -142,6 +142,9 @@ impl Bucket {
             Listing::Versions => vec![("Version", objects), ("DeleteMarker", markers), ("CommonPrefixes", prefixes)],
             _ => vec![("Contents", objects), ("CommonPrefixes", prefixes)],
         };
-        ExpectedReply { body: Body::Document(Document { texts, rows, escaped: list.escaped, ..Document::default() }), ..ExpectedReply::good(200) }
+        ExpectedReply {
+            body: Body::Document(Document { texts, rows, escaped: list.escaped, ..Document::default() }),
+            ..ExpectedReply::good(200)
+        }
     }
 }

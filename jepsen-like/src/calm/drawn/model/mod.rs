@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 
 use crate::s3::{Checksum, Content, Element};
 
-use super::ask::{After, Ask, ObjectHeaders, List, Versioning, RequestKind, checksum, element};
+use super::ask::{After, Ask, List, ObjectHeaders, RequestKind, Versioning, checksum, element};
 use super::right::{ExpectedReply, Text};
 
 pub(super) use uploads::Upload;

@@ -3,7 +3,7 @@
 use super::super::super::object::slice;
 use super::super::ask::Read;
 use super::super::right::{Body, ExpectedReply, Text};
-use super::{Bucket, Learning, AbsenceReason, StoredObject, Version};
+use super::{AbsenceReason, Bucket, Learning, StoredObject, Version};
 use crate::s3::Checksum;
 
 /// Most parts of an upload.

@@ -105,8 +105,10 @@ fn an_upload_is_completed_by_what_its_parts_are_now() {
     }
     let named = |number: u16, content: usize| NamedPart { number, etag: etag(&[contents[content]]), sum: None };
     let mut complete = |parts: Vec<NamedPart>| {
-        buckets
-            .ask("k", RequestKind::Complete(Complete { upload: upload.clone(), parts, bytes: None, sum: None, conditions: Conditions::default() }))
+        buckets.ask(
+            "k",
+            RequestKind::Complete(Complete { upload: upload.clone(), parts, bytes: None, sum: None, conditions: Conditions::default() }),
+        )
     };
     assert_eq!(end(&complete(vec![named(1, 0), named(3, 1)])), (400, "InvalidPart"));
     assert_eq!(end(&complete(vec![named(3, 1), named(1, 2)])), (400, "InvalidPartOrder"));

@@ -7,7 +7,7 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 use md5::Digest as _;
 
 use super::super::super::object::{slice, sum};
-use super::super::ask::{Complete, Conditions, Digest, ObjectHeaders, NamedPart, checksum};
+use super::super::ask::{Complete, Conditions, Digest, NamedPart, ObjectHeaders, checksum};
 use super::super::right::{Body, Document, ExpectedReply, Text};
 use super::copies::ResolvedSource;
 use super::{Bucket, Learning, StoredObject, Sum, etag};
@@ -54,7 +54,7 @@ impl Part {
 }
 
 impl Upload {
-    /// Where nobody asks for a checksum, this one is made.
+    /// The default checksum.
     fn sum_kind(&self) -> Checksum {
         self.kind.unwrap_or(Checksum::Crc64Nvme)
     }
@@ -284,7 +284,8 @@ impl Bucket {
         let mut texts = vec![("Bucket", Text::is(&self.name)), ("Key", Text::is(key)), ("ETag", Text::is(&object.etag))];
         texts.extend(object.sum.texts());
         let number = self.add(key, Some(object));
-        let right = ExpectedReply { body: Body::Document(Document { texts, ..Document::default() }), ..self.made(ExpectedReply::good(200)) };
+        let right =
+            ExpectedReply { body: Body::Document(Document { texts, ..Document::default() }), ..self.made(ExpectedReply::good(200)) };
         self.uploads
             .iter_mut()
             .filter(|upload| upload.id == complete.upload)

@@ -2,7 +2,7 @@
 
 use super::super::ask::{Conditions, Entry, Put, Tags, Versioning};
 use super::super::right::{Body, Document, ExpectedReply, Row, Text};
-use super::{Bucket, AbsenceReason, StoredObject};
+use super::{AbsenceReason, Bucket, StoredObject};
 use crate::s3::{Checksum, Payload};
 
 /// Most tags of an object.
@@ -17,7 +17,7 @@ impl Bucket {
         if !ends.is_empty() {
             return ExpectedReply { ends, ..ExpectedReply::default() };
         }
-        // What nobody asks for is made all the same.
+        // Computed even if not requested.
         let kind = match put.payload {
             Payload::UnsignedTrailer { checksum, .. } | Payload::SignedChunksTrailer { checksum, .. } => checksum,
             _ => put.digest.kind.unwrap_or(Checksum::Crc64Nvme),
@@ -32,9 +32,13 @@ impl Bucket {
         let ends = conditions.of_deletion(self.current(key).map(|object| object.etag.as_str()));
         let missing = version.as_ref().and_then(|_| self.find(key, version).err());
         match missing {
-            Some(AbsenceReason::BadId) => return ExpectedReply { ends: [vec![(400, "InvalidArgument")], ends].concat(), ..ExpectedReply::default() },
+            Some(AbsenceReason::BadId) => {
+                return ExpectedReply { ends: [vec![(400, "InvalidArgument")], ends].concat(), ..ExpectedReply::default() };
+            }
             // Whether a condition is judged where nothing would be deleted, S3 does not say.
-            Some(AbsenceReason::Version) if !ends.is_empty() => return ExpectedReply { ends: [vec![(204, "")], ends].concat(), ..ExpectedReply::default() },
+            Some(AbsenceReason::Version) if !ends.is_empty() => {
+                return ExpectedReply { ends: [vec![(204, "")], ends].concat(), ..ExpectedReply::default() };
+            }
             _ if !ends.is_empty() => return ExpectedReply { ends, ..ExpectedReply::default() },
             _ => {}
         }
@@ -95,7 +99,7 @@ impl Bucket {
             }
         }
         if quiet {
-            // Nobody is told the ids of markers.
+            // No client is told the ids of markers.
             self.learning.clear();
             deleted.clear();
         }
