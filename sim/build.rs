@@ -1,5 +1,5 @@
-//! Collects what the sources declare where it stands: the names of probes, waypoints, planted bugs and shrinkable limits; and the compiler.
-//! So no list of them can be out of date.
+//! Collects the names of probes, waypoints, planted bugs and shrinkable limits from the sources, so that no list goes stale. Also records
+//! the compiler.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;

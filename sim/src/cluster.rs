@@ -1,4 +1,4 @@
-//! A simulated cluster: machines with drives that run the very node of production.
+//! A simulated cluster: machines with drives that run the production node.
 
 use crate::next;
 use crate::plan::{DriveAddress, Knobs, Plan, Shape};

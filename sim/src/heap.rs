@@ -1,5 +1,5 @@
-//! The heap of a simulation. A run asks for memory ten million times, nearly always for little and from one thread, and a
-//! general allocator takes a seventh of its time. Here a piece that was given back is the next of its size to be taken.
+//! The simulator's allocator. A run makes ten million allocations, mostly small and on one thread, and a general allocator takes a seventh
+//! of its time. This one keeps a free list for each size.
 //!
 //! Invariants: a piece belongs to one thread's list or to the code that took it; pieces lie between [`START`] and its end, and nothing else does.
 //! They are never given back to the system: the process ends with its run. Threads that run no simulation have the system's heap.

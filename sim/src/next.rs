@@ -1,5 +1,5 @@
-//! The next program: what production will be after an upgrade, for runs in which old and new programs serve one cluster. Its
-//! machines know one more version of the commands, at which each leaves a trace of where it was applied.
+//! Simulates the next release, for mixed-version clusters. Its state machines know one more command version, at which each command leaves a
+//! trace of where it was applied.
 
 use consensus::{Rows, RowsMut, StateMachine};
 use protocol::GroupId;

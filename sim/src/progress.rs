@@ -1,4 +1,4 @@
-//! How far a long command is: a bar with the time left where people look, a line now and then where a log is written.
+//! Shows progress: a bar with the remaining time on a terminal, occasional lines in a log.
 #![allow(clippy::disallowed_methods, reason = "outside of any simulation: the real clock")]
 
 use std::io::{IsTerminal, Write};

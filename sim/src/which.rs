@@ -1,4 +1,4 @@
-//! Which run is meant: a scenario under a seed, or a saved plan.
+//! Selects a run: a scenario with a seed, or a saved plan.
 
 use std::path::PathBuf;
 

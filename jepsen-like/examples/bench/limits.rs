@@ -1,4 +1,4 @@
-//! What the bare machine can do: the figures that no store on it can pass.
+//! Measures the bare machine: upper bounds for any store on it.
 
 use std::fs::{File, OpenOptions};
 use std::io::{Read, Write};

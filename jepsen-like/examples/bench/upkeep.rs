@@ -1,4 +1,4 @@
-//! What a store does besides serving: rebuilding a lost drive, scrubbing, giving back deleted space; and what clients see of it.
+//! Measures rebuild, scrub and garbage collection, and their effect on clients.
 
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};

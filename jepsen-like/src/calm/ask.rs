@@ -1,4 +1,4 @@
-//! [`Calm`]: asks, compares what comes with what must come, and keeps the answers that must stay as they are.
+//! [`Calm`] sends requests, checks the replies, and remembers those that must not change.
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;

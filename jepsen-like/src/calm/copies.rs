@@ -1,4 +1,4 @@
-//! CopyObject: with what belongs to the source or with other things, of a version, onto itself, under conditions.
+//! CopyObject: with copied or replaced metadata, from a version, onto itself, and under conditions.
 
 use super::ask::{Answer, Calm};
 use super::object::{Object, sum, tag_text};

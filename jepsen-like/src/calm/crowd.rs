@@ -1,4 +1,5 @@
-//! Many requests at once through one gateway, some of them read slowly: it may take back what they do not take, and fetch it again. What arrives is right, all the same.
+//! Many concurrent requests through one gateway, some read slowly. The gateway may drop unread data and fetch it again. Every reply must
+//! still be correct.
 
 use std::time::Duration;
 

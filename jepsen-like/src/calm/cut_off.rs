@@ -1,5 +1,5 @@
-//! Changes whose gateway dies in the midst, while another gateway may be asked for a change of the same thing. Afterwards all gateways show one state, which is of what
-//! was asked last: what a dead gateway left half done is gone on with, or gives way to the next change.
+//! Kills a gateway during a change, possibly while another gateway changes the same thing. Afterwards all gateways must show the latest
+//! request's state. A half-done change is finished or superseded.
 
 use std::time::Duration;
 

@@ -1,9 +1,8 @@
-//! Every kind of request that S3 has here, asked of a cluster that nothing strikes. Each has one right answer, which is known before it is
-//! asked: any other is found, a refusal or silence as well as a wrong byte or a header that is missing.
+//! Sends every supported kind of S3 request to a cluster without faults. Each has one correct reply, known in advance. A refusal, a
+//! timeout, a wrong byte or a missing header is a finding.
 //!
-//! Histories are judged by what may have been; here is nothing to excuse. Always holds: each topic works in buckets of its own, whose names begin with
-//! [`BUCKETS_PREFIX`]; requests go to the gateways in turn, so that what one wrote another must show. What a topic leaves behind is asked for at the end, and once
-//! more after the cluster was struck ([`Calm::ask_again`]): the same request must then have the same answer.
+//! Each topic uses its own buckets, named with [`BUCKETS_PREFIX`]. Requests rotate over the gateways, so one must show what another wrote.
+//! Each topic's final state is read at the end, and again after further faults ([`Calm::ask_again`]). The replies must match.
 
 mod ask;
 mod buckets;

@@ -1,4 +1,4 @@
-//! Objects: of every length at which something changes, with all that is kept beside their bytes; replaced, deleted, asked for by links.
+//! Objects of every boundary length, with all their metadata: replaced, deleted, and requested through presigned URLs.
 
 use super::ask::Calm;
 use super::object::Object;

@@ -1,5 +1,5 @@
-//! What stands at the end, when all faults are healed: every acknowledged write is there byte for byte, one of unknown
-//! outcome wholly or not at all, and a listing shows exactly what reads show.
+//! Checks the final state after all faults are healed. Every acknowledged write is intact, one of unknown outcome is complete or absent,
+//! and listings agree with reads.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,4 @@
-//! [`VersionAttributes`]: what a reply tells of a version beside its value.
+//! [`VersionAttributes`]: what a reply shows of a version besides its value.
 
 use serde::{Deserialize, Serialize};
 use time::OffsetDateTime;

@@ -1,5 +1,4 @@
-//! What stands when all faults are healed: every key of the history is read, every bucket listed, and where versioning was
-//! set every version listed and read.
+//! Reads the final state after all faults are healed: every key of the history, every bucket's listing, and every version.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -1,5 +1,5 @@
-//! Requests are repeated as SDKs do it: the same once more, with the same body and condition and under the same name, while
-//! the server fails or says nothing. Each try is an operation of the history.
+//! Retries as SDKs do: with the same body, condition and call id, while the server fails or is silent. Each try is an operation of the
+//! history.
 
 use std::time::Duration;
 

@@ -1,8 +1,6 @@
-//! The hunt for all planted bugs side by side, place after place of the sweep's order. Each place is run once without any bug;
-//! then every bug whose place in the code that run reached, and that is not found yet, is tried in it.
-//!
-//! A bug is tried alone the first time that its code is reached. From then on it is rare that one is found, so all that are left
-//! are tried in one run; if a check fails in it, in two halves, and so on until one alone fails it.
+//! Hunts all planted bugs together, in the sweep's order. Each run is first made without a bug, then with the unfound bugs whose code it
+//! reached. A bug is tried alone the first time its code is reached. Later finds are rare, so the remaining bugs share one run. If that
+//! fails, they are bisected until one fails alone.
 //!
 //! Invariants: no bug is tried far ahead of the others, so whenever the hunt is stopped, all had about the same chance. A bug is
 //! found by a run that has no other.

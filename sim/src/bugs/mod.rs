@@ -1,4 +1,4 @@
-//! The proof of power: each planted bug must be found by the normal sweep, in its normal order, within so many runs.
+//! Tests the simulator: each planted bug must be found by the normal sweep, in its normal order, within a limit of runs.
 //!
 //! A run finds a bug if a check fails in it that does not fail in the same run without the bug. A run that does not come to
 //! the bug's place is the same run without it, event by event: it is not run again, and counts as one that found nothing.

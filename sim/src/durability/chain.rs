@@ -7,12 +7,12 @@
 //!          1/R             1/R
 //! ```
 //!
-//! for n slots of which m may be lacking, drives that last L on average, and rebuilds that take R. With m = 2, and R much shorter than L, a volume lasts
-//! L³ / (n (n-1) (n-2) R²) on average: that is the formula of textbooks, for rebuilds that take any time at all, as atoms decay. Real ones take about the same time each. So
-//! a rebuild has s stages here, each as an atom: as many as make its times as even as they were measured (s = mean² / variance). For many stages a volume lasts
-//! twice as long as by the textbook, as the first loss is mended before long when the second one comes.
+//! Here a volume has n slots and may lack m, drives last L on average, and rebuilds take R. With m = 2 and R much shorter than L, a volume
+//! lasts L³ / (n (n-1) (n-2) R²) on average. That textbook formula assumes exponential rebuild times, but real ones are nearly constant. So
+//! a rebuild has s exponential stages here, fitted to the measured times (s = mean² / variance). With many stages a volume lasts twice as
+//! long as the formula says, because the first rebuild is partly done when the second slot is lost.
 //!
-//! Taken for granted: drives fail independently of each other, at one rate whatever their age; the slots of a volume are rebuilt one after another, as the product does it;
+//! Assumptions: drives fail independently of each other, at one rate whatever their age; the slots of a volume are rebuilt one after another, as the product does it;
 //! a rebuild that is under way goes on when another slot is lost; each volume waits as long for its turn as the measured ones did, which is part of R.
 
 /// Times of rebuilds, in seconds.

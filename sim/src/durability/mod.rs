@@ -1,6 +1,6 @@
-//! Is durability more than arithmetic? Clusters of the real node lose drives so often that volumes get lost, too; how many are, is compared with what a Markov
-//! chain expects ([`chain`] has the formula and what it takes for granted). Failures are independent of each other, as the arithmetic has it; the time that a rebuild
-//! takes is measured in the same runs.
+//! Checks the durability model. Simulated clusters lose drives so often that volumes are lost. The count is compared with a Markov chain's
+//! prediction (see [`chain`] for the formula and assumptions). Failures are independent, as in the model. Rebuild times are measured in the
+//! same runs.
 
 mod chain;
 mod life;

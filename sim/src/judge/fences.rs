@@ -1,5 +1,5 @@
-//! A fence is durable before it is answered (I11), and of fenced volumes: every blob that a record names is in every intact list (I2, I11). A list was taken at the fence, so
-//! that a blob that is missing from it became safe behind the fence, or was never whole.
+//! Checks that a fence is durable before it is answered (I11), and that every intact list of a fenced volume has every referenced blob (I2,
+//! I11). Lists are taken at the fence, so a missing blob became durable after it, or was never complete.
 
 use super::acknowledged::MissingItem;
 use super::drives::{self, Drives};

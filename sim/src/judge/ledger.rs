@@ -1,4 +1,4 @@
-//! [`Ledger`]: every version that a key has, down to its shards, and how each of them stands on the raw drives.
+//! [`Ledger`]: every version of every key, and the state of its shards on the raw drives.
 
 use super::acknowledged;
 use super::drives::{Drives, Harm, OutageCause};

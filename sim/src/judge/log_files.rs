@@ -1,6 +1,5 @@
-//! The log that the replicas of a drive share is cut behind what all of them need no more. One that keeps an old segment for
-//! ever, because nothing is written to its group, lets the log grow until the drive is full: when all is quiet, no more
-//! segments may be left than a drive is allowed.
+//! Checks that the shared Raft log of a quiet drive stays within its segment limit. An idle replica that pinned an old segment would let
+//! the log fill the drive.
 
 use super::drives::{Drives, Harm};
 use crate::cluster::Cluster;

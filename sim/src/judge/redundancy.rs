@@ -1,5 +1,4 @@
-//! Redundancy comes back: soon after the last fault every version that a key has is whole again on the raw drives, all n shards of each blob, whatever was
-//! lost with drives that do not come back.
+//! Checks that all n shards of every live blob are on the raw drives soon after the last fault, even if drives were lost for good.
 
 use super::ledger::{Ledger, Line, ShardState};
 use crate::plan::{Aim, Plan, budget};

@@ -1,5 +1,5 @@
-//! I9: replicas that applied the same index hold the same bytes. A replica may have been damaged only for a reason that a fault
-//! explains; what its group can give back to it, it has again soon; and one that nothing heals is replaced soon.
+//! I9: replicas that applied the same index hold the same bytes. Also checks that a fault explains every damaged replica, and that the
+//! replica is soon repaired or replaced.
 
 use super::drives::{self, Drives, Harm};
 use super::refoundings::RecoveredGroup;

@@ -1,4 +1,4 @@
-//! What lies in the slot files of all drives at the end: every record intact, every blob one blob.
+//! Scans all slot files at the end: every record must be intact, and the shards of each blob must agree.
 
 use super::drives::Drives;
 use super::slots::{files, scan, verified};

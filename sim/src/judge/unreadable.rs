@@ -1,5 +1,5 @@
-//! Objects that the layouts of their volumes do not give, also while faults last: what other drives have of them comes back soon. Judged by the raw drives, as
-//! clients may not ask for them meanwhile.
+//! Checks that an object unreadable under its volumes' layouts is soon restored from shards on other drives, even during faults. It reads
+//! the raw drives, as clients may not request the object.
 
 use super::ledger::Ledger;
 use crate::violation::Violation;

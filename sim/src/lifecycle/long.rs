@@ -1,5 +1,5 @@
-//! A bucket that takes a walk several steps: behind what expires stand more rows than one command looks at, and nothing takes them. So the walk stops in the midst
-//! of it again and again, and what expires later lies before that place.
+//! A bucket whose lifecycle walk takes several steps. More permanent rows follow the expiring ones than one command scans. So the walk
+//! often pauses mid-bucket, past keys that expire later.
 
 use super::{LAG, PAUSE, insist, versioning};
 use crate::violation::Violation;

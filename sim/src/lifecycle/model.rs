@@ -1,7 +1,6 @@
-//! [`Key`]: what the rules of a lifecycle can make of one key, as an executable model. Pure, and without any time: at each moment whatever
-//! a rule that comes soon chooses may have gone already, or not yet. So a key has several ways to stand; whatever clients see must be one of
-//! them, and when all days are over one in which nothing is left to go. Two rules may race: what one of them removes no longer protects
-//! an older version from the other, as a newer version that stays does.
+//! [`Key`]: a pure, timeless model of lifecycle rules on one key. Anything that a short-lived rule selects may or may not have expired yet,
+//! so a key has several possible states. Clients must see one of them, and finally one with nothing left to expire. Rules may race: a
+//! version removed by one no longer protects an older version from another.
 
 use super::rules::{is_over, is_soon};
 use protocol::Versioning;

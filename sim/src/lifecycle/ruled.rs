@@ -1,6 +1,6 @@
-//! [`RuledBuckets`]: buckets under rules of all kinds. What is written in them is drawn before the run, and entered in the model of its key as soon
-//! as its outcome is known; a key with a write of unknown outcome is left out from then on. When all days are over, what the model
-//! lets go must be gone, and all else must be there, byte for byte and with its tags.
+//! [`RuledBuckets`]: buckets with all kinds of lifecycle rules. Writes are drawn before the run and enter their key's model once the
+//! outcome is known. A key with an unknown outcome is ignored from then on. At the end, expired versions must be gone, and all others
+//! intact with their tags.
 
 use super::model::{Key, Object, Version, VersionStack, aborts};
 use super::rules::{self, DAYS_SOON_MAX, FOLDERS, SIZES, TAGS};

@@ -1,4 +1,4 @@
-//! What a fault strikes, as far as only the run can tell: leaders, the node at a waypoint, drives that hold something.
+//! Resolves fault targets known only at run time: leaders, the node at a waypoint, drives that hold data.
 
 use super::World;
 use crate::plan::{Aim, DriveAddress, PlannedFault, node_names, sides};

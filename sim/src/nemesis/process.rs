@@ -1,4 +1,4 @@
-//! Faults of processes: killed with and without a sound, cut from power, paused, restarted in order, and leaders moved.
+//! Faults of processes: killed visibly or silently, cut from power, paused, restarted in order, and leaders moved.
 
 use super::{FaultStrike, World};
 use jepsen_like::scenario::Fault;

@@ -1,5 +1,5 @@
-//! Faults that follow others: what comes back is struck again, before it has synced what it read, caught up, or even begun. State that was
-//! recovered after the end of a process is in the system's memory alone until then.
+//! Follow-up faults: they strike a returning node before it has started, synced what it read, or caught up. Until that sync, recovered
+//! state may be only in the page cache.
 
 use super::draw::{micros, pick};
 use super::{Aim, DriveAddress, Moment, PlannedFault, Shape};

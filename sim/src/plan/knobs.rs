@@ -1,4 +1,4 @@
-//! What differs from seed to seed although no scenario names it: the network's pace, limits of nodes, clocks that are off.
+//! Settings that vary by seed without a scenario naming them: network speed, node limits and clock offsets.
 //! Small limits reach in seconds what production reaches in days.
 
 use super::Shape;

@@ -1,4 +1,4 @@
-//! How large a cluster is, and where in it something stands.
+//! The size of a cluster, and the addresses of its drives.
 
 use jepsen_like::scenario::Scenario;
 use protocol::Scheme;

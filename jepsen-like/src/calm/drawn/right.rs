@@ -1,4 +1,4 @@
-//! [`ExpectedReply`]: the answer that a request must have, as far as it can be known, and what another answer has instead.
+//! [`ExpectedReply`]: the predictable parts of a reply, and how an actual reply differs.
 
 use std::collections::BTreeMap;
 

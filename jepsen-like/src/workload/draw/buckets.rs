@@ -1,4 +1,4 @@
-//! Buckets: few that many fight for, and many that come one after another.
+//! Draws bucket operations: a few contended buckets, and many in sequence.
 
 use super::{Drawing, RACED_BUCKETS};
 use crate::workload::step::{KeyAddress, PlannedAction, bucket_name};

@@ -1,4 +1,4 @@
-//! Draws what is asked of single objects.
+//! Draws requests on single objects.
 
 use time::OffsetDateTime;
 

@@ -1,4 +1,4 @@
-//! Draws the steps of uploads: right ones mostly, so that some come to their end.
+//! Draws upload steps. Most are valid, so that some uploads complete.
 
 use time::OffsetDateTime;
 

@@ -1,4 +1,4 @@
-//! Every way in which an object can be read, crossed with every other: what is drawn meets few of them.
+//! All combinations of read options. Random draws would reach few of them.
 
 use super::super::ask::{Ask, Read, RequestKind};
 use super::super::model::Bucket;

@@ -1,4 +1,4 @@
-//! CopyObject: what goes with the bytes, and what comes with the request.
+//! CopyObject: which attributes come from the source, and which from the request.
 
 use super::super::ask::{Copy, ObjectHeaders, Source};
 use super::super::right::{Body, Document, ExpectedReply, Text};

@@ -1,5 +1,4 @@
-//! [`Model`]: buckets as S3's rules have them. It takes one request after another, says the answer that each must have, and is then as the
-//! buckets are.
+//! [`Model`]: a sequential model of S3 buckets. It predicts the reply to each request and updates its state.
 //!
 //! Written from S3's documents and this project's tables of what is supported, not from the gateway. No clock and no I/O: ids of versions
 //! and uploads, and times, are the server's to choose, so the model learns them from the answers that it found right.
