@@ -63,7 +63,7 @@ pub struct Lesson {
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub places: BTreeSet<String>,
     /// Of a run without any bug: what it means for the order.
-    #[serde(default, skip_serializing_if = "Reached::is_nothing")]
+    #[serde(default, skip_serializing_if = "ReachedProbes::is_nothing")]
     pub reached: ReachedProbes,
 }
 

@@ -54,7 +54,7 @@ use jepsen_like::check;
 use jepsen_like::history::{History, Operation};
 use jepsen_like::s3::Client;
 use jepsen_like::scenario::{Acknowledged, Scenario};
-use jepsen_like::workload::{self, ShardState};
+use jepsen_like::workload::{self, BucketContents};
 use ledger::Ledger;
 use logs::Logs;
 use protocol::{BlobId, BucketId, DriveId, GroupId, Home, ROOT, ReplicaId};
@@ -333,7 +333,12 @@ impl Judge {
     }
 
     /// The run is over, all is healed, and each bucket was read back: everything that is wrong.
-    pub async fn end(&self, history: &History, read_back: &BTreeMap<String, ShardState>, sealed: &[node::SealedVolume]) -> Vec<Violation> {
+    pub async fn end(
+        &self,
+        history: &History,
+        read_back: &BTreeMap<String, BucketContents>,
+        sealed: &[node::SealedVolume],
+    ) -> Vec<Violation> {
         let over_ns = side::elapsed_ns();
         self.watch();
         let (touched, rotten_states, voters_full) = {
@@ -537,9 +542,9 @@ impl Judge {
     }
 
     /// What the clients saw. Beyond the budget, keys may be unreadable that the ledger calls lost or that are out of reach, and no others.
-    fn judge_history(&self, history: &History, read_back: &BTreeMap<String, ShardState>, ledger: &Ledger) -> Vec<Violation> {
+    fn judge_history(&self, history: &History, read_back: &BTreeMap<String, BucketContents>, ledger: &Ledger) -> Vec<Violation> {
         let (mut violations, mut found): (Vec<check::Violation>, Vec<Violation>) = (Vec::new(), Vec::new());
-        for (bucket, ShardState { finals, listed }) in read_back {
+        for (bucket, BucketContents { finals, listed }) in read_back {
             let lost = self.lost_keys(bucket, ledger);
             let mut unsound = check::read_back(history, bucket, finals);
             let silent = self.out_of_reach(bucket, finals.keys());

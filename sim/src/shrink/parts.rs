@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use jepsen_like::workload::{DriveAddress, PlannedAction, Step, UploadName, VersionAction};
+use jepsen_like::workload::{KeyAddress, PlannedAction, Step, UploadName, VersionAction};
 
 use crate::plan::{Knobs, Plan};
 
@@ -101,7 +101,7 @@ type Key = (u32, u32, Option<u32>);
 
 /// Keys with their numbers, and the key of each step, if it has one.
 fn keys(plan: &Plan) -> (BTreeMap<Key, usize>, Vec<Option<Key>>) {
-    let mut begun: BTreeMap<(u32, u32, u32), DriveAddress> = BTreeMap::new();
+    let mut begun: BTreeMap<(u32, u32, u32), KeyAddress> = BTreeMap::new();
     for step in &plan.steps {
         if let PlannedAction::CreateUpload(at) = step.action {
             begun.insert((step.workload, step.client, step.number), at);
