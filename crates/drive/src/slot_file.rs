@@ -353,7 +353,10 @@ impl SlotFile {
                 Operation::Bury { blobs } => {
                     self.flush(&mut batch, &mut outcomes);
                     let buried = self.bury(&blobs);
-                    if !(last_append > Some(outcomes.len()) && batch.start != self.end() && runtime::planted("stranger-08")) {
+                    if !(last_append > Some(outcomes.len())
+                        && batch.start != self.end()
+                        && runtime::planted("append-written-over-tombstones"))
+                    {
                         batch = Batch::new(self.end(), self.limit);
                     }
                     buried
@@ -431,7 +434,7 @@ impl SlotFile {
             return;
         }
         assert!(
-            batch.start == self.end() || runtime::planted("stranger-08"),
+            batch.start == self.end() || runtime::planted("append-written-over-tombstones"),
             "a batch starts at the end of the file, or it would overwrite durable records"
         );
         batch.finish_gathering(end);

@@ -110,7 +110,7 @@ pub(crate) fn add(
 pub(crate) fn remove(rows: &mut RowsMut<'_>, bucket: BucketId, key: &str, row: &mut BucketRow, version: Version, revision: Revision) {
     rows.remove(&keys::object(bucket, key, version.revision()));
     if row.versioning != Versioning::Unversioned
-        && (version.is_null() || (rows.get(&keys::null(bucket, key)).is_some() && planted("stranger-03")))
+        && (version.is_null() || (rows.get(&keys::null(bucket, key)).is_some() && planted("removal-of-any-version-drops-the-null-row")))
     {
         rows.remove(&keys::null(bucket, key));
     }

@@ -107,7 +107,7 @@ fn moved(map: &ClusterMap, volume: &Volume, slot: SlotIndex, to: SlotPlace) -> (
         Plan::Move {
             slot,
             to,
-            at_risk: left > 0 && !(left < excess(map, volume.scheme, &volume.slots) && runtime::planted("stranger-04")),
+            at_risk: left > 0 && !(left < excess(map, volume.scheme, &volume.slots) && runtime::planted("better-spread-taken-for-safe")),
         },
         left,
     )

@@ -260,7 +260,7 @@ impl Drives {
             return Err(Error::Invalid { detail: format!("{} blobs, at most {}", blobs.len(), messages::BURIED_MAX) });
         }
         let slot = match self.slot(request, drive, at, Duration::MAX).await {
-            Err(Error::Drive { .. }) if runtime::planted("stranger-09") => return Ok(()),
+            Err(Error::Drive { .. }) if runtime::planted("deletion-on-a-closed-drive-counts-as-done") => return Ok(()),
             slot => slot?,
         };
         within(request, slot.bury(blobs)).await

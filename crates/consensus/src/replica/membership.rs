@@ -149,7 +149,7 @@ impl Replica {
         if let Some(known) = self.members.place(from) {
             return known.node == node;
         }
-        if self.members.has_vote(self.key.replica) && runtime::planted("stranger-06") {
+        if self.members.has_vote(self.key.replica) && runtime::planted("voter-deaf-to-replicas-not-known-yet") {
             return false;
         }
         if self.met.len() >= MEMBERS_MAX && !self.met.contains_key(&from) {

@@ -64,7 +64,7 @@ impl Reads {
         if !self.new.is_empty()
             && self.under_way.len() >= READ_FLIGHTS_MAX
             && let Some(mut last) = self.under_way.last_entry()
-            && runtime::planted("stranger-07")
+            && runtime::planted("query-joins-a-read-index-under-way")
         {
             last.get_mut().queries.append(&mut self.new);
         }

@@ -90,7 +90,7 @@ impl Steps {
         let alone = BucketRef { id: bucket.id, partitions: vec![partition] };
         let first = VersionQuery { max: 1, ..VersionQuery::default() };
         let is_empty = self.metadata.list_versions(&alone, first, deadline).await?.entries.is_empty();
-        Ok(!(is_empty || (no_objects && runtime::planted("stranger-01"))))
+        Ok(!(is_empty || (no_objects && runtime::planted("bucket-of-markers-taken-for-empty"))))
     }
 
     /// Undo the close under the attempt of `bucket`. Requires that no partition has removed the bucket.

@@ -76,7 +76,9 @@ impl Operations {
         // An ETag without a dash is the MD5 of the bytes: what was read must be what was once written.
         // So must a checksum of the whole object be the same, if it is of the same kind.
         let (was, is) = (
-            record.checksum.as_ref().filter(|checksum| !checksum.composite || (checksum.kind == kind && runtime::planted("stranger-02"))),
+            record.checksum.as_ref().filter(|checksum| {
+                !checksum.composite || (checksum.kind == kind && runtime::planted("composite-checksum-compared-with-that-of-the-copy"))
+            }),
             stored.digested.checksum.as_ref(),
         );
         let is_other = was.zip(is).is_some_and(|(was, is)| was.kind == is.kind && was.value != is.value);

@@ -102,7 +102,7 @@ pub(super) fn finish_delete(
             counters.buckets -= 1;
             Ok(Verdict::Changed(Reply::Done))
         }
-        (BucketState::Deleting, false) if bucket.setting.is_some() && runtime::planted("stranger-05") => {
+        (BucketState::Deleting, false) if bucket.setting.is_some() && runtime::planted("reopening-forgets-a-half-done-setting") => {
             Ok(enter(rows, Bucket { setting: None, ..bucket }, BucketState::Live))
         }
         (BucketState::Deleting, false) => Ok(enter(rows, bucket, BucketState::Live)),

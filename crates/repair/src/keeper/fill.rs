@@ -330,7 +330,7 @@ impl Keeper {
                         reads.extend(waiting.next().map(read));
                     }
                 }
-                ShardRead::Lost if waiting.clone().next().is_some() && runtime::planted("stranger-10") => {}
+                ShardRead::Lost if waiting.clone().next().is_some() && runtime::planted("rotten-source-not-replaced-by-the-next") => {}
                 outcome => {
                     is_later |= matches!(outcome, ShardRead::Later);
                     dead += usize::from(matches!(outcome, ShardRead::Dead));
