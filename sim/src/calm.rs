@@ -50,7 +50,11 @@ pub async fn work(
     if plan.faults.iter().any(|fault| fault.beyond) || plan.knobs.drive_bytes < DRIVE_BYTES {
         return Vec::new();
     }
-    let borders = Borders { inline_bytes: plan.knobs.inline_bytes_max as u64, blob_bytes: plan.knobs.blob_bytes as u64 };
+    let borders = Borders {
+        inline_bytes: plan.knobs.inline_bytes_max as u64,
+        blob_bytes: plan.knobs.blob_bytes as u64,
+        memory_bytes: plan.knobs.gateway_bytes_max as u64,
+    };
     // With connections of their own: kept ones may lead to a life of the node that lost power, and what is sent on them is lost.
     let own: Vec<Client> = (0..clients.len()).map(|index| cluster.client(index)).collect();
     let watching = judge.clone();

@@ -24,6 +24,29 @@ pub(super) async fn work(calm: &mut Calm) {
     listed(calm).await;
     made_anew(calm).await;
     changed_elsewhere(calm).await;
+    emptied(calm).await;
+}
+
+/// Versions and delete markers are removed in a drawn order. Each of them alone keeps the bucket, with its uploads.
+async fn emptied(calm: &mut Calm) {
+    let bucket = calm.bucket("emptied").await;
+    let object = |method: &str| Request::object(method, &bucket, "last");
+    calm.good(object("PUT").source("before versioning")).await;
+    let enabled = "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>";
+    calm.good(Request::bucket("PUT", &bucket).query("versioning", "").source(enabled)).await;
+    let mut versions = vec!["null".to_owned()];
+    for request in [object("PUT").source("numbered"), object("DELETE")] {
+        versions.push(calm.good(request).await.header("x-amz-version-id").to_owned());
+    }
+    let upload = calm.good(object("POST").query("uploads", "")).await.xml().text_of("UploadId").to_owned();
+    while !versions.is_empty() {
+        calm.refused(Request::bucket("DELETE", &bucket), 409, "BucketNotEmpty").await;
+        calm.good(object("GET").query("uploadId", &upload)).await;
+        let version = versions.swap_remove(calm.draws.one_of(versions.len()));
+        calm.good(object("DELETE").query("versionId", version)).await;
+    }
+    calm.good(Request::bucket("DELETE", &bucket)).await;
+    calm.everywhere(&Request::bucket("GET", &bucket), 404, "NoSuchBucket").await;
 }
 
 impl Calm {

@@ -20,8 +20,10 @@ const PAUSE: Duration = Duration::from_millis(200);
 const DOWN_MS: (u64, u64) = (50, 3_000);
 /// After so long nothing that the dead one sent is on its way any more.
 const SILENT: Duration = Duration::from_millis(1_500);
-/// The one object of a bucket, if it has any.
+/// An object that each bucket has.
 const KEY: &str = "changed";
+/// So many keys come to most partitions of a bucket.
+const KEYS: usize = 8;
 
 /// What can be done to the nodes of gateways, which are counted as the clients are.
 pub struct Nodes {
@@ -116,9 +118,7 @@ impl Calm {
         for round in 0..ROUNDS {
             let what = DRAWN[self.draws.one_of(DRAWN.len())];
             let bucket = self.bucket(&format!("cut-off-{round}")).await;
-            if what == BucketSetting::ObjectTags {
-                self.good(Request::object("PUT", &bucket, KEY).source("tagged")).await;
-            }
+            self.good(Request::object("PUT", &bucket, KEY).source("keeps the bucket")).await;
             if let Err(text) = self.cut_off(nodes, what, &bucket).await {
                 self.find("change-cut-off", text);
             }
@@ -146,6 +146,10 @@ impl Calm {
         let rival = async { if beside { Some(self.ask_of(other, &rival).await) } else { None } };
         let (cut, rival, ()) = join3(self.ask_of(dying, &change), rival, dies).await;
         time::sleep(SILENT).await;
+        // A change of another kind meets what is half done, and must not make the cluster forget it.
+        if self.draws.once_in(2) && self.ask_of(other, &Request::bucket("DELETE", bucket)).await.is_good() {
+            return Err(format!("{bucket} was deleted although it holds an object"));
+        }
 
         let mut possible = vec![1];
         possible.extend(beside.then_some(2));
@@ -177,6 +181,22 @@ impl Calm {
             }
         }
         self.lasts(what.question(bucket));
+        if what == BucketSetting::Versioning {
+            self.writes_obey_versioning(bucket, first == Some(0)).await.map_err(|text| format!("{story}. {text}"))?;
+        }
+        Ok(())
+    }
+
+    /// Keys of all partitions get version ids exactly if versioning is shown as enabled.
+    async fn writes_obey_versioning(&self, bucket: &str, is_enabled: bool) -> Result<(), String> {
+        for key in 0..KEYS {
+            let answer = self.ask_of(key, &Request::object("PUT", bucket, &key.to_string()).source("x")).await;
+            let id = answer.header("x-amz-version-id");
+            if answer.is_good() && is_enabled == matches!(id, "" | "null") {
+                let shown = if is_enabled { "enabled" } else { "suspended" };
+                return Err(format!("Versioning is shown as {shown}, and key {key} gets the version id {id:?}"));
+            }
+        }
         Ok(())
     }
 

@@ -35,6 +35,8 @@ pub struct Borders {
     pub inline_bytes: u64,
     /// The longest blob; longer objects have several.
     pub blob_bytes: u64,
+    /// What a gateway holds of all objects at once. Slow readers are cut when more is wanted.
+    pub memory_bytes: u64,
 }
 
 impl Calm {

@@ -38,7 +38,7 @@ pub(super) async fn work(calm: &mut Calm) {
     if calm.draws.once_in(2) {
         set_meanwhile(calm, blob).await;
     }
-    if calm.draws.once_in(8) {
+    if calm.draws.once_in(3) && calm.borders.memory_bytes >= 4 * READ_BYTES {
         read_while_deleted(calm).await;
     }
 }

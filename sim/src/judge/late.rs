@@ -6,7 +6,7 @@ use super::{Judge, State, acknowledged, orphans, redundancy};
 use crate::violation::Violation;
 use drive::file_name;
 use node::inspect;
-use protocol::{BlobRef, DriveId, Home, VolumeId};
+use protocol::{BlobRef, Home, VolumeId};
 use rand::Rng;
 use rand::seq::SliceRandom;
 use rand_chacha::ChaCha12Rng;
@@ -17,8 +17,6 @@ use std::ops::Range;
 
 /// Volumes of which a slot is struck.
 const VOLUMES: usize = 3;
-/// Shards of such a slot.
-const SHARDS: usize = 2;
 
 /// Bytes of a shard, or of what describes it, on a drive.
 pub struct Shard {
@@ -36,7 +34,7 @@ impl Judge {
         }
     }
 
-    /// Some shards that records name, all of a volume in one slot.
+    /// Shards of two referenced blobs in each of some volumes. Of one blob no more are chosen than there is parity.
     pub fn some_shards(&self, random: &mut ChaCha12Rng) -> Vec<Shard> {
         let (mut state, drives) = (self.advanced(), self.drives());
         let State { logs, slots, .. } = &mut *state;
@@ -50,13 +48,14 @@ impl Judge {
         let mut found = Vec::new();
         for (volume, mut blobs) in volumes.into_iter().take(VOLUMES) {
             let Some(volume) = inspect::volume(logs.root().rows(), volume) else { continue };
-            let slot = random.random_range(0..volume.slots.len());
-            let drive: DriveId = volume.slots[slot].drive;
-            let Some(place) = drives.get(drive) else { continue };
+            let mut struck: Vec<usize> = (0..volume.slots.len()).collect();
+            struck.shuffle(random);
+            struck.truncate(random.random_range(1..=volume.scheme.parity().max(1)));
             // The last ones of a slot are those that whatever ends too early leaves out.
             blobs.sort_unstable_by_key(|(blob, _)| blob.blob);
             let (last, any) = (blobs.len() - 1, random.random_range(0..blobs.len()));
-            for (blob, home) in [last, any].into_iter().take(SHARDS).map(|at| &blobs[at]) {
+            for (slot, (blob, home)) in struck.into_iter().flat_map(|slot| [last, any].map(|at| (slot, &blobs[at]))) {
+                let Some(place) = drives.get(volume.slots[slot].drive) else { continue };
                 let Ok(shard) = acknowledged::shard(&volume, slot, blob, *home, &drives, slots) else { continue };
                 let bytes = if random.random_bool(0.8) { shard.view.bytes } else { shard.view.fields };
                 found.push(Shard { drive: place.drive.clone(), file: file_name(shard.view.address.at), bytes });

@@ -47,6 +47,7 @@ impl Volumes {
         let mut wrong = self.moved(logs);
         if !self.disagrees {
             wrong.extend(rows::judge_volumes(logs.root().rows()));
+            wrong.extend(inspect::volumes(logs.root().rows()).iter().find_map(|volume| unmarked_risk(volume, drives)));
             self.disagrees = !wrong.is_empty();
         }
         (found, wrong)
@@ -119,6 +120,19 @@ pub fn ahead(epochs: &[(DriveId, SlotAddress, Epoch)], root: &MemoryRows, drives
 pub fn sealed(root: &MemoryRows) -> Vec<Violation> {
     let sealed = inspect::volumes(root).into_iter().filter(|volume| volume.epoch > Epoch(1));
     sealed.map(|volume| Violation::new("sealed-for-nothing", format!("volume {} is at epoch {}", volume.id, volume.epoch))).collect()
+}
+
+/// A volume that would not survive a zone, where an even spread would, must be marked as at risk: only then do its slots move.
+fn unmarked_risk(volume: &Volume, drives: &Drives) -> Option<Violation> {
+    let mut zones: BTreeMap<&str, usize> = drives.iter().map(|(_, place)| (place.zone.as_str(), 0)).collect();
+    for slot in &volume.slots {
+        *zones.entry(&drives.get(slot.drive)?.zone).or_default() += 1;
+    }
+    let parity = volume.scheme.parity();
+    let is_promised = !volume.at_risk && volume.slots.len().div_ceil(zones.len()) <= parity;
+    let (zone, slots) = zones.into_iter().find(|(_, slots)| is_promised && *slots > parity)?;
+    let text = format!("volume {} of {} has {slots} slots in zone {zone}, and is not marked as at risk", volume.id, volume.scheme);
+    Some(Violation::new("risk-is-marked", text))
 }
 
 fn missing_slots(volume: &Volume, drives: &Drives) -> Vec<MissingItem> {

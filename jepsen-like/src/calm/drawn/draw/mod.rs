@@ -83,7 +83,7 @@ impl Drawer {
 
     /// A length around which the server keeps objects in another way, or any.
     fn length(&mut self) -> u64 {
-        let Borders { inline_bytes, blob_bytes } = self.borders;
+        let Borders { inline_bytes, blob_bytes, .. } = self.borders;
         let border = *self.one(&[0, inline_bytes, BLOCK_BYTES, 2 * BLOCK_BYTES, blob_bytes, 2 * blob_bytes]);
         match self.draws.below(4) {
             0 => self.draws.below(5_000),
@@ -248,7 +248,7 @@ mod tests {
     use super::*;
     use crate::s3::Element;
 
-    const BORDERS: Borders = Borders { inline_bytes: 512, blob_bytes: 65_536 };
+    const BORDERS: Borders = Borders { inline_bytes: 512, blob_bytes: 65_536, memory_bytes: 1 << 30 };
 
     /// What a seed asks, with the right answers' statuses and codes, if each answer is as the model has it.
     fn asked(seed: u64) -> Vec<(String, Vec<(u16, &'static str)>)> {
