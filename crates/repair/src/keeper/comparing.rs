@@ -14,7 +14,7 @@ use super::Keeper;
 use futures::future::join_all;
 use placement::Error;
 use protocol::layout::SlotAddress;
-use protocol::{BlobId, DriveId, Epoch, SlotIndex, SlotPlace, Volume, VolumeState};
+use protocol::{BlobId, DriveId, Epoch, SlotIndex, SlotPlace, Volume, VolumeId, VolumeState};
 use runtime::probe;
 use runtime::task::{Task, spawn};
 use runtime::time::{Instant, now, since, sleep, timeout};
@@ -158,7 +158,11 @@ impl Keeper {
     async fn compare_drive(self: Arc<Keeper>, drive: Arc<Drive>, here: SlotPlace, schedule: ComparisonSchedule) {
         let mut looked = DriveSchedule::default();
         let mut never_made = BTreeMap::new();
+        let mut walked = Some(VolumeId(0));
         while drive.disk().closed().is_none() {
+            if let Some(after) = walked {
+                walked = self.note_absent_slots(&drive, here, after).await;
+            }
             self.look_for_absent(&drive, here, &mut never_made).await;
             for (at, slot) in looked.due(&drive) {
                 if drive.disk().closed().is_some() {
@@ -188,7 +192,22 @@ impl Keeper {
         }
     }
 
-    /// Check the absent slots that other nodes asked for. Those that should be here count as damaged. `never_made` remembers slots that
+    /// Note the slots that one page of volumes places on this drive, and that it has no file of. An old copy of a drive lacks all slots
+    /// that were created since, and the other nodes would ask for them only in their next round. Returns where to go on, if anywhere.
+    async fn note_absent_slots(&self, drive: &Arc<Drive>, here: SlotPlace, after: VolumeId) -> Option<VolumeId> {
+        let Ok(page) = self.placement.volumes(after, soon()).await else { return Some(after) };
+        for volume in &page {
+            let slots = indices(volume).map(|slot| SlotAddress { volume: volume.id, generation: volume.generation, slot });
+            for at in slots.filter(|at| is_at(volume, *at, here)) {
+                if matches!(drive.slot(at), Err(storage::Refusal::NotFound)) {
+                    drive.note_absent(at);
+                }
+            }
+        }
+        page.last().map(|last| last.id)
+    }
+
+    /// Check the slots that were noted as absent. Those that should be here count as damaged. `never_made` remembers slots that
     /// were never created, because checking one makes the other nodes check theirs.
     async fn look_for_absent(&self, drive: &Arc<Drive>, here: SlotPlace, never_made: &mut BTreeMap<SlotAddress, Instant>) {
         never_made.retain(|_, until| now() < *until);
