@@ -59,9 +59,12 @@ async fn begin(calm: &mut Calm, object: &Object) -> Upload {
 
 async fn send(calm: &mut Calm, upload: &mut Upload, number: u16, bytes: u64) {
     let content = Content::repeating(calm.content_number(), bytes);
-    let answer = calm
-        .good(upload.request("PUT").query("partNumber", number.to_string()).source(content).payload(crate::s3::Payload::Unsigned))
-        .await;
+    let request = upload.request("PUT").query("partNumber", number.to_string()).source(content).payload(crate::s3::Payload::Unsigned);
+    if calm.draws.once_in(2) {
+        // As by a client that lost the first answer.
+        calm.good(request.clone()).await;
+    }
+    let answer = calm.good(request).await;
     upload.parts.retain(|(there, _)| *there != number);
     upload.parts.push((number, vec![content]));
     upload.parts.sort_by_key(|(number, _)| *number);

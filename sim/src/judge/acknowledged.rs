@@ -91,7 +91,11 @@ pub fn judge(operation: &Operation, drives: &Drives, logs: &Logs, slots: &mut Sl
         found.push(MissingItem::of_the_record(what));
     }
     if let Some(version) = &written.version {
-        found.extend(missing_shards(written, version, &operation.key, drives, logs, slots).into_iter().map(|missing| MissingItem {
+        let mut missing = missing_shards(written, version, &operation.key, drives, logs, slots);
+        // A late answer, such as that to a repeated Complete, may be for a version that was replaced and collected since.
+        let is_living = || logs.living().any(|(of, _, living, _)| of == group && living.revision == written.revision);
+        missing.retain(|missing| missing.drive.is_none() || is_living());
+        found.extend(missing.into_iter().map(|missing| MissingItem {
             what: Violation { text: format!("{who}, but {}", missing.what.text), ..missing.what },
             ..missing
         }));

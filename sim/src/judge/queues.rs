@@ -17,11 +17,13 @@ const ANSWER: Duration = Duration::from_secs(5);
 
 /// With a longer grace for reads, in milliseconds, a run would mostly wait.
 const GRACE_MS_MAX: u64 = 2_000;
+/// A recovered partition collects nothing. The other faults can cost a slot its tombstones, and only the audit deletes those shards again.
+const LEAVE_GARBAGE: [Fault; 6] =
+    [Fault::GroupsRecovered, Fault::OldDriveCopy, Fault::LostWrite, Fault::MisdirectedWrite, Fault::BitRot, Fault::SectorError];
 
 /// Whether the queues must be empty at the end of a run of `plan`: the scenario says so, or the grace is short and every slot comes back.
 pub fn is_expected(scenario: &Scenario, plan: &Plan) -> bool {
-    // A recovered partition collects nothing.
-    let collects = plan.faults.iter().all(|planned| !planned.beyond && planned.fault != Fault::GroupsRecovered);
+    let collects = plan.faults.iter().all(|planned| !planned.beyond && !LEAVE_GARBAGE.contains(&planned.fault));
     let is_soon = plan.knobs.collect_after_ms <= GRACE_MS_MAX && redundancy::expected(scenario, plan).is_some();
     scenario.expect.queues_empty || (collects && is_soon)
 }

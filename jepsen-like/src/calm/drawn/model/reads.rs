@@ -45,7 +45,11 @@ impl Bucket {
             return None;
         }
         let mut faults = Vec::new();
-        if read.range.is_some() && read.part.is_some() {
+        if let Some(range) = read.range.as_ref().filter(|_| read.part.is_some()) {
+            if matches!(bytes(range, 1), Bytes::All) {
+                // S3's documents leave open whether a range that is ignored conflicts with a part number.
+                return None;
+            }
             faults.push((400, "InvalidRequest"));
         }
         if read.part.is_some_and(|part| !(1..=PARTS_MAX).contains(&part)) {
