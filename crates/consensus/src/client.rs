@@ -144,7 +144,7 @@ impl Client {
                     return Ok(reply);
                 }
                 Attempt::Elsewhere(hint, why) => {
-                    if unknown.is_some() && runtime::planted("stranger-17") {
+                    if unknown.is_some() && runtime::planted("redirect-clears-an-unknown-outcome") {
                         unknown = None;
                     }
                     reason = why;

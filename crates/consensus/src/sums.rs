@@ -163,7 +163,7 @@ impl<B: StorageBackend> SummedStorage<B> {
 
 impl<B> std::fmt::Debug for SummedStorage<B> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("Summed(..)")
+        f.write_str("SummedStorage(..)")
     }
 }
 

@@ -172,7 +172,7 @@ impl Catalog {
             return;
         }
         for (blob, fate) in std::mem::take(&mut known.recent) {
-            if matches!(fate, BlobState::Living(_)) && runtime::planted("stranger-18") {
+            if matches!(fate, BlobState::Living(_)) && runtime::planted("rescan-forgets-shards-behind-the-index") {
                 continue;
             }
             if let Some(BlobState::Living(entry)) = recent.insert(blob, fate) {

@@ -62,7 +62,7 @@ struct RootIdentities {
 
 impl fmt::Debug for RootIdentities {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("OfTheRoot(..)")
+        f.write_str("RootIdentities(..)")
     }
 }
 

@@ -34,7 +34,7 @@ impl Reads {
     /// The age of the oldest read.
     pub fn oldest(&self) -> Duration {
         let begun = self.begun();
-        let first = if begun.since.len() > 1 && runtime::planted("stranger-11") {
+        let first = if begun.since.len() > 1 && runtime::planted("newest-read-reported-as-oldest") {
             begun.since.values().next_back()
         } else {
             begun.since.values().next()

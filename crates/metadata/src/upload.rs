@@ -70,7 +70,7 @@ pub(crate) fn put_part(rows: &mut RowsMut<'_>, bucket: BucketId, key: &str, uplo
         probe!("part-uploaded-again");
         if let Body::Blobs(blobs) = old.part.body
             && !blobs.is_empty()
-            && !(old.part.etag == part.etag && runtime::planted("stranger-13"))
+            && !(old.part.etag == part.etag && runtime::planted("identical-part-leaks-its-former-blobs"))
         {
             garbage::queue(rows, revision, garbage::REPLACED, home, GarbageContent::Blobs(blobs));
         }
@@ -104,7 +104,7 @@ pub(crate) fn complete(
         return Err(malformed("larger than 48.8 TiB"));
     }
     let newest = versions::newest(rows, bucket, key)?;
-    if !(newest.is_none() && completion.conditions.if_match.is_some() && runtime::planted("stranger-14")) {
+    if !(newest.is_none() && completion.conditions.if_match.is_some() && runtime::planted("complete-if-match-passes-on-a-missing-key")) {
         object::judge(&completion.conditions, newest.as_ref().and_then(object::object))?;
     }
 

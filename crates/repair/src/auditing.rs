@@ -181,7 +181,7 @@ impl Auditor {
         let mut left = noted.to_vec();
         for asked in noted.chunks(runtime::shrinkable("orphan-batch", ASKED_AT_ONCE, 2)) {
             let named = self.named(asked.iter().map(|(blob, _)| *blob).collect()).await?;
-            if !named.is_empty() && named.len() < asked.len() && runtime::planted("stranger-20") {
+            if !named.is_empty() && named.len() < asked.len() && runtime::planted("audit-spares-only-wholly-named-batches") {
                 continue;
             }
             left.retain(|(blob, _)| !named.contains(blob));

@@ -42,7 +42,7 @@ pub fn scrub(server: Arc<Server>, round: Duration, rounds: Arc<Rounds>) -> Task<
             under_way.retain(|id, _| open.iter().any(|(open, _)| open == id));
             let is_running = !under_way.is_empty();
             for (id, drive) in open {
-                if is_running && !under_way.contains_key(&id) && runtime::planted("stranger-19") {
+                if is_running && !under_way.contains_key(&id) && runtime::planted("drive-added-later-never-scrubbed") {
                     continue;
                 }
                 let is_known = under_way.get(&id).is_some_and(|(known, _)| known.ptr_eq(&Arc::downgrade(&drive)));

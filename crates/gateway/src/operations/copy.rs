@@ -179,7 +179,7 @@ impl Operations {
         let record = &current.record;
         match conditions.judge(&record.etag, record.modified_ms) {
             Verdict::Proceed => {}
-            Verdict::NotModified if runtime::planted("stranger-12") => {}
+            Verdict::NotModified if runtime::planted("unmodified-source-copied") => {}
             Verdict::NotModified | Verdict::Failed => {
                 return Err(s3_error!(PreconditionFailed, "At least one of the pre-conditions you specified did not hold"));
             }

@@ -58,7 +58,7 @@ impl Roster {
 
     /// Nothing is known of changes up to `revision`.
     pub fn doubt(&mut self, revision: u64) {
-        self.covered &= self.revision >= revision || (self.covered && planted("stranger-15"));
+        self.covered &= self.revision >= revision || (self.covered && planted("identities-trusted-across-a-gap-in-the-watch"));
     }
 
     /// The answer to a watch request sent at `asked` was applied in full.

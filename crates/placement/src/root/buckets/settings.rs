@@ -70,7 +70,11 @@ pub(crate) fn begin_set_lifecycle(
         runtime::probe!("placement: a setting of a lifecycle overtakes another");
     }
     counters.attempt += 1;
-    let attempt = if row.setting.is_some() && runtime::planted("stranger-16") { bucket.attempt } else { counters.attempt };
+    let attempt = if row.setting.is_some() && runtime::planted("overtaking-lifecycle-shares-the-attempt") {
+        bucket.attempt
+    } else {
+        counters.attempt
+    };
     let bucket = Bucket { attempt, ..bucket };
     buckets::store(rows, &bucket);
     let row = LifecycleRow { setting: Some(setting), ..row };
