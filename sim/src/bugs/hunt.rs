@@ -313,12 +313,12 @@ mod tests {
         for jobs in [1, 2, 5] {
             let mut hunt = hunt(&["first", "third", "never"], 10);
             let with = drive(&mut hunt, jobs, |run| {
-                let fails = run.bugs.iter().any(|bug| bug == "first" || bug == "third" && seed(run).1 >= 2);
+                let fails = run.bugs.iter().any(|bug| bug == "first" || bug == "third" && seed(run).1 >= 3);
                 outcome(if fails { &["lost"] } else { &[] }, &["first", "third", "never"])
             });
             let expected = [
-                "first found after 1 seeds (seed 1, scenario a: lost)",
-                "third found after 3 seeds (seed 2, scenario a: lost)",
+                "first found after 1 seeds (seed 1, scenario b: lost)",
+                "third found after 3 seeds (seed 3, scenario b: lost)",
                 "never missed (10 seeds; its code was reached in 10 of them)",
             ];
             assert_eq!((hunt.verdicts(), hunt.found()), (expected.map(str::to_owned).to_vec(), (2, 3)), "{jobs} at once");
@@ -343,9 +343,9 @@ mod tests {
     fn bugs_that_were_tried_alone_are_tried_together_until_one_alone_fails() {
         let bugs = ["a", "b", "c", "d", "e", "f", "g", "h"];
         let mut hunt = hunt(&bugs, 10);
-        let rare = |run: &Run| run.bugs.iter().any(|bug| bug == "f") && seed(run) == ("b", 4);
+        let rare = |run: &Run| run.bugs.iter().any(|bug| bug == "f") && seed(run) == ("a", 8);
         let with = drive(&mut hunt, 1, |run| outcome(if rare(run) { &["lost"] } else { &[] }, &bugs));
-        assert_eq!(hunt.verdicts()[0], "f found after 8 seeds (seed 4, scenario b: lost)");
+        assert_eq!(hunt.verdicts()[0], "f found after 8 seeds (seed 8, scenario a: lost)");
         // Each alone at the first place, all at each other, and three times two halves.
         assert_eq!(with.len(), 8 + 9 + 6);
         assert!(hunt.verdicts()[1..].iter().all(|verdict| verdict.contains("missed (10 seeds; its code was reached in 10 of them)")));
