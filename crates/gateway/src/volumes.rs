@@ -27,6 +27,8 @@ const ANSWER_COUNTS: Duration = Duration::from_secs(1);
 const BUILD_WAIT: Duration = Duration::from_millis(1200);
 /// New volumes tried in one go.
 const BUILDS_MAX: usize = 3;
+/// Pause before the root is asked again for a volume that was changing.
+const CHANGE_PAUSE: Duration = Duration::from_millis(50);
 /// Interval between attempts to have another volume open.
 const SPREAD_EVERY: Duration = Duration::from_secs(5);
 
@@ -82,6 +84,11 @@ impl From<placement::Error> for Error {
     fn from(error: placement::Error) -> Error {
         match error {
             placement::Error::CannotPlace { scheme, missing } => Error::CannotPlace { scheme, missing },
+            // A volume was sealed, or a drive declared lost, between the choice and its entry. The client is not at fault.
+            placement::Error::Refused(why) => {
+                tracing::info!(%why, "the root group refused a volume");
+                Error::Changing
+            }
             other => Error::Placement(other),
         }
     }
@@ -132,7 +139,12 @@ impl Volumes {
         if counts(&self.state()) {
             return Ok(());
         }
-        self.obtain(&[], &FailedTargets::default(), deadline).await?;
+        while let Err(error) = self.obtain(&[], &FailedTargets::default(), deadline).await {
+            if !matches!(error, Error::Changing) || runtime::time::now() + CHANGE_PAUSE >= deadline {
+                return Err(error);
+            }
+            runtime::time::sleep(CHANGE_PAUSE).await;
+        }
         self.state().writable_until = Some(runtime::time::now() + ANSWER_COUNTS);
         Ok(())
     }

@@ -123,6 +123,10 @@ impl RootLeader {
             Err(error) => {
                 // It may have been entered all the same.
                 self.look_again();
+                if matches!(error, Error::Refused(_)) {
+                    // A drive was declared lost since the last reading. The next choice must not fall on it again.
+                    let _ = self.read_drives(limit).await;
+                }
                 if meanwhile.is_empty() { Err(error) } else { Ok(meanwhile) }
             }
         }
