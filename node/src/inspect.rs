@@ -5,7 +5,7 @@ use consensus::rows::MemoryRows;
 use placement::commands::{Answer, Query, Reply};
 pub use placement::root::time::{AGREE_MS as CLUSTER_TIME_AGREE_MS, STEP_MS_MAX as CLUSTER_TIME_STEP_MS_MAX};
 pub use placement::{Bucket, IDENTITY_AGE_MAX, Identity};
-use protocol::{DriveId, ROOT, Volume, VolumeId, VolumeState, wire};
+use protocol::{DriveId, Lifecycle, ROOT, Volume, VolumeId, VolumeState, wire};
 
 /// The volume in these rows of the root group.
 pub fn volume(root: &MemoryRows, volume: VolumeId) -> Option<Volume> {
@@ -119,6 +119,14 @@ pub fn cluster_time_ms(root: &MemoryRows) -> u64 {
 pub fn bucket(root: &MemoryRows, name: &str) -> Option<Bucket> {
     match ask(root, &Query::Bucket { name: name.to_string() })? {
         Reply::Bucket(bucket) => Some(bucket),
+        _ => None,
+    }
+}
+
+/// The lifecycle of the bucket of this name in these rows of the root group. `None` while it is being set, or without such a bucket.
+pub fn settled_lifecycle(root: &MemoryRows, name: &str) -> Option<Lifecycle> {
+    match ask(root, &Query::BucketLifecycle { name: name.to_string() })? {
+        Reply::Lifecycle(lifecycle) if lifecycle.setting.is_none() => Some(lifecycle.set),
         _ => None,
     }
 }

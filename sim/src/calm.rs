@@ -22,6 +22,8 @@ use std::time::Duration;
 const SERVES_WITHIN: Duration = Duration::from_secs(60);
 /// What arrives at a gateway that is far from all nodes is so long on its way, in milliseconds: less than a change may take, and much longer than a client needs to ask for it.
 const FAR_MS: std::ops::Range<u64> = 250..350;
+/// Identities are changed for so long while a gateway is cut off.
+const CHANGES_MISSED: Duration = Duration::from_secs(5);
 /// What a run does beside all that each one does: time is not free.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Extra {
@@ -63,6 +65,7 @@ pub async fn work(
     let nodes = nodes(cluster);
     let mut random = stream_for(plan.seed, "calm extra", 0, 0);
     let extra = EXTRAS[random.random_range(0..EXTRAS.len())];
+    let mut found = judge.caches_are_current().await;
     let rotting = late::begin(judge, plan).await;
     let operator = (!plan.knobs.identities && random.random()).then(|| cluster.operator());
     let ended = {
@@ -79,20 +82,26 @@ pub async fn work(
             calm
         })
         .await;
-    let mut found = ended.await;
+    found.extend(ended.await);
     if let Some(rotting) = rotting {
         found.extend(late::ends(judge, plan, rotting).await);
     }
     let looking = StatusRoute { cluster, judge, machine: asking };
     match extra {
         Extra::FarAway => {}
-        Extra::CutOff => found.extend(looking.cut_off(&mut random).await),
+        Extra::CutOff => {
+            // The gateway that is cut off misses these changes.
+            let changing = asking.spawn(identities::work(cluster.operator(), Arc::default(), time::now() + CHANGES_MISSED));
+            found.extend(looking.cut_off(&mut random).await);
+            changing.await;
+        }
         Extra::Said => found.extend(looking.in_the_calm(&mut random).await),
     }
     let is_without = extra == Extra::Said && judge.may_make_slots();
     if is_without {
         found.extend(looking.without_a_drive(&mut random).await);
     }
+    found.extend(judge.caches_are_current().await);
     let mut random = stream_for(plan.seed, "calm strike", 0, 0);
     let zone = random.random_range(0..plan.shape.zones);
     // Slots that came to other drives meanwhile may leave too few elsewhere without a zone.

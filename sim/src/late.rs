@@ -30,6 +30,7 @@ pub async fn begin(judge: &Arc<Judge>, plan: &Plan) -> Option<Task<()>> {
     let (judge, mut random) = (judge.clone(), stream_for(plan.seed, "late", 0, 0));
     Some(spawn(async move {
         time::sleep(Duration::from_millis(random.random_range(LATE_MS))).await;
+        judge.rot_indexes(&mut random);
         for shard in judge.some_shards(&mut random) {
             let length = shard.bytes.end - shard.bytes.start;
             let within = random.random_range(0..length.max(1));

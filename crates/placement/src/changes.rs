@@ -171,7 +171,8 @@ impl Default for Changes {
     fn default() -> Changes {
         let (signal, _) = watch::channel(0);
         let places = Arc::new(Semaphore::new(WATCHERS_MAX));
-        Changes { inner: Arc::new(Inner { ring: Mutex::new(ChangeRing::new(BOUNDS)), signal, places }) }
+        let bounds = runtime::shrinkable("change-ring", BOUNDS, Bounds { changes: 3, page_changes: 2, ..BOUNDS });
+        Changes { inner: Arc::new(Inner { ring: Mutex::new(ChangeRing::new(bounds)), signal, places }) }
     }
 }
 

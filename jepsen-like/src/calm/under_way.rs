@@ -8,7 +8,7 @@ use runtime::time;
 
 use super::ask::{Answer, Calm};
 use super::object::Object;
-use crate::s3::{Payload, Request, Tamper, Verifier};
+use crate::s3::{Client, Payload, Request, Tamper, Verifier};
 
 /// Pieces of a body, and the pause between two of them: other requests are done long before it has come.
 const PIECES: u64 = 8;
@@ -121,6 +121,10 @@ async fn read_while_deleted(calm: &mut Calm) {
     let bucket = calm.bucket("read-while-deleted").await;
     let mut object = calm.object(&bucket, "read slowly", READ_BYTES);
     calm.put(&mut object).await;
+    let mut other = (calm.borders.memory_bytes >= 16 * READ_BYTES).then(|| calm.object(&bucket, "read beside it", READ_BYTES));
+    if let Some(other) = &mut other {
+        calm.put(other).await;
+    }
     let client = calm.client();
     let mut verifier = Verifier::of(object.contents.clone());
     let reading = async {
@@ -133,12 +137,25 @@ async fn read_while_deleted(calm: &mut Calm) {
     };
     let deleting = async {
         time::sleep(BEGUN).await;
-        calm.ask_of(0, &object.request("DELETE")).await
+        let deleted = calm.ask_of(0, &object.request("DELETE")).await;
+        if let Some(other) = &other {
+            begin_reads(&client, other).await;
+        }
+        deleted
     };
     let (read, deleted) = join(reading, deleting).await;
     calm.same(&deleted, "whether it is done", deleted.is_good(), true);
     if let Err(error) = read {
         calm.find("right-answer", format!("a GET of {bucket}/{} that began before it was deleted: {error}", object.key));
+    }
+}
+
+/// Keep a young read under way at the gateway of `client` for [`READ_TIME`], as a busy gateway has. Each is broken off.
+async fn begin_reads(client: &Client, object: &Object) {
+    let (until, mut _under_way) = (time::now() + READ_TIME, None);
+    while time::now() < until {
+        _under_way = client.call(&object.request("GET")).await.ok();
+        time::sleep(READ_TIME / 10).await;
     }
 }
 

@@ -1,6 +1,9 @@
-//! Checks that an abandoned creation, deletion or setting of a bucket is soon finished.
+//! Checks that an abandoned creation, deletion or setting of a bucket is soon finished, and that partitions obey the lifecycle which
+//! clients are shown.
 
+use super::logs::Logs;
 use crate::violation::Violation;
+use node::inspect;
 use runtime::time;
 use std::time::Duration;
 
@@ -18,4 +21,21 @@ pub async fn judge(unfinished: impl Fn() -> Vec<String>) -> Vec<Violation> {
         }
         time::sleep(Duration::from_secs(1)).await;
     }
+}
+
+/// Partitions whose lifecycle differs from the root group's. No answer shows that, until objects expire by a rule that was removed.
+pub fn lifecycles_differ(logs: &Logs) -> Vec<Violation> {
+    // A recovered group may have lost the last setting.
+    if !logs.sees_all() || !logs.founded_anew().is_empty() {
+        return Vec::new();
+    }
+    let mut found = Vec::new();
+    for bucket in inspect::buckets(logs.root().rows()) {
+        let Some(shown) = inspect::settled_lifecycle(logs.root().rows(), &bucket.name) else { continue };
+        for group in bucket.partitions.iter().filter(|group| logs.witness(**group).lifecycle_rules(bucket.id) != shown.rules) {
+            let text = format!("group {group} obeys another lifecycle of {} than clients are shown", bucket.name);
+            found.push(Violation::new("lifecycle-as-shown", text));
+        }
+    }
+    found
 }

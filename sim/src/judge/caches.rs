@@ -1,5 +1,6 @@
 //! Checks that cached root rows are current once changes stop. A node that follows the root's changes trusts its cache at any age.
 
+use super::Judge;
 use crate::cluster::Cluster;
 use crate::violation::Violation;
 use consensus::rows::MemoryRows;
@@ -16,15 +17,21 @@ const WITHIN: Duration = Duration::from_secs(15);
 const PAUSE: Duration = Duration::from_millis(100);
 
 /// What one node takes for granted.
-pub(super) struct NodeCache {
+struct NodeCache {
     node: usize,
     buckets: Vec<Arc<node::inspect::Bucket>>,
     volumes: Vec<Arc<Volume>>,
     identities: Option<Vec<node::inspect::Identity>>,
 }
 
-/// Whether what each node that runs takes for granted comes to be what the rows are.
-pub(super) async fn judge(cluster: &Cluster, differing: impl Fn(&NodeCache) -> Vec<String>) -> Vec<Violation> {
+impl Judge {
+    /// Whether the caches of all running nodes come to agree with the root group's rows. Ask before a restart empties them.
+    pub async fn caches_are_current(&self) -> Vec<Violation> {
+        judge(&self.cluster, |kept| differing(kept, self.advanced().logs.root().rows())).await
+    }
+}
+
+async fn judge(cluster: &Cluster, differing: impl Fn(&NodeCache) -> Vec<String>) -> Vec<Violation> {
     let deadline = time::now() + WITHIN;
     loop {
         let mut wrong = Vec::new();
@@ -42,7 +49,7 @@ pub(super) async fn judge(cluster: &Cluster, differing: impl Fn(&NodeCache) -> V
 }
 
 /// Where it is not what the rows of the root group are.
-pub(super) fn differing(kept: &NodeCache, root: &MemoryRows) -> Vec<String> {
+fn differing(kept: &NodeCache, root: &MemoryRows) -> Vec<String> {
     let (mut found, node) = (Vec::new(), kept.node + 1);
     for bucket in &kept.buckets {
         let row = node::inspect::bucket(root, &bucket.name);

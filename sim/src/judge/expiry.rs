@@ -104,6 +104,11 @@ impl Expiry {
         Vec::new()
     }
 
+    /// The rules that were last set for `bucket`.
+    pub fn rules(&self, bucket: BucketId) -> &[Rule] {
+        self.lifecycles.get(&bucket).map_or(&[], |lifecycle| &lifecycle.rules)
+    }
+
     /// Readings of cluster time since the last call.
     pub fn take_readings(&mut self) -> Vec<u64> {
         std::mem::take(&mut self.readings)

@@ -6,7 +6,7 @@ use super::{Judge, State, acknowledged, orphans, redundancy};
 use crate::violation::Violation;
 use drive::file_name;
 use node::inspect;
-use protocol::{BlobRef, Home, VolumeId};
+use protocol::{BlobRef, DriveId, Home, VolumeId};
 use rand::Rng;
 use rand::seq::SliceRandom;
 use rand_chacha::ChaCha12Rng;
@@ -45,11 +45,14 @@ impl Judge {
         }
         let mut volumes: Vec<(VolumeId, Vec<(BlobRef, Home)>)> = volumes.into_iter().collect();
         volumes.shuffle(random);
+        let replacements: Vec<DriveId> = inspect::new_drives(logs.root().rows()).into_iter().map(|(_, new)| new).collect();
         let mut found = Vec::new();
         for (volume, mut blobs) in volumes.into_iter().take(VOLUMES) {
             let Some(volume) = inspect::volume(logs.root().rows(), volume) else { continue };
             let mut struck: Vec<usize> = (0..volume.slots.len()).collect();
             struck.shuffle(random);
+            // Drives that joined a running node come first: background work may have overlooked them.
+            struck.sort_by_key(|slot| !replacements.contains(&volume.slots[*slot].drive));
             struck.truncate(random.random_range(1..=volume.scheme.parity().max(1)));
             // The last ones of a slot are those that whatever ends too early leaves out.
             blobs.sort_unstable_by_key(|(blob, _)| blob.blob);
@@ -62,6 +65,18 @@ impl Judge {
             }
         }
         found
+    }
+
+    /// Rot a byte in half of all slot indexes, on every drive. An index is only a cache, so this costs no redundancy.
+    pub fn rot_indexes(&self, random: &mut ChaCha12Rng) {
+        for (_, place) in self.drives().iter() {
+            for file in place.drive.files().into_iter().filter(|file| file.name.ends_with(".index") && file.bytes > 0) {
+                if random.random() {
+                    // A drive that is gone has nothing to rot.
+                    let _ = place.drive.rot(&file.name, random.random_range(0..file.bytes), 1, random);
+                }
+            }
+        }
     }
 
     /// Whether every version that a key has is whole on the raw drives by `deadline`.

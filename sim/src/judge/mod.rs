@@ -363,9 +363,10 @@ impl Judge {
         let mut found = replicas::compare(&self.cluster, &self.drives(), &touched, placed).await;
         found.extend(replicas::compare_rows(&self.cluster, &touched).await);
         found.extend(log_files::judge(&self.cluster, &self.drives(), &touched).await);
-        found.extend(caches::judge(&self.cluster, |kept| caches::differing(kept, self.advanced().logs.root().rows())).await);
+        found.extend(self.caches_are_current().await);
         if !self.beyond_budget() {
             found.extend(buckets::judge(|| node::inspect::unfinished_buckets(self.advanced().logs.root().rows())).await);
+            found.extend(buckets::lifecycles_differ(&self.advanced().logs));
         }
         if self.scenario.expect.memory_bounded {
             found.extend(memory::judge(&self.cluster).await);

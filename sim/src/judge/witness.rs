@@ -12,6 +12,7 @@ use consensus::{Change, StateMachine};
 use metadata::commands::{Command, Reply};
 use metadata::rows::{PartRow, decode};
 use metadata::{AppliedWrite, CompletedUpload, keys};
+use protocol::lifecycle::Rule;
 use protocol::{BlobId, BlobRef, Body, BucketId, GroupId, Home, Record, Revision, wire};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -99,6 +100,11 @@ impl Witness {
     /// Blobs that were named since the last call, and by which homes.
     pub fn take_named(&mut self) -> Vec<(BlobId, Home)> {
         self.rules.take_named()
+    }
+
+    /// The lifecycle rules that this partition obeys for `bucket`.
+    pub fn lifecycle_rules(&self, bucket: BucketId) -> &[Rule] {
+        self.expiry.rules(bucket)
     }
 
     /// Readings of cluster time that commands brought since the last call.
