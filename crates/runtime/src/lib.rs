@@ -11,6 +11,7 @@ pub mod rpc;
 pub mod sync;
 pub mod task;
 pub mod time;
+pub mod tls;
 
 #[cfg_attr(madsim, path = "simulated/mod.rs")]
 #[cfg_attr(not(madsim), path = "production/mod.rs")]

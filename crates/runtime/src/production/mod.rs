@@ -4,6 +4,8 @@
 mod disk;
 mod net;
 pub(crate) mod process;
+pub(crate) mod tls;
+mod validity;
 
 pub(crate) use disk::{files_left, open_folder, syncs};
 pub(crate) use net::{TcpListener, TcpStream};

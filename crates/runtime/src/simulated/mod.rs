@@ -21,6 +21,7 @@ mod present;
 mod probes;
 pub(crate) mod process;
 mod run;
+pub(crate) mod tls;
 mod waypoint;
 
 pub use clock::{Clock, DRIFT_PPM_MAX};

@@ -3,3 +3,4 @@
 
 mod folder;
 mod rpc;
+mod tls;

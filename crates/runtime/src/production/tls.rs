@@ -1,0 +1,102 @@
+//! TLS by rustls, with the ciphers of ring.
+
+use std::io;
+use std::ops::Range;
+use std::sync::Arc;
+
+use ::time::OffsetDateTime;
+use rcgen::{CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, KeyPair};
+use tokio_rustls::rustls::crypto::CryptoProvider;
+use tokio_rustls::rustls::pki_types::pem::PemObject;
+use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
+use tokio_rustls::rustls::server::ParsedCertificate;
+use tokio_rustls::rustls::{self, ClientConfig, RootCertStore, ServerConfig};
+use tokio_rustls::{TlsAcceptor, TlsConnector};
+
+use super::validity;
+use crate::io::Duplex;
+
+pub(crate) struct Certificate {
+    acceptor: TlsAcceptor,
+    leaf: CertificateDer<'static>,
+    valid_ms: Range<u64>,
+}
+
+impl Certificate {
+    pub fn parse(chain: &str, key: &str) -> io::Result<Certificate> {
+        let chain = certificates(chain)?;
+        let leaf = chain[0].clone();
+        let not_x509 = || invalid("the first certificate is not valid X.509 of version 3");
+        let valid_ms = validity::read(&leaf).ok_or_else(not_x509)?;
+        // The parser's own errors may quote a line.
+        let key = PrivateKeyDer::from_pem_slice(key.as_bytes()).map_err(|_| invalid("the key must be PEM, without a passphrase"))?;
+        let builder = ServerConfig::builder_with_provider(provider()).with_safe_default_protocol_versions();
+        let config = builder.map_err(io::Error::other)?.with_no_client_auth().with_single_cert(chain, key);
+        let mut config = config.map_err(|error| match error {
+            rustls::Error::InconsistentKeys(_) => invalid("the key does not belong to the first certificate"),
+            rustls::Error::InvalidCertificate(_) => not_x509(),
+            _ => invalid("the key must be RSA of 2048 to 4096 bits, ECDSA on P-256 or P-384, or Ed25519"),
+        })?;
+        // A client that offers only other protocols is refused, and some health checks speak HTTP/1.0.
+        config.alpn_protocols = vec![b"http/1.1".to_vec(), b"http/1.0".to_vec()];
+        Ok(Certificate { acceptor: TlsAcceptor::from(Arc::new(config)), leaf, valid_ms })
+    }
+
+    pub fn valid_ms(&self) -> Range<u64> {
+        self.valid_ms.clone()
+    }
+
+    pub fn covers(&self, name: &str) -> bool {
+        let (Ok(leaf), Ok(name)) = (ParsedCertificate::try_from(&self.leaf), server_name(name)) else { return false };
+        rustls::client::verify_server_name(&leaf, &name).is_ok()
+    }
+
+    pub async fn accept(&self, stream: Box<dyn Duplex>) -> io::Result<Box<dyn Duplex>> {
+        Ok(Box::new(self.acceptor.accept(stream).await?))
+    }
+}
+
+/// Certificate and key. `number` makes the subject unique: clients look trusted certificates up by it.
+pub(crate) fn self_signed(names: &[String], valid_ms: Range<u64>, number: u64) -> io::Result<(String, String)> {
+    for name in names {
+        server_name(name)?;
+    }
+    let at = |ms: u64| OffsetDateTime::from_unix_timestamp_nanos(i128::from(ms) * 1_000_000).map_err(io::Error::other);
+    let mut params = CertificateParams::new(names).map_err(io::Error::other)?;
+    (params.not_before, params.not_after) = (at(valid_ms.start)?, at(valid_ms.end)?);
+    params.distinguished_name.push(DnType::CommonName, format!("Keepstone {number:016x}"));
+    params.is_ca = IsCa::ExplicitNoCa;
+    params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
+    params.use_authority_key_identifier_extension = true;
+    let key = KeyPair::generate().map_err(io::Error::other)?;
+    Ok((params.self_signed(&key).map_err(io::Error::other)?.pem(), key.serialize_pem()))
+}
+
+pub(crate) async fn connect(stream: Box<dyn Duplex>, name: &str, trusted: &str) -> io::Result<Box<dyn Duplex>> {
+    let mut roots = RootCertStore::empty();
+    for certificate in certificates(trusted)? {
+        roots.add(certificate).map_err(io::Error::other)?;
+    }
+    let builder = ClientConfig::builder_with_provider(provider()).with_safe_default_protocol_versions();
+    let config = builder.map_err(io::Error::other)?.with_root_certificates(roots).with_no_client_auth();
+    Ok(Box::new(TlsConnector::from(Arc::new(config)).connect(server_name(name)?, stream).await?))
+}
+
+#[allow(deprecated, reason = "rustls deprecates ring because it has no post-quantum key exchange; docs/tls.md names that limit")]
+fn provider() -> Arc<CryptoProvider> {
+    Arc::new(rustls::crypto::ring::default_provider())
+}
+
+/// At least one.
+fn certificates(pem: &str) -> io::Result<Vec<CertificateDer<'static>>> {
+    let all: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem.as_bytes()).collect();
+    all.ok().filter(|all| !all.is_empty()).ok_or_else(|| invalid("the certificate must be PEM, from BEGIN CERTIFICATE to END CERTIFICATE"))
+}
+
+fn server_name(name: &str) -> io::Result<ServerName<'static>> {
+    ServerName::try_from(name.to_owned()).map_err(|_| invalid(&format!("`{name}` is neither a host name nor an IP address")))
+}
+
+fn invalid(reason: &str) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidInput, reason)
+}
