@@ -100,6 +100,10 @@ pub struct S3 {
     pub listen: SocketAddr,
     /// File with `access_key` and `secret_key`, mode 0600, relative to the node's file.
     pub credentials_file: PathBuf,
+    /// PEM file with the certificate chain, relative to the node's file. With it and `tls_key`, the port serves HTTPS only.
+    pub tls_certificate: Option<PathBuf>,
+    /// PEM file with the certificate's private key, mode 0600, relative to the node's file.
+    pub tls_key: Option<PathBuf>,
     /// Base domains of virtual-host style requests (`bucket.domain`); all others are path style.
     #[serde(default)]
     pub domains: Vec<String>,

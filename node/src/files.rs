@@ -3,11 +3,15 @@
 
 use node::config::{self, ClusterFile, Credentials, NodeFile};
 use runtime::rpc::Secret;
+use runtime::tls::Pem;
 use std::fs::{self, File, OpenOptions};
 use std::io::Write;
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+
+/// Most bytes of a certificate chain or a key.
+const PEM_BYTES_MAX: u64 = 256 << 10;
 
 /// A file of the operator cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -48,6 +52,28 @@ pub fn read_cluster_secret(path: &Path) -> Result<Secret, Error> {
     Ok(Secret(Arc::from(bytes)))
 }
 
+/// Read a certificate chain and its key, which must be private.
+pub fn read_pem(chain: &Path, key: &Path) -> Result<Pem, Error> {
+    let read = |path: &Path| {
+        let failed = |error: std::io::Error| Error::Read { path: path.to_path_buf(), reason: error.to_string() };
+        // A pipe could be read only once, and would block the next look.
+        let metadata = fs::metadata(path).map_err(failed)?;
+        if !metadata.is_file() || metadata.len() > PEM_BYTES_MAX {
+            let reason = format!("a PEM file of at most {} KiB is needed", PEM_BYTES_MAX >> 10);
+            return Err(Error::Content { path: path.to_path_buf(), reason });
+        }
+        Ok(String::from_utf8_lossy(&fs::read(path).map_err(failed)?).into_owned())
+    };
+    check_private(key)?;
+    Ok(Pem { chain: read(chain)?, key: read(key)? })
+}
+
+/// Write the key, and then the chain, which everybody may read. So a first chain never exists without its key.
+pub fn write_pem(chain: &Path, key: &Path, pem: &Pem) -> Result<(), Error> {
+    write_secret(key, &pem.key)?;
+    write_durably(chain, &pem.chain, 0o644)
+}
+
 /// A random cluster secret, in the format of its file.
 pub fn new_cluster_secret() -> String {
     let mut secret = [0; 32];
@@ -76,6 +102,8 @@ pub struct NodeConfig {
     pub secret: Secret,
     pub credentials: Credentials,
     pub drives: Vec<PathBuf>,
+    /// The files of certificate chain and key. Only a node that runs reads them.
+    pub tls: Option<(PathBuf, PathBuf)>,
 }
 
 /// Read the node's file and all that it names.
@@ -86,7 +114,15 @@ pub fn read_node_config(path: &Path) -> Result<NodeConfig, Error> {
     let secret = read_cluster_secret(&beside(&cluster_path, &cluster.secret_file))?;
     let credentials = read_secret_toml(&beside(path, &file.s3.credentials_file))?;
     let drives = file.drives.iter().map(|drive| beside(path, drive)).collect();
-    Ok(NodeConfig { file, cluster, secret, credentials, drives })
+    let tls = match (&file.s3.tls_certificate, &file.s3.tls_key) {
+        (Some(chain), Some(key)) => Some((beside(path, chain), beside(path, key))),
+        (None, None) => None,
+        _ => {
+            let reason = "`[s3]` needs both `tls_certificate` and `tls_key`, or neither".to_string();
+            return Err(Error::Content { path: path.to_path_buf(), reason });
+        }
+    };
+    Ok(NodeConfig { file, cluster, secret, credentials, drives, tls })
 }
 
 /// `relative` as seen from the folder of `file`.
@@ -96,10 +132,14 @@ fn beside(file: &Path, relative: &Path) -> PathBuf {
 
 /// Write a file with mode 0600, durably and as a whole.
 pub fn write_secret(path: &Path, content: &str) -> Result<(), Error> {
+    write_durably(path, content, 0o600)
+}
+
+fn write_durably(path: &Path, content: &str, mode: u32) -> Result<(), Error> {
     let failed = |error: std::io::Error| Error::Write { path: path.to_path_buf(), reason: error.to_string() };
     let draft = path.with_extension("draft");
     let mut file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&draft).map_err(failed)?;
-    file.set_permissions(fs::Permissions::from_mode(0o600)).map_err(failed)?;
+    file.set_permissions(fs::Permissions::from_mode(mode)).map_err(failed)?;
     file.write_all(content.as_bytes()).and_then(|()| file.sync_all()).map_err(failed)?;
     fs::rename(&draft, path).map_err(failed)?;
     let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));

@@ -3,11 +3,14 @@
 // Must come first: its `println!` shadows the standard one in the modules below.
 #[macro_use]
 mod output;
+mod certificate;
 mod files;
 mod identities;
 mod new_drive;
+mod tls_flags;
 mod up;
 
+use certificate::CertificateFiles;
 use clap::{Parser, Subcommand};
 use node::operator::{Operator, line};
 use node::{drives, founding, recover, settings};
@@ -38,7 +41,7 @@ struct Cli {
 
 #[derive(Subcommand)]
 enum Command {
-    Up(Up),
+    Up(Box<Up>),
     /// Format this node's drives for a NEW cluster. Run it once, before the cluster's first start
     Bootstrap {
         /// The node's configuration file
@@ -165,7 +168,7 @@ fn main() -> ExitCode {
     }
     let outcome = runtime::process::block_on(async move {
         match cli.command {
-            Command::Up(up) => run_up(up).await,
+            Command::Up(up) => run_up(*up).await,
             Command::Bootstrap { config } => bootstrap(&config).await,
             Command::Group { command: Group::Inspect { drives } } => inspect_groups(&drives),
             Command::Group { command: Group::Recover { group, lost, from, apply, drives } } => {
@@ -218,7 +221,7 @@ async fn run_up(up: Up) -> Result<(), Failure> {
     let status_file = up.status_file.clone();
     let running = up.start().await?;
     print!("{}", running.banner);
-    run_until_stopped(running.node, status_file).await
+    run_until_stopped(running.node, running.certificate, status_file).await
 }
 
 async fn bootstrap(config: &Path) -> Result<(), Failure> {
@@ -386,6 +389,12 @@ async fn run_node(config: &Path, status_file: Option<PathBuf>) -> Result<(), Fai
     let mut gateway = up::gateway_settings(s3.listen, &cluster.region, &config.credentials, s3.domains.clone(), s3.presigned_v2);
     gateway.bytes_max = s3.bytes_max;
     gateway.connections_max = s3.connections_max;
+    let certificate = config.tls.as_ref().map(|(chain, key)| CertificateFiles::open(chain, key)).transpose()?;
+    gateway.tls = certificate.as_ref().map(CertificateFiles::acceptor);
+    if certificate.is_none() {
+        certificate::warn_if_exposed(s3.listen, "set `tls_certificate` and `tls_key` under `[s3]`");
+    }
+    let scheme = if certificate.is_some() { "https" } else { "http" };
     let settings = settings::Settings {
         node,
         secret: config.secret.clone(),
@@ -415,7 +424,7 @@ async fn run_node(config: &Path, status_file: Option<PathBuf>) -> Result<(), Fai
     println!("node {node} runs; waiting for a quorum of the root group");
     let waiting = async {
         let endpoint = running.ready().await.map_err(|error| format!("{error}; see `[s3]` in the node's configuration file"))?;
-        println!("node {node} serves S3 at http://{endpoint}");
+        println!("node {node} serves S3 at {scheme}://{endpoint}");
         running.metrics_address().filter(|_| told.is_none()).into_iter().for_each(tell_metrics);
         if let Some(founded) = running.region().filter(|founded| *founded != configured) {
             eprintln!("keepstone: the cluster's file says region {configured}: the cluster keeps its original region, {founded}");
@@ -426,10 +435,17 @@ async fn run_node(config: &Path, status_file: Option<PathBuf>) -> Result<(), Fai
         stopped = runtime::process::stop_requested() => { stopped?; return shut_down(running).await; }
         served = waiting => served?,
     }
-    run_until_stopped(running, status_file).await
+    run_until_stopped(running, certificate, status_file).await
 }
 
-async fn run_until_stopped(node: node::Node, status_file: Option<PathBuf>) -> Result<(), Failure> {
+async fn run_until_stopped(node: node::Node, certificate: Option<CertificateFiles>, status_file: Option<PathBuf>) -> Result<(), Failure> {
+    // Not a task: a slow file system must not hold up a thread that serves requests.
+    let reloading = async {
+        match certificate {
+            Some(certificate) => certificate.watch().await,
+            None => std::future::pending().await,
+        }
+    };
     let status = async {
         match &status_file {
             Some(path) => loop {
@@ -444,6 +460,7 @@ async fn run_until_stopped(node: node::Node, status_file: Option<PathBuf>) -> Re
     runtime::select! {
         stopped = runtime::process::stop_requested() => stopped?,
         () = status => {}
+        () = reloading => {}
     }
     shut_down(node).await
 }

@@ -1,6 +1,8 @@
 //! `keepstone up`: one process with every role on six drive folders of one machine.
 
+use crate::certificate::CertificateFiles;
 use crate::files;
+use crate::tls_flags::{self, TlsFlags};
 use ::node::config::{Credentials, MetricsAddress};
 use ::node::drives::{self, DriveFolder, OpenFolder, RefusedDrive};
 use ::node::node::{self, Node};
@@ -36,6 +38,8 @@ pub struct Up {
     /// Address of the S3 endpoint. A port alone listens on localhost; `:PORT` listens on all interfaces
     #[arg(long, default_value = "127.0.0.1:9000", value_name = "ADDRESS:PORT", value_parser = ::node::config::listen_address)]
     pub listen: SocketAddr,
+    #[command(flatten)]
+    pub tls: TlsFlags,
     /// Access key: 3 to 128 letters, digits, `-` and `_`. Needs --secret-key. Default: generated at the first start and kept in
     /// DIR/credentials.toml
     #[arg(long, requires = "secret_key", value_name = "KEY")]
@@ -70,6 +74,8 @@ pub enum Error {
     Files(#[from] files::Error),
     #[error(transparent)]
     Settings(#[from] settings::Error),
+    #[error(transparent)]
+    Tls(#[from] tls_flags::Error),
     #[error(transparent)]
     Drives(#[from] drives::Error),
     #[error(transparent)]
@@ -130,6 +136,16 @@ pub struct RunningCluster {
     pub node: Node,
     /// For people: endpoint, keys, protection, snippets.
     pub banner: String,
+    /// With TLS: the files to watch.
+    pub certificate: Option<CertificateFiles>,
+}
+
+/// How clients reach S3.
+struct Endpoint<'a> {
+    scheme: &'static str,
+    address: SocketAddr,
+    /// The certificate that they must be told to trust.
+    self_signed: Option<&'a Path>,
 }
 
 impl Up {
@@ -138,6 +154,7 @@ impl Up {
         files::create_folder(&self.data)?;
         let identity = self.identity()?;
         let credentials = self.credentials()?;
+        let certificate = self.tls.certificate(&self.data, self.listen)?;
         let (cluster, secret) = identity.proved()?;
         let paths = folders_of(&self.data);
         let bootstrap = bootstrap(cluster, ANY_PORT, &paths, &identity.region);
@@ -153,6 +170,7 @@ impl Up {
         }
         let mut gateway = gateway_settings(self.listen, &identity.region, &credentials, Vec::new(), !self.no_presigned_v2);
         gateway.connections_max = self.connections_max;
+        gateway.tls = certificate.as_ref().map(CertificateFiles::acceptor);
         let settings = Settings {
             node: THIS,
             secret,
@@ -179,14 +197,18 @@ impl Up {
             // Serve S3 anyway: on a full disk, clients must be able to delete.
             tracing::warn!(%error, "`keepstone status` does not find this process");
         }
-        let endpoint = node.ready().await.map_err(Error::Listen)?;
+        let endpoint = Endpoint {
+            scheme: if certificate.is_some() { "https" } else { "http" },
+            address: node.ready().await.map_err(Error::Listen)?,
+            self_signed: certificate.as_ref().filter(|_| self.tls.is_self_signed()).map(CertificateFiles::path),
+        };
         let shown = match files::prints_to_journal() {
             // Programs read the keys from what is printed; but a journal keeps them, and others read it.
             true => Credentials { secret_key: "(in credentials.toml of the data folder, or as given)".to_string(), ..credentials },
             false => credentials,
         };
-        let banner = banner(&self.data, endpoint, &shown, &bootstrap, &node);
-        Ok(RunningCluster { node, banner })
+        let banner = banner(&self.data, &endpoint, &shown, &bootstrap, &node);
+        Ok(RunningCluster { node, banner, certificate })
     }
 
     /// Read or make the cluster's identity.
@@ -257,6 +279,7 @@ pub fn gateway_settings(
         region: region.to_string(),
         access_key: credentials.access_key.clone(),
         secret_key: Secret(Arc::from(credentials.secret_key.as_bytes())),
+        tls: None,
         presigned_v2,
         bytes_max: protocol::limits::GATEWAY_BYTES_MAX,
         connections_max: settings::CONNECTIONS_MAX,
@@ -332,17 +355,22 @@ fn label(path: &Path) -> String {
     path.file_name().map_or_else(|| path.display().to_string(), |name| name.to_string_lossy().into_owned())
 }
 
-fn banner(data: &Path, endpoint: SocketAddr, credentials: &Credentials, bootstrap: &placement::Bootstrap, node: &Node) -> String {
+fn banner(data: &Path, endpoint: &Endpoint<'_>, credentials: &Credentials, bootstrap: &placement::Bootstrap, node: &Node) -> String {
     let (access, secret, region, data) = (&credentials.access_key, &credentials.secret_key, &bootstrap.region, data.display());
     let protection = placement::describe(&bootstrap.map, bootstrap.scheme, true);
+    let Endpoint { scheme, address, self_signed } = endpoint;
     let mut text = format!(
-        "Keepstone serves S3 at  http://{endpoint}\n\
+        "Keepstone serves S3 at  {scheme}://{address}\n\
          \x20 access key            {access}\n\
          \x20 secret key            {secret}\n\
          \x20 region                {region}\n\
          \x20 data                  {data}\n\
          \x20 protection            {protection}\n"
     );
+    if let Some(file) = self_signed {
+        let _ = writeln!(text, "  certificate           {}", file.display());
+        let _ = writeln!(text, "                        self-signed: clients must trust this file, as below or with `curl --cacert`");
+    }
     if let Some(address) = node.metrics_address() {
         let _ = writeln!(text, "  metrics               http://{address}/metrics");
     }
@@ -358,21 +386,25 @@ fn banner(data: &Path, endpoint: SocketAddr, credentials: &Credentials, bootstra
 
 /// Lines to paste into a shell and into Python, one after the other: without indentation, each with a bucket of its own, and with nothing
 /// that has to be there already.
-fn snippets(endpoint: SocketAddr, credentials: &Credentials, region: &str) -> String {
+fn snippets(endpoint: &Endpoint<'_>, credentials: &Credentials, region: &str) -> String {
     let Credentials { access_key, secret_key } = credentials;
-    let url = format!("http://{}", reachable(endpoint));
-    let (for_shell, for_python) = (secret_key.replace('\'', r"'\''"), secret_key.replace('\\', r"\\").replace('\'', r"\'"));
+    let url = format!("{}://{}", endpoint.scheme, reachable(endpoint.address));
+    let escaped = |text: &str| (text.replace('\'', r"'\''"), text.replace('\\', r"\\").replace('\'', r"\'"));
+    let (for_shell, for_python) = escaped(secret_key);
+    let trusted = endpoint.self_signed.map(|file| escaped(&file.to_string_lossy()));
+    let (bundle, verify) =
+        trusted.map(|(shell, python)| (format!(" AWS_CA_BUNDLE='{shell}'"), format!(", verify='{python}'"))).unwrap_or_default();
     format!(
         "awscli:\n\
          export AWS_ACCESS_KEY_ID='{access_key}' AWS_SECRET_ACCESS_KEY='{for_shell}'\n\
-         export AWS_DEFAULT_REGION={region} AWS_ENDPOINT_URL={url}\n\
+         export AWS_DEFAULT_REGION={region} AWS_ENDPOINT_URL={url}{bundle}\n\
          aws s3 mb s3://photos\n\
          echo hello | aws s3 cp - s3://photos/greeting.txt\n\
          aws s3 ls s3://photos\n\
          \n\
          boto3:\n\
          import boto3\n\
-         s3 = boto3.client('s3', endpoint_url='{url}', region_name='{region}', aws_access_key_id='{access_key}', aws_secret_access_key='{for_python}')\n\
+         s3 = boto3.client('s3', endpoint_url='{url}'{verify}, region_name='{region}', aws_access_key_id='{access_key}', aws_secret_access_key='{for_python}')\n\
          s3.create_bucket(Bucket='letters')\n\
          s3.put_object(Bucket='letters', Key='hello', Body=b'world')\n\
          print(s3.get_object(Bucket='letters', Key='hello')['Body'].read())\n"
@@ -413,11 +445,14 @@ mod tests {
     #[test]
     fn pasted_lines_carry_any_secret_to_where_clients_can_connect() {
         let credentials = Credentials { access_key: "a-b_c".into(), secret_key: r"it's\n".into() };
-        let text = snippets("0.0.0.0:9000".parse().unwrap(), &credentials, "us-east-1");
+        let plain = Endpoint { scheme: "http", address: "0.0.0.0:9000".parse().unwrap(), self_signed: None };
+        let text = snippets(&plain, &credentials, "us-east-1");
         assert!(text.contains(r"AWS_SECRET_ACCESS_KEY='it'\''s\n'"), "{text}");
         assert!(text.contains(r"aws_secret_access_key='it\'s\\n'"), "{text}");
         assert!(!text.contains("0.0.0.0") && text.contains("http://127.0.0.1:9000"), "{text}");
         assert!(text.lines().all(|line| !line.starts_with(' ')), "{text}");
+        let text = snippets(&Endpoint { scheme: "https", self_signed: Some(Path::new("/jo's/c")), ..plain }, &credentials, "us-east-1");
+        assert!(text.contains(r"=https://127.0.0.1:9000 AWS_CA_BUNDLE='/jo'\''s/c'") && text.contains(r"verify='/jo\'s/c'"), "{text}");
     }
 
     #[test]

@@ -326,6 +326,7 @@ fn gateway_settings(listen: SocketAddr, knobs: &Knobs) -> settings::GatewaySetti
         region: REGION.to_string(),
         access_key: ACCESS_KEY.to_string(),
         secret_key: Secret(Arc::from(SECRET_KEY.as_bytes())),
+        tls: None,
         presigned_v2: true,
         bytes_max: knobs.gateway_bytes_max,
         connections_max: knobs.connections_max,

@@ -6,14 +6,12 @@
 //! - A client that is still sending sees the response before the connection ends.
 
 use std::convert::Infallible;
-use std::future::Future;
-use std::io;
 use std::net::SocketAddr;
 use std::panic::AssertUnwindSafe;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::task::{Context, Poll, ready};
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use ::time::OffsetDateTime;
@@ -30,10 +28,11 @@ use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use runtime::http::{Io, Timer};
-use runtime::io::{AsyncRead, AsyncWrite, ReadBuf};
+use runtime::io::Duplex;
 use runtime::net::{TcpListener, TcpStream};
 use runtime::task::{self, Task};
-use runtime::time::{self, Instant};
+use runtime::time;
+use runtime::tls::Acceptor;
 use s3s::{Body, HttpResponse, S3, StdError};
 
 use crate::body::{BodyWatch, ChunkRoom, GuardedBody};
@@ -42,17 +41,21 @@ use crate::figures::Figures;
 use crate::gate::operation::{Operation, TABLE};
 use crate::gate::refusal::push_element;
 use crate::gate::{AdmittedRequest, Gate};
+use crate::half_close::HalfClose;
+use crate::handshake;
 use crate::health::{self, Health, Question};
-use crate::patience::Patience;
 use crate::reports::{Kind, Reports, claimed_key, quoted};
 use crate::request::RequestFacts;
-use crate::seats::{ActiveRequest, CLOSED_GLANCE, Eviction, Seat, Seats};
+use crate::seats::{ActiveRequest, Eviction, Seat, Seats};
+use crate::socket::Socket;
 
 /// Limits and timeouts for client connections.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
     /// Most connections at once. A further client evicts an unauthenticated or idle connection.
     pub connections: usize,
+    /// The longest that a TLS handshake may take. Until its first signed request, the connection is unauthenticated.
+    pub handshake_wait: Duration,
     /// The longest that a request's head may take to arrive, and that a connection may lie idle.
     pub head_wait: Duration,
     /// How long a request's body may make almost no progress.
@@ -70,6 +73,7 @@ impl Default for Limits {
     fn default() -> Limits {
         Limits {
             connections: CONNECTIONS_MAX,
+            handshake_wait: Duration::from_secs(10),
             head_wait: Duration::from_secs(30),
             body_idle: Duration::from_secs(30),
             write_idle: Duration::from_secs(60),
@@ -81,14 +85,10 @@ impl Default for Limits {
 
 /// Most connections at once, unless the settings say otherwise.
 pub const CONNECTIONS_MAX: usize = 4096;
-/// A response of which less than this is taken in [`Limits::write_idle`] is given up.
-const WRITE_BYTES_MIN: usize = 4096;
 /// Most bytes buffered for each direction of a connection: strangers can fill the one, slow clients the other.
 const BUFFER_BYTES_MAX: usize = 64 << 10;
 /// Most headers of a request. S3 limits the bytes of metadata, not its number, and so does the gate.
 const HEADERS_MAX: usize = 2048;
-/// Most bytes of a refused request that are still read.
-const LINGER_BYTES_MAX: usize = 64 << 20;
 /// How often a newcomer looks for a place while all are taken.
 const SEAT_PAUSE: Duration = Duration::from_millis(50);
 /// Pause after a failed `accept`, which usually means that descriptors ran out.
@@ -102,6 +102,7 @@ pub struct Edge {
     limits: Limits,
     reports: Reports,
     health: Option<Arc<Health>>,
+    tls: Option<Acceptor>,
     figures: Figures,
     /// Identifies this run of the gateway in responses.
     host_id: String,
@@ -112,12 +113,17 @@ impl Edge {
         let dispatch = Dispatch::new(operations, &gate);
         let host_id = BASE64.encode([runtime::entropy::u64(), runtime::entropy::u64()].map(u64::to_be_bytes).concat());
         let (reports, figures) = (Reports::default(), Figures::default());
-        Edge { gate, dispatch, room: ChunkRoom::default(), limits, reports, health: None, figures, host_id }
+        Edge { gate, dispatch, room: ChunkRoom::default(), limits, reports, health: None, tls: None, figures, host_id }
     }
 
     /// Also answer health checks.
     pub fn with_health(self, health: Arc<Health>) -> Edge {
         Edge { health: Some(health), ..self }
+    }
+
+    /// With an acceptor, serve HTTPS only.
+    pub fn with_tls(self, tls: Option<Acceptor>) -> Edge {
+        Edge { tls, ..self }
     }
 
     /// The metrics of this gateway.
@@ -166,7 +172,9 @@ impl Edge {
     async fn serve_connection(self: Arc<Edge>, stream: TcpStream, peer: SocketAddr, seat: Arc<Seat>) {
         let is_clean = Arc::new(AtomicBool::new(true));
         let limits = self.limits;
-        let connection = Io::new(Connection::new(stream, is_clean.clone(), limits, seat.clone(), self.figures.clone()));
+        let socket = Socket::new(stream, is_clean.clone(), limits.write_idle, limits.linger, seat.clone(), self.figures.clone());
+        let Some(stream) = self.open(socket, peer, &seat).await else { return };
+        let connection = Io::new(HalfClose::new(stream, seat.clone(), limits.closed_wait));
         let own_seat = seat.clone();
         let service = service_fn(move |request| {
             let (edge, is_clean, seat, body) = (self.clone(), is_clean.clone(), seat.clone(), Arc::<BodyWatch>::default());
@@ -200,6 +208,23 @@ impl Edge {
         }
     }
 
+    /// The stream that carries HTTP. `None`: the connection ended during its TLS handshake.
+    async fn open(&self, socket: Socket, peer: SocketAddr, seat: &Seat) -> Option<Box<dyn Duplex>> {
+        let Some(acceptor) = &self.tls else { return Some(Box::new(socket)) };
+        let handshake = AssertUnwindSafe(handshake::accept(acceptor, socket)).catch_unwind();
+        let reason = runtime::select! {
+            ended = time::timeout(self.limits.handshake_wait, handshake) => match ended {
+                Ok(Ok(Ok(stream))) => return stream,
+                Ok(Ok(Err(error))) => error.to_string(),
+                Ok(Err(_)) => "it panicked".to_owned(),
+                Err(_) => "it took too long".to_owned(),
+            },
+            _ = seat.asked() => "it gave way at the connection limit".to_owned(),
+        };
+        self.reports.note(Kind::Handshake, format!("from {peer}: {}", quoted(&reason)));
+        None
+    }
+
     /// The response, and whether the client has sent all of its request.
     async fn respond(&self, request: Request<Incoming>, peer: SocketAddr, seat: Arc<Seat>, watch: Arc<BodyWatch>) -> (HttpResponse, bool) {
         let begun = time::now();
@@ -218,7 +243,7 @@ impl Edge {
         let (mut response, operation, read_whole) = match admitted {
             Err(refusal) => (refusal.into_response(), None, incoming.is_end_stream()),
             Ok(admitted) => {
-                let facts = facts(&request_id, peer, admitted, seat, watch.clone());
+                let facts = self.facts(&request_id, peer, admitted, seat, watch.clone());
                 let operation = facts.operation;
                 let body = GuardedBody::new(incoming, &facts.framing, watch.clone(), self.room.clone(), self.limits.body_idle);
                 head.extensions.insert(facts);
@@ -255,13 +280,13 @@ impl Edge {
         }
         (response, read_whole)
     }
-}
 
-fn facts(request_id: &str, peer: SocketAddr, admitted: AdmittedRequest, seat: Arc<Seat>, body: Arc<BodyWatch>) -> RequestFacts {
-    let AdmittedRequest { operation, framing, mechanism, path, restated, .. } = admitted;
-    let content = TABLE.iter().find(|row| row.operation == operation).expect("every operation has a row").content;
-    let request_id = request_id.to_owned();
-    RequestFacts { request_id, operation, peer, body, content, framing, mechanism, path, restated, seat }
+    fn facts(&self, request_id: &str, peer: SocketAddr, admitted: AdmittedRequest, seat: Arc<Seat>, body: Arc<BodyWatch>) -> RequestFacts {
+        let AdmittedRequest { operation, framing, mechanism, path, restated, .. } = admitted;
+        let content = TABLE.iter().find(|row| row.operation == operation).expect("every operation has a row").content;
+        let (request_id, is_tls) = (request_id.to_owned(), self.tls.is_some());
+        RequestFacts { request_id, operation, peer, is_tls, body, content, framing, mechanism, path, restated, seat }
+    }
 }
 
 /// Whether the request was signed with a wrong secret or an unknown access key.
@@ -353,128 +378,4 @@ fn http_date(ms: u64) -> Option<HeaderValue> {
         format_description!("[weekday repr:short], [day] [month repr:short] [year] [hour]:[minute]:[second] GMT");
     let at = OffsetDateTime::from_unix_timestamp(i64::try_from(ms / 1000).ok()?).ok()?;
     HeaderValue::from_str(&at.format(FORM).ok()?).ok()
-}
-
-/// A client's stream. It times out if the client does not read, and lingers at the end if the client is still sending. While a request is
-/// active it hides the client's EOF, which hyper would take for the end of the connection.
-struct Connection {
-    stream: TcpStream,
-    patience: Patience,
-    /// Whether all bytes that were read belong to requests that were read whole.
-    is_clean: Arc<AtomicBool>,
-    /// When the client was seen to have closed its side.
-    closed: Option<Instant>,
-    closed_wait: Duration,
-    /// Pause until the next check of whether hyper may see the EOF.
-    closed_pause: Option<Pin<Box<dyn Future<Output = ()> + Send>>>,
-    linger_wait: Duration,
-    linger: Option<Linger>,
-    seat: Arc<Seat>,
-    figures: Figures,
-}
-
-struct Linger {
-    end: Pin<Box<dyn Future<Output = ()> + Send>>,
-    bytes_left: usize,
-}
-
-impl Connection {
-    fn new(stream: TcpStream, is_clean: Arc<AtomicBool>, limits: Limits, seat: Arc<Seat>, figures: Figures) -> Connection {
-        let patience = Patience::new(limits.write_idle, WRITE_BYTES_MIN);
-        let Limits { linger: linger_wait, closed_wait, .. } = limits;
-        Connection { stream, patience, is_clean, closed: None, closed_wait, closed_pause: None, linger_wait, linger: None, seat, figures }
-    }
-
-    /// Ready once the client is no longer owed an answer.
-    fn poll_closed(&mut self, closed: Instant, cx: &mut Context<'_>) -> Poll<()> {
-        while self.seat.is_owed_an_answer(time::since(closed), self.closed_wait) {
-            let pause = self.closed_pause.get_or_insert_with(|| Box::pin(time::sleep(CLOSED_GLANCE)));
-            ready!(pause.as_mut().poll(cx));
-            self.closed_pause = None;
-        }
-        Poll::Ready(())
-    }
-
-    /// Count what was written, or give up when the client has taken too little for too long.
-    fn judge_write(&mut self, written: Poll<io::Result<usize>>, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
-        self.seat.set_writing(written.is_pending());
-        match written {
-            Poll::Ready(Ok(bytes)) => {
-                self.patience.progress(bytes);
-                self.figures.sent(bytes);
-                Poll::Ready(Ok(bytes))
-            }
-            Poll::Ready(Err(error)) => Poll::Ready(Err(error)),
-            Poll::Pending => {
-                ready!(self.patience.poll_exhausted(cx));
-                Poll::Ready(Err(io::Error::new(io::ErrorKind::TimedOut, "the client does not read the response")))
-            }
-        }
-    }
-}
-
-impl AsyncRead for Connection {
-    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        let closed = match self.closed {
-            Some(closed) => closed,
-            None => {
-                let before = buffer.remaining();
-                ready!(Pin::new(&mut self.stream).poll_read(cx, buffer))?;
-                if buffer.remaining() < before {
-                    self.is_clean.store(false, Ordering::Relaxed);
-                    self.seat.heard();
-                    self.figures.received(before - buffer.remaining());
-                }
-                if buffer.remaining() < before || before == 0 {
-                    return Poll::Ready(Ok(()));
-                }
-                *self.closed.insert(time::now())
-            }
-        };
-        self.poll_closed(closed, cx).map(Ok)
-    }
-}
-
-impl AsyncWrite for Connection {
-    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        let written = Pin::new(&mut self.stream).poll_write(cx, bytes);
-        self.judge_write(written, cx)
-    }
-
-    fn poll_write_vectored(mut self: Pin<&mut Self>, cx: &mut Context<'_>, parts: &[io::IoSlice<'_>]) -> Poll<io::Result<usize>> {
-        let written = Pin::new(&mut self.stream).poll_write_vectored(cx, parts);
-        self.judge_write(written, cx)
-    }
-
-    fn is_write_vectored(&self) -> bool {
-        self.stream.is_write_vectored()
-    }
-
-    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_flush(cx)
-    }
-
-    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let this = &mut *self;
-        if this.linger.is_none() {
-            ready!(Pin::new(&mut this.stream).poll_shutdown(cx))?;
-            if this.is_clean.load(Ordering::Relaxed) || this.closed.is_some() {
-                return Poll::Ready(Ok(()));
-            }
-            this.linger = Some(Linger { end: Box::pin(time::sleep(this.linger_wait)), bytes_left: LINGER_BYTES_MAX });
-        }
-        let linger = this.linger.as_mut().expect("set above");
-        let mut sink = [0; 16 << 10];
-        loop {
-            // First the clock: a client that never stops sending must not starve it.
-            if linger.end.as_mut().poll(cx).is_ready() {
-                return Poll::Ready(Ok(()));
-            }
-            let mut read = ReadBuf::new(&mut sink);
-            match ready!(Pin::new(&mut this.stream).poll_read(cx, &mut read)) {
-                Ok(()) if !read.filled().is_empty() && read.filled().len() < linger.bytes_left => linger.bytes_left -= read.filled().len(),
-                Ok(()) | Err(_) => return Poll::Ready(Ok(())),
-            }
-        }
-    }
 }

@@ -12,6 +12,8 @@ mod document;
 mod error;
 mod figures;
 pub mod gate;
+mod half_close;
+mod handshake;
 pub mod health;
 pub mod http;
 pub mod identity;
@@ -33,6 +35,7 @@ mod revision;
 mod seats;
 pub mod secret_keys;
 mod share;
+mod socket;
 mod suspects;
 mod tags;
 mod text;
@@ -55,6 +58,8 @@ use std::sync::Arc;
 #[derive(Clone)]
 pub struct Settings {
     pub listen: SocketAddr,
+    /// With an acceptor the port serves HTTPS only; without one, plain HTTP.
+    pub tls: Option<runtime::tls::Acceptor>,
     pub region: String,
     /// Access key and secret of this gateway's own identity, which exists beside those in the root group.
     pub access_key: String,
@@ -123,7 +128,7 @@ impl Gateway {
             listener.map_err(|error| std::io::Error::new(error.kind(), format!("cannot listen on {}: {error}", settings.listen)))?;
         let address = listener.local_addr()?;
         let limits = http::Limits { connections: connections(settings.connections_max), ..http::Limits::default() };
-        let edge = Arc::new(http::Edge::new(gate, operations, limits).with_health(health.clone()));
+        let edge = Arc::new(http::Edge::new(gate, operations, limits).with_health(health.clone()).with_tls(settings.tls));
         let memory = BodyMemory { admission, room: edge.room().clone() };
         let figures = edge.figures().clone();
         Ok(Gateway { _task: runtime::task::spawn(edge.serve(listener)), address, memory, reads, health, figures })

@@ -17,6 +17,8 @@ pub(crate) enum Kind {
     Refused,
     /// Answers of 500 and above.
     Failed,
+    /// TLS handshakes that did not complete.
+    Handshake,
 }
 
 /// What happened since the last line of each kind.
@@ -24,6 +26,7 @@ pub(crate) enum Kind {
 pub(crate) struct Reports {
     refused: Mutex<Report>,
     failed: Mutex<Report>,
+    handshake: Mutex<Report>,
     noted: Notify,
 }
 
@@ -60,7 +63,7 @@ impl Reports {
     /// Log what is due. Returns the time until the next line, if one is pending.
     fn tell_due(&self) -> Option<Duration> {
         let mut next = None;
-        for kind in [Kind::Refused, Kind::Failed] {
+        for kind in [Kind::Refused, Kind::Failed, Kind::Handshake] {
             let mut report = self.of(kind);
             if report.count == 0 {
                 continue;
@@ -75,6 +78,7 @@ impl Reports {
             match kind {
                 Kind::Refused => tracing::warn!(count, "signatures refused; the last: {last}"),
                 Kind::Failed => tracing::warn!(count, "requests failed; the last: {last}"),
+                Kind::Handshake => tracing::warn!(count, "TLS handshakes failed; the last: {last}"),
             }
         }
         next
@@ -84,6 +88,7 @@ impl Reports {
         let report = match kind {
             Kind::Refused => &self.refused,
             Kind::Failed => &self.failed,
+            Kind::Handshake => &self.handshake,
         };
         report.lock().expect("nothing panics under this lock")
     }

@@ -19,6 +19,8 @@ pub struct RequestFacts {
     pub request_id: String,
     pub operation: Operation,
     pub peer: SocketAddr,
+    /// Whether the request came over TLS.
+    pub is_tls: bool,
     /// The verdict on the body. When an operation fails while this has a failure, the failure becomes the response.
     pub body: Arc<BodyWatch>,
     pub(crate) content: Content,

@@ -22,6 +22,7 @@ mod secrets;
 mod server;
 mod slow_slots;
 mod three_zones;
+mod tls;
 mod versions;
 mod watched;
 mod workloads;

@@ -45,6 +45,7 @@ fn settings() -> Settings {
             region: "us-east-1".into(),
             access_key: KEYS.0.into(),
             secret_key: Secret(Arc::from(KEYS.1.as_bytes())),
+            tls: None,
             presigned_v2: true,
             bytes_max: limits::GATEWAY_BYTES_MAX,
             connections_max: CONNECTIONS_MAX,

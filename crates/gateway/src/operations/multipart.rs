@@ -130,7 +130,7 @@ impl Operations {
         &self,
         req: S3Request<CompleteMultipartUploadInput>,
     ) -> S3Result<S3Response<CompleteMultipartUploadOutput>> {
-        let S3Request { input, headers, .. } = req;
+        let S3Request { input, headers, extensions, .. } = req;
         check_key(&input.key)?;
         let id = upload_id(&input.upload_id)?;
         let conditions = &conditions::of_write(&headers)?;
@@ -181,8 +181,9 @@ impl Operations {
         let record = completed.record;
         let id = if record.null { VersionId::Null } else { VersionId::Numbered(record.revision) };
         let host = headers.get(http::header::HOST).and_then(|host| host.to_str().ok()).unwrap_or_default();
+        let scheme = if extensions.get::<RequestFacts>().is_some_and(|facts| facts.is_tls) { "https" } else { "http" };
         let mut output = CompleteMultipartUploadOutput {
-            location: Some(format!("http://{host}/{}/{}", input.bucket, shown(&input.key, true))),
+            location: Some(format!("{scheme}://{host}/{}/{}", input.bucket, shown(&input.key, true))),
             e_tag: Some(etag(&record.etag)),
             version_id: version::made(bucket.id, completed.versioned.then_some(id)),
             bucket: Some(input.bucket),

@@ -131,6 +131,7 @@ impl Cluster {
             region: "us-east-1".into(),
             access_key: "key".into(),
             secret_key: Secret(b"secret".as_slice().into()),
+            tls: None,
             presigned_v2: true,
             bytes_max: 64 << 20,
             connections_max: gateway::http::CONNECTIONS_MAX,

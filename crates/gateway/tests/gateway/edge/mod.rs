@@ -1,6 +1,7 @@
 //! The HTTP layer over real sockets, in front of stub operations that record their calls.
 
 mod literal;
+mod tls;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -21,10 +22,13 @@ use runtime::net::TcpListener;
 use runtime::process::block_on;
 use runtime::task::{self, Task};
 use runtime::time;
+use runtime::tls::Acceptor;
 use s3s::dto::*;
 use s3s::{S3, S3Error, S3ErrorCode, S3Request, S3Response, S3Result};
 
 const MINUTE_MS: u64 = 60_000;
+/// Of the object `large`: more than the buffers of a connection hold.
+const LARGE_BYTES: usize = 24 << 20;
 
 /// What reached the operations, in order, and the objects that were stored.
 #[derive(Default)]
@@ -159,6 +163,10 @@ impl Stub {
             output.body = Some(StreamingBlob::wrap(pieces));
             return Ok(S3Response::new(output));
         }
+        if input.key == "large" {
+            output.body = Some(StreamingBlob::from(s3s::Body::from(vec![7; LARGE_BYTES])));
+            return Ok(S3Response::new(output));
+        }
         if input.key == "slow" {
             self.0.streams.fetch_add(1, Ordering::SeqCst);
             let _alive = LiveStream(self.0.clone());
@@ -224,6 +232,10 @@ impl Site {
     }
 
     async fn start_with(limits: Limits, presigned_v2: bool) -> Site {
+        Site::listen(limits, presigned_v2, None).await
+    }
+
+    async fn listen(limits: Limits, presigned_v2: bool, tls: Option<Acceptor>) -> Site {
         let gate = Gate {
             identities: Identity::new("AKIDEXAMPLE", "secret").into(),
             region: "here".into(),
@@ -233,7 +245,7 @@ impl Site {
         let seen = Arc::new(CallLog::default());
         let listener = TcpListener::bind("127.0.0.1:0".parse().unwrap()).await.unwrap();
         let address = listener.local_addr().unwrap();
-        let edge = Arc::new(Edge::new(gate, Stub(seen.clone()), limits));
+        let edge = Arc::new(Edge::new(gate, Stub(seen.clone()), limits).with_tls(tls));
         let server = task::spawn(edge.serve(listener));
         let client = Client::new(address, Credentials::new("AKIDEXAMPLE", "secret"), "here").with_timeout(Duration::from_secs(20));
         Site { client, seen, address, server }

@@ -1,0 +1,86 @@
+//! TLS for `keepstone up`: its flags, and the self-signed certificate that it keeps in the data folder.
+//!
+//! Always holds: a kept certificate is never replaced unasked, because clients were told to trust it.
+
+use crate::certificate::{self, CertificateFiles};
+use crate::files;
+use clap::Args;
+use protocol::lifecycle::DAY_MS;
+use runtime::tls::Pem;
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+
+/// The validity of a self-signed certificate. Apple's systems refuse more than 825 days.
+const VALID_DAYS: u64 = 820;
+const LOOPBACK: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
+
+// No doc comment: clap would show it as the description of `up`.
+#[derive(Args, Debug, Clone)]
+pub struct TlsFlags {
+    /// Serve HTTPS. Without --tls-certificate, a self-signed certificate is made at the first start and kept in DIR/self-signed.crt
+    #[arg(long)]
+    tls: bool,
+    /// A host name or IP address for the self-signed certificate, besides localhost and the address of --listen. May be repeated
+    #[arg(long, value_name = "NAME", requires = "tls", conflicts_with = "tls_certificate")]
+    tls_name: Vec<String>,
+    /// Serve HTTPS with this PEM certificate chain. Needs --tls-key. Both files are reloaded when they change
+    #[arg(long, value_name = "FILE", requires = "tls_key")]
+    tls_certificate: Option<PathBuf>,
+    /// The PEM private key of --tls-certificate, mode 0600
+    #[arg(long, value_name = "FILE", requires = "tls_certificate")]
+    tls_key: Option<PathBuf>,
+}
+
+/// There is no certificate for these flags.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    #[error(transparent)]
+    Files(#[from] files::Error),
+    #[error(transparent)]
+    Certificate(#[from] certificate::Error),
+    #[error("cannot make a certificate: {0}")]
+    Make(std::io::Error),
+    #[error("{chain} was not made for {name}: delete it to get a new certificate, and give that to the clients")]
+    NotCovered { chain: PathBuf, name: String },
+}
+
+impl TlsFlags {
+    /// Whether the certificate is one that `up` makes.
+    pub fn is_self_signed(&self) -> bool {
+        self.tls && self.tls_certificate.is_none()
+    }
+
+    /// The given certificate, or the one in `data`, which is made if it is missing. `None`: no TLS was asked for.
+    pub fn certificate(&self, data: &Path, listen: SocketAddr) -> Result<Option<CertificateFiles>, Error> {
+        match (&self.tls_certificate, &self.tls_key) {
+            (Some(chain), Some(key)) => Ok(Some(CertificateFiles::open(chain, key)?)),
+            _ if self.tls => self.self_signed(data, listen).map(Some),
+            _ => {
+                certificate::warn_if_exposed(listen, "add --tls");
+                Ok(None)
+            }
+        }
+    }
+
+    fn self_signed(&self, data: &Path, listen: SocketAddr) -> Result<CertificateFiles, Error> {
+        // The path is printed for clients that run in other folders.
+        let data = std::path::absolute(data).map_err(Error::Make)?;
+        let (chain, key) = (data.join("self-signed.crt"), data.join("self-signed.key"));
+        let mut names = self.tls_name.clone();
+        names.extend(LOOPBACK.map(String::from));
+        names.extend((!listen.ip().is_unspecified()).then(|| listen.ip().to_string()));
+        names.sort();
+        names.dedup();
+        if !files::exists(&chain) {
+            // From yesterday, for clients whose clock is behind.
+            let from_ms = runtime::time::wall_ms().saturating_sub(DAY_MS);
+            let pem = Pem::self_signed(&names, from_ms..from_ms + VALID_DAYS * DAY_MS).map_err(Error::Make)?;
+            files::write_pem(&chain, &key, &pem)?;
+        }
+        let kept = CertificateFiles::open(&chain, &key)?;
+        match names.into_iter().find(|name| !kept.acceptor().certificate().covers(name)) {
+            Some(name) => Err(Error::NotCovered { chain, name }),
+            None => Ok(kept),
+        }
+    }
+}
