@@ -68,6 +68,28 @@ fn places(operation: Operation) -> Option<&'static [(&'static str, &'static [&'s
             ("CompleteMultipartUpload", &["Part"]),
             ("Part", &["PartNumber", "ETag", "ChecksumCRC32", "ChecksumCRC32C", "ChecksumCRC64NVME", "ChecksumSHA1", "ChecksumSHA256"]),
         ],
+        _ => return places_of_fixed(operation),
+    })
+}
+
+/// As [`places`], for the configurations that cannot be changed.
+fn places_of_fixed(operation: Operation) -> Option<&'static [(&'static str, &'static [&'static str])]> {
+    Some(match operation {
+        Operation::PutBucketAcl | Operation::PutObjectAcl => &[
+            ("", &["AccessControlPolicy"]),
+            ("AccessControlPolicy", &["Owner", "AccessControlList"]),
+            ("Owner", &["ID", "DisplayName"]),
+            ("AccessControlList", &["Grant"]),
+            ("Grant", &["Grantee", "Permission"]),
+            ("Grantee", &["ID", "DisplayName", "EmailAddress", "URI"]),
+        ],
+        Operation::PutBucketOwnershipControls => {
+            &[("", &["OwnershipControls"]), ("OwnershipControls", &["Rule"]), ("Rule", &["ObjectOwnership"])]
+        }
+        Operation::PutBucketRequestPayment => &[("", &["RequestPaymentConfiguration"]), ("RequestPaymentConfiguration", &["Payer"])],
+        Operation::PutBucketAccelerateConfiguration => &[("", &["AccelerateConfiguration"]), ("AccelerateConfiguration", &["Status"])],
+        Operation::PutBucketLogging => &[("", &["BucketLoggingStatus"]), ("BucketLoggingStatus", &[])],
+        Operation::PutBucketNotificationConfiguration => &[("", &["NotificationConfiguration"]), ("NotificationConfiguration", &[])],
         _ => return None,
     })
 }

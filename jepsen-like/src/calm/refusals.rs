@@ -92,12 +92,12 @@ fn not_there(object: &Object) -> Vec<Case> {
     let bucket = |method: &str| Request::bucket(method, &object.bucket);
     let mut cases = vec![
         (put(own("PUT").query("append", "")), 501, "NotImplemented"),
-        (put(own("PUT").query("acl", "")), 501, "NotImplemented"),
+        (put(own("PUT").query("retention", "")), 501, "NotImplemented"),
         (own("DELETE").query("acl", ""), 501, "NotImplemented"),
         (own("DELETE").query("retention", ""), 501, "NotImplemented"),
         (own("GET").query("torrent", ""), 501, "NotImplemented"),
-        (bucket("GET").query("policy", ""), 501, "NotImplemented"),
-        (bucket("DELETE").query("policy", ""), 501, "NotImplemented"),
+        (bucket("PUT").query("policy", ""), 501, "NotImplemented"),
+        (bucket("DELETE").query("acl", ""), 501, "NotImplemented"),
         (own("POST"), 405, "MethodNotAllowed"),
         (own("PATCH"), 405, "MethodNotAllowed"),
         (own("GET").query("versionId", "no-such-id"), 400, "InvalidArgument"),

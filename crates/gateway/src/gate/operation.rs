@@ -11,9 +11,27 @@ use super::permitted::*;
 use super::query::Query;
 use super::refusal::Refusal;
 
-/// What a client can ask for.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum Operation {
+/// Defines [`Operation`] and its names from one list.
+macro_rules! named {
+    ($($name:ident,)*) => {
+        /// What a client can ask for.
+        #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+        pub enum Operation {
+            $($name,)*
+        }
+
+        impl Operation {
+            /// S3's name of it, which is s3s's too.
+            pub fn name(self) -> &'static str {
+                match self {
+                    $(Operation::$name => stringify!($name),)*
+                }
+            }
+        }
+    };
+}
+
+named! {
     ListBuckets,
     CreateBucket,
     HeadBucket,
@@ -46,6 +64,48 @@ pub enum Operation {
     CompleteMultipartUpload,
     AbortMultipartUpload,
     ListParts,
+    GetBucketAcl,
+    PutBucketAcl,
+    GetObjectAcl,
+    PutObjectAcl,
+    GetBucketPolicy,
+    DeleteBucketPolicy,
+    GetBucketPolicyStatus,
+    GetBucketCors,
+    DeleteBucketCors,
+    GetBucketWebsite,
+    DeleteBucketWebsite,
+    GetBucketReplication,
+    DeleteBucketReplication,
+    GetBucketEncryption,
+    DeleteBucketEncryption,
+    GetPublicAccessBlock,
+    DeletePublicAccessBlock,
+    GetObjectLockConfiguration,
+    GetObjectRetention,
+    GetObjectLegalHold,
+    GetBucketOwnershipControls,
+    PutBucketOwnershipControls,
+    GetBucketRequestPayment,
+    PutBucketRequestPayment,
+    GetBucketAccelerateConfiguration,
+    PutBucketAccelerateConfiguration,
+    GetBucketLogging,
+    PutBucketLogging,
+    GetBucketNotificationConfiguration,
+    PutBucketNotificationConfiguration,
+    ListBucketAnalyticsConfigurations,
+    GetBucketAnalyticsConfiguration,
+    DeleteBucketAnalyticsConfiguration,
+    ListBucketIntelligentTieringConfigurations,
+    GetBucketIntelligentTieringConfiguration,
+    DeleteBucketIntelligentTieringConfiguration,
+    ListBucketInventoryConfigurations,
+    GetBucketInventoryConfiguration,
+    DeleteBucketInventoryConfiguration,
+    ListBucketMetricsConfigurations,
+    GetBucketMetricsConfiguration,
+    DeleteBucketMetricsConfiguration,
 }
 
 /// What a path names.
@@ -106,8 +166,13 @@ const fn row(operation: Operation, method: &'static str, level: Level) -> Row {
     }
 }
 
+/// An operation on a subresource of a bucket.
+const fn subresource(operation: Operation, method: &'static str, selectors: &'static [&'static str]) -> Row {
+    Row { selectors, ..row(operation, method, Level::Bucket) }
+}
+
 /// Every operation that is served.
-pub static TABLE: [Row; 32] = [
+pub static TABLE: [Row; 74] = [
     Row {
         parameters: &[("prefix", Rule::Any), ("max-buckets", Rule::Any), ("continuation-token", Rule::Any), ("bucket-region", Rule::Any)],
         ..row(Operation::ListBuckets, "GET", Level::Service)
@@ -235,47 +300,60 @@ pub static TABLE: [Row; 32] = [
         parameters: &[("max-parts", Rule::Any), ("part-number-marker", Rule::Any)],
         ..row(Operation::ListParts, "GET", Level::Object)
     },
+    // Configurations that cannot be changed.
+    subresource(Operation::GetBucketAcl, "GET", &["acl"]),
+    Row { content: Content::Xml, headers: ACL_HEADERS, ..subresource(Operation::PutBucketAcl, "PUT", &["acl"]) },
+    Row { selectors: &["acl"], parameters: &[VERSION], ..row(Operation::GetObjectAcl, "GET", Level::Object) },
+    Row {
+        selectors: &["acl"],
+        parameters: &[VERSION],
+        content: Content::Xml,
+        headers: ACL_HEADERS,
+        ..row(Operation::PutObjectAcl, "PUT", Level::Object)
+    },
+    subresource(Operation::GetBucketPolicy, "GET", &["policy"]),
+    subresource(Operation::DeleteBucketPolicy, "DELETE", &["policy"]),
+    subresource(Operation::GetBucketPolicyStatus, "GET", &["policyStatus"]),
+    subresource(Operation::GetBucketCors, "GET", &["cors"]),
+    subresource(Operation::DeleteBucketCors, "DELETE", &["cors"]),
+    subresource(Operation::GetBucketWebsite, "GET", &["website"]),
+    subresource(Operation::DeleteBucketWebsite, "DELETE", &["website"]),
+    subresource(Operation::GetBucketReplication, "GET", &["replication"]),
+    subresource(Operation::DeleteBucketReplication, "DELETE", &["replication"]),
+    subresource(Operation::GetBucketEncryption, "GET", &["encryption"]),
+    subresource(Operation::DeleteBucketEncryption, "DELETE", &["encryption"]),
+    subresource(Operation::GetPublicAccessBlock, "GET", &["publicAccessBlock"]),
+    subresource(Operation::DeletePublicAccessBlock, "DELETE", &["publicAccessBlock"]),
+    subresource(Operation::GetObjectLockConfiguration, "GET", &["object-lock"]),
+    Row { selectors: &["retention"], parameters: &[VERSION], ..row(Operation::GetObjectRetention, "GET", Level::Object) },
+    Row { selectors: &["legal-hold"], parameters: &[VERSION], ..row(Operation::GetObjectLegalHold, "GET", Level::Object) },
+    subresource(Operation::GetBucketOwnershipControls, "GET", &["ownershipControls"]),
+    Row { content: Content::Xml, headers: DIGESTS, ..subresource(Operation::PutBucketOwnershipControls, "PUT", &["ownershipControls"]) },
+    subresource(Operation::GetBucketRequestPayment, "GET", &["requestPayment"]),
+    Row { content: Content::Xml, headers: DIGESTS, ..subresource(Operation::PutBucketRequestPayment, "PUT", &["requestPayment"]) },
+    subresource(Operation::GetBucketAccelerateConfiguration, "GET", &["accelerate"]),
+    Row { content: Content::Xml, headers: DIGESTS, ..subresource(Operation::PutBucketAccelerateConfiguration, "PUT", &["accelerate"]) },
+    subresource(Operation::GetBucketLogging, "GET", &["logging"]),
+    Row { content: Content::Xml, headers: DIGESTS, ..subresource(Operation::PutBucketLogging, "PUT", &["logging"]) },
+    subresource(Operation::GetBucketNotificationConfiguration, "GET", &["notification"]),
+    Row {
+        content: Content::Xml,
+        headers: NOTIFICATION_HEADERS,
+        ..subresource(Operation::PutBucketNotificationConfiguration, "PUT", &["notification"])
+    },
+    subresource(Operation::ListBucketAnalyticsConfigurations, "GET", &["analytics"]),
+    subresource(Operation::GetBucketAnalyticsConfiguration, "GET", &["analytics", "id"]),
+    subresource(Operation::DeleteBucketAnalyticsConfiguration, "DELETE", &["analytics", "id"]),
+    subresource(Operation::ListBucketIntelligentTieringConfigurations, "GET", &["intelligent-tiering"]),
+    subresource(Operation::GetBucketIntelligentTieringConfiguration, "GET", &["intelligent-tiering", "id"]),
+    subresource(Operation::DeleteBucketIntelligentTieringConfiguration, "DELETE", &["intelligent-tiering", "id"]),
+    subresource(Operation::ListBucketInventoryConfigurations, "GET", &["inventory"]),
+    subresource(Operation::GetBucketInventoryConfiguration, "GET", &["inventory", "id"]),
+    subresource(Operation::DeleteBucketInventoryConfiguration, "DELETE", &["inventory", "id"]),
+    subresource(Operation::ListBucketMetricsConfigurations, "GET", &["metrics"]),
+    subresource(Operation::GetBucketMetricsConfiguration, "GET", &["metrics", "id"]),
+    subresource(Operation::DeleteBucketMetricsConfiguration, "DELETE", &["metrics", "id"]),
 ];
-
-impl Operation {
-    /// S3's name of it, which is s3s's too.
-    pub fn name(self) -> &'static str {
-        match self {
-            Operation::ListBuckets => "ListBuckets",
-            Operation::CreateBucket => "CreateBucket",
-            Operation::HeadBucket => "HeadBucket",
-            Operation::DeleteBucket => "DeleteBucket",
-            Operation::GetBucketLocation => "GetBucketLocation",
-            Operation::GetBucketVersioning => "GetBucketVersioning",
-            Operation::PutBucketVersioning => "PutBucketVersioning",
-            Operation::GetBucketTagging => "GetBucketTagging",
-            Operation::PutBucketTagging => "PutBucketTagging",
-            Operation::DeleteBucketTagging => "DeleteBucketTagging",
-            Operation::GetBucketLifecycleConfiguration => "GetBucketLifecycleConfiguration",
-            Operation::PutBucketLifecycleConfiguration => "PutBucketLifecycleConfiguration",
-            Operation::DeleteBucketLifecycle => "DeleteBucketLifecycle",
-            Operation::ListObjects => "ListObjects",
-            Operation::ListObjectsV2 => "ListObjectsV2",
-            Operation::ListObjectVersions => "ListObjectVersions",
-            Operation::ListMultipartUploads => "ListMultipartUploads",
-            Operation::DeleteObjects => "DeleteObjects",
-            Operation::PutObject => "PutObject",
-            Operation::CopyObject => "CopyObject",
-            Operation::GetObject => "GetObject",
-            Operation::HeadObject => "HeadObject",
-            Operation::DeleteObject => "DeleteObject",
-            Operation::GetObjectTagging => "GetObjectTagging",
-            Operation::PutObjectTagging => "PutObjectTagging",
-            Operation::DeleteObjectTagging => "DeleteObjectTagging",
-            Operation::CreateMultipartUpload => "CreateMultipartUpload",
-            Operation::UploadPart => "UploadPart",
-            Operation::UploadPartCopy => "UploadPartCopy",
-            Operation::CompleteMultipartUpload => "CompleteMultipartUpload",
-            Operation::AbortMultipartUpload => "AbortMultipartUpload",
-            Operation::ListParts => "ListParts",
-        }
-    }
-}
 
 impl Level {
     pub fn of(path: &S3Path) -> Level {

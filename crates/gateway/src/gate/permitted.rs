@@ -85,6 +85,15 @@ pub(super) const DIGESTS: &[PermittedField] = &[
 pub(super) const LIFECYCLE_HEADERS: &[PermittedField] =
     &[TRANSITION_MINIMUM, DIGESTS[0], DIGESTS[1], DIGESTS[2], DIGESTS[3], DIGESTS[4], DIGESTS[5], DIGESTS[6], DIGESTS[7]];
 
+/// Of a request that sets an ACL.
+pub(super) const ACL_HEADERS: &[PermittedField] =
+    &[ACL, DIGESTS[0], DIGESTS[1], DIGESTS[2], DIGESTS[3], DIGESTS[4], DIGESTS[5], DIGESTS[6], DIGESTS[7]];
+
+/// Only an empty notification document is accepted, so there is no destination to validate.
+const SKIP_VALIDATION: PermittedField = ("x-amz-skip-destination-validation", Rule::Values(&["true", "false"]));
+pub(super) const NOTIFICATION_HEADERS: &[PermittedField] =
+    &[SKIP_VALIDATION, DIGESTS[0], DIGESTS[1], DIGESTS[2], DIGESTS[3], DIGESTS[4], DIGESTS[5], DIGESTS[6], DIGESTS[7]];
+
 /// Of a document that names what to delete.
 pub(super) const DELETE_HEADERS: &[PermittedField] =
     &[BYPASS, DIGESTS[0], DIGESTS[1], DIGESTS[2], DIGESTS[3], DIGESTS[4], DIGESTS[5], DIGESTS[6], DIGESTS[7]];

@@ -9,3 +9,4 @@ mod fidelity;
 mod operations;
 mod slow_clients;
 mod stack;
+mod unset;

@@ -1,0 +1,151 @@
+//! Configurations that no bucket can have. Reads get S3's answer for one that was never set, because tools read them all.
+//!
+//! Always holds: a PUT or DELETE succeeds only if what it asks for is already true. Nothing is stored.
+
+use super::{Operations, not_implemented, soon};
+use crate::details;
+use http::StatusCode;
+use s3s::dto::*;
+use s3s::{S3Error, S3ErrorCode, S3Request, S3Response, S3Result, s3_error};
+
+/// Operations that fail if the bucket does not exist, and otherwise answer from their input alone.
+macro_rules! answers {
+    ($($name:ident($binding:tt: $input:ty) -> $output:ty = $answer:expr;)*) => {
+        impl Operations {
+            $(
+                pub(super) async fn $name(&self, req: S3Request<$input>) -> S3Result<S3Response<$output>> {
+                    self.present_bucket(&req.input.bucket, soon()).await?;
+                    let $binding = req.input;
+                    let answer: S3Result<$output> = $answer;
+                    answer.map(S3Response::new)
+                }
+            )*
+        }
+    };
+}
+
+answers! {
+    get_bucket_policy(input: GetBucketPolicyInput) -> GetBucketPolicyOutput =
+        Err(not_set(&input.bucket, "NoSuchBucketPolicy", "The bucket policy does not exist"));
+    delete_bucket_policy(_: DeleteBucketPolicyInput) -> DeleteBucketPolicyOutput = Ok(Default::default());
+
+    get_bucket_policy_status(input: GetBucketPolicyStatusInput) -> GetBucketPolicyStatusOutput =
+        Err(not_set(&input.bucket, "NoSuchBucketPolicy", "The bucket policy does not exist"));
+
+    get_bucket_cors(input: GetBucketCorsInput) -> GetBucketCorsOutput =
+        Err(not_set(&input.bucket, "NoSuchCORSConfiguration", "The CORS configuration does not exist"));
+    delete_bucket_cors(_: DeleteBucketCorsInput) -> DeleteBucketCorsOutput = Ok(Default::default());
+
+    get_bucket_website(input: GetBucketWebsiteInput) -> GetBucketWebsiteOutput =
+        Err(not_set(&input.bucket, "NoSuchWebsiteConfiguration", "The specified bucket does not have a website configuration"));
+    delete_bucket_website(_: DeleteBucketWebsiteInput) -> DeleteBucketWebsiteOutput = Ok(Default::default());
+
+    get_bucket_replication(input: GetBucketReplicationInput) -> GetBucketReplicationOutput =
+        Err(not_set(&input.bucket, "ReplicationConfigurationNotFoundError", "The replication configuration was not found"));
+    delete_bucket_replication(_: DeleteBucketReplicationInput) -> DeleteBucketReplicationOutput = Ok(Default::default());
+
+    get_bucket_encryption(input: GetBucketEncryptionInput) -> GetBucketEncryptionOutput =
+        Err(not_set(&input.bucket, "ServerSideEncryptionConfigurationNotFoundError",
+            "The server side encryption configuration was not found"));
+    delete_bucket_encryption(_: DeleteBucketEncryptionInput) -> DeleteBucketEncryptionOutput = Ok(Default::default());
+
+    get_public_access_block(input: GetPublicAccessBlockInput) -> GetPublicAccessBlockOutput =
+        Err(not_set(&input.bucket, "NoSuchPublicAccessBlockConfiguration", "The public access block configuration was not found"));
+    delete_public_access_block(_: DeletePublicAccessBlockInput) -> DeletePublicAccessBlockOutput = Ok(Default::default());
+
+    get_object_lock_configuration(input: GetObjectLockConfigurationInput) -> GetObjectLockConfigurationOutput =
+        Err(not_set(&input.bucket, "ObjectLockConfigurationNotFoundError", "Object Lock configuration does not exist for this bucket"));
+    get_object_retention(_: GetObjectRetentionInput) -> GetObjectRetentionOutput = Err(no_object_lock());
+    get_object_legal_hold(_: GetObjectLegalHoldInput) -> GetObjectLegalHoldOutput = Err(no_object_lock());
+
+    get_bucket_ownership_controls(_: GetBucketOwnershipControlsInput) -> GetBucketOwnershipControlsOutput =
+        Ok(GetBucketOwnershipControlsOutput { ownership_controls: Some(owner_enforced()) });
+    put_bucket_ownership_controls(input: PutBucketOwnershipControlsInput) -> PutBucketOwnershipControlsOutput =
+        check_ownership(&input.ownership_controls);
+
+    get_bucket_request_payment(_: GetBucketRequestPaymentInput) -> GetBucketRequestPaymentOutput =
+        Ok(GetBucketRequestPaymentOutput { payer: Some(Payer::from_static(Payer::BUCKET_OWNER)) });
+    put_bucket_request_payment(input: PutBucketRequestPaymentInput) -> PutBucketRequestPaymentOutput =
+        only("Payer", input.request_payment_configuration.payer.as_str(), Payer::BUCKET_OWNER, &[Payer::REQUESTER]);
+
+    get_bucket_accelerate_configuration(_: GetBucketAccelerateConfigurationInput) -> GetBucketAccelerateConfigurationOutput =
+        Ok(Default::default());
+    put_bucket_accelerate_configuration(input: PutBucketAccelerateConfigurationInput) -> PutBucketAccelerateConfigurationOutput =
+        only("Status", input.accelerate_configuration.status.as_ref().map_or("", |status| status.as_str()), "Suspended", &["Enabled"]);
+
+    get_bucket_logging(_: GetBucketLoggingInput) -> GetBucketLoggingOutput = Ok(Default::default());
+    put_bucket_logging(input: PutBucketLoggingInput) -> PutBucketLoggingOutput = only_empty(&input.bucket_logging_status, "access logs");
+
+    get_bucket_notification_configuration(_: GetBucketNotificationConfigurationInput) -> GetBucketNotificationConfigurationOutput =
+        Ok(Default::default());
+    put_bucket_notification_configuration(input: PutBucketNotificationConfigurationInput) -> PutBucketNotificationConfigurationOutput =
+        only_empty(&input.notification_configuration, "event notifications");
+
+    list_bucket_analytics_configurations(_: ListBucketAnalyticsConfigurationsInput) -> ListBucketAnalyticsConfigurationsOutput =
+        Ok(ListBucketAnalyticsConfigurationsOutput { is_truncated: Some(false), ..Default::default() });
+    get_bucket_analytics_configuration(input: GetBucketAnalyticsConfigurationInput) -> GetBucketAnalyticsConfigurationOutput =
+        Err(no_such_id(&input.bucket));
+    delete_bucket_analytics_configuration(input: DeleteBucketAnalyticsConfigurationInput) -> DeleteBucketAnalyticsConfigurationOutput =
+        Err(no_such_id(&input.bucket));
+
+    list_bucket_intelligent_tiering_configurations(_: ListBucketIntelligentTieringConfigurationsInput)
+        -> ListBucketIntelligentTieringConfigurationsOutput =
+        Ok(ListBucketIntelligentTieringConfigurationsOutput { is_truncated: Some(false), ..Default::default() });
+    get_bucket_intelligent_tiering_configuration(input: GetBucketIntelligentTieringConfigurationInput)
+        -> GetBucketIntelligentTieringConfigurationOutput = Err(no_such_id(&input.bucket));
+    delete_bucket_intelligent_tiering_configuration(input: DeleteBucketIntelligentTieringConfigurationInput)
+        -> DeleteBucketIntelligentTieringConfigurationOutput = Err(no_such_id(&input.bucket));
+
+    list_bucket_inventory_configurations(_: ListBucketInventoryConfigurationsInput) -> ListBucketInventoryConfigurationsOutput =
+        Ok(ListBucketInventoryConfigurationsOutput { is_truncated: Some(false), ..Default::default() });
+    get_bucket_inventory_configuration(input: GetBucketInventoryConfigurationInput) -> GetBucketInventoryConfigurationOutput =
+        Err(no_such_id(&input.bucket));
+    delete_bucket_inventory_configuration(input: DeleteBucketInventoryConfigurationInput) -> DeleteBucketInventoryConfigurationOutput =
+        Err(no_such_id(&input.bucket));
+
+    list_bucket_metrics_configurations(_: ListBucketMetricsConfigurationsInput) -> ListBucketMetricsConfigurationsOutput =
+        Ok(ListBucketMetricsConfigurationsOutput { is_truncated: Some(false), ..Default::default() });
+    get_bucket_metrics_configuration(input: GetBucketMetricsConfigurationInput) -> GetBucketMetricsConfigurationOutput =
+        Err(no_such_id(&input.bucket));
+    delete_bucket_metrics_configuration(input: DeleteBucketMetricsConfigurationInput) -> DeleteBucketMetricsConfigurationOutput =
+        Err(no_such_id(&input.bucket));
+}
+
+/// 404. s3s lacks some of the codes, and has 400 for one.
+fn not_set(bucket: &str, code: &'static str, message: &'static str) -> S3Error {
+    let mut error = S3Error::with_message(S3ErrorCode::Custom(code.into()), message);
+    error.set_status_code(StatusCode::NOT_FOUND);
+    details::with(error, &[("BucketName", bucket)])
+}
+
+fn no_such_id(bucket: &str) -> S3Error {
+    not_set(bucket, "NoSuchConfiguration", "The specified configuration does not exist.")
+}
+
+fn no_object_lock() -> S3Error {
+    s3_error!(InvalidRequest, "Bucket is missing Object Lock Configuration")
+}
+
+fn owner_enforced() -> OwnershipControls {
+    let object_ownership = ObjectOwnership::from_static(ObjectOwnership::BUCKET_OWNER_ENFORCED);
+    OwnershipControls { rules: vec![OwnershipControlsRule { object_ownership }] }
+}
+
+fn check_ownership(controls: &OwnershipControls) -> S3Result<PutBucketOwnershipControlsOutput> {
+    let [rule] = &controls.rules[..] else { return Err(s3_error!(MalformedXML, "OwnershipControls must have exactly one Rule.")) };
+    let others = [ObjectOwnership::BUCKET_OWNER_PREFERRED, ObjectOwnership::OBJECT_WRITER];
+    only("ObjectOwnership", rule.object_ownership.as_str(), ObjectOwnership::BUCKET_OWNER_ENFORCED, &others)
+}
+
+/// An empty output if `element` has the value that `holds`. 501 for S3's `others`, and 400 for a value that S3 does not have.
+fn only<T: Default>(element: &str, value: &str, holds: &str, others: &[&str]) -> S3Result<T> {
+    if others.contains(&value) {
+        return Err(not_implemented(&format!("{element} {value}")));
+    }
+    if value == holds { Ok(T::default()) } else { Err(s3_error!(MalformedXML, "{element} is missing or has an unknown value.")) }
+}
+
+/// An empty output if the configuration turns `feature` off, and 501 otherwise.
+fn only_empty<C: Default + PartialEq, T: Default>(configuration: &C, feature: &str) -> S3Result<T> {
+    if *configuration == C::default() { Ok(T::default()) } else { Err(not_implemented(feature)) }
+}

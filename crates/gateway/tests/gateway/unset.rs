@@ -1,0 +1,119 @@
+//! Configurations that cannot be changed: what reads say, and which changes are accepted.
+
+use crate::cluster::served;
+use jepsen_like::s3::{Auth, Client, Request};
+use runtime::process::block_on;
+
+/// Asserts the status and a part of the body, and returns the body.
+pub async fn expect(client: &Client, request: Request, status: u16, part: &str) -> String {
+    let reply = client.send(&request).await.unwrap();
+    let answered = reply.status;
+    let body = String::from_utf8(reply.bytes(1 << 20).await.unwrap().to_vec()).unwrap();
+    assert!(answered == status && body.contains(part), "{request:?}: {answered} {body}");
+    body
+}
+
+#[test]
+fn reads_and_deletions_find_nothing_set_and_leave_the_bucket() {
+    let mut cases = vec![
+        ("GET", "acl", 200, "<Permission>FULL_CONTROL<"),
+        ("GET", "ownershipControls", 200, "<ObjectOwnership>BucketOwnerEnforced<"),
+        ("GET", "requestPayment", 200, "<Payer>BucketOwner<"),
+        ("GET", "accelerate", 200, "\"></AccelerateConfiguration>"),
+        ("GET", "logging", 200, "\"></BucketLoggingStatus>"),
+        ("GET", "notification", 200, "\"></NotificationConfiguration>"),
+        ("GET", "policy", 404, ">NoSuchBucketPolicy<"),
+        ("GET", "policy", 404, "<BucketName>bucket<"),
+        ("GET", "policyStatus", 404, ">NoSuchBucketPolicy<"),
+        ("GET", "cors", 404, ">NoSuchCORSConfiguration<"),
+        ("GET", "website", 404, ">NoSuchWebsiteConfiguration<"),
+        ("GET", "replication", 404, ">ReplicationConfigurationNotFoundError<"),
+        ("GET", "encryption", 404, ">ServerSideEncryptionConfigurationNotFoundError<"),
+        ("GET", "publicAccessBlock", 404, ">NoSuchPublicAccessBlockConfiguration<"),
+        ("GET", "object-lock", 404, ">ObjectLockConfigurationNotFoundError<"),
+    ];
+    cases.extend(["policy", "cors", "website", "replication", "encryption", "publicAccessBlock"].map(|name| ("DELETE", name, 204, "")));
+    let lists = ["analytics", "intelligent-tiering", "inventory", "metrics"];
+    cases.extend(lists.map(|name| ("GET", name, 200, "\"><IsTruncated>false</IsTruncated></List")));
+    block_on(async {
+        let (client, _server) = served().await;
+        for (method, name, status, part) in cases {
+            let request = |bucket| Request::bucket(method, bucket).query(name, "");
+            expect(&client, request("bucket"), status, part).await;
+            expect(&client, request("missing"), 404, ">NoSuchBucket<").await;
+            expect(&client, request("bucket").auth(Auth::Anonymous), 403, ">AccessDenied<").await;
+        }
+        for (method, name) in lists.into_iter().flat_map(|name| [("GET", name), ("DELETE", name)]) {
+            expect(&client, Request::bucket(method, "bucket").query(name, "").query("id", "a"), 404, ">NoSuchConfiguration<").await;
+        }
+        for name in ["retention", "legal-hold"] {
+            expect(&client, Request::object("GET", "bucket", "key").query(name, ""), 400, "missing Object Lock").await;
+        }
+    });
+}
+
+#[test]
+fn only_what_holds_anyway_can_be_put() {
+    block_on(async {
+        let (client, _server) = served().await;
+        let [enforced, writer] =
+            ["BucketOwnerEnforced", "ObjectWriter"].map(|mode| format!("<Rule><ObjectOwnership>{mode}</ObjectOwnership></Rule>"));
+        for (name, root, holds, other, named) in [
+            ("ownershipControls", "OwnershipControls", enforced.as_str(), writer.as_str(), "ObjectWriter"),
+            ("requestPayment", "RequestPaymentConfiguration", "<Payer>BucketOwner</Payer>", "<Payer>Requester</Payer>", "Requester"),
+            ("accelerate", "AccelerateConfiguration", "<Status>Suspended</Status>", "<Status>Enabled</Status>", "Enabled"),
+            ("logging", "BucketLoggingStatus", "", "<LoggingEnabled/>", "LoggingEnabled"),
+            ("notification", "NotificationConfiguration", "", "<EventBridgeConfiguration/>", "EventBridge"),
+        ] {
+            let put = |bucket, inner: &str| Request::bucket("PUT", bucket).query(name, "").source(format!("<{root}>{inner}</{root}>"));
+            expect(&client, put("bucket", holds), 200, "").await;
+            expect(&client, put("bucket", other), 501, named).await;
+            expect(&client, put("missing", holds), 404, ">NoSuchBucket<").await;
+            expect(&client, Request::bucket("PUT", "bucket").query(name, ""), 400, "").await;
+            if !holds.is_empty() {
+                expect(&client, put("bucket", &other.replace(named, "Unknown")), 400, ">MalformedXML<").await;
+                expect(&client, put("bucket", &format!("{holds}{other}")), 400, ">MalformedXML<").await;
+            }
+        }
+        for name in ["policy", "cors", "website", "replication", "encryption", "publicAccessBlock", "object-lock", "metrics"] {
+            expect(&client, Request::bucket("PUT", "bucket").query(name, "").source("<A/>"), 501, name).await;
+        }
+    });
+}
+
+#[test]
+fn the_acl_that_is_read_can_be_put_back_and_no_other() {
+    block_on(async {
+        let (client, _server) = served().await;
+        expect(&client, Request::object("PUT", "bucket", "key").source("the bytes"), 200, "").await;
+        for path in ["/bucket", "/bucket/key"] {
+            let acl = |method| Request::new(method, path).query("acl", "");
+            let read = expect(&client, acl("GET"), 200, "xsi:type=\"CanonicalUser\"").await;
+            let changed = |from, to| acl("PUT").source(read.replace(from, to));
+            let grant = &read[read.find("<Grant>").unwrap()..read.find("</AccessControlList>").unwrap()];
+            let two_grants = format!("{grant}{}", grant.replace("keepstone", "other"));
+            for (request, status, part) in [
+                (acl("PUT").source(read.clone()), 200, ""),
+                (acl("PUT").header("x-amz-acl", "private"), 200, ""),
+                (acl("PUT").header("x-amz-acl", "public-read"), 501, "x-amz-acl"),
+                (acl("PUT").header("x-amz-grant-read", "id=other"), 501, "x-amz-grant-read"),
+                (changed("FULL_CONTROL", "READ"), 501, "ACL"),
+                (changed("</ID></Owner>", "2</ID></Owner>"), 501, "ACL"),
+                (changed(grant, ""), 501, "ACL"),
+                (changed(grant, &two_grants), 501, "ACL"),
+                (acl("PUT"), 400, ">MissingSecurityHeader<"),
+                (acl("PUT").header("x-amz-acl", "private").source(read.clone()), 400, ">UnexpectedContent<"),
+                (acl("PUT").source("<AccessControlPolicy/>"), 400, ">MalformedACLError<"),
+                (acl("PUT").source("other bytes"), 400, ">MalformedXML<"),
+            ] {
+                expect(&client, request, status, part).await;
+            }
+        }
+        for method in ["GET", "PUT"] {
+            let acl = |key| Request::object(method, "bucket", key).query("acl", "").header("x-amz-acl", "private");
+            expect(&client, acl("missing"), 404, ">NoSuchKey<").await;
+            expect(&client, acl("key").query("versionId", "0000000000000001000000000000ffff"), 404, ">NoSuchVersion<").await;
+        }
+        expect(&client, Request::object("GET", "bucket", "key"), 200, "the bytes").await;
+    });
+}
