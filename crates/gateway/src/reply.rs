@@ -71,7 +71,11 @@ impl RequestEcho {
         }
         let Some(document) = response.body().bytes() else { return };
         let Ok(document) = std::str::from_utf8(&document) else { return };
-        let mended = mended(document);
+        let mended = match self.operation {
+            // S3 leaves out the quotes here, and s3s always writes them. No text of a client is in this document.
+            Operation::GetObjectAttributes if !is_error => Some(document.replace("<ETag>\"", "<ETag>").replace("\"</ETag>", "</ETag>")),
+            _ => mended(document),
+        };
         let document = mended.as_deref().unwrap_or(document);
         let completed = if is_error { self.with_details(document, response, &told) } else { with_namespace(document) };
         if let Some(document) = completed.or(mended) {

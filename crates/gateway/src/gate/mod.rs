@@ -27,7 +27,7 @@ use crate::identity::Identities;
 use crate::text;
 use framing::{Framing, read_framing};
 use operation::{Content, Level, Operation, Row, find_row};
-use permitted::{CONDITIONAL, ELSEWHERE, EVERYWHERE, Spelling};
+use permitted::{CONDITIONAL, ELSEWHERE, EVERYWHERE, OBJECT_ATTRIBUTES, Spelling};
 use query::Query;
 use refusal::Refusal;
 use restated::Restatement;
@@ -303,7 +303,7 @@ fn check_headers(row: &Row, headers: &HeaderMap, restated: &mut Restatement) -> 
             metadata_bytes += key.len() + value.len() + values.map(|value| value.len() + 1).sum::<usize>();
             continue;
         }
-        if values.next().is_some() {
+        if values.next().is_some() && text != OBJECT_ATTRIBUTES.0 {
             return Err(Refusal::new(S3ErrorCode::InvalidArgument, format!("The header {text} occurs more than once.")));
         }
         if text == "x-amz-copy-source" && !value.is_ascii() {

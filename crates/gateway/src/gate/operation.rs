@@ -64,6 +64,7 @@ named! {
     CompleteMultipartUpload,
     AbortMultipartUpload,
     ListParts,
+    GetObjectAttributes,
     GetBucketAcl,
     PutBucketAcl,
     GetObjectAcl,
@@ -172,7 +173,7 @@ const fn subresource(operation: Operation, method: &'static str, selectors: &'st
 }
 
 /// Every operation that is served.
-pub static TABLE: [Row; 74] = [
+pub static TABLE: [Row; 75] = [
     Row {
         parameters: &[("prefix", Rule::Any), ("max-buckets", Rule::Any), ("continuation-token", Rule::Any), ("bucket-region", Rule::Any)],
         ..row(Operation::ListBuckets, "GET", Level::Service)
@@ -299,6 +300,12 @@ pub static TABLE: [Row; 74] = [
         selectors: &["uploadId"],
         parameters: &[("max-parts", Rule::Any), ("part-number-marker", Rule::Any)],
         ..row(Operation::ListParts, "GET", Level::Object)
+    },
+    Row {
+        selectors: &["attributes"],
+        parameters: &[VERSION],
+        headers: &[OBJECT_ATTRIBUTES, ("x-amz-max-parts", Rule::Any), ("x-amz-part-number-marker", Rule::Any)],
+        ..row(Operation::GetObjectAttributes, "GET", Level::Object)
     },
     // Configurations that cannot be changed.
     subresource(Operation::GetBucketAcl, "GET", &["acl"]),

@@ -61,6 +61,8 @@ pub(super) const CHECKSUM_TYPE: PermittedField = ("x-amz-checksum-type", Rule::V
 pub(super) const TRAILING_OFFER: PermittedField = ("x-amz-te", Rule::Values(&["append-md5"]));
 pub(super) const DECODED_LENGTH: PermittedField = ("x-amz-decoded-content-length", Rule::Any);
 pub(super) const ENCODING_TYPE: PermittedField = ("encoding-type", Rule::Values(&["url"]));
+/// A list, which some SDKs send as several lines.
+pub(super) const OBJECT_ATTRIBUTES: PermittedField = ("x-amz-object-attributes", Rule::Any);
 /// Nothing is archived, so no object has such an attribute.
 pub(super) const ATTRIBUTES: &[PermittedField] = &[("x-amz-optional-object-attributes", Rule::Values(&["RestoreStatus"]))];
 /// No object is locked, so there is nothing to bypass.

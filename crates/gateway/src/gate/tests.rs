@@ -119,7 +119,7 @@ fn what_is_not_built_is_refused_by_name() {
         ("GET", "/bucket?versions&list-type=2", vec![], "list-type"),
         ("DELETE", "/bucket?acl", vec![], "acl"),
         ("GET", "/bucket?session", vec![], "session"),
-        ("GET", "/bucket/key?attributes", vec![], "attributes"),
+        ("DELETE", "/bucket/key?attributes", vec![], "attributes"),
         ("PUT", "/bucket/key?versionId=1", vec![length], "versionId"),
         ("GET", "/bucket/key?torrent", vec![], "torrent"),
         ("GET", "/?x-id=ListDirectoryBuckets", vec![], "x-id"),

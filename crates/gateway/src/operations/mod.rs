@@ -2,6 +2,7 @@
 //! here, never ignored.
 
 mod acl;
+mod attributes;
 mod bucket;
 mod bucket_tagging;
 mod copy;
@@ -343,6 +344,7 @@ operations! {
     put_object(PutObjectInput) -> PutObjectOutput;
     get_object(GetObjectInput) -> GetObjectOutput;
     head_object(HeadObjectInput) -> HeadObjectOutput;
+    get_object_attributes(GetObjectAttributesInput) -> GetObjectAttributesOutput;
     delete_object(DeleteObjectInput) -> DeleteObjectOutput;
     delete_objects(DeleteObjectsInput) -> DeleteObjectsOutput;
     put_object_tagging(PutObjectTaggingInput) -> PutObjectTaggingOutput;

@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 mod abandoned;
+mod attributes;
 mod cluster;
 mod edge;
 mod fidelity;
