@@ -20,6 +20,7 @@ pub mod identity;
 mod incoming;
 mod latency;
 mod lifecycle;
+mod lifecycle_cache;
 pub mod operations;
 mod orphans;
 mod patience;

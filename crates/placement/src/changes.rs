@@ -275,7 +275,7 @@ fn changed(rows: &RowsMut<'_>, command: &[u8]) -> Option<Change> {
     match wire::decode::<Command>(command).ok()? {
         // The map has another drive then.
         Command::Bootstrap(_) | Command::ReplaceDrive { .. } => Some(Change::Bootstrap),
-        // Bucket tags and lifecycle rules are never cached. A lifecycle's attempt is, as part of the bucket row.
+        // Bucket tags and lifecycle rules are never pushed. A lifecycle's attempt is, as part of the bucket row.
         Command::OpenWriter | Command::MarkTime { .. } | Command::SetBucketTags { .. } => None,
         Command::BeginCreateBucket { name, .. }
         | Command::FinishCreateBucket { name, .. }

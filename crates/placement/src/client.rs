@@ -261,6 +261,14 @@ impl Client {
         Ok(bucket)
     }
 
+    /// The bucket if it is cached, however long ago. Never asks the root.
+    pub fn cached_bucket(&self, name: &str) -> Option<Arc<Bucket>> {
+        match self.caches().bucket(name) {
+            CacheLookup::Fresh(bucket) | CacheLookup::Stale(bucket) => Some(bucket),
+            CacheLookup::Absent => None,
+        }
+    }
+
     /// Forget the cached bucket: a partition said that it is not open.
     pub fn forget_bucket(&self, name: &str) {
         self.caches().forget_bucket(name);

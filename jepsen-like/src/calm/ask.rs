@@ -26,9 +26,18 @@ const FINDINGS_MAX: usize = 50;
 const SHOWN_CHARACTERS: usize = 400;
 /// Bodies up to this length are kept whole, to be shown where they differ; of longer ones the sum.
 const KEPT_BYTES: usize = 4096;
-/// Headers that are others in each answer, or tell of other requests.
-const FLEETING: [&str; 8] =
-    ["connection", "date", "keep-alive", "server", "transfer-encoding", "x-amz-id-2", "x-amz-request-id", "x-keepstone-revision"];
+/// Headers that are others in each answer, tell of other requests, or depend on a gateway's cache.
+const FLEETING: [&str; 9] = [
+    "connection",
+    "date",
+    "keep-alive",
+    "server",
+    "transfer-encoding",
+    "x-amz-expiration",
+    "x-amz-id-2",
+    "x-amz-request-id",
+    "x-keepstone-revision",
+];
 
 /// Asks requests whose answers are known.
 pub struct Calm {

@@ -109,6 +109,7 @@ impl Operations {
         result.checksum_type = set_checksums!(result, digest::show(copy.checksum.as_ref(), 1));
         let output = CopyObjectOutput {
             copy_object_result: Some(result),
+            expiration: self.expiration(&input.bucket, &input.key, &copy).await,
             copy_source_version_id: told(copied),
             version_id: made.version,
             ..CopyObjectOutput::default()

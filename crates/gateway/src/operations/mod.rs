@@ -6,6 +6,7 @@ mod attributes;
 mod bucket;
 mod bucket_tagging;
 mod copy;
+mod expiration;
 mod lifecycle;
 mod list;
 mod multipart;
@@ -21,6 +22,7 @@ pub(crate) use versions::{Order, interleave};
 use crate::admission::Admission;
 use crate::buckets::{Buckets, reference, soon};
 use crate::error;
+use crate::lifecycle_cache::LifecycleCache;
 use crate::read::ReadPath;
 use crate::reads::Reads;
 use crate::repeats::Repeats;
@@ -55,6 +57,7 @@ pub struct Operations {
     cluster: Cluster,
     admission: Arc<Admission>,
     buckets: Buckets,
+    lifecycles: LifecycleCache,
     repeats: Repeats,
     write: WritePath,
     read: Arc<ReadPath>,
@@ -70,7 +73,17 @@ impl Operations {
         let write = WritePath::new(cluster.clone(), admission.clone(), volumes, suspects, settings.blob_bytes, inline);
         let buckets = Buckets::new(&cluster);
         let Settings { region, day_ms, .. } = settings;
-        Operations { region, day_ms, cluster, admission, buckets, repeats: Repeats::new(), write, read }
+        Operations {
+            region,
+            day_ms,
+            cluster,
+            admission,
+            buckets,
+            lifecycles: LifecycleCache::default(),
+            repeats: Repeats::new(),
+            write,
+            read,
+        }
     }
 
     /// The bound of the bytes of bodies.

@@ -185,6 +185,7 @@ impl Operations {
         let mut output = CompleteMultipartUploadOutput {
             location: Some(format!("{scheme}://{host}/{}/{}", input.bucket, shown(&input.key, true))),
             e_tag: Some(etag(&record.etag)),
+            expiration: self.expiration(&input.bucket, &input.key, &record).await,
             version_id: version::made(bucket.id, completed.versioned.then_some(id)),
             bucket: Some(input.bucket),
             key: Some(input.key),

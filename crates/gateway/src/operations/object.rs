@@ -85,6 +85,7 @@ impl Operations {
         let made = self.put(&input.bucket, &bucket, &input.key, &record, Guard { conditions, headers: &headers }, &stored.commit).await?;
         let e_tag = Some(etag(&record.etag));
         let mut output = PutObjectOutput { e_tag, version_id: made.version, ..PutObjectOutput::default() };
+        output.expiration = self.expiration(&input.bucket, &input.key, &record).await;
         output.checksum_type = set_checksums!(output, digest::show(record.checksum.as_ref(), 1));
         Ok(S3Response::with_headers(output, revision::headers(made.revision)))
     }
@@ -143,6 +144,10 @@ impl Operations {
                 }
             };
             let mut output = GetObjectOutput { body: Some(StreamingBlob::new(pieces)), ..GetObjectOutput::default() };
+            // A version that is named may not be the current one.
+            if named.is_none() {
+                output.expiration = self.expiration(&input.bucket, &input.key, &record).await;
+            }
             describe!(output, record, version, asked, input.checksum_mode);
             let mut headers = raw_expires(&record, input.response_expires.is_some());
             headers.extend(revision::headers(seen));
@@ -158,6 +163,9 @@ impl Operations {
         let asked = RequestedRange::of(&current, &headers, input.range, input.part_number)?;
         let ResolvedVersion { record, seen, version, .. } = current;
         let mut output = HeadObjectOutput::default();
+        if named.is_none() {
+            output.expiration = self.expiration(&input.bucket, &input.key, &record).await;
+        }
         describe!(output, record, version, asked, input.checksum_mode);
         // s3s does this for GET alone.
         output.content_type = input.response_content_type.or(output.content_type);

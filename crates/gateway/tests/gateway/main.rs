@@ -6,6 +6,7 @@ mod abandoned;
 mod attributes;
 mod cluster;
 mod edge;
+mod expiration;
 mod fidelity;
 mod operations;
 mod slow_clients;
