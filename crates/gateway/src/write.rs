@@ -53,7 +53,7 @@ const SLOW_LEAST: Duration = Duration::from_millis(200);
 const SLOW_MOST: Duration = Duration::from_secs(1);
 /// After this long the blob goes to another volume whatever the hedges cost.
 const SLOW_FORCED: Duration = Duration::from_millis(1500);
-/// Volumes tried for one blob.
+/// Volumes tried for one blob, not counting sealed ones. A lost drive seals many at once, and each says so without delay.
 const ATTEMPTS_MAX: usize = 8;
 /// Pause before a volume is asked for again.
 const PAUSE: Duration = Duration::from_millis(250);
@@ -473,6 +473,8 @@ struct Attempt {
     done: Vec<bool>,
     /// A slot refused: it can no longer become safe there.
     failed: bool,
+    /// A slot said that the volume is sealed.
+    sealed: bool,
 }
 
 enum Event {
@@ -556,7 +558,7 @@ impl BlobWrite<'_> {
     }
 
     fn pick(&mut self, failed: FailedTargets) {
-        if self.picking || self.attempts.len() >= ATTEMPTS_MAX {
+        if self.picking || self.attempts.iter().filter(|attempt| !attempt.sealed).count() >= ATTEMPTS_MAX {
             return;
         }
         self.picking = true;
@@ -621,7 +623,7 @@ impl BlobWrite<'_> {
             }));
         }
         let done = vec![false; volume.slots.len()];
-        self.attempts.push(Attempt { volume, blob, done, failed: false });
+        self.attempts.push(Attempt { volume, blob, done, failed: false, sealed: false });
     }
 
     /// A slot refused its shard: the blob goes whole to another volume.
@@ -657,6 +659,7 @@ impl BlobWrite<'_> {
         }
         let first = !self.attempts[attempt].failed;
         self.attempts[attempt].failed = true;
+        self.attempts[attempt].sealed |= matches!(error, Sealed { .. });
         if first {
             runtime::probe!("blob-sent-to-another-volume");
             self.pick(self.failed.clone());
