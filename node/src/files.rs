@@ -142,8 +142,12 @@ fn write_durably(path: &Path, content: &str, mode: u32) -> Result<(), Error> {
     file.set_permissions(fs::Permissions::from_mode(mode)).map_err(failed)?;
     file.write_all(content.as_bytes()).and_then(|()| file.sync_all()).map_err(failed)?;
     fs::rename(&draft, path).map_err(failed)?;
-    let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    File::open(folder).and_then(|folder| folder.sync_all()).map_err(failed)
+    sync_name(path).map_err(failed)
+}
+
+/// Make the name of `path` durable in its folder.
+fn sync_name(path: &Path) -> std::io::Result<()> {
+    File::open(path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new(".")))?.sync_all()
 }
 
 /// Replace a status file that others poll; not durable.
@@ -170,9 +174,12 @@ pub fn mark_of(folder: &Path) -> Result<String, Error> {
     Ok(format!("{}:{}", metadata.dev(), metadata.ino()))
 }
 
-/// Create `folder` and its parents.
+/// Create `folder` and its parents, durably: a power cut could otherwise take a new folder away, with every synced file in it.
 pub fn create_folder(folder: &Path) -> Result<(), Error> {
-    fs::create_dir_all(folder).map_err(|error| Error::Write { path: folder.to_path_buf(), reason: error.to_string() })
+    let failed = |error: std::io::Error| Error::Write { path: folder.to_path_buf(), reason: error.to_string() };
+    let missing: Vec<&Path> = folder.ancestors().take_while(|path| !path.as_os_str().is_empty() && !path.exists()).collect();
+    fs::create_dir_all(folder).map_err(failed)?;
+    missing.into_iter().try_for_each(sync_name).map_err(failed)
 }
 
 /// Whether `path` exists.
