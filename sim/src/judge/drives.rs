@@ -152,7 +152,8 @@ impl Harm {
                 None
             };
             harm.out.extend(out.map(|out| (id, out)));
-            for mark in place.drive.fault_marks() {
+            // An index is only a cache: its damage excuses nothing.
+            for mark in place.drive.fault_marks().into_iter().filter(|mark| !mark.file.ends_with(".index")) {
                 harm.marks.entry((id, mark.file.clone())).or_default().push(mark);
             }
         }
