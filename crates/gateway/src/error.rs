@@ -94,7 +94,7 @@ pub fn of_placement(error: placement::Error) -> S3Error {
 pub fn of_volumes(error: volumes::Error) -> S3Error {
     match error {
         volumes::Error::CannotPlace { scheme, missing } => cannot_place(&scheme.to_string(), &missing),
-        volumes::Error::Build(reasons) => {
+        volumes::Error::Build(reasons) | volumes::Error::Refused(reasons) => {
             s3_error!(ServiceUnavailable, "No volume could be made ready in time ({reasons}). Please try again.")
         }
         volumes::Error::Changing => s3_error!(ServiceUnavailable, "The volumes change at this moment. Please try again."),

@@ -28,7 +28,7 @@ const BUILD_WAIT: Duration = Duration::from_millis(1200);
 /// New volumes tried in one go.
 const BUILDS_MAX: usize = 3;
 /// Pause before the root is asked again for a volume that was changing.
-const CHANGE_PAUSE: Duration = Duration::from_millis(50);
+const CHANGE_PAUSE: Duration = Duration::from_millis(250);
 /// Interval between attempts to have another volume open.
 const SPREAD_EVERY: Duration = Duration::from_secs(5);
 
@@ -74,6 +74,8 @@ pub enum Error {
     /// Slots of every new volume that was tried could not be created.
     #[error("no new volume could be built: {0}")]
     Build(String),
+    #[error("the root group refused a volume: {0}")]
+    Refused(String),
     #[error("the volume changes at this moment")]
     Changing,
     #[error(transparent)]
@@ -84,11 +86,8 @@ impl From<placement::Error> for Error {
     fn from(error: placement::Error) -> Error {
         match error {
             placement::Error::CannotPlace { scheme, missing } => Error::CannotPlace { scheme, missing },
-            // A volume was sealed, or a drive declared lost, between the choice and its entry. The client is not at fault.
-            placement::Error::Refused(why) => {
-                tracing::info!(%why, "the root group refused a volume");
-                Error::Changing
-            }
+            // Mostly a volume was sealed, or a drive declared lost, between the choice and its entry. The client is not at fault.
+            placement::Error::Refused(why) => Error::Refused(why),
             other => Error::Placement(other),
         }
     }
@@ -140,7 +139,7 @@ impl Volumes {
             return Ok(());
         }
         while let Err(error) = self.obtain(&[], &FailedTargets::default(), deadline).await {
-            if !matches!(error, Error::Changing) || runtime::time::now() + CHANGE_PAUSE >= deadline {
+            if !matches!(error, Error::Changing | Error::Refused(_)) || runtime::time::now() + CHANGE_PAUSE >= deadline {
                 return Err(error);
             }
             runtime::time::sleep(CHANGE_PAUSE).await;
