@@ -12,6 +12,7 @@ use std::path::{Path, PathBuf};
 
 /// The validity of a self-signed certificate. Apple's systems refuse more than 825 days.
 const VALID_DAYS: u64 = 820;
+const SELF_SIGNED: &str = "self-signed.crt";
 const LOOPBACK: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
 
 // No doc comment: clap would show it as the description of `up`.
@@ -56,6 +57,9 @@ impl TlsFlags {
             (Some(chain), Some(key)) => Ok(Some(CertificateFiles::open(chain, key)?)),
             _ if self.tls => self.self_signed(data, listen).map(Some),
             _ => {
+                if files::exists(&data.join(SELF_SIGNED)) {
+                    tracing::warn!("this store served HTTPS before and serves plain HTTP now: add --tls, or delete {SELF_SIGNED}");
+                }
                 certificate::warn_if_exposed(listen, "add --tls");
                 Ok(None)
             }
@@ -65,7 +69,7 @@ impl TlsFlags {
     fn self_signed(&self, data: &Path, listen: SocketAddr) -> Result<CertificateFiles, Error> {
         // The path is printed for clients that run in other folders.
         let data = std::path::absolute(data).map_err(Error::Make)?;
-        let (chain, key) = (data.join("self-signed.crt"), data.join("self-signed.key"));
+        let (chain, key) = (data.join(SELF_SIGNED), data.join("self-signed.key"));
         let mut names = self.tls_name.clone();
         names.extend(LOOPBACK.map(String::from));
         names.extend((!listen.ip().is_unspecified()).then(|| listen.ip().to_string()));
