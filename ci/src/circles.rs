@@ -20,7 +20,7 @@ const EXCEPTIONS: [Exception; 4] = [
     ),
     ("jepsen-like/src", "workload::listing workload::worker", "the worker calls the listing steps, which take its `Work`"),
     ("jepsen-like/src", "workload::tags workload::versions", "tags are steps of the versions workload"),
-    ("sim/src", "plan::again plan::draw", "follow-up faults are drawn with the same functions as the others"),
+    ("jepsen-like/src", "plan::again plan::draw", "follow-up faults are drawn with the same functions as the others"),
 ];
 
 /// The longest chain of re-exports that is followed. It also ends the search for a name that seems to import itself.

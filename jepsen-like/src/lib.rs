@@ -3,6 +3,10 @@
 pub mod calm;
 pub mod check;
 pub mod history;
+pub mod plan;
+pub mod report;
 pub mod s3;
 pub mod scenario;
+pub mod timeline;
+pub mod violation;
 pub mod workload;

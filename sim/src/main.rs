@@ -57,9 +57,10 @@ mod sweep;
 #[cfg(madsim)]
 mod timeline;
 #[cfg(madsim)]
-mod violation;
-#[cfg(madsim)]
 mod which;
+
+#[cfg(madsim)]
+use jepsen_like::violation;
 
 #[cfg(madsim)]
 fn main() -> std::process::ExitCode {

@@ -1,4 +1,4 @@
-//! What nodes, drives, groups, volumes, faults and clients did over time: what a report draws.
+//! [`Watch`] fills the timeline of a simulated run.
 //!
 //! Invariant: a run goes the same way whether it is watched or not. The same timer ticks in both; only when asked does
 //! it look, and looking waits for nothing and draws nothing.
@@ -8,14 +8,13 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use jepsen_like::history::History;
+use jepsen_like::timeline::{FaultEvent, Kind, Timeline, TimelineViolation};
 use runtime::side;
 use runtime::task::{self, Task};
 use runtime::time::{self, Instant};
-use serde::{Deserialize, Serialize};
 
 use crate::cluster::Cluster;
-use crate::nemesis::{FaultEvent, Stage};
-use crate::plan::{Aim, DriveAddress, Plan, PlannedFault, Shape};
+use crate::plan::{DriveAddress, Plan, Shape};
 use crate::violation::Violation;
 
 /// Between two looks.
@@ -25,78 +24,6 @@ const LOOKS_PER_VOLUMES: u64 = 10;
 /// Events of machines, drives, links and clocks that are kept.
 const MARKS_MAX: usize = 5_000;
 
-/// All of it. Times are microseconds since the clients began.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub struct Timeline {
-    pub scenario: String,
-    pub seed: u64,
-    pub claim: String,
-    pub until_us: u64,
-    pub lanes: Vec<Lane>,
-    pub faults: Vec<Bar>,
-    /// What the nemesis really did.
-    pub deeds: Vec<TimelineFault>,
-    /// What the simulator did to machines, drives, links and clocks: time, kind, what.
-    pub marks: Vec<(u64, String, String)>,
-    /// As the history has them.
-    pub operations: Vec<serde_json::Value>,
-    /// All of them.
-    pub violations: Vec<TimelineViolation>,
-}
-
-/// A broken promise.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct TimelineViolation {
-    /// `None`: when all was over.
-    pub at_us: Option<u64>,
-    pub check: String,
-    pub text: String,
-}
-
-/// What one thing was over time.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Lane {
-    pub kind: Kind,
-    pub name: String,
-    /// What it is part of: the zone of a node, the node of a drive.
-    pub of: String,
-    /// From, until, state; without gaps.
-    pub spans: Vec<(u64, u64, String)>,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum Kind {
-    Node,
-    Drive,
-    /// Which node leads, in which term.
-    Group,
-    /// How many volumes have all slots within reach, how many lack some, how many cannot be read.
-    Volumes,
-}
-
-/// Something that the nemesis did.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct TimelineFault {
-    pub at_us: u64,
-    /// Index into [`Timeline::faults`].
-    pub fault: usize,
-    pub stage: Stage,
-    pub what: String,
-}
-
-/// A fault of the plan.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Bar {
-    pub from_us: u64,
-    pub until_us: u64,
-    pub fault: String,
-    /// As people read it.
-    pub text: String,
-    /// Names of the lanes that it strikes, as far as the plan knows.
-    pub lanes: Vec<String>,
-}
-
 /// Watches a run, or does not; cheap to clone.
 #[derive(Clone)]
 pub struct Watch(Option<Arc<Mutex<WatchState>>>);
@@ -104,8 +31,6 @@ pub struct Watch(Option<Arc<Mutex<WatchState>>>);
 #[derive(Default)]
 struct WatchState {
     timeline: Timeline,
-    /// Index into `timeline.lanes`.
-    lanes: BTreeMap<String, usize>,
     paused: BTreeSet<String>,
     /// Simulated nanoseconds at which clients began.
     began_ns: u64,
@@ -142,15 +67,7 @@ impl Watch {
     /// What was planned, what the nemesis and the clients did.
     pub fn finish(&self, plan: &Plan, claim: &str, deeds: &[FaultEvent], history: &History) {
         let Some(watching) = &self.0 else { return };
-        let timeline = &mut lock(watching).timeline;
-        (timeline.scenario, timeline.seed, timeline.claim) = (plan.scenario.clone(), plan.seed, claim.to_owned());
-        timeline.faults = plan.faults.iter().map(|fault| bar(fault, &plan.shape)).collect();
-        let fault = |deed: &FaultEvent| plan.faults.iter().position(|fault| fault.number == deed.number);
-        let done = |deed: &FaultEvent| {
-            Some(TimelineFault { at_us: micros(deed.at), fault: fault(deed)?, stage: deed.stage, what: deed.what.clone() })
-        };
-        timeline.deeds = deeds.iter().filter_map(done).collect();
-        timeline.operations = history.operations.iter().filter_map(|operation| serde_json::to_value(operation).ok()).collect();
+        lock(watching).timeline.finish(plan, claim, deeds, history);
     }
 
     /// What was seen, and what was `found` to be wrong with it.
@@ -187,25 +104,6 @@ impl WatchState {
             self.timeline.marks.push((us, kind.to_owned(), text.to_owned()));
         }
     }
-
-    /// A lane is in `state` from now until it is said otherwise.
-    fn note(&mut self, us: u64, kind: Kind, name: &str, of: &str, state: String) {
-        let next = self.timeline.lanes.len();
-        let index = *self.lanes.entry(name.to_owned()).or_insert(next);
-        if index == next {
-            self.timeline.lanes.push(Lane { kind, name: name.to_owned(), of: of.to_owned(), spans: Vec::new() });
-        }
-        let spans = &mut self.timeline.lanes[index].spans;
-        match spans.last_mut() {
-            Some((_, until, same)) if *same == state => *until = us,
-            last => {
-                if let Some((_, until, _)) = last {
-                    *until = us;
-                }
-                spans.push((us, us, state));
-            }
-        }
-    }
 }
 
 fn look(watching: &mut WatchState, cluster: &Cluster, shape: &Shape, began: Instant, number: u64) {
@@ -227,7 +125,7 @@ fn look(watching: &mut WatchState, cluster: &Cluster, shape: &Shape, began: Inst
             None => "starting",
             Some(_) => "up",
         };
-        watching.note(us, Kind::Node, &name, &format!("zone {}", shape.zone_of(index)), state.to_owned());
+        watching.timeline.note(us, Kind::Node, &name, &format!("zone {}", shape.zone_of(index)), state.to_owned());
         let drives = running.as_ref().map(|node| node.storage().status()).unwrap_or_default();
         for (position, drive) in machine.drives().iter().enumerate() {
             let seen = drives.iter().find(|status| status.label == drive.label());
@@ -239,7 +137,7 @@ fn look(watching: &mut WatchState, cluster: &Cluster, shape: &Shape, began: Inst
             if state == "open" && !paused {
                 reachable.insert(drive.label().to_owned());
             }
-            watching.note(us, Kind::Drive, &DriveAddress { node: index, drive: position }.to_string(), &name, state);
+            watching.timeline.note(us, Kind::Drive, &DriveAddress { node: index, drive: position }.to_string(), &name, state);
         }
         for replica in running.iter().flat_map(|node| node.host().status()) {
             let claim = leaders.entry(replica.group.0).or_insert((0, None));
@@ -252,11 +150,11 @@ fn look(watching: &mut WatchState, cluster: &Cluster, shape: &Shape, began: Inst
     for (group, (term, leader)) in leaders {
         let state = leader.map_or_else(|| "no leader".to_owned(), |name| format!("{name} term {term}"));
         let name = if group == protocol::ROOT.0 { "root group".to_owned() } else { format!("group {group}") };
-        watching.note(us, Kind::Group, &name, "", state);
+        watching.timeline.note(us, Kind::Group, &name, "", state);
     }
     if number.is_multiple_of(LOOKS_PER_VOLUMES) {
         let state = volumes(cluster, shape, &reachable);
-        watching.note(us, Kind::Volumes, "volumes", "", state);
+        watching.timeline.note(us, Kind::Volumes, "volumes", "", state);
     }
 }
 
@@ -288,35 +186,9 @@ fn volumes(cluster: &Cluster, shape: &Shape, reachable: &BTreeSet<String>) -> St
     format!("{whole} whole, {reduced} reduced, {lost} unreadable")
 }
 
-fn bar(fault: &PlannedFault, shape: &Shape) -> Bar {
-    let lanes = match &fault.aim {
-        Aim::Nodes(nodes) => nodes.iter().map(|node| format!("node-{}", node + 1)).collect(),
-        Aim::Groups(_) => Vec::new(),
-        Aim::RootLeader => vec!["root group".to_owned()],
-        other => other.places(shape).unwrap_or_default().iter().map(DriveAddress::to_string).collect(),
-    };
-    let (from_us, until_us) = (micros(fault.from()), micros(fault.until()));
-    Bar { from_us, until_us, fault: fault.fault.name().to_owned(), text: fault.to_string(), lanes }
-}
-
-fn micros(time: Duration) -> u64 {
-    time.as_micros() as u64
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_state_lasts_until_another_one_is_seen() {
-        let mut watching = WatchState::default();
-        for (us, state) in [(0, "up"), (100, "up"), (200, "down"), (300, "up")] {
-            watching.note(us, Kind::Node, "node-1", "zone 0", state.to_owned());
-        }
-        let spans: Vec<(u64, u64, &str)> =
-            watching.timeline.lanes[0].spans.iter().map(|(from, until, state)| (*from, *until, state.as_str())).collect();
-        assert_eq!(spans, [(0, 200, "up"), (200, 300, "down"), (300, 300, "up")]);
-    }
 
     #[test]
     fn pauses_are_known_from_events_and_traffic_is_not_kept() {

@@ -8,6 +8,7 @@ pub mod net;
 pub mod probe;
 pub mod process;
 pub mod rpc;
+pub mod seeded;
 pub mod sync;
 pub mod task;
 pub mod time;

@@ -23,41 +23,16 @@ use crate::judge::Judge;
 use crate::plan::{DriveAddress, Moment, Plan, PlannedFault, Shape};
 use aim::FaultTarget;
 use jepsen_like::scenario::{Fault, Strikes};
+use jepsen_like::timeline::{FaultEvent, Stage};
 use protocol::{DriveId, NodeId};
 use runtime::side::{self, Machine, ReachedWaypoint, SimDrive};
 use runtime::sync::Notify;
 use runtime::task;
 use runtime::time::{self, Instant};
-use serde::{Deserialize, Serialize};
 use standing::ActiveFaults;
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
-
-/// What the nemesis did, for the timeline of a run.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct FaultEvent {
-    /// Number of the fault in the plan.
-    pub number: u64,
-    /// After the start of the workloads.
-    pub at: Duration,
-    pub stage: Stage,
-    pub what: String,
-}
-
-/// How far a fault has come.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum Stage {
-    /// It found nothing to strike: it is over.
-    Idle,
-    /// It strikes now.
-    Struck,
-    /// What became of it meanwhile.
-    Told,
-    /// What it struck is healed.
-    Healed,
-}
 
 /// All that the nemesis did.
 #[derive(Clone, Default, Debug)]

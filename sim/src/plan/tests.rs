@@ -1,4 +1,5 @@
 use super::*;
+use jepsen_like::plan::Error;
 use jepsen_like::scenario::Fault;
 use std::collections::BTreeSet;
 

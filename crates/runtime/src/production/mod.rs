@@ -41,6 +41,11 @@ pub(crate) fn planted(_name: &'static str) -> bool {
     false
 }
 
+/// Simulated nanoseconds so far: none, in production.
+pub fn elapsed_ns() -> u64 {
+    0
+}
+
 /// Nothing, in production.
 #[inline(always)]
 pub fn probe(_name: &'static str) {}

@@ -1,9 +1,9 @@
 //! Randomness of a simulation: a stream for each (seed, purpose, machine), so that drawing more from one never shifts
 //! what the others give.
 
-use rand::{RngCore, SeedableRng};
+use crate::seeded::stream_for;
+use rand::RngCore;
 use rand_chacha::ChaCha12Rng;
-use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
 use std::sync::Mutex;
 
@@ -28,16 +28,4 @@ pub(crate) fn stream(purpose: &str) -> ChaCha12Rng {
 
 fn seed() -> u64 {
     madsim::runtime::Handle::current().seed()
-}
-
-/// The stream for the `time`-th opening of `purpose` on `machine` under `seed`. Needs no running simulation: plans are
-/// drawn from it before the run.
-pub fn stream_for(seed: u64, purpose: &str, machine: u64, time: u64) -> ChaCha12Rng {
-    let mut digest = Sha256::new();
-    digest.update(b"keepstone simulation stream 1");
-    for number in [seed, machine, time] {
-        digest.update(number.to_le_bytes());
-    }
-    digest.update(purpose.as_bytes());
-    ChaCha12Rng::from_seed(digest.finalize().into())
 }

@@ -24,10 +24,10 @@ mod run;
 pub(crate) mod tls;
 mod waypoint;
 
+pub use crate::seeded::stream_for;
 pub use clock::{Clock, DRIFT_PPM_MAX};
 pub use content::Cut;
 pub use drive::SimDrive;
-pub use entropy::stream_for;
 pub use event::{Watcher, elapsed_ns, end_record, event_count, event_hash, record_events, watch_events};
 pub use fault::{Corruption, FaultMark};
 pub use habits::{Habits, WriteBack};

@@ -30,7 +30,7 @@
 //! away counts for those that are.
 
 use super::{Aim, DriveAddress, Moment, PlannedFault, Shape};
-use jepsen_like::scenario::Fault;
+use crate::scenario::Fault;
 use rand::Rng;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

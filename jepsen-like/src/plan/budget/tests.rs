@@ -1,5 +1,5 @@
 use super::*;
-use jepsen_like::scenario::Fault;
+use crate::scenario::Fault;
 use quickcheck::{Gen, TestResult};
 use rand::SeedableRng;
 use rand::seq::SliceRandom;

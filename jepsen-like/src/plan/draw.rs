@@ -8,12 +8,12 @@
 use super::again;
 use super::budget::Budget;
 use super::{Aim, DriveAddress, Error, Moment, PlannedFault, Shape};
-use jepsen_like::scenario::{self, Fault, Nemesis, Scenario, Side, Strikes, Target, Unit, When};
+use crate::scenario::{self, Fault, Nemesis, Scenario, Side, Strikes, Target, Unit, When};
 use rand::Rng;
 use rand::seq::SliceRandom;
 use rand_chacha::ChaCha12Rng;
 use runtime::probe::WAYPOINTS;
-use runtime::side::stream_for;
+use runtime::seeded::stream_for;
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 use std::time::Duration;

@@ -1,6 +1,6 @@
 //! The size of a cluster, and the addresses of its drives.
 
-use jepsen_like::scenario::Scenario;
+use crate::scenario::Scenario;
 use protocol::Scheme;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 

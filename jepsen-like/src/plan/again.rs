@@ -3,7 +3,7 @@
 
 use super::draw::{micros, pick};
 use super::{Aim, DriveAddress, Moment, PlannedFault, Shape};
-use jepsen_like::scenario::{Fault, Strikes};
+use crate::scenario::{Fault, Strikes};
 use rand::Rng;
 use rand_chacha::ChaCha12Rng;
 use std::collections::BTreeSet;

@@ -1,18 +1,11 @@
 //! A run as one HTML file that needs nothing else: lanes of nodes, drives, groups, volumes and clients over time, with the
 //! faults and the check that failed.
-#![allow(clippy::disallowed_methods, reason = "outside of any simulation: processes and files")]
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::PathBuf;
-use std::process::ExitCode;
 
-use clap::Args;
 use serde_json::{Value, json};
 
-use crate::processes::{self, Run};
-use crate::reproduce;
 use crate::timeline::Timeline;
-use crate::which::RunSelector;
 
 const PAGE: &str = include_str!("page.html");
 const SCRIPT: &str = include_str!("page.js");
@@ -23,54 +16,8 @@ const DETAIL_CHARACTERS: usize = 140;
 /// Words in a row that may be one name in a violation.
 const NAME_WORDS_MAX: usize = 10;
 
-#[derive(Args)]
-pub struct Arguments {
-    #[command(flatten)]
-    which: RunSelector,
-    /// Where the page goes; default: target/simulation/reports/SCENARIO-SEED.html
-    #[arg(long, value_name = "FILE")]
-    to: Option<PathBuf>,
-    /// Switch a planted bug on
-    #[arg(long, value_name = "NAME")]
-    bug: Vec<String>,
-}
-
-/// Run it in a process of its own, watched, and write the page. Success if there is a page, whatever the run found.
-pub fn run(arguments: &Arguments) -> Result<ExitCode, String> {
-    let source = arguments.which.one()?;
-    let folder = reproduce::root().join("target/simulation/reports");
-    std::fs::create_dir_all(&folder).map_err(|error| format!("{}: {error}", folder.display()))?;
-    let seen = folder.join(format!("timeline.{}.json", std::process::id()));
-    let run = Run { source, bugs: arguments.bug.clone() };
-    let timeline = watch(&run, &seen);
-    // Perhaps it was not written.
-    let _ = std::fs::remove_file(&seen);
-    let timeline = timeline?;
-    let to = arguments.to.clone().unwrap_or_else(|| folder.join(format!("{}-{}.html", timeline.scenario, timeline.seed)));
-    let page = page(&timeline, &reproduce::line(&run.command()));
-    std::fs::write(&to, &page).map_err(|error| format!("{}: {error}", to.display()))?;
-    println!(
-        "{} violations, {} operations, {} KiB: {}",
-        timeline.violations.len(),
-        timeline.operations.len(),
-        page.len() / 1024,
-        to.display()
-    );
-    Ok(ExitCode::SUCCESS)
-}
-
-fn watch(run: &Run, seen: &std::path::Path) -> Result<Timeline, String> {
-    let mut arguments = run.arguments();
-    arguments.extend(["--json".to_owned(), "--timeline".to_owned(), seen.display().to_string()]);
-    let child = processes::start(&arguments).map_err(|error| format!("cannot start a simulator process: {error}"))?;
-    let output = child.wait_with_output().map_err(|error| format!("waiting for the run: {error}"))?;
-    let text = std::fs::read_to_string(seen)
-        .map_err(|_| format!("the run did not finish, so there is nothing to show:\n{}", String::from_utf8_lossy(&output.stderr)))?;
-    serde_json::from_str(&text).map_err(|error| format!("the run's timeline cannot be read: {error}"))
-}
-
-/// The page as text.
-fn page(timeline: &Timeline, again: &str) -> String {
+/// The page as text. `again` is the command that repeats the run.
+pub fn page(timeline: &Timeline, again: &str) -> String {
     let (data, title) = (shown(timeline, again), format!("{} seed {}", timeline.scenario, timeline.seed));
     // Nothing inside may end the script; in JSON a slash may be escaped.
     let data = data.to_string().replace("</", "<\\/");

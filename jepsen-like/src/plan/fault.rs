@@ -1,7 +1,7 @@
 //! A fault of a plan: what strikes, when, where and for how long.
 
 use super::{DriveAddress, Shape, node_names, sides};
-use jepsen_like::scenario::{Fault, Side};
+use crate::scenario::{Fault, Side};
 use rand::SeedableRng;
 use rand_chacha::ChaCha12Rng;
 use serde::{Deserialize, Serialize};
