@@ -12,7 +12,7 @@ use crate::workspace::{self, Flavour};
 use crate::{circles, invariants, links, sources};
 
 /// crate -> those of ours that it may depend on, outside its tests.
-const TABLE: [(&str, &[&str]); 14] = [
+const TABLE: [(&str, &[&str]); 15] = [
     ("protocol", &[]),
     ("erasure", &[]),
     ("runtime", &["protocol"]),
@@ -26,6 +26,7 @@ const TABLE: [(&str, &[&str]); 14] = [
     ("keepstone", &["gateway", "repair", "placement", "metadata", "storage", "consensus", "drive", "erasure", "runtime", "protocol"]),
     ("jepsen-like", &["runtime", "protocol"]),
     ("sim", &["keepstone", "jepsen-like", "runtime", "protocol", "drive", "erasure", "consensus", "metadata", "placement", "storage"]),
+    ("chaos", &["jepsen-like", "runtime", "protocol"]),
     ("ci", &[]),
 ];
 

@@ -2,6 +2,7 @@
 
 mod bench;
 mod blank;
+mod chaos;
 mod circles;
 mod clients;
 mod early_build;
@@ -31,6 +32,8 @@ Commands:
               --verbose        show the output of passing steps too
   edges     dependencies of crates, import circles, banned names, references in the docs
   sim ...   the simulator, built for it: `cargo sim` is the same (try `cargo sim --help`)
+  chaos ... scenarios on a cluster of real processes; needs root (try `cargo ci chaos --help`)
+  judge ... the consistency of any S3 store (try `cargo ci judge --help`)
   bench     S3 on loopback against the machine's limits, and against Garage if it is installed
               --quick          small and short; more: cargo ci bench --help
   clients   awscli, boto3, s3cmd, rclone, pyarrow, s5cmd and minio-js against the real binary
@@ -52,6 +55,8 @@ fn main() -> ExitCode {
     let wants_help = rest.iter().any(|argument| argument == "--help" || argument == "-h");
     let outcome = match command {
         "sim" => sim::run(rest),
+        "chaos" => chaos::run(rest),
+        "judge" => chaos::judge(rest),
         "bench" => bench::run(rest),
         "help" | "--help" | "-h" => Ok(help()),
         "test" | "edges" | "clients" if wants_help => Ok(help()),

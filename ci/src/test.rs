@@ -7,11 +7,14 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use crate::chaos;
 use crate::early_build::EarlyBuild;
 use crate::workspace::{self, Flavour};
 
 /// Wall time of the sweep.
 const SWEEP_SECONDS: u32 = 120;
+/// The seed is fixed and the calm phase is left out, so that the step is red for a change, not for a new plan or a busy machine.
+const CHAOS: [&str; 7] = ["--minutes", "5", "--seed", "1", "--canary", "--no-calm", "--or-skip"];
 /// Lines of a failed step that are shown.
 const TAIL_LINES: usize = 200;
 /// A step that takes longer says what it is at, this often.
@@ -115,6 +118,8 @@ fn steps(wall: u32) -> Result<Vec<Step>, String> {
     let mut sweep = Command::new(workspace::simulator());
     sweep.current_dir(workspace::root()).args(["sweep", "all", "--commit", "--fresh", "--wall", &wall.to_string()]);
     sweep.args(["--json".as_ref(), workspace::root().join("target/ci/sweep.json").as_os_str()]);
+    let mut on_processes = chaos::program();
+    on_processes.args(CHAOS);
     Ok(vec![
         step("fmt", "formatting", vec![formatting]),
         step("edges", "dependencies between crates, and what sources may name", vec![edges]),
@@ -135,6 +140,7 @@ fn steps(wall: u32) -> Result<Vec<Step>, String> {
             &format!("all scenarios for {wall} s: past failures, seeds of the commit, fresh seeds, the canary"),
             vec![workspace::build_simulator(), sweep],
         ),
+        step("chaos", "scenarios on real processes for five minutes, and their canary", vec![chaos::build(true), on_processes]),
     ])
 }
 
@@ -158,6 +164,11 @@ fn run_steps(mut steps: Vec<Step>, verbose: bool) -> Result<ExitCode, String> {
         let log = logs.join(format!("{}.log", step.name));
         let started = Instant::now();
         let (succeeded, output) = run_logged(&mut step.commands, &log, verbose)?;
+        if let Some(reason) = skipped_itself(&output).filter(|_| succeeded) {
+            println!("      SKIPPED {}: {reason}", step.name);
+            skipped.push(step.name);
+            continue;
+        }
         let mut counts = counts(&output);
         if counts == Counts::default() {
             // No tests: the step itself is one.
@@ -199,6 +210,11 @@ fn missing(needs: &mut [(Command, &'static str)]) -> Option<&'static str> {
         quiet.status().is_ok_and(|status| status.success())
     };
     needs.iter_mut().find_map(|(command, missing)| (!succeeds(command)).then_some(*missing))
+}
+
+/// The reason of a step that knows only after its build what the machine lacks. It says so in its last line.
+fn skipped_itself(output: &str) -> Option<&str> {
+    output.lines().last()?.strip_prefix("SKIPPED: ")
 }
 
 fn seconds(elapsed: Duration) -> String {
@@ -321,6 +337,12 @@ mod tests {
         assert_eq!(missing(&mut [need("true", "a")]), None);
         assert_eq!(missing(&mut [need("true", "a"), need("false", "b"), need("no-such-program", "c")]), Some("b"));
         assert_eq!(missing(&mut [need("no-such-program", "c")]), Some("c"));
+    }
+
+    #[test]
+    fn only_its_last_line_skips_a_step() {
+        assert_eq!(skipped_itself("Finished\nSKIPPED: no root\n"), Some("no root"));
+        assert_eq!(skipped_itself("SKIPPED: one test\ntest result: ok.\n"), None);
     }
 
     #[test]

@@ -7,18 +7,23 @@ use std::time::Duration;
 use jepsen_like::scenario::{Acknowledged, Budget, Error, Fault, Knobs, Nemesis, Rate, RunsOn, Scenario, Side, Target, Unit, When};
 use protocol::Scheme;
 
-const GOOD: &str = include_str!("../../chaos-scenarios/smoke.toml");
+const BOTH: &str = include_str!("../../chaos-scenarios/smoke.toml");
 
-fn refused(from: &str, to: &str) -> String {
-    assert!(GOOD.contains(from), "{from}");
-    Scenario::parse("x", &GOOD.replacen(from, to, 1)).unwrap_err().to_string()
+/// The same for the simulator alone, which takes every fault.
+fn good() -> String {
+    BOTH.replacen(", \"processes\"", "", 1)
 }
 
-/// `GOOD` with one nemesis more; its table begins at line `TABLE`.
+fn refused(from: &str, to: &str) -> String {
+    assert!(good().contains(from), "{from}");
+    Scenario::parse("x", &good().replacen(from, to, 1)).unwrap_err().to_string()
+}
+
+/// [`good`] with one nemesis more; its table begins at line `TABLE`.
 const TABLE: usize = 47;
 
 fn with_nemesis(nemesis: &str) -> Result<Scenario, Error> {
-    let text = format!("{}\n[[nemesis]]\n{nemesis}\n", GOOD.trim_end());
+    let text = format!("{}\n[[nemesis]]\n{nemesis}\n", good().trim_end());
     Scenario::parse("x", &text)
 }
 
@@ -35,8 +40,8 @@ fn refused_nemesis(table: &str) -> (usize, String) {
 
 #[test]
 fn smoke_is_read_as_written() {
-    let smoke = Scenario::parse("smoke", GOOD).unwrap();
-    assert_eq!(GOOD.trim_end().lines().count() + 1, TABLE);
+    let smoke = Scenario::parse("smoke", &good()).unwrap();
+    assert_eq!(good().trim_end().lines().count() + 1, TABLE);
     assert!(smoke.claim.starts_with("whatever is killed") && smoke.claim.ends_with("half there."));
     assert_eq!((smoke.cluster.nodes(), smoke.cluster.scheme), (6, Scheme::ReedSolomon { k: 4, m: 2 }));
     assert_eq!(smoke.workloads[0].object_bytes, 1..=96 << 10);
@@ -125,22 +130,24 @@ fn what_a_nemesis_cannot_mean_is_refused_with_its_line() {
 
 #[test]
 fn a_fault_that_processes_cannot_receive_is_refused_by_name_with_its_line() {
-    let both = GOOD.replacen("[\"sim\"]", "[\"sim\", \"processes\"]", 1);
-    let error = Scenario::parse("x", &both).unwrap_err().to_string();
-    assert_eq!(error, "scenario x: line 30: power-cut: real processes cannot receive it");
-    let kills = both.replace("power-cut", "kill");
-    assert_eq!(Scenario::parse("x", &kills).unwrap().runs_on, [RunsOn::Sim, RunsOn::Processes]);
-    let leader = kills.replacen("one node", "the root leader", 1);
-    assert!(Scenario::parse("x", &leader).unwrap_err().to_string().contains("line 23: kill: who is the root leader cannot be seen"));
-    let waypoint = format!("{kills}\n[[nemesis]]\non = \"a\"\nfault = \"kill\"\ntarget = \"one node\"\n");
-    assert!(Scenario::parse("x", &waypoint).unwrap_err().to_string().contains("real processes do not stop at waypoints"));
+    assert_eq!(Scenario::parse("x", BOTH).unwrap().runs_on, [RunsOn::Sim, RunsOn::Processes]);
+    for (from, to, reason) in [
+        ("power-cut", "last-batch-rot", "line 30: last-batch-rot: real processes cannot receive it"),
+        ("\"within\"", "\"beyond\"", "line 22: kill: real processes have no ledger"),
+        ("\"kill\"\ntarget = \"one node\"", "\"drive-full\"\ntarget = \"the root leader\"", "do not name the drive of the root leader"),
+        ("rate   = \"1 per 4s\"", "on = \"a\"", "real processes do not stop at waypoints"),
+        ("[expect]", "[knobs]\nidentities = true\n[expect]", "line 4: real processes cannot have the knob `identities`"),
+    ] {
+        let error = Scenario::parse("x", &BOTH.replacen(from, to, 1)).unwrap_err().to_string();
+        assert!(error.contains(reason), "{error}");
+    }
 }
 
 #[test]
 fn expectations_are_read() {
     let more = "listings = \"complete\"\nredundancy = \"full within 120s of the last fault\"\nservice = \"back within 10s of the last fault\"\n\
         orphans = \"none\"\nqueues = \"empty\"\nmemory = \"bounded\"\nslots = \"at most 7 on a drive\"\nsealed = \"none\"\n";
-    let expect = Scenario::parse("x", &format!("{GOOD}{more}")).unwrap().expect;
+    let expect = Scenario::parse("x", &format!("{BOTH}{more}")).unwrap().expect;
     assert!(expect.no_orphans && expect.queues_empty);
     assert!(expect.listings_complete && expect.memory_bounded && expect.slots_max == Some(7) && expect.none_sealed);
     assert_eq!(expect.service_within, Some(Duration::from_secs(10)));
@@ -148,7 +155,7 @@ fn expectations_are_read() {
 
 #[test]
 fn losses_are_expected_beyond_the_budget_and_nowhere_else() {
-    let ledger = GOOD.replace("never lost", "lost as the ledger says");
+    let ledger = good().replace("never lost", "lost as the ledger says");
     assert!(Scenario::parse("x", &ledger).unwrap_err().to_string().contains("line 46: acknowledged: nothing is lost unless"));
     let beyond = ledger.replacen("\"within\"", "\"beyond\"", 1);
     let read = Scenario::parse("x", &beyond).unwrap();
@@ -159,7 +166,7 @@ fn losses_are_expected_beyond_the_budget_and_nowhere_else() {
 #[test]
 fn knobs_are_read() {
     let knobs = "[knobs]\npartitions = 2\nblob_bytes = \"64KiB\"\ndrive_bytes = \"1GiB\"\nlog_tail_bytes = \"0\"\nlatency = \"1ms..20ms\"\n[expect]";
-    let read = Scenario::parse("x", &GOOD.replacen("[expect]", knobs, 1)).unwrap().knobs;
+    let read = Scenario::parse("x", &good().replacen("[expect]", knobs, 1)).unwrap().knobs;
     assert_eq!((read.partitions, read.blob_bytes, read.drive_bytes), (Some(2), Some(64 << 10), Some(1 << 30)));
     assert_eq!((read.log_tail_bytes, read.log_segment_bytes, read.checkpoint_bytes), (Some(0), None, None));
     assert_eq!(read.latency, Some(Duration::from_millis(1)..=Duration::from_millis(20)));

@@ -1,6 +1,6 @@
 "use strict";
 const LEFT = 196, RIGHT = 24;
-const STATES = { up: "#7cb98b", open: "#a9d3b3", starting: "#f2c96d", paused: "#b39ddb", down: "#d9dde3" };
+const STATES = { up: "#7cb98b", open: "#a9d3b3", starting: "#f2c96d", silent: "#f2c96d", paused: "#b39ddb", down: "#d9dde3" };
 const OUTCOMES = { done: "#2e7d32", read: "#1976d2", listed: "#00838f", copied: "#558b2f", begun: "#00838f", precondition_failed: "#8d99a8",
   refused: "#8d99a8", not_done: "#ef8f00", unknown: "#8e24aa" };
 const LEADERS = ["#3f6a9a", "#b5651d", "#3f7f45", "#8a5a86", "#2f7f7a", "#7d5a48", "#8c7414", "#b0506a", "#4f6fb5", "#5d7a1f", "#9a4fb0", "#56616e"];

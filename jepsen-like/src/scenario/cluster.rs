@@ -156,6 +156,12 @@ pub(super) struct KnobsTable {
 }
 
 impl KnobsTable {
+    /// A knob that is set, and that starts work which only the simulator has.
+    pub fn simulated_only(&self) -> Option<&'static str> {
+        let knobs = [("day", self.day.is_some()), ("identities", self.identities), ("founding_cut", self.founding_cut)];
+        knobs.into_iter().find_map(|(name, is_set)| is_set.then_some(name))
+    }
+
     /// Where and why it makes no sense.
     pub fn unsound(&self) -> Option<(usize, String)> {
         if let Some(partitions) = &self.partitions

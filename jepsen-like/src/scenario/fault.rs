@@ -27,7 +27,7 @@ pub enum Strikes {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Property {
     Ends,
-    Processes,
+    SimulatedOnly,
 }
 
 /// Declares the faults, so that name and variant cannot part.
@@ -56,10 +56,9 @@ macro_rules! faults {
                 self.properties().contains(&Property::Ends)
             }
 
-            /// Whether real processes can receive it: what a signal or a change of folders does. The rest needs
-            /// simulated drives, clocks or links.
+            /// Whether real processes can receive it. The others reach into a node, or need the judge of the simulator.
             pub fn strikes_processes(self) -> bool {
-                self.properties().contains(&Property::Processes)
+                !self.properties().contains(&Property::SimulatedOnly)
             }
 
             fn properties(self) -> &'static [Property] {
@@ -71,7 +70,7 @@ macro_rules! faults {
 
 faults! {
     /// The process dies; what it wrote stays in the kernel, and peers are told.
-    Kill = "kill", Nodes, Ends, Processes;
+    Kill = "kill", Nodes, Ends;
     /// The process dies, and peers hear nothing.
     KillSilently = "kill-silently", Nodes, Ends;
     /// Process and kernel die: unsynced writes are kept, dropped or torn.
@@ -79,18 +78,18 @@ faults! {
     /// A power cut while writes are under way at the drives.
     PowerCutMidWrite = "power-cut-mid-write", Nodes, Ends;
     /// The process stands still.
-    Pause = "pause", Nodes, Ends, Processes;
+    Pause = "pause", Nodes, Ends;
     /// Orderly stop and start, one after another.
-    RollingRestart = "rolling-restart", Nodes, Processes;
+    RollingRestart = "rolling-restart", Nodes;
     /// A rolling restart in which each node comes back with the next program.
-    RollingUpgrade = "rolling-upgrade", Nodes;
+    RollingUpgrade = "rolling-upgrade", Nodes, SimulatedOnly;
     /// A rolling restart in which each node comes back with another configuration: nodes, drives, zones and partitions added, removed and
     /// put in another order. It stays so.
-    ConfigurationEdited = "configuration-edited", Nodes;
+    ConfigurationEdited = "configuration-edited", Nodes, SimulatedOnly;
 
     /// The struck nodes are taken for lost for good, and groups that had most of their voters there are recovered by their operator from what
     /// the other nodes have, which stand still meanwhile. After its time the lost nodes come back with all that they had, one after another.
-    GroupsRecovered = "groups-recovered", Nodes, Ends;
+    GroupsRecovered = "groups-recovered", Nodes, Ends, SimulatedOnly;
 
     /// Between the struck nodes and all others, both directions are silent.
     Partition = "partition", Links, Ends;
@@ -125,7 +124,7 @@ faults! {
     ClockFreeze = "clock-freeze", Nodes, Ends;
 
     /// The folder or device is gone for good.
-    DriveGone = "drive-gone", Drives, Processes;
+    DriveGone = "drive-gone", Drives;
     DriveFull = "drive-full", Drives, Ends;
     /// A hundred times slower.
     DriveSlow = "drive-slow", Drives, Ends;
@@ -139,15 +138,15 @@ faults! {
     /// A sector cannot be read.
     SectorError = "sector-error", Drives;
     /// Bytes at rest change.
-    BitRot = "bit-rot", Drives, Processes;
+    BitRot = "bit-rot", Drives;
     /// Entries rot in the logs of the struck drives, committed ones, and no two of them the same.
-    LogRot = "log-rot", Drives;
+    LogRot = "log-rot", Drives, SimulatedOnly;
     /// The process dies, and all that was written to the log of the struck drive rots.
     LogRuined = "log-ruined", Drives;
     /// Pages of a database of a replica on the struck drive rot, while its process runs or while it is dead for a moment.
     StateRot = "state-rot", Drives;
     /// The process dies, and entries of the last batch in the node's logs rot.
-    LastBatchRot = "last-batch-rot", Nodes, Ends;
+    LastBatchRot = "last-batch-rot", Nodes, Ends, SimulatedOnly;
     /// A write lands elsewhere.
     MisdirectedWrite = "misdirected-write", Drives;
     /// A read gives bytes from elsewhere.
@@ -155,29 +154,29 @@ faults! {
     /// A write is acknowledged and never done.
     LostWrite = "lost-write", Drives;
     /// An earlier image of a drive comes back.
-    OldDriveCopy = "old-drive-copy", Drives, Processes;
+    OldDriveCopy = "old-drive-copy", Drives;
     /// The drive fails for good, and an operator puts an empty disk in its place and says that it is to be a new drive.
     DriveReplaced = "drive-replaced", Drives;
     /// One drive is mounted at a second place as well.
-    DriveMountedTwice = "drive-mounted-twice", Drives, Ends, Processes;
+    DriveMountedTwice = "drive-mounted-twice", Drives, Ends;
     /// Two drives change places.
-    DrivesSwapped = "drives-swapped", Drives, Processes;
+    DrivesSwapped = "drives-swapped", Drives;
 
     /// The operator says that a drive will not come back with what it held, whether that is so or not: its replicas of
     /// groups are replaced, for good.
     DriveDeclaredLost = "drive-declared-lost", Drives;
 
     /// The leader hands over.
-    LeaderTransfer = "leader-transfer", Leaders;
+    LeaderTransfer = "leader-transfer", Leaders, SimulatedOnly;
     /// A volume is sealed and its slots are fenced, as all that rewrites it begins.
-    VolumeSealed = "volume-sealed", Volumes;
+    VolumeSealed = "volume-sealed", Volumes, SimulatedOnly;
     /// Writes like those of a gateway that was away for long: to buckets that were never opened where they go, and to keys
     /// that lie elsewhere.
-    StrayCommands = "stray-commands", Partitions;
+    StrayCommands = "stray-commands", Partitions, SimulatedOnly;
     /// All blobs that lie on drives and that no record names are settled: from then on none may ever be named.
-    OrphansSettled = "orphans-settled", Partitions;
+    OrphansSettled = "orphans-settled", Partitions, SimulatedOnly;
     /// Commands that were applied arrive again, in their own sessions, as if the network had kept a copy of them.
-    LateDuplicates = "late-duplicates", Partitions;
+    LateDuplicates = "late-duplicates", Partitions, SimulatedOnly;
 }
 
 from_text!(Fault);
@@ -263,8 +262,19 @@ mod tests {
             ]
         );
         assert_eq!(
-            named(Fault::strikes_processes),
-            ["kill", "pause", "rolling-restart", "drive-gone", "bit-rot", "old-drive-copy", "drive-mounted-twice", "drives-swapped"]
+            named(|fault| !fault.strikes_processes()),
+            [
+                "rolling-upgrade",
+                "configuration-edited",
+                "groups-recovered",
+                "log-rot",
+                "last-batch-rot",
+                "leader-transfer",
+                "volume-sealed",
+                "stray-commands",
+                "orphans-settled",
+                "late-duplicates"
+            ]
         );
     }
 }

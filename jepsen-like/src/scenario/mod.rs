@@ -126,6 +126,9 @@ impl File {
         if self.runs_on.get_ref().is_empty() {
             return Some((self.runs_on.span().start, "runs nowhere".to_owned()));
         }
+        if let Some(knob) = self.knobs.simulated_only().filter(|_| self.runs_on.get_ref().contains(&RunsOn::Processes)) {
+            return Some((self.runs_on.span().start, format!("real processes cannot have the knob `{knob}`")));
+        }
         if let Some(first) = self.nemesis.first().filter(|first| first.follows()) {
             return Some((first.at(), "`after` needs a nemesis before it in the file".to_owned()));
         }

@@ -7,7 +7,7 @@ use serde::Deserialize;
 use toml::Spanned;
 
 use super::RunsOn;
-use super::fault::{Budget, Fault, Side};
+use super::fault::{Budget, Fault, Side, Strikes};
 use super::target::Target;
 use super::text::{CountRange, Rate, Time, TimeRange};
 
@@ -128,11 +128,11 @@ impl NemesisTable {
             if let Some(on) = &self.on {
                 return refuse(on.span().start, "real processes do not stop at waypoints".to_owned());
             }
-            if self.after.is_some() {
-                return refuse(at_fault, "real processes cannot tell when it is healed: no `after`".to_owned());
+            if self.is_beyond_budget() {
+                return refuse(at_fault, "real processes have no ledger to say what may be lost beyond the budget".to_owned());
             }
-            if matches!(target, Target::RootLeader | Target::PartitionLeader) {
-                return refuse(self.target.span().start, format!("who is {target} cannot be seen from outside real processes"));
+            if fault.strikes() == Strikes::Drives && matches!(target, Target::RootLeader | Target::PartitionLeader) {
+                return refuse(self.target.span().start, format!("the metrics of real processes do not name the drive of {target}"));
             }
         }
         None

@@ -1,0 +1,64 @@
+//! The configuration files of one node, as an operator would write them.
+
+use crate::error::{Result, at};
+use crate::knobs::Knobs;
+use crate::network::End;
+use jepsen_like::plan::Shape;
+use std::fs::File;
+use std::io::Write;
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::Path;
+
+pub const NODE_FILE: &str = "node.toml";
+// Ports and secrets can be fixed: nothing outside the run's namespaces reaches a node.
+const RPC_PORT: u16 = 7100;
+pub const S3_PORT: u16 = 9000;
+pub const METRICS_PORT: u16 = 9180;
+pub const REGION: &str = "us-east-1";
+pub const ACCESS_KEY: &str = "KEEPSTONECHAOSKEY";
+pub const SECRET_KEY: &str = "keepstone-chaos-secret-key-0123456789";
+const CLUSTER_ID: &str = "c4a05c4a05e1d2b3968778695a4b3c2d";
+
+/// The mount point of a drive, within its node's folder.
+pub fn drive_name(drive: usize) -> String {
+    format!("drive-{}", drive + 1)
+}
+
+/// Create `folder` with all files that `node` needs.
+pub fn write(folder: &Path, node: usize, shape: &Shape, knobs: &Knobs) -> Result<()> {
+    std::fs::create_dir_all(folder).map_err(at(folder))?;
+    for (name, text) in [
+        ("cluster.secret", CLUSTER_ID.repeat(2)),
+        ("credentials.toml", format!("access_key = \"{ACCESS_KEY}\"\nsecret_key = \"{SECRET_KEY}\"\n")),
+        ("cluster.toml", cluster_file(shape, knobs)),
+        (NODE_FILE, node_file(node, shape, knobs)),
+    ] {
+        let path = folder.join(name);
+        let file = File::options().write(true).create_new(true).mode(0o600).open(&path);
+        file.and_then(|mut file| file.write_all(text.as_bytes())).map_err(at(&path))?;
+    }
+    Ok(())
+}
+
+fn cluster_file(shape: &Shape, knobs: &Knobs) -> String {
+    let mut text = format!(
+        "id = \"{CLUSTER_ID}\"\nsecret_file = \"cluster.secret\"\nscheme = \"{}\"\nbest_effort = true\npartitions = {}\n",
+        shape.scheme, knobs.partitions
+    );
+    for node in 0..shape.nodes() {
+        let (id, zone, address, drives) = (node + 1, shape.zone_of(node), End::Node(node).address(), shape.drives_per_node);
+        text += &format!("\n[[node]]\nid = {id}\nzone = \"zone-{zone}\"\naddress = \"{address}:{RPC_PORT}\"\ndrives = {drives}\n");
+    }
+    text
+}
+
+fn node_file(node: usize, shape: &Shape, knobs: &Knobs) -> String {
+    let (id, address) = (node + 1, End::Node(node).address());
+    let drives: Vec<String> = (0..shape.drives_per_node).map(drive_name).collect();
+    format!(
+        "cluster_file = \"cluster.toml\"\nnode = {id}\ndrives = {drives:?}\n\n\
+         [s3]\nlisten = \"{address}:{S3_PORT}\"\ncredentials_file = \"credentials.toml\"\nbytes_max = {}\n\n\
+         [repair]\nafter_minutes = {}\n\n[metrics]\nlisten = \"{address}:{METRICS_PORT}\"\n",
+        knobs.gateway_bytes_max, knobs.rebuild_after_minutes
+    )
+}

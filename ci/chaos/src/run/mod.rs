@@ -1,0 +1,143 @@
+//! One run: start a cluster, let clients work while faults strike, heal, cut all power, read everything back, judge.
+//!
+//! Clients are tasks on the executor's threads. The run itself stays on the calling thread, so it may block.
+
+mod calm;
+mod findings;
+mod history;
+mod nodes;
+mod service;
+
+use crate::cluster::{Cluster, Setup};
+use crate::drives::{Condition, Unsynced};
+use crate::error::Result;
+use crate::knobs::Plan;
+use crate::nemesis::{self, FaultLog};
+use crate::network::{Cut, Link};
+use crate::watch::{self, Watch};
+use findings::Findings;
+use jepsen_like::history::{History, Recorder};
+use jepsen_like::scenario::Scenario;
+use jepsen_like::timeline::{Stage, Timeline, TimelineViolation};
+use jepsen_like::violation::Violation;
+use jepsen_like::workload::{self, Step, Work};
+use runtime::process::block_on;
+use runtime::{task, time};
+use std::sync::Arc;
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::time::{Duration, Instant};
+
+/// Added to every time in which something must work. It tells a stuck store from an overloaded machine, and no slow store from a fast one.
+const GRACE: Duration = Duration::from_secs(180);
+/// The program ends if a run outlasts its workloads by so much.
+const OVERTIME_MAX: Duration = Duration::from_secs(30 * 60);
+
+/// What a run found.
+#[derive(Default)]
+pub struct Outcome {
+    pub findings: Findings,
+    pub history: History,
+    pub timeline: Timeline,
+}
+
+/// Carry out `plan` on a new cluster. An error says nothing about the store.
+pub fn run(plan: &Plan, setup: Setup) -> Result<Outcome> {
+    let scenario = plan.scenario()?;
+    let _watchdog = watchdog(scenario.until() + OVERTIME_MAX, setup.logs.display().to_string());
+    let cluster = Arc::new(Cluster::bootstrap(setup)?);
+    if let Some((least, most)) = plan.knobs.latency {
+        let all = cluster.network.everybody();
+        cluster.network.shape(0, &Cut::both(&all, &all), &Link { latency: least..most, ..Link::default() })?;
+    }
+    cluster.nodes().try_for_each(|node| cluster.start(node))?;
+    let (mut outcome, mut faults) = (Outcome::default(), FaultLog::default());
+    let findings = &mut outcome.findings;
+    findings.violations = block_on(service::at_start(&cluster, &workload::buckets(&scenario), GRACE));
+    if findings.violations.is_empty() {
+        if plan.knobs.syncs_lie {
+            begin_to_lie(&cluster)?;
+            findings.violations = block_on(service::at_start(&cluster, &[], GRACE));
+        }
+        let run = Run { plan, scenario: &scenario, cluster: &cluster, recorder: Arc::new(Recorder::new()), start: Instant::now() };
+        let (ended, timeline) = watch::during(&cluster, run.start, |watch| block_on(run.phases(watch, findings)));
+        (faults, outcome.timeline, outcome.history) = (ended?, timeline, run.recorder.history());
+    }
+    findings.violations.append(&mut faults.violations);
+    findings.violations.extend(nodes::crashes(&cluster, plan)?);
+    let idle = faults.deeds.iter().filter(|deed| deed.stage == Stage::Idle);
+    findings.notes.extend(idle.map(|deed| format!("a fault found nothing to strike, at {:.3} s: {}", deed.at.as_secs_f64(), deed.what)));
+    let shown = |found: &Violation| TimelineViolation { at_us: None, check: found.check.clone(), text: found.text.clone() };
+    outcome.timeline.violations = findings.violations.iter().map(shown).collect();
+    outcome.timeline.finish(plan, &scenario.claim, &faults.deeds, &outcome.history);
+    Ok(outcome)
+}
+
+struct Run<'a> {
+    plan: &'a Plan,
+    scenario: &'a Scenario,
+    cluster: &'a Arc<Cluster>,
+    recorder: Arc<Recorder>,
+    /// When the clients began.
+    start: Instant,
+}
+
+impl Run<'_> {
+    async fn phases(&self, watch: &Watch<'_>, findings: &mut Findings) -> Result<FaultLog> {
+        let Run { plan, scenario, cluster, .. } = *self;
+        self.mark("the clients begin");
+        let work = Work::new(&cluster.clients(), self.recorder.clone());
+        let untils: Vec<Duration> = scenario.workloads.iter().map(|workload| workload.until).collect();
+        let (steps, clients) = (paced(plan, scenario.until()), work.clone());
+        let working = task::spawn(async move { clients.run(steps, &untils).await });
+        let faults = nemesis::carry_out(cluster, watch, &plan.faults, self.start)?;
+        working.await;
+
+        self.mark("all faults are healed, and the clients are done");
+        let within = scenario.expect.service_within.unwrap_or_default() + GRACE;
+        findings.violations.extend(service::after("the last fault", cluster, &faults.damaged, within).await);
+        nodes::whole_again(cluster, plan, scenario, GRACE, findings)?;
+        let calm = calm::ask(cluster, plan, &faults.damaged, findings).await?;
+
+        self.mark("all nodes lose power");
+        cluster.cut_power(&Vec::from_iter(cluster.nodes()), Unsynced::Dropped)?;
+        cluster.nodes().try_for_each(|node| cluster.start(node))?;
+        findings.violations.extend(service::after("all power was lost", cluster, &faults.damaged, within).await);
+        if let Some(calm) = calm {
+            calm::ask_again(calm, cluster, time::now() + GRACE, findings).await;
+        }
+        self.mark("everything is read back");
+        let contents = work.read_all(GRACE).await;
+        history::judge(scenario, &self.recorder.history(), &contents, findings);
+        findings.violations.extend(nodes::refused_drives(cluster, watch, &faults.damaged, GRACE));
+        Ok(faults)
+    }
+
+    fn mark(&self, phase: &str) {
+        self.cluster.mark_logs(&format!("at {:.3} s: {phase}", self.start.elapsed().as_secs_f64()));
+    }
+}
+
+/// The steps that begin before `until` at the plan's pace.
+fn paced(plan: &Plan, until: Duration) -> Vec<Step> {
+    let slower = plan.steps.iter().map(|step| Step { at_us: step.at_us.saturating_mul(plan.knobs.pace), ..step.clone() });
+    slower.filter(|step| Duration::from_micros(step.at_us) < until).collect()
+}
+
+/// With all nodes down, so that the last power cut leads back to one sound state. The cluster then serves, and only the checkers can object.
+fn begin_to_lie(cluster: &Cluster) -> Result<()> {
+    cluster.cut_power(&Vec::from_iter(cluster.nodes()), Unsynced::Kept)?;
+    cluster.nodes().flat_map(|node| cluster.drives_of(node)).for_each(|drive| drive.begin(Condition::SyncsLie));
+    cluster.nodes().try_for_each(|node| cluster.start(node))
+}
+
+/// Ends the program, and so all that it started, unless the result is dropped within `limit`.
+fn watchdog(limit: Duration, logs: String) -> mpsc::SyncSender<()> {
+    let (alive, dropped) = mpsc::sync_channel(0);
+    std::thread::spawn(move || {
+        if dropped.recv_timeout(limit) == Err(RecvTimeoutError::Timeout) {
+            eprintln!("chaos: the run has not ended after {} s; its plan and logs are in {logs}", limit.as_secs());
+            std::process::exit(2);
+        }
+    });
+    alive
+}

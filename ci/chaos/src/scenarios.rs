@@ -1,0 +1,93 @@
+//! The files of `chaos-scenarios` that run on processes.
+
+use crate::error::{Result, at};
+use crate::gaps;
+use crate::knobs::Plan;
+use jepsen_like::scenario::{RunsOn, Scenario, Sweep};
+use std::collections::BTreeMap;
+use std::path::Path;
+
+/// The root of the workspace.
+pub fn root() -> &'static Path {
+    Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).expect("this crate lies two folders below the root")
+}
+
+/// The plan that `seed` draws for the scenario `name`. Refuses one that does not run on processes.
+pub fn draw(name: &str, seed: u64) -> Result<Plan> {
+    let text = std::fs::read_to_string(root().join(format!("chaos-scenarios/{name}.toml")));
+    let text = text.map_err(|_| format!("there is no scenario `{name}`; `cargo ci chaos list` names them"))?;
+    fit(Plan::draw(name, &text, seed)?)
+}
+
+/// A saved plan, which may have been edited.
+pub fn load(path: &Path) -> Result<Plan> {
+    fit(Plan::load(path).map_err(|error| format!("{error}. Only plans of `cargo ci chaos` run on processes"))?)
+}
+
+fn fit(plan: Plan) -> Result<Plan> {
+    let name = &plan.scenario;
+    if let Some(planned) = plan.faults.iter().find(|planned| !planned.fault.strikes_processes()) {
+        return Err(format!("scenario {name}: real processes cannot receive {}", planned.fault.name()).into());
+    }
+    if !plan.scenario()?.runs_on.contains(&RunsOn::Processes) {
+        return Err(format!("scenario {name}: its `runs_on` lacks \"processes\"").into());
+    }
+    Ok(plan)
+}
+
+/// The scenarios that are run when none is named.
+pub fn usual() -> Result<Vec<String>> {
+    Ok(all()?.into_iter().filter(|(_, scenario)| scenario.sweep == Sweep::Always).map(|(name, _)| name).collect())
+}
+
+/// Print each scenario with its gaps.
+pub fn list() -> Result<()> {
+    for (name, scenario) in all()? {
+        println!("{name}");
+        gaps::of(&scenario).iter().for_each(|gap| println!("  {gap}"));
+    }
+    Ok(())
+}
+
+fn all() -> Result<BTreeMap<String, Scenario>> {
+    let folder = root().join("chaos-scenarios");
+    let mut all = BTreeMap::new();
+    for entry in std::fs::read_dir(&folder).map_err(at(&folder))? {
+        let path = entry?.path();
+        if let Some(name) = path.file_name().and_then(|name| name.to_str()?.strip_suffix(".toml")) {
+            all.insert(name.to_owned(), Scenario::parse(name, &std::fs::read_to_string(&path).map_err(at(&path))?)?);
+        }
+    }
+    all.retain(|_, scenario| scenario.runs_on.contains(&RunsOn::Processes));
+    Ok(all)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use jepsen_like::scenario::Fault;
+    use std::collections::BTreeSet;
+
+    #[test]
+    fn every_fault_that_processes_receive_is_in_a_scenario() {
+        let used: BTreeSet<Fault> = all().unwrap().values().flat_map(|scenario| &scenario.nemeses).map(|nemesis| nemesis.fault).collect();
+        assert_eq!(used, Fault::ALL.iter().copied().filter(|fault| fault.strikes_processes()).collect());
+    }
+
+    #[test]
+    fn a_saved_plan_is_the_same_and_its_edits_are_checked() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let again = |plan: &Plan| plan.save(file.path()).map(|()| load(file.path())).unwrap().map_err(|error| error.to_string());
+        let mut plan = draw("smoke", 1).unwrap();
+        assert_eq!(again(&plan).unwrap(), plan);
+        plan.faults[0].fault = Fault::VolumeSealed;
+        assert!(again(&plan).unwrap_err().contains("cannot receive volume-sealed"));
+        plan.knobs.pace = 0;
+        assert!(again(&plan).unwrap_err().contains("pace"));
+    }
+
+    #[test]
+    fn a_scenario_of_the_simulator_is_refused() {
+        assert!(draw("lifecycle-rules", 1).unwrap_err().to_string().contains("runs_on"));
+    }
+}
