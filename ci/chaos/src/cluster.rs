@@ -63,8 +63,9 @@ impl Cluster {
             setup,
         };
         let Setup { shape, seed, .. } = cluster.setup;
+        let secret = process::run(Command::new(&cluster.setup.binary).arg("secret"), COMMAND_MAX)?.output;
         for node in cluster.nodes() {
-            files::write(&cluster.folder(node), node, &shape, &cluster.setup.knobs)?;
+            files::write(&cluster.folder(node), node, &shape, &cluster.setup.knobs, &secret)?;
             for place in shape.drives_of(node) {
                 let seed = stream_for(seed, &place.to_string(), 0, 0).random();
                 cluster.drives.insert(place, Drive::mount(&cluster.drive_folder(place), cluster.setup.knobs.drive_bytes, seed)?);

@@ -10,7 +10,7 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
 pub const NODE_FILE: &str = "node.toml";
-// Ports and secrets can be fixed: nothing outside the run's namespaces reaches a node.
+// Ports and keys can be fixed: nothing outside the run's namespaces reaches a node.
 const RPC_PORT: u16 = 7100;
 pub const S3_PORT: u16 = 9000;
 pub const METRICS_PORT: u16 = 9180;
@@ -25,10 +25,10 @@ pub fn drive_name(drive: usize) -> String {
 }
 
 /// Create `folder` with all files that `node` needs.
-pub fn write(folder: &Path, node: usize, shape: &Shape, knobs: &Knobs) -> Result<()> {
+pub fn write(folder: &Path, node: usize, shape: &Shape, knobs: &Knobs, secret: &str) -> Result<()> {
     std::fs::create_dir_all(folder).map_err(at(folder))?;
     for (name, text) in [
-        ("cluster.secret", CLUSTER_ID.repeat(2)),
+        ("cluster.secret", secret.to_owned()),
         ("credentials.toml", format!("access_key = \"{ACCESS_KEY}\"\nsecret_key = \"{SECRET_KEY}\"\n")),
         ("cluster.toml", cluster_file(shape, knobs)),
         (NODE_FILE, node_file(node, shape, knobs)),
