@@ -131,6 +131,14 @@ pub fn settled_lifecycle(root: &MemoryRows, name: &str) -> Option<Lifecycle> {
     }
 }
 
+/// The attempt of the work on `volume` in these rows of the root group, if there is one.
+pub fn work_attempt(root: &MemoryRows, volume: VolumeId) -> Option<u64> {
+    match ask(root, &Query::VolumeAndWork { volume })? {
+        Reply::VolumeAndWork(_, work) => work.map(|work| work.attempt),
+        _ => None,
+    }
+}
+
 fn ask(root: &MemoryRows, query: &Query) -> Option<Reply> {
     let answer = machine(ROOT).query(&root.rows(), &wire::encode(query));
     wire::decode::<Answer>(&answer).ok()?.result.ok()

@@ -38,6 +38,7 @@ mod time;
 mod unreadable;
 mod volumes;
 mod witness;
+mod works;
 
 pub use facts::{Facts, words};
 pub use panics::watch_panics;

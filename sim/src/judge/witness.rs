@@ -4,6 +4,7 @@
 
 use super::expiry::Expiry;
 use super::rules::Rules;
+use super::works::StandingWork;
 use crate::violation::Violation;
 use bytes::Bytes;
 use consensus::inspect::{LoggedEntry, Session, decode_change, decode_command};
@@ -169,7 +170,9 @@ impl Witness {
             self.accepted.push_back(AcceptedCommand { session, command: Bytes::copy_from_slice(command) });
             self.accepted.drain(..self.accepted.len().saturating_sub(ACCEPTED_MAX));
         }
+        let standing = if self.group == protocol::ROOT { StandingWork::met_by(command, &self.rows) } else { None };
         let reply = self.machine.apply(&mut self.rows.rows_mut(), command);
+        self.broken.extend(standing.and_then(|standing| standing.judge(&self.rows)));
         if self.group != protocol::ROOT {
             self.note(index, entry.term, command, &reply, known_ms);
         }
