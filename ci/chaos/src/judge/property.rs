@@ -12,6 +12,8 @@ use serde::Serialize;
 pub enum Property {
     /// PUT, GET, HEAD and DELETE of a key are linearizable
     Registers,
+    /// Every acknowledged object is there at the end. Each key is written once, so no later write hides a loss
+    Durability,
     /// A range has the bytes of one current object
     Ranges,
     /// PUT with `If-None-Match: *` is atomic
@@ -48,7 +50,7 @@ impl Property {
     /// Whether `action` is the kind of request that the property is about.
     pub fn is_about(self, action: &Action) -> bool {
         match self {
-            Property::Registers | Property::Ranges => matches!(action, Action::Get),
+            Property::Registers | Property::Durability | Property::Ranges => matches!(action, Action::Get),
             Property::PutIfAbsent => matches!(action, Action::PutIfAbsent(_)),
             Property::PutIfMatch => matches!(action, Action::PutIfMatches { .. }),
             Property::Listings | Property::Prefixes | Property::UnusualKeys => matches!(action, Action::List(_)),

@@ -17,8 +17,9 @@ const VERSIONED_KEYS: u32 = 3;
 /// Draws the steps of all clients, for the bucket of workload number `workload`. No request is retried.
 pub fn draw(property: Property, seed: u64, length: Duration, workload: u32) -> Vec<Step> {
     let mut ended = BTreeSet::new();
-    let portable = |step: Step| {
+    let portable = |(step, index): (Step, u32)| {
         let action = match property {
+            Property::Durability => Some(PlannedAction::Put { at: KeyAddress(0, index * FOLDERS), bytes: 100 << (index % 12) }),
             Property::Listings | Property::Prefixes | Property::UnusualKeys => listing(property, step.action),
             Property::Multipart => multipart(step.client, step.action, &mut ended),
             Property::Versions | Property::DeleteMarkers => version(property, step.action),
@@ -27,7 +28,7 @@ pub fn draw(property: Property, seed: u64, length: Duration, workload: u32) -> V
         let number = if matches!(action, PlannedAction::CreateUpload(_)) { upload_number(step.number) } else { step.number * PLAIN };
         Some(Step { workload, number, tries: 1, action, ..step })
     };
-    workload::draw(&scenario(property, length), seed).into_iter().filter_map(portable).collect()
+    workload::draw(&scenario(property, length), seed).into_iter().zip(0..).filter_map(portable).collect()
 }
 
 /// The step that enables versioning.
@@ -49,6 +50,8 @@ fn alone(workload: u32, action: VersionAction) -> Step {
 fn scenario(property: Property, length: Duration) -> Scenario {
     let (kind, clients, keys, bytes, pause_ms) = match property {
         Property::Registers | Property::PutIfAbsent | Property::PutIfMatch => ("put-get-delete", 6, 2, "100..16KiB", 30),
+        // About 200 objects at any length: all are read at the end.
+        Property::Durability => ("put-get-delete", 3, 1, "100..200KiB", length.as_millis() / 25),
         // One size, so that no range lies behind the end: S3 does not promise a Content-Range with its 416.
         Property::Ranges => ("put-get-delete", 6, 2, "32KiB..32KiB", 30),
         Property::Listings | Property::Prefixes | Property::UnusualKeys => ("list", 4, 12, "100..1KiB", 60),
