@@ -1,0 +1,155 @@
+//! [`Clients`]: a light load on the cluster, and the check that everything acknowledged is still there.
+//!
+//! Most objects are written once, so no later write can hide their loss. A few keys are overwritten and deleted all the time.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use futures::future::join_all;
+use jepsen_like::check;
+use jepsen_like::history::{History, Outcome, Recorder};
+use jepsen_like::s3::Client;
+use jepsen_like::workload::{Draws, KeyAddress, PlannedAction, PlannedList, Step, Work, bucket_name, key_name};
+use runtime::time;
+
+use super::failure::{Failure, violation};
+use super::sequence::MEMBERS;
+
+/// How long one request is retried during a check.
+pub const PATIENCE: Duration = Duration::from_secs(90);
+/// Between two tries, and between two requests of the background client.
+pub const PAUSE: Duration = Duration::from_millis(300);
+/// Keys below this number belong to the background client.
+const BUSY_KEYS: u32 = 8;
+/// The background client in the history. Each other client has the number of its node.
+const BACKGROUND: u32 = 0;
+/// One size is stored with the metadata, the other in shards.
+const OBJECT_BYTES: [u64; 2] = [1_000, 200_000];
+
+/// All S3 traffic of a run, in one bucket. Nodes are counted from 1.
+pub struct Clients {
+    gateways: Vec<Client>,
+    work: Arc<Work>,
+    recorder: Arc<Recorder>,
+    /// The latest outcome of each client.
+    outcomes: Arc<Mutex<BTreeMap<u32, Outcome>>>,
+    next_step: AtomicU32,
+    next_key: AtomicU32,
+}
+
+impl Clients {
+    /// `gateways` has a client for each machine.
+    pub fn new(gateways: Vec<Client>) -> Arc<Clients> {
+        let (recorder, outcomes) = (Arc::new(Recorder::new()), Arc::new(Mutex::new(BTreeMap::new())));
+        let noted = outcomes.clone();
+        recorder.on_end(move |ended| drop(noted.lock().expect("nothing panics under it").insert(ended.client, ended.outcome.clone())));
+        let work = Work::new(&gateways, recorder.clone());
+        Arc::new(Clients { gateways, work, recorder, outcomes, next_step: AtomicU32::new(1), next_key: AtomicU32::new(BUSY_KEYS) })
+    }
+
+    /// For requests that stay out of the history.
+    pub fn gateway(&self, node: usize) -> &Client {
+        &self.gateways[node - 1]
+    }
+
+    /// All requests so far.
+    pub fn history(&self) -> History {
+        self.recorder.history()
+    }
+
+    /// Creates the bucket, once the new cluster serves.
+    pub async fn create_bucket(&self) -> Result<(), Failure> {
+        let deadline = time::now() + PATIENCE;
+        loop {
+            match self.gateway(MEMBERS[0]).create_bucket(&bucket_name(0, 0)).await {
+                Ok(()) => return Ok(()),
+                Err(error) if error.code() == Some("BucketAlreadyOwnedByYou") => return Ok(()),
+                Err(error) if time::now() >= deadline => return violation("serves-at-start", format!("CreateBucket: {error}")),
+                Err(_) => time::sleep(PAUSE).await,
+            }
+        }
+    }
+
+    /// Writes, reads and deletes through all members, until it is dropped.
+    pub async fn keep_busy(self: Arc<Clients>) {
+        let mut draws = Draws::new(0, "operator's background client");
+        for key in (0..BUSY_KEYS).cycle() {
+            let at = KeyAddress(0, key);
+            let action = match draws.below(5) {
+                0 => PlannedAction::Delete(at),
+                1..=2 => PlannedAction::Get(at),
+                _ => PlannedAction::Put { at, bytes: OBJECT_BYTES[draws.one_of(2)] },
+            };
+            self.send(BACKGROUND, MEMBERS[draws.one_of(MEMBERS.len())], action).await;
+            time::sleep(PAUSE).await;
+        }
+    }
+
+    /// Tries to store four new objects through each of `nodes`.
+    pub async fn write(&self, nodes: &[usize]) {
+        join_all(nodes.iter().map(async |&node| {
+            for bytes in OBJECT_BYTES.repeat(2) {
+                self.send(client_of(node), node, self.new_object(bytes)).await;
+            }
+        }))
+        .await;
+    }
+
+    /// Each of `nodes` must read its share of all keys, list them and take writes. Then the whole history must be linearizable.
+    pub async fn check(&self, nodes: &[usize]) -> Result<(), Failure> {
+        let keys = self.next_key.load(Ordering::Relaxed);
+        let served = join_all(nodes.iter().zip(0..).map(async |(&node, first)| {
+            for key in (first..keys).step_by(nodes.len()) {
+                self.insist(node, "readable", &format!("GET {}", key_name(key)), PlannedAction::Get(KeyAddress(0, key))).await?;
+            }
+            let all = PlannedList {
+                bucket: 0,
+                first_version: false,
+                prefix: String::new(),
+                delimiter: String::new(),
+                after: None,
+                keys_max: 1000,
+            };
+            self.insist(node, "listable", "LIST", PlannedAction::List(all)).await?;
+            for bytes in OBJECT_BYTES {
+                self.insist(node, "writable", "PUT", self.new_object(bytes)).await?;
+            }
+            Ok(())
+        }))
+        .await;
+        let history = self.history();
+        let found = [check::linearizable(&history), check::listings(&history)].concat();
+        match found.first() {
+            Some(first) => violation(first.check(), format!("{first}\n{} violations in all", found.len())),
+            None => served.into_iter().collect(),
+        }
+    }
+
+    fn new_object(&self, bytes: u64) -> PlannedAction {
+        PlannedAction::Put { at: KeyAddress(0, self.next_key.fetch_add(1, Ordering::Relaxed)), bytes }
+    }
+
+    /// Repeats `action` until it has an answer for the checkers.
+    async fn insist(&self, node: usize, check: &'static str, request: &str, action: PlannedAction) -> Result<(), Failure> {
+        let deadline = time::now() + PATIENCE;
+        while let Outcome::NotDone(reason) | Outcome::Unknown(reason) = self.send(client_of(node), node, action.clone()).await {
+            if time::now() >= deadline {
+                return violation(check, format!("{request} through node {node} still fails after {PATIENCE:?}: {reason}"));
+            }
+            time::sleep(PAUSE).await;
+        }
+        Ok(())
+    }
+
+    async fn send(&self, client: u32, node: usize, action: PlannedAction) -> Outcome {
+        let number = self.next_step.fetch_add(1, Ordering::Relaxed);
+        self.work.run(vec![Step { workload: 0, client, number, at_us: 0, endpoint: client_of(node) - 1, tries: 1, action }], &[]).await;
+        self.outcomes.lock().expect("nothing panics under it").remove(&client).expect("each of these steps sends a request")
+    }
+}
+
+fn client_of(node: usize) -> u32 {
+    u32::try_from(node).expect("there are few machines")
+}
