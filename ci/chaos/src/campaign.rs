@@ -5,6 +5,8 @@ use crate::error::{Result, at};
 use crate::knobs::{PACE_MAX, Plan};
 use crate::run::{self, Outcome};
 use crate::{gaps, isolation, scenarios};
+use jepsen_like::history::Operation;
+use jepsen_like::workload::PlannedAction;
 use jepsen_like::{report, violation};
 use rand::Rng;
 use runtime::seeded::stream_for;
@@ -100,10 +102,11 @@ fn plans(arguments: &Arguments, seed: u64) -> Result<Vec<Plan>> {
     names.iter().map(|name| scenarios::draw(name, seed)).collect()
 }
 
-/// No fault but the power cut with which every run ends.
+/// No fault but the power cut with which every run ends. Clients only put, so that any acknowledgement is a loss.
 fn canary(seed: u64) -> Result<Plan> {
     let mut plan = scenarios::draw("smoke", seed)?;
     plan.faults.clear();
+    plan.steps.retain(|step| matches!(step.action, PlannedAction::Put { .. }));
     (plan.scenario, plan.knobs.syncs_lie, plan.knobs.calm) = ("canary".to_owned(), true, false);
     Ok(plan)
 }
@@ -133,8 +136,11 @@ impl Campaign<'_> {
         gaps::of(&scenario).iter().chain(&outcome.findings.notes).for_each(|note| println!("{note}"));
         let violations = &outcome.findings.violations;
         let losses = violations.iter().filter(|violation| violation.check == CANARY_CHECK).count();
-        let passed = if must_lose { losses > 0 } else { violations.is_empty() };
-        if must_lose {
+        let has_writes = outcome.history.operations.iter().any(Operation::is_acknowledged);
+        let passed = if must_lose && has_writes { losses > 0 } else { violations.is_empty() };
+        if !has_writes {
+            println!("not judged: durability (no write of the workloads was acknowledged)");
+        } else if must_lose {
             println!("the drives lied about syncs, and {CANARY_CHECK} found {losses} lost keys; it must find some");
         }
         if !passed {

@@ -47,6 +47,7 @@ pub async fn ask(cluster: &Arc<Cluster>, plan: &Plan, damaged: &BTreeSet<DriveAd
     if plan.seed.is_multiple_of(3) {
         calm.ask_far_away(&nodes).await;
     }
+    cluster.mark_logs("the calm phase asks for everything");
     calm.ask_everything().await;
     failure.get().map_or(Ok(Some(calm)), |error| Err(error.to_string().into()))
 }

@@ -106,6 +106,8 @@ impl Run<'_> {
             calm::ask_again(calm, cluster, time::now() + GRACE, findings).await;
         }
         self.mark("everything is read back");
+        // Keys are read one by one, so the delay of the knob `latency` ends here.
+        cluster.network.heal_all()?;
         let contents = work.read_all(GRACE).await;
         history::judge(scenario, &self.recorder.history(), &contents, findings);
         findings.violations.extend(nodes::refused_drives(cluster, watch, &faults.damaged, GRACE));
