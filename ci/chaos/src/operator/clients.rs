@@ -28,7 +28,7 @@ const BACKGROUND: u32 = 0;
 /// One size is stored with the metadata, the other in shards.
 const OBJECT_BYTES: [u64; 2] = [1_000, 200_000];
 
-/// All S3 traffic of a run, in one bucket. Nodes are counted from 1.
+/// All S3 traffic of a run. Nodes are counted from 1.
 pub struct Clients {
     gateways: Vec<Client>,
     work: Arc<Work>,
@@ -36,7 +36,10 @@ pub struct Clients {
     /// The latest outcome of each client.
     outcomes: Arc<Mutex<BTreeMap<u32, Outcome>>>,
     next_step: AtomicU32,
-    next_key: AtomicU32,
+    /// How many buckets exist. New objects go to the last.
+    buckets: AtomicU32,
+    /// Every key that may have been written.
+    keys: Mutex<Vec<KeyAddress>>,
 }
 
 impl Clients {
@@ -46,7 +49,8 @@ impl Clients {
         let noted = outcomes.clone();
         recorder.on_end(move |ended| drop(noted.lock().expect("nothing panics under it").insert(ended.client, ended.outcome.clone())));
         let work = Work::new(&gateways, recorder.clone());
-        Arc::new(Clients { gateways, work, recorder, outcomes, next_step: AtomicU32::new(1), next_key: AtomicU32::new(BUSY_KEYS) })
+        let keys = Mutex::new((0..BUSY_KEYS).map(|key| KeyAddress(0, key)).collect());
+        Arc::new(Clients { gateways, work, recorder, outcomes, next_step: AtomicU32::new(1), buckets: AtomicU32::new(0), keys })
     }
 
     /// For requests that stay out of the history.
@@ -59,14 +63,17 @@ impl Clients {
         self.recorder.history()
     }
 
-    /// Creates the bucket, once the new cluster serves.
-    pub async fn create_bucket(&self) -> Result<(), Failure> {
+    /// Creates the next bucket through `node`. Writes need one.
+    pub async fn create_bucket(&self, node: usize) -> Result<(), Failure> {
+        let name = bucket_name(0, self.buckets.fetch_add(1, Ordering::Relaxed));
         let deadline = time::now() + PATIENCE;
         loop {
-            match self.gateway(MEMBERS[0]).create_bucket(&bucket_name(0, 0)).await {
+            match self.gateway(node).create_bucket(&name).await {
                 Ok(()) => return Ok(()),
                 Err(error) if error.code() == Some("BucketAlreadyOwnedByYou") => return Ok(()),
-                Err(error) if time::now() >= deadline => return violation("serves-at-start", format!("CreateBucket: {error}")),
+                Err(error) if time::now() >= deadline => {
+                    return violation("writable", format!("CreateBucket through node {node}: {error}"));
+                }
                 Err(_) => time::sleep(PAUSE).await,
             }
         }
@@ -87,10 +94,10 @@ impl Clients {
         }
     }
 
-    /// Tries to store four new objects through each of `nodes`.
+    /// Tries to store eight new objects through each of `nodes`.
     pub async fn write(&self, nodes: &[usize]) {
         join_all(nodes.iter().map(async |&node| {
-            for bytes in OBJECT_BYTES.repeat(2) {
+            for bytes in OBJECT_BYTES.repeat(4) {
                 self.send(client_of(node), node, self.new_object(bytes)).await;
             }
         }))
@@ -99,20 +106,23 @@ impl Clients {
 
     /// Each of `nodes` must read its share of all keys, list them and take writes. Then the whole history must be linearizable.
     pub async fn check(&self, nodes: &[usize]) -> Result<(), Failure> {
-        let keys = self.next_key.load(Ordering::Relaxed);
+        let keys = self.keys.lock().expect("nothing panics under it").clone();
         let served = join_all(nodes.iter().zip(0..).map(async |(&node, first)| {
-            for key in (first..keys).step_by(nodes.len()) {
-                self.insist(node, "readable", &format!("GET {}", key_name(key)), PlannedAction::Get(KeyAddress(0, key))).await?;
+            for &at in keys.iter().skip(first).step_by(nodes.len()) {
+                let request = format!("GET {}/{}", bucket_name(0, at.0), key_name(at.1));
+                self.insist(node, "readable", &request, PlannedAction::Get(at)).await?;
             }
-            let all = PlannedList {
-                bucket: 0,
-                first_version: false,
-                prefix: String::new(),
-                delimiter: String::new(),
-                after: None,
-                keys_max: 1000,
-            };
-            self.insist(node, "listable", "LIST", PlannedAction::List(all)).await?;
+            for bucket in 0..self.buckets.load(Ordering::Relaxed) {
+                let all = PlannedList {
+                    bucket,
+                    first_version: false,
+                    prefix: String::new(),
+                    delimiter: String::new(),
+                    after: None,
+                    keys_max: 1000,
+                };
+                self.insist(node, "listable", "LIST", PlannedAction::List(all)).await?;
+            }
             for bytes in OBJECT_BYTES {
                 self.insist(node, "writable", "PUT", self.new_object(bytes)).await?;
             }
@@ -128,7 +138,10 @@ impl Clients {
     }
 
     fn new_object(&self, bytes: u64) -> PlannedAction {
-        PlannedAction::Put { at: KeyAddress(0, self.next_key.fetch_add(1, Ordering::Relaxed)), bytes }
+        let mut keys = self.keys.lock().expect("nothing panics under it");
+        let at = KeyAddress(self.buckets.load(Ordering::Relaxed) - 1, u32::try_from(keys.len()).expect("a sequence has few steps"));
+        keys.push(at);
+        PlannedAction::Put { at, bytes }
     }
 
     /// Repeats `action` until it has an answer for the checkers.

@@ -6,10 +6,10 @@ type Steps = fn() -> Vec<Step>;
 
 const NAMED: [(&str, Steps); 7] = [
     ("nodes-added", nodes_added),
-    ("drives-edited", || edited(Edit::Drives(3))),
-    ("node-only-listed", || edited(Edit::AddNodes(vec![7]))),
+    ("drives-edited", || edited(vec![Edit::Drives(3), Edit::AddFolder])),
+    ("node-only-listed", || edited(vec![Edit::AddNodes(vec![7]), Edit::Zone { node: 7, zone: 3 }])),
     ("machines-renewed", || vec![Step::Found, Step::Renew(1), Step::Renew(3), Step::Renew(5), Step::Renew(2), Step::Check]),
-    ("unedited", || edited(Edit::Restore)),
+    ("unedited", || edited(Vec::new())),
     ("replacements", replacements),
     ("upgrade", || upgrade(&MEMBERS, TRIED_MAX)),
 ];
@@ -27,8 +27,9 @@ pub fn find(name: &str) -> Option<Sequence> {
     NAMED.iter().find(|(known, _)| *known == name).map(|(_, steps)| Sequence { steps: steps() })
 }
 
-fn edited(edit: Edit) -> Vec<Step> {
-    [&[Step::Found][..], &Step::reconfigure(&MEMBERS, edit), &[Step::Check]].concat()
+fn edited(edits: Vec<Edit>) -> Vec<Step> {
+    let edits = edits.into_iter().map(|edit| Step::Edit { nodes: MEMBERS.to_vec(), edit }).collect();
+    [vec![Step::Found], edits, vec![Step::Stop(MEMBERS.to_vec()), Step::Start(MEMBERS.to_vec()), Step::Check]].concat()
 }
 
 fn nodes_added() -> Vec<Step> {
@@ -44,6 +45,9 @@ pub fn add_nodes(added: &[usize]) -> Vec<Step> {
         everywhere(Edit::AddNodes(added())),
         Step::Bootstrap(added()),
         Step::Start(added()),
+        // New nodes that found groups of their own need time to elect leaders.
+        Step::Wait(15),
+        Step::NewBucket,
         Step::Write,
         Step::Stop(added()),
         everywhere(Edit::Restore),

@@ -59,6 +59,7 @@ impl Operator {
             Step::DriveReplace { node, drives } => self.replace_drives(*node, drives)?,
             Step::Renew(node) => self.renew(*node).await?,
             Step::RotateIdentity(node) => self.rotate_identity(*node)?,
+            Step::NewBucket => self.clients.create_bucket(self.machines.running().pop().unwrap_or(MEMBERS[0])).await?,
             Step::Write => self.clients.write(&self.machines.running()).await,
             Step::Wait(seconds) => time::sleep(Duration::from_secs(u64::from(*seconds))).await,
             Step::Check => self.check().await?,
@@ -71,7 +72,7 @@ impl Operator {
             self.must_run(node, &["bootstrap"])?;
         }
         self.start(&MEMBERS).await?;
-        self.clients.create_bucket().await?;
+        self.clients.create_bucket(MEMBERS[0]).await?;
         self.clients.write(&MEMBERS).await;
         self.background.push(task::spawn(self.clients.clone().keep_busy()));
         self.check().await

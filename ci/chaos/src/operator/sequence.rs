@@ -46,6 +46,8 @@ pub enum Step {
     Renew(usize),
     /// `keepstone identity rotate` on this machine. The first rotation creates the identity.
     RotateIdentity(usize),
+    /// Create a bucket for all later objects, through the running node with the highest number.
+    NewBucket,
     /// Store new objects through every running node. Requests may fail.
     Write,
     /// Leave the cluster alone for so many seconds.
@@ -138,7 +140,7 @@ impl Step {
             Step::Wipe { node, drives } | Step::DriveReplace { node, drives } => exist(&[*node]) && within(drives, DRIVES.len()),
             Step::GroupReplace { node, drive } => exist(&[*node]) && DRIVES.contains(drive),
             Step::Renew(node) | Step::RotateIdentity(node) => exist(&[*node]),
-            Step::Found | Step::Write | Step::Wait(_) | Step::Check => true,
+            Step::Found | Step::NewBucket | Step::Write | Step::Wait(_) | Step::Check => true,
         }
     }
 }
