@@ -2,14 +2,14 @@
 //!
 //! Most objects are written once, so no later write can hide their loss. A few keys are overwritten and deleted all the time.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures::future::join_all;
 use jepsen_like::check;
-use jepsen_like::history::{History, Outcome, Recorder};
+use jepsen_like::history::{History, Operation, Outcome, Recorder};
 use jepsen_like::s3::Client;
 use jepsen_like::workload::{Draws, KeyAddress, PlannedAction, PlannedList, Step, Work, bucket_name, key_name};
 use runtime::time;
@@ -106,7 +106,11 @@ impl Clients {
 
     /// Each of `nodes` must read its share of all keys, list them and take writes. Then the whole history must be linearizable.
     pub async fn check(&self, nodes: &[usize]) -> Result<(), Failure> {
-        let keys = self.keys.lock().expect("nothing panics under it").clone();
+        let acknowledged = self.history().operations.into_iter().filter(Operation::is_acknowledged);
+        let acknowledged: BTreeSet<String> = acknowledged.map(|operation| operation.key).collect();
+        let mut keys = self.keys.lock().expect("nothing panics under it").clone();
+        // A node stops at its first failure, which should be the one that matters.
+        keys.sort_by_key(|at| !acknowledged.contains(&key_name(at.1)));
         let served = join_all(nodes.iter().zip(0..).map(async |(&node, first)| {
             for &at in keys.iter().skip(first).step_by(nodes.len()) {
                 let request = format!("GET {}/{}", bucket_name(0, at.0), key_name(at.1));
