@@ -236,9 +236,21 @@ impl RootLeader {
         if why.bars(row.group, &enters) && self.abandon(row.group, replacing).await? {
             return Ok(());
         }
-        let entered = match leaves {
-            Some(leaves) => self.groups.exchange(row.group, enters, leaves, now() + EXCHANGE).await,
-            None => self.groups.enlarge(row.group, enters, now() + EXCHANGE).await,
+        let entering = async {
+            match leaves {
+                Some(leaves) => self.groups.exchange(row.group, enters, leaves, now() + EXCHANGE).await,
+                None => self.groups.enlarge(row.group, enters, now() + EXCHANGE).await,
+            }
+        };
+        // Its learner would never catch up. The next pass abandons it, or finishes the exchange if it has become a voter.
+        let lost_meanwhile = async {
+            while why.lost.contains(&enters.drive) || !self.is_lost(enters.drive) {
+                sleep(LOOK).await;
+            }
+        };
+        let entered = runtime::select! {
+            entered = entering => entered,
+            () = lost_meanwhile => return Err(Error::Unavailable(format!("drive {} of the new replica was declared lost", enters.drive))),
         };
         match entered {
             Ok(members) => self.finish(row, replacing, &members).await,
@@ -249,6 +261,10 @@ impl RootLeader {
                 Err(leader::error_of(error))
             }
         }
+    }
+
+    fn is_lost(&self, drive: DriveId) -> bool {
+        self.state().lost.contains(&drive)
     }
 
     /// Update the row to the group's actual members. Either `node` has a replica of the recovered group, or the row is doubtful.
