@@ -23,6 +23,8 @@ const SLOWER: f64 = 1.5;
 const LOAD_MIN: f64 = 1.0 / 3.0;
 const LOAD_MAX: f64 = 16.0;
 const LOAD_FIRST: f64 = 0.5;
+/// Bytes that a piece writes and syncs at a load of 1.
+const WRITE_BYTES: f64 = (1 << 20) as f64;
 /// How far the load changes in a second: down at once, up with care.
 const FALL_MAX: f64 = 0.6;
 const RISE_MAX: f64 = 1.15;
@@ -113,6 +115,12 @@ impl Pace {
         }
     }
 
+    /// About how many bytes one piece should write and sync now. A client's sync on the same drive waits for all of them, and no rest
+    /// between pieces shortens that wait. Unlimited without clients.
+    pub fn write_bytes(&self) -> usize {
+        self.state().write_bytes(now())
+    }
+
     /// Rest after work that took so long, as if it had been a piece: for what mostly waits for others.
     pub async fn rest(&self, took: Duration) {
         let rest = self.state().rest_after(now(), took);
@@ -181,6 +189,10 @@ impl State {
 
     fn has_clients(&self, now: Instant) -> bool {
         self.last_request.is_some_and(|last| now.saturating_duration_since(last) < CLIENTS_STAY)
+    }
+
+    fn write_bytes(&self, now: Instant) -> usize {
+        if self.has_clients(now) { (WRITE_BYTES * self.load) as usize } else { usize::MAX }
     }
 
     /// Pieces under way.
@@ -303,6 +315,17 @@ mod tests {
 
     fn ms(ms: u64) -> Duration {
         Duration::from_millis(ms)
+    }
+
+    #[test]
+    fn writes_are_cut_to_the_load_only_while_there_are_clients() {
+        let origin = now();
+        let mut state = State::new(origin);
+        state.note(Kind::Append, origin, origin);
+        assert_eq!(state.write_bytes(origin), 512 << 10);
+        state.load = LOAD_MAX;
+        assert_eq!(state.write_bytes(origin), 16 << 20);
+        assert_eq!(state.write_bytes(origin + CLIENTS_STAY), usize::MAX);
     }
 
     /// A node on which pieces of `piece` ms always wait for their turn, and a request comes each millisecond: how long it takes is told by the number of pieces under way.

@@ -23,7 +23,7 @@ use storage::Filling;
 const ANSWER_WAIT: Duration = Duration::from_secs(10);
 /// The longest wait for a shard.
 const SHARD_WAIT: Duration = Duration::from_secs(10);
-/// Limits of a chunk: the blobs that are rebuilt together and synced once.
+/// Limits of a chunk: the blobs that are rebuilt together. Without clients they are synced once.
 const CHUNK_BLOBS: usize = 64;
 const CHUNK_BYTES: usize = 16 << 20;
 /// Blobs of a chunk that are read concurrently. More would time out while they wait for their turn at the sources.
@@ -198,24 +198,28 @@ impl Keeper {
         missing: &mut MissingBlobs,
     ) -> Result<Vec<ListedBlob>, FillError> {
         let _chunk = self.chunks.acquire().await.expect("never closed");
-        let (mut shards, mut bytes, mut later) = (Vec::with_capacity(chunk.len()), 0, Vec::new());
+        let (mut shards, mut later) = (Vec::with_capacity(chunk.len()), Vec::new());
         let each: Vec<_> = chunk.iter().map(|found| self.shard(volume, slot, found)).collect();
         let rebuilt: Vec<RebuildOutcome> = iter(each).buffered(BLOBS_AT_ONCE).collect().await;
         assert_eq!(rebuilt.len(), chunk.len(), "a blob without an outcome would be left out of the slot unnoticed");
         for (found, rebuilt) in chunk.into_iter().zip(rebuilt) {
             match rebuilt {
-                RebuildOutcome::Shard(shard) => {
-                    bytes += shard.2.len();
-                    shards.push(shard);
-                }
+                RebuildOutcome::Shard(shard) => shards.push(shard),
                 RebuildOutcome::Gap => _ = missing.gaps.insert(found.blob),
                 RebuildOutcome::Dead => _ = missing.dead.insert(found.blob),
                 RebuildOutcome::Later => later.push(found),
             }
         }
-        let _turn = self.server.pace().turn().await;
-        filling.add(shards).await.map_err(refused)?;
-        self.note_filled(bytes);
+        while !shards.is_empty() {
+            let _turn = self.server.pace().turn().await;
+            let (wanted, mut count, mut bytes) = (self.server.pace().write_bytes(), 0, 0);
+            while count < shards.len() && bytes < wanted {
+                bytes += shards[count].2.len();
+                count += 1;
+            }
+            filling.add(shards.drain(..count).collect()).await.map_err(refused)?;
+            self.note_filled(bytes);
+        }
         Ok(later)
     }
 
