@@ -1,5 +1,6 @@
 //! `cargo ci chaos ...` and `cargo ci judge ...`: build the program in `ci/chaos`, and pass everything on.
 
+use std::os::unix::process::CommandExt;
 use std::process::{Command, ExitCode};
 
 use crate::workspace::{self, Flavour};
@@ -29,7 +30,9 @@ pub fn program() -> Command {
     Command::new(workspace::target(Flavour::Production).join("debug/chaos"))
 }
 
+/// The program takes the place of this process, so that killing `cargo ci` ends it. Returns only an error.
 fn pass_on(mut build: Command, program: &mut Command) -> Result<ExitCode, String> {
     workspace::must("the build", &mut build)?;
-    Ok(workspace::exit_code(workspace::run(program)?))
+    let error = program.exec();
+    Err(format!("cannot start {}: {error}", program.get_program().to_string_lossy()))
 }

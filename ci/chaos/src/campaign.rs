@@ -16,6 +16,8 @@ use std::time::{Duration, Instant};
 
 /// The check that must see the canary's loss.
 const CANARY_CHECK: &str = "read-back";
+/// A canary without an acknowledged write shows nothing. It fails after so many such runs.
+const CANARY_TRIES: u32 = 3;
 
 #[derive(clap::Args)]
 pub struct Arguments {
@@ -25,7 +27,7 @@ pub struct Arguments {
     /// Draws the plans. Each further round over the scenarios takes the next number. Default: random
     #[arg(long)]
     seed: Option<u64>,
-    /// Begin runs for so long. Default: one round
+    /// Begin runs for so long, and at least one. Default: one round
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..=10_000))]
     minutes: Option<u64>,
     /// Run a saved plan instead
@@ -75,15 +77,23 @@ pub fn run(arguments: &Arguments) -> Result<ExitCode> {
     let has_time = || arguments.minutes.is_none_or(|minutes| begun.elapsed() < Duration::from_secs(60 * minutes));
     let mut verdicts = Vec::new();
     if arguments.canary {
-        verdicts.push(campaign.one(canary(seed)?, true)?);
+        verdicts.push(campaign.canary(&canary(seed)?)?);
     }
     let rounds = if arguments.minutes.is_some() { u64::MAX } else { 1 };
-    for round in (0..rounds).take_while(|_| has_time()) {
-        for plan in plans(arguments, seed.wrapping_add(round))?.into_iter().take_while(|_| has_time()) {
-            verdicts.push(campaign.one(plan, false)?);
+    let mut not_reached = Vec::new();
+    for round in (0..rounds).take_while(|round| *round == 0 || has_time()) {
+        for (index, plan) in plans(arguments, seed.wrapping_add(round))?.into_iter().enumerate() {
+            if index == 0 || has_time() {
+                verdicts.push(campaign.one(plan, Role::Scenario)?);
+            } else if round == 0 {
+                not_reached.push(plan.scenario);
+            }
         }
     }
-    let failed = verdicts.iter().filter(|passed| !**passed).count();
+    if !not_reached.is_empty() {
+        println!("not reached in time: {}", not_reached.join(", "));
+    }
+    let failed = verdicts.iter().filter(|verdict| **verdict != Verdict::Passed).count();
     println!("test result: {}. {} passed; {failed} failed", if failed == 0 { "ok" } else { "FAILED" }, verdicts.len() - failed);
     Ok(if failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
@@ -111,6 +121,31 @@ fn canary(seed: u64) -> Result<Plan> {
     Ok(plan)
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Role {
+    Scenario,
+    Canary { is_last_try: bool },
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Verdict {
+    Passed,
+    Failed,
+    Repeat,
+}
+
+impl Role {
+    /// `losses` of the `violations` are those of [`CANARY_CHECK`].
+    fn verdict(self, has_writes: bool, violations: usize, losses: usize) -> Verdict {
+        match self {
+            Role::Scenario if violations == 0 => Verdict::Passed,
+            Role::Canary { .. } if has_writes && losses > 0 => Verdict::Passed,
+            Role::Canary { is_last_try: false } if !has_writes && violations == 0 => Verdict::Repeat,
+            _ => Verdict::Failed,
+        }
+    }
+}
+
 struct Campaign<'a> {
     arguments: &'a Arguments,
     binary: PathBuf,
@@ -118,8 +153,12 @@ struct Campaign<'a> {
 }
 
 impl Campaign<'_> {
-    /// Returns whether the run ended as it must.
-    fn one(&self, mut plan: Plan, must_lose: bool) -> Result<bool> {
+    fn canary(&self, plan: &Plan) -> Result<Verdict> {
+        let mut verdicts = (1..=CANARY_TRIES).map(|number| self.one(plan.clone(), Role::Canary { is_last_try: number == CANARY_TRIES }));
+        verdicts.find(|verdict| !matches!(verdict, Ok(Verdict::Repeat))).unwrap_or(Ok(Verdict::Failed))
+    }
+
+    fn one(&self, mut plan: Plan, role: Role) -> Result<Verdict> {
         plan.knobs.pace = self.arguments.pace.unwrap_or(plan.knobs.pace);
         plan.knobs.calm &= !self.arguments.no_calm;
         let scenario = plan.scenario()?;
@@ -137,22 +176,27 @@ impl Campaign<'_> {
         let violations = &outcome.findings.violations;
         let losses = violations.iter().filter(|violation| violation.check == CANARY_CHECK).count();
         let has_writes = outcome.history.operations.iter().any(Operation::is_acknowledged);
-        let passed = if must_lose && has_writes { losses > 0 } else { violations.is_empty() };
+        let verdict = role.verdict(has_writes, violations.len(), losses);
         if !has_writes {
             println!("not judged: durability (no write of the workloads was acknowledged)");
-        } else if must_lose {
+        } else if role != Role::Scenario {
             println!("the drives lied about syncs, and {CANARY_CHECK} found {losses} lost keys; it must find some");
         }
-        if !passed {
+        if verdict == Verdict::Failed {
             violation::abridged(violations.clone()).iter().for_each(|violation| println!("VIOLATION: {violation}"));
         }
-        if passed && !self.arguments.keep {
+        if verdict != Verdict::Failed && !self.arguments.keep {
             std::fs::remove_dir_all(&folder).map_err(at(&folder))?;
         } else {
             self.keep(&outcome, &folder, &saved)?;
         }
-        println!("{} {} seed {}\n", if passed { "ok" } else { "FAILED" }, plan.scenario, plan.seed);
-        Ok(passed)
+        let word = match verdict {
+            Verdict::Passed => "ok",
+            Verdict::Failed => "FAILED",
+            Verdict::Repeat => "repeating",
+        };
+        println!("{word} {} seed {}\n", plan.scenario, plan.seed);
+        Ok(verdict)
     }
 
     /// With new folders, so that runs of one plan can go side by side.
@@ -172,5 +216,18 @@ impl Campaign<'_> {
         std::fs::write(&page, report::page(&outcome.timeline, &again)).map_err(at(&page))?;
         println!("report: {}\nagain: {again}", page.display());
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_canary_passes_only_with_a_loss() {
+        let [early, last] = [false, true].map(|is_last_try| Role::Canary { is_last_try });
+        assert_eq!(early.verdict(true, 2, 1), Verdict::Passed);
+        assert_eq!(early.verdict(false, 0, 0), Verdict::Repeat);
+        assert_eq!([early.verdict(true, 0, 0), early.verdict(false, 1, 0), last.verdict(false, 0, 0)], [Verdict::Failed; 3]);
     }
 }

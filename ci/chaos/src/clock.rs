@@ -23,6 +23,9 @@ use std::process::Command;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{SystemTime, UNIX_EPOCH};
 
+/// Names the file of a process's clock. Without it the library ends the process before `main`, with a message that has this name.
+pub const FILE_VARIABLE: &str = "CHAOS_CLOCK_FILE";
+
 /// The clocks of a cluster. Threads may share it. A method that is given a node beyond the last panics.
 pub struct Clocks {
     library: PathBuf,
@@ -48,7 +51,7 @@ impl Clocks {
 
     /// Makes `command` read the clock of `node`, through two environment variables. Call it after any `env_clear`.
     pub fn place(&self, node: usize, command: &mut Command) {
-        command.env("LD_PRELOAD", &self.library).env("CHAOS_CLOCK_FILE", &self.nodes()[node].path);
+        command.env("LD_PRELOAD", &self.library).env(FILE_VARIABLE, &self.nodes()[node].path);
     }
 
     /// Adds `clock` to the faults of `node`. A jump is an offset that is never healed.

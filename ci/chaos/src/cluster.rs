@@ -7,7 +7,7 @@ mod process;
 
 pub use process::Printed;
 
-use crate::clock::Clocks;
+use crate::clock::{self, Clocks};
 use crate::drives::{Drive, Unsynced};
 use crate::error::Result;
 use crate::knobs::Knobs;
@@ -52,8 +52,8 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Mount the drives, write the files and bootstrap every node. None runs yet. Call it after [`crate::isolation::enter`].
-    pub fn bootstrap(setup: Setup) -> Result<Cluster> {
+    /// Mount empty drives and write the files, with `secret` as the cluster's. Call it after [`crate::isolation::enter`].
+    pub fn new(setup: Setup, secret: &str) -> Result<Cluster> {
         let nodes = setup.shape.nodes();
         let mut cluster = Cluster {
             processes: (0..nodes).map(|node| Process::new(setup.logs.join(format!("node-{}.log", node + 1)))).collect::<Result<_>>()?,
@@ -63,19 +63,37 @@ impl Cluster {
             setup,
         };
         let Setup { shape, seed, .. } = cluster.setup;
-        let secret = process::run(Command::new(&cluster.setup.binary).arg("secret"), COMMAND_MAX)?.output;
         for node in cluster.nodes() {
-            files::write(&cluster.folder(node), node, &shape, &cluster.setup.knobs, &secret)?;
+            files::write(&cluster.folder(node), node, &shape, &cluster.setup.knobs, secret)?;
             for place in shape.drives_of(node) {
                 let seed = stream_for(seed, &place.to_string(), 0, 0).random();
                 cluster.drives.insert(place, Drive::mount(&cluster.drive_folder(place), cluster.setup.knobs.drive_bytes, seed)?);
             }
+        }
+        Ok(cluster)
+    }
+
+    /// A [new](Cluster::new) cluster with every node bootstrapped. None runs yet.
+    pub fn bootstrap(setup: Setup) -> Result<Cluster> {
+        let secret = process::run(Command::new(&setup.binary).arg("secret"), COMMAND_MAX)?.output;
+        let cluster = Cluster::new(setup, &secret)?;
+        for node in cluster.nodes() {
             let printed = cluster.run(node, &["bootstrap", "--config", files::NODE_FILE], COMMAND_MAX)?;
             if !printed.succeeded {
                 return Err(format!("node {} cannot be bootstrapped: {}", node + 1, printed.errors).into());
             }
         }
         Ok(cluster)
+    }
+
+    /// Fails if the binary does not load the library through which clock faults reach it.
+    pub fn require_clock_shim(&self) -> Result<()> {
+        let binary = &self.setup.binary;
+        let printed = process::run(self.command(0, binary).arg("--help").env_remove(clock::FILE_VARIABLE), COMMAND_MAX)?;
+        if printed.errors.contains(clock::FILE_VARIABLE) {
+            return Ok(());
+        }
+        Err(format!("{} does not load the library for clock faults: give a dynamically linked binary", binary.display()).into())
     }
 
     /// All nodes.
@@ -181,7 +199,7 @@ impl Cluster {
         self.processes[node].is_paused()
     }
 
-    /// How the node ended each time that it was neither killed nor stopped.
+    /// How the node ended each time that it crashed, or was neither killed nor stopped.
     pub fn own_ends(&self, node: usize) -> Vec<ExitStatus> {
         self.processes[node].own_ends()
     }

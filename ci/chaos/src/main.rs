@@ -15,6 +15,7 @@ mod network;
 mod operator;
 mod run;
 mod scenarios;
+mod undecided;
 mod wait;
 mod watch;
 

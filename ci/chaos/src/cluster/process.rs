@@ -6,6 +6,7 @@ use crate::error::{Result, at};
 use crate::wait;
 use std::fs::File;
 use std::io::{Read, Seek, Write};
+use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -79,7 +80,8 @@ impl Process {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(Ok(Some(status))) = state.child.as_mut().map(Child::try_wait) {
             self.mark_log(&format!("this node has ended, {status}"));
-            if !state.told_to_end {
+            let crashed = status.signal().is_some_and(|signal| !matches!(signal, libc::SIGTERM | libc::SIGKILL));
+            if crashed || !state.told_to_end {
                 state.own_ends.push(status);
             }
             (state.child, state.paused, state.told_to_end) = (None, false, false);
@@ -148,6 +150,18 @@ mod tests {
         assert!(process.ends_within(LONG));
         assert_eq!(process.own_ends().iter().map(ExitStatus::code).collect::<Vec<_>>(), [Some(3)]);
         assert!(std::fs::read_to_string(&process.log_path).unwrap().contains("last words"));
+    }
+
+    #[test]
+    fn a_crash_after_sigterm_is_the_nodes_own() {
+        let folder = tempfile::tempdir().unwrap();
+        let process = Process::new(folder.path().join("log")).unwrap();
+        let script = "ulimit -c 0; trap 'kill -SEGV $$' TERM; echo ready; while :; do sleep 0.1; done";
+        process.start(Command::new("sh").args(["-c", script])).unwrap();
+        assert!(wait::until(LONG, LOOK, || std::fs::read_to_string(&process.log_path).unwrap().contains("ready")));
+        process.signal(libc::SIGTERM);
+        assert!(process.ends_within(LONG));
+        assert_eq!(process.own_ends().iter().map(ExitStatus::signal).collect::<Vec<_>>(), [Some(libc::SIGSEGV)]);
     }
 
     #[test]

@@ -69,6 +69,11 @@ impl Drive {
         self.server.change(|model| model.damage(damage, prefix))
     }
 
+    /// The damage that still waits for its read, write or sync, each with its prefix.
+    pub fn armed(&self) -> Vec<(Damage, String)> {
+        self.server.change(|model| model.armed().to_vec())
+    }
+
     /// All that is written at this instant, synced or not. It shares its pages with the drive.
     pub fn copy(&self) -> Image {
         self.server.change(|model| model.image.clone())

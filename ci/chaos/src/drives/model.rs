@@ -79,6 +79,11 @@ impl Model {
         Some(format!("the next {operation} of {prefix}*"))
     }
 
+    /// The damage that has not struck yet, each with its prefix.
+    pub fn armed(&self) -> &[(Damage, String)] {
+        &self.armed
+    }
+
     fn lies_under(&self, ino: Ino, prefix: &str) -> bool {
         self.image.names.paths().iter().any(|(path, found)| *found == ino && path.starts_with(prefix))
     }

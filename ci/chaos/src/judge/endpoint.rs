@@ -39,17 +39,20 @@ impl FromStr for Endpoint {
 
 impl Endpoint {
     /// A client with the keys that `variable` finds. Fails if a key is missing or the host has no address.
-    pub fn client(&self, variable: impl Fn(&str) -> Option<String>) -> Result<Client, String> {
+    ///
+    /// The token travels unencrypted and may be meant for another store, so it is sent only with `session_token`.
+    pub fn client(&self, variable: impl Fn(&str) -> Option<String>, session_token: bool) -> Result<Client, String> {
         let key = |name: &str| variable(name).ok_or_else(|| format!("set {name} to a key that may create buckets in this store"));
         let credentials = Credentials::new(key("AWS_ACCESS_KEY_ID")?, key("AWS_SECRET_ACCESS_KEY")?);
         let addresses = (self.host.as_str(), self.port).to_socket_addrs().map_err(|error| format!("{}: {error}", self.host))?;
         // `localhost` has both kinds of address, and most servers listen on IPv4 alone.
         let address = addresses.min_by_key(std::net::SocketAddr::is_ipv6).ok_or_else(|| format!("{} has no address", self.host))?;
         let client = Client::new(address, credentials, region(&variable)).with_host(&self.authority);
-        Ok(match variable("AWS_SESSION_TOKEN") {
-            Some(token) => client.with_header("x-amz-security-token", token),
-            None => client,
-        })
+        if !session_token {
+            return Ok(client);
+        }
+        let token = variable("AWS_SESSION_TOKEN").ok_or("set AWS_SESSION_TOKEN, or leave out --session-token")?;
+        Ok(client.with_header("x-amz-security-token", token))
     }
 }
 
@@ -78,7 +81,7 @@ mod tests {
     #[test]
     fn a_missing_key_is_named() {
         let endpoint: Endpoint = "http://127.0.0.1".parse().unwrap();
-        let error = endpoint.client(|name| (name == "AWS_ACCESS_KEY_ID").then(|| "key".to_owned())).err().unwrap();
+        let error = endpoint.client(|name| (name == "AWS_ACCESS_KEY_ID").then(|| "key".to_owned()), false).err().unwrap();
         assert!(error.contains("AWS_SECRET_ACCESS_KEY"), "{error}");
     }
 }

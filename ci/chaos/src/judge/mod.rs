@@ -37,6 +37,9 @@ pub struct Arguments {
     /// The store, as `http://HOST[:PORT]`. Repeat it for several gateways of one store
     #[arg(long, value_name = "URL", required = true)]
     endpoint: Vec<Endpoint>,
+    /// Send `AWS_SESSION_TOKEN` to the store, unencrypted
+    #[arg(long)]
+    session_token: bool,
     /// Check only these properties
     #[arg(long, value_name = "PROPERTY", value_delimiter = ',')]
     only: Vec<Property>,
@@ -63,7 +66,7 @@ pub struct Arguments {
 pub fn run(arguments: &Arguments) -> Result<ExitCode, String> {
     let variable = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
     let trial = Trial {
-        clients: arguments.endpoint.iter().map(|endpoint| endpoint.client(variable)).collect::<Result<_, _>>()?,
+        clients: arguments.endpoint.iter().map(|endpoint| endpoint.client(variable, arguments.session_token)).collect::<Result<_, _>>()?,
         seed: arguments.seed.unwrap_or_else(|| runtime::entropy::u64() >> 32),
         length: Duration::from_secs(arguments.seconds),
         fault_command: arguments.fault_command.clone(),

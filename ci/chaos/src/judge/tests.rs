@@ -4,13 +4,14 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use jepsen_like::history::{Action, ObservedObject, Outcome, Part, Recorder, Value};
-use jepsen_like::s3::{Client, Credentials};
+use jepsen_like::s3::Client;
 use jepsen_like::workload::{Step, Work};
 use runtime::io::{AsyncReadExt, AsyncWriteExt};
 use runtime::net::TcpListener;
 use runtime::process::block_on;
 
 use super::bucket::OwnBucket;
+use super::endpoint::Endpoint;
 use super::property::Property;
 use super::verdict::{Verdict, judge};
 use super::{fault_command, probe, steps};
@@ -47,6 +48,11 @@ fn a_feature_that_never_worked_does_not_hold() {
 }
 
 #[test]
+fn a_feature_that_worked_is_not_missing() {
+    assert_eq!(verdict(Property::Registers, &[(Action::Get, Outcome::Unknown("501 NotImplemented".into()))]), Verdict::Undecided);
+}
+
+#[test]
 fn a_store_may_accept_small_parts() {
     let upload = |id: u64| {
         let parts = [1, 2].map(|number| Part { number, value: value(id + u64::from(number)) });
@@ -60,12 +66,18 @@ fn a_store_may_accept_small_parts() {
 
 /// Runs `test` against a server that answers everything with 200 and the probe's ETag. Returns the heads of the requests.
 fn requests_of(test: impl AsyncFnOnce(Client)) -> Vec<String> {
+    requests_with(false, test)
+}
+
+/// The same, with or without `--session-token`. All environment variables seem to be set.
+fn requests_with(session_token: bool, test: impl AsyncFnOnce(Client)) -> Vec<String> {
     const REPLY: &str = "HTTP/1.1 200 OK\r\netag: \"900150983cd24fb0d6963f7d28e17f72\"\r\ncontent-length: 0\r\nconnection: close\r\n\r\n";
     let heads = Arc::new(Mutex::new(Vec::new()));
     let seen = heads.clone();
     block_on(async {
         let listener = TcpListener::bind("127.0.0.1:0".parse().unwrap()).await.unwrap();
-        let client = Client::new(listener.local_addr().unwrap(), Credentials::new("key", "secret"), "us-east-1");
+        let endpoint: Endpoint = format!("http://{}", listener.local_addr().unwrap()).parse().unwrap();
+        let client = endpoint.client(|_| Some("value".to_owned()), session_token).unwrap();
         let _server = runtime::task::spawn(async move {
             loop {
                 let (mut stream, _) = listener.accept().await.unwrap();
@@ -82,6 +94,14 @@ fn requests_of(test: impl AsyncFnOnce(Client)) -> Vec<String> {
         test(client).await;
     });
     heads.lock().unwrap().clone()
+}
+
+#[test]
+fn the_session_token_is_sent_only_on_request() {
+    for asked in [false, true] {
+        let heads = requests_with(asked, async |client| client.create_bucket("bucket").await.unwrap());
+        assert_eq!(heads[0].contains("x-amz-security-token: value"), asked);
+    }
 }
 
 #[test]

@@ -3,6 +3,7 @@
 //! Keepstone promises more than S3. Each checker therefore sees only the part of the history that S3 makes promises about.
 
 use std::collections::BTreeMap;
+use std::mem::discriminant;
 
 use jepsen_like::check::{self, Violation};
 use jepsen_like::history::{Action, History, ObservedObject, Operation, Outcome};
@@ -11,6 +12,7 @@ use md5::{Digest, Md5};
 use serde::Serialize;
 
 use super::property::Property;
+use crate::undecided;
 
 /// A property holds only if the store carried out this many writes, and this many of the requests that it is about.
 const SUCCESSES_MIN: usize = 3;
@@ -52,11 +54,17 @@ pub fn judge(property: Property, mut history: History, mut doubts: Vec<String>) 
     if !proofs.is_empty() {
         return Finding { verdict: Verdict::Violated, reasons: proofs.iter().map(ToString::to_string).collect(), history };
     }
-    if let Some(reason) = history.operations.iter().filter_map(failure).find(|reason| is_not_implemented(reason)) {
+    let succeeded = || history.operations.iter().filter(|operation| is_success(operation));
+    let working: Vec<_> = succeeded().map(|operation| discriminant(&operation.action)).collect();
+    let others = history.operations.iter().filter(|operation| !working.contains(&discriminant(&operation.action)));
+    if let Some(reason) = others.filter_map(failure).find(|reason| is_not_implemented(reason)) {
         return Finding { verdict: Verdict::NotSupported, reasons: vec![reason.to_owned()], history };
     }
+    // The store may lack just the option that the property is about.
+    if let Some(reason) = history.operations.iter().filter_map(failure).find(|reason| is_not_implemented(reason)) {
+        doubts.push(format!("a kind of request that also succeeded was answered {reason}"));
+    }
     doubts.extend(open.iter().map(ToString::to_string));
-    let succeeded = || history.operations.iter().filter(|operation| is_success(operation));
     let writes = succeeded().filter(|operation| operation.writes().is_some()).count();
     if writes.min(succeeded().filter(|operation| property.is_about(&operation.action)).count()) < SUCCESSES_MIN {
         doubts.push(format!("too few requests succeeded, try more --seconds: {:?}", history.tally()));
@@ -131,9 +139,5 @@ fn completes_small_parts(operation: &Operation) -> bool {
 
 /// False where a checker gave up, or two checkers disagree.
 fn is_proof(violation: &Violation) -> bool {
-    match violation {
-        Violation::Undecided { .. } | Violation::Disagreement { .. } => false,
-        Violation::Model { explanation, .. } => !explanation.starts_with("undecided"),
-        _ => true,
-    }
+    undecided::subject(violation).is_none() && !matches!(violation, Violation::Disagreement { .. })
 }

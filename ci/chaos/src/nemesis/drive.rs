@@ -25,6 +25,7 @@ const PATIENCE: Duration = Duration::from_secs(600);
 /// Strike and heal. `copies` are the drives as they were at the fault's `copied_us`.
 pub fn carry_out(strike: &Strike, mut copies: BTreeMap<DriveAddress, Image>, random: &mut ChaCha12Rng) -> Result<()> {
     let (cluster, places, folder) = (strike.cluster, &strike.target.drives, strike.target.folder);
+    strike.nemesis.log().struck.extend(places);
     let at_rest = |change: &mut dyn FnMut()| {
         strike.nemesis.holds.killed(&strike.target.nodes, || {
             change();
@@ -79,7 +80,10 @@ fn damage(strike: &Strike, damage: Damage, prefix: &str) {
     for place in &strike.target.drives {
         match strike.cluster.drive(*place).damage(damage, prefix) {
             Some(what) => strike.tell(format!("{place}: {what}")),
-            None => strike.nemesis.note(strike.planned, Stage::Idle, format!("{place} has no file for {}", strike.planned.fault.name())),
+            None => {
+                strike.nemesis.note(strike.planned, Stage::Idle, format!("{place} has no file for {}", strike.planned.fault.name()));
+                strike.nemesis.log().missed(*place);
+            }
         }
     }
 }
@@ -147,20 +151,22 @@ fn declare_lost(strike: &Strike, place: DriveAddress) -> Result<()> {
 
 /// Repeat a command until it succeeds. If it never does, that violates `check`.
 fn command(strike: &Strike, node: usize, arguments: &[&str], check: &str) -> Result<()> {
-    let begun = Instant::now();
+    let (begun, mut is_retry) = (Instant::now(), false);
     loop {
         strike.nemesis.holds.revive(node)?;
         let printed = strike.cluster.run(node, arguments, PATIENCE)?;
         let text = format!("keepstone {}: {} {}", arguments.join(" "), printed.output, printed.errors).replace('\n', "; ");
         strike.tell(text.clone());
         // A folder is not empty if the node took it during an attempt that a power cut broke off.
-        if printed.succeeded || text.contains("is not empty") {
+        let is_occupied = text.contains("is not empty");
+        if printed.succeeded || (is_occupied && is_retry) {
             return Ok(());
         }
-        if begun.elapsed() >= PATIENCE {
+        if is_occupied || begun.elapsed() >= PATIENCE {
             strike.nemesis.log().violations.push(Violation::new(check, text));
             return Ok(());
         }
+        is_retry = true;
         sleep(LOOK);
     }
 }

@@ -32,8 +32,24 @@ pub struct FaultLog {
     pub deeds: Vec<FaultEvent>,
     /// Drives whose bytes were lost, changed or taken away. A node may refuse them.
     pub damaged: BTreeSet<DriveAddress>,
+    /// Each drive once for every fault that has struck it.
+    pub struck: Vec<DriveAddress>,
     /// Commands of the operator that did not work.
     pub violations: Vec<Violation>,
+}
+
+impl FaultLog {
+    /// One of the faults that aimed at `place` has had no effect.
+    pub fn missed(&mut self, place: DriveAddress) {
+        if let Some(index) = self.struck.iter().position(|struck| *struck == place) {
+            self.struck.remove(index);
+        }
+    }
+}
+
+/// Whether `fault` sets wall clocks wrong.
+pub fn strikes_clocks(fault: Fault) -> bool {
+    matches!(fault, Fault::ClockSkew | Fault::ClockJump | Fault::ClockDrift | Fault::ClockFreeze)
 }
 
 struct Nemesis<'a> {
@@ -106,7 +122,7 @@ impl Nemesis<'_> {
         }
         let strike = Strike { nemesis: self, cluster: self.cluster, planned, target: &target };
         match (planned.fault, planned.fault.strikes()) {
-            (Fault::ClockSkew | Fault::ClockJump | Fault::ClockDrift | Fault::ClockFreeze, _) => strike.set_clocks(&mut random)?,
+            (fault, _) if strikes_clocks(fault) => strike.set_clocks(&mut random)?,
             (Fault::SwizzleClog | Fault::SlowAccept, _) | (_, Strikes::Links | Strikes::Arrangement) => {
                 network::carry_out(&strike, &mut random)?
             }

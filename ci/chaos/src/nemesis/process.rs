@@ -6,6 +6,7 @@ use crate::error::Result;
 use crate::network::{Cut, End};
 use crate::wait;
 use jepsen_like::scenario::Fault;
+use jepsen_like::timeline::Stage;
 use jepsen_like::violation::Violation;
 use rand::Rng;
 use rand_chacha::ChaCha12Rng;
@@ -29,8 +30,10 @@ pub fn carry_out(strike: &Strike, random: &mut ChaCha12Rng) -> Result<()> {
         Fault::PowerCutMidWrite => {
             let drives = || nodes.iter().flat_map(|node| cluster.drives_of(*node));
             drives().for_each(|drive| drive.begin(Condition::Stuck));
-            // Without any write the power is cut all the same.
-            wait::until(strike.planned.lasts(), Duration::from_millis(5), || drives().any(Drive::holds_a_sync));
+            if !wait::until(strike.planned.lasts(), Duration::from_millis(5), || drives().any(Drive::holds_a_sync)) {
+                let what = "power-cut-mid-write: no sync was under way; the power is cut all the same";
+                strike.nemesis.note(strike.planned, Stage::Idle, what.to_owned());
+            }
             silently(strike, || cut_power().map(|()| drives().for_each(|drive| drive.end(Condition::Stuck))))
         }
         Fault::Pause => {

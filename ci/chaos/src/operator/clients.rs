@@ -16,6 +16,7 @@ use runtime::time;
 
 use super::failure::{Failure, violation};
 use super::sequence::MEMBERS;
+use crate::undecided;
 
 /// How long one request is retried during a check.
 pub const PATIENCE: Duration = Duration::from_secs(90);
@@ -134,7 +135,11 @@ impl Clients {
         }))
         .await;
         let history = self.history();
-        let found = [check::linearizable(&history), check::listings(&history)].concat();
+        let mut found = [check::linearizable(&history), check::listings(&history)].concat();
+        for key in found.iter().filter_map(undecided::subject) {
+            println!("not judged: the order of {key} (too many unknown outcomes)");
+        }
+        found.retain(|one| undecided::subject(one).is_none());
         match found.first() {
             Some(first) => violation(first.check(), format!("{first}\n{} violations in all", found.len())),
             None => served.into_iter().collect(),

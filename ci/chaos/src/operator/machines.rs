@@ -52,20 +52,18 @@ impl Machines {
     /// Machines with files and the tested binary, in `scratch`. None is bootstrapped. Nodes log into the folder `logs`.
     pub fn new(scratch: &Path, logs: &Path, binaries: Binaries) -> Result<Machines> {
         // The sequence does the bootstrap, with its own binary and on plain folders. So the cluster mounts and formats nothing.
-        let cluster = Cluster::bootstrap(Setup {
-            binary: "/bin/true".into(),
+        let setup = Setup {
+            binary: binaries.tested.clone(),
             scratch: scratch.to_owned(),
             logs: logs.to_owned(),
             log_filter: "info".to_owned(),
             shape: Shape { zones: MACHINES, nodes_per_zone: 1, drives_per_node: 0, scheme: "rs(4,2)".parse().expect("a scheme") },
             knobs: Knobs::default(),
             seed: 0,
-        })?;
+        };
         // The first release has no `keepstone secret`.
         let secret = [(); 4].map(|()| format!("{:016x}", runtime::entropy::u64())).concat();
-        for path in cluster.nodes().map(|index| cluster.folder(index).join("cluster.secret")) {
-            fs::write(&path, &secret).map_err(at(&path))?;
-        }
+        let cluster = Cluster::new(setup, &secret)?;
         let files = cluster.nodes().map(|index| Files::adopt(&cluster.folder(index))).collect::<Result<_>>()?;
         Ok(Machines { cluster, files, installed: vec![binaries.tested.clone(); MACHINES], binaries, started: BTreeSet::new() })
     }

@@ -1,6 +1,7 @@
 //! Hands what the clients saw to the checkers of `jepsen-like`. No verdict here depends on the speed of the machine.
 
 use super::findings::Findings;
+use crate::undecided;
 use jepsen_like::check;
 use jepsen_like::history::{History, Outcome};
 use jepsen_like::scenario::Scenario;
@@ -29,10 +30,9 @@ pub fn judge(scenario: &Scenario, history: &History, contents: &BTreeMap<String,
         broken.extend(check::listings(history));
     }
     for violation in broken {
-        match &violation {
-            // An overloaded machine leaves any number of outcomes unknown.
-            check::Violation::Undecided { key, .. } => findings.not_judged(&format!("the order of {key}"), "too many unknown outcomes"),
-            _ => findings.violations.push(Violation::new(violation.check(), violation.to_string())),
+        match undecided::subject(&violation) {
+            Some(key) => findings.not_judged(&format!("the order of {key}"), "too many unknown outcomes"),
+            None => findings.violations.push(Violation::new(violation.check(), violation.to_string())),
         }
     }
     for operation in &history.operations {

@@ -31,6 +31,8 @@ use std::time::{Duration, Instant};
 const GRACE: Duration = Duration::from_secs(180);
 /// The program ends if a run outlasts its workloads by so much.
 const OVERTIME_MAX: Duration = Duration::from_secs(30 * 60);
+/// The same without the calm phase.
+const OVERTIME_WITHOUT_CALM_MAX: Duration = Duration::from_secs(11 * 60);
 
 /// What a run found.
 #[derive(Default)]
@@ -43,8 +45,12 @@ pub struct Outcome {
 /// Carry out `plan` on a new cluster. An error says nothing about the store.
 pub fn run(plan: &Plan, setup: Setup) -> Result<Outcome> {
     let scenario = plan.scenario()?;
-    let _watchdog = watchdog(scenario.until() + OVERTIME_MAX, setup.logs.display().to_string());
+    let overtime = if plan.knobs.calm { OVERTIME_MAX } else { OVERTIME_WITHOUT_CALM_MAX };
+    let _watchdog = watchdog(scenario.until() + overtime, setup.logs.display().to_string());
     let cluster = Arc::new(Cluster::bootstrap(setup)?);
+    if plan.faults.iter().any(|planned| nemesis::strikes_clocks(planned.fault)) {
+        cluster.require_clock_shim()?;
+    }
     if let Some((least, most)) = plan.knobs.latency {
         let all = cluster.network.everybody();
         cluster.network.shape(0, &Cut::both(&all, &all), &Link { latency: least..most, ..Link::default() })?;
@@ -63,7 +69,13 @@ pub fn run(plan: &Plan, setup: Setup) -> Result<Outcome> {
         (faults, outcome.timeline, outcome.history) = (ended?, timeline, run.recorder.history());
     }
     findings.violations.append(&mut faults.violations);
-    findings.violations.extend(nodes::crashes(&cluster, plan)?);
+    for place in plan.shape.drives() {
+        for (damage, prefix) in cluster.drive(place).armed() {
+            findings.notes.push(format!("a fault found nothing to strike, until the end: {place}: {damage:?} of {prefix}*"));
+            faults.missed(place);
+        }
+    }
+    findings.violations.extend(nodes::crashes(&cluster, &faults.struck)?);
     let idle = faults.deeds.iter().filter(|deed| deed.stage == Stage::Idle);
     findings.notes.extend(idle.map(|deed| format!("a fault found nothing to strike, at {:.3} s: {}", deed.at.as_secs_f64(), deed.what)));
     let shown = |found: &Violation| TimelineViolation { at_us: None, check: found.check.clone(), text: found.text.clone() };

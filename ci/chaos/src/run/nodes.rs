@@ -8,7 +8,7 @@ use crate::wait;
 use crate::watch::Watch;
 use jepsen_like::plan::DriveAddress;
 use jepsen_like::plan::budget::{self, Cost};
-use jepsen_like::scenario::{Fault, Redundancy, Scenario, Strikes};
+use jepsen_like::scenario::{Fault, Redundancy, Scenario};
 use jepsen_like::violation::Violation;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
@@ -66,18 +66,16 @@ pub fn refused_drives(cluster: &Cluster, watch: &Watch, damaged: &BTreeSet<Drive
     unused.iter().map(|place| Violation::new("good-drive-refused", format!("{place} is good, and its node does not use it"))).collect()
 }
 
-/// Panics, also those that a node survived, and ends that no fault explains. A node without a usable drive may exit with an error.
-pub fn crashes(cluster: &Cluster, plan: &Plan) -> Result<Vec<Violation>> {
+/// Panics, also those that a node survived, and ends that no fault explains. A node with a `struck` drive may exit with an error.
+pub fn crashes(cluster: &Cluster, struck: &[DriveAddress]) -> Result<Vec<Violation>> {
     let mut found = Vec::new();
-    let of_drives = || plan.faults.iter().filter(|planned| planned.fault.strikes() == Strikes::Drives);
     for node in cluster.nodes() {
         let log = cluster.log(node);
         for (number, text) in panics(BufReader::new(File::open(log).map_err(at(log))?)) {
             found.push(Violation::panic(&format!("{}:{number}: {text}", log.display())));
         }
-        let struck =
-            of_drives().any(|planned| planned.aim.places(&plan.shape).is_none_or(|all| all.iter().any(|place| place.node == node)));
-        for status in cluster.own_ends(node).into_iter().filter(|status| !(struck && status.code() == Some(1))) {
+        let may_exit = struck.iter().any(|place| place.node == node);
+        for status in cluster.own_ends(node).into_iter().filter(|status| !(may_exit && status.code() == Some(1))) {
             found.push(Violation::new("ends-by-itself", format!("node {} has ended with {status}: see {}", node + 1, log.display())));
         }
     }

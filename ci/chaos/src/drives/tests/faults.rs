@@ -84,5 +84,6 @@ fn armed_damage_strikes_once_and_only_under_its_prefix() {
         assert_eq!([0, 512].map(|at| model.read(ino, at, 1).map(|data| data[0])), expected, "{damage:?}");
         model.write(ino, 0, &[4]).unwrap();
         assert_eq!(model.read(ino, 0, 1), Ok(vec![4]));
+        assert_eq!(model.armed(), [(damage, "slots".to_owned())]);
     }
 }
