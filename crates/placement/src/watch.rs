@@ -114,7 +114,10 @@ impl Liveness {
         if seen.heard && seen.incarnation != heartbeat.incarnation {
             runtime::probe!("placement: a node came back as another process");
         }
-        let its = |health: &DriveHealth| node.drives.iter().any(|drive| drive.id == health.drive);
+        // Until it leads, a process may have a map without replacement drives. Good news of such a drive is kept for that moment: it is
+        // looked up under its node only, so it can say nothing about another node's drives.
+        let is_sound = |health: &DriveHealth| health.closed.is_none() && !health.without_replicas;
+        let its = |health: &DriveHealth| is_sound(health) || node.drives.iter().any(|drive| drive.id == health.drive);
         let mut drives: BTreeMap<_, _> =
             heartbeat.drives.into_iter().take(DRIVES_PER_NODE_MAX).filter(its).map(|health| (health.drive, health)).collect();
         // A drive missing from the heartbeat counts as closed. Otherwise its loss would never be noticed.
@@ -344,6 +347,16 @@ mod tests {
         assert_eq!(watch.suspected().into_keys().collect::<Vec<_>>(), [NodeId(1), NodeId(3)]);
         watch.begin_term(&map);
         assert!(watch.suspected().is_empty());
+    }
+
+    #[test]
+    fn a_drive_that_was_reported_before_the_map_had_it_is_usable_at_once() {
+        let (former, present) = (map(3, 1, 1), map(3, 1, 2));
+        let mut watch = Liveness::default();
+        watch.heard(&former, heartbeat(1, &[]));
+        watch.heard(&former, heartbeat(2, &[1]));
+        watch.begin_term(&present);
+        assert_eq!(watch.unusable(&present).into_keys().collect::<Vec<_>>(), [DriveId::at_bootstrap(NodeId(2), 1)]);
     }
 
     #[test]
