@@ -77,6 +77,7 @@ pub fn cargo(flavour: Flavour) -> Command {
     }
     if flavour == Flavour::Simulation {
         command.env_remove("RUSTFLAGS").env("CARGO_ENCODED_RUSTFLAGS", "--cfg\u{1f}madsim");
+        command.env_remove("RUSTDOCFLAGS").env("CARGO_ENCODED_RUSTDOCFLAGS", "--cfg\u{1f}madsim");
     }
     command
 }
