@@ -136,7 +136,7 @@ where
             watch.lock().read_whole = true;
         }
         let chunks = match framing {
-            Framing::Plain { .. } => None,
+            Framing::Plain { .. } | Framing::Form { .. } => None,
             Framing::Chunked { length, signed, trailer } => Some(ChunkWatch::new(*length, *signed, trailer.clone())),
         };
         let patience = Patience::new(idle, BODY_BYTES_MIN);

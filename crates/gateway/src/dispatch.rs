@@ -227,7 +227,11 @@ fn guard_content(extensions: &Extensions, body: Option<StreamingBlob>) -> (Optio
     let facts = facts(extensions);
     let length = facts.framing.length();
     let body = body.unwrap_or_else(|| StreamingBlob::from(Body::empty()));
-    let body = StreamingBlob::new(DecodedBody::new(body, length, facts.body.clone()));
+    let body = match facts.framing {
+        // The reader of the form judges its length.
+        Framing::Form { .. } => body,
+        _ => StreamingBlob::new(DecodedBody::new(body, length, facts.body.clone())),
+    };
     (Some(body), Some(i64::try_from(length).expect("at most 5 GiB")))
 }
 

@@ -1,24 +1,28 @@
 //! The incoming body of a PUT. It is counted and hashed, and trusted only once its length and digests match what was announced.
 
 use crate::digest::{Digests, ExpectedDigests, VerifiedDigests};
+use crate::gate::framing::Framing;
 use crate::request::RequestFacts;
 use crate::transfers::Arrival;
 use bytes::Bytes;
-use futures::stream::BoxStream;
+use futures::stream::{BoxStream, Peekable};
 use futures::{StreamExt, TryStreamExt};
 use s3s::dto::StreamingBlob;
 use s3s::{S3Error, S3Result, StdError, TrailingHeaders, s3_error};
+use std::pin::Pin;
 use std::sync::Arc;
 
 /// A body under way.
 pub struct IncomingBody {
-    stream: BoxStream<'static, S3Result<Bytes>>,
+    stream: Peekable<BoxStream<'static, S3Result<Bytes>>>,
     trailing: Option<TrailingHeaders>,
     digests: Option<Digests>,
     /// Received, counted and hashed, not yet taken.
     pending: Bytes,
     /// Bytes that are yet to come.
     awaited: u64,
+    /// Whether `awaited` is only an upper bound. Such a stream has no empty pieces.
+    may_end_early: bool,
     arrival: Arc<Arrival>,
     /// Whether arriving bytes are counted here, because no earlier layer counts them.
     counts: bool,
@@ -26,6 +30,7 @@ pub struct IncomingBody {
 
 impl IncomingBody {
     /// A client's body of exactly `bytes`. `facts` are those of its request, if it came through the edge.
+    /// The file of a form has at most `bytes`.
     pub fn of_client(
         body: Option<StreamingBlob>,
         bytes: u64,
@@ -39,13 +44,32 @@ impl IncomingBody {
         };
         let arrival = facts.map(|facts| facts.body.arrival()).unwrap_or_default();
         let (digests, pending) = (Some(Digests::new(expected)), Bytes::new());
-        IncomingBody { stream, trailing, digests, pending, awaited: bytes, arrival, counts: facts.is_none() }
+        let may_end_early = facts.is_some_and(|facts| matches!(facts.framing, Framing::Form { .. }));
+        IncomingBody {
+            stream: stream.peekable(),
+            may_end_early,
+            trailing,
+            digests,
+            pending,
+            awaited: bytes,
+            arrival,
+            counts: facts.is_none(),
+        }
     }
 
     /// Exactly `bytes` read from elsewhere in the cluster.
     pub fn of_copy(stream: BoxStream<'static, S3Result<Bytes>>, bytes: u64, expected: ExpectedDigests) -> IncomingBody {
         let (digests, pending) = (Some(Digests::new(expected)), Bytes::new());
-        IncomingBody { stream, trailing: None, digests, pending, awaited: bytes, arrival: Arc::default(), counts: false }
+        IncomingBody {
+            stream: stream.peekable(),
+            may_end_early: false,
+            trailing: None,
+            digests,
+            pending,
+            awaited: bytes,
+            arrival: Arc::default(),
+            counts: false,
+        }
     }
 
     /// The pace at which it arrives.
@@ -53,7 +77,7 @@ impl IncomingBody {
         self.arrival.clone()
     }
 
-    /// Bytes that have not been taken yet.
+    /// Bytes that have not been taken yet. For the file of a form it is an upper bound, but 0 as soon as the last byte was taken.
     pub fn remaining(&self) -> u64 {
         self.awaited + self.pending.len() as u64
     }
@@ -68,6 +92,9 @@ impl IncomingBody {
                 ));
             };
             self.accept(bytes)?;
+        }
+        if self.may_end_early && Pin::new(&mut self.stream).peek().await.is_none() {
+            self.awaited = 0;
         }
         Ok(self.pending.split_to(self.pending.len().min(max)))
     }

@@ -215,12 +215,12 @@ impl WritePath {
     }
 
     async fn store_beyond(&self, inline_max: u64, home: Home, incoming: &mut IncomingBody, memory: Memory) -> Result<StoredBody, Error> {
-        let bytes = incoming.remaining();
-        if bytes <= inline_max {
+        if incoming.remaining() <= inline_max {
             return self.store_inline(incoming, memory).await;
         }
         let written = self.orphans.body();
         let mut pipeline = Pipeline::default();
+        let mut bytes = 0;
         loop {
             let mut blob = Vec::new();
             let mut beginning = None;
@@ -248,6 +248,7 @@ impl WritePath {
                 blob.shrink_to_fit();
                 admitted.shrink_to(self.blob_memory(blob.len() as u64));
             }
+            bytes += blob.len() as u64;
             upload.filled(self.blob_memory(blob.len() as u64));
             let digested = match incoming.remaining() {
                 0 => Some(pipeline.alongside(incoming.finish()).await?.map_err(Error::Body)?),
@@ -277,13 +278,13 @@ impl WritePath {
 
     /// Small objects go into their record; the class must be writable all the same.
     async fn store_inline(&self, incoming: &mut IncomingBody, memory: Memory) -> Result<StoredBody, Error> {
-        let bytes = incoming.remaining();
-        let size = usize::try_from(bytes).map_err(|_| Error::Busy)?;
+        let size = usize::try_from(incoming.remaining()).map_err(|_| Error::Busy)?;
         let bytes_held = if memory == Memory::Copy { self.copy_memory(size) } else { size + BLOB_OVERHEAD };
         let _admitted = self.wait_for_memory(bytes_held, FIRST_ADMISSION_WAIT).await?;
         let mut whole = Vec::with_capacity(size);
         let upload = self.upload(memory, Share::Small, bytes_held, incoming);
         fill(&upload, incoming, &mut whole, size, &mut Pipeline::default()).await?;
+        let bytes = whole.len() as u64;
         let digested = incoming.finish().await.map_err(Error::Body)?;
         let ready = runtime::time::now();
         self.volumes.writable(ready + PUT_WAIT - COMMIT_RESERVE).await.map_err(Error::Volumes)?;
@@ -378,7 +379,7 @@ fn given_up(error: Error, held: Option<AdmittedMemory>) -> Error {
     error
 }
 
-/// Read until `blob` has `size` bytes. If other requests need the memory first, the blob ends early or the upload fails.
+/// Read until `blob` has `size` bytes or the body ends. If other requests need the memory first, the blob ends early or the upload fails.
 async fn fill(
     upload: &Upload,
     incoming: &mut IncomingBody,
@@ -388,7 +389,7 @@ async fn fill(
 ) -> Result<(), Error> {
     let can_stop = |bytes: usize, blobs: usize| bytes >= BEGINNING_BYTES && blobs < SHORT_BLOBS_MAX;
     upload.set_can_stop(can_stop(blob.len(), pipeline.safe.len()));
-    while blob.len() < size {
+    while blob.len() < size && incoming.remaining() > 0 {
         let room = size - blob.len();
         let next = async {
             runtime::select! {

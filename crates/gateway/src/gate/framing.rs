@@ -14,6 +14,8 @@ use super::signing::Mechanism;
 pub enum Framing {
     /// `length` bytes; hyper holds the client to it.
     Plain { length: u64 },
+    /// The file of a POST form, which ends at its boundary. It is empty only if `length_max` is 0.
+    Form { length_max: u64 },
     /// aws-chunked: the chunks hold `length` bytes together.
     Chunked {
         length: u64,
@@ -25,10 +27,10 @@ pub enum Framing {
 }
 
 impl Framing {
-    /// Bytes after decoding.
+    /// Bytes after decoding; for a form, the most that its file can have.
     pub fn length(&self) -> u64 {
         match self {
-            Framing::Plain { length } | Framing::Chunked { length, .. } => *length,
+            Framing::Plain { length } | Framing::Chunked { length, .. } | Framing::Form { length_max: length } => *length,
         }
     }
 }
