@@ -12,20 +12,27 @@ use crate::workspace::{self, Flavour};
 use crate::{circles, invariants, links, sources};
 
 /// crate -> those of ours that it may depend on, outside its tests.
-const TABLE: [(&str, &[&str]); 15] = [
+const TABLE: [(&str, &[&str]); 16] = [
     ("protocol", &[]),
     ("erasure", &[]),
+    ("access", &[]),
     ("runtime", &["protocol"]),
     ("drive", &["runtime", "protocol", "erasure"]),
     ("consensus", &["runtime", "protocol"]),
     ("storage", &["drive", "runtime", "protocol"]),
-    ("metadata", &["consensus", "runtime", "protocol"]),
-    ("placement", &["consensus", "runtime", "protocol"]),
-    ("gateway", &["placement", "metadata", "storage", "erasure", "runtime", "protocol"]),
+    ("metadata", &["consensus", "access", "runtime", "protocol"]),
+    ("placement", &["consensus", "access", "runtime", "protocol"]),
+    ("gateway", &["placement", "metadata", "storage", "erasure", "access", "runtime", "protocol"]),
     ("repair", &["placement", "metadata", "storage", "erasure", "runtime", "protocol"]),
-    ("keepstone", &["gateway", "repair", "placement", "metadata", "storage", "consensus", "drive", "erasure", "runtime", "protocol"]),
+    (
+        "keepstone",
+        &["gateway", "repair", "placement", "metadata", "storage", "consensus", "drive", "erasure", "access", "runtime", "protocol"],
+    ),
     ("jepsen-like", &["runtime", "protocol"]),
-    ("sim", &["keepstone", "jepsen-like", "runtime", "protocol", "drive", "erasure", "consensus", "metadata", "placement", "storage"]),
+    (
+        "sim",
+        &["keepstone", "jepsen-like", "access", "runtime", "protocol", "drive", "erasure", "consensus", "metadata", "placement", "storage"],
+    ),
     ("chaos", &["jepsen-like", "runtime", "protocol"]),
     ("ci", &[]),
 ];
