@@ -1,6 +1,7 @@
 #![doc = include_str!("../README.md")]
 
 pub mod cluster;
+pub mod encryption;
 pub mod ids;
 pub mod layout;
 pub mod lifecycle;
