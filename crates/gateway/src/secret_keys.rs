@@ -1,12 +1,12 @@
-//! Secret keys of the identities that the root group has. They are stored nowhere: each follows from the cluster's secret and the row of
+//! Secret keys of the identities that the root group has. They are stored nowhere: each follows from the store secret and the row of
 //! its identity, by HMAC-SHA256.
 //!
 //! ```text
-//! key        = HMAC(cluster secret, "keepstone s3 secret keys 1" | cluster id, 16 bytes big endian)
+//! key        = HMAC(store secret, "keepstone s3 secret keys 1" | cluster id, 16 bytes big endian)
 //! secret key = base32 of the first 25 bytes of HMAC(key, generation, 8 bytes big endian | salt, 16 bytes | access key)
 //! ```
 //!
-//! That is 200 bits as 40 letters and digits, which no shell, URL, configuration file or double click breaks. Without the cluster's
+//! That is 200 bits as 40 letters and digits, which no shell, URL, configuration file or double click breaks. Without the store
 //! secret, a key cannot be learned from other keys, rows, logs, snapshots or copies of drives. The label separates this use of the secret
 //! from the authentication between nodes (`runtime::rpc`).
 
@@ -31,6 +31,8 @@ pub const ACCESS_KEY_BYTES: usize = 10;
 #[derive(Clone)]
 pub struct SecretKeys {
     key: [u8; 32],
+    secret: Secret,
+    cluster: ClusterId,
 }
 
 impl fmt::Debug for SecretKeys {
@@ -40,9 +42,14 @@ impl fmt::Debug for SecretKeys {
 }
 
 impl SecretKeys {
-    /// Those of the cluster `cluster` whose nodes know `secret`.
+    /// Those of the cluster `cluster` with this store secret.
     pub fn new(secret: &Secret, cluster: ClusterId) -> SecretKeys {
-        SecretKeys { key: mac(&secret.0, &[LABEL, &cluster.0.to_be_bytes()]) }
+        SecretKeys { key: mac(&secret.0, &[LABEL, &cluster.0.to_be_bytes()]), secret: secret.clone(), cluster }
+    }
+
+    /// A key for another use of the store secret: HMAC(store secret, `label` | cluster id). Each use needs a label of its own.
+    pub fn derive(&self, label: &[u8]) -> [u8; 32] {
+        mac(&self.secret.0, &[label, &self.cluster.0.to_be_bytes()])
     }
 
     /// The secret key of the identity's present generation.

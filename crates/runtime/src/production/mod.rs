@@ -3,6 +3,7 @@
 
 mod disk;
 mod net;
+pub(crate) mod peer_tls;
 pub(crate) mod process;
 pub(crate) mod tls;
 mod validity;

@@ -83,7 +83,7 @@ pub(crate) async fn connect(stream: Box<dyn Duplex>, name: &str, trusted: &str) 
 }
 
 #[allow(deprecated, reason = "rustls deprecates ring because it has no post-quantum key exchange; docs/tls.md names that limit")]
-fn provider() -> Arc<CryptoProvider> {
+pub(super) fn provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
 }
 

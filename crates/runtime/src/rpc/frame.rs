@@ -248,7 +248,11 @@ pub(crate) async fn read_header<R: AsyncRead + Unpin>(source: &mut R, seal: &mut
     let mut bytes = [0; HEADER_BYTES];
     let mut filled = 0;
     while filled < HEADER_BYTES {
-        let read = source.read(&mut bytes[filled..]).await?;
+        let read = match source.read(&mut bytes[filled..]).await {
+            // Peers close without TLS's `close_notify`. Frames have lengths, so one that is cut short is still noticed.
+            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => 0,
+            read => read?,
+        };
         if read == 0 {
             return if filled == 0 { Ok(None) } else { Err(io::Error::from(io::ErrorKind::UnexpectedEof).into()) };
         }

@@ -2,37 +2,35 @@
 //! `docs/formats/rpc.md`.
 //!
 //! Invariants:
-//! - The listening end sends nothing derived from the secret before it has the dialling end's proof.
-//! - Messages have fixed sizes, so an unauthenticated peer holds a few hundred bytes for a few seconds at most.
-//! - Every proof and key covers both nonces, both node ids, the cluster and the class. So none can be reused.
+//! - The listening end sends its proof only after it has verified that of the dialling end.
+//! - Version 2 is spoken inside TLS only, and version 1 outside of it only.
+//! - Every proof and key covers both nonces, both node ids, the cluster, the class and TLS's exporter value. So none can be reused or
+//!   relayed.
 
-use hmac::{Hmac, KeyInit, Mac};
-use protocol::{ClusterId, NodeId};
-use sha2::Sha256;
+use hmac::Mac;
+use protocol::NodeId;
 use std::io;
+use std::time::Duration;
 
 use super::frame::Seal;
+use super::trust::{Admission, Identity, Trust, prove};
 use super::{Class, Secret};
-use crate::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use crate::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt, Duplex};
+use crate::side::peer_tls::FIRST_BYTE;
 
 const MAGIC: [u8; 4] = *b"KSHK";
-const VERSION: u8 = 1;
 const HELLO_BYTES: usize = 72;
 const ANSWER_BYTES: usize = 40;
 const NONCE_BYTES: usize = 32;
 
-/// The identity of one end of a connection.
-#[derive(Clone)]
-pub(crate) struct Identity {
-    pub node: NodeId,
-    pub cluster: ClusterId,
-    pub secret: Secret,
-}
+/// TLS's exporter value; `None` on a plain connection.
+type Binding = Option<[u8; 32]>;
 
 /// An authenticated connection.
 pub(crate) struct Session {
     pub peer: NodeId,
     pub class: Class,
+    pub admission: Admission,
     /// Key of what we send.
     pub send: Seal,
     /// Key of what we receive.
@@ -46,12 +44,27 @@ pub(crate) enum Error {
     Io(#[from] io::Error),
     #[error("the peer does not speak this protocol")]
     Magic,
-    #[error("handshake version {got}, this build speaks {VERSION}")]
+    #[error("handshake version {got} was not asked for")]
     Version { got: u8 },
     #[error("refused: {0}")]
     Refused(Verdict),
     #[error("the peer does not know the cluster secret")]
     Secret,
+    #[error("refused: another cluster secret, or another cluster (TLS: {0})")]
+    Key(io::Error),
+    #[error("the peer hung up on TLS: it is stopping, or runs an older release ({0})")]
+    NoTls(io::Error),
+    #[error("the peer runs an older release, without TLS, which this cluster no longer accepts: upgrade it")]
+    Plain,
+    #[error("no {awaited} within {wait:?}")]
+    Silent { awaited: &'static str, wait: Duration },
+}
+
+impl Error {
+    /// What the failure of a TLS handshake means.
+    pub fn of_tls(error: io::Error) -> Error {
+        if error.kind() == io::ErrorKind::InvalidData { Error::Key(error) } else { Error::NoTls(error) }
+    }
 }
 
 /// Whether the listening end accepts the dialling end.
@@ -91,55 +104,95 @@ impl std::fmt::Display for Verdict {
 }
 
 /// The dialling side: send the hello and our proof, then verify the proof of `peer`.
-pub(crate) async fn dial<S>(stream: &mut S, own: &Identity, peer: NodeId, class: Class) -> Result<Session, Error>
-where
-    S: AsyncRead + AsyncWrite + Unpin,
-{
-    let mut transcript = [0; HELLO_BYTES + ANSWER_BYTES];
-    encode_hello(&mut transcript[..HELLO_BYTES], own, peer, class);
+pub(crate) async fn dial(
+    stream: &mut impl Duplex,
+    binding: Binding,
+    own: &Identity,
+    secret: &Secret,
+    peer: NodeId,
+    class: Class,
+) -> Result<Session, Error> {
+    let version = version(binding);
+    let mut transcript = vec![0; HELLO_BYTES + ANSWER_BYTES];
+    encode_hello(&mut transcript[..HELLO_BYTES], version, own, peer, class);
     send(stream, &transcript[..HELLO_BYTES]).await?;
     stream.read_exact(&mut transcript[HELLO_BYTES..]).await?;
-    check_answer(&transcript[HELLO_BYTES..])?;
+    check_answer(&transcript[HELLO_BYTES..], version)?;
+    transcript.extend(binding.iter().flatten());
 
-    send(stream, &prove(&own.secret, b"keepstone rpc 1 dialling", &transcript).finalize().into_bytes()).await?;
+    send(stream, &prove(secret, b"keepstone rpc 1 dialling", &transcript).finalize().into_bytes()).await?;
     let mut answer = [0; ANSWER_BYTES];
     stream.read_exact(&mut answer).await?;
-    check_answer(&answer)?;
-    prove(&own.secret, b"keepstone rpc 1 listening", &transcript).verify_slice(&answer[8..]).map_err(|_| Error::Secret)?;
+    check_answer(&answer, version)?;
+    prove(secret, b"keepstone rpc 1 listening", &transcript).verify_slice(&answer[8..]).map_err(|_| Error::Secret)?;
 
-    let (to_listener, to_dialler) = keys(&own.secret, &transcript);
-    Ok(Session { peer, class, send: to_listener, receive: to_dialler })
+    let (to_listener, to_dialler) = keys(secret, &transcript);
+    let admission = Admission { secret: secret.clone(), plain: binding.is_none() };
+    Ok(Session { peer, class, admission, send: to_listener, receive: to_dialler })
 }
 
-/// The listening side: verify the peer's proof, then send ours. Calls `greeted` after a valid hello.
-pub(crate) async fn accept<S>(stream: &mut S, own: &Identity, greeted: impl FnOnce()) -> Result<Session, Error>
-where
-    S: AsyncRead + AsyncWrite + Unpin,
-{
-    let mut transcript = [0; HELLO_BYTES + ANSWER_BYTES];
-    stream.read_exact(&mut transcript[..HELLO_BYTES]).await?;
-    let judged = decode_hello(&transcript[..HELLO_BYTES], own)?;
+/// The listening side: TLS if the first byte asks for it, and then the handshake. Calls `greeted` after a valid hello.
+pub(crate) async fn accept(
+    mut socket: impl Duplex + 'static,
+    own: &Identity,
+    greeted: impl FnOnce(),
+) -> Result<(Box<dyn Duplex>, Session), Error> {
+    let mut hello = [0; HELLO_BYTES];
+    socket.read_exact(&mut hello[..1]).await?;
+    let trust = own.trust();
+    let (mut stream, binding): (Box<dyn Duplex>, _) = if hello[0] == FIRST_BYTE {
+        let (mut stream, binding) = trust.tls.accept(socket).await.map_err(Error::of_tls)?;
+        stream.read_exact(&mut hello).await?;
+        (stream, Some(binding))
+    } else {
+        socket.read_exact(&mut hello[1..]).await?;
+        (Box::new(socket), None)
+    };
+    let session = answer_hello(&mut stream, binding, own, &trust, &hello, greeted).await?;
+    Ok((stream, session))
+}
+
+/// Verify the peer's proof, then send ours.
+async fn answer_hello(
+    stream: &mut impl Duplex,
+    binding: Binding,
+    own: &Identity,
+    trust: &Trust,
+    hello: &[u8; HELLO_BYTES],
+    greeted: impl FnOnce(),
+) -> Result<Session, Error> {
+    let version = version(binding);
+    let judged = decode_hello(hello, version, own)?;
+    if binding.is_none() && !trust.plain {
+        send(stream, &encode_answer(version, Verdict::Version, &[0; 32])).await?;
+        return Err(Error::Plain);
+    }
     let mut nonce = [0; NONCE_BYTES];
     crate::entropy::fill(&mut nonce);
-    encode_answer(&mut transcript[HELLO_BYTES..], judged.as_ref().map_or_else(|verdict| *verdict, |_| Verdict::Welcome), &nonce);
-    send(stream, &transcript[HELLO_BYTES..]).await?;
+    let challenge = encode_answer(version, judged.err().unwrap_or(Verdict::Welcome), &nonce);
+    send(stream, &challenge).await?;
     let (peer, class) = judged.map_err(Error::Refused)?;
     greeted();
+    let mut transcript = [&hello[..], &challenge].concat();
+    transcript.extend(binding.iter().flatten());
 
     let mut proof = [0; 32];
     stream.read_exact(&mut proof).await?;
-    let mut answer = [0; ANSWER_BYTES];
-    if prove(&own.secret, b"keepstone rpc 1 dialling", &transcript).verify_slice(&proof).is_err() {
-        encode_answer(&mut answer, Verdict::Secret, &[0; 32]);
-        send(stream, &answer).await?;
+    let proved = trust.secrets.iter().find(|secret| prove(secret, b"keepstone rpc 1 dialling", &transcript).verify_slice(&proof).is_ok());
+    let Some(secret) = proved else {
+        send(stream, &encode_answer(version, Verdict::Secret, &[0; 32])).await?;
         return Err(Error::Secret);
-    }
-    let own_proof = prove(&own.secret, b"keepstone rpc 1 listening", &transcript).finalize().into_bytes();
-    encode_answer(&mut answer, Verdict::Welcome, &own_proof);
-    send(stream, &answer).await?;
+    };
+    let own_proof = prove(secret, b"keepstone rpc 1 listening", &transcript).finalize().into_bytes();
+    send(stream, &encode_answer(version, Verdict::Welcome, &own_proof)).await?;
 
-    let (to_listener, to_dialler) = keys(&own.secret, &transcript);
-    Ok(Session { peer, class, send: to_dialler, receive: to_listener })
+    let (to_listener, to_dialler) = keys(secret, &transcript);
+    let admission = Admission { secret: secret.clone(), plain: binding.is_none() };
+    Ok(Session { peer, class, admission, send: to_dialler, receive: to_listener })
+}
+
+fn version(binding: Binding) -> u8 {
+    if binding.is_some() { 2 } else { 1 }
 }
 
 async fn send<S: AsyncWrite + Unpin>(stream: &mut S, bytes: &[u8]) -> io::Result<()> {
@@ -147,9 +200,9 @@ async fn send<S: AsyncWrite + Unpin>(stream: &mut S, bytes: &[u8]) -> io::Result
     stream.flush().await
 }
 
-fn encode_hello(target: &mut [u8], own: &Identity, peer: NodeId, class: Class) {
+fn encode_hello(target: &mut [u8], version: u8, own: &Identity, peer: NodeId, class: Class) {
     target[0..4].copy_from_slice(&MAGIC);
-    target[4] = VERSION;
+    target[4] = version;
     target[5] = class as u8;
     target[8..24].copy_from_slice(&own.cluster.0.to_le_bytes());
     target[24..32].copy_from_slice(&own.node.0.to_le_bytes());
@@ -158,7 +211,7 @@ fn encode_hello(target: &mut [u8], own: &Identity, peer: NodeId, class: Class) {
 }
 
 /// The node and connection class in a hello, or the reason to refuse it.
-fn decode_hello(hello: &[u8], own: &Identity) -> Result<Result<(NodeId, Class), Verdict>, Error> {
+fn decode_hello(hello: &[u8], version: u8, own: &Identity) -> Result<Result<(NodeId, Class), Verdict>, Error> {
     if hello[0..4] != MAGIC {
         return Err(Error::Magic);
     }
@@ -170,7 +223,7 @@ fn decode_hello(hello: &[u8], own: &Identity) -> Result<Result<(NodeId, Class), 
     let number = |at: usize| u64::from_le_bytes(hello[at..at + 8].try_into().expect("8 bytes"));
     let cluster = u128::from_le_bytes(hello[8..24].try_into().expect("16 bytes"));
     let peer = NodeId(number(24));
-    Ok(if hello[4] != VERSION {
+    Ok(if hello[4] != version {
         Err(Verdict::Version)
     } else if cluster != own.cluster.0 {
         Err(Verdict::Cluster)
@@ -183,30 +236,74 @@ fn decode_hello(hello: &[u8], own: &Identity) -> Result<Result<(NodeId, Class), 
     })
 }
 
-fn encode_answer(target: &mut [u8], verdict: Verdict, content: &[u8]) {
+fn encode_answer(version: u8, verdict: Verdict, content: &[u8]) -> [u8; ANSWER_BYTES] {
+    let mut target = [0; ANSWER_BYTES];
     target[0..4].copy_from_slice(&MAGIC);
-    target[4] = VERSION;
+    target[4] = version;
     target[5] = verdict as u8;
     target[8..].copy_from_slice(content);
+    target
 }
 
-fn check_answer(answer: &[u8]) -> Result<(), Error> {
+fn check_answer(answer: &[u8], version: u8) -> Result<(), Error> {
     if answer[0..4] != MAGIC {
         return Err(Error::Magic);
     }
     match Verdict::from_byte(answer[5]) {
-        Verdict::Welcome if answer[4] == VERSION => Ok(()),
+        Verdict::Welcome if answer[4] == version => Ok(()),
         Verdict::Welcome => Err(Error::Version { got: answer[4] }),
         verdict => Err(Error::Refused(verdict)),
     }
-}
-
-fn prove(secret: &Secret, label: &[u8], transcript: &[u8]) -> Hmac<Sha256> {
-    Hmac::<Sha256>::new_from_slice(&secret.0).expect("HMAC takes keys of any length").chain_update(label).chain_update(transcript)
 }
 
 /// The keys of what the dialling end sends, and of what the listening end sends.
 fn keys(secret: &Secret, transcript: &[u8]) -> (Seal, Seal) {
     let key = |label| Seal::new(&prove(secret, label, transcript).finalize().into_bytes().into());
     (key(b"keepstone rpc 1 frames to the listening end"), key(b"keepstone rpc 1 frames to the dialling end"))
+}
+
+#[cfg(all(test, not(madsim)))]
+mod tests {
+    use super::*;
+    use futures::FutureExt;
+    use protocol::ClusterId;
+
+    fn end(node: u64) -> Identity {
+        Identity::new(NodeId(node), ClusterId(7), Secret(b"secret".as_slice().into()))
+    }
+
+    /// The listener's outcome, where each end sees the given binding.
+    async fn meet(dialling: Binding, listening: Binding, listener: &Identity) -> Result<Session, Error> {
+        let (mut near, mut far) = crate::io::duplex(1024);
+        let (dialler, trust) = (end(1), listener.trust());
+        let answering = async {
+            let mut hello = [0; HELLO_BYTES];
+            far.read_exact(&mut hello).await?;
+            answer_hello(&mut far, listening, listener, &trust, &hello, || ()).await
+        };
+        let (near, far) = futures::join!(dial(&mut near, dialling, &dialler, &trust.secrets[0], listener.node, Class::Bulk), answering);
+        assert_eq!(near.is_ok(), far.is_ok());
+        far
+    }
+
+    #[tokio::test]
+    async fn a_proof_holds_only_on_the_connection_that_it_was_made_for() {
+        let (one, other) = (Some([1; 32]), Some([2; 32]));
+        assert!(meet(one, one, &end(2)).await.is_ok());
+        assert!(matches!(meet(one, other, &end(2)).await, Err(Error::Secret)));
+        assert!(matches!(meet(one, None, &end(2)).await, Err(Error::Refused(Verdict::Version))));
+        assert!(matches!(meet(None, one, &end(2)).await, Err(Error::Refused(Verdict::Version))));
+    }
+
+    #[tokio::test]
+    async fn refusing_version_1_revokes_its_connections_and_no_others() {
+        let listener = end(2);
+        let plain = meet(None, None, &listener).await.unwrap().admission;
+        let encrypted = meet(Some([1; 32]), Some([1; 32]), &listener).await.unwrap().admission;
+        assert!(listener.revoked(plain.clone()).now_or_never().is_none());
+        listener.refuse_plain();
+        assert!(listener.revoked(plain).now_or_never().is_some());
+        assert!(listener.revoked(encrypted).now_or_never().is_none());
+        assert!(matches!(meet(None, None, &listener).await, Err(Error::Plain)));
+    }
 }

@@ -1,7 +1,7 @@
 //! Accepts, authenticates and serves the connections that other nodes dial.
 //!
 //! Invariants:
-//! - An unauthenticated connection holds a few hundred bytes for at most [`HANDSHAKE_WAIT`].
+//! - An unauthenticated connection holds the buffers of one TLS handshake for at most [`HANDSHAKE_WAIT`].
 //! - Unauthenticated and authenticated connections are each bounded in number.
 //! - The limits on requests and their bytes apply before a request is read.
 //! - Every request that was begun is answered, if the connection lives.
@@ -14,12 +14,13 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use super::frame::{self, Frame, Header, Kind};
-use super::handshake::{self, Identity, Session};
+use super::handshake::{self, Session};
 use super::life::Liveness;
 use super::services::{Answer, CAST_DEADLINE, Outcome, Services};
 use super::strangers::{HandshakePermit, Strangers};
+use super::trust::Identity;
 use super::{Class, Method, Request};
-use crate::io::{AsyncWriteExt, BufReader, split};
+use crate::io::{AsyncWriteExt, BufReader, Duplex, split};
 use crate::net::{TcpListener, TcpStream};
 use crate::sync::{Notify, OwnedSemaphorePermit, Semaphore, Sender, channel};
 use crate::task::TaskSet;
@@ -105,14 +106,14 @@ impl Listener {
         }
     }
 
-    async fn welcome(&self, mut stream: TcpStream, address: SocketAddr, place: HandshakePermit) {
-        let greeting = timeout(HANDSHAKE_WAIT, handshake::accept(&mut stream, &self.own, || place.greeted()));
+    async fn welcome(&self, socket: TcpStream, address: SocketAddr, place: HandshakePermit) {
+        let greeting = timeout(HANDSHAKE_WAIT, handshake::accept(socket, &self.own, || place.greeted()));
         let outcome = crate::select! {
             outcome = greeting => outcome,
             reason = place.asked() => return self.quiet.log(|| format!("{address}: refused: {reason}")),
         };
-        let session = match outcome {
-            Ok(Ok(session)) => session,
+        let (stream, session) = match outcome {
+            Ok(Ok(accepted)) => accepted,
             Ok(Err(error)) => return self.quiet.log(|| format!("{address}: refused: {error}")),
             Err(_) => return self.quiet.log(|| format!("{address}: refused: no handshake within {HANDSHAKE_WAIT:?}")),
         };
@@ -120,6 +121,7 @@ impl Listener {
         let give_way = self.admit(peer, class);
         drop(place);
         let reason = crate::select! {
+            reason = self.own.revoked(session.admission.clone()) => reason,
             reason = self.serve(stream, session) => reason,
             _ = give_way.notified() => "newer connections took its place".to_string(),
         };
@@ -150,7 +152,7 @@ impl Listener {
         }
     }
 
-    async fn serve(&self, stream: TcpStream, session: Session) -> String {
+    async fn serve(&self, stream: Box<dyn Duplex>, session: Session) -> String {
         let (reader, mut writer) = split(stream);
         let mut reader = BufReader::with_capacity(READ_BUFFER_BYTES, reader);
         let (mut send, mut receive) = (session.send, session.receive);

@@ -1,10 +1,11 @@
-//! Requests between nodes: own frames with request ids, deadlines, epoch and checksum, over authenticated TCP.
+//! Requests between nodes: own frames with request ids, deadlines, epoch and checksum, over authenticated TLS.
 //!
 //! Each pair of nodes has two connections a direction, [`Class::Control`] and [`Class::Bulk`], so that a shard never
 //! delays a heartbeat. A call to the own node takes a short cut inside the process that passes the same
 //! limits, deadline and fences, but no socket.
 
 mod calls;
+mod dial;
 mod frame;
 mod handshake;
 mod incoming;
@@ -12,6 +13,7 @@ mod life;
 mod outgoing;
 mod services;
 mod strangers;
+mod trust;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -20,10 +22,10 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 
-use self::handshake::Identity;
 use self::incoming::Listener;
 use self::outgoing::Link;
 use self::services::Services;
+use self::trust::Identity;
 use crate::net::TcpListener;
 use crate::time::Instant;
 
@@ -88,7 +90,7 @@ pub type Service = Arc<dyn Fn(Request) -> BoxFuture<'static, Reply> + Send + Syn
 pub struct Settings {
     pub node: NodeId,
     pub cluster: ClusterId,
-    /// The cluster secret: both ends prove that they know it before the first request.
+    /// The cluster secret: both ends prove that they know it before the first request. [`Rpc::set_secrets`] replaces it.
     pub secret: Secret,
     pub listen: SocketAddr,
     pub peers: BTreeMap<NodeId, SocketAddr>,
@@ -97,6 +99,15 @@ pub struct Settings {
 /// A secret that is never printed.
 #[derive(Clone)]
 pub struct Secret(pub Arc<[u8]>);
+
+/// In constant time.
+impl PartialEq for Secret {
+    fn eq(&self, other: &Secret) -> bool {
+        subtle::ConstantTimeEq::ct_eq(&*self.0, &*other.0).into()
+    }
+}
+
+impl Eq for Secret {}
 
 impl std::fmt::Debug for Secret {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -128,7 +139,7 @@ impl Rpc {
     /// Not yet listening: services need a client before they can exist. Calls to other nodes work at once.
     pub fn new(settings: Settings) -> Rpc {
         let Settings { node, cluster, secret, listen, peers } = settings;
-        let own = Arc::new(Identity { node, cluster, secret });
+        let own = Arc::new(Identity::new(node, cluster, secret));
         let services = Arc::new(Services::new(node));
         let inner = Inner { own, listen, services, peers: Mutex::default(), address: Mutex::default() };
         let rpc = Rpc { inner: Arc::new(inner) };
@@ -141,6 +152,26 @@ impl Rpc {
     /// This node.
     pub fn node(&self) -> NodeId {
         self.inner.own.node
+    }
+
+    /// Accept any of these cluster secrets from now on, and dial with them in this order. Panics if there is none.
+    ///
+    /// Connections under any other secret are closed at once. The others that this end dialled finish their calls, and are replaced.
+    pub fn set_secrets(&self, secrets: &[Secret]) {
+        assert!(!secrets.is_empty(), "a node needs a cluster secret");
+        if self.inner.own.set_secrets(secrets) {
+            let peers: Vec<Peer> = self.peers().values().cloned().collect();
+            for peer in peers {
+                peer.control.renew();
+                peer.bulk.renew();
+            }
+        }
+    }
+
+    /// Refuse handshake version 1 in both directions, and close its connections. That shuts out older releases, and leaves no connection
+    /// without TLS. It holds for as long as this `Rpc` lives.
+    pub fn refuse_first_handshake(&self) {
+        self.inner.own.refuse_plain();
     }
 
     /// Bytes of the admission budget held by requests to this node, rounded to 1 KiB.
@@ -201,7 +232,7 @@ impl Rpc {
 
     /// Call `method` on node `to` and wait for the reply until `deadline`.
     ///
-    /// A peer that is known to be unreachable fails the call at once; otherwise connecting takes at most two seconds.
+    /// A peer that is known to be unreachable fails the call at once; otherwise each step of connecting takes at most a second.
     #[allow(clippy::too_many_arguments)] // They are the fields of a request; a struct would only name them twice.
     pub async fn call(
         &self,

@@ -1,4 +1,4 @@
-//! Connections that this node dials: one [`Link`] per peer and class, each with at most one [`Connection`] at a time.
+//! Connections that this node dials: one [`Link`] per peer and class, each with one [`Connection`] that takes new calls.
 //!
 //! Invariants:
 //! - A call fails as unreachable if writing it never began, and as unknown otherwise.
@@ -16,20 +16,17 @@ use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::Duration;
 
 use super::calls::{CallRefusal, Calls, Entry, UnsentRequest};
+use super::dial::Dial;
 use super::frame::{self, Frame, Kind};
-use super::handshake::{self, Identity, Session};
+use super::handshake::{self, Session};
 use super::life::Liveness;
+use super::trust::Identity;
 use super::{Class, Error, Method, ReceivedReply};
-use crate::io::{AsyncWriteExt, BufReader, split};
-use crate::net::TcpStream;
+use crate::io::{AsyncWriteExt, BufReader, Duplex, split};
 use crate::sync::{Receiver, Sender, channel};
 use crate::task::Task;
-use crate::time::{Instant, now, since, sleep, timeout, timeout_at};
+use crate::time::{Instant, now, since, sleep, timeout_at};
 
-/// The longest that connecting may take.
-const CONNECT_WAIT: Duration = Duration::from_secs(1);
-/// The longest that the handshake may take after it.
-const HANDSHAKE_WAIT: Duration = Duration::from_secs(1);
 /// After a failure, calls fail at once for this long.
 const BACKOFF: Duration = Duration::from_millis(200);
 /// For this long after a peer was silent, calls fail at once while it is dialled again.
@@ -58,6 +55,8 @@ pub(crate) struct Link {
 struct State {
     address: SocketAddr,
     current: Option<(Arc<Connection>, Task<()>)>,
+    /// Former connections, which end when their last call has.
+    draining: Vec<(Arc<Connection>, Task<()>)>,
     failed: Option<Failure>,
 }
 
@@ -75,6 +74,7 @@ struct Connection {
     queue: Sender<OutboundMessage>,
     calls: Calls,
     established: AtomicBool,
+    draining: AtomicBool,
     /// Bytes of one-way messages that wait to be written, or are being written.
     casts: Arc<AtomicUsize>,
     /// Why calls do not wait for this connection to be established, if they do not.
@@ -114,7 +114,7 @@ impl Drop for QueuedBytes {
 
 impl Link {
     pub fn new(own: Arc<Identity>, to: NodeId, class: Class, address: SocketAddr) -> Arc<Link> {
-        Arc::new(Link { own, to, class, state: Mutex::new(State { address, current: None, failed: None }) })
+        Arc::new(Link { own, to, class, state: Mutex::new(State { address, current: None, draining: Vec::new(), failed: None }) })
     }
 
     /// The peer is at `address` from now on.
@@ -134,7 +134,18 @@ impl Link {
     /// End the connection; its calls fail.
     pub fn close(&self) {
         let current = self.state().current.take();
-        drop(current);
+        let draining = std::mem::take(&mut self.state().draining);
+        drop((current, draining));
+    }
+
+    /// Dial anew for the next call. Calls under way finish on their connection.
+    pub fn renew(&self) {
+        let mut state = self.state();
+        state.draining.retain(|(connection, _)| !connection.calls.has_ended());
+        if let Some(current) = state.current.take() {
+            current.0.draining.store(true, Ordering::Relaxed);
+            state.draining.push(current);
+        }
     }
 
     /// False if the last attempt failed, or the connection broke and was not established again.
@@ -217,6 +228,7 @@ impl Link {
                     queue,
                     calls: Calls::new(self.to),
                     established: AtomicBool::new(false),
+                    draining: AtomicBool::new(false),
                     casts: Arc::default(),
                     impatient,
                 });
@@ -266,13 +278,17 @@ struct ConnectionEnd {
 
 impl Driver {
     async fn drive(self, queued: Receiver<OutboundMessage>) {
-        let ended = match self.dial().await {
+        let dial = Dial { own: &self.own, to: self.to, class: self.class, address: self.address };
+        let ended = match dial.connect().await {
             Ok((stream, session)) => {
                 self.connection.established.store(true, Ordering::Relaxed);
                 self.note(None);
                 self.run(stream, session, queued).await
             }
-            Err(ended) => ended,
+            Err(error) => {
+                let silent = matches!(error, handshake::Error::Silent { .. });
+                ConnectionEnd { reason: format!("{}: {error}", self.address), silent, clean: false }
+            }
         };
         tracing::debug!(to = %self.to, class = ?self.class, reason = %ended.reason, "connection ended");
         let failure = Failure { at: now(), reason: ended.reason.clone(), silent: ended.silent };
@@ -290,21 +306,7 @@ impl Driver {
         }
     }
 
-    async fn dial(&self) -> Result<(TcpStream, Session), ConnectionEnd> {
-        let failed = |reason: String, silent| ConnectionEnd { reason, silent, clean: false };
-        let mut stream = match timeout(CONNECT_WAIT, TcpStream::connect(self.address)).await {
-            Ok(Ok(stream)) => stream,
-            Ok(Err(error)) => return Err(failed(format!("{}: {error}", self.address), false)),
-            Err(_) => return Err(failed(format!("{}: no answer within {CONNECT_WAIT:?}", self.address), true)),
-        };
-        match timeout(HANDSHAKE_WAIT, handshake::dial(&mut stream, &self.own, self.to, self.class)).await {
-            Ok(Ok(session)) => Ok((stream, session)),
-            Ok(Err(error)) => Err(failed(format!("{}: {error}", self.address), false)),
-            Err(_) => Err(failed(format!("{}: no handshake within {HANDSHAKE_WAIT:?}", self.address), true)),
-        }
-    }
-
-    async fn run(&self, stream: TcpStream, session: Session, mut queued: Receiver<OutboundMessage>) -> ConnectionEnd {
+    async fn run(&self, stream: Box<dyn Duplex>, session: Session, mut queued: Receiver<OutboundMessage>) -> ConnectionEnd {
         let (reader, mut writer) = split(stream);
         let mut reader = BufReader::with_capacity(READ_BUFFER_BYTES, reader);
         let (mut send, mut receive) = (session.send, session.receive);
@@ -347,6 +349,9 @@ impl Driver {
                 if let Some(silence) = owed.filter(|silence| *silence >= SILENCE_MAX) {
                     return ConnectionEnd { reason: format!("silent for {} s", silence.as_secs()), silent: true, clean: false };
                 }
+                if self.connection.draining.load(Ordering::Relaxed) && self.connection.calls.end_if_empty() {
+                    return ConnectionEnd { reason: "renewed".to_string(), silent: false, clean: true };
+                }
                 if self.class == Class::Control || owed.is_some() || !self.connection.calls.is_empty() {
                     // Full: enough is under way to show whether the peer lives.
                     let _ = self.connection.queue.try_send(OutboundMessage::Ping);
@@ -356,6 +361,7 @@ impl Driver {
             }
         };
         crate::select! {
+            reason = self.own.revoked(session.admission) => ConnectionEnd { reason, silent: false, clean: true },
             ended = reading => ended,
             ended = writing => ended,
             ended = watching => ended,

@@ -16,6 +16,7 @@ mod job;
 mod machine;
 mod net;
 mod pages;
+pub(crate) mod peer_tls;
 mod platter;
 mod present;
 mod probes;

@@ -273,3 +273,71 @@ async fn a_restarted_peer_is_reached_again() {
     client.introduce(NodeId(2), second.address);
     call(&client, 2, ECHO, vec![], 3000).await.unwrap();
 }
+
+fn secrets(texts: &[&str]) -> Vec<Secret> {
+    texts.iter().map(|text| Secret(text.as_bytes().into())).collect()
+}
+
+/// Passes connections on to `target`, and keeps what was sent to it. If `older`, it hangs up on TLS, as an older release does.
+async fn relay(target: SocketAddr, older: bool) -> (SocketAddr, Arc<std::sync::Mutex<Vec<u8>>>, Task<()>) {
+    let socket = TcpListener::bind("127.0.0.1:0".parse().expect("an address")).await.expect("a free port");
+    let (address, sent) = (socket.local_addr().expect("bound"), Arc::<std::sync::Mutex<Vec<u8>>>::default());
+    let kept = sent.clone();
+    let task = runtime::task::spawn(async move {
+        while let Ok((mut near, _)) = socket.accept().await {
+            let mut far = TcpStream::connect(target).await.expect("it listens");
+            let (mut there, mut back, mut first) = ([0; 4096], [0; 4096], true);
+            loop {
+                runtime::select! {
+                    read = near.read(&mut there) => {
+                        let Ok(read @ 1..) = read else { break };
+                        if std::mem::take(&mut first) && older && there[0] != b'K' {
+                            break;
+                        }
+                        kept.lock().expect("no panic").extend(&there[..read]);
+                        let _ = far.write_all(&there[..read]).await;
+                    }
+                    read = far.read(&mut back) => {
+                        let Ok(read @ 1..) = read else { break };
+                        let _ = near.write_all(&back[..read]).await;
+                    }
+                }
+            }
+        }
+    });
+    (address, sent, task)
+}
+
+#[tokio::test]
+async fn only_older_peers_get_plain_text_and_only_until_either_end_refuses_it() {
+    for (older, at_listener) in [(false, false), (false, true), (true, false), (true, true)] {
+        let server = server(2, "secret").await;
+        let (address, sent, _relay) = relay(server.address, older).await;
+        let client = client(1, "secret", 2, address);
+        call(&client, 2, ECHO, vec![Bytes::from_static(b"readable")], 9000).await.unwrap();
+        assert_eq!(sent.lock().unwrap().windows(8).any(|bytes| bytes == b"readable"), older);
+        (if at_listener { &server.rpc } else { &client }).refuse_first_handshake();
+        // On the connection that was open, and on a new one.
+        for _ in 0..2 {
+            assert_eq!(call(&client, 2, ECHO, vec![], 9000).await.is_err(), older);
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_change_of_the_secret_fails_no_call_and_shuts_out_the_former_one() {
+    let server = server(2, "old").await;
+    let (left, client) = (client(3, "old", 2, server.address), client(1, "old", 2, server.address));
+    call(&left, 2, ECHO, vec![], 9000).await.unwrap();
+    for step in [&["old", "new"][..], &["new", "old"], &["new"]] {
+        for end in [&client, &server.rpc] {
+            let change = async { end.set_secrets(&secrets(step)) };
+            futures::join!(call(&client, 2, SLOW, vec![], 9000), change).0.unwrap();
+        }
+    }
+    call(&left, 2, ECHO, vec![], 9000).await.unwrap_err();
+    // One secret in common is enough, wherever it stands.
+    client.set_secrets(&secrets(&["newer", "new"]));
+    server.rpc.set_secrets(&secrets(&["other", "new"]));
+    call(&client, 2, ECHO, vec![], 9000).await.unwrap();
+}

@@ -1,0 +1,212 @@
+//! TLS 1.3 between nodes. Both ends show the same Ed25519 key as a raw public key (RFC 7250), so there is no certificate and no clock.
+//!
+//! Always holds: the listening end shows a key only to a peer that names it, and no session is resumed.
+
+use sha2::{Digest, Sha256};
+use std::io;
+use std::sync::Arc;
+use tokio_rustls::rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use tokio_rustls::rustls::client::{AlwaysResolvesClientRawPublicKeys, Resumption};
+use tokio_rustls::rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls13_signature_with_raw_key};
+use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
+use tokio_rustls::rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
+use tokio_rustls::rustls::server::{ClientHello, ResolvesServerCert};
+use tokio_rustls::rustls::sign::CertifiedKey;
+use tokio_rustls::rustls::version::TLS13;
+use tokio_rustls::rustls::{
+    CertificateError, ClientConfig, DigitallySignedStruct, DistinguishedName, Error, ServerConfig, SignatureScheme,
+};
+use tokio_rustls::{TlsAcceptor, TlsConnector};
+
+use super::tls::provider;
+use crate::io::{BufReader, Duplex};
+
+/// The first byte that a dialling end sends: the type of a handshake record.
+pub(crate) const FIRST_BYTE: u8 = 0x16;
+/// What stands before the 32 bytes of an Ed25519 key in PKCS #8 (RFC 8410).
+const PKCS8_PREFIX: [u8; 16] = [0x30, 0x2e, 2, 1, 0, 0x30, 5, 6, 3, 0x2b, 0x65, 0x70, 4, 0x22, 4, 0x20];
+/// The label of the value that identifies one connection (RFC 9266).
+const EXPORTER_LABEL: &[u8] = b"EXPORTER-Channel-Binding";
+/// Without a buffer, rustls would make a system call for every 4 KiB.
+const READ_BUFFER_BYTES: usize = 32 << 10;
+
+/// The keys of one end, one for each cluster secret.
+pub(crate) struct PeerTls {
+    acceptor: TlsAcceptor,
+    connectors: Vec<(ServerName<'static>, TlsConnector)>,
+}
+
+impl PeerTls {
+    pub fn new(seeds: &[[u8; 32]]) -> PeerTls {
+        let keys = Arc::new(Keys::new(seeds));
+        let builder = ServerConfig::builder_with_provider(provider()).with_protocol_versions(&[&TLS13]).expect("ring has TLS 1.3");
+        let mut config = builder.with_client_cert_verifier(keys.clone()).with_cert_resolver(keys.clone());
+        config.send_tls13_tickets = 0;
+        let connector = |(name, key): &(String, Arc<CertifiedKey>)| {
+            let builder = ClientConfig::builder_with_provider(provider()).with_protocol_versions(&[&TLS13]).expect("ring has TLS 1.3");
+            let builder = builder.dangerous().with_custom_certificate_verifier(keys.clone());
+            let mut config = builder.with_client_cert_resolver(Arc::new(AlwaysResolvesClientRawPublicKeys::new(key.clone())));
+            config.resumption = Resumption::disabled();
+            (ServerName::try_from(name.clone()).expect("letters and digits"), TlsConnector::from(Arc::new(config)))
+        };
+        PeerTls { acceptor: TlsAcceptor::from(Arc::new(config)), connectors: keys.named.iter().map(connector).collect() }
+    }
+
+    /// The dialling side, with the key at `index`. Returns the stream and its exporter value. `InvalidData`: the peer refused that key, or
+    /// does not have it.
+    pub async fn connect(&self, stream: impl Duplex + 'static, index: usize) -> io::Result<(Box<dyn Duplex>, [u8; 32])> {
+        let (name, connector) = &self.connectors[index];
+        let stream = connector.connect(name.clone(), BufReader::with_capacity(READ_BUFFER_BYTES, stream)).await?;
+        let binding = stream.get_ref().1.export_keying_material([0; 32], EXPORTER_LABEL, None).map_err(io::Error::other)?;
+        Ok((Box::new(stream), binding))
+    }
+
+    /// The listening side, after the caller has read [`FIRST_BYTE`]. Results as for [`PeerTls::connect`].
+    pub async fn accept(&self, stream: impl Duplex + 'static) -> io::Result<(Box<dyn Duplex>, [u8; 32])> {
+        let accepting = self.acceptor.accept_with(BufReader::with_capacity(READ_BUFFER_BYTES, stream), |connection| {
+            connection.read_tls(&mut [FIRST_BYTE].as_slice()).expect("an empty buffer takes a byte");
+        });
+        let stream = accepting.await?;
+        let binding = stream.get_ref().1.export_keying_material([0; 32], EXPORTER_LABEL, None).map_err(io::Error::other)?;
+        Ok((Box::new(stream), binding))
+    }
+}
+
+/// The keys that this end shows and accepts, each under the server name by which a dialling end asks for it.
+struct Keys {
+    named: Vec<(String, Arc<CertifiedKey>)>,
+    algorithms: WebPkiSupportedAlgorithms,
+}
+
+type Verified = Result<HandshakeSignatureValid, Error>;
+
+impl Keys {
+    fn new(seeds: &[[u8; 32]]) -> Keys {
+        let provider = provider();
+        let named = seeds.iter().map(|seed| {
+            let encoded = PrivateKeyDer::Pkcs8([&PKCS8_PREFIX[..], seed].concat().into());
+            let key = provider.key_provider.load_private_key(encoded).expect("any 32 bytes are an Ed25519 key");
+            let public = key.public_key().expect("ring knows the public key").to_vec();
+            let digest = u128::from_be_bytes(Sha256::digest(&public)[..16].try_into().expect("16 bytes"));
+            (format!("{digest:032x}.keepstone"), Arc::new(CertifiedKey::new(vec![public.into()], key)))
+        });
+        Keys { named: named.collect(), algorithms: provider.signature_verification_algorithms }
+    }
+
+    fn check(&self, shown: &CertificateDer<'_>) -> Result<(), Error> {
+        if self.named.iter().any(|(_, key)| key.cert[0] == *shown) { Ok(()) } else { Err(CertificateError::UnknownIssuer.into()) }
+    }
+
+    fn verify(&self, message: &[u8], shown: &CertificateDer<'_>, signed: &DigitallySignedStruct) -> Verified {
+        verify_tls13_signature_with_raw_key(message, &shown.as_ref().into(), signed, &self.algorithms)
+    }
+}
+
+impl std::fmt::Debug for Keys {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Keys(..)")
+    }
+}
+
+impl ResolvesServerCert for Keys {
+    fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
+        let wanted = hello.server_name()?;
+        self.named.iter().find(|(name, _)| name == wanted).map(|(_, key)| key.clone())
+    }
+
+    fn only_raw_public_keys(&self) -> bool {
+        true
+    }
+}
+
+impl ServerCertVerifier for Keys {
+    fn verify_server_cert(
+        &self,
+        shown: &CertificateDer<'_>,
+        _: &[CertificateDer<'_>],
+        _: &ServerName<'_>,
+        _: &[u8],
+        _: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        self.check(shown).map(|()| ServerCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(&self, _: &[u8], _: &CertificateDer<'_>, _: &DigitallySignedStruct) -> Verified {
+        Err(CertificateError::BadSignature.into())
+    }
+
+    fn verify_tls13_signature(&self, message: &[u8], shown: &CertificateDer<'_>, signed: &DigitallySignedStruct) -> Verified {
+        self.verify(message, shown, signed)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        vec![SignatureScheme::ED25519]
+    }
+
+    fn requires_raw_public_keys(&self) -> bool {
+        true
+    }
+}
+
+impl ClientCertVerifier for Keys {
+    fn root_hint_subjects(&self) -> &[DistinguishedName] {
+        &[]
+    }
+
+    fn verify_client_cert(&self, shown: &CertificateDer<'_>, _: &[CertificateDer<'_>], _: UnixTime) -> Result<ClientCertVerified, Error> {
+        self.check(shown).map(|()| ClientCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(&self, _: &[u8], _: &CertificateDer<'_>, _: &DigitallySignedStruct) -> Verified {
+        Err(CertificateError::BadSignature.into())
+    }
+
+    fn verify_tls13_signature(&self, message: &[u8], shown: &CertificateDer<'_>, signed: &DigitallySignedStruct) -> Verified {
+        self.verify(message, shown, signed)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        vec![SignatureScheme::ED25519]
+    }
+
+    fn requires_raw_public_keys(&self) -> bool {
+        true
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::io::{AsyncReadExt, duplex};
+
+    /// The exporter value at the dialling and the listening end, where the handshake succeeds.
+    async fn meet(dialling: &PeerTls, listening: &PeerTls) -> (Option<[u8; 32]>, Option<[u8; 32]>) {
+        let (near, mut far) = duplex(1 << 16);
+        let accepting = async {
+            assert_eq!(far.read_u8().await.unwrap(), FIRST_BYTE);
+            listening.accept(far).await
+        };
+        let (near, far) = futures::join!(dialling.connect(near, 0), accepting);
+        (near.ok().map(|end| end.1), far.ok().map(|end| end.1))
+    }
+
+    #[tokio::test]
+    async fn both_ends_of_a_connection_and_no_other_share_an_exporter_value() {
+        let tls = PeerTls::new(&[[1; 32]]);
+        let (near, far) = meet(&tls, &tls).await;
+        assert!(near.is_some() && near == far);
+        assert_ne!(meet(&tls, &tls).await.0, near);
+    }
+
+    #[tokio::test]
+    async fn naming_a_key_does_not_replace_having_it() {
+        let listening = PeerTls::new(&[[1; 32]]);
+        // The first refuses the listener's key. The second accepts it, and shows one that the listener refuses.
+        for (seeds, dialler_accepts) in [(&[[2; 32]][..], false), (&[[2; 32], [1; 32]], true)] {
+            let mut dialling = PeerTls::new(seeds);
+            dialling.connectors[0].0 = listening.connectors[0].0.clone();
+            let (near, far) = meet(&dialling, &listening).await;
+            assert_eq!((near.is_some(), far), (dialler_accepts, None));
+        }
+    }
+}

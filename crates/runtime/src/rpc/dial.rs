@@ -1,0 +1,59 @@
+//! Dials a peer: finds a secret and a handshake version that both ends accept.
+//!
+//! Invariants:
+//! - Version 1 is tried only while it is allowed, and only after the peer hung up on TLS, as older releases do.
+//! - A silent peer costs one timeout, however many secrets there are.
+
+use protocol::NodeId;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use super::Class;
+use super::handshake::{self, Error, Session, Verdict};
+use super::trust::{Identity, Trust};
+use crate::io::Duplex;
+use crate::net::TcpStream;
+use crate::time::timeout;
+
+/// The longest that each of connecting, TLS and the handshake may take.
+const STEP_WAIT: Duration = Duration::from_secs(1);
+
+/// Whom to dial, and as whom.
+pub(crate) struct Dial<'a> {
+    pub own: &'a Identity,
+    pub to: NodeId,
+    pub class: Class,
+    pub address: SocketAddr,
+}
+
+impl Dial<'_> {
+    /// Makes at most one attempt for each secret, and one more for an older peer.
+    pub async fn connect(&self) -> Result<(Box<dyn Duplex>, Session), Error> {
+        let trust = self.own.trust();
+        let (mut index, mut plain) = (0, false);
+        loop {
+            match self.attempt(&trust, index, plain).await {
+                Err(Error::NoTls(_)) if trust.plain && !plain => plain = true,
+                Err(Error::Key(_) | Error::Refused(Verdict::Secret)) if index + 1 < trust.secrets.len() => index += 1,
+                outcome => return outcome,
+            }
+        }
+    }
+
+    async fn attempt(&self, trust: &Trust, index: usize, plain: bool) -> Result<(Box<dyn Duplex>, Session), Error> {
+        let socket = step("answer", TcpStream::connect(self.address)).await??;
+        let (mut stream, binding): (Box<dyn Duplex>, _) = if plain {
+            (Box::new(socket), None)
+        } else {
+            let (stream, binding) = step("handshake", trust.tls.connect(socket, index)).await?.map_err(Error::of_tls)?;
+            (stream, Some(binding))
+        };
+        let greeting = handshake::dial(&mut stream, binding, self.own, &trust.secrets[index], self.to, self.class);
+        let session = step("handshake", greeting).await??;
+        Ok((stream, session))
+    }
+}
+
+async fn step<T>(awaited: &'static str, future: impl Future<Output = T>) -> Result<T, Error> {
+    timeout(STEP_WAIT, future).await.map_err(|_| Error::Silent { awaited, wait: STEP_WAIT })
+}

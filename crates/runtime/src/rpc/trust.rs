@@ -1,0 +1,81 @@
+//! Whom one end of the connections trusts: the cluster secrets that it accepts, and whether it still speaks handshake version 1.
+//!
+//! Invariant: a connection ends as soon as it could not be made again.
+
+use hmac::{Hmac, KeyInit, Mac};
+use protocol::{ClusterId, NodeId};
+use sha2::Sha256;
+use std::sync::Arc;
+
+use super::Secret;
+use crate::side::peer_tls::PeerTls;
+use crate::sync::watch;
+
+/// The identity of one end of a connection.
+pub(crate) struct Identity {
+    pub node: NodeId,
+    pub cluster: ClusterId,
+    trust: watch::Sender<Trust>,
+}
+
+/// What an end accepts at one moment.
+#[derive(Clone)]
+pub(crate) struct Trust {
+    /// In the order in which they are tried.
+    pub secrets: Vec<Secret>,
+    /// One key for each of `secrets`.
+    pub tls: Arc<PeerTls>,
+    /// Handshake version 1, which has no TLS, is still spoken.
+    pub plain: bool,
+}
+
+/// What a connection was admitted on.
+#[derive(Clone)]
+pub(crate) struct Admission {
+    pub secret: Secret,
+    pub plain: bool,
+}
+
+impl Identity {
+    pub fn new(node: NodeId, cluster: ClusterId, secret: Secret) -> Identity {
+        let secrets = vec![secret];
+        Identity { node, cluster, trust: watch::channel(Trust { tls: tls(cluster, &secrets), secrets, plain: true }).0 }
+    }
+
+    pub fn trust(&self) -> Trust {
+        self.trust.borrow().clone()
+    }
+
+    /// Returns whether they differ from the former ones.
+    pub fn set_secrets(&self, secrets: &[Secret]) -> bool {
+        self.trust.send_if_modified(|trust| {
+            let differs = trust.secrets != secrets;
+            if differs {
+                (trust.secrets, trust.tls) = (secrets.to_vec(), tls(self.cluster, secrets));
+            }
+            differs
+        })
+    }
+
+    pub fn refuse_plain(&self) {
+        self.trust.send_if_modified(|trust| std::mem::take(&mut trust.plain));
+    }
+
+    /// Waits until a connection with this admission must end, and returns the reason.
+    pub async fn revoked(&self, admission: Admission) -> String {
+        let mut trust = self.trust.subscribe();
+        // The sender lives as long as `self`.
+        let _ = trust.wait_for(|trust| (admission.plain && !trust.plain) || !trust.secrets.contains(&admission.secret)).await;
+        "its cluster secret or its handshake version is no longer accepted".to_string()
+    }
+}
+
+/// HMAC-SHA256 of `label` and `content` under `secret`.
+pub(crate) fn prove(secret: &Secret, label: &[u8], content: &[u8]) -> Hmac<Sha256> {
+    Hmac::<Sha256>::new_from_slice(&secret.0).expect("HMAC takes keys of any length").chain_update(label).chain_update(content)
+}
+
+fn tls(cluster: ClusterId, secrets: &[Secret]) -> Arc<PeerTls> {
+    let seed = |secret| prove(secret, b"keepstone rpc tls key 1", &cluster.0.to_le_bytes()).finalize().into_bytes().into();
+    Arc::new(PeerTls::new(&secrets.iter().map(seed).collect::<Vec<[u8; 32]>>()))
+}
