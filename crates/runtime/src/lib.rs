@@ -2,6 +2,7 @@
 
 pub mod disk;
 pub mod entropy;
+pub mod fetch;
 pub mod http;
 pub mod io;
 pub mod net;

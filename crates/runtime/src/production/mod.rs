@@ -2,6 +2,7 @@
 #![allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "this side is what the banned names are replaced with")]
 
 mod disk;
+pub(crate) mod hosts;
 mod net;
 pub(crate) mod peer_tls;
 pub(crate) mod process;

@@ -10,6 +10,7 @@ mod entropy;
 mod event;
 mod fault;
 mod habits;
+pub(crate) mod hosts;
 mod ids;
 mod interpose;
 mod job;

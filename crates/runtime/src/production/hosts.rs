@@ -1,0 +1,25 @@
+//! What the system knows of other hosts: their addresses, and the certificates to trust.
+
+use std::io;
+use std::net::SocketAddr;
+
+/// Where Debian, Red Hat, SUSE and Alpine keep their certificates.
+const BUNDLES: [&str; 4] =
+    ["/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt", "/etc/ssl/ca-bundle.pem", "/etc/ssl/cert.pem"];
+
+pub(crate) async fn resolve(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
+    Ok(tokio::net::lookup_host((host, port)).await?.collect())
+}
+
+/// PEM text. It is read for each connection, so a changed bundle needs no restart.
+pub(crate) async fn trusted() -> io::Result<String> {
+    if let Some(path) = std::env::var_os("SSL_CERT_FILE") {
+        return tokio::fs::read_to_string(path).await.map_err(|error| io::Error::other(format!("SSL_CERT_FILE: {error}")));
+    }
+    for path in BUNDLES {
+        if let Ok(pem) = tokio::fs::read_to_string(path).await {
+            return Ok(pem);
+        }
+    }
+    Err(io::Error::other("the system has no trusted certificates: install them, or set SSL_CERT_FILE"))
+}
