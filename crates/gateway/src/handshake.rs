@@ -18,7 +18,7 @@ pub(crate) async fn accept(acceptor: &Acceptor, socket: Socket) -> io::Result<Op
     let Ok(&[first]) = socket.fill_buf().await else { return Ok(None) };
     // An HTTP method begins with a letter, and no TLS record does.
     if !first.is_ascii_uppercase() {
-        return acceptor.accept(Box::new(socket)).await.map(Some);
+        return acceptor.accept(Box::new(socket)).await.map(|(stream, _)| Some(stream));
     }
     let head = "HTTP/1.1 400 Bad Request\r\nconnection: close\r\ncontent-type: application/xml";
     socket.write_all(format!("{head}\r\ncontent-length: {}\r\n\r\n{USE_HTTPS}", USE_HTTPS.len()).as_bytes()).await?;

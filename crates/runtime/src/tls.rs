@@ -66,11 +66,11 @@ impl Acceptor {
         *self.0.lock().expect("nothing panics under this lock") = certificate;
     }
 
-    /// The handshake, bounded by the caller's timeout.
+    /// The handshake, bounded by the caller's timeout. Returns the stream and its version of TLS: `1.2` or `1.3`.
     ///
     /// The returned stream holds up to 64 KiB of written bytes until it is flushed. If the client closes without TLS's `close_notify`, a
     /// read fails with `UnexpectedEof`.
-    pub async fn accept(&self, stream: Box<dyn Duplex>) -> io::Result<Box<dyn Duplex>> {
+    pub async fn accept(&self, stream: Box<dyn Duplex>) -> io::Result<(Box<dyn Duplex>, &'static str)> {
         self.certificate().0.accept(stream).await
     }
 }

@@ -51,8 +51,10 @@ impl Certificate {
         rustls::client::verify_server_name(&leaf, &name).is_ok()
     }
 
-    pub async fn accept(&self, stream: Box<dyn Duplex>) -> io::Result<Box<dyn Duplex>> {
-        Ok(Box::new(self.acceptor.accept(stream).await?))
+    pub async fn accept(&self, stream: Box<dyn Duplex>) -> io::Result<(Box<dyn Duplex>, &'static str)> {
+        let stream = self.acceptor.accept(stream).await?;
+        let version = if stream.get_ref().1.protocol_version() == Some(rustls::ProtocolVersion::TLSv1_3) { "1.3" } else { "1.2" };
+        Ok((Box::new(stream), version))
     }
 }
 

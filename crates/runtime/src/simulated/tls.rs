@@ -21,7 +21,7 @@ impl Certificate {
         match *self {}
     }
 
-    pub async fn accept(&self, _stream: Box<dyn Duplex>) -> io::Result<Box<dyn Duplex>> {
+    pub async fn accept(&self, _stream: Box<dyn Duplex>) -> io::Result<(Box<dyn Duplex>, &'static str)> {
         match *self {}
     }
 }

@@ -20,7 +20,7 @@ async fn serve(answer: &'static str, tls: Option<Acceptor>) -> (Url, Task<()>) {
         loop {
             let mut stream: Box<dyn Duplex> = Box::new(listener.accept().await.unwrap().0);
             if let Some(tls) = &tls {
-                let Ok(inner) = tls.accept(stream).await else { continue };
+                let Ok((inner, _)) = tls.accept(stream).await else { continue };
                 stream = inner;
             }
             let mut head = Vec::new();
