@@ -1,7 +1,35 @@
-//! Who may do what: accounts, ACLs, policies and the decision. Pure: no clock, no I/O.
+//! Who may do what: accounts, ACLs, policies in AWS's JSON, and the decision. Pure: no clock, no I/O.
+//!
+//! [`Policy::parse`] compiles a document once; [`decide`] judges one action on one resource.
+//! Invariant: what cannot be judged never allows. A Deny then applies, and an Allow does not.
 
 mod account;
 mod acl;
+mod action;
+mod caller;
+mod condition;
+mod decision;
+mod document;
+mod inquiry;
+mod key;
+mod network;
+mod pattern;
+mod policy;
+mod principal;
+mod ready_made;
+mod resource;
+mod statement;
 
 pub use account::{AccountId, CanonicalId, is_valid_name};
 pub use acl::{Acl, CannedAcl, GRANTS_MAX, Grant, Grantee, Ownership, Permission, PublicAccessBlock};
+pub use action::Action;
+pub use caller::{Caller, Session};
+pub use decision::{BucketFacts, Decision, Facts, ObjectFacts, Reason, decide, decide_trust};
+pub use document::{BUCKET_POLICY_BYTES_MAX, IDENTITY_POLICY_BYTES_MAX, Kind, Malformed, SESSION_POLICY_BYTES_MAX, TRUST_POLICY_BYTES_MAX};
+pub use inquiry::Ask;
+pub use key::{Given, RequestKey, Values};
+pub use network::Network;
+pub use policy::{Citation, Policy};
+pub use principal::{Principal, WebIdentity};
+pub use ready_made::ready_made;
+pub use resource::Resource;

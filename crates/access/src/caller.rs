@@ -1,0 +1,66 @@
+//! A principal with the policies that it has at this moment.
+
+use std::sync::Arc;
+
+use crate::account::{AccountId, CanonicalId};
+use crate::policy::Policy;
+use crate::principal::{Principal, Requester, WebIdentity};
+
+/// Who asks, after the signature was verified. Holds no secret.
+#[derive(Clone, Debug)]
+pub struct Caller {
+    pub principal: Principal,
+    /// Of the principal's account; `None` if anonymous.
+    pub canonical_id: Option<CanonicalId>,
+    /// Attached to the user or role.
+    pub policies: Vec<Arc<Policy>>,
+    /// Set if the credentials are temporary.
+    pub session: Option<Session>,
+}
+
+/// What temporary credentials add to a caller.
+#[derive(Clone, Debug, Default)]
+pub struct Session {
+    /// Must allow a request, too. It grants nothing by itself.
+    pub policy: Option<Arc<Policy>>,
+    /// Seconds since 1970.
+    pub issued_s: u64,
+    /// Set if the token of an OIDC provider began the session.
+    pub web: Option<WebIdentity>,
+}
+
+impl Caller {
+    /// The caller of a request without a signature.
+    pub fn anonymous() -> Caller {
+        Caller { principal: Principal::Anonymous, canonical_id: None, policies: Vec::new(), session: None }
+    }
+
+    /// A caller without a session, in the cluster with this id.
+    pub fn new(principal: Principal, cluster: &[u8; 16], policies: Vec<Arc<Policy>>) -> Caller {
+        let canonical_id = principal.account().map(|account| CanonicalId::of(cluster, account));
+        Caller { principal, canonical_id, policies, session: None }
+    }
+
+    /// `None` if anonymous.
+    pub fn account(&self) -> Option<AccountId> {
+        self.principal.account()
+    }
+
+    /// Whether this is `account` itself, not one of its users or roles.
+    pub fn is_root_of(&self, account: AccountId) -> bool {
+        self.principal == Principal::Root { account }
+    }
+
+    pub(crate) fn session_policy(&self) -> Option<&Policy> {
+        self.session.as_ref()?.policy.as_deref()
+    }
+
+    pub(crate) fn requester(&self) -> Requester<'_> {
+        Requester {
+            principal: &self.principal,
+            canonical_id: self.canonical_id.as_ref(),
+            token_issued_s: self.session.as_ref().map(|session| session.issued_s),
+            web: self.session.as_ref().and_then(|session| session.web.as_ref()),
+        }
+    }
+}

@@ -1,0 +1,100 @@
+//! A compiled policy.
+
+use std::collections::BTreeSet;
+use std::fmt;
+
+use crate::document::{Element, Kind, Malformed, refuse_rest, take_text};
+use crate::inquiry::Inquiry;
+use crate::principal::Naming;
+use crate::statement::Statement;
+
+/// A valid document, ready to be asked. Only its text is ever stored.
+#[derive(Clone, Debug)]
+pub struct Policy {
+    /// What verdicts call it.
+    title: String,
+    statements: Vec<Statement>,
+    is_public: bool,
+}
+
+impl Policy {
+    /// Compiles `text`. Fails if it is too long for its kind, or has an element, action, operator, key or value that cannot be judged.
+    pub fn parse(kind: Kind<'_>, text: &str) -> Result<Policy, Malformed> {
+        let mut fields = Element::parse(kind, text)?.into_fields("Policy")?;
+        let variables = match take_text(&mut fields, "Version")?.as_deref() {
+            Some("2012-10-17") => true,
+            Some("2008-10-17") | None => false,
+            Some(other) => return Err(Malformed::quoting("The policy must contain a valid version string", other)),
+        };
+        take_text(&mut fields, "Id")?;
+        let listed =
+            fields.remove("Statement").ok_or_else(|| Malformed::new("Missing required field Statement"))?.into_list("Statement")?;
+        refuse_rest(&fields)?;
+        let statements = listed.into_iter().map(|element| Statement::parse(kind, element, variables)).collect::<Result<Vec<_>, _>>()?;
+        let mut sids = BTreeSet::new();
+        if let Some(sid) = statements.iter().filter_map(|statement| statement.sid.as_deref()).find(|sid| !sids.insert(*sid)) {
+            return Err(Malformed::quoting("Statement IDs in a single policy must be unique", sid));
+        }
+        let title = match kind {
+            Kind::Bucket(_) => "the bucket policy",
+            Kind::Identity => "an identity policy",
+            Kind::Session => "the session policy",
+            Kind::Trust => "the trust policy",
+        };
+        Ok(Policy { title: title.to_owned(), is_public: statements.iter().any(Statement::is_public), statements })
+    }
+
+    /// Stands in for a policy of any kind that is missing or cannot be read: it may have held a Deny.
+    pub fn deny_all() -> Policy {
+        Policy { title: "a policy that cannot be read".to_owned(), statements: vec![Statement::deny_all()], is_public: false }
+    }
+
+    /// The same policy, which verdicts call by `name`.
+    pub fn named(self, name: &str) -> Policy {
+        Policy { title: format!("policy {name}"), ..self }
+    }
+
+    /// Whether it allows anything to `*` without confining that to fixed callers or networks.
+    pub fn is_public(&self) -> bool {
+        self.is_public
+    }
+
+    /// Whether any statement uses `s3:ExistingObjectTag`.
+    pub fn reads_object_tags(&self) -> bool {
+        self.statements.iter().any(Statement::reads_object_tags)
+    }
+
+    /// The first Deny that applies. One that names an account binds its users and roles.
+    pub(crate) fn denial(&self, inquiry: &Inquiry<'_>) -> Option<Citation<'_>> {
+        self.cite(|statement| statement.denies && statement.applies(inquiry, Naming::Account))
+    }
+
+    /// The first Allow that applies, and names the caller at least as closely as `naming`.
+    pub(crate) fn allowance(&self, inquiry: &Inquiry<'_>, naming: Naming) -> Option<Citation<'_>> {
+        self.cite(|statement| !statement.denies && statement.applies(inquiry, naming))
+    }
+
+    fn cite(&self, wanted: impl FnMut(&Statement) -> bool) -> Option<Citation<'_>> {
+        let index = self.statements.iter().position(wanted)?;
+        Some(Citation { policy: &self.title, number: index + 1, sid: self.statements[index].sid.as_deref() })
+    }
+}
+
+/// Where a statement stands.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Citation<'a> {
+    /// Such as `the bucket policy` or `policy backup`.
+    pub policy: &'a str,
+    /// Counted from 1.
+    pub number: usize,
+    pub sid: Option<&'a str>,
+}
+
+impl fmt::Display for Citation<'_> {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.sid {
+            Some(sid) => write!(formatter, "statement {} ({sid:?}) of {}", self.number, self.policy),
+            None => write!(formatter, "statement {} of {}", self.number, self.policy),
+        }
+    }
+}

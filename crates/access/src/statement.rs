@@ -1,0 +1,219 @@
+//! One statement of a policy: what it takes to be valid, and when it applies.
+//!
+//! A name that is misspelt is refused, since a Deny that holds it would never apply.
+
+use std::sync::LazyLock;
+
+use crate::action::{Action, ActionSet, NEVER_ASKED, Target};
+use crate::condition::Condition;
+use crate::document::{Element, Fields, Kind, Malformed, refuse_rest, take_text};
+use crate::inquiry::{Inquiry, Truth};
+use crate::key::Key;
+use crate::pattern::{Pattern, Syntax};
+use crate::principal::{Naming, PrincipalPattern};
+use crate::resource::Resource;
+
+/// Every name that a policy may use, in lower case.
+static ACTION_NAMES: LazyLock<Vec<(String, Option<Action>)>> = LazyLock::new(|| {
+    let names = Action::ALL.iter().map(|action| action.name()).chain(NEVER_ASKED.split_ascii_whitespace());
+    names.map(|name| (name.to_ascii_lowercase(), Action::parse(name))).collect()
+});
+
+#[derive(Clone, Debug)]
+pub(crate) struct Statement {
+    pub sid: Option<String>,
+    pub denies: bool,
+    actions: ActionSet,
+    /// `None`: whoever holds the policy.
+    principals: Option<Negatable<Vec<PrincipalPattern>>>,
+    /// `None`: whatever holds the policy.
+    resources: Option<Negatable<Vec<ResourcePattern>>>,
+    conditions: Vec<Condition>,
+}
+
+/// An element, or its `Not` form.
+#[derive(Clone, Debug)]
+struct Negatable<T> {
+    listed: T,
+    negated: bool,
+}
+
+impl Statement {
+    pub(crate) fn deny_all() -> Statement {
+        let actions = ActionSet::default().complement();
+        Statement { sid: None, denies: true, actions, principals: None, resources: None, conditions: Vec::new() }
+    }
+
+    pub(crate) fn parse(kind: Kind<'_>, element: Element, variables: bool) -> Result<Statement, Malformed> {
+        let mut fields = element.into_fields("Statement")?;
+        let sid = take_text(&mut fields, "Sid")?.filter(|sid| !sid.is_empty());
+        let denies = match take_text(&mut fields, "Effect")?.as_deref() {
+            Some("Allow") => false,
+            Some("Deny") => true,
+            Some(other) => return Err(Malformed::quoting("Invalid effect", other)),
+            None => return Err(Malformed::new("Missing required field Effect")),
+        };
+        // A policy written for AWS may grant rights of other services. It may not seem to take any away.
+        let is_personal = matches!(kind, Kind::Identity | Kind::Session);
+        let may_be_foreign = |negated: bool| is_personal && denies == negated;
+
+        let actions = take(&mut fields, "Action", |element, negated| parse_actions(kind, element, is_personal && (negated || !denies)))?;
+        let actions = if actions.negated { actions.listed.complement() } else { actions.listed };
+        let principals =
+            (!is_personal).then(|| take(&mut fields, "Principal", |element, _| PrincipalPattern::parse_all(kind, element))).transpose()?;
+        let parse_resources = |element: Element, negated| {
+            element
+                .into_texts("Resource")?
+                .iter()
+                .map(|arn| ResourcePattern::parse(kind, arn, variables, may_be_foreign(negated)))
+                .collect()
+        };
+        let resources = (kind != Kind::Trust).then(|| take(&mut fields, "Resource", parse_resources)).transpose()?;
+        let conditions = match fields.remove("Condition") {
+            // A statement about other services alone never applies, and has their keys.
+            Some(element) if actions.iter().next().is_some() => Condition::parse_all(element, variables)?,
+            _ => Vec::new(),
+        };
+        refuse_rest(&fields)?;
+        let statement = Statement { sid, denies, actions, principals, resources, conditions };
+        statement.check(kind).map(|()| statement)
+    }
+
+    /// Refuses elements that are valid alone and make no sense together.
+    fn check(&self, kind: Kind<'_>) -> Result<(), Malformed> {
+        if !self.denies && self.principals.as_ref().is_some_and(|principals| principals.negated) {
+            return Err(Malformed::new("NotPrincipal is only allowed with the effect Deny"));
+        }
+        if self.actions.iter().next().is_none() {
+            return Ok(());
+        }
+        if self.reads_object_tags() && !self.actions.iter().any(Action::sees_tags) {
+            return Err(Malformed::new("s3:ExistingObjectTag does not apply to any action in statement"));
+        }
+        if let (Kind::Bucket(bucket), Some(Negatable { listed, negated: false })) = (kind, &self.resources) {
+            let is_covered = |target| {
+                self.actions.iter().any(|action| action.target() == target) && listed.iter().any(|arn| arn.may_name(bucket, target))
+            };
+            if !is_covered(Target::Bucket) && !is_covered(Target::Object) {
+                return Err(Malformed::new("Action does not apply to any resource(s) in statement"));
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether the statement applies, and names the caller at least as closely as `naming`.
+    pub(crate) fn applies(&self, inquiry: &Inquiry<'_>, naming: Naming) -> bool {
+        if !self.actions.contains(inquiry.ask.action) || self.naming(inquiry) < naming {
+            return false;
+        }
+        let resource = self.resources.iter().map(|Negatable { listed, negated }| {
+            Truth::any(listed.iter().map(|pattern| pattern.names(inquiry, *negated))).negated_if(*negated)
+        });
+        match Truth::all(resource.chain(self.conditions.iter().map(|condition| condition.holds(inquiry)))) {
+            Truth::Yes => true,
+            Truth::Unknown => self.denies,
+            Truth::No => false,
+        }
+    }
+
+    fn naming(&self, inquiry: &Inquiry<'_>) -> Naming {
+        let Some(Negatable { listed, negated }) = &self.principals else { return Naming::Directly };
+        match listed.iter().map(|pattern| pattern.naming(inquiry.requester)).max().unwrap_or(Naming::Not) {
+            closest if !negated => closest,
+            Naming::Directly => Naming::Not,
+            // An account in `NotPrincipal` spares its root, not its users.
+            Naming::Account | Naming::Not => Naming::Directly,
+        }
+    }
+
+    pub(crate) fn is_public(&self) -> bool {
+        !self.denies
+            && self.principals.as_ref().is_some_and(|principals| principals.listed.contains(&PrincipalPattern::Everybody))
+            && !self.conditions.iter().any(Condition::confines)
+    }
+
+    pub(crate) fn reads_object_tags(&self) -> bool {
+        let in_resources = self.resources.iter().flat_map(|resources| &resources.listed).flat_map(|pattern| pattern.path.keys());
+        self.conditions.iter().flat_map(Condition::keys).chain(in_resources).any(|key| matches!(key, Key::ExistingTag(_)))
+    }
+}
+
+/// Removes and parses `name` or its `Not` form, of which there must be exactly one.
+fn take<T>(fields: &mut Fields, name: &str, parse: impl FnOnce(Element, bool) -> Result<T, Malformed>) -> Result<Negatable<T>, Malformed> {
+    let (element, negated) = match (fields.remove(name), fields.remove(&format!("Not{name}"))) {
+        (Some(element), None) => (element, false),
+        (None, Some(element)) => (element, true),
+        (None, None) => return Err(Malformed::new(format!("Missing required field {name}"))),
+        (Some(_), Some(_)) => return Err(Malformed::new(format!("A statement has both {name} and Not{name}"))),
+    };
+    Ok(Negatable { listed: parse(element, negated)?, negated })
+}
+
+fn parse_actions(kind: Kind<'_>, element: Element, may_be_foreign: bool) -> Result<ActionSet, Malformed> {
+    let mut actions = ActionSet::default();
+    for written in element.into_texts("Action")? {
+        let name = written.to_ascii_lowercase();
+        let belongs = match (name.split_once(':'), kind) {
+            (None, _) => name == "*",
+            (Some(("s3", _)), _) => kind != Kind::Trust,
+            (Some(("sts", _)), _) => !matches!(kind, Kind::Bucket(_)),
+            (Some((service, _)), _) if may_be_foreign && service.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-') => {
+                continue;
+            }
+            _ => false,
+        };
+        let pattern = Pattern::glob(&name);
+        let mut named = ACTION_NAMES.iter().filter(|(known, _)| pattern.matches_name(known)).peekable();
+        if !belongs || named.peek().is_none() {
+            return Err(Malformed::quoting("Policy has invalid action", &written));
+        }
+        named.filter_map(|(_, action)| *action).for_each(|action| actions.insert(action));
+    }
+    Ok(actions)
+}
+
+/// One entry of `Resource` or `NotResource`. The parts of its ARN that are the same for every request are matched once.
+#[derive(Clone, Debug)]
+struct ResourcePattern {
+    names_s3: bool,
+    /// The accounts whose roles it names, if it names roles.
+    role_accounts: Option<Pattern>,
+    path: Pattern,
+}
+
+impl ResourcePattern {
+    fn parse(kind: Kind<'_>, arn: &str, variables: bool, may_be_foreign: bool) -> Result<ResourcePattern, Malformed> {
+        let invalid = || Malformed::quoting("Policy has invalid resource", arn);
+        let parts = Pattern::parse(arn, Syntax { wildcards: true, variables })?.into_arn_parts();
+        let [_, partition, service, region, account, path] = parts.filter(|_| arn == "*" || arn.starts_with("arn:")).ok_or_else(invalid)?;
+        let has_early_variable = [&partition, &service, &region, &account].iter().any(|part| part.keys().next().is_some());
+        let is_of = |name| partition.matches_name("aws") && service.matches_name(name) && region.matches_name("");
+        let pattern =
+            ResourcePattern { names_s3: is_of("s3") && account.matches_name(""), role_accounts: is_of("iam").then_some(account), path };
+        let belongs = match kind {
+            Kind::Bucket(bucket) => pattern.may_name(bucket, Target::Bucket) || pattern.may_name(bucket, Target::Object),
+            _ => pattern.names_s3 || pattern.role_accounts.is_some() || may_be_foreign,
+        };
+        if belongs && !has_early_variable && pattern.path.fixed() != Some("") { Ok(pattern) } else { Err(invalid()) }
+    }
+
+    /// False if it certainly names neither `bucket` (for `Target::Bucket`) nor one of its objects (for `Target::Object`).
+    fn may_name(&self, bucket: &str, target: Target) -> bool {
+        let prefix = self.path.prefix();
+        let is_open = self.path.fixed().is_none() && bucket.starts_with(prefix);
+        let is_within = |rest: &str| if target == Target::Object { rest.starts_with('/') } else { rest.is_empty() };
+        self.names_s3 && (is_open || prefix.strip_prefix(bucket).is_some_and(is_within))
+    }
+
+    fn names(&self, inquiry: &Inquiry<'_>, negated: bool) -> Truth {
+        let is_of_kind = match inquiry.ask.resource {
+            Resource::Role(account, _) => self.role_accounts.as_ref().is_some_and(|accounts| accounts.matches_name(&account.to_string())),
+            Resource::All | Resource::Bucket(_) | Resource::Object(..) => self.names_s3,
+        };
+        if is_of_kind {
+            self.path.judge(inquiry, negated, |path| path.matches(inquiry.resource_path(), &inquiry.budget))
+        } else {
+            Truth::No
+        }
+    }
+}
