@@ -50,6 +50,19 @@ pub fn of_metadata(error: metadata::Error) -> S3Error {
             s3_error!(ServiceUnavailable, "It is not known whether the request took effect. Look before you repeat it.")
         }
         Busy => slow_down(),
+        Changed => s3_error!(OperationAborted, "The object changed while the request was being authorized. Try again."),
+        Locked => s3_error!(AccessDenied, "Access Denied because object protected by object lock."),
+        LockNotEnabled => s3_error!(InvalidRequest, "Bucket is missing Object Lock Configuration"),
+        LockNeedsVersioning => s3_error!(InvalidBucketState, "A bucket with an Object Lock configuration must have versioning enabled."),
+        NeedsTime => s3_error!(ServiceUnavailable, "Object lock needs the cluster's time, which cannot be read now. Please try again."),
+        TimeInDoubt => s3_error!(
+            ServiceUnavailable,
+            "The default retention cannot begin: the cluster's time is not set, or more than a day from this node's clock. Nothing was stored."
+        ),
+        MustEncrypt => {
+            s3_error!(ServiceUnavailable, "The bucket's default encryption has just changed; nothing was stored. Please try again.")
+        }
+        OlderRelease => s3_error!(NotImplemented, "This request cannot be served while a node of the cluster runs an older release."),
     }
 }
 

@@ -21,6 +21,7 @@ mod incoming;
 mod latency;
 mod lifecycle;
 mod lifecycle_cache;
+mod lock;
 pub mod operations;
 mod orphans;
 mod patience;

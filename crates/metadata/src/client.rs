@@ -3,6 +3,7 @@
 //! Always holds: each command has its own number, and is never sent again once its future has finished or been dropped. The outcome of a
 //! write is uncertain only after [`Error::Unknown`] or a dropped future.
 
+mod amend;
 mod uploads;
 
 use bytes::Bytes;
@@ -18,25 +19,31 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
-use crate::commands::{Command, Page, Query, Reply};
-use crate::replies::{answer_of, reading_of};
+use crate::answers::{self, WithExtra};
+use crate::commands::{self, Command, Page, Query, Reply, THIRD};
+use crate::error::UNKNOWN_COMMAND;
+use crate::replies::{answer_of, reading_by, reading_of};
 use crate::rows::Share;
 use crate::session::Sessions;
 use crate::{
     AppliedWrite, BucketRef, BucketUsage, Deletion, Error, FoundVersion, Garbage, GarbageId, ListPage, ListQuery, Part, Preconditions,
-    TaggedVersion, VersionPage, VersionQuery, merge, object,
+    Protection, Terms, VersionPage, VersionQuery, merge, object,
 };
 
 /// Pause before a group is asked again for the outcome of a command.
 const ASK_PAUSE: Duration = Duration::from_millis(250);
 /// The longest that it takes to learn what became of an upload.
 const ASK_WAIT: Duration = Duration::from_secs(2);
+/// How long a command waits for its partition to raise the command version. A new or just upgraded group needs a few seconds.
+const RAISE_WAIT: Duration = Duration::from_secs(6);
 
 /// Reads and writes records; cheap to clone. One writer id, one session per partition.
 #[derive(Clone)]
 pub struct Client {
     groups: consensus::Client,
     numbers: Arc<Numbers>,
+    /// What its commands bring. `None`: the default.
+    terms: Option<Arc<Terms>>,
 }
 
 /// How long an answer to a command is waited for.
@@ -86,7 +93,14 @@ impl Client {
     /// `writer` was given by the root group to this start of this gateway. Call it once for each writer id, and clone
     /// the client: a second one would count its commands from 1 again, and be refused.
     pub fn new(groups: consensus::Client, writer: WriterId) -> Client {
-        Client { groups, numbers: Arc::new(Numbers { writer, sessions: Sessions::new(writer), uploads: AtomicU64::new(0) }) }
+        let numbers = Arc::new(Numbers { writer, sessions: Sessions::new(writer), uploads: AtomicU64::new(0) });
+        Client { groups, numbers, terms: None }
+    }
+
+    /// The same client, whose commands bring `terms`. Unless those are the default, a partition with a replica of an older release refuses
+    /// the commands: [`Error::OlderRelease`].
+    pub fn with(&self, terms: Terms) -> Client {
+        Client { terms: (terms != Terms::default()).then(|| Arc::new(terms)), ..self.clone() }
     }
 
     /// Open the incarnation in each of its partitions under `attempt` (from the root group, rising). Idempotent.
@@ -140,6 +154,12 @@ impl Client {
         Ok(())
     }
 
+    /// Set in each partition, under `attempt`, what the bucket demands of new versions from then on.
+    pub async fn set_protection(&self, bucket: &BucketRef, attempt: u64, protection: Protection, deadline: Instant) -> Result<(), Error> {
+        let _: Vec<()> = self.everywhere(bucket, deadline, |_| Command::SetProtection { bucket: bucket.id, attempt, protection }).await?;
+        Ok(())
+    }
+
     /// Commit a record, and queue what it replaces as garbage. The partition sets the record's `revision` and `null`. Every blob must be
     /// new: written for this commit and referenced by no other.
     pub async fn put(
@@ -173,25 +193,6 @@ impl Client {
         let Deletion { version, conditions, modified_ms } = deletion;
         let command = Command::Delete { bucket: bucket.id, key: key.to_string(), version, conditions, modified_ms };
         self.command_seen(group, &command, wait.into()).await
-    }
-
-    /// Set the tags of the current version, or of the one that is named, and nothing else of it. [`Error::NoSuchKey`],
-    /// [`Error::NoSuchVersion`] or [`Error::Marked`] if it is no object.
-    pub async fn set_tags(
-        &self,
-        bucket: &BucketRef,
-        key: &str,
-        version: Option<VersionId>,
-        tags: Vec<(String, String)>,
-        deadline: Instant,
-    ) -> CommandOutcome<TaggedVersion> {
-        match partition_of(bucket, key) {
-            Ok(group) => {
-                let command = Command::SetTags { bucket: bucket.id, key: key.to_string(), version, tags };
-                self.command_seen(group, &command, deadline.into()).await
-            }
-            Err(error) => CommandOutcome::without_answer(error),
-        }
     }
 
     /// The current object, linearizable.
@@ -233,7 +234,7 @@ impl Client {
         let mut parts: Vec<Part> = Vec::new();
         loop {
             let (first, left) = rest(&parts, first_number, max);
-            let page: Page<Part> = self.ask(group, &Query::CompletedParts { upload, first_number: first, max: left }, deadline).await?;
+            let page: Page<Part> = self.asked(group, Query::CompletedParts { upload, first_number: first, max: left }, deadline).await?;
             parts.extend(page.entries);
             if !page.truncated || parts.len() >= max as usize {
                 return Ok(parts);
@@ -357,10 +358,28 @@ impl Client {
 
     /// What the partition answered.
     async fn answer<T: DeserializeOwned>(&self, group: GroupId, command: &Command, wait: Wait) -> Result<Reply<T>, Error> {
-        let encoded = Bytes::from(wire::encode(command));
+        let encoded = Bytes::from(commands::encode(self.terms.as_deref().unwrap_or(&Terms::default()), command));
         if encoded.len() > protocol::limits::COMMAND_BYTES_MAX {
             return Err(Error::Malformed("the command is larger than 2 MiB".into()));
         }
+        if command.version(&encoded) < THIRD {
+            return self.send(group, &encoded, wait).await;
+        }
+        let until = wait.deadline.min(runtime::time::now() + RAISE_WAIT);
+        loop {
+            match self.send(group, &encoded, wait).await? {
+                Reply { result: Err(Error::Malformed(why)), .. } if why == UNKNOWN_COMMAND => {}
+                reply => return Ok(reply),
+            }
+            if runtime::time::now() + 2 * ASK_PAUSE >= until {
+                return Err(Error::OlderRelease);
+            }
+            runtime::time::sleep(ASK_PAUSE).await;
+        }
+    }
+
+    /// Propose an encoded command under one number.
+    async fn send<T: DeserializeOwned>(&self, group: GroupId, encoded: &Bytes, wait: Wait) -> Result<Reply<T>, Error> {
         // Held until this future ends, in whatever way: from then on the number counts as finished.
         let under_way = self.numbers.sessions.begin(group)?;
         let mut proposed = self.groups.propose(group, Some(under_way.session), encoded.clone(), wait.deadline).await;
@@ -379,17 +398,22 @@ impl Client {
     }
 
     async fn ask<T: DeserializeOwned>(&self, group: GroupId, query: &Query, deadline: Instant) -> Result<T, Error> {
-        Ok(self.ask_seen(group, query, deadline).await?.0)
+        Ok(reading_of(self.groups.read(group, Bytes::from(wire::encode(query)), deadline).await)?.0)
     }
 
-    /// [`Client::ask`] that owns its query.
-    async fn asked<T: DeserializeOwned>(&self, group: GroupId, query: Query, deadline: Instant) -> Result<T, Error> {
-        self.ask(group, &query, deadline).await
+    /// [`Client::ask`] for an answer with extra facts.
+    async fn asked<T: DeserializeOwned + WithExtra>(&self, group: GroupId, query: Query, deadline: Instant) -> Result<T, Error> {
+        Ok(self.ask_seen(group, &query, deadline).await?.0)
     }
 
-    async fn ask_seen<T: DeserializeOwned>(&self, group: GroupId, query: &Query, deadline: Instant) -> Result<(T, Revision), Error> {
+    async fn ask_seen<T: DeserializeOwned + WithExtra>(
+        &self,
+        group: GroupId,
+        query: &Query,
+        deadline: Instant,
+    ) -> Result<(T, Revision), Error> {
         // A read changes nothing: whatever went wrong, it was not applied.
-        reading_of(self.groups.read(group, Bytes::from(wire::encode(query)), deadline).await)
+        reading_by(self.groups.read(group, Bytes::from(wire::encode(query)), deadline).await, answers::decode)
     }
 }
 

@@ -6,13 +6,15 @@ use serde::{Deserialize, Serialize};
 
 use crate::rows::Share;
 use crate::{
-    Cursor, Error, GarbageId, ListEntry, ListQuery, ListedVersion, NamedPart, Part, Preconditions, StoredPosition, Upload, UploadQuery,
-    VersionQuery,
+    Cursor, Error, GarbageId, ListEntry, ListQuery, ListedVersion, LockChange, NamedPart, Part, Preconditions, Protection, StoredPosition,
+    Terms, Upload, UploadQuery, VersionQuery, prefixed,
 };
 
 /// Command version 2 ([`consensus::StateMachine::version`]). It adds [`Command::DiscardUploads`] and objects above 5 TiB. The conditions of
 /// a deletion by version id apply to the current version, and a key's modification times do not go backwards.
 pub(crate) const SECOND: u32 = 2;
+/// Command version 3. It adds [`Terms`], rows with extra facts, and the commands after [`Command::DiscardUploads`].
+pub(crate) const THIRD: u32 = 3;
 
 /// Everything that changes a partition. The comments name the reply.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -67,6 +69,34 @@ pub enum Command {
     Expire { bucket: BucketId, from: Cursor, at: Vec<u8>, now_ms: u64 },
     /// From version 2 on. Give up uploads of a bucket that is closed under `attempt`, at most `max` of them. Whether none is left: `bool`
     DiscardUploads { bucket: BucketId, attempt: u64, max: u32 },
+    /// Set what the bucket demands of new versions. `()`
+    SetProtection { bucket: BucketId, attempt: u64, protection: Protection },
+    /// Set owner and grants of the current version, or of the one that is named. [`crate::TaggedVersion`]
+    SetAcl { bucket: BucketId, key: String, version: Option<VersionId>, acl: access::Acl },
+    /// Change the lock of the current version, or of the one that is named. [`crate::TaggedVersion`]
+    SetLock { bucket: BucketId, key: String, version: Option<VersionId>, change: LockChange },
+}
+
+impl Command {
+    /// The first command version that knows it in the form `encoded`.
+    pub(crate) fn version(&self, encoded: &[u8]) -> u32 {
+        match self {
+            _ if prefixed::has_prefix(encoded) => THIRD,
+            Command::SetProtection { .. } | Command::SetAcl { .. } | Command::SetLock { .. } => THIRD,
+            Command::DiscardUploads { .. } => SECOND,
+            _ => 1,
+        }
+    }
+}
+
+/// A command with its terms, as the log holds it.
+pub fn encode(terms: &Terms, command: &Command) -> Vec<u8> {
+    prefixed::encode(terms, command)
+}
+
+/// The inverse of [`encode`]. `None` if this release does not know the command.
+pub fn decode(encoded: &[u8]) -> Option<(Terms, Command)> {
+    prefixed::decode(encoded).ok()
 }
 
 /// Everything that can be asked. The comments name the reply.

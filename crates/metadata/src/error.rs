@@ -52,7 +52,31 @@ pub enum Error {
     Unknown(String),
     #[error("busy")]
     Busy,
+    /// The version is not as the command's [`crate::Guard`] says: read it and decide again.
+    #[error("the version changed after the permission was decided")]
+    Changed,
+    /// A retention or a legal hold forbids this.
+    #[error("the version is locked")]
+    Locked,
+    #[error("object lock is not enabled for the bucket")]
+    LockNotEnabled,
+    #[error("a bucket with object lock must have versioning enabled")]
+    LockNeedsVersioning,
+    /// Send the command again with [`crate::Terms::time`].
+    #[error("the command needs the time")]
+    NeedsTime,
+    /// A default retention cannot begin: there is no cluster time yet, or the sender's clock is more than a day from it.
+    #[error("cluster time and the gateway's clock disagree")]
+    TimeInDoubt,
+    #[error("the bucket takes only encrypted bodies")]
+    MustEncrypt,
+    /// Not applied: the partition does not run the command version that this needs.
+    #[error("a replica of the partition runs an older release")]
+    OlderRelease,
 }
+
+/// The reply of every release to a command that it does not know.
+pub(crate) const UNKNOWN_COMMAND: &str = "the command does not decode";
 
 pub(crate) fn malformed(why: &str) -> Error {
     Error::Malformed(why.to_string())

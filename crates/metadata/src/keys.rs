@@ -17,6 +17,8 @@ pub const COMPLETED: u8 = b'c';
 pub const COMPLETIONS: u8 = b'd';
 /// The garbage queue, by revision.
 pub const GARBAGE: u8 = b'g';
+/// What buckets demand of new versions: object lock and encryption.
+pub const PROTECTIONS: u8 = b'k';
 /// Lifecycles of buckets, and where the walks that carry them out are.
 pub const LIFECYCLES: u8 = b'l';
 /// Where the null versions of keys are that are not their newest, by key.
@@ -50,6 +52,11 @@ pub fn counters() -> Vec<u8> {
 /// The row of a bucket's incarnation.
 pub fn bucket(bucket: BucketId) -> Vec<u8> {
     numbered(BUCKETS, &bucket.0.to_be_bytes())
+}
+
+/// The protection of a bucket's incarnation.
+pub fn protection(bucket: BucketId) -> Vec<u8> {
+    numbered(PROTECTIONS, &bucket.0.to_be_bytes())
 }
 
 /// The lifecycle of a bucket's incarnation.

@@ -1,18 +1,25 @@
 #![doc = include_str!("../README.md")]
 
 mod ages;
+mod amend;
+mod answers;
 mod blob;
 mod bucket;
 pub mod client;
 pub mod commands;
 mod error;
+mod extra;
 mod garbage;
+mod guard;
 pub mod keys;
 mod lifecycle;
 mod listing;
+mod lock;
 mod merge;
 mod object;
 pub mod partition;
+mod prefixed;
+mod protection;
 mod replies;
 pub mod rows;
 mod session;
@@ -25,7 +32,9 @@ mod versions;
 
 pub use client::{Client, Wait};
 pub use error::Error;
+pub use extra::{Extra, Guard, Initiator, Terms};
 pub use lifecycle::Walks;
+pub use lock::{BucketLock, DefaultRetention, Lock, LockChange, LockMode, Period, Retention, Time};
 pub use partition::Partition;
 
 use protocol::record::Headers;
@@ -40,6 +49,15 @@ use serde::{Deserialize, Serialize};
 pub struct BucketRef {
     pub id: BucketId,
     pub partitions: Vec<GroupId>,
+}
+
+/// What a bucket demands of new versions. The default demands nothing.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct Protection {
+    /// Once set, it is never `None` again.
+    pub lock: Option<BucketLock>,
+    /// Plain objects and new plain uploads are refused. Uploads that are under way go on.
+    pub must_encrypt: bool,
 }
 
 /// What `If-Match` or `If-None-Match` name.
@@ -69,6 +87,9 @@ pub struct Part {
     pub modified_ms: u64,
     /// Inline or blobs; never parts.
     pub body: Body,
+    /// Its salt, if the upload is encrypted.
+    #[serde(skip)]
+    pub extra: Extra,
 }
 
 /// A multipart upload under way.
@@ -82,6 +103,9 @@ pub struct Upload {
     /// Checksum that CreateMultipartUpload asked for, and whether of the full object.
     pub checksum: Option<(ChecksumKind, bool)>,
     pub created_ms: u64,
+    /// Its initiator, and the facts of the version that it becomes. In a listing only owner and initiator.
+    #[serde(skip)]
+    pub extra: Extra,
 }
 
 /// A part as CompleteMultipartUpload names it.
@@ -137,6 +161,9 @@ pub enum ListedVersion {
         etag: String,
         modified_ms: u64,
         checksum: Option<(ChecksumKind, bool)>,
+        /// Only its owner.
+        #[serde(skip)]
+        extra: Extra,
     },
     Marker {
         key: String,
@@ -164,6 +191,9 @@ pub enum ListEntry {
         etag: String,
         modified_ms: u64,
         checksum: Option<(ChecksumKind, bool)>,
+        /// Only its owner.
+        #[serde(skip)]
+        extra: Extra,
     },
     /// Ends with the delimiter.
     Prefix(String),
@@ -225,7 +255,7 @@ pub struct Deletion {
     pub modified_ms: u64,
 }
 
-/// Tags were set.
+/// Tags, the ACL or the lock of a version were set.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct TaggedVersion {
     pub revision: Revision,
@@ -239,6 +269,9 @@ pub struct FoundVersion {
     pub version: Option<Version>,
     /// Versioning was set at some time, so clients see version ids.
     pub versioned: bool,
+    /// Of the version; the default if there is none.
+    #[serde(skip)]
+    pub extra: Extra,
 }
 
 /// The arguments of Complete besides key and upload id.

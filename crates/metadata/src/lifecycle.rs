@@ -5,7 +5,7 @@
 //! partition has a new lifecycle, or none, the old one expires nothing.
 //!
 //! A step acts as Delete and Abort would. The current object of a versioned bucket gets a delete marker, and a version is removed by its
-//! id.
+//! id. Walks pass over locked versions.
 //!
 //! Each step states the cursor that it starts from. So only one of two concurrent steps applies, and a late step changes nothing. Looking
 //! ahead is a query: only rows that are due cost a command.
@@ -22,7 +22,9 @@ use runtime::probe;
 
 use crate::error::{malformed, stale};
 use crate::rows::{BucketState, LifecycleRow, Read, decode, unreadable, write};
-use crate::{Cursor, Deletion, Error, ExpiredItem, ExpiryStep, ExpiryTarget, Lookahead, ages, bucket, keys, object, upload, versions};
+use crate::{
+    Cursor, Deletion, Error, ExpiredItem, ExpiryStep, ExpiryTarget, Lookahead, Terms, Time, ages, bucket, keys, object, upload, versions,
+};
 use rules::Judge;
 use walk::{Bounds, walk};
 
@@ -73,6 +75,8 @@ pub(crate) fn expire(rows: &mut RowsMut<'_>, bucket: BucketId, from: &Cursor, at
     }
     let found = walk(rows, bucket, &Judge::new(&row.lifecycle, &ages, now_ms), at, &STEP)?;
 
+    let bypass = runtime::planted("lifecycle-removes-a-locked-version");
+    let terms = Terms { time: Some(Time::of_cluster(now_ms)), bypass, ..Terms::default() };
     let mut gone = Vec::with_capacity(found.doomed.len());
     // The oldest of a key first: a null marker takes the name of a null version, which must be gone by then.
     for (key, what) in found.doomed.into_iter().rev() {
@@ -81,7 +85,7 @@ pub(crate) fn expire(rows: &mut RowsMut<'_>, bucket: BucketId, from: &Cursor, at
             ExpiryTarget::Current(_) => {
                 probe!("lifecycle-expired-a-current-object");
                 let deletion = Deletion { modified_ms: now_ms, ..Deletion::default() };
-                let applied = object::delete(rows, bucket, &key, &deletion)?;
+                let applied = object::delete(rows, bucket, &key, &deletion, &terms)?;
                 applied.version.filter(|_| applied.marker)
             }
             ExpiryTarget::Version(revision, id) => {
@@ -91,7 +95,7 @@ pub(crate) fn expire(rows: &mut RowsMut<'_>, bucket: BucketId, from: &Cursor, at
                     probe!("lifecycle-version-has-no-place");
                     continue;
                 }
-                object::delete(rows, bucket, &key, &Deletion { version: Some(id), ..Deletion::default() })?;
+                object::delete(rows, bucket, &key, &Deletion { version: Some(id), ..Deletion::default() }, &terms)?;
                 None
             }
             ExpiryTarget::Upload(id) => {

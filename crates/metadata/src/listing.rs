@@ -18,7 +18,7 @@ use runtime::{planted, probe};
 use std::ops::Range;
 
 use crate::commands::{Page, UploadLine};
-use crate::rows::{ChecksumHead, Read, UploadRow, VersionHead, decode, decode_head, unreadable};
+use crate::rows::{ChecksumHead, Read, UploadRow, VersionHead, decode_head, decode_with, extra_of, unreadable};
 use crate::{Error, ListEntry, ListQuery, ListedVersion, Upload, UploadQuery, VersionQuery, bucket, keys};
 
 /// A page ends early once the rows read, plus [`SEEK_BYTES`] per seek, reach this. So even a cold drive answers before the caller tries
@@ -56,6 +56,7 @@ pub(crate) fn objects(rows: &impl Read, bucket: BucketId, query: &ListQuery, wor
                 etag: head.etag.to_string(),
                 modified_ms: head.modified_ms,
                 checksum: kind(head.checksum),
+                extra: extra_of(row, value)?.listed(),
             })),
             VersionHead::Marker(_) if planted("delete-marker-hides-nothing") => {
                 last.clear();
@@ -98,6 +99,7 @@ pub(crate) fn versions(rows: &impl Read, bucket: BucketId, query: &VersionQuery,
                 etag: head.etag.to_string(),
                 modified_ms: head.modified_ms,
                 checksum: kind(head.checksum),
+                extra: extra_of(row, value)?.listed(),
             },
             VersionHead::Marker(marker) => ListedVersion::Marker { key, latest, marker },
         }))
@@ -113,7 +115,8 @@ pub(crate) fn uploads(rows: &impl Read, bucket: BucketId, query: &UploadQuery, w
     }
     walk.run(rows, work_max, UploadLine::Prefix, |row, _, value| {
         // A listing shows no headers or tags, and they may be large.
-        let upload = Upload { headers: Headers::default(), tags: Vec::new(), ..decode::<UploadRow>(row, value)?.upload };
+        let (extra, begun) = decode_with::<UploadRow>(row, value)?;
+        let upload = Upload { headers: Headers::default(), tags: Vec::new(), extra: extra.listed(), ..begun.upload };
         Ok(RowVerdict::Entry(UploadLine::Upload(upload)))
     })
 }

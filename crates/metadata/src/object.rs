@@ -14,7 +14,9 @@ use runtime::{planted, probe};
 use crate::commands::SECOND;
 use crate::error::malformed;
 use crate::rows::{BucketRow, Read, next_revision};
-use crate::{AppliedWrite, Deletion, Error, Etags, FoundVersion, Preconditions, blob, blobs_of, bucket, tags, versions};
+use crate::{
+    AppliedWrite, Deletion, Error, Etags, Extra, FoundVersion, Preconditions, Terms, blob, blobs_of, bucket, protection, tags, versions,
+};
 
 /// Commit `record` as the key's newest version.
 pub(crate) fn put(
@@ -23,16 +25,20 @@ pub(crate) fn put(
     key: &str,
     record: Record,
     conditions: &Preconditions,
+    terms: Terms,
 ) -> Result<AppliedWrite, Error> {
     let mut row = bucket::writable(rows, bucket, key)?;
-    check_body(&record.body, record.bytes)?;
+    check_body(&record.body, record.bytes, terms.extra.encryption.is_some())?;
     tags::check(&record.tags)?;
+    let protection = protection::of(rows, bucket)?;
+    protection::check_new(&protection, &terms.extra)?;
     let newest = versions::newest(rows, bucket, key)?;
     judge(conditions, newest.as_ref().and_then(object))?;
     if newest.is_some() && conditions.if_none_match == Some(Etags::Any) && planted("delete-marker-counts-for-if-none-match") {
         return Err(Error::Precondition);
     }
     blob::check_new(rows, blobs_of(&record.body))?;
+    let extra = protection::with_default(&protection, terms.extra, terms.time)?;
     if let Some(newer) = newest.as_ref().and_then(object).filter(|current| current.modified_ms > record.modified_ms)
         && planted("version-order-by-clock")
     {
@@ -50,19 +56,22 @@ pub(crate) fn put(
         version.tags.clone_from(&old.tags);
     }
     let version = Version::Object(version);
-    versions::add(rows, bucket, key, &mut row, newest, &version)?;
+    versions::add(rows, bucket, key, &mut row, newest, &version, &extra)?;
     bucket::store(rows, bucket, &row);
     Ok(AppliedWrite { revision, replaced, version: versions::shown(&row, &version), marker: false })
 }
 
 /// Without a version id: hide the key behind a marker, or where versioning was never set delete its one version. With
-/// one: remove exactly that version.
-pub(crate) fn delete(rows: &mut RowsMut<'_>, bucket: BucketId, key: &str, deletion: &Deletion) -> Result<AppliedWrite, Error> {
+/// one: remove exactly that version, unless it is locked.
+pub(crate) fn delete(
+    rows: &mut RowsMut<'_>,
+    bucket: BucketId,
+    key: &str,
+    deletion: &Deletion,
+    terms: &Terms,
+) -> Result<AppliedWrite, Error> {
     let mut row = bucket::writable(rows, bucket, key)?;
-    let found = match deletion.version {
-        Some(id) => versions::named(rows, bucket, key, id)?,
-        None => versions::newest(rows, bucket, key)?,
-    };
+    let (extra, found) = versions::chosen(rows, bucket, key, deletion.version)?.unzip();
     if !planted("delete-ignores-its-condition") {
         if deletion.version.is_none() || rows.version() < SECOND {
             judge(&deletion.conditions, found.as_ref().and_then(object))?;
@@ -77,13 +86,14 @@ pub(crate) fn delete(rows: &mut RowsMut<'_>, bucket: BucketId, key: &str, deleti
         let modified_ms = versions::time_behind(rows, found.as_ref(), deletion.modified_ms);
         let null = is_null(&row) && !planted("deletion-while-suspended-keeps-the-null-version");
         let marker = Version::Marker(Marker { revision, null, modified_ms });
-        versions::add(rows, bucket, key, &mut row, found, &marker)?;
+        versions::add(rows, bucket, key, &mut row, found, &marker, &Extra::default())?;
         bucket::store(rows, bucket, &row);
         return Ok(AppliedWrite { revision, replaced, version: Some(marker.id()), marker: true });
     }
     let Some(old) = found else {
         return Ok(AppliedWrite { revision: rows.counters()?.revision, replaced: false, version: deletion.version, marker: false });
     };
+    extra.unwrap_or_default().lock.check_removal(terms.time, terms.bypass)?;
     let revision = next_revision(rows)?;
     let marker = object(&old).is_none();
     versions::remove(rows, bucket, key, &mut row, old, revision);
@@ -94,11 +104,12 @@ pub(crate) fn delete(rows: &mut RowsMut<'_>, bucket: BucketId, key: &str, deleti
 /// The key's current version, or the one that is named.
 pub(crate) fn get(rows: &impl Read, bucket: BucketId, key: &str, version: Option<VersionId>) -> Result<FoundVersion, Error> {
     let row = bucket::readable(rows, bucket)?;
-    let version = match version {
+    let found = match version {
         None => versions::current(rows, bucket, key)?,
-        Some(id) => versions::named(rows, bucket, key, id)?,
+        Some(_) => versions::chosen(rows, bucket, key, version)?,
     };
-    Ok(FoundVersion { version, versioned: row.versioning != Versioning::Unversioned })
+    let (extra, version) = found.unzip();
+    Ok(FoundVersion { version, extra: extra.unwrap_or_default(), versioned: row.versioning != Versioning::Unversioned })
 }
 
 /// Whether a write makes a null version.
@@ -137,14 +148,15 @@ pub(crate) fn judge(conditions: &Preconditions, current: Option<&Record>) -> Res
     }
 }
 
-/// A body that an uploader may bring: inline or blobs, of `bytes` together.
-pub(crate) fn check_body(body: &Body, bytes: u64) -> Result<(), Error> {
+/// A body that an uploader may bring: inline or blobs, that hold `bytes` of plain text together.
+pub(crate) fn check_body(body: &Body, bytes: u64, is_encrypted: bool) -> Result<(), Error> {
     let held = match body {
         Body::Inline(inline) => inline.0.len() as u64,
         Body::Blobs(blobs) => blobs.iter().map(|blob| u64::from(blob.bytes)).sum(),
         Body::Parts { .. } => return Err(malformed("parts become a version by completing their upload")),
     };
-    if held != bytes {
+    let expected = if is_encrypted { protocol::encryption::encrypted_bytes(bytes) } else { bytes };
+    if held != expected {
         return Err(malformed("the body has another length than its record says"));
     }
     if bytes > protocol::limits::PUT_BYTES_MAX {

@@ -15,11 +15,15 @@ use consensus::{Rows, RowsMut, StateMachine};
 use protocol::wire;
 use serde::Serialize;
 
-use crate::commands::{Command, Query, Reply, SECOND};
-use crate::error::malformed;
+use crate::answers::{self, WithExtra};
+use crate::commands::{self, Command, Query, Reply, THIRD};
+use crate::error::{UNKNOWN_COMMAND, malformed};
 use crate::listing::WORK_BYTES;
 use crate::rows::{Read, skip_revisions};
-use crate::{Completion, Deletion, Error, Upload, ages, blob, bucket, garbage, lifecycle, listing, object, stored, tags, upload, versions};
+use crate::{
+    Completion, Deletion, Error, Part, Upload, ages, amend, blob, bucket, garbage, guard, lifecycle, listing, object, protection, stored,
+    tags, upload, versions,
+};
 
 /// One partition. Its whole state is in its rows.
 #[derive(Default)]
@@ -27,12 +31,19 @@ pub struct Partition;
 
 impl StateMachine for Partition {
     fn version(&self) -> u32 {
-        SECOND
+        THIRD
     }
 
-    fn apply(&self, rows: &mut RowsMut<'_>, command: &[u8]) -> Vec<u8> {
+    fn apply(&self, rows: &mut RowsMut<'_>, encoded: &[u8]) -> Vec<u8> {
         // The text is fixed: replies are part of what replicas must agree on.
-        let Ok(command) = wire::decode(command) else { return unknown(rows) };
+        let Some((terms, command)) = commands::decode(encoded) else { return unknown(rows) };
+        if command.version(encoded) > rows.version().max(1) {
+            // The same reply as from replicas whose release lacks this command.
+            return unknown(rows);
+        }
+        if let Err(error) = guard::check(rows, &terms, &command) {
+            return applied::<()>(rows, Err(error));
+        }
         match command {
             Command::OpenBucket { bucket, attempt, share } => {
                 let result = bucket::open(rows, bucket, attempt, share);
@@ -46,28 +57,30 @@ impl StateMachine for Partition {
                 let result = bucket::remove(rows, bucket, attempt);
                 if result == Ok(true) {
                     lifecycle::forget(rows, bucket);
+                    protection::forget(rows, bucket);
                 }
                 applied(rows, result.map(|_| ()))
             }
             Command::Put { bucket, key, record, conditions } => {
-                let result = object::put(rows, bucket, &key, record, &conditions);
+                let result = object::put(rows, bucket, &key, record, &conditions, terms);
                 applied(rows, result)
             }
             Command::Delete { bucket, key, version, conditions, modified_ms } => {
-                let result = object::delete(rows, bucket, &key, &Deletion { version, conditions, modified_ms });
+                let result = object::delete(rows, bucket, &key, &Deletion { version, conditions, modified_ms }, &terms);
                 applied(rows, result)
             }
             Command::CreateUpload { bucket, key, upload, headers, tags, checksum, created_ms } => {
-                let result = upload::create(rows, bucket, Upload { id: upload, key, headers, tags, checksum, created_ms });
+                let result =
+                    upload::create(rows, bucket, Upload { id: upload, key, headers, tags, checksum, created_ms, extra: terms.extra });
                 applied(rows, result)
             }
             Command::PutPart { bucket, key, upload, part } => {
-                let result = upload::put_part(rows, bucket, &key, upload, part);
+                let result = upload::put_part(rows, bucket, &key, upload, Part { extra: terms.extra, ..part });
                 applied(rows, result)
             }
             Command::CompleteUpload { bucket, key, upload, parts, conditions, checksum, modified_ms } => {
                 let completion = Completion { parts, conditions, checksum, modified_ms };
-                let result = upload::complete(rows, bucket, &key, upload, completion);
+                let result = upload::complete(rows, bucket, &key, upload, completion, terms.time);
                 applied(rows, result)
             }
             Command::AbortUpload { bucket, key, upload } => {
@@ -83,7 +96,8 @@ impl StateMachine for Partition {
                 applied(rows, result)
             }
             Command::SetVersioning { bucket, attempt, versioning } => {
-                let result = bucket::set_versioning(rows, bucket, attempt, versioning);
+                let allowed = protection::check_versioning(rows, bucket, versioning);
+                let result = allowed.and_then(|()| bucket::set_versioning(rows, bucket, attempt, versioning));
                 applied(rows, result)
             }
             Command::SetTags { bucket, key, version, tags } => {
@@ -102,10 +116,20 @@ impl StateMachine for Partition {
                 let result = lifecycle::expire(rows, bucket, &from, &at, now_ms);
                 applied(rows, result)
             }
-            // The same reply as from replicas whose release lacks this command.
-            Command::DiscardUploads { .. } if rows.version() < SECOND => unknown(rows),
             Command::DiscardUploads { bucket, attempt, max } => {
                 let result = upload::discard(rows, bucket, attempt, max);
+                applied(rows, result)
+            }
+            Command::SetProtection { bucket, attempt, protection } => {
+                let result = protection::set(rows, bucket, attempt, protection);
+                applied(rows, result)
+            }
+            Command::SetAcl { bucket, key, version, acl } => {
+                let result = amend::acl(rows, bucket, &key, version, acl);
+                applied(rows, result)
+            }
+            Command::SetLock { bucket, key, version, change } => {
+                let result = amend::lock(rows, bucket, &key, version, change, &terms);
                 applied(rows, result)
             }
         }
@@ -120,18 +144,20 @@ impl StateMachine for Partition {
             return answered::<()>(rows, Err(malformed("the query does not decode")));
         };
         match query {
-            Query::Get { bucket, key, version } => answered(rows, object::get(rows, bucket, &key, version)),
-            Query::CompletedParts { upload, first_number, max } => answered(rows, upload::completed_parts(rows, upload, first_number, max)),
-            Query::List { bucket, query } => answered(rows, listing::objects(rows, bucket, &query, WORK_BYTES)),
-            Query::Upload { bucket, key, upload } => answered(rows, upload::get(rows, bucket, &key, upload)),
-            Query::ListParts { bucket, key, upload, after, max } => {
-                answered(rows, upload::list_parts(rows, bucket, &key, upload, after, max))
+            Query::Get { bucket, key, version } => answered_with_extra(rows, object::get(rows, bucket, &key, version)),
+            Query::CompletedParts { upload, first_number, max } => {
+                answered_with_extra(rows, upload::completed_parts(rows, upload, first_number, max))
             }
-            Query::ListUploads { bucket, query } => answered(rows, listing::uploads(rows, bucket, &query, WORK_BYTES)),
+            Query::List { bucket, query } => answered_with_extra(rows, listing::objects(rows, bucket, &query, WORK_BYTES)),
+            Query::Upload { bucket, key, upload } => answered_with_extra(rows, upload::get(rows, bucket, &key, upload)),
+            Query::ListParts { bucket, key, upload, after, max } => {
+                answered_with_extra(rows, upload::list_parts(rows, bucket, &key, upload, after, max))
+            }
+            Query::ListUploads { bucket, query } => answered_with_extra(rows, listing::uploads(rows, bucket, &query, WORK_BYTES)),
             Query::Named { asked } => answered(rows, blob::named(rows, &asked)),
             Query::Garbage { after, max } => answered(rows, garbage::list(rows, after, max)),
             Query::Usage { bucket } => answered(rows, bucket::usage(rows, bucket)),
-            Query::ListVersions { bucket, query } => answered(rows, listing::versions(rows, bucket, &query, WORK_BYTES)),
+            Query::ListVersions { bucket, query } => answered_with_extra(rows, listing::versions(rows, bucket, &query, WORK_BYTES)),
             Query::Place { bucket, key, version } => {
                 let readable = bucket::readable(rows, bucket);
                 answered(rows, readable.and_then(|_| versions::place(rows, bucket, &key, version)))
@@ -144,7 +170,7 @@ impl StateMachine for Partition {
 }
 
 fn unknown(rows: &RowsMut<'_>) -> Vec<u8> {
-    applied::<()>(rows, Err(malformed("the command does not decode")))
+    applied::<()>(rows, Err(malformed(UNKNOWN_COMMAND)))
 }
 
 fn applied<T: Serialize>(rows: &RowsMut<'_>, result: Result<T, Error>) -> Vec<u8> {
@@ -156,9 +182,16 @@ fn applied<T: Serialize>(rows: &RowsMut<'_>, result: Result<T, Error>) -> Vec<u8
 }
 
 fn answered<T: Serialize>(rows: &Rows<'_>, result: Result<T, Error>) -> Vec<u8> {
-    let reply = match rows.counters() {
+    wire::encode(&reply(rows, result))
+}
+
+fn answered_with_extra<T: Serialize + WithExtra>(rows: &Rows<'_>, result: Result<T, Error>) -> Vec<u8> {
+    answers::encode(reply(rows, result))
+}
+
+fn reply<T>(rows: &Rows<'_>, result: Result<T, Error>) -> Reply<T> {
+    match rows.counters() {
         Ok(counters) => Reply { revision: counters.revision, result },
         Err(error) => Reply { revision: protocol::Revision(0), result: Err(error) },
-    };
-    wire::encode(&reply)
+    }
 }

@@ -25,10 +25,18 @@ pub(crate) fn answer_of<T: DeserializeOwned>(proposed: Result<Bytes, consensus::
 
 /// What a group answered to a query, and the revision that it saw.
 pub(crate) fn reading_of<T: DeserializeOwned>(read: Result<Bytes, consensus::client::Error>) -> Result<(T, Revision), Error> {
+    reading_by(read, wire::decode)
+}
+
+/// [`reading_of`], where `decode` reads the reply.
+pub(crate) fn reading_by<T>(
+    read: Result<Bytes, consensus::client::Error>,
+    decode: impl FnOnce(&[u8]) -> Result<Reply<T>, wire::Error>,
+) -> Result<(T, Revision), Error> {
     let reply = read.map_err(|error| match error {
         consensus::client::Error::Busy { .. } => Error::Busy,
         error => Error::Unavailable(error.to_string()),
     })?;
-    let reply: Reply<T> = wire::decode(&reply).map_err(|error| Error::Unavailable(format!("the reply does not decode: {error}")))?;
+    let reply = decode(&reply).map_err(|error| Error::Unavailable(format!("the reply does not decode: {error}")))?;
     Ok((reply.result?, reply.revision))
 }

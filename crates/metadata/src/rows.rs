@@ -7,7 +7,7 @@ use protocol::{BlobRef, BucketId, Home, Lifecycle, Marker, Record, Revision, Upl
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::{Cursor, Error, Part, Upload, keys};
+use crate::{Cursor, Error, Extra, Part, Upload, keys, prefixed};
 
 /// Whether a bucket takes writes in this partition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -189,6 +189,11 @@ pub(crate) trait Read {
         self.bytes(key).map(|value| decode(key, &value)).transpose()
     }
 
+    /// The row `key`, decoded, with its extra facts.
+    fn row_with<T: DeserializeOwned>(&self, key: &[u8]) -> Result<Option<(Extra, T)>, Error> {
+        self.bytes(key).map(|value| decode_with(key, &value)).transpose()
+    }
+
     /// The last revision given.
     fn counters(&self) -> Result<Counters, Error> {
         Ok(self.row(&keys::counters())?.unwrap_or_default())
@@ -231,8 +236,14 @@ impl Read for RowsMut<'_> {
     }
 }
 
-/// Write a row.
+/// Write the row of a version, an upload or a part.
+pub(crate) fn write_with<T: Serialize>(rows: &mut RowsMut<'_>, key: &[u8], extra: &Extra, value: &T) {
+    rows.put(key, &prefixed::encode(extra, value));
+}
+
+/// Write a row of a family that has no extra facts.
 pub(crate) fn write<T: Serialize>(rows: &mut RowsMut<'_>, key: &[u8], value: &T) {
+    assert!(!matches!(key, [keys::OBJECTS | keys::UPLOADS | keys::PARTS, ..]), "the row would lose its extra facts, and with them its key");
     rows.put(key, &wire::encode(value));
 }
 
@@ -256,20 +267,29 @@ pub(crate) fn next_revision(rows: &mut RowsMut<'_>) -> Result<Revision, Error> {
     Ok(counters.revision)
 }
 
-/// The value under `key`. Fails with [`Error::Unavailable`] if a newer build, or a bug, wrote it: this replica cannot
-/// answer, another one may.
+/// The value under `key`, without its extra facts. Fails with [`Error::Unavailable`] if a newer build, or a bug, wrote it: this replica
+/// cannot answer, another one may.
 pub fn decode<T: DeserializeOwned>(key: &[u8], value: &[u8]) -> Result<T, Error> {
-    wire::decode(value).map_err(|error| unreadable(key, &error.to_string()))
+    Ok(decode_with(key, value)?.1)
+}
+
+/// The extra facts and the value under `key`. Fails as [`decode`] does.
+pub fn decode_with<T: DeserializeOwned>(key: &[u8], value: &[u8]) -> Result<(Extra, T), Error> {
+    prefixed::decode(value).map_err(|error| unreadable(key, &error.to_string()))
+}
+
+/// The extra facts under `key` alone.
+pub(crate) fn extra_of(key: &[u8], value: &[u8]) -> Result<Extra, Error> {
+    Ok(split(key, value)?.0)
 }
 
 /// The first fields of the value under `key`, borrowed from it.
 pub(crate) fn decode_head<'a, T: Deserialize<'a>>(key: &[u8], value: &'a [u8]) -> Result<T, Error> {
-    match value.split_first() {
-        Some((&wire::FORMAT_VERSION, rest)) => {
-            postcard::take_from_bytes(rest).map(|(head, _)| head).map_err(|error| unreadable(key, &error.to_string()))
-        }
-        _ => Err(unreadable(key, "unknown format version")),
-    }
+    postcard::take_from_bytes(split(key, value)?.1).map(|(head, _)| head).map_err(|error| unreadable(key, &error.to_string()))
+}
+
+fn split<'a>(key: &[u8], value: &'a [u8]) -> Result<(Extra, &'a [u8]), Error> {
+    prefixed::split(value).map_err(|error| unreadable(key, &error.to_string()))
 }
 
 /// What to say of a row that cannot be read.

@@ -6,12 +6,10 @@
 
 use consensus::RowsMut;
 use protocol::limits::{TAG_KEY_UNITS_MAX, TAG_VALUE_UNITS_MAX, TAGS_MAX};
-use protocol::{BucketId, Version, VersionId};
-use runtime::{planted, probe};
+use protocol::{BucketId, VersionId};
 
 use crate::error::malformed;
-use crate::rows::{next_revision, write};
-use crate::{Error, TaggedVersion, bucket, keys, versions};
+use crate::{Error, TaggedVersion, amend, bucket};
 
 /// Set the tags of the key's current version, or of the one that is named, in place of those that it has.
 pub(crate) fn set(
@@ -21,30 +19,12 @@ pub(crate) fn set(
     version: Option<VersionId>,
     tags: Vec<(String, String)>,
 ) -> Result<TaggedVersion, Error> {
-    let row = bucket::writable(rows, bucket, key)?;
+    bucket::writable(rows, bucket, key)?;
     check(&tags)?;
-    let found = match version {
-        Some(id) => versions::named(rows, bucket, key, id)?,
-        None => versions::newest(rows, bucket, key)?,
-    };
-    let mut record = match (found, version) {
-        (Some(Version::Object(record)), _) => record,
-        (Some(Version::Marker(marker)), _) => {
-            probe!("tags-of-a-delete-marker");
-            return Err(Error::Marked(marker));
-        }
-        (None, Some(_)) => return Err(Error::NoSuchVersion),
-        (None, None) => return Err(Error::NoSuchKey),
-    };
-    let revision = next_revision(rows)?;
-    record.tags = tags;
-    if planted("tags-make-a-version") {
-        record.revision = revision;
-    }
-    let place = record.revision;
-    let version = Version::Object(record);
-    write(rows, &keys::object(bucket, key, place), &version);
-    Ok(TaggedVersion { revision, version: versions::shown(&row, &version) })
+    amend::version(rows, bucket, key, version, |record, _| {
+        record.tags = tags;
+        Ok(())
+    })
 }
 
 /// Fails unless tags are as [`protocol::Record::tags`] says. Which characters S3 takes is the gateway's business.

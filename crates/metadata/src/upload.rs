@@ -21,9 +21,13 @@ use crate::commands::{Page, SECOND};
 use crate::error::malformed;
 use crate::listing::REPLY_BYTES;
 use crate::rows::{
-    BucketRow, CompletedRow, GarbageContent, PartHead, PartRow, Read, UploadRow, decode, decode_head, next_revision, unreadable, write,
+    BucketRow, CompletedRow, GarbageContent, PartHead, PartRow, Read, UploadRow, decode, decode_head, decode_with, next_revision,
+    unreadable, write, write_with,
 };
-use crate::{CompletedUpload, Completion, Error, NamedPart, Part, Upload, blob, blobs_of, bucket, garbage, keys, object, tags, versions};
+use crate::{
+    CompletedUpload, Completion, Error, Extra, NamedPart, Part, Time, Upload, blob, blobs_of, bucket, garbage, keys, object, protection,
+    tags, versions,
+};
 
 /// Results of completed uploads that a partition keeps; the oldest, by revision, goes first.
 pub(crate) const RESULTS_KEPT: u32 = 1000;
@@ -36,6 +40,7 @@ const DISCARDED_MAX: u32 = 256;
 pub(crate) fn create(rows: &mut RowsMut<'_>, bucket: BucketId, upload: Upload) -> Result<(), Error> {
     let mut row = bucket::writable(rows, bucket, &upload.key)?;
     tags::check(&upload.tags)?;
+    protection::check_new(&protection::of(rows, bucket)?, &upload.extra)?;
     let key = keys::upload(bucket, &upload.key, upload.id);
     let parts = keys::parts(upload.id, 0);
     let known =
@@ -45,7 +50,8 @@ pub(crate) fn create(rows: &mut RowsMut<'_>, bucket: BucketId, upload: Upload) -
     }
     let revision = next_revision(rows)?;
     row.uploads += 1;
-    write(rows, &key, &UploadRow { revision, upload });
+    let begun = UploadRow { revision, upload };
+    write_with(rows, &key, &begun.upload.extra, &begun);
     bucket::store(rows, bucket, &row);
     Ok(())
 }
@@ -53,14 +59,17 @@ pub(crate) fn create(rows: &mut RowsMut<'_>, bucket: BucketId, upload: Upload) -
 /// Commit a part; one with the same number is replaced.
 pub(crate) fn put_part(rows: &mut RowsMut<'_>, bucket: BucketId, key: &str, upload: UploadId, part: Part) -> Result<(), Error> {
     bucket::writable(rows, bucket, key)?;
-    find(rows, bucket, key, upload)?;
+    let is_encrypted = find(rows, bucket, key, upload)?.extra.encryption.is_some();
+    if part.extra.salt.is_some() != is_encrypted {
+        return Err(malformed("a part is encrypted exactly if its upload is"));
+    }
     if part.number == 0 || part.number > PART_NUMBER_MAX {
         return Err(malformed("a part has a number from 1 to 10,000"));
     }
     if binary_md5(&part.etag).is_none() {
         return Err(malformed("a part's ETag is an MD5 in hex"));
     }
-    object::check_body(&part.body, part.bytes)?;
+    object::check_body(&part.body, part.bytes, is_encrypted)?;
     blob::check_new(rows, blobs_of(&part.body))?;
 
     let revision = next_revision(rows)?;
@@ -76,7 +85,8 @@ pub(crate) fn put_part(rows: &mut RowsMut<'_>, bucket: BucketId, key: &str, uplo
         }
     }
     blob::name(rows, home, blobs_of(&part.body));
-    write(rows, &part_key, &PartRow { revision, part });
+    let row = PartRow { revision, part };
+    write_with(rows, &part_key, &row.part.extra, &row);
     Ok(())
 }
 
@@ -87,6 +97,7 @@ pub(crate) fn complete(
     key: &str,
     upload: UploadId,
     completion: Completion,
+    time: Option<Time>,
 ) -> Result<CompletedUpload, Error> {
     let mut row = bucket::writable(rows, bucket, key)?;
     check_order(&completion.parts)?;
@@ -107,6 +118,7 @@ pub(crate) fn complete(
     if !(newest.is_none() && completion.conditions.if_match.is_some() && runtime::planted("complete-if-match-passes-on-a-missing-key")) {
         object::judge(&completion.conditions, newest.as_ref().and_then(object::object))?;
     }
+    let extra = protection::with_default(&protection::of(rows, bucket)?, Extra { initiator: None, ..begun.extra }, time)?;
 
     let revision = next_revision(rows)?;
     let record = Record {
@@ -122,7 +134,7 @@ pub(crate) fn complete(
     };
     rows.remove(&keys::upload(bucket, key, upload));
     row.uploads = row.uploads.saturating_sub(1);
-    versions::add(rows, bucket, key, &mut row, newest, &Version::Object(record.clone()))?;
+    versions::add(rows, bucket, key, &mut row, newest, &Version::Object(record.clone()), &extra)?;
     bucket::store(rows, bucket, &row);
     if !unnamed.is_empty() {
         probe!("completed-without-some-parts");
@@ -227,15 +239,15 @@ fn page(rows: &impl Read, upload: UploadId, first: u16, max: u32, without: &[u16
     rows.visit(&range.start, &range.end, &mut |key, value| {
         page.read += 1;
         let full = page.entries.len() >= max as usize || (bytes >= REPLY_BYTES && !page.entries.is_empty());
-        match decode::<PartRow>(key, value) {
-            Ok(row) if without.binary_search(&row.part.number).is_ok() => true,
+        match decode_with::<PartRow>(key, value) {
+            Ok((_, row)) if without.binary_search(&row.part.number).is_ok() => true,
             Ok(_) if full => {
                 page.truncated = true;
                 false
             }
-            Ok(row) => {
+            Ok((extra, row)) => {
                 bytes += value.len();
-                page.entries.push(row.part);
+                page.entries.push(Part { extra, ..row.part });
                 true
             }
             Err(error) => {
@@ -248,8 +260,8 @@ fn page(rows: &impl Read, upload: UploadId, first: u16, max: u32, without: &[u16
 }
 
 fn find(rows: &impl Read, bucket: BucketId, key: &str, upload: UploadId) -> Result<Upload, Error> {
-    let row: Option<UploadRow> = rows.row(&keys::upload(bucket, key, upload))?;
-    row.map(|row| row.upload).ok_or(Error::NoSuchUpload)
+    let row = rows.row_with::<UploadRow>(&keys::upload(bucket, key, upload))?;
+    row.map(|(extra, row)| Upload { extra, ..row.upload }).ok_or(Error::NoSuchUpload)
 }
 
 fn check_order(parts: &[NamedPart]) -> Result<(), Error> {

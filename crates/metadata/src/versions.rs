@@ -12,39 +12,45 @@ use protocol::{Body, BucketId, Home, Revision, Version, VersionId, Versioning};
 use runtime::{planted, probe};
 
 use crate::commands::SECOND;
-use crate::rows::{BucketRow, GarbageContent, Read, decode, write};
-use crate::{Error, garbage, keys};
+use crate::rows::{BucketRow, GarbageContent, Read, decode_with, write, write_with};
+use crate::{Error, Extra, garbage, keys};
 
 /// A gateway refuses clients whose clock differs from its own by more than this.
 const CLOCKS_APART_MS_MAX: u64 = 15 * 60 * 1000;
 
 /// The newest version of a key, a marker or not.
 pub(crate) fn newest(rows: &impl Read, bucket: BucketId, key: &str) -> Result<Option<Version>, Error> {
-    let all = keys::versions(bucket, key);
-    rows.first_in(&all.start, &all.end).map(|(row, value)| decode(&row, &value)).transpose()
+    Ok(chosen(rows, bucket, key, None)?.map(|(_, version)| version))
 }
 
 /// What a read without a version id sees.
-pub(crate) fn current(rows: &impl Read, bucket: BucketId, key: &str) -> Result<Option<Version>, Error> {
-    let newest = newest(rows, bucket, key)?;
-    if let Some(Version::Marker(marker)) = newest
+pub(crate) fn current(rows: &impl Read, bucket: BucketId, key: &str) -> Result<Option<(Extra, Version)>, Error> {
+    let newest = chosen(rows, bucket, key, None)?;
+    if let Some((_, Version::Marker(marker))) = newest
         && planted("delete-marker-hides-nothing")
     {
         let mut all = keys::versions(bucket, key);
         all.start = keys::successor(&keys::object(bucket, key, marker.revision));
-        return rows.first_in(&all.start, &all.end).map(|(row, value)| decode(&row, &value)).transpose();
+        return rows.first_in(&all.start, &all.end).map(|(row, value)| decode_with(&row, &value)).transpose();
     }
     Ok(newest)
 }
 
-/// The version of that name.
-pub(crate) fn named(rows: &impl Read, bucket: BucketId, key: &str, id: VersionId) -> Result<Option<Version>, Error> {
+/// The version of that name, or without a name the newest, with its extra facts.
+pub(crate) fn chosen(rows: &impl Read, bucket: BucketId, key: &str, id: Option<VersionId>) -> Result<Option<(Extra, Version)>, Error> {
     match id {
-        VersionId::Null => null(rows, bucket, key, newest(rows, bucket, key)?),
-        VersionId::Numbered(revision) => {
-            let found: Option<Version> = rows.row(&keys::object(bucket, key, revision))?;
+        None => {
+            let all = keys::versions(bucket, key);
+            rows.first_in(&all.start, &all.end).map(|(row, value)| decode_with(&row, &value)).transpose()
+        }
+        Some(VersionId::Null) => match null(rows, bucket, key, newest(rows, bucket, key)?)? {
+            Some(version) => rows.row_with(&keys::object(bucket, key, version.revision())),
+            None => Ok(None),
+        },
+        Some(VersionId::Numbered(revision)) => {
+            let found = rows.row_with::<Version>(&keys::object(bucket, key, revision))?;
             // A null version has one name only.
-            Ok(found.filter(|version| !version.is_null()))
+            Ok(found.filter(|(_, version)| !version.is_null()))
         }
     }
 }
@@ -53,7 +59,7 @@ pub(crate) fn named(rows: &impl Read, bucket: BucketId, key: &str, id: VersionId
 pub(crate) fn place(rows: &impl Read, bucket: BucketId, key: &str, id: VersionId) -> Result<Option<Revision>, Error> {
     match id {
         VersionId::Numbered(revision) => Ok(Some(revision)),
-        VersionId::Null => Ok(named(rows, bucket, key, id)?.map(|version| version.revision())),
+        VersionId::Null => Ok(chosen(rows, bucket, key, Some(id))?.map(|(_, version)| version.revision())),
     }
 }
 
@@ -87,6 +93,7 @@ pub(crate) fn add(
     row: &mut BucketRow,
     newest: Option<Version>,
     version: &Version,
+    extra: &Extra,
 ) -> Result<(), Error> {
     let revision = version.revision();
     if version.is_null() {
@@ -102,7 +109,7 @@ pub(crate) fn add(
         row.objects += 1;
         row.bytes = row.bytes.saturating_add(record.bytes);
     }
-    write(rows, &keys::object(bucket, key, revision), version);
+    write_with(rows, &keys::object(bucket, key, revision), extra, version);
     Ok(())
 }
 

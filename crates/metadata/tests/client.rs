@@ -186,6 +186,7 @@ fn an_upload_is_completed_settled_deleted_and_collected() {
             checksum: None,
             modified_ms: 1,
             body: Body::Blobs(vec![blob(1, number.into())]),
+            extra: metadata::Extra::default(),
         };
         for number in 1..=5 {
             client.put_part(bucket, "k", upload, part(number), soon()).await.unwrap();

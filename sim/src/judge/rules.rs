@@ -153,13 +153,17 @@ impl Rules {
                     fence(format!("bucket {bucket} obeyed attempt {attempt} to set its versioning to {versioning:?}; it is {known}"));
                 }
             },
-            Command::SetLifecycle { bucket, attempt, .. } if accepted::<()>(reply).is_some() => match self.buckets.get_mut(bucket) {
-                Some(standing) if standing.state == State::Open && *attempt >= standing.attempt => standing.attempt = *attempt,
-                known => {
-                    let known = BucketState::words(known.as_deref());
-                    fence(format!("bucket {bucket} obeyed attempt {attempt} to have another lifecycle; it is {known}"));
+            Command::SetLifecycle { bucket, attempt, .. } | Command::SetProtection { bucket, attempt, .. }
+                if accepted::<()>(reply).is_some() =>
+            {
+                match self.buckets.get_mut(bucket) {
+                    Some(standing) if standing.state == State::Open && *attempt >= standing.attempt => standing.attempt = *attempt,
+                    known => {
+                        let known = BucketState::words(known.as_deref());
+                        fence(format!("bucket {bucket} obeyed attempt {attempt} to have another lifecycle or protection; it is {known}"));
+                    }
                 }
-            },
+            }
             Command::Expire { bucket, .. } if let Some(ExpiryStep { gone, .. }) = accepted(reply) => {
                 for ExpiredItem { key, what, revision, marker } in gone {
                     self.revision = self.revision.max(Some(revision));
@@ -172,15 +176,19 @@ impl Rules {
                     }
                 }
             }
-            Command::SetTags { bucket, key, version, .. } if let Some(tagged) = accepted::<TaggedVersion>(reply) => {
+            Command::SetTags { bucket, key, version, .. }
+            | Command::SetAcl { bucket, key, version, .. }
+            | Command::SetLock { bucket, key, version, .. }
+                if let Some(tagged) = accepted::<TaggedVersion>(reply) =>
+            {
                 self.revision = self.revision.max(Some(tagged.revision));
                 let standing = self.write(*bucket, key, &mut fence);
                 let place = (key.clone(), version.or(tagged.version).unwrap_or(VersionId::Null));
                 if !standing.versions.contains(&place) {
-                    fence(format!("tags were given to version {} of {key}, which is not there", place.1));
+                    fence(format!("tags, an ACL or a lock were given to version {} of {key}, which is not there", place.1));
                 }
                 if version.is_some() && tagged.version.is_some() && *version != tagged.version {
-                    fence(format!("{} of {key} was to have tags, and {} has them", named(*version), named(tagged.version)));
+                    fence(format!("{} of {key} was to be changed, and {} was", named(*version), named(tagged.version)));
                 }
             }
             Command::Settle { writer, up_to, .. } if accepted::<Vec<BlobId>>(reply).is_some() => {

@@ -197,7 +197,7 @@ impl Witness {
     }
 
     fn note(&mut self, index: u64, term: u64, command: &[u8], reply: &[u8], known_ms: u64) {
-        let Ok(command) = wire::decode::<Command>(command) else { return };
+        let Some((_, command)) = metadata::commands::decode(command) else { return };
         let broken = self.rules.judge(&command, reply);
         let expired = self.expiry.judge(&command, reply, known_ms);
         self.broken.extend(broken.into_iter().chain(expired).map(|mut broken| {

@@ -2,7 +2,7 @@
 //! source is deleted.
 
 use super::multipart::{check_part_number, upload_id};
-use super::object::{CreatedVersion, Guard};
+use super::object::{CreatedVersion, WriteTerms};
 use super::{
     Operations, ResolvedVersion, check_key, content_headers, etag, not_implemented, null_by_cache, reference, set_checksums, soon,
     timestamp,
@@ -51,6 +51,7 @@ impl Operations {
             ));
         }
         let conditions = conditions::of_write(&headers)?;
+        let terms = self.terms_of_new(&input.bucket, &headers).await?;
         let (source, ResolvedVersion { record, version: copied, .. }) =
             self.copy_source(source_bucket, source_key, source_version, &headers).await?;
         if record.bytes > PUT_BYTES_MAX {
@@ -100,7 +101,9 @@ impl Operations {
             tags,
             body: stored.body,
         };
-        let made = self.put(&input.bucket, &bucket, &input.key, &copy, Guard { conditions, headers: &headers }, &stored.commit).await?;
+        let made = self
+            .put(&input.bucket, &bucket, &input.key, &copy, WriteTerms { conditions, headers: &headers, terms }, &stored.commit)
+            .await?;
         let mut result = CopyObjectResult {
             e_tag: Some(etag(&copy.etag)),
             last_modified: Some(timestamp(self.time_of(&input.bucket, &input.key, &made).await.unwrap_or(copy.modified_ms))),
@@ -141,7 +144,15 @@ impl Operations {
         let kind = upload.checksum.map_or(digest::DEFAULT, |(kind, _)| kind);
         let stored = self.copy_bytes(home, source, range, ExpectedDigests::compute(kind), true).await?;
         let VerifiedDigests { etag: tag, checksum, .. } = stored.digested;
-        let part = Part { number, bytes: stored.bytes, etag: tag, checksum, modified_ms: runtime::time::wall_ms(), body: stored.body };
+        let part = Part {
+            number,
+            bytes: stored.bytes,
+            etag: tag,
+            checksum,
+            modified_ms: runtime::time::wall_ms(),
+            body: stored.body,
+            extra: metadata::Extra::default(),
+        };
         self.put_part(&input.bucket, &bucket, &input.key, id, &part, &stored.commit).await?;
         let mut result =
             CopyPartResult { e_tag: Some(etag(&part.etag)), last_modified: Some(timestamp(part.modified_ms)), ..CopyPartResult::default() };

@@ -244,7 +244,7 @@ fn show(page: ListPage, escape: bool, owner: bool) -> Page {
     for entry in page.entries {
         match entry {
             ListEntry::Prefix(prefix) => prefixes.push(CommonPrefix { prefix: Some(shown(&prefix, escape)) }),
-            ListEntry::Object { key, bytes, etag: tag, modified_ms, checksum } => contents.push(Object {
+            ListEntry::Object { key, bytes, etag: tag, modified_ms, checksum, .. } => contents.push(Object {
                 key: Some(shown(&key, escape)),
                 size: Some(signed(bytes)),
                 e_tag: Some(etag(&tag)),
@@ -308,7 +308,8 @@ mod tests {
 
     #[test]
     fn keys_and_prefixes_are_shown_apart_and_the_last_of_both_is_known() {
-        let object = ListEntry::Object { key: "a b".into(), bytes: 3, etag: "e".into(), modified_ms: 0, checksum: None };
+        let object =
+            ListEntry::Object { key: "a b".into(), bytes: 3, etag: "e".into(), modified_ms: 0, checksum: None, extra: Default::default() };
         let page = ListPage { entries: vec![object, ListEntry::Prefix("b/".into())], truncated: true, passed: None, read: 2 };
         let page = show(page, true, false);
         assert_eq!(page.contents[0].key.as_deref(), Some("a%20b"));

@@ -9,10 +9,12 @@ mod copy;
 mod expiration;
 mod lifecycle;
 mod list;
+mod lock;
 mod multipart;
 mod object;
 mod part_checksums;
 mod tagging;
+mod terms;
 mod unset;
 mod versioning;
 mod versions;
@@ -141,7 +143,7 @@ impl Operations {
         let (bucket, (found, seen)) = self.in_bucket(bucket, deadline, get).await?;
         let id = found.version.as_ref().filter(|_| found.versioned).map(|found| version::shown(bucket.id, found.id()));
         match (found.version, named) {
-            (Some(Version::Object(record)), _) => Ok(ResolvedVersion { bucket, record, seen, version: id }),
+            (Some(Version::Object(record)), _) => Ok(ResolvedVersion { bucket, record, extra: found.extra, seen, version: id }),
             (Some(Version::Marker(marker)), named) => Err(revision::with_error(marker_error(&bucket, marker, named), seen)),
             (None, None) => Err(revision::with_error(error::no_such_key(), seen)),
             (None, Some(_)) => Err(revision::with_error(error::no_such_version(), seen)),
@@ -181,6 +183,7 @@ impl Operations {
 struct ResolvedVersion {
     bucket: BucketRef,
     record: Record,
+    extra: metadata::Extra,
     /// The last revision that the read saw.
     seen: Revision,
     /// Its version id, if clients see one.
@@ -393,6 +396,8 @@ operations! {
     delete_public_access_block(DeletePublicAccessBlockInput) -> DeletePublicAccessBlockOutput;
     get_object_lock_configuration(GetObjectLockConfigurationInput) -> GetObjectLockConfigurationOutput;
     get_object_retention(GetObjectRetentionInput) -> GetObjectRetentionOutput;
+    put_object_retention(PutObjectRetentionInput) -> PutObjectRetentionOutput;
+    put_object_legal_hold(PutObjectLegalHoldInput) -> PutObjectLegalHoldOutput;
     get_object_legal_hold(GetObjectLegalHoldInput) -> GetObjectLegalHoldOutput;
     get_bucket_ownership_controls(GetBucketOwnershipControlsInput) -> GetBucketOwnershipControlsOutput;
     put_bucket_ownership_controls(PutBucketOwnershipControlsInput) -> PutBucketOwnershipControlsOutput;

@@ -12,7 +12,7 @@ use crate::request::RequestFacts;
 use crate::revision::{self, Witness};
 use crate::write::Memory;
 use crate::{conditions, error, tags, version};
-use metadata::{BucketRef, Completion, NamedPart, Preconditions, Upload, UploadQuery, Wait};
+use metadata::{BucketRef, Client, Completion, NamedPart, Preconditions, Terms, Upload, UploadQuery, Wait};
 use protocol::limits::PART_NUMBER_MAX;
 use protocol::{ChecksumKind, Home, UploadId, VersionId};
 use runtime::probe::waypoint;
@@ -73,8 +73,9 @@ impl Operations {
         let checksum = upload_checksum(input.checksum_algorithm.as_ref(), input.checksum_type.as_ref())?;
         let content = content_headers!(input, &headers).into_record()?;
         let tags = &tags::of_header(input.tagging.as_deref())?;
+        let terms = self.terms_of_new(&input.bucket, &headers).await?;
         let deadline = soon();
-        let (metadata, key, content) = (&self.cluster.metadata, input.key.as_str(), &content);
+        let (metadata, key, content) = (&self.cluster.metadata.with(terms), input.key.as_str(), &content);
         let create = |bucket: BucketRef| async move {
             metadata.create_upload(&bucket, key, content.clone(), tags.clone(), checksum, runtime::time::wall_ms(), deadline).await
         };
@@ -119,6 +120,7 @@ impl Operations {
             checksum: stored.digested.beside.or_else(|| stored.digested.checksum.clone()),
             modified_ms: runtime::time::wall_ms(),
             body: stored.body,
+            extra: metadata::Extra::default(),
         };
         self.put_part(&input.bucket, &bucket, &input.key, id, &part, &stored.commit).await?;
         let mut output = UploadPartOutput { e_tag: Some(etag(&part.etag)), ..UploadPartOutput::default() };
@@ -164,17 +166,18 @@ impl Operations {
             // Completed before: the partition compares the parts and answers as it did then.
             None => None,
         };
-        let (metadata, key, checksum, parts) = (&self.cluster.metadata, input.key.as_str(), &checksum, &parts);
+        let (terms, key, checksum, parts) = (&Terms::default(), input.key.as_str(), &checksum, &parts);
         let witness = &Witness::default();
         waypoint("upload-before-complete").await;
         let settled = if *conditions == Preconditions::default() { deadline } else { deadline + SETTLE_WAIT };
-        let complete = |bucket: BucketRef| async move {
+        let send = move |metadata: Client, bucket: BucketRef| async move {
             let modified_ms = runtime::time::wall_ms();
             let completion = Completion { parts: parts.clone(), conditions: conditions.clone(), checksum: checksum.clone(), modified_ms };
             let wait = Wait { deadline, settled };
             let seen = metadata.complete_upload(&bucket, key, id, completion, wait).await;
             witness.of(seen)
         };
+        let complete = |bucket: BucketRef| self.send_with(terms, deadline, move |metadata| send(metadata, bucket.clone()));
         let completed = self.in_bucket(&input.bucket, deadline, complete).await;
         waypoint("upload-completed").await;
         let (bucket, completed) = completed.map_err(|error| of_part(witness.tell(error), parts, &sizes))?;
@@ -455,8 +458,15 @@ mod tests {
 
     #[test]
     fn the_next_page_of_uploads_goes_on_after_the_greater_of_upload_and_prefix() {
-        let upload =
-            Upload { id: UploadId(5), key: "m".into(), headers: Default::default(), tags: Vec::new(), checksum: None, created_ms: 0 };
+        let upload = Upload {
+            id: UploadId(5),
+            key: "m".into(),
+            extra: Default::default(),
+            headers: Default::default(),
+            tags: Vec::new(),
+            checksum: None,
+            created_ms: 0,
+        };
         let page = |uploads: Vec<Upload>, prefixes: &[&str]| metadata::UploadPage {
             uploads,
             prefixes: prefixes.iter().map(|prefix| prefix.to_string()).collect(),

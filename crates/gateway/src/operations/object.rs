@@ -20,7 +20,7 @@ use crate::write::Memory;
 use crate::{error, operations, tags};
 use futures::StreamExt;
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
-use metadata::{BucketRef, Deletion, Etags, Preconditions};
+use metadata::{BucketRef, Client, Deletion, Etags, Preconditions, Terms};
 use protocol::limits::DELETE_OBJECTS_MAX;
 use protocol::{Body, Home, Record, Revision};
 use runtime::probe::waypoint;
@@ -66,6 +66,8 @@ impl Operations {
         let expected = ExpectedDigests::of_request(&headers, input.checksum_algorithm.as_ref(), None)?.or_default();
         let content = content_headers!(input, &headers).into_record()?;
         let tags = tags::of_header(input.tagging.as_deref())?;
+        let terms = self.terms_of_new(&input.bucket, &headers).await?;
+        crate::lock::check_digest(terms.extra.lock, &headers)?;
         let bucket = self.bucket(&input.bucket, soon()).await?;
         let (null, bucket) = (null_by_cache(&bucket), operations::reference(&bucket));
         let home = Home::of(bucket.id, &input.key);
@@ -82,7 +84,9 @@ impl Operations {
             tags,
             body: stored.body,
         };
-        let made = self.put(&input.bucket, &bucket, &input.key, &record, Guard { conditions, headers: &headers }, &stored.commit).await?;
+        let made = self
+            .put(&input.bucket, &bucket, &input.key, &record, WriteTerms { conditions, headers: &headers, terms }, &stored.commit)
+            .await?;
         let e_tag = Some(etag(&record.etag));
         let mut output = PutObjectOutput { e_tag, version_id: made.version, ..PutObjectOutput::default() };
         output.expiration = self.expiration(&input.bucket, &input.key, &record).await;
@@ -97,24 +101,25 @@ impl Operations {
         bucket: &BucketRef,
         key: &str,
         record: &Record,
-        guard: Guard<'_>,
+        asked: WriteTerms<'_>,
         commit: &Commit,
     ) -> S3Result<CreatedVersion> {
-        let (metadata, witness, guard) = (&self.cluster.metadata, &Witness::default(), &guard);
-        let put = |bucket: BucketRef| async move {
-            let (record, conditions) = (record.clone(), guard.conditions.clone());
+        let (witness, asked) = (&Witness::default(), &asked);
+        let send = move |metadata: Client, bucket: BucketRef| async move {
+            let (record, conditions) = (record.clone(), asked.conditions.clone());
             if conditions == Preconditions::default() {
                 let put = metadata.put(&bucket, key, record, conditions, commit.deadline);
                 return witness.of(commit.written.send(put, |seen| seen.result.as_ref().err()).await);
             }
-            let call = Call::of_request(guard.headers, bucket.id, key, &record.etag);
-            let (metadata, key, commit) = (metadata.clone(), key.to_string(), commit.clone());
+            let call = Call::of_request(asked.headers, bucket.id, key, &record.etag);
+            let (key, commit) = (key.to_string(), commit.clone());
             let write = async move {
                 let put = metadata.put(&bucket, &key, record, conditions, repeats::wait(commit.deadline));
                 commit.written.send(put, |seen| seen.result.as_ref().err()).await
             };
             witness.of(self.repeats.once(call, write).await)
         };
+        let put = |bucket: BucketRef| self.send_with(&asked.terms, commit.deadline, move |metadata| send(metadata, bucket.clone()));
         let (bucket, applied) = self.commit(name, bucket, &record.body, commit.deadline, put).await.map_err(|error| witness.tell(error))?;
         Ok(CreatedVersion { revision: applied.revision, version: version::made(bucket.id, applied.version) })
     }
@@ -127,7 +132,7 @@ impl Operations {
         loop {
             let current = self.read_record(&input.bucket, &input.key, named).await?;
             let asked = RequestedRange::of(&current, &headers, input.range, input.part_number)?;
-            let ResolvedVersion { bucket, record, seen, version } = current;
+            let ResolvedVersion { bucket, record, extra, seen, version } = current;
             // Not a byte was sent: if the version was replaced meanwhile, the new one is read.
             match failed {
                 Some((revision, error)) if revision == record.revision => return Err(error::of_read(error)),
@@ -152,6 +157,7 @@ impl Operations {
             let mut headers = raw_expires(&record, input.response_expires.is_some());
             headers.extend(revision::headers(seen));
             headers.extend(tagging::count(&record.tags));
+            headers.extend(self.lock_headers(&input.bucket, &input.key, extra.lock).await?);
             return Ok(S3Response::with_headers(output, headers));
         }
     }
@@ -161,7 +167,7 @@ impl Operations {
         let named = version::named(input.version_id.as_deref())?;
         let current = self.read_record(&input.bucket, &input.key, named).await?;
         let asked = RequestedRange::of(&current, &headers, input.range, input.part_number)?;
-        let ResolvedVersion { record, seen, version, .. } = current;
+        let ResolvedVersion { record, extra, seen, version, .. } = current;
         let mut output = HeadObjectOutput::default();
         if named.is_none() {
             output.expiration = self.expiration(&input.bucket, &input.key, &record).await;
@@ -176,6 +182,7 @@ impl Operations {
         let mut headers = raw_expires(&record, input.response_expires.is_some());
         headers.extend(revision::headers(seen));
         headers.extend(tagging::count(&record.tags));
+        headers.extend(self.lock_headers(&input.bucket, &input.key, extra.lock).await?);
         output.expires = input.response_expires;
         Ok(S3Response::with_headers(output, headers))
     }
@@ -188,7 +195,8 @@ impl Operations {
             return Err(not_implemented("x-amz-if-match-last-modified-time, x-amz-if-match-size"));
         }
         let conditions = Preconditions { if_none_match: None, ..conditions::of_write(&headers)? };
-        let deleted = self.delete(&input.bucket, &input.key, named, Guard { conditions, headers: &headers }).await?;
+        let terms = self.terms_of_bypass(&input.bucket, &input.key, &headers).await?;
+        let deleted = self.delete(&input.bucket, &input.key, named, WriteTerms { conditions, headers: &headers, terms }).await?;
         let (delete_marker, version_id) = (deleted.marker.then_some(true), deleted.version);
         let output = DeleteObjectOutput { delete_marker, version_id, ..DeleteObjectOutput::default() };
         let mut response = S3Response::with_status(output, StatusCode::NO_CONTENT);
@@ -196,22 +204,23 @@ impl Operations {
         Ok(response)
     }
 
-    async fn delete(&self, bucket: &str, key: &str, named: Option<RequestedVersion>, guard: Guard<'_>) -> S3Result<DeletionOutcome> {
+    async fn delete(&self, bucket: &str, key: &str, named: Option<RequestedVersion>, asked: WriteTerms<'_>) -> S3Result<DeletionOutcome> {
         let deadline = soon();
-        let (metadata, witness, guard) = (&self.cluster.metadata, Witness::default(), &guard);
+        let (witness, asked) = (Witness::default(), &asked);
         let seen = &witness;
-        let delete = |bucket: BucketRef| async move {
+        let send = move |metadata: Client, bucket: BucketRef| async move {
             let version = named.map(|named| named.within(bucket.id));
-            let deletion = Deletion { version, conditions: guard.conditions.clone(), modified_ms: runtime::time::wall_ms() };
+            let deletion = Deletion { version, conditions: asked.conditions.clone(), modified_ms: runtime::time::wall_ms() };
             if deletion.conditions == Preconditions::default() {
                 return seen.of(metadata.delete(&bucket, key, deletion, deadline).await);
             }
             let which = version.filter(|_| !runtime::planted("versions-deleted-by-one-call-taken-for-one"));
-            let call = Call::of_request(guard.headers, bucket.id, key, &format!("delete {which:?}"));
-            let (metadata, key) = (metadata.clone(), key.to_string());
+            let call = Call::of_request(asked.headers, bucket.id, key, &format!("delete {which:?}"));
+            let key = key.to_string();
             let write = async move { metadata.delete(&bucket, &key, deletion, repeats::wait(deadline)).await };
             seen.of(self.repeats.once(call, write).await)
         };
+        let delete = |bucket: BucketRef| self.send_with(&asked.terms, deadline, move |metadata| send(metadata, bucket.clone()));
         let (bucket, applied) = self.in_bucket(bucket, deadline, delete).await.map_err(|error| seen.tell(error))?;
         waypoint("gateway-key-deleted").await;
         let version = match named {
@@ -284,14 +293,16 @@ impl Operations {
             ETag::Weak(_) => Etags::Of(Vec::new()),
         });
         let conditions = Preconditions { if_match, if_none_match: None };
-        self.delete(bucket, &object.key, named, Guard { conditions, headers }).await
+        let terms = self.terms_of_bypass(bucket, &object.key, headers).await?;
+        self.delete(bucket, &object.key, named, WriteTerms { conditions, headers, terms }).await
     }
 }
 
-/// The conditions of a write, and the headers that name the call that it belongs to.
-pub(super) struct Guard<'a> {
+/// The conditions and terms of a write, and the headers that name the call that it belongs to.
+pub(super) struct WriteTerms<'a> {
     pub conditions: Preconditions,
     pub headers: &'a HeaderMap,
+    pub terms: Terms,
 }
 
 /// A version that was made.

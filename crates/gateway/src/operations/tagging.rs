@@ -3,12 +3,12 @@
 //! The partition chooses the version and changes its tags in one command. A concurrent write comes before or after that command, and is
 //! never undone by it.
 
-use super::{Operations, ResolvedVersion, check_key, marker_error, soon};
-use crate::revision::{self, Witness};
+use super::{Operations, ResolvedVersion, check_key};
+use crate::revision;
 use crate::tags;
 use crate::version::{self, RequestedVersion};
 use http::{HeaderMap, StatusCode};
-use metadata::BucketRef;
+use metadata::{BucketRef, Client, Terms};
 use s3s::dto::*;
 use s3s::{S3Request, S3Response, S3Result};
 
@@ -50,21 +50,11 @@ impl Operations {
         named: Option<RequestedVersion>,
         tags: Vec<(String, String)>,
     ) -> S3Result<(Option<String>, HeaderMap)> {
-        check_key(key)?;
-        let deadline = soon();
-        let (metadata, witness, tags) = (&self.cluster.metadata, &Witness::default(), &tags);
-        let set = |bucket: BucketRef| async move {
-            let version = named.map(|named| named.within(bucket.id));
-            match witness.of(metadata.set_tags(&bucket, key, version, tags.clone(), deadline).await) {
-                Err(metadata::Error::Marked(marker)) => Ok(Err(marker)),
-                other => other.map(Ok),
-            }
+        let tags = &tags;
+        let set = |metadata: Client, bucket: BucketRef, version, deadline| async move {
+            metadata.set_tags(&bucket, key, version, tags.clone(), deadline).await
         };
-        let (bucket, set) = self.in_bucket(bucket, deadline, set).await.map_err(|error| witness.tell(error))?;
-        match set {
-            Ok(tagged) => Ok((tagged.version.map(|id| version::shown(bucket.id, id)), witness.headers())),
-            Err(marker) => Err(revision::with_headers(marker_error(&bucket, marker, named), witness.headers())),
-        }
+        self.change_version(bucket, key, named, Terms::default(), set).await
     }
 }
 

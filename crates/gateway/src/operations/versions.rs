@@ -148,7 +148,7 @@ impl Page {
                     last_modified: Some(timestamp(marker.modified_ms)),
                     owner: owner(),
                 }),
-                ListedVersion::Object { key, revision, null, latest, bytes, etag: tag, modified_ms, checksum } => {
+                ListedVersion::Object { key, revision, null, latest, bytes, etag: tag, modified_ms, checksum, .. } => {
                     shows.versions.push(ObjectVersion {
                         key: Some(shown(&key, escape)),
                         version_id: id(revision, null),

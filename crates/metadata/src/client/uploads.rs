@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 
 use super::{ASK_WAIT, Client, CommandOutcome, Wait, capped, check_partitions, enough, partition_of};
 use crate::commands::{Command, Page, Query, UploadLine};
-use crate::{BucketRef, CompletedUpload, Completion, Error, Part, Upload, UploadPage, UploadQuery, merge};
+use crate::{BucketRef, CompletedUpload, Completion, Error, Part, Terms, Upload, UploadPage, UploadQuery, merge};
 
 impl Client {
     /// Begin a multipart upload.
@@ -34,13 +34,14 @@ impl Client {
     /// The upload, if it is under way.
     pub async fn upload(&self, bucket: &BucketRef, key: &str, upload: UploadId, deadline: Instant) -> Result<Upload, Error> {
         let group = partition_of(bucket, key)?;
-        self.ask(group, &Query::Upload { bucket: bucket.id, key: key.to_string(), upload }, deadline).await
+        self.asked(group, Query::Upload { bucket: bucket.id, key: key.to_string(), upload }, deadline).await
     }
 
-    /// Commit a part; one with the same number is replaced and its blobs queued as garbage.
+    /// Commit a part with its own extra facts; one with the same number is replaced and its blobs queued as garbage.
     pub async fn put_part(&self, bucket: &BucketRef, key: &str, upload: UploadId, part: Part, deadline: Instant) -> Result<(), Error> {
         let group = partition_of(bucket, key)?;
-        self.command(group, &Command::PutPart { bucket: bucket.id, key: key.to_string(), upload, part }, deadline).await
+        let client = self.with(Terms { extra: part.extra.clone(), ..Terms::default() });
+        client.command(group, &Command::PutPart { bucket: bucket.id, key: key.to_string(), upload, part }, deadline).await
     }
 
     /// Parts of an upload under way with `number > after`, in order, at most `max`, and whether there are more.
@@ -59,7 +60,7 @@ impl Client {
             let left = max.saturating_sub(u32::try_from(parts.len()).unwrap_or(u32::MAX));
             let after = parts.last().map_or(after, |last| last.number);
             let query = Query::ListParts { bucket: bucket.id, key: key.to_string(), upload, after, max: left };
-            let (begun, page): (Upload, Page<Part>) = self.ask(group, &query, deadline).await?;
+            let (begun, page): (Upload, Page<Part>) = self.asked(group, query, deadline).await?;
             parts.extend(page.entries);
             if !page.truncated || parts.len() >= max as usize {
                 return Ok((begun, parts, page.truncated));

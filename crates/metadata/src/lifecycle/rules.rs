@@ -6,6 +6,7 @@ use protocol::lifecycle::{Expiration, Filter, Rule};
 use protocol::{Lifecycle, Revision};
 
 use crate::rows::Ages;
+use crate::{Lock, Time};
 
 /// Most that [`VersionRank::Noncurrent`] counts: S3 lets no rule keep more.
 pub(crate) const NEWER_MAX: u32 = 100;
@@ -33,6 +34,7 @@ pub(crate) enum VersionRank {
 /// The rules that are enabled, at one moment.
 pub(crate) struct Judge<'a> {
     rules: Vec<TimedRule<'a>>,
+    now_ms: u64,
 }
 
 /// A rule, and the last revisions that are old enough for it.
@@ -64,7 +66,12 @@ impl<'a> Judge<'a> {
             noncurrent: rule.noncurrent.and_then(|noncurrent| days_ago(noncurrent.days)),
             upload: rule.abort_days.and_then(days_ago),
         };
-        Judge { rules: lifecycle.rules.iter().filter(|rule| rule.enabled).map(timed).collect() }
+        Judge { rules: lifecycle.rules.iter().filter(|rule| rule.enabled).map(timed).collect(), now_ms }
+    }
+
+    /// Whether this lock keeps its version, whatever the rules say.
+    pub fn is_kept_by(&self, lock: Lock) -> bool {
+        lock.check_removal(Some(Time::of_cluster(self.now_ms)), runtime::planted("lifecycle-removes-a-locked-version")).is_err()
     }
 
     /// Whether some rule dooms this version.

@@ -7,7 +7,7 @@ use runtime::planted;
 
 use super::rules::{Judge, NEWER_MAX, VersionFacts, VersionRank};
 use crate::error::malformed;
-use crate::rows::{Read, UploadRow, VersionHead, decode, decode_head, unreadable};
+use crate::rows::{Read, UploadRow, VersionHead, decode, decode_head, extra_of, unreadable};
 use crate::{Error, ExpiryTarget, keys};
 
 /// Rows of a key that are looked at to say how many newer objects a version has, where a walk begins at it.
@@ -132,6 +132,8 @@ impl<R: Read> Walk<'_, R> {
             VersionRank::Current { .. } if is_object => ExpiryTarget::Current(revision),
             _ => ExpiryTarget::Version(revision, if null { VersionId::Null } else { VersionId::Numbered(revision) }),
         };
+        // A current object is only hidden behind a marker, which no lock forbids.
+        let doomed = doomed && (matches!(what, ExpiryTarget::Current(_)) || !self.judge.is_kept_by(extra_of(row, value)?.lock));
         let found = doomed.then(|| (key.clone(), what));
         self.above = Some(NewerVersions { key, since: revision, objects });
         Ok(found)

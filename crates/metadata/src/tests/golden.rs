@@ -103,6 +103,7 @@ fn upload_and_part_rows() {
         tags: tags(&[("a", "1")]),
         checksum: Some((ChecksumKind::Sha256, true)),
         created_ms: 128,
+        extra: crate::Extra::default(),
     };
     golden(
         &keys::upload(BUCKET, "k", id),

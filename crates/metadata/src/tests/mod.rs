@@ -166,6 +166,7 @@ pub fn part(number: u16, tag: u64, blobs: &[BlobRef]) -> Part {
         checksum: None,
         modified_ms: 6,
         body: Body::Blobs(blobs.to_vec()),
+        extra: crate::Extra::default(),
     }
 }
 

@@ -761,7 +761,10 @@ fn check_queries(model: &Model, machine: &Machine, question: &Question) {
         for key in KEYS {
             let get = |version| machine.ask::<FoundVersion>(&Query::Get { bucket: BucketId(bucket), key: key.into(), version }).unwrap();
             let versioned = model.versioning(bucket) != Versioning::Unversioned;
-            assert_eq!(get(None), FoundVersion { version: model.versions(bucket, key).last().cloned(), versioned });
+            assert_eq!(
+                get(None),
+                FoundVersion { version: model.versions(bucket, key).last().cloned(), versioned, extra: crate::Extra::default() }
+            );
             assert_eq!(get(Some(VersionId::Null)).version.as_ref(), model.named(bucket, key, VersionId::Null));
             for revision in 0..=model.revision {
                 let id = VersionId::Numbered(Revision(revision));

@@ -1,0 +1,77 @@
+//! Sends commands with their terms. The partition says when a lock makes it need the time, so no cache has to be right about that.
+
+use super::{Operations, check_key, marker_error, soon};
+use crate::revision::{self, Witness};
+use crate::version::{self, RequestedVersion};
+use http::HeaderMap;
+use metadata::client::CommandOutcome;
+use metadata::{BucketRef, Client, Error, TaggedVersion, Terms, Time};
+use protocol::VersionId;
+use runtime::time::{self, Instant};
+use s3s::S3Result;
+use std::time::Duration;
+
+/// Pause between two looks at whether a new cluster has a time yet.
+const TIME_PAUSE: Duration = Duration::from_millis(200);
+
+impl Operations {
+    /// Call `send` with a client that brings `terms`; once more, with the time, if the partition asks for it.
+    pub(super) async fn send_with<T, F, Fut>(&self, terms: &Terms, deadline: Instant, send: F) -> Result<T, Error>
+    where
+        F: Fn(Client) -> Fut + Send,
+        Fut: Future<Output = Result<T, Error>> + Send,
+    {
+        match send(self.cluster.metadata.with(terms.clone())).await {
+            Err(Error::NeedsTime) => {}
+            result => return result,
+        }
+        let time = Some(self.fetch_time(deadline).await?);
+        send(self.cluster.metadata.with(Terms { time, ..terms.clone() })).await
+    }
+
+    /// Cluster time and this node's clock. Waits for a new cluster's first mark of time, while `deadline` leaves room for a command.
+    async fn fetch_time(&self, deadline: Instant) -> Result<Time, Error> {
+        loop {
+            let cluster_ms = self.cluster.placement.cluster_time_ms(deadline).await.map_err(|error| {
+                tracing::warn!(%error, "cluster time cannot be read for an object lock");
+                Error::NeedsTime
+            })?;
+            if cluster_ms > 0 || time::now() + 5 * TIME_PAUSE >= deadline {
+                return Ok(Time { cluster_ms, clock_ms: time::wall_ms() });
+            }
+            time::sleep(TIME_PAUSE).await;
+        }
+    }
+
+    /// Change tags, ACL or lock of the current version, or of the one that is named, by the command that `change` sends. Returns the id of
+    /// that version, if clients see one, and the other headers of the reply.
+    pub(super) async fn change_version<F, Fut>(
+        &self,
+        bucket: &str,
+        key: &str,
+        named: Option<RequestedVersion>,
+        terms: Terms,
+        change: F,
+    ) -> S3Result<(Option<String>, HeaderMap)>
+    where
+        F: Fn(Client, BucketRef, Option<VersionId>, Instant) -> Fut + Send + Sync,
+        Fut: Future<Output = CommandOutcome<TaggedVersion>> + Send,
+    {
+        check_key(key)?;
+        let deadline = soon();
+        let (witness, terms, change) = (&Witness::default(), &terms, &change);
+        let set = |bucket: BucketRef| async move {
+            let (bucket, version) = (&bucket, named.map(|named| named.within(bucket.id)));
+            let send = |metadata: Client| async move { witness.of(change(metadata, bucket.clone(), version, deadline).await) };
+            match self.send_with(terms, deadline, send).await {
+                Err(Error::Marked(marker)) => Ok(Err(marker)),
+                other => other.map(Ok),
+            }
+        };
+        let (bucket, set) = self.in_bucket(bucket, deadline, set).await.map_err(|error| witness.tell(error))?;
+        match set {
+            Ok(changed) => Ok((changed.version.map(|id| version::shown(bucket.id, id)), witness.headers())),
+            Err(marker) => Err(revision::with_headers(marker_error(&bucket, marker, named), witness.headers())),
+        }
+    }
+}

@@ -1,0 +1,65 @@
+//! Changes to a version that make no new one: its tags, ACL and lock.
+//!
+//! Always holds: one command both chooses the version and changes it, and keeps every fact that it does not name.
+
+use access::Acl;
+use consensus::RowsMut;
+use protocol::{BucketId, Record, Version, VersionId};
+use runtime::probe;
+
+use crate::rows::{next_revision, write_with};
+use crate::{Error, Extra, LockChange, TaggedVersion, Terms, bucket, keys, protection, versions};
+
+/// Apply `change` to the key's current version, or to the one that is named.
+pub(crate) fn version(
+    rows: &mut RowsMut<'_>,
+    bucket: BucketId,
+    key: &str,
+    version: Option<VersionId>,
+    change: impl FnOnce(&mut Record, &mut Extra) -> Result<(), Error>,
+) -> Result<TaggedVersion, Error> {
+    let row = bucket::writable(rows, bucket, key)?;
+    let (mut extra, mut record) = match (versions::chosen(rows, bucket, key, version)?, version) {
+        (Some((extra, Version::Object(record))), _) => (extra, record),
+        (Some((_, Version::Marker(marker))), _) => {
+            probe!("tags-of-a-delete-marker");
+            return Err(Error::Marked(marker));
+        }
+        (None, Some(_)) => return Err(Error::NoSuchVersion),
+        (None, None) => return Err(Error::NoSuchKey),
+    };
+    change(&mut record, &mut extra)?;
+    let revision = next_revision(rows)?;
+    if runtime::planted("tags-make-a-version") {
+        record.revision = revision;
+    }
+    let version = Version::Object(record);
+    write_with(rows, &keys::object(bucket, key, version.revision()), &extra, &version);
+    Ok(TaggedVersion { revision, version: versions::shown(&row, &version) })
+}
+
+/// Replace owner and grants.
+pub(crate) fn acl(rows: &mut RowsMut<'_>, bucket: BucketId, key: &str, id: Option<VersionId>, acl: Acl) -> Result<TaggedVersion, Error> {
+    protection::check_acl(&acl)?;
+    version(rows, bucket, key, id, |_, extra| {
+        extra.acl = acl;
+        Ok(())
+    })
+}
+
+/// Change the retention or the legal hold.
+pub(crate) fn lock(
+    rows: &mut RowsMut<'_>,
+    bucket: BucketId,
+    key: &str,
+    id: Option<VersionId>,
+    change: LockChange,
+    terms: &Terms,
+) -> Result<TaggedVersion, Error> {
+    bucket::writable(rows, bucket, key)?;
+    protection::of(rows, bucket)?.lock.ok_or(Error::LockNotEnabled)?;
+    version(rows, bucket, key, id, |_, extra| {
+        extra.lock = extra.lock.changed(change, terms.time, terms.bypass)?;
+        Ok(())
+    })
+}

@@ -1,0 +1,56 @@
+//! The client's methods that change a version without making a new one.
+//!
+//! Each acts on the current version, or on the one that is named. It fails with [`crate::Error::NoSuchKey`],
+//! [`crate::Error::NoSuchVersion`] or [`crate::Error::Marked`] if that is no object.
+
+use protocol::VersionId;
+use runtime::time::Instant;
+
+use super::{Client, CommandOutcome, partition_of};
+use crate::commands::Command;
+use crate::{BucketRef, LockChange, TaggedVersion};
+
+impl Client {
+    /// Replace the tags of a version.
+    pub async fn set_tags(
+        &self,
+        bucket: &BucketRef,
+        key: &str,
+        version: Option<VersionId>,
+        tags: Vec<(String, String)>,
+        deadline: Instant,
+    ) -> CommandOutcome<TaggedVersion> {
+        self.amend(bucket, key, &Command::SetTags { bucket: bucket.id, key: key.to_string(), version, tags }, deadline).await
+    }
+
+    /// Replace owner and grants of a version.
+    pub async fn set_acl(
+        &self,
+        bucket: &BucketRef,
+        key: &str,
+        version: Option<VersionId>,
+        acl: access::Acl,
+        deadline: Instant,
+    ) -> CommandOutcome<TaggedVersion> {
+        self.amend(bucket, key, &Command::SetAcl { bucket: bucket.id, key: key.to_string(), version, acl }, deadline).await
+    }
+
+    /// Change the lock of a version. [`crate::Error::Locked`] if its retention forbids that.
+    pub async fn set_lock(
+        &self,
+        bucket: &BucketRef,
+        key: &str,
+        version: Option<VersionId>,
+        change: LockChange,
+        deadline: Instant,
+    ) -> CommandOutcome<TaggedVersion> {
+        self.amend(bucket, key, &Command::SetLock { bucket: bucket.id, key: key.to_string(), version, change }, deadline).await
+    }
+
+    async fn amend(&self, bucket: &BucketRef, key: &str, command: &Command, deadline: Instant) -> CommandOutcome<TaggedVersion> {
+        match partition_of(bucket, key) {
+            Ok(group) => self.command_seen(group, command, deadline.into()).await,
+            Err(error) => CommandOutcome::without_answer(error),
+        }
+    }
+}

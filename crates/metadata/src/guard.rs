@@ -1,0 +1,34 @@
+//! Checks the terms of a command before it is applied.
+//!
+//! Always holds: **No term is dropped.** A command that cannot store the extra facts or obey the guard that it brings is refused.
+
+use protocol::Version;
+use runtime::planted;
+
+use crate::commands::Command;
+use crate::error::malformed;
+use crate::rows::Read;
+use crate::{Error, Extra, Guard, Terms, bucket, versions};
+
+/// Fails unless the terms fit the command, and its guard holds.
+pub(crate) fn check(rows: &impl Read, terms: &Terms, command: &Command) -> Result<(), Error> {
+    let makes_a_row = matches!(command, Command::Put { .. } | Command::CreateUpload { .. } | Command::PutPart { .. });
+    if !makes_a_row && terms.extra != Extra::default() {
+        return Err(malformed("this command takes no extra facts"));
+    }
+    let Some(guard) = &terms.guard else { return Ok(()) };
+    let (bucket, key, version) = match command {
+        Command::Put { bucket, key, .. } | Command::CompleteUpload { bucket, key, .. } => (*bucket, key, None),
+        Command::Delete { bucket, key, version, .. }
+        | Command::SetTags { bucket, key, version, .. }
+        | Command::SetAcl { bucket, key, version, .. }
+        | Command::SetLock { bucket, key, version, .. } => (*bucket, key, *version),
+        _ => return Err(malformed("this command takes no guard")),
+    };
+    bucket::writable(rows, bucket, key)?;
+    let present = match versions::chosen(rows, bucket, key, version)? {
+        Some((extra, Version::Object(record))) => Guard::of(&record, &extra),
+        Some((_, Version::Marker(_))) | None => Guard::absent(),
+    };
+    if present == *guard || planted("guard-ignored") { Ok(()) } else { Err(Error::Changed) }
+}

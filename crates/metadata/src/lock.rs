@@ -1,0 +1,132 @@
+//! The rules of object lock. Pure.
+//!
+//! Always holds: **Locks end by cluster time.** That is a lower bound of real time, so a delayed command frees a version too late, never
+//! too early. A gateway's clock can only lengthen a default retention, by a day at most.
+//!
+//! The order of fields and variants is a disk format and never changes.
+
+use protocol::lifecycle::DAY_MS;
+use runtime::planted;
+use serde::{Deserialize, Serialize};
+
+use crate::Error;
+
+/// The object lock of a bucket.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct BucketLock {
+    /// For versions that bring no retention of their own.
+    pub default: Option<DefaultRetention>,
+}
+
+/// A retention that begins when its version is made.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct DefaultRetention {
+    pub mode: LockMode,
+    pub period: Period,
+}
+
+/// How long a default retention lasts.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum Period {
+    Days(u32),
+    /// With as many leap days as they can have, so never less than that many calendar years.
+    Years(u32),
+}
+
+/// Who may end a retention early.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum LockMode {
+    /// A caller who asks to bypass it, and may.
+    Governance,
+    /// Nobody.
+    Compliance,
+}
+
+/// What keeps a version from being removed. The default keeps nothing.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct Lock {
+    pub retention: Option<Retention>,
+    /// Whether a legal hold is on. `None`: it was never set, which S3 tells apart from off.
+    pub hold: Option<bool>,
+}
+
+/// A lock that ends by itself.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Retention {
+    pub mode: LockMode,
+    /// The first cluster time at which the version is free, in milliseconds since 1970.
+    pub until_ms: u64,
+}
+
+/// A change to one half of a [`Lock`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum LockChange {
+    /// `None` removes it.
+    Retention(Option<Retention>),
+    Hold(bool),
+}
+
+/// When a command was sent, in milliseconds since 1970.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Time {
+    /// As read from the root group; 0 before its first mark.
+    pub cluster_ms: u64,
+    /// The sender's own clock.
+    pub clock_ms: u64,
+}
+
+impl Time {
+    /// For a sender whose clock has no say.
+    pub(crate) fn of_cluster(cluster_ms: u64) -> Time {
+        Time { cluster_ms, clock_ms: cluster_ms }
+    }
+}
+
+impl Lock {
+    /// Fails with [`Error::Locked`] or [`Error::NeedsTime`] unless the version may be removed.
+    pub(crate) fn check_removal(self, time: Option<Time>, bypass: bool) -> Result<(), Error> {
+        if self.hold == Some(true) {
+            return Err(Error::Locked);
+        }
+        self.retention.map_or(Ok(()), |retention| retention.check_over(time, bypass))
+    }
+
+    /// The lock after `change`. A retention that still binds can only be extended, in its own mode.
+    pub(crate) fn changed(self, change: LockChange, time: Option<Time>, bypass: bool) -> Result<Lock, Error> {
+        match change {
+            LockChange::Hold(on) => Ok(Lock { hold: Some(on), ..self }),
+            LockChange::Retention(retention) => {
+                if let Some(old) = self.retention
+                    && !retention.is_some_and(|new| new.mode == old.mode && new.until_ms >= old.until_ms)
+                {
+                    old.check_over(time, bypass)?;
+                }
+                Ok(Lock { retention, ..self })
+            }
+        }
+    }
+}
+
+impl Retention {
+    /// The retention of a version that is made at `time`. Cluster time alone would make it too short, so the later reading counts.
+    pub(crate) fn by_default(default: DefaultRetention, time: Option<Time>) -> Result<Retention, Error> {
+        let Time { cluster_ms, clock_ms } = time.ok_or(Error::NeedsTime)?;
+        if cluster_ms == 0 || cluster_ms.abs_diff(clock_ms) > DAY_MS {
+            return Err(Error::TimeInDoubt);
+        }
+        let days = match default.period {
+            Period::Days(days) => u64::from(days),
+            Period::Years(years) => u64::from(years) * 365 + u64::from(years.div_ceil(4)),
+        };
+        Ok(Retention { mode: default.mode, until_ms: cluster_ms.max(clock_ms).saturating_add(days.saturating_mul(DAY_MS)) })
+    }
+
+    fn check_over(self, time: Option<Time>, bypass: bool) -> Result<(), Error> {
+        if bypass && self.mode == LockMode::Governance {
+            return Ok(());
+        }
+        let time = time.ok_or(Error::NeedsTime)?;
+        let now_ms = if planted("retention-by-the-gateways-clock") { time.clock_ms } else { time.cluster_ms };
+        if now_ms >= self.until_ms { Ok(()) } else { Err(Error::Locked) }
+    }
+}
