@@ -78,7 +78,12 @@ impl BodyWatch {
 
     /// Keep the first failure.
     pub(crate) fn fail(&self, code: S3ErrorCode, message: &str) {
-        self.lock().failure.get_or_insert_with(|| Refusal::new(code, message));
+        self.refuse(Refusal::new(code, message));
+    }
+
+    /// The same, with details.
+    pub(crate) fn refuse(&self, refusal: Refusal) {
+        self.lock().failure.get_or_insert(refusal);
     }
 
     /// The pace at which it comes.

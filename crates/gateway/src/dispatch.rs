@@ -42,7 +42,7 @@ use crate::gate::permitted::ALGORITHMS;
 use crate::gate::refusal::Refusal;
 use crate::operations::{Order, interleave};
 use crate::reply::RequestEcho;
-use crate::request::RequestFacts;
+use crate::request::{FormSigner, RequestFacts};
 use crate::{digest, document, text};
 
 /// s3s, set up.
@@ -136,7 +136,8 @@ struct Fence;
 impl S3Access for Fence {
     async fn check(&self, cx: &mut S3AccessContext<'_>) -> S3Result<()> {
         let found = cx.s3_op().name().to_owned();
-        let is_known = cx.credentials().is_some() || cx.extensions_mut().get::<VerifiedMark>().is_some();
+        let is_signed_form = cx.extensions_mut().get::<FormSigner>().is_some_and(|form| form.access_key.is_some());
+        let is_known = is_signed_form || cx.credentials().is_some() || cx.extensions_mut().get::<VerifiedMark>().is_some();
         if !is_known {
             return Err(S3Error::with_message(S3ErrorCode::AccessDenied, "Access Denied"));
         }

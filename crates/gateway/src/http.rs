@@ -22,7 +22,7 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 use bytes::Bytes;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
-use http::{HeaderValue, Method, Request, StatusCode, header};
+use http::{HeaderValue, Method, Request, StatusCode, header, request};
 use http_body::{Body as _, Frame, SizeHint};
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
@@ -38,8 +38,10 @@ use s3s::{Body, HttpResponse, S3, StdError};
 use crate::body::{BodyWatch, ChunkRoom, GuardedBody};
 use crate::dispatch::Dispatch;
 use crate::figures::Figures;
+use crate::form::{Form, Success};
+use crate::gate::framing::Framing;
 use crate::gate::operation::{Operation, TABLE};
-use crate::gate::refusal::push_element;
+use crate::gate::refusal::{Refusal, push_element};
 use crate::gate::{AdmittedRequest, Gate};
 use crate::half_close::HalfClose;
 use crate::handshake;
@@ -236,18 +238,17 @@ impl Edge {
         let (method, resource) = (head.method.clone(), head.uri.path().to_owned());
         let (authorization, uri) = (head.headers.get(header::AUTHORIZATION).cloned(), head.uri.clone());
 
-        let admitted = match self.gate.admit(&mut head, time::wall_ms()) {
-            Ok(admitted) => self.gate.verify(&admitted).await.map(|()| admitted),
-            Err(refusal) => Err(refusal),
-        };
-        let (mut response, operation, read_whole) = match admitted {
-            Err(refusal) => (refusal.into_response(), None, incoming.is_end_stream()),
-            Ok(admitted) => {
+        let is_empty = incoming.is_end_stream();
+        let (mut response, operation, read_whole) = match self.admit(&mut head, incoming, &watch).await {
+            Err(refusal) => (refusal.into_response(), None, is_empty),
+            Ok((admitted, body, success)) => {
                 let facts = self.facts(&request_id, peer, admitted, seat, watch.clone());
                 let operation = facts.operation;
-                let body = GuardedBody::new(incoming, &facts.framing, watch.clone(), self.room.clone(), self.limits.body_idle);
                 head.extensions.insert(facts);
-                let response = self.dispatch.call(Request::from_parts(head, Body::http_body_unsync(body))).await;
+                let mut response = self.dispatch.call(Request::from_parts(head, body)).await;
+                if let Some(success) = success {
+                    success.complete(&mut response);
+                }
                 let failed = response.status().is_client_error() || response.status().is_server_error();
                 let response = match watch.failure() {
                     Some(refusal) if failed => refusal.into_response(),
@@ -279,6 +280,27 @@ impl Edge {
             self.reports.note(Kind::Failed, format!("{operation} from {peer} was answered {status}, request id {request_id}"));
         }
         (response, read_whole)
+    }
+
+    /// Pass the gate, and guard the body. A form becomes a PutObject here, and tells how its success is answered.
+    async fn admit(
+        &self,
+        head: &mut request::Parts,
+        incoming: Incoming,
+        watch: &Arc<BodyWatch>,
+    ) -> Result<(AdmittedRequest, Body, Option<Success>), Refusal> {
+        let guarded = |framing: &Framing| {
+            Body::http_body_unsync(GuardedBody::new(incoming, framing, watch.clone(), self.room.clone(), self.limits.body_idle))
+        };
+        if let Some(form) = Form::of(head, &self.gate.hosts)? {
+            let body = guarded(&form.framing());
+            let upload = form.open(&self.gate, head, body, watch.clone(), self.tls.is_some()).await?;
+            return Ok((upload.admitted, upload.file, Some(upload.success)));
+        }
+        let admitted = self.gate.admit(head, time::wall_ms())?;
+        self.gate.verify(&admitted).await?;
+        let body = guarded(&admitted.framing);
+        Ok((admitted, body, None))
     }
 
     fn facts(&self, request_id: &str, peer: SocketAddr, admitted: AdmittedRequest, seat: Arc<Seat>, body: Arc<BodyWatch>) -> RequestFacts {

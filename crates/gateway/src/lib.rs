@@ -11,6 +11,7 @@ mod dispatch;
 mod document;
 mod error;
 mod figures;
+mod form;
 pub mod gate;
 mod half_close;
 mod handshake;

@@ -30,3 +30,10 @@ pub struct RequestFacts {
     pub(crate) restated: Arc<Restatement>,
     pub(crate) seat: Arc<Seat>,
 }
+
+/// Who signed the form that a PutObject was made of. Only a verified form has one; clients cannot send extensions.
+#[derive(Clone)]
+pub(crate) struct FormSigner {
+    /// `None`: the form is anonymous.
+    pub access_key: Option<String>,
+}

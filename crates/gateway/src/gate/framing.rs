@@ -172,11 +172,13 @@ fn no_body(operation: Operation) -> Refusal {
     Refusal::new(S3ErrorCode::InvalidRequest, format!("{} takes no body.", operation.name()))
 }
 
-fn missing_length(name: &str) -> Refusal {
+/// 411 for the header `name`.
+pub(crate) fn missing_length(name: &str) -> Refusal {
     Refusal::new(S3ErrorCode::MissingContentLength, format!("You must provide the {name} HTTP header."))
 }
 
-fn read_length(headers: &HeaderMap, name: &HeaderName) -> Result<Option<u64>, Refusal> {
+/// The number in the header `name`, if it was sent.
+pub(crate) fn read_length(headers: &HeaderMap, name: &HeaderName) -> Result<Option<u64>, Refusal> {
     let Some(value) = headers.get(name) else { return Ok(None) };
     let digits = value.to_str().ok().filter(|text| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit()));
     match digits.and_then(|text| text.parse().ok()) {

@@ -6,7 +6,7 @@
 
 pub mod framing;
 pub mod operation;
-mod parameter;
+pub(crate) mod parameter;
 pub mod permitted;
 pub mod query;
 pub mod refusal;
@@ -118,6 +118,19 @@ impl Gate {
         Ok(AdmittedRequest { operation: row.operation, framing, mechanism, path, restated, claim })
     }
 
+    /// Check the PutObject that a verified form became. Its file has at most `length_max` bytes.
+    pub(crate) fn admit_form(&self, head: &request::Parts, mechanism: Mechanism, length_max: u64) -> Result<AdmittedRequest, Refusal> {
+        let path = Arc::new(read_target(&self.hosts, &head.uri, &head.headers)?.path);
+        check_head(head)?;
+        let row = find_row(&Method::PUT, Level::Object, &Query::default(), false, |_| false)?;
+        let mut restated = Restatement::default();
+        check_headers(row, &head.headers, &mut restated)?;
+        restated.keep_conditions(&head.headers);
+        restated.keep_texts(&head.headers, &HeaderMap::new());
+        let (framing, restated) = (Framing::Form { length_max }, Arc::new(restated));
+        Ok(AdmittedRequest { operation: row.operation, framing, mechanism, path, restated, claim: None })
+    }
+
     /// Verify the signature of what was admitted, if it is of version 2.
     pub async fn verify(&self, admitted: &AdmittedRequest) -> Result<(), Refusal> {
         let Some(claim) = &admitted.claim else { return Ok(()) };
@@ -163,7 +176,7 @@ fn check_head(head: &request::Parts) -> Result<(), Refusal> {
     const FORM: &[u8] = b"multipart/form-data";
     let is_form = |value: &HeaderValue| value.as_bytes().to_ascii_lowercase().windows(FORM.len()).any(|window| window == FORM);
     if head.method == Method::POST && head.headers.get_all(header::CONTENT_TYPE).iter().any(is_form) {
-        return Err(Refusal::new(S3ErrorCode::NotImplemented, "Uploads by POST form are not implemented. Use PUT."));
+        return Err(Refusal::new(S3ErrorCode::NotImplemented, "A form is implemented only as POST to a bucket, without a subresource."));
     }
     Ok(())
 }

@@ -13,7 +13,7 @@ use super::refusal::Refusal;
 const PARAMETERS_MAX: usize = 64;
 
 /// What signatures escape.
-const SIGNED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
+pub(crate) const SIGNED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
 
 /// Decoded names and values, in the order of the request.
 #[derive(Clone, Debug, Default)]

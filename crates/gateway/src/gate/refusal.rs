@@ -1,7 +1,7 @@
 //! A refusal: S3's code, a message that says what to do, and S3's XML for it.
 
 use http::{HeaderName, HeaderValue, StatusCode, header};
-use s3s::{Body, HttpResponse, S3ErrorCode};
+use s3s::{Body, HttpResponse, S3Error, S3ErrorCode};
 
 /// Why a request is not served.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -65,6 +65,13 @@ impl Refusal {
         }
         xml.push_str("</Error>");
         xml
+    }
+}
+
+impl From<S3Error> for Refusal {
+    /// With its code and message.
+    fn from(error: S3Error) -> Refusal {
+        Refusal::new(error.code().clone(), error.message().unwrap_or_default())
     }
 }
 

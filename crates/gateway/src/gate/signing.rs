@@ -20,7 +20,7 @@ use super::query::Query;
 use super::refusal::Refusal;
 use crate::identity::{Identity, UNKNOWN};
 
-const ALGORITHM: &str = "AWS4-HMAC-SHA256";
+pub(crate) const ALGORITHM: &str = "AWS4-HMAC-SHA256";
 const AMZ_DATE: HeaderName = HeaderName::from_static("x-amz-date");
 
 /// How far a request's date may lie from our clock.
@@ -55,6 +55,9 @@ const V2_SIGNED: [&str; 14] = [
 /// The mechanism that a request uses.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Mechanism {
+    /// In the fields of a POST form.
+    FormV4,
+    FormV2,
     HeaderV4,
     QueryV4,
     QueryV2,
@@ -64,7 +67,7 @@ impl Mechanism {
     /// Whether `name` is a parameter of the signature itself.
     pub fn is_parameter(self, name: &str) -> bool {
         match self {
-            Mechanism::HeaderV4 => false,
+            Mechanism::HeaderV4 | Mechanism::FormV4 | Mechanism::FormV2 => false,
             Mechanism::QueryV4 => V4_PARAMETERS.contains(&name),
             Mechanism::QueryV2 => V2_PARAMETERS.contains(&name),
         }
@@ -148,6 +151,7 @@ impl PresignedClaim {
 /// Judge the rules of `mechanism` at `now_ms` by our clock. A signature of version 2 is still to be verified.
 pub fn check(mechanism: Mechanism, request: &SignedRequest<'_>, region: &str, now_ms: u64) -> Result<Option<PresignedClaim>, Refusal> {
     match mechanism {
+        Mechanism::FormV4 | Mechanism::FormV2 => unreachable!("a head does not tell how a form is signed"),
         Mechanism::HeaderV4 => check_header_v4(request, region, now_ms).map(|()| None),
         Mechanism::QueryV4 => check_query_v4(request, region, now_ms).map(|()| None),
         Mechanism::QueryV2 => check_query_v2(request, now_ms).map(Some),
@@ -354,21 +358,21 @@ fn check_window(date: &str, date_ms: u64, now_ms: u64) -> Result<(), Refusal> {
 }
 
 /// `<access key>/<date>/<region>/<service>/aws4_request`
-struct Scope<'a> {
-    date: &'a str,
+pub(crate) struct Scope<'a> {
+    pub date: &'a str,
     region: &'a str,
     service: &'a str,
 }
 
 impl<'a> Scope<'a> {
-    fn parse(credential: &'a str) -> Option<Scope<'a>> {
+    pub fn parse(credential: &'a str) -> Option<Scope<'a>> {
         let mut parts = credential.split('/');
         let (_access_key, date, region, service, end) = (parts.next()?, parts.next()?, parts.next()?, parts.next()?, parts.next()?);
         let whole = parts.next().is_none() && end == "aws4_request" && date.len() == 8;
         whole.then_some(Scope { date, region, service })
     }
 
-    fn check(&self, region: &str) -> Result<(), String> {
+    pub fn check(&self, region: &str) -> Result<(), String> {
         if self.service != "s3" {
             return Err(format!("incorrect service '{}', this endpoint belongs to 's3'", self.service));
         }
@@ -392,7 +396,7 @@ fn parse_digits(text: &str) -> Option<u64> {
 }
 
 /// `20130524T000000Z` as milliseconds since 1970.
-fn parse_amz_date(text: &str) -> Option<u64> {
+pub(crate) fn parse_amz_date(text: &str) -> Option<u64> {
     let bytes = text.as_bytes();
     if bytes.len() != 16 || bytes[8] != b'T' || bytes[15] != b'Z' {
         return None;

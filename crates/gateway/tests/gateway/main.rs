@@ -8,6 +8,7 @@ mod cluster;
 mod edge;
 mod expiration;
 mod fidelity;
+mod forms;
 mod operations;
 mod slow_clients;
 mod stack;

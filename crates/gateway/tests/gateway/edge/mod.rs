@@ -397,7 +397,7 @@ fn what_is_not_built_never_reaches_an_operation() {
             (Request::bucket("POST", "bucket").header("content-type", "multipart/form-data; boundary=b"), "501 NotImplemented"),
             (
                 Request::bucket("POST", "bucket").auth(Auth::Anonymous).header("content-type", "multipart/form-data; boundary=b"),
-                "501 NotImplemented",
+                "400 MalformedPOSTRequest",
             ),
             (
                 put("key").tamper(Tamper { content_length: Some(None), ..Tamper::default() }).source(b"x".to_vec()),
@@ -592,7 +592,7 @@ async fn exchange(site: &Site, request: String, quiet_ms: u64) -> (String, bool)
 fn a_refused_body_is_never_asked_for_and_its_sender_sees_why() {
     block_on(async {
         let site = Site::start(Limits { linger: Duration::from_millis(500), ..Limits::default() }).await;
-        let form = "POST /bucket HTTP/1.1\r\nhost: h\r\ncontent-type: multipart/form-data; boundary=b\r\ncontent-length: 1073741824\r\n";
+        let form = "POST /bucket/k HTTP/1.1\r\nhost: h\r\ncontent-type: multipart/form-data; boundary=b\r\ncontent-length: 1073741824\r\n";
         let (answer, _) = exchange(&site, format!("{form}expect: 100-continue\r\n\r\n"), 100).await;
         assert!(answer.starts_with("HTTP/1.1 501 ") && answer.contains("connection: close"), "{answer}");
         let (answer, closed) = exchange(&site, format!("{form}\r\n{}", "x".repeat(1 << 20)), 2_000).await;
