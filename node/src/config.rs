@@ -124,8 +124,12 @@ pub struct S3 {
 pub struct ClusterFile {
     /// 32 hex digits, random, made once.
     pub id: String,
-    /// File with the cluster secret (64 hex digits), mode 0600, relative to this file.
+    /// File with the cluster secret (64 hex digits), mode 0600, relative to this file. During a change it has two, one on each line.
     pub secret_file: PathBuf,
+    /// File with the store secret, in the same form. Without it, the cluster secret is the store secret too, and must not change.
+    pub store_secret_file: Option<PathBuf>,
+    #[serde(default)]
+    pub encryption: Encryption,
     /// Scheme of the storage class STANDARD: `rs(k,m)` or `replicas(n)`.
     pub scheme: String,
     /// Accept a scheme that has no spare left after the widest failure domain is lost.
@@ -138,6 +142,16 @@ pub struct ClusterFile {
     #[serde(default = "default_region")]
     pub region: String,
     pub node: Vec<ClusterNode>,
+}
+
+/// Whether connections between nodes must have TLS.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Encryption {
+    /// Older releases may go without, until the node learns that all nodes are upgraded.
+    #[default]
+    Accept,
+    Require,
 }
 
 /// A node in the cluster's file.

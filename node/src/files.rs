@@ -1,7 +1,8 @@
 //! Files of the operator outside of drives: configuration, secrets, status. Secrets are written with mode 0600 and
 //! refused when others may read them.
 
-use node::config::{self, ClusterFile, Credentials, NodeFile};
+use node::config::{self, ClusterFile, Credentials, Encryption, NodeFile};
+use node::secrets::Secrets;
 use runtime::rpc::Secret;
 use runtime::tls::Pem;
 use std::fs::{self, File, OpenOptions};
@@ -41,15 +42,61 @@ pub fn read_secret_toml<T: serde::de::DeserializeOwned>(path: &Path) -> Result<T
         .map_err(|_| Error::Content { path: path.to_path_buf(), reason: "invalid TOML, or a key is missing or unknown".to_string() })
 }
 
-/// The cluster secret: 64 hex digits on one line.
-pub fn read_cluster_secret(path: &Path) -> Result<Secret, Error> {
-    check_private(path)?;
-    let content = |reason: &str| Error::Content { path: path.to_path_buf(), reason: reason.to_string() };
-    let bytes = hex::decode(read(path)?.trim()).map_err(|_| content("the cluster secret must be 64 hex digits"))?;
-    if bytes.len() != 32 {
-        return Err(content("the cluster secret must be 64 hex digits"));
+/// Where a cluster file says that the secrets are.
+pub struct SecretFiles {
+    pub cluster_file: PathBuf,
+    cluster: PathBuf,
+    /// That of the cluster secret, unless `store_secret_file` is set.
+    pub store: PathBuf,
+    encryption: Encryption,
+}
+
+impl SecretFiles {
+    fn of(cluster_file: &Path, file: &ClusterFile) -> SecretFiles {
+        SecretFiles {
+            cluster_file: cluster_file.to_path_buf(),
+            cluster: beside(cluster_file, &file.secret_file),
+            store: beside(cluster_file, file.store_secret_file.as_ref().unwrap_or(&file.secret_file)),
+            encryption: file.encryption,
+        }
     }
-    Ok(Secret(Arc::from(bytes)))
+
+    /// Reads the cluster file again. Fails if any of the files is a pipe, because reading that again would block.
+    pub fn named_by(cluster_file: &Path) -> Result<SecretFiles, Error> {
+        let check = |path: &Path| match path.is_file() {
+            true => Ok(()),
+            false => Err(Error::Read { path: path.to_path_buf(), reason: "it is missing, or not a regular file".to_string() }),
+        };
+        check(cluster_file)?;
+        let files = SecretFiles::of(cluster_file, &read_toml(cluster_file)?);
+        check(&files.cluster).and_then(|()| check(&files.store))?;
+        Ok(files)
+    }
+
+    /// Fails for two cluster secrets without a separate store secret: either might be meant.
+    pub fn read(&self) -> Result<Secrets, Error> {
+        let (cluster, second) = read_secrets(&self.cluster)?;
+        let (store, another) = if self.store == self.cluster { (cluster.clone(), second.clone()) } else { read_secrets(&self.store)? };
+        if another.is_some() {
+            let reason = "this file gives the store secret, so it must hold only one: copy the original secret to a file of its own, \
+                and name that as `store_secret_file` in the cluster file";
+            return Err(Error::Content { path: self.store.clone(), reason: reason.to_string() });
+        }
+        Ok(Secrets { cluster, second, store, encryption: self.encryption })
+    }
+}
+
+/// One or two lines of 64 hex digits.
+fn read_secrets(path: &Path) -> Result<(Secret, Option<Secret>), Error> {
+    check_private(path)?;
+    let parse = |line: &str| hex::decode(line).ok().filter(|bytes| bytes.len() == 32).map(|bytes| Secret(Arc::from(bytes)));
+    match read(path)?.split_whitespace().map(parse).collect::<Option<Vec<_>>>().as_deref() {
+        Some([first, rest @ ..]) if rest.len() <= 1 => Ok((first.clone(), rest.first().cloned())),
+        _ => {
+            let reason = "a secret must be 64 hex digits on a line of its own, and a file holds at most two".to_string();
+            Err(Error::Content { path: path.to_path_buf(), reason })
+        }
+    }
 }
 
 /// Read a certificate chain and its key, which must be private.
@@ -99,7 +146,8 @@ pub fn prints_to_journal() -> bool {
 pub struct NodeConfig {
     pub file: NodeFile,
     pub cluster: ClusterFile,
-    pub secret: Secret,
+    pub secrets: Secrets,
+    pub secret_files: SecretFiles,
     pub credentials: Credentials,
     pub drives: Vec<PathBuf>,
     /// The files of certificate chain and key. Only a node that runs reads them.
@@ -111,7 +159,8 @@ pub fn read_node_config(path: &Path) -> Result<NodeConfig, Error> {
     let file: NodeFile = read_toml(path)?;
     let cluster_path = beside(path, &file.cluster_file);
     let cluster: ClusterFile = read_toml(&cluster_path)?;
-    let secret = read_cluster_secret(&beside(&cluster_path, &cluster.secret_file))?;
+    let secret_files = SecretFiles::of(&cluster_path, &cluster);
+    let secrets = secret_files.read()?;
     let credentials = read_secret_toml(&beside(path, &file.s3.credentials_file))?;
     let drives = file.drives.iter().map(|drive| beside(path, drive)).collect();
     let tls = match (&file.s3.tls_certificate, &file.s3.tls_key) {
@@ -122,7 +171,7 @@ pub fn read_node_config(path: &Path) -> Result<NodeConfig, Error> {
             return Err(Error::Content { path: path.to_path_buf(), reason });
         }
     };
-    Ok(NodeConfig { file, cluster, secret, credentials, drives, tls })
+    Ok(NodeConfig { file, cluster, secrets, secret_files, credentials, drives, tls })
 }
 
 /// `relative` as seen from the folder of `file`.

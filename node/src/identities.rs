@@ -139,7 +139,7 @@ fn connect(config: &std::path::Path, changed: Option<&str>) -> Result<(Operator,
         )
         .into());
     }
-    Ok((Operator::new(&bootstrap, config.secret), own))
+    Ok((Operator::new(&bootstrap, config.secrets), own))
 }
 
 fn show(issued: &IssuedKeys, remark: &str) {

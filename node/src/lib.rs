@@ -13,6 +13,7 @@ pub mod raft_groups;
 pub mod recover;
 pub mod replacement;
 pub mod report;
+pub mod secrets;
 mod serving;
 pub mod settings;
 pub mod status;

@@ -7,6 +7,7 @@ mod certificate;
 mod files;
 mod identities;
 mod new_drive;
+mod secret_watch;
 mod tls_flags;
 mod up;
 
@@ -16,6 +17,7 @@ use node::operator::{Operator, line};
 use node::{drives, founding, recover, settings};
 use protocol::{DriveId, GroupId, NodeId, ReplicaId};
 use runtime::disk::Disk;
+use secret_watch::SecretWatch;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -63,7 +65,7 @@ enum Command {
         #[command(subcommand)]
         command: identities::Identity,
     },
-    /// Print a new random cluster secret, to store in the cluster's `secret_file`
+    /// Print a new random secret, for the cluster's `secret_file` or `store_secret_file`
     Secret,
     /// Show the health of a cluster or of `keepstone up`, and what to do about problems. Exits with 0 only if all is well
     Status {
@@ -221,17 +223,20 @@ async fn run_up(up: Up) -> Result<(), Failure> {
     let status_file = up.status_file.clone();
     let running = up.start().await?;
     print!("{}", running.banner);
-    run_until_stopped(running.node, running.certificate, status_file).await
+    run_until_stopped(running.node, running.certificate, None, status_file).await
 }
 
 async fn bootstrap(config: &Path) -> Result<(), Failure> {
     let config = files::read_node_config(config)?;
     // Checked only here, so that existing clusters with such a secret still start.
-    if files::is_guessable(&config.secret) {
-        return Err("the cluster secret is easy to guess: make one with `keepstone secret`, for all nodes of the new cluster".into());
+    if [&config.secrets.cluster, &config.secrets.store].into_iter().chain(&config.secrets.second).any(files::is_guessable) {
+        return Err(
+            "the cluster secret or the store secret is easy to guess: make one with `keepstone secret`, for all nodes of the new cluster"
+                .into(),
+        );
     }
     let bootstrap = settings::bootstrap(&config.cluster)?;
-    founding::permit(&line(&bootstrap.map, config.secret.clone()), NodeId(config.file.node), &bootstrap).await?;
+    founding::permit(&line(&bootstrap.map, &config.secrets), NodeId(config.file.node), &bootstrap).await?;
     for drive in &config.drives {
         files::create_folder(drive)?;
     }
@@ -302,7 +307,7 @@ fn recover_group(group: GroupId, wish: &recover::RecoveryRequest, apply: bool, p
 async fn operator(config: &Path) -> Result<Operator, Failure> {
     let config = files::read_node_config(config)?;
     let (configured, _) = settings::configured(&config.cluster)?;
-    Ok(Operator::find(&configured, config.secret, runtime::time::now() + FIND_WAIT).await)
+    Ok(Operator::find(&configured, config.secrets, runtime::time::now() + FIND_WAIT).await)
 }
 
 async fn group_status(config: &Path) -> Result<(), Failure> {
@@ -315,13 +320,13 @@ async fn status(config: Option<&Path>, data: &Path, json: bool) -> Result<(), Fa
     let until = |wait| runtime::time::now() + wait;
     let overview = match config {
         None => {
-            let (running, secret) = up::running_on(data)?;
-            Operator::find(&running, secret, until(FIND_WAIT)).await.overview(until(ANSWER_WAIT)).await
+            let (running, secrets) = up::running_on(data)?;
+            Operator::find(&running, secrets, until(FIND_WAIT)).await.overview(until(ANSWER_WAIT)).await
         }
         Some(config) => {
             let config = files::read_node_config(config)?;
             let (configured, faults) = settings::configured(&config.cluster)?;
-            let operator = Operator::find(&configured, config.secret, until(FIND_WAIT)).await;
+            let operator = Operator::find(&configured, config.secrets, until(FIND_WAIT)).await;
             let mut overview = operator.overview(until(ANSWER_WAIT)).await;
             // The file may have been edited since its node began.
             let differences = operator.founded().differences(&configured);
@@ -340,7 +345,7 @@ async fn status(config: Option<&Path>, data: &Path, json: bool) -> Result<(), Fa
 async fn shared_settings(config: &Path) -> Result<(), Failure> {
     let config = files::read_node_config(config)?;
     let (configured, faults) = settings::configured(&config.cluster)?;
-    let operator = Operator::find(&configured, config.secret, runtime::time::now() + FIND_WAIT).await;
+    let operator = Operator::find(&configured, config.secrets, runtime::time::now() + FIND_WAIT).await;
     let founded = operator.founding(runtime::time::now() + ANSWER_WAIT).await?;
     println!("id = \"{}\"", founded.map.cluster);
     println!("region = \"{}\"", founded.region);
@@ -397,7 +402,7 @@ async fn run_node(config: &Path, status_file: Option<PathBuf>) -> Result<(), Fai
     let scheme = if certificate.is_some() { "https" } else { "http" };
     let settings = settings::Settings {
         node,
-        secret: config.secret.clone(),
+        secrets: config.secrets.clone(),
         configured: cluster,
         faults,
         listens: settings::ListenPolicy::Always,
@@ -422,6 +427,7 @@ async fn run_node(config: &Path, status_file: Option<PathBuf>) -> Result<(), Fai
     let told = running.metrics_address();
     told.into_iter().for_each(tell_metrics);
     println!("node {node} runs; waiting for a quorum of the root group");
+    let mut secrets = SecretWatch { cluster_file: config.secret_files.cluster_file.clone(), in_use: config.secrets.clone() };
     let waiting = async {
         let endpoint = running.ready().await.map_err(|error| format!("{error}; see `[s3]` in the node's configuration file"))?;
         println!("node {node} serves S3 at {scheme}://{endpoint}");
@@ -434,15 +440,27 @@ async fn run_node(config: &Path, status_file: Option<PathBuf>) -> Result<(), Fai
     runtime::select! {
         stopped = runtime::process::stop_requested() => { stopped?; return shut_down(running).await; }
         served = waiting => served?,
+        () = secrets.run(&running) => {}
     }
-    run_until_stopped(running, certificate, status_file).await
+    run_until_stopped(running, certificate, Some(secrets), status_file).await
 }
 
-async fn run_until_stopped(node: node::Node, certificate: Option<CertificateFiles>, status_file: Option<PathBuf>) -> Result<(), Failure> {
+async fn run_until_stopped(
+    node: node::Node,
+    certificate: Option<CertificateFiles>,
+    secrets: Option<SecretWatch>,
+    status_file: Option<PathBuf>,
+) -> Result<(), Failure> {
     // Not a task: a slow file system must not hold up a thread that serves requests.
     let reloading = async {
         match certificate {
             Some(certificate) => certificate.watch().await,
+            None => std::future::pending().await,
+        }
+    };
+    let following = async {
+        match secrets {
+            Some(mut secrets) => secrets.run(&node).await,
             None => std::future::pending().await,
         }
     };
@@ -461,6 +479,7 @@ async fn run_until_stopped(node: node::Node, certificate: Option<CertificateFile
         stopped = runtime::process::stop_requested() => stopped?,
         () = status => {}
         () = reloading => {}
+        () = following => {}
     }
     shut_down(node).await
 }

@@ -6,6 +6,7 @@ use crate::metrics::{self, ListenerState};
 use crate::overview::ClusterView;
 use crate::replacement::{self, DriveReplacer};
 use crate::report::Reporter;
+use crate::secrets::Secrets;
 use crate::serving::{HeldBytes, Readiness, S3Endpoint, WRITER_TRY, serve_s3};
 use crate::settings::{Bootstrap, ListenPolicy, Settings};
 use crate::{founding_note, operator, raft_groups};
@@ -77,6 +78,7 @@ impl Node {
         }
         let standing = standing(&settings, &mounted, given).await?;
         let rpc = Rpc::new(rpc_settings(&settings, standing.founding())?);
+        settings.secrets.apply(&rpc);
         let mut tasks = Vec::new();
         let listens_early = !matches!(standing, FoundingState::Founded(_));
         if listens_early {
@@ -195,7 +197,7 @@ impl Node {
             rpc: rpc.clone(),
         };
         tasks.push(task::spawn(replacer.run()));
-        let secret_keys = gateway::secret_keys::SecretKeys::new(&settings.secret, map.cluster);
+        let secret_keys = gateway::secret_keys::SecretKeys::new(&settings.secrets.store, map.cluster);
         tasks.push(task::spawn(confirm(placement.clone(), founded, mounted)));
         tasks.push(task::spawn(serve_s3(
             settings.gateway,
@@ -222,6 +224,11 @@ impl Node {
     /// The cluster's region, once S3 is served. It comes from the bootstrap record, not from this node's configuration.
     pub fn region(&self) -> Option<String> {
         self.ready.borrow().as_ref()?.as_ref().ok().map(|served| served.region.clone())
+    }
+
+    /// Accepts these cluster secrets from now on, and closes connections under any other. The store secret stays as it was.
+    pub fn trust(&self, secrets: &Secrets) {
+        secrets.apply(&self.rpc);
     }
 
     /// The node's current report.
@@ -351,7 +358,7 @@ fn rpc_settings(settings: &Settings, founding: &Bootstrap) -> Result<rpc::Settin
     let mut peers = addresses(&founding.map, &settings.configured);
     let listed = settings.configured.map.node(settings.node).map(|node| node.address);
     let listen = peers.remove(&settings.node).or(listed).ok_or(Error::NotListed(settings.node))?;
-    Ok(rpc::Settings { node: settings.node, cluster: founding.map.cluster, secret: settings.secret.clone(), listen, peers })
+    Ok(rpc::Settings { node: settings.node, cluster: founding.map.cluster, secret: settings.secrets.cluster.clone(), listen, peers })
 }
 
 async fn listen(rpc: &Rpc, listens: ListenPolicy) -> Result<Option<Task<()>>, Error> {
@@ -381,7 +388,7 @@ async fn renew(settings: &Settings, drives: &[DriveFolder]) {
         return;
     }
     let configured = &settings.configured;
-    let rpc = operator::line(&configured.map, settings.secret.clone());
+    let rpc = operator::line(&configured.map, &settings.secrets);
     let others: Vec<NodeId> = configured.map.nodes.iter().map(|node| node.id).filter(|node| *node != settings.node).collect();
     for _ in 0..RENEWALS {
         let heard = founding::ask(&rpc, &others, time::now() + WRITER_TRY).await;

@@ -8,13 +8,14 @@ pub use identities::{IdentityList, IssuedKeys};
 use crate::founding::{self, FoundingAnswer, FoundingState};
 use crate::overview::{ClusterView, Overview};
 use crate::raft_groups::presumed;
+use crate::secrets::Secrets;
 use crate::settings::Bootstrap;
 use consensus::client::GroupView;
 use consensus::{Members, ReplicaPlace};
 use gateway::secret_keys::SecretKeys;
 use placement::{Error, Group, Replacement};
 use protocol::{ClusterMap, DriveId, GroupId, NodeId, ROOT, ReplicaId};
-use runtime::rpc::{self, Rpc, Secret};
+use runtime::rpc::{self, Rpc};
 use runtime::time::Instant;
 use std::collections::BTreeSet;
 use std::fmt;
@@ -50,38 +51,40 @@ pub struct ClusterStatus {
 }
 
 /// An RPC endpoint from which an operator's command calls the nodes of `map`.
-pub fn line(map: &ClusterMap, secret: Secret) -> Rpc {
-    Rpc::new(rpc::Settings {
+pub fn line(map: &ClusterMap, secrets: &Secrets) -> Rpc {
+    let rpc = Rpc::new(rpc::Settings {
         node: NodeId(IDS + runtime::entropy::u64() % IDS),
         cluster: map.cluster,
-        secret,
+        secret: secrets.cluster.clone(),
         // It is never listened to.
         listen: SocketAddr::from(([0, 0, 0, 0], 0)),
         peers: map.nodes.iter().map(|node| (node.id, node.address)).collect(),
-    })
+    });
+    secrets.apply(&rpc);
+    rpc
 }
 
 impl Operator {
     /// Connects with the bootstrap record that a node returns by `deadline`, or else with `configured`.
-    pub async fn find(configured: &Bootstrap, secret: Secret, deadline: Instant) -> Operator {
+    pub async fn find(configured: &Bootstrap, secrets: Secrets, deadline: Instant) -> Operator {
         let nodes: Vec<NodeId> = configured.map.nodes.iter().map(|node| node.id).collect();
-        let heard = founding::ask(&line(&configured.map, secret.clone()), &nodes, deadline).await;
+        let heard = founding::ask(&line(&configured.map, &secrets), &nodes, deadline).await;
         let founded = heard.into_values().find_map(|heard| match heard {
             FoundingAnswer::Said(FoundingState::Founded(founding)) => Some(founding),
             _ => None,
         });
-        let Some(mut founded) = founded else { return Operator::new(configured, secret) };
+        let Some(mut founded) = founded else { return Operator::new(configured, secrets) };
         for node in &mut founded.map.nodes {
             node.address = configured.map.node(node.id).map_or(node.address, |listed| listed.address);
         }
-        Operator::new(&founded, secret)
+        Operator::new(&founded, secrets)
     }
 
     /// Connects to the cluster that `bootstrap` describes.
-    pub fn new(bootstrap: &Bootstrap, secret: Secret) -> Operator {
+    pub fn new(bootstrap: &Bootstrap, secrets: Secrets) -> Operator {
         let map = bootstrap.map.clone();
-        let secret_keys = SecretKeys::new(&secret, map.cluster);
-        let rpc = line(&map, secret);
+        let secret_keys = SecretKeys::new(&secrets.store, map.cluster);
+        let rpc = line(&map, &secrets);
         let groups = consensus::Client::new(rpc.clone(), crate::raft_groups::groups(bootstrap));
         let placement = placement::Client::new(rpc.clone(), groups.clone());
         let partitions = bootstrap.partitions.clone();

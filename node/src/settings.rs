@@ -2,9 +2,9 @@
 
 use crate::config::{ClusterFile, MetricsAddress};
 use crate::drives::OpenFolder;
+use crate::secrets::Secrets;
 use consensus::StateMachine;
 use protocol::{ClusterId, ClusterMap, Drive, DriveId, DriveState, GroupId, Node, NodeId, Scheme};
-use runtime::rpc::Secret;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -43,8 +43,7 @@ pub enum ListenPolicy {
 #[derive(Clone)]
 pub struct Settings {
     pub node: NodeId,
-    /// Proves membership to other nodes.
-    pub secret: Secret,
+    pub secrets: Secrets,
     /// The content of the cluster file. It bootstraps a new cluster; later only its addresses are used.
     pub configured: Bootstrap,
     /// Invalid parts of the cluster file. They prevent a bootstrap; an existing cluster ignores them.
@@ -181,6 +180,8 @@ mod tests {
         ClusterFile {
             id: "00112233445566778899aabbccddeeff".to_string(),
             secret_file: "s".into(),
+            store_secret_file: None,
+            encryption: Default::default(),
             scheme: "rs(4,2)".to_string(),
             best_effort: true,
             partitions: 4,

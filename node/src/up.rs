@@ -6,6 +6,7 @@ use crate::tls_flags::{self, TlsFlags};
 use ::node::config::{Credentials, MetricsAddress};
 use ::node::drives::{self, DriveFolder, OpenFolder, RefusedDrive};
 use ::node::node::{self, Node};
+use ::node::secrets::Secrets;
 use ::node::settings::{self, ListenPolicy, Settings};
 use clap::Args;
 use protocol::{ClusterId, ClusterMap, Drive, DriveId, DriveState, GroupId, NodeId, Scheme};
@@ -100,22 +101,23 @@ struct Identity {
 }
 
 impl Identity {
-    fn proved(&self) -> Result<(ClusterId, Secret), Error> {
+    fn proved(&self) -> Result<(ClusterId, Secrets), Error> {
         let mut secret = [0; 32];
         hex::decode_to_slice(&self.secret, &mut secret)
             .map_err(|_| Error::Credentials("cluster.toml: the secret must be 64 hex digits".to_string()))?;
-        Ok((settings::cluster_id(&self.id)?, Secret(Arc::from(&secret[..]))))
+        // Only loopback is used, and a command may meet the process of an older release.
+        Ok((settings::cluster_id(&self.id)?, Secrets::undivided(Secret(Arc::from(&secret[..])), ::node::config::Encryption::Accept)))
     }
 }
 
 /// The address and secret needed to reach the `keepstone up` that runs on `data`.
-pub fn running_on(data: &Path) -> Result<(placement::Bootstrap, Secret), Error> {
+pub fn running_on(data: &Path) -> Result<(placement::Bootstrap, Secrets), Error> {
     let identity = data.join("cluster.toml");
     if !files::exists(&identity) {
         return Err(Error::NotRunning { data: data.to_path_buf(), why: "the folder has no cluster.toml" });
     }
     let identity: Identity = files::read_secret_toml(&identity)?;
-    let (cluster, secret) = identity.proved()?;
+    let (cluster, secrets) = identity.proved()?;
     let not_running = |why| Error::NotRunning { data: data.to_path_buf(), why };
     let left = files::read_line(&data.join(ADDRESS)).unwrap_or_default();
     let (address, folder) = left.split_once(' ').ok_or(not_running("the folder has no address file"))?;
@@ -123,7 +125,7 @@ pub fn running_on(data: &Path) -> Result<(placement::Bootstrap, Secret), Error> 
         return Err(not_running("the folder is a copy, and its address file belongs to the original"));
     }
     let address = address.parse().map_err(|_| not_running("its address file is invalid"))?;
-    Ok((bootstrap(cluster, address, &folders_of(data), &identity.region), secret))
+    Ok((bootstrap(cluster, address, &folders_of(data), &identity.region), secrets))
 }
 
 /// Records in `data` how `keepstone status` reaches this process.
@@ -155,7 +157,7 @@ impl Up {
         let identity = self.identity()?;
         let credentials = self.credentials()?;
         let certificate = self.tls.certificate(&self.data, self.listen)?;
-        let (cluster, secret) = identity.proved()?;
+        let (cluster, secrets) = identity.proved()?;
         let paths = folders_of(&self.data);
         let bootstrap = bootstrap(cluster, ANY_PORT, &paths, &identity.region);
         let first_start = paths.iter().all(|path| !files::exists(path)) || is_unused(&paths);
@@ -173,7 +175,7 @@ impl Up {
         gateway.tls = certificate.as_ref().map(CertificateFiles::acceptor);
         let settings = Settings {
             node: THIS,
-            secret,
+            secrets,
             configured: bootstrap.clone(),
             faults: Vec::new(),
             // To `keepstone status`.

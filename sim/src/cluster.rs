@@ -6,6 +6,7 @@ use jepsen_like::s3::{Client, Credentials};
 use node::config::{ClusterFile, ClusterNode};
 use node::drives::{self, DriveFolder, OpenFolder, RefusedDrive};
 use node::operator::Operator;
+use node::secrets::Secrets;
 use node::{Node, settings};
 use protocol::{DriveId, NodeId};
 use rand::Rng;
@@ -98,7 +99,7 @@ impl Cluster {
             seats.push(seat.clone());
             let settings = settings::Settings {
                 node: node.id,
-                secret: cluster_secret(),
+                secrets: secrets(),
                 configured: bootstrap.clone(),
                 faults: Vec::new(),
                 listens: settings::ListenPolicy::Always,
@@ -166,12 +167,12 @@ impl Cluster {
 
     /// An operator of the cluster as bootstrapped. Call it on the operator's machine.
     pub fn operator(&self) -> Operator {
-        Operator::new(&self.bootstrap, cluster_secret())
+        Operator::new(&self.bootstrap, secrets())
     }
 
     /// A line to its nodes, as of an operator; to be called as above.
     pub fn line(&self) -> Rpc {
-        node::operator::line(&self.bootstrap.map, cluster_secret())
+        node::operator::line(&self.bootstrap.map, &secrets())
     }
 
     /// An S3 client of one node's gateway.
@@ -260,8 +261,8 @@ fn lock(seat: &Mutex<MachineState>) -> MutexGuard<'_, MachineState> {
     seat.lock().expect("nothing panics under this lock")
 }
 
-fn cluster_secret() -> Secret {
-    Secret(Arc::from(&b"the secret of a simulated cluster"[..]))
+fn secrets() -> Secrets {
+    Secrets::undivided(Secret(Arc::from(&b"the secret of a simulated cluster"[..])), node::config::Encryption::Require)
 }
 
 /// Address of the `index`-th node: 10.1.0.(index + 1).
@@ -279,6 +280,8 @@ fn file(shape: &Shape, knobs: &Knobs) -> ClusterFile {
     ClusterFile {
         id: "5eed5eed5eed5eed5eed5eed5eed5eed".to_string(),
         secret_file: "unused".into(),
+        store_secret_file: None,
+        encryption: Default::default(),
         scheme: shape.scheme.to_string(),
         best_effort: true,
         partitions: knobs.partitions,

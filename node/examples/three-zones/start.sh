@@ -30,11 +30,15 @@ make_cluster() {
   mkdir -p "$data"
   (umask 077
    random_hex 32 > "$data/cluster.secret"
+   random_hex 32 > "$data/store.secret"
    printf 'access_key = "%s"\nsecret_key = "%s"\n' "KS$(random_hex 8)" "$(random_hex 20)" > "$data/credentials.toml")
   cat > "$data/cluster.toml" <<EOT
 # The same file on every node.
 id = "$(random_hex 16)"
 secret_file = "cluster.secret"
+# S3 secret keys and encrypted objects depend on this one: keep a copy, and never change it.
+store_secret_file = "store.secret"
+encryption = "require"
 scheme = "rs(4,2)"
 # Over three zones rs(4,2) has no spare drive left while a zone is out: taken knowingly, and shown.
 best_effort = true

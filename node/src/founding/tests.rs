@@ -15,6 +15,8 @@ fn founding(nodes: u64) -> Bootstrap {
     let file = ClusterFile {
         id: "00112233445566778899aabbccddeeff".to_string(),
         secret_file: "s".into(),
+        store_secret_file: None,
+        encryption: Default::default(),
         scheme: "rs(4,2)".to_string(),
         best_effort: true,
         partitions: 4,

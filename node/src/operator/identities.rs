@@ -1,4 +1,4 @@
-//! The operator's commands for S3 identities. They need the cluster secret, from which every secret key is derived. So they reveal nothing
+//! The operator's commands for S3 identities. They need the store secret, from which every secret key is derived. So they reveal nothing
 //! that the operator could not compute.
 
 use super::Operator;

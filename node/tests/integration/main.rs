@@ -18,6 +18,7 @@ mod recover;
 mod released;
 mod replace;
 mod s3;
+mod secret_change;
 mod secrets;
 mod server;
 mod slow_slots;

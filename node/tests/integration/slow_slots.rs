@@ -30,7 +30,7 @@ fn settings() -> Settings {
     let node = protocol::Node { id: THIS, zone: "here".into(), rack: "here".into(), address, drives: (0..6).map(drive).collect() };
     Settings {
         node: THIS,
-        secret: Secret(Arc::from(&b"secret"[..])),
+        secrets: node::secrets::Secrets::undivided(Secret(Arc::from(&b"secret"[..])), Default::default()),
         configured: placement::Bootstrap {
             map: ClusterMap { cluster: CLUSTER, version: 1, nodes: vec![node] },
             partitions: (1..=4).map(GroupId).collect(),

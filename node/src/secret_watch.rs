@@ -1,0 +1,55 @@
+//! Follows the secret files while a node runs.
+//!
+//! Always holds: files that give another store secret are not applied, and the log says so while they stay.
+
+use crate::files::{self, Error};
+use node::Node;
+use node::secrets::Secrets;
+use runtime::time::{self, Instant};
+use std::path::PathBuf;
+use std::time::Duration;
+
+const RELOAD_EVERY: Duration = Duration::from_secs(2);
+/// How often the same problem is logged.
+const REPEAT_EVERY: Duration = Duration::from_secs(600);
+
+pub struct SecretWatch {
+    /// Read anew each time, because it names the secret files.
+    pub cluster_file: PathBuf,
+    pub in_use: Secrets,
+}
+
+impl SecretWatch {
+    /// Never returns. Reads files without yielding, so it must not run on a thread that serves requests.
+    pub async fn run(&mut self, node: &Node) {
+        let mut logged: Option<(String, Instant)> = None;
+        loop {
+            time::sleep(RELOAD_EVERY).await;
+            match self.reload(node).map_err(|error| error.to_string()) {
+                Ok(()) => logged = None,
+                Err(problem) if logged.as_ref().is_some_and(|(last, at)| *last == problem && time::since(*at) < REPEAT_EVERY) => {}
+                Err(problem) => {
+                    tracing::error!("{problem}; the previous secrets stay in use until this node stops");
+                    logged = Some((problem, time::now()));
+                }
+            }
+        }
+    }
+
+    fn reload(&mut self, node: &Node) -> Result<(), Error> {
+        let paths = files::SecretFiles::named_by(&self.cluster_file)?;
+        let found = paths.read()?;
+        if found.store != self.in_use.store {
+            let reason = "this would change the store secret, and end all identities and encrypted objects: put the former content back \
+                (docs/tls.md says how to change the cluster secret alone)";
+            return Err(Error::Content { path: paths.store, reason: reason.to_string() });
+        }
+        if found != self.in_use {
+            node.trust(&found);
+            let accepted = if found.second.is_some() { "two cluster secrets" } else { "one cluster secret" };
+            eprintln!("keepstone: the secret files changed: this node now accepts {accepted}");
+            self.in_use = found;
+        }
+        Ok(())
+    }
+}
