@@ -54,6 +54,7 @@ pub fn of_metadata(error: metadata::Error) -> S3Error {
         Locked => s3_error!(AccessDenied, "Access Denied because object protected by object lock."),
         LockNotEnabled => s3_error!(InvalidRequest, "Bucket is missing Object Lock Configuration"),
         LockNeedsVersioning => s3_error!(InvalidBucketState, "A bucket with an Object Lock configuration must have versioning enabled."),
+        NeedsOrigin => s3_error!(ServiceUnavailable, "The bucket's notifications have just changed. Please try again."),
         NeedsTime => s3_error!(ServiceUnavailable, "Object lock needs the cluster's time, which cannot be read now. Please try again."),
         TimeInDoubt => s3_error!(
             ServiceUnavailable,

@@ -104,6 +104,7 @@ pub struct Commit {
 fn is_for_good(error: &Error) -> bool {
     match error {
         Error::NotOpen | Error::Closed | Error::Precondition | Error::NoSuchKey | Error::NoSuchUpload | Error::Settled => true,
+        Error::NeedsOrigin => true,
         Error::Changed | Error::LockNotEnabled | Error::NeedsTime | Error::TimeInDoubt | Error::MustEncrypt | Error::OlderRelease => true,
         Error::Unknown(_) => runtime::planted("blobs-of-an-unknown-commit-deleted"),
         _ => false,

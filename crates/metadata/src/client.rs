@@ -4,6 +4,7 @@
 //! write is uncertain only after [`Error::Unknown`] or a dropped future.
 
 mod amend;
+mod events;
 mod uploads;
 
 use bytes::Bytes;

@@ -75,6 +75,10 @@ pub enum Command {
     SetAcl { bucket: BucketId, key: String, version: Option<VersionId>, acl: access::Acl },
     /// Change the lock of the current version, or of the one that is named. [`crate::TaggedVersion`]
     SetLock { bucket: BucketId, key: String, version: Option<VersionId>, change: LockChange },
+    /// Set which changes become events; no rules: none. `()`
+    SetEventRules { bucket: BucketId, attempt: u64, rules: crate::events::EventRules },
+    /// Remove the events for `target` up to a revision, a page at most. `()`
+    RemoveEvents { target: String, through: Revision },
 }
 
 impl Command {
@@ -83,6 +87,7 @@ impl Command {
         match self {
             _ if prefixed::has_prefix(encoded) => THIRD,
             Command::SetProtection { .. } | Command::SetAcl { .. } | Command::SetLock { .. } => THIRD,
+            Command::SetEventRules { .. } | Command::RemoveEvents { .. } => THIRD,
             Command::DiscardUploads { .. } => SECOND,
             _ => 1,
         }
@@ -130,6 +135,10 @@ pub enum Query {
     Ahead { bucket: BucketId, at: Vec<u8>, now_ms: u64 },
     /// What is stored from `from` on, with `blobs_max` blobs or hardly more. [`crate::StoredPage`]
     Stored { from: StoredPosition, blobs_max: u32 },
+    /// [`crate::events::Backlog`]
+    Backlog,
+    /// A page of the oldest events for `target`. `Vec<Event>`
+    Events { target: String },
 }
 
 /// What a partition answers to commands and queries alike.

@@ -73,6 +73,9 @@ pub enum Error {
     /// Not applied: the partition does not run the command version that this needs.
     #[error("a replica of the partition runs an older release")]
     OlderRelease,
+    /// Send the command again with [`crate::Terms::origin`].
+    #[error("the command needs its origin")]
+    NeedsOrigin,
 }
 
 /// The reply of every release to a command that it does not know.

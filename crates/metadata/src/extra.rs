@@ -54,6 +54,8 @@ pub struct Terms {
     pub time: Option<Time>,
     /// The caller asked to bypass Governance retention, and may.
     pub bypass: bool,
+    /// Without it, a change in a bucket with event rules fails with [`crate::Error::NeedsOrigin`].
+    pub origin: Option<Box<crate::events::Origin>>,
 }
 
 /// What a permission decision saw of the version that a command names, or else of the current one. If that has changed, the command fails

@@ -15,6 +15,10 @@ pub const BUCKETS: u8 = b'b';
 pub const COMPLETED: u8 = b'c';
 /// Completed uploads by revision, oldest first.
 pub const COMPLETIONS: u8 = b'd';
+/// Events that wait for delivery, by target and revision.
+pub const EVENTS: u8 = b'e';
+/// Event rules of buckets.
+pub const EVENT_RULES: u8 = b'f';
 /// The garbage queue, by revision.
 pub const GARBAGE: u8 = b'g';
 /// What buckets demand of new versions: object lock and encryption.
@@ -27,6 +31,8 @@ pub const NULLS: u8 = b'n';
 pub const OBJECTS: u8 = b'o';
 /// Parts, by upload and number.
 pub const PARTS: u8 = b'p';
+/// The row that counts events.
+pub const BACKLOG: u8 = b'q';
 /// The counters row.
 pub const COUNTERS: u8 = b'r';
 /// Numbers of the parts that a completed upload did not name, by upload.
@@ -142,6 +148,26 @@ pub fn garbage(id: GarbageId) -> Vec<u8> {
 pub fn garbage_of(row: &[u8]) -> Option<GarbageId> {
     let (revision, ordinal) = row.strip_prefix(&[GARBAGE])?.split_last_chunk::<1>()?;
     Some(GarbageId { revision: Revision(u64::from_be_bytes(revision.try_into().ok()?)), ordinal: ordinal[0] })
+}
+
+/// The event rules of a bucket's incarnation.
+pub fn event_rules(bucket: BucketId) -> Vec<u8> {
+    numbered(EVENT_RULES, &bucket.0.to_be_bytes())
+}
+
+/// The event of a revision. No target's name has a byte 0.
+pub fn event(target: &str, revision: Revision) -> Vec<u8> {
+    [&[EVENTS], target.as_bytes(), &[0], &revision.0.to_be_bytes()].concat()
+}
+
+/// The events for `target` up to a revision, oldest first.
+pub fn events(target: &str, through: Revision) -> Range<Vec<u8>> {
+    event(target, Revision(0))..successor(&event(target, through))
+}
+
+/// The one row that counts events.
+pub fn backlog() -> Vec<u8> {
+    vec![BACKLOG]
 }
 
 /// The floor of a writer.

@@ -8,6 +8,7 @@ mod bucket;
 pub mod client;
 pub mod commands;
 mod error;
+pub mod events;
 mod extra;
 mod garbage;
 mod guard;

@@ -18,6 +18,7 @@ use serde::Serialize;
 use crate::answers::{self, WithExtra};
 use crate::commands::{self, Command, Query, Reply, THIRD};
 use crate::error::{UNKNOWN_COMMAND, malformed};
+use crate::events::{self, EventKind};
 use crate::listing::WORK_BYTES;
 use crate::rows::{Read, skip_revisions};
 use crate::{
@@ -36,7 +37,7 @@ impl StateMachine for Partition {
 
     fn apply(&self, rows: &mut RowsMut<'_>, encoded: &[u8]) -> Vec<u8> {
         // The text is fixed: replies are part of what replicas must agree on.
-        let Some((terms, command)) = commands::decode(encoded) else { return unknown(rows) };
+        let Some((mut terms, command)) = commands::decode(encoded) else { return unknown(rows) };
         if command.version(encoded) > rows.version().max(1) {
             // The same reply as from replicas whose release lacks this command.
             return unknown(rows);
@@ -44,6 +45,7 @@ impl StateMachine for Partition {
         if let Err(error) = guard::check(rows, &terms, &command) {
             return applied::<()>(rows, Err(error));
         }
+        let origin = terms.origin.take();
         match command {
             Command::OpenBucket { bucket, attempt, share } => {
                 let result = bucket::open(rows, bucket, attempt, share);
@@ -58,15 +60,20 @@ impl StateMachine for Partition {
                 if result == Ok(true) {
                     lifecycle::forget(rows, bucket);
                     protection::forget(rows, bucket);
+                    events::forget_rules(rows, bucket);
                 }
                 applied(rows, result.map(|_| ()))
             }
             Command::Put { bucket, key, record, conditions } => {
-                let result = object::put(rows, bucket, &key, record, &conditions, terms);
+                let put = |rows: &mut RowsMut<'_>| object::put(rows, bucket, &key, record, &conditions, terms);
+                let result = events::noting(rows, (bucket, &key, origin.as_deref()), put, |_| (EventKind::Put, None));
                 applied(rows, result)
             }
             Command::Delete { bucket, key, version, conditions, modified_ms } => {
-                let result = object::delete(rows, bucket, &key, &Deletion { version, conditions, modified_ms }, &terms);
+                let kind = |is_marker| if is_marker && version.is_none() { EventKind::DeletedBehindMarker } else { EventKind::Deleted };
+                let delete =
+                    |rows: &mut RowsMut<'_>| object::delete(rows, bucket, &key, &Deletion { version, conditions, modified_ms }, &terms);
+                let result = events::noting(rows, (bucket, &key, origin.as_deref()), delete, |done| (kind(done.marker), done.version));
                 applied(rows, result)
             }
             Command::CreateUpload { bucket, key, upload, headers, tags, checksum, created_ms } => {
@@ -80,7 +87,8 @@ impl StateMachine for Partition {
             }
             Command::CompleteUpload { bucket, key, upload, parts, conditions, checksum, modified_ms } => {
                 let completion = Completion { parts, conditions, checksum, modified_ms };
-                let result = upload::complete(rows, bucket, &key, upload, completion, terms.time);
+                let complete = |rows: &mut RowsMut<'_>| upload::complete(rows, bucket, &key, upload, completion, terms.time);
+                let result = events::noting(rows, (bucket, &key, origin.as_deref()), complete, |_| (EventKind::Completed, None));
                 applied(rows, result)
             }
             Command::AbortUpload { bucket, key, upload } => {
@@ -101,7 +109,8 @@ impl StateMachine for Partition {
                 applied(rows, result)
             }
             Command::SetTags { bucket, key, version, tags } => {
-                let result = tags::set(rows, bucket, &key, version, tags);
+                let set = |rows: &mut RowsMut<'_>| tags::set(rows, bucket, &key, version, tags);
+                let result = events::noting(rows, (bucket, &key, origin.as_deref()), set, |_| (EventKind::TagsPut, version));
                 applied(rows, result)
             }
             Command::SetLifecycle { bucket, attempt, lifecycle } => {
@@ -114,6 +123,7 @@ impl StateMachine for Partition {
             }
             Command::Expire { bucket, from, at, now_ms } => {
                 let result = lifecycle::expire(rows, bucket, &from, &at, now_ms);
+                let result = result.and_then(|step| events::note_expired(rows, bucket, &step.gone, now_ms).map(|()| step));
                 applied(rows, result)
             }
             Command::DiscardUploads { bucket, attempt, max } => {
@@ -125,11 +135,20 @@ impl StateMachine for Partition {
                 applied(rows, result)
             }
             Command::SetAcl { bucket, key, version, acl } => {
-                let result = amend::acl(rows, bucket, &key, version, acl);
+                let set = |rows: &mut RowsMut<'_>| amend::acl(rows, bucket, &key, version, acl);
+                let result = events::noting(rows, (bucket, &key, origin.as_deref()), set, |_| (EventKind::AclPut, version));
                 applied(rows, result)
             }
             Command::SetLock { bucket, key, version, change } => {
                 let result = amend::lock(rows, bucket, &key, version, change, &terms);
+                applied(rows, result)
+            }
+            Command::SetEventRules { bucket, attempt, rules } => {
+                let result = events::set_rules(rows, bucket, attempt, &rules);
+                applied(rows, result)
+            }
+            Command::RemoveEvents { target, through } => {
+                let result = events::queue::remove(rows, &target, through);
                 applied(rows, result)
             }
         }
@@ -165,6 +184,8 @@ impl StateMachine for Partition {
             Query::Lifecycles { after } => answered(rows, lifecycle::list(rows, after)),
             Query::Ahead { bucket, at, now_ms } => answered(rows, lifecycle::ahead(rows, bucket, &at, now_ms)),
             Query::Stored { from, blobs_max } => answered(rows, stored::list(rows, &from, blobs_max)),
+            Query::Backlog => answered(rows, events::queue::backlog(rows)),
+            Query::Events { target } => answered(rows, events::queue::page(rows, &target)),
         }
     }
 }

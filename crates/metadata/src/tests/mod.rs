@@ -1,6 +1,7 @@
 //! Tests of the state machine over rows in memory.
 
 mod claims;
+mod events;
 mod golden;
 mod lifecycle;
 mod listings;

@@ -1,0 +1,88 @@
+//! The queues of a partition's events, one for each target, in the order of their revisions.
+//!
+//! Always holds: the [`Backlog`] row counts exactly the event rows. A queue grows only while it is smaller than the room that is still free.
+//! So a dead target takes at most half of the room, and leaves the rest to the others.
+
+use std::collections::BTreeMap;
+
+use consensus::RowsMut;
+use protocol::{Revision, wire};
+use serde::{Deserialize, Serialize};
+
+use super::event::Event;
+use crate::rows::{Read, decode, write};
+use crate::{Error, keys};
+
+/// Room for all queues of a partition. These limits decide what commands write: changing one needs a new command version.
+const ROOM_BYTES: u64 = 128 << 20;
+/// What a queue may hold however full the others are.
+const GRANTED_BYTES: u64 = 1 << 20;
+const EVENTS_MAX: u64 = 100_000;
+/// Most events that one query shows and one command removes.
+const PAGE_MAX: usize = 256;
+
+/// The events that wait in a partition.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct Backlog {
+    /// By target. An empty queue has no entry.
+    pub queues: BTreeMap<String, QueueSize>,
+    /// Events that ever found their queue full.
+    pub dropped: u64,
+}
+
+/// The size of one queue.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct QueueSize {
+    pub events: u64,
+    /// Of the rows' values.
+    pub bytes: u64,
+}
+
+pub(crate) fn backlog(rows: &impl Read) -> Result<Backlog, Error> {
+    Ok(rows.row(&keys::backlog())?.unwrap_or_default())
+}
+
+/// Queue the event, or count it as dropped.
+pub(super) fn push(rows: &mut RowsMut<'_>, target: &str, event: &Event) -> Result<(), Error> {
+    let mut backlog = backlog(rows)?;
+    let free_bytes = ROOM_BYTES.saturating_sub(backlog.queues.values().map(|queue| queue.bytes).sum());
+    let queue = backlog.queues.entry(target.to_owned()).or_default();
+    if queue.events < EVENTS_MAX && queue.bytes < free_bytes.max(GRANTED_BYTES) {
+        let value = wire::encode(event);
+        queue.events += 1;
+        queue.bytes += value.len() as u64;
+        rows.put(&keys::event(target, event.revision), &value);
+    } else {
+        backlog.dropped += 1;
+    }
+    write(rows, &keys::backlog(), &backlog);
+    Ok(())
+}
+
+/// The oldest events for `target`.
+pub(crate) fn page(rows: &impl Read, target: &str) -> Result<Vec<Event>, Error> {
+    let (all, mut events) = (keys::events(target, Revision(u64::MAX)), Vec::new());
+    rows.visit(&all.start, &all.end, &mut |key, value| {
+        events.push(decode(key, value));
+        events.len() < PAGE_MAX
+    });
+    events.into_iter().collect()
+}
+
+/// Remove the events for `target` up to revision `through`, a page at most. Revisions only rise, so a late repeat removes nothing.
+pub(crate) fn remove(rows: &mut RowsMut<'_>, target: &str, through: Revision) -> Result<(), Error> {
+    let mut backlog = backlog(rows)?;
+    let Some(queue) = backlog.queues.get_mut(target) else { return Ok(()) };
+    let (range, mut done) = (keys::events(target, through), Vec::new());
+    rows.visit(&range.start, &range.end, &mut |key, value| {
+        done.push((key.to_vec(), value.len() as u64));
+        done.len() < PAGE_MAX
+    });
+    for (key, bytes) in done {
+        rows.remove(&key);
+        *queue = QueueSize { events: queue.events.saturating_sub(1), bytes: queue.bytes.saturating_sub(bytes) };
+    }
+    backlog.queues.retain(|_, queue| queue.events > 0);
+    write(rows, &keys::backlog(), &backlog);
+    Ok(())
+}
