@@ -8,6 +8,7 @@ mod files;
 mod identities;
 mod new_drive;
 mod secret_watch;
+mod store_flags;
 mod tls_flags;
 mod up;
 

@@ -97,6 +97,11 @@ impl Operator {
         &self.founded
     }
 
+    /// The client of the root group.
+    pub fn placement(&self) -> &placement::Client {
+        &self.placement
+    }
+
     /// Whether the cluster is well.
     pub async fn overview(&self, deadline: Instant) -> Overview {
         self.view.overview(deadline).await

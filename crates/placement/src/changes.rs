@@ -54,6 +54,10 @@ pub enum Change {
         access_key: String,
         identity: Option<Identity>,
     },
+    /// The directory was edited. This and the next are sent only at level 2, when no watcher runs a release that lacks them.
+    Directory,
+    /// The level rose, or permissions were confirmed.
+    Standing,
 }
 
 /// One answer to a watcher.
@@ -268,8 +272,8 @@ impl StateMachine for WatchedMachine {
     }
 }
 
-/// The current value of the row that `command` changed; `None` if that row is not watched. Only the bootstrap changes more than one watched
-/// row.
+/// The current value of the row that `command` changed; `None` if that row is not watched. A bucket's change stands for its access
+/// row too, and an identity's for the directory.
 fn changed(rows: &RowsMut<'_>, command: &[u8]) -> Option<Change> {
     let volume = |id: VolumeId| volumes::find_mut(rows, id).map(Change::Volume);
     match wire::decode::<Command>(command).ok()? {
@@ -285,6 +289,9 @@ fn changed(rows: &RowsMut<'_>, command: &[u8]) -> Option<Change> {
         | Command::FinishSetVersioning { name, .. }
         | Command::BeginSetLifecycle { name, .. }
         | Command::FinishSetLifecycle { name, .. }
+        | Command::BeginBucket { name, .. }
+        | Command::SetBucketAccess { name, .. }
+        | Command::FinishSpreading { name, .. }
         | Command::TakeOverBucket { name, .. } => {
             let bucket = buckets::find_mut(rows, &name);
             Some(Change::Bucket { name, bucket })
@@ -298,6 +305,9 @@ fn changed(rows: &RowsMut<'_>, command: &[u8]) -> Option<Change> {
         | Command::ReopenVolume { volume: id, .. }
         | Command::VolumeReopened { volume: id, .. } => volume(id),
         Command::BeginWork { .. } => None,
+        Command::EnterSecondLevel | Command::ConfirmPermissions => Some(Change::Standing),
+        Command::Edit(_) => Some(Change::Directory),
+        Command::InBucket { command, .. } => changed(rows, &command),
         Command::BeginReplace { group, .. }
         | Command::FinishReplace { group, .. }
         | Command::AbandonReplace { group, .. }
@@ -308,6 +318,7 @@ fn changed(rows: &RowsMut<'_>, command: &[u8]) -> Option<Change> {
         Command::CreateIdentity { access_key, .. }
         | Command::RotateIdentity { access_key, .. }
         | Command::SetIdentityEnabled { access_key, .. }
+        | Command::IssueKey { access_key, .. }
         | Command::RemoveIdentity { access_key } => {
             let identity = identities::find(rows, &access_key);
             Some(Change::Identity { access_key, identity })
@@ -514,6 +525,7 @@ mod tests {
                 for (_, change) in news.changes.expect("it saw every one") {
                     let (key, value) = match change {
                         Change::Bootstrap => unreachable!("it is founded"),
+                        Change::Directory | Change::Standing => unreachable!("it stays at level 1"),
                         Change::Bucket { name, bucket } => {
                             (format!("bucket/{name}").into_bytes(), bucket.map(|bucket| wire::encode(&bucket)))
                         }

@@ -2,30 +2,36 @@
 //!
 //! Bucket commands go straight to the root group, with a session. Volume requests go to the leader's [`Service`](crate::Service). Caches
 //! are bounded, and [`Client::watch`] keeps them fresh. While the root is unreachable, stale entries are served. That is safe, because
-//! every action based on them is fenced.
+//! every action based on them is fenced. Identities and permissions are the exception: they expire.
 
 mod bucket_settings;
+mod bucket_views;
 mod caches;
+mod dated;
 mod groups;
 mod healing;
 mod identities;
+mod levels;
+mod mirror;
+mod owners;
 mod roster;
 mod session;
 mod watching;
 
 use crate::cache::CacheLookup;
-use crate::commands::{Command, Query, Reply, applied, applied_somehow, decoded, unexpected};
+use crate::commands::{Answer, Command, Query, Reply, applied, applied_somehow, decoded, unexpected};
 use crate::leader::{HEARTBEAT, LeaderClient, LeaderReply, LeaderRequest, error_of};
 use crate::{Bootstrap, Bucket, BucketState, Error, Health, Heartbeat};
 use bytes::Bytes;
 use caches::{Caches, OfferedVolumes, is_later};
-use protocol::{ClusterMap, DriveId, Epoch, NodeId, ROOT, SlotIndex, Versioning, Volume, VolumeId, WriterId, limits, wire};
+use protocol::{BucketId, ClusterMap, DriveId, Epoch, NodeId, ROOT, SlotIndex, Versioning, Volume, VolumeId, WriterId, limits, wire};
 use runtime::rpc::{Class, Rpc};
 use runtime::sync::{Receiver, Sender, channel};
 use runtime::task::Task;
 use runtime::time::{Instant, now, sleep};
 use session::Sessions;
 use std::collections::BTreeMap;
+use std::sync::atomic::AtomicU32;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
@@ -58,6 +64,8 @@ const PAUSE: Duration = Duration::from_millis(50);
 #[derive(Clone)]
 pub struct Client {
     inner: Arc<Inner>,
+    /// See [`Client::bound_to`].
+    bound: Option<BucketId>,
 }
 
 struct Inner {
@@ -66,6 +74,8 @@ struct Inner {
     sessions: Sessions,
     caches: Mutex<Caches>,
     loads: identities::Loads,
+    loading: runtime::sync::Mutex<mirror::Loading>,
+    level: AtomicU32,
     reports: Sender<LeaderRequest>,
     _reporter: Task<()>,
 }
@@ -78,7 +88,8 @@ impl Client {
         let _reporter = runtime::task::spawn(send_reports(leader.clone(), queue));
         let sessions = Sessions::default();
         let (caches, loads) = (Mutex::new(Caches::new()), identities::Loads::default());
-        Client { inner: Arc::new(Inner { groups, leader, sessions, caches, loads, reports, _reporter }) }
+        let (loading, level) = (runtime::sync::Mutex::default(), AtomicU32::new(1));
+        Client { inner: Arc::new(Inner { groups, leader, sessions, caches, loads, loading, level, reports, _reporter }), bound: None }
     }
 
     /// A writer id for this start of a gateway. Retries until `deadline`; an id whose reply is lost is burned.
@@ -442,13 +453,20 @@ impl Client {
     /// Propose with a session, so that a retry is applied once and a late duplicate never. What was certainly not
     /// applied is proposed again, as another command, until `deadline`.
     async fn command(&self, command: Command, deadline: Instant) -> Result<(u64, Reply), Error> {
+        let command = match self.bound.filter(|_| command.named_bucket().is_some() && self.level() >= 2) {
+            Some(id) => Command::InBucket { id, command: wire::encode(&command) },
+            None => command,
+        };
         let bytes = Bytes::from(wire::encode(&command));
         loop {
             let turn = self.inner.sessions.begin(async || self.open_writer(deadline).await).await?;
             let answer = self.inner.groups.propose(ROOT, Some(turn.session()), bytes.clone(), deadline).await.map_err(error_of);
             drop(turn);
             match answer.and_then(|answer| applied(&answer)) {
-                Ok(answer) => return Ok(answer),
+                Ok((revision, reply)) => {
+                    self.caches().views.raise_floor(revision);
+                    return Ok((revision, reply));
+                }
                 Err(error @ (Error::Unavailable(_) | Error::Busy)) => pause(deadline, error).await?,
                 Err(error) => return Err(error),
             }
@@ -457,13 +475,25 @@ impl Client {
 
     /// A linearizable query. Returns the revision that it saw, and the reply.
     async fn query(&self, query: Query, deadline: Instant) -> Result<(u64, Reply), Error> {
+        let Answer { revision, result } = self.answer(query, deadline).await?;
+        Ok((revision, result?))
+    }
+
+    /// A query that came with level 2. No reply means that an older release answered, so the cluster was at level 1 at that revision.
+    async fn query_if_known(&self, query: Query, deadline: Instant) -> Result<(u64, Option<Reply>), Error> {
+        let may_be_older = self.level() < 2;
+        match self.answer(query, deadline).await? {
+            Answer { revision, result: Err(Error::Malformed(_)) } if may_be_older => Ok((revision, None)),
+            Answer { revision, result } => Ok((revision, Some(result?))),
+        }
+    }
+
+    async fn answer(&self, query: Query, deadline: Instant) -> Result<Answer, Error> {
         let bytes = Bytes::from(wire::encode(&query));
         loop {
-            let answer = self.inner.groups.read(ROOT, bytes.clone(), deadline).await.map_err(error_of);
-            match answer.and_then(|answer| decoded(&answer)) {
-                Ok(answer) => return Ok(answer),
-                Err(error @ (Error::Unavailable(_) | Error::Unknown(_) | Error::Busy)) => pause(deadline, error).await?,
-                Err(error) => return Err(error),
+            match self.inner.groups.read(ROOT, bytes.clone(), deadline).await {
+                Ok(answer) => return wire::decode(&answer).map_err(|error| Error::Malformed(error.to_string())),
+                Err(error) => pause(deadline, error_of(error)).await?,
             }
         }
     }

@@ -3,16 +3,23 @@
 //! They are encoded by [`protocol::wire`]. Variants are only appended, never removed or moved: a log written by an older build must keep
 //! its meaning.
 
+use crate::bucket_access::{AccessPart, BucketAccess};
+use crate::directory::{Standing, StoredRow, Writes};
 use crate::rows::{Group, Identity, NewDrive, Plan, SALT_BYTES, Tags, Work};
 use crate::{Bootstrap, Bucket, BucketLifecycle, Error};
+use access::AccountId;
 use consensus::Members;
-use protocol::{DriveId, Epoch, GroupId, Lifecycle, NodeId, ReplicaId, Scheme, SlotPlace, Versioning, Volume, VolumeId, WriterId, wire};
+use protocol::{
+    BucketId, DriveId, Epoch, GroupId, Lifecycle, NodeId, ReplicaId, Scheme, SlotPlace, Versioning, Volume, VolumeId, WriterId, wire,
+};
 use serde::{Deserialize, Serialize};
 
 /// From this version on there is work on volumes, drives can be replaced, and no volume is made on a lost drive.
 pub const SECOND: u32 = 2;
 /// From this version on sealed volumes can take blobs again.
 pub const THIRD: u32 = 3;
+/// From this version on the cluster can enter level 2, which has the directory and the access rows of buckets.
+pub const FOURTH: u32 = 4;
 
 /// What changes the root group's state.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -82,6 +89,22 @@ pub enum Command {
     ReopenVolume { volume: VolumeId, epoch: Epoch },
     /// Building to Open, if the volume is still at `epoch`: all its slots are open under it.
     VolumeReopened { volume: VolumeId, epoch: Epoch },
+    /// Enter level 2, for good. All identities become roots of the first account.
+    EnterSecondLevel,
+    /// An operator has checked the permissions after a group recovery.
+    ConfirmPermissions,
+    /// Change the directory. `StaleAttempt` if it changed since it was read.
+    Edit(Writes),
+    /// `CreateIdentity` and `Edit` at once. It takes the place of the former at level 2.
+    IssueKey { access_key: String, name: String, salt: [u8; SALT_BYTES], writes: Writes },
+    /// `BeginCreateBucket` for an account, with the bucket's first settings.
+    BeginBucket { name: String, owner: AccountId, created_ms: u64, settings: Box<BucketAccess> },
+    /// Replace one setting of the live bucket `id`.
+    SetBucketAccess { name: String, id: BucketId, part: AccessPart },
+    /// Every partition has the bucket's settings, for the current attempt only.
+    FinishSpreading { name: String, attempt: u64 },
+    /// An encoded command that [names a bucket](Command::named_bucket), if that is still the bucket `id`.
+    InBucket { id: BucketId, command: Vec<u8> },
 }
 
 impl Command {
@@ -90,7 +113,26 @@ impl Command {
         match self {
             Command::BeginWork { .. } | Command::FinishWork { .. } | Command::AbandonWork { .. } | Command::ReplaceDrive { .. } => SECOND,
             Command::ReopenVolume { .. } | Command::VolumeReopened { .. } => THIRD,
+            Command::EnterSecondLevel
+            | Command::ConfirmPermissions
+            | Command::Edit(_)
+            | Command::IssueKey { .. }
+            | Command::BeginBucket { .. }
+            | Command::SetBucketAccess { .. }
+            | Command::FinishSpreading { .. }
+            | Command::InBucket { .. } => FOURTH,
             _ => 1,
+        }
+    }
+
+    /// The bucket that this command changes, if it knows that bucket by its name alone.
+    pub fn named_bucket(&self) -> Option<&str> {
+        match self {
+            Command::BeginDeleteBucket { name }
+            | Command::BeginSetVersioning { name, .. }
+            | Command::BeginSetLifecycle { name, .. }
+            | Command::SetBucketTags { name, .. } => Some(name),
+            _ => None,
         }
     }
 }
@@ -148,6 +190,20 @@ pub enum Query {
     },
     /// Drives that were added after bootstrap.
     NewDrives,
+    /// The cluster's level.
+    Standing,
+    /// The keys and revisions of the directory's rows, unless it was last edited at `known`.
+    DirectoryIndex {
+        known: Option<u64>,
+    },
+    /// Rows of the directory: those of the first keys, up to about 512 KiB.
+    DirectoryRows {
+        keys: Vec<String>,
+    },
+    /// A bucket that exists and its settings, read atomically.
+    BucketAccess {
+        name: String,
+    },
 }
 
 /// The result of a successful command or query.
@@ -179,6 +235,10 @@ pub enum Reply {
     VolumeAndWork(Volume, Option<Work>),
     NewDrive(NewDrive),
     NewDrives(Vec<NewDrive>),
+    Standing(Standing),
+    DirectoryIndex(Standing, Option<Vec<(String, u64)>>),
+    DirectoryRows(Vec<Option<StoredRow>>),
+    BucketAccess(Box<(Bucket, BucketAccess, Standing)>),
 }
 
 /// The volumes that may still change by writing, and how many there are of each kind.

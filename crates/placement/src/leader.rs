@@ -22,6 +22,8 @@ pub(crate) const HEARTBEAT: Method = Method(0x0301);
 pub(crate) const ASK: Method = Method(0x0302);
 /// A [`WatchRequest`]: answered by the leader alone, and only when there is news or [`HOLD`] is over.
 pub(crate) const WATCH: Method = Method(0x0303);
+/// Asks any node for the highest level that it knows. Older releases answer that they have no such method.
+pub(crate) const KNOWN_LEVEL: Method = Method(0x0304);
 
 /// The longest that a watcher is kept without news.
 pub(crate) const HOLD: Duration = Duration::from_secs(10);
@@ -169,6 +171,7 @@ pub(crate) enum LeaderReply {
     LastCopies(Vec<(SlotIndex, SlotPlace)>),
     /// Volumes, and for what each waits.
     Waits(Vec<(VolumeId, String)>),
+    KnownLevel(u32),
 }
 
 /// Why a request was refused.

@@ -1,14 +1,18 @@
 #![doc = include_str!("../README.md")]
 
+pub mod accounts;
 pub mod allocator;
+mod bucket_access;
 mod cache;
 pub mod changes;
 pub mod client;
 pub mod commands;
+pub mod directory;
 pub mod durability;
 mod error;
 mod heartbeat;
 mod leader;
+pub mod level;
 mod move_choice;
 pub mod open_volumes;
 pub mod replicas;
@@ -18,10 +22,13 @@ pub mod scheme_choice;
 pub mod service;
 pub mod watch;
 
+pub use accounts::{Account, Holder};
 pub use allocator::Allocator;
+pub use bucket_access::{AccessPart, BucketAccess, BucketView, refusals};
 pub use changes::Changes;
 pub use client::Client;
 pub use client::IDENTITY_AGE_MAX;
+pub use directory::{Directory, Edit, Row};
 pub use durability::{Durability, default_scheme, describe, durability};
 pub use error::Error;
 pub use heartbeat::{DriveHealth, Health, Heartbeat, REFOUNDED_MAX, TO_BE_REPLACED_MAX};

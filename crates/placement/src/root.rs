@@ -8,13 +8,15 @@ pub mod drives;
 pub mod groups;
 pub mod identities;
 pub mod map;
+pub(crate) mod owners;
+mod tables;
 pub mod time;
 pub mod volumes;
 pub mod writers;
 
-use crate::commands::{Answer, Command, Query, Reply, THIRD};
-use crate::{Bootstrap, Error};
-use buckets::settings;
+use crate::commands::{Answer, Command, FOURTH, Query, Reply};
+use crate::{Bootstrap, BucketAccess, Error};
+use buckets::{access_row, settings};
 use bytes::Bytes;
 use consensus::{Rows, RowsMut, StateMachine};
 use protocol::wire;
@@ -60,7 +62,7 @@ pub(crate) enum Verdict {
 
 impl StateMachine for Root {
     fn version(&self) -> u32 {
-        THIRD
+        FOURTH
     }
 
     fn apply(&self, rows: &mut RowsMut<'_>, command: &[u8]) -> Vec<u8> {
@@ -92,6 +94,8 @@ impl StateMachine for Root {
         rows.put(COUNTERS, &wire::encode(&counters));
         groups::doubt(rows);
         drives::skip(rows);
+        // A lost command may have withdrawn a right. Also below level 2: the command that raised the level may be among the lost.
+        tables::set_standing(rows, |standing| standing.unconfirmed = true);
     }
 
     fn query(&self, rows: &Rows<'_>, query: &[u8]) -> Vec<u8> {
@@ -113,6 +117,10 @@ impl StateMachine for Root {
             Ok(Query::Works) => Ok(works::query(rows)),
             Ok(Query::VolumeAndWork { volume }) => works::query_volume(rows, volume),
             Ok(Query::NewDrives) => Ok(drives::query(rows)),
+            Ok(Query::Standing) => Ok(Reply::Standing(tables::query_standing(rows))),
+            Ok(Query::DirectoryIndex { known }) => Ok(tables::query_index(rows, known)),
+            Ok(Query::DirectoryRows { keys }) => Ok(tables::query_rows(rows, &keys)),
+            Ok(Query::BucketAccess { name }) => access_row::query(rows, &name),
             Err(error) => Err(Error::Malformed(error.to_string())),
         };
         wire::encode(&Answer { revision: counters.revision, result })
@@ -123,7 +131,9 @@ fn apply_command(rows: &mut RowsMut<'_>, counters: &mut Counters, command: Comma
     match command {
         Command::Bootstrap(bootstrap) => apply_bootstrap(rows, &bootstrap),
         Command::OpenWriter => Ok(writers::open(counters)),
-        Command::BeginCreateBucket { name, owner, created_ms } => buckets::begin_create(rows, counters, name, owner, created_ms),
+        Command::BeginCreateBucket { name, owner, created_ms } => {
+            buckets::begin_create(rows, counters, name, owner, created_ms, &BucketAccess::default())
+        }
         Command::FinishCreateBucket { name, attempt } => buckets::finish_create(rows, &name, attempt),
         Command::BeginDeleteBucket { name } => buckets::begin_delete(rows, counters, &name),
         Command::FinishDeleteBucket { name, attempt, removed } => buckets::finish_delete(rows, counters, &name, attempt, removed),
@@ -142,10 +152,11 @@ fn apply_command(rows: &mut RowsMut<'_>, counters: &mut Counters, command: Comma
         Command::SetBucketTags { name, tags } => settings::set_tags(rows, &name, &tags),
         Command::BeginSetLifecycle { name, lifecycle } => settings::begin_set_lifecycle(rows, counters, &name, lifecycle),
         Command::FinishSetLifecycle { name, attempt } => settings::finish_set_lifecycle(rows, &name, attempt),
+        Command::CreateIdentity { .. } if tables::check_level(rows).is_ok() => Err(Error::Refused(owners::NEEDS_AN_OWNER.into())),
         Command::CreateIdentity { access_key, name, salt } => identities::create(rows, access_key, name, salt),
         Command::RotateIdentity { access_key, salt } => identities::rotate(rows, &access_key, salt),
         Command::SetIdentityEnabled { access_key, enabled } => identities::set_enabled(rows, &access_key, enabled),
-        Command::RemoveIdentity { access_key } => identities::remove(rows, &access_key),
+        Command::RemoveIdentity { access_key } => owners::remove_key(rows, counters, &access_key),
         Command::TakeOverBucket { name, attempt } => buckets::take_over(rows, counters, &name, attempt),
         Command::BeginWork { volume, epoch, plan } => works::begin(rows, counters, volume, epoch, plan),
         Command::FinishWork { volume, attempt } => works::finish(rows, counters, volume, attempt),
@@ -153,6 +164,19 @@ fn apply_command(rows: &mut RowsMut<'_>, counters: &mut Counters, command: Comma
         Command::ReplaceDrive { drive } => drives::replace(rows, drive),
         Command::ReopenVolume { volume, epoch } => volumes::reopen(rows, counters, volume, epoch),
         Command::VolumeReopened { volume, epoch } => volumes::open(rows, volume, epoch),
+        Command::EnterSecondLevel => Ok(owners::enter_second_level(rows, counters)),
+        Command::ConfirmPermissions => owners::confirm(rows),
+        Command::Edit(writes) => owners::edit(rows, counters, writes),
+        Command::IssueKey { access_key, name, salt, writes } => owners::issue_key(rows, counters, access_key, name, salt, writes),
+        Command::BeginBucket { name, owner, created_ms, settings } => access_row::begin(rows, counters, name, owner, created_ms, &settings),
+        Command::SetBucketAccess { name, id, part } => access_row::set(rows, counters, &name, id, part),
+        Command::FinishSpreading { name, attempt } => access_row::finish_spreading(rows, &name, attempt),
+        Command::InBucket { id, command } => {
+            let malformed = || Error::Malformed("this command names no bucket".into());
+            let command: Command = wire::decode(&command).map_err(|_| malformed())?;
+            buckets::of_incarnation(rows, command.named_bucket().ok_or_else(malformed)?, id)?;
+            apply_command(rows, counters, command)
+        }
     }
 }
 

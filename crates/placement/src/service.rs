@@ -7,6 +7,7 @@
 mod healing;
 mod last_copies;
 mod pushing;
+mod raising;
 mod reopening;
 mod replacing;
 mod requests;
@@ -191,6 +192,7 @@ impl Service {
             runtime::task::spawn(work(root_leader.clone())),
             runtime::task::spawn(replace_lost(root_leader.clone())),
             runtime::task::spawn(heal(root_leader.clone())),
+            runtime::task::spawn(raising::raise_level(root_leader.clone(), rpc)),
         ];
         Service { _root_leader: root_leader, _work: work }
     }

@@ -3,13 +3,14 @@
 //! Always holds: an entry is covered only if the client has received, or will receive, every change after the entry's revision. The answer
 //! to a query may arrive after later changes were pushed. Such an entry expires by age, as it would without a watch.
 
+use super::dated::{Dated, DatedCache};
 use super::roster::Roster;
-use super::{AGE_MAX, BUCKETS_MAX, REPORT_EVERY, REPORTS_MAX, VOLUMES_MAX};
+use super::{AGE_MAX, BUCKETS_MAX, PATIENCE, REPORT_EVERY, REPORTS_MAX, VOLUMES_MAX};
 use crate::cache::{Cache, CacheLookup};
 use crate::changes::{Change, ChangeBatch};
 use crate::root::volumes::FIRST;
 use crate::rows::Identity;
-use crate::{Bucket, BucketState};
+use crate::{Bucket, BucketState, BucketView, Directory};
 use protocol::{ClusterMap, DriveId, NodeId, Volume, VolumeId, VolumeState};
 use runtime::time::{Instant, now};
 use std::sync::Arc;
@@ -17,6 +18,10 @@ use std::time::Duration;
 
 /// A watch that is silent for this long is no longer live. Longer than the leader holds an idle request.
 const LIVE: Duration = Duration::from_secs(13);
+/// The wait for a root that the watch hears from, where older permissions would have to do otherwise.
+const PATIENCE_LIVE: Duration = Duration::from_secs(2);
+/// The name of the only entry of [`Caches::directory`].
+pub(super) const DIRECTORY: &str = "";
 
 pub(super) struct Caches {
     /// A random id of this client, for the simulator.
@@ -26,6 +31,8 @@ pub(super) struct Caches {
     volumes: Cache<VolumeId, Arc<Volume>>,
     /// All identities, if they were asked for.
     roster: Option<Roster>,
+    pub views: DatedCache<BucketView>,
+    pub directory: DatedCache<Arc<Directory>>,
     pub handed: OfferedVolumes,
     /// What was reported lately, with its epoch and reason left out.
     reported: Cache<(Option<NodeId>, Option<VolumeId>), ()>,
@@ -51,6 +58,8 @@ impl Caches {
             buckets: Cache::new(BUCKETS_MAX, AGE_MAX),
             volumes: Cache::new(VOLUMES_MAX, AGE_MAX),
             roster: None,
+            views: DatedCache::new(),
+            directory: DatedCache::new(),
             handed: OfferedVolumes::default(),
             reported: Cache::new(REPORTS_MAX * 4, REPORT_EVERY),
             revision: None,
@@ -81,14 +90,18 @@ impl Caches {
                 self.map.doubt(news.revision);
                 self.buckets.doubt(news.revision);
                 self.volumes.doubt(news.revision);
+                self.views.all_changed(news.revision);
+                self.directory.all_changed(news.revision);
                 self.roster.iter_mut().for_each(|roster| roster.doubt(news.revision));
             }
             Some(changes) => changes.iter().for_each(|(revision, change)| self.take(*revision, change, now)),
         }
         self.revision = Some(news.revision);
         self.heard = (!news.more).then_some(now);
-        if let Some(roster) = self.roster.as_mut().filter(|_| !news.more) {
-            roster.confirm(asked);
+        if !news.more {
+            self.roster.iter_mut().for_each(|roster| roster.confirm(asked));
+            self.views.catch_up(asked);
+            self.directory.catch_up(asked);
         }
     }
 
@@ -96,9 +109,18 @@ impl Caches {
         match change {
             Change::Bootstrap => self.map.doubt(revision),
             Change::Bucket { bucket: Some(bucket), .. } if bucket.state == BucketState::Live => {
+                self.views.changed(&bucket.name, revision);
                 self.buckets.renew(&bucket.name, Arc::new(bucket.clone()), now, revision);
             }
-            Change::Bucket { name, .. } => self.buckets.forget(name),
+            Change::Bucket { name, .. } => {
+                self.views.raise_floor(revision);
+                self.forget_bucket(name);
+            }
+            Change::Directory => self.directory.all_changed(revision),
+            Change::Standing => {
+                self.views.all_changed(revision);
+                self.directory.all_changed(revision);
+            }
             Change::Volume(volume) => {
                 if volume.state == VolumeState::Sealed {
                     self.handed.volumes.retain(|handed| handed.id != volume.id);
@@ -106,6 +128,7 @@ impl Caches {
                 self.volumes.renew(&volume.id, Arc::new(volume.clone()), now, revision);
             }
             Change::Identity { access_key, identity } => {
+                self.directory.all_changed(revision);
                 self.roster.iter_mut().for_each(|roster| roster.take(revision, access_key, identity.as_ref()));
             }
             Change::LostDrive(drive) => {
@@ -146,7 +169,7 @@ impl Caches {
             let covered = self.is_covered(revision);
             self.buckets.put(bucket.name.clone(), bucket.clone(), now(), revision, covered);
         } else {
-            self.buckets.forget(&bucket.name);
+            self.forget_bucket(&bucket.name);
         }
     }
 
@@ -157,11 +180,31 @@ impl Caches {
     /// The bucket that is cached is certainly not the present one.
     pub fn forget_bucket(&mut self, name: &str) {
         self.buckets.forget(name);
+        self.views.forget(name);
     }
 
     /// The bucket may have changed: fetch it next time. The cached row still serves if the root is unreachable.
     pub fn doubt_bucket(&mut self, name: &str) {
         self.buckets.doubt_one(name);
+        self.views.doubt(name);
+    }
+
+    /// The view of a bucket, marked as outdated if it has expired.
+    pub fn view(&self, name: &str) -> Option<Dated<BucketView>> {
+        let now = now();
+        let mut known = self.views.get(name, now, self.is_live(now))?;
+        known.value.outdated |= known.is_expired;
+        Some(known)
+    }
+
+    pub fn directory(&self) -> Option<Dated<Arc<Directory>>> {
+        let now = now();
+        self.directory.get(DIRECTORY, now, self.is_live(now))
+    }
+
+    /// Until when to wait for a view or the directory, if an older one is cached.
+    pub fn patience(&self, deadline: Instant) -> Instant {
+        deadline.min(now() + if self.is_live(now()) { PATIENCE_LIVE } else { PATIENCE })
     }
 
     pub fn volume(&self, volume: VolumeId) -> CacheLookup<Arc<Volume>> {

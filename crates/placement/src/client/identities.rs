@@ -2,9 +2,12 @@
 
 use super::{Client, PAUSE, patience};
 use crate::Error;
+use crate::accounts::Holder;
 use crate::cache::CacheLookup;
 use crate::commands::{Command, Query, Reply, applied_somehow, unexpected};
+use crate::root::owners::NEEDS_AN_OWNER;
 use crate::rows::{Identity, SALT_BYTES};
+use access::AccountId;
 use runtime::sync::Mutex;
 use runtime::time::{Instant, now, timeout_at};
 
@@ -12,7 +15,8 @@ use runtime::time::{Instant, now, timeout_at};
 pub(super) type Loads = Mutex<Option<(Instant, Result<(), Error>)>>;
 
 impl Client {
-    /// Create an identity. The caller draws `access_key` and `salt` at random. Idempotent.
+    /// Create an identity that may do everything in the first account, at any level.
+    /// The caller draws `access_key` and `salt` at random. Idempotent.
     pub async fn create_identity(
         &self,
         access_key: &str,
@@ -20,8 +24,15 @@ impl Client {
         salt: [u8; SALT_BYTES],
         deadline: Instant,
     ) -> Result<Identity, Error> {
-        let command = Command::CreateIdentity { access_key: access_key.to_owned(), name: name.to_owned(), salt };
-        identity_of(self.command(command, deadline).await?.1)
+        if self.level() < 2 {
+            let command = Command::CreateIdentity { access_key: access_key.to_owned(), name: name.to_owned(), salt };
+            match self.command(command, deadline).await {
+                Err(Error::Refused(why)) if why == NEEDS_AN_OWNER => {}
+                answer => return identity_of(answer?.1),
+            }
+        }
+        let holder = Holder::User { account: AccountId::FIRST, name: access_key.to_owned(), policies: None };
+        self.issue_key(access_key, name, salt, &holder, deadline).await
     }
 
     /// Begin the next generation of an identity with another random `salt`: another secret key.
@@ -101,7 +112,7 @@ impl Client {
         result
     }
 
-    async fn list_identities(&self, deadline: Instant) -> Result<(u64, Vec<Identity>), Error> {
+    pub(super) async fn list_identities(&self, deadline: Instant) -> Result<(u64, Vec<Identity>), Error> {
         match self.query(Query::Identities, deadline).await? {
             (revision, Reply::Identities(identities)) => Ok((revision, identities)),
             (_, other) => Err(unexpected(&other)),

@@ -15,10 +15,12 @@ use std::time::Duration;
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 /// The longest that the nodes of a group are waited for.
 const ASK_GROUP: Duration = Duration::from_secs(1);
+/// The longest that the directory is waited for.
+const LOAD: Duration = Duration::from_secs(2);
 
 impl Client {
-    /// Keep the caches fresh until the task is dropped, by receiving changes to buckets, volumes, groups, identities and the map from the
-    /// root leader.
+    /// Keep the caches fresh until the task is dropped, by receiving changes to buckets, volumes, groups, identities, the directory and
+    /// the map from the root leader.
     pub fn watch(&self) -> Task<()> {
         runtime::task::spawn(watch(self.inner.clone()))
     }
@@ -39,6 +41,7 @@ impl Drop for WatchGuard {
 }
 
 async fn watch(inner: Arc<Inner>) {
+    let client = Client { inner: inner.clone(), bound: None };
     let WatchGuard(inner) = &WatchGuard(inner);
     let mut pause = PAUSE;
     loop {
@@ -49,6 +52,10 @@ async fn watch(inner: Arc<Inner>) {
                 let (revision, told) = (news.revision, news.changes.as_ref().map(Vec::len));
                 tracing::debug!(?since, revision, ?told, "received changes of the root group");
                 inner.caches().hear(&news, asked, now());
+                // Not left to the next request: the node must learn the level, and have the directory should the root become unreachable.
+                if let Err(error) = client.directory(now() + LOAD).await {
+                    tracing::debug!(%error, "the directory was not loaded");
+                }
                 inner.meet_groups(news).await;
             }
             Err(error) => {

@@ -3,12 +3,13 @@
 //! Always holds: incarnation ids and attempt numbers are never reused. A finish acts only under the attempt in the row. So when
 //! CreateBucket races with another CreateBucket or a DeleteBucket, one of them gets `StaleAttempt`.
 
+pub(crate) mod access_row;
 pub mod settings;
 
 use super::{Counters, Verdict, decode_row, map};
 use crate::allocator::mix;
 use crate::commands::Reply;
-use crate::{Bootstrap, Bucket, BucketState, Error};
+use crate::{Bootstrap, Bucket, BucketAccess, BucketState, Error, refusals};
 use consensus::{Rows, RowsMut};
 use protocol::{BucketId, GroupId, Versioning, wire};
 
@@ -33,6 +34,7 @@ pub(super) fn begin_create(
     name: String,
     owner: String,
     created_ms: u64,
+    first: &BucketAccess,
 ) -> Result<Verdict, Error> {
     if name.is_empty() || name.len() > NAME_BYTES_MAX || owner.len() > OWNER_BYTES_MAX {
         return Err(Error::Refused(format!("bucket name or owner longer than {NAME_BYTES_MAX} bytes, or no name")));
@@ -44,6 +46,7 @@ pub(super) fn begin_create(
         // Until a deletion ends the bucket is there: a second creation must not win without it.
         Some(Bucket { state: BucketState::Live | BucketState::Deleting, owner, .. }) => return Err(Error::BucketExists { owner }),
         Some(creating) => {
+            access_row::check_takeover(rows, &creating, &owner, first)?;
             runtime::probe!("placement: a creation goes on with another's");
             counters.attempt += 1;
             Bucket { owner, created_ms, attempt: counters.attempt, ..creating }
@@ -55,11 +58,13 @@ pub(super) fn begin_create(
             counters.attempt += 1;
             let id = BucketId(counters.bucket);
             let partitions = choose_partitions(id, &bootstrap.partitions);
-            let (state, attempt, versioning) = (BucketState::Creating, counters.attempt, Versioning::Unversioned);
+            let (state, attempt) = (BucketState::Creating, counters.attempt);
+            let versioning = if first.lock.is_some() { Versioning::Enabled } else { Versioning::Unversioned };
             Bucket { name, id, owner, created_ms, state, attempt, partitions, versioning, setting: None }
         }
     };
     store(rows, &bucket);
+    access_row::store(rows, &bucket.name, first);
     Ok(Verdict::Changed(Reply::Bucket(bucket)))
 }
 
@@ -99,6 +104,7 @@ pub(super) fn finish_delete(
         (BucketState::Deleting | BucketState::Creating, true) => {
             rows.remove(&key(name));
             settings::remove(rows, name);
+            access_row::store(rows, name, &BucketAccess::default());
             counters.buckets -= 1;
             Ok(Verdict::Changed(Reply::Done))
         }
@@ -119,6 +125,7 @@ pub(super) fn take_over(rows: &mut RowsMut<'_>, counters: &mut Counters, name: &
     match bucket.state {
         BucketState::Creating | BucketState::Deleting => runtime::probe!("placement: a bucket that was left half done was taken over"),
         BucketState::Live if bucket.setting.is_some() || settings::is_lifecycle_being_set(rows, name) => {}
+        BucketState::Live if access_row::find(rows, name).spreading => {}
         // It was finished under that attempt.
         BucketState::Live => return Err(Error::StaleAttempt),
     }
@@ -143,6 +150,9 @@ pub(super) fn begin_set_versioning(
     }
     let setting = match versioning {
         Some(Versioning::Unversioned) => return Err(Error::Refused("versioning cannot be unset".into())),
+        Some(Versioning::Suspended) if access_row::find(rows, name).lock.is_some() => {
+            return Err(Error::Refused(refusals::LOCK_NEEDS_VERSIONING.into()));
+        }
         Some(versioning) => Some(versioning),
         None if bucket.setting.is_none() => return Ok(Verdict::Unchanged(Reply::Bucket(bucket))),
         None => bucket.setting,
@@ -193,7 +203,10 @@ pub(super) fn query_unfinished(rows: &Rows<'_>, after: &str) -> Reply {
     rows.scan(&behind(after), PREFIX_END, &mut |_, value| {
         let bucket: Option<Bucket> = decode_row(Some(bytes::Bytes::copy_from_slice(value)));
         let unfinished = |bucket: &Bucket| {
-            bucket.state != BucketState::Live || bucket.setting.is_some() || settings::is_lifecycle_being_set_in(rows, &bucket.name)
+            bucket.state != BucketState::Live
+                || bucket.setting.is_some()
+                || settings::is_lifecycle_being_set_in(rows, &bucket.name)
+                || access_row::find_in(rows, &bucket.name).spreading
         };
         found.extend(bucket.filter(unfinished));
         found.len() < LIST_BUCKETS_MAX
@@ -209,6 +222,21 @@ pub(super) fn of_attempt(rows: &RowsMut<'_>, name: &str, attempt: u64) -> Result
     }
     runtime::probe!("placement: a stale attempt at a bucket was refused");
     Err(Error::StaleAttempt)
+}
+
+/// The bucket of that name, if it is the incarnation `id`.
+pub(super) fn of_incarnation(rows: &RowsMut<'_>, name: &str, id: BucketId) -> Result<Bucket, Error> {
+    find_mut(rows, name).filter(|bucket| bucket.id == id).ok_or(Error::NoSuchBucket)
+}
+
+/// The name of the first bucket of `owner`, in whatever state.
+pub(super) fn first_of(rows: &RowsMut<'_>, owner: &str) -> Option<String> {
+    let mut found = None;
+    rows.scan(PREFIX, PREFIX_END, &mut |_, value| {
+        found = decode_row::<Bucket>(Some(bytes::Bytes::copy_from_slice(value))).filter(|bucket| bucket.owner == owner);
+        found.is_none()
+    });
+    found.map(|bucket| bucket.name)
 }
 
 fn enter(rows: &mut RowsMut<'_>, bucket: Bucket, state: BucketState) -> Verdict {

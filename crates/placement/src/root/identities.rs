@@ -37,7 +37,7 @@ pub(super) fn create(rows: &mut RowsMut<'_>, access_key: String, name: String, s
         let same = Identity { created_ms: known.created_ms, ..identity } == known;
         return if same { Ok(Verdict::Unchanged(Reply::Identity(known))) } else { Err(Error::Refused("the access key is taken".into())) };
     }
-    if count(rows) >= IDENTITIES_MAX {
+    if access_keys(rows).len() >= IDENTITIES_MAX {
         return Err(Error::TooManyIdentities { limit: IDENTITIES_MAX as u64 });
     }
     Ok(store(rows, identity))
@@ -84,13 +84,14 @@ pub(crate) fn find(rows: &RowsMut<'_>, access_key: &str) -> Option<Identity> {
     decode_row(rows.get(&key(access_key)))
 }
 
-fn count(rows: &RowsMut<'_>) -> usize {
-    let mut count = 0;
-    rows.scan(PREFIX, PREFIX_END, &mut |_, _| {
-        count += 1;
+/// The access keys of all identities, within a command.
+pub(super) fn access_keys(rows: &RowsMut<'_>) -> Vec<String> {
+    let mut all = Vec::new();
+    rows.scan(PREFIX, PREFIX_END, &mut |key, _| {
+        all.push(String::from_utf8_lossy(&key[PREFIX.len()..]).into_owned());
         true
     });
-    count
+    all
 }
 
 fn store(rows: &mut RowsMut<'_>, identity: Identity) -> Verdict {

@@ -4,7 +4,7 @@
 
 use super::{FULL, RootLeader, State};
 use crate::commands::{Command, Reply, unexpected};
-use crate::leader::{ASK, HEARTBEAT, LeaderReply, LeaderRequest, Refusal};
+use crate::leader::{ASK, HEARTBEAT, KNOWN_LEVEL, LeaderReply, LeaderRequest, Refusal};
 use crate::open_volumes::Decision;
 use crate::{Error, Health, Heartbeat};
 use bytes::Bytes;
@@ -23,6 +23,7 @@ impl RootLeader {
     pub(super) async fn serve(&self, request: Request) -> RpcReply {
         let answer = match request.method {
             HEARTBEAT => self.heartbeat(&request),
+            KNOWN_LEVEL => Ok(LeaderReply::KnownLevel(crate::level::LEVEL)),
             ASK => match wire::decode::<LeaderRequest>(&request.meta) {
                 Ok(ask) => self.answer(ask, request.from, request.deadline).await,
                 Err(error) => Err(Refusal::Failed(Error::Malformed(error.to_string()))),

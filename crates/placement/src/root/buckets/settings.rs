@@ -131,7 +131,7 @@ pub(super) fn remove(rows: &mut RowsMut<'_>, name: &str) {
     }
 }
 
-fn check_live(state: Option<BucketState>) -> Result<(), Error> {
+pub(super) fn check_live(state: Option<BucketState>) -> Result<(), Error> {
     match state {
         None | Some(BucketState::Creating) => Err(Error::NoSuchBucket),
         Some(BucketState::Deleting) => Err(Error::Refused("the bucket is being deleted".into())),

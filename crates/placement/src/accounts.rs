@@ -1,0 +1,189 @@
+//! Accounts, users, the owners of access keys, and policies: their tables in the directory, and the caller that follows from them.
+//!
+//! Always holds: what is missing grants nothing. A key without an owner is nobody's, and a policy that is missing or unreadable denies
+//! everything.
+
+use crate::Error;
+use crate::directory::{Directory, Row, key};
+use access::{AccountId, Caller, CanonicalId, Kind, Ownership, Policy, Principal, PublicAccessBlock};
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
+
+/// Most policies of one user or role.
+pub const ATTACHED_MAX: usize = 20;
+/// The ready-made policy of a new user for whom none is named.
+pub const FULL: &str = "full";
+
+/// An owner of buckets and users. The row's name is the number, in 12 digits.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Account {
+    pub id: AccountId,
+    /// Unique. S3 shows it as the display name.
+    pub name: String,
+    /// Unique, ignoring case. ACLs can name the account by it.
+    pub email: Option<String>,
+    /// The ownership mode of new buckets that ask for none.
+    pub new_buckets: Ownership,
+    /// Applies to all its buckets, in addition to their own.
+    pub block: PublicAccessBlock,
+}
+
+/// A user, who exists as long as it has a key. See [`User::row_name`].
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct User {
+    /// Names of stored or ready-made policies.
+    pub policies: Vec<String>,
+}
+
+/// Whose an access key is. The row's name is the access key.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct KeyOwner {
+    pub account: AccountId,
+    /// `None`: the account's root.
+    pub user: Option<String>,
+}
+
+/// A policy for users and roles of any account. The row's name is the policy's.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct StoredPolicy {
+    /// The JSON document, as it was given.
+    pub text: String,
+}
+
+/// For whom a key is issued.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Holder {
+    Root(AccountId),
+    User {
+        account: AccountId,
+        name: String,
+        /// Those of a new user; `None` gives it [`FULL`]. A user that exists keeps its policies, and naming others is refused.
+        policies: Option<Vec<String>>,
+    },
+}
+
+impl Row for Account {
+    const TABLE: &'static str = "account";
+    const ROWS_MAX: usize = 1000;
+}
+
+impl Row for User {
+    const TABLE: &'static str = "user";
+    const ROWS_MAX: usize = KeyOwner::ROWS_MAX;
+}
+
+impl Row for KeyOwner {
+    const TABLE: &'static str = "key-owner";
+    const ROWS_MAX: usize = 1000;
+}
+
+impl Row for StoredPolicy {
+    const TABLE: &'static str = "policy";
+    const ROWS_MAX: usize = 1000;
+}
+
+impl Account {
+    /// The first account, as it is until somebody changes it. It exists without a row.
+    pub fn first() -> Account {
+        let (new_buckets, block) = Default::default();
+        Account { id: AccountId::FIRST, name: "keepstone".into(), email: None, new_buckets, block }
+    }
+}
+
+impl User {
+    /// The name of a user's row.
+    pub fn row_name(account: AccountId, name: &str) -> String {
+        format!("{account}/{name}")
+    }
+}
+
+impl KeyOwner {
+    /// The owner of every key from before level 2.
+    pub const FIRST_ROOT: KeyOwner = KeyOwner { account: AccountId::FIRST, user: None };
+
+    /// The name of the user's row; `None` for a root.
+    pub fn user_row(&self) -> Option<String> {
+        self.user.as_ref().map(|name| User::row_name(self.account, name))
+    }
+}
+
+impl Directory {
+    /// The account of this number.
+    pub fn account(&self, id: AccountId) -> Option<Arc<Account>> {
+        self.get(&id.to_string()).or_else(|| (id == AccountId::FIRST).then(|| Arc::new(Account::first())))
+    }
+
+    /// All accounts, by number.
+    pub fn accounts(&self) -> Vec<Arc<Account>> {
+        let others = self.all::<Account>().into_iter().map(|(_, account)| account).filter(|account| account.id != AccountId::FIRST);
+        self.account(AccountId::FIRST).into_iter().chain(others).collect()
+    }
+
+    /// The account of this name, or of this number in 12 digits.
+    pub fn account_named(&self, name: &str) -> Option<Arc<Account>> {
+        match AccountId::parse(name) {
+            Some(id) => self.account(id),
+            None => self.accounts().into_iter().find(|account| account.name == name),
+        }
+    }
+
+    /// The account with this email address, ignoring case.
+    pub fn account_by_email(&self, email: &str) -> Option<Arc<Account>> {
+        self.accounts().into_iter().find(|account| account.email.as_ref().is_some_and(|own| own.eq_ignore_ascii_case(email)))
+    }
+
+    /// The account with this canonical id.
+    pub fn account_by_canonical_id(&self, id: &CanonicalId) -> Option<Arc<Account>> {
+        let all = || self.accounts().iter().map(|account| (CanonicalId::of(self.cluster(), account.id), account.id)).collect();
+        self.account(*self.canonical_ids.get_or_init(all).get(id)?)
+    }
+
+    /// Who signs with this access key, with all policies; `None` if the key is nobody's. Says nothing on whether it is enabled.
+    pub fn caller(&self, access_key: &str) -> Option<Arc<Caller>> {
+        let callers = || self.callers.lock().expect("nothing panics under this lock");
+        if let Some(caller) = callers().get(access_key) {
+            return Some(caller.clone());
+        }
+        let owner = self.get::<KeyOwner>(access_key)?;
+        let account = self.account(owner.account)?.id;
+        let (principal, policies) = match &owner.user {
+            None => (Principal::Root { account }, Vec::new()),
+            Some(name) => {
+                let user = self.get::<User>(&User::row_name(account, name))?;
+                (Principal::User { account, name: name.clone() }, self.policies(&user.policies))
+            }
+        };
+        let caller = Arc::new(Caller::new(principal, self.cluster(), policies));
+        callers().insert(access_key.to_owned(), caller.clone());
+        Some(caller)
+    }
+
+    /// The stored or ready-made policies of these names, compiled.
+    pub fn policies(&self, names: &[String]) -> Vec<Arc<Policy>> {
+        let compile = |name: &str| {
+            let policy = self.policy_text(name).and_then(|text| Policy::parse(Kind::Identity, &text).ok());
+            Arc::new(policy.unwrap_or_else(Policy::deny_all).named(name))
+        };
+        let policy = |name: &String| match self.rows.get(&key::<StoredPolicy>(name)) {
+            Some(row) => row.compiled.get_or_init(|| compile(name)).clone(),
+            None => compile(name),
+        };
+        names.iter().map(policy).collect()
+    }
+
+    /// The document of a stored or ready-made policy.
+    pub fn policy_text(&self, name: &str) -> Option<String> {
+        self.get::<StoredPolicy>(name).map(|policy| policy.text.clone()).or_else(|| access::ready_made(name))
+    }
+
+    /// [`Error::Refused`] unless all these policies exist, and are at most [`ATTACHED_MAX`].
+    pub fn check_policies(&self, names: &[String]) -> Result<(), Error> {
+        if names.len() > ATTACHED_MAX {
+            return Err(Error::Refused(format!("at most {ATTACHED_MAX} policies can be attached")));
+        }
+        match names.iter().find(|name| self.policy_text(name).is_none()) {
+            Some(name) => Err(Error::Refused(format!("there is no policy {name:?}: see `keepstone policy list`"))),
+            None => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,125 @@
+//! Everything that a request needs to know of its bucket, besides where the keys are: who may do what, and how objects are protected.
+//!
+//! Always holds: the order of fields and variants is a disk format (`docs/formats/placement.md`) and never changes.
+
+use crate::Bucket;
+use access::{AccountId, Acl, Ownership, Policy, PublicAccessBlock};
+use protocol::encryption::BucketEncryption;
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
+
+/// Texts of [`Error::Refused`](crate::Error::Refused) that callers tell apart. They are replicated state, and never change.
+pub mod refusals {
+    /// `BucketOwnerEnforced` and grants to others exclude each other, whichever comes second.
+    pub const ACLS_DISABLED: &str = "a bucket whose ACLs are disabled grants nothing to others";
+    /// Object lock was asked for without versioning, or versioning was to be suspended under it.
+    pub const LOCK_NEEDS_VERSIONING: &str = "object lock needs versioning to be enabled";
+}
+
+/// The settings of one bucket. The default is a private bucket with nothing set. The gateway encodes the parts that are bytes here.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct BucketAccess {
+    /// The bucket policy, as it was sent.
+    pub policy: Option<String>,
+    /// `None` after the ownership controls were deleted.
+    pub ownership: Option<Ownership>,
+    pub block: Option<PublicAccessBlock>,
+    pub acl: Acl,
+    pub cors: Option<Vec<u8>>,
+    pub encryption: Option<BucketEncryption>,
+    /// Present once object lock is enabled, and then for good.
+    pub lock: Option<Vec<u8>>,
+    pub logging: Option<Vec<u8>>,
+    pub notification: Option<Vec<u8>>,
+    /// Some partitions may not know the present lock, encryption or notification yet.
+    pub spreading: bool,
+}
+
+/// A new value for one field of [`BucketAccess`], at most 65 KiB.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum AccessPart {
+    Policy(Option<String>),
+    Ownership(Option<Ownership>),
+    Block(Option<PublicAccessBlock>),
+    Acl(Acl),
+    Cors(Option<Vec<u8>>),
+    Encryption(Option<BucketEncryption>),
+    Lock(Vec<u8>),
+    Logging(Option<Vec<u8>>),
+    Notification(Option<Vec<u8>>),
+}
+
+/// A bucket and its settings, as they were at one moment. Cheap to clone.
+#[derive(Clone, Debug)]
+pub struct BucketView {
+    pub bucket: Arc<Bucket>,
+    pub access: Arc<BucketAccess>,
+    /// The compiled bucket policy. One that this build cannot read denies everything.
+    pub policy: Option<Arc<Policy>>,
+    /// Rights may have been withdrawn since: serve only roots of the owner's account. Either the view is older than
+    /// [`IDENTITY_AGE_MAX`](crate::IDENTITY_AGE_MAX), or the root group was recovered and nobody has confirmed its permissions.
+    pub outdated: bool,
+}
+
+impl Default for BucketAccess {
+    fn default() -> BucketAccess {
+        BucketAccess {
+            policy: None,
+            ownership: Some(Ownership::BucketOwnerEnforced),
+            block: None,
+            acl: Acl::default(),
+            cors: None,
+            encryption: None,
+            lock: None,
+            logging: None,
+            notification: None,
+            spreading: false,
+        }
+    }
+}
+
+impl BucketAccess {
+    /// The mode that applies. Without ownership controls the writer owns an object.
+    pub fn ownership_in_force(&self) -> Ownership {
+        self.ownership.unwrap_or(Ownership::ObjectWriter)
+    }
+
+    pub(crate) fn set(&mut self, part: AccessPart) {
+        match part {
+            AccessPart::Policy(policy) => self.policy = policy,
+            AccessPart::Ownership(ownership) => self.ownership = ownership,
+            AccessPart::Block(block) => self.block = block,
+            AccessPart::Acl(acl) => self.acl = acl,
+            AccessPart::Cors(cors) => self.cors = cors,
+            AccessPart::Encryption(encryption) => self.encryption = encryption,
+            AccessPart::Lock(lock) => self.lock = Some(lock),
+            AccessPart::Logging(logging) => self.logging = logging,
+            AccessPart::Notification(notification) => self.notification = notification,
+        }
+    }
+}
+
+impl AccessPart {
+    /// Whether partitions keep a copy of this part, and judge by it.
+    pub(crate) fn is_spread(&self) -> bool {
+        matches!(self, AccessPart::Encryption(_) | AccessPart::Lock(_) | AccessPart::Notification(_))
+    }
+}
+
+impl BucketView {
+    pub(crate) fn new(bucket: Bucket, settings: BucketAccess, outdated: bool) -> BucketView {
+        let compile = |text: &str| {
+            Policy::parse(access::Kind::Bucket(&bucket.name), text).unwrap_or_else(|error| {
+                tracing::error!(bucket = bucket.name, %error, "a stored bucket policy cannot be read, and denies everything: set it again");
+                Policy::deny_all()
+            })
+        };
+        let policy = settings.policy.as_deref().map(compile).map(Arc::new);
+        BucketView { bucket: Arc::new(bucket), access: Arc::new(settings), policy, outdated }
+    }
+
+    /// The account that owns the bucket.
+    pub fn owner(&self) -> AccountId {
+        AccountId::of_bucket_owner(&self.bucket.owner)
+    }
+}

@@ -1,0 +1,122 @@
+//! Client calls for a bucket together with its [`BucketAccess`].
+
+use super::Client;
+use super::roster::IDENTITY_AGE_MAX;
+use crate::accounts::Account;
+use crate::bucket_access::{AccessPart, BucketAccess, BucketView};
+use crate::commands::{Command, Query, Reply, applied_somehow, unexpected};
+use crate::directory::Standing;
+use crate::{Bucket, BucketState, Error};
+use access::AccountId;
+use protocol::{BucketId, wire};
+use runtime::time::{Instant, now};
+
+/// What a cached view costs besides its settings, roughly.
+const VIEW_BYTES: usize = 1024;
+
+impl Client {
+    /// The bucket and its settings, possibly cached. With a live watch the view lags by the network delay, and without one by 5 s. If the
+    /// root is unreachable the last known view is returned, [outdated](BucketView::outdated) after 30 s. States are treated as by
+    /// [`bucket`](Self::bucket).
+    pub async fn bucket_view(&self, name: &str, deadline: Instant) -> Result<BucketView, Error> {
+        let known = self.caches().view(name);
+        let limit = match known {
+            Some(known) if !known.is_due => return Ok(known.value),
+            Some(_) => self.caches().patience(deadline),
+            None => deadline,
+        };
+        match self.bucket_view_now(name, limit).await {
+            Err(error @ (Error::Unavailable(_) | Error::Unknown(_) | Error::Busy)) => {
+                self.caches().views.excuse(name, now());
+                self.cached_bucket_view(name).ok_or(error)
+            }
+            fetched => fetched,
+        }
+    }
+
+    /// The bucket and its settings as the root has them now, linearizable.
+    pub async fn bucket_view_now(&self, name: &str, deadline: Instant) -> Result<BucketView, Error> {
+        let asked = now();
+        let answer = self.query_if_known(Query::BucketAccess { name: name.to_owned() }, deadline).await;
+        if answer == Err(Error::NoSuchBucket) {
+            self.forget_bucket(name);
+        }
+        match answer? {
+            (revision, Some(Reply::BucketAccess(found))) => Ok(self.keep_view(*found, revision, asked)),
+            (_, Some(other)) => Err(unexpected(&other)),
+            // Nothing was set at that revision. If something is by now, the view is older than the change, and is fetched again.
+            (revision, None) => {
+                let bucket = Bucket::clone(&*self.bucket_now(name, deadline).await?);
+                Ok(self.keep_view((bucket, BucketAccess::default(), Standing::default()), revision, asked))
+            }
+        }
+    }
+
+    /// The view if it is cached, however long ago. Never asks the root.
+    pub fn cached_bucket_view(&self, name: &str) -> Option<BucketView> {
+        self.caches().view(name).map(|known| known.value)
+    }
+
+    /// Like [`begin_create_bucket`](Self::begin_create_bucket), for a bucket that has `settings` from its first moment. With a lock its
+    /// versioning is enabled, and the caller gives both to the partitions before it finishes. Anything but a default bucket of the first
+    /// account [requires level 2](Self::require_level).
+    ///
+    /// An unfinished creation by another account is [`Error::BucketExists`]; one with another lock is [`Error::Refused`].
+    pub async fn begin_bucket(
+        &self,
+        name: &str,
+        owner: AccountId,
+        created_ms: u64,
+        settings: BucketAccess,
+        deadline: Instant,
+    ) -> Result<Bucket, Error> {
+        if owner == AccountId::FIRST && settings == BucketAccess::default() {
+            return self.begin_create_bucket(name, &Account::first().name, created_ms, deadline).await;
+        }
+        self.require_level(deadline).await?;
+        let command = Command::BeginBucket { name: name.to_owned(), owner, created_ms, settings: Box::new(settings) };
+        let begun = self.bucket_command(command, deadline).await?;
+        runtime::probe::never_twice("bucket attempt", &[begun.attempt]);
+        Ok(begun)
+    }
+
+    /// Replace one setting of the live bucket `id`. [Requires level 2](Self::require_level); see also [`refusals`](crate::refusals).
+    ///
+    /// Lock, encryption and notification take a new attempt. The caller gives all three to every partition under it, and then calls
+    /// [`finish_spreading`](Self::finish_spreading). Until then the bucket is [unfinished](Self::unfinished_buckets).
+    pub async fn set_bucket_access(&self, name: &str, id: BucketId, part: AccessPart, deadline: Instant) -> Result<BucketView, Error> {
+        self.require_level(deadline).await?;
+        let asked = now();
+        let answer = self.command(Command::SetBucketAccess { name: name.to_owned(), id, part }, deadline).await;
+        self.doubt_bucket(name);
+        match answer? {
+            (revision, Reply::BucketAccess(set)) => Ok(self.keep_view(*set, revision, asked)),
+            (_, other) => Err(applied_somehow(&other)),
+        }
+    }
+
+    /// Every partition has the bucket's settings under `attempt`. [`Error::StaleAttempt`] if another attempt has begun.
+    pub async fn finish_spreading(&self, name: &str, attempt: u64, deadline: Instant) -> Result<(), Error> {
+        self.done(name, Command::FinishSpreading { name: name.to_owned(), attempt }, deadline).await
+    }
+
+    /// A client that deletes only the bucket `id`, and sets versioning, tags and lifecycle only for it. For a later bucket of the same
+    /// name, which may have another owner, these fail with [`Error::NoSuchBucket`]. Without effect below level 2.
+    pub fn bound_to(&self, id: BucketId) -> Client {
+        Client { inner: self.inner.clone(), bound: Some(id) }
+    }
+
+    fn keep_view(&self, (bucket, settings, standing): (Bucket, BucketAccess, Standing), revision: u64, asked: Instant) -> BucketView {
+        // Twice, for the compiled policy.
+        let bytes = VIEW_BYTES + 2 * wire::encode(&settings).len();
+        let mut view = BucketView::new(bucket, settings, self.learn(standing).unconfirmed);
+        let mut caches = self.caches();
+        caches.keep_bucket(&view.bucket, revision);
+        if view.bucket.state == BucketState::Live {
+            caches.views.keep(&view.bucket.name, view.clone(), bytes, revision, asked);
+        }
+        // The process may have been paused since it asked.
+        view.outdated |= now().saturating_duration_since(asked) >= IDENTITY_AGE_MAX;
+        view
+    }
+}

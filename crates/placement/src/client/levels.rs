@@ -1,0 +1,70 @@
+//! Client calls for the cluster's [level](crate::level).
+
+use super::{Client, pause};
+use crate::Error;
+use crate::commands::{Command, Query, Reply, unexpected};
+use crate::directory::Standing;
+use crate::level::{LEVEL, Obstacle, obstacle};
+use runtime::time::{Instant, now, sleep_until};
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+/// Between two looks at whether the level has risen.
+const LOOK_EVERY: Duration = Duration::from_millis(150);
+
+impl Client {
+    /// The highest level that this client has heard of. It never falls. Never asks the root.
+    pub fn level(&self) -> u32 {
+        self.inner.level.load(Ordering::SeqCst)
+    }
+
+    /// The cluster has reached `level`. From level 2 on, this node refuses older releases.
+    pub fn learn_level(&self, level: u32) {
+        if level > self.level() {
+            self.inner.leader.rpc().refuse_first_handshake();
+            self.inner.level.fetch_max(level, Ordering::SeqCst);
+        }
+    }
+
+    /// Wait until the cluster is at [`LEVEL`]. [`Error::Refused`] at once if a node runs an older release; [`Error::Unavailable`] if
+    /// something else still stands in the way at `deadline`.
+    pub async fn require_level(&self, deadline: Instant) -> Result<(), Error> {
+        while self.level() < LEVEL && self.standing(deadline).await?.level < LEVEL {
+            let why = match self.level_obstacle(deadline).await? {
+                Some(older @ Obstacle::Older(_)) => return Err(Error::Refused(older.to_string())),
+                Some(other) => other.to_string(),
+                None => "the cluster's level is about to rise".to_owned(),
+            };
+            sleep_until(deadline.min(now() + LOOK_EVERY)).await;
+            pause(deadline, Error::Unavailable(why)).await?;
+        }
+        Ok(())
+    }
+
+    /// What keeps the cluster below [`LEVEL`], as seen from here. Asks every node.
+    pub async fn level_obstacle(&self, deadline: Instant) -> Result<Option<Obstacle>, Error> {
+        let cluster = self.founding(deadline).await?;
+        Ok(obstacle(self.inner.leader.rpc(), &self.inner.groups, &cluster, &[], deadline).await)
+    }
+
+    /// How the cluster stands now, linearizable.
+    pub async fn standing(&self, deadline: Instant) -> Result<Standing, Error> {
+        match self.query_if_known(Query::Standing, deadline).await? {
+            (_, Some(Reply::Standing(standing))) => Ok(self.learn(standing)),
+            (_, Some(other)) => Err(unexpected(&other)),
+            (_, None) => Ok(Standing::default()),
+        }
+    }
+
+    /// Declare that the permissions of a recovered root group are right. Idempotent.
+    pub async fn confirm_permissions(&self, deadline: Instant) -> Result<(), Error> {
+        self.require_level(deadline).await?;
+        self.command(Command::ConfirmPermissions, deadline).await.map(drop)
+    }
+
+    /// Note the level, and return the standing as it applies: before level 2 there were no permissions to lose.
+    pub(super) fn learn(&self, standing: Standing) -> Standing {
+        self.learn_level(standing.level);
+        Standing { unconfirmed: standing.unconfirmed && self.level() >= 2, ..standing }
+    }
+}

@@ -1,0 +1,212 @@
+//! Client calls that change accounts, users and policies. All [require level 2](Client::require_level), and explain a broken rule in an
+//! [`Error::Refused`].
+
+use super::Client;
+use crate::Error;
+use crate::accounts::{Account, FULL, Holder, KeyOwner, StoredPolicy, User};
+use crate::commands::{Command, Reply, applied_somehow};
+use crate::directory::{Directory, Edit};
+use crate::rows::{Identity, SALT_BYTES};
+use access::{AccountId, Kind, Policy};
+use runtime::time::Instant;
+
+/// The least number of an account other than the first.
+const NUMBER_MIN: u64 = 100_000_000_000;
+const EMAIL_BYTES_MAX: usize = 254;
+
+impl Client {
+    /// Create an account with default settings.
+    pub async fn create_account(&self, name: &str, email: Option<&str>, deadline: Instant) -> Result<Account, Error> {
+        self.create_account_like(&Account { name: name.to_owned(), email: email.map(str::to_owned), ..Account::first() }, deadline).await
+    }
+
+    /// Create an account that has all of `pattern` but its number. The number is random, because grants outlive an account, and a counter
+    /// could go back with a group recovery.
+    pub async fn create_account_like(&self, pattern: &Account, deadline: Instant) -> Result<Account, Error> {
+        self.edit(deadline, |directory, edit| {
+            let mut drawn = std::iter::repeat_with(|| AccountId(NUMBER_MIN + runtime::entropy::u64() % (AccountId::MAX.0 - NUMBER_MIN)));
+            let id = drawn.find(|id| directory.account(*id).is_none()).expect("the draws never end");
+            put_account(directory, edit, Account { id, ..pattern.clone() })
+        })
+        .await
+    }
+
+    /// Change anything of an account but its number.
+    pub async fn change_account(&self, id: AccountId, change: impl Fn(&mut Account), deadline: Instant) -> Result<Account, Error> {
+        self.edit(deadline, |directory, edit| {
+            let mut account = existing(directory, id)?;
+            change(&mut account);
+            put_account(directory, edit, Account { id, ..account })
+        })
+        .await
+    }
+
+    /// Remove an account that has no bucket, no key and no other row.
+    pub async fn remove_account(&self, id: AccountId, deadline: Instant) -> Result<(), Error> {
+        self.edit(deadline, |directory, edit| {
+            if existing(directory, id)?.id == AccountId::FIRST {
+                return refuse("the first account cannot be removed".into());
+            }
+            if let Some((access_key, _)) = directory.all::<KeyOwner>().iter().find(|(_, owner)| owner.account == id) {
+                return refuse(format!("the account has the identity {access_key}: remove its buckets, and then its identities"));
+            }
+            let own = format!("{id}/");
+            let mut rows = directory.rows.keys().filter_map(|key| key.split_once('/'));
+            if let Some((table, name)) = rows.find_map(|(table, name)| Some((table, name.strip_prefix(&own)?))) {
+                return refuse(format!("the account has the {table} {name}: remove that first"));
+            }
+            edit.remove::<Account>(&id.to_string());
+            Ok(())
+        })
+        .await
+    }
+
+    /// Create an identity with the label `name` for `holder`. The caller draws `access_key` and `salt` at random. Idempotent.
+    pub async fn issue_key(
+        &self,
+        access_key: &str,
+        name: &str,
+        salt: [u8; SALT_BYTES],
+        holder: &Holder,
+        deadline: Instant,
+    ) -> Result<Identity, Error> {
+        let command = |writes| Command::IssueKey { access_key: access_key.to_owned(), name: name.to_owned(), salt, writes };
+        match self.edit_by(command, deadline, |directory, edit| give_key(directory, edit, access_key, holder)).await? {
+            ((), Reply::Identity(identity)) => Ok(identity),
+            ((), other) => Err(applied_somehow(&other)),
+        }
+    }
+
+    /// Leave a key exactly these policies. It goes to `user`; by default it stays with its user, or a root's key with a new user that is
+    /// named after it. Refused if that would change the rights of another key.
+    pub async fn restrict_key(&self, access_key: &str, user: Option<&str>, policies: &[String], deadline: Instant) -> Result<(), Error> {
+        self.edit(deadline, |directory, edit| {
+            let owner = directory.get::<KeyOwner>(access_key).ok_or(Error::NoSuchIdentity)?;
+            let name = user.or(owner.user.as_deref()).unwrap_or(access_key).to_owned();
+            let is_shared = directory.all::<KeyOwner>().iter().any(|(key, other)| key != access_key && *other == owner);
+            if let Some(row) = owner.user_row().filter(|_| !is_shared) {
+                if owner.user.as_ref() == Some(&name) {
+                    return put_user(directory, edit, &row, policies.to_vec());
+                }
+                edit.remove::<User>(&row);
+            }
+            give_key(directory, edit, access_key, &Holder::User { account: owner.account, name, policies: Some(policies.to_vec()) })
+        })
+        .await
+    }
+
+    /// Attach a policy to a user, or detach one that the user has.
+    pub async fn set_attached(&self, account: AccountId, user: &str, policy: &str, attached: bool, deadline: Instant) -> Result<(), Error> {
+        self.edit(deadline, |directory, edit| {
+            let row = User::row_name(account, user);
+            let Some(known) = directory.get::<User>(&row) else {
+                return refuse(format!("account {account} has no user {user:?}: see `keepstone account list`"));
+            };
+            let mut policies: Vec<String> = known.policies.iter().filter(|name| *name != policy).cloned().collect();
+            if attached {
+                policies.push(policy.to_owned());
+            } else if policies == known.policies {
+                return refuse(format!("the user {user} has no policy {policy:?}"));
+            }
+            put_user(directory, edit, &row, policies)
+        })
+        .await
+    }
+
+    /// Create or replace a policy for users and roles.
+    pub async fn put_policy(&self, name: &str, text: &str, deadline: Instant) -> Result<(), Error> {
+        if access::ready_made(name).is_some() {
+            return refuse(format!("{name} is a ready-made policy: choose another name"));
+        }
+        check_name(name)?;
+        Policy::parse(Kind::Identity, text).map_err(|error| Error::Refused(error.to_string()))?;
+        self.edit(deadline, |_, edit| {
+            edit.put(name, &StoredPolicy { text: text.to_owned() });
+            Ok(())
+        })
+        .await
+    }
+
+    /// Remove a policy that no user has.
+    pub async fn remove_policy(&self, name: &str, deadline: Instant) -> Result<(), Error> {
+        self.edit(deadline, |directory, edit| {
+            if directory.get::<StoredPolicy>(name).is_none() {
+                return refuse(format!("there is no stored policy {name:?}"));
+            }
+            if let Some((user, _)) = directory.all::<User>().iter().find(|(_, user)| user.policies.iter().any(|own| own == name)) {
+                return refuse(format!("the user {user} has this policy: detach it first"));
+            }
+            edit.remove::<StoredPolicy>(name);
+            Ok(())
+        })
+        .await
+    }
+}
+
+fn give_key(directory: &Directory, edit: &mut Edit, access_key: &str, holder: &Holder) -> Result<(), Error> {
+    let owner = match holder {
+        Holder::Root(account) => KeyOwner { account: *account, user: None },
+        Holder::User { account, name, policies } => {
+            check_name(name)?;
+            let row = User::row_name(*account, name);
+            match (directory.get::<User>(&row), policies.clone()) {
+                (None, policies) => put_user(directory, edit, &row, policies.unwrap_or_else(|| vec![FULL.to_owned()]))?,
+                (Some(user), Some(policies)) if user.policies != sorted(policies.clone()) => {
+                    return refuse(format!(
+                        "the user {name} has another key and other policies: name another user, or use `keepstone policy attach` and `detach`"
+                    ));
+                }
+                (Some(_), _) => {}
+            }
+            KeyOwner { account: *account, user: Some(name.clone()) }
+        }
+    };
+    existing(directory, owner.account)?;
+    edit.put(access_key, &owner);
+    Ok(())
+}
+
+fn put_user(directory: &Directory, edit: &mut Edit, row: &str, policies: Vec<String>) -> Result<(), Error> {
+    let policies = sorted(policies);
+    directory.check_policies(&policies)?;
+    edit.put(row, &User { policies });
+    Ok(())
+}
+
+fn put_account(directory: &Directory, edit: &mut Edit, account: Account) -> Result<Account, Error> {
+    check_name(&account.name)?;
+    if account.name.bytes().all(|byte| byte.is_ascii_digit()) {
+        return refuse("the name of an account cannot be a number".into());
+    }
+    if directory.account_named(&account.name).is_some_and(|other| other.id != account.id) {
+        return refuse(format!("an account named {} exists", account.name));
+    }
+    if let Some(email) = &account.email {
+        if email.len() > EMAIL_BYTES_MAX || !email.contains('@') || !email.bytes().all(|byte| byte.is_ascii_graphic()) {
+            return refuse(format!("an email address has an @, and at most {EMAIL_BYTES_MAX} ASCII characters without spaces"));
+        }
+        if let Some(other) = directory.account_by_email(email).filter(|other| other.id != account.id) {
+            return refuse(format!("the account {} has this email address", other.name));
+        }
+    }
+    edit.put(&account.id.to_string(), &account);
+    Ok(account)
+}
+
+fn existing(directory: &Directory, id: AccountId) -> Result<Account, Error> {
+    directory.account(id).as_deref().cloned().ok_or_else(|| Error::Refused(format!("there is no account {id}")))
+}
+
+fn check_name(name: &str) -> Result<(), Error> {
+    if access::is_valid_name(name) { Ok(()) } else { refuse("a name has 1 to 64 letters, digits and characters of +=,.@_-".into()) }
+}
+
+fn sorted(mut names: Vec<String>) -> Vec<String> {
+    names.sort();
+    names.dedup();
+    names
+}
+
+fn refuse<T>(why: String) -> Result<T, Error> {
+    Err(Error::Refused(why))
+}

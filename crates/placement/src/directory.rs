@@ -1,0 +1,187 @@
+//! The directory: the root group's small tables of named rows, such as accounts, users and policies. Every node holds all of it.
+//!
+//! Always holds: a [`Directory`] is the state of all tables at one moment. An [`Edit`] is applied only if no table changed since the
+//! directory that it was made from. So whoever edits can check any rule across tables, and a new table needs no new command.
+
+use crate::Error;
+use access::{AccountId, Caller, CanonicalId, Policy};
+use protocol::wire;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use std::any::Any;
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::{Arc, Mutex, OnceLock};
+
+/// Longest encoded row.
+pub(crate) const ROW_BYTES_MAX: usize = 128 << 10;
+/// Longest key of a row: its table, a slash, and a name of up to 512 bytes.
+pub(crate) const KEY_BYTES_MAX: usize = 544;
+
+/// The type of the rows of one table. Its encoding is a disk format, of at most 128 KiB.
+pub trait Row: Serialize + DeserializeOwned + Send + Sync + 'static {
+    /// Unique among all tables, at most 31 bytes, without a slash.
+    const TABLE: &'static str;
+    /// An edit that would exceed this many rows is refused.
+    const ROWS_MAX: usize;
+}
+
+/// The encoding of a row. Some rows hold tokens, so `Debug` shows only the length.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Encoded(pub(crate) Vec<u8>);
+
+/// A row as the root group stores it.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct StoredRow {
+    /// The root group's revision that wrote it.
+    pub revision: u64,
+    pub value: Encoded,
+}
+
+/// What holds for the whole cluster.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Standing {
+    /// See [`crate::level`].
+    pub level: u32,
+    /// The root group's revision that last changed the directory; 0 if none did.
+    pub edited: u64,
+    /// The root group was recovered, and no operator has confirmed its permissions since.
+    pub unconfirmed: bool,
+}
+
+/// An edit on its way to the root group.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Writes {
+    /// [`Standing::edited`] of the directory that the edit was made from.
+    pub seen: u64,
+    /// By key. `None` removes the row.
+    pub rows: BTreeMap<String, Option<Encoded>>,
+}
+
+/// All tables at one moment.
+pub struct Directory {
+    cluster: [u8; 16],
+    pub(crate) standing: Standing,
+    pub(crate) rows: BTreeMap<String, Arc<LoadedRow>>,
+    /// By access key, made at first use.
+    pub(crate) callers: Mutex<BTreeMap<String, Arc<Caller>>>,
+    pub(crate) canonical_ids: OnceLock<BTreeMap<CanonicalId, AccountId>>,
+}
+
+/// A row, and what was computed from it. Successive directories share it while it is unchanged.
+pub(crate) struct LoadedRow {
+    pub stored: StoredRow,
+    decoded: OnceLock<Option<Arc<dyn Any + Send + Sync>>>,
+    /// Used by the table of policies alone.
+    pub compiled: OnceLock<Arc<Policy>>,
+}
+
+/// Changes to several rows, which take effect together or not at all.
+#[derive(Default)]
+pub struct Edit {
+    rows: BTreeMap<String, Option<Encoded>>,
+    /// [`Row::ROWS_MAX`] of the tables that are written to.
+    limits: BTreeMap<&'static str, usize>,
+}
+
+impl Directory {
+    pub(crate) fn new(cluster: [u8; 16], standing: Standing, rows: BTreeMap<String, Arc<LoadedRow>>) -> Directory {
+        Directory { cluster, standing, rows, callers: Mutex::default(), canonical_ids: OnceLock::new() }
+    }
+
+    /// The cluster's id, big-endian.
+    pub fn cluster(&self) -> &[u8; 16] {
+        &self.cluster
+    }
+
+    /// [`Error::Unavailable`] while no right may be derived from these rows, because a group recovery may have lost its withdrawal.
+    pub fn trusted(&self) -> Result<(), Error> {
+        if self.standing.unconfirmed {
+            return Err(Error::Unavailable("the root group was recovered, and its permissions wait for `keepstone policy confirm`".into()));
+        }
+        Ok(())
+    }
+
+    /// The row of this name. One that does not decode is logged and counts as absent, but no edit overwrites it.
+    pub fn get<R: Row>(&self, name: &str) -> Option<Arc<R>> {
+        self.rows.get(&key::<R>(name))?.decode()
+    }
+
+    /// All rows of a table, by name.
+    pub fn all<R: Row>(&self) -> Vec<(String, Arc<R>)> {
+        self.table(R::TABLE).filter_map(|(name, row)| Some((name.to_owned(), row.decode()?))).collect()
+    }
+
+    fn table(&self, table: &str) -> impl Iterator<Item = (&str, &LoadedRow)> {
+        let start = table.len() + 1;
+        self.rows.range(format!("{table}/")..format!("{table}0")).map(move |(key, row)| (&key[start..], &**row))
+    }
+}
+
+impl LoadedRow {
+    pub fn new(stored: StoredRow) -> Arc<LoadedRow> {
+        Arc::new(LoadedRow { stored, decoded: OnceLock::new(), compiled: OnceLock::new() })
+    }
+
+    pub fn decode<R: Row>(&self) -> Option<Arc<R>> {
+        let decoded = self.decoded.get_or_init(|| match wire::decode::<R>(&self.stored.value.0) {
+            Ok(row) => Some(Arc::new(row)),
+            Err(error) => {
+                tracing::error!(table = R::TABLE, %error, "a row of the directory cannot be read");
+                None
+            }
+        });
+        Some(decoded.clone()?.downcast().expect("a table has one type of row"))
+    }
+}
+
+impl Edit {
+    /// Create or replace a row. Its name has at most 512 bytes.
+    pub fn put<R: Row>(&mut self, name: &str, row: &R) {
+        self.limits.insert(R::TABLE, R::ROWS_MAX);
+        self.rows.insert(key::<R>(name), Some(Encoded::of(row)));
+    }
+
+    /// Remove a row, if it exists.
+    pub fn remove<R: Row>(&mut self, name: &str) {
+        self.rows.insert(key::<R>(name), None);
+    }
+
+    /// The writes of this edit of `directory`, or why it is refused.
+    pub(crate) fn finish(self, directory: &Directory) -> Result<Writes, Error> {
+        for (table, limit) in self.limits {
+            let written = self.rows.range(format!("{table}/")..format!("{table}0"));
+            let replaced = written.clone().filter(|(key, _)| directory.rows.contains_key(*key)).count();
+            if directory.table(table).count() - replaced + written.filter(|(_, value)| value.is_some()).count() > limit {
+                return Err(Error::Refused(format!("a cluster has at most {limit} of the kind `{table}`: remove one first")));
+            }
+        }
+        let is_unreadable = |key: &&String| directory.rows.get(*key).is_some_and(|row| matches!(row.decoded.get(), Some(None)));
+        if let Some(key) = self.rows.keys().find(is_unreadable) {
+            return Err(Error::Refused(format!("this release cannot read {key}, and leaves it alone")));
+        }
+        Ok(Writes { seen: directory.standing.edited, rows: self.rows })
+    }
+}
+
+impl Encoded {
+    pub(crate) fn of<R: Row>(row: &R) -> Encoded {
+        Encoded(wire::encode(row))
+    }
+}
+
+impl fmt::Debug for Encoded {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} bytes", self.0.len())
+    }
+}
+
+impl Default for Standing {
+    fn default() -> Standing {
+        Standing { level: 1, edited: 0, unconfirmed: false }
+    }
+}
+
+pub(crate) fn key<R: Row>(name: &str) -> String {
+    [R::TABLE, "/", name].concat()
+}

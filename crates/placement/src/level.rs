@@ -1,0 +1,72 @@
+//! The cluster's level: what every node is known to enforce. Level 2 has accounts, permissions, encryption and locks.
+//!
+//! Always holds: the level rises only when every node that was heard within [`AWAY`] runs a release that knows it, and every group applies
+//! its commands. From then on nodes refuse older releases, whose gateways would hand out everything.
+
+use crate::Bootstrap;
+use crate::commands::FOURTH;
+use crate::leader::{KNOWN_LEVEL, LeaderReply, Refusal};
+use bytes::Bytes;
+use futures::future::join_all;
+use protocol::{GroupId, NodeId, ROOT, wire};
+use runtime::rpc::{Class, Rpc};
+use runtime::time::{Instant, now};
+use std::time::Duration;
+
+/// The highest level that this build knows.
+pub const LEVEL: u32 = 2;
+/// A node that the root leader has not heard for this long is not waited for.
+pub const AWAY: Duration = Duration::from_secs(3600);
+/// The command version that partitions need for [`LEVEL`].
+const PARTITION_VERSION: u32 = 3;
+/// The longest wait for the nodes, and again for the groups.
+const ASK: Duration = Duration::from_secs(1);
+
+/// Why the level does not rise. The more lasting reason is the lesser.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, thiserror::Error)]
+pub enum Obstacle {
+    #[error("node {0} runs an older release")]
+    Older(NodeId),
+    #[error("node {0} does not answer, and may run an older release")]
+    Silent(NodeId),
+    #[error("group {0} has not heard from all its replicas that they run this release")]
+    Group(GroupId),
+}
+
+/// Ask all nodes and groups what stands in the way of [`LEVEL`]. The nodes in `away` need not answer.
+pub(crate) async fn obstacle(
+    rpc: &Rpc,
+    groups: &consensus::Client,
+    cluster: &Bootstrap,
+    away: &[NodeId],
+    deadline: Instant,
+) -> Option<Obstacle> {
+    let until = deadline.min(now() + ASK);
+    let of_nodes = join_all(cluster.map.nodes.iter().map(|node| of_node(rpc, node.id, until))).await;
+    let counts = |obstacle: &Obstacle| !matches!(obstacle, Obstacle::Silent(node) if away.contains(node));
+    if let Some(obstacle) = of_nodes.into_iter().flatten().filter(counts).min() {
+        return Some(obstacle);
+    }
+    let until = deadline.min(now() + ASK);
+    let all = cluster.partitions.iter().copied().chain([ROOT]);
+    join_all(all.map(|group| of_group(groups, group, until))).await.into_iter().flatten().min()
+}
+
+async fn of_node(rpc: &Rpc, node: NodeId, until: Instant) -> Option<Obstacle> {
+    let Ok(received) = rpc.call(node, Class::Control, KNOWN_LEVEL, 0, Bytes::new(), Vec::new(), until).await else {
+        return Some(Obstacle::Silent(node));
+    };
+    match wire::decode::<Result<LeaderReply, Refusal>>(&received.meta) {
+        Ok(Ok(LeaderReply::KnownLevel(level))) if level >= LEVEL => None,
+        // The node is stopping.
+        Ok(Err(Refusal::NotLeader { .. })) => Some(Obstacle::Silent(node)),
+        _ => Some(Obstacle::Older(node)),
+    }
+}
+
+async fn of_group(groups: &consensus::Client, group: GroupId, until: Instant) -> Option<Obstacle> {
+    let needed = if group == ROOT { FOURTH } else { PARTITION_VERSION };
+    let is_raised = groups.known(group).is_ok_and(|members| members.machine >= needed)
+        || groups.members(group, until).await.is_ok_and(|view| view.members.machine >= needed);
+    (!is_raised).then_some(Obstacle::Group(group))
+}

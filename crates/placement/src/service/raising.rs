@@ -1,0 +1,49 @@
+//! The root leader raises the cluster's [level](crate::level) as soon as nothing stands in the way.
+
+use super::{RootLeader, WORK};
+use crate::Error;
+use crate::commands::{Command, Query, Reply, unexpected};
+use crate::level::{AWAY, LEVEL, obstacle};
+use runtime::rpc::Rpc;
+use runtime::time::{now, sleep};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The pause between two tries grows from the first to the second: a new cluster is ready in moments, an upgrade may take days.
+const PAUSE_MIN: Duration = Duration::from_millis(100);
+const PAUSE_MAX: Duration = Duration::from_secs(2);
+
+/// Runs as long as the service: a group recovery can take the level back.
+pub(super) async fn raise_level(root_leader: Arc<RootLeader>, rpc: Rpc) {
+    let (mut pause, mut reached_in) = (PAUSE_MIN, None);
+    loop {
+        sleep(pause).await;
+        pause = (pause + pause / 16).min(PAUSE_MAX);
+        let Some(term) = root_leader.term().filter(|term| Some(*term) != reached_in) else { continue };
+        match root_leader.try_to_raise(&rpc).await {
+            Ok(()) => reached_in = Some(term),
+            Err(error) => tracing::debug!(%error, "the cluster's level is not raised yet"),
+        }
+    }
+}
+
+impl RootLeader {
+    async fn try_to_raise(&self, rpc: &Rpc) -> Result<(), Error> {
+        match self.read(Query::Standing, now() + WORK).await? {
+            (_, Reply::Standing(standing)) if standing.level >= LEVEL => return Ok(()),
+            (_, Reply::Standing(_)) => {}
+            (_, other) => return Err(unexpected(&other)),
+        }
+        // Silence that was counted in an earlier term must be forgotten first.
+        self.lead();
+        let founded = self.state().founded.clone().ok_or_else(|| Error::Unavailable("the cluster is not founded yet".into()))?;
+        let nodes = founded.bootstrap.map.nodes.iter().map(|node| node.id);
+        let away: Vec<_> = nodes.filter(|node| self.state().watch.silence(*node) >= AWAY).collect();
+        if let Some(obstacle) = obstacle(rpc, &self.groups, &founded.bootstrap, &away, now() + WORK).await {
+            return Err(Error::Refused(obstacle.to_string()));
+        }
+        self.propose(Command::EnterSecondLevel, now() + WORK).await?;
+        tracing::info!(level = LEVEL, "raised the cluster's level: older releases are refused from now on");
+        Ok(())
+    }
+}

@@ -1,0 +1,29 @@
+//! The flags by which a command finds a running store: a cluster, or a `keepstone up`.
+
+use crate::{Failure, files, up};
+use ::node::operator::Operator;
+use ::node::settings;
+use clap::Args;
+use std::path::PathBuf;
+
+#[derive(Args)]
+pub struct StoreFlags {
+    /// The configuration file of any node of the cluster
+    #[arg(long, value_name = "FILE", conflicts_with = "data")]
+    pub config: Option<PathBuf>,
+    /// The data folder of a running `keepstone up`
+    #[arg(long, value_name = "DIR", default_value = up::DATA)]
+    pub data: PathBuf,
+}
+
+impl StoreFlags {
+    /// Reads the store's addresses and secret. Nothing is sent yet.
+    pub fn connect(&self) -> Result<Operator, Failure> {
+        let Some(config) = &self.config else {
+            let (running, secrets) = up::running_on(&self.data)?;
+            return Ok(Operator::new(&running, secrets));
+        };
+        let config = files::read_node_config(config)?;
+        Ok(Operator::new(&settings::configured(&config.cluster)?.0, config.secrets))
+    }
+}
