@@ -107,6 +107,9 @@ pub struct S3 {
     /// Base domains of virtual-host style requests (`bucket.domain`); all others are path style.
     #[serde(default)]
     pub domains: Vec<String>,
+    /// Addresses or networks of proxies whose `X-Forwarded-For` and `X-Forwarded-Proto` are believed.
+    #[serde(default, deserialize_with = "networks")]
+    pub trusted_proxies: Vec<gateway::Network>,
     /// Accept presigned URLs of signature version 2, which boto3, awscli v1 and s3cmd make by default.
     #[serde(default = "yes")]
     pub presigned_v2: bool,
@@ -204,6 +207,11 @@ fn listen<'de, D: Deserializer<'de>>(deserializer: D) -> Result<SocketAddr, D::E
 
 fn metrics_listen<'de, D: Deserializer<'de>>(deserializer: D) -> Result<MetricsAddress, D::Error> {
     metrics_at(&String::deserialize(deserializer)?).map_err(serde::de::Error::custom)
+}
+
+fn networks<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<Vec<gateway::Network>, D::Error> {
+    let wrong = |text: &str| serde::de::Error::custom(format!("{text:?} is no IP address, and no network such as 10.0.0.0/8"));
+    Vec::<String>::deserialize(deserializer)?.iter().map(|text| gateway::Network::parse(text).ok_or_else(|| wrong(text))).collect()
 }
 
 fn yes() -> bool {

@@ -393,6 +393,7 @@ async fn run_node(config: &Path, status_file: Option<PathBuf>) -> Result<(), Fai
     let node = NodeId(config.file.node);
     let (s3, configured) = (&config.file.s3, cluster.region.clone());
     let mut gateway = up::gateway_settings(s3.listen, &cluster.region, &config.credentials, s3.domains.clone(), s3.presigned_v2);
+    gateway.trusted_proxies = s3.trusted_proxies.clone();
     gateway.bytes_max = s3.bytes_max;
     gateway.connections_max = s3.connections_max;
     let certificate = config.tls.as_ref().map(|(chain, key)| CertificateFiles::open(chain, key)).transpose()?;

@@ -286,6 +286,7 @@ pub fn gateway_settings(
         bytes_max: protocol::limits::GATEWAY_BYTES_MAX,
         connections_max: settings::CONNECTIONS_MAX,
         domains,
+        trusted_proxies: Vec::new(),
         inline_bytes_max: protocol::limits::INLINE_BYTES_MAX,
         day_ms: protocol::lifecycle::DAY_MS,
         blob_bytes: protocol::limits::BLOB_BYTES,

@@ -46,6 +46,7 @@ use crate::gate::{AdmittedRequest, Gate};
 use crate::half_close::HalfClose;
 use crate::handshake;
 use crate::health::{self, Health, Question};
+use crate::proxies::{self, Source};
 use crate::reports::{Kind, Reports, claimed_key, quoted};
 use crate::request::RequestFacts;
 use crate::seats::{ActiveRequest, Eviction, Seat, Seats};
@@ -105,6 +106,7 @@ pub struct Edge {
     reports: Reports,
     health: Option<Arc<Health>>,
     tls: Option<Acceptor>,
+    trusted_proxies: Vec<access::Network>,
     figures: Figures,
     /// Identifies this run of the gateway in responses.
     host_id: String,
@@ -115,7 +117,18 @@ impl Edge {
         let dispatch = Dispatch::new(operations, &gate);
         let host_id = BASE64.encode([runtime::entropy::u64(), runtime::entropy::u64()].map(u64::to_be_bytes).concat());
         let (reports, figures) = (Reports::default(), Figures::default());
-        Edge { gate, dispatch, room: ChunkRoom::default(), limits, reports, health: None, tls: None, figures, host_id }
+        Edge {
+            gate,
+            dispatch,
+            room: ChunkRoom::default(),
+            limits,
+            reports,
+            health: None,
+            tls: None,
+            trusted_proxies: Vec::new(),
+            figures,
+            host_id,
+        }
     }
 
     /// Also answer health checks.
@@ -126,6 +139,11 @@ impl Edge {
     /// With an acceptor, serve HTTPS only.
     pub fn with_tls(self, tls: Option<Acceptor>) -> Edge {
         Edge { tls, ..self }
+    }
+
+    /// Believe `X-Forwarded-For` and `X-Forwarded-Proto` from peers in these networks.
+    pub fn with_trusted_proxies(self, trusted_proxies: Vec<access::Network>) -> Edge {
+        Edge { trusted_proxies, ..self }
     }
 
     /// The metrics of this gateway.
@@ -175,7 +193,7 @@ impl Edge {
         let is_clean = Arc::new(AtomicBool::new(true));
         let limits = self.limits;
         let socket = Socket::new(stream, is_clean.clone(), limits.write_idle, limits.linger, seat.clone(), self.figures.clone());
-        let Some(stream) = self.open(socket, peer, &seat).await else { return };
+        let Some((stream, tls_version)) = self.open(socket, peer, &seat).await else { return };
         let connection = Io::new(HalfClose::new(stream, seat.clone(), limits.closed_wait));
         let own_seat = seat.clone();
         let service = service_fn(move |request| {
@@ -183,7 +201,7 @@ impl Edge {
             // At once: hyper looks for the end of the connection before it polls what follows.
             let under_way = seat.begin(body.clone());
             async move {
-                let (response, read_whole) = edge.respond(request, peer, seat, body).await;
+                let (response, read_whole) = edge.respond(request, peer, tls_version, seat, body).await;
                 under_way.answering();
                 is_clean.store(read_whole, Ordering::Relaxed);
                 Ok::<_, Infallible>(response.map(|body| Answer { body, _under_way: under_way }))
@@ -210,13 +228,13 @@ impl Edge {
         }
     }
 
-    /// The stream that carries HTTP. `None`: the connection ended during its TLS handshake.
-    async fn open(&self, socket: Socket, peer: SocketAddr, seat: &Seat) -> Option<Box<dyn Duplex>> {
-        let Some(acceptor) = &self.tls else { return Some(Box::new(socket)) };
+    /// The stream that carries HTTP, and its version of TLS. `None`: the connection ended during its TLS handshake.
+    async fn open(&self, socket: Socket, peer: SocketAddr, seat: &Seat) -> Option<(Box<dyn Duplex>, Option<&'static str>)> {
+        let Some(acceptor) = &self.tls else { return Some((Box::new(socket), None)) };
         let handshake = AssertUnwindSafe(handshake::accept(acceptor, socket)).catch_unwind();
         let reason = runtime::select! {
             ended = time::timeout(self.limits.handshake_wait, handshake) => match ended {
-                Ok(Ok(Ok(stream))) => return stream,
+                Ok(Ok(Ok(stream))) => return stream.map(|(stream, version)| (stream, Some(version))),
                 Ok(Ok(Err(error))) => error.to_string(),
                 Ok(Err(_)) => "it panicked".to_owned(),
                 Err(_) => "it took too long".to_owned(),
@@ -228,7 +246,14 @@ impl Edge {
     }
 
     /// The response, and whether the client has sent all of its request.
-    async fn respond(&self, request: Request<Incoming>, peer: SocketAddr, seat: Arc<Seat>, watch: Arc<BodyWatch>) -> (HttpResponse, bool) {
+    async fn respond(
+        &self,
+        request: Request<Incoming>,
+        peer: SocketAddr,
+        tls_version: Option<&'static str>,
+        seat: Arc<Seat>,
+        watch: Arc<BodyWatch>,
+    ) -> (HttpResponse, bool) {
         let begun = time::now();
         let (mut head, incoming) = request.into_parts();
         if let (Some(health), Some(question)) = (&self.health, Question::of(&head, &self.gate.hosts)) {
@@ -238,11 +263,12 @@ impl Edge {
         let (method, resource) = (head.method.clone(), head.uri.path().to_owned());
         let (authorization, uri) = (head.headers.get(header::AUTHORIZATION).cloned(), head.uri.clone());
 
+        let source = proxies::source(&self.trusted_proxies, peer.ip(), self.tls.is_some(), &head.headers);
         let is_empty = incoming.is_end_stream();
         let (mut response, operation, read_whole) = match self.admit(&mut head, incoming, &watch).await {
             Err(refusal) => (refusal.into_response(), None, is_empty),
             Ok((admitted, body, success)) => {
-                let facts = self.facts(&request_id, peer, admitted, seat, watch.clone());
+                let facts = self.facts(&request_id, peer, tls_version, source, admitted, seat, watch.clone());
                 let operation = facts.operation;
                 head.extensions.insert(facts);
                 let mut response = self.dispatch.call(Request::from_parts(head, body)).await;
@@ -303,11 +329,36 @@ impl Edge {
         Ok((admitted, body, None))
     }
 
-    fn facts(&self, request_id: &str, peer: SocketAddr, admitted: AdmittedRequest, seat: Arc<Seat>, body: Arc<BodyWatch>) -> RequestFacts {
+    fn facts(
+        &self,
+        request_id: &str,
+        peer: SocketAddr,
+        tls_version: Option<&'static str>,
+        source: Source,
+        admitted: AdmittedRequest,
+        seat: Arc<Seat>,
+        body: Arc<BodyWatch>,
+    ) -> RequestFacts {
         let AdmittedRequest { operation, framing, mechanism, path, restated, .. } = admitted;
         let content = TABLE.iter().find(|row| row.operation == operation).expect("every operation has a row").content;
         let (request_id, is_tls) = (request_id.to_owned(), self.tls.is_some());
-        RequestFacts { request_id, operation, peer, is_tls, body, content, framing, mechanism, path, restated, seat }
+        RequestFacts {
+            request_id,
+            operation,
+            peer,
+            is_tls,
+            tls_version,
+            source: source.address,
+            is_secure: source.is_secure,
+            requester: Arc::default(),
+            body,
+            content,
+            framing,
+            mechanism,
+            path,
+            restated,
+            seat,
+        }
     }
 }
 

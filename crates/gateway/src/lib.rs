@@ -27,6 +27,7 @@ pub mod operations;
 mod orphans;
 mod patience;
 mod pieces;
+mod proxies;
 mod range;
 mod read;
 mod reads;
@@ -48,6 +49,7 @@ mod volumes;
 mod window;
 mod write;
 
+pub use access::Network;
 pub use figures::Figures;
 pub use health::Health;
 pub use operations::Operations;
@@ -75,6 +77,8 @@ pub struct Settings {
     pub connections_max: usize,
     /// Virtual-host style base domains; others are path style.
     pub domains: Vec<String>,
+    /// Peers whose `X-Forwarded-For` and `X-Forwarded-Proto` are believed.
+    pub trusted_proxies: Vec<Network>,
     /// Objects up to this size are stored inline in their record.
     pub inline_bytes_max: usize,
     pub blob_bytes: usize,
@@ -131,7 +135,8 @@ impl Gateway {
             listener.map_err(|error| std::io::Error::new(error.kind(), format!("cannot listen on {}: {error}", settings.listen)))?;
         let address = listener.local_addr()?;
         let limits = http::Limits { connections: connections(settings.connections_max), ..http::Limits::default() };
-        let edge = Arc::new(http::Edge::new(gate, operations, limits).with_health(health.clone()).with_tls(settings.tls));
+        let edge = http::Edge::new(gate, operations, limits).with_health(health.clone()).with_tls(settings.tls);
+        let edge = Arc::new(edge.with_trusted_proxies(settings.trusted_proxies));
         let memory = BodyMemory { admission, room: edge.room().clone() };
         let figures = edge.figures().clone();
         Ok(Gateway { _task: runtime::task::spawn(edge.serve(listener)), address, memory, reads, health, figures })

@@ -1,7 +1,7 @@
 //! The facts about a request that the HTTP layer and the gate pass on to the operations.
 
-use std::net::SocketAddr;
-use std::sync::Arc;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::{Arc, OnceLock};
 
 use s3s::path::S3Path;
 
@@ -21,6 +21,14 @@ pub struct RequestFacts {
     pub peer: SocketAddr,
     /// Whether the request came over TLS.
     pub is_tls: bool,
+    /// "1.2" or "1.3", if it did.
+    pub tls_version: Option<&'static str>,
+    /// The client's address: that of `peer`, or what a trusted proxy says.
+    pub source: IpAddr,
+    /// Whether the client's own connection has TLS, to this node or to a trusted proxy.
+    pub is_secure: bool,
+    /// The caller's ARN, once its signature is verified. Never set for an anonymous request.
+    pub requester: Arc<OnceLock<String>>,
     /// The verdict on the body. When an operation fails while this has a failure, the failure becomes the response.
     pub body: Arc<BodyWatch>,
     pub(crate) content: Content,

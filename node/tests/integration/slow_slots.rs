@@ -50,6 +50,7 @@ fn settings() -> Settings {
             bytes_max: limits::GATEWAY_BYTES_MAX,
             connections_max: CONNECTIONS_MAX,
             domains: Vec::new(),
+            trusted_proxies: Vec::new(),
             inline_bytes_max: limits::INLINE_BYTES_MAX,
             day_ms: protocol::lifecycle::DAY_MS,
             blob_bytes: limits::BLOB_BYTES,

@@ -137,6 +137,7 @@ impl Cluster {
             bytes_max: 64 << 20,
             connections_max: gateway::http::CONNECTIONS_MAX,
             domains: Vec::new(),
+            trusted_proxies: Vec::new(),
             inline_bytes_max: INLINE_BYTES,
             blob_bytes: BLOB_BYTES,
             day_ms: protocol::lifecycle::DAY_MS,
