@@ -241,6 +241,18 @@ pub fn read_line(path: &Path) -> Result<String, Error> {
     Ok(read(path)?.trim().to_string())
 }
 
+/// The text of a file that has at most `bytes_max` bytes.
+pub fn read_document(path: &Path, bytes_max: usize) -> Result<String, Error> {
+    use std::io::Read;
+    let failed = |reason: String| Error::Read { path: path.to_path_buf(), reason };
+    let mut bytes = Vec::new();
+    File::open(path).and_then(|file| file.take(bytes_max as u64 + 1).read_to_end(&mut bytes)).map_err(|error| failed(error.to_string()))?;
+    if bytes.len() > bytes_max {
+        return Err(failed(format!("it has more than {bytes_max} bytes")));
+    }
+    String::from_utf8(bytes).map_err(|_| failed("it is not UTF-8".to_owned()))
+}
+
 fn read(path: &Path) -> Result<String, Error> {
     fs::read_to_string(path).map_err(|error| Error::Read { path: path.to_path_buf(), reason: error.to_string() })
 }

@@ -1,90 +1,130 @@
 //! `keepstone identity`: S3 identities in addition to the one in each node's credentials file.
 
-use crate::{ANSWER_WAIT, Failure, files};
+use crate::store_flags::StoreFlags;
+use crate::{ANSWER_WAIT, Failure, accounts};
 use ::node::operator::{IssuedKeys, Operator};
-use ::node::settings;
-use clap::Subcommand;
-use placement::Error;
+use access::AccountId;
+use clap::{Args, Subcommand};
+use placement::accounts::{FULL, KeyOwner, User};
+use placement::{Error, Holder};
 use runtime::time::{Instant, now};
-use std::path::PathBuf;
+use std::time::Duration;
+
+/// How long a new cluster may take to reach level 2.
+const LEVEL_WAIT: Duration = Duration::from_secs(5);
 
 #[derive(Subcommand)]
 pub enum Identity {
     /// Create an identity and print its access key and secret key.
     ///
-    /// The keys are printed only once, in the format of a credentials file. The cluster stores no secret key. There are no policies yet:
-    /// every identity may read, write and delete everything
+    /// The keys are printed only once, in the format of a credentials file. The cluster stores no secret key. Without --policy a new
+    /// user may read, write and delete everything in its account
     Create {
-        /// The configuration file of any node of the cluster
-        #[arg(long, value_name = "FILE")]
-        config: PathBuf,
+        #[command(flatten)]
+        store: StoreFlags,
         /// A label for the identity, at most 64 bytes
         #[arg(long, value_name = "NAME", default_value = "")]
         name: String,
+        #[command(flatten)]
+        owner: OwnerFlags,
     },
-    /// List all identities, without their secret keys
+    /// Leave an identity only these policies. A root's key becomes a user's, for good; the keys stay the same
+    Restrict {
+        #[command(flatten)]
+        store: StoreFlags,
+        /// As `identity list` prints it
+        access_key: String,
+        /// A stored policy, full, read-write, read-only, bucket:NAME or bucket:NAME:read-only. May be repeated
+        #[arg(long, value_name = "POLICY", required = true)]
+        policy: Vec<String>,
+        /// Move the key to this user of its account
+        #[arg(long, value_name = "NAME")]
+        user: Option<String>,
+    },
+    /// List all identities, without their secret keys. `account list` shows whose they are
     List {
-        /// The configuration file of any node of the cluster
-        #[arg(long, value_name = "FILE")]
-        config: PathBuf,
+        #[command(flatten)]
+        store: StoreFlags,
     },
     /// Give an identity a new secret key and print it once. The old key stops working within 30 seconds
     Rotate {
-        /// The configuration file of any node of the cluster
-        #[arg(long, value_name = "FILE")]
-        config: PathBuf,
+        #[command(flatten)]
+        store: StoreFlags,
         /// As `identity list` prints it
         access_key: String,
     },
     /// Disable an identity. Its requests are refused within 30 seconds
     Disable {
-        /// The configuration file of any node of the cluster
-        #[arg(long, value_name = "FILE")]
-        config: PathBuf,
+        #[command(flatten)]
+        store: StoreFlags,
         /// As `identity list` prints it
         access_key: String,
     },
     /// Enable a disabled identity
     Enable {
-        /// The configuration file of any node of the cluster
-        #[arg(long, value_name = "FILE")]
-        config: PathBuf,
+        #[command(flatten)]
+        store: StoreFlags,
         /// As `identity list` prints it
         access_key: String,
     },
     /// Remove an identity permanently. Its requests are refused within 30 seconds
     Remove {
-        /// The configuration file of any node of the cluster
-        #[arg(long, value_name = "FILE")]
-        config: PathBuf,
+        #[command(flatten)]
+        store: StoreFlags,
         /// As `identity list` prints it
         access_key: String,
     },
 }
 
+/// Whose a new key is.
+#[derive(Args, Default, PartialEq)]
+pub struct OwnerFlags {
+    /// The name or number of its account; by default the first account
+    #[arg(long, value_name = "ACCOUNT")]
+    account: Option<String>,
+    /// Make a key of the account's root, which needs no policy and can repair any bucket policy of the account
+    #[arg(long, conflicts_with_all = ["user", "policy", "no_policy"])]
+    root: bool,
+    /// Its user, by default a new one that is named after the key. A user that exists keeps its policies
+    #[arg(long, value_name = "NAME")]
+    user: Option<String>,
+    /// A policy for the new user: a stored one, full, read-write, read-only, bucket:NAME or bucket:NAME:read-only. May be repeated
+    #[arg(long, value_name = "POLICY")]
+    policy: Vec<String>,
+    /// Give the new user no policy: it may do only what buckets allow it
+    #[arg(long, conflicts_with = "policy")]
+    no_policy: bool,
+}
+
+impl OwnerFlags {
+    fn holder(self, account: AccountId, access_key: &str) -> Holder {
+        if self.root {
+            return Holder::Root(account);
+        }
+        let policies = (self.no_policy || !self.policy.is_empty()).then_some(self.policy);
+        Holder::User { account, name: self.user.unwrap_or_else(|| access_key.to_owned()), policies }
+    }
+}
+
 /// Runs a command. Results go to stdout, remarks to stderr.
 pub async fn run(command: Identity) -> Result<(), Failure> {
     match command {
-        Identity::Create { config, name } => {
-            let (operator, _) = connect(&config, None)?;
-            let issued = operator.create_identity(&name, wait()).await.map_err(|error| match error {
-                Error::Unknown(_) => {
-                    format!("{error}. Check `keepstone identity list`: if the identity was created, remove it and try again")
-                }
-                other => other.to_string(),
-            })?;
-            show(&issued, "");
-            eprintln!("There are no policies yet: every identity may read, write and delete everything.");
+        Identity::Create { store, name, owner } => create(&store.connect()?, &name, owner).await,
+        Identity::Restrict { store, access_key, policy, user } => {
+            let operator = connect_to_change(&store, &access_key)?;
+            operator.placement().restrict_key(&access_key, user.as_deref(), &policy, wait()).await?;
+            println!("{access_key} is restricted to {}: within {} s every gateway will obey", policy.join(", "), bound());
             Ok(())
         }
-        Identity::List { config } => {
-            let (operator, own) = connect(&config, None)?;
-            print!("{}", operator.identities(wait()).await?);
-            eprintln!("this node also accepts {own}, from its credentials file");
+        Identity::List { store } => {
+            print!("{}", store.connect()?.identities(wait()).await?);
+            if let Some((own, _)) = store.own_key()? {
+                eprintln!("this node also accepts {own}, from its credentials file");
+            }
             Ok(())
         }
-        Identity::Rotate { config, access_key } => {
-            let (operator, _) = connect(&config, Some(&access_key))?;
+        Identity::Rotate { store, access_key } => {
+            let operator = connect_to_change(&store, &access_key)?;
             let issued = operator.rotate_identity(&access_key, wait()).await.map_err(|error| match error {
                 Error::Unknown(_) => format!("{error}. Its secret key may have changed already: rotate again"),
                 other => other.to_string(),
@@ -94,25 +134,50 @@ pub async fn run(command: Identity) -> Result<(), Failure> {
             eprintln!("Within {} s every gateway will refuse the old secret key.", bound());
             Ok(())
         }
-        Identity::Disable { config, access_key } => {
-            let (operator, _) = connect(&config, Some(&access_key))?;
+        Identity::Disable { store, access_key } => {
+            let operator = connect_to_change(&store, &access_key)?;
             operator.set_identity_enabled(&access_key, false, wait()).await.map_err(|error| late(&error))?;
             println!("{access_key} is disabled: within {} s every gateway will refuse its requests", bound());
             Ok(())
         }
-        Identity::Enable { config, access_key } => {
-            let (operator, _) = connect(&config, Some(&access_key))?;
+        Identity::Enable { store, access_key } => {
+            let operator = connect_to_change(&store, &access_key)?;
             operator.set_identity_enabled(&access_key, true, wait()).await.map_err(|error| late(&error))?;
             println!("{access_key} is enabled");
             Ok(())
         }
-        Identity::Remove { config, access_key } => {
-            let (operator, _) = connect(&config, Some(&access_key))?;
+        Identity::Remove { store, access_key } => {
+            let operator = connect_to_change(&store, &access_key)?;
             operator.remove_identity(&access_key, wait()).await.map_err(|error| late(&error))?;
             println!("{access_key} is removed: within {} s every gateway will refuse its requests", bound());
             Ok(())
         }
     }
+}
+
+async fn create(operator: &Operator, label: &str, owner: OwnerFlags) -> Result<(), Failure> {
+    let placement = operator.placement();
+    // Without these flags the command works during an upgrade too, as it did before there were owners.
+    let issued = if owner == OwnerFlags::default() && placement.require_level(now() + LEVEL_WAIT).await.is_err() {
+        operator.create_identity(label, wait()).await
+    } else {
+        let account = accounts::number_of(placement, owner.account.as_deref()).await?;
+        operator.issue_key(label, |access_key| owner.holder(account, access_key), wait()).await
+    };
+    let issued = issued.map_err(|error| match error {
+        Error::Unknown(_) => format!("{error}. Check `keepstone identity list`: if the identity was created, remove it and try again"),
+        other => other.to_string(),
+    })?;
+    show(&issued, "");
+    // The key exists, whether or not this remark can be made.
+    if let Ok(directory) = placement.directory_now(wait()).await
+        && let Some(owner) = directory.get::<KeyOwner>(&issued.identity.access_key)
+    {
+        let is_full = owner.user_row().is_none_or(|row| directory.get::<User>(&row).is_some_and(|user| user.policies == [FULL]));
+        let rights = if is_full { " It may read, write and delete everything there." } else { "" };
+        eprintln!("It belongs to the {}, in account {}.{rights}", accounts::holder(&directory, &owner), owner.account);
+    }
+    Ok(())
 }
 
 /// The message for a failed change, which may still take effect.
@@ -127,19 +192,14 @@ fn late(error: &Error) -> String {
     }
 }
 
-/// Connects to the cluster, and returns the node's own access key too. Fails if `changed` is that key: no command can change it.
-fn connect(config: &std::path::Path, changed: Option<&str>) -> Result<(Operator, String), Failure> {
-    let config = files::read_node_config(config)?;
-    let bootstrap = settings::bootstrap(&config.cluster)?;
-    let own = config.credentials.access_key;
-    if changed == Some(own.as_str()) {
-        return Err(format!(
-            "{own} comes from the node's credentials file, {}: change it there",
-            config.file.s3.credentials_file.display()
-        )
-        .into());
+/// Connects to the store. Fails if `access_key` is the node's own: no command can change it.
+fn connect_to_change(store: &StoreFlags, access_key: &str) -> Result<Operator, Failure> {
+    match store.own_key()? {
+        Some((own, file)) if own == access_key => {
+            Err(format!("{own} comes from the node's credentials file, {}: change it there", file.display()).into())
+        }
+        _ => store.connect(),
     }
-    Ok((Operator::new(&bootstrap, config.secrets), own))
 }
 
 fn show(issued: &IssuedKeys, remark: &str) {

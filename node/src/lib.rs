@@ -5,6 +5,7 @@ pub mod drives;
 pub mod founding;
 mod founding_note;
 pub mod inspect;
+mod level_note;
 mod metrics;
 pub mod node;
 pub mod operator;

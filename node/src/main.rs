@@ -3,10 +3,12 @@
 // Must come first: its `println!` shadows the standard one in the modules below.
 #[macro_use]
 mod output;
+mod accounts;
 mod certificate;
 mod files;
 mod identities;
 mod new_drive;
+mod policies;
 mod secret_watch;
 mod store_flags;
 mod tls_flags;
@@ -61,7 +63,17 @@ enum Command {
         #[command(subcommand)]
         command: Group,
     },
-    /// Create, list, rotate, disable and remove S3 identities
+    /// Create, list, change and remove accounts, which own buckets and users
+    Account {
+        #[command(subcommand)]
+        command: accounts::AccountCommand,
+    },
+    /// Store, attach and test the policies of users
+    Policy {
+        #[command(subcommand)]
+        command: policies::PolicyCommand,
+    },
+    /// Create, list, restrict, rotate, disable and remove S3 identities
     Identity {
         #[command(subcommand)]
         command: identities::Identity,
@@ -182,6 +194,8 @@ fn main() -> ExitCode {
             Command::Group { command: Group::Replace { config, drive, wait } } => {
                 replace_drive(&config, DriveId(drive), Duration::from_secs(wait)).await
             }
+            Command::Account { command } => accounts::run(command).await,
+            Command::Policy { command } => policies::run(command).await,
             Command::Drive { command } => Ok(new_drive::run(command).await?),
             Command::Identity { command } => identities::run(command).await,
             Command::Secret => {

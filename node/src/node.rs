@@ -9,7 +9,7 @@ use crate::report::Reporter;
 use crate::secrets::Secrets;
 use crate::serving::{HeldBytes, Readiness, S3Endpoint, WRITER_TRY, serve_s3};
 use crate::settings::{Bootstrap, ListenPolicy, Settings};
-use crate::{founding_note, operator, raft_groups};
+use crate::{founding_note, level_note, operator, raft_groups};
 use placement::Heartbeat;
 use protocol::{ClusterMap, DriveId, GroupId, NodeId, ROOT, Volume, VolumeId};
 use runtime::disk::Disk;
@@ -79,6 +79,10 @@ impl Node {
         let standing = standing(&settings, &mounted, given).await?;
         let rpc = Rpc::new(rpc_settings(&settings, standing.founding())?);
         settings.secrets.apply(&rpc);
+        let is_at_second_level = level_note::is_on(&mounted).await;
+        if is_at_second_level {
+            rpc.refuse_first_handshake();
+        }
         let mut tasks = Vec::new();
         let listens_early = !matches!(standing, FoundingState::Founded(_));
         if listens_early {
@@ -136,6 +140,10 @@ impl Node {
         // On every node: a replica of the root group may come to any.
         let service = placement::Service::start(rpc.clone(), host.clone(), founded.clone(), changes, settings.rebuild_after);
         let placement = placement::Client::new(rpc.clone(), host.client());
+        if is_at_second_level {
+            placement.learn_level(2);
+        }
+        tasks.push(task::spawn(level_note::keep(placement.clone(), mounted.iter().map(|drive| drive.disk.clone()).collect())));
         tasks.push(task::spawn(watch_drives(mounted.iter().map(|drive| drive.disk.clone()).collect())));
         let drive_table = DriveTable::new(places, &mounted, &refused, &without_replicas);
         tasks.push(placement.heartbeat(pulse(settings.node, drive_table.clone(), host.clone())));

@@ -14,6 +14,8 @@ pub(crate) use figures::Labels;
 use crate::raft_groups::presumed;
 use crate::report::{self, LostObject, Report, ReportAnswer, StoppedReplica};
 use consensus::ReplicaPlace;
+use placement::directory::Standing;
+use placement::level::{LEVEL, Obstacle};
 use placement::{Error, Health, current_map};
 use protocol::{ClusterMap, DriveId, DriveState, GroupId, NodeId, ReplicaId, SlotIndex, VolumeId, VolumeState};
 use runtime::rpc::Rpc;
@@ -58,6 +60,9 @@ pub struct Overview {
 #[derive(Clone, PartialEq, Debug)]
 struct Root {
     health: Health,
+    standing: Standing,
+    /// What keeps the level from rising.
+    obstacle: Option<Obstacle>,
     /// What is left to rebuild of each lost or closed drive: volumes (`None`: not counted yet) and replicas.
     leaving: BTreeMap<DriveId, (Option<u64>, usize)>,
     /// Slots that are being rebuilt.
@@ -136,7 +141,11 @@ impl ClusterView {
         }
         let rebuilding = self.placement.all_works(deadline).await?.len();
         let present = Availability::new(&map, nodes, &health, &lost);
+        let standing = self.placement.standing(deadline).await?;
+        let obstacle = if standing.level < LEVEL { self.placement.level_obstacle(deadline).await? } else { None };
         let mut root = Root {
+            standing,
+            obstacle,
             health,
             leaving,
             rebuilding,

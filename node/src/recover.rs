@@ -116,6 +116,10 @@ impl fmt::Display for Plan {
             Some((from, to)) => writeln!(f, "LOST: entries {from} to {to}; acknowledged commands may be among them")?,
             None => writeln!(f, "nothing that these drives know of is lost")?,
         }
+        if *group == protocol::ROOT {
+            writeln!(f, "PERMISSIONS: removed keys and former policies may return; new accounts and settings of buckets may be gone")?;
+            writeln!(f, "so only the keys in the nodes' own files are served, until you have run `keepstone policy confirm`")?;
+        }
         if self.blind {
             writeln!(f, "UNKNOWN: the lost voters may have acknowledged commands that these drives never saw; those are lost too")?;
         }

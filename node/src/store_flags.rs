@@ -1,6 +1,7 @@
 //! The flags by which a command finds a running store: a cluster, or a `keepstone up`.
 
 use crate::{Failure, files, up};
+use ::node::config::Credentials;
 use ::node::operator::Operator;
 use ::node::settings;
 use clap::Args;
@@ -25,5 +26,16 @@ impl StoreFlags {
         };
         let config = files::read_node_config(config)?;
         Ok(Operator::new(&settings::configured(&config.cluster)?.0, config.secrets))
+    }
+
+    /// The access key in the node's credentials file, and that file. An `up` that got its keys by flags has none.
+    pub fn own_key(&self) -> Result<Option<(String, PathBuf)>, Failure> {
+        let Some(config) = &self.config else {
+            let file = self.data.join("credentials.toml");
+            let own: Option<Credentials> = files::exists(&file).then(|| files::read_secret_toml(&file)).transpose()?;
+            return Ok(own.map(|own| (own.access_key, file)));
+        };
+        let config = files::read_node_config(config)?;
+        Ok(Some((config.credentials.access_key, config.file.s3.credentials_file)))
     }
 }

@@ -225,6 +225,13 @@ pub(crate) mod testing {
             model
         }
 
+        pub fn at_second_level() -> Model {
+            let mut model = Model::founded(1, 1, 6);
+            model.0.set_version(FOURTH);
+            model.apply(Command::EnterSecondLevel).result.unwrap();
+            model
+        }
+
         pub fn apply(&mut self, command: Command) -> Answer {
             wire::decode(&Root.apply(&mut self.0.rows_mut(), &wire::encode(&command))).unwrap()
         }

@@ -53,7 +53,13 @@ struct Process {
     closed: Arc<Mutex<Option<String>>>,
 }
 
+/// Without partitions, so the cluster stays at level 1.
 async fn start(node: NodeId, bootstrap: &Bootstrap, folder: &Path) -> Process {
+    start_with(node, bootstrap, folder, &[ROOT]).await
+}
+
+/// All `groups` run the root's machine. The others get no commands, and only have a version.
+async fn start_with(node: NodeId, bootstrap: &Bootstrap, folder: &Path, groups: &[GroupId]) -> Process {
     let map = bootstrap.map.clone();
     let peers: BTreeMap<_, _> = map.nodes.iter().map(|node| (node.id, node.address)).collect();
     let listen = peers[&node];
@@ -69,7 +75,7 @@ async fn start(node: NodeId, bootstrap: &Bootstrap, folder: &Path) -> Process {
             HostDrive { drive: *drive, disk: runtime::disk::open_folder(&path).unwrap(), bootstrap }
         })
         .collect();
-    let groups = place_replicas(&map, &[ROOT]);
+    let groups = place_replicas(&map, groups);
     let listening = rpc.listen().await.unwrap();
     let changes = Changes::default();
     let fed = changes.clone();
@@ -444,6 +450,51 @@ fn a_replica_that_nothing_heals_is_replaced_although_its_drive_is_good() {
         assert_eq!(root(client).await, settled, "nothing more is replaced");
         for process in processes {
             process.stop().await;
+        }
+    });
+}
+
+#[derive(serde::Serialize, serde::Deserialize)]
+struct Page(String);
+
+impl placement::Row for Page {
+    const TABLE: &'static str = "page";
+    const ROWS_MAX: usize = 8;
+}
+
+#[test]
+fn the_level_waits_for_a_silent_node_and_then_edits_of_any_size_reach_every_node() {
+    runtime::process::block_on(async {
+        let (folder, bootstrap) = (tempfile::tempdir().unwrap(), bootstrap(&ports(3), 2));
+        let start = async |node| start_with(NodeId(node), &bootstrap, folder.path(), &[ROOT, GroupId(1), GroupId(2)]).await;
+        let (first, second) = (start(1).await, start(2).await);
+        let (one, other) = (&first.client, &second.client);
+        assert_eq!(one.level_obstacle(soon()).await, Ok(Some(placement::level::Obstacle::Silent(NodeId(3)))));
+        let key = one.create_identity("KSAAAAAAAAAAAAAAAA", "", [1; 16], soon()).await.unwrap().access_key;
+        assert!(other.caller(&key, soon()).await.unwrap().unwrap().is_root_of(access::AccountId::FIRST));
+        assert_eq!(other.level(), 1);
+        create(one, "photos").await;
+        let id = other.bucket_view("photos", soon()).await.unwrap().bucket.id;
+
+        let _third = start(3).await;
+        let put = async |names: std::ops::Range<u8>| {
+            let change = |_: &placement::Directory, edit: &mut placement::Edit| {
+                names.clone().for_each(|name| edit.put(&name.to_string(), &Page("x".repeat(100 << 10))));
+                Ok(())
+            };
+            one.edit(soon(), change).await
+        };
+        put(0..8).await.unwrap();
+        put(7..8).await.unwrap();
+        assert!(matches!(put(7..9).await, Err(Error::Refused(_))));
+        one.set_bucket_access("photos", id, placement::AccessPart::Cors(Some(vec![1])), soon()).await.unwrap();
+        one.restrict_key(&key, None, &["read-only".to_owned()], soon()).await.unwrap();
+        until(|| other.last_directory().unwrap().caller(&key).unwrap().policies.len() == 1).await;
+        assert_eq!((other.level(), other.last_directory().unwrap().all::<Page>().len()), (2, 8));
+        let end = soon();
+        while other.bucket_view("photos", end).await.unwrap().access.cors.is_none() {
+            assert!(now() < end, "the cached view is never renewed");
+            sleep(Duration::from_millis(10)).await;
         }
     });
 }

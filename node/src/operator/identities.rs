@@ -4,7 +4,7 @@
 use super::Operator;
 use gateway::gate::signing::format_iso;
 use gateway::secret_keys;
-use placement::{Error, Identity};
+use placement::{Error, Holder, Identity, SALT_BYTES};
 use runtime::time::Instant;
 use std::fmt;
 
@@ -24,13 +24,16 @@ impl fmt::Debug for IssuedKeys {
 pub struct IdentityList(pub Vec<Identity>);
 
 impl Operator {
-    /// Creates an identity with the label `name`.
+    /// Creates an identity with the label `name`, which may do everything in the first account.
     pub async fn create_identity(&self, name: &str, deadline: Instant) -> Result<IssuedKeys, Error> {
-        let (mut random, mut salt) = ([0; secret_keys::ACCESS_KEY_BYTES], [0; _]);
-        runtime::entropy::fill(&mut random);
-        runtime::entropy::fill(&mut salt);
-        let access_key = secret_keys::access_key(random);
+        let (access_key, salt) = draw();
         Ok(self.issued(self.placement.create_identity(&access_key, name, salt, deadline).await?))
+    }
+
+    /// Creates an identity with the label `name`. `holder` is given the new access key, and says whose it is.
+    pub async fn issue_key(&self, name: &str, holder: impl FnOnce(&str) -> Holder, deadline: Instant) -> Result<IssuedKeys, Error> {
+        let (access_key, salt) = draw();
+        Ok(self.issued(self.placement.issue_key(&access_key, name, salt, &holder(&access_key), deadline).await?))
     }
 
     /// Another secret key for an identity; the former one is refused from then on.
@@ -58,6 +61,14 @@ impl Operator {
     fn issued(&self, identity: Identity) -> IssuedKeys {
         IssuedKeys { secret_key: self.secret_keys.of(&identity), identity }
     }
+}
+
+/// A random access key and salt.
+fn draw() -> (String, [u8; SALT_BYTES]) {
+    let (mut random, mut salt) = ([0; secret_keys::ACCESS_KEY_BYTES], [0; _]);
+    runtime::entropy::fill(&mut random);
+    runtime::entropy::fill(&mut salt);
+    (secret_keys::access_key(random), salt)
 }
 
 impl fmt::Display for IssuedKeys {

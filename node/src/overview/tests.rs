@@ -43,6 +43,8 @@ fn well(nodes: u64) -> Overview {
         volumes_at_risk: 0,
     };
     let mut root = Root {
+        standing: Standing { level: 2, ..Standing::default() },
+        obstacle: None,
         health,
         leaving: BTreeMap::new(),
         rebuilding: 0,
@@ -65,6 +67,16 @@ fn root(overview: &mut Overview) -> &mut Root {
 }
 
 #[test]
+fn an_upgrade_under_way_is_no_trouble_and_unconfirmed_permissions_are() {
+    let mut overview = well(6);
+    root(&mut overview).standing.level = 1;
+    root(&mut overview).obstacle = Some(Obstacle::Older(NodeId(3)));
+    assert!(overview.is_well() && overview.to_string().ends_with("node 3 runs an older release\n"), "{overview}");
+    root(&mut overview).standing.unconfirmed = true;
+    assert!(!overview.is_well() && overview.to_string().contains("keepstone policy confirm"), "{overview}");
+}
+
+#[test]
 fn what_is_well_is_summed_up() {
     assert_eq!(
         well(6).to_string(),
@@ -75,6 +87,7 @@ fn what_is_well_is_summed_up() {
 60.0 GiB stored on the drives; reclaimed since the nodes started: 0 bytes
 scrub: 25 % of this round; nothing damaged found
 clocks: within 0.1 s
+level 2
 "
     );
     let (small, large) = (well(6).to_string(), well(600).to_string());

@@ -43,6 +43,10 @@ impl fmt::Display for Overview {
             let tenths = last.abs_diff(*first).div_ceil(100).max(1);
             writeln!(f, "clocks: within {}.{} s", tenths / 10, tenths % 10)?;
         }
+        if let Ok(root) = &self.root {
+            let waits = root.obstacle.map(|obstacle| format!(", so permissions, encryption and locks cannot be set: {obstacle}"));
+            writeln!(f, "level {}{}", root.standing.level, waits.unwrap_or_default())?;
+        }
         let older: BTreeSet<NodeId> =
             self.nodes.iter().filter(|(_, heard)| **heard == ReportAnswer::Older).map(|(node, _)| *node).collect();
         if !older.is_empty() {

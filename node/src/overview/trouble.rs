@@ -22,6 +22,9 @@ impl Overview {
             ));
         }
         lines.extend(self.lost_objects());
+        if self.root.as_ref().is_ok_and(|root| root.standing.unconfirmed) {
+            lines.push("the root group was recovered, so only the nodes' own keys are served: run `keepstone policy confirm`".to_owned());
+        }
         let away = self.away();
         lines.extend(self.silent(&away));
         let drive = |drive: DriveId| self.name(drive);

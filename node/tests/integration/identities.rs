@@ -11,7 +11,7 @@ const BUCKET: &str = "identities";
 const BOUND: Duration = Duration::from_secs(30);
 
 /// The keys that `create` or `rotate` printed.
-fn printed(stdout: &str) -> Credentials {
+pub fn printed(stdout: &str) -> Credentials {
     let value = |name: &str| {
         let line = stdout.lines().find(|line| line.starts_with(name)).unwrap_or_else(|| panic!("no {name}: {stdout}"));
         line.split('"').nth(1).unwrap().to_string()

@@ -5,6 +5,7 @@
 #![cfg(not(madsim))]
 #![allow(clippy::disallowed_methods, clippy::disallowed_types, clippy::unwrap_used, reason = "tests of real processes and files")]
 
+mod accounts;
 mod bucket_settings;
 mod edited;
 mod few_files;

@@ -1,8 +1,10 @@
 //! Three of six nodes are lost for good with all they held: groups that had most of their voters there are recovered by their operator, the
 //! root group among them, and come to have all their voters again, while those of them that come back serve no more.
 
+use crate::accounts::becomes;
+use crate::identities::printed;
 use crate::three_zones::{Zones, said};
-use jepsen_like::s3::{Client, Content};
+use jepsen_like::s3::{Client, Content, Request};
 use runtime::process::block_on;
 use std::time::{Duration, Instant};
 
@@ -49,6 +51,8 @@ fn groups_that_lost_most_of_their_voters_are_recovered_by_their_operator() {
             clients[5].put(BUCKET, &number.to_string(), Content::new(number, BYTES)).await.unwrap();
         }
     });
+    let reader = printed(&zones.keepstone(6, &["identity", "create", "--policy", "read-only"]).stdout);
+    becomes(&clients[5], &Request::bucket("PUT", "doubtful"), 200);
     // Followers hear of the last commands.
     std::thread::sleep(Duration::from_secs(2));
     let before = voters(&zones.group(6, &["status"]));
@@ -81,6 +85,7 @@ fn groups_that_lost_most_of_their_voters_are_recovered_by_their_operator() {
         assert!(done && told.contains("nothing was changed") && told.contains("UNKNOWN"), "{told}");
         let (done, told) = recover(&["--lost", named, "--apply"]);
         assert!(done && told.contains(&format!("group {group} is recovered as replica")), "{told}");
+        assert_eq!(told.contains("keepstone policy confirm"), group == 0, "{told}");
         // Once more: there is nothing left to do.
         let (done, told) = recover(&["--lost", named, "--apply"]);
         assert!(!done && told.contains("no recovery is needed"), "{told}");
@@ -95,6 +100,13 @@ fn groups_that_lost_most_of_their_voters_are_recovered_by_their_operator() {
         }
         clients[3].put(BUCKET, &OBJECTS.to_string(), Content::new(OBJECTS, BYTES)).await.unwrap();
     });
+    // The reader's removal might have been lost, so it waits for the operator.
+    let (reader, get) = (clients[4].with_credentials(reader), Request::object("GET", BUCKET, "0"));
+    assert!(zones.keepstone(4, &["policy", "confirm"]).stdout.contains("with read-only"));
+    becomes(&reader, &get, 503);
+    zones.keepstone(4, &["policy", "confirm", "--apply", "--close", "doubtful"]);
+    becomes(&reader, &get, 200);
+    becomes(&reader, &Request::bucket("GET", "doubtful"), 403);
     // The root group brings other voters; of drives that are gone it has to be told.
     for node in LOST {
         for drive in 0..2 {

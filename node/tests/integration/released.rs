@@ -4,9 +4,10 @@ pub mod archive;
 mod help;
 pub mod want;
 
+use crate::accounts::becomes;
 use crate::server::Up;
 use crate::three_zones::Zones;
-use jepsen_like::s3::{Content, Credentials};
+use jepsen_like::s3::{Content, Credentials, Request};
 use node::config;
 use runtime::process::block_on;
 use std::path::{Path, PathBuf};
@@ -85,6 +86,16 @@ fn what_three_zones_stored_is_read_back() {
             let made = clients[2].with_credentials(Credentials::new(&identity.access_key, &identity.secret_key));
             assert_eq!(made.get("plain", "sizes/1").await.unwrap().1.len(), 1);
         });
+        // This waits for level 2, at which the identity of that time may still do everything, until it is restricted.
+        zones.keepstone(1, &["account", "create", "later"]);
+        assert!(zones.keepstone(1, &["account", "list"]).stdout.contains(&format!("{}  root", identity.access_key)));
+        let made = zones.clients()[2].with_credentials(Credentials::new(&identity.access_key, &identity.secret_key));
+        let put = Request::object("PUT", "plain", "later").source("x".to_string());
+        becomes(&made, &Request::bucket("PUT", "later"), 200);
+        becomes(&made, &put, 200);
+        zones.keepstone(1, &["identity", "restrict", &identity.access_key, "--policy", "read-only"]);
+        becomes(&made, &put, 403);
+        becomes(&made, &Request::object("GET", "plain", "later"), 200);
     }
 }
 

@@ -91,3 +91,83 @@ fn write(rows: &mut RowsMut<'_>, counters: &Counters, writes: Writes, reply: Rep
     }
     Verdict::Changed(reply)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Root;
+    use crate::accounts::StoredPolicy;
+    use crate::commands::{Command, FOURTH, Query, THIRD};
+    use crate::directory::Standing;
+    use crate::root::testing::Model;
+    use access::AccountId;
+    use consensus::StateMachine;
+
+    const KEYS: [&str; 2] = ["KSAAAAAAAAAAAAAAAA", "KSBBBBBBBBBBBBBBBB"];
+
+    fn index(model: &Model) -> (Standing, Vec<String>) {
+        let Ok(Reply::DirectoryIndex(standing, Some(index))) = model.query(Query::DirectoryIndex { known: None }).result else { panic!() };
+        (standing, index.into_iter().map(|(key, _)| key).collect())
+    }
+
+    fn issue(seen: u64, access_key: &str) -> Command {
+        let owner = KeyOwner { account: AccountId::FIRST, user: Some("ann".into()) };
+        let user = (key::<User>(&owner.user_row().unwrap()), Some(Encoded::of(&User { policies: Vec::new() })));
+        let rows = [user, (key::<KeyOwner>(access_key), Some(Encoded::of(&owner)))].into();
+        Command::IssueKey { access_key: access_key.into(), name: String::new(), salt: [1; 16], writes: Writes { seen, rows } }
+    }
+
+    #[test]
+    fn only_identities_from_before_level_2_become_roots() {
+        let mut model = Model::founded(1, 1, 6);
+        let create = |key: &str| Command::CreateIdentity { access_key: key.into(), name: String::new(), salt: [1; 16] };
+        model.0.set_version(THIRD);
+        assert!(matches!(model.apply(Command::EnterSecondLevel).result, Err(Error::Malformed(_))));
+        model.0.set_version(FOURTH);
+        model.apply(create(KEYS[0])).result.unwrap();
+        assert!(matches!(model.apply(issue(0, KEYS[1])).result, Err(Error::Refused(_))));
+        let raised = model.apply(Command::EnterSecondLevel).revision;
+        assert_eq!(model.0.rows().get(b"level").unwrap()[..], [1, 2, 3, 0]);
+        assert_eq!(model.0.rows().get(b"named/key-owner/KSAAAAAAAAAAAAAAAA").unwrap()[..], [1, 3, 3, 1, 1, 0]);
+        assert_eq!(model.apply(create(KEYS[1])).result, Err(Error::Refused(NEEDS_AN_OWNER.into())));
+        model.apply(issue(raised, KEYS[1])).result.unwrap();
+        let before = model.0.state_hash();
+        model.apply(Command::EnterSecondLevel).result.unwrap();
+        assert_eq!(model.0.state_hash(), before, "a late duplicate makes no root");
+    }
+
+    #[test]
+    fn an_overtaken_edit_changes_nothing_and_a_user_goes_with_its_last_key() {
+        let mut model = Model::at_second_level();
+        let seen = index(&model).0.edited;
+        let edited = model.apply(issue(seen, KEYS[0])).revision;
+        let before = model.0.state_hash();
+        assert_eq!(model.apply(issue(seen, KEYS[1])).result, Err(Error::StaleAttempt));
+        assert_eq!(model.0.state_hash(), before);
+        model.apply(issue(edited, KEYS[1])).result.unwrap();
+        model.apply(Command::RemoveIdentity { access_key: KEYS[0].into() }).result.unwrap();
+        assert_eq!(index(&model).1, ["key-owner/KSBBBBBBBBBBBBBBBB", "user/000000000001/ann"]);
+        model.apply(Command::RemoveIdentity { access_key: KEYS[1].into() }).result.unwrap();
+        assert_eq!(index(&model).1, [""; 0]);
+    }
+
+    #[test]
+    fn a_recovery_from_before_level_2_needs_confirmation_too() {
+        let mut model = Model::founded(1, 1, 6);
+        Root.after_recovery(&mut model.0.rows_mut());
+        model.0.set_version(FOURTH);
+        model.apply(Command::EnterSecondLevel).result.unwrap();
+        assert!(index(&model).0.unconfirmed);
+        model.apply(Command::ConfirmPermissions).result.unwrap();
+        assert!(!index(&model).0.unconfirmed);
+    }
+
+    #[test]
+    fn the_bytes_of_the_rows_stay_as_documented() {
+        let account = Account { id: AccountId(300), name: "a".into(), email: Some("@".into()), ..Account::first() };
+        assert_eq!(Encoded::of(&account).0, [1, 0xac, 2, 1, b'a', 1, 1, b'@', 0, 0, 0, 0, 0]);
+        assert_eq!(Encoded::of(&User { policies: vec!["p".into()] }).0, [1, 1, 1, b'p']);
+        assert_eq!(Encoded::of(&KeyOwner { account: AccountId(2), user: Some("u".into()) }).0, [1, 2, 1, 1, b'u']);
+        assert_eq!(Encoded::of(&StoredPolicy { text: "{}".into() }).0, [1, 2, b'{', b'}']);
+    }
+}

@@ -119,3 +119,99 @@ fn check_length(encoded: &[u8]) -> Result<(), Error> {
 fn key(name: &str) -> Vec<u8> {
     [PREFIX, name.as_bytes()].concat()
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::commands::{Command, Query};
+    use crate::directory::{Encoded, Writes};
+    use crate::root::testing::Model;
+    use access::{Acl, Grant, Ownership};
+
+    fn begin(model: &mut Model, owner: u64, settings: BucketAccess) -> Result<Bucket, Error> {
+        let command = Command::BeginBucket { name: "b".into(), owner: AccountId(owner), created_ms: 0, settings: Box::new(settings) };
+        let Reply::Bucket(bucket) = model.apply(command).result? else { panic!() };
+        Ok(bucket)
+    }
+
+    fn create(model: &mut Model, settings: BucketAccess) -> BucketId {
+        let Bucket { name, id, attempt, .. } = begin(model, 1, settings).unwrap();
+        model.apply(Command::FinishCreateBucket { name, attempt }).result.unwrap();
+        id
+    }
+
+    fn set(model: &mut Model, id: BucketId, part: AccessPart) -> Result<(), Error> {
+        model.apply(Command::SetBucketAccess { name: "b".into(), id, part }).result.map(drop)
+    }
+
+    fn read(model: &Model) -> (Bucket, BucketAccess) {
+        let Ok(Reply::BucketAccess(found)) = model.query(Query::BucketAccess { name: "b".into() }).result else { panic!() };
+        (found.0, found.1)
+    }
+
+    fn locked() -> BucketAccess {
+        BucketAccess { lock: Some(vec![7]), ..BucketAccess::default() }
+    }
+
+    #[test]
+    fn nothing_meant_for_a_bucket_reaches_the_next_of_its_name() {
+        let mut model = Model::at_second_level();
+        let id = create(&mut model, locked());
+        set(&mut model, id, AccessPart::Policy(Some("p".into()))).unwrap();
+        set(&mut model, id, AccessPart::Cors(Some(vec![6]))).unwrap();
+        set(&mut model, id, AccessPart::Logging(Some(vec![8]))).unwrap();
+        assert!(set(&mut model, id, AccessPart::Cors(Some(vec![0; 66 << 10]))).is_err());
+        assert_eq!(model.0.rows().get(b"bucket-access/b").unwrap()[..], [1, 1, 1, b'p', 1, 0, 0, 0, 0, 1, 1, 6, 0, 1, 1, 7, 1, 1, 8, 0, 0]);
+        let delete = Command::InBucket { id, command: wire::encode(&Command::BeginDeleteBucket { name: "b".into() }) };
+        model.apply(delete.clone()).result.unwrap();
+        model.apply(Command::FinishDeleteBucket { name: "b".into(), attempt: read(&model).0.attempt, removed: true }).result.unwrap();
+        assert_eq!(model.0.rows().get(b"bucket-access/b"), None);
+        create(&mut model, BucketAccess::default());
+        assert_eq!(set(&mut model, id, AccessPart::Policy(None)), Err(Error::NoSuchBucket));
+        assert_eq!(model.apply(delete).result, Err(Error::NoSuchBucket));
+    }
+
+    #[test]
+    fn an_unfinished_creation_goes_on_only_for_its_account_and_with_its_lock() {
+        let mut model = Model::at_second_level();
+        assert!(matches!(begin(&mut model, 2, locked()), Err(Error::Refused(_))));
+        let rows = [("account/000000000002".to_owned(), Some(Encoded::of(&Account::first())))].into();
+        model.apply(Command::Edit(Writes { seen: 2, rows })).result.unwrap();
+        let first = begin(&mut model, 2, locked()).unwrap();
+        assert_eq!(begin(&mut model, 1, locked()), Err(Error::BucketExists { owner: "000000000002".into() }));
+        assert!(matches!(begin(&mut model, 2, BucketAccess::default()), Err(Error::Refused(_))));
+        assert_eq!(begin(&mut model, 2, locked()).unwrap().id, first.id);
+    }
+
+    #[test]
+    fn settings_that_exclude_each_other_are_refused_in_either_order() {
+        let mut model = Model::at_second_level();
+        let id = create(&mut model, BucketAccess::default());
+        let shared = AccessPart::Acl(Acl::new(AccountId::FIRST, vec![Grant::full_control(AccountId(2))], AccountId::FIRST));
+        let refused = |why: &str| Err(Error::Refused(why.into()));
+        assert_eq!(set(&mut model, id, shared.clone()), refused(refusals::ACLS_DISABLED));
+        set(&mut model, id, AccessPart::Ownership(None)).unwrap();
+        set(&mut model, id, shared).unwrap();
+        assert_eq!(set(&mut model, id, AccessPart::Ownership(Some(Ownership::BucketOwnerEnforced))), refused(refusals::ACLS_DISABLED));
+        assert_eq!(set(&mut model, id, AccessPart::Lock(Vec::new())), refused(refusals::LOCK_NEEDS_VERSIONING));
+        let mut model = Model::at_second_level();
+        create(&mut model, locked());
+        let suspend = Command::BeginSetVersioning { name: "b".into(), versioning: Some(Versioning::Suspended) };
+        assert_eq!(model.apply(suspend).result.map(drop), refused(refusals::LOCK_NEEDS_VERSIONING));
+    }
+
+    #[test]
+    fn a_bucket_is_unfinished_until_its_last_attempt_has_spread() {
+        let mut model = Model::at_second_level();
+        let id = create(&mut model, locked());
+        let is_finished =
+            |model: &Model| model.query(Query::UnfinishedBuckets { after: String::new() }).result == Ok(Reply::Buckets(Vec::new()));
+        set(&mut model, id, AccessPart::Lock(vec![8])).unwrap();
+        let attempt = read(&model).0.attempt;
+        model.apply(Command::TakeOverBucket { name: "b".into(), attempt }).result.unwrap();
+        assert_eq!(model.apply(Command::FinishSpreading { name: "b".into(), attempt }).result, Err(Error::StaleAttempt));
+        assert!(!is_finished(&model));
+        model.apply(Command::FinishSpreading { name: "b".into(), attempt: read(&model).0.attempt }).result.unwrap();
+        assert!(is_finished(&model));
+    }
+}

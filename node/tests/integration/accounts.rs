@@ -1,0 +1,143 @@
+//! Accounts, users and policies, as an operator makes them for a running `keepstone up` and as S3 then obeys them.
+
+use crate::identities::printed;
+use crate::server::{Up, folders};
+use crate::three_zones::{CommandOutput, said};
+use jepsen_like::s3::{Client, Error, Request};
+use runtime::process::block_on;
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+const NO_SECRETS: &str = r#"{"Version": "2012-10-17", "Statement": [{"Sid": "NoSecrets", "Effect": "Deny", "Action": "s3:GetObject",
+  "Resource": "arn:aws:s3:::*/secret", "Condition": {"NotIpAddress": {"aws:SourceIp": "10.0.0.0/8"}}}]}"#;
+
+/// Wait until `request` is answered with `expected`, where 200 stands for any success.
+pub fn becomes(client: &Client, request: &Request, expected: u16) {
+    let end = Instant::now() + Duration::from_secs(40);
+    block_on(async {
+        loop {
+            match client.call_whole(request).await {
+                Ok(_) if expected == 200 => return,
+                Err(Error::Refused { status, .. }) if status == expected => return,
+                other => assert!(Instant::now() < end, "{:?}, not {expected}", other.map(drop)),
+            }
+            runtime::time::sleep(Duration::from_millis(50)).await;
+        }
+    });
+}
+
+/// The commands for the `up` in this folder. Arguments are separated by spaces.
+struct Commands<'a>(&'a Path);
+
+impl Commands<'_> {
+    fn run(&self, line: &str) -> CommandOutput {
+        said(&line.split(' ').chain(["--data", self.0.to_str().unwrap()]).collect::<Vec<_>>())
+    }
+
+    fn ok(&self, line: &str) -> String {
+        let said = self.run(line);
+        assert!(said.success, "{line}: {said:?}");
+        said.stdout
+    }
+
+    fn fails(&self, line: &str, why: &str) {
+        let said = self.run(line);
+        assert!(!said.success && format!("{}{}", said.stdout, said.stderr).contains(why), "{line}: {said:?}");
+    }
+}
+
+#[test]
+fn what_an_operator_grants_and_withdraws_is_obeyed_and_outlasts_a_kill() {
+    let folder = tempfile::tempdir().unwrap();
+    let (data, file) = (folder.path().join("data"), folder.path().join("policy.json"));
+    let (up, commands) = (Up::start(&data), Commands(&data));
+    commands.ok("account create shop");
+    let root = printed(&commands.ok("identity create --account shop --root"));
+    let reader = printed(&commands.ok("identity create --account shop --user backup --policy read-only"));
+    let second = printed(&commands.ok("identity create --account shop --user backup"));
+    let [as_root, as_reader, as_second] = [&root, &reader, &second].map(|keys| up.client().with_credentials(keys.clone()));
+    let (put, get) = (Request::object("PUT", "orders", "secret").source("x".to_string()), Request::object("GET", "orders", "secret"));
+    becomes(&as_root, &Request::bucket("PUT", "orders"), 200);
+    becomes(&as_root, &put, 200);
+    for client in [&as_reader, &as_second] {
+        becomes(client, &get, 200);
+        becomes(client, &put, 403);
+    }
+    becomes(&up.client(), &get, 403);
+
+    std::fs::write(&file, NO_SECRETS).unwrap();
+    commands.ok(&format!("policy put no-secrets {}", file.display()));
+    assert_eq!(commands.ok("policy get no-secrets").trim_end(), NO_SECRETS);
+    commands.ok("policy attach no-secrets --account shop --user backup");
+    becomes(&as_reader, &get, 403);
+    let test = |key: &str| format!("policy test --as {key} --action s3:GetObject --resource arn:aws:s3:::orders/secret");
+    commands.fails(&test(&reader.access_key), "NoSecrets");
+    commands.fails(&test("anonymous"), "denied");
+    assert!(commands.ok(&format!("{} --with aws:SourceIp=10.1.2.3", test(&reader.access_key))).contains("read-only"));
+    commands.fails("policy remove no-secrets", "detach it first");
+    commands.fails(&format!("identity restrict {} --policy full", second.access_key), "has another key");
+    commands.ok(&format!("identity restrict {} --policy read-only", root.access_key));
+    becomes(&as_root, &put, 403);
+
+    up.kill();
+    let up = Up::start(&data);
+    let [as_root, as_reader] = [&root, &reader].map(|keys| up.client().with_credentials(keys.clone()));
+    becomes(&as_root, &get, 200);
+    becomes(&as_root, &put, 403);
+    becomes(&as_reader, &get, 403);
+    std::fs::write(&file, NO_SECRETS.replace("/secret", "/other")).unwrap();
+    commands.ok(&format!("policy put no-secrets {}", file.display()));
+    becomes(&as_reader, &get, 200);
+    commands.ok("policy detach read-only --account shop --user backup");
+    becomes(&as_reader, &get, 403);
+
+    commands.fails("account remove shop", "has the identity");
+    for keys in [&root, &reader, &second] {
+        commands.ok(&format!("identity remove {}", keys.access_key));
+    }
+    commands.fails("account remove shop", "owns the bucket orders");
+    commands.ok("policy remove no-secrets");
+    assert!(folders(&data).iter().any(|drive| drive.join("level-2").exists()));
+}
+
+#[test]
+fn mistakes_and_races_of_operators_change_nothing() {
+    let folder = tempfile::tempdir().unwrap();
+    let (data, file) = (folder.path().join("data"), folder.path().join("policy.json"));
+    let (_up, commands) = (Up::start(&data), Commands(&data));
+    let made = std::thread::scope(|scope| {
+        let racing = [(); 4].map(|()| scope.spawn(|| commands.run("account create shop --email shop@example.com").success));
+        racing.map(|thread| thread.join().unwrap())
+    });
+    assert_eq!(made.iter().filter(|made| **made).count(), 1);
+    assert!(commands.run("status").stdout.contains("\nlevel 2\n"));
+    let before = commands.ok("account list");
+    for (line, why) in [
+        ("account create keepstone", "exists"),
+        ("account create other --email SHOP@example.com", "has this email"),
+        ("account create a/b", "a name has"),
+        ("account create 000000000007", "cannot be a number"),
+        ("account rename shop keepstone", "exists"),
+        ("account remove 000000000001", "first account"),
+        ("identity create --account nobody", "no account"),
+        ("identity create --policy readonly", "no policy"),
+        ("identity create --policy bucket:*", "no policy"),
+        ("identity create --user ann --name \u{7}", "control characters"),
+        ("identity restrict KSNOBODYNOBODYNOBO --policy full", "no such identity"),
+        ("policy attach full --user ann", "no user"),
+        ("policy confirm --apply --close orders", "nothing to confirm"),
+    ] {
+        commands.fails(line, why);
+    }
+    for (name, text, why) in
+        [("full", NO_SECRETS, "ready-made"), ("cut", &NO_SECRETS[..50], "refused"), ("long", &" ".repeat(7000), "more than")]
+    {
+        std::fs::write(&file, text).unwrap();
+        commands.fails(&format!("policy put {name} {}", file.display()), why);
+    }
+    assert_eq!([commands.ok("account list"), commands.ok("identity list"), commands.ok("policy list")], [before.as_str(), "", ""]);
+    commands.ok("account rename shop store");
+    assert!(commands.ok("account set store --new-buckets ObjectWriter").contains("store <shop@example.com>  new buckets: ObjectWriter"));
+    commands.ok("account remove store");
+    assert_eq!(commands.ok("account list").lines().count(), 2);
+}
