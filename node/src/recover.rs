@@ -127,6 +127,7 @@ impl fmt::Display for Plan {
             f,
             "if a delete is lost, the item reappears, though its data may be gone; volumes that the root group lost cannot be found"
         )?;
+        writeln!(f, "the latest retentions, legal holds and object lock configurations may be lost: set them again")?;
         writeln!(
             f,
             "replicas declared lost must never serve again: wipe their drives, or leave their nodes off; never start two of them at once"

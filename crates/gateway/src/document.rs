@@ -68,6 +68,14 @@ fn places(operation: Operation) -> Option<&'static [(&'static str, &'static [&'s
             ("CompleteMultipartUpload", &["Part"]),
             ("Part", &["PartNumber", "ETag", "ChecksumCRC32", "ChecksumCRC32C", "ChecksumCRC64NVME", "ChecksumSHA1", "ChecksumSHA256"]),
         ],
+        Operation::PutObjectLockConfiguration => &[
+            ("", &["ObjectLockConfiguration"]),
+            ("ObjectLockConfiguration", &["ObjectLockEnabled", "Rule"]),
+            ("Rule", &["DefaultRetention"]),
+            ("DefaultRetention", &["Mode", "Days", "Years"]),
+        ],
+        Operation::PutObjectRetention => &[("", &["Retention"]), ("Retention", &["Mode", "RetainUntilDate"])],
+        Operation::PutObjectLegalHold => &[("", &["LegalHold"]), ("LegalHold", &["Status"])],
         _ => return places_of_fixed(operation),
     })
 }
@@ -95,7 +103,7 @@ fn places_of_fixed(operation: Operation) -> Option<&'static [(&'static str, &'st
 }
 
 /// Elements whose text is a whole number.
-const NUMBERS: [&str; 8] = [
+const NUMBERS: [&str; 9] = [
     "Days",
     "DaysAfterInitiation",
     "NewerNoncurrentVersions",
@@ -104,6 +112,7 @@ const NUMBERS: [&str; 8] = [
     "ObjectSizeLessThan",
     "PartNumber",
     "Size",
+    "Years",
 ];
 
 fn is_number(text: &str) -> bool {

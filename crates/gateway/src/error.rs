@@ -82,6 +82,7 @@ pub fn of_placement(error: placement::Error) -> S3Error {
             tracing::error!("a record names a volume that the root group does not know");
             s3_error!(InternalError, "The object names a volume that does not exist.")
         }
+        Refused(detail) if detail == placement::refusals::LOCK_NEEDS_VERSIONING => of_metadata(metadata::Error::LockNeedsVersioning),
         Refused(detail) => {
             tracing::warn!(%detail, "the root group refused");
             s3_error!(OperationAborted, "The request conflicts with the present state: {detail}")
@@ -101,6 +102,14 @@ pub fn of_placement(error: placement::Error) -> S3Error {
         Busy => slow_down(),
         // Only an operator's commands cause these, never an S3 request.
         NoSuchIdentity | TooManyIdentities { .. } => s3_error!(InternalError, "{error}"),
+    }
+}
+
+/// The cluster has not reached the level that a setting needs.
+pub fn of_level(error: placement::Error) -> S3Error {
+    match error {
+        placement::Error::Refused(why) => s3_error!(NotImplemented, "This cannot be set until every node is upgraded: {why}."),
+        other => of_placement(other),
     }
 }
 

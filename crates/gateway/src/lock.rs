@@ -2,7 +2,9 @@
 
 use crate::details::invalid_argument;
 use http::{HeaderMap, HeaderValue};
-use metadata::{Lock, LockMode, Retention};
+use metadata::{BucketLock, DefaultRetention, Lock, LockMode, Period, Retention};
+use placement::BucketAccess;
+use protocol::wire;
 use s3s::dto::{self, Timestamp, TimestampFormat};
 use s3s::{S3Error, S3Result, s3_error};
 use time::OffsetDateTime;
@@ -12,6 +14,52 @@ const UNTIL: &str = "x-amz-object-lock-retain-until-date";
 const HOLD: &str = "x-amz-object-lock-legal-hold";
 /// The last millisecond of the year 9999. Later dates cannot be shown.
 const UNTIL_MS_MAX: u64 = 253_402_300_799_999;
+/// The longest default retention, as in S3.
+const YEARS_MAX: u32 = 100;
+
+/// The object lock of a bucket, if it is enabled.
+pub(crate) fn of_bucket(access: &BucketAccess) -> S3Result<Option<BucketLock>> {
+    let lock = access.lock.as_deref().map(wire::decode).transpose();
+    lock.map_err(|error| s3_error!(InternalError, "The bucket's object lock configuration cannot be read: {error}"))
+}
+
+/// As the root group stores it.
+pub(crate) fn encode(lock: BucketLock) -> Vec<u8> {
+    wire::encode(&lock)
+}
+
+/// The document of PutObjectLockConfiguration.
+pub(crate) fn of_configuration(document: Option<dto::ObjectLockConfiguration>) -> S3Result<BucketLock> {
+    let document = document.ok_or_else(malformed)?;
+    document.object_lock_enabled.filter(|enabled| enabled.as_str() == dto::ObjectLockEnabled::ENABLED).ok_or_else(malformed)?;
+    let Some(rule) = document.rule else { return Ok(BucketLock::default()) };
+    let default = rule.default_retention.ok_or_else(malformed)?;
+    let mode = default.mode.and_then(|name| mode(name.as_str())).ok_or_else(malformed)?;
+    let count = |name, stated: i32, max| match u32::try_from(stated).unwrap_or(0) {
+        0 => Err(invalid_argument(name, &stated.to_string(), "Default retention period must be a positive integer value.")),
+        count if count > max => Err(invalid_argument(name, &stated.to_string(), "Default retention period is too large.")),
+        count => Ok(count),
+    };
+    let period = match (default.days, default.years) {
+        (Some(days), None) => Period::Days(count("Days", days, 365 * YEARS_MAX)?),
+        (None, Some(years)) => Period::Years(count("Years", years, YEARS_MAX)?),
+        _ => return Err(malformed()),
+    };
+    Ok(BucketLock { default: Some(DefaultRetention { mode, period }) })
+}
+
+/// The inverse of [`of_configuration`].
+pub(crate) fn configuration(lock: BucketLock) -> dto::ObjectLockConfiguration {
+    let rule = lock.default.map(|default| {
+        let (days, years) = match default.period {
+            Period::Days(days) => (i32::try_from(days).ok(), None),
+            Period::Years(years) => (None, i32::try_from(years).ok()),
+        };
+        let mode = Some(dto::ObjectLockRetentionMode::from_static(mode_name(default.mode)));
+        dto::ObjectLockRule { default_retention: Some(dto::DefaultRetention { days, mode, years }) }
+    });
+    dto::ObjectLockConfiguration { object_lock_enabled: Some(dto::ObjectLockEnabled::from_static(dto::ObjectLockEnabled::ENABLED)), rule }
+}
 
 /// The lock that the headers of a write ask for, at `now_ms` of this node's clock. Fails with `InvalidArgument`.
 pub(crate) fn of_headers(headers: &HeaderMap, now_ms: u64) -> S3Result<Lock> {

@@ -203,6 +203,7 @@ async fn work(root_leader: Arc<RootLeader>) {
     let mut last = now();
     // Time led since the last mark in this term. So frequent leader changes cannot speed up cluster time.
     let mut led = Duration::ZERO;
+    let mut has_time = false;
     loop {
         runtime::select! {
             _ = root_leader.wake.notified() => {}
@@ -224,6 +225,7 @@ async fn work(root_leader: Arc<RootLeader>) {
             continue;
         }
         root_leader.seal_what_failed().await;
+        has_time = has_time || root_leader.start_time().await;
         if led >= MARK_EVERY {
             led = Duration::ZERO;
             root_leader.mark_time().await;
@@ -283,12 +285,7 @@ impl RootLeader {
 
     /// Advance cluster time from the voters' clocks. Readings are not corrected for their age: that would rely on this node's clock.
     async fn mark_time(&self) {
-        let Ok(members) = self.groups.known(ROOT) else { return };
-        let clocks: Vec<(ReplicaId, Option<u64>)> = {
-            let state = self.state();
-            let own = planted("cluster-time-by-the-leaders-clock").then(runtime::time::wall_ms);
-            members.voters.iter().map(|voter| (voter.replica, own.or(state.watch.clock_ms(voter.node)))).collect()
-        };
+        let Some(clocks) = self.voters_clocks() else { return };
         let held = !agree(&clocks.iter().map(|(_, shown)| *shown).collect::<Vec<_>>());
         if held && !std::mem::replace(&mut self.state().time_held, held) {
             tracing::error!(
@@ -300,6 +297,27 @@ impl RootLeader {
         if let Err(error) = self.propose(Command::MarkTime { clocks }, now() + WORK).await {
             tracing::debug!(%error, "cluster time was not brought forward");
         }
+    }
+
+    /// Give a new cluster its time as soon as most clocks agree: a default retention cannot begin before. Returns whether it had one.
+    async fn start_time(&self) -> bool {
+        let agreed = self.voters_clocks().is_some_and(|clocks| agree(&clocks.iter().map(|(_, shown)| *shown).collect::<Vec<_>>()));
+        if !agreed {
+            return false;
+        }
+        let Ok((_, Reply::Time { now_ms })) = self.read(Query::Time, now() + WORK).await else { return false };
+        if now_ms == 0 {
+            self.mark_time().await;
+        }
+        now_ms > 0
+    }
+
+    /// The latest reading of each root voter's clock, in milliseconds; `None` for one that was not heard.
+    fn voters_clocks(&self) -> Option<Vec<(ReplicaId, Option<u64>)>> {
+        let members = self.groups.known(ROOT).ok()?;
+        let state = self.state();
+        let own = planted("cluster-time-by-the-leaders-clock").then(runtime::time::wall_ms);
+        Some(members.voters.iter().map(|voter| (voter.replica, own.or(state.watch.clock_ms(voter.node)))).collect())
     }
 
     /// The term in which this node leads the root group. A new term resets the soft state.

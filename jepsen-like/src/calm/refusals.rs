@@ -92,7 +92,7 @@ fn not_there(object: &Object) -> Vec<Case> {
     let bucket = |method: &str| Request::bucket(method, &object.bucket);
     let mut cases = vec![
         (put(own("PUT").query("append", "")), 501, "NotImplemented"),
-        (put(own("PUT").query("retention", "")), 501, "NotImplemented"),
+        (put(own("PUT").query("retention", "")), 400, "MalformedXML"),
         (own("DELETE").query("acl", ""), 501, "NotImplemented"),
         (own("DELETE").query("retention", ""), 501, "NotImplemented"),
         (own("GET").query("torrent", ""), 501, "NotImplemented"),
@@ -107,10 +107,10 @@ fn not_there(object: &Object) -> Vec<Case> {
         (put(own("PUT").header("x-amz-meta-much", "m".repeat(3000))), 400, "MetadataTooLarge"),
         (put(own("PUT").header("x-amz-tagging", "a=1&a=2")), 400, "InvalidArgument"),
         (put(own("PUT").header("x-amz-tagging", "aws:a=1")), 400, "InvalidTag"),
+        (put(own("PUT").header("x-amz-object-lock-legal-hold", "ON")), 400, "InvalidRequest"),
     ];
     let refused = [
         ("x-amz-server-side-encryption", "AES256"),
-        ("x-amz-object-lock-legal-hold", "ON"),
         ("x-amz-website-redirect-location", "/other"),
         ("x-amz-storage-class", "GLACIER"),
         ("x-amz-acl", "public-read"),

@@ -386,15 +386,12 @@ fn headers_and_metadata_are_kept_and_unknown_ones_refused() {
             ("x-amz-server-side-encryption", "AES256"),
             ("x-amz-storage-class", "GLACIER"),
             ("x-amz-acl", "public-read"),
-            ("x-amz-object-lock-mode", "GOVERNANCE"),
             ("x-amz-unheard-of", "1"),
         ] {
             let refused = Request::object("PUT", "bucket", "refused").source(Content::new(1, 10)).header(name, value);
             assert_eq!(status(client.call_whole(&refused).await), 501, "{name}: {value}");
         }
-        for (method, query) in
-            [("PUT", "append"), ("PUT", "renameObject"), ("PUT", "retention"), ("DELETE", "retention"), ("GET", "torrent")]
-        {
+        for (method, query) in [("PUT", "append"), ("PUT", "renameObject"), ("DELETE", "retention"), ("GET", "torrent")] {
             assert_eq!(status(client.call_whole(&Request::object(method, "bucket", "k").query(query, "")).await), 501, "{method} ?{query}");
         }
         assert!(client.get("bucket", "k").await.is_ok());

@@ -91,6 +91,7 @@ impl Steps {
         if taken.state == BucketState::Live {
             let versioning = self.set_versioning(&bucket.name, None, deadline).await;
             self.set_lifecycle(&bucket.name, None, soon()).await?;
+            self.finish_spreading(self.placement.bucket_view_now(&bucket.name, soon()).await.map_err(error::of_placement)?).await?;
             return versioning.map(drop);
         }
         let partitions = reference(&taken);

@@ -2,7 +2,8 @@
 
 use super::{Steps, half_done, reference, soon};
 use crate::error;
-use placement::Bucket;
+use access::AccountId;
+use placement::{Bucket, BucketAccess};
 use runtime::probe::waypoint;
 use runtime::time::Instant;
 use s3s::{S3ErrorCode, S3Result, s3_error};
@@ -10,19 +11,22 @@ use s3s::{S3ErrorCode, S3Result, s3_error};
 const WHAT: &str = "the bucket was created";
 
 impl Steps {
-    pub(super) async fn create(&self, name: &str, owner: &str) -> S3Result<()> {
+    pub(super) async fn create(&self, name: &str, owner: AccountId, settings: &BucketAccess) -> S3Result<()> {
+        if *settings != BucketAccess::default() {
+            self.placement.require_level(soon()).await.map_err(error::of_level)?;
+        }
         // Once more if another creation of the same name overtook this one: it is then live, and the second attempt says so.
-        match self.try_create(name, owner, soon()).await {
-            Err(error) if error.code() == &S3ErrorCode::OperationAborted => self.try_create(name, owner, soon()).await,
+        match self.try_create(name, owner, settings, soon()).await {
+            Err(error) if error.code() == &S3ErrorCode::OperationAborted => self.try_create(name, owner, settings, soon()).await,
             outcome => outcome,
         }
     }
 
-    async fn try_create(&self, name: &str, owner: &str, deadline: Instant) -> S3Result<()> {
-        let begun = self.placement.begin_create_bucket(name, owner, runtime::time::wall_ms(), deadline).await;
+    async fn try_create(&self, name: &str, owner: AccountId, settings: &BucketAccess, deadline: Instant) -> S3Result<()> {
+        let begun = self.placement.begin_bucket(name, owner, runtime::time::wall_ms(), settings.clone(), deadline).await;
         let bucket = match begun {
             Ok(bucket) => bucket,
-            Err(placement::Error::BucketExists { owner: other }) if other == owner => {
+            Err(placement::Error::BucketExists { owner: other }) if AccountId::of_bucket_owner(&other) == owner => {
                 return Err(s3_error!(
                     BucketAlreadyOwnedByYou,
                     "Your previous request to create the named bucket succeeded and you already own it."
@@ -36,6 +40,9 @@ impl Steps {
             self.clear(&bucket, deadline).await.map_err(|error| half_done(error, WHAT))?;
         }
         opened.map_err(|error| half_done(error::of_metadata(error), WHAT))?;
+        if settings.lock.is_some() {
+            self.send_access(&bucket, settings, deadline).await.map_err(|error| half_done(error, WHAT))?;
+        }
         waypoint("bucket-creation-open-everywhere").await;
         match self.placement.finish_create_bucket(name, bucket.attempt, deadline).await {
             // Another creation overtook this one and what it made was deleted since, or it was taken back.

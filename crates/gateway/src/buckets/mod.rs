@@ -10,10 +10,11 @@ mod abandoned;
 mod creation;
 mod deletion;
 mod setting;
+mod spreading;
 
 use crate::{Cluster, error};
 use metadata::BucketRef;
-use placement::Bucket;
+use placement::{Bucket, BucketAccess};
 use protocol::limits::PUT_WAIT;
 use protocol::{Lifecycle, Versioning};
 use runtime::sync::oneshot;
@@ -45,10 +46,10 @@ impl Buckets {
         Buckets { steps, under_way: TaskSet::new(UNDER_WAY_MAX), _abandoned }
     }
 
-    /// Create a bucket that is not there.
-    pub async fn create(&self, name: &str, owner: &str) -> S3Result<()> {
-        let (steps, name, owner) = (self.steps.clone(), name.to_owned(), owner.to_owned());
-        self.to_the_end(async move { steps.create(&name, &owner).await }).await
+    /// Create a bucket that is not there. It has `settings` from its first moment.
+    pub async fn create(&self, name: &str, owner: access::AccountId, settings: BucketAccess) -> S3Result<()> {
+        let (steps, name) = (self.steps.clone(), name.to_owned());
+        self.to_the_end(async move { steps.create(&name, owner, &settings).await }).await
     }
 
     /// Delete an empty bucket.

@@ -40,7 +40,7 @@ impl Steps {
 }
 
 /// Some partitions may have the setting, so the error must not claim that nothing changed.
-fn half_set(error: &dyn std::error::Error, what: &str) -> S3Error {
+pub(super) fn half_set(error: &dyn std::error::Error, what: &str) -> S3Error {
     runtime::probe!("bucket-setting-left-half-done");
     tracing::warn!(%error, what, "a setting was left half done, for now");
     s3_error!(ServiceUnavailable, "It is not known whether {what} was set for all keys. Set it again.")

@@ -85,6 +85,9 @@ named! {
     GetObjectLockConfiguration,
     GetObjectRetention,
     GetObjectLegalHold,
+    PutObjectLockConfiguration,
+    PutObjectRetention,
+    PutObjectLegalHold,
     GetBucketOwnershipControls,
     PutBucketOwnershipControls,
     GetBucketRequestPayment,
@@ -173,7 +176,7 @@ const fn subresource(operation: Operation, method: &'static str, selectors: &'st
 }
 
 /// Every operation that is served.
-pub static TABLE: [Row; 75] = [
+pub static TABLE: [Row; 78] = [
     Row {
         parameters: &[("prefix", Rule::Any), ("max-buckets", Rule::Any), ("continuation-token", Rule::Any), ("bucket-region", Rule::Any)],
         ..row(Operation::ListBuckets, "GET", Level::Service)
@@ -184,7 +187,7 @@ pub static TABLE: [Row; 75] = [
             DECODED_LENGTH,
             ("x-amz-acl", Rule::Values(&["private"])),
             ("x-amz-object-ownership", Rule::Values(&["BucketOwnerEnforced"])),
-            ("x-amz-bucket-object-lock-enabled", Rule::Values(&["false"])),
+            ("x-amz-bucket-object-lock-enabled", Rule::Values(&["true", "false"])),
         ],
         ..row(Operation::CreateBucket, "PUT", Level::Bucket)
     },
@@ -271,7 +274,7 @@ pub static TABLE: [Row; 75] = [
     Row { selectors: &["tagging"], parameters: &[VERSION], ..row(Operation::DeleteObjectTagging, "DELETE", Level::Object) },
     Row {
         selectors: &["uploads"],
-        headers: &[ACL, STORAGE_CLASS, TAGGING, CHECKSUM_ALGORITHM, CHECKSUM_TYPE],
+        headers: &[ACL, STORAGE_CLASS, TAGGING, LOCK[0], LOCK[1], LOCK[2], CHECKSUM_ALGORITHM, CHECKSUM_TYPE],
         metadata: true,
         ..row(Operation::CreateMultipartUpload, "POST", Level::Object)
     },
@@ -334,6 +337,21 @@ pub static TABLE: [Row; 75] = [
     subresource(Operation::GetObjectLockConfiguration, "GET", &["object-lock"]),
     Row { selectors: &["retention"], parameters: &[VERSION], ..row(Operation::GetObjectRetention, "GET", Level::Object) },
     Row { selectors: &["legal-hold"], parameters: &[VERSION], ..row(Operation::GetObjectLegalHold, "GET", Level::Object) },
+    Row { content: Content::Xml, headers: DIGESTS, ..subresource(Operation::PutObjectLockConfiguration, "PUT", &["object-lock"]) },
+    Row {
+        selectors: &["retention"],
+        parameters: &[VERSION],
+        content: Content::Xml,
+        headers: DELETE_HEADERS,
+        ..row(Operation::PutObjectRetention, "PUT", Level::Object)
+    },
+    Row {
+        selectors: &["legal-hold"],
+        parameters: &[VERSION],
+        content: Content::Xml,
+        headers: DIGESTS,
+        ..row(Operation::PutObjectLegalHold, "PUT", Level::Object)
+    },
     subresource(Operation::GetBucketOwnershipControls, "GET", &["ownershipControls"]),
     Row { content: Content::Xml, headers: DIGESTS, ..subresource(Operation::PutBucketOwnershipControls, "PUT", &["ownershipControls"]) },
     subresource(Operation::GetBucketRequestPayment, "GET", &["requestPayment"]),

@@ -65,7 +65,12 @@ pub(super) const ENCODING_TYPE: PermittedField = ("encoding-type", Rule::Values(
 pub(super) const OBJECT_ATTRIBUTES: PermittedField = ("x-amz-object-attributes", Rule::Any);
 /// Nothing is archived, so no object has such an attribute.
 pub(super) const ATTRIBUTES: &[PermittedField] = &[("x-amz-optional-object-attributes", Rule::Values(&["RestoreStatus"]))];
-/// No object is locked, so there is nothing to bypass.
+/// The lock of a new version.
+pub(super) const LOCK: [PermittedField; 3] = [
+    ("x-amz-object-lock-mode", Rule::Any),
+    ("x-amz-object-lock-retain-until-date", Rule::Any),
+    ("x-amz-object-lock-legal-hold", Rule::Any),
+];
 pub(super) const BYPASS: PermittedField = ("x-amz-bypass-governance-retention", Rule::Values(&["true", "false"]));
 /// Stored and returned, but without effect: no rule moves objects to another class.
 const TRANSITION_MINIMUM: PermittedField =
@@ -96,12 +101,26 @@ const SKIP_VALIDATION: PermittedField = ("x-amz-skip-destination-validation", Ru
 pub(super) const NOTIFICATION_HEADERS: &[PermittedField] =
     &[SKIP_VALIDATION, DIGESTS[0], DIGESTS[1], DIGESTS[2], DIGESTS[3], DIGESTS[4], DIGESTS[5], DIGESTS[6], DIGESTS[7]];
 
-/// Of a document that names what to delete.
+/// Of a document that names what to delete, or changes a retention.
 pub(super) const DELETE_HEADERS: &[PermittedField] =
     &[BYPASS, DIGESTS[0], DIGESTS[1], DIGESTS[2], DIGESTS[3], DIGESTS[4], DIGESTS[5], DIGESTS[6], DIGESTS[7]];
 
-pub(super) const PUT_HEADERS: &[PermittedField] =
-    &[ACL, STORAGE_CLASS, TAGGING, DIGESTS[0], DIGESTS[1], DIGESTS[2], DIGESTS[3], DIGESTS[4], DIGESTS[5], DIGESTS[6], DIGESTS[7]];
+pub(super) const PUT_HEADERS: &[PermittedField] = &[
+    ACL,
+    STORAGE_CLASS,
+    TAGGING,
+    LOCK[0],
+    LOCK[1],
+    LOCK[2],
+    DIGESTS[0],
+    DIGESTS[1],
+    DIGESTS[2],
+    DIGESTS[3],
+    DIGESTS[4],
+    DIGESTS[5],
+    DIGESTS[6],
+    DIGESTS[7],
+];
 
 pub(super) const COPY_HEADERS: &[PermittedField] = &[
     ACL,
@@ -114,6 +133,9 @@ pub(super) const COPY_HEADERS: &[PermittedField] = &[
     ("x-amz-copy-source-if-unmodified-since", Rule::Any),
     ("x-amz-metadata-directive", Rule::Values(&["COPY", "REPLACE"])),
     TAGGING,
+    LOCK[0],
+    LOCK[1],
+    LOCK[2],
     ("x-amz-tagging-directive", Rule::Values(&["COPY", "REPLACE"])),
 ];
 

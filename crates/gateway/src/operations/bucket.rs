@@ -3,7 +3,7 @@
 use super::{OWNER, Operations, not_implemented, soon, timestamp};
 use crate::details::invalid_argument;
 use crate::error;
-use placement::BucketState;
+use placement::{BucketAccess, BucketState};
 use s3s::dto::*;
 use s3s::{S3ErrorCode, S3Request, S3Response, S3Result, s3_error};
 
@@ -18,9 +18,7 @@ impl Operations {
     pub(super) async fn create_bucket(&self, req: S3Request<CreateBucketInput>) -> S3Result<S3Response<CreateBucketOutput>> {
         let input = req.input;
         check_name(&input.bucket)?;
-        if input.object_lock_enabled_for_bucket == Some(true) {
-            return Err(not_implemented("object lock"));
-        }
+        let locks = input.object_lock_enabled_for_bucket == Some(true);
         if let Some(configuration) = &input.create_bucket_configuration {
             if configuration.bucket.is_some() || configuration.location.is_some() {
                 return Err(not_implemented("directory buckets"));
@@ -34,9 +32,16 @@ impl Operations {
                 ));
             }
         }
-        match self.buckets.create(&input.bucket, OWNER).await {
+        let settings =
+            BucketAccess { lock: locks.then(|| crate::lock::encode(metadata::BucketLock::default())), ..BucketAccess::default() };
+        match self.buckets.create(&input.bucket, access::AccountId::FIRST, settings).await {
             // S3's first region answers as if it had just been created, and changes nothing: scripts count on it.
-            Err(error) if error.code() == &S3ErrorCode::BucketAlreadyOwnedByYou && self.region == FIRST_REGION => {}
+            Err(error) if error.code() == &S3ErrorCode::BucketAlreadyOwnedByYou && self.region == FIRST_REGION => {
+                // A client that asked for object lock must not believe that it has it.
+                if locks && self.present_access(&input.bucket, soon()).await?.access.lock.is_none() {
+                    return Err(error);
+                }
+            }
             created => created?,
         }
         Ok(S3Response::new(CreateBucketOutput { location: Some(format!("/{}", input.bucket)) }))

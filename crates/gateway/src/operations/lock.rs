@@ -1,14 +1,79 @@
 //! Object lock: the configuration of a bucket, and the retention and legal hold of a version.
 
-use super::{Operations, soon};
-use crate::{lock, version};
+use super::unset::not_set;
+use super::{Operations, check_key, soon};
+use crate::{error, lock, version};
 use http::HeaderMap;
 use metadata::{BucketRef, Client, Extra, Lock, LockChange, Terms};
+use placement::AccessPart;
 use runtime::time::wall_ms;
 use s3s::dto::*;
-use s3s::{S3Request, S3Response, S3Result};
+use s3s::{S3Error, S3Request, S3Response, S3Result};
 
 impl Operations {
+    pub(super) async fn put_object_lock_configuration(
+        &self,
+        req: S3Request<PutObjectLockConfigurationInput>,
+    ) -> S3Result<S3Response<PutObjectLockConfigurationOutput>> {
+        let input = req.input;
+        let bucket = self.present_bucket(&input.bucket, soon()).await?;
+        let setting = lock::of_configuration(input.object_lock_configuration)?;
+        self.buckets.spread(&input.bucket, bucket.id, AccessPart::Lock(lock::encode(setting))).await?;
+        Ok(S3Response::new(PutObjectLockConfigurationOutput::default()))
+    }
+
+    pub(super) async fn get_object_lock_configuration(
+        &self,
+        req: S3Request<GetObjectLockConfigurationInput>,
+    ) -> S3Result<S3Response<GetObjectLockConfigurationOutput>> {
+        let name = &req.input.bucket;
+        let view = self.present_access(name, soon()).await?;
+        let Some(setting) = lock::of_bucket(&view.access)? else {
+            return Err(not_set(name, "ObjectLockConfigurationNotFoundError", "Object Lock configuration does not exist for this bucket"));
+        };
+        self.buckets.finish_spreading(view).await?;
+        Ok(S3Response::new(GetObjectLockConfigurationOutput { object_lock_configuration: Some(lock::configuration(setting)) }))
+    }
+
+    pub(super) async fn get_object_retention(
+        &self,
+        req: S3Request<GetObjectRetentionInput>,
+    ) -> S3Result<S3Response<GetObjectRetentionOutput>> {
+        let input = req.input;
+        let found = self.read_lock(&input.bucket, &input.key, input.version_id.as_deref()).await?;
+        let found = found.retention.ok_or_else(|| never_set(&input.bucket))?;
+        let mode = Some(ObjectLockRetentionMode::from_static(lock::mode_name(found.mode)));
+        let retention = Some(ObjectLockRetention { mode, retain_until_date: Some(lock::date(found.until_ms)) });
+        Ok(S3Response::new(GetObjectRetentionOutput { retention }))
+    }
+
+    pub(super) async fn get_object_legal_hold(
+        &self,
+        req: S3Request<GetObjectLegalHoldInput>,
+    ) -> S3Result<S3Response<GetObjectLegalHoldOutput>> {
+        let input = req.input;
+        let found = self.read_lock(&input.bucket, &input.key, input.version_id.as_deref()).await?;
+        let on = found.hold.ok_or_else(|| never_set(&input.bucket))?;
+        let status = Some(ObjectLockLegalHoldStatus::from_static(lock::hold_name(on)));
+        Ok(S3Response::new(GetObjectLegalHoldOutput { legal_hold: Some(ObjectLockLegalHold { status }) }))
+    }
+
+    async fn read_lock(&self, bucket: &str, key: &str, id: Option<&str>) -> S3Result<Lock> {
+        check_key(key)?;
+        self.check_lock_enabled(bucket).await?;
+        Ok(self.read_record(bucket, key, version::named(id)?).await?.extra.lock)
+    }
+
+    /// Object lock is never turned off, so only a "no" of the cache is doubted.
+    async fn check_lock_enabled(&self, bucket: &str) -> S3Result<()> {
+        if self.bucket_access(bucket, soon()).await?.access.lock.is_some()
+            || self.present_access(bucket, soon()).await?.access.lock.is_some()
+        {
+            return Ok(());
+        }
+        Err(error::of_metadata(metadata::Error::LockNotEnabled))
+    }
+
     pub(super) async fn put_object_retention(
         &self,
         req: S3Request<PutObjectRetentionInput>,
@@ -32,6 +97,7 @@ impl Operations {
 
     /// Returns the headers of the reply.
     async fn set_lock(&self, bucket: &str, key: &str, id: Option<&str>, change: LockChange, terms: Terms) -> S3Result<HeaderMap> {
+        self.check_lock_enabled(bucket).await?;
         let set = |metadata: Client, bucket: BucketRef, version, deadline| async move {
             metadata.set_lock(&bucket, key, version, change, deadline).await
         };
@@ -44,7 +110,8 @@ impl Operations {
     pub(super) async fn terms_of_new(&self, bucket: &str, headers: &HeaderMap) -> S3Result<Terms> {
         let lock = lock::of_headers(headers, wall_ms())?;
         if lock != Lock::default() {
-            self.bucket(bucket, soon()).await?;
+            // The partition would refuse it too, but only after the whole body was received.
+            self.check_lock_enabled(bucket).await?;
         }
         Ok(Terms { extra: Extra { lock, ..Extra::default() }, ..Terms::default() })
     }
@@ -62,4 +129,8 @@ impl Operations {
     pub(super) async fn lock_headers(&self, _bucket: &str, _key: &str, lock: Lock) -> S3Result<HeaderMap> {
         Ok(lock::headers(lock))
     }
+}
+
+fn never_set(bucket: &str) -> S3Error {
+    not_set(bucket, "NoSuchObjectLockConfiguration", "The specified object does not have a ObjectLock configuration")
 }

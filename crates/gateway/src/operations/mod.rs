@@ -115,6 +115,16 @@ impl Operations {
         self.cluster.placement.bucket_now(name, deadline).await.map_err(error::of_placement)
     }
 
+    /// The bucket with its settings, perhaps cached.
+    async fn bucket_access(&self, name: &str, deadline: Instant) -> S3Result<placement::BucketView> {
+        self.cluster.placement.bucket_view(name, deadline).await.map_err(error::of_placement)
+    }
+
+    /// The bucket with its settings, read from the root group.
+    async fn present_access(&self, name: &str, deadline: Instant) -> S3Result<placement::BucketView> {
+        self.cluster.placement.bucket_view_now(name, deadline).await.map_err(error::of_placement)
+    }
+
     /// Do something in the bucket's partitions; once more if they do not know this incarnation, as it may be cached.
     async fn in_bucket<T, F, Fut>(&self, name: &str, deadline: Instant, what: F) -> S3Result<(BucketRef, T)>
     where
@@ -395,6 +405,7 @@ operations! {
     get_public_access_block(GetPublicAccessBlockInput) -> GetPublicAccessBlockOutput;
     delete_public_access_block(DeletePublicAccessBlockInput) -> DeletePublicAccessBlockOutput;
     get_object_lock_configuration(GetObjectLockConfigurationInput) -> GetObjectLockConfigurationOutput;
+    put_object_lock_configuration(PutObjectLockConfigurationInput) -> PutObjectLockConfigurationOutput;
     get_object_retention(GetObjectRetentionInput) -> GetObjectRetentionOutput;
     put_object_retention(PutObjectRetentionInput) -> PutObjectRetentionOutput;
     put_object_legal_hold(PutObjectLegalHoldInput) -> PutObjectLegalHoldOutput;

@@ -104,6 +104,7 @@ impl Operations {
         asked: WriteTerms<'_>,
         commit: &Commit,
     ) -> S3Result<CreatedVersion> {
+        let asked = WriteTerms { terms: self.with_time_for_default(name, asked.terms, commit.deadline).await?, ..asked };
         let (witness, asked) = (&Witness::default(), &asked);
         let send = move |metadata: Client, bucket: BucketRef| async move {
             let (record, conditions) = (record.clone(), asked.conditions.clone());

@@ -29,6 +29,16 @@ impl Operations {
         send(self.cluster.metadata.with(Terms { time, ..terms.clone() })).await
     }
 
+    /// `terms` for a new version, with the time if the cached bucket has a default retention. That saves a refused command.
+    pub(super) async fn with_time_for_default(&self, bucket: &str, terms: Terms, deadline: Instant) -> S3Result<Terms> {
+        let default =
+            self.cluster.placement.cached_bucket_view(bucket).and_then(|view| crate::lock::of_bucket(&view.access).ok()??.default);
+        if default.is_none() || terms.extra.lock.retention.is_some() {
+            return Ok(terms);
+        }
+        Ok(Terms { time: Some(self.fetch_time(deadline).await.map_err(crate::error::of_metadata)?), ..terms })
+    }
+
     /// Cluster time and this node's clock. Waits for a new cluster's first mark of time, while `deadline` leaves room for a command.
     async fn fetch_time(&self, deadline: Instant) -> Result<Time, Error> {
         loop {

@@ -53,11 +53,6 @@ answers! {
         Err(not_set(&input.bucket, "NoSuchPublicAccessBlockConfiguration", "The public access block configuration was not found"));
     delete_public_access_block(_: DeletePublicAccessBlockInput) -> DeletePublicAccessBlockOutput = Ok(Default::default());
 
-    get_object_lock_configuration(input: GetObjectLockConfigurationInput) -> GetObjectLockConfigurationOutput =
-        Err(not_set(&input.bucket, "ObjectLockConfigurationNotFoundError", "Object Lock configuration does not exist for this bucket"));
-    get_object_retention(_: GetObjectRetentionInput) -> GetObjectRetentionOutput = Err(no_object_lock());
-    get_object_legal_hold(_: GetObjectLegalHoldInput) -> GetObjectLegalHoldOutput = Err(no_object_lock());
-
     get_bucket_ownership_controls(_: GetBucketOwnershipControlsInput) -> GetBucketOwnershipControlsOutput =
         Ok(GetBucketOwnershipControlsOutput { ownership_controls: Some(owner_enforced()) });
     put_bucket_ownership_controls(input: PutBucketOwnershipControlsInput) -> PutBucketOwnershipControlsOutput =
@@ -112,7 +107,7 @@ answers! {
 }
 
 /// 404. s3s lacks some of the codes, and has 400 for one.
-fn not_set(bucket: &str, code: &'static str, message: &'static str) -> S3Error {
+pub(super) fn not_set(bucket: &str, code: &'static str, message: &'static str) -> S3Error {
     let mut error = S3Error::with_message(S3ErrorCode::Custom(code.into()), message);
     error.set_status_code(StatusCode::NOT_FOUND);
     details::with(error, &[("BucketName", bucket)])
@@ -120,10 +115,6 @@ fn not_set(bucket: &str, code: &'static str, message: &'static str) -> S3Error {
 
 fn no_such_id(bucket: &str) -> S3Error {
     not_set(bucket, "NoSuchConfiguration", "The specified configuration does not exist.")
-}
-
-fn no_object_lock() -> S3Error {
-    s3_error!(InvalidRequest, "Bucket is missing Object Lock Configuration")
 }
 
 fn owner_enforced() -> OwnershipControls {

@@ -9,6 +9,7 @@ mod edge;
 mod expiration;
 mod fidelity;
 mod forms;
+mod lock;
 mod operations;
 mod slow_clients;
 mod stack;

@@ -75,7 +75,7 @@ fn only_what_holds_anyway_can_be_put() {
                 expect(&client, put("bucket", &format!("{holds}{other}")), 400, ">MalformedXML<").await;
             }
         }
-        for name in ["policy", "cors", "website", "replication", "encryption", "publicAccessBlock", "object-lock", "metrics"] {
+        for name in ["policy", "cors", "website", "replication", "encryption", "publicAccessBlock", "metrics"] {
             expect(&client, Request::bucket("PUT", "bucket").query(name, "").source("<A/>"), 501, name).await;
         }
     });

@@ -44,7 +44,7 @@ impl Machine {
     }
 
     /// What stands now was made by `now_ms`.
-    fn mark(&mut self, now_ms: u64) {
+    pub fn mark(&mut self, now_ms: u64) {
         let revision = self.revision();
         self.apply::<()>(&Command::MarkAge { revision, now_ms }).unwrap();
     }
@@ -58,7 +58,7 @@ impl Machine {
     }
 
     /// One walk from its cursor to the end, as a walker makes it: what went, as `key what`.
-    fn walk(&mut self, now_ms: u64) -> Vec<String> {
+    pub fn walk(&mut self, now_ms: u64) -> Vec<String> {
         let Some(mut cursor) = self.cursor() else { return Vec::new() };
         let (walk, mut at, mut gone) = (cursor.walk, cursor.at.clone(), Vec::new());
         loop {

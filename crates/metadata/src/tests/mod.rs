@@ -2,9 +2,11 @@
 
 mod claims;
 mod events;
+mod extra;
 mod golden;
 mod lifecycle;
 mod listings;
+mod lock;
 mod model;
 mod second;
 mod transcripts;
@@ -44,8 +46,12 @@ impl Machine {
     }
 
     pub fn apply<T: DeserializeOwned>(&mut self, command: &Command) -> Result<T, Error> {
+        self.apply_with(&crate::Terms::default(), command)
+    }
+
+    pub fn apply_with<T: DeserializeOwned>(&mut self, terms: &crate::Terms, command: &Command) -> Result<T, Error> {
         let before = self.rows.state_hash();
-        let reply: Reply<T> = wire::decode(&Partition.apply(&mut self.rows.rows_mut(), &wire::encode(command))).unwrap();
+        let reply: Reply<T> = wire::decode(&Partition.apply(&mut self.rows.rows_mut(), &crate::commands::encode(terms, command))).unwrap();
         if reply.result.is_err() {
             assert_eq!(before, self.rows.state_hash(), "a refused command wrote a row: {command:?}");
         }
