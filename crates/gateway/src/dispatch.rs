@@ -4,10 +4,11 @@
 //! - Requests with an XML body. s3s can neither decode it from aws-chunked nor verify its digests.
 //! - Requests that s3s would read differently from S3 (`gate/restated.rs`).
 //!
-//! The first pass ends in [`RewriteRoute`], which runs only for verified requests. It puts the changed request into the response's
+//! The first pass ends in [`RewriteRoute`], which runs only for screened requests. It puts the changed request into the response's
 //! extensions, without its signature but with a [`VerifiedMark`].
 //!
-//! Always holds: an operation is called only if s3s verified the signature and resolved the same operation as the gate.
+//! Always holds: an operation is called only if s3s verified the signature, if there is one, and resolved the same operation and path as
+//! the gate. The request has then passed the [`Screen`] exactly once, before its body was read.
 //!
 //! s3s logs `Authorization` at debug level, so the node's log filter must contain `s3s=off`.
 
@@ -41,8 +42,9 @@ use crate::gate::operation::{Content, Operation};
 use crate::gate::permitted::ALGORITHMS;
 use crate::gate::refusal::Refusal;
 use crate::operations::{Order, interleave};
+use crate::permission::Screen;
 use crate::reply::RequestEcho;
-use crate::request::{FormSigner, RequestFacts};
+use crate::request::RequestFacts;
 use crate::{digest, document, text};
 
 /// s3s, set up.
@@ -73,8 +75,9 @@ impl Dispatch {
         builder.set_config(Arc::new(StaticConfigProvider::new(Arc::new(config))));
         builder.set_auth(gate.identities.clone());
         builder.set_host(gate.hosts.clone());
-        builder.set_access(Fence);
-        builder.set_route(RewriteRoute);
+        let screen = Arc::new(Screen::new(gate));
+        builder.set_access(Fence(screen.clone()));
+        builder.set_route(RewriteRoute(screen));
         Dispatch { service: builder.build() }
     }
 
@@ -130,28 +133,23 @@ macro_rules! texts {
 }
 
 /// The last look at a request before its operation is called.
-struct Fence;
+struct Fence(Arc<Screen>);
 
 #[async_trait]
 impl S3Access for Fence {
     async fn check(&self, cx: &mut S3AccessContext<'_>) -> S3Result<()> {
-        let found = cx.s3_op().name().to_owned();
-        let is_signed_form = cx.extensions_mut().get::<FormSigner>().is_some_and(|form| form.access_key.is_some());
-        let is_known = is_signed_form || cx.credentials().is_some() || cx.extensions_mut().get::<VerifiedMark>().is_some();
-        if !is_known {
-            return Err(S3Error::with_message(S3ErrorCode::AccessDenied, "Access Denied"));
+        let admitted = cx.extensions_mut().get::<RequestFacts>().map(|facts| (facts.operation.name(), facts.path.clone()));
+        let found = cx.s3_op().name();
+        if !admitted.as_ref().is_some_and(|(name, path)| *name == found && **path == *cx.s3_path()) {
+            tracing::error!(?admitted, found, "gate and s3s disagree about a request");
+            return Err(S3Error::with_message(S3ErrorCode::NotImplemented, "The request is ambiguous."));
         }
-        match cx.extensions_mut().get::<RequestFacts>() {
-            Some(facts) if facts.operation.name() == found => {
-                facts.seat.keep();
-                Ok(())
-            }
-            facts => {
-                let admitted = facts.map(|facts| facts.operation.name());
-                tracing::error!(?admitted, found, "gate and s3s disagree about a request");
-                Err(S3Error::with_message(S3ErrorCode::NotImplemented, "The request is ambiguous."))
-            }
+        if cx.extensions_mut().get::<VerifiedMark>().is_some() {
+            return Ok(());
         }
+        let signer = cx.credentials().map(|credentials| credentials.access_key.clone());
+        let (uri, headers) = (cx.uri().clone(), cx.headers().clone());
+        self.0.pass(signer.as_deref(), &uri, headers, cx.extensions_mut()).await
     }
 
     async fn put_object(&self, request: &mut S3Request<PutObjectInput>) -> S3Result<()> {
@@ -247,13 +245,18 @@ fn strip_aws_chunked(headers: &mut HeaderMap, field: &mut Option<String>) {
 }
 
 /// Changes verified requests between their passes.
-struct RewriteRoute;
+struct RewriteRoute(Arc<Screen>);
 
 #[async_trait]
 impl S3Route for RewriteRoute {
     fn is_match(&self, _method: &Method, _uri: &Uri, _headers: &HeaderMap, extensions: &mut Extensions) -> bool {
         let is_first = extensions.get::<VerifiedMark>().is_none();
         is_first && extensions.get::<RequestFacts>().is_some_and(|facts| facts.content == Content::Xml || facts.restated.is_any())
+    }
+
+    async fn check_access(&self, request: &mut S3Request<Body>) -> S3Result<()> {
+        let signer = request.credentials.as_ref().map(|credentials| credentials.access_key.as_str());
+        self.0.pass(signer, &request.uri, request.headers.clone(), &mut request.extensions).await
     }
 
     async fn call(&self, request: S3Request<Body>) -> S3Result<S3Response<Body>> {
@@ -267,7 +270,6 @@ impl S3Route for RewriteRoute {
 async fn change(request: S3Request<Body>) -> S3Result<HttpRequest> {
     let S3Request { input: mut body, method, uri, mut headers, mut extensions, trailing_headers, .. } = request;
     let facts = facts(&extensions).clone();
-    facts.seat.keep();
     if facts.restated.drops_body {
         read_document(&mut body, &facts).await?;
         headers.remove(header::CONTENT_LENGTH);
@@ -277,7 +279,8 @@ async fn change(request: S3Request<Body>) -> S3Result<HttpRequest> {
         let document = read_document(&mut body, &facts).await?;
         let trailers = trailing_headers.as_ref().and_then(TrailingHeaders::take).unwrap_or_default();
         verify_document(&document, facts.operation, &facts.framing, &headers, &trailers)?;
-        let document = document::restate(&document, facts.operation)?;
+        let document =
+            if facts.operation == Operation::PutBucketPolicy { document } else { document::restate(&document, facts.operation)? };
         headers.insert(header::CONTENT_LENGTH, HeaderValue::from(document.len()));
         body = Body::from(document);
     }

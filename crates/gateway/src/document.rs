@@ -76,12 +76,12 @@ fn places(operation: Operation) -> Option<&'static [(&'static str, &'static [&'s
         ],
         Operation::PutObjectRetention => &[("", &["Retention"]), ("Retention", &["Mode", "RetainUntilDate"])],
         Operation::PutObjectLegalHold => &[("", &["LegalHold"]), ("LegalHold", &["Status"])],
-        _ => return places_of_fixed(operation),
+        _ => return places_of_settings(operation),
     })
 }
 
-/// As [`places`], for the configurations that cannot be changed.
-fn places_of_fixed(operation: Operation) -> Option<&'static [(&'static str, &'static [&'static str])]> {
+/// As [`places`], for the other settings of buckets and objects.
+fn places_of_settings(operation: Operation) -> Option<&'static [(&'static str, &'static [&'static str])]> {
     Some(match operation {
         Operation::PutBucketAcl | Operation::PutObjectAcl => &[
             ("", &["AccessControlPolicy"]),
@@ -90,6 +90,10 @@ fn places_of_fixed(operation: Operation) -> Option<&'static [(&'static str, &'st
             ("AccessControlList", &["Grant"]),
             ("Grant", &["Grantee", "Permission"]),
             ("Grantee", &["ID", "DisplayName", "EmailAddress", "URI"]),
+        ],
+        Operation::PutPublicAccessBlock => &[
+            ("", &["PublicAccessBlockConfiguration"]),
+            ("PublicAccessBlockConfiguration", &["BlockPublicAcls", "IgnorePublicAcls", "BlockPublicPolicy", "RestrictPublicBuckets"]),
         ],
         Operation::PutBucketOwnershipControls => {
             &[("", &["OwnershipControls"]), ("OwnershipControls", &["Rule"]), ("Rule", &["ObjectOwnership"])]

@@ -156,6 +156,21 @@ pub fn of_read(error: read::Error) -> S3Error {
     }
 }
 
+/// 403. It never says why: that would tell of policies, and of what exists.
+pub fn access_denied() -> S3Error {
+    s3_error!(AccessDenied, "Access Denied")
+}
+
+/// 400 for an ACL in a bucket whose ownership is `BucketOwnerEnforced`.
+pub fn acls_disabled() -> S3Error {
+    s3_error!(AccessControlListNotSupported, "The bucket does not allow ACLs")
+}
+
+/// 400 for `BucketOwnerEnforced` on a bucket whose ACL grants to others.
+pub fn acl_against_ownership() -> S3Error {
+    s3_error!(InvalidBucketAclWithObjectOwnership, "Bucket cannot have ACLs set with ObjectOwnership's BucketOwnerEnforced setting")
+}
+
 /// 404.
 pub fn no_such_key() -> S3Error {
     s3_error!(NoSuchKey, "The specified key does not exist.")

@@ -42,6 +42,7 @@ use crate::form::{Form, Success};
 use crate::gate::framing::Framing;
 use crate::gate::operation::{Operation, TABLE};
 use crate::gate::refusal::{Refusal, push_element};
+use crate::gate::signing::Mechanism;
 use crate::gate::{AdmittedRequest, Gate};
 use crate::half_close::HalfClose;
 use crate::handshake;
@@ -325,7 +326,10 @@ impl Edge {
         }
         let admitted = self.gate.admit(head, time::wall_ms())?;
         self.gate.verify(&admitted).await?;
-        let body = guarded(&admitted.framing);
+        let mut body = guarded(&admitted.framing);
+        if admitted.mechanism == Mechanism::Anonymous {
+            body = crate::unsigned::verified(&mut head.headers, &admitted.framing, body, watch.clone())?;
+        }
         Ok((admitted, body, None))
     }
 

@@ -1,5 +1,5 @@
-//! The identities that may sign requests: the node's own, from its configuration, and those in the root group. There are no policies: every
-//! identity may do everything.
+//! The identities that may sign requests: the node's own, from its configuration, and those in the root group.
+//! The node's own is a root of the first account.
 //!
 //! Always holds:
 //! - The node's own identity takes precedence. It needs no other node once the gateway serves, and cannot be changed remotely.
@@ -7,6 +7,7 @@
 //! - A disabled identity gets the same answer as an unknown one.
 
 use crate::secret_keys::SecretKeys;
+use access::{AccountId, Caller, Principal};
 use async_trait::async_trait;
 use runtime::time::now;
 use s3s::auth::{S3Auth, SecretKey};
@@ -51,6 +52,7 @@ impl fmt::Debug for Identity {
 #[derive(Clone, Debug)]
 pub struct Identities {
     own: Identity,
+    own_caller: Arc<Caller>,
     of_the_root: Option<RootIdentities>,
 }
 
@@ -69,14 +71,18 @@ impl fmt::Debug for RootIdentities {
 impl From<Identity> for Identities {
     /// This one and no other.
     fn from(own: Identity) -> Identities {
-        Identities { own, of_the_root: None }
+        Identities { own, own_caller: first_root(&[0; 16]), of_the_root: None }
     }
 }
 
 impl Identities {
     /// `own`, and those that the root group has.
     pub fn new(own: Identity, placement: placement::Client, secret_keys: SecretKeys) -> Identities {
-        Identities { own, of_the_root: Some(RootIdentities { placement, secret_keys }) }
+        Identities {
+            own,
+            own_caller: first_root(&secret_keys.cluster().0.to_be_bytes()),
+            of_the_root: Some(RootIdentities { placement, secret_keys }),
+        }
     }
 
     /// The enabled identity with this access key, if there is one.
@@ -89,6 +95,24 @@ impl Identities {
         Ok(row.map(|row| Identity::new(&row.access_key, &secret_keys.of(&row))))
     }
 
+    /// The root group, unless only the node's own identity is accepted.
+    pub(crate) fn placement(&self) -> Option<&placement::Client> {
+        self.of_the_root.as_ref().map(|root| &root.placement)
+    }
+
+    /// Who holds the access key of a verified signature. 403 if it is nobody's; 503 if that is not known.
+    pub(crate) async fn caller(&self, access_key: &str, _extensions: &http::Extensions) -> S3Result<Arc<Caller>> {
+        if access_key == self.own.access_key() {
+            return Ok(self.own_caller.clone());
+        }
+        let placement = self.placement().ok_or_else(crate::error::access_denied)?;
+        let found = placement.caller(access_key, now() + WAIT).await.map_err(|error| {
+            tracing::debug!(%error, "the holders of access keys are not known");
+            s3_error!(ServiceUnavailable, "The rights of the access key cannot be looked up at this moment. Please try again.")
+        })?;
+        found.ok_or_else(crate::error::access_denied)
+    }
+
     /// The enabled identity that the request claims. An error becomes the response.
     pub(crate) async fn signer(&self, access_key: &str) -> S3Result<Identity> {
         // No details and no warning: the client is not authenticated yet.
@@ -98,6 +122,10 @@ impl Identities {
         })?;
         found.ok_or_else(|| S3Error::with_message(S3ErrorCode::InvalidAccessKeyId, UNKNOWN))
     }
+}
+
+fn first_root(cluster: &[u8; 16]) -> Arc<Caller> {
+    Arc::new(Caller::new(Principal::Root { account: AccountId::FIRST }, cluster, Vec::new()))
 }
 
 #[async_trait]

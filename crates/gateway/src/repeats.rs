@@ -48,6 +48,8 @@ struct RememberedCalls {
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) struct Call {
     name: String,
+    /// Clients choose the names, so one caller's must not stand for another's.
+    requester: String,
     bucket: BucketId,
     key: String,
     /// What it writes, or deletes.
@@ -55,11 +57,17 @@ pub(crate) struct Call {
 }
 
 impl Call {
-    /// The call that a request belongs to, if it says so.
-    pub fn of_request(headers: &HeaderMap, bucket: BucketId, key: &str, what: &str) -> Option<Call> {
+    /// The call that a request belongs to, if it says so. Anonymous callers cannot be told apart, and have none.
+    pub fn of_request(headers: &HeaderMap, requester: &str, bucket: BucketId, key: &str, what: &str) -> Option<Call> {
         let name = headers.get("amz-sdk-invocation-id")?.to_str().ok()?;
-        let named = !name.is_empty() && name.len() <= NAME_BYTES_MAX;
-        named.then(|| Call { name: name.to_string(), bucket, key: key.to_string(), what: what.to_string() })
+        let named = !requester.is_empty() && !name.is_empty() && name.len() <= NAME_BYTES_MAX;
+        named.then(|| Call {
+            name: name.to_string(),
+            requester: requester.to_string(),
+            bucket,
+            key: key.to_string(),
+            what: what.to_string(),
+        })
     }
 }
 
@@ -140,7 +148,7 @@ mod tests {
 
     fn call(name: &str, key: &str) -> Option<Call> {
         let headers = HeaderMap::from_iter([(http::HeaderName::from_static("amz-sdk-invocation-id"), name.parse().unwrap())]);
-        Call::of_request(&headers, BucketId(1), key, "etag")
+        Call::of_request(&headers, "ann", BucketId(1), key, "etag")
     }
 
     fn seen(result: Result<u64, Error>) -> CommandOutcome<AppliedWrite> {

@@ -47,6 +47,10 @@ impl SecretKeys {
         SecretKeys { key: mac(&secret.0, &[LABEL, &cluster.0.to_be_bytes()]), secret: secret.clone(), cluster }
     }
 
+    pub(crate) fn cluster(&self) -> ClusterId {
+        self.cluster
+    }
+
     /// A key for another use of the store secret: HMAC(store secret, `label` | cluster id). Each use needs a label of its own.
     pub fn derive(&self, label: &[u8]) -> [u8; 32] {
         mac(&self.secret.0, &[label, &self.cluster.0.to_be_bytes()])

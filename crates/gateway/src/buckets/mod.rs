@@ -53,21 +53,26 @@ impl Buckets {
     }
 
     /// Delete an empty bucket.
-    pub async fn delete(&self, name: &str) -> S3Result<()> {
-        let (steps, name) = (self.steps.clone(), name.to_owned());
+    pub async fn delete(&self, bucket: &Bucket) -> S3Result<()> {
+        let (steps, name) = (self.bound_to(bucket), bucket.name.clone());
         self.to_the_end(async move { steps.delete(&name).await }).await
     }
 
     /// Set `versioning`, or with `None` finish the pending setting. Returns the resulting setting.
-    pub async fn set_versioning(&self, name: &str, versioning: Option<Versioning>) -> S3Result<Versioning> {
-        let (steps, name) = (self.steps.clone(), name.to_owned());
+    pub async fn set_versioning(&self, bucket: &Bucket, versioning: Option<Versioning>) -> S3Result<Versioning> {
+        let (steps, name) = (self.bound_to(bucket), bucket.name.clone());
         self.to_the_end(async move { steps.set_versioning(&name, versioning, soon()).await }).await
     }
 
     /// Set `lifecycle`, or with `None` finish the pending setting. Returns the resulting setting.
-    pub async fn set_lifecycle(&self, name: &str, lifecycle: Option<Lifecycle>) -> S3Result<Lifecycle> {
-        let (steps, name) = (self.steps.clone(), name.to_owned());
+    pub async fn set_lifecycle(&self, bucket: &Bucket, lifecycle: Option<Lifecycle>) -> S3Result<Lifecycle> {
+        let (steps, name) = (self.bound_to(bucket), bucket.name.clone());
         self.to_the_end(async move { steps.set_lifecycle(&name, lifecycle, soon()).await }).await
+    }
+
+    /// Steps that fail rather than touch a later bucket of the same name, for which no permission was asked.
+    fn bound_to(&self, bucket: &Bucket) -> Steps {
+        Steps { placement: self.steps.placement.bound_to(bucket.id), ..self.steps.clone() }
     }
 
     /// Do `work`, whether or not the caller waits for its end.

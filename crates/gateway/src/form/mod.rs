@@ -146,7 +146,8 @@ fn belongs_in_a_field(name: &str) -> bool {
 /// Verify the signature, if there is one, and name the signer in `head`.
 async fn authenticate(gate: &Gate, fields: &Fields, head: &mut request::Parts) -> Result<Mechanism, Refusal> {
     let Some(signature) = Signature::of(fields, &gate.region, gate.presigned_v2)? else {
-        return Err(Refusal::new(S3ErrorCode::AccessDenied, "Access Denied"));
+        head.extensions.insert(FormSigner { access_key: None });
+        return Ok(Mechanism::Anonymous);
     };
     let identity = gate.identities.signer(signature.access_key).await;
     let identity = identity.map_err(|error| Refusal::from(error).detail("AWSAccessKeyId", signature.access_key))?;

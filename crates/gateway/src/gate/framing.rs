@@ -9,6 +9,8 @@ use super::permitted::ALGORITHMS;
 use super::refusal::Refusal;
 use super::signing::Mechanism;
 
+const UNSIGNED_CHUNKS: &str = "STREAMING-UNSIGNED-PAYLOAD-TRAILER";
+
 /// The body as announced.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Framing {
@@ -43,7 +45,9 @@ pub fn read_framing(headers: &HeaderMap, operation: Operation, content: Content,
         return Err(Refusal::new(S3ErrorCode::InvalidRequest, "The request has both Content-Length and Transfer-Encoding."));
     }
     let decoded_length = read_length(headers, &HeaderName::from_static("x-amz-decoded-content-length"))?;
-    let payload = text(headers, "x-amz-content-sha256").unwrap_or_default();
+    // In boto3 it is the signer that announces chunks, so its anonymous requests have only the other headers.
+    let implied = (mechanism == Mechanism::Anonymous && headers.contains_key("x-amz-trailer")).then_some(UNSIGNED_CHUNKS);
+    let payload = text(headers, "x-amz-content-sha256").or(implied).unwrap_or_default();
     if mechanism == Mechanism::QueryV2 && !matches!(payload, "" | "UNSIGNED-PAYLOAD") {
         return Err(Refusal::header_not_implemented("x-amz-content-sha256"));
     }
@@ -84,13 +88,13 @@ fn read_chunked(
     content_length: Option<u64>,
     decoded_length: Option<u64>,
 ) -> Result<Framing, Refusal> {
-    if mechanism != Mechanism::HeaderV4 {
+    if mechanism != Mechanism::HeaderV4 && (mechanism, payload) != (Mechanism::Anonymous, UNSIGNED_CHUNKS) {
         return Err(Refusal::header_not_implemented("x-amz-content-sha256"));
     }
     let (signed, trailing) = match payload {
         "STREAMING-AWS4-HMAC-SHA256-PAYLOAD" => (true, false),
         "STREAMING-AWS4-HMAC-SHA256-PAYLOAD-TRAILER" => (true, true),
-        "STREAMING-UNSIGNED-PAYLOAD-TRAILER" => (false, true),
+        UNSIGNED_CHUNKS => (false, true),
         _ => return Err(Refusal::header_not_implemented("x-amz-content-sha256")),
     };
     let length = decoded_length.ok_or_else(|| missing_length("x-amz-decoded-content-length"))?;

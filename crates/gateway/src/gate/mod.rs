@@ -292,6 +292,7 @@ fn invalid_argument(name: &str, value: &str, message: String) -> Refusal {
 
 fn check_headers(row: &Row, headers: &HeaderMap, restated: &mut Restatement) -> Result<(), Refusal> {
     let mut metadata_bytes = 0;
+    let grants = if row.headers.iter().any(|(name, _)| *name == permitted::ACL.0) { permitted::GRANTS } else { &[] };
     for name in headers.keys() {
         let text = name.as_str();
         if !text.starts_with("x-amz-") {
@@ -325,7 +326,7 @@ fn check_headers(row: &Row, headers: &HeaderMap, restated: &mut Restatement) -> 
             restated.header(name, HeaderValue::try_from(escaped).ok());
         }
         // What the row itself says of a header comes first.
-        let mut rules = EVERYWHERE.iter().chain(row.headers).chain(ELSEWHERE);
+        let mut rules = EVERYWHERE.iter().chain(row.headers).chain(grants).chain(ELSEWHERE);
         let rule = rules.find(|(permitted, _)| *permitted == text).map(|(_, rule)| rule);
         match rule.and_then(|rule| rule.spelling(value)) {
             Some(Spelling::Same) => {}

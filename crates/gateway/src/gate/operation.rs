@@ -70,6 +70,7 @@ named! {
     GetObjectAcl,
     PutObjectAcl,
     GetBucketPolicy,
+    PutBucketPolicy,
     DeleteBucketPolicy,
     GetBucketPolicyStatus,
     GetBucketCors,
@@ -81,6 +82,7 @@ named! {
     GetBucketEncryption,
     DeleteBucketEncryption,
     GetPublicAccessBlock,
+    PutPublicAccessBlock,
     DeletePublicAccessBlock,
     GetObjectLockConfiguration,
     GetObjectRetention,
@@ -90,6 +92,7 @@ named! {
     PutObjectLegalHold,
     GetBucketOwnershipControls,
     PutBucketOwnershipControls,
+    DeleteBucketOwnershipControls,
     GetBucketRequestPayment,
     PutBucketRequestPayment,
     GetBucketAccelerateConfiguration,
@@ -124,7 +127,7 @@ pub enum Level {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Content {
     Nothing,
-    /// A document of at most `XML_BYTES_MAX`, read and verified before the operation sees it.
+    /// A document of at most `XML_BYTES_MAX`, read and verified before the operation sees it. A policy is JSON.
     Xml,
     /// Bytes of an object, streamed.
     Bytes,
@@ -176,7 +179,7 @@ const fn subresource(operation: Operation, method: &'static str, selectors: &'st
 }
 
 /// Every operation that is served.
-pub static TABLE: [Row; 78] = [
+pub static TABLE: [Row; 81] = [
     Row {
         parameters: &[("prefix", Rule::Any), ("max-buckets", Rule::Any), ("continuation-token", Rule::Any), ("bucket-region", Rule::Any)],
         ..row(Operation::ListBuckets, "GET", Level::Service)
@@ -185,8 +188,8 @@ pub static TABLE: [Row; 78] = [
         content: Content::Xml,
         headers: &[
             DECODED_LENGTH,
-            ("x-amz-acl", Rule::Values(&["private"])),
-            ("x-amz-object-ownership", Rule::Values(&["BucketOwnerEnforced"])),
+            ACL,
+            ("x-amz-object-ownership", Rule::Any),
             ("x-amz-bucket-object-lock-enabled", Rule::Values(&["true", "false"])),
         ],
         ..row(Operation::CreateBucket, "PUT", Level::Bucket)
@@ -310,7 +313,6 @@ pub static TABLE: [Row; 78] = [
         headers: &[OBJECT_ATTRIBUTES, ("x-amz-max-parts", Rule::Any), ("x-amz-part-number-marker", Rule::Any)],
         ..row(Operation::GetObjectAttributes, "GET", Level::Object)
     },
-    // Configurations that cannot be changed.
     subresource(Operation::GetBucketAcl, "GET", &["acl"]),
     Row { content: Content::Xml, headers: ACL_HEADERS, ..subresource(Operation::PutBucketAcl, "PUT", &["acl"]) },
     Row { selectors: &["acl"], parameters: &[VERSION], ..row(Operation::GetObjectAcl, "GET", Level::Object) },
@@ -322,6 +324,7 @@ pub static TABLE: [Row; 78] = [
         ..row(Operation::PutObjectAcl, "PUT", Level::Object)
     },
     subresource(Operation::GetBucketPolicy, "GET", &["policy"]),
+    Row { content: Content::Xml, headers: POLICY_HEADERS, ..subresource(Operation::PutBucketPolicy, "PUT", &["policy"]) },
     subresource(Operation::DeleteBucketPolicy, "DELETE", &["policy"]),
     subresource(Operation::GetBucketPolicyStatus, "GET", &["policyStatus"]),
     subresource(Operation::GetBucketCors, "GET", &["cors"]),
@@ -333,6 +336,7 @@ pub static TABLE: [Row; 78] = [
     subresource(Operation::GetBucketEncryption, "GET", &["encryption"]),
     subresource(Operation::DeleteBucketEncryption, "DELETE", &["encryption"]),
     subresource(Operation::GetPublicAccessBlock, "GET", &["publicAccessBlock"]),
+    Row { content: Content::Xml, headers: DIGESTS, ..subresource(Operation::PutPublicAccessBlock, "PUT", &["publicAccessBlock"]) },
     subresource(Operation::DeletePublicAccessBlock, "DELETE", &["publicAccessBlock"]),
     subresource(Operation::GetObjectLockConfiguration, "GET", &["object-lock"]),
     Row { selectors: &["retention"], parameters: &[VERSION], ..row(Operation::GetObjectRetention, "GET", Level::Object) },
@@ -354,6 +358,7 @@ pub static TABLE: [Row; 78] = [
     },
     subresource(Operation::GetBucketOwnershipControls, "GET", &["ownershipControls"]),
     Row { content: Content::Xml, headers: DIGESTS, ..subresource(Operation::PutBucketOwnershipControls, "PUT", &["ownershipControls"]) },
+    subresource(Operation::DeleteBucketOwnershipControls, "DELETE", &["ownershipControls"]),
     subresource(Operation::GetBucketRequestPayment, "GET", &["requestPayment"]),
     Row { content: Content::Xml, headers: DIGESTS, ..subresource(Operation::PutBucketRequestPayment, "PUT", &["requestPayment"]) },
     subresource(Operation::GetBucketAccelerateConfiguration, "GET", &["accelerate"]),

@@ -39,12 +39,13 @@ pub const EVERYWHERE: &[PermittedField] = &[
     ("x-amz-date", Rule::Any),
     ("x-amz-content-sha256", Rule::Any),
     ("x-amz-user-agent", Rule::Any),
+    ("x-amz-expected-bucket-owner", Rule::Any),
     ("x-amz-api-version", Rule::Values(&["2006-03-01"])),
     ("x-amz-request-payer", Rule::Values(&["requester"])),
 ];
 
 /// Headers that ask for what happens anyway, also where S3 has none of them and ignores them.
-pub const ELSEWHERE: &[PermittedField] = &[ACL, STORAGE_CLASS, CHECKSUM_MODE, TRAILING_OFFER, BYPASS, ATTRIBUTES[0]];
+pub const ELSEWHERE: &[PermittedField] = &[PRIVATE, STORAGE_CLASS, CHECKSUM_MODE, TRAILING_OFFER, BYPASS, ATTRIBUTES[0]];
 
 /// Checksum algorithms, as their headers spell them.
 pub const ALGORITHMS: &[&str] = &["CRC32", "CRC32C", "CRC64NVME", "SHA1", "SHA256"];
@@ -52,7 +53,16 @@ pub const ALGORITHMS: &[&str] = &["CRC32", "CRC32C", "CRC64NVME", "SHA1", "SHA25
 pub(super) const READ_CONDITIONS: &[&str] = &["if-match", "if-none-match", "if-modified-since", "if-unmodified-since"];
 pub(super) const WRITE_CONDITIONS: &[&str] = &["if-match", "if-none-match"];
 
-pub(super) const ACL: PermittedField = ("x-amz-acl", Rule::Values(&["private", "bucket-owner-full-control"]));
+const PRIVATE: PermittedField = ("x-amz-acl", Rule::Values(&["private", "bucket-owner-full-control"]));
+pub(super) const ACL: PermittedField = ("x-amz-acl", Rule::Any);
+/// Permitted wherever a row has `x-amz-acl`.
+pub const GRANTS: &[PermittedField] = &[
+    ("x-amz-grant-read", Rule::Any),
+    ("x-amz-grant-write", Rule::Any),
+    ("x-amz-grant-read-acp", Rule::Any),
+    ("x-amz-grant-write-acp", Rule::Any),
+    ("x-amz-grant-full-control", Rule::Any),
+];
 pub(super) const STORAGE_CLASS: PermittedField = ("x-amz-storage-class", Rule::Values(&["STANDARD"]));
 pub(super) const TAGGING: PermittedField = ("x-amz-tagging", Rule::Any);
 pub(super) const CHECKSUM_ALGORITHM: PermittedField = ("x-amz-checksum-algorithm", Rule::Values(ALGORITHMS));
@@ -92,6 +102,11 @@ pub(super) const DIGESTS: &[PermittedField] = &[
 pub(super) const LIFECYCLE_HEADERS: &[PermittedField] =
     &[TRANSITION_MINIMUM, DIGESTS[0], DIGESTS[1], DIGESTS[2], DIGESTS[3], DIGESTS[4], DIGESTS[5], DIGESTS[6], DIGESTS[7]];
 
+/// The root of the bucket's account can always replace the policy.
+const KEEP_ACCESS: PermittedField = ("x-amz-confirm-remove-self-bucket-access", Rule::Values(&["false"]));
+pub(super) const POLICY_HEADERS: &[PermittedField] =
+    &[KEEP_ACCESS, DIGESTS[0], DIGESTS[1], DIGESTS[2], DIGESTS[3], DIGESTS[4], DIGESTS[5], DIGESTS[6], DIGESTS[7]];
+
 /// Of a request that sets an ACL.
 pub(super) const ACL_HEADERS: &[PermittedField] =
     &[ACL, DIGESTS[0], DIGESTS[1], DIGESTS[2], DIGESTS[3], DIGESTS[4], DIGESTS[5], DIGESTS[6], DIGESTS[7]];
@@ -127,6 +142,7 @@ pub(super) const COPY_HEADERS: &[PermittedField] = &[
     STORAGE_CLASS,
     CHECKSUM_ALGORITHM,
     ("x-amz-copy-source", Rule::Any),
+    ("x-amz-source-expected-bucket-owner", Rule::Any),
     ("x-amz-copy-source-if-match", Rule::Any),
     ("x-amz-copy-source-if-none-match", Rule::Any),
     ("x-amz-copy-source-if-modified-since", Rule::Any),
@@ -141,6 +157,7 @@ pub(super) const COPY_HEADERS: &[PermittedField] = &[
 
 pub(super) const PART_COPY_HEADERS: &[PermittedField] = &[
     ("x-amz-copy-source", Rule::Any),
+    ("x-amz-source-expected-bucket-owner", Rule::Any),
     ("x-amz-copy-source-range", Rule::Any),
     ("x-amz-copy-source-if-match", Rule::Any),
     ("x-amz-copy-source-if-none-match", Rule::Any),

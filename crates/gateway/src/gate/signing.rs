@@ -55,6 +55,8 @@ const V2_SIGNED: [&str; 14] = [
 /// The mechanism that a request uses.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Mechanism {
+    /// No signature.
+    Anonymous,
     /// In the fields of a POST form.
     FormV4,
     FormV2,
@@ -67,14 +69,14 @@ impl Mechanism {
     /// Whether `name` is a parameter of the signature itself.
     pub fn is_parameter(self, name: &str) -> bool {
         match self {
-            Mechanism::HeaderV4 | Mechanism::FormV4 | Mechanism::FormV2 => false,
+            Mechanism::Anonymous | Mechanism::HeaderV4 | Mechanism::FormV4 | Mechanism::FormV2 => false,
             Mechanism::QueryV4 => V4_PARAMETERS.contains(&name),
             Mechanism::QueryV2 => V2_PARAMETERS.contains(&name),
         }
     }
 }
 
-/// The request's authentication mechanism. All anonymous requests end here, so they cannot learn whether a bucket exists.
+/// The request's authentication mechanism.
 pub fn find_mechanism(headers: &HeaderMap, query: &Query, presigned_v2: bool) -> Result<Mechanism, Refusal> {
     let authorizations = headers.get_all(header::AUTHORIZATION).iter().count();
     let query_v4 = V4_PARAMETERS.iter().any(|name| query.has(name));
@@ -98,7 +100,7 @@ pub fn find_mechanism(headers: &HeaderMap, query: &Query, presigned_v2: bool) ->
         return Ok(Mechanism::QueryV2);
     }
     let Some(authorization) = headers.get(header::AUTHORIZATION) else {
-        return Err(Refusal::new(S3ErrorCode::AccessDenied, "Access Denied"));
+        return Ok(Mechanism::Anonymous);
     };
     let authorization = authorization.to_str().unwrap_or_default();
     if authorization.starts_with("AWS4-HMAC-SHA256 ") {
@@ -152,6 +154,7 @@ impl PresignedClaim {
 pub fn check(mechanism: Mechanism, request: &SignedRequest<'_>, region: &str, now_ms: u64) -> Result<Option<PresignedClaim>, Refusal> {
     match mechanism {
         Mechanism::FormV4 | Mechanism::FormV2 => unreachable!("a head does not tell how a form is signed"),
+        Mechanism::Anonymous => Ok(None),
         Mechanism::HeaderV4 => check_header_v4(request, region, now_ms).map(|()| None),
         Mechanism::QueryV4 => check_query_v4(request, region, now_ms).map(|()| None),
         Mechanism::QueryV2 => check_query_v2(request, now_ms).map(Some),
@@ -509,7 +512,6 @@ mod tests {
         let host = ("host", "h");
         let signed = v4("20130524/us-east-1/s3", "host");
         for (headers, query, expected) in [
-            (headers(&[host]), "", AccessDenied),
             (headers(&[host, ("authorization", "AWS AKIA:c2ln")]), "", InvalidRequest),
             (headers(&[host, ("authorization", "Bearer x")]), "", InvalidArgument),
             (headers(&[host, ("authorization", "AWS4-ECDSA-P256-SHA256 Credential=a")]), "", InvalidArgument),

@@ -1,74 +1,112 @@
-//! ACLs of buckets and objects. There is one ACL, and it is not stored: the owner has full control. Setting it again succeeds.
+//! ACLs of buckets and versions: reading and setting them, and those that new buckets and versions get.
+//!
+//! Always holds: setting an ACL changes no owner while ACLs count. While they do not, only "the owner has full control" can be set.
 
-use super::{OWNER, Operations, check_key, not_implemented, soon};
-use crate::version;
+use super::terms::GUARDED_TRIES;
+use super::{Operations, check_key, soon};
+use crate::grants::{StatedAcl, to_element};
+use crate::owners::{Owners, owner_of};
+use crate::{error, version};
+use access::{AccountId, Acl};
 use http::HeaderMap;
+use metadata::{BucketRef, Client, Guard, Terms};
+use placement::{AccessPart, BucketAccess, BucketView};
 use s3s::dto::*;
 use s3s::{S3Request, S3Response, S3Result, s3_error};
 
 impl Operations {
     pub(super) async fn get_bucket_acl(&self, req: S3Request<GetBucketAclInput>) -> S3Result<S3Response<GetBucketAclOutput>> {
-        self.present_bucket(&req.input.bucket, soon()).await?;
-        let AccessControlPolicy { grants, owner } = private();
+        let view = self.present_access(&req.input.bucket, soon()).await?;
+        let AccessControlPolicy { grants, owner } = self.show_acl(&view, &view.access.acl).await?;
         Ok(S3Response::new(GetBucketAclOutput { grants, owner }))
     }
 
     pub(super) async fn put_bucket_acl(&self, req: S3Request<PutBucketAclInput>) -> S3Result<S3Response<PutBucketAclOutput>> {
-        let input = req.input;
-        self.present_bucket(&input.bucket, soon()).await?;
-        check_private(input.acl.as_ref().map(BucketCannedACL::as_str), input.access_control_policy)?;
+        let view = self.present_access(&req.input.bucket, soon()).await?;
+        let stated = StatedAcl::of_request(&req.headers, req.input.access_control_policy)?;
+        let acl = self.accept_acl(&stated, view.owner(), view.owner(), &view.access).await?;
+        if acl != view.access.acl {
+            self.set_access(&view, AccessPart::Acl(acl)).await?;
+        }
         Ok(S3Response::new(PutBucketAclOutput::default()))
     }
 
     pub(super) async fn get_object_acl(&self, req: S3Request<GetObjectAclInput>) -> S3Result<S3Response<GetObjectAclOutput>> {
         let input = req.input;
-        let headers = self.present_version(&input.bucket, &input.key, input.version_id.as_deref()).await?;
-        let AccessControlPolicy { grants, owner } = private();
+        check_key(&input.key)?;
+        let found = self.read_record(&input.bucket, &input.key, version::named(input.version_id.as_deref())?).await?;
+        let AccessControlPolicy { grants, owner } = self.show_acl(&found.view, &found.extra.acl).await?;
+        let headers = version::headers(false, found.version.as_deref());
         Ok(S3Response::with_headers(GetObjectAclOutput { grants, owner, request_charged: None }, headers))
     }
 
     pub(super) async fn put_object_acl(&self, req: S3Request<PutObjectAclInput>) -> S3Result<S3Response<PutObjectAclOutput>> {
         let input = req.input;
-        let headers = self.present_version(&input.bucket, &input.key, input.version_id.as_deref()).await?;
-        check_private(input.acl.as_ref().map(ObjectCannedACL::as_str), input.access_control_policy)?;
-        Ok(S3Response::with_headers(PutObjectAclOutput::default(), headers))
-    }
-
-    /// The header that names the version. Fails as a GET of it would.
-    async fn present_version(&self, bucket: &str, key: &str, version_id: Option<&str>) -> S3Result<HeaderMap> {
+        let (key, named) = (input.key.as_str(), version::named(input.version_id.as_deref())?);
         check_key(key)?;
-        let found = self.read_record(bucket, key, version::named(version_id)?).await?;
-        Ok(version::headers(false, found.version.as_deref()))
-    }
-}
-
-fn private() -> AccessControlPolicy {
-    let name = || Some(OWNER.to_owned());
-    let type_ = Type::from_static(Type::CANONICAL_USER);
-    let grantee = Grantee { type_, id: name(), display_name: name(), email_address: None, uri: None };
-    let grant = Grant { grantee: Some(grantee), permission: Some(Permission::from_static(Permission::FULL_CONTROL)) };
-    AccessControlPolicy { grants: Some(vec![grant]), owner: Some(Owner { id: name(), display_name: name() }) }
-}
-
-/// Fails unless the request asks for [`private`], by either a canned ACL or a document.
-fn check_private(canned: Option<&str>, document: Option<AccessControlPolicy>) -> S3Result<()> {
-    match (canned, document) {
-        (None, None) => Err(s3_error!(MissingSecurityHeader, "The request needs the header x-amz-acl or an AccessControlPolicy document.")),
-        (Some(_), Some(_)) => Err(s3_error!(UnexpectedContent, "Send the header x-amz-acl or a document, not both.")),
-        (Some(ObjectCannedACL::PRIVATE | ObjectCannedACL::BUCKET_OWNER_FULL_CONTROL), None) => Ok(()),
-        (Some(_), None) => Err(not_implemented("x-amz-acl")),
-        (None, Some(AccessControlPolicy { grants: Some(grants), owner: Some(Owner { id: Some(owner), .. }) })) => {
-            if owner == OWNER && !grants.is_empty() && grants.iter().all(is_full_control_of_the_owner) {
-                return Ok(());
+        let stated = StatedAcl::of_request(&req.headers, input.access_control_policy)?;
+        for _ in 0..GUARDED_TRIES {
+            let found = self.read_record(&input.bucket, key, named).await?;
+            let view = &found.view;
+            let acl = &self.accept_acl(&stated, owner_of(view, &found.extra.acl), view.owner(), &view.access).await?;
+            let terms = Terms { guard: Some(Guard::of(&found.record, &found.extra)), ..Terms::default() };
+            let set = |metadata: Client, bucket: BucketRef, version, deadline| async move {
+                metadata.set_acl(&bucket, key, version, acl.clone(), deadline).await
+            };
+            if *acl == found.extra.acl || self.try_change(view, named, &terms, &set).await?.is_some() {
+                return Ok(S3Response::with_headers(PutObjectAclOutput::default(), version::headers(false, found.version.as_deref())));
             }
-            Err(not_implemented(&format!("an ACL other than FULL_CONTROL for the owner {OWNER}")))
         }
-        (None, Some(_)) => Err(s3_error!(MalformedACLError, "The document needs an Owner with an ID, and an AccessControlList.")),
+        Err(error::of_metadata(metadata::Error::Changed))
     }
-}
 
-fn is_full_control_of_the_owner(grant: &Grant) -> bool {
-    let Some(Grantee { type_, id: Some(id), email_address: None, uri: None, .. }) = &grant.grantee else { return false };
-    let permission = grant.permission.as_ref().map(Permission::as_str);
-    type_.as_str() == Type::CANONICAL_USER && id == OWNER && permission == Some(Permission::FULL_CONTROL)
+    /// Owner and grants of the version or upload that a request with these headers makes.
+    pub(super) async fn acl_of_new(&self, bucket: &str, headers: &HeaderMap) -> S3Result<Acl> {
+        let view = self.bucket_access(bucket, soon()).await?;
+        self.permit.rely_on(&view);
+        let stated = StatedAcl::of_headers(headers)?.unwrap_or(StatedAcl::Canned(access::CannedAcl::Private));
+        let owner = view.access.ownership_in_force().owner_of_new(self.permit.account(), view.owner(), stated.canned());
+        self.accept_acl(&stated, owner, view.owner(), &view.access).await
+    }
+
+    /// What to store for something of `owner`. 400 if the bucket has ACLs turned off; 403 if it blocks this one.
+    pub(super) async fn accept_acl(
+        &self,
+        stated: &StatedAcl,
+        owner: AccountId,
+        bucket_owner: AccountId,
+        bucket: &BucketAccess,
+    ) -> S3Result<Acl> {
+        let grants = match stated.canned() {
+            Some(canned) => canned.grants(owner, bucket_owner),
+            None => {
+                let owners = Owners(self.cluster.placement.directory(soon()).await.map_err(error::of_placement)?);
+                stated.resolve(&owners, owner, bucket_owner)?
+            }
+        };
+        if !bucket.ownership_in_force().acls_count() {
+            let holds = !grants.is_empty() && grants.iter().all(|grant| *grant == access::Grant::full_control(bucket_owner));
+            return if holds { Ok(Acl::default()) } else { Err(error::acls_disabled()) };
+        }
+        let acl = Acl::new(owner, grants, bucket_owner);
+        if acl.is_public() && self.block(bucket_owner, bucket).await?.block_public_acls {
+            return Err(s3_error!(AccessDenied, "The ACL is public, and BlockPublicAcls is set."));
+        }
+        Ok(acl)
+    }
+
+    async fn show_acl(&self, view: &BucketView, stored: &Acl) -> S3Result<AccessControlPolicy> {
+        let owners = self.owners().await?;
+        let acl = if view.access.ownership_in_force().acls_count() { stored } else { &Acl::default() };
+        let grants = acl.listed(view.owner()).into_iter().map(|grant| to_element(grant, &owners)).collect();
+        Ok(AccessControlPolicy { grants: Some(grants), owner: Some(owners.of_object(view, acl)) })
+    }
+
+    /// The accounts as last heard of. Names decide nothing, so a root group without quorum fails no listing.
+    pub(super) async fn owners(&self) -> S3Result<Owners> {
+        match self.cluster.placement.last_directory() {
+            Some(directory) => Ok(Owners(directory)),
+            None => self.cluster.placement.directory(soon()).await.map(Owners).map_err(error::of_placement),
+        }
+    }
 }

@@ -1,8 +1,11 @@
 //! Buckets: Create, Head, Delete, List, GetBucketLocation.
 
-use super::{OWNER, Operations, not_implemented, soon, timestamp};
+use super::{Operations, not_implemented, soon, timestamp};
 use crate::details::invalid_argument;
 use crate::error;
+use crate::grants::StatedAcl;
+use crate::permission::LateValues;
+use access::Ownership;
 use placement::{BucketAccess, BucketState};
 use s3s::dto::*;
 use s3s::{S3ErrorCode, S3Request, S3Response, S3Result, s3_error};
@@ -17,6 +20,9 @@ const BUCKETS_MAX: i32 = 10_000;
 impl Operations {
     pub(super) async fn create_bucket(&self, req: S3Request<CreateBucketInput>) -> S3Result<S3Response<CreateBucketOutput>> {
         let input = req.input;
+        let constraint = input.create_bucket_configuration.as_ref().and_then(|configuration| configuration.location_constraint.as_ref());
+        self.permit.learn(LateValues { location: constraint.map(|constraint| constraint.as_str().to_owned()), ..LateValues::default() });
+        let owner = self.permit.check_account()?;
         check_name(&input.bucket)?;
         let locks = input.object_lock_enabled_for_bucket == Some(true);
         if let Some(configuration) = &input.create_bucket_configuration {
@@ -32,9 +38,11 @@ impl Operations {
                 ));
             }
         }
-        let settings =
-            BucketAccess { lock: locks.then(|| crate::lock::encode(metadata::BucketLock::default())), ..BucketAccess::default() };
-        match self.buckets.create(&input.bucket, access::AccountId::FIRST, settings).await {
+        let settings = BucketAccess {
+            lock: locks.then(|| crate::lock::encode(metadata::BucketLock::default())),
+            ..self.access_of_new(owner, &req.headers).await?
+        };
+        match self.buckets.create(&input.bucket, owner, settings).await {
             // S3's first region answers as if it had just been created, and changes nothing: scripts count on it.
             Err(error) if error.code() == &S3ErrorCode::BucketAlreadyOwnedByYou && self.region == FIRST_REGION => {
                 // A client that asked for object lock must not believe that it has it.
@@ -45,6 +53,36 @@ impl Operations {
             created => created?,
         }
         Ok(S3Response::new(CreateBucketOutput { location: Some(format!("/{}", input.bucket)) }))
+    }
+
+    /// The ownership and ACL of a bucket that is created with these headers.
+    async fn access_of_new(&self, owner: access::AccountId, headers: &http::HeaderMap) -> S3Result<BucketAccess> {
+        const HEADER: &str = "x-amz-object-ownership";
+        let ownership = match headers.get(HEADER).filter(|name| !name.is_empty()).map(|name| String::from_utf8_lossy(name.as_bytes())) {
+            Some(name) => {
+                Ownership::parse(&name).ok_or_else(|| invalid_argument(HEADER, &name, format!("Invalid {HEADER} header: {name}")))?
+            }
+            None => self
+                .cluster
+                .placement
+                .directory(soon())
+                .await
+                .map_err(error::of_placement)?
+                .account(owner)
+                .map(|account| account.new_buckets)
+                .unwrap_or_default(),
+        };
+        let mut access = BucketAccess { ownership: Some(ownership), ..Default::default() };
+        if let Some(stated) = StatedAcl::of_headers(headers)? {
+            access.acl = self.accept_acl(&stated, owner, owner, &access).await.map_err(|error| match error.code() {
+                S3ErrorCode::AccessControlListNotSupported => error::acl_against_ownership(),
+                _ => error,
+            })?;
+        }
+        if ownership.acls_count() {
+            self.require_level().await?;
+        }
+        Ok(access)
     }
 
     pub(super) async fn head_bucket(&self, req: S3Request<HeadBucketInput>) -> S3Result<S3Response<HeadBucketOutput>> {
@@ -63,13 +101,14 @@ impl Operations {
     }
 
     pub(super) async fn delete_bucket(&self, req: S3Request<DeleteBucketInput>) -> S3Result<S3Response<DeleteBucketOutput>> {
-        self.buckets.delete(&req.input.bucket).await?;
+        self.buckets.delete(&*self.present_bucket(&req.input.bucket, soon()).await?).await?;
         Ok(S3Response::with_status(DeleteBucketOutput::default(), http::StatusCode::NO_CONTENT))
     }
 
     pub(super) async fn list_buckets(&self, req: S3Request<ListBucketsInput>) -> S3Result<S3Response<ListBucketsOutput>> {
         let input = req.input;
-        let owner = Owner { id: Some(OWNER.into()), display_name: Some(OWNER.into()) };
+        let account = self.permit.check_account()?;
+        let owner = self.owners().await?.shown(account);
         let max = input.max_buckets.unwrap_or(BUCKETS_MAX);
         if !(1..=BUCKETS_MAX).contains(&max) {
             return Err(invalid_argument("max-buckets", &max.to_string(), format!("max-buckets must be between 1 and {BUCKETS_MAX}")));
@@ -93,7 +132,8 @@ impl Operations {
             }
             // One that is being deleted is there until it is removed.
             let hidden = |state| state == BucketState::Deleting && runtime::planted("deleting-bucket-not-listed");
-            found.extend(page.into_iter().filter(|bucket| bucket.name.starts_with(&prefix) && !hidden(bucket.state)));
+            let own = page.into_iter().filter(|bucket| access::AccountId::of_bucket_owner(&bucket.owner) == account);
+            found.extend(own.filter(|bucket| bucket.name.starts_with(&prefix) && !hidden(bucket.state)));
         }
         let truncated = found.len() > max;
         found.truncate(max);

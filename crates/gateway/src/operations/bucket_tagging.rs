@@ -9,7 +9,8 @@ impl Operations {
     pub(super) async fn put_bucket_tagging(&self, req: S3Request<PutBucketTaggingInput>) -> S3Result<S3Response<PutBucketTaggingOutput>> {
         let input = req.input;
         let tags = tags::of_bucket(input.tagging.tag_set)?;
-        self.cluster.placement.set_bucket_tags(&input.bucket, tags, soon()).await.map_err(error::of_placement)?;
+        let bucket = self.present_bucket(&input.bucket, soon()).await?;
+        self.cluster.placement.bound_to(bucket.id).set_bucket_tags(&bucket.name, tags, soon()).await.map_err(error::of_placement)?;
         Ok(S3Response::new(PutBucketTaggingOutput::default()))
     }
 
@@ -17,12 +18,18 @@ impl Operations {
         &self,
         req: S3Request<DeleteBucketTaggingInput>,
     ) -> S3Result<S3Response<DeleteBucketTaggingOutput>> {
-        self.cluster.placement.set_bucket_tags(&req.input.bucket, Vec::new(), soon()).await.map_err(error::of_placement)?;
+        let bucket = self.present_bucket(&req.input.bucket, soon()).await?;
+        self.cluster.placement.bound_to(bucket.id).set_bucket_tags(&bucket.name, Vec::new(), soon()).await.map_err(error::of_placement)?;
         Ok(S3Response::new(DeleteBucketTaggingOutput::default()))
     }
 
     pub(super) async fn get_bucket_tagging(&self, req: S3Request<GetBucketTaggingInput>) -> S3Result<S3Response<GetBucketTaggingOutput>> {
+        let bucket = self.present_bucket(&req.input.bucket, soon()).await?;
         let tags = self.cluster.placement.bucket_tags(&req.input.bucket, soon()).await.map_err(error::of_placement)?;
+        // The tags were read by name. They are this incarnation's only if it still stands.
+        if self.present_bucket(&bucket.name, soon()).await?.id != bucket.id {
+            return Err(error::no_such_bucket());
+        }
         if tags.is_empty() {
             return Err(s3_error!(NoSuchTagSet, "The TagSet does not exist"));
         }

@@ -12,10 +12,12 @@ use crate::details::invalid_argument;
 use crate::digest::{self, ExpectedDigests, VerifiedDigests};
 use crate::incoming::IncomingBody;
 use crate::orphans::Commit;
+use crate::permission::LateValues;
 use crate::read::{self, Source};
 use crate::version::{self, RequestedVersion};
 use crate::write::{Memory, StoredBody};
 use crate::{error, range, revision, tags};
+use access::Action;
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
 use http::HeaderMap;
@@ -51,9 +53,8 @@ impl Operations {
             ));
         }
         let conditions = conditions::of_write(&headers)?;
-        let terms = self.terms_of_new(&input.bucket, &headers).await?;
         let (source, ResolvedVersion { record, version: copied, .. }) =
-            self.copy_source(source_bucket, source_key, source_version, &headers).await?;
+            self.copy_source(source_bucket, source_key, source_version, new_tags.is_none(), &headers).await?;
         if record.bytes > PUT_BYTES_MAX {
             return Err(s3_error!(
                 InvalidRequest,
@@ -65,6 +66,11 @@ impl Operations {
             None if replace && runtime::planted("copy-with-new-metadata-loses-tags") => Vec::new(),
             None => record.tags.clone(),
         };
+        self.permit.learn(LateValues { tags: tags.clone(), ..LateValues::default() });
+        let terms = self.terms_of_new(&input.bucket, &headers).await?;
+        if !tags.is_empty() {
+            self.permit.demand(&self.bucket_access(&input.bucket, soon()).await?, Action::PutObjectTagging, &input.key, None)?;
+        }
         let content = if replace { content_headers!(input, &headers).into_record()? } else { record.headers.clone() };
         let kind = match &input.checksum_algorithm {
             Some(algorithm) => digest::kind(algorithm)?,
@@ -129,7 +135,7 @@ impl Operations {
         let source_version = source_version.filter(|_| !runtime::planted("part-copied-from-the-current-version"));
         let (bucket, upload) = self.upload(&input.bucket, &input.key, id).await?;
         let (source, ResolvedVersion { record, version: copied, .. }) =
-            self.copy_source(&source_bucket, &source_key, source_version, &headers).await?;
+            self.copy_source(&source_bucket, &source_key, source_version, false, &headers).await?;
         let range = match &input.copy_source_range {
             Some(text) => range::of_copy_source(text, record.bytes)?,
             None => 0..record.bytes,
@@ -173,22 +179,32 @@ impl Operations {
         (now.revision == made.revision).then_some(now.modified_ms)
     }
 
-    /// The source's current version, or the one that is named, if it passes the conditions on it.
+    /// The source's current version, or the one that is named, if the caller may read it and it passes the conditions on it.
     async fn copy_source(
         &self,
         bucket: &str,
         key: &str,
         named: Option<RequestedVersion>,
+        with_tags: bool,
         headers: &HeaderMap,
     ) -> S3Result<(Source, ResolvedVersion)> {
         let conditions = Conditions::of_request(headers, "x-amz-copy-source-", runtime::time::wall_ms())?;
-        let current = self.read_record(bucket, key, named).await.map_err(|error| match error.code() {
+        let id = named.map(|named| match named {
+            RequestedVersion::Of(bucket, revision) => version::place(bucket, revision),
+            RequestedVersion::Null => "null".to_owned(),
+        });
+        let reader = self.under(self.permit.for_source(key, id.as_deref()));
+        let current = reader.read_record(bucket, key, named).await.map_err(|error| match error.code() {
             S3ErrorCode::MethodNotAllowed => {
                 s3_error!(InvalidRequest, "The source of a copy request may not specifically refer to a delete marker by version id.")
             }
             _ => error,
         })?;
         let record = &current.record;
+        if with_tags && !record.tags.is_empty() {
+            let action = if named.is_some() { Action::GetObjectVersionTagging } else { Action::GetObjectTagging };
+            reader.permit.demand(&current.view, action, key, Some(current.facts()))?;
+        }
         match conditions.judge(&record.etag, record.modified_ms) {
             Verdict::Proceed => {}
             Verdict::NotModified if runtime::planted("unmodified-source-copied") => {}

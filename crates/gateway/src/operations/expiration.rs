@@ -13,7 +13,7 @@ const NEVER_MS: u64 = 253_402_300_800_000;
 impl Operations {
     /// The header for a current version that was just read or written. `None`: no rule expires it, or the rules are not known in time.
     pub(super) async fn expiration(&self, bucket: &str, key: &str, record: &Record) -> Option<String> {
-        let bucket = self.cluster.placement.cached_bucket(bucket)?;
+        let bucket = self.permit.held(bucket)?.bucket;
         let fetch = || {
             let (placement, bucket) = (self.cluster.placement.clone(), bucket.clone());
             async move {

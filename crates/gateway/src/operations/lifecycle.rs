@@ -17,7 +17,7 @@ impl Operations {
         let rules = input.lifecycle_configuration.map(|configuration| configuration.rules).unwrap_or_default();
         let mut lifecycle = lifecycle::of_document(rules, self.day_ms, || format!("{:016x}", runtime::entropy::u64()))?;
         lifecycle::keep_minimum(&mut lifecycle, input.transition_default_minimum_object_size.as_ref());
-        let mut set = self.buckets.set_lifecycle(&input.bucket, Some(lifecycle)).await?;
+        let mut set = self.buckets.set_lifecycle(&*self.present_bucket(&input.bucket, soon()).await?, Some(lifecycle)).await?;
         let transition_default_minimum_object_size = Some(lifecycle::take_minimum(&mut set));
         Ok(S3Response::new(PutBucketLifecycleConfigurationOutput { transition_default_minimum_object_size }))
     }
@@ -26,7 +26,7 @@ impl Operations {
         &self,
         req: S3Request<DeleteBucketLifecycleInput>,
     ) -> S3Result<S3Response<DeleteBucketLifecycleOutput>> {
-        self.buckets.set_lifecycle(&req.input.bucket, Some(Lifecycle::default())).await?;
+        self.buckets.set_lifecycle(&*self.present_bucket(&req.input.bucket, soon()).await?, Some(Lifecycle::default())).await?;
         Ok(S3Response::new(DeleteBucketLifecycleOutput::default()))
     }
 
@@ -35,11 +35,15 @@ impl Operations {
         req: S3Request<GetBucketLifecycleConfigurationInput>,
     ) -> S3Result<S3Response<GetBucketLifecycleConfigurationOutput>> {
         let name = req.input.bucket;
+        let bucket = self.present_bucket(&name, soon()).await?;
         let known = self.cluster.placement.bucket_lifecycle(&name, soon()).await.map_err(error::of_placement)?;
+        if known.bucket.id != bucket.id {
+            return Err(error::no_such_bucket());
+        }
         let mut lifecycle = match known.setting {
             None => known.set,
             // Some partitions may have it and others not: neither answer would be true before all have it.
-            Some(_) => self.buckets.set_lifecycle(&name, None).await?,
+            Some(_) => self.buckets.set_lifecycle(&bucket, None).await?,
         };
         if lifecycle.rules.is_empty() {
             return Err(s3_error!(NoSuchLifecycleConfiguration, "The lifecycle configuration does not exist"));

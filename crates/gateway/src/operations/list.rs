@@ -3,9 +3,10 @@
 //! Keys are ordered by their UTF-8 bytes. A page goes only as far as all partitions have been read. After a long scan over hidden keys it
 //! ends early, possibly empty, and the next page continues there. A token holds only a key and how to continue from it.
 
-use super::{OWNER, Operations, etag, signed, soon, timestamp};
+use super::{Operations, etag, signed, soon, timestamp};
 use crate::details::invalid_argument;
 use crate::digest;
+use access::Acl;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use metadata::{BucketRef, ListEntry, ListPage, ListQuery};
@@ -219,7 +220,9 @@ impl Operations {
             let asked = asked.clone();
             async move { metadata.list(&bucket, asked, deadline).await }
         };
-        let (_, page) = self.in_bucket(bucket, deadline, list).await?;
+        let (view, page) = self.in_view(bucket, deadline, list).await?;
+        let owners = if owner { Some(self.owners().await?) } else { None };
+        let owner = |acl: &Acl| owners.as_ref().map(|owners| owners.of_object(&view, acl));
         Ok(show(if nothing { ListPage::default() } else { page }, escape, owner))
     }
 }
@@ -233,7 +236,7 @@ fn query_of(prefix: &str, delimiter: Option<&str>, begin: Option<Continuation>, 
     ListQuery { prefix: prefix.to_string(), delimiter: delimiter.map(str::to_string), after, max, passed }
 }
 
-fn show(page: ListPage, escape: bool, owner: bool) -> Page {
+fn show(page: ListPage, escape: bool, owner: impl Fn(&Acl) -> Option<Owner>) -> Page {
     let last = page.entries.last().map(|entry| match entry {
         ListEntry::Object { key, .. } => key.clone(),
         ListEntry::Prefix(prefix) => prefix.clone(),
@@ -244,14 +247,14 @@ fn show(page: ListPage, escape: bool, owner: bool) -> Page {
     for entry in page.entries {
         match entry {
             ListEntry::Prefix(prefix) => prefixes.push(CommonPrefix { prefix: Some(shown(&prefix, escape)) }),
-            ListEntry::Object { key, bytes, etag: tag, modified_ms, checksum, .. } => contents.push(Object {
+            ListEntry::Object { key, bytes, etag: tag, modified_ms, checksum, extra } => contents.push(Object {
                 key: Some(shown(&key, escape)),
                 size: Some(signed(bytes)),
                 e_tag: Some(etag(&tag)),
                 last_modified: Some(timestamp(modified_ms)),
                 checksum_algorithm: checksum.map(|(kind, _)| vec![ChecksumAlgorithm::from_static(digest::name(kind))]),
                 checksum_type: checksum.map(|(_, composite)| digest::checksum_type(composite)),
-                owner: owner.then(|| Owner { id: Some(OWNER.into()), display_name: Some(OWNER.into()) }),
+                owner: owner(&extra.acl),
                 storage_class: Some(ObjectStorageClass::from_static(ObjectStorageClass::STANDARD)),
                 ..Object::default()
             }),
@@ -292,7 +295,7 @@ mod tests {
     fn a_page_without_entries_says_where_to_go_on() {
         let page = |passed: Option<&str>| {
             let page = ListPage { truncated: passed.is_some(), passed: passed.map(str::to_string), ..ListPage::default() };
-            show(page, false, false).next
+            show(page, false, |_| None).next
         };
         assert_eq!(page(None), None);
         let next = page(Some("deep/0700")).unwrap();
@@ -311,7 +314,7 @@ mod tests {
         let object =
             ListEntry::Object { key: "a b".into(), bytes: 3, etag: "e".into(), modified_ms: 0, checksum: None, extra: Default::default() };
         let page = ListPage { entries: vec![object, ListEntry::Prefix("b/".into())], truncated: true, passed: None, read: 2 };
-        let page = show(page, true, false);
+        let page = show(page, true, |_| None);
         assert_eq!(page.contents[0].key.as_deref(), Some("a%20b"));
         assert!(page.contents[0].owner.is_none());
         assert_eq!(page.prefixes[0].prefix.as_deref(), Some("b/"));

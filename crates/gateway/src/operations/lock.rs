@@ -2,7 +2,9 @@
 
 use super::unset::not_set;
 use super::{Operations, check_key, soon};
+use crate::permission::LateValues;
 use crate::{error, lock, version};
+use access::Action;
 use http::HeaderMap;
 use metadata::{BucketRef, Client, Extra, Lock, LockChange, Terms};
 use placement::AccessPart;
@@ -79,6 +81,8 @@ impl Operations {
         req: S3Request<PutObjectRetentionInput>,
     ) -> S3Result<S3Response<PutObjectRetentionOutput>> {
         let S3Request { input, headers, .. } = req;
+        let stated = input.retention.clone().unwrap_or_default();
+        self.permit.learn(LateValues::of_lock(stated.mode.as_ref().map(|mode| mode.as_str()), stated.retain_until_date.as_ref(), None));
         let change = LockChange::Retention(lock::of_retention(input.retention, wall_ms())?);
         let terms = self.terms_of_bypass(&input.bucket, &input.key, &headers).await?;
         let headers = self.set_lock(&input.bucket, &input.key, input.version_id.as_deref(), change, terms).await?;
@@ -90,6 +94,7 @@ impl Operations {
         req: S3Request<PutObjectLegalHoldInput>,
     ) -> S3Result<S3Response<PutObjectLegalHoldOutput>> {
         let input = req.input;
+        self.permit.learn(LateValues::of_lock(None, None, input.legal_hold.as_ref().and_then(|hold| Some(hold.status.as_ref()?.as_str()))));
         let change = LockChange::Hold(lock::of_hold(input.legal_hold)?);
         let headers = self.set_lock(&input.bucket, &input.key, input.version_id.as_deref(), change, Terms::default()).await?;
         Ok(S3Response::with_headers(PutObjectLegalHoldOutput::default(), headers))
@@ -106,14 +111,14 @@ impl Operations {
         Ok(headers)
     }
 
-    /// The terms of a new version or upload, with the lock that its headers ask for.
+    /// The terms of a new version or upload, with the lock and the ACL that its headers ask for.
     pub(super) async fn terms_of_new(&self, bucket: &str, headers: &HeaderMap) -> S3Result<Terms> {
         let lock = lock::of_headers(headers, wall_ms())?;
         if lock != Lock::default() {
             // The partition would refuse it too, but only after the whole body was received.
             self.check_lock_enabled(bucket).await?;
         }
-        Ok(Terms { extra: Extra { lock, ..Extra::default() }, ..Terms::default() })
+        Ok(Terms { extra: Extra { lock, acl: self.acl_of_new(bucket, headers).await?, ..Extra::default() }, ..Terms::default() })
     }
 
     /// The terms of a request that may ask to bypass Governance retention.
@@ -121,13 +126,10 @@ impl Operations {
         Ok(Terms { bypass: lock::asks_bypass(headers) && self.may_bypass(bucket, key).await?, ..Terms::default() })
     }
 
-    async fn may_bypass(&self, _bucket: &str, _key: &str) -> S3Result<bool> {
-        Ok(false)
-    }
-
-    /// What GET and HEAD show of a lock.
-    pub(super) async fn lock_headers(&self, _bucket: &str, _key: &str, lock: Lock) -> S3Result<HeaderMap> {
-        Ok(lock::headers(lock))
+    async fn may_bypass(&self, bucket: &str, key: &str) -> S3Result<bool> {
+        let view = self.bucket_access(bucket, soon()).await?;
+        self.permit.rely_on(&view);
+        Ok(self.permit.allows(&view, Action::BypassGovernanceRetention, key, None))
     }
 }
 

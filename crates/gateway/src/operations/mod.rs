@@ -13,6 +13,7 @@ mod lock;
 mod multipart;
 mod object;
 mod part_checksums;
+mod policy;
 mod tagging;
 mod terms;
 mod unset;
@@ -25,6 +26,7 @@ use crate::admission::Admission;
 use crate::buckets::{Buckets, reference, soon};
 use crate::error;
 use crate::lifecycle_cache::LifecycleCache;
+use crate::permission::Permit;
 use crate::read::ReadPath;
 use crate::reads::Reads;
 use crate::repeats::Repeats;
@@ -35,10 +37,11 @@ use crate::version::{self, RequestedVersion};
 use crate::volumes::Volumes;
 use crate::write::WritePath;
 use crate::{Cluster, Settings};
+use access::ObjectFacts;
 use async_trait::async_trait;
 use http::{HeaderMap, HeaderValue};
 use metadata::BucketRef;
-use placement::{Bucket, BucketState};
+use placement::{Bucket, BucketState, BucketView};
 use protocol::limits::{KEY_BYTES_MAX, USER_METADATA_BYTES_MAX};
 use protocol::record::Headers;
 use protocol::{Body, Marker, Record, Revision, Version, Versioning};
@@ -48,11 +51,24 @@ use s3s::dto::*;
 use s3s::{S3, S3Error, S3Request, S3Response, S3Result, s3_error};
 use std::sync::Arc;
 
-/// The one owner of all buckets and objects.
-const OWNER: &str = "keepstone";
-
-/// S3 over the services of the cluster.
+/// S3 over the services of the cluster, under one permit. Each call runs on a value of its own, with the permit of its request.
+///
+/// A call that brings none may do nothing, unless the value came from [`Operations::on_behalf_of`].
 pub struct Operations {
+    store: Arc<Store>,
+    permit: Arc<Permit>,
+}
+
+impl std::ops::Deref for Operations {
+    type Target = Store;
+
+    fn deref(&self) -> &Store {
+        &self.store
+    }
+}
+
+/// What all calls share.
+pub struct Store {
     region: String,
     /// Length of the days of lifecycles, in milliseconds.
     day_ms: u64,
@@ -75,7 +91,7 @@ impl Operations {
         let write = WritePath::new(cluster.clone(), admission.clone(), volumes, suspects, settings.blob_bytes, inline);
         let buckets = Buckets::new(&cluster);
         let Settings { region, day_ms, .. } = settings;
-        Operations {
+        let store = Store {
             region,
             day_ms,
             cluster,
@@ -85,7 +101,22 @@ impl Operations {
             repeats: Repeats::new(),
             write,
             read,
-        }
+        };
+        Operations { store: Arc::new(store), permit: Arc::default() }
+    }
+
+    /// For the store's own calls: they may do everything in the buckets of `account`, whatever their policies, and nothing elsewhere.
+    pub fn on_behalf_of(&self, account: access::AccountId) -> Operations {
+        self.under(Permit::of_store(account))
+    }
+
+    fn under(&self, permit: impl Into<Arc<Permit>>) -> Operations {
+        Operations { store: self.store.clone(), permit: permit.into() }
+    }
+
+    /// Under the permit that the screen gave a request.
+    fn for_call(&self, extensions: &http::Extensions) -> Operations {
+        self.under(extensions.get::<Arc<Permit>>().cloned().unwrap_or_else(|| Arc::new(self.permit.renewed())))
     }
 
     /// The bound of the bytes of bodies.
@@ -98,51 +129,76 @@ impl Operations {
         self.read.under_way()
     }
 
-    /// The bucket, if requests may go to its partitions. One that is being deleted is among them: its partitions decide.
-    async fn bucket(&self, name: &str, deadline: Instant) -> S3Result<Arc<Bucket>> {
-        let bucket = self.cluster.placement.bucket(name, deadline).await.map_err(error::of_placement)?;
-        match bucket.state {
-            BucketState::Live | BucketState::Deleting => Ok(bucket),
-            BucketState::Creating => Err(error::no_such_bucket()),
+    /// The bucket and its settings, if the permit allows the request there. It may be in deletion: then its partitions decide.
+    async fn bucket_access(&self, name: &str, deadline: Instant) -> S3Result<BucketView> {
+        match self.permit.held(name) {
+            Some(view) => self.permitted(Ok(view)).await,
+            None => self.permitted(self.cluster.placement.bucket_view(name, deadline).await).await,
         }
     }
 
-    /// The bucket, read from the root group and not the cache. For operations that ask no partition, which would notice a stale entry.
-    async fn present_bucket(&self, name: &str, deadline: Instant) -> S3Result<Arc<Bucket>> {
+    /// The same, read from the root group and not the cache. For operations that ask no partition, which would notice a stale entry.
+    async fn present_access(&self, name: &str, deadline: Instant) -> S3Result<BucketView> {
         if runtime::planted("present-bucket-from-the-cache") {
-            return self.bucket(name, deadline).await;
+            return self.bucket_access(name, deadline).await;
         }
-        self.cluster.placement.bucket_now(name, deadline).await.map_err(error::of_placement)
+        self.permitted(self.cluster.placement.bucket_view_now(name, deadline).await).await
     }
 
-    /// The bucket with its settings, perhaps cached.
-    async fn bucket_access(&self, name: &str, deadline: Instant) -> S3Result<placement::BucketView> {
-        self.cluster.placement.bucket_view(name, deadline).await.map_err(error::of_placement)
+    /// The same, after a partition did not know the incarnation. The next one may be another account's.
+    async fn next_incarnation(&self, name: &str, deadline: Instant) -> S3Result<BucketView> {
+        self.cluster.placement.forget_bucket(name);
+        self.permitted(self.cluster.placement.bucket_view(name, deadline).await).await
     }
 
-    /// The bucket with its settings, read from the root group.
-    async fn present_access(&self, name: &str, deadline: Instant) -> S3Result<placement::BucketView> {
-        self.cluster.placement.bucket_view_now(name, deadline).await.map_err(error::of_placement)
+    async fn permitted(&self, fetched: Result<BucketView, placement::Error>) -> S3Result<BucketView> {
+        let view = fetched.map_err(error::of_placement)?;
+        if view.bucket.state == BucketState::Creating {
+            return Err(error::no_such_bucket());
+        }
+        self.permit.check_bucket(&view).await?;
+        Ok(view)
+    }
+
+    async fn bucket(&self, name: &str, deadline: Instant) -> S3Result<Arc<Bucket>> {
+        Ok(self.bucket_access(name, deadline).await?.bucket)
+    }
+
+    async fn present_bucket(&self, name: &str, deadline: Instant) -> S3Result<Arc<Bucket>> {
+        Ok(self.present_access(name, deadline).await?.bucket)
+    }
+
+    /// 501 while a node runs a release that would ignore what is about to be set.
+    async fn require_level(&self) -> S3Result<()> {
+        self.cluster.placement.require_level(soon()).await.map_err(error::of_level)
     }
 
     /// Do something in the bucket's partitions; once more if they do not know this incarnation, as it may be cached.
+    async fn in_view<T, F, Fut>(&self, name: &str, deadline: Instant, what: F) -> S3Result<(BucketView, T)>
+    where
+        F: Fn(BucketRef) -> Fut + Send,
+        Fut: Future<Output = Result<T, metadata::Error>> + Send,
+    {
+        let view = self.bucket_access(name, deadline).await?;
+        match what(reference(&view.bucket)).await {
+            Err(metadata::Error::NotOpen) => {}
+            result => return Ok((view, result.map_err(error::of_metadata)?)),
+        }
+        let view = self.next_incarnation(name, deadline).await?;
+        let result = what(reference(&view.bucket)).await.map_err(error::of_metadata)?;
+        Ok((view, result))
+    }
+
+    /// As [`Self::in_view`], for callers that need no settings.
     async fn in_bucket<T, F, Fut>(&self, name: &str, deadline: Instant, what: F) -> S3Result<(BucketRef, T)>
     where
         F: Fn(BucketRef) -> Fut + Send,
         Fut: Future<Output = Result<T, metadata::Error>> + Send,
     {
-        let bucket = reference(&*self.bucket(name, deadline).await?);
-        match what(bucket.clone()).await {
-            Err(metadata::Error::NotOpen) => {}
-            result => return Ok((bucket, result.map_err(error::of_metadata)?)),
-        }
-        self.cluster.placement.forget_bucket(name);
-        let bucket = reference(&*self.bucket(name, deadline).await?);
-        let result = what(bucket.clone()).await.map_err(error::of_metadata)?;
-        Ok((bucket, result))
+        self.in_view(name, deadline, what).await.map(|(view, result)| (reference(&view.bucket), result))
     }
 
-    /// The current object, or the version that is named.
+    /// The current object, or the version that is named, if the permit allows the request on it.
     async fn read_record(&self, bucket: &str, key: &str, named: Option<RequestedVersion>) -> S3Result<ResolvedVersion> {
         let deadline = soon();
         let metadata = &self.cluster.metadata;
@@ -150,10 +206,16 @@ impl Operations {
             let version = named.map(|named| named.within(bucket.id));
             metadata.get_seen(&bucket, key, version, deadline).await
         };
-        let (bucket, (found, seen)) = self.in_bucket(bucket, deadline, get).await?;
+        let (view, (found, seen)) = self.in_view(bucket, deadline, get).await?;
+        let facts = match &found.version {
+            Some(Version::Object(record)) => Some(ObjectFacts { acl: &found.extra.acl, tags: &record.tags }),
+            _ => None,
+        };
+        self.permit.check_version(&view, facts)?;
+        let bucket = reference(&view.bucket);
         let id = found.version.as_ref().filter(|_| found.versioned).map(|found| version::shown(bucket.id, found.id()));
         match (found.version, named) {
-            (Some(Version::Object(record)), _) => Ok(ResolvedVersion { bucket, record, extra: found.extra, seen, version: id }),
+            (Some(Version::Object(record)), _) => Ok(ResolvedVersion { view, bucket, record, extra: found.extra, seen, version: id }),
             (Some(Version::Marker(marker)), named) => Err(revision::with_error(marker_error(&bucket, marker, named), seen)),
             (None, None) => Err(revision::with_error(error::no_such_key(), seen)),
             (None, Some(_)) => Err(revision::with_error(error::no_such_version(), seen)),
@@ -175,8 +237,7 @@ impl Operations {
                 return Ok((bucket.clone(), result.map_err(error::of_metadata)?));
             }
         }
-        self.cluster.placement.forget_bucket(name);
-        let present = reference(&*self.bucket(name, deadline).await?);
+        let present = reference(&self.next_incarnation(name, deadline).await?.bucket);
         if present.id != bucket.id && !matches!(body, Body::Inline(_)) && !runtime::planted("body-of-a-former-bucket-committed-to-the-next")
         {
             return Err(s3_error!(
@@ -191,6 +252,7 @@ impl Operations {
 
 /// A version that is read.
 struct ResolvedVersion {
+    view: BucketView,
     bucket: BucketRef,
     record: Record,
     extra: metadata::Extra,
@@ -198,6 +260,13 @@ struct ResolvedVersion {
     seen: Revision,
     /// Its version id, if clients see one.
     version: Option<String>,
+}
+
+impl ResolvedVersion {
+    /// What a decision about it looks at.
+    fn facts(&self) -> ObjectFacts<'_> {
+        ObjectFacts { acl: &self.extra.acl, tags: &self.record.tags }
+    }
 }
 
 /// A delete marker where an object was asked for.
@@ -346,7 +415,9 @@ macro_rules! operations {
         impl S3 for Operations {
             $(
                 async fn $name(&self, req: S3Request<$input>) -> S3Result<S3Response<$output>> {
-                    Operations::$name(self, req).await
+                    let operations = self.for_call(&req.extensions);
+                    operations.show_upload_to_permit().await?;
+                    operations.permit.release(Operations::$name(&operations, req).await)
                 }
             )*
         }
@@ -392,6 +463,7 @@ operations! {
     get_object_acl(GetObjectAclInput) -> GetObjectAclOutput;
     put_object_acl(PutObjectAclInput) -> PutObjectAclOutput;
     get_bucket_policy(GetBucketPolicyInput) -> GetBucketPolicyOutput;
+    put_bucket_policy(PutBucketPolicyInput) -> PutBucketPolicyOutput;
     delete_bucket_policy(DeleteBucketPolicyInput) -> DeleteBucketPolicyOutput;
     get_bucket_policy_status(GetBucketPolicyStatusInput) -> GetBucketPolicyStatusOutput;
     get_bucket_cors(GetBucketCorsInput) -> GetBucketCorsOutput;
@@ -403,6 +475,7 @@ operations! {
     get_bucket_encryption(GetBucketEncryptionInput) -> GetBucketEncryptionOutput;
     delete_bucket_encryption(DeleteBucketEncryptionInput) -> DeleteBucketEncryptionOutput;
     get_public_access_block(GetPublicAccessBlockInput) -> GetPublicAccessBlockOutput;
+    put_public_access_block(PutPublicAccessBlockInput) -> PutPublicAccessBlockOutput;
     delete_public_access_block(DeletePublicAccessBlockInput) -> DeletePublicAccessBlockOutput;
     get_object_lock_configuration(GetObjectLockConfigurationInput) -> GetObjectLockConfigurationOutput;
     put_object_lock_configuration(PutObjectLockConfigurationInput) -> PutObjectLockConfigurationOutput;
@@ -412,6 +485,7 @@ operations! {
     get_object_legal_hold(GetObjectLegalHoldInput) -> GetObjectLegalHoldOutput;
     get_bucket_ownership_controls(GetBucketOwnershipControlsInput) -> GetBucketOwnershipControlsOutput;
     put_bucket_ownership_controls(PutBucketOwnershipControlsInput) -> PutBucketOwnershipControlsOutput;
+    delete_bucket_ownership_controls(DeleteBucketOwnershipControlsInput) -> DeleteBucketOwnershipControlsOutput;
     get_bucket_request_payment(GetBucketRequestPaymentInput) -> GetBucketRequestPaymentOutput;
     put_bucket_request_payment(PutBucketRequestPaymentInput) -> PutBucketRequestPaymentOutput;
     get_bucket_accelerate_configuration(GetBucketAccelerateConfigurationInput) -> GetBucketAccelerateConfigurationOutput;

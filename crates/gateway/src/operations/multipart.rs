@@ -4,7 +4,7 @@
 
 use super::list::{escaping, page_size, possible_prefix, shown};
 use super::part_checksums::{UploadedPart, object_checksum, upload_checksum};
-use super::{OWNER, Operations, check_key, content_headers, content_length, etag, parts_of, set_checksums, signed, soon, timestamp};
+use super::{Operations, check_key, content_headers, content_length, etag, parts_of, set_checksums, signed, soon, timestamp};
 use crate::details::{self, invalid_argument};
 use crate::digest::{self, ExpectedDigests};
 use crate::incoming::IncomingBody;
@@ -73,7 +73,11 @@ impl Operations {
         let checksum = upload_checksum(input.checksum_algorithm.as_ref(), input.checksum_type.as_ref())?;
         let content = content_headers!(input, &headers).into_record()?;
         let tags = &tags::of_header(input.tagging.as_deref())?;
-        let terms = self.terms_of_new(&input.bucket, &headers).await?;
+        let mut terms = self.terms_of_new(&input.bucket, &headers).await?;
+        // Below this level all callers are one owner, and partitions keep no initiator.
+        if self.cluster.placement.level() >= 2 {
+            terms.extra.initiator = self.permit.initiator(&self.bucket_access(&input.bucket, soon()).await?);
+        }
         let deadline = soon();
         let (metadata, key, content) = (&self.cluster.metadata.with(terms), input.key.as_str(), &content);
         let create = |bucket: BucketRef| async move {
@@ -89,6 +93,19 @@ impl Operations {
             key: Some(input.key),
             ..CreateMultipartUploadOutput::default()
         }))
+    }
+
+    /// Read the request's upload for its permit, if the decision depends on it. The client learns nothing of this read.
+    pub(super) async fn show_upload_to_permit(&self) -> S3Result<()> {
+        let Some((name, key, id)) = self.permit.awaited_upload() else { return Ok(()) };
+        let Ok(id) = upload_id(id) else { return Ok(()) };
+        let bucket = self.cluster.placement.bucket(name, soon()).await.map_err(error::of_placement)?;
+        match self.cluster.metadata.upload(&super::reference(&bucket), key, id, soon()).await {
+            Ok(upload) => self.permit.learn_upload(bucket.id, upload),
+            Err(metadata::Error::NoSuchUpload) => {}
+            Err(other) => return Err(error::of_metadata(other)),
+        }
+        Ok(())
     }
 
     /// The upload under way.
@@ -259,20 +276,21 @@ impl Operations {
         let deadline = soon();
         let (metadata, key) = (&self.cluster.metadata, input.key.as_str());
         let mut rows: Vec<metadata::Part> = Vec::new();
-        let (upload, truncated) = loop {
+        let (view, upload, truncated) = loop {
             let wanted = (max - u32::try_from(rows.len()).unwrap_or(max)).clamp(1, runtime::shrinkable("part-page", PART_ROWS, 1));
             let list = |bucket: BucketRef| async move { metadata.list_parts(&bucket, key, id, after, wanted, deadline).await };
-            let (_, (upload, page, more)) = self.in_bucket(&input.bucket, deadline, list).await?;
+            let (view, (upload, page, more)) = self.in_view(&input.bucket, deadline, list).await?;
             if max == 0 {
-                break (upload, false);
+                break (view, upload, false);
             }
             let progress = page.last().map(|part| part.number);
             rows.extend(page);
             match progress {
                 Some(last) if more && rows.len() < max as usize => after = last,
-                _ => break (upload, more),
+                _ => break (view, upload, more),
             }
         };
+        let owners = self.owners().await?;
         let next = rows.last().map(|part| i32::from(part.number));
         let parts = rows
             .into_iter()
@@ -298,8 +316,8 @@ impl Operations {
             max_parts: Some(i32::try_from(max).unwrap_or(i32::MAX)),
             is_truncated: Some(truncated),
             parts: Some(parts),
-            owner: Some(Owner { id: Some(OWNER.into()), display_name: Some(OWNER.into()) }),
-            initiator: Some(Initiator { id: Some(OWNER.into()), display_name: Some(OWNER.into()) }),
+            owner: Some(owners.of_object(&view, &upload.extra.acl)),
+            initiator: Some(owners.initiator(&view, upload.extra.initiator.as_deref())),
             storage_class: Some(StorageClass::from_static(StorageClass::STANDARD)),
             checksum_algorithm: upload.checksum.map(|(kind, _)| ChecksumAlgorithm::from_static(digest::name(kind))),
             checksum_type: upload.checksum.map(|(_, full)| digest::checksum_type(!full)),
@@ -331,10 +349,10 @@ impl Operations {
         let deadline = soon();
         let (metadata, query) = (&self.cluster.metadata, &query);
         let list = |bucket: BucketRef| async move { metadata.list_uploads(&bucket, query.clone(), deadline).await };
-        let (_, listed) = self.in_bucket(&input.bucket, deadline, list).await?;
+        let (view, listed) = self.in_view(&input.bucket, deadline, list).await?;
         let page = if nothing { metadata::UploadPage::default() } else { listed };
         let (next_key, next_upload) = next_markers(&page);
-        let owner = Owner { id: Some(OWNER.into()), display_name: Some(OWNER.into()) };
+        let owners = self.owners().await?;
         let uploads = page
             .uploads
             .iter()
@@ -342,8 +360,8 @@ impl Operations {
                 key: Some(shown(&upload.key, escape)),
                 upload_id: Some(show_upload(upload.id)),
                 initiated: Some(timestamp(upload.created_ms)),
-                owner: Some(owner.clone()),
-                initiator: Some(Initiator { id: Some(OWNER.into()), display_name: Some(OWNER.into()) }),
+                owner: Some(owners.of_object(&view, &upload.extra.acl)),
+                initiator: Some(owners.initiator(&view, upload.extra.initiator.as_deref())),
                 storage_class: Some(StorageClass::from_static(StorageClass::STANDARD)),
                 checksum_algorithm: upload.checksum.map(|(kind, _)| ChecksumAlgorithm::from_static(digest::name(kind))),
                 checksum_type: upload.checksum.map(|(_, full)| digest::checksum_type(!full)),

@@ -18,6 +18,7 @@ use crate::revision::{self, Witness};
 use crate::version::{self, RequestedVersion};
 use crate::write::Memory;
 use crate::{error, operations, tags};
+use access::Action;
 use futures::StreamExt;
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use metadata::{BucketRef, Client, Deletion, Etags, Preconditions, Terms};
@@ -112,7 +113,7 @@ impl Operations {
                 let put = metadata.put(&bucket, key, record, conditions, commit.deadline);
                 return witness.of(commit.written.send(put, |seen| seen.result.as_ref().err()).await);
             }
-            let call = Call::of_request(asked.headers, bucket.id, key, &record.etag);
+            let call = Call::of_request(asked.headers, self.permit.requester(), bucket.id, key, &record.etag);
             let (key, commit) = (key.to_string(), commit.clone());
             let write = async move {
                 let put = metadata.put(&bucket, &key, record, conditions, repeats::wait(commit.deadline));
@@ -133,7 +134,8 @@ impl Operations {
         loop {
             let current = self.read_record(&input.bucket, &input.key, named).await?;
             let asked = RequestedRange::of(&current, &headers, input.range, input.part_number)?;
-            let ResolvedVersion { bucket, record, extra, seen, version } = current;
+            let restricted = self.restricted_headers(&current, &input.key, named.is_some());
+            let ResolvedVersion { bucket, record, seen, version, .. } = current;
             // Not a byte was sent: if the version was replaced meanwhile, the new one is read.
             match failed {
                 Some((revision, error)) if revision == record.revision => return Err(error::of_read(error)),
@@ -157,8 +159,7 @@ impl Operations {
             describe!(output, record, version, asked, input.checksum_mode);
             let mut headers = raw_expires(&record, input.response_expires.is_some());
             headers.extend(revision::headers(seen));
-            headers.extend(tagging::count(&record.tags));
-            headers.extend(self.lock_headers(&input.bucket, &input.key, extra.lock).await?);
+            headers.extend(restricted);
             return Ok(S3Response::with_headers(output, headers));
         }
     }
@@ -168,7 +169,8 @@ impl Operations {
         let named = version::named(input.version_id.as_deref())?;
         let current = self.read_record(&input.bucket, &input.key, named).await?;
         let asked = RequestedRange::of(&current, &headers, input.range, input.part_number)?;
-        let ResolvedVersion { record, extra, seen, version, .. } = current;
+        let restricted = self.restricted_headers(&current, &input.key, named.is_some());
+        let ResolvedVersion { record, seen, version, .. } = current;
         let mut output = HeadObjectOutput::default();
         if named.is_none() {
             output.expiration = self.expiration(&input.bucket, &input.key, &record).await;
@@ -182,10 +184,23 @@ impl Operations {
         output.content_encoding = input.response_content_encoding.or(output.content_encoding);
         let mut headers = raw_expires(&record, input.response_expires.is_some());
         headers.extend(revision::headers(seen));
-        headers.extend(tagging::count(&record.tags));
-        headers.extend(self.lock_headers(&input.bucket, &input.key, extra.lock).await?);
+        headers.extend(restricted);
         output.expires = input.response_expires;
         Ok(S3Response::with_headers(output, headers))
+    }
+
+    /// The headers of GET and HEAD that need rights of their own: the number of tags, the retention and the legal hold.
+    fn restricted_headers(&self, found: &ResolvedVersion, key: &str, is_named: bool) -> HeaderMap {
+        let mut all = tagging::count(&found.record.tags);
+        all.extend(crate::lock::headers(found.extra.lock));
+        let action = |name: &HeaderName| match name.as_str() {
+            "x-amz-tagging-count" if is_named => Action::GetObjectVersionTagging,
+            "x-amz-tagging-count" => Action::GetObjectTagging,
+            "x-amz-object-lock-legal-hold" => Action::GetObjectLegalHold,
+            _ => Action::GetObjectRetention,
+        };
+        let allowed = all.iter().filter(|(name, _)| self.permit.allows(&found.view, action(name), key, Some(found.facts())));
+        allowed.map(|(name, value)| (name.clone(), value.clone())).collect()
     }
 
     pub(super) async fn delete_object(&self, req: S3Request<DeleteObjectInput>) -> S3Result<S3Response<DeleteObjectOutput>> {
@@ -207,6 +222,12 @@ impl Operations {
 
     async fn delete(&self, bucket: &str, key: &str, named: Option<RequestedVersion>, asked: WriteTerms<'_>) -> S3Result<DeletionOutcome> {
         let deadline = soon();
+        // The answer tells whether a guess at the content is right.
+        if matches!(asked.conditions.if_match, Some(Etags::Of(_))) {
+            let view = self.bucket_access(bucket, deadline).await?;
+            self.permit.rely_on(&view);
+            self.permit.demand(&view, Action::GetObject, key, None)?;
+        }
         let (witness, asked) = (Witness::default(), &asked);
         let seen = &witness;
         let send = move |metadata: Client, bucket: BucketRef| async move {
@@ -216,7 +237,7 @@ impl Operations {
                 return seen.of(metadata.delete(&bucket, key, deletion, deadline).await);
             }
             let which = version.filter(|_| !runtime::planted("versions-deleted-by-one-call-taken-for-one"));
-            let call = Call::of_request(asked.headers, bucket.id, key, &format!("delete {which:?}"));
+            let call = Call::of_request(asked.headers, self.permit.requester(), bucket.id, key, &format!("delete {which:?}"));
             let key = key.to_string();
             let write = async move { metadata.delete(&bucket, &key, deletion, repeats::wait(deadline)).await };
             seen.of(self.repeats.once(call, write).await)
@@ -242,10 +263,16 @@ impl Operations {
                 "The XML you provided was not well-formed or did not validate against our published schema"
             ));
         }
-        self.bucket(&input.bucket, soon()).await?;
+        let view = self.bucket_access(&input.bucket, soon()).await?;
+        let may_go = |object: &ObjectIdentifier| self.permit.for_deletion(&object.key, object.version_id.as_deref()).suffices(&view);
+        // An anonymous caller without any right is not told that the bucket exists.
+        if self.permit.account().is_none() && !objects.iter().any(may_go) {
+            return Err(error::access_denied());
+        }
         let bucket = input.bucket.as_str();
         let results = futures::stream::iter(objects.into_iter().map(|object| async move {
-            let result = self.delete_one(bucket, &object, headers).await;
+            let of_the_key = self.under(self.permit.for_deletion(&object.key, object.version_id.as_deref()));
+            let result = of_the_key.delete_one(bucket, &object, headers).await;
             (object, result)
         }));
         let results: Vec<_> = results.buffered(DELETES).collect().await;

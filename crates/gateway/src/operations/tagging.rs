@@ -4,6 +4,7 @@
 //! never undone by it.
 
 use super::{Operations, ResolvedVersion, check_key};
+use crate::permission::LateValues;
 use crate::revision;
 use crate::tags;
 use crate::version::{self, RequestedVersion};
@@ -17,6 +18,7 @@ impl Operations {
         let input = req.input;
         let named = version::named(input.version_id.as_deref())?;
         let tags = tags::of_document(input.tagging.tag_set)?;
+        self.permit.learn(LateValues { tags: tags.clone(), ..LateValues::default() });
         let (version_id, headers) = self.set_tags(&input.bucket, &input.key, named, tags).await?;
         Ok(S3Response::with_headers(PutObjectTaggingOutput { version_id }, headers))
     }

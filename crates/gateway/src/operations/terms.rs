@@ -11,6 +11,8 @@ use runtime::time::{self, Instant};
 use s3s::S3Result;
 use std::time::Duration;
 
+/// How often a change is decided and sent, if its version changes each time in between.
+pub(super) const GUARDED_TRIES: usize = 3;
 /// Pause between two looks at whether a new cluster has a time yet.
 const TIME_PAUSE: Duration = Duration::from_millis(200);
 
@@ -60,7 +62,7 @@ impl Operations {
         bucket: &str,
         key: &str,
         named: Option<RequestedVersion>,
-        terms: Terms,
+        mut terms: Terms,
         change: F,
     ) -> S3Result<(Option<String>, HeaderMap)>
     where
@@ -68,20 +70,49 @@ impl Operations {
         Fut: Future<Output = CommandOutcome<TaggedVersion>> + Send,
     {
         check_key(key)?;
-        let deadline = soon();
-        let (witness, terms, change) = (&Witness::default(), &terms, &change);
+        for _ in 0..GUARDED_TRIES {
+            let mut view = self.bucket_access(bucket, soon()).await?;
+            if self.permit.needs_version(&view) {
+                let found = self.read_record(bucket, key, named).await?;
+                (terms.guard, view) = (Some(metadata::Guard::of(&found.record, &found.extra)), found.view);
+            }
+            if let Some(changed) = self.try_change(&view, named, &terms, &change).await? {
+                return Ok(changed);
+            }
+        }
+        Err(crate::error::of_metadata(Error::Changed))
+    }
+
+    /// One try of a change that was decided in `view`. `None`: the version is no longer what the guard of `terms` saw.
+    pub(super) async fn try_change<F, Fut>(
+        &self,
+        view: &placement::BucketView,
+        named: Option<RequestedVersion>,
+        terms: &Terms,
+        change: &F,
+    ) -> S3Result<Option<(Option<String>, HeaderMap)>>
+    where
+        F: Fn(Client, BucketRef, Option<VersionId>, Instant) -> Fut + Send + Sync,
+        Fut: Future<Output = CommandOutcome<TaggedVersion>> + Send,
+    {
+        self.permit.rely_on(view);
+        let (witness, deadline) = (&Witness::default(), soon());
         let set = |bucket: BucketRef| async move {
             let (bucket, version) = (&bucket, named.map(|named| named.within(bucket.id)));
             let send = |metadata: Client| async move { witness.of(change(metadata, bucket.clone(), version, deadline).await) };
             match self.send_with(terms, deadline, send).await {
-                Err(Error::Marked(marker)) => Ok(Err(marker)),
+                Err(error @ (Error::Changed | Error::Marked(_) | Error::NoSuchKey | Error::NoSuchVersion)) => Ok(Err(error)),
                 other => other.map(Ok),
             }
         };
-        let (bucket, set) = self.in_bucket(bucket, deadline, set).await.map_err(|error| witness.tell(error))?;
-        match set {
-            Ok(changed) => Ok((changed.version.map(|id| version::shown(bucket.id, id)), witness.headers())),
-            Err(marker) => Err(revision::with_headers(marker_error(&bucket, marker, named), witness.headers())),
-        }
+        let (bucket, set) = self.in_bucket(&view.bucket.name, deadline, set).await.map_err(|error| witness.tell(error))?;
+        let missing = match set {
+            Ok(changed) => return Ok(Some((changed.version.map(|id| version::shown(bucket.id, id)), witness.headers()))),
+            Err(Error::Changed) => return Ok(None),
+            Err(Error::Marked(marker)) => revision::with_headers(marker_error(&bucket, marker, named), witness.headers()),
+            Err(other) => witness.tell(crate::error::of_metadata(other)),
+        };
+        self.permit.check_version(view, None)?;
+        Err(missing)
     }
 }

@@ -25,13 +25,6 @@ macro_rules! answers {
 }
 
 answers! {
-    get_bucket_policy(input: GetBucketPolicyInput) -> GetBucketPolicyOutput =
-        Err(not_set(&input.bucket, "NoSuchBucketPolicy", "The bucket policy does not exist"));
-    delete_bucket_policy(_: DeleteBucketPolicyInput) -> DeleteBucketPolicyOutput = Ok(Default::default());
-
-    get_bucket_policy_status(input: GetBucketPolicyStatusInput) -> GetBucketPolicyStatusOutput =
-        Err(not_set(&input.bucket, "NoSuchBucketPolicy", "The bucket policy does not exist"));
-
     get_bucket_cors(input: GetBucketCorsInput) -> GetBucketCorsOutput =
         Err(not_set(&input.bucket, "NoSuchCORSConfiguration", "The CORS configuration does not exist"));
     delete_bucket_cors(_: DeleteBucketCorsInput) -> DeleteBucketCorsOutput = Ok(Default::default());
@@ -48,15 +41,6 @@ answers! {
         Err(not_set(&input.bucket, "ServerSideEncryptionConfigurationNotFoundError",
             "The server side encryption configuration was not found"));
     delete_bucket_encryption(_: DeleteBucketEncryptionInput) -> DeleteBucketEncryptionOutput = Ok(Default::default());
-
-    get_public_access_block(input: GetPublicAccessBlockInput) -> GetPublicAccessBlockOutput =
-        Err(not_set(&input.bucket, "NoSuchPublicAccessBlockConfiguration", "The public access block configuration was not found"));
-    delete_public_access_block(_: DeletePublicAccessBlockInput) -> DeletePublicAccessBlockOutput = Ok(Default::default());
-
-    get_bucket_ownership_controls(_: GetBucketOwnershipControlsInput) -> GetBucketOwnershipControlsOutput =
-        Ok(GetBucketOwnershipControlsOutput { ownership_controls: Some(owner_enforced()) });
-    put_bucket_ownership_controls(input: PutBucketOwnershipControlsInput) -> PutBucketOwnershipControlsOutput =
-        check_ownership(&input.ownership_controls);
 
     get_bucket_request_payment(_: GetBucketRequestPaymentInput) -> GetBucketRequestPaymentOutput =
         Ok(GetBucketRequestPaymentOutput { payer: Some(Payer::from_static(Payer::BUCKET_OWNER)) });
@@ -115,17 +99,6 @@ pub(super) fn not_set(bucket: &str, code: &'static str, message: &'static str) -
 
 fn no_such_id(bucket: &str) -> S3Error {
     not_set(bucket, "NoSuchConfiguration", "The specified configuration does not exist.")
-}
-
-fn owner_enforced() -> OwnershipControls {
-    let object_ownership = ObjectOwnership::from_static(ObjectOwnership::BUCKET_OWNER_ENFORCED);
-    OwnershipControls { rules: vec![OwnershipControlsRule { object_ownership }] }
-}
-
-fn check_ownership(controls: &OwnershipControls) -> S3Result<PutBucketOwnershipControlsOutput> {
-    let [rule] = &controls.rules[..] else { return Err(s3_error!(MalformedXML, "OwnershipControls must have exactly one Rule.")) };
-    let others = [ObjectOwnership::BUCKET_OWNER_PREFERRED, ObjectOwnership::OBJECT_WRITER];
-    only("ObjectOwnership", rule.object_ownership.as_str(), ObjectOwnership::BUCKET_OWNER_ENFORCED, &others)
 }
 
 /// An empty output if `element` has the value that `holds`. 501 for S3's `others`, and 400 for a value that S3 does not have.

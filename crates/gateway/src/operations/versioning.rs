@@ -26,7 +26,7 @@ impl Operations {
                 ));
             }
         };
-        self.buckets.set_versioning(&input.bucket, Some(versioning)).await?;
+        self.buckets.set_versioning(&*self.present_bucket(&input.bucket, soon()).await?, Some(versioning)).await?;
         Ok(S3Response::new(PutBucketVersioningOutput::default()))
     }
 
@@ -39,7 +39,7 @@ impl Operations {
         let versioning = match bucket.setting {
             None => bucket.versioning,
             // Some partitions may have it and others not: neither answer would be true before all have it.
-            Some(_) => self.buckets.set_versioning(&name, None).await?,
+            Some(_) => self.buckets.set_versioning(&bucket, None).await?,
         };
         let status = match versioning {
             Versioning::Unversioned => None,

@@ -2,9 +2,10 @@
 //! them as two lists; [`interleave`] puts them back in their order.
 
 use super::list::{escaping, page_size, possible_prefix, shown};
-use super::{OWNER, Operations, etag, signed, soon, timestamp};
+use super::{Operations, etag, signed, soon, timestamp};
 use crate::details::invalid_argument;
 use crate::{digest, version};
+use access::Acl;
 use bytes::Bytes;
 use metadata::{BucketRef, ListedVersion, VersionPage, VersionQuery};
 use protocol::{BucketId, Revision, VersionId};
@@ -47,10 +48,11 @@ impl Operations {
             }
             metadata.list_versions(&bucket, query, deadline).await
         };
-        let (bucket, page) = self.in_bucket(&input.bucket, deadline, list).await?;
+        let (view, page) = self.in_view(&input.bucket, deadline, list).await?;
+        let owners = self.owners().await?;
         let page = if nothing { VersionPage::default() } else { page };
         let order = Order(page.entries.iter().filter_map(is_marker).collect());
-        let page = Page::of(page, bucket.id, escape);
+        let page = Page::of(page, view.bucket.id, escape, |acl| Some(owners.of_object(&view, acl)));
         let twice = escape && page.truncated && runtime::planted("next-key-marker-escaped-twice");
         let mut response = S3Response::new(ListObjectVersionsOutput {
             name: Some(input.bucket),
@@ -126,8 +128,7 @@ struct Page {
 }
 
 impl Page {
-    fn of(page: VersionPage, bucket: BucketId, escape: bool) -> Page {
-        let owner = || Some(Owner { id: Some(OWNER.into()), display_name: Some(OWNER.into()) });
+    fn of(page: VersionPage, bucket: BucketId, escape: bool, owner: impl Fn(&Acl) -> Option<Owner>) -> Page {
         let id = |revision: Revision, null: bool| {
             Some(version::shown(bucket, if null { VersionId::Null } else { VersionId::Numbered(revision) }))
         };
@@ -146,9 +147,9 @@ impl Page {
                     version_id: id(marker.revision, marker.null),
                     is_latest: Some(latest),
                     last_modified: Some(timestamp(marker.modified_ms)),
-                    owner: owner(),
+                    owner: owner(&Acl::default()),
                 }),
-                ListedVersion::Object { key, revision, null, latest, bytes, etag: tag, modified_ms, checksum, .. } => {
+                ListedVersion::Object { key, revision, null, latest, bytes, etag: tag, modified_ms, checksum, extra } => {
                     shows.versions.push(ObjectVersion {
                         key: Some(shown(&key, escape)),
                         version_id: id(revision, null),
@@ -158,7 +159,7 @@ impl Page {
                         last_modified: Some(timestamp(modified_ms)),
                         checksum_algorithm: checksum.map(|(kind, _)| vec![ChecksumAlgorithm::from_static(digest::name(kind))]),
                         checksum_type: checksum.map(|(_, composite)| digest::checksum_type(composite)),
-                        owner: owner(),
+                        owner: owner(&extra.acl),
                         storage_class: Some(ObjectVersionStorageClass::from_static(ObjectVersionStorageClass::STANDARD)),
                         ..ObjectVersion::default()
                     });

@@ -143,7 +143,7 @@ impl Cluster {
             day_ms: protocol::lifecycle::DAY_MS,
         };
         let metadata = clients.metadata.clone();
-        let operations = Operations::new(settings, clients);
+        let operations = Operations::new(settings, clients).on_behalf_of(access::AccountId::FIRST);
         Cluster { operations, placement: asked, metadata, server, folders, _running: (service, vec![listening, heart]) }
     }
 
@@ -216,7 +216,7 @@ impl Cluster {
 /// The cluster behind its edge, with an empty bucket; what is served of it ends with the task.
 pub async fn served() -> (Client, Task<()>) {
     let cluster = Cluster::start().await;
-    let identities = Identity::new("key", "secret").into();
+    let identities = gateway::identity::Identities::new(Identity::new("key", "secret"), cluster.placement.clone(), secret_keys());
     let gate = Gate { identities, region: "us-east-1".into(), hosts: Hosts::default(), presigned_v2: true };
     let listener = TcpListener::bind("127.0.0.1:0".parse().unwrap()).await.unwrap();
     let address = listener.local_addr().unwrap();

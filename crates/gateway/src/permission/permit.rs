@@ -1,0 +1,354 @@
+//! A permit: who asks for what. It is judged anew against each bucket and version that its request touches.
+
+use std::cell::Cell;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, OnceLock};
+
+use access::{
+    AccountId, Acl, Action, Ask, BucketFacts, Caller, Facts, Grant, Grantee, ObjectFacts, Permission, PublicAccessBlock, Resource,
+};
+use metadata::{Initiator, Upload};
+use placement::BucketView;
+use protocol::BucketId;
+use s3s::{S3Error, S3ErrorCode, S3Result, s3_error};
+
+use super::actions::{self, Need};
+use super::values::{Head, LateValues, RequestValues};
+use crate::buckets::soon;
+use crate::error::{self, access_denied};
+use crate::gate::operation::{Content, Operation};
+use crate::request::RequestFacts;
+
+/// The rights of one request, or of one key that it names beside its own. The default allows nothing.
+#[derive(Default)]
+pub(crate) struct Permit {
+    holder: Holder,
+    need: Need,
+    late: OnceLock<LateValues>,
+    /// The bucket as the request last saw it. One view serves a whole request, unless a partition no longer knows that incarnation.
+    held: Mutex<Option<BucketView>>,
+    /// See [`Permit::rely_on`].
+    relied_on: OnceLock<BucketView>,
+    /// The bucket in which the caller began the upload that the request names.
+    initiated_in: OnceLock<BucketId>,
+    /// The screen could not decide without late values, or without the upload's initiator.
+    was_postponed: AtomicBool,
+    /// The verdict depends on a version that was not shown yet.
+    awaits_version: AtomicBool,
+}
+
+#[derive(Clone, Default)]
+enum Holder {
+    #[default]
+    Nobody,
+    /// The store itself, within one account.
+    Store(AccountId),
+    Client(Arc<Client>),
+}
+
+struct Client {
+    caller: Arc<Caller>,
+    head: Head,
+    placement: Option<placement::Client>,
+}
+
+#[derive(Clone, Copy, Default)]
+struct Verdict {
+    allowed: bool,
+    explicitly_denied: bool,
+    /// It may be another for the real version.
+    needs_version: bool,
+    /// It may be another once the late values are known.
+    needs_late_values: bool,
+}
+
+impl Permit {
+    /// May do everything in the buckets of `account`, and nothing elsewhere.
+    pub fn of_store(account: AccountId) -> Permit {
+        Permit { holder: Holder::Store(account), ..Permit::default() }
+    }
+
+    pub(super) fn of_request(caller: Arc<Caller>, head: Head, placement: Option<placement::Client>) -> Permit {
+        let (operation, key) = (head.facts.operation, head.facts.path.get_object_key());
+        let mut need = Need::of(operation, key, head.query.get("versionId"), head.header("x-amz-expected-bucket-owner"));
+        need.actions.extend(actions::of_headers(operation, |name| head.header(name)));
+        Permit { holder: Holder::Client(Arc::new(Client { caller, head, placement })), need, ..Permit::default() }
+    }
+
+    /// The same holder, for a call that no client made. A permit is never shared between calls, as it holds a view.
+    pub fn renewed(&self) -> Permit {
+        if let Holder::Store(account) = self.holder { Permit::of_store(account) } else { Permit::default() }
+    }
+
+    /// The same caller, reading the source of its copy.
+    pub fn for_source(&self, key: &str, version: Option<&str>) -> Permit {
+        let expected_owner = self.client().and_then(|client| client.head.header("x-amz-source-expected-bucket-owner"));
+        let need = Need::of(Operation::GetObject, Some(key), version, expected_owner);
+        Permit { holder: self.holder.clone(), need, ..Permit::default() }
+    }
+
+    /// The same caller, deleting one key of its DeleteObjects.
+    pub fn for_deletion(&self, key: &str, version: Option<&str>) -> Permit {
+        let need = Need::of(Operation::DeleteObject, Some(key), version, self.need.expected_owner.as_deref());
+        Permit { holder: self.holder.clone(), need, ..Permit::default() }
+    }
+
+    /// The caller's account; `None` if it is anonymous.
+    pub fn account(&self) -> Option<AccountId> {
+        match &self.holder {
+            Holder::Nobody => None,
+            Holder::Store(account) => Some(*account),
+            Holder::Client(client) => client.caller.account(),
+        }
+    }
+
+    /// The ARN of whoever signed the request; empty if nobody did.
+    pub fn requester(&self) -> &str {
+        self.facts().and_then(|facts| facts.requester.get()).map_or("", String::as_str)
+    }
+
+    /// `None`: the store acts by itself.
+    pub fn facts(&self) -> Option<&RequestFacts> {
+        self.client().map(|client| &client.head.facts)
+    }
+
+    fn client(&self) -> Option<&Client> {
+        if let Holder::Client(client) = &self.holder { Some(client) } else { None }
+    }
+
+    fn is_root_of(&self, account: AccountId) -> bool {
+        self.client().map_or(self.account() == Some(account), |client| client.caller.is_root_of(account))
+    }
+
+    /// Supply the values that the head lacks. Until then they count as absent. Only the first call counts.
+    pub fn learn(&self, late: LateValues) {
+        self.late.get_or_init(|| late);
+    }
+
+    /// Bucket, key and id of the request's upload, if the decision needs [`Permit::learn_upload`].
+    pub fn awaited_upload(&self) -> Option<(&str, &str, &str)> {
+        let head = &self.client().filter(|_| self.was_postponed.load(Ordering::Relaxed))?.head;
+        let (bucket, key) = head.facts.path.as_object()?;
+        Some((bucket, key, head.query.get("uploadId")?))
+    }
+
+    /// Supply what CreateMultipartUpload said, and who said it.
+    pub fn learn_upload(&self, bucket: BucketId, upload: Upload) {
+        let (arn, headers) = upload.extra.initiator.map(|initiator| (initiator.arn, initiator.headers)).unwrap_or_default();
+        if !arn.is_empty() && arn == self.requester() {
+            self.initiated_in.get_or_init(|| bucket);
+        }
+        self.learn(LateValues { headers, tags: upload.tags, location: None });
+    }
+
+    /// What a new upload keeps of this request. `None`: the root of the bucket's account, with nothing to keep.
+    pub fn initiator(&self, view: &BucketView) -> Option<Box<Initiator>> {
+        let headers = self.client()?.head.of_upload();
+        let account = self.account().unwrap_or(view.owner());
+        let is_plain = headers.is_empty() && self.is_root_of(view.owner());
+        (!is_plain).then(|| Box::new(Initiator { account, arn: self.requester().to_owned(), headers }))
+    }
+
+    /// As [`Permit::check_account`], before the document is read.
+    pub(super) fn screen_account(&self) -> S3Result<()> {
+        require(self.verdicts(None, None).all(|verdict| verdict.allowed || verdict.needs_late_values))
+    }
+
+    /// For ListBuckets and CreateBucket, where no bucket has a say. Returns the caller's account.
+    pub fn check_account(&self) -> S3Result<AccountId> {
+        require(self.verdicts(None, None).all(|verdict| verdict.allowed))?;
+        self.account().ok_or_else(access_denied)
+    }
+
+    /// Refuse unless the request is allowed, or may yet turn out to be.
+    pub(super) async fn screen_bucket(&self, view: BucketView) -> S3Result<()> {
+        self.check_standing(&view).await?;
+        for &action in &self.need.actions {
+            let verdict = self.judge(action, self.need.key.as_deref(), Some(&view), None);
+            let needs_version = verdict.needs_version && self.need.is_of_a_version;
+            let postponed = verdict.needs_late_values || (!verdict.allowed && self.is_open_to_initiator(action, verdict));
+            require(verdict.allowed || needs_version || postponed)?;
+            self.was_postponed.fetch_or(postponed, Ordering::Relaxed);
+            self.awaits_version.fetch_or(needs_version && !verdict.allowed, Ordering::Relaxed);
+        }
+        // A client decides how long its document takes, and the view must not grow old meanwhile.
+        if self.facts().is_some_and(|facts| facts.content == Content::Bytes || facts.body.is_read_whole()) {
+            self.hold(&view);
+        }
+        Ok(())
+    }
+
+    /// The view of this bucket that the request last passed with.
+    pub fn held(&self, name: &str) -> Option<BucketView> {
+        self.held.lock().expect("no holder panics").clone().filter(|view| view.bucket.name == name)
+    }
+
+    fn hold(&self, view: &BucketView) {
+        *self.held.lock().expect("no holder panics") = Some(view.clone());
+    }
+
+    /// Refuse unless the request may act on this incarnation. If [`Permit::needs_version`], [`Permit::check_version`] must follow.
+    pub async fn check_bucket(&self, view: &BucketView) -> S3Result<()> {
+        self.check_standing(view).await?;
+        if self.suffices(view) {
+            self.awaits_version.store(false, Ordering::Relaxed);
+        } else {
+            require(self.need.is_of_a_version && self.verdicts(Some(view), None).all(|verdict| verdict.allowed || verdict.needs_version))?;
+        }
+        let is_of_the_policy =
+            matches!(self.need.actions[..], [Action::GetBucketPolicy | Action::PutBucketPolicy | Action::DeleteBucketPolicy]);
+        if is_of_the_policy && self.account() != Some(view.owner()) {
+            return Err(s3_error!(MethodNotAllowed, "Only the account that owns a bucket can read or change its policy."));
+        }
+        let former = self.relied_on.get().filter(|former| former.bucket.id != view.bucket.id || self.need.is_of_a_version);
+        if former.is_some_and(|former| former.owner() != view.owner() || former.access != view.access) {
+            return Err(s3_error!(OperationAborted, "The bucket or its settings were replaced during the request. Try again."));
+        }
+        self.hold(view);
+        Ok(())
+    }
+
+    /// Whether the request's actions are allowed, on an object that is private and untagged.
+    pub fn suffices(&self, view: &BucketView) -> bool {
+        self.verdicts(Some(view), None).all(|verdict| verdict.allowed)
+    }
+
+    /// Something was concluded from `view` that is not judged again, such as a new ACL or a bypass. From now on the request moves to
+    /// another incarnation only if that has the same owner and settings.
+    pub fn rely_on(&self, view: &BucketView) {
+        self.relied_on.get_or_init(|| view.clone());
+    }
+
+    /// What holds whatever the action: the expected owner, and facts that are fresh enough for this caller.
+    async fn check_standing(&self, view: &BucketView) -> S3Result<()> {
+        let owner = view.owner();
+        require(self.need.expected_owner.as_deref().is_none_or(|expected| AccountId::parse(expected) == Some(owner)))?;
+        if self.is_root_of(owner) {
+            return Ok(());
+        }
+        let client = self.client().ok_or_else(access_denied)?;
+        require(self.account().is_some() || view.policy.is_some() || view.access.ownership_in_force().acls_count())?;
+        if view.outdated {
+            return Err(s3_error!(ServiceUnavailable, "The bucket's permissions cannot be looked up at this moment. Please try again."));
+        }
+        // For the account's public access block.
+        if let Some(placement) = client.placement.as_ref().filter(|_| self.account() != Some(owner)) {
+            placement.directory(soon()).await.map_err(error::of_placement)?;
+        }
+        Ok(())
+    }
+
+    /// Whether the verdict depends on the version's owner, ACL or tags. A change of it must then bring a guard.
+    pub fn needs_version(&self, view: &BucketView) -> bool {
+        self.need.is_of_a_version && self.verdicts(Some(view), None).any(|verdict| verdict.needs_version)
+    }
+
+    /// Refuse unless the request may act on this version, or with `None` learn that there is none.
+    pub fn check_version(&self, view: &BucketView, version: Option<ObjectFacts<'_>>) -> S3Result<()> {
+        if !self.need.is_of_a_version {
+            return Ok(());
+        }
+        if version.is_some() {
+            require(self.verdicts(Some(view), version).all(|verdict| verdict.allowed))?;
+        } else {
+            require(self.verdicts(Some(view), None).all(|verdict| verdict.allowed || verdict.needs_version))?;
+            require(self.judge(Action::ListBucket, None, Some(view), None).allowed)?;
+        }
+        self.awaits_version.store(false, Ordering::Relaxed);
+        Ok(())
+    }
+
+    /// Whether the caller may also do `action` on `key`. Without `version` it is judged as private and untagged.
+    pub fn allows(&self, view: &BucketView, action: Action, key: &str, version: Option<ObjectFacts<'_>>) -> bool {
+        self.judge(action, Some(key), Some(view), version).allowed
+    }
+
+    /// As [`Permit::allows`], with 403 for no.
+    pub fn demand(&self, view: &BucketView, action: Action, key: &str, version: Option<ObjectFacts<'_>>) -> S3Result<()> {
+        require(self.allows(view, action, key, version))
+    }
+
+    /// The operation's answer, or 403 if it came before the version that had to allow it was shown.
+    pub fn release<T>(&self, answer: S3Result<T>) -> S3Result<T> {
+        let is_ours = answer.as_ref().is_err_and(|error| error.status_code().is_some_and(|status| status.is_server_error()));
+        require(is_ours || !self.awaits_version.load(Ordering::Relaxed))?;
+        answer.map_err(|error| self.conceal(error))
+    }
+
+    /// Anonymous callers are not told that a bucket is missing.
+    pub(super) fn conceal(&self, error: S3Error) -> S3Error {
+        if self.account().is_none() && error.code() == &S3ErrorCode::NoSuchBucket { access_denied() } else { error }
+    }
+
+    fn verdicts<'a>(&'a self, view: Option<&'a BucketView>, version: Option<ObjectFacts<'a>>) -> impl Iterator<Item = Verdict> + 'a {
+        self.need.actions.iter().map(move |action| self.judge(*action, self.need.key.as_deref(), view, version))
+    }
+
+    /// Whoever began an upload may list and abort it, unless that is denied. A session gets only what its policies say.
+    fn is_open_to_initiator(&self, action: Action, verdict: Verdict) -> bool {
+        let has_a_key = self.client().is_some_and(|client| client.caller.account().is_some() && client.caller.session.is_none());
+        matches!(action, Action::AbortMultipartUpload | Action::ListMultipartUploadParts) && has_a_key && !verdict.explicitly_denied
+    }
+
+    fn judge(&self, action: Action, key: Option<&str>, view: Option<&BucketView>, object: Option<ObjectFacts<'_>>) -> Verdict {
+        let Some(client) = self.client() else {
+            return Verdict { allowed: view.is_some_and(|view| self.is_root_of(view.owner())), ..Verdict::default() };
+        };
+        let resource = match (view.map_or(client.head.facts.path.get_bucket_name(), |view| Some(&view.bucket.name)), key) {
+            (Some(bucket), Some(key)) => Resource::Object(bucket, key),
+            (Some(bucket), None) => Resource::Bucket(bucket),
+            (None, _) => Resource::All,
+        };
+        let (version, late) = (self.need.version.as_deref(), self.late.get());
+        let values = RequestValues { head: &client.head, version, late, asked_too_early: Cell::new(false) };
+        let ask = Ask { action, resource, values: &values };
+        let facts = Facts { bucket: view.map(|view| client.facts_of(view)), object };
+        let decision = access::decide(&client.caller, &ask, &facts);
+        let mut verdict = Verdict {
+            allowed: decision.allowed,
+            explicitly_denied: decision.is_explicit_deny(),
+            needs_version: decision.looked_at_object,
+            needs_late_values: values.asked_too_early.get(),
+        };
+        if !verdict.allowed {
+            let is_initiator = view.is_some_and(|view| self.initiated_in.get() == Some(&view.bucket.id));
+            verdict.allowed = (is_initiator && self.is_open_to_initiator(action, verdict))
+                || (!self.need.is_of_a_version && client.may_furnish(&ask, facts));
+        }
+        if !verdict.allowed {
+            let request_id = client.head.facts.request_id.as_str();
+            tracing::debug!(request_id, action = action.name(), reason = ?decision.reason.to_string(), "not allowed");
+        }
+        verdict
+    }
+}
+
+impl Client {
+    fn facts_of<'a>(&self, view: &'a BucketView) -> BucketFacts<'a> {
+        let (owner, access) = (view.owner(), &view.access);
+        let mut block = access.block.unwrap_or_default();
+        // No block binds the owner's own callers, so their requests skip the look-up.
+        if self.caller.account() != Some(owner) {
+            let account = self.placement.as_ref().and_then(|placement| placement.last_directory()?.account(owner));
+            let unknown = PublicAccessBlock { ignore_public_acls: true, restrict_public_buckets: true, ..block };
+            block = account.map_or(unknown, |account| block.stricter(account.block));
+        }
+        BucketFacts { owner, policy: view.policy.as_deref(), acl: &access.acl, ownership: access.ownership_in_force(), block }
+    }
+
+    /// Whether the bucket's ACL lets the caller write, and so give the new object its ACL and tags.
+    fn may_furnish(&self, ask: &Ask<'_>, facts: Facts<'_>) -> bool {
+        let is_furnishing = matches!(ask.action, Action::PutObjectAcl | Action::PutObjectTagging);
+        let Some(bucket) = facts.bucket.filter(|bucket| is_furnishing && bucket.ownership.acls_count()) else { return false };
+        let write = Ask { action: Action::PutObject, resource: ask.resource, values: ask.values };
+        let by_acl = Facts { bucket: Some(BucketFacts { policy: None, ..bucket }), object: None };
+        let grantee = self.caller.account().map_or(Grantee::AllUsers, Grantee::Account);
+        let own = Acl { owner: self.caller.account(), grants: Some(vec![Grant { grantee, permission: Permission::FullControl }]) };
+        let as_its_own = Facts { bucket: Some(bucket), object: Some(ObjectFacts { acl: &own, tags: &[] }) };
+        access::decide(&self.caller, &write, &by_acl).allowed && access::decide(&self.caller, ask, &as_its_own).allowed
+    }
+}
+
+fn require(allowed: bool) -> S3Result<()> {
+    if allowed { Ok(()) } else { Err(access_denied()) }
+}

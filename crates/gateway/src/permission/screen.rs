@@ -1,0 +1,89 @@
+//! The first look at a request whose signature was verified, or which has none.
+//!
+//! Always holds: an anonymous caller cannot tell a private bucket from a missing one, and keeps no seat.
+
+use std::sync::Arc;
+
+use access::Caller;
+use http::{Extensions, HeaderMap, Uri};
+use placement::BucketView;
+use runtime::sync::Semaphore;
+use runtime::time;
+use s3s::{S3Result, s3_error};
+
+use super::permit::Permit;
+use super::values::Head;
+use crate::buckets::soon;
+use crate::error;
+use crate::gate::Gate;
+use crate::gate::operation::Operation;
+use crate::gate::signing::Mechanism;
+use crate::identity::Identities;
+use crate::request::{FormSigner, RequestFacts};
+
+/// Look-ups of uncached buckets that anonymous callers may have under way. Each is a read of the root group.
+const ANONYMOUS_LOOKUPS_MAX: usize = 8;
+
+/// Gives requests their permits.
+pub(crate) struct Screen {
+    identities: Identities,
+    region: String,
+    anonymous_lookups: Semaphore,
+}
+
+impl Screen {
+    pub fn new(gate: &Gate) -> Screen {
+        Screen {
+            identities: gate.identities.clone(),
+            region: gate.region.clone(),
+            anonymous_lookups: Semaphore::new(ANONYMOUS_LOOKUPS_MAX),
+        }
+    }
+
+    /// Put an `Arc<Permit>` into `extensions`, or refuse. `signer` is the access key that s3s verified.
+    pub async fn pass(&self, signer: Option<&str>, uri: &Uri, headers: HeaderMap, extensions: &mut Extensions) -> S3Result<()> {
+        let facts = extensions.get::<RequestFacts>().expect("the edge gives them to every request").clone();
+        let form = extensions.get::<FormSigner>();
+        let caller = match signer.or_else(|| form?.access_key.as_deref()) {
+            Some(access_key) => {
+                facts.seat.keep();
+                let caller = self.identities.caller(access_key, extensions).await?;
+                facts.requester.get_or_init(|| caller.principal.arn());
+                caller
+            }
+            None if form.is_some() || facts.mechanism == Mechanism::Anonymous => Arc::new(Caller::anonymous()),
+            None => return Err(error::access_denied()),
+        };
+        let (operation, path, is_anonymous) = (facts.operation, facts.path.clone(), caller.account().is_none());
+        let head = Head::new(facts, uri, headers, &self.region);
+        let overrides = head.query.iter().any(|(name, _)| name.starts_with("response-"));
+        if is_anonymous && overrides && matches!(operation, Operation::GetObject | Operation::HeadObject) {
+            // Else anybody could have a public file served as a web page of this host.
+            return Err(s3_error!(InvalidRequest, "Request specific response headers cannot be used for anonymous GET requests."));
+        }
+        let placement = self.identities.placement();
+        let permit = Permit::of_request(caller, head, placement.cloned());
+        match (path.get_bucket_name().filter(|_| operation != Operation::CreateBucket), placement) {
+            (Some(name), Some(placement)) => {
+                let view = self.fetch(placement, name, is_anonymous).await.map_err(|error| permit.conceal(error))?;
+                permit.screen_bucket(view).await?;
+            }
+            _ if is_anonymous => return Err(error::access_denied()),
+            (Some(_), None) => {}
+            (None, _) => permit.screen_account()?,
+        }
+        extensions.insert(Arc::new(permit));
+        Ok(())
+    }
+
+    async fn fetch(&self, placement: &placement::Client, name: &str, is_anonymous: bool) -> S3Result<BucketView> {
+        let deadline = soon();
+        let _turn = if is_anonymous && placement.cached_bucket(name).is_none() {
+            let turn = time::timeout(protocol::limits::PUT_WAIT, self.anonymous_lookups.acquire()).await;
+            Some(turn.map_err(|_| error::slow_down())?)
+        } else {
+            None
+        };
+        placement.bucket_view(name, deadline).await.map_err(error::of_placement)
+    }
+}
