@@ -69,6 +69,10 @@ impl RequestEcho {
                 return;
             }
         }
+        // A policy is JSON, and goes back byte for byte.
+        if self.operation == Operation::GetBucketPolicy && !is_error {
+            return;
+        }
         let Some(document) = response.body().bytes() else { return };
         let Ok(document) = std::str::from_utf8(&document) else { return };
         let mended = match self.operation {

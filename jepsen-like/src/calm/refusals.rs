@@ -107,14 +107,14 @@ fn not_there(object: &Object) -> Vec<Case> {
         (put(own("PUT").header("x-amz-meta-much", "m".repeat(3000))), 400, "MetadataTooLarge"),
         (put(own("PUT").header("x-amz-tagging", "a=1&a=2")), 400, "InvalidArgument"),
         (put(own("PUT").header("x-amz-tagging", "aws:a=1")), 400, "InvalidTag"),
+        (put(own("PUT").header("x-amz-acl", "public-read")), 400, "AccessControlListNotSupported"),
+        (put(own("PUT").header("x-amz-expected-bucket-owner", "123456789012")), 403, "AccessDenied"),
         (put(own("PUT").header("x-amz-object-lock-legal-hold", "ON")), 400, "InvalidRequest"),
     ];
     let refused = [
         ("x-amz-server-side-encryption", "AES256"),
         ("x-amz-website-redirect-location", "/other"),
         ("x-amz-storage-class", "GLACIER"),
-        ("x-amz-acl", "public-read"),
-        ("x-amz-expected-bucket-owner", "123456789012"),
         ("x-amz-checksum-sha512", "AAAA"),
     ];
     cases.extend(refused.map(|(name, value)| (put(own("PUT").header(name, value)), 501, "NotImplemented")));

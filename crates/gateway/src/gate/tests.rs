@@ -101,15 +101,13 @@ fn what_is_not_built_is_refused_by_name() {
         ("PUT", "/bucket/key?append", vec![length], "append"),
         ("PUT", "/bucket/key?renameObject", vec![length], "renameObject"),
         ("PUT", "/bucket/key?encryption", vec![length], "encryption"),
-        ("PUT", "/bucket/key?acl", vec![("x-amz-acl", "public-read")], "x-amz-acl"),
+        ("GET", "/bucket/key?acl", vec![("x-amz-acl", "public-read")], "x-amz-acl"),
         ("HEAD", "/bucket?tagging", vec![], "tagging"),
         ("HEAD", "/bucket/key?tagging", vec![], "tagging"),
         ("PUT", "/bucket/key?partNumber=1", vec![length], "partNumber"),
         ("DELETE", "/bucket/key?acl", vec![], "acl"),
         ("DELETE", "/bucket/key?retention", vec![], "retention"),
         ("DELETE", "/bucket/key?tagging", vec![("if-match", "x")], "if-match"),
-        ("PUT", "/bucket?policy", vec![length], "policy"),
-        ("DELETE", "/bucket?ownershipControls", vec![], "ownershipControls"),
         ("DELETE", "/bucket?metrics", vec![], "metrics"),
         ("DELETE", "/bucket?unknown", vec![], "unknown"),
         ("DELETE", "/bucket?versioning", vec![], "versioning"),
@@ -123,16 +121,14 @@ fn what_is_not_built_is_refused_by_name() {
         ("GET", "/bucket/key?torrent", vec![], "torrent"),
         ("GET", "/?x-id=ListDirectoryBuckets", vec![], "x-id"),
         ("POST", "/bucket/key?restore", vec![length], "restore"),
-        ("PUT", "/bucket/key", vec![length, ("x-amz-acl", "public-read")], "x-amz-acl"),
         ("PUT", "/bucket/key", vec![length, ("x-amz-storage-class", "GLACIER")], "x-amz-storage-class"),
         ("PUT", "/bucket/key", vec![length, ("x-amz-server-side-encryption", "AES256")], "x-amz-server-side-encryption"),
         ("GET", "/bucket/key", vec![("x-amz-tagging", "a=b")], "x-amz-tagging"),
         ("PUT", "/bucket/key", vec![length, ("x-amz-object-lock-event-hold", "ON")], "x-amz-object-lock-event-hold"),
         ("PUT", "/bucket/key", vec![length, ("x-amz-checksum-sha512", "x")], "x-amz-checksum-sha512"),
         ("PUT", "/bucket/key", vec![length, ("x-amz-checksum-xxhash128", "x")], "x-amz-checksum-xxhash128"),
-        ("PUT", "/bucket/key", vec![length, ("x-amz-expected-bucket-owner", "1")], "x-amz-expected-bucket-owner"),
         ("PUT", "/bucket/key", vec![length, ("x-amz-security-token", "1")], "x-amz-security-token"),
-        ("PUT", "/bucket/key", vec![length, ("x-amz-grant-read", "id=1")], "x-amz-grant-read"),
+        ("PUT", "/bucket/key?tagging", vec![length, ("x-amz-grant-read", "id=1")], "x-amz-grant-read"),
         ("PUT", "/bucket/key", vec![length, ("x-amz-write-offset-bytes", "1")], "x-amz-write-offset-bytes"),
         ("PUT", "/bucket/key", vec![length, ("x-amz-meta-", "1")], "x-amz-meta-"),
         ("PUT", "/bucket/key", vec![length, ("if-modified-since", "x")], "if-modified-since"),
@@ -213,22 +209,17 @@ fn values_are_restated_for_a_literal_reader() {
 }
 
 #[test]
-fn anonymous_requests_learn_nothing() {
-    for (method, uri) in [
-        ("GET", "/"),
-        ("GET", "/bucket"),
-        ("GET", "/bucket/key"),
-        ("HEAD", "/bucket/key"),
-        ("PUT", "/bucket/key"),
-        ("DELETE", "/bucket/key?acl"),
-        ("GET", "/No_Bucket"),
-        ("PATCH", "/bucket"),
-        ("OPTIONS", "*"),
-        ("POST", "/bucket?delete"),
+fn anonymous_requests_are_held_to_the_same_table() {
+    for (method, uri, expected) in [
+        ("GET", "/bucket/key", Ok(Mechanism::Anonymous)),
+        ("PUT", "/bucket/key", Err(MissingContentLength)),
+        ("DELETE", "/bucket/key?acl", Err(NotImplemented)),
+        ("GET", "/No_Bucket", Err(InvalidBucketName)),
+        ("PATCH", "/bucket", Err(MethodNotAllowed)),
     ] {
         let request = Request::builder().method(method).uri(uri).header("host", "localhost").body(()).unwrap();
-        let refusal = gate().admit(&mut request.into_parts().0, NOW_MS).unwrap_err();
-        assert_eq!(refusal.code, AccessDenied, "{method} {uri}");
+        let admitted = gate().admit(&mut request.into_parts().0, NOW_MS);
+        assert_eq!(admitted.map(|admitted| admitted.mechanism).map_err(|refusal| refusal.code), expected, "{method} {uri}");
     }
 }
 
@@ -268,7 +259,7 @@ fn headers_in_a_presigned_query_are_headers() {
     let signed = PRESIGNED.replace("SignedHeaders=host", "SignedHeaders=host%3Bx-amz-checksum-crc32");
     let (_, headers) = admit_presigned("PUT", &format!("/b-1/k?{signed}&{early}"), Some("1")).unwrap();
     assert_eq!(headers["x-amz-checksum-crc32"], "AAAAAA==");
-    for extra in ["x-amz-acl=public-read", "X-Amz-Security-Token=a", "x-amz-server-side-encryption=AES256", "x-amz-%00=a"] {
+    for extra in ["x-amz-storage-class=GLACIER", "X-Amz-Security-Token=a", "x-amz-server-side-encryption=AES256", "x-amz-%00=a"] {
         assert_eq!(admit_presigned("PUT", &format!("/b-1/k?{PRESIGNED}&{extra}"), Some("1")).unwrap_err(), NotImplemented, "{extra}");
     }
 }

@@ -11,6 +11,7 @@ mod fidelity;
 mod forms;
 mod lock;
 mod operations;
+mod permissions;
 mod slow_clients;
 mod stack;
 mod unset;

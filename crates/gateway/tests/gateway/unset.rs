@@ -56,10 +56,7 @@ fn reads_and_deletions_find_nothing_set_and_leave_the_bucket() {
 fn only_what_holds_anyway_can_be_put() {
     block_on(async {
         let (client, _server) = served().await;
-        let [enforced, writer] =
-            ["BucketOwnerEnforced", "ObjectWriter"].map(|mode| format!("<Rule><ObjectOwnership>{mode}</ObjectOwnership></Rule>"));
         for (name, root, holds, other, named) in [
-            ("ownershipControls", "OwnershipControls", enforced.as_str(), writer.as_str(), "ObjectWriter"),
             ("requestPayment", "RequestPaymentConfiguration", "<Payer>BucketOwner</Payer>", "<Payer>Requester</Payer>", "Requester"),
             ("accelerate", "AccelerateConfiguration", "<Status>Suspended</Status>", "<Status>Enabled</Status>", "Enabled"),
             ("logging", "BucketLoggingStatus", "", "<LoggingEnabled/>", "LoggingEnabled"),
@@ -75,45 +72,8 @@ fn only_what_holds_anyway_can_be_put() {
                 expect(&client, put("bucket", &format!("{holds}{other}")), 400, ">MalformedXML<").await;
             }
         }
-        for name in ["policy", "cors", "website", "replication", "encryption", "publicAccessBlock", "metrics"] {
+        for name in ["cors", "website", "replication", "encryption", "metrics"] {
             expect(&client, Request::bucket("PUT", "bucket").query(name, "").source("<A/>"), 501, name).await;
         }
-    });
-}
-
-#[test]
-fn the_acl_that_is_read_can_be_put_back_and_no_other() {
-    block_on(async {
-        let (client, _server) = served().await;
-        expect(&client, Request::object("PUT", "bucket", "key").source("the bytes"), 200, "").await;
-        for path in ["/bucket", "/bucket/key"] {
-            let acl = |method| Request::new(method, path).query("acl", "");
-            let read = expect(&client, acl("GET"), 200, "xsi:type=\"CanonicalUser\"").await;
-            let changed = |from, to| acl("PUT").source(read.replace(from, to));
-            let grant = &read[read.find("<Grant>").unwrap()..read.find("</AccessControlList>").unwrap()];
-            let two_grants = format!("{grant}{}", grant.replace("keepstone", "other"));
-            for (request, status, part) in [
-                (acl("PUT").source(read.clone()), 200, ""),
-                (acl("PUT").header("x-amz-acl", "private"), 200, ""),
-                (acl("PUT").header("x-amz-acl", "public-read"), 501, "x-amz-acl"),
-                (acl("PUT").header("x-amz-grant-read", "id=other"), 501, "x-amz-grant-read"),
-                (changed("FULL_CONTROL", "READ"), 501, "ACL"),
-                (changed("</ID></Owner>", "2</ID></Owner>"), 501, "ACL"),
-                (changed(grant, ""), 501, "ACL"),
-                (changed(grant, &two_grants), 501, "ACL"),
-                (acl("PUT"), 400, ">MissingSecurityHeader<"),
-                (acl("PUT").header("x-amz-acl", "private").source(read.clone()), 400, ">UnexpectedContent<"),
-                (acl("PUT").source("<AccessControlPolicy/>"), 400, ">MalformedACLError<"),
-                (acl("PUT").source("other bytes"), 400, ">MalformedXML<"),
-            ] {
-                expect(&client, request, status, part).await;
-            }
-        }
-        for method in ["GET", "PUT"] {
-            let acl = |key| Request::object(method, "bucket", key).query("acl", "").header("x-amz-acl", "private");
-            expect(&client, acl("missing"), 404, ">NoSuchKey<").await;
-            expect(&client, acl("key").query("versionId", "0000000000000001000000000000ffff"), 404, ">NoSuchVersion<").await;
-        }
-        expect(&client, Request::object("GET", "bucket", "key"), 200, "the bytes").await;
     });
 }

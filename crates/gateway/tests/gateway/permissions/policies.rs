@@ -1,0 +1,154 @@
+//! Policies, and the values that the gateway gives to their conditions.
+
+use super::*;
+use runtime::process::block_on;
+
+#[test]
+fn policies_decide_by_what_the_request_does() {
+    block_on(async {
+        let site = Site::start().await;
+        a_policy_is_its_accounts_alone(&site).await;
+        only_who_may_list_learns_what_is_missing(&site).await;
+        sources_and_deleted_keys_are_judged_each(&site).await;
+        conditions_see_the_request(&site).await;
+        conditions_see_tags(&site).await;
+        parts_are_judged_by_their_upload(&site).await;
+        locks_need_rights_of_their_own(&site).await;
+    });
+}
+
+async fn a_policy_is_its_accounts_alone(site @ Site { ann, bob, nobody, .. }: &Site) {
+    site.bucket("own", "BucketOwnerEnforced").await;
+    let public = [allow("*", "*", "own")];
+    site.set_policy("own", &public).await;
+    ann.gets(ask("PUT /own?policy").source("{<"), 400, ">MalformedPolicy<").await;
+    ann.gets(ask("GET /own?policyStatus"), 200, "<IsPublic>true<").await;
+    bob.gets(ask("DELETE /own?policy"), 405, ">MethodNotAllowed<").await;
+    nobody.may(ask("GET /own")).await;
+    site.user("denied", &[statement("Deny", "", "ListBucket", "own", "")]).await.may_not(ask("GET /own")).await;
+    ann.may(block("own", "RestrictPublicBuckets")).await;
+    bob.may_not(ask("GET /own")).await;
+    ann.may(block("own", "BlockPublicPolicy")).await;
+    ann.may_not(ask("PUT /own?policy").source(document(&public))).await;
+
+    let text = document(&[statement("Deny", "*", "*", "own", r#""StringNotEquals":{"aws:Referer":"<a>"}"#)]).replace(',', ",\r\n");
+    ann.may(ask("PUT /own?policy").source(text.clone())).await;
+    ann.gets(ask("GET /own?policy"), 200, &text).await;
+    ann.may_not(ask("GET /own")).await;
+    ann.may(ask("DELETE /own?policy")).await;
+    ann.may(ask("GET /own")).await;
+}
+
+async fn only_who_may_list_learns_what_is_missing(site: &Site) {
+    site.bucket("missing", "BucketOwnerEnforced").await;
+    let user = site.user("named", &[]).await;
+    let arn = format!("arn:aws:iam::{}:user/named", user.account);
+    for (condition, status) in [("", 404), (r#""StringLike":{"s3:prefix":"home/*"}"#, 403)] {
+        site.set_policy("missing", &[allow(&arn, "*", "missing/*"), statement("Allow", &arn, "ListBucket", "missing", condition)]).await;
+        let copy = ask("PUT /missing/copy").header("x-amz-copy-source", "missing/no");
+        for request in [ask("GET /missing/no?prefix=home/"), ask("HEAD /missing/no"), tagging("/missing/no", "red"), copy] {
+            user.gets(request, status, "").await;
+        }
+        for line in ["GET /missing/key", "DELETE /missing/no", "GET /missing?prefix=home/a"] {
+            user.may(ask(line)).await;
+        }
+    }
+    user.may_not(ask("GET /missing")).await;
+}
+
+async fn sources_and_deleted_keys_are_judged_each(site @ Site { ann, bob, .. }: &Site) {
+    site.bucket("source", "BucketOwnerEnforced").await;
+    bob.may(ask("PUT /target")).await;
+    ann.may(ask("PUT /source/open").header("x-amz-tagging", "a=b")).await;
+    let account = bob.account.to_string();
+    site.set_policy("source", &[allow(&account, "GetObject", "source/open"), allow(&account, "DeleteObject", "source/open")]).await;
+    let part = format!("PUT {}&partNumber=1", bob.begin(ask("POST /target/copy")).await);
+    for copy in [ask("PUT /target/copy").header("x-amz-tagging-directive", "REPLACE"), ask(&part)] {
+        bob.may(copy.clone().header("x-amz-copy-source", "source/open")).await;
+        bob.may_not(copy.clone().header("x-amz-copy-source", "source/open?versionId=null")).await;
+        bob.may_not(copy.header("x-amz-copy-source", "source/key")).await;
+    }
+    bob.may_not(ask("PUT /target/copy").header("x-amz-copy-source", "source/open")).await;
+    bob.may_not(ask("DELETE /source/open?versionId=null")).await;
+    bob.gets(deletion("source", &["key", "open"]), 200, "<Code>AccessDenied</Code><Key>key<").await;
+    ann.may(ask("GET /source/key")).await;
+    ann.gets(ask("GET /source/open"), 404, "").await;
+}
+
+async fn conditions_see_the_request(site @ Site { bob, .. }: &Site) {
+    site.bucket("seen", "BucketOwnerEnforced").await;
+    let request = ask("PUT /seen/copy").header("x-amz-copy-source", "/seen/%6bey").header("x-amz-metadata-directive", "replace");
+    let request = request.header("x-forwarded-for", "192.0.2.1").header("x-forwarded-proto", "https");
+    for (condition, status) in [
+        (r#""IpAddress":{"aws:SourceIp":"127.0.0.0/8"}"#, 200),
+        (r#""IpAddress":{"aws:SourceIp":"192.0.2.1"}"#, 403),
+        (r#""Bool":{"aws:SecureTransport":"true"}"#, 403),
+        (r#""DateGreaterThan":{"aws:CurrentTime":"2020-01-01T00:00:00Z"}"#, 200),
+        (r#""NumericLessThan":{"s3:signatureAge":"600000"}"#, 200),
+        (r#""StringEquals":{"s3:authType":"REST-HEADER","aws:RequestedRegion":"us-east-1"}"#, 200),
+        (r#""StringEquals":{"s3:x-amz-copy-source":"seen/key","s3:x-amz-metadata-directive":"REPLACE"}"#, 200),
+    ] {
+        site.set_policy("seen", &[allow("*", "GetObject", "seen/*"), statement("Allow", "*", "PutObject", "seen/*", condition)]).await;
+        assert_eq!(bob.send(&request).await.0, status, "{condition}");
+    }
+}
+
+async fn conditions_see_tags(site @ Site { ann, bob, .. }: &Site) {
+    site.bucket("tags", "BucketOwnerEnforced").await;
+    let (is_red, to_blue) = (r#""s3:ExistingObjectTag/colour":"red""#, r#""s3:RequestObjectTag/colour":"blue""#);
+    let when = |action, resource, keys: &str| statement("Allow", "*", action, resource, &format!(r#""StringEquals":{{{keys}}}"#));
+    let both = format!("{is_red},{to_blue}");
+    site.set_policy(
+        "tags",
+        &[when("Get*", "tags/*", is_red), when("PutObjectTagging", "tags/key", &both), when("Put*", "tags/new", to_blue)],
+    )
+    .await;
+    bob.may_not(tagging("/tags/key", "blue")).await;
+    ann.may(tagging("/tags/key", "red")).await;
+    bob.may(ask("GET /tags/key")).await;
+    let copy = || ask("PUT /tags/new").header("x-amz-copy-source", "tags/key").header("x-amz-tagging", "colour=blue");
+    bob.may_not(copy()).await;
+    bob.may(copy().header("x-amz-tagging-directive", "REPLACE")).await;
+    bob.may_not(tagging("/tags/key", "green")).await;
+    bob.may(tagging("/tags/key", "blue")).await;
+    bob.may_not(ask("GET /tags/key")).await;
+}
+
+async fn parts_are_judged_by_their_upload(site @ Site { ann, .. }: &Site) {
+    site.bucket("parts", "ObjectWriter").await;
+    let user = site.user("writer", &[allow("", "PutObject", "parts/*")]).await;
+    for (name, value) in [("x-amz-acl", "public-read"), ("x-amz-tagging", "a=b"), ("if-match", "\"guess\"")] {
+        user.may_not(ask("PUT /parts/key").header(name, value)).await;
+    }
+    let hers = ann.begin(ask("POST /parts/key")).await;
+    site.set_policy("parts", &[statement("Deny", "*", "PutObject", "parts/*", r#""StringNotEquals":{"s3:x-amz-acl":"private"}"#)]).await;
+    user.may_not(ask("POST /parts/key?uploads")).await;
+    user.may_not(ask(&format!("PUT {hers}&partNumber=1")).header("x-amz-acl", "private")).await;
+    let begin = || user.begin(ask("POST /parts/key").header("x-amz-acl", "private"));
+    user.finish(&begin().await).await;
+    let own = begin().await;
+    user.gets(ask(&format!("GET {own}")), 200, ":user/writer<").await;
+    user.may(ask(&format!("DELETE {own}"))).await;
+    user.may_not(ask(&format!("DELETE {hers}"))).await;
+}
+
+async fn locks_need_rights_of_their_own(site @ Site { ann, .. }: &Site) {
+    let governs = statement("Allow", "", "PutObjectRetention", "*", r#""StringEquals":{"s3:object-lock-mode":"GOVERNANCE"}"#);
+    let mut rights = ["CreateBucket", "PutObject", "GetObject", "DeleteObjectVersion"].map(|action| allow("", action, "*")).to_vec();
+    rights.push(governs);
+    let user = site.user("locker", &rights).await;
+    let create = || ask("PUT /locks").header("x-amz-bucket-object-lock-enabled", "true");
+    user.may_not(create()).await;
+    ann.may(create()).await;
+    user.may_not(ask("PUT /locks/key").header("x-amz-object-lock-legal-hold", "ON")).await;
+    let put = user.may(ask("PUT /locks/key")).await;
+    for (mode, status) in [("COMPLIANCE", 403), ("GOVERNANCE", 200)] {
+        let document = format!("<Retention><Mode>{mode}</Mode><RetainUntilDate>2099-01-01T00:00:00Z</RetainUntilDate></Retention>");
+        user.gets(ask("PUT /locks/key?retention").source(document), status, "").await;
+    }
+    assert!(!user.may(ask("HEAD /locks/key")).await.contains("GOVERNANCE"));
+    let delete = ask("DELETE /locks/key").query("versionId", between(&put, "x-amz-version-id\": \"", "\""));
+    let delete = delete.header("x-amz-bypass-governance-retention", "true");
+    user.gets(delete.clone(), 403, "object lock").await;
+    ann.may(delete).await;
+}
