@@ -1,4 +1,4 @@
-//! Bodies of anonymous requests. s3s decodes aws-chunked and compares `x-amz-content-sha256` only under a signature, so this file does both.
+//! Decodes aws-chunked and compares `x-amz-content-sha256` for anonymous requests. s3s does both only under a signature.
 //!
 //! Always holds: the body ends without an error only if it has the digest that was announced.
 
@@ -47,7 +47,7 @@ impl Promise {
             }
             // So the operation computes and stores the kind of checksum that is verified here.
             let algorithm = trailer.trim_start_matches("x-amz-checksum-").to_ascii_uppercase();
-            headers.insert("x-amz-sdk-checksum-algorithm", HeaderValue::try_from(algorithm).expect("the gate knows the name"));
+            headers.insert("x-amz-checksum-algorithm", HeaderValue::try_from(algorithm).expect("the gate knows the name"));
             headers.insert(header::CONTENT_LENGTH, HeaderValue::from(*length));
             return Ok(Some(Promise::Trailer { chunks: ChunkWatch::new(*length, false, Some(trailer.clone())), digests }));
         }

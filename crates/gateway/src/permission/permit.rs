@@ -327,8 +327,8 @@ impl Client {
     fn facts_of<'a>(&self, view: &'a BucketView) -> BucketFacts<'a> {
         let (owner, access) = (view.owner(), &view.access);
         let mut block = access.block.unwrap_or_default();
-        // No block binds the owner's own callers, so their requests skip the look-up.
-        if self.caller.account() != Some(owner) {
+        // Without ACLs no block binds the owner's own callers, so most requests skip the look-up.
+        if self.caller.account() != Some(owner) || access.ownership_in_force().acls_count() {
             let account = self.placement.as_ref().and_then(|placement| placement.last_directory()?.account(owner));
             let unknown = PublicAccessBlock { ignore_public_acls: true, restrict_public_buckets: true, ..block };
             block = account.map_or(unknown, |account| block.stricter(account.block));

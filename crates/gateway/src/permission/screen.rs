@@ -1,6 +1,6 @@
 //! The first look at a request whose signature was verified, or which has none.
 //!
-//! Always holds: an anonymous caller cannot tell a private bucket from a missing one, and keeps no seat.
+//! Always holds: an anonymous caller keeps no seat, and what all of them can make the gateway hold or ask is bounded.
 
 use std::sync::Arc;
 
@@ -16,19 +16,22 @@ use super::values::Head;
 use crate::buckets::soon;
 use crate::error;
 use crate::gate::Gate;
-use crate::gate::operation::Operation;
+use crate::gate::operation::{Content, Operation};
 use crate::gate::signing::Mechanism;
 use crate::identity::Identities;
 use crate::request::{FormSigner, RequestFacts};
 
 /// Look-ups of uncached buckets that anonymous callers may have under way. Each is a read of the root group.
 const ANONYMOUS_LOOKUPS_MAX: usize = 8;
+/// Bytes of documents that anonymous callers may send at once. Some are read before it is known whether they are allowed.
+const ANONYMOUS_DOCUMENT_BYTES_MAX: usize = 16 << 20;
 
 /// Gives requests their permits.
 pub(crate) struct Screen {
     identities: Identities,
     region: String,
     anonymous_lookups: Semaphore,
+    anonymous_documents: Arc<Semaphore>,
 }
 
 impl Screen {
@@ -37,6 +40,7 @@ impl Screen {
             identities: gate.identities.clone(),
             region: gate.region.clone(),
             anonymous_lookups: Semaphore::new(ANONYMOUS_LOOKUPS_MAX),
+            anonymous_documents: Arc::new(Semaphore::new(ANONYMOUS_DOCUMENT_BYTES_MAX)),
         }
     }
 
@@ -71,6 +75,11 @@ impl Screen {
             _ if is_anonymous => return Err(error::access_denied()),
             (Some(_), None) => {}
             (None, _) => permit.screen_account()?,
+        }
+        if let Some(facts) = permit.facts().filter(|facts| is_anonymous && facts.content != Content::Bytes) {
+            let bytes = u32::try_from(facts.framing.length()).expect("the gate bounds documents");
+            let room = self.anonymous_documents.clone().try_acquire_many_owned(bytes).map_err(|_| error::slow_down())?;
+            extensions.insert(Arc::new(room));
         }
         extensions.insert(Arc::new(permit));
         Ok(())

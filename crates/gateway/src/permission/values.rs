@@ -181,6 +181,8 @@ impl Values for RequestValues<'_> {
             RequestKey::Region => Some(head.region.as_str().into()),
             RequestKey::Header("x-amz-acl") => self.header("x-amz-acl").map(|canned| canned.to_ascii_lowercase().into()),
             RequestKey::Header("x-amz-copy-source") => self.header("x-amz-copy-source").map(|source| plain_source(source).into()),
+            // A policy demands this header to forbid overwriting, and a list of ETags would not.
+            RequestKey::Header("if-none-match") => self.header("if-none-match").filter(|value| *value == "*").map(Cow::from),
             RequestKey::Header(name) => self.header(name).map(Cow::from),
             RequestKey::Query("versionId") => self.version.map(Cow::from),
             RequestKey::Query(name) => head.parameter(name),

@@ -90,6 +90,7 @@ fn soon() -> Instant {
 fn the_nodes_own_identity_wins_over_a_row_and_rows_are_taken_as_they_stand() {
     block_on(async {
         let cluster = Cluster::start().await;
+        cluster.create_bucket("bucket").await.unwrap();
         let placement = &cluster.placement;
         let (own, other) = ("KEYOFTHENODEITSELF", "KEYOFSOMEBODYELSE0");
         let shadow = placement.create_identity(own, "shadow", [1; 16], soon()).await.unwrap();

@@ -78,10 +78,11 @@ async fn sources_and_deleted_keys_are_judged_each(site @ Site { ann, bob, .. }: 
 async fn conditions_see_the_request(site @ Site { bob, .. }: &Site) {
     site.bucket("seen", "BucketOwnerEnforced").await;
     let request = ask("PUT /seen/copy").header("x-amz-copy-source", "/seen/%6bey").header("x-amz-metadata-directive", "replace");
-    let request = request.header("x-forwarded-for", "192.0.2.1").header("x-forwarded-proto", "https");
+    let request = request.header("x-forwarded-for", "192.0.2.1").header("x-forwarded-proto", "https").header("if-none-match", "\"other\"");
     for (condition, status) in [
         (r#""IpAddress":{"aws:SourceIp":"127.0.0.0/8"}"#, 200),
         (r#""IpAddress":{"aws:SourceIp":"192.0.2.1"}"#, 403),
+        (r#""Null":{"s3:if-none-match":"false"}"#, 403),
         (r#""Bool":{"aws:SecureTransport":"true"}"#, 403),
         (r#""DateGreaterThan":{"aws:CurrentTime":"2020-01-01T00:00:00Z"}"#, 200),
         (r#""NumericLessThan":{"s3:signatureAge":"600000"}"#, 200),
