@@ -2,7 +2,7 @@
 #![cfg(not(madsim))]
 #![allow(clippy::disallowed_methods, clippy::disallowed_types, clippy::unwrap_used, reason = "a test of real files and sockets")]
 
-use consensus::{Host, HostDrive};
+use consensus::{Host, HostDrive, StateMachine};
 use placement::{
     Bootstrap, BucketState, Changes, Client, DriveHealth, Error, Heartbeat, REFOUNDED_MAX, Root, Service, TO_BE_REPLACED_MAX,
     place_replicas,
@@ -55,11 +55,11 @@ struct Process {
 
 /// Without partitions, so the cluster stays at level 1.
 async fn start(node: NodeId, bootstrap: &Bootstrap, folder: &Path) -> Process {
-    start_with(node, bootstrap, folder, &[ROOT]).await
+    start_with(node, bootstrap, folder, &[ROOT], Arc::new(Root)).await
 }
 
-/// All `groups` run the root's machine. The others get no commands, and only have a version.
-async fn start_with(node: NodeId, bootstrap: &Bootstrap, folder: &Path, groups: &[GroupId]) -> Process {
+/// All `groups` run `machine`. Partitions get no commands, and only have a version.
+async fn start_with(node: NodeId, bootstrap: &Bootstrap, folder: &Path, groups: &[GroupId], machine: Arc<dyn StateMachine>) -> Process {
     let map = bootstrap.map.clone();
     let peers: BTreeMap<_, _> = map.nodes.iter().map(|node| (node.id, node.address)).collect();
     let listen = peers[&node];
@@ -79,7 +79,7 @@ async fn start_with(node: NodeId, bootstrap: &Bootstrap, folder: &Path, groups: 
     let listening = rpc.listen().await.unwrap();
     let changes = Changes::default();
     let fed = changes.clone();
-    let (host, failed) = Host::open(rpc.clone(), disks, groups, move |_| fed.fed_by(Arc::new(Root))).await;
+    let (host, failed) = Host::open(rpc.clone(), disks, groups, move |_| fed.fed_by(machine.clone())).await;
     assert!(failed.is_empty(), "{failed:?}");
     let host = Arc::new(host);
     let service = Service::start(rpc.clone(), host.clone(), bootstrap.clone(), changes, Duration::from_secs(600));
@@ -466,7 +466,7 @@ impl placement::Row for Page {
 fn the_level_waits_for_a_silent_node_and_then_edits_of_any_size_reach_every_node() {
     runtime::process::block_on(async {
         let (folder, bootstrap) = (tempfile::tempdir().unwrap(), bootstrap(&ports(3), 2));
-        let start = async |node| start_with(NodeId(node), &bootstrap, folder.path(), &[ROOT, GroupId(1), GroupId(2)]).await;
+        let start = async |node| start_with(NodeId(node), &bootstrap, folder.path(), &[ROOT, GroupId(1), GroupId(2)], Arc::new(Root)).await;
         let (first, second) = (start(1).await, start(2).await);
         let (one, other) = (&first.client, &second.client);
         assert_eq!(one.level_obstacle(soon()).await, Ok(Some(placement::level::Obstacle::Silent(NodeId(3)))));
@@ -496,5 +496,53 @@ fn the_level_waits_for_a_silent_node_and_then_edits_of_any_size_reach_every_node
             assert!(now() < end, "the cached view is never renewed");
             sleep(Duration::from_millis(10)).await;
         }
+    });
+}
+
+/// The root's machine as the releases without levels have it.
+struct OlderRoot;
+
+impl StateMachine for OlderRoot {
+    fn version(&self) -> u32 {
+        placement::commands::THIRD
+    }
+
+    fn apply(&self, rows: &mut consensus::RowsMut<'_>, command: &[u8]) -> Vec<u8> {
+        Root.apply(rows, command)
+    }
+
+    fn after_recovery(&self, _: &mut consensus::RowsMut<'_>) {}
+
+    fn query(&self, rows: &consensus::Rows<'_>, query: &[u8]) -> Vec<u8> {
+        let last_known = protocol::wire::encode(&placement::commands::Query::NewDrives)[1];
+        Root.query(rows, if query[1] <= last_known { query } else { &[] })
+    }
+}
+
+#[test]
+fn under_an_older_release_buckets_and_identities_go_on_and_what_is_new_names_the_older_node() {
+    runtime::process::block_on(async {
+        let (folder, bootstrap) = (tempfile::tempdir().unwrap(), bootstrap(&ports(3), 2));
+        let start = async |node| start_with(NodeId(node), &bootstrap, folder.path(), &[ROOT], Arc::new(OlderRoot)).await;
+        let (first, _second) = (start(1).await, start(2).await);
+        let (client, owner) = (&first.client, access::AccountId::FIRST);
+        let begun = client.begin_bucket("photos", owner, 7, Default::default(), soon()).await.unwrap();
+        client.finish_create_bucket("photos", begun.attempt, soon()).await.unwrap();
+        client.bound_to(begun.id).set_bucket_tags("photos", Vec::new(), soon()).await.unwrap();
+        let view = client.bucket_view("photos", soon()).await.unwrap();
+        assert_eq!((view.owner(), view.outdated, &*view.access), (owner, false, &Default::default()));
+        assert_eq!(client.bucket_view("none", soon()).await.unwrap_err(), Error::NoSuchBucket);
+        let key = client.create_identity("KSAAAAAAAAAAAAAAAA", "", [1; 16], soon()).await.unwrap().access_key;
+        assert!(client.caller(&key, soon()).await.unwrap().unwrap().is_root_of(owner));
+        assert!(client.caller("KSBBBBBBBBBBBBBBBB", soon()).await.unwrap().is_none());
+
+        // The third node answers as an older release does a method that it lacks: refused, failed, malformed.
+        let peers: BTreeMap<_, _> = bootstrap.map.nodes.iter().map(|node| (node.id, node.address)).collect();
+        let (node, secret) = (NodeId(3), Secret(Arc::from(&b"secret"[..])));
+        let older = Rpc::new(Settings { node, cluster: bootstrap.map.cluster, secret, listen: peers[&node], peers });
+        let refusal = || protocol::wire::encode(&(1u8, 1u8, Error::Malformed("no method".into())));
+        older.register(3, Arc::new(move |_| Box::pin(async move { runtime::rpc::Reply { meta: refusal().into(), body: Vec::new() } })));
+        let _listening = older.listen().await.unwrap();
+        assert_eq!(client.create_account("shop", None, soon()).await, Err(Error::Refused("node 3 runs an older release".into())));
     });
 }
