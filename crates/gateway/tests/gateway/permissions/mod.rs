@@ -49,6 +49,7 @@ impl Site {
         let client = client.with_timeout(Duration::from_secs(90));
         let _server = runtime::task::spawn(async move {
             let cluster = cluster;
+            let _watch = cluster.placement.watch();
             Arc::new(Edge::new(gate, cluster.operations, Limits::default())).serve(listener).await;
         });
         let root = async |name: &str| {
