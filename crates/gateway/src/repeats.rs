@@ -57,10 +57,10 @@ pub(crate) struct Call {
 }
 
 impl Call {
-    /// The call that a request belongs to, if it says so. Anonymous callers cannot be told apart, and have none.
+    /// The call that a request belongs to, if it says so. All anonymous callers are one `requester`.
     pub fn of_request(headers: &HeaderMap, requester: &str, bucket: BucketId, key: &str, what: &str) -> Option<Call> {
         let name = headers.get("amz-sdk-invocation-id")?.to_str().ok()?;
-        let named = !requester.is_empty() && !name.is_empty() && name.len() <= NAME_BYTES_MAX;
+        let named = !name.is_empty() && name.len() <= NAME_BYTES_MAX;
         named.then(|| Call {
             name: name.to_string(),
             requester: requester.to_string(),
