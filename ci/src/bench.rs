@@ -1,11 +1,18 @@
 //! `cargo ci bench`: build the product and the bench driver as they ship, and run the driver.
 
+use std::ffi::OsString;
+use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
 
 use crate::server;
 use crate::workspace::{self, Flavour};
 
 pub fn run(arguments: &[String]) -> Result<ExitCode, String> {
+    let mut passed: Vec<OsString> = arguments.iter().map(OsString::from).collect();
+    if let Some(at) = arguments.iter().position(|argument| argument == "--against") {
+        let base = arguments.get(at + 1).ok_or("--against needs a commit, or the path of a binary")?;
+        passed[at + 1] = base_binary(base)?.into();
+    }
     let binary = server::build_release()?;
     let mut build = workspace::cargo(Flavour::Production);
     workspace::must(
@@ -14,6 +21,30 @@ pub fn run(arguments: &[String]) -> Result<ExitCode, String> {
     )?;
     let target = workspace::target(Flavour::Production);
     let mut driver = Command::new(target.join("release/examples/bench"));
-    driver.current_dir(workspace::root()).arg("--keepstone").arg(binary).arg("--out").arg(target.join("bench")).args(arguments);
+    driver.current_dir(workspace::root()).arg("--keepstone").arg(binary).arg("--out").arg(target.join("bench")).args(passed);
     Ok(workspace::exit_code(workspace::run(&mut driver)?))
+}
+
+/// The binary at the path `base`, or the release build of the commit `base`. That is built in a clone, which stays for the next time.
+fn base_binary(base: &str) -> Result<PathBuf, String> {
+    if Path::new(base).is_file() {
+        return std::path::absolute(base).map_err(|error| format!("{base}: {error}"));
+    }
+    let git = |folder: &Path| {
+        let mut command = Command::new("git");
+        command.current_dir(folder);
+        command
+    };
+    let found = git(workspace::root()).args(["rev-parse", "--verify", "--end-of-options", &format!("{base}^{{commit}}")]).output();
+    let found = found.ok().filter(|found| found.status.success()).ok_or_else(|| format!("\"{base}\" is neither a file nor a commit"))?;
+    let clone = workspace::target(Flavour::Production).join("bench/base");
+    if !clone.join(".git").exists() {
+        workspace::must("cloning for the base", git(workspace::root()).args(["clone", "--quiet", "--shared", "."]).arg(&clone))?;
+    }
+    let commit = String::from_utf8_lossy(&found.stdout);
+    workspace::must("checking out the base", git(&clone).args(["checkout", "--quiet", "--detach", commit.trim()]))?;
+    let mut build = workspace::cargo(Flavour::Production);
+    build.current_dir(&clone).env("CARGO_TARGET_DIR", clone.join("target"));
+    workspace::must("building the base", build.args(["build", "--release", "--bin", "keepstone"]))?;
+    Ok(clone.join("target/release/keepstone"))
 }

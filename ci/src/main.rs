@@ -34,7 +34,7 @@ Commands:
   sim ...   the simulator, built for it: `cargo sim` is the same (try `cargo sim --help`)
   chaos ... scenarios on a cluster of real processes; needs root (try `cargo ci chaos --help`)
   judge ... the consistency of any S3 store (try `cargo ci judge --help`)
-  bench     S3 on loopback against the machine's limits, and against Garage if it is installed
+  bench     S3 on loopback against the machine's limits, and against SeaweedFS and Garage if they are installed
               --quick          small and short; more: cargo ci bench --help
   clients   awscli, boto3, s3cmd, rclone, pyarrow, s5cmd and minio-js against the real binary
               --quick          up to 64 MiB instead of 5 GiB

@@ -25,7 +25,29 @@ pub struct Plan {
     pub list_keys: u64,
     /// Most bytes that one cell writes.
     pub bytes_max: u64,
+    /// How often each cell is measured; at least once.
+    pub rounds: usize,
     pub quick: bool,
+}
+
+/// Cells that are measured on one start of a server.
+#[derive(Clone, Copy)]
+pub enum Series {
+    /// PUT and GET of `size` bytes: one request at a time, then `many`.
+    Objects {
+        size: u64,
+        many: usize,
+    },
+    Listings,
+}
+
+impl Series {
+    pub const ALL: [Series; 4] = [
+        Series::Objects { size: 4 << 10, many: 16 },
+        Series::Objects { size: 1 << 20, many: 16 },
+        Series::Objects { size: 64 << 20, many: 4 },
+        Series::Listings,
+    ];
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -87,37 +109,30 @@ fn size_name(bytes: u64) -> String {
     if bytes >= 1 << 20 { format!("{} MiB", bytes >> 20) } else { format!("{} KiB", bytes >> 10) }
 }
 
-/// Measure all cells on `server`.
-pub async fn run(server: &Server, plan: &Plan) -> Result<Vec<Cell>, String> {
+/// Measure the cells of `series` on a fresh `server`.
+pub async fn run(server: &Server, plan: &Plan, series: Series) -> Result<Vec<Cell>, String> {
     server.client.create_bucket(BUCKET).await.map_err(|error| format!("creating a bucket: {error}"))?;
+    // Stores make their first volumes with the first object.
+    server.client.put(BUCKET, "first", content("first", 0, 1 << 20)).await.map_err(|error| format!("PUT: {error}"))?;
+    let cells = match series {
+        Series::Objects { size, many } => object_cells(server, plan, size, many).await?,
+        Series::Listings => list_cells(server, plan).await?.into(),
+    };
+    cells.iter().for_each(note);
+    Ok(cells)
+}
+
+async fn object_cells(server: &Server, plan: &Plan, size: u64, many: usize) -> Result<Vec<Cell>, String> {
     let mut cells = Vec::new();
-    for size in [4 << 10, 1 << 20, 64 << 20] {
-        for concurrency in [1, 16] {
-            if plan.quick && size == 64 << 20 && concurrency > 1 {
-                continue;
-            }
-            let prefix = format!("{size}-{concurrency}");
-            let (put, keys) = put_cell(server, plan, &prefix, size, concurrency).await?;
-            note(&put);
-            cells.push(put);
-            let get = get_cell(server, plan, &prefix, size, keys, RequestPacing::AtOnce(concurrency)).await?;
-            note(&get);
-            let rate = get.operations_per_s() * LOAD;
-            cells.push(get);
-            if size == 4 << 10 && concurrency > 1 {
-                let loaded = get_cell(server, plan, &prefix, size, keys, RequestPacing::AtRate(rate)).await?;
-                note(&loaded);
-                cells.push(loaded);
-            }
-            // Space for the next; what is never given back would show in the report.
-            for index in 0..keys {
-                let _ = server.client.delete(BUCKET, &key(&prefix, index)).await;
-            }
+    for concurrency in [1, many] {
+        let prefix = format!("{size}-{concurrency}");
+        let (put, keys) = put_cell(server, plan, &prefix, size, concurrency).await?;
+        let get = get_cell(server, plan, &prefix, size, keys, RequestPacing::AtOnce(concurrency)).await?;
+        let rate = get.operations_per_s() * LOAD;
+        cells.extend([put, get]);
+        if size == 4 << 10 && concurrency > 1 {
+            cells.push(get_cell(server, plan, &prefix, size, keys, RequestPacing::AtRate(rate)).await?);
         }
-    }
-    for list in list_cells(server, plan).await? {
-        note(&list);
-        cells.push(list);
     }
     Ok(cells)
 }
@@ -145,7 +160,7 @@ pub fn content(prefix: &str, index: u64, size: u64) -> Content {
 
 async fn put_cell(server: &Server, plan: &Plan, prefix: &str, size: u64, concurrency: usize) -> Result<(Cell, u64), String> {
     let limit = (plan.bytes_max / size).max(concurrency as u64);
-    let before = server.usage().await;
+    let before = server.usage_with_syncs().await;
     let (client, name) = (server.client.clone(), prefix.to_owned());
     let measured = measure(plan.cell, concurrency, limit, move |index| {
         let (client, name) = (client.clone(), name.clone());
@@ -157,7 +172,7 @@ async fn put_cell(server: &Server, plan: &Plan, prefix: &str, size: u64, concurr
         }
     })
     .await?;
-    let after = server.usage().await;
+    let after = server.usage_with_syncs().await;
     let keys = measured.latencies.len() as u64;
     Ok((cell(Verb::Put, size, concurrency, measured, &before, &after), keys))
 }
@@ -172,7 +187,7 @@ pub enum RequestPacing {
 }
 
 async fn get_cell(server: &Server, plan: &Plan, prefix: &str, size: u64, keys: u64, asking: RequestPacing) -> Result<Cell, String> {
-    let before = server.usage().await;
+    let before = server.usage();
     let (client, name) = (server.client.clone(), prefix.to_owned());
     let get = move |index| {
         let (client, name) = (client.clone(), name.clone());
@@ -190,7 +205,7 @@ async fn get_cell(server: &Server, plan: &Plan, prefix: &str, size: u64, keys: u
         RequestPacing::AtOnce(concurrency) => (Verb::Get, concurrency, measure(plan.cell, concurrency, u64::MAX, get).await?),
         RequestPacing::AtRate(rate) => (Verb::GetUnderLoad, UNDER_WAY_MAX, measure_at(plan.cell, rate, get).await?),
     };
-    let after = server.usage().await;
+    let after = server.usage();
     // Outside the measured time: what is fast and wrong does not count.
     for index in [0, keys / 2, keys - 1] {
         let reply = server.client.get_stream(BUCKET, &key(prefix, index)).await.map_err(|error| format!("GET: {error}"))?;
@@ -211,7 +226,7 @@ async fn list_cells(server: &Server, plan: &Plan) -> Result<[Cell; 2], String> {
 }
 
 async fn folders_cell(server: &Server, plan: &Plan) -> Result<Cell, String> {
-    let before = server.usage().await;
+    let before = server.usage();
     let client = server.client.clone();
     let folders = FOLDERS.min(plan.list_keys) as usize;
     let measured = measure(plan.cell, 1, u64::MAX, move |_| {
@@ -224,12 +239,12 @@ async fn folders_cell(server: &Server, plan: &Plan) -> Result<Cell, String> {
         }
     })
     .await?;
-    let after = server.usage().await;
+    let after = server.usage();
     Ok(cell(Verb::ListFolders, plan.list_keys, 1, measured, &before, &after))
 }
 
 async fn pages_cell(server: &Server, plan: &Plan) -> Result<Cell, String> {
-    let before = server.usage().await;
+    let before = server.usage();
     let begun = Instant::now();
     let mut latencies = Vec::new();
     let mut listed = 0;
@@ -251,7 +266,7 @@ async fn pages_cell(server: &Server, plan: &Plan) -> Result<Cell, String> {
         }
     }
     let measured = Measurement { seconds: begun.elapsed().as_secs_f64(), latencies };
-    let after = server.usage().await;
+    let after = server.usage();
     Ok(cell(Verb::List, plan.list_keys, 1, measured, &before, &after))
 }
 

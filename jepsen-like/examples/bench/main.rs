@@ -1,5 +1,5 @@
 //! `cargo ci bench`: S3 on loopback against the release build, against the machine's own limits measured in the same
-//! run, and against Garage if it is installed. Ratios count, not absolute numbers: other work on the machine slows
+//! run, and against SeaweedFS and Garage if they are installed. Ratios count, not absolute numbers: other work on the machine slows
 //! all of them alike.
 //!
 //! Bodies are incompressible and never repeated. Client and server share the machine's processors.
@@ -8,6 +8,8 @@
 mod cells;
 mod limits;
 mod report;
+mod rounds;
+mod seaweedfs;
 mod servers;
 mod upkeep;
 
@@ -15,15 +17,19 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
-use cells::{Cell, Plan};
+use cells::Plan;
+use rounds::Contender;
 
 const HELP: &str = "\
 Usage: cargo ci bench [OPTIONS]
-  --quick           1 s a cell, no 64 MiB at concurrency 16, 2,000 keys in the listing
+  --quick           one round, 1 s a cell, 2,000 keys in the listing
+  --against BASE    also measure this commit or binary; fail if a cell of `requests` is more than 10 % slower than there
+  --rounds N        how often each cell of `requests` is measured; the median counts (default 3)
   --seconds N       longest time of a cell (default 8)
   --list-keys N     keys in the listing (default 100000)
   --bytes-max SIZE  most bytes that a cell writes, in MiB (default 2048)
   --no-garage       leave Garage out even if it is installed
+  --no-seaweedfs    the same for SeaweedFS
   --only NAME       requests: PUT, GET and LIST; beside: PUT and GET while a drive is rebuilt, and while all are scrubbed;
                     rebuild: a lost drive; deletes: until space is given back. Can be repeated (default: all)
   --data DIR        where the servers keep their data (default: below the output folder)
@@ -35,6 +41,11 @@ struct Options {
     data: Option<PathBuf>,
     plan: Plan,
     garage: bool,
+    seaweedfs: bool,
+    /// Whether this process has a network namespace of its own.
+    is_isolated: bool,
+    /// The binary to compare with.
+    base: Option<PathBuf>,
     /// Cells that were chosen; all if there are none.
     only: Vec<String>,
 }
@@ -74,8 +85,11 @@ fn parse(arguments: Vec<String>) -> Result<Option<Options>, String> {
         keepstone: PathBuf::from("target/release/keepstone"),
         out: PathBuf::from("target/bench"),
         data: None,
-        plan: Plan { cell: Duration::from_secs(8), list_keys: 100_000, bytes_max: 2 << 30, quick: false },
+        plan: Plan { cell: Duration::from_secs(8), list_keys: 100_000, bytes_max: 2 << 30, rounds: 3, quick: false },
         garage: true,
+        seaweedfs: true,
+        is_isolated: false,
+        base: None,
         only: Vec::new(),
     };
     let mut rest = arguments.into_iter();
@@ -86,7 +100,9 @@ fn parse(arguments: Vec<String>) -> Result<Option<Options>, String> {
             "--keepstone" => options.keepstone = value()?.into(),
             "--out" => options.out = value()?.into(),
             "--data" => options.data = Some(value()?.into()),
-            "--quick" => options.plan = Plan { cell: Duration::from_secs(1), list_keys: 2000, bytes_max: 256 << 20, quick: true },
+            "--quick" => {
+                options.plan = Plan { cell: Duration::from_secs(1), list_keys: 2000, bytes_max: 256 << 20, rounds: 1, quick: true }
+            }
             "--seconds" => options.plan.cell = Duration::from_secs(number(value()?)?.max(1)),
             "--list-keys" => options.plan.list_keys = number(value()?)?,
             "--bytes-max" => options.plan.bytes_max = number(value()?)? << 20,
@@ -98,15 +114,24 @@ fn parse(arguments: Vec<String>) -> Result<Option<Options>, String> {
                 options.only.push(name);
             }
             "--no-garage" => options.garage = false,
+            "--no-seaweedfs" => options.seaweedfs = false,
+            "--rounds" => options.plan.rounds = number(value()?)?.max(1) as usize,
+            "--against" => options.base = Some(value()?.into()),
+            seaweedfs::ISOLATED => options.is_isolated = true,
             "--help" | "-h" => return Ok(None),
             other => return Err(format!("no option \"{other}\"")),
         }
+    }
+    if options.base.is_some() && !options.wants(REQUESTS) {
+        return Err(format!("--against compares the cells of `{REQUESTS}`: add --only {REQUESTS}"));
     }
     Ok(Some(options))
 }
 
 async fn run(options: Options) -> Result<(), String> {
-    let data = options.data.clone().unwrap_or_else(|| options.out.join("data"));
+    let contenders = if options.wants(REQUESTS) { contenders(&options) } else { Vec::new() };
+    // A folder of our own, because it is removed at the end.
+    let data = options.data.as_ref().unwrap_or(&options.out).join("keepstone-bench-data");
     let fail = |error: std::io::Error| format!("{}: {error}", data.display());
     std::fs::create_dir_all(&options.out).map_err(fail)?;
     std::fs::create_dir_all(&data).map_err(fail)?;
@@ -114,20 +139,16 @@ async fn run(options: Options) -> Result<(), String> {
     eprintln!("measuring the machine");
     let limits = limits::measure(&data.join("limits"), options.plan.quick).map_err(fail)?;
 
-    let mut results: Vec<(String, Vec<Cell>)> = Vec::new();
-    let mut peaks = Vec::new();
-    let mut garage = None;
-    if options.wants(REQUESTS) {
-        garage = requests(&options, &data, &mut results, &mut peaks).await?;
-    }
+    let results = rounds::run(&contenders, &options.plan, &data.join(REQUESTS)).await?;
     let mut upkeep = Vec::new();
     for name in upkeep::NAMES.into_iter().filter(|name| options.wants(name)) {
         upkeep.extend(upkeep::run(name, &options.keepstone, &data.join(name), &options.plan, &limits).await?);
         let _ = std::fs::remove_dir_all(data.join(name));
     }
-    let table = report::table(&limits, &results, &peaks, &upkeep);
+    let table = report::table(&limits, &results, &upkeep);
     println!("{table}");
-    let json = report::json(&limits, &results, &peaks, garage.as_deref(), &upkeep);
+    let garage = contenders.iter().find(|(_, contender)| matches!(contender, Contender::Garage(_)));
+    let json = report::json(&limits, &results, garage.map(|(version, _)| version.as_str()), &upkeep);
     let seconds = runtime::time::wall_ms() / 1000;
     for (name, text) in [(format!("{seconds}.json"), &json), (format!("{seconds}.md"), &table)] {
         let path = options.out.join(name);
@@ -135,32 +156,29 @@ async fn run(options: Options) -> Result<(), String> {
         eprintln!("written: {}", path.display());
     }
     let _ = std::fs::remove_dir_all(&data);
-    Ok(())
+    let slower = if options.base.is_some() { rounds::regressions(&results[0], &results[1]) } else { Vec::new() };
+    if slower.is_empty() { Ok(()) } else { Err(format!("slower than the base:\n  {}", slower.join("\n  "))) }
 }
 
-/// Measure PUT, GET and LIST, of Garage too if it is installed: its version is returned then.
-async fn requests(
-    options: &Options,
-    data: &Path,
-    results: &mut Vec<(String, Vec<Cell>)>,
-    peaks: &mut Vec<(String, u64)>,
-) -> Result<Option<String>, String> {
-    let server = servers::keepstone(&options.keepstone, &data.join("keepstone")).await?;
-    results.push(("keepstone".to_owned(), cells::run(&server, &options.plan).await?));
-    peaks.push(("keepstone".to_owned(), server.resident_peak()));
-    drop(server);
-
-    let mut garage = None;
-    if options.garage {
-        match servers::find_garage() {
-            None => eprintln!("garage is not on PATH (cargo install garage): only keepstone is measured"),
-            Some((binary, version)) => {
-                let server = servers::garage(&binary, &data.join("garage")).await?;
-                results.push((version.clone(), cells::run(&server, &options.plan).await?));
-                peaks.push((version.clone(), server.resident_peak()));
-                garage = Some(version);
+/// The stores to measure, with their names: ours, then the base, then the installed peers. May start this program again, isolated.
+fn contenders(options: &Options) -> Vec<(String, Contender)> {
+    let mut all = vec![("keepstone".to_owned(), Contender::Keepstone(options.keepstone.clone()))];
+    all.extend(options.base.clone().map(|binary| ("base".to_owned(), Contender::Keepstone(binary))));
+    if options.seaweedfs {
+        match seaweedfs::find() {
+            None => eprintln!("SeaweedFS is left out: `weed` is not on PATH"),
+            Some(name) if !options.is_isolated => eprintln!("{name} is left out: {}", seaweedfs::isolate()),
+            Some(name) => {
+                all.push((format!("{name} with fsync"), Contender::SeaweedFs { fsync: true }));
+                all.push((name, Contender::SeaweedFs { fsync: false }));
             }
         }
     }
-    Ok(garage)
+    if options.garage {
+        match servers::find_garage() {
+            None => eprintln!("Garage is left out: `garage` is not on PATH"),
+            Some((binary, version)) => all.push((version, Contender::Garage(binary))),
+        }
+    }
+    all
 }

@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 
 use crate::cells::{Cell, Verb};
 use crate::limits::Limits;
+use crate::rounds::Results;
 use crate::upkeep::Upkeep;
 
 /// The limit of the machine that bounds a cell: its name and the share of it that was reached.
@@ -32,13 +33,13 @@ fn share(limits: &Limits, cell: &Cell) -> (&'static str, f64) {
     }
 }
 
-pub fn table(limits: &Limits, results: &[(String, Vec<Cell>)], peaks: &[(String, u64)], upkeep: &[Upkeep]) -> String {
+pub fn table(limits: &Limits, results: &[Results], upkeep: &[Upkeep]) -> String {
     let mut text = String::from("## The machine\n\n| limit | |\n|---|---|\n");
     for (name, value, unit) in figures(limits) {
         let _ = writeln!(text, "| {name} | {value:.0} {unit} |");
     }
     if !results.is_empty() {
-        cells_table(&mut text, limits, results, peaks);
+        cells_table(&mut text, limits, results);
     }
     if !upkeep.is_empty() {
         text.push_str("\n## Upkeep\n\n");
@@ -48,18 +49,18 @@ pub fn table(limits: &Limits, results: &[(String, Vec<Cell>)], peaks: &[(String,
     text
 }
 
-fn cells_table(text: &mut String, limits: &Limits, results: &[(String, Vec<Cell>)], peaks: &[(String, u64)]) {
+fn cells_table(text: &mut String, limits: &Limits, results: &[Results]) {
     let rivals = &results[1..];
     text.push_str(
         "\n## Cells\n\n| cell | op/s | MiB/s | p50 ms | p99 ms | CPU ms/op | syncs/op | sent to drives B/B | on drives B/B | of limit |",
     );
-    for (name, _) in rivals {
+    for Results { name, .. } in rivals {
         let _ = write!(text, " {name} op/s | p50 ms | p99 ms | CPU ms/op | speed, ours / its |");
     }
     let _ = writeln!(text, "\n|{}", "---|".repeat(10 + 5 * rivals.len()));
     let optional = |value: Option<f64>| value.map_or("n/a".to_owned(), |value| format!("{value:.2}"));
     let ms = |time: std::time::Duration| time.as_secs_f64() * 1000.0;
-    for (index, cell) in results[0].1.iter().enumerate() {
+    for (index, cell) in results[0].cells.iter().enumerate() {
         let (limit, reached) = share(limits, cell);
         let _ = write!(
             text,
@@ -75,7 +76,7 @@ fn cells_table(text: &mut String, limits: &Limits, results: &[(String, Vec<Cell>
             optional(cell.on_disk),
             reached * 100.0
         );
-        for (_, cells) in rivals {
+        for Results { cells, .. } in rivals {
             let its = &cells[index];
             let ratio = cell.operations_per_s() / its.operations_per_s();
             let _ = write!(
@@ -90,21 +91,20 @@ fn cells_table(text: &mut String, limits: &Limits, results: &[(String, Vec<Cell>
         text.push('\n');
     }
     text.push_str("\nResident at the most:");
-    for (name, bytes) in peaks {
-        let _ = write!(text, " {name} {} MiB;", bytes >> 20);
+    for Results { name, resident_peak, .. } in results {
+        let _ = write!(text, " {name} {} MiB;", resident_peak >> 20);
     }
     text.push('\n');
 }
 
-pub fn json(limits: &Limits, results: &[(String, Vec<Cell>)], peaks: &[(String, u64)], garage: Option<&str>, upkeep: &[Upkeep]) -> String {
+pub fn json(limits: &Limits, results: &[Results], garage: Option<&str>, upkeep: &[Upkeep]) -> String {
     let limits_json: serde_json::Map<String, Value> =
         figures(limits).into_iter().map(|(name, value, unit)| (format!("{name} ({unit})"), json!(value))).collect();
     let servers: Vec<Value> = results
         .iter()
-        .map(|(name, cells)| {
+        .map(|Results { name, cells, resident_peak }| {
             let cells: Vec<Value> = cells.iter().map(|cell| cell_json(limits, cell)).collect();
-            let peak = peaks.iter().find(|(peaked, _)| peaked == name).map(|(_, bytes)| *bytes);
-            json!({ "name": name, "resident_peak_bytes": peak, "cells": cells })
+            json!({ "name": name, "resident_peak_bytes": resident_peak, "cells": cells })
         })
         .collect();
     let upkeep: Vec<Value> = upkeep

@@ -10,8 +10,8 @@ use jepsen_like::s3::{Auth, Client, Credentials, Request};
 
 const REGION: &str = "us-east-1";
 /// Garage takes keys of this form only.
-const ACCESS_KEY: &str = "GK0123456789abcdef01234567";
-const SECRET_KEY: &str = "00112233445566778899aabbccddeeff00112233445566778899aabbccddeeff";
+pub const ACCESS_KEY: &str = "GK0123456789abcdef01234567";
+pub const SECRET_KEY: &str = "00112233445566778899aabbccddeeff00112233445566778899aabbccddeeff";
 
 pub struct Server {
     pub client: Client,
@@ -86,7 +86,8 @@ pub async fn garage(binary: &Path, folder: &Path) -> Result<Server, String> {
     Ok(server)
 }
 
-async fn start(
+/// Run `command` with its log in `folder`, and wait until `endpoint` answers.
+pub async fn start(
     mut command: Command,
     folder: &Path,
     data: PathBuf,
@@ -120,8 +121,13 @@ async fn start(
 }
 
 impl Server {
-    /// What it used so far. Waits for a fresh status file, where there is one.
-    pub async fn usage(&self) -> Usage {
+    /// What it used so far, without syncs.
+    pub fn usage(&self) -> Usage {
+        Usage { cpu: self.cpu(), written: self.written(), syncs: None, on_disk: blocks(&self.data) }
+    }
+
+    /// The same with syncs. Waits for a fresh status file, where there is one.
+    pub async fn usage_with_syncs(&self) -> Usage {
         let syncs = match &self.status {
             Some(path) => {
                 runtime::time::sleep(Duration::from_millis(2200)).await;
@@ -130,7 +136,7 @@ impl Server {
             }
             None => None,
         };
-        Usage { cpu: self.cpu(), written: self.written(), syncs, on_disk: blocks(&self.data) }
+        Usage { syncs, ..self.usage() }
     }
 
     /// The drive folders of a `keepstone up`.
@@ -172,7 +178,8 @@ impl Drop for Server {
     }
 }
 
-fn make_empty(folder: &Path) -> Result<(), String> {
+/// Create `folder`, without what it held.
+pub fn make_empty(folder: &Path) -> Result<(), String> {
     let fail = |error: std::io::Error| format!("{}: {error}", folder.display());
     if folder.exists() {
         std::fs::remove_dir_all(folder).map_err(fail)?;

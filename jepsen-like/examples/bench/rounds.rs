@@ -1,0 +1,86 @@
+//! Measures the same cells on several stores in turns, and keeps the median round of each cell.
+//!
+//! Only one store runs at a time, in a fresh folder. So its background work and its unsynced pages burden no other store.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use crate::cells::{self, Cell, Plan, Series, Verb};
+use crate::seaweedfs;
+use crate::servers::{self, Server};
+
+/// A cell has regressed if its rate is below this share of the base's.
+const REGRESSED_BELOW: f64 = 0.9;
+
+/// A store to measure.
+pub enum Contender {
+    /// With the path of its binary.
+    Keepstone(PathBuf),
+    Garage(PathBuf),
+    SeaweedFs {
+        fsync: bool,
+    },
+}
+
+/// What was measured of one store. All stores have the same cells, in the same order.
+pub struct Results {
+    pub name: String,
+    pub cells: Vec<Cell>,
+    /// The most resident bytes in any round.
+    pub resident_peak: u64,
+}
+
+impl Contender {
+    async fn start(&self, folder: &Path) -> Result<Server, String> {
+        match self {
+            Contender::Keepstone(binary) => servers::keepstone(binary, folder).await,
+            Contender::Garage(binary) => servers::garage(binary, folder).await,
+            Contender::SeaweedFs { fsync } => seaweedfs::start(folder, *fsync).await,
+        }
+    }
+}
+
+/// Measure all `contenders`, each with its name. Their data lies in `folder`.
+pub async fn run(contenders: &[(String, Contender)], plan: &Plan, folder: &Path) -> Result<Vec<Results>, String> {
+    let mut all: Vec<Results> =
+        contenders.iter().map(|(name, _)| Results { name: name.clone(), cells: Vec::new(), resident_peak: 0 }).collect();
+    for series in Series::ALL {
+        let mut rounds = vec![Vec::new(); contenders.len()];
+        for round in 0..plan.rounds {
+            // Each round begins with another store.
+            for index in (0..contenders.len()).map(|turn| (turn + round) % contenders.len()) {
+                let (name, contender) = &contenders[index];
+                eprintln!("{name}, round {} of {}", round + 1, plan.rounds);
+                let server = contender.start(folder).await?;
+                rounds[index].push(cells::run(&server, plan, series).await.map_err(|error| format!("{name}: {error}"))?);
+                all[index].resident_peak = all[index].resident_peak.max(server.resident_peak());
+                drop(server);
+                std::fs::remove_dir_all(folder).map_err(|error| format!("{}: {error}", folder.display()))?;
+                Command::new("sync").status().map_err(|error| format!("cannot start sync: {error}"))?;
+            }
+        }
+        all.iter_mut().zip(&rounds).for_each(|(results, rounds)| results.cells.extend(medians(rounds)));
+    }
+    Ok(all)
+}
+
+/// Of each cell, the round with the median rate; the slower one of two.
+fn medians(rounds: &[Vec<Cell>]) -> Vec<Cell> {
+    let median = |index: usize| {
+        let mut cells: Vec<&Cell> = rounds.iter().map(|round| &round[index]).collect();
+        cells.sort_by(|one, other| one.operations_per_s().total_cmp(&other.operations_per_s()));
+        cells[(cells.len() - 1) / 2].clone()
+    };
+    (0..rounds[0].len()).map(median).collect()
+}
+
+/// One line for each cell in which `ours` lost more than a tenth of the rate of `base`.
+pub fn regressions(ours: &Results, base: &Results) -> Vec<String> {
+    let lost = |(ours, base): (&Cell, &Cell)| {
+        let share = ours.operations_per_s() / base.operations_per_s();
+        // The rate under load is set, not measured.
+        (share < REGRESSED_BELOW && ours.verb != Verb::GetUnderLoad)
+            .then(|| format!("{}: {:.0} % slower", ours.name(), (1.0 - share) * 100.0))
+    };
+    ours.cells.iter().zip(&base.cells).filter_map(lost).collect()
+}
