@@ -1,47 +1,21 @@
-// minio-js, as of npm. Says what the Python drivers say: operation, ok or FAIL, and a reason, with tabs between.
+// minio-js, as of npm.
 "use strict";
 
 const { createHash } = require("node:crypto");
 const fs = require("node:fs");
 const minio = require("minio");
+const { files, key, largest, middle, must, size, step, sum } = require("./report.js");
 
-const files = process.argv.slice(2);
 const endpoint = new URL(process.env.KEEPSTONE_ENDPOINT);
 const client = new minio.Client({
   endPoint: endpoint.hostname,
   port: Number(endpoint.port),
-  useSSL: false,
+  useSSL: endpoint.protocol === "https:",
   accessKey: process.env.AWS_ACCESS_KEY_ID,
   secretKey: process.env.AWS_SECRET_ACCESS_KEY,
   region: "us-east-1",
 });
 const bucket = "minio-js-bucket";
-const size = (file) => fs.statSync(file).size;
-const key = (file) => `put/${size(file)}`;
-const small = files.filter((file) => size(file) <= 1 << 20);
-const middle = small.reduce((a, b) => (size(a) > size(b) ? a : b));
-const largest = files.reduce((a, b) => (size(a) > size(b) ? a : b));
-
-async function step(name, check) {
-  try {
-    await check();
-    console.log(`${name}\tok\t`);
-    return true;
-  } catch (error) {
-    console.log(`${name}\tFAIL\t${`${error.name} ${error.code ?? ""}: ${error.message}`.replace(/\s+/g, " ").slice(0, 600)}`);
-    return false;
-  }
-}
-
-function must(condition, reason) {
-  if (!condition) throw new Error(reason);
-}
-
-async function sum(stream) {
-  const hash = createHash("sha256");
-  for await (const piece of stream) hash.update(piece);
-  return hash.digest("hex");
-}
 
 async function collect(stream) {
   const rows = [];

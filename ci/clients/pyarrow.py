@@ -11,14 +11,14 @@ import pyarrow.dataset
 import pyarrow.parquet
 from pyarrow import fs
 
-from report import FILES, HOST, LARGE, LARGEST, MIDDLE, bytes_of, compare, must, size_name, step
+from report import CERTIFICATE, FILES, HOST, LARGE, LARGEST, MIDDLE, bytes_of, compare, must, size_name, step
 
 BUCKET = "pyarrow-bucket"
 s3 = fs.S3FileSystem(
     access_key=os.environ["AWS_ACCESS_KEY_ID"],
     secret_key=os.environ["AWS_SECRET_ACCESS_KEY"],
     endpoint_override=HOST,
-    scheme="http",
+    scheme="https" if CERTIFICATE else "http",
     region="us-east-1",
     allow_bucket_creation=True,
     allow_bucket_deletion=True,

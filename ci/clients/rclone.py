@@ -11,7 +11,9 @@ with open("rclone.conf", "w") as config:
         "[k]\ntype = s3\nprovider = Other\nregion = us-east-1\nforce_path_style = true\n"
         f"access_key_id = {os.environ['AWS_ACCESS_KEY_ID']}\nsecret_access_key = {os.environ['AWS_SECRET_ACCESS_KEY']}\nendpoint = {ENDPOINT}\n"
     )
-RCLONE = (os.environ["KEEPSTONE_RCLONE"], "--config", "rclone.conf", "--retries", "1", "--low-level-retries", "1")
+# Older releases do not start with it; they trust SSL_CERT_FILE.
+os.environ.pop("AWS_CA_BUNDLE", None)
+RCLONE = ("rclone", "--config", "rclone.conf", "--retries", "1", "--low-level-retries", "1")
 
 
 def path_of(file, folder="put"):

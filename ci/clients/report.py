@@ -1,13 +1,17 @@
 """What the drivers of all clients share: steps that report, files that are compared, processes that must succeed."""
 
 import hashlib
+import http.server
 import os
 import subprocess
 import sys
+import threading
 import urllib.request
 
 ENDPOINT = os.environ["KEEPSTONE_ENDPOINT"]
 HOST = ENDPOINT.split("//", 1)[1]
+# The file that clients must trust; none without TLS.
+CERTIFICATE = os.environ["AWS_CA_BUNDLE"] if ENDPOINT.startswith("https:") else None
 BIN = os.environ["KEEPSTONE_BIN"]
 FILES = sys.argv[1:]
 SMALL = [file for file in FILES if os.path.getsize(file) <= 1 << 20]
@@ -101,6 +105,27 @@ def fetch(url, data=None, method="GET"):
     request = urllib.request.Request(url, data=data, method=method, headers=headers)
     with urllib.request.urlopen(request, timeout=60) as reply:
         return reply.read()
+
+
+def serve(pages, requests):
+    """Serve `pages`, bytes by path, on loopback; returns the URL. Path and body of any other request go to the queue `requests`."""
+
+    class Site(http.server.BaseHTTPRequestHandler):
+        def do_GET(self):
+            body, page = self.rfile.read(int(self.headers.get("Content-Length", 0))), pages.get(self.path, b"")
+            if self.path not in pages:
+                requests.put((self.path, body))
+            self.send_response_only(200)
+            self.send_header("Content-Type", "text/html")
+            self.send_header("Content-Length", len(page))
+            self.end_headers()
+            self.wfile.write(page)
+
+        do_POST = do_GET
+
+    server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Site)
+    threading.Thread(target=server.serve_forever, daemon=True).start()
+    return f"http://127.0.0.1:{server.server_port}"
 
 
 def bytes_of(file):

@@ -3,14 +3,15 @@
 import os
 import sys
 
-from report import BIN, FILES, HOST, LARGE, LARGEST, MIDDLE, bytes_of, compare_files, fetch, must, run, size_name, step
+from report import BIN, CERTIFICATE, FILES, HOST, LARGE, LARGEST, MIDDLE, bytes_of, compare_files, fetch, must, run, size_name, step
 
 BUCKET = "s3cmd-bucket"
 with open("s3cfg", "w") as config:
     config.write(
         "[default]\n"
         f"access_key = {os.environ['AWS_ACCESS_KEY_ID']}\nsecret_key = {os.environ['AWS_SECRET_ACCESS_KEY']}\n"
-        f"host_base = {HOST}\nhost_bucket = {HOST}\nuse_https = False\nbucket_location = us-east-1\nmax_retries = 1\n"
+        f"host_base = {HOST}\nhost_bucket = {HOST}\nuse_https = {bool(CERTIFICATE)}\nsignurl_use_https = {bool(CERTIFICATE)}\n"
+        "bucket_location = us-east-1\nmax_retries = 1\n"
     )
 S3CMD = (sys.executable, os.path.join(BIN, "s3cmd"), "--config", "s3cfg", "--no-progress", "--quiet")
 LOUD = S3CMD[:-1]

@@ -1,4 +1,4 @@
-//! `cargo ci clients`: unmodified S3 clients against the real binary, byte for byte, with an eye on its memory.
+//! `cargo ci clients`: unmodified S3 clients against the real binary, over HTTP and TLS, byte for byte, with an eye on its memory.
 //!
 //! Each client is driven by `ci/clients/NAME.py` or `NAME.js`, which prints a line `operation<TAB>ok|FAIL<TAB>reason` per check.
 
@@ -14,9 +14,13 @@ use crate::workspace;
 /// What a server may have resident, whatever is asked of it.
 const RESIDENT_BYTES_MAX: u64 = 400 << 20;
 /// The first is no client, but the lines that `keepstone up` prints for two of them.
-const CLIENTS: [&str; 8] = ["snippets", "awscli", "boto3", "s3cmd", "rclone", "pyarrow", "s5cmd", "minio-js"];
+const CLIENTS: [&str; 15] = ["snippets", "awscli", "boto3", "boto3-access", "s3cmd", "rclone", "pyarrow", "s5cmd", "restic", "s3fs", "polars", "minio-py", "minio-js", "aws-js", "chromium"];
 /// From PyPI into an environment of our own.
-const PACKAGES: [&str; 5] = ["awscli", "boto3", "s3cmd", "pyarrow", "s5cmd"];
+const PACKAGES: [&str; 7] = ["awscli", "boto3", "s3cmd", "pyarrow", "s5cmd", "minio", "polars"];
+/// From npm.
+const MODULES: [&str; 5] = ["minio", "@aws-sdk/client-s3", "@aws-sdk/lib-storage", "@aws-sdk/s3-presigned-post", "@aws-sdk/s3-request-presigner"];
+/// By these variables the clients find a certificate to trust.
+const TRUST: [&str; 3] = ["AWS_CA_BUNDLE", "SSL_CERT_FILE", "NODE_EXTRA_CA_CERTS"];
 /// Room for the small files, the replicas' logs and other users of the disk.
 const SPARE_BYTES: u64 = 2 << 30;
 /// Sizes at which something changes: nothing, one byte, the largest inline object, a stripe, a blob.
@@ -25,6 +29,8 @@ const SIZES: [u64; 7] = [0, 1, 8 << 10, (8 << 10) + 1, 1 << 20, (8 << 20) + 1, 6
 struct Options {
     bytes_max: u64,
     only: Vec<String>,
+    /// `http`, `https` or both.
+    schemes: &'static [&'static str],
     /// The release build of this checkout, unless another one is named.
     binary: Option<PathBuf>,
 }
@@ -43,23 +49,24 @@ pub fn run(arguments: &[String]) -> Result<ExitCode, String> {
     let folder = workspace::root().join("target/clients");
     std::fs::create_dir_all(&folder).map_err(|error| format!("{}: {error}", folder.display()))?;
     let binary = options.binary.clone().map_or_else(server::build_release, Ok)?;
-    let venv = python_environment(&folder)?;
-    let wants = |name: &str| options.only.iter().any(|client| client == name);
-    let rclone = if wants("rclone") { Some(debian("rclone")?) } else { None };
-    if wants("minio-js") {
-        node_modules(&folder)?;
+    // Drivers run it from their own folders.
+    let binary = binary.canonicalize().map_err(|error| format!("{}: {error}", binary.display()))?;
+    let mut runs = Vec::new();
+    for client in CLIENTS.into_iter().filter(|client| options.only.iter().any(|only| only == client)) {
+        let venv = install(client, &folder)?;
+        runs.extend(options.schemes.iter().map(|scheme| (client, *scheme, venv.clone())));
     }
     let _ = std::fs::remove_dir_all(folder.join("server"));
     check_space(&folder, options.bytes_max)?;
     let files = make_files(&folder.join("files"), options.bytes_max)?;
 
     let mut all = Vec::new();
-    for client in CLIENTS.iter().filter(|client| options.only.iter().any(|only| only == *client)) {
+    for (client, scheme, venv) in runs {
         // A fresh server for each: its memory is this client's doing, and its disk space is given back.
-        let mut server = Server::start(&binary, &folder.join("server"))?;
-        println!("{client}:");
+        let mut server = Server::start(&binary, &folder.join("server"), scheme == "https")?;
+        println!("{client}, {scheme}:");
         let begun = Instant::now();
-        let mut results = run_client(client, &venv, rclone.as_deref(), &server, &folder, &files)?;
+        let mut results = run_client(client, &venv, &binary, &server, &folder, &files)?;
         results.seconds = begun.elapsed().as_secs_f64();
         if let Some(reason) = server.ended() {
             results.operations.insert("server".to_owned(), Some(reason));
@@ -71,19 +78,21 @@ pub fn run(arguments: &[String]) -> Result<ExitCode, String> {
             None => Some("the server's memory cannot be read".to_owned()),
         };
         results.operations.insert("memory".to_owned(), resident);
-        all.push((*client, results));
+        all.push((format!("{client}, {scheme}"), results));
     }
     let _ = std::fs::remove_dir_all(folder.join("server"));
     Ok(report(&all, &binary))
 }
 
 fn parse(arguments: &[String]) -> Result<Options, String> {
-    let mut options = Options { bytes_max: 5 << 30, only: Vec::new(), binary: None };
+    let mut options = Options { bytes_max: 5 << 30, only: Vec::new(), schemes: &["http", "https"], binary: None };
     let mut rest = arguments.iter();
     while let Some(argument) = rest.next() {
         match argument.as_str() {
             "--quick" => options.bytes_max = 64 << 20,
             "--max-size" => options.bytes_max = parse_bytes(rest.next().ok_or("--max-size needs a size like 512MiB")?)?,
+            "--http" => options.schemes = &["http"],
+"--https" => options.schemes = &["https"],
             "--binary" => options.binary = Some(rest.next().ok_or("--binary needs a file")?.into()),
             "--only" => {
                 let client = rest.next().ok_or("--only needs the name of a client")?;
@@ -133,11 +142,23 @@ fn parse_bytes(text: &str) -> Result<u64, String> {
     number.checked_shl(shift).filter(|bytes| bytes >> shift == number).ok_or_else(|| format!("{text} is too large"))
 }
 
-/// A Python environment with the clients; made once, and again when the list changes.
-fn python_environment(folder: &Path) -> Result<PathBuf, String> {
-    let venv = folder.join("venv");
-    let stamp = folder.join("venv.packages");
-    let wanted = PACKAGES.join(" ");
+/// Install what `client` needs; returns its Python environment.
+fn install(client: &str, folder: &Path) -> Result<PathBuf, String> {
+    match client {
+        "rclone" | "restic" => debian(client).map(drop)?,
+        "chromium" => debian("openssl").and_then(|_| debian(client)).map(drop)?,
+        "minio-js" | "aws-js" => node_modules(folder)?,
+        // It pins botocore, which would hold back awscli and boto3.
+        "s3fs" => return python_environment(folder.join("venv-s3fs"), &["s3fs"]),
+        _ => {}
+    }
+    python_environment(folder.join("venv"), &PACKAGES)
+}
+
+/// A Python environment with `packages`; made once, and again when the list changes.
+fn python_environment(venv: PathBuf, packages: &[&str]) -> Result<PathBuf, String> {
+    let stamp = venv.with_extension("packages");
+    let wanted = packages.join(" ");
     if std::fs::read_to_string(&stamp).is_ok_and(|made| made == wanted) {
         return Ok(venv);
     }
@@ -145,20 +166,20 @@ fn python_environment(folder: &Path) -> Result<PathBuf, String> {
     let say = "needs python3 with venv (Debian: apt-get install python3-venv) and PyPI";
     workspace::must(say, Command::new("python3").args(["-m", "venv", "--clear"]).arg(&venv))?;
     let mut install = Command::new(venv.join("bin/python"));
-    workspace::must(say, install.args(["-m", "pip", "install", "--quiet", "--disable-pip-version-check"]).args(PACKAGES))?;
+    workspace::must(say, install.args(["-m", "pip", "install", "--quiet", "--disable-pip-version-check"]).args(packages))?;
     std::fs::write(&stamp, wanted).map_err(|error| format!("{}: {error}", stamp.display()))?;
     Ok(venv)
 }
 
-/// minio-js, from npm.
+/// The clients in JavaScript, from npm.
 fn node_modules(folder: &Path) -> Result<(), String> {
-    if folder.join("node_modules/minio").exists() {
+    if MODULES.iter().all(|module| folder.join("node_modules").join(module).exists()) {
         return Ok(());
     }
-    println!("installing minio (npm) in {}", folder.join("node_modules").display());
+    println!("installing {} (npm) in {}", MODULES.join(" "), folder.join("node_modules").display());
     let mut install = Command::new(debian("npm")?);
-    install.args(["install", "--silent", "--no-audit", "--no-fund", "--prefix"]).arg(folder).arg("minio");
-    workspace::must("npm install minio", &mut install)
+    install.args(["install", "--silent", "--no-audit", "--no-fund", "--prefix"]).arg(folder).args(MODULES);
+    workspace::must("npm install", &mut install)
 }
 
 /// A program of the Debian package of the same name, which is installed if we may.
@@ -219,7 +240,7 @@ fn make_files(folder: &Path, bytes_max: u64) -> Result<Vec<PathBuf>, String> {
 fn run_client(
     client: &str,
     venv: &Path,
-    rclone: Option<&Path>,
+    binary: &Path,
     server: &Server,
     folder: &Path,
     files: &[PathBuf],
@@ -237,7 +258,7 @@ fn run_client(
     // Nothing of the user's own configuration takes part: profiles, certificate bundles, proxies, flags of rclone.
     for (name, _) in std::env::vars_os() {
         let name = name.to_string_lossy().into_owned();
-        if name.starts_with("AWS_") || name.starts_with("RCLONE_") || name.to_ascii_lowercase().ends_with("_proxy") {
+        if ["AWS_", "RCLONE_", "RESTIC_"].iter().any(|prefix| name.starts_with(prefix)) || name.to_ascii_lowercase().ends_with("_proxy") {
             command.env_remove(name);
         }
     }
@@ -245,11 +266,11 @@ fn run_client(
         .arg(&script)
         .args(files)
         .current_dir(&work)
-        .env("KEEPSTONE_ENDPOINT", format!("http://{}", server.endpoint))
+        .env("KEEPSTONE_ENDPOINT", &server.url)
         .env("KEEPSTONE_BIN", venv.join("bin"))
         .env("KEEPSTONE_PRINTED", server.log())
         .env("NODE_PATH", folder.join("node_modules"))
-        .env("KEEPSTONE_RCLONE", rclone.unwrap_or(Path::new("rclone")))
+        .env("KEEPSTONE_BINARY", binary).env("KEEPSTONE_DATA_FOLDER", &server.data).envs(server.certificate.iter().flat_map(|file| TRUST.map(|name| (name, file))))
         .env("AWS_ACCESS_KEY_ID", server::ACCESS_KEY)
         .env("AWS_SECRET_ACCESS_KEY", server::SECRET_KEY)
         .env("AWS_DEFAULT_REGION", "us-east-1")
@@ -293,7 +314,7 @@ fn family(operation: &str) -> String {
     operation.split(' ').next().unwrap_or(operation).to_owned()
 }
 
-fn report(all: &[(&str, Results)], binary: &Path) -> ExitCode {
+fn report(all: &[(String, Results)], binary: &Path) -> ExitCode {
     let mut columns: Vec<String> = all.iter().flat_map(|(_, results)| results.operations.keys().cloned()).collect();
     columns.sort();
     columns.dedup();

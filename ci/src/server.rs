@@ -13,7 +13,11 @@ pub const SECRET_KEY: &str = "keepstone-test-secret-key-0123456789";
 
 pub struct Server {
     child: Child,
-    pub endpoint: SocketAddr,
+    pub url: String,
+    /// What operators' commands take as `--data`.
+    pub data: PathBuf,
+    /// With TLS, the file that clients must trust.
+    pub certificate: Option<PathBuf>,
     log: PathBuf,
 }
 
@@ -29,8 +33,8 @@ pub fn build_release() -> Result<PathBuf, String> {
 }
 
 impl Server {
-    /// Start `binary` with all its data in `folder`, which is emptied, and wait until it answers HTTP.
-    pub fn start(binary: &Path, folder: &Path) -> Result<Server, String> {
+    /// Start `binary` with all its data in `folder`, which is emptied, and wait until it answers HTTP. With TLS that answer is a refusal.
+    pub fn start(binary: &Path, folder: &Path, is_tls: bool) -> Result<Server, String> {
         let say = |what: &str, error: std::io::Error| format!("{what} {}: {error}", folder.display());
         if folder.exists() {
             std::fs::remove_dir_all(folder).map_err(|error| say("emptying", error))?;
@@ -40,17 +44,20 @@ impl Server {
         let output = std::fs::File::create(&log).map_err(|error| say("a log in", error))?;
         let errors = output.try_clone().map_err(|error| say("a log in", error))?;
         let endpoint = free_address().map_err(|error| format!("no free port: {error}"))?;
+        let data = folder.join("data");
         let child = Command::new(binary)
             .arg("up")
             .arg("--data")
-            .arg(folder.join("data"))
+            .arg(&data).args(is_tls.then_some("--tls"))
             .args(["--listen", &endpoint.to_string(), "--access-key", ACCESS_KEY, "--secret-key", SECRET_KEY])
             .stdin(Stdio::null())
             .stdout(output)
             .stderr(errors)
             .spawn()
             .map_err(|error| format!("cannot start {}: {error}", binary.display()))?;
-        let mut server = Server { child, endpoint, log };
+        let url = format!("{}://{endpoint}", if is_tls { "https" } else { "http" });
+let certificate = is_tls.then(|| data.join("self-signed.crt"));
+let mut server = Server { child, url, data, certificate, log };
         let begun = Instant::now();
         while !answers_http(endpoint) {
             if let Ok(Some(status)) = server.child.try_wait() {

@@ -1,0 +1,238 @@
+"""boto3 on who may do what: accounts, policies, ACLs, sessions, encryption, locks, forms, and the events that tell of it."""
+
+import json
+import os
+import queue
+import re
+import sys
+from datetime import datetime, timedelta, timezone
+
+# This folder has a file that is named like the package: it is searched last.
+sys.path.append(sys.path.pop(0))
+
+import boto3
+import urllib3
+from botocore import UNSIGNED
+from botocore.config import Config
+from botocore.exceptions import ClientError
+
+from report import CERTIFICATE, ENDPOINT, LARGE, MIDDLE, bytes_of, compare, must, run, serve, step
+
+ACCOUNT = "000000000001"
+
+
+def client(service="s3", signature=None, **keys):
+    config = Config(signature_version=signature, retries={"total_max_attempts": 1}, s3={"addressing_style": "path"}, read_timeout=600)
+    return boto3.client(service, endpoint_url=ENDPOINT, config=config, **keys)
+
+
+s3, anonymous = client(), client(signature=UNSIGNED)
+
+
+def keepstone(*arguments):
+    return run(os.environ["KEEPSTONE_BINARY"], *arguments, "--data", os.environ["KEEPSTONE_DATA_FOLDER"])
+
+
+def identity(*flags):
+    return dict(re.findall(r"(aws_\w+) *= *(\S+)", keepstone("identity", "create", *flags)))
+
+
+def bucket(name, **options):
+    """A new bucket with one object. Returns the arguments that name the object."""
+    s3.create_bucket(Bucket=name, **options)
+    s3.put_object(Bucket=name, Key="key", Body=b"hello")
+    return {"Bucket": name, "Key": "key"}
+
+
+def refused(call, code="AccessDenied", **arguments):
+    try:
+        call(**arguments)
+    except ClientError as error:
+        return must(error.response["Error"]["Code"] == code, f"not {code}: {error}")
+    must(False, f"{call.__name__} succeeded")
+
+
+def reads(who, **arguments):
+    must(who.get_object(**arguments)["Body"].read() == b"hello", "wrong bytes")
+
+
+def policy(*statements):
+    return json.dumps({"Version": "2012-10-17", "Statement": statements})
+
+
+def post(who, name, status, fields=None):
+    """Upload MIDDLE as the key `form`."""
+    form = who.generate_presigned_post(name, "form", Fields=fields, Conditions=[dict([pair]) for pair in (fields or {}).items()])
+    reply = urllib3.PoolManager(retries=False).request("POST", form["url"], fields={**form["fields"], "file": ("a", bytes_of(MIDDLE))})
+    must(reply.status == status, f"a form got {reply.status}, not {status}: {reply.data}")
+
+
+def accounts():
+    at = bucket("owned", ObjectOwnership="ObjectWriter")
+    keepstone("account", "create", "tenant")
+    tenant = client(**identity("--account", "tenant"))
+    listed = tenant.list_buckets()
+    must(listed["Buckets"] == [], "it sees the buckets of another account")
+    refused(tenant.create_bucket, "BucketAlreadyExists", Bucket="owned")
+    refused(tenant.get_object, **at)
+    s3.put_object_acl(**at, GrantRead=f"id={listed['Owner']['ID']}")
+    reads(tenant, **at, ExpectedBucketOwner=ACCOUNT)
+    refused(tenant.get_object, **at, ExpectedBucketOwner="000000000009")
+
+
+def read_only():
+    at, reader = bucket("backups"), client(**identity("--policy", "read-only"))
+    reads(reader, **at)
+    refused(reader.put_object, **at)
+    refused(reader.delete_object, **at)
+    post(reader, "backups", 403)
+
+
+def bucket_policy():
+    at = bucket("published")
+    public = {"Effect": "Allow", "Principal": "*", "Action": ["s3:GetObject", "s3:PutObject"], "Resource": "arn:aws:s3:::published/*"}
+    s3.put_bucket_policy(Bucket="published", Policy=policy(public))
+    must(s3.get_bucket_policy_status(Bucket="published")["PolicyStatus"]["IsPublic"], "it is not told to be public")
+    reads(anonymous, **at)
+    post(anonymous, "published", 204)
+    refused(anonymous.list_objects_v2, Bucket="published")
+    deny = {**public, "Effect": "Deny", "Condition": {"Bool": {"aws:SecureTransport": "true" if CERTIFICATE else "false"}}}
+    s3.put_bucket_policy(Bucket="published", Policy=policy(public, deny))
+    refused(s3.get_object, **at)
+    s3.delete_bucket_policy(Bucket="published")
+    refused(anonymous.get_object, **at)
+    post(anonymous, "published", 403)
+
+
+def acls():
+    at = bucket("granted")
+    refused(s3.put_object_acl, "AccessControlListNotSupported", **at, ACL="public-read")
+    s3.put_bucket_ownership_controls(Bucket="granted", OwnershipControls={"Rules": [{"ObjectOwnership": "ObjectWriter"}]})
+    post(s3, "granted", 204, {"acl": "public-read"})
+    refused(anonymous.get_object, **at)
+    acl = s3.get_object_acl(Bucket="granted", Key="form")
+    s3.put_object_acl(**at, AccessControlPolicy={"Owner": acl["Owner"], "Grants": acl["Grants"]})
+    reads(anonymous, **at)
+    s3.put_public_access_block(Bucket="granted", PublicAccessBlockConfiguration={"IgnorePublicAcls": True, "BlockPublicAcls": True})
+    refused(anonymous.get_object, **at)
+    refused(s3.put_object, **at, ACL="public-read")
+
+
+def session(reply, signature=None):
+    keys = reply["Credentials"]
+    names = {"aws_access_key_id": "AccessKeyId", "aws_secret_access_key": "SecretAccessKey", "aws_session_token": "SessionToken"}
+    return client(signature=signature, **{name: keys[field] for name, field in names.items()})
+
+
+def sessions():
+    at, reply = bucket("visited"), client("sts", **identity()).get_session_token()
+    reads(session(reply), **at)
+    for signature in ("s3", "s3v4"):
+        post(session(reply, signature), "visited", 204)
+        link = urllib3.PoolManager().request("GET", session(reply, signature).generate_presigned_url("get_object", at))
+        must(link.data == b"hello", link.data)
+    reply["Credentials"]["SessionToken"] = None
+    refused(session(reply).get_object, "InvalidAccessKeyId", **at)
+    post(session(reply), "visited", 403)
+
+
+def roles():
+    at = bucket("audited")
+    with open("trust.json", "w") as file:
+        file.write(policy({"Effect": "Allow", "Principal": {"AWS": ACCOUNT}, "Action": "sts:AssumeRole"}))
+    keepstone("role", "put", "auditor", "--trust", "trust.json", "--policy", "read-only")
+    auditor = session(client("sts", **identity()).assume_role(RoleArn=f"arn:aws:iam::{ACCOUNT}:role/auditor", RoleSessionName="test"))
+    reads(auditor, **at)
+    refused(auditor.put_object, **at)
+
+
+def encryption(name, writing, reading):
+    at = bucket(name)
+    s3.upload_file(LARGE, **at, ExtraArgs=dict(writing))
+    reply = s3.get_object(**at, **reading)
+    must(all(reply.get(told) == writing.get(told) for told in ("ServerSideEncryption", "SSECustomerAlgorithm")), f"{reply}")
+    compare(LARGE, reply["Body"])
+    must(s3.get_object(**at, **reading, Range="bytes=65510-65540")["Body"].read() == bytes_of(LARGE)[65510:65541], "wrong range")
+    s3.copy_object(Bucket=name, Key="plain", CopySource=at, **{f"CopySource{field}": value for field, value in reading.items()})
+    compare(LARGE, s3.get_object(Bucket=name, Key="plain")["Body"])
+    return at
+
+
+def store_key():
+    encryption("sse-s3", {"ServerSideEncryption": "AES256"}, {})
+    rule = {"ApplyServerSideEncryptionByDefault": {"SSEAlgorithm": "AES256"}}
+    s3.put_bucket_encryption(Bucket="sse-s3", ServerSideEncryptionConfiguration={"Rules": [rule]})
+    post(s3, "sse-s3", 204)
+    reply = s3.get_object(Bucket="sse-s3", Key="form")
+    must(reply.get("ServerSideEncryption") == "AES256", "the bucket's default was not applied")
+    compare(MIDDLE, reply["Body"])
+
+
+def named_key():
+    keepstone("key", "create", "payroll")
+    at = encryption("sse-kms", {"ServerSideEncryption": "aws:kms", "SSEKMSKeyId": "payroll"}, {})
+    keepstone("key", "rotate", "payroll")
+    compare(LARGE, s3.get_object(**at)["Body"])
+
+
+def customer_key():
+    right, wrong = ({"SSECustomerAlgorithm": "AES256", "SSECustomerKey": letter * 32} for letter in "ab")
+    at = encryption("sse-c", right, right)
+    refused(s3.get_object, "InvalidRequest", **at)
+    refused(s3.get_object, **at, **wrong)
+
+
+def locks():
+    at = bucket("locked", ObjectLockEnabledForBucket=True)
+    default = {"ObjectLockEnabled": "Enabled", "Rule": {"DefaultRetention": {"Mode": "GOVERNANCE", "Days": 1}}}
+    s3.put_object_lock_configuration(Bucket="locked", ObjectLockConfiguration=default)
+    version = {**at, "VersionId": s3.put_object(**at, Body=b"hello")["VersionId"]}
+    refused(s3.delete_object, **version)
+    s3.put_object_legal_hold(**version, LegalHold={"Status": "ON"})
+    refused(s3.delete_object, **version, BypassGovernanceRetention=True)
+    s3.put_object_legal_hold(**version, LegalHold={"Status": "OFF"})
+    s3.delete_object(**version, BypassGovernanceRetention=True)
+    until = datetime.now(timezone.utc).replace(microsecond=0) + timedelta(days=2)
+    version["VersionId"] = s3.put_object(**at, Body=b"hello", ObjectLockMode="COMPLIANCE", ObjectLockRetainUntilDate=until)["VersionId"]
+    must(s3.get_object_retention(**version)["Retention"] == {"Mode": "COMPLIANCE", "RetainUntilDate": until}, "another retention")
+    refused(s3.delete_object, **version, BypassGovernanceRetention=True)
+
+
+def events():
+    at, requests = bucket("watched"), queue.Queue()
+    keepstone("target", "add", "hook", serve({}, requests))
+    rule = {"QueueArn": f"arn:aws:sqs:us-east-1:{ACCOUNT}:hook", "Events": ["s3:ObjectCreated:*", "s3:ObjectRemoved:*"]}
+    s3.put_bucket_notification_configuration(Bucket="watched", NotificationConfiguration={"QueueConfigurations": [rule]})
+    s3.put_object(**at)
+    post(s3, "watched", 204)
+    s3.delete_object(**at)
+    missing = {("ObjectCreated:Put", "key"), ("ObjectCreated:Post", "form"), ("ObjectRemoved:Delete", "key")}
+    try:
+        while missing:
+            records = json.loads(requests.get(timeout=30)[1]).get("Records", [])
+            missing -= {(record["eventName"], record["s3"]["object"]["key"]) for record in records}
+    except queue.Empty:
+        must(False, f"no events {missing}")
+
+
+def logging():
+    """Only the setting: the first log object comes minutes later."""
+    bucket("logged")
+    bucket("logs")
+    target = {"TargetBucket": "logs", "TargetPrefix": "access/"}
+    s3.put_bucket_logging(Bucket="logged", BucketLoggingStatus={"LoggingEnabled": target})
+    must(target.items() <= s3.get_bucket_logging(Bucket="logged")["LoggingEnabled"].items(), "another target")
+
+
+step("accounts", accounts)
+step("policy of an identity", read_only)
+step("policy of a bucket", bucket_policy)
+step("acl", acls)
+step("session", sessions)
+step("session of a role", roles)
+step("encryption SSE-S3", store_key)
+step("encryption SSE-KMS", named_key)
+step("encryption SSE-C", customer_key)
+step("lock", locks)
+step("events", events)
+step("logging", logging)
