@@ -14,11 +14,28 @@ use crate::workspace;
 /// What a server may have resident, whatever is asked of it.
 const RESIDENT_BYTES_MAX: u64 = 400 << 20;
 /// The first is no client, but the lines that `keepstone up` prints for two of them.
-const CLIENTS: [&str; 15] = ["snippets", "awscli", "boto3", "boto3-access", "s3cmd", "rclone", "pyarrow", "s5cmd", "restic", "s3fs", "polars", "minio-py", "minio-js", "aws-js", "chromium"];
+const CLIENTS: [&str; 15] = [
+    "snippets",
+    "awscli",
+    "boto3",
+    "boto3-access",
+    "s3cmd",
+    "rclone",
+    "pyarrow",
+    "s5cmd",
+    "restic",
+    "s3fs",
+    "polars",
+    "minio-py",
+    "minio-js",
+    "aws-js",
+    "chromium",
+];
 /// From PyPI into an environment of our own.
 const PACKAGES: [&str; 7] = ["awscli", "boto3", "s3cmd", "pyarrow", "s5cmd", "minio", "polars"];
 /// From npm.
-const MODULES: [&str; 5] = ["minio", "@aws-sdk/client-s3", "@aws-sdk/lib-storage", "@aws-sdk/s3-presigned-post", "@aws-sdk/s3-request-presigner"];
+const MODULES: [&str; 5] =
+    ["minio", "@aws-sdk/client-s3", "@aws-sdk/lib-storage", "@aws-sdk/s3-presigned-post", "@aws-sdk/s3-request-presigner"];
 /// By these variables the clients find a certificate to trust.
 const TRUST: [&str; 3] = ["AWS_CA_BUNDLE", "SSL_CERT_FILE", "NODE_EXTRA_CA_CERTS"];
 /// Room for the small files, the replicas' logs and other users of the disk.
@@ -92,7 +109,7 @@ fn parse(arguments: &[String]) -> Result<Options, String> {
             "--quick" => options.bytes_max = 64 << 20,
             "--max-size" => options.bytes_max = parse_bytes(rest.next().ok_or("--max-size needs a size like 512MiB")?)?,
             "--http" => options.schemes = &["http"],
-"--https" => options.schemes = &["https"],
+            "--https" => options.schemes = &["https"],
             "--binary" => options.binary = Some(rest.next().ok_or("--binary needs a file")?.into()),
             "--only" => {
                 let client = rest.next().ok_or("--only needs the name of a client")?;
@@ -237,14 +254,7 @@ fn make_files(folder: &Path, bytes_max: u64) -> Result<Vec<PathBuf>, String> {
     Ok(files)
 }
 
-fn run_client(
-    client: &str,
-    venv: &Path,
-    binary: &Path,
-    server: &Server,
-    folder: &Path,
-    files: &[PathBuf],
-) -> Result<Results, String> {
+fn run_client(client: &str, venv: &Path, binary: &Path, server: &Server, folder: &Path, files: &[PathBuf]) -> Result<Results, String> {
     let work = folder.join("work").join(client);
     if work.exists() {
         std::fs::remove_dir_all(&work).map_err(|error| format!("{}: {error}", work.display()))?;
@@ -270,7 +280,9 @@ fn run_client(
         .env("KEEPSTONE_BIN", venv.join("bin"))
         .env("KEEPSTONE_PRINTED", server.log())
         .env("NODE_PATH", folder.join("node_modules"))
-        .env("KEEPSTONE_BINARY", binary).env("KEEPSTONE_DATA_FOLDER", &server.data).envs(server.certificate.iter().flat_map(|file| TRUST.map(|name| (name, file))))
+        .env("KEEPSTONE_BINARY", binary)
+        .env("KEEPSTONE_DATA_FOLDER", &server.data)
+        .envs(server.certificate.iter().flat_map(|file| TRUST.map(|name| (name, file))))
         .env("AWS_ACCESS_KEY_ID", server::ACCESS_KEY)
         .env("AWS_SECRET_ACCESS_KEY", server::SECRET_KEY)
         .env("AWS_DEFAULT_REGION", "us-east-1")

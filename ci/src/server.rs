@@ -48,7 +48,8 @@ impl Server {
         let child = Command::new(binary)
             .arg("up")
             .arg("--data")
-            .arg(&data).args(is_tls.then_some("--tls"))
+            .arg(&data)
+            .args(is_tls.then_some("--tls"))
             .args(["--listen", &endpoint.to_string(), "--access-key", ACCESS_KEY, "--secret-key", SECRET_KEY])
             .stdin(Stdio::null())
             .stdout(output)
@@ -56,8 +57,8 @@ impl Server {
             .spawn()
             .map_err(|error| format!("cannot start {}: {error}", binary.display()))?;
         let url = format!("{}://{endpoint}", if is_tls { "https" } else { "http" });
-let certificate = is_tls.then(|| data.join("self-signed.crt"));
-let mut server = Server { child, url, data, certificate, log };
+        let certificate = is_tls.then(|| data.join("self-signed.crt"));
+        let mut server = Server { child, url, data, certificate, log };
         let begun = Instant::now();
         while !answers_http(endpoint) {
             if let Ok(Some(status)) = server.child.try_wait() {

@@ -91,6 +91,11 @@ fn places_of_settings(operation: Operation) -> Option<&'static [(&'static str, &
             ("Grant", &["Grantee", "Permission"]),
             ("Grantee", &["ID", "DisplayName", "EmailAddress", "URI"]),
         ],
+        Operation::PutBucketCors => &[
+            ("", &["CORSConfiguration"]),
+            ("CORSConfiguration", &["CORSRule"]),
+            ("CORSRule", &["ID", "AllowedOrigin", "AllowedMethod", "AllowedHeader", "ExposeHeader", "MaxAgeSeconds"]),
+        ],
         Operation::PutPublicAccessBlock => &[
             ("", &["PublicAccessBlockConfiguration"]),
             ("PublicAccessBlockConfiguration", &["BlockPublicAcls", "IgnorePublicAcls", "BlockPublicPolicy", "RestrictPublicBuckets"]),
@@ -107,9 +112,10 @@ fn places_of_settings(operation: Operation) -> Option<&'static [(&'static str, &
 }
 
 /// Elements whose text is a whole number.
-const NUMBERS: [&str; 9] = [
+const NUMBERS: [&str; 10] = [
     "Days",
     "DaysAfterInitiation",
+    "MaxAgeSeconds",
     "NewerNoncurrentVersions",
     "NoncurrentDays",
     "ObjectSizeGreaterThan",

@@ -36,6 +36,7 @@ use runtime::tls::Acceptor;
 use s3s::{Body, HttpResponse, S3, StdError};
 
 use crate::body::{BodyWatch, ChunkRoom, GuardedBody};
+use crate::cors::CrossOrigin;
 use crate::dispatch::Dispatch;
 use crate::figures::Figures;
 use crate::form::{Form, Success};
@@ -106,6 +107,8 @@ pub struct Edge {
     limits: Limits,
     reports: Reports,
     health: Option<Arc<Health>>,
+    /// Where the CORS rules of buckets come from.
+    cors: Option<placement::Client>,
     tls: Option<Acceptor>,
     trusted_proxies: Vec<access::Network>,
     figures: Figures,
@@ -125,6 +128,7 @@ impl Edge {
             limits,
             reports,
             health: None,
+            cors: None,
             tls: None,
             trusted_proxies: Vec::new(),
             figures,
@@ -135,6 +139,11 @@ impl Edge {
     /// Also answer health checks.
     pub fn with_health(self, health: Arc<Health>) -> Edge {
         Edge { health: Some(health), ..self }
+    }
+
+    /// Also answer preflights, and follow the CORS rules of buckets.
+    pub fn with_cors(self, placement: placement::Client) -> Edge {
+        Edge { cors: Some(placement), ..self }
     }
 
     /// With an acceptor, serve HTTPS only.
@@ -266,8 +275,13 @@ impl Edge {
 
         let source = proxies::source(&self.trusted_proxies, peer.ip(), self.tls.is_some(), &head.headers);
         let is_empty = incoming.is_end_stream();
-        let (mut response, operation, read_whole) = match self.admit(&mut head, incoming, &watch).await {
-            Err(refusal) => (refusal.into_response(), None, is_empty),
+        let cross_origin = self.cors.as_ref().and_then(|placement| CrossOrigin::of(&head, &self.gate.hosts, placement));
+        let admitted = match &cross_origin {
+            Some(cross_origin) if cross_origin.is_preflight() => Err(cross_origin.preflight().await),
+            _ => self.admit(&mut head, incoming, &watch).await.map_err(Refusal::into_response),
+        };
+        let (mut response, operation, read_whole) = match admitted {
+            Err(answered) => (answered, None, is_empty),
             Ok((admitted, body, success)) => {
                 let facts = self.facts(&request_id, peer, tls_version, source, admitted, seat, watch.clone());
                 let operation = facts.operation;
@@ -284,6 +298,9 @@ impl Edge {
                 (response, Some(operation), watch.is_read_whole())
             }
         };
+        if let Some(cross_origin) = cross_origin {
+            cross_origin.complete(&mut response).await;
+        }
 
         let mut about = vec![("Resource", resource.as_str()), ("RequestId", request_id.as_str()), ("HostId", self.host_id.as_str())];
         if is_signature_refused(&response) {

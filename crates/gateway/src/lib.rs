@@ -5,6 +5,7 @@ mod body;
 mod buckets;
 mod chunks;
 mod conditions;
+mod cors;
 mod details;
 mod digest;
 mod dispatch;
@@ -132,6 +133,7 @@ impl Gateway {
     pub async fn start(settings: Settings, cluster: Cluster) -> std::io::Result<Gateway> {
         let gate = Gateway::gate(&settings, &cluster)?;
         let health = Arc::new(Health::new(cluster.metadata.clone(), &cluster.partitions));
+        let placement = cluster.placement.clone();
         let operations = Operations::new(settings.clone(), cluster);
         let (admission, reads) = (operations.admission().clone(), operations.reads().clone());
         let listener = runtime::net::TcpListener::bind(settings.listen).await;
@@ -140,7 +142,7 @@ impl Gateway {
         let address = listener.local_addr()?;
         let limits = http::Limits { connections: connections(settings.connections_max), ..http::Limits::default() };
         let edge = http::Edge::new(gate, operations, limits).with_health(health.clone()).with_tls(settings.tls);
-        let edge = Arc::new(edge.with_trusted_proxies(settings.trusted_proxies));
+        let edge = Arc::new(edge.with_cors(placement).with_trusted_proxies(settings.trusted_proxies));
         let memory = BodyMemory { admission, room: edge.room().clone() };
         let figures = edge.figures().clone();
         Ok(Gateway { _task: runtime::task::spawn(edge.serve(listener)), address, memory, reads, health, figures })

@@ -74,6 +74,7 @@ named! {
     DeleteBucketPolicy,
     GetBucketPolicyStatus,
     GetBucketCors,
+    PutBucketCors,
     DeleteBucketCors,
     GetBucketWebsite,
     DeleteBucketWebsite,
@@ -179,7 +180,7 @@ const fn subresource(operation: Operation, method: &'static str, selectors: &'st
 }
 
 /// Every operation that is served.
-pub static TABLE: [Row; 81] = [
+pub static TABLE: [Row; 82] = [
     Row {
         parameters: &[("prefix", Rule::Any), ("max-buckets", Rule::Any), ("continuation-token", Rule::Any), ("bucket-region", Rule::Any)],
         ..row(Operation::ListBuckets, "GET", Level::Service)
@@ -328,6 +329,7 @@ pub static TABLE: [Row; 81] = [
     subresource(Operation::DeleteBucketPolicy, "DELETE", &["policy"]),
     subresource(Operation::GetBucketPolicyStatus, "GET", &["policyStatus"]),
     subresource(Operation::GetBucketCors, "GET", &["cors"]),
+    Row { content: Content::Xml, headers: DIGESTS, ..subresource(Operation::PutBucketCors, "PUT", &["cors"]) },
     subresource(Operation::DeleteBucketCors, "DELETE", &["cors"]),
     subresource(Operation::GetBucketWebsite, "GET", &["website"]),
     subresource(Operation::DeleteBucketWebsite, "DELETE", &["website"]),

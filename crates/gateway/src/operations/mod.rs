@@ -6,6 +6,7 @@ mod attributes;
 mod bucket;
 mod bucket_tagging;
 mod copy;
+mod cors;
 mod expiration;
 mod lifecycle;
 mod list;
@@ -467,6 +468,7 @@ operations! {
     delete_bucket_policy(DeleteBucketPolicyInput) -> DeleteBucketPolicyOutput;
     get_bucket_policy_status(GetBucketPolicyStatusInput) -> GetBucketPolicyStatusOutput;
     get_bucket_cors(GetBucketCorsInput) -> GetBucketCorsOutput;
+    put_bucket_cors(PutBucketCorsInput) -> PutBucketCorsOutput;
     delete_bucket_cors(DeleteBucketCorsInput) -> DeleteBucketCorsOutput;
     get_bucket_website(GetBucketWebsiteInput) -> GetBucketWebsiteOutput;
     delete_bucket_website(DeleteBucketWebsiteInput) -> DeleteBucketWebsiteOutput;

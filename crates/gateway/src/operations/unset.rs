@@ -25,10 +25,6 @@ macro_rules! answers {
 }
 
 answers! {
-    get_bucket_cors(input: GetBucketCorsInput) -> GetBucketCorsOutput =
-        Err(not_set(&input.bucket, "NoSuchCORSConfiguration", "The CORS configuration does not exist"));
-    delete_bucket_cors(_: DeleteBucketCorsInput) -> DeleteBucketCorsOutput = Ok(Default::default());
-
     get_bucket_website(input: GetBucketWebsiteInput) -> GetBucketWebsiteOutput =
         Err(not_set(&input.bucket, "NoSuchWebsiteConfiguration", "The specified bucket does not have a website configuration"));
     delete_bucket_website(_: DeleteBucketWebsiteInput) -> DeleteBucketWebsiteOutput = Ok(Default::default());

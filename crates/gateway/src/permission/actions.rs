@@ -90,7 +90,7 @@ fn of_operation(operation: Operation, names_version: bool) -> Vec<Action> {
         GetBucketOwnershipControls => A::GetBucketOwnershipControls,
         PutBucketOwnershipControls | DeleteBucketOwnershipControls => A::PutBucketOwnershipControls,
         GetBucketCors => A::GetBucketCORS,
-        DeleteBucketCors => A::PutBucketCORS,
+        PutBucketCors | DeleteBucketCors => A::PutBucketCORS,
         GetBucketEncryption => A::GetEncryptionConfiguration,
         DeleteBucketEncryption => A::PutEncryptionConfiguration,
         GetObjectLockConfiguration => A::GetBucketObjectLockConfiguration,

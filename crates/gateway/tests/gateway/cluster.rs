@@ -112,7 +112,7 @@ impl Cluster {
                     total_bytes: 1 << 40,
                 })
                 .collect(),
-            clock_ms: 0,
+            clock_ms: runtime::time::wall_ms(),
             to_be_replaced: Vec::new(),
             refounded: Vec::new(),
         });

@@ -5,6 +5,7 @@
 mod abandoned;
 mod attributes;
 mod cluster;
+mod cors;
 mod edge;
 mod expiration;
 mod fidelity;

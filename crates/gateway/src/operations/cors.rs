@@ -1,0 +1,38 @@
+//! PutBucketCors, GetBucketCors, DeleteBucketCors. The rules are a part of the bucket's access row in the root group.
+
+use super::{Operations, soon};
+use crate::cors::rules::{self, Rule};
+use crate::details;
+use placement::AccessPart;
+use s3s::dto::*;
+use s3s::{S3Request, S3Response, S3Result, s3_error};
+
+impl Operations {
+    pub(super) async fn put_bucket_cors(&self, req: S3Request<PutBucketCorsInput>) -> S3Result<S3Response<PutBucketCorsOutput>> {
+        self.set_cors(&req.input.bucket, Some(rules::encode(&req.input.cors_configuration.cors_rules)?)).await?;
+        Ok(S3Response::new(PutBucketCorsOutput::default()))
+    }
+
+    pub(super) async fn delete_bucket_cors(&self, req: S3Request<DeleteBucketCorsInput>) -> S3Result<S3Response<DeleteBucketCorsOutput>> {
+        self.set_cors(&req.input.bucket, None).await?;
+        Ok(S3Response::new(DeleteBucketCorsOutput::default()))
+    }
+
+    pub(super) async fn get_bucket_cors(&self, req: S3Request<GetBucketCorsInput>) -> S3Result<S3Response<GetBucketCorsOutput>> {
+        let view = self.present_access(&req.input.bucket, soon()).await?;
+        let Some(stored) = &view.access.cors else {
+            let error = s3_error!(NoSuchCORSConfiguration, "The CORS configuration does not exist");
+            return Err(details::with(error, &[("BucketName", &req.input.bucket)]));
+        };
+        Ok(S3Response::new(GetBucketCorsOutput { cors_rules: Some(rules::decode(stored)?.iter().map(Rule::to_document).collect()) }))
+    }
+
+    async fn set_cors(&self, name: &str, stored: Option<Vec<u8>>) -> S3Result<()> {
+        let view = self.present_access(name, soon()).await?;
+        // So deleting what was never set also succeeds beside nodes of an older release.
+        if view.access.cors == stored {
+            return Ok(());
+        }
+        self.set_access(&view, AccessPart::Cors(stored)).await
+    }
+}
