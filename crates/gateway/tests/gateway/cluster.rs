@@ -136,7 +136,7 @@ impl Cluster {
             presigned_v2: true,
             bytes_max: 64 << 20,
             connections_max: gateway::http::CONNECTIONS_MAX,
-            domains: Vec::new(),
+            domains: vec!["s3.test".to_owned()],
             trusted_proxies: Vec::new(),
             inline_bytes_max: INLINE_BYTES,
             blob_bytes: BLOB_BYTES,

@@ -277,7 +277,7 @@ fn newer() -> Machine {
     let revision = machine.put("k", record_of("etag")).unwrap().revision;
     let key = keys::object(BUCKET, "k", revision);
     let mut value = machine.rows.rows().get(&key).unwrap().to_vec();
-    value[0] += 1;
+    value[0] = 3;
     machine.rows.rows_mut().put(&key, &value);
     machine
 }
@@ -292,7 +292,7 @@ fn a_row_of_an_unknown_format_is_not_served() {
 }
 
 #[test]
-#[should_panic(expected = "cannot be read on this replica: format version 2")]
+#[should_panic(expected = "cannot be read on this replica: format version 3")]
 fn a_command_that_meets_a_row_of_an_unknown_format_stops_the_replica() {
     let _ = newer().delete("k");
 }
