@@ -4,6 +4,7 @@ pub mod calm;
 pub mod check;
 pub mod history;
 pub mod plan;
+pub mod protection;
 pub mod report;
 pub mod s3;
 pub mod scenario;

@@ -41,6 +41,8 @@ mod processes;
 #[cfg(madsim)]
 mod progress;
 #[cfg(madsim)]
+mod protection;
+#[cfg(madsim)]
 mod report;
 #[cfg(madsim)]
 mod reproduce;

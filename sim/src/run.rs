@@ -7,7 +7,7 @@ use crate::nemesis::{self, FaultLog};
 use crate::plan::{DriveAddress, Plan};
 use crate::timeline::Watch;
 use crate::violation::Violation;
-use crate::{calm, identities};
+use crate::{calm, identities, protection};
 use jepsen_like::history::{History, Recorder};
 use jepsen_like::s3::Client;
 use jepsen_like::workload::{self, Work};
@@ -83,6 +83,16 @@ pub async fn run(plan: Plan, watch: Watch) -> Report {
         report.violations.extend(begun.err().map(|error| Violation::new("serves-at-start", text(error))));
     }
 
+    let mut protected = None;
+    if let Some(kind) = scenario.knobs.protection {
+        let (cluster, judge, clients, deadline) = (cluster.clone(), judge.clone(), clients.clone(), time::now() + START_MAX);
+        let beginning = async move { protection::begin(kind, cluster.operator(), judge, &clients, plan.seed, deadline).await };
+        match clients_machine.spawn(beginning).await {
+            Ok(workload) => protected = Some(workload),
+            Err(error) => report.violations.push(Violation::new("serves-at-start", format!("{kind:?} cannot be set up: {error}"))),
+        }
+    }
+
     let recorder = Arc::new(Recorder::new());
     let _watching = watch.start(cluster.clone(), plan.shape);
     let told = judge.clone();
@@ -98,6 +108,13 @@ pub async fn run(plan: Plan, watch: Watch) -> Report {
         clients_machine.spawn(async move {
             lifecycles.work(&clients, until).await;
             lifecycles
+        })
+    });
+    let protecting = protected.map(|mut workload| {
+        let until = time::now() + scenario.until();
+        clients_machine.spawn(async move {
+            workload.work(until).await;
+            workload
         })
     });
     let book = plan.knobs.identities.then(Arc::<identities::Book>::default);
@@ -120,6 +137,11 @@ pub async fn run(plan: Plan, watch: Watch) -> Report {
         let (clients, mut lifecycles) = (clients.clone(), expiring.await);
         said.extend(lifecycles.tally());
         report.violations.extend(clients_machine.spawn(async move { lifecycles.end(&clients).await }).await);
+    }
+    if let Some(protecting) = protecting {
+        let findings = clients_machine.spawn(protecting.await.end()).await;
+        report.violations.extend(findings.violations.into_iter().chain(protection::find_plain_text(&cluster)));
+        said.extend(findings.tally);
     }
     if let (Some((working, watching)), Some(book)) = (operating, book) {
         working.await;

@@ -247,6 +247,11 @@ pub fn amz_date(at_ms: u64) -> String {
     format!("{:04}{:02}{:02}T{:02}{:02}{:02}Z", at.year(), u8::from(at.month()), at.day(), at.hour(), at.minute(), at.second())
 }
 
+/// `2013-05-24T00:00:00Z`, as documents and the headers of locks have it.
+pub fn iso_date(at_ms: u64) -> String {
+    civil(at_ms).format(&time::format_description::well_known::Rfc3339).expect("a date of four-digit years formats")
+}
+
 /// `Tue, 27 Mar 2007 19:36:42 +0000`, as SigV2 signs it.
 pub fn rfc2822_date(at_ms: u64) -> String {
     civil(at_ms).format(&time::format_description::well_known::Rfc2822).expect("a date of four-digit years formats")

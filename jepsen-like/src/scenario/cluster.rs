@@ -83,6 +83,17 @@ pub struct Knobs {
     pub identities: bool,
     /// Nodes are killed, and lose power, again and again while they found the cluster.
     pub founding_cut: bool,
+    /// A workload with a model of its own runs beside the others.
+    pub protection: Option<Protection>,
+}
+
+/// The workloads of [`crate::protection`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Protection {
+    Permission,
+    Lock,
+    Encryption,
 }
 
 #[derive(Deserialize)]
@@ -153,12 +164,18 @@ pub(super) struct KnobsTable {
     identities: bool,
     #[serde(default)]
     founding_cut: bool,
+    protection: Option<Protection>,
 }
 
 impl KnobsTable {
     /// A knob that is set, and that starts work which only the simulator has.
     pub fn simulated_only(&self) -> Option<&'static str> {
-        let knobs = [("day", self.day.is_some()), ("identities", self.identities), ("founding_cut", self.founding_cut)];
+        let knobs = [
+            ("day", self.day.is_some()),
+            ("identities", self.identities),
+            ("founding_cut", self.founding_cut),
+            ("protection", self.protection.is_some()),
+        ];
         knobs.into_iter().find_map(|(name, is_set)| is_set.then_some(name))
     }
 
@@ -202,6 +219,7 @@ impl From<KnobsTable> for Knobs {
             day: table.day.map(|day| day.into_inner().0),
             identities: table.identities,
             founding_cut: table.founding_cut,
+            protection: table.protection,
         }
     }
 }

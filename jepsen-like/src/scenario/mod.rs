@@ -13,7 +13,7 @@ mod target;
 mod text;
 mod work;
 
-pub use cluster::{Cluster, Knobs, RunsOn, Sweep};
+pub use cluster::{Cluster, Knobs, Protection, RunsOn, Sweep};
 pub use expect::{Acknowledged, Expect, Redundancy};
 pub use fault::{Budget, Fault, Side, Strikes};
 pub use nemesis::{Nemesis, When};

@@ -458,6 +458,11 @@ impl Judge {
         running.filter_map(|index| self.cluster.node(index)).flat_map(|node| node.host().status()).collect()
     }
 
+    /// Cluster time by the root group's log, in milliseconds.
+    pub fn cluster_time_ms(&self) -> u64 {
+        self.advanced().time.seen_ms()
+    }
+
     /// Code tells of a step, at this very moment.
     pub fn told(&self, kind: &str, numbers: &[u64]) {
         let now = side::elapsed_ns();

@@ -1,0 +1,46 @@
+//! Runs the workloads for permissions, locks and encryption, and adds what only a simulation can see.
+
+use crate::cluster::Cluster;
+use crate::judge::Judge;
+use crate::violation::Violation;
+use jepsen_like::protection::{Callers, PLAIN_MARK, Trial, Workload};
+use jepsen_like::s3::{Client, Credentials};
+use jepsen_like::scenario::Protection;
+use node::operator::{IssuedKeys, Operator};
+use placement::Holder;
+use runtime::disk::Open;
+use runtime::time::Instant;
+use std::error::Error;
+use std::sync::Arc;
+
+/// Make the identities and buckets of a workload, before any fault.
+pub async fn begin(
+    kind: Protection,
+    operator: Operator,
+    judge: Arc<Judge>,
+    clients: &[Client],
+    seed: u64,
+    deadline: Instant,
+) -> Result<Workload, Box<dyn Error + Send + Sync>> {
+    let keys = |issued: IssuedKeys| Credentials::new(&*issued.identity.access_key, &*issued.secret_key);
+    operator.placement().require_level(deadline).await?;
+    let account = operator.placement().create_account("neighbours", None, deadline).await?.id;
+    let member = keys(operator.create_identity("member", deadline).await?);
+    let user = |_: &str| Holder::User { account, name: "neighbour".to_owned(), policies: None };
+    let neighbour = keys(operator.issue_key("neighbour", user, deadline).await?);
+    let callers = Callers { member, neighbour, neighbour_account: account.to_string() };
+    Ok(Workload::begin(kind, Trial::new(clients, callers, seed, move || judge.cluster_time_ms())).await?)
+}
+
+/// The first slot file that holds plain text of the encryption workload.
+pub fn find_plain_text(cluster: &Cluster) -> Option<Violation> {
+    cluster.machines.iter().flat_map(|machine| machine.drives()).find_map(|drive| {
+        let disk = drive.inspect();
+        drive.files().into_iter().filter(|file| file.name.ends_with(".slot")).find_map(|file| {
+            let mut bytes = vec![0; file.bytes as usize];
+            disk.open(&file.name, Open::Existing).and_then(|opened| opened.read_at(0, &mut bytes)).ok()?;
+            let text = || format!("{} of {} holds plain text of an encrypted object", file.name, disk.label());
+            bytes.windows(PLAIN_MARK.len()).any(|window| window == PLAIN_MARK).then(|| Violation::new("no-plain-text", text()))
+        })
+    })
+}
