@@ -105,12 +105,13 @@ impl Identities {
         if access_key == self.own.access_key() {
             return Ok(self.own_caller.clone());
         }
-        let placement = self.placement().ok_or_else(crate::error::access_denied)?;
+        let denied = || s3_error!(AccessDenied, "Access Denied");
+        let placement = self.placement().ok_or_else(denied)?;
         let found = placement.caller(access_key, now() + WAIT).await.map_err(|error| {
             tracing::debug!(%error, "the holders of access keys are not known");
             s3_error!(ServiceUnavailable, "The rights of the access key cannot be looked up at this moment. Please try again.")
         })?;
-        found.ok_or_else(crate::error::access_denied)
+        found.ok_or_else(denied)
     }
 
     /// The enabled identity that the request claims. An error becomes the response.
