@@ -61,7 +61,11 @@ fn is_number(word: &str) -> bool {
 
 /// Checks have no registry: a check's name is a string literal in the code that reports it.
 fn is_check(tree: &Tree, name: &str) -> bool {
-    sources_contain(tree, &["sim/src/", "jepsen-like/src/check/", "jepsen-like/src/calm/"], &format!("\"{name}\""))
+    sources_contain(
+        tree,
+        &["sim/src/", "jepsen-like/src/check/", "jepsen-like/src/calm/", "jepsen-like/src/protection/"],
+        &format!("\"{name}\""),
+    )
 }
 
 fn is_planted(tree: &Tree, name: &str) -> bool {
