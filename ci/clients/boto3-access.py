@@ -1,4 +1,4 @@
-"""boto3 on who may do what: accounts, policies, ACLs, sessions, encryption, locks, forms, and the events that tell of it."""
+"""boto3 on who may do what: accounts, policies, ACLs, encryption, locks, forms, and the events that tell of it."""
 
 import json
 import os
@@ -21,9 +21,9 @@ from report import CERTIFICATE, ENDPOINT, LARGE, MIDDLE, bytes_of, compare, must
 ACCOUNT = "000000000001"
 
 
-def client(service="s3", signature=None, **keys):
+def client(signature=None, **keys):
     config = Config(signature_version=signature, retries={"total_max_attempts": 1}, s3={"addressing_style": "path"}, read_timeout=600)
-    return boto3.client(service, endpoint_url=ENDPOINT, config=config, **keys)
+    return boto3.client("s3", endpoint_url=ENDPOINT, config=config, **keys)
 
 
 s3, anonymous = client(), client(signature=UNSIGNED)
@@ -118,34 +118,6 @@ def acls():
     refused(s3.put_object, **at, ACL="public-read")
 
 
-def session(reply, signature=None):
-    keys = reply["Credentials"]
-    names = {"aws_access_key_id": "AccessKeyId", "aws_secret_access_key": "SecretAccessKey", "aws_session_token": "SessionToken"}
-    return client(signature=signature, **{name: keys[field] for name, field in names.items()})
-
-
-def sessions():
-    at, reply = bucket("visited"), client("sts", **identity()).get_session_token()
-    reads(session(reply), **at)
-    for signature in ("s3", "s3v4"):
-        post(session(reply, signature), "visited", 204)
-        link = urllib3.PoolManager().request("GET", session(reply, signature).generate_presigned_url("get_object", at))
-        must(link.data == b"hello", link.data)
-    reply["Credentials"]["SessionToken"] = None
-    refused(session(reply).get_object, "InvalidAccessKeyId", **at)
-    post(session(reply), "visited", 403)
-
-
-def roles():
-    at = bucket("audited")
-    with open("trust.json", "w") as file:
-        file.write(policy({"Effect": "Allow", "Principal": {"AWS": ACCOUNT}, "Action": "sts:AssumeRole"}))
-    keepstone("role", "put", "auditor", "--trust", "trust.json", "--policy", "read-only")
-    auditor = session(client("sts", **identity()).assume_role(RoleArn=f"arn:aws:iam::{ACCOUNT}:role/auditor", RoleSessionName="test"))
-    reads(auditor, **at)
-    refused(auditor.put_object, **at)
-
-
 def encryption(name, writing, reading):
     at = bucket(name)
     s3.upload_file(LARGE, **at, ExtraArgs=dict(writing))
@@ -228,8 +200,6 @@ step("accounts", accounts)
 step("policy of an identity", read_only)
 step("policy of a bucket", bucket_policy)
 step("acl", acls)
-step("session", sessions)
-step("session of a role", roles)
 step("encryption SSE-S3", store_key)
 step("encryption SSE-KMS", named_key)
 step("encryption SSE-C", customer_key)

@@ -13,7 +13,7 @@ use std::path::PathBuf;
 
 #[derive(Subcommand)]
 pub enum PolicyCommand {
-    /// Create or replace a policy for users and roles. Bucket policies are set through S3
+    /// Create or replace a policy for users. Bucket policies are set through S3
     Put {
         #[command(flatten)]
         store: StoreFlags,
