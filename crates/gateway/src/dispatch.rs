@@ -8,7 +8,7 @@
 //! extensions, without its signature but with a [`VerifiedMark`].
 //!
 //! Always holds: an operation is called only if s3s verified the signature, if there is one, and resolved the same operation and path as
-//! the gate. The request has then passed the [`Screen`] exactly once, before its body was read.
+//! the gate. The request has then passed the [`Screen`] before its body was read, and a signed one again after its document.
 //!
 //! s3s logs `Authorization` at debug level, so the node's log filter must contain `s3s=off`.
 
@@ -260,15 +260,15 @@ impl S3Route for RewriteRoute {
     }
 
     async fn call(&self, request: S3Request<Body>) -> S3Result<S3Response<Body>> {
-        let second = change(request).await?;
+        let second = change(&self.0, request).await?;
         let mut response = S3Response::new(Body::empty());
         response.extensions.insert(SecondPass(Arc::new(Mutex::new(Some(second)))));
         Ok(response)
     }
 }
 
-async fn change(request: S3Request<Body>) -> S3Result<HttpRequest> {
-    let S3Request { input: mut body, method, uri, mut headers, mut extensions, trailing_headers, .. } = request;
+async fn change(screen: &Screen, request: S3Request<Body>) -> S3Result<HttpRequest> {
+    let S3Request { input: mut body, method, uri, mut headers, mut extensions, trailing_headers, credentials, .. } = request;
     let facts = facts(&extensions).clone();
     if facts.restated.drops_body {
         read_document(&mut body, &facts).await?;
@@ -283,6 +283,9 @@ async fn change(request: S3Request<Body>) -> S3Result<HttpRequest> {
             if facts.operation == Operation::PutBucketPolicy { document } else { document::restate(&document, facts.operation)? };
         headers.insert(header::CONTENT_LENGTH, HeaderValue::from(document.len()));
         body = Body::from(document);
+    }
+    if let Some(credentials) = credentials.filter(|_| facts.content == Content::Xml || facts.restated.drops_body) {
+        screen.pass_again(&credentials, &uri, headers.clone(), &mut extensions).await?;
     }
     facts.restated.restate(&mut headers);
     headers.remove(header::AUTHORIZATION);

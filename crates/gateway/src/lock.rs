@@ -63,7 +63,7 @@ pub(crate) fn configuration(lock: BucketLock) -> dto::ObjectLockConfiguration {
 
 /// The lock that the headers of a write ask for, at `now_ms` of this node's clock. Fails with `InvalidArgument`.
 pub(crate) fn of_headers(headers: &HeaderMap, now_ms: u64) -> S3Result<Lock> {
-    let text = |name: &str| headers.get(name).map(|value| String::from_utf8_lossy(value.as_bytes()));
+    let text = |name: &str| headers.get(name).filter(|value| !value.is_empty()).map(|value| String::from_utf8_lossy(value.as_bytes()));
     let missing = |name| invalid_argument(name, "", format!("{UNTIL} and {MODE} must both be supplied"));
     let retention = match (text(MODE), text(UNTIL)) {
         (None, None) => None,

@@ -9,7 +9,9 @@ use http::{Extensions, HeaderMap, Uri};
 use placement::BucketView;
 use runtime::sync::Semaphore;
 use runtime::time;
+use s3s::auth::{Credentials, S3Auth};
 use s3s::{S3Result, s3_error};
+use subtle::ConstantTimeEq;
 
 use super::permit::Permit;
 use super::values::Head;
@@ -83,6 +85,15 @@ impl Screen {
         }
         extensions.insert(Arc::new(permit));
         Ok(())
+    }
+
+    /// Replace the permit once the document was read. A client can draw that out for hours, and its key or rights may end meanwhile.
+    pub async fn pass_again(&self, signer: &Credentials, uri: &Uri, headers: HeaderMap, extensions: &mut Extensions) -> S3Result<()> {
+        let present = self.identities.get_secret_key(&signer.access_key).await?;
+        if !bool::from(present.ct_eq(&signer.secret_key)) {
+            return Err(error::access_denied());
+        }
+        self.pass(Some(&signer.access_key), uri, headers, extensions).await
     }
 
     async fn fetch(&self, placement: &placement::Client, name: &str, is_anonymous: bool) -> S3Result<BucketView> {

@@ -211,7 +211,7 @@ impl Values for RequestValues<'_> {
 
 /// `bucket/key`, decoded as the copy decodes it: no other spelling of a source escapes a Deny.
 fn plain_source(header: &str) -> String {
-    let spaced = header.replace('+', " ");
+    let spaced = header.rsplit_once("?versionId=").map_or(header, |(path, _)| path).replace('+', " ");
     let decoded = percent_encoding::percent_decode_str(&spaced).decode_utf8_lossy();
     decoded.strip_prefix('/').unwrap_or(&decoded).to_owned()
 }

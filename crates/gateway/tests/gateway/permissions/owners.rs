@@ -63,6 +63,7 @@ fn accounts_are_kept_apart() {
         owners_are_shown_and_can_be_expected(&site).await;
         a_write_does_not_follow_its_buckets_name_to_another_account(&site).await;
         a_repeated_call_is_one_callers_alone(&site).await;
+        a_slow_request_does_not_outlive_its_rights(&site).await;
         one_of_two_accounts_gets_a_name(&site).await;
     });
 }
@@ -97,6 +98,35 @@ async fn a_write_does_not_follow_its_buckets_name_to_another_account(Site { ann,
     stream.read_exact(&mut answer).await.unwrap();
     assert!(answer.starts_with(b"HTTP/1.1 403"), "{}", String::from_utf8_lossy(&answer));
     bob.gets(ask("GET /moved/late"), 404, ">NoSuchKey<").await;
+}
+
+async fn a_slow_request_does_not_outlive_its_rights(site @ Site { ann, placement, .. }: &Site) {
+    site.bucket("slow", "BucketOwnerEnforced").await;
+    let body = document(&[allow("*", "*", "slow/*")]);
+    for (name, line) in [("detached", "PUT /slow?policy"), ("rotated", "PUT /slow?policy"), ("disabled", "GET /slow/key")] {
+        let (user, request) = (site.user(name, &[allow("", "*", "*")]).await, ask(line).auth(Auth::Query { expires_s: 600 }));
+        let (address, url) = (user.client.endpoint(), user.client.presigned_url(&request));
+        let (method, target, length) = (&request.method, &url[url.find("/slow").unwrap()..], body.len());
+        let mut stream = TcpStream::connect(address).await.unwrap();
+        let head = format!("{method} {target} HTTP/1.1\r\nhost: {address}\r\ncontent-length: {length}\r\nexpect: 100-continue\r\n\r\n");
+        stream.write_all(head.as_bytes()).await.unwrap();
+        let mut answer = [0; 25];
+        stream.read_exact(&mut answer).await.unwrap();
+        assert_eq!(&answer, b"HTTP/1.1 100 Continue\r\n\r\n", "{name}");
+        let (access_key, deadline) = (format!("{name:0>20}"), later());
+        match name {
+            "detached" => placement.set_attached(user.account, name, name, false, deadline).await.unwrap(),
+            "rotated" => drop(placement.rotate_identity(&access_key, [1; _], deadline).await.unwrap()),
+            _ => drop(placement.set_identity_enabled(&access_key, false, deadline).await.unwrap()),
+        }
+        while user.send(&ask("GET /slow/key")).await.0 != 403 {
+            assert!(now() < deadline);
+        }
+        stream.write_all(body.as_bytes()).await.unwrap();
+        stream.read_exact(&mut answer).await.unwrap();
+        assert!(answer.starts_with(b"HTTP/1.1 403"), "{name}: {}", String::from_utf8_lossy(&answer));
+    }
+    ann.gets(ask("GET /slow?policy"), 404, ">NoSuchBucketPolicy<").await;
 }
 
 async fn a_repeated_call_is_one_callers_alone(site @ Site { ann, bob, .. }: &Site) {

@@ -92,6 +92,10 @@ async fn conditions_see_the_request(site @ Site { bob, .. }: &Site) {
         site.set_policy("seen", &[allow("*", "GetObject", "seen/*"), statement("Allow", "*", "PutObject", "seen/*", condition)]).await;
         assert_eq!(bob.send(&request).await.0, status, "{condition}");
     }
+    let denial = statement("Deny", "*", "PutObject", "seen/*", r#""StringEquals":{"s3:x-amz-copy-source":"seen/key"}"#);
+    site.set_policy("seen", &[allow("*", "*", "seen/*"), denial]).await;
+    bob.may(ask("PUT /seen/other").header("x-amz-copy-source", "seen/copy?versionId=null")).await;
+    bob.may_not(ask("PUT /seen/other").header("x-amz-copy-source", "seen/key?versionId=null")).await;
 }
 
 async fn conditions_see_tags(site @ Site { ann, bob, .. }: &Site) {
@@ -142,6 +146,9 @@ async fn locks_need_rights_of_their_own(site @ Site { ann, .. }: &Site) {
     user.may_not(create()).await;
     ann.may(create()).await;
     user.may_not(ask("PUT /locks/key").header("x-amz-object-lock-legal-hold", "ON")).await;
+    for name in ["mode", "retain-until-date", "legal-hold"] {
+        user.may(ask("PUT /locks/empty").header(&format!("x-amz-object-lock-{name}"), "")).await;
+    }
     let put = user.may(ask("PUT /locks/key")).await;
     for (mode, status) in [("COMPLIANCE", 403), ("GOVERNANCE", 200)] {
         let document = format!("<Retention><Mode>{mode}</Mode><RetainUntilDate>2099-01-01T00:00:00Z</RetainUntilDate></Retention>");
