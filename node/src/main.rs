@@ -11,6 +11,7 @@ mod new_drive;
 mod policies;
 mod secret_watch;
 mod store_flags;
+mod targets;
 mod tls_flags;
 mod up;
 
@@ -67,6 +68,11 @@ enum Command {
     Account {
         #[command(subcommand)]
         command: accounts::AccountCommand,
+    },
+    /// Add, list and remove the webhooks that buckets send events to
+    Target {
+        #[command(subcommand)]
+        command: targets::TargetCommand,
     },
     /// Store, attach and test the policies of users
     Policy {
@@ -195,6 +201,7 @@ fn main() -> ExitCode {
                 replace_drive(&config, DriveId(drive), Duration::from_secs(wait)).await
             }
             Command::Account { command } => accounts::run(command).await,
+            Command::Target { command } => targets::run(command).await,
             Command::Policy { command } => policies::run(command).await,
             Command::Drive { command } => Ok(new_drive::run(command).await?),
             Command::Identity { command } => identities::run(command).await,

@@ -7,7 +7,7 @@ use crate::overview::ClusterView;
 use crate::replacement::{self, DriveReplacer};
 use crate::report::Reporter;
 use crate::secrets::Secrets;
-use crate::serving::{HeldBytes, Readiness, S3Endpoint, WRITER_TRY, serve_s3};
+use crate::serving::{HeldBytes, Local, Readiness, S3Endpoint, WRITER_TRY, serve_s3};
 use crate::settings::{Bootstrap, ListenPolicy, Settings};
 use crate::{founding_note, level_note, operator, raft_groups};
 use placement::Heartbeat;
@@ -24,6 +24,8 @@ use std::time::Duration;
 
 /// How often each drive compares its open superblock with what its path shows.
 const VERIFY_INTERVAL: Duration = Duration::from_secs(1);
+/// How long a stop waits for access logs to reach a drive.
+const SPOOL_WAIT: Duration = Duration::from_secs(5);
 /// Attempts to replace all drives of a new machine.
 const RENEWALS: usize = 60;
 
@@ -194,6 +196,8 @@ impl Node {
         let source = metrics::Source::new(reporter.clone(), view, ready.clone(), &host, &storage);
         let (metrics, telling) = metrics::start(settings.metrics, source).await;
         tasks.push(telling);
+        let local =
+            Local { pace: storage.pace().clone(), drive_table: drive_table.clone(), led: Box::new(led(&host, &founded.partitions)) };
         let replacer = DriveReplacer {
             node: settings.node,
             founding: founded.clone(),
@@ -207,15 +211,7 @@ impl Node {
         tasks.push(task::spawn(replacer.run()));
         let secret_keys = gateway::secret_keys::SecretKeys::new(&settings.secrets.store, map.cluster);
         tasks.push(task::spawn(confirm(placement.clone(), founded, mounted)));
-        tasks.push(task::spawn(serve_s3(
-            settings.gateway,
-            placement,
-            groups,
-            clients.1.clone(),
-            secret_keys,
-            storage.pace().clone(),
-            sender,
-        )));
+        tasks.push(task::spawn(serve_s3(settings.gateway, placement, groups, clients.1.clone(), secret_keys, local, sender)));
         Ok(Node { host, storage, clients, rpc, refused, without_replicas, ready, reporter, metrics, _service: service, tasks })
     }
 
@@ -305,6 +301,12 @@ impl Node {
 
     /// Stop serving, hand leadership away, checkpoint, and end.
     pub async fn shut_down(self) {
+        let spool = self.ready.borrow().iter().flatten().find_map(|served| served.spool.upgrade());
+        if let Some(spool) = spool
+            && time::timeout(SPOOL_WAIT, spool.flush()).await.is_err()
+        {
+            tracing::warn!("the last lines of access logs are lost: their drive does not answer");
+        }
         let Node { host, tasks, storage, _service, .. } = self;
         drop(tasks);
         drop(_service);

@@ -102,6 +102,11 @@ impl Operator {
         &self.placement
     }
 
+    /// What derives keys from the store secret.
+    pub fn secret_keys(&self) -> &SecretKeys {
+        &self.secret_keys
+    }
+
     /// Whether the cluster is well.
     pub async fn overview(&self, deadline: Instant) -> Overview {
         self.view.overview(deadline).await

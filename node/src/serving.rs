@@ -2,11 +2,12 @@
 //!
 //! Always holds: S3 is served only after the root group has given this start a writer id.
 
+use crate::drives::DriveTable;
 use runtime::rpc::Rpc;
 use runtime::sync::watch;
 use runtime::time;
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 /// One try to get a writer id from the root group.
@@ -21,6 +22,16 @@ pub(crate) struct S3Endpoint {
     pub health: Arc<gateway::Health>,
     pub figures: gateway::Figures,
     pub region: String,
+    pub spool: Weak<gateway::Spool>,
+}
+
+/// What a gateway uses of its own node.
+pub(crate) struct Local {
+    pub pace: Arc<storage::Pace>,
+    /// Access logs are spooled there.
+    pub drive_table: Arc<DriveTable>,
+    /// The partitions that the node leads. It delivers their events.
+    pub led: Box<dyn Fn() -> Vec<protocol::GroupId> + Send + Sync>,
 }
 
 /// `None` until it is known whether S3 can be served.
@@ -54,7 +65,7 @@ pub(crate) async fn serve_s3(
     groups: consensus::Client,
     storage: storage::Client,
     secret_keys: gateway::secret_keys::SecretKeys,
-    pace: Arc<storage::Pace>,
+    Local { pace, drive_table, led }: Local,
     ready: watch::Sender<Option<Result<S3Endpoint, String>>>,
 ) {
     let writer = loop {
@@ -85,6 +96,7 @@ pub(crate) async fn serve_s3(
                 let kind = if changed { storage::Kind::Changed } else { storage::Kind::Asked };
                 pace.note(kind, time::now().checked_sub(took).unwrap_or_else(time::now));
             });
+            let spool = Arc::new(gateway.spool(move || drive_table.disks()));
             ready.send_replace(Some(Ok(S3Endpoint {
                 address: gateway.address(),
                 memory: gateway.memory().clone(),
@@ -92,10 +104,13 @@ pub(crate) async fn serve_s3(
                 health: gateway.health().clone(),
                 figures: gateway.figures().clone(),
                 region,
+                spool: Arc::downgrade(&spool),
             })));
             // Held for as long as this task runs: until the node is dropped.
-            std::future::pending::<()>().await;
-            drop(gateway);
+            runtime::select! {
+                () = gateway.deliver_events(led) => {}
+                () = spool.run() => {}
+            }
         }
         Err(error) => {
             ready.send_replace(Some(Err(error.to_string())));

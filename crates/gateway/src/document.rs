@@ -105,8 +105,22 @@ fn places_of_settings(operation: Operation) -> Option<&'static [(&'static str, &
         }
         Operation::PutBucketRequestPayment => &[("", &["RequestPaymentConfiguration"]), ("RequestPaymentConfiguration", &["Payer"])],
         Operation::PutBucketAccelerateConfiguration => &[("", &["AccelerateConfiguration"]), ("AccelerateConfiguration", &["Status"])],
-        Operation::PutBucketLogging => &[("", &["BucketLoggingStatus"]), ("BucketLoggingStatus", &[])],
-        Operation::PutBucketNotificationConfiguration => &[("", &["NotificationConfiguration"]), ("NotificationConfiguration", &[])],
+        Operation::PutBucketLogging => &[
+            ("", &["BucketLoggingStatus"]),
+            ("BucketLoggingStatus", &["LoggingEnabled"]),
+            ("LoggingEnabled", &["TargetBucket", "TargetPrefix", "TargetObjectKeyFormat"]),
+            ("TargetObjectKeyFormat", &["SimplePrefix", "PartitionedPrefix"]),
+            ("PartitionedPrefix", &["PartitionDateSource"]),
+        ],
+        Operation::PutBucketNotificationConfiguration => &[
+            ("", &["NotificationConfiguration"]),
+            ("NotificationConfiguration", &["QueueConfiguration", "TopicConfiguration"]),
+            ("QueueConfiguration", &["Id", "Queue", "Event", "Filter"]),
+            ("TopicConfiguration", &["Id", "Topic", "Event", "Filter"]),
+            ("Filter", &["S3Key"]),
+            ("S3Key", &["FilterRule"]),
+            ("FilterRule", &["Name", "Value"]),
+        ],
         _ => return None,
     })
 }

@@ -28,6 +28,27 @@ pub struct Figures {
     received_bytes: Counter,
     sent_bytes: Counter,
     connections: Gauge,
+    pub(crate) events: EventFigures,
+    pub(crate) logs: LogFigures,
+}
+
+/// Of event notifications. [`Figures::register`] describes each.
+#[derive(Clone, Default)]
+pub(crate) struct EventFigures {
+    pub waiting: Gauge,
+    pub dropped: Gauge,
+    pub delivered: Counter,
+    pub failed: Counter,
+    pub discarded: Counter,
+}
+
+/// Of access logs.
+#[derive(Clone, Default)]
+pub(crate) struct LogFigures {
+    pub stored: Counter,
+    pub dropped: Counter,
+    pub damaged_files: Counter,
+    pub spooled_bytes: Gauge,
 }
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug, EncodeLabelSet)]
@@ -50,6 +71,8 @@ impl Default for Figures {
             received_bytes: Counter::default(),
             sent_bytes: Counter::default(),
             connections: Gauge::default(),
+            events: EventFigures::default(),
+            logs: LogFigures::default(),
         }
     }
 }
@@ -90,5 +113,22 @@ impl Figures {
         registry.register("s3_received_bytes", "From clients, with heads", self.received_bytes.clone());
         registry.register("s3_sent_bytes", "To clients, with heads", self.sent_bytes.clone());
         registry.register("s3_connections", "Connections of clients", self.connections.clone());
+        registry.register("events_waiting", "Events that wait in the partitions that this node leads", self.events.waiting.clone());
+        registry.register(
+            "events_dropped",
+            "Events that ever found their queue full, in the partitions that this node leads",
+            self.events.dropped.clone(),
+        );
+        registry.register("events_delivered", "Events that a target accepted", self.events.delivered.clone());
+        registry.register("event_posts_failed", "Posts of events that failed and are tried again", self.events.failed.clone());
+        registry.register("events_discarded", "Events whose target was removed", self.events.discarded.clone());
+        registry.register("access_log_lines_stored", "Lines that reached their target bucket", self.logs.stored.clone());
+        registry.register(
+            "access_log_lines_dropped",
+            "Lines that found no room, or whose target bucket was deleted",
+            self.logs.dropped.clone(),
+        );
+        registry.register("access_log_damaged_files", "Spool files that could not be read to their end", self.logs.damaged_files.clone());
+        registry.register("access_log_spooled_bytes", "Lines that wait on this node's drives", self.logs.spooled_bytes.clone());
     }
 }

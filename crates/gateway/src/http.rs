@@ -35,6 +35,7 @@ use runtime::time;
 use runtime::tls::Acceptor;
 use s3s::{Body, HttpResponse, S3, StdError};
 
+use crate::access_log::visit::{Recorder, Visit};
 use crate::body::{BodyWatch, ChunkRoom, GuardedBody};
 use crate::cors::CrossOrigin;
 use crate::dispatch::Dispatch;
@@ -109,6 +110,7 @@ pub struct Edge {
     health: Option<Arc<Health>>,
     /// Where the CORS rules of buckets come from.
     cors: Option<placement::Client>,
+    recorder: Option<Arc<Recorder>>,
     tls: Option<Acceptor>,
     trusted_proxies: Vec<access::Network>,
     figures: Figures,
@@ -129,6 +131,7 @@ impl Edge {
             reports,
             health: None,
             cors: None,
+            recorder: None,
             tls: None,
             trusted_proxies: Vec::new(),
             figures,
@@ -144,6 +147,11 @@ impl Edge {
     /// Also answer preflights, and follow the CORS rules of buckets.
     pub fn with_cors(self, placement: placement::Client) -> Edge {
         Edge { cors: Some(placement), ..self }
+    }
+
+    /// Also queue lines for the buckets that are logged.
+    pub(crate) fn with_access_logs(self, recorder: Recorder) -> Edge {
+        Edge { recorder: Some(Arc::new(recorder)), ..self }
     }
 
     /// With an acceptor, serve HTTPS only.
@@ -211,10 +219,10 @@ impl Edge {
             // At once: hyper looks for the end of the connection before it polls what follows.
             let under_way = seat.begin(body.clone());
             async move {
-                let (response, read_whole) = edge.respond(request, peer, tls_version, seat, body).await;
+                let (response, read_whole, visit) = edge.respond(request, peer, tls_version, seat, body).await;
                 under_way.answering();
                 is_clean.store(read_whole, Ordering::Relaxed);
-                Ok::<_, Infallible>(response.map(|body| Answer { body, _under_way: under_way }))
+                Ok::<_, Infallible>(response.map(|body| Answer { body, visit, _under_way: under_way }))
             }
         });
         let mut builder = http1::Builder::new();
@@ -255,7 +263,7 @@ impl Edge {
         None
     }
 
-    /// The response, and whether the client has sent all of its request.
+    /// The response, whether the client has sent all of its request, and what follows it for the access log.
     async fn respond(
         &self,
         request: Request<Incoming>,
@@ -263,17 +271,18 @@ impl Edge {
         tls_version: Option<&'static str>,
         seat: Arc<Seat>,
         watch: Arc<BodyWatch>,
-    ) -> (HttpResponse, bool) {
+    ) -> (HttpResponse, bool, Option<Visit>) {
         let begun = time::now();
         let (mut head, incoming) = request.into_parts();
         if let (Some(health), Some(question)) = (&self.health, Question::of(&head, &self.gate.hosts)) {
-            return (health::response(health.answer(question).await), incoming.is_end_stream());
+            return (health::response(health.answer(question).await), incoming.is_end_stream(), None);
         }
         let request_id = format!("{:016X}", runtime::entropy::u64());
         let (method, resource) = (head.method.clone(), head.uri.path().to_owned());
         let (authorization, uri) = (head.headers.get(header::AUTHORIZATION).cloned(), head.uri.clone());
 
         let source = proxies::source(&self.trusted_proxies, peer.ip(), self.tls.is_some(), &head.headers);
+        let mut visit = self.recorder.clone().map(|recorder| Visit::begin(recorder, &head, source.address, begun));
         let is_empty = incoming.is_end_stream();
         let cross_origin = self.cors.as_ref().and_then(|placement| CrossOrigin::of(&head, &self.gate.hosts, placement));
         let admitted = match &cross_origin {
@@ -281,10 +290,18 @@ impl Edge {
             _ => self.admit(&mut head, incoming, &watch).await.map_err(Refusal::into_response),
         };
         let (mut response, operation, read_whole) = match admitted {
-            Err(answered) => (answered, None, is_empty),
+            Err(answered) => {
+                if let Some(visit) = &mut visit {
+                    visit.stopped(&head, &self.gate.hosts);
+                }
+                (answered, None, is_empty)
+            }
             Ok((admitted, body, success)) => {
                 let facts = self.facts(&request_id, peer, tls_version, source, admitted, seat, watch.clone());
                 let operation = facts.operation;
+                if let Some(visit) = &mut visit {
+                    visit.admitted(&facts);
+                }
                 head.extensions.insert(facts);
                 let mut response = self.dispatch.call(Request::from_parts(head, body)).await;
                 if let Some(success) = success {
@@ -323,7 +340,10 @@ impl Edge {
             let operation = operation.unwrap_or("a request");
             self.reports.note(Kind::Failed, format!("{operation} from {peer} was answered {status}, request id {request_id}"));
         }
-        (response, read_whole)
+        if let Some(visit) = &mut visit {
+            visit.answered(&response);
+        }
+        (response, read_whole, visit)
     }
 
     /// Pass the gate, and guard the body. A form becomes a PutObject here, and tells how its success is answered.
@@ -372,6 +392,7 @@ impl Edge {
             source: source.address,
             is_secure: source.is_secure,
             requester: Arc::default(),
+            notes: Arc::default(),
             body,
             content,
             framing,
@@ -395,6 +416,7 @@ fn is_signature_refused(response: &HttpResponse) -> bool {
 /// A response's body; its request is under way as long as it lives.
 struct Answer {
     body: Body,
+    visit: Option<Visit>,
     _under_way: ActiveRequest,
 }
 
@@ -403,7 +425,11 @@ impl http_body::Body for Answer {
     type Error = StdError;
 
     fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, StdError>>> {
-        Pin::new(&mut self.body).poll_frame(cx)
+        let polled = Pin::new(&mut self.body).poll_frame(cx);
+        if let (Some(visit), Poll::Ready(Some(Ok(frame)))) = (&mut self.visit, &polled) {
+            visit.sent_bytes += frame.data_ref().map_or(0, Bytes::len) as u64;
+        }
+        polled
     }
 
     fn is_end_stream(&self) -> bool {

@@ -1,5 +1,6 @@
 #![doc = include_str!("../README.md")]
 
+mod access_log;
 mod admission;
 mod body;
 mod buckets;
@@ -11,6 +12,7 @@ mod digest;
 mod dispatch;
 mod document;
 mod error;
+pub mod events;
 mod figures;
 mod form;
 pub mod gate;
@@ -55,6 +57,7 @@ mod window;
 mod write;
 
 pub use access::Network;
+pub use access_log::Spool;
 pub use figures::Figures;
 pub use health::Health;
 pub use operations::Operations;
@@ -112,6 +115,9 @@ pub struct Gateway {
     reads: Arc<Reads>,
     health: Arc<Health>,
     figures: Figures,
+    delivery: Arc<events::delivery::Delivery>,
+    log_lines: Arc<access_log::queue::Queue>,
+    log_writer: Operations,
 }
 
 /// The memory that requests hold for bodies.
@@ -134,7 +140,8 @@ impl Gateway {
         let gate = Gateway::gate(&settings, &cluster)?;
         let health = Arc::new(Health::new(cluster.metadata.clone(), &cluster.partitions));
         let placement = cluster.placement.clone();
-        let operations = Operations::new(settings.clone(), cluster);
+        let operations = Operations::new(settings.clone(), cluster.clone());
+        let log_writer = operations.without_permit();
         let (admission, reads) = (operations.admission().clone(), operations.reads().clone());
         let listener = runtime::net::TcpListener::bind(settings.listen).await;
         let listener =
@@ -142,10 +149,27 @@ impl Gateway {
         let address = listener.local_addr()?;
         let limits = http::Limits { connections: connections(settings.connections_max), ..http::Limits::default() };
         let edge = http::Edge::new(gate, operations, limits).with_health(health.clone()).with_tls(settings.tls);
-        let edge = Arc::new(edge.with_cors(placement).with_trusted_proxies(settings.trusted_proxies));
-        let memory = BodyMemory { admission, room: edge.room().clone() };
         let figures = edge.figures().clone();
-        Ok(Gateway { _task: runtime::task::spawn(edge.serve(listener)), address, memory, reads, health, figures })
+        let log_lines = Arc::new(access_log::queue::Queue::new(figures.logs.clone()));
+        let recorder = access_log::visit::Recorder {
+            queue: log_lines.clone(),
+            placement: placement.clone(),
+            cluster: cluster.secret_keys.cluster().0.to_be_bytes(),
+        };
+        let edge = Arc::new(edge.with_access_logs(recorder).with_cors(placement).with_trusted_proxies(settings.trusted_proxies));
+        let memory = BodyMemory { admission, room: edge.room().clone() };
+        let delivery = Arc::new(events::delivery::Delivery { cluster, region: settings.region, figures: figures.events.clone() });
+        Ok(Gateway {
+            _task: runtime::task::spawn(edge.serve(listener)),
+            address,
+            memory,
+            reads,
+            health,
+            figures,
+            delivery,
+            log_lines,
+            log_writer,
+        })
     }
 
     /// The gate for `settings`. Refuses settings under which no request could be signed.
@@ -165,6 +189,16 @@ impl Gateway {
             hosts: gate::target::Hosts::new(&settings.domains),
             presigned_v2: settings.presigned_v2,
         })
+    }
+
+    /// Post the events of the partitions that `led` names, for ever.
+    pub async fn deliver_events(&self, led: impl Fn() -> Vec<protocol::GroupId>) {
+        self.delivery.clone().run(led).await;
+    }
+
+    /// The spool for this gateway's access logs, on the drives that `disks` names. No log is written unless it is run.
+    pub fn spool(&self, disks: impl Fn() -> Vec<Arc<dyn runtime::disk::Disk>> + Send + Sync + 'static) -> Spool {
+        Spool::new(self.log_lines.clone(), self.log_writer.without_permit(), self.delivery.region.clone(), Box::new(disks))
     }
 
     /// The memory held for bodies. A clone stays current after the gateway is moved elsewhere.

@@ -5,6 +5,7 @@ use std::sync::{Arc, OnceLock};
 
 use s3s::path::S3Path;
 
+use crate::access_log::notes::Notes;
 use crate::body::BodyWatch;
 use crate::gate::framing::Framing;
 use crate::gate::operation::{Content, Operation};
@@ -37,6 +38,7 @@ pub struct RequestFacts {
     pub(crate) path: Arc<S3Path>,
     pub(crate) restated: Arc<Restatement>,
     pub(crate) seat: Arc<Seat>,
+    pub(crate) notes: Arc<Notes>,
 }
 
 /// Who signed the form that a PutObject was made of. Only a verified form has one; clients cannot send extensions.

@@ -8,6 +8,7 @@
 mod accounts;
 mod bucket_settings;
 mod edited;
+mod events;
 mod few_files;
 mod first_minutes;
 mod full;
@@ -27,5 +28,6 @@ mod three_zones;
 mod tls;
 mod versions;
 mod watched;
+mod webhook;
 mod workloads;
 mod zones;

@@ -5,6 +5,7 @@
 
 use super::setting::half_set;
 use super::{Buckets, Steps, reference, soon};
+use crate::events::configuration;
 use crate::{error, lock};
 use metadata::Protection;
 use placement::{AccessPart, Bucket, BucketAccess, BucketState, BucketView};
@@ -68,6 +69,10 @@ impl Steps {
         if protection.lock.is_some() {
             // The root group has it enabled. A new bucket's partitions, or one that was recovered, may not know yet.
             self.metadata.set_versioning(&partitions, bucket.attempt, bucket.versioning, deadline).await.map_err(error::of_metadata)?;
+        }
+        if access.notification.is_some() {
+            let rules = configuration::stored(access)?;
+            self.metadata.set_event_rules(&partitions, bucket.attempt, &rules, deadline).await.map_err(error::of_metadata)?;
         }
         self.metadata.set_protection(&partitions, bucket.attempt, protection, deadline).await.map_err(error::of_metadata)
     }

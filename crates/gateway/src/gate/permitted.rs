@@ -111,7 +111,7 @@ pub(super) const POLICY_HEADERS: &[PermittedField] =
 pub(super) const ACL_HEADERS: &[PermittedField] =
     &[ACL, DIGESTS[0], DIGESTS[1], DIGESTS[2], DIGESTS[3], DIGESTS[4], DIGESTS[5], DIGESTS[6], DIGESTS[7]];
 
-/// Only an empty notification document is accepted, so there is no destination to validate.
+/// With `true`, targets get no test event.
 const SKIP_VALIDATION: PermittedField = ("x-amz-skip-destination-validation", Rule::Values(&["true", "false"]));
 pub(super) const NOTIFICATION_HEADERS: &[PermittedField] =
     &[SKIP_VALIDATION, DIGESTS[0], DIGESTS[1], DIGESTS[2], DIGESTS[3], DIGESTS[4], DIGESTS[5], DIGESTS[6], DIGESTS[7]];

@@ -194,7 +194,12 @@ impl Operations {
             RequestedVersion::Null => "null".to_owned(),
         });
         let reader = self.under(self.permit.for_source(key, id.as_deref()));
-        let current = reader.read_record(bucket, key, named).await.map_err(|error| match error.code() {
+        let found = reader.read_record(bucket, key, named).await;
+        let view = reader.permit.held(bucket).or_else(|| self.cluster.placement.cached_bucket_view(bucket));
+        if let (Some(facts), Some(view)) = (self.permit.facts(), view) {
+            facts.notes.source(&view, key, id.as_deref(), found.as_ref().err());
+        }
+        let current = found.map_err(|error| match error.code() {
             S3ErrorCode::MethodNotAllowed => {
                 s3_error!(InvalidRequest, "The source of a copy request may not specifically refer to a delete marker by version id.")
             }

@@ -11,7 +11,9 @@ mod expiration;
 mod lifecycle;
 mod list;
 mod lock;
+mod logging;
 mod multipart;
+mod notification;
 mod object;
 mod part_checksums;
 mod policy;
@@ -109,6 +111,11 @@ impl Operations {
     /// For the store's own calls: they may do everything in the buckets of `account`, whatever their policies, and nothing elsewhere.
     pub fn on_behalf_of(&self, account: access::AccountId) -> Operations {
         self.under(Permit::of_store(account))
+    }
+
+    /// The same store, allowed nothing.
+    pub(crate) fn without_permit(&self) -> Operations {
+        self.under(Permit::default())
     }
 
     fn under(&self, permit: impl Into<Arc<Permit>>) -> Operations {

@@ -285,6 +285,9 @@ impl Operations {
         let mut deleted = Vec::new();
         let mut errors = Vec::new();
         for (object, result) in results {
+            if let Some(facts) = self.permit.facts() {
+                facts.notes.deletion(&view, &object.key, object.version_id.as_deref(), result.as_ref().err());
+            }
             match result {
                 Ok(done) => deleted.push(DeletedObject {
                     key: Some(object.key),

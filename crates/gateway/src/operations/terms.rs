@@ -17,18 +17,25 @@ pub(super) const GUARDED_TRIES: usize = 3;
 const TIME_PAUSE: Duration = Duration::from_millis(200);
 
 impl Operations {
-    /// Call `send` with a client that brings `terms`; once more, with the time, if the partition asks for it.
+    /// Call `send` with a client that brings `terms`; again with the time or the origin, if the partition asks for it.
     pub(super) async fn send_with<T, F, Fut>(&self, terms: &Terms, deadline: Instant, send: F) -> Result<T, Error>
     where
         F: Fn(Client) -> Fut + Send,
         Fut: Future<Output = Result<T, Error>> + Send,
     {
-        match send(self.cluster.metadata.with(terms.clone())).await {
-            Err(Error::NeedsTime) => {}
-            result => return result,
+        let (mut time, mut origin) = (None, self.expected_origin());
+        loop {
+            let terms = Terms { time: time.or(terms.time), origin: origin.clone(), ..terms.clone() };
+            match send(self.cluster.metadata.with(terms)).await {
+                Err(Error::NeedsTime) if time.is_none() => {}
+                Err(Error::NeedsOrigin) if origin.is_none() => {
+                    origin = Some(Box::new(self.origin()));
+                    continue;
+                }
+                result => return result,
+            }
+            time = Some(self.fetch_time(deadline).await?);
         }
-        let time = Some(self.fetch_time(deadline).await?);
-        send(self.cluster.metadata.with(Terms { time, ..terms.clone() })).await
     }
 
     /// `terms` for a new version, with the time if the cached bucket has a default retention. That saves a refused command.

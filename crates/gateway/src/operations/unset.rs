@@ -48,14 +48,6 @@ answers! {
     put_bucket_accelerate_configuration(input: PutBucketAccelerateConfigurationInput) -> PutBucketAccelerateConfigurationOutput =
         only("Status", input.accelerate_configuration.status.as_ref().map_or("", |status| status.as_str()), "Suspended", &["Enabled"]);
 
-    get_bucket_logging(_: GetBucketLoggingInput) -> GetBucketLoggingOutput = Ok(Default::default());
-    put_bucket_logging(input: PutBucketLoggingInput) -> PutBucketLoggingOutput = only_empty(&input.bucket_logging_status, "access logs");
-
-    get_bucket_notification_configuration(_: GetBucketNotificationConfigurationInput) -> GetBucketNotificationConfigurationOutput =
-        Ok(Default::default());
-    put_bucket_notification_configuration(input: PutBucketNotificationConfigurationInput) -> PutBucketNotificationConfigurationOutput =
-        only_empty(&input.notification_configuration, "event notifications");
-
     list_bucket_analytics_configurations(_: ListBucketAnalyticsConfigurationsInput) -> ListBucketAnalyticsConfigurationsOutput =
         Ok(ListBucketAnalyticsConfigurationsOutput { is_truncated: Some(false), ..Default::default() });
     get_bucket_analytics_configuration(input: GetBucketAnalyticsConfigurationInput) -> GetBucketAnalyticsConfigurationOutput =
@@ -103,9 +95,4 @@ fn only<T: Default>(element: &str, value: &str, holds: &str, others: &[&str]) ->
         return Err(not_implemented(&format!("{element} {value}")));
     }
     if value == holds { Ok(T::default()) } else { Err(s3_error!(MalformedXML, "{element} is missing or has an unknown value.")) }
-}
-
-/// An empty output if the configuration turns `feature` off, and 501 otherwise.
-fn only_empty<C: Default + PartialEq, T: Default>(configuration: &C, feature: &str) -> S3Result<T> {
-    if *configuration == C::default() { Ok(T::default()) } else { Err(not_implemented(feature)) }
 }

@@ -72,6 +72,9 @@ impl Screen {
         match (path.get_bucket_name().filter(|_| operation != Operation::CreateBucket), placement) {
             (Some(name), Some(placement)) => {
                 let view = self.fetch(placement, name, is_anonymous).await.map_err(|error| permit.conceal(error))?;
+                if let Some(facts) = permit.facts() {
+                    facts.notes.bucket(&view);
+                }
                 permit.screen_bucket(view).await?;
             }
             _ if is_anonymous => return Err(error::access_denied()),

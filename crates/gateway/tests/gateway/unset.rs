@@ -59,7 +59,7 @@ fn only_what_holds_anyway_can_be_put() {
         for (name, root, holds, other, named) in [
             ("requestPayment", "RequestPaymentConfiguration", "<Payer>BucketOwner</Payer>", "<Payer>Requester</Payer>", "Requester"),
             ("accelerate", "AccelerateConfiguration", "<Status>Suspended</Status>", "<Status>Enabled</Status>", "Enabled"),
-            ("logging", "BucketLoggingStatus", "", "<LoggingEnabled/>", "LoggingEnabled"),
+            ("logging", "BucketLoggingStatus", "", "<LoggingEnabled><TargetGrants/></LoggingEnabled>", "TargetGrants"),
             ("notification", "NotificationConfiguration", "", "<EventBridgeConfiguration/>", "EventBridge"),
         ] {
             let put = |bucket, inner: &str| Request::bucket("PUT", bucket).query(name, "").source(format!("<{root}>{inner}</{root}>"));

@@ -1,0 +1,14 @@
+//! Access logs. A request's line goes to a queue in memory, each second to a spool file, and later as part of an object into the target
+//! bucket.
+//!
+//! Always holds: no request waits or fails for its line. Queue and spool are bounded; what does not fit is dropped and counted.
+
+mod line;
+pub(crate) mod notes;
+pub(crate) mod queue;
+pub(crate) mod setting;
+mod spool;
+mod spool_file;
+pub(crate) mod visit;
+
+pub use spool::Spool;

@@ -1,0 +1,190 @@
+//! Follows one request until its answer is sent or its client leaves, and then queues its lines.
+//!
+//! Always holds: for a bucket that is not logged, no line is built and the root group is not asked.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use access::CanonicalId;
+use bytes::Bytes;
+use http::{HeaderValue, Method, Uri, Version, header, request};
+use runtime::time::{self, Instant};
+use s3s::HttpResponse;
+use s3s::path::S3Path;
+
+use super::line::Line;
+use super::notes::OtherKey;
+use super::queue::Queue;
+use super::setting::{Log, wall_time};
+use crate::gate::operation::{Operation, TABLE};
+use crate::gate::signing::Mechanism;
+use crate::gate::target::{Hosts, read_target};
+use crate::request::RequestFacts;
+
+/// What the visits of one gateway share.
+pub(crate) struct Recorder {
+    pub queue: Arc<Queue>,
+    pub placement: placement::Client,
+    pub cluster: [u8; 16],
+}
+
+/// One request. It shares the bytes of the head, and copies none.
+pub(crate) struct Visit {
+    recorder: Arc<Recorder>,
+    begun: Instant,
+    source: IpAddr,
+    request_line: (Method, Uri, Version),
+    /// Referer, user agent and host.
+    headers: [Option<HeaderValue>; 3],
+    path: Option<Arc<S3Path>>,
+    facts: Option<RequestFacts>,
+    reply: Option<Reply>,
+    pub sent_bytes: u64,
+}
+
+struct Reply {
+    at: Instant,
+    status: u16,
+    document: Option<Bytes>,
+    /// Request id, host id, range and length.
+    headers: [Option<HeaderValue>; 4],
+}
+
+impl Visit {
+    pub fn begin(recorder: Arc<Recorder>, head: &request::Parts, source: IpAddr, begun: Instant) -> Visit {
+        let request_line = (head.method.clone(), head.uri.clone(), head.version);
+        let headers = [header::REFERER, header::USER_AGENT, header::HOST].map(|name| head.headers.get(name).cloned());
+        Visit { recorder, begun, source, request_line, headers, path: None, facts: None, reply: None, sent_bytes: 0 }
+    }
+
+    /// The request is answered without an operation.
+    pub fn stopped(&mut self, head: &request::Parts, hosts: &Hosts) {
+        self.path = read_target(hosts, &head.uri, &head.headers).ok().map(|target| Arc::new(target.path));
+    }
+
+    /// The request passed the gate.
+    pub fn admitted(&mut self, facts: &RequestFacts) {
+        (self.path, self.facts) = (Some(facts.path.clone()), Some(facts.clone()));
+    }
+
+    /// The head of the answer is ready.
+    pub fn answered(&mut self, response: &HttpResponse) {
+        let headers =
+            ["x-amz-request-id", "x-amz-id-2", "content-range", "content-length"].map(|name| response.headers().get(name).cloned());
+        let status = response.status().as_u16();
+        let document = if status >= 400 { response.body().bytes() } else { None };
+        self.reply = Some(Reply { at: time::now(), status, document, headers });
+    }
+
+    fn log(&self) -> Option<Log> {
+        match self.facts.as_ref().and_then(|facts| facts.notes.log.get()) {
+            Some(noted) => noted.clone(),
+            None => Log::of(&self.recorder.placement.cached_bucket_view(self.path.as_ref()?.get_bucket_name()?)?),
+        }
+    }
+
+    fn line(&self) -> Line {
+        let (method, uri, protocol) = &self.request_line;
+        let [referer, user_agent, host] = texts(&self.headers);
+        let key = self.path.as_ref().and_then(|path| path.get_object_key());
+        let operation = self.facts.as_ref().map(|facts| facts.operation);
+        let version = uri.query().unwrap_or_default().split('&').find_map(|pair| pair.strip_prefix("versionId="));
+        let mut line = Line {
+            source: self.source.to_string(),
+            operation: operation_name(method, operation, key.is_some()),
+            key: key.unwrap_or_default().to_owned(),
+            method: method.to_string(),
+            uri: uri.to_string(),
+            protocol: format!("{protocol:?}"),
+            sent_bytes: self.sent_bytes,
+            total_ms: time::since(self.begun).as_millis(),
+            version: version.unwrap_or_default().to_owned(),
+            referer,
+            user_agent,
+            host,
+            ..Line::default()
+        };
+        if let Some(facts) = &self.facts {
+            add_facts(&mut line, facts);
+        }
+        if let Some(reply) = &self.reply {
+            let [request_id, host_id, range, length] = texts(&reply.headers);
+            (line.request_id, line.host_id, line.status) = (request_id, host_id, Some(reply.status));
+            line.turnaround_ms = Some(reply.at.saturating_duration_since(self.begun).as_millis());
+            line.error = reply.document.as_deref().and_then(error_code).unwrap_or_default().to_owned();
+            if reply.status < 300 && matches!(operation, Some(Operation::GetObject | Operation::HeadObject)) {
+                line.object_bytes = range.rsplit_once('/').map_or(length.as_str(), |(_, whole)| whole).parse().ok();
+            }
+        }
+        line
+    }
+}
+
+impl Drop for Visit {
+    fn drop(&mut self) {
+        let (log, others) = (self.log(), self.facts.as_ref().map(|facts| facts.notes.take_others()).unwrap_or_default());
+        if log.is_none() && others.is_empty() {
+            return;
+        }
+        let (line, at) = (self.line(), wall_time() - time::since(self.begun));
+        let push = |log: &Log, line: &Line| {
+            let owner = CanonicalId::of(&self.recorder.cluster, log.owner).to_string();
+            self.recorder.queue.push(log, at, &line.text(&owner, &log.bucket, at));
+        };
+        if let Some(log) = &log {
+            push(log, &line);
+        }
+        // Without the client's texts: a copy's source may be another account's, and a thousand keys must not multiply them.
+        let Line { source, requester, request_id, .. } = line;
+        let shared = Line { source, requester, request_id, ..Line::default() };
+        for OtherKey { log, operation, key, version, status, error } in others {
+            push(&log, &Line { operation: operation.to_owned(), key, version, status: Some(status), error, ..shared.clone() });
+        }
+    }
+}
+
+fn add_facts(line: &mut Line, facts: &RequestFacts) {
+    line.request_id.clone_from(&facts.request_id);
+    line.requester = facts.requester.get().cloned().unwrap_or_default();
+    line.tls_version = facts.tls_version.map(|version| format!("TLSv{version}")).unwrap_or_default();
+    (line.signature, line.authentication) = match facts.mechanism {
+        Mechanism::Anonymous => ("", ""),
+        Mechanism::FormV4 => ("SigV4", "HtmlForm"),
+        Mechanism::FormV2 => ("SigV2", "HtmlForm"),
+        Mechanism::HeaderV4 => ("SigV4", "AuthHeader"),
+        Mechanism::QueryV4 => ("SigV4", "QueryString"),
+        Mechanism::QueryV2 => ("SigV2", "QueryString"),
+    };
+    // The length of a form's file is not declared.
+    if line.method == "PUT" && matches!(facts.operation, Operation::PutObject | Operation::UploadPart) {
+        line.object_bytes = Some(facts.framing.length());
+    }
+}
+
+/// Such as `REST.PUT.OBJECT` or `REST.GET.ACL`.
+fn operation_name(method: &Method, operation: Option<Operation>, has_key: bool) -> String {
+    let row = TABLE.iter().find(|row| Some(row.operation) == operation);
+    let verb = if row.is_some_and(|row| row.copies) { "COPY" } else { method.as_str() };
+    let resource = match row.and_then(|row| row.selectors.first().copied()) {
+        _ if *method == Method::OPTIONS => "PREFLIGHT",
+        _ if matches!(operation, Some(Operation::UploadPart | Operation::UploadPartCopy)) => "PART",
+        None if has_key => "OBJECT",
+        None | Some("list-type") => "BUCKET",
+        Some("uploadId") => "UPLOAD",
+        Some("delete") => "MULTI_OBJECT_DELETE",
+        Some("logging") => "LOGGING_STATUS",
+        Some("policy") => "BUCKETPOLICY",
+        Some("versions") => "BUCKETVERSIONS",
+        Some("tagging") if has_key => "OBJECT_TAGGING",
+        Some(other) => other,
+    };
+    format!("REST.{verb}.{}", resource.to_ascii_uppercase().replace('-', "_"))
+}
+
+fn error_code(document: &[u8]) -> Option<&str> {
+    Some(std::str::from_utf8(document).ok()?.split_once("<Code>")?.1.split_once('<')?.0)
+}
+
+fn texts<const N: usize>(values: &[Option<HeaderValue>; N]) -> [String; N] {
+    values.each_ref().map(|value| value.as_ref().map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned()).unwrap_or_default())
+}

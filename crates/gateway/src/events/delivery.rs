@@ -1,0 +1,210 @@
+//! Posts the events of the partitions that this node leads. Each queue has a task of its own, so a dead target holds up no other.
+//!
+//! Always holds: an event leaves its queue only after the target answered 2xx, or the root group confirmed that the target is gone. Nothing
+//! is kept here, so the next leader goes on where the queue stands. It may repeat events, and overlap with the former one for a moment.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use metadata::events::Event;
+use prometheus_client::metrics::gauge::Gauge;
+use protocol::GroupId;
+use runtime::task::{self, Task};
+use runtime::time::{self, Instant};
+use s3s::StdError;
+
+use super::message;
+use super::target::{Poster, Target};
+use crate::Cluster;
+use crate::figures::EventFigures;
+
+/// How often a node looks at what it leads, and a task that waits to retry looks at its target.
+const CHECK_EVERY: Duration = Duration::from_secs(1);
+/// How often a partition is asked for new events, while the cluster has a target.
+const POLL_EVERY: Duration = Duration::from_millis(250);
+/// The same while it has none. Rules may still name a target that was removed.
+const POLL_UNUSED_EVERY: Duration = Duration::from_secs(600);
+/// A queue's task and connection end after it was empty for so many polls.
+const IDLE_POLLS_MAX: u32 = 8;
+/// Posted events are removed from their queue at least this often. A crash repeats those that were not.
+const REMOVE_EVERY: Duration = Duration::from_secs(1);
+const RETRY_MIN: Duration = Duration::from_secs(1);
+const RETRY_MAX: Duration = Duration::from_secs(300);
+/// The longest wait for a group.
+const WAIT: Duration = Duration::from_secs(10);
+
+/// What the tasks of one node share.
+pub(crate) struct Delivery {
+    pub cluster: Cluster,
+    pub region: String,
+    pub figures: EventFigures,
+}
+
+impl Delivery {
+    /// Serve the partitions that `led` names, for ever.
+    pub async fn run(self: Arc<Self>, led: impl Fn() -> Vec<GroupId>) {
+        let mut partitions: BTreeMap<GroupId, Task<()>> = BTreeMap::new();
+        let mut looked = time::now();
+        loop {
+            time::sleep(CHECK_EVERY).await;
+            let led_now = led();
+            partitions.retain(|partition, task| led_now.contains(partition) && !task.is_finished());
+            if !self.has_targets() && time::since(looked) < POLL_UNUSED_EVERY {
+                continue;
+            }
+            looked = time::now();
+            for partition in led_now {
+                partitions.entry(partition).or_insert_with(|| task::spawn(self.clone().serve_partition(partition)));
+            }
+        }
+    }
+
+    /// Ends when nothing waits and the cluster has no target.
+    async fn serve_partition(self: Arc<Self>, partition: GroupId) {
+        let mut couriers: BTreeMap<String, Task<()>> = BTreeMap::new();
+        let (mut waiting, mut dropped) = (Summand::of(&self.figures.waiting), Summand::of(&self.figures.dropped));
+        loop {
+            let has_targets = self.has_targets();
+            if let Ok(backlog) = self.cluster.metadata.backlog(partition, soon()).await {
+                waiting.set(backlog.queues.values().map(|queue| queue.events).sum());
+                dropped.set(backlog.dropped);
+                couriers.retain(|_, courier| !courier.is_finished());
+                for name in backlog.queues.into_keys() {
+                    let courier = Courier { delivery: self.clone(), partition, name: name.clone(), poster: None, pause: RETRY_MIN };
+                    couriers.entry(name).or_insert_with(|| task::spawn(courier.run()));
+                }
+            }
+            if waiting.value == 0 && !has_targets {
+                return;
+            }
+            time::sleep(POLL_EVERY).await;
+        }
+    }
+
+    fn has_targets(&self) -> bool {
+        self.cluster.placement.last_directory().is_some_and(|directory| !directory.all::<Target>().is_empty())
+    }
+}
+
+/// Empties one queue.
+struct Courier {
+    delivery: Arc<Delivery>,
+    partition: GroupId,
+    /// Of the target's row.
+    name: String,
+    poster: Option<(Arc<Target>, Poster)>,
+    /// After the next failure.
+    pause: Duration,
+}
+
+impl Courier {
+    async fn run(mut self) {
+        let mut idle_polls = 0;
+        while idle_polls < IDLE_POLLS_MAX {
+            let target = self.cached_target();
+            match self.step(target.clone()).await {
+                Ok(true) => idle_polls = 0,
+                Ok(false) => {
+                    idle_polls += 1;
+                    time::sleep(POLL_EVERY).await;
+                }
+                Err(error) => {
+                    tracing::warn!(name = self.name, partition = %self.partition, %error, pause = ?self.pause, "events wait for a target");
+                    let begun = time::now();
+                    while time::since(begun) < self.pause && self.cached_target() == target {
+                        time::sleep(CHECK_EVERY).await;
+                    }
+                    self.pause = (self.pause * 2).min(RETRY_MAX);
+                }
+            }
+        }
+    }
+
+    /// Deal with the oldest events. Returns whether there were any.
+    async fn step(&mut self, cached: Option<Arc<Target>>) -> Result<bool, StdError> {
+        let cluster = &self.delivery.cluster;
+        let events = cluster.metadata.events(self.partition, &self.name, soon()).await?;
+        if events.is_empty() {
+            return Ok(false);
+        }
+        let target = match cached {
+            Some(target) => Some(target),
+            None => {
+                let directory = cluster.placement.directory_now(soon()).await?;
+                // A recovered root group may have lost the row.
+                directory.trusted()?;
+                directory.get::<Target>(&self.name)
+            }
+        };
+        match target {
+            Some(target) => self.post(target, &events).await?,
+            None => {
+                self.remove(&events).await?;
+                self.delivery.figures.discarded.inc_by(events.len() as u64);
+            }
+        }
+        Ok(true)
+    }
+
+    /// Post some of the events, in order, and remove those that arrived.
+    async fn post(&mut self, target: Arc<Target>, events: &[Event]) -> Result<(), StdError> {
+        let Delivery { cluster, region, figures } = &*self.delivery;
+        let mut poster = match self.poster.take() {
+            Some((opened, poster)) if opened == target => poster,
+            _ => target.open(&cluster.secret_keys)?,
+        };
+        let owner = self.name.split('/').next().unwrap_or_default();
+        let (begun, mut arrived, mut outcome) = (time::now(), 0, Ok(()));
+        while arrived < events.len() && time::since(begun) < REMOVE_EVERY {
+            outcome = poster.post(&message::of_event(&events[arrived], region, owner)).await;
+            if outcome.is_err() {
+                figures.failed.inc();
+                break;
+            }
+            figures.delivered.inc();
+            arrived += 1;
+            self.pause = RETRY_MIN;
+        }
+        self.poster = Some((target, poster));
+        self.remove(&events[..arrived]).await?;
+        Ok(outcome?)
+    }
+
+    async fn remove(&self, events: &[Event]) -> Result<(), metadata::Error> {
+        let Some(last) = events.last() else { return Ok(()) };
+        self.delivery.cluster.metadata.remove_events(self.partition, &self.name, last.revision, soon()).await
+    }
+
+    fn cached_target(&self) -> Option<Arc<Target>> {
+        self.delivery.cluster.placement.last_directory()?.get(&self.name)
+    }
+}
+
+/// One partition's part of a gauge. It is taken out when the node stops leading the partition.
+struct Summand {
+    gauge: Gauge,
+    value: i64,
+}
+
+impl Summand {
+    fn of(gauge: &Gauge) -> Summand {
+        Summand { gauge: gauge.clone(), value: 0 }
+    }
+
+    fn set(&mut self, value: u64) {
+        let value = i64::try_from(value).unwrap_or(i64::MAX);
+        self.gauge.inc_by(value - self.value);
+        self.value = value;
+    }
+}
+
+impl Drop for Summand {
+    fn drop(&mut self) {
+        self.set(0);
+    }
+}
+
+fn soon() -> Instant {
+    time::now() + WAIT
+}

@@ -1,0 +1,63 @@
+//! The JSON that a target receives: S3's event message.
+
+use metadata::events::{Event, EventKind};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use serde_json::json;
+use time::OffsetDateTime;
+use time::macros::format_description;
+
+use crate::version;
+
+/// S3 encodes keys as a form does, but keeps the slash.
+const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'/').remove(b'-').remove(b'_').remove(b'.').remove(b'*').remove(b' ');
+/// What S3 gives as requester and address of its own changes. Consumers test for it.
+const SERVICE: &str = "s3.amazonaws.com";
+
+/// The message with this one event. `owner` is the bucket's account.
+pub(crate) fn of_event(event: &Event, region: &str, owner: &str) -> String {
+    use EventKind::*;
+    let Event { origin, bucket_name, .. } = event;
+    let key = utf8_percent_encode(&event.key, ESCAPED).to_string().replace(' ', "+");
+    let mut object = json!({ "key": key, "sequencer": format!("{:016X}{:016X}", event.bucket.0, event.revision.0) });
+    if let Some((bytes, etag)) = &event.object {
+        object["size"] = json!(bytes);
+        object["eTag"] = json!(etag);
+    }
+    if let Some(id) = event.version {
+        object["versionId"] = json!(version::shown(event.bucket, id));
+    }
+    let event_version = match event.kind {
+        Put | Posted | Copied | Completed | Deleted | DeletedBehindMarker => "2.1",
+        Expired | ExpiredBehindMarker | TagsPut | TagsDeleted | AclPut => "2.3",
+    };
+    let requester = if origin.requester.is_empty() { SERVICE } else { &origin.requester };
+    let record = json!({
+        "eventVersion": event_version,
+        "eventSource": "aws:s3",
+        "awsRegion": region,
+        "eventTime": shown_time(origin.time_ms),
+        "eventName": event.kind.name(),
+        "userIdentity": { "principalId": requester },
+        "requestParameters": { "sourceIPAddress": origin.source.map_or_else(|| SERVICE.to_owned(), |source| source.to_string()) },
+        "responseElements": { "x-amz-request-id": origin.request_id, "x-amz-id-2": "" },
+        "s3": {
+            "s3SchemaVersion": "1.0",
+            "configurationId": event.rule,
+            "bucket": { "name": bucket_name, "ownerIdentity": { "principalId": owner }, "arn": format!("arn:aws:s3:::{bucket_name}") },
+            "object": object,
+        },
+    });
+    json!({ "Records": [record] }).to_string()
+}
+
+/// The message that tries a target before a configuration is accepted.
+pub(crate) fn of_test(bucket: &str, request_id: &str, now_ms: u64) -> String {
+    let time = shown_time(now_ms);
+    json!({ "Service": "Amazon S3", "Event": "s3:TestEvent", "Time": time, "Bucket": bucket, "RequestId": request_id, "HostId": "" })
+        .to_string()
+}
+
+fn shown_time(ms: u64) -> String {
+    let at = OffsetDateTime::from_unix_timestamp_nanos(i128::from(ms) * 1_000_000).unwrap_or(OffsetDateTime::UNIX_EPOCH);
+    at.format(format_description!("[year]-[month]-[day]T[hour]:[minute]:[second].[subsecond digits:3]Z")).unwrap_or_default()
+}

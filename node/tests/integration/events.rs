@@ -1,0 +1,256 @@
+//! Event notifications and access logs, against the real binary.
+
+use crate::server::Up;
+use crate::three_zones::{CommandOutput, said};
+use crate::webhook::{SILENCE, Webhook};
+use jepsen_like::s3::{Auth, Client, Credentials, Element, Request};
+use runtime::process::block_on;
+use serde_json::Value;
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+const ARN: &str = "arn:aws:sqs:us-east-1:000000000001";
+
+fn run(data: &Path, arguments: &[&str]) -> CommandOutput {
+    said(&[arguments, &["--data", data.to_str().unwrap()]].concat())
+}
+
+fn done(data: &Path, arguments: &[&str]) -> String {
+    let output = run(data, arguments);
+    assert!(output.success, "{output:?}");
+    output.stdout
+}
+
+async fn ok(client: &Client, request: Request) -> String {
+    String::from_utf8(client.call_whole(&request).await.unwrap().1.to_vec()).unwrap()
+}
+
+async fn refused(client: &Client, request: Request) -> String {
+    client.call_whole(&request).await.unwrap_err().code().unwrap().to_owned()
+}
+
+fn object(method: &str, key: &str) -> Request {
+    Request::object(method, "bucket", key)
+}
+
+fn until_metric(up: &Up, name: &str, is_so: impl Fn(f64) -> bool) {
+    let end = Instant::now() + Duration::from_secs(90);
+    loop {
+        let (_, page) = crate::watched::get(up.metrics(), "/metrics");
+        let value = page.lines().find_map(|line| line.strip_prefix(&format!("keepstone_{name} "))).expect(name).parse().unwrap();
+        if is_so(value) {
+            return;
+        }
+        assert!(Instant::now() < end, "{name} is {value}");
+        std::thread::sleep(Duration::from_millis(100));
+    }
+}
+
+fn rule(target: &str, events: &[&str], prefix: &str) -> String {
+    let events: String = events.iter().map(|event| format!("<Event>s3:{event}</Event>")).collect();
+    let filter = format!("<Filter><S3Key><FilterRule><Name>prefix</Name><Value>{prefix}</Value></FilterRule></S3Key></Filter>");
+    format!("<QueueConfiguration><Queue>{ARN}:{target}</Queue>{events}{filter}</QueueConfiguration>")
+}
+
+fn notify(rules: &str) -> Request {
+    let document = format!("<NotificationConfiguration>{rules}</NotificationConfiguration>");
+    Request::bucket("PUT", "bucket").query("notification", "").source(document)
+}
+
+/// The next `count` records, without repeats.
+fn records(webhook: &Webhook, count: usize) -> Vec<Value> {
+    let mut seen = BTreeSet::new();
+    let all = std::iter::repeat_with(|| webhook.next().body["Records"][0].clone());
+    all.filter(|record| seen.insert(record.to_string())).take(count).collect()
+}
+
+#[test]
+fn events_reach_their_target_in_order_through_failures_and_a_kill() {
+    let folder = tempfile::tempdir().unwrap();
+    let (data, token) = (folder.path().join("data"), folder.path().join("token"));
+    let (up, live, dead) = (Up::start(&data), Webhook::start(500), Webhook::start(SILENCE));
+    std::fs::write(&token, "hidden-token\n").unwrap();
+    assert_eq!(done(&data, &["target", "add", "live", &live.url, "--token-file", token.to_str().unwrap()]), format!("{ARN}:live\n"));
+    done(&data, &["target", "add", "dead", &dead.url]);
+    done(&data, &["account", "create", "other"]);
+    let foreign = done(&data, &["target", "add", "foreign", &dead.url, "--account", "other"]);
+    for wrong in [&["add", "live", &dead.url][..], &["add", "a:b", &dead.url], &["add", "new", "no-url"], &["remove", "foreign"]] {
+        assert!(!run(&data, &[&["target"], wrong].concat()).success, "{wrong:?}");
+    }
+    let listed = done(&data, &["target", "list"]);
+    assert!(listed.contains(foreign.trim()) && !listed.contains("hidden"), "{listed}");
+
+    block_on(async {
+        let client = up.client();
+        client.create_bucket("bucket").await.unwrap();
+        configure(&client, &live, foreign.trim()).await;
+        change_one_key(&client).await;
+    });
+    let all = records(&live, 5);
+    let names: Vec<_> = all.iter().map(|record| record["eventName"].as_str().unwrap()).collect();
+    let expected = "ObjectCreated:Put ObjectCreated:Copy ObjectTagging:Delete ObjectCreated:CompleteMultipartUpload ObjectTagging:Put";
+    assert_eq!(names.join(" "), expected);
+    assert!(all.is_sorted_by(|a, b| a["s3"]["object"]["sequencer"].as_str() < b["s3"]["object"]["sequencer"].as_str()));
+    for (pointer, expected) in [
+        ("/s3/object/key", Value::from("a+b/%C3%A9%2B")),
+        ("/s3/object/size", 5.into()),
+        ("/s3/object/eTag", "5d41402abc4b2a76b9719d911017c592".into()),
+        ("/s3/bucket/name", "bucket".into()),
+        ("/userIdentity/principalId", "arn:aws:iam::000000000001:root".into()),
+        ("/requestParameters/sourceIPAddress", "127.0.0.1".into()),
+    ] {
+        assert_eq!(all[0].pointer(pointer), Some(&expected), "{pointer}");
+    }
+
+    // The deletion came first, in the same partition. It was posted but never accepted.
+    let unanswered = records(&dead, 1);
+    assert_eq!(unanswered[0]["eventName"], "ObjectRemoved:Delete");
+    until_metric(&up, "events_waiting", |waiting| waiting == 1.0);
+    live.answer(503);
+    block_on(async { ok(&up.client(), object("PUT", "a b/last").source("x")).await });
+    up.kill();
+    dead.answer(200);
+    let up = Up::start(&data);
+    assert_eq!(records(&dead, 1), unanswered);
+    until_metric(&up, "event_posts_failed_total", |failed| failed >= 2.0);
+    let moved = Webhook::start(204);
+    done(&data, &["target", "add", "live", &moved.url, "--replace"]);
+    assert_eq!(records(&moved, 1)[0]["s3"]["object"]["key"], "a+b/last");
+    until_metric(&up, "events_waiting", |waiting| waiting == 0.0);
+
+    moved.answer(503);
+    block_on(async { ok(&up.client(), object("PUT", "a b/unwanted").source("x")).await });
+    done(&data, &["target", "remove", "live"]);
+    until_metric(&up, "events_discarded_total", |discarded| discarded == 1.0);
+}
+
+async fn configure(client: &Client, live: &Webhook, foreign_arn: &str) {
+    let get = || Request::bucket("GET", "bucket").query("notification", "");
+    let untested = |rules: &str| notify(rules).header("x-amz-skip-destination-validation", "true");
+    let good = rule("live", &["ObjectCreated:*", "ObjectTagging:*"], "a+b/");
+    assert_eq!(refused(client, notify(&good)).await, "InvalidArgument", "the test event failed");
+    for (rules, code) in [
+        (good.replace(":live", ":foreign"), "InvalidArgument"),
+        (good.replace(&format!("{ARN}:live"), foreign_arn), "InvalidArgument"),
+        (good.replace("prefix", "infix"), "InvalidArgument"),
+        (good.clone() + &rule("dead", &["ObjectCreated:Copy"], "a"), "InvalidArgument"),
+        (rule("live", &["ObjectCreated:P*"], ""), "InvalidArgument"),
+        (rule("live", &["Replication:*"], ""), "NotImplemented"),
+        (rule("live", &[], ""), "MalformedXML"),
+    ] {
+        assert_eq!(refused(client, untested(&rules)).await, code, "{rules}");
+    }
+    assert!(!ok(client, get()).await.contains("Queue"));
+    live.answer(200);
+    ok(client, notify(&good)).await;
+    let test = live.next();
+    assert_eq!(test.body["Event"], "s3:TestEvent");
+    assert!(test.head.starts_with("POST /hidden-path ") && test.head.contains("authorization: Bearer hidden-token\r\n"));
+    ok(client, untested(&(good + &rule("dead", &["ObjectRemoved:*"], "")))).await;
+    let shown = ok(client, get()).await;
+    assert!(shown.contains("<Name>Prefix</Name><Value>a+b/</Value>") && shown.contains(&format!("{ARN}:dead")), "{shown}");
+}
+
+async fn change_one_key(client: &Client) {
+    let key = |method| object(method, "a b/é+");
+    let text = |body: String, name: &str| Element::parse(body.as_bytes()).unwrap().text_of(name).to_owned();
+    ok(client, object("PUT", "unmatched").source("source")).await;
+    ok(client, key("PUT").source("hello")).await;
+    assert_eq!(refused(client, key("PUT").header("if-none-match", "*").source("no")).await, "PreconditionFailed");
+    ok(client, key("DELETE")).await;
+    ok(client, key("PUT").header("x-amz-copy-source", "bucket/unmatched")).await;
+    ok(client, key("DELETE").query("tagging", "")).await;
+    let upload = text(ok(client, key("POST").query("uploads", "")).await, "UploadId");
+    ok(client, key("PUT").query("uploadId", &upload).query("partNumber", "1").source("hello")).await;
+    let part = "<Part><PartNumber>1</PartNumber><ETag>\"5d41402abc4b2a76b9719d911017c592\"</ETag></Part>";
+    for _ in 0..2 {
+        ok(client, key("POST").query("uploadId", &upload).source(format!("<CompleteMultipartUpload>{part}</CompleteMultipartUpload>")))
+            .await;
+    }
+    ok(client, key("PUT").query("tagging", "").source("<Tagging><TagSet></TagSet></Tagging>")).await;
+}
+
+fn log_into(bucket: &str, target: &str, prefix: &str) -> Request {
+    let enabled = format!("<LoggingEnabled><TargetBucket>{target}</TargetBucket><TargetPrefix>{prefix}</TargetPrefix></LoggingEnabled>");
+    Request::bucket("PUT", bucket).query("logging", "").source(format!("<BucketLoggingStatus>{enabled}</BucketLoggingStatus>"))
+}
+
+fn identity(data: &Path, flags: &[&str]) -> Credentials {
+    let printed = done(data, &[&["identity", "create"], flags].concat());
+    let words: Vec<&str> = printed.split('"').collect();
+    Credentials::new(words[1], words[3])
+}
+
+/// The contents of all objects of a bucket.
+async fn contents(client: &Client, bucket: &str) -> String {
+    let listing = Element::parse(ok(client, Request::bucket("GET", bucket)).await.as_bytes()).unwrap();
+    let mut all = String::new();
+    for entry in listing.all("Contents") {
+        all += &ok(client, Request::object("GET", bucket, entry.text_of("Key"))).await;
+    }
+    all
+}
+
+#[test]
+fn access_logs_go_only_where_the_caller_may_write_and_outlive_a_restart() {
+    let folder = tempfile::tempdir().unwrap();
+    let data = folder.path().join("data");
+    let up = Up::start(&data);
+    done(&data, &["account", "create", "other"]);
+    let (limited, stranger) = (identity(&data, &["--policy", "bucket:bucket"]), identity(&data, &["--account", "other"]));
+    block_on(async {
+        let client = up.client();
+        let limited = client.with_credentials(limited);
+        client.with_credentials(stranger).create_bucket("foreign").await.unwrap();
+        for bucket in ["bucket", "logs", "orphan", "gone"] {
+            client.create_bucket(bucket).await.unwrap();
+        }
+        assert_eq!(refused(&limited, log_into("bucket", "logs", "")).await, "AccessDenied");
+        for target in ["foreign", "missing"] {
+            assert_eq!(refused(&client, log_into("bucket", target, "")).await, "InvalidTargetBucketForLogging");
+        }
+        assert_eq!(refused(&client, log_into("bucket", "logs", &"p".repeat(1000))).await, "InvalidArgument");
+        ok(&limited, log_into("bucket", "bucket", "own/")).await;
+        ok(&client, log_into("bucket", "logs", "p/")).await;
+        assert!(ok(&client, Request::bucket("GET", "bucket").query("logging", "")).await.contains("<TargetPrefix>p/<"));
+        ok(&client, log_into("orphan", "gone", "")).await;
+        ok(&client, Request::bucket("GET", "orphan")).await;
+        client.delete_bucket("gone").await.unwrap();
+        client.create_bucket("gone").await.unwrap();
+
+        ok(&client, object("PUT", "a\nb").source("hello")).await;
+        ok(&client, object("GET", "a\nb").auth(Auth::Query { expires_s: 600 }).header("range", "bytes=0-1")).await;
+        ok(&client, Request::object("PUT", "orphan", "copy").header("x-amz-copy-source", "bucket/a%0Ab")).await;
+        refused(&client.with_credentials(Credentials::new("NOBODY", "nothing")), object("GET", "x")).await;
+        ok(&client, Request::bucket("POST", "bucket").query("delete", "").source("<Delete><Object><Key>k</Key></Object></Delete>")).await;
+    });
+    up.stop();
+    let up = Up::start(&data);
+    until_metric(&up, "access_log_lines_dropped_total", |dropped| dropped > 0.0);
+    until_metric(&up, "access_log_spooled_bytes", |bytes| bytes == 0.0);
+    block_on(async {
+        let logs = contents(&up.client(), "logs").await;
+        for expected in [
+            " REST.GET.LOGGING_STATUS - ",
+            " REST.PUT.OBJECT a%0Ab \"PUT /bucket/a%0Ab HTTP/1.1\" 200 - - 5 ",
+            "X-Amz-Signature=XXXX",
+            "\" 206 - 2 5 ",
+            " REST.COPY.OBJECT_GET a%0Ab ",
+            "\" 403 InvalidAccessKeyId ",
+            " BATCH.DELETE.OBJECT k ",
+        ] {
+            assert_eq!(logs.matches(expected).count(), 1, "{expected} in\n{logs}");
+        }
+        assert!(logs.contains("] 127.0.0.1 arn:aws:iam::000000000001:root ") && logs.contains("] 127.0.0.1 - "), "{logs}");
+        assert_eq!(contents(&up.client(), "gone").await, "");
+        // The first request to the bucket since the start, and the last that is logged.
+        ok(&up.client(), Request::bucket("PUT", "bucket").query("logging", "").source("<BucketLoggingStatus/>")).await;
+    });
+    until_metric(&up, "access_log_spooled_bytes", |bytes| bytes > 0.0);
+    up.kill();
+    let up = Up::start(&data);
+    until_metric(&up, "access_log_lines_stored_total", |stored| stored == 1.0);
+    let logs = block_on(async { contents(&up.client(), "logs").await });
+    assert!(logs.contains(" REST.PUT.LOGGING_STATUS ") && logs.matches(" REST.PUT.OBJECT ").count() == 1, "{logs}");
+}
