@@ -2,6 +2,7 @@
 
 pub mod config;
 pub mod drives;
+mod fingerprint;
 pub mod founding;
 mod founding_note;
 pub mod inspect;

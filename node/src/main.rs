@@ -7,6 +7,7 @@ mod accounts;
 mod certificate;
 mod files;
 mod identities;
+mod keys;
 mod new_drive;
 mod policies;
 mod secret_watch;
@@ -83,6 +84,11 @@ enum Command {
     Identity {
         #[command(subcommand)]
         command: identities::Identity,
+    },
+    /// Create, list, rotate and retire the keys of server-side encryption; back up the store secret
+    Key {
+        #[command(subcommand)]
+        command: keys::Key,
     },
     /// Print a new random secret, for the cluster's `secret_file` or `store_secret_file`
     Secret,
@@ -205,6 +211,7 @@ fn main() -> ExitCode {
             Command::Policy { command } => policies::run(command).await,
             Command::Drive { command } => Ok(new_drive::run(command).await?),
             Command::Identity { command } => identities::run(command).await,
+            Command::Key { command } => keys::run(command).await,
             Command::Secret => {
                 println!("{}", files::new_cluster_secret());
                 Ok(())
@@ -245,7 +252,10 @@ async fn run_up(up: Up) -> Result<(), Failure> {
     let status_file = up.status_file.clone();
     let running = up.start().await?;
     print!("{}", running.banner);
-    run_until_stopped(running.node, running.certificate, None, status_file).await
+    runtime::select! {
+        ended = run_until_stopped(running.node, running.certificate, None, status_file) => ended,
+        never = running.identity.watch() => match never {},
+    }
 }
 
 async fn bootstrap(config: &Path) -> Result<(), Failure> {

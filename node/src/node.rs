@@ -1,6 +1,7 @@
 //! A node: every role on its drives. Two callers start one: the `keepstone` binary and the simulator.
 
 use crate::drives::{self, DriveFolder, DriveTable, MountedDrive, RefusedDrive};
+use crate::fingerprint::FingerprintCheck;
 use crate::founding::{self, FoundingState};
 use crate::metrics::{self, ListenerState};
 use crate::overview::ClusterView;
@@ -211,7 +212,11 @@ impl Node {
         tasks.push(task::spawn(replacer.run()));
         let secret_keys = gateway::secret_keys::SecretKeys::new(&settings.secrets.store, map.cluster);
         tasks.push(task::spawn(confirm(placement.clone(), founded, mounted)));
-        tasks.push(task::spawn(serve_s3(settings.gateway, placement, groups, clients.1.clone(), secret_keys, local, sender)));
+        let held = gateway::encryption::keys::StoreKey::new(&secret_keys).fingerprint();
+        let check =
+            FingerprintCheck { placement: placement.clone(), reporter: reporter.clone(), held, is_shared: settings.secrets.is_undivided() };
+        let serving = serve_s3(settings.gateway, placement, groups, clients.1.clone(), secret_keys, local, sender);
+        tasks.push(task::spawn(check.before(serving)));
         Ok(Node { host, storage, clients, rpc, refused, without_replicas, ready, reporter, metrics, _service: service, tasks })
     }
 

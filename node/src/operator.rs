@@ -2,8 +2,10 @@
 //! no node has, and stores nothing.
 
 mod identities;
+mod keys;
 
 pub use identities::{IdentityList, IssuedKeys};
+pub use keys::RetirementWalk;
 
 use crate::founding::{self, FoundingAnswer, FoundingState};
 use crate::overview::{ClusterView, Overview};

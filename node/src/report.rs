@@ -56,6 +56,8 @@ pub struct Report {
     pub lost: Vec<LostObjects>,
     /// A slot was rebuilt without some referenced blobs, and the node is still searching for the affected objects.
     pub seeks_lost: bool,
+    /// If its store secret is not the store's: what follows from that, and what to do.
+    pub wrong_store_secret: Option<String>,
 }
 
 /// Objects of one partition that cannot be read.
@@ -137,6 +139,7 @@ pub struct Reporter {
     keeper: Weak<repair::Keeper>,
     rounds: Arc<storage::Rounds>,
     not_in_force: Vec<String>,
+    wrong_store_secret: Mutex<Option<String>>,
     since: Instant,
     /// How much was rebuilt by when.
     rebuilt: Mutex<VecDeque<(Instant, u64)>>,
@@ -152,7 +155,17 @@ impl Reporter {
         not_in_force: Vec<String>,
     ) -> Arc<Reporter> {
         let (host, storage, keeper) = (Arc::downgrade(host), Arc::downgrade(storage), Arc::downgrade(keeper));
-        Arc::new(Reporter { drive_table, host, storage, keeper, rounds, not_in_force, since: time::now(), rebuilt: Mutex::default() })
+        Arc::new(Reporter {
+            drive_table,
+            host,
+            storage,
+            keeper,
+            rounds,
+            not_in_force,
+            wrong_store_secret: Mutex::default(),
+            since: time::now(),
+            rebuilt: Mutex::default(),
+        })
     }
 
     /// Serves reports and samples the rebuild rate until the task is dropped.
@@ -175,6 +188,11 @@ impl Reporter {
         })
     }
 
+    /// Sets [`Report::wrong_store_secret`].
+    pub(crate) fn note_wrong_store_secret(&self, complaint: Option<String>) {
+        *self.wrong_store_secret.lock().expect("nothing panics under this lock") = complaint;
+    }
+
     /// The node's current report.
     pub fn report(&self) -> Report {
         let (rebuilt_bytes, rebuilt_bytes_per_s) = self.rebuilt();
@@ -192,6 +210,7 @@ impl Reporter {
             given_back_bytes,
             scrubbed_bytes,
             found_damaged,
+            wrong_store_secret: self.wrong_store_secret.lock().expect("nothing panics under this lock").clone(),
             not_in_force: self.not_in_force.clone(),
             lost: keeper.as_ref().map(|keeper| lost(keeper.losses())).unwrap_or_default(),
             seeks_lost: keeper.is_some_and(|keeper| keeper.losses().is_seeking()),

@@ -90,6 +90,7 @@ async fn add(TargetFlags { store, name, account }: TargetFlags, webhook: &Webhoo
         return Err("a target's name has 1 to 64 letters, digits and characters of +=,.@_-".into());
     }
     let (operator, deadline) = (store.connect()?, now() + ANSWER_WAIT);
+    operator.check_store_secret(deadline).await?;
     let target = Target::new(webhook, operator.secret_keys())?;
     let account = number_of(operator.placement(), account.as_deref()).await?;
     let (row, region) = (Target::row_name(account, &name), operator.placement().founding(deadline).await?.region);

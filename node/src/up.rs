@@ -81,6 +81,11 @@ pub enum Error {
     Drives(#[from] drives::Error),
     #[error(transparent)]
     Node(#[from] node::Error),
+    #[error(
+        "{} is missing, but the drives hold the store with the id {cluster}. Nothing was changed. Put the file back: encrypted objects \
+         and identities need its secret. docs/encryption.md says how to write it anew", path.display()
+    )]
+    IdentityLost { path: PathBuf, cluster: ClusterId },
     #[error("{0}; --listen takes another address")]
     Listen(node::Error),
     #[error("{0}")]
@@ -140,6 +145,34 @@ pub struct RunningCluster {
     pub banner: String,
     /// With TLS: the files to watch.
     pub certificate: Option<CertificateFiles>,
+    pub identity: IdentityFile,
+}
+
+/// `cluster.toml`, which may hold the only copy of the store secret.
+pub struct IdentityFile {
+    path: PathBuf,
+    in_use: (ClusterId, Secrets),
+}
+
+impl IdentityFile {
+    const LOOK_EVERY: Duration = Duration::from_secs(2);
+    const REPEAT_EVERY: Duration = Duration::from_secs(60);
+
+    /// Logs an error while the file lacks the id and secret in use. Reads without yielding: not for a thread that serves requests.
+    pub async fn watch(self) -> std::convert::Infallible {
+        loop {
+            runtime::time::sleep(Self::LOOK_EVERY).await;
+            let found = files::read_secret_toml::<Identity>(&self.path).ok().and_then(|identity| identity.proved().ok());
+            if found.as_ref() != Some(&self.in_use) {
+                tracing::error!(
+                    "{} cannot be read, or no longer holds the id and secret in use. Put it back. If you cannot, download all encrypted \
+                     objects BEFORE this process stops",
+                    self.path.display()
+                );
+                runtime::time::sleep(Self::REPEAT_EVERY).await;
+            }
+        }
+    }
 }
 
 /// How clients reach S3.
@@ -158,6 +191,7 @@ impl Up {
         let credentials = self.credentials()?;
         let certificate = self.tls.certificate(&self.data, self.listen)?;
         let (cluster, secrets) = identity.proved()?;
+        let identity_file = IdentityFile { path: self.data.join("cluster.toml"), in_use: (cluster, secrets.clone()) };
         let paths = folders_of(&self.data);
         let bootstrap = bootstrap(cluster, ANY_PORT, &paths, &identity.region);
         let first_start = paths.iter().all(|path| !files::exists(path)) || is_unused(&paths);
@@ -210,13 +244,17 @@ impl Up {
             false => credentials,
         };
         let banner = banner(&self.data, &endpoint, &shown, &bootstrap, &node);
-        Ok(RunningCluster { node, banner, certificate })
+        Ok(RunningCluster { node, banner, certificate, identity: identity_file })
     }
 
     /// Read or make the cluster's identity.
     fn identity(&self) -> Result<Identity, Error> {
         let path = self.data.join("cluster.toml");
         if !files::exists(&path) {
+            // A new secret would hide the loss, and a backup would then copy it over the real one.
+            if let Some(cluster) = cluster_on(&folders_of(&self.data)) {
+                return Err(Error::IdentityLost { path, cluster });
+            }
             let (mut id, mut secret) = ([0; 16], [0; 32]);
             runtime::entropy::fill(&mut id);
             runtime::entropy::fill(&mut secret);
@@ -327,6 +365,14 @@ fn is_unused(paths: &[PathBuf]) -> bool {
             Ok(_) | Err(_) => false,
         },
         Err(_) => false,
+    })
+}
+
+/// The cluster that the first formatted one of these drives belongs to.
+fn cluster_on(paths: &[PathBuf]) -> Option<ClusterId> {
+    paths.iter().filter(|path| files::exists(path)).find_map(|path| match drive::inspect(&runtime::disk::open_folder(path).ok()?) {
+        Ok(drive::Inspection::Formatted(identity)) => Some(identity.cluster),
+        Ok(_) | Err(_) => None,
     })
 }
 

@@ -62,6 +62,12 @@ fn places(operation: Operation) -> Option<&'static [(&'static str, &'static [&'s
             ("Transition", &["Days", "Date", "StorageClass"]),
             ("NoncurrentVersionTransition", &["NoncurrentDays", "NewerNoncurrentVersions", "StorageClass"]),
         ],
+        Operation::PutBucketEncryption => &[
+            ("", &["ServerSideEncryptionConfiguration"]),
+            ("ServerSideEncryptionConfiguration", &["Rule"]),
+            ("Rule", &["ApplyServerSideEncryptionByDefault", "BucketKeyEnabled"]),
+            ("ApplyServerSideEncryptionByDefault", &["SSEAlgorithm", "KMSMasterKeyID"]),
+        ],
         Operation::PutBucketVersioning => &[("", &["VersioningConfiguration"]), ("VersioningConfiguration", &["Status", "MfaDelete"])],
         Operation::CompleteMultipartUpload => &[
             ("", &["CompleteMultipartUpload"]),

@@ -1,6 +1,7 @@
 //! The incoming body of a PUT. It is counted and hashed, and trusted only once its length and digests match what was announced.
 
 use crate::digest::{Digests, ExpectedDigests, VerifiedDigests};
+use crate::encryption::cipher::{CHUNK_BYTES, Encryptor, chunks_per_blob};
 use crate::gate::framing::Framing;
 use crate::request::RequestFacts;
 use crate::transfers::Arrival;
@@ -26,6 +27,9 @@ pub struct IncomingBody {
     arrival: Arc<Arrival>,
     /// Whether arriving bytes are counted here, because no earlier layer counts them.
     counts: bool,
+    /// Bytes that were taken, before any encryption.
+    taken: u64,
+    encryptor: Option<Encryptor>,
 }
 
 impl IncomingBody {
@@ -54,6 +58,8 @@ impl IncomingBody {
             awaited: bytes,
             arrival,
             counts: facts.is_none(),
+            taken: 0,
+            encryptor: None,
         }
     }
 
@@ -69,7 +75,14 @@ impl IncomingBody {
             awaited: bytes,
             arrival: Arc::default(),
             counts: false,
+            taken: 0,
+            encryptor: None,
         }
+    }
+
+    /// With an encryptor, blobs get ciphertext. Digests stay those of the plain text.
+    pub fn encrypted(self, encryptor: Option<Encryptor>) -> IncomingBody {
+        IncomingBody { encryptor, ..self }
     }
 
     /// The pace at which it arrives.
@@ -82,8 +95,44 @@ impl IncomingBody {
         self.awaited + self.pending.len() as u64
     }
 
+    /// Bytes that were taken so far, and how many they are in blobs once the body has ended.
+    pub fn taken(&self) -> (u64, u64) {
+        (self.taken, if self.encryptor.is_some() { protocol::encryption::encrypted_bytes(self.taken) } else { self.taken })
+    }
+
+    /// The room that the rest of the body takes in blobs.
+    pub fn remaining_stored(&self) -> u64 {
+        self.encryptor.as_ref().map_or(self.remaining(), |encryptor| encryptor.remaining(self.remaining()))
+    }
+
+    /// The size for a blob that has `begun` bytes and is offered `offered`. Encrypted blobs hold whole chunks.
+    pub fn blob_size(&self, begun: usize, offered: usize) -> usize {
+        let is_last = offered as u64 >= begun as u64 + self.remaining_stored();
+        if self.encryptor.is_none() || is_last { offered } else { chunks_per_blob(offered) * CHUNK_BYTES }
+    }
+
+    /// Adds the next bytes to `blob`, which is to have `size`. Can be cancelled without loss.
+    pub async fn append_to(&mut self, blob: &mut Vec<u8>, size: usize) -> S3Result<()> {
+        let room = self.encryptor.as_ref().map_or(size - blob.len(), Encryptor::room);
+        let piece = self.next(room).await?;
+        self.taken += piece.len() as u64;
+        let ends = self.remaining() == 0;
+        match &mut self.encryptor {
+            Some(encryptor) => encryptor.append(blob, &piece, ends),
+            None => blob.extend_from_slice(&piece),
+        }
+        Ok(())
+    }
+
+    /// Nothing more goes into `blob`. What could not be encrypted yet moves to the next one.
+    pub fn end_blob(&mut self, blob: &mut Vec<u8>) {
+        if let Some(encryptor) = &mut self.encryptor {
+            encryptor.end_blob(blob);
+        }
+    }
+
     /// The next bytes, at least one and at most `max`, while any remain. Can be cancelled without loss.
-    pub async fn next(&mut self, max: usize) -> S3Result<Bytes> {
+    async fn next(&mut self, max: usize) -> S3Result<Bytes> {
         while self.pending.is_empty() && self.awaited > 0 {
             let Some(bytes) = self.stream.next().await.transpose()? else {
                 return Err(s3_error!(

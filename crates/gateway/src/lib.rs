@@ -11,6 +11,7 @@ mod details;
 mod digest;
 mod dispatch;
 mod document;
+pub mod encryption;
 mod error;
 pub mod events;
 mod figures;

@@ -3,10 +3,13 @@
 //! Always holds (I4):
 //! - Decoded blocks have passed their checksum, come from one generation of one volume, and have a header that identifies this blob.
 //! - A whole blob must also match the checksum in its record.
+//! - An encrypted chunk must also match its tag.
 //! - Bytes that fail are never returned. Before the first byte the request fails. Later the stream is cut (see `pieces`).
 
 use crate::Cluster;
 use crate::admission::Admission;
+use crate::encryption::cipher::Decryptor;
+use crate::encryption::keys::ObjectKey;
 use crate::latency::{Budget, Latency};
 use crate::reads::{ActiveRead, Reads};
 use crate::share::Share;
@@ -20,6 +23,7 @@ use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use metadata::BucketRef;
+use protocol::encryption::Salt;
 use protocol::layout::{ShardAddress, SlotAddress};
 use protocol::limits::SHARD_BLOCK_BYTES;
 use protocol::{BlobRef, Body, Home, SlotPlace, Volume};
@@ -62,6 +66,8 @@ pub struct Source {
     pub bucket: BucketRef,
     pub key: String,
     pub body: Body,
+    /// Of an encrypted body.
+    pub object_key: Option<ObjectKey>,
 }
 
 /// Why bytes could not be read.
@@ -440,17 +446,30 @@ pub struct Cursor {
     _reading: ActiveRead,
 }
 
+/// A blob or an inline body. Positions in it are those of the plain text.
 #[derive(Clone)]
-enum Segment {
-    Inline(Bytes),
-    Blob(BlobRef),
+struct Segment {
+    stored: StoredBytes,
+    decryptor: Option<Decryptor>,
 }
 
 impl Segment {
     fn bytes(&self) -> u64 {
+        self.decryptor.as_ref().map_or(self.stored.bytes(), Decryptor::plain_bytes) as u64
+    }
+}
+
+#[derive(Clone)]
+enum StoredBytes {
+    Inline(Bytes),
+    Blob(BlobRef),
+}
+
+impl StoredBytes {
+    fn bytes(&self) -> usize {
         match self {
-            Segment::Inline(bytes) => bytes.len() as u64,
-            Segment::Blob(blob) => u64::from(blob.bytes),
+            StoredBytes::Inline(bytes) => bytes.len(),
+            StoredBytes::Blob(blob) => blob.bytes as usize,
         }
     }
 }
@@ -463,7 +482,7 @@ impl Cursor {
         let mut cursor = Cursor { path, home, position, end, segments: VecDeque::new(), next_part: 0, next_start: 0, _reading, source };
         if !matches!(cursor.source.body, Body::Parts { .. }) {
             let body = std::mem::replace(&mut cursor.source.body, Body::Blobs(Vec::new()));
-            cursor.add(0, body);
+            cursor.add(0, body, 0, &Salt::default());
         }
         cursor
     }
@@ -473,10 +492,21 @@ impl Cursor {
         self.forget(self.position);
         let Some((place, range)) = self.place(bytes_max).await? else { return Ok(None) };
         self.position += range.len() as u64;
-        match place {
-            Segment::Inline(inline) => Ok(Some(vec![inline.slice(range)])),
-            Segment::Blob(blob) => Ok(Some(self.path.fetch(self.home, &blob, range).await?)),
-        }
+        self.fetch(&place, range).await.map(Some)
+    }
+
+    /// The plain text in `range` of a segment.
+    async fn fetch(&self, segment: &Segment, range: Range<usize>) -> Result<Vec<Bytes>, Error> {
+        let stored = segment.decryptor.as_ref().map_or(range.clone(), |decryptor| decryptor.stored(&range));
+        let pieces = match &segment.stored {
+            StoredBytes::Inline(inline) => vec![inline.slice(stored)],
+            StoredBytes::Blob(blob) => self.path.fetch(self.home, blob, stored).await?,
+        };
+        let Some(decryptor) = &segment.decryptor else { return Ok(pieces) };
+        decryptor.decrypt(&range, pieces).map_err(|_| {
+            tracing::error!(bucket = ?self.source.bucket.id, key = ?self.source.key, "an encrypted chunk fails its authentication");
+            Error::Damaged
+        })
     }
 
     /// Put what comes next into `window`, as much as it takes at a time: memory is admitted for that.
@@ -487,9 +517,9 @@ impl Cursor {
         let Some((place, mut range)) = self.place(window.piece_bytes_max()).await? else { return Ok(()) };
         let at = self.position;
         let transfers = self.path.admission.transfers();
-        match place {
-            Segment::Inline(inline) => window.push(at, vec![inline.slice(range)], None, transfers),
-            Segment::Blob(blob) => {
+        match place.stored {
+            StoredBytes::Inline(_) => window.push(at, self.fetch(&place, range).await?, None, transfers),
+            StoredBytes::Blob(_) => {
                 // Shards and what is made of them are held at once.
                 let admission = &self.path.admission;
                 let admitted = match admission.try_read(window.share(), range.len() * 2) {
@@ -500,8 +530,10 @@ impl Cursor {
                         admission.read(window.share(), range.len() * 2, deadline).await.map_err(|_| Error::Busy)?
                     }
                 };
-                let pieces = self.path.fetch(self.home, &blob, range).await?;
-                window.push(at, chunks(&pieces), Some(admitted), transfers);
+                let pieces = self.fetch(&place, range).await?;
+                // Decrypted pieces have small buffers of their own already.
+                let pieces = if place.decryptor.is_some() { pieces } else { chunks(&pieces) };
+                window.push(at, pieces, Some(admitted), transfers);
             }
         }
         Ok(())
@@ -529,13 +561,18 @@ impl Cursor {
         Ok(None)
     }
 
-    fn add(&mut self, mut start: u64, body: Body) {
-        let segments: Vec<Segment> = match body {
-            Body::Inline(bytes) => vec![Segment::Inline(bytes.0)],
-            Body::Blobs(blobs) => blobs.into_iter().map(Segment::Blob).collect(),
+    /// Note the segments of a body, or of the part `number` with its `salt`.
+    fn add(&mut self, mut start: u64, body: Body, number: u16, salt: &Salt) {
+        let all: Vec<StoredBytes> = match body {
+            Body::Inline(bytes) => vec![StoredBytes::Inline(bytes.0)],
+            Body::Blobs(blobs) => blobs.into_iter().map(StoredBytes::Blob).collect(),
             Body::Parts { .. } => Vec::new(),
         };
-        for segment in segments {
+        let of_blobs =
+            |key: &ObjectKey| Decryptor::of_blobs(key.cipher(number, salt), &all.iter().map(StoredBytes::bytes).collect::<Vec<_>>());
+        let mut decryptors = self.source.object_key.as_ref().map(of_blobs).into_iter().flatten();
+        for stored in all {
+            let segment = Segment { stored, decryptor: decryptors.next() };
             let end = start + segment.bytes();
             if end > self.position && start < self.end {
                 self.segments.push_back((start, segment));
@@ -578,8 +615,8 @@ impl Cursor {
         for row in rows {
             match parts.get(index) {
                 Some(part) if part.number == row.number && part.bytes == row.bytes => {
-                    found.push((start, row.body));
-                    start += row.bytes;
+                    found.push((start, row));
+                    start += part.bytes;
                     index += 1;
                 }
                 _ => break,
@@ -590,8 +627,8 @@ impl Cursor {
             return Err(Error::Gone);
         }
         (self.next_part, self.next_start) = (index, start);
-        for (start, body) in found {
-            self.add(start, body);
+        for (start, row) in found {
+            self.add(start, row.body, row.number, &row.extra.salt.unwrap_or_default());
         }
         Ok(())
     }

@@ -90,6 +90,7 @@ pub struct WritePath {
 /// A body whose bytes are safe, or lie inline and can be committed.
 pub struct StoredBody {
     pub body: Body,
+    /// Bytes of plain text.
     pub bytes: u64,
     pub digested: VerifiedDigests,
     pub commit: Commit,
@@ -220,11 +221,11 @@ impl WritePath {
         }
         let written = self.orphans.body();
         let mut pipeline = Pipeline::default();
-        let mut bytes = 0;
         loop {
             let mut blob = Vec::new();
             let mut beginning = None;
-            if memory == Memory::PerBlob && self.admission.has_beginnings() && self.next_size(incoming.remaining()) > BEGINNING_BYTES {
+            if memory == Memory::PerBlob && self.admission.has_beginnings() && self.next_size(incoming.remaining_stored()) > BEGINNING_BYTES
+            {
                 let wait = pipeline.admission_wait();
                 let cost = self.blob_memory(BEGINNING_BYTES as u64);
                 let begun = self.admission.begin(cost, runtime::time::now() + wait);
@@ -235,7 +236,8 @@ impl WritePath {
                     return Err(given_up(error, beginning));
                 }
             }
-            let (size, mut admitted) = self.admit(blob.len() as u64 + incoming.remaining(), memory, &mut pipeline).await?;
+            let (size, mut admitted) = self.admit(blob.len() as u64 + incoming.remaining_stored(), memory, &mut pipeline).await?;
+            let size = incoming.blob_size(blob.len(), size);
             blob.reserve_exact(size - blob.len());
             drop(beginning);
             let cost = self.blob_memory(size as u64);
@@ -243,12 +245,12 @@ impl WritePath {
             if let Err(error) = fill(&upload, incoming, &mut blob, size, &mut pipeline).await {
                 return Err(given_up(error, Some(admitted)));
             }
+            incoming.end_blob(&mut blob);
             if blob.len() < size {
                 runtime::probe!("blob-ended-early");
                 blob.shrink_to_fit();
                 admitted.shrink_to(self.blob_memory(blob.len() as u64));
             }
-            bytes += blob.len() as u64;
             upload.filled(self.blob_memory(blob.len() as u64));
             let digested = match incoming.remaining() {
                 0 => Some(pipeline.alongside(incoming.finish()).await?.map_err(Error::Body)?),
@@ -268,7 +270,8 @@ impl WritePath {
             if let Some(digested) = digested {
                 pipeline.drain().await?;
                 let safe_bytes: u64 = pipeline.safe.iter().map(|blob| u64::from(blob.bytes)).sum();
-                assert_eq!(safe_bytes, bytes, "every byte taken from the body went into exactly one durable blob");
+                let (bytes, stored_bytes) = incoming.taken();
+                assert_eq!(safe_bytes, stored_bytes, "every byte taken from the body went into exactly one durable blob");
                 let commit = Commit { deadline: ready + PUT_WAIT - ANSWER_RESERVE, written };
                 return Ok(StoredBody { body: Body::Blobs(pipeline.safe), bytes, digested, commit });
             }
@@ -278,13 +281,13 @@ impl WritePath {
 
     /// Small objects go into their record; the class must be writable all the same.
     async fn store_inline(&self, incoming: &mut IncomingBody, memory: Memory) -> Result<StoredBody, Error> {
-        let size = usize::try_from(incoming.remaining()).map_err(|_| Error::Busy)?;
+        let size = usize::try_from(incoming.remaining_stored()).map_err(|_| Error::Busy)?;
         let bytes_held = if memory == Memory::Copy { self.copy_memory(size) } else { size + BLOB_OVERHEAD };
         let _admitted = self.wait_for_memory(bytes_held, FIRST_ADMISSION_WAIT).await?;
         let mut whole = Vec::with_capacity(size);
         let upload = self.upload(memory, Share::Small, bytes_held, incoming);
         fill(&upload, incoming, &mut whole, size, &mut Pipeline::default()).await?;
-        let bytes = whole.len() as u64;
+        let (bytes, _) = incoming.taken();
         let digested = incoming.finish().await.map_err(Error::Body)?;
         let ready = runtime::time::now();
         self.volumes.writable(ready + PUT_WAIT - COMMIT_RESERVE).await.map_err(Error::Volumes)?;
@@ -390,18 +393,16 @@ async fn fill(
     let can_stop = |bytes: usize, blobs: usize| bytes >= BEGINNING_BYTES && blobs < SHORT_BLOBS_MAX;
     upload.set_can_stop(can_stop(blob.len(), pipeline.safe.len()));
     while blob.len() < size && incoming.remaining() > 0 {
-        let room = size - blob.len();
         let next = async {
             runtime::select! {
-                piece = incoming.next(room) => Some(piece),
+                appended = incoming.append_to(blob, size) => Some(appended),
                 () = upload.asked() => None,
             }
         };
         match pipeline.alongside(next).await? {
-            Some(piece) => {
-                let piece = piece.map_err(Error::Body)?;
-                assert!(piece.len() <= room, "a blob stays within the memory that was admitted for it");
-                blob.extend_from_slice(&piece);
+            Some(appended) => {
+                appended.map_err(Error::Body)?;
+                assert!(blob.len() <= size, "a blob stays within the memory that was admitted for it");
                 upload.set_can_stop(can_stop(blob.len(), pipeline.safe.len()));
             }
             None if can_stop(blob.len(), pipeline.safe.len()) => return Ok(()),

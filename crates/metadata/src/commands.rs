@@ -79,6 +79,8 @@ pub enum Command {
     SetEventRules { bucket: BucketId, attempt: u64, rules: crate::events::EventRules },
     /// Remove the events for `target` up to a revision, a page at most. `()`
     RemoveEvents { target: String, through: Revision },
+    /// Exchange envelopes for ones under another generation of their master key. How many were exchanged: `u32`
+    Rewrap { changes: Vec<crate::Rewrap> },
 }
 
 impl Command {
@@ -87,7 +89,7 @@ impl Command {
         match self {
             _ if prefixed::has_prefix(encoded) => THIRD,
             Command::SetProtection { .. } | Command::SetAcl { .. } | Command::SetLock { .. } => THIRD,
-            Command::SetEventRules { .. } | Command::RemoveEvents { .. } => THIRD,
+            Command::SetEventRules { .. } | Command::RemoveEvents { .. } | Command::Rewrap { .. } => THIRD,
             Command::DiscardUploads { .. } => SECOND,
             _ => 1,
         }
@@ -139,6 +141,8 @@ pub enum Query {
     Backlog,
     /// A page of the oldest events for `target`. `Vec<Event>`
     Events { target: String },
+    /// What is under other generations of the key `current`, from the row `from` on. [`crate::EnvelopePage`]
+    FormerEnvelopes { current: protocol::encryption::MasterKey, from: Vec<u8> },
 }
 
 /// What a partition answers to commands and queries alike.

@@ -22,6 +22,7 @@ pub mod partition;
 mod prefixed;
 mod protection;
 mod replies;
+mod rewrap;
 pub mod rows;
 mod session;
 mod stored;
@@ -37,6 +38,7 @@ pub use extra::{Extra, Guard, Initiator, Terms};
 pub use lifecycle::Walks;
 pub use lock::{BucketLock, DefaultRetention, Lock, LockChange, LockMode, Period, Retention, Time};
 pub use partition::Partition;
+pub use rewrap::{EnvelopePage, FormerEnvelope, Rewrap};
 
 use protocol::record::Headers;
 use protocol::{

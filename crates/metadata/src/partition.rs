@@ -22,8 +22,8 @@ use crate::events::{self, EventKind};
 use crate::listing::WORK_BYTES;
 use crate::rows::{Read, skip_revisions};
 use crate::{
-    Completion, Deletion, Error, Part, Upload, ages, amend, blob, bucket, garbage, guard, lifecycle, listing, object, protection, stored,
-    tags, upload, versions,
+    Completion, Deletion, Error, Part, Upload, ages, amend, blob, bucket, garbage, guard, lifecycle, listing, object, protection, rewrap,
+    stored, tags, upload, versions,
 };
 
 /// One partition. Its whole state is in its rows.
@@ -134,6 +134,10 @@ impl StateMachine for Partition {
                 let result = protection::set(rows, bucket, attempt, protection);
                 applied(rows, result)
             }
+            Command::Rewrap { changes } => {
+                let result = rewrap::apply(rows, changes);
+                applied(rows, result)
+            }
             Command::SetAcl { bucket, key, version, acl } => {
                 let set = |rows: &mut RowsMut<'_>| amend::acl(rows, bucket, &key, version, acl);
                 let result = events::noting(rows, (bucket, &key, origin.as_deref()), set, |_| (EventKind::AclPut, version));
@@ -173,6 +177,7 @@ impl StateMachine for Partition {
                 answered_with_extra(rows, upload::list_parts(rows, bucket, &key, upload, after, max))
             }
             Query::ListUploads { bucket, query } => answered_with_extra(rows, listing::uploads(rows, bucket, &query, WORK_BYTES)),
+            Query::FormerEnvelopes { current, from } => answered(rows, rewrap::list(rows, &current, &from)),
             Query::Named { asked } => answered(rows, blob::named(rows, &asked)),
             Query::Garbage { after, max } => answered(rows, garbage::list(rows, after, max)),
             Query::Usage { bucket } => answered(rows, bucket::usage(rows, bucket)),

@@ -112,7 +112,7 @@ fn not_there(object: &Object) -> Vec<Case> {
         (put(own("PUT").header("x-amz-object-lock-legal-hold", "ON")), 400, "InvalidRequest"),
     ];
     let refused = [
-        ("x-amz-server-side-encryption", "AES256"),
+        ("x-amz-server-side-encryption", "aws:kms:dsse"),
         ("x-amz-website-redirect-location", "/other"),
         ("x-amz-storage-class", "GLACIER"),
         ("x-amz-checksum-sha512", "AAAA"),

@@ -26,18 +26,21 @@ pub struct IdentityList(pub Vec<Identity>);
 impl Operator {
     /// Creates an identity with the label `name`, which may do everything in the first account.
     pub async fn create_identity(&self, name: &str, deadline: Instant) -> Result<IssuedKeys, Error> {
+        self.check_store_secret(deadline).await?;
         let (access_key, salt) = draw();
         Ok(self.issued(self.placement.create_identity(&access_key, name, salt, deadline).await?))
     }
 
     /// Creates an identity with the label `name`. `holder` is given the new access key, and says whose it is.
     pub async fn issue_key(&self, name: &str, holder: impl FnOnce(&str) -> Holder, deadline: Instant) -> Result<IssuedKeys, Error> {
+        self.check_store_secret(deadline).await?;
         let (access_key, salt) = draw();
         Ok(self.issued(self.placement.issue_key(&access_key, name, salt, &holder(&access_key), deadline).await?))
     }
 
     /// Another secret key for an identity; the former one is refused from then on.
     pub async fn rotate_identity(&self, access_key: &str, deadline: Instant) -> Result<IssuedKeys, Error> {
+        self.check_store_secret(deadline).await?;
         let mut salt = [0; _];
         runtime::entropy::fill(&mut salt);
         Ok(self.issued(self.placement.rotate_identity(access_key, salt, deadline).await?))

@@ -25,6 +25,8 @@ impl Overview {
         if self.root.as_ref().is_ok_and(|root| root.standing.unconfirmed) {
             lines.push("the root group was recovered, so only the nodes' own keys are served: run `keepstone policy confirm`".to_owned());
         }
+        let secrets = self.reports().filter_map(|(node, report, _)| Some(format!("node {node}: {}", report.wrong_store_secret.as_ref()?)));
+        lines.extend(some(secrets.collect(), "such node"));
         let away = self.away();
         lines.extend(self.silent(&away));
         let drive = |drive: DriveId| self.name(drive);

@@ -13,6 +13,7 @@ mod few_files;
 mod first_minutes;
 mod full;
 mod identities;
+mod keys;
 mod kill;
 mod new_drives;
 mod ports;

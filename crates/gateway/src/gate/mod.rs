@@ -4,6 +4,7 @@
 //! and `x-amz-*` headers is honoured, or asks for what happens anyway. The gate ignores only what S3 ignores: see `parameter.rs`, and the
 //! checksums in a presigned query.
 
+mod encryption;
 pub mod framing;
 pub mod operation;
 pub(crate) mod parameter;
@@ -326,7 +327,7 @@ fn check_headers(row: &Row, headers: &HeaderMap, restated: &mut Restatement) -> 
             restated.header(name, HeaderValue::try_from(escaped).ok());
         }
         // What the row itself says of a header comes first.
-        let mut rules = EVERYWHERE.iter().chain(row.headers).chain(grants).chain(ELSEWHERE);
+        let mut rules = EVERYWHERE.iter().chain(row.headers).chain(grants).chain(encryption::permitted(row.operation)).chain(ELSEWHERE);
         let rule = rules.find(|(permitted, _)| *permitted == text).map(|(_, rule)| rule);
         match rule.and_then(|rule| rule.spelling(value)) {
             Some(Spelling::Same) => {}

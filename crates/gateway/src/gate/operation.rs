@@ -81,6 +81,7 @@ named! {
     GetBucketReplication,
     DeleteBucketReplication,
     GetBucketEncryption,
+    PutBucketEncryption,
     DeleteBucketEncryption,
     GetPublicAccessBlock,
     PutPublicAccessBlock,
@@ -180,7 +181,7 @@ const fn subresource(operation: Operation, method: &'static str, selectors: &'st
 }
 
 /// Every operation that is served.
-pub static TABLE: [Row; 82] = [
+pub static TABLE: [Row; 83] = [
     Row {
         parameters: &[("prefix", Rule::Any), ("max-buckets", Rule::Any), ("continuation-token", Rule::Any), ("bucket-region", Rule::Any)],
         ..row(Operation::ListBuckets, "GET", Level::Service)
@@ -336,6 +337,7 @@ pub static TABLE: [Row; 82] = [
     subresource(Operation::GetBucketReplication, "GET", &["replication"]),
     subresource(Operation::DeleteBucketReplication, "DELETE", &["replication"]),
     subresource(Operation::GetBucketEncryption, "GET", &["encryption"]),
+    Row { content: Content::Xml, headers: DIGESTS, ..subresource(Operation::PutBucketEncryption, "PUT", &["encryption"]) },
     subresource(Operation::DeleteBucketEncryption, "DELETE", &["encryption"]),
     subresource(Operation::GetPublicAccessBlock, "GET", &["publicAccessBlock"]),
     Row { content: Content::Xml, headers: DIGESTS, ..subresource(Operation::PutPublicAccessBlock, "PUT", &["publicAccessBlock"]) },

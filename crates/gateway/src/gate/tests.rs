@@ -122,7 +122,7 @@ fn what_is_not_built_is_refused_by_name() {
         ("GET", "/?x-id=ListDirectoryBuckets", vec![], "x-id"),
         ("POST", "/bucket/key?restore", vec![length], "restore"),
         ("PUT", "/bucket/key", vec![length, ("x-amz-storage-class", "GLACIER")], "x-amz-storage-class"),
-        ("PUT", "/bucket/key", vec![length, ("x-amz-server-side-encryption", "AES256")], "x-amz-server-side-encryption"),
+        ("DELETE", "/bucket/key", vec![("x-amz-server-side-encryption", "AES256")], "x-amz-server-side-encryption"),
         ("GET", "/bucket/key", vec![("x-amz-tagging", "a=b")], "x-amz-tagging"),
         ("PUT", "/bucket/key", vec![length, ("x-amz-object-lock-event-hold", "ON")], "x-amz-object-lock-event-hold"),
         ("PUT", "/bucket/key", vec![length, ("x-amz-checksum-sha512", "x")], "x-amz-checksum-sha512"),
@@ -137,7 +137,7 @@ fn what_is_not_built_is_refused_by_name() {
         ("DELETE", "/bucket", vec![("if-match", "x")], "if-match"),
         ("DELETE", "/bucket/key", vec![("x-amz-if-match-size", "1")], "x-amz-if-match-size"),
         ("DELETE", "/bucket/key", vec![("x-amz-mfa", "1")], "x-amz-mfa"),
-        ("GET", "/bucket/key", vec![("x-amz-server-side-encryption-customer-key", "1")], "x-amz-server-side-encryption-customer-key"),
+        ("DELETE", "/bucket/key", vec![("x-amz-server-side-encryption-customer-key", "1")], "x-amz-server-side-encryption-customer-key"),
         ("GET", "/bucket", vec![("x-amz-optional-object-attributes", "Other")], "x-amz-optional-object-attributes"),
         ("PUT", "/bucket/key?tomorrow", vec![length], "tomorrow"),
         ("PUT", "/bucket", vec![("x-amz-bucket-namespace", "x")], "x-amz-bucket-namespace"),
@@ -259,7 +259,7 @@ fn headers_in_a_presigned_query_are_headers() {
     let signed = PRESIGNED.replace("SignedHeaders=host", "SignedHeaders=host%3Bx-amz-checksum-crc32");
     let (_, headers) = admit_presigned("PUT", &format!("/b-1/k?{signed}&{early}"), Some("1")).unwrap();
     assert_eq!(headers["x-amz-checksum-crc32"], "AAAAAA==");
-    for extra in ["x-amz-storage-class=GLACIER", "X-Amz-Security-Token=a", "x-amz-server-side-encryption=AES256", "x-amz-%00=a"] {
+    for extra in ["x-amz-storage-class=GLACIER", "X-Amz-Security-Token=a", "x-amz-website-redirect-location=a", "x-amz-%00=a"] {
         assert_eq!(admit_presigned("PUT", &format!("/b-1/k?{PRESIGNED}&{extra}"), Some("1")).unwrap_err(), NotImplemented, "{extra}");
     }
 }

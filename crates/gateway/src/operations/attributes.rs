@@ -5,6 +5,7 @@
 use super::list::page_size;
 use super::{Operations, ResolvedVersion, check_key, etag, set_checksums, signed, soon, timestamp};
 use crate::details::invalid_argument;
+use crate::encryption::keys::ObjectName;
 use crate::{digest, error, revision, version};
 use protocol::Body;
 use s3s::dto::*;
@@ -43,6 +44,7 @@ impl Operations {
         }
         for _ in 0..TRIES {
             let found = self.read_record(&input.bucket, &input.key, named).await?;
+            self.object_key(ObjectName { bucket: &input.bucket, key: &input.key }, &req.headers, &found.extra)?;
             let parts = if asked.contains(&"ObjectParts") { self.object_parts(&found, &input.key, page).await? } else { Ok(None) };
             let Ok(object_parts) = parts else { continue };
             let record = found.record;

@@ -10,6 +10,9 @@ use super::{
 use crate::conditions::{self, Conditions, Verdict};
 use crate::details::invalid_argument;
 use crate::digest::{self, ExpectedDigests, VerifiedDigests};
+use crate::encryption::cipher::{Encryptor, chunks_per_blob};
+use crate::encryption::headers::{SOURCE_CUSTOMER, has_any};
+use crate::encryption::keys::ObjectName;
 use crate::incoming::IncomingBody;
 use crate::orphans::Commit;
 use crate::permission::LateValues;
@@ -22,6 +25,7 @@ use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
 use http::HeaderMap;
 use metadata::{BucketRef, Part};
+use protocol::encryption::CHUNK_PLAIN_BYTES;
 use protocol::limits::PUT_BYTES_MAX;
 use protocol::{Body, Home, Record, Revision};
 use runtime::probe::waypoint;
@@ -45,13 +49,6 @@ impl Operations {
             Some(TaggingDirective::REPLACE) => Some(tags::of_header(input.tagging.as_deref())?),
             Some(other) => return Err(invalid_argument("x-amz-tagging-directive", other, "Unknown tagging directive.")),
         };
-        if !replace && source_version.is_none() && source_bucket == input.bucket.as_str() && source_key == input.key.as_str() {
-            return Err(s3_error!(
-                InvalidRequest,
-                "This copy request is illegal because it is trying to copy an object to itself without changing the object's metadata, \
-                 storage class, website redirect location or encryption attributes."
-            ));
-        }
         let conditions = conditions::of_write(&headers)?;
         let (source, ResolvedVersion { record, version: copied, .. }) =
             self.copy_source(source_bucket, source_key, source_version, new_tags.is_none(), &headers).await?;
@@ -67,7 +64,21 @@ impl Operations {
             None => record.tags.clone(),
         };
         self.permit.learn(LateValues { tags: tags.clone(), ..LateValues::default() });
-        let terms = self.terms_of_new(&input.bucket, &headers).await?;
+        let mut terms = self.terms_of_new(&input.bucket, &headers).await?;
+        let encryption = self.encrypt_object(ObjectName { bucket: &input.bucket, key: &input.key }, &headers, &mut terms.extra).await?;
+        let changes_encryption = terms.extra.encryption.is_some() || has_any(&headers, &SOURCE_CUSTOMER);
+        if !replace
+            && !changes_encryption
+            && source_version.is_none()
+            && source_bucket == input.bucket.as_str()
+            && source_key == input.key.as_str()
+        {
+            return Err(s3_error!(
+                InvalidRequest,
+                "This copy request is illegal because it is trying to copy an object to itself without changing the object's metadata, \
+                 storage class, website redirect location or encryption attributes."
+            ));
+        }
         if !tags.is_empty() {
             self.permit.demand(&self.bucket_access(&input.bucket, soon()).await?, Action::PutObjectTagging, &input.key, None)?;
         }
@@ -79,8 +90,10 @@ impl Operations {
         let bucket = self.bucket(&input.bucket, soon()).await?;
         let (null, bucket) = (null_by_cache(&bucket), reference(&bucket));
         let home = Home::of(bucket.id, &input.key);
-        let mut stored = self.copy_bytes(home, source, 0..record.bytes, ExpectedDigests::compute(kind), false).await?;
-        // An ETag without a dash is the MD5 of the bytes: what was read must be what was once written.
+        let source_etags = source.object_key.as_ref().map(|key| key.etags.clone()).unwrap_or_default();
+        let mut stored =
+            self.copy_bytes(home, source, 0..record.bytes, ExpectedDigests::compute(kind), encryption.encryptor, false).await?;
+        // An ETag without a dash follows from the MD5 of the bytes: what was read must be what was once written.
         // So must a checksum of the whole object be the same, if it is of the same kind.
         let (was, is) = (
             record.checksum.as_ref().filter(|checksum| {
@@ -89,7 +102,7 @@ impl Operations {
             stored.digested.checksum.as_ref(),
         );
         let is_other = was.zip(is).is_some_and(|(was, is)| was.kind == is.kind && was.value != is.value);
-        if is_other || (!record.etag.contains('-') && stored.digested.etag != record.etag) {
+        if is_other || (!record.etag.contains('-') && source_etags.etag(stored.digested.etag.clone()) != record.etag) {
             tracing::error!(bucket = %input.bucket, key = %input.key, "the bytes that were copied are not those of the source's digests");
             return Err(error::of_read(read::Error::Damaged));
         }
@@ -100,7 +113,7 @@ impl Operations {
             revision: Revision(0),
             null,
             bytes: stored.bytes,
-            etag: stored.digested.etag,
+            etag: encryption.etags.etag(stored.digested.etag),
             checksum: stored.digested.checksum,
             headers: content,
             modified_ms: runtime::time::wall_ms(),
@@ -123,7 +136,9 @@ impl Operations {
             version_id: made.version,
             ..CopyObjectOutput::default()
         };
-        Ok(S3Response::with_headers(output, revision::headers(made.revision)))
+        let mut told = encryption.told;
+        told.extend(revision::headers(made.revision));
+        Ok(S3Response::with_headers(output, told))
     }
 
     pub(super) async fn upload_part_copy(&self, req: S3Request<UploadPartCopyInput>) -> S3Result<S3Response<UploadPartCopyOutput>> {
@@ -147,17 +162,19 @@ impl Operations {
             ));
         }
         let home = Home::of(bucket.id, &input.key);
+        let (encryption, extra) =
+            self.encrypt_part(ObjectName { bucket: &input.bucket, key: &input.key }, &headers, &upload.extra, number)?;
         let kind = upload.checksum.map_or(digest::DEFAULT, |(kind, _)| kind);
-        let stored = self.copy_bytes(home, source, range, ExpectedDigests::compute(kind), true).await?;
+        let stored = self.copy_bytes(home, source, range, ExpectedDigests::compute(kind), encryption.encryptor, true).await?;
         let VerifiedDigests { etag: tag, checksum, .. } = stored.digested;
         let part = Part {
             number,
             bytes: stored.bytes,
-            etag: tag,
+            etag: encryption.etags.etag(tag),
             checksum,
             modified_ms: runtime::time::wall_ms(),
             body: stored.body,
-            extra: metadata::Extra::default(),
+            extra,
         };
         self.put_part(&input.bucket, &bucket, &input.key, id, &part, &stored.commit).await?;
         let mut result =
@@ -169,7 +186,7 @@ impl Operations {
             copy_source_version_id: told(copied),
             ..UploadPartCopyOutput::default()
         };
-        Ok(S3Response::new(output))
+        Ok(S3Response::with_headers(output, encryption.told))
     }
 
     /// The time that the partition gave a version which was just made, in milliseconds: not always that of this gateway's clock.
@@ -205,6 +222,7 @@ impl Operations {
             }
             _ => error,
         })?;
+        let object_key = self.source_key(ObjectName { bucket, key }, headers, &current.extra)?;
         let record = &current.record;
         if with_tags && !record.tags.is_empty() {
             let action = if named.is_some() { Action::GetObjectVersionTagging } else { Action::GetObjectTagging };
@@ -217,7 +235,7 @@ impl Operations {
                 return Err(s3_error!(PreconditionFailed, "At least one of the pre-conditions you specified did not hold"));
             }
         }
-        let source = Source { bucket: current.bucket.clone(), key: key.to_string(), body: record.body.clone() };
+        let source = Source { bucket: current.bucket.clone(), key: key.to_string(), body: record.body.clone(), object_key };
         waypoint("copy-source-chosen").await;
         Ok((source, current))
     }
@@ -229,9 +247,11 @@ impl Operations {
         source: Source,
         range: std::ops::Range<u64>,
         expected: ExpectedDigests,
+        encryptor: Option<Encryptor>,
         part: bool,
     ) -> S3Result<StoredBody> {
         let (bytes, blob_bytes) = (range.end - range.start, self.write.blob_bytes());
+        let blob_bytes = if encryptor.is_some() { chunks_per_blob(blob_bytes) * CHUNK_PLAIN_BYTES } else { blob_bytes };
         let cursor = self.read.cursor(source, range);
         // What is read at a time ends where a blob of the copy does: so nothing is held between two of them.
         let pieces = stream::try_unfold((cursor, blob_bytes), move |(mut cursor, room)| async move {
@@ -245,7 +265,7 @@ impl Operations {
                 Err(error) => Err(of_source(error)),
             }
         });
-        let mut incoming = IncomingBody::of_copy(pieces.try_flatten().boxed(), bytes, expected);
+        let mut incoming = IncomingBody::of_copy(pieces.try_flatten().boxed(), bytes, expected).encrypted(encryptor);
         let stored = if part {
             self.write.store_part(home, &mut incoming, Memory::Copy).await
         } else {

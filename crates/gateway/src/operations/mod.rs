@@ -4,9 +4,11 @@
 mod acl;
 mod attributes;
 mod bucket;
+mod bucket_encryption;
 mod bucket_tagging;
 mod copy;
 mod cors;
+mod encryption;
 mod expiration;
 mod lifecycle;
 mod list;
@@ -27,6 +29,7 @@ pub(crate) use versions::{Order, interleave};
 
 use crate::admission::Admission;
 use crate::buckets::{Buckets, reference, soon};
+use crate::encryption::keys::StoreKey;
 use crate::error;
 use crate::lifecycle_cache::LifecycleCache;
 use crate::permission::Permit;
@@ -80,6 +83,7 @@ pub struct Store {
     buckets: Buckets,
     lifecycles: LifecycleCache,
     repeats: Repeats,
+    store_key: StoreKey,
     write: WritePath,
     read: Arc<ReadPath>,
 }
@@ -92,6 +96,7 @@ impl Operations {
         let read = ReadPath::new(cluster.clone(), admission.clone(), suspects.clone());
         let inline = settings.inline_bytes_max.min(protocol::limits::COMMAND_BYTES_MAX / 2);
         let write = WritePath::new(cluster.clone(), admission.clone(), volumes, suspects, settings.blob_bytes, inline);
+        let store_key = StoreKey::new(&cluster.secret_keys);
         let buckets = Buckets::new(&cluster);
         let Settings { region, day_ms, .. } = settings;
         let store = Store {
@@ -102,6 +107,7 @@ impl Operations {
             buckets,
             lifecycles: LifecycleCache::default(),
             repeats: Repeats::new(),
+            store_key,
             write,
             read,
         };
@@ -482,6 +488,7 @@ operations! {
     get_bucket_replication(GetBucketReplicationInput) -> GetBucketReplicationOutput;
     delete_bucket_replication(DeleteBucketReplicationInput) -> DeleteBucketReplicationOutput;
     get_bucket_encryption(GetBucketEncryptionInput) -> GetBucketEncryptionOutput;
+    put_bucket_encryption(PutBucketEncryptionInput) -> PutBucketEncryptionOutput;
     delete_bucket_encryption(DeleteBucketEncryptionInput) -> DeleteBucketEncryptionOutput;
     get_public_access_block(GetPublicAccessBlockInput) -> GetPublicAccessBlockOutput;
     put_public_access_block(PutPublicAccessBlockInput) -> PutPublicAccessBlockOutput;

@@ -7,6 +7,7 @@ use super::part_checksums::{UploadedPart, object_checksum, upload_checksum};
 use super::{Operations, check_key, content_headers, content_length, etag, parts_of, set_checksums, signed, soon, timestamp};
 use crate::details::{self, invalid_argument};
 use crate::digest::{self, ExpectedDigests};
+use crate::encryption::keys::ObjectName;
 use crate::incoming::IncomingBody;
 use crate::request::RequestFacts;
 use crate::revision::{self, Witness};
@@ -74,6 +75,7 @@ impl Operations {
         let content = content_headers!(input, &headers).into_record()?;
         let tags = &tags::of_header(input.tagging.as_deref())?;
         let mut terms = self.terms_of_new(&input.bucket, &headers).await?;
+        let encryption = self.encrypt_object(ObjectName { bucket: &input.bucket, key: &input.key }, &headers, &mut terms.extra).await?;
         // Below this level all callers are one owner, and partitions keep no initiator.
         if self.cluster.placement.level() >= 2 {
             terms.extra.initiator = self.permit.initiator(&self.bucket_access(&input.bucket, soon()).await?);
@@ -85,14 +87,15 @@ impl Operations {
         };
         let (_, id) = self.in_bucket(&input.bucket, deadline, create).await?;
         waypoint("upload-created").await;
-        Ok(S3Response::new(CreateMultipartUploadOutput {
+        let output = CreateMultipartUploadOutput {
             upload_id: Some(show_upload(id)),
             checksum_algorithm: checksum.map(|(kind, _)| ChecksumAlgorithm::from_static(digest::name(kind))),
             checksum_type: checksum.map(|(_, full)| digest::checksum_type(!full)),
             bucket: Some(input.bucket),
             key: Some(input.key),
             ..CreateMultipartUploadOutput::default()
-        }))
+        };
+        Ok(S3Response::with_headers(output, encryption.told))
     }
 
     /// Read the request's upload for its permit, if the decision depends on it. The client learns nothing of this read.
@@ -123,26 +126,29 @@ impl Operations {
         let id = upload_id(&input.upload_id)?;
         let bytes = content_length(input.content_length)?;
         let (bucket, upload) = self.upload(&input.bucket, &input.key, id).await?;
+        let (encryption, extra) =
+            self.encrypt_part(ObjectName { bucket: &input.bucket, key: &input.key }, &headers, &upload.extra, number)?;
         let wanted = upload.checksum.map(|(kind, _)| kind);
         let expected = ExpectedDigests::of_request(&headers, input.checksum_algorithm.as_ref(), wanted)?;
         // The object gets a checksum even if the client asked for none.
         let expected = if wanted.is_none() { expected.and_default() } else { expected };
         let home = Home::of(bucket.id, &input.key);
-        let mut incoming = IncomingBody::of_client(input.body.take(), bytes, trailing_headers, expected, extensions.get::<RequestFacts>());
+        let mut incoming = IncomingBody::of_client(input.body.take(), bytes, trailing_headers, expected, extensions.get::<RequestFacts>())
+            .encrypted(encryption.encryptor);
         let stored = self.write.store_part(home, &mut incoming, Memory::PerBlob).await.map_err(error::of_write)?;
         let part = metadata::Part {
             number,
             bytes: stored.bytes,
-            etag: stored.digested.etag,
+            etag: encryption.etags.etag(stored.digested.etag),
             checksum: stored.digested.beside.or_else(|| stored.digested.checksum.clone()),
             modified_ms: runtime::time::wall_ms(),
             body: stored.body,
-            extra: metadata::Extra::default(),
+            extra,
         };
         self.put_part(&input.bucket, &bucket, &input.key, id, &part, &stored.commit).await?;
         let mut output = UploadPartOutput { e_tag: Some(etag(&part.etag)), ..UploadPartOutput::default() };
         let _ = set_checksums!(output, digest::show(stored.digested.checksum.as_ref(), 1));
-        Ok(S3Response::new(output))
+        Ok(S3Response::with_headers(output, encryption.told))
     }
 
     pub(super) async fn complete_multipart_upload(
@@ -157,8 +163,11 @@ impl Operations {
         let stated = digest::named(checksum_fields!(input), Some(parts.len()))?;
         let deadline = soon();
         let mut sizes = BTreeMap::new();
+        let mut told = None;
         let checksum = match self.uploaded(&input.bucket, &input.key, id, deadline).await? {
             Some((upload, uploaded)) => {
+                self.check_upload_encryption(ObjectName { bucket: &input.bucket, key: &input.key }, &headers, &upload.extra)?;
+                told = Some(self.told_encryption(&upload.extra, &headers));
                 check_size(input.mpu_object_size, &parts, &uploaded)?;
                 sizes.extend(uploaded.iter().map(|(number, part)| (*number, part.bytes)));
                 if let (Some((_, full)), Some(stated)) = (upload.checksum, &input.checksum_type)
@@ -200,6 +209,15 @@ impl Operations {
         let (bucket, completed) = completed.map_err(|error| of_part(witness.tell(error), parts, &sizes))?;
         let record = completed.record;
         let id = if record.null { VersionId::Null } else { VersionId::Numbered(record.revision) };
+        let mut told = match told {
+            Some(told) => told,
+            None => {
+                // A repeated Complete finds no upload, but its version, unless that is gone.
+                let found = self.cluster.metadata.get_seen(&bucket, &input.key, Some(id), soon()).await.ok().map(|(found, _)| found);
+                let found = found.filter(|found| found.version.as_ref().is_some_and(|version| version.revision() == record.revision));
+                found.map(|found| self.told_encryption(&found.extra, &headers)).unwrap_or_default()
+            }
+        };
         let host = headers.get(http::header::HOST).and_then(|host| host.to_str().ok()).unwrap_or_default();
         let scheme = if extensions.get::<RequestFacts>().is_some_and(|facts| facts.is_tls) { "https" } else { "http" };
         let mut output = CompleteMultipartUploadOutput {
@@ -213,7 +231,8 @@ impl Operations {
         };
         output.checksum_type = set_checksums!(output, digest::show(record.checksum.as_ref(), parts_of(&record)));
         // Of the first Complete, if this one repeats it.
-        Ok(S3Response::with_headers(output, revision::headers(record.revision)))
+        told.extend(revision::headers(record.revision));
+        Ok(S3Response::with_headers(output, told))
     }
 
     /// The upload and all its parts; none if it is not under way.
@@ -291,6 +310,7 @@ impl Operations {
             }
         };
         let owners = self.owners().await?;
+        self.check_upload_encryption(ObjectName { bucket: &input.bucket, key: &input.key }, &req.headers, &upload.extra)?;
         let next = rows.last().map(|part| i32::from(part.number));
         let parts = rows
             .into_iter()

@@ -7,6 +7,7 @@ use super::{
 };
 use crate::conditions::{self, Conditions, Verdict};
 use crate::digest::{self, ExpectedDigests};
+use crate::encryption::keys::ObjectName;
 use crate::incoming::IncomingBody;
 use crate::orphans::Commit;
 use crate::pieces::Pieces;
@@ -67,18 +68,20 @@ impl Operations {
         let expected = ExpectedDigests::of_request(&headers, input.checksum_algorithm.as_ref(), None)?.or_default();
         let content = content_headers!(input, &headers).into_record()?;
         let tags = tags::of_header(input.tagging.as_deref())?;
-        let terms = self.terms_of_new(&input.bucket, &headers).await?;
+        let mut terms = self.terms_of_new(&input.bucket, &headers).await?;
+        let encryption = self.encrypt_object(ObjectName { bucket: &input.bucket, key: &input.key }, &headers, &mut terms.extra).await?;
         crate::lock::check_digest(terms.extra.lock, &headers)?;
         let bucket = self.bucket(&input.bucket, soon()).await?;
         let (null, bucket) = (null_by_cache(&bucket), operations::reference(&bucket));
         let home = Home::of(bucket.id, &input.key);
-        let mut incoming = IncomingBody::of_client(input.body.take(), bytes, trailing_headers, expected, extensions.get::<RequestFacts>());
+        let mut incoming = IncomingBody::of_client(input.body.take(), bytes, trailing_headers, expected, extensions.get::<RequestFacts>())
+            .encrypted(encryption.encryptor);
         let stored = self.write.store(home, &mut incoming, Memory::PerBlob).await.map_err(error::of_write)?;
         let record = Record {
             revision: Revision(0),
             null,
             bytes: stored.bytes,
-            etag: stored.digested.etag,
+            etag: encryption.etags.etag(stored.digested.etag),
             checksum: stored.digested.checksum,
             headers: content,
             modified_ms: runtime::time::wall_ms(),
@@ -92,7 +95,9 @@ impl Operations {
         let mut output = PutObjectOutput { e_tag, version_id: made.version, ..PutObjectOutput::default() };
         output.expiration = self.expiration(&input.bucket, &input.key, &record).await;
         output.checksum_type = set_checksums!(output, digest::show(record.checksum.as_ref(), 1));
-        Ok(S3Response::with_headers(output, revision::headers(made.revision)))
+        let mut told = encryption.told;
+        told.extend(revision::headers(made.revision));
+        Ok(S3Response::with_headers(output, told))
     }
 
     /// Commit a record whose body is safe.
@@ -133,6 +138,8 @@ impl Operations {
         let mut failed: Option<(Revision, read::Error)> = None;
         loop {
             let current = self.read_record(&input.bucket, &input.key, named).await?;
+            let object_key = self.object_key(ObjectName { bucket: &input.bucket, key: &input.key }, &headers, &current.extra)?;
+            let told = self.told_encryption(&current.extra, &headers);
             let asked = RequestedRange::of(&current, &headers, input.range, input.part_number)?;
             let restricted = self.restricted_headers(&current, &input.key, named.is_some());
             let ResolvedVersion { bucket, record, seen, version, .. } = current;
@@ -141,7 +148,7 @@ impl Operations {
                 Some((revision, error)) if revision == record.revision => return Err(error::of_read(error)),
                 _ => {}
             }
-            let source = Source { bucket, key: input.key.clone(), body: record.body.clone() };
+            let source = Source { bucket, key: input.key.clone(), body: record.body.clone(), object_key };
             let pieces = match Pieces::open(&self.read, source, asked.range.clone(), seat.clone()).await {
                 Ok(pieces) => pieces,
                 Err(error @ (read::Error::Busy | read::Error::Metadata(_))) => return Err(error::of_read(error)),
@@ -159,6 +166,7 @@ impl Operations {
             describe!(output, record, version, asked, input.checksum_mode);
             let mut headers = raw_expires(&record, input.response_expires.is_some());
             headers.extend(revision::headers(seen));
+            headers.extend(told);
             headers.extend(restricted);
             return Ok(S3Response::with_headers(output, headers));
         }
@@ -168,6 +176,8 @@ impl Operations {
         let S3Request { input, headers, .. } = req;
         let named = version::named(input.version_id.as_deref())?;
         let current = self.read_record(&input.bucket, &input.key, named).await?;
+        self.object_key(ObjectName { bucket: &input.bucket, key: &input.key }, &headers, &current.extra)?;
+        let told = self.told_encryption(&current.extra, &headers);
         let asked = RequestedRange::of(&current, &headers, input.range, input.part_number)?;
         let restricted = self.restricted_headers(&current, &input.key, named.is_some());
         let ResolvedVersion { record, seen, version, .. } = current;
@@ -184,6 +194,7 @@ impl Operations {
         output.content_encoding = input.response_content_encoding.or(output.content_encoding);
         let mut headers = raw_expires(&record, input.response_expires.is_some());
         headers.extend(revision::headers(seen));
+        headers.extend(told);
         headers.extend(restricted);
         output.expires = input.response_expires;
         Ok(S3Response::with_headers(output, headers))

@@ -33,11 +33,6 @@ answers! {
         Err(not_set(&input.bucket, "ReplicationConfigurationNotFoundError", "The replication configuration was not found"));
     delete_bucket_replication(_: DeleteBucketReplicationInput) -> DeleteBucketReplicationOutput = Ok(Default::default());
 
-    get_bucket_encryption(input: GetBucketEncryptionInput) -> GetBucketEncryptionOutput =
-        Err(not_set(&input.bucket, "ServerSideEncryptionConfigurationNotFoundError",
-            "The server side encryption configuration was not found"));
-    delete_bucket_encryption(_: DeleteBucketEncryptionInput) -> DeleteBucketEncryptionOutput = Ok(Default::default());
-
     get_bucket_request_payment(_: GetBucketRequestPaymentInput) -> GetBucketRequestPaymentOutput =
         Ok(GetBucketRequestPaymentOutput { payer: Some(Payer::from_static(Payer::BUCKET_OWNER)) });
     put_bucket_request_payment(input: PutBucketRequestPaymentInput) -> PutBucketRequestPaymentOutput =

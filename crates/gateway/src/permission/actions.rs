@@ -92,7 +92,7 @@ fn of_operation(operation: Operation, names_version: bool) -> Vec<Action> {
         GetBucketCors => A::GetBucketCORS,
         PutBucketCors | DeleteBucketCors => A::PutBucketCORS,
         GetBucketEncryption => A::GetEncryptionConfiguration,
-        DeleteBucketEncryption => A::PutEncryptionConfiguration,
+        PutBucketEncryption | DeleteBucketEncryption => A::PutEncryptionConfiguration,
         GetObjectLockConfiguration => A::GetBucketObjectLockConfiguration,
         PutObjectLockConfiguration => A::PutBucketObjectLockConfiguration,
         GetBucketLogging => A::GetBucketLogging,

@@ -107,7 +107,8 @@ async fn refused_forms_leave_nothing(client: &Client) {
 
 async fn files_end_at_their_boundary(client: &Client) {
     for bytes in [0, 1, INLINE_BYTES, 65_520, 128 << 10, BLOB_BYTES, BLOB_BYTES + 1] {
-        for (most, option) in [(bytes, ("acl", "private")), (usize::MAX, ("acl", ""))] {
+        let encrypted = ("x-amz-server-side-encryption", "AES256");
+        for (most, option) in [(bytes, ("acl", "private")), (usize::MAX, ("acl", "")), (bytes, encrypted), (usize::MAX, encrypted)] {
             let file = noise(bytes, most as u64);
             let mut form = Form::signed(&[("key", "k"), option], &[json!(["content-length-range", bytes, most])]);
             form.1.push(("key", "ignored".repeat(3000)));

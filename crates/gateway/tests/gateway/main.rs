@@ -7,6 +7,7 @@ mod attributes;
 mod cluster;
 mod cors;
 mod edge;
+mod encryption;
 mod expiration;
 mod fidelity;
 mod forms;

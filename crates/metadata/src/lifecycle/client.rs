@@ -4,6 +4,7 @@
 //! from.
 
 use bytes::Bytes;
+use protocol::encryption::MasterKey;
 use protocol::{BlobId, BucketId, GroupId, Revision, WriterId, wire};
 use runtime::time::Instant;
 use serde::de::DeserializeOwned;
@@ -12,7 +13,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use crate::commands::{Command, Query};
 use crate::replies::{answer_of, reading_of};
-use crate::{Cursor, Error, ExpiryStep, Garbage, GarbageId, Lookahead, StoredPage, StoredPosition};
+use crate::{Cursor, EnvelopePage, Error, ExpiryStep, Garbage, GarbageId, Lookahead, Rewrap, StoredPage, StoredPosition};
 
 /// Walks over partitions for the lifecycles of their buckets; cheap to clone.
 #[derive(Clone)]
@@ -110,6 +111,22 @@ impl Walks {
     /// What is stored in a partition from `from` on, with `blobs_max` blobs or hardly more. [`Error::Malformed`]: a replica of an older program answered.
     pub async fn stored(&self, partition: GroupId, from: StoredPosition, blobs_max: u32, deadline: Instant) -> Result<StoredPage, Error> {
         Ok(self.ask(partition, &Query::Stored { from, blobs_max }, deadline).await?.0)
+    }
+
+    /// A page of what is under former generations of the key `current`. An empty `from` begins the walk.
+    pub async fn former_envelopes(
+        &self,
+        partition: GroupId,
+        current: MasterKey,
+        from: Vec<u8>,
+        deadline: Instant,
+    ) -> Result<EnvelopePage, Error> {
+        Ok(self.ask(partition, &Query::FormerEnvelopes { current, from }, deadline).await?.0)
+    }
+
+    /// Exchange the envelopes of one such page. Returns how many were still the old ones.
+    pub async fn rewrap(&self, partition: GroupId, changes: Vec<Rewrap>, deadline: Instant) -> Result<u32, Error> {
+        self.command(partition, &Command::Rewrap { changes }, deadline).await
     }
 
     async fn command<T: DeserializeOwned>(&self, partition: GroupId, command: &Command, deadline: Instant) -> Result<T, Error> {

@@ -388,7 +388,6 @@ fn what_is_not_built_never_reaches_an_operation() {
             (put("key").query("encryption", "").source(b"x".to_vec()), "501 NotImplemented"),
             (Request::object("DELETE", "bucket", "key").query("acl", ""), "501 NotImplemented"),
             (Request::object("DELETE", "bucket", "key").query("retention", ""), "501 NotImplemented"),
-            (put("key").header("x-amz-server-side-encryption", "AES256").source(b"x".to_vec()), "501 NotImplemented"),
             (put("key").header("x-amz-checksum-sha512", "x").source(b"x".to_vec()), "501 NotImplemented"),
             (Request::object("POST", "bucket", "key"), "405 MethodNotAllowed"),
             (Request::object("PATCH", "bucket", "key"), "405 MethodNotAllowed"),

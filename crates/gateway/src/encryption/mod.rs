@@ -1,0 +1,10 @@
+//! Server-side encryption of bodies, without I/O. `docs/formats/encryption.md` has the bytes; `operations/encryption.rs` applies it.
+//!
+//! Always holds: blobs, records, repair and scrub see only ciphertext and wrapped keys.
+
+pub(crate) mod cipher;
+pub(crate) mod headers;
+pub mod keys;
+
+#[cfg(test)]
+mod tests;

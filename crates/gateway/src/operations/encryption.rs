@@ -1,0 +1,159 @@
+//! Gives the operations on objects their keys: new ones for writes, stored ones for reads and parts.
+//!
+//! Always holds: nothing of an SSE-C object's content or headers is returned before the customer's key has unwrapped its key.
+
+use super::{Operations, soon};
+use crate::encryption::cipher::Encryptor;
+use crate::encryption::headers::{self, CONTEXT, CUSTOMER, KEY_ID, METHOD, SOURCE_CUSTOMER, Wish};
+use crate::encryption::keys::{Error, EtagKey, ObjectKey, ObjectName};
+use crate::error;
+use http::HeaderMap;
+use metadata::Extra;
+use placement::RingKey;
+use protocol::encryption::{DEFAULT_KEY, Form, MasterKey};
+use s3s::{S3Error, S3ErrorCode, S3Result, s3_error};
+
+/// How one body or part is written. The default writes plain text.
+#[derive(Default)]
+pub(super) struct Encryption {
+    pub encryptor: Option<Encryptor>,
+    pub etags: EtagKey,
+    /// Headers of the answer.
+    pub told: HeaderMap,
+}
+
+impl Operations {
+    /// Draws the key of a new version or upload, as the request or the bucket's default asks, and puts its envelope into `extra`.
+    pub(super) async fn encrypt_object(&self, name: ObjectName<'_>, request: &HeaderMap, extra: &mut Extra) -> S3Result<Encryption> {
+        let view = self.bucket_access(name.bucket, soon()).await?;
+        self.check_transport(request, CUSTOMER)?;
+        let Some(wish) = headers::wish(request, view.access.encryption.as_ref())? else { return Ok(Encryption::default()) };
+        self.require_level().await?;
+        let (form, customer) = match wish {
+            Wish::S3 => (Form::S3 { master: self.master_key(DEFAULT_KEY).await? }, None),
+            Wish::Kms { name, context, bucket_key } => (Form::Kms { master: self.master_key(&name).await?, context, bucket_key }, None),
+            Wish::Customer(key) => (Form::Customer, Some(key)),
+        };
+        let (envelope, key) = self.store_key.draw(form, name, customer.as_ref()).map_err(of_keys)?;
+        extra.encryption = Some(Box::new(envelope));
+        let (encryptor, etags) = key.encrypt_body();
+        Ok(Encryption { encryptor: Some(encryptor), etags, told: self.told_encryption(extra, request) })
+    }
+
+    /// The encryption of one attempt at the part `number` of an upload, and the extra facts of that part.
+    pub(super) fn encrypt_part(
+        &self,
+        name: ObjectName<'_>,
+        request: &HeaderMap,
+        upload: &Extra,
+        number: u16,
+    ) -> S3Result<(Encryption, Extra)> {
+        let Some(key) = self.upload_key(name, request, upload)? else { return Ok(Default::default()) };
+        let (salt, encryptor) = key.encrypt_part(number);
+        let encryption = Encryption { encryptor: Some(encryptor), etags: key.etags, told: self.told_encryption(upload, request) };
+        Ok((encryption, Extra { salt: Some(salt), ..Extra::default() }))
+    }
+
+    /// Complete and ListParts need no key. But what they say about encryption must be true of the upload.
+    pub(super) fn check_upload_encryption(&self, name: ObjectName<'_>, request: &HeaderMap, upload: &Extra) -> S3Result<()> {
+        if headers::has_any(request, &CUSTOMER) || headers::has_any(request, &[METHOD, KEY_ID, CONTEXT]) {
+            self.upload_key(name, request, upload)?;
+        }
+        Ok(())
+    }
+
+    /// The key of a version that the request reads. `None`: it is not encrypted.
+    pub(super) fn object_key(&self, name: ObjectName<'_>, request: &HeaderMap, extra: &Extra) -> S3Result<Option<ObjectKey>> {
+        if let Some(header) = [METHOD, KEY_ID, CONTEXT].into_iter().find(|header| headers::has_any(request, &[header])) {
+            return Err(headers::invalid(header, &format!("{header} header is not supported for this operation.")));
+        }
+        self.stored_key(name, request, CUSTOMER, extra)
+    }
+
+    /// The same for the source of a copy.
+    pub(super) fn source_key(&self, name: ObjectName<'_>, request: &HeaderMap, extra: &Extra) -> S3Result<Option<ObjectKey>> {
+        self.stored_key(name, request, SOURCE_CUSTOMER, extra)
+    }
+
+    /// The headers that say how a version or upload is encrypted.
+    pub(super) fn told_encryption(&self, extra: &Extra, request: &HeaderMap) -> HeaderMap {
+        extra.encryption.as_ref().map(|envelope| headers::told(&envelope.form, request, &self.region)).unwrap_or_default()
+    }
+
+    /// Some clients repeat the headers of CreateMultipartUpload with each part.
+    fn upload_key(&self, name: ObjectName<'_>, request: &HeaderMap, upload: &Extra) -> S3Result<Option<ObjectKey>> {
+        let differs = || s3_error!(InvalidRequest, "The provided encryption parameters did not match the ones used originally.");
+        let agrees = match (headers::wish(request, None)?, upload.encryption.as_ref().map(|envelope| &envelope.form)) {
+            (None | Some(Wish::Customer(_)), _) | (Some(Wish::S3), Some(Form::S3 { .. })) => true,
+            (Some(Wish::Kms { name, context, .. }), Some(Form::Kms { master, context: stored, .. })) => {
+                (name == master.name || !headers::has_any(request, &[KEY_ID])) && (context.is_empty() || context == *stored)
+            }
+            _ => false,
+        };
+        if !agrees {
+            return Err(differs());
+        }
+        self.stored_key(name, request, CUSTOMER, upload)
+            .map_err(|error| if *error.code() == S3ErrorCode::AccessDenied { differs() } else { error })
+    }
+
+    fn stored_key(&self, name: ObjectName<'_>, request: &HeaderMap, names: [&str; 3], extra: &Extra) -> S3Result<Option<ObjectKey>> {
+        self.check_transport(request, names)?;
+        let (customer, envelope) = (headers::customer_key(request, names)?, extra.encryption.as_deref());
+        if customer.is_some() && envelope.is_none_or(|envelope| envelope.form != Form::Customer) {
+            return Err(s3_error!(InvalidRequest, "The encryption parameters are not applicable to this object."));
+        }
+        envelope.map(|envelope| self.store_key.open(envelope, name, customer.as_ref()).map_err(of_keys)).transpose()
+    }
+
+    /// Refuses a customer's key that has crossed a network in the clear.
+    fn check_transport(&self, request: &HeaderMap, names: [&str; 3]) -> S3Result<()> {
+        let is_exposed = self.permit.facts().is_some_and(|facts| !facts.is_secure && !facts.source.to_canonical().is_loopback());
+        if is_exposed && headers::has_any(request, &names) {
+            let message = "Requests specifying Server Side Encryption with Customer provided keys must be made over a secure connection.";
+            return Err(headers::invalid(METHOD, message));
+        }
+        Ok(())
+    }
+
+    /// The current generation of a key of the ring. The default key is created on first use.
+    async fn master_key(&self, name: &str) -> S3Result<MasterKey> {
+        let placement = &self.cluster.placement;
+        // Any generation stays readable, so writes go on under the last known one while the root group is away.
+        let known = placement.directory(soon()).await.ok().or_else(|| placement.last_directory());
+        if let Some(key) = known.and_then(|directory| directory.get::<RingKey>(name)) {
+            return Ok(key.current.clone());
+        }
+        match placement.directory_now(soon()).await.map_err(error::of_placement)?.get::<RingKey>(name) {
+            Some(key) => Ok(key.current.clone()),
+            None if name == DEFAULT_KEY => {
+                tracing::warn!("encryption is in use from now on: back up the store secret, which `keepstone key export` prints");
+                placement.create_ring_key(&self.store_key.draw_master(name), soon()).await.map_err(error::of_placement)
+            }
+            None => Err(headers::no_such_key(name)),
+        }
+    }
+}
+
+fn of_keys(error: Error) -> S3Error {
+    match error {
+        Error::NoCustomerKey => s3_error!(
+            InvalidRequest,
+            "The object was stored using a form of Server Side Encryption. The correct parameters must be provided to retrieve the object."
+        ),
+        Error::OtherCustomerKey => {
+            s3_error!(
+                AccessDenied,
+                "Requests specifying Server Side Encryption with Customer provided keys must provide the correct secret key."
+            )
+        }
+        Error::OtherStoreSecret { .. } => {
+            tracing::error!(%error, "cannot unwrap a key: restore the store secret");
+            s3_error!(ServiceUnavailable, "This node lacks the store secret that the object's key needs. Its log tells the operator which.")
+        }
+        Error::Damaged => {
+            tracing::error!("a wrapped key fails its authentication");
+            s3_error!(InternalError, "The object is damaged: its key cannot be unwrapped.")
+        }
+    }
+}

@@ -1,0 +1,88 @@
+//! Compares this node's store secret with the fingerprint that the root group has recorded.
+//!
+//! Always holds: a node that starts with another secret serves no S3, and says so in its log and its report. Its drives and replicas keep
+//! working, because they need no store secret.
+
+use crate::report::Reporter;
+use placement::{Directory, Error};
+use protocol::encryption::Fingerprint;
+use runtime::time::{self, Instant};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// One try to ask the root group, and the pause after it.
+const TRY: Duration = Duration::from_secs(10);
+const PAUSE: Duration = Duration::from_millis(200);
+/// Between two comparisons.
+const LOOK_EVERY: Duration = Duration::from_secs(2);
+/// How often a difference is logged.
+const REPEAT_EVERY: Duration = Duration::from_secs(600);
+
+pub(crate) struct FingerprintCheck {
+    pub placement: placement::Client,
+    pub reporter: Arc<Reporter>,
+    /// Of this node's store secret.
+    pub held: Fingerprint,
+    /// The store secret is also the cluster secret, so that the other nodes are known to share it.
+    pub is_shared: bool,
+}
+
+impl FingerprintCheck {
+    /// Runs `serve` once nothing speaks against the secret, and goes on comparing beside it.
+    pub async fn before(self, serve: impl Future<Output = ()>) {
+        let mut logged = None;
+        loop {
+            match self.placement.directory_now(time::now() + TRY).await {
+                Ok(directory) if self.compare(&directory, "S3 is not served", &mut logged) => break,
+                Ok(_) => time::sleep(LOOK_EVERY).await,
+                Err(error) => {
+                    tracing::warn!(%error, "waiting for the root group");
+                    time::sleep(PAUSE).await;
+                }
+            }
+        }
+        runtime::select! {
+            () = serve => {}
+            () = self.follow() => {}
+        }
+    }
+
+    /// The fingerprint may be recorded or replaced later, or get lost in a recovery of the root group.
+    async fn follow(&self) {
+        let mut logged = None;
+        loop {
+            if let Some(directory) = self.placement.last_directory() {
+                self.compare(&directory, "encrypted objects and identities are not served", &mut logged);
+                if directory.fingerprint().is_none()
+                    && self.placement.level() >= 2
+                    && let Err(error) = self.record().await
+                {
+                    tracing::debug!(%error, "the store secret's fingerprint is not recorded yet");
+                }
+            }
+            time::sleep(LOOK_EVERY).await;
+        }
+    }
+
+    /// Existing identities may derive from another secret than this node's. Then the first key of the ring records the fingerprint.
+    async fn record(&self) -> Result<(), Error> {
+        if self.is_shared || self.placement.identities(time::now() + TRY).await?.is_empty() {
+            self.placement.record_fingerprint(self.held, time::now() + TRY).await?;
+        }
+        Ok(())
+    }
+
+    /// Whether the secret may be the store's. If not, says so with its `effect`.
+    fn compare(&self, directory: &Directory, effect: &str, logged: &mut Option<Instant>) -> bool {
+        let Err(Error::Refused(why)) = directory.check_fingerprint(self.held) else {
+            self.reporter.note_wrong_store_secret(None);
+            return true;
+        };
+        self.reporter.note_wrong_store_secret(Some(format!("{effect}: {why}")));
+        if logged.is_none_or(|at| time::since(at) >= REPEAT_EVERY) {
+            tracing::error!("{effect}: {why}");
+            *logged = Some(time::now());
+        }
+        false
+    }
+}

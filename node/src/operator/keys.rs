@@ -1,0 +1,102 @@
+//! The operator's commands for the key ring. Keys are drawn and wrapped in this process, so only wrapped ones cross the network.
+
+use super::Operator;
+use gateway::encryption::keys::{ObjectName, StoreKey};
+use metadata::{Rewrap, Walks};
+use placement::{Error, RingKey};
+use protocol::BucketId;
+use protocol::encryption::{Fingerprint, MasterKey};
+use runtime::time::{Instant, now};
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// The longest wait for one step of a walk.
+const STEP_WAIT: Duration = Duration::from_secs(30);
+/// Buckets that are fetched at a time.
+const BUCKET_PAGE: u32 = 500;
+
+/// What one walk over all partitions did.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct RetirementWalk {
+    /// Versions and uploads that it found under former generations.
+    pub found: u64,
+    /// Those that are under the current one now.
+    pub rewrapped: u64,
+    /// The first one whose key could not be unwrapped, and why.
+    pub obstacle: Option<String>,
+}
+
+impl Operator {
+    fn store_key(&self) -> StoreKey {
+        StoreKey::new(&self.secret_keys)
+    }
+
+    /// Refused if the operator's store secret is not the store's.
+    pub async fn check_store_secret(&self, deadline: Instant) -> Result<(), Error> {
+        self.placement.directory_now(deadline).await?.check_fingerprint(self.store_key().fingerprint())
+    }
+
+    /// Adds the key `name` to the ring. False if it was there already.
+    pub async fn create_key(&self, name: &str, deadline: Instant) -> Result<bool, Error> {
+        let first = self.store_key().draw_master(name);
+        Ok(self.placement.create_ring_key(&first, deadline).await? == first)
+    }
+
+    /// Begins a new generation of the key `name`.
+    pub async fn rotate_key(&self, name: &str, deadline: Instant) -> Result<(), Error> {
+        self.placement.rotate_ring_key(&self.store_key().draw_master(name), deadline).await
+    }
+
+    /// Makes the operator's store secret the store's, in the place of the one with the fingerprint `lost`.
+    pub async fn adopt_store_secret(&self, lost: Fingerprint, deadline: Instant) -> Result<(), Error> {
+        let key = self.store_key();
+        self.placement.adopt_store_secret(lost, key.fingerprint(), |name| key.draw_master(name), deadline).await
+    }
+
+    /// Walks all partitions once, and wraps what is under former generations of the key `name` under the current one.
+    /// Safe to interrupt and to repeat.
+    pub async fn retire_generations(&self, name: &str) -> Result<RetirementWalk, Error> {
+        let directory = self.placement.directory_now(now() + STEP_WAIT).await?;
+        directory.check_fingerprint(self.store_key().fingerprint())?;
+        let key = directory.get::<RingKey>(name).ok_or_else(|| Error::Refused(format!("there is no key {name:?}")))?;
+        // Teaches the client where groups are that have moved.
+        self.status(now() + STEP_WAIT).await?;
+        let buckets = self.bucket_names().await?;
+        self.rewrap_all(&key.current, &buckets).await.map_err(|error| Error::Unavailable(format!("a partition did not go on: {error}")))
+    }
+
+    async fn rewrap_all(&self, current: &MasterKey, buckets: &BTreeMap<BucketId, String>) -> Result<RetirementWalk, metadata::Error> {
+        let (walks, store_key, mut walk) = (Walks::new(self.groups.clone()), self.store_key(), RetirementWalk::default());
+        for &partition in &self.founded.partitions {
+            let mut at = Some(Vec::new());
+            while let Some(from) = at {
+                let page = walks.former_envelopes(partition, current.clone(), from, now() + STEP_WAIT).await?;
+                let mut changes = Vec::new();
+                for entry in page.entries {
+                    walk.found += 1;
+                    // A bucket that is newer than this walk is left to the next one.
+                    let Some(bucket) = buckets.get(&entry.bucket) else { continue };
+                    match store_key.rewrap(&entry.envelope, ObjectName { bucket, key: &entry.key }, current) {
+                        Ok(new) => changes.push(Rewrap { row: entry.row, old: entry.envelope.object_key, new }),
+                        Err(error) => _ = walk.obstacle.get_or_insert_with(|| format!("{:?} in {bucket}: {error}", entry.key)),
+                    }
+                }
+                if !changes.is_empty() {
+                    walk.rewrapped += u64::from(walks.rewrap(partition, changes, now() + STEP_WAIT).await?);
+                }
+                at = page.next;
+            }
+        }
+        Ok(walk)
+    }
+
+    async fn bucket_names(&self) -> Result<BTreeMap<BucketId, String>, Error> {
+        let (mut names, mut after) = (BTreeMap::new(), String::new());
+        loop {
+            let page = self.placement.list_buckets(&after, BUCKET_PAGE, now() + STEP_WAIT).await?;
+            let Some(last) = page.last() else { return Ok(names) };
+            after.clone_from(&last.name);
+            names.extend(page.into_iter().map(|bucket| (bucket.id, bucket.name)));
+        }
+    }
+}
