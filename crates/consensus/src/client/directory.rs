@@ -30,7 +30,8 @@ impl Directory {
             return;
         }
         let mut groups = self.groups.lock().expect("no holder panics");
-        if let Some(known) = groups.get_mut(&group).filter(|known| known.version < members.version) {
+        // A caller's guess of where a group is can have the same version as the change that first raised its commands.
+        if let Some(known) = groups.get_mut(&group).filter(|known| (known.version, known.machine) < (members.version, members.machine)) {
             *known = members.clone();
         }
     }

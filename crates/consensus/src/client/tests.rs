@@ -35,6 +35,17 @@ fn what_cannot_be_a_configuration_of_the_group_is_not_learned() {
     assert_eq!(directory.members(GroupId(1)), Some(members));
 }
 
+/// Otherwise a new cluster whose status is read early would wait for ever for its groups to be raised.
+#[test]
+fn a_guess_does_not_hide_that_the_version_of_commands_was_raised() {
+    let spec = joint().0;
+    let (directory, mut raised) = (Directory::of([&spec]), Members::founding(&spec));
+    raised.take(Change::Raise(2)).unwrap();
+    let guess = Members { machine: 1, ..raised.clone() };
+    [&guess, &raised, &guess].into_iter().for_each(|members| directory.learn(spec.group, members));
+    assert_eq!(directory.members(spec.group), Some(raised));
+}
+
 /// Outside of any simulation: calls take real time, and unit tests have no machine.
 #[cfg(test)]
 #[cfg(not(madsim))]
