@@ -34,7 +34,8 @@ def keepstone(*arguments):
 
 
 def identity(*flags):
-    return dict(re.findall(r"(aws_\w+) *= *(\S+)", keepstone("identity", "create", *flags)))
+    keys = dict(re.findall(r'(\w+) = "(.*)"', keepstone("identity", "create", *flags)))
+    return {"aws_access_key_id": keys["access_key"], "aws_secret_access_key": keys["secret_key"]}
 
 
 def bucket(name, **options):
