@@ -1,5 +1,6 @@
 //! Today's binary on what earlier releases stored, and on what their users typed. `tests/released/README.md` describes the data.
 
+mod answers;
 pub mod archive;
 mod help;
 pub mod want;
@@ -7,6 +8,7 @@ pub mod want;
 use crate::accounts::becomes;
 use crate::server::Up;
 use crate::three_zones::Zones;
+use answers::ExpectedAnswers;
 use jepsen_like::s3::{Content, Credentials, Request};
 use node::config;
 use runtime::process::block_on;
@@ -51,6 +53,19 @@ fn what_one_killed_process_stored_is_read_back_and_added_to() {
             client.delete("empty", "new").await.unwrap();
             nothing_wrong(&release, &want.check(&client).await);
         });
+    }
+}
+
+#[test]
+fn permissions_and_locks_still_hold_and_encrypted_objects_are_read_back() {
+    let releases: Vec<PathBuf> = releases().into_iter().filter(|release| release.join("want-access.json").exists()).collect();
+    assert!(!releases.is_empty());
+    for release in releases {
+        let folder = tempfile::tempdir().unwrap();
+        archive::unpack(&release.join("one-process-killed.tar.zst"), folder.path());
+        let want = ExpectedAnswers::read(&release.join("want-access.json"));
+        let up = Up::start(&folder.path().join("data"));
+        block_on(async { nothing_wrong(&release, &want.check(&up.client()).await) });
     }
 }
 

@@ -1,0 +1,177 @@
+"""Add accounts, permissions, locks and encrypted objects to a running `keepstone up`, and write down requests with their answers.
+
+Arguments: the file to write, and the folder of that `up`. The test sends the requests in this order.
+"""
+
+import base64
+import hashlib
+import http.server
+import json
+import os
+import random
+import re
+import subprocess
+import sys
+import tempfile
+import threading
+
+import boto3
+
+FAR = "2100-01-01T00:00:00"
+keys, cases, chance = {}, [], random.Random(2026)
+
+
+def keepstone(line):
+    return subprocess.check_output(["keepstone", *line.split(), "--data", sys.argv[2]], text=True)
+
+
+def client(access=None, secret=None):
+    return boto3.client("s3", "us-east-1", endpoint_url=os.environ["S3_ENDPOINT"], aws_access_key_id=access, aws_secret_access_key=secret)
+
+
+def identity(name, flags):
+    keys[name] = re.findall(r'(?m)^(?:access|secret)_key = "(.*)"', keepstone(f"identity create {flags}"))
+    return client(*keys[name])
+
+
+def expect(caller, method, path, status=200, **more):
+    """`more` holds the other fields of `Case` in integration/released/answers.rs."""
+    cases.append(dict(caller=caller, method=method, path=path, status=status, **more))
+
+
+def setting(path, name, *contains):
+    expect("owner", "GET", path, query={name: ""}, contains=contains)
+
+
+def policy(effect, resource, **more):
+    statement = dict(Effect=effect, Action="s3:GetObject", Resource=f"arn:aws:s3:::{resource}", **more)
+    return json.dumps({"Version": "2012-10-17", "Statement": [statement]})
+
+
+def permissions():
+    keepstone("account create shop")
+    shop = identity("shop", "--account shop --root")
+    shop_id = shop.list_buckets()["Owner"]["ID"]
+    shop.create_bucket(Bucket="orders")
+    expect("shop", "GET", "/orders")
+    expect("owner", "GET", "/orders", 403)
+
+    with tempfile.NamedTemporaryFile("w") as file:
+        print(policy("Deny", "*/secret"), file=file, flush=True)
+        keepstone(f"policy put no-secrets {file.name}")
+    identity("backup", "--user backup --policy read-only --policy no-secrets")
+    s3.create_bucket(Bucket="shared", ObjectOwnership="ObjectWriter")
+    s3.put_bucket_acl(Bucket="shared", GrantWrite=f"id={shop_id}", GrantRead=f"id={shop_id}")
+    public = policy("Allow", "shared/by-policy", Principal="*")
+    s3.put_bucket_policy(Bucket="shared", Policy=public)
+    s3.put_public_access_block(Bucket="shared", PublicAccessBlockConfiguration={"BlockPublicPolicy": True})
+    everybody = ("owner", "backup", "shop", "anonymous")
+    for writer, key, acl, readers in (
+        (s3, "secret", {}, ["owner"]),
+        (s3, "by-policy", {}, everybody),
+        (s3, "by-acl", {"ACL": "public-read"}, everybody),
+        (s3, "for-shop", {"GrantRead": f"id={shop_id}"}, ["owner", "backup", "shop"]),
+        (shop, "of-shop", {}, ["shop"]),
+    ):
+        writer.put_object(Bucket="shared", Key=key, Body=b"x", **acl)
+        for caller in everybody:
+            expect(caller, "GET", f"/shared/{key}", 200 if caller in readers else 403)
+    expect("backup", "PUT", "/shared/new", 403)
+    expect("shop", "PUT", "/shared/new")
+    setting("/shared", "policy", public)
+    setting("/shared", "ownershipControls", "ObjectWriter")
+    setting("/shared", "publicAccessBlock", "<BlockPublicPolicy>true<")
+
+    s3.put_bucket_cors(Bucket="shared", CORSConfiguration={"CORSRules": [{"AllowedOrigins": ["https://a.example"], "AllowedMethods": ["PUT"]}]})
+    for origin, status in (("https://a.example", 200), ("https://b.example", 403)):
+        expect("anonymous", "OPTIONS", "/shared/new", status, headers={"origin": origin, "access-control-request-method": "PUT"})
+
+
+def locks():
+    s3.create_bucket(Bucket="locked", ObjectLockEnabledForBucket=True)
+    for key, lock, name, shown in (
+        ("retained", dict(ObjectLockMode="COMPLIANCE", ObjectLockRetainUntilDate=FAR + "Z"), "retention", ["COMPLIANCE", FAR]),
+        ("held", dict(ObjectLockLegalHoldStatus="ON"), "legal-hold", [">ON<"]),
+    ):
+        version = s3.put_object(Bucket="locked", Key=key, Body=b"x", **lock)["VersionId"]
+        expect("owner", "DELETE", f"/locked/{key}", 403, query={"versionId": version}, headers={"x-amz-bypass-governance-retention": "true"})
+        setting(f"/locked/{key}", name, *shown)
+    default = {"ObjectLockEnabled": "Enabled", "Rule": {"DefaultRetention": {"Mode": "GOVERNANCE", "Days": 7}}}
+    s3.put_object_lock_configuration(Bucket="locked", ObjectLockConfiguration=default)
+    setting("/locked", "object-lock", "GOVERNANCE", "<Days>7<")
+
+
+def encrypted(name, writing, headers, shown, sizes=(0, 100, 66_000)):
+    """Empty, inline, and two chunks; a completed and an open upload. Those have one part, since a second would cost 5 MiB."""
+
+    def reads(key, body):
+        expect("owner", "GET", f"/encrypted/{key}", headers=headers, reply_headers=shown, sha256=hashlib.sha256(body).hexdigest())
+
+    for size in sizes:
+        body = chance.randbytes(size)
+        s3.put_object(Bucket="encrypted", Key=f"{name}/{size}", Body=body, **writing)
+        reads(f"{name}/{size}", body)
+    for key in (f"{name}/completed", f"{name}/open"):
+        body, at = chance.randbytes(9000), dict(Bucket="encrypted", Key=key)
+        at.update(writing if headers else {}, UploadId=s3.create_multipart_upload(**at, **writing)["UploadId"])
+        etag = s3.upload_part(**at, PartNumber=3, Body=body)["ETag"]
+        if key.endswith("completed"):
+            s3.complete_multipart_upload(**at, MultipartUpload={"Parts": [{"PartNumber": 3, "ETag": etag}]})
+        else:
+            parts = f"<CompleteMultipartUpload><Part><PartNumber>3</PartNumber><ETag>{etag}</ETag></Part></CompleteMultipartUpload>"
+            expect("owner", "POST", f"/encrypted/{key}", query={"uploadId": at["UploadId"]}, headers=headers, body=parts)
+        reads(key, body)
+
+
+def encryption():
+    sse, text = "x-amz-server-side-encryption", lambda raw: base64.b64encode(raw).decode()
+    s3.create_bucket(Bucket="encrypted")
+    encrypted("s3", dict(ServerSideEncryption="AES256"), {}, {sse: "AES256"})
+
+    key = b"thirty-two bytes of the customer"
+    shown = {f"{sse}-customer-algorithm": "AES256", f"{sse}-customer-key-md5": text(hashlib.md5(key).digest())}
+    encrypted("customer", dict(SSECustomerAlgorithm="AES256", SSECustomerKey=key), {**shown, f"{sse}-customer-key": text(key)}, shown)
+    expect("owner", "GET", "/encrypted/customer/100", 400)
+
+    kms = dict(ServerSideEncryption="aws:kms", SSEKMSKeyId="payroll", SSEKMSEncryptionContext=text(b'{"team":"ops"}'))
+    keepstone("key create payroll")
+    encrypted("rewrapped", kms, {}, {sse: "aws:kms"}, [100])
+    keepstone("key rotate payroll")
+    keepstone("key retire payroll")
+    encrypted("former-generation", kms, {}, {sse: "aws:kms"})
+    keepstone("key rotate payroll")
+
+    rule = {"ApplyServerSideEncryptionByDefault": {"SSEAlgorithm": "aws:kms", "KMSMasterKeyID": "payroll"}}
+    s3.put_bucket_encryption(Bucket="encrypted", ServerSideEncryptionConfiguration={"Rules": [rule]})
+    encrypted("by-default", {}, {}, {sse: "aws:kms"}, [100])
+    expect("owner", "PUT", "/encrypted/new", body="written later", reply_headers={sse: "aws:kms"})
+    expect("owner", "GET", "/encrypted/new", contains=["written later"])
+
+
+def events():
+    """Only settings. No event may wait or arise later: the test would post it to a port that is not its own."""
+
+    class Hook(http.server.BaseHTTPRequestHandler):
+        def do_POST(self):
+            self.rfile.read(int(self.headers["Content-Length"]))
+            self.send_response_only(204)
+            self.end_headers()
+
+    hook = http.server.HTTPServer(("127.0.0.1", 0), Hook)
+    threading.Thread(target=hook.serve_forever, daemon=True).start()
+    arn = keepstone(f"target add hook http://127.0.0.1:{hook.server_port}/s3").strip()
+    s3.create_bucket(Bucket="watched")
+    rules = {"QueueConfigurations": [{"QueueArn": arn, "Events": ["s3:ObjectCreated:*"]}]}
+    s3.put_bucket_notification_configuration(Bucket="watched", NotificationConfiguration=rules)
+    setting("/watched", "notification", arn, "s3:ObjectCreated:*")
+    s3.create_bucket(Bucket="logs")
+    s3.put_bucket_logging(Bucket="watched", BucketLoggingStatus={"LoggingEnabled": {"TargetBucket": "logs", "TargetPrefix": "access/"}})
+    setting("/watched", "logging", ">logs<", ">access/<")
+
+
+s3 = client()
+for fill in (permissions, locks, encryption, events):
+    fill()
+with open(sys.argv[1], "w") as out:
+    out.write('{"keys": %s, "cases": [\n%s\n]}\n' % (json.dumps(keys), ",\n".join(map(json.dumps, cases))))
+print(len(cases), "requests")
