@@ -40,7 +40,7 @@ step("create", fs.mkdir, BUCKET)
 for file in FILES:
     if step(f"put {size_name(file)}", fs.put_file, file, path(file)):
         step(f"get {size_name(file)}", get, file)
-step("range", lambda: must(fs.cat_file(path(MIDDLE), 65530, 65551) == bytes_of(MIDDLE)[65530:65551], "wrong bytes"))
+step("range", lambda: must(fs.cat_file(path(MIDDLE), start=65530, end=65551) == bytes_of(MIDDLE)[65530:65551], "wrong bytes"))
 step("list", lambda: must(fs.glob(f"{BUCKET}/p*/*") == sorted(map(path, FILES)), "other names"))
 step("copy and append", append)
 step("presign", lambda: must(fetch(fs.url(path(MIDDLE))) == bytes_of(MIDDLE), "wrong bytes"))

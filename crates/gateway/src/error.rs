@@ -109,6 +109,7 @@ pub fn of_placement(error: placement::Error) -> S3Error {
 pub fn of_level(error: placement::Error) -> S3Error {
     match error {
         placement::Error::Refused(why) => s3_error!(NotImplemented, "This cannot be set until every node is upgraded: {why}."),
+        placement::Error::Unavailable(why) => s3_error!(ServiceUnavailable, "This cannot be set yet: {why}. Please try again."),
         other => of_placement(other),
     }
 }
