@@ -334,7 +334,7 @@ fn gateway_settings(listen: SocketAddr, knobs: &Knobs) -> settings::GatewaySetti
         bytes_max: knobs.gateway_bytes_max,
         connections_max: knobs.connections_max,
         domains: Vec::new(),
-        trusted_proxies: Vec::new(),
+        trusted_proxies: access::Network::parse(&client_address(0).to_string()).into_iter().collect(),
         inline_bytes_max: knobs.inline_bytes_max,
         // Small, so that small objects have several blobs.
         blob_bytes: knobs.blob_bytes,

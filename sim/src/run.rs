@@ -10,6 +10,7 @@ use crate::violation::Violation;
 use crate::{calm, identities, protection};
 use jepsen_like::history::{History, Recorder};
 use jepsen_like::s3::Client;
+use jepsen_like::scenario::Fault;
 use jepsen_like::workload::{self, Work};
 use rand::Rng;
 use runtime::side::{self, Machine, stream_for};
@@ -130,6 +131,13 @@ pub async fn run(plan: Plan, watch: Watch) -> Report {
     {
         let (judge, clients) = (judge.clone(), clients.clone());
         clients_machine.spawn(async move { judge.serves_again(&clients, healed).await }).await;
+    }
+    if plan.faults.iter().any(|planned| planned.fault == Fault::GroupsRecovered) {
+        // The manual's last step of a recovery. Until then only the nodes' own keys are served.
+        let cluster = cluster.clone();
+        let confirming = async move { cluster.operator().placement().confirm_permissions(time::now() + SETTLE_MAX).await };
+        let failed = clients_machine.spawn(confirming).await.err();
+        report.violations.extend(failed.map(|error| Violation::new("serves-after-faults", format!("policy confirm fails: {error}"))));
     }
     working.await;
     let mut said = BTreeMap::new();

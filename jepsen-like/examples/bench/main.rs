@@ -13,7 +13,7 @@ mod seaweedfs;
 mod servers;
 mod upkeep;
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 

@@ -168,9 +168,12 @@ impl Form {
     }
 
     /// Adds the customer's key, if there is one, in headers that begin with `prefix`.
-    fn opening(self, request: Request, prefix: &str) -> Request {
+    fn opening(self, mut request: Request, prefix: &str) -> Request {
         let Form::Customer(byte) = self else { return request };
+        // Such keys need TLS. A simulation has none, so the client speaks as a trusted proxy that ended it.
+        request.headers.retain(|(name, _)| name != "x-forwarded-proto");
         request
+            .header("x-forwarded-proto", "https")
             .header(&format!("{prefix}-customer-algorithm"), "AES256")
             .header(&format!("{prefix}-customer-key"), STANDARD.encode([byte; 32]))
             .header(&format!("{prefix}-customer-key-md5"), STANDARD.encode(Md5::digest([byte; 32])))

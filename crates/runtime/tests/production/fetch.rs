@@ -1,4 +1,5 @@
 //! Outgoing HTTP against scripted servers on loopback.
+#![expect(clippy::unwrap_used, reason = "a helper of tests")]
 
 use std::time::Duration;
 
