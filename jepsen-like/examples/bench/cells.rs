@@ -9,14 +9,14 @@ use jepsen_like::workload::Draws;
 
 use crate::servers::{Server, Usage};
 
-const BUCKET: &str = "bench";
+pub const BUCKET: &str = "bench";
 const PAGE_KEYS: u32 = 1000;
 /// Folders among which the listed keys are spread.
 const FOLDERS: u64 = 10;
 /// Share of the most requests a second at which the time of one is measured under load.
 const LOAD: f64 = 0.8;
-/// Requests under way at most under that load: more would be as many that time out.
-const UNDER_WAY_MAX: usize = 256;
+/// Most requests under way, in any cell. Under that load, more would be as many that time out.
+pub const CONNECTIONS: usize = 256;
 
 /// How long, and how much.
 pub struct Plan {
@@ -28,25 +28,28 @@ pub struct Plan {
     /// How often each cell is measured; at least once.
     pub rounds: usize,
     pub quick: bool,
+    /// The series to measure; all if there are none.
+    pub series: Vec<Series>,
 }
 
 /// Cells that are measured on one start of a server.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Series {
-    /// PUT and GET of `size` bytes: one request at a time, then `many`.
+    /// PUT and GET of `size` bytes, with each of these numbers of requests at once.
     Objects {
         size: u64,
-        many: usize,
+        concurrencies: &'static [usize],
     },
     Listings,
 }
 
 impl Series {
-    pub const ALL: [Series; 4] = [
-        Series::Objects { size: 4 << 10, many: 16 },
-        Series::Objects { size: 1 << 20, many: 16 },
-        Series::Objects { size: 64 << 20, many: 4 },
-        Series::Listings,
+    /// With the names that `--series` takes.
+    pub const ALL: [(&str, Series); 4] = [
+        ("4k", Series::Objects { size: 4 << 10, concurrencies: &[1, 16, CONNECTIONS] }),
+        ("1m", Series::Objects { size: 1 << 20, concurrencies: &[1, 16] }),
+        ("64m", Series::Objects { size: 64 << 20, concurrencies: &[1, 4] }),
+        ("list", Series::Listings),
     ];
 }
 
@@ -109,28 +112,32 @@ fn size_name(bytes: u64) -> String {
     if bytes >= 1 << 20 { format!("{} MiB", bytes >> 20) } else { format!("{} KiB", bytes >> 10) }
 }
 
-/// Measure the cells of `series` on a fresh `server`.
+/// Create the bucket that all cells use.
+pub async fn create_bucket(server: &Server) -> Result<(), String> {
+    server.client.create_bucket(BUCKET).await.map(drop).map_err(|error| format!("creating a bucket: {error}"))
+}
+
+/// Measure the cells of `series` on a fresh `server` that has the bucket.
 pub async fn run(server: &Server, plan: &Plan, series: Series) -> Result<Vec<Cell>, String> {
-    server.client.create_bucket(BUCKET).await.map_err(|error| format!("creating a bucket: {error}"))?;
     // Stores make their first volumes with the first object.
     server.client.put(BUCKET, "first", content("first", 0, 1 << 20)).await.map_err(|error| format!("PUT: {error}"))?;
     let cells = match series {
-        Series::Objects { size, many } => object_cells(server, plan, size, many).await?,
+        Series::Objects { size, concurrencies } => object_cells(server, plan, size, concurrencies).await?,
         Series::Listings => list_cells(server, plan).await?.into(),
     };
     cells.iter().for_each(note);
     Ok(cells)
 }
 
-async fn object_cells(server: &Server, plan: &Plan, size: u64, many: usize) -> Result<Vec<Cell>, String> {
+async fn object_cells(server: &Server, plan: &Plan, size: u64, concurrencies: &[usize]) -> Result<Vec<Cell>, String> {
     let mut cells = Vec::new();
-    for concurrency in [1, many] {
+    for &concurrency in concurrencies {
         let prefix = format!("{size}-{concurrency}");
         let (put, keys) = put_cell(server, plan, &prefix, size, concurrency).await?;
         let get = get_cell(server, plan, &prefix, size, keys, RequestPacing::AtOnce(concurrency)).await?;
         let rate = get.operations_per_s() * LOAD;
         cells.extend([put, get]);
-        if size == 4 << 10 && concurrency > 1 {
+        if size == 4 << 10 && concurrency == 16 {
             cells.push(get_cell(server, plan, &prefix, size, keys, RequestPacing::AtRate(rate)).await?);
         }
     }
@@ -203,7 +210,7 @@ async fn get_cell(server: &Server, plan: &Plan, prefix: &str, size: u64, keys: u
     };
     let (verb, concurrency, measured) = match asking {
         RequestPacing::AtOnce(concurrency) => (Verb::Get, concurrency, measure(plan.cell, concurrency, u64::MAX, get).await?),
-        RequestPacing::AtRate(rate) => (Verb::GetUnderLoad, UNDER_WAY_MAX, measure_at(plan.cell, rate, get).await?),
+        RequestPacing::AtRate(rate) => (Verb::GetUnderLoad, CONNECTIONS, measure_at(plan.cell, rate, get).await?),
     };
     let after = server.usage();
     // Outside the measured time: what is fast and wrong does not count.
@@ -319,7 +326,7 @@ where
     let begun = Instant::now();
     let total = (time.as_secs_f64() * rate).ceil().max(1.0) as u64;
     let mut workers = Vec::new();
-    for _ in 0..UNDER_WAY_MAX {
+    for _ in 0..CONNECTIONS {
         let (next, operation) = (next.clone(), operation.clone());
         workers.push(runtime::task::spawn(async move {
             let mut latencies = Vec::new();

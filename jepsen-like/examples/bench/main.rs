@@ -12,18 +12,23 @@ mod rounds;
 mod seaweedfs;
 mod servers;
 mod upkeep;
+mod variants;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use cells::Plan;
+use cells::{Plan, Series};
 use rounds::Contender;
+use variants::Variant;
 
 const HELP: &str = "\
 Usage: cargo ci bench [OPTIONS]
   --quick           one round, 1 s a cell, 2,000 keys in the listing
   --against BASE    also measure this commit or binary; fail if a cell of `requests` is more than 10 % slower than there
+  --also VARIANT    also measure Keepstone so. encrypted: with SSE-S3; policies: for a user, under two policies;
+                    stored=N: with N objects in the bucket; zones: six processes in three zones. Can be repeated
+  --series NAME     of `requests`, only 4k, 1m, 64m or list. Can be repeated (default: all)
   --rounds N        how often each cell of `requests` is measured; the median counts (default 3)
   --seconds N       longest time of a cell (default 8)
   --list-keys N     keys in the listing (default 100000)
@@ -46,6 +51,7 @@ struct Options {
     is_isolated: bool,
     /// The binary to compare with.
     base: Option<PathBuf>,
+    variants: Vec<Variant>,
     /// Cells that were chosen; all if there are none.
     only: Vec<String>,
 }
@@ -85,11 +91,12 @@ fn parse(arguments: Vec<String>) -> Result<Option<Options>, String> {
         keepstone: PathBuf::from("target/release/keepstone"),
         out: PathBuf::from("target/bench"),
         data: None,
-        plan: Plan { cell: Duration::from_secs(8), list_keys: 100_000, bytes_max: 2 << 30, rounds: 3, quick: false },
+        plan: Plan { cell: Duration::from_secs(8), list_keys: 100_000, bytes_max: 2 << 30, rounds: 3, quick: false, series: Vec::new() },
         garage: true,
         seaweedfs: true,
         is_isolated: false,
         base: None,
+        variants: Vec::new(),
         only: Vec::new(),
     };
     let mut rest = arguments.into_iter();
@@ -101,7 +108,8 @@ fn parse(arguments: Vec<String>) -> Result<Option<Options>, String> {
             "--out" => options.out = value()?.into(),
             "--data" => options.data = Some(value()?.into()),
             "--quick" => {
-                options.plan = Plan { cell: Duration::from_secs(1), list_keys: 2000, bytes_max: 256 << 20, rounds: 1, quick: true }
+                options.plan =
+                    Plan { cell: Duration::from_secs(1), list_keys: 2000, bytes_max: 256 << 20, rounds: 1, quick: true, ..options.plan }
             }
             "--seconds" => options.plan.cell = Duration::from_secs(number(value()?)?.max(1)),
             "--list-keys" => options.plan.list_keys = number(value()?)?,
@@ -113,6 +121,13 @@ fn parse(arguments: Vec<String>) -> Result<Option<Options>, String> {
                 }
                 options.only.push(name);
             }
+            "--series" => {
+                let name = value()?;
+                let (_, series) =
+                    Series::ALL.into_iter().find(|(known, _)| *known == name).ok_or_else(|| format!("no series \"{name}\""))?;
+                options.plan.series.push(series);
+            }
+            "--also" => options.variants.push(Variant::parse(&value()?)?),
             "--no-garage" => options.garage = false,
             "--no-seaweedfs" => options.seaweedfs = false,
             "--rounds" => options.plan.rounds = number(value()?)?.max(1) as usize,
@@ -122,8 +137,8 @@ fn parse(arguments: Vec<String>) -> Result<Option<Options>, String> {
             other => return Err(format!("no option \"{other}\"")),
         }
     }
-    if options.base.is_some() && !options.wants(REQUESTS) {
-        return Err(format!("--against compares the cells of `{REQUESTS}`: add --only {REQUESTS}"));
+    if (options.base.is_some() || !options.variants.is_empty() || !options.plan.series.is_empty()) && !options.wants(REQUESTS) {
+        return Err(format!("--against, --also and --series are about the cells of `{REQUESTS}`: add --only {REQUESTS}"));
     }
     Ok(Some(options))
 }
@@ -160,10 +175,11 @@ async fn run(options: Options) -> Result<(), String> {
     if slower.is_empty() { Ok(()) } else { Err(format!("slower than the base:\n  {}", slower.join("\n  "))) }
 }
 
-/// The stores to measure, with their names: ours, then the base, then the installed peers. May start this program again, isolated.
+/// The stores to measure, with their names: ours, then the base and our variants, then the installed peers. May start this program again, isolated.
 fn contenders(options: &Options) -> Vec<(String, Contender)> {
     let mut all = vec![("keepstone".to_owned(), Contender::Keepstone(options.keepstone.clone()))];
     all.extend(options.base.clone().map(|binary| ("base".to_owned(), Contender::Keepstone(binary))));
+    all.extend(options.variants.iter().map(|variant| (variant.name(), Contender::Variant(options.keepstone.clone(), *variant))));
     if options.seaweedfs {
         match seaweedfs::find() {
             None => eprintln!("SeaweedFS is left out: `weed` is not on PATH"),

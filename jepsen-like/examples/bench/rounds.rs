@@ -8,6 +8,7 @@ use std::process::Command;
 use crate::cells::{self, Cell, Plan, Series, Verb};
 use crate::seaweedfs;
 use crate::servers::{self, Server};
+use crate::variants::Variant;
 
 /// A cell has regressed if its rate is below this share of the base's.
 const REGRESSED_BELOW: f64 = 0.9;
@@ -16,6 +17,7 @@ const REGRESSED_BELOW: f64 = 0.9;
 pub enum Contender {
     /// With the path of its binary.
     Keepstone(PathBuf),
+    Variant(PathBuf, Variant),
     Garage(PathBuf),
     SeaweedFs {
         fsync: bool,
@@ -31,12 +33,16 @@ pub struct Results {
 }
 
 impl Contender {
+    /// Start it in `folder`, and create the bucket of the cells.
     async fn start(&self, folder: &Path) -> Result<Server, String> {
-        match self {
-            Contender::Keepstone(binary) => servers::keepstone(binary, folder).await,
-            Contender::Garage(binary) => servers::garage(binary, folder).await,
-            Contender::SeaweedFs { fsync } => seaweedfs::start(folder, *fsync).await,
-        }
+        let server = match self {
+            Contender::Keepstone(binary) => servers::keepstone(binary, folder).await?,
+            Contender::Variant(binary, variant) => return variant.start(binary, folder).await,
+            Contender::Garage(binary) => servers::garage(binary, folder).await?,
+            Contender::SeaweedFs { fsync } => seaweedfs::start(folder, *fsync).await?,
+        };
+        cells::create_bucket(&server).await?;
+        Ok(server)
     }
 }
 
@@ -44,7 +50,7 @@ impl Contender {
 pub async fn run(contenders: &[(String, Contender)], plan: &Plan, folder: &Path) -> Result<Vec<Results>, String> {
     let mut all: Vec<Results> =
         contenders.iter().map(|(name, _)| Results { name: name.clone(), cells: Vec::new(), resident_peak: 0 }).collect();
-    for series in Series::ALL {
+    for (_, series) in Series::ALL.into_iter().filter(|(_, series)| plan.series.is_empty() || plan.series.contains(series)) {
         let mut rounds = vec![Vec::new(); contenders.len()];
         for round in 0..plan.rounds {
             // Each round begins with another store.

@@ -8,17 +8,32 @@ use std::time::{Duration, Instant};
 
 use jepsen_like::s3::{Auth, Client, Credentials, Request};
 
+use crate::cells::CONNECTIONS;
+
 const REGION: &str = "us-east-1";
 /// Garage takes keys of this form only.
 pub const ACCESS_KEY: &str = "GK0123456789abcdef01234567";
 pub const SECRET_KEY: &str = "00112233445566778899aabbccddeeff00112233445566778899aabbccddeeff";
+/// Starts and stops six nodes.
+const THREE_ZONES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../node/examples/three-zones/start.sh");
+/// Where that script lets its first node serve S3.
+const THREE_ZONES_ENDPOINT: ([u8; 4], u16) = ([127, 0, 0, 1], 9001);
 
 pub struct Server {
     pub client: Client,
-    child: Child,
+    owner: Owner,
+    /// The ids of its processes.
+    processes: Vec<u32>,
     data: PathBuf,
     /// Keepstone writes its figures here every second.
     status: Option<PathBuf>,
+}
+
+/// Ends the processes of a server when it is dropped.
+enum Owner {
+    Child(Child),
+    /// The command that stops them.
+    Script(Command),
 }
 
 /// What a server used so far.
@@ -47,6 +62,37 @@ pub async fn keepstone_again(binary: &Path, folder: &Path, more: &[&str]) -> Res
     command.arg("up").arg("--data").arg(&data).args(["--listen", &endpoint.to_string()]);
     command.args(["--access-key", ACCESS_KEY, "--secret-key", SECRET_KEY]).arg("--status-file").arg(&status).args(more);
     start(command, folder, data, endpoint, Some(status)).await
+}
+
+/// Start the example cluster of three zones.
+pub fn three_zones(binary: &Path, folder: &Path) -> Result<Server, String> {
+    make_empty(folder)?;
+    let data = folder.join("data");
+    let script = |verb: &str| {
+        let mut command = Command::new(THREE_ZONES);
+        command.arg(verb).env("KEEPSTONE", binary).env("KEEPSTONE_DATA", &data).env("METRICS_PORT", "0").env_remove("S3_PORT");
+        command
+    };
+    let owner = Owner::Script(script("down"));
+    let client = client_of(THREE_ZONES_ENDPOINT.into(), credentials(&mut script("up"))?);
+    let process = |node| std::fs::read_to_string(data.join(format!("node-{node}.pid"))).ok()?.trim().parse().ok();
+    let processes = (1..=6).map(process).collect::<Option<_>>().ok_or("a node of the three zones has no process id")?;
+    Ok(Server { client, owner, processes, data, status: None })
+}
+
+/// Run `command`, which prints keys in the format of `credentials.toml`.
+pub fn credentials(command: &mut Command) -> Result<Credentials, String> {
+    let output = command.output().map_err(|error| format!("cannot start {command:?}: {error}"))?;
+    let printed = String::from_utf8_lossy(&output.stdout);
+    let value = |name: &str| printed.lines().find(|line| line.starts_with(name))?.split('"').nth(1);
+    match (value("access_key"), value("secret_key")) {
+        (Some(access_key), Some(secret_key)) => Ok(Credentials::new(access_key, secret_key)),
+        _ => Err(format!("{command:?} printed no keys: {}", String::from_utf8_lossy(&output.stderr))),
+    }
+}
+
+fn client_of(endpoint: SocketAddr, credentials: Credentials) -> Client {
+    Client::with_connections(endpoint, credentials, REGION, CONNECTIONS).with_timeout(Duration::from_secs(120))
 }
 
 /// Garage's binary and version, if it is installed.
@@ -103,13 +149,15 @@ pub async fn start(
         .stderr(errors)
         .spawn()
         .map_err(|error| format!("cannot start {}: {error}", command.get_program().to_string_lossy()))?;
-    let client = Client::new(endpoint, Credentials::new(ACCESS_KEY, SECRET_KEY), REGION).with_timeout(Duration::from_secs(120));
-    let mut server = Server { client, child, data, status };
+    let client = client_of(endpoint, Credentials::new(ACCESS_KEY, SECRET_KEY));
+    let mut server = Server { client, processes: vec![child.id()], owner: Owner::Child(child), data, status };
     let begun = Instant::now();
     // Any HTTP reply will do: Garage refuses everything before it has a layout.
     while server.client.send(&Request::new("GET", "/").auth(Auth::Anonymous)).await.is_err() {
         let tail = || std::fs::read_to_string(&log).unwrap_or_default();
-        if let Ok(Some(status)) = server.child.try_wait() {
+        if let Owner::Child(child) = &mut server.owner
+            && let Ok(Some(status)) = child.try_wait()
+        {
             return Err(format!("the server ended at once ({status}):\n{}", tail()));
         }
         if begun.elapsed() > Duration::from_secs(60) {
@@ -139,6 +187,11 @@ impl Server {
         Usage { syncs, ..self.usage() }
     }
 
+    /// The folder of all its files.
+    pub fn data(&self) -> &Path {
+        &self.data
+    }
+
     /// The drive folders of a `keepstone up`.
     pub fn drives(&self) -> Vec<PathBuf> {
         (1..=6).map(|number| self.data.join(format!("drive-{number}"))).collect()
@@ -151,30 +204,36 @@ impl Server {
 
     /// Processor time of all its threads.
     pub fn cpu(&self) -> Duration {
-        let stat = std::fs::read_to_string(format!("/proc/{}/stat", self.child.id())).unwrap_or_default();
         // The name in parentheses may hold spaces; utime and stime are fields 14 and 15, in hundredths of a second.
-        let fields: Vec<&str> = stat.rsplit(')').next().unwrap_or("").split_whitespace().collect();
-        let ticks: u64 = fields.iter().skip(11).take(2).filter_map(|field| field.parse::<u64>().ok()).sum();
-        Duration::from_millis(ticks * 10)
+        let ticks = |stat: &str| stat.rsplit(')').next()?.split_whitespace().skip(11).take(2).map(|field| field.parse::<u64>().ok()).sum();
+        Duration::from_millis(self.sum("stat", ticks).unwrap_or(0) * 10)
     }
 
     fn written(&self) -> Option<u64> {
-        let io = std::fs::read_to_string(format!("/proc/{}/io", self.child.id())).ok()?;
-        io.lines().find_map(|line| line.strip_prefix("write_bytes: ")?.trim().parse().ok())
+        self.sum("io", |io| io.lines().find_map(|line| line.strip_prefix("write_bytes: ")?.trim().parse().ok()))
     }
 
-    /// Most bytes that were ever resident.
+    /// Most bytes that were ever resident, added over its processes.
     pub fn resident_peak(&self) -> u64 {
-        let status = std::fs::read_to_string(format!("/proc/{}/status", self.child.id())).unwrap_or_default();
-        let kib = status.lines().find_map(|line| line.strip_prefix("VmHWM:")?.split_whitespace().next()?.parse::<u64>().ok());
-        kib.unwrap_or(0) << 10
+        let kib = |status: &str| status.lines().find_map(|line| line.strip_prefix("VmHWM:")?.split_whitespace().next()?.parse().ok());
+        self.sum("status", kib).unwrap_or(0) << 10
+    }
+
+    /// The sum of a number that stands in `file` of each process under `/proc`.
+    fn sum(&self, file: &str, number: impl Fn(&str) -> Option<u64>) -> Option<u64> {
+        self.processes.iter().map(|id| number(&std::fs::read_to_string(format!("/proc/{id}/{file}")).ok()?)).sum()
     }
 }
 
-impl Drop for Server {
+impl Drop for Owner {
     fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
+        match self {
+            Owner::Child(child) => {
+                let _ = child.kill();
+                let _ = child.wait();
+            }
+            Owner::Script(stop) => _ = stop.status(),
+        }
     }
 }
 

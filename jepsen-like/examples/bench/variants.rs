@@ -1,0 +1,89 @@
+//! [`Variant`]: Keepstone under other conditions, measured beside the plain `keepstone up` in the same run.
+
+use std::path::Path;
+use std::process::Command;
+use std::time::Duration;
+
+use jepsen_like::s3::{Request, Source};
+
+use crate::cells::{self, BUCKET};
+use crate::servers::{self, Server};
+
+const ENCRYPTION: &str = "<ServerSideEncryptionConfiguration><Rule><ApplyServerSideEncryptionByDefault>\
+    <SSEAlgorithm>AES256</SSEAlgorithm></ApplyServerSideEncryptionByDefault></Rule></ServerSideEncryptionConfiguration>";
+
+/// Every request is matched against both denials, and neither applies.
+const POLICY: &str = r#"{"Version": "2012-10-17", "Statement": [
+    {"Effect": "Deny", "Principal": "*", "Action": "s3:*", "Resource": ["arn:aws:s3:::bench", "arn:aws:s3:::bench/*"],
+     "Condition": {"NotIpAddress": {"aws:SourceIp": ["10.0.0.0/8", "127.0.0.0/8"]}}},
+    {"Effect": "Deny", "Principal": "*", "Action": ["s3:GetObject", "s3:PutObject"], "Resource": "arn:aws:s3:::bench/*/private/*"}]}"#;
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Variant {
+    /// The bucket encrypts by default, with SSE-S3.
+    Encrypted,
+    /// The caller is a user with a policy, and the bucket has a policy too.
+    Policies,
+    /// The bucket holds so many empty objects before the first cell.
+    Stored(u64),
+    /// Six processes in three zones, asked through one of them.
+    Zones,
+}
+
+impl Variant {
+    /// From the value of `--also`.
+    pub fn parse(text: &str) -> Result<Variant, String> {
+        match text {
+            "encrypted" => Ok(Variant::Encrypted),
+            "policies" => Ok(Variant::Policies),
+            "zones" => Ok(Variant::Zones),
+            _ => (text.strip_prefix("stored=").and_then(|count| count.parse().ok()).filter(|count| *count > 0).map(Variant::Stored))
+                .ok_or_else(|| format!("--also takes encrypted, policies, zones or stored=NUMBER, not \"{text}\"")),
+        }
+    }
+
+    /// The name of its columns.
+    pub fn name(self) -> String {
+        match self {
+            Variant::Encrypted => "encrypted".to_owned(),
+            Variant::Policies => "with policies".to_owned(),
+            Variant::Stored(count) => format!("with {count} objects"),
+            Variant::Zones => "three zones".to_owned(),
+        }
+    }
+
+    /// Start `binary` in `folder`, and create the bucket of the cells.
+    pub async fn start(self, binary: &Path, folder: &Path) -> Result<Server, String> {
+        let mut server = match self {
+            Variant::Zones => servers::three_zones(binary, folder)?,
+            _ => servers::keepstone(binary, folder).await?,
+        };
+        cells::create_bucket(&server).await?;
+        match self {
+            Variant::Encrypted => configure(&server, "encryption", ENCRYPTION).await?,
+            Variant::Policies => {
+                configure(&server, "policy", POLICY).await?;
+                let mut create = Command::new(binary);
+                create.args(["identity", "create", "--policy", "read-write", "--data"]).arg(server.data());
+                server.client = server.client.with_credentials(servers::credentials(&mut create)?);
+            }
+            Variant::Stored(count) => store(&server, count).await?,
+            Variant::Zones => {}
+        }
+        Ok(server)
+    }
+}
+
+async fn configure(server: &Server, subresource: &str, document: &'static str) -> Result<(), String> {
+    let request = Request::bucket("PUT", BUCKET).query(subresource, "").source(document);
+    server.client.call_whole(&request).await.map(drop).map_err(|error| format!("setting the bucket's {subresource}: {error}"))
+}
+
+async fn store(server: &Server, count: u64) -> Result<(), String> {
+    let client = server.client.clone();
+    let put = move |index| {
+        let client = client.clone();
+        async move { client.put(BUCKET, &format!("stored/{index:012}"), Source::Empty).await.map(drop).map_err(|error| format!("PUT: {error}")) }
+    };
+    cells::measure(Duration::MAX, cells::CONNECTIONS, count, put).await.map(drop)
+}
