@@ -3,6 +3,7 @@
 //! Always holds: messages that Raft wants sent after persisting stay in `waiting` until their batch is durable. At most one job (apply,
 //! checkpoint or switch) changes the state at a time.
 
+mod backlog;
 mod handover;
 mod intake;
 mod marks;
@@ -12,6 +13,7 @@ mod reads;
 mod snapshots;
 mod versions;
 
+pub(crate) use backlog::Backlog;
 pub(crate) use reads::Query;
 pub(crate) use snapshots::{FetchedSnapshot, SnapshotSwitch};
 
@@ -89,7 +91,7 @@ pub(crate) struct Replica {
     pub file: u64,
     pub waiting: VecDeque<PendingReady>,
     /// Committed entries that were not given to a job yet.
-    pub apply: VecDeque<Entry>,
+    pub backlog: Backlog,
     /// A job works on the state.
     pub job: bool,
     pub applied: u64,
@@ -159,7 +161,7 @@ impl Replica {
             file,
             next_file: file + 1,
             waiting: VecDeque::new(),
-            apply: VecDeque::new(),
+            backlog: Backlog::default(),
             job: false,
             checkpoint: NextCheckpoint::default(),
             incoming: IncomingSnapshot::default(),
@@ -218,12 +220,19 @@ impl Replica {
     /// The clock stands still during a switch to a snapshot. A candidate would look for the committed entries that it has not applied. The
     /// snapshot has replaced them, and raft-rs would panic.
     pub(crate) fn tick(&mut self, now: Instant) -> bool {
+        let applies = self.backlog.tick();
         if self.takes_snapshot() {
             runtime::probe!("consensus-tick-while-switching");
             return false;
         }
         let leaves = self.leave_slow_drive(now);
-        self.raw.tick() || leaves
+        self.raw.tick() || leaves || applies
+    }
+
+    /// Whether to apply its backlog now. Only a follower for which no query waits may gather entries.
+    pub(crate) fn should_apply(&self) -> bool {
+        let is_awaited = self.raw.raft.state != StateRole::Follower || self.reads.wait_for_state();
+        self.backlog.is_due() || (is_awaited && !self.backlog.is_empty())
     }
 
     /// Take a query; it is answered from a state at least as new as now.

@@ -21,6 +21,8 @@ const HANDOVER_WAIT: Duration = Duration::from_millis(1500);
 const OUTSIDE_TICKS: u64 = 16;
 /// Ticks between two looks at whether the drive has room again to be kept for its states.
 const RESERVE_TICKS: u64 = 64;
+/// Ticks between two looks at which replicas need a checkpoint.
+const RELIEF_TICKS: u64 = 10;
 /// Silence after which a follower is taken to have given up on an offered snapshot.
 const OFFER_SILENCE: Duration = Duration::from_secs(10);
 /// Extra silence allowed to a follower that is fetching another snapshot: each new offer costs a read of the whole state.
@@ -273,7 +275,8 @@ impl Driver {
         if self.ticks.is_multiple_of(RESERVE_TICKS) {
             self.fill_reserve();
         }
-        if self.ticks.is_multiple_of(10) || self.shared.budget.is_short() {
+        // Drives take turns. The replicas of a group fill up together, and their checkpoints would all hold up the logs at once.
+        if self.ticks % RELIEF_TICKS == self.drive.0 % RELIEF_TICKS * 3 % RELIEF_TICKS || self.shared.budget.is_short() {
             self.relieve(now);
         }
     }

@@ -4,7 +4,7 @@ use super::{Driver, FinishedJob, offering};
 use crate::log::{Hard, Key, Start};
 use crate::manifest::{Manifest, state_name};
 use crate::members::Change;
-use crate::replica::{PendingReady, Query, SnapshotSwitch};
+use crate::replica::{Backlog, PendingReady, Query, SnapshotSwitch};
 use crate::state::{AppliedEntries, Error, State, catching};
 use crate::wire::{Answer, SnapshotOffer};
 use bytes::Bytes;
@@ -48,7 +48,7 @@ impl Driver {
                 replica.reads.confirm(&state.request_ctx, state.index);
             }
             for entry in ready.take_committed_entries() {
-                replica.apply.push_back(entry);
+                replica.backlog.push(entry);
             }
             let entries = ready.take_entries();
             let store = replica.raw.mut_store();
@@ -66,7 +66,7 @@ impl Driver {
                 replica.raw.advance_append_async(ready);
                 let fetched = replica.incoming.fetched.take();
                 assert!(fetched.is_some(), "Raft sees an offer only after its rows were fetched");
-                replica.apply.clear();
+                replica.backlog = Backlog::default();
                 replica.incoming.switching = Some(SnapshotSwitch { number, start, hard, entries, messages: persisted, fetched });
                 break;
             }
@@ -164,7 +164,7 @@ impl Driver {
             self.start_switch(key);
         } else if replica.checkpoint.wanted && replica.applied > replica.durable && self.running.long < LONG_JOBS_MAX {
             self.start_checkpoint(key);
-        } else if !replica.apply.is_empty() {
+        } else if replica.should_apply() || (self.closing.is_some() && !replica.backlog.is_empty()) {
             self.start_apply(key);
         }
     }
@@ -273,14 +273,7 @@ impl Driver {
         let Some(replica) = self.replicas.get_mut(&key) else { return };
         let disk = self.disk.clone();
         replica.job = true;
-        let mut entries = Vec::new();
-        let mut bytes = 0;
-        while bytes < runtime::shrinkable("apply-job", APPLY_JOB_BYTES, 1 << 10)
-            && let Some(entry) = replica.apply.pop_front()
-        {
-            bytes += entry.data.len();
-            entries.push(entry);
-        }
+        let entries = replica.backlog.take(runtime::shrinkable("apply-job", APPLY_JOB_BYTES, 1 << 10));
         let (state, machine) = (replica.state.clone(), replica.machine.clone());
         let origin = Arc::downgrade(&state);
         let leads = replica.leads();

@@ -96,7 +96,7 @@ impl Driver {
             } else if pins
                 && replica.incoming.switching.is_none()
                 // A checkpoint will cut what is about to be applied.
-                && (replica.apply.is_empty() || kept.is_some())
+                && (replica.backlog.is_empty() || kept.is_some())
                 && !self.held.has(replica.key)
                 && !runtime::planted("idle-tail-not-written-forward")
                 && room.take(replica.raw.store().bytes())

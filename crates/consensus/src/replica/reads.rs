@@ -111,6 +111,11 @@ impl Reads {
         self.under_way.extract_if(.., |_, flight| flight.ticks > READ_TICKS).map(|(_, flight)| flight.queries).collect()
     }
 
+    /// Whether a query has its read index, and waits until that is applied.
+    pub(super) fn wait_for_state(&self) -> bool {
+        !self.known.is_empty()
+    }
+
     /// Take the queries that a state at `applied` may answer.
     pub(super) fn take_answerable(&mut self, applied: u64) -> Vec<Query> {
         self.known.extract_if(..=applied, |_, _| true).flat_map(|(_, queries)| queries).collect()
