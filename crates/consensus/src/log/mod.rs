@@ -40,6 +40,8 @@ const SPARE_EVERY: u32 = 64;
 /// One part in this many of each segment, its end, is for batches without commands: votes, and what lets go of older segments, find room
 /// where nothing else does.
 const LIGHT_PARTS: usize = 16;
+/// A new segment is filled with zeros in this many steps, ahead of its batches.
+const ZEROED_PARTS: u32 = 64;
 
 /// What every segment's first batch repeats of a replica.
 #[derive(Clone, Debug, Default)]
@@ -79,6 +81,8 @@ struct ActiveSegment {
     sectors: u32,
     next_sector: u32,
     next_batch: u32,
+    /// Sectors below this one are known to have been written at some time.
+    written: u32,
 }
 
 impl ActiveSegment {
@@ -89,6 +93,16 @@ impl ActiveSegment {
 
     fn left_for_commands(&self) -> usize {
         self.left().saturating_sub(self.sectors as usize / LIGHT_PARTS)
+    }
+
+    /// Sectors of zeros to write behind the next batch, which has `sectors`.
+    ///
+    /// The first write to a reserved block changes the file system's own tables, and its sync takes about twice as long. One such sync
+    /// then serves many small batches. Zeros behind the last batch are unwritten sectors, whichever of them a power cut keeps.
+    fn zeros_behind(&self, sectors: u32) -> u32 {
+        let (end, step) = (self.next_sector + sectors, self.sectors / ZEROED_PARTS);
+        let is_small = sectors < step / 4;
+        if is_small && end > self.written { step.min(self.sectors.saturating_sub(end)) } else { 0 }
     }
 }
 
@@ -147,7 +161,9 @@ impl Log {
             file.sync()?;
             let segment = segments.iter().find(|segment| segment.generation == last).expect("the chain is of these");
             match segment.clear(file.as_ref(), end as usize) {
-                Ok(()) => active = Some(ActiveSegment { sectors: sectors_of(file.as_ref())?, file, next_sector: end, next_batch }),
+                Ok(()) => {
+                    active = Some(ActiveSegment { sectors: sectors_of(file.as_ref())?, file, next_sector: end, next_batch, written: end })
+                }
                 Err(error @ disk::Error::Closed { .. }) => return Err(error.into()),
                 Err(error) => tracing::warn!(drive = disk.label(), %error, "the Raft log goes on in another segment"),
             }
@@ -253,7 +269,10 @@ impl Log {
     fn put(&mut self, encoded: &EncodedBatch, records: &[Record]) -> Result<(), Error> {
         let generation = *self.generations.last().expect("the active one is the last");
         let active = self.active.as_mut().expect("one was begun");
-        let bytes = encoded.place(BatchPosition { generation, sector: active.next_sector, batch: active.next_batch });
+        let mut bytes = encoded.place(BatchPosition { generation, sector: active.next_sector, batch: active.next_batch });
+        let sectors = u32::try_from(encoded.sectors()).expect("batches are bounded");
+        let zeros = active.zeros_behind(sectors);
+        bytes.resize((sectors + zeros) as usize * SECTOR_BYTES, 0);
         let written = match active.file.write_at(u64::from(active.next_sector) * SECTOR_BYTES as u64, &bytes) {
             Err(error @ disk::Error::Full { .. }) => return Err(error.into()),
             Err(error) => Err(error),
@@ -270,7 +289,8 @@ impl Log {
             self.disk.close(&format!("Raft log: {error}"));
             return Err(error.into());
         }
-        active.next_sector += u32::try_from(bytes.len() / SECTOR_BYTES).expect("batches are bounded");
+        active.next_sector += sectors;
+        active.written = active.written.max(active.next_sector + zeros);
         active.next_batch += 1;
         assert_eq!(encoded.head.records.len(), records.len(), "the records that are noted are those that were written");
         self.table.clone_from(&encoded.head.records);
@@ -315,10 +335,11 @@ impl Log {
         let bytes_min = (encoded.sectors() * SECTOR_BYTES) as u64;
         let generation = self.next_generation;
         assert!(self.generations.last().is_none_or(|last| *last < generation), "old sectors must not pass for new ones");
-        let file = self.spares.begin(generation, bytes_min)?;
+        let (file, is_reused) = self.spares.begin(generation, bytes_min)?;
         self.next_generation += 1;
         self.disk.sync_dir(FOLDER)?;
-        let active = ActiveSegment { sectors: sectors_of(file.as_ref())?, file, next_sector: 0, next_batch: 0 };
+        let sectors = sectors_of(file.as_ref())?;
+        let active = ActiveSegment { sectors, file, next_sector: 0, next_batch: 0, written: if is_reused { sectors } else { 0 } };
         let former = self.active.replace(active);
         self.generations.push(generation);
         self.live.push(BTreeMap::new());

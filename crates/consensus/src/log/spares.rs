@@ -12,6 +12,9 @@ pub(super) const SPARES_MAX: usize = 2;
 /// Where there is no room for a whole one, a fourth of it is tried, and a sixteenth.
 const SHARES: [u64; 3] = [1, 4, 16];
 
+/// Begins the name of a spare that never was a segment. Its blocks are reserved, but not written.
+const NEW: &str = "spare-new-";
+
 /// Bytes that are zeroed at once.
 const WIPED_BYTES: u64 = 1 << 20;
 
@@ -74,7 +77,7 @@ impl Spares {
     /// Have one of `bytes`, or as long as there is room for.
     fn lengthen(&mut self, generation: u64, bytes: u64) -> disk::Result<()> {
         let at = self.longest().unwrap_or_else(|| {
-            self.files.push(Spare { name: format!("{FOLDER}/spare-new-{generation:016x}.seg"), bytes: 0 });
+            self.files.push(Spare { name: format!("{FOLDER}/{NEW}{generation:016x}.seg"), bytes: 0 });
             0
         });
         let spare = &mut self.files[at];
@@ -105,8 +108,8 @@ impl Spares {
     }
 
     /// Give the segment `generation` a file of `bytes_min` at least, and of the usual length if there is room for it. On
-    /// [`disk::Error::Full`] there is none. The caller syncs the folder.
-    pub(super) fn begin(&mut self, generation: u64, bytes_min: u64) -> disk::Result<Arc<dyn disk::DiskFile>> {
+    /// [`disk::Error::Full`] there is none. The caller syncs the folder. True beside the file if it was a segment before.
+    pub(super) fn begin(&mut self, generation: u64, bytes_min: u64) -> disk::Result<(Arc<dyn disk::DiskFile>, bool)> {
         let wanted = bytes_min.max(self.segment_bytes);
         if self.bytes() < wanted {
             self.lengthen(generation, wanted)?;
@@ -116,8 +119,8 @@ impl Spares {
         };
         let name = segment_name(generation);
         self.disk.rename(&self.files[at].name, &name)?;
-        self.files.remove(at);
-        self.disk.open(&name, Open::Existing)
+        let is_reused = !self.files.remove(at).name.contains(NEW);
+        Ok((self.disk.open(&name, Open::Existing)?, is_reused))
     }
 
     /// Zero all of a file; false if the drive does not let us.

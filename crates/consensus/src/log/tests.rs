@@ -47,6 +47,26 @@ fn a_replica_whose_vote_is_not_known_may_have_voted() {
     assert!(!ReplayedReplica { hard: Some(Hard { term: 1, vote: 0, commit: 0 }), ..ReplayedReplica::default() }.is_blank());
 }
 
+#[test]
+fn zeros_ahead_of_small_batches_are_rare_stay_in_their_segment_and_hide_no_entry() {
+    const BYTES: u64 = 1 << 20;
+    let disk = Arc::new(MemoryDisk::default());
+    let open = || Log::open(disk.clone(), DriveId(3), BYTES, true, &[A]).unwrap();
+    let (mut log, _) = open();
+    let mut zeroings = 0;
+    for index in 1..=900 {
+        if index == 300 {
+            log = open().0;
+        }
+        let before = log.active.as_ref().unwrap().written;
+        log.write(&[record(A, 1, vec![entry(index, 1, 100)])]).unwrap();
+        zeroings += usize::from(log.active.as_ref().unwrap().written != before);
+    }
+    assert!((60..100).contains(&zeroings), "{zeroings} of 900 batches met blocks that were never written");
+    assert_eq!(disk.segments().iter().map(|name| disk.bytes(name).len() as u64).collect::<Vec<_>>(), [BYTES; 2]);
+    assert_eq!(indexes(&open().1, A), (1..=900).collect::<Vec<u64>>());
+}
+
 /// Sectors in use of the only segment.
 fn used_sectors(disk: &MemoryDisk) -> usize {
     let bytes = disk.bytes(&disk.segments()[0]);
