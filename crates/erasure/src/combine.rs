@@ -1,7 +1,8 @@
 //! The loop that computes all parity: a sum of shards, each times its coefficient, in GF(2^8).
 //!
 //! Coefficients are split into bits (`27x = 16x + 8x + 2x + x`), so the sum needs only doublings and XORs. The compiler turns these into
-//! SSE2 or NEON, which every processor of its family has. No processor feature is chosen at build time or at run time.
+//! SSE2 or NEON, which every processor of its family has. On x86-64 the same loop is also compiled for AVX2 and AVX-512, and the processor
+//! is asked at run time. So one binary runs everywhere.
 
 /// Bytes that are worked on at once: their sum stays in registers.
 const LANES: usize = 128;
@@ -43,7 +44,34 @@ impl Terms {
         terms
     }
 
+    /// By the widest instructions that this processor has.
     fn sum(&self, inputs: &[&[Lanes]], output: &mut [Lanes]) {
+        #[cfg(target_arch = "x86_64")]
+        if is_x86_feature_detected!("avx512bw") {
+            // SAFETY: the processor has the feature that the function is compiled for.
+            return unsafe { self.sum_avx512(inputs, output) };
+        } else if is_x86_feature_detected!("avx2") {
+            // SAFETY: the processor has the feature that the function is compiled for.
+            return unsafe { self.sum_avx2(inputs, output) };
+        }
+        self.sum_portable(inputs, output);
+    }
+
+    #[cfg(target_arch = "x86_64")]
+    #[target_feature(enable = "avx512bw")]
+    fn sum_avx512(&self, inputs: &[&[Lanes]], output: &mut [Lanes]) {
+        self.sum_portable(inputs, output);
+    }
+
+    #[cfg(target_arch = "x86_64")]
+    #[target_feature(enable = "avx2")]
+    fn sum_avx2(&self, inputs: &[&[Lanes]], output: &mut [Lanes]) {
+        self.sum_portable(inputs, output);
+    }
+
+    /// Always inlined, so that it gets the instructions of its caller.
+    #[inline(always)]
+    fn sum_portable(&self, inputs: &[&[Lanes]], output: &mut [Lanes]) {
         for (at, output) in output.iter_mut().enumerate() {
             let mut sum = [0; LANES];
             let mut begin = 0;
@@ -94,6 +122,26 @@ mod tests {
             let mut products = vec![7; 256];
             combine(&[coefficient], &[&all], &mut products);
             assert!((0..=255).all(|byte| products[usize::from(byte)] == mul(coefficient, byte)), "{coefficient}");
+        }
+    }
+
+    #[test]
+    fn narrower_instructions_give_the_same_bytes() {
+        let terms = Terms::of(&[27, 28, 18, 255]);
+        let inputs: Vec<[Lanes; 2]> = (0..terms.of.len())
+            .map(|input| [0, 1].map(|half| std::array::from_fn(|at| (at * 7 + half + input * 29).to_le_bytes()[0])))
+            .collect();
+        let inputs: Vec<&[Lanes]> = inputs.iter().map(|input| input.as_slice()).collect();
+        let (mut widest, mut narrower) = ([[0; LANES]; 2], [[0; LANES]; 2]);
+        terms.sum(&inputs, &mut widest);
+        terms.sum_portable(&inputs, &mut narrower);
+        assert_eq!(widest, narrower);
+        #[cfg(target_arch = "x86_64")]
+        if is_x86_feature_detected!("avx2") {
+            narrower = [[0; LANES]; 2];
+            // SAFETY: the processor has the feature that the function is compiled for.
+            unsafe { terms.sum_avx2(&inputs, &mut narrower) };
+            assert_eq!(widest, narrower);
         }
     }
 

@@ -3,7 +3,7 @@
 use crate::Code;
 use crate::combine::combine;
 use crate::stripe::{BLOCK_BYTES, block_bytes, shard_bytes, stripe_count};
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 
 /// The n shards of `blob`, in slot order. Copies share the blob's memory, and so do the data shards of a blob of
 /// one stripe where a shard lies within one piece.
@@ -31,9 +31,10 @@ fn one_stripe(code: Code, blob_bytes: usize, mut pieces: Pieces<'_>) -> Vec<Byte
         if taken == block {
             shards.push(pieces.take(block));
         } else {
-            let mut padded = BytesMut::zeroed(block);
-            pieces.copy_to(&mut padded[..taken]);
-            shards.push(padded.freeze());
+            let mut padded = Vec::with_capacity(block);
+            pieces.append_to(&mut padded, taken);
+            padded.resize(block, 0);
+            shards.push(padded.into());
         }
     }
     if code.parity > 0 {
@@ -48,22 +49,25 @@ fn one_stripe(code: Code, blob_bytes: usize, mut pieces: Pieces<'_>) -> Vec<Byte
 fn many_stripes(code: Code, blob_bytes: usize, stripes: usize, mut pieces: Pieces<'_>) -> Vec<Bytes> {
     let shard_bytes = shard_bytes(code, blob_bytes);
     let matrices = (code.parity > 0).then(|| code.matrices());
-    let mut shards: Vec<Vec<u8>> = vec![vec![0; shard_bytes]; code.total()];
+    let mut shards: Vec<Vec<u8>> = (0..code.total()).map(|_| Vec::with_capacity(shard_bytes)).collect();
     let mut left = blob_bytes;
     for stripe in 0..stripes {
         let start = stripe * BLOCK_BYTES;
         let block = block_bytes(code, blob_bytes, stripe);
-        let mut blocks: Vec<&mut [u8]> = shards.iter_mut().map(|shard| &mut shard[start..start + block]).collect();
-        let (data, parity) = blocks.split_at_mut(code.data);
-        for target in data.iter_mut() {
+        let (data, parity) = shards.split_at_mut(code.data);
+        for shard in data.iter_mut() {
             let taken = left.min(block);
             left -= taken;
-            pieces.copy_to(&mut target[..taken]);
+            pieces.append_to(shard, taken);
+            shard.resize(start + block, 0);
         }
         // Straight after the copy, while the stripe is in the cache.
         if let Some(matrices) = &matrices {
-            let data: Vec<&[u8]> = data.iter().map(|block| &**block).collect();
-            matrices.parity.iter().zip(parity).for_each(|(row, parity)| combine(row, &data, parity));
+            let data: Vec<&[u8]> = data.iter().map(|shard| &shard[start..]).collect();
+            for (row, shard) in matrices.parity.iter().zip(parity) {
+                shard.resize(start + block, 0);
+                combine(row, &data, &mut shard[start..]);
+            }
         }
     }
     shards.into_iter().map(Bytes::from).collect()
@@ -87,22 +91,21 @@ impl Pieces<'_> {
                 taken
             }
             _ => {
-                let mut joined = BytesMut::zeroed(bytes);
-                self.copy_to(&mut joined);
-                joined.freeze()
+                let mut joined = Vec::with_capacity(bytes);
+                self.append_to(&mut joined, bytes);
+                joined.into()
             }
         }
     }
 
-    fn copy_to(&mut self, mut target: &mut [u8]) {
-        while !target.is_empty() {
+    fn append_to(&mut self, target: &mut Vec<u8>, mut bytes: usize) {
+        while bytes > 0 {
             self.skip_empty();
             let piece = &self.pieces.first().expect("the lengths of the pieces were added up")[self.at..];
-            let count = piece.len().min(target.len());
-            let (now, later) = target.split_at_mut(count);
-            now.copy_from_slice(&piece[..count]);
+            let count = piece.len().min(bytes);
+            target.extend_from_slice(&piece[..count]);
             self.at += count;
-            target = later;
+            bytes -= count;
         }
     }
 
