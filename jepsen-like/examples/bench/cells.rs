@@ -17,6 +17,10 @@ const FOLDERS: u64 = 10;
 const LOAD: f64 = 0.8;
 /// Most requests under way, in any cell. Under that load, more would be as many that time out.
 pub const CONNECTIONS: usize = 256;
+/// Before the first cell, a store must answer each PUT within [`PROMPT`] for so long.
+const WARM_UP: Duration = Duration::from_secs(1);
+const PROMPT: Duration = Duration::from_millis(500);
+const WARM_UP_PUTS_MAX: usize = 200;
 
 /// How long, and how much.
 pub struct Plan {
@@ -121,12 +125,29 @@ pub async fn create_bucket(server: &Server) -> Result<(), String> {
 pub async fn run(server: &Server, plan: &Plan, series: Series) -> Result<Vec<Cell>, String> {
     // Stores make their first volumes with the first object.
     server.client.put(BUCKET, "first", content("first", 0, 1 << 20)).await.map_err(|error| format!("PUT: {error}"))?;
+    warm_up(server).await?;
     let cells = match series {
         Series::Objects { size, concurrencies } => object_cells(server, plan, size, concurrencies).await?,
         Series::Listings => list_cells(server, plan).await?.into(),
     };
     cells.iter().for_each(note);
     Ok(cells)
+}
+
+/// Write until a store has answered promptly for a while. SeaweedFS stops answering for many seconds soon after its start.
+async fn warm_up(server: &Server) -> Result<(), String> {
+    let mut prompt_since = Instant::now();
+    for _ in 0..WARM_UP_PUTS_MAX {
+        let asked = Instant::now();
+        server.client.put(BUCKET, "warm", content("warm", 0, 64 << 10)).await.map_err(|error| format!("PUT: {error}"))?;
+        if asked.elapsed() > PROMPT {
+            prompt_since = Instant::now();
+        } else if prompt_since.elapsed() > WARM_UP {
+            return Ok(());
+        }
+        runtime::time::sleep(WARM_UP / 20).await;
+    }
+    Err(format!("the store does not answer within {PROMPT:?} for {WARM_UP:?} on end: is the machine busy?"))
 }
 
 async fn object_cells(server: &Server, plan: &Plan, size: u64, concurrencies: &[usize]) -> Result<Vec<Cell>, String> {
