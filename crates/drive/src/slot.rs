@@ -270,11 +270,7 @@ impl Slot {
     pub async fn scrub(&self, after: Option<BlobId>) -> Result<ScrubStep, Refusal> {
         self.open()?;
         let file = self.file.clone();
-        disk::run_if_awaited(&self.disk, move || {
-            file.forget_cached()?;
-            file.scrub(after, SCRUBBED_AT_ONCE)
-        })
-        .await
+        disk::run_if_awaited(&self.disk, move || file.scrub(after, SCRUBBED_AT_ONCE)).await
     }
 
     /// What recovery found damaged.

@@ -613,9 +613,8 @@ impl SlotFile {
     }
 
     fn read_bytes(&self, offset: u64, bytes: usize) -> Result<Bytes, Refusal> {
-        let mut target = BytesMut::zeroed(bytes);
-        match self.file.read_at(offset, &mut target) {
-            Ok(()) => Ok(target.freeze()),
+        match self.file.read_new(offset, bytes) {
+            Ok(read) => Ok(read),
             // These bytes are lost, others may be fine.
             Err(error @ disk::Error::Io { .. }) => Err(Refusal::Corrupt { detail: error.to_string() }),
             Err(error) => Err(error.into()),

@@ -69,7 +69,7 @@ fn fill(disk: Arc<dyn Disk>) {
 fn forget_cached(folder: &Path) {
     let disk = open_folder(folder).unwrap();
     for file in disk.list("slots").unwrap() {
-        disk.open(&format!("slots/{}", file.name), Open::Existing).unwrap().forget_cached().unwrap();
+        disk.open(&format!("slots/{}", file.name), Open::Existing).unwrap().forget_cached(0..file.bytes).unwrap();
     }
 }
 

@@ -6,6 +6,8 @@
 //! A file's bytes are durable after [`DiskFile::sync`]. A creation, rename or removal is durable after [`Disk::sync_dir`] of its folder. A
 //! failed sync closes the drive, because the kernel may have dropped dirty pages. Every later call fails with [`Error::Closed`].
 
+use bytes::Bytes;
+use std::ops::Range;
 use std::sync::Arc;
 
 /// A pool of a drive's threads. Load on one lane cannot starve the other.
@@ -138,6 +140,12 @@ pub fn files_left() -> u64 {
 pub trait DiskFile: Send + Sync + 'static {
     /// Fill `target` from `offset`; reading past the end is an [`Error::Io`].
     fn read_at(&self, offset: u64, target: &mut [u8]) -> Result<()>;
+    /// As [`read_at`](Self::read_at), into a new buffer of `bytes`. A real drive need not zero that first.
+    fn read_new(&self, offset: u64, bytes: usize) -> Result<Bytes> {
+        let mut target = vec![0; bytes];
+        self.read_at(offset, &mut target)?;
+        Ok(target.into())
+    }
     /// Write all of `bytes` at `offset`, extending the file (holes read as zero).
     fn write_at(&self, offset: u64, bytes: &[u8]) -> Result<()>;
     /// Length in bytes.
@@ -151,8 +159,9 @@ pub trait DiskFile: Send + Sync + 'static {
     fn allocate(&self, bytes: u64) -> Result<()>;
     /// Give the range back to the file system; it reads as zero afterwards.
     fn punch(&self, offset: u64, bytes: u64) -> Result<()>;
-    /// Drop the file's synced pages from the cache, so that the next reads come from the drive. Does nothing without a cache.
-    fn forget_cached(&self) -> Result<()> {
+    /// Drop the synced pages of `range` from the cache, and perhaps some around it, so that its next reads come from the drive. Does nothing
+    /// without a cache.
+    fn forget_cached(&self, _range: Range<u64>) -> Result<()> {
         Ok(())
     }
     /// Whether the file has no bytes.

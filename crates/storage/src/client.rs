@@ -1,5 +1,5 @@
 //! Client of storage nodes.
-//! Invariant: bytes that it returns were verified here, against checksums that cover their address.
+//! Invariant: bytes that it returns were verified on this node, against checksums that cover their address.
 
 use crate::messages::{
     self, Append, Bury, CreateSlot, Digest, Fence, ListedShard, Page, PresenceQuery, PresenceReply, Read, ReadReply, Reopen, SlotQuery,
@@ -74,7 +74,7 @@ impl Client {
         messages::decode_reply(&reply.meta)
     }
 
-    /// Read blocks `first .. first + count` of a shard, under any epoch. Verified on the drive's node and again here.
+    /// Read blocks `first .. first + count` of a shard, under any epoch. Verified on the drive's node, and again after a network.
     pub async fn read(&self, place: SlotPlace, shard: ShardAddress, first: u32, count: u32, deadline: Instant) -> Result<Blocks, Error> {
         self.read_by(messages::READ, place, shard, first, count, deadline).await
     }
@@ -110,7 +110,10 @@ impl Client {
         if checksums.len() != count as usize || reply.body.len() > count as usize * SHARD_BLOCK_BYTES {
             return Err(Error::Corrupt { detail: format!("{} blocks came, {count} were asked for", checksums.len()) });
         }
-        drive::verify_blocks(&shard, first, &checksums, &reply.body)?;
+        // The own node hands over the very memory that it has just verified.
+        if place.node != self.rpc.node() {
+            drive::verify_blocks(&shard, first, &checksums, &reply.body)?;
+        }
         Ok(Blocks { header, bytes: reply.body })
     }
 

@@ -65,7 +65,7 @@ impl SlotFile {
 
     /// Drop cached pages, so that the next reads come from the drive. All writes must be synced.
     pub(crate) fn forget_cached(&self) -> Result<(), Refusal> {
-        Ok(self.file.forget_cached()?)
+        Ok(self.file.forget_cached(0..self.file.len()?)?)
     }
 
     /// Verify at most `limit` shards after `after` against their writers' checksums. Returns where to continue.
@@ -77,12 +77,17 @@ impl SlotFile {
         Ok(entries.last().filter(|_| entries.len() == limit).map(|(blob, _)| *blob))
     }
 
-    /// Read at most `limit` shards after `after`, and remember those that are damaged. Where to go on, if there may be more.
+    /// Read at most `limit` shards after `after` from the drive itself, and remember those that are damaged. Returns where to go on.
     pub(crate) fn scrub(&self, after: Option<BlobId>, limit: usize) -> Result<ScrubStep, Refusal> {
         let entries = self.page(after, limit)?;
         let mut bytes = 0;
-        for (blob, entry) in &entries {
-            bytes += u64::from(entry.header_bytes) + u64::from(entry.shard_bytes);
+        for (_, entry) in &entries {
+            let record_bytes = u64::from(entry.header_bytes) + u64::from(entry.shard_bytes);
+            // Only these: clients may be reading the rest of the slot.
+            self.file.forget_cached(entry.offset..entry.offset + record_bytes)?;
+            bytes += record_bytes;
+        }
+        for (blob, _) in &entries {
             match self.verify(*blob) {
                 // It may have been deleted meanwhile.
                 Ok(()) | Err(Refusal::NotFound) => {}

@@ -7,12 +7,16 @@
 //!   The superblock is held open, so its inode number cannot be reused.
 
 use crate::disk::{Disk, DiskFile, Entry, Error, Lane, Open, Result, Space, is_sound_name};
+use bytes::Bytes;
+use rustix::buffer::spare_capacity;
 use rustix::fs::{Advice, AtFlags, Dir, FallocateFlags, FileType, Mode, OFlags};
 use rustix::io::Errno;
 use rustix::process::{Resource, getrlimit};
 use std::collections::{BTreeMap, VecDeque};
 use std::fs::{File, TryLockError};
 use std::io;
+use std::num::NonZeroU64;
+use std::ops::Range;
 use std::os::fd::OwnedFd;
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -25,6 +29,8 @@ use std::thread::JoinHandle;
 const LOCK: &str = "lock";
 /// Zeros are written in runs of this length where holes cannot be punched.
 const ZEROS_BYTES: u64 = 64 << 10;
+/// The kernel caches files in aligned units of up to this size (on x86-64), and keeps a unit that a range covers only in part.
+const CACHE_UNIT_BYTES: u64 = 2 << 20;
 
 static SYNCS: AtomicU64 = AtomicU64::new(0);
 /// Files of drives that this process has open.
@@ -406,6 +412,21 @@ impl DiskFile for FolderFile {
         self.file.read_exact_at(target, offset).map_err(|error| self.failed(offset, error))
     }
 
+    fn read_new(&self, offset: u64, bytes: usize) -> Result<Bytes> {
+        self.state.check()?;
+        let mut target = Vec::with_capacity(bytes);
+        while target.len() < bytes {
+            let at = offset + target.len() as u64;
+            match rustix::io::pread(&self.file, spare_capacity(&mut target), at) {
+                Ok(0) => return Err(self.failed(offset, io::ErrorKind::UnexpectedEof)),
+                Ok(_) | Err(Errno::INTR) => {}
+                Err(error) => return Err(self.failed(offset, error)),
+            }
+        }
+        target.truncate(bytes);
+        Ok(target.into())
+    }
+
     fn write_at(&self, offset: u64, bytes: &[u8]) -> Result<()> {
         self.state.check()?;
         self.file.write_all_at(bytes, offset).map_err(|error| self.failed(offset, error))
@@ -444,9 +465,11 @@ impl DiskFile for FolderFile {
         }
     }
 
-    fn forget_cached(&self) -> Result<()> {
+    fn forget_cached(&self, range: Range<u64>) -> Result<()> {
         self.state.check()?;
-        match rustix::fs::fadvise(&self.file, 0, None, Advice::DontNeed) {
+        let (start, end) = (range.start / CACHE_UNIT_BYTES * CACHE_UNIT_BYTES, range.end.next_multiple_of(CACHE_UNIT_BYTES));
+        let Some(bytes) = NonZeroU64::new(end.saturating_sub(start)) else { return Ok(()) };
+        match rustix::fs::fadvise(&self.file, start, Some(bytes), Advice::DontNeed) {
             // File systems without it keep nothing, or are not asked.
             Ok(()) | Err(Errno::OPNOTSUPP | Errno::INVAL) => Ok(()),
             Err(error) => Err(self.failed(0, error)),
