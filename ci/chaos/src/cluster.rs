@@ -5,10 +5,10 @@
 mod files;
 mod process;
 
-pub use process::Printed;
+pub use process::ProcessOutput;
 
 use crate::clock::{self, Clocks};
-use crate::drives::{Drive, Unsynced};
+use crate::drives::{CutEffect, Drive};
 use crate::error::Result;
 use crate::knobs::Knobs;
 use crate::network::{End, Network};
@@ -142,7 +142,7 @@ impl Cluster {
     }
 
     /// Run `keepstone ARGUMENTS` on the machine of `node`. It is killed after `limit`, and has not succeeded then.
-    pub fn run(&self, node: usize, arguments: &[&str], limit: Duration) -> Result<Printed> {
+    pub fn run(&self, node: usize, arguments: &[&str], limit: Duration) -> Result<ProcessOutput> {
         process::run(self.command(node, &self.setup.binary).args(arguments), limit)
     }
 
@@ -172,7 +172,7 @@ impl Cluster {
     }
 
     /// Kill `nodes`, and do this to what their drives have not synced. Returns how many files and changes of names that was.
-    pub fn cut_power(&self, nodes: &[usize], unsynced: Unsynced) -> Result<usize> {
+    pub fn cut_power(&self, nodes: &[usize], unsynced: CutEffect) -> Result<usize> {
         self.kill(nodes)?;
         Ok(nodes.iter().flat_map(|node| self.drives_of(*node)).map(|drive| drive.cut_power(unsynced)).sum())
     }

@@ -99,7 +99,7 @@ impl Drop for Process {
 }
 
 /// How a command ended.
-pub struct Printed {
+pub struct ProcessOutput {
     /// It exited with 0 in time.
     pub succeeded: bool,
     /// Its standard output.
@@ -109,14 +109,14 @@ pub struct Printed {
 }
 
 /// Run `command`, and kill it after `limit`.
-pub fn run(command: &mut Command, limit: Duration) -> Result<Printed> {
+pub fn run(command: &mut Command, limit: Duration) -> Result<ProcessOutput> {
     let (output, errors) = (tempfile::tempfile()?, tempfile::tempfile()?);
     let mut child = spawn(command, &output, &errors)?;
     if !wait::until(limit, LOOK * 4, || !matches!(child.try_wait(), Ok(None))) {
         child.kill()?;
         writeln!(&errors, "killed after {} s", limit.as_secs())?;
     }
-    Ok(Printed { succeeded: child.wait()?.success(), output: text(output)?, errors: text(errors)? })
+    Ok(ProcessOutput { succeeded: child.wait()?.success(), output: text(output)?, errors: text(errors)? })
 }
 
 fn spawn(command: &mut Command, output: &File, errors: &File) -> Result<Child> {

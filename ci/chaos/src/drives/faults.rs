@@ -4,7 +4,7 @@ use rand::Rng;
 
 /// What a power cut does to all that was not synced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Unsynced {
+pub enum CutEffect {
     /// All is lost.
     Dropped,
     /// All survives.

@@ -1,7 +1,7 @@
 //! All files and folders of a drive, and what a power cut leaves of them.
 
 use super::content::Content;
-use super::faults::Unsynced;
+use super::faults::CutEffect;
 use super::names::{Change, Ino, Names, Place, ROOT};
 use rand::Rng;
 use std::collections::BTreeMap;
@@ -102,7 +102,7 @@ impl Image {
     }
 
     /// Returns how many files and changes of names were not synced.
-    pub(super) fn cut_power(&mut self, unsynced: Unsynced, random: &mut impl Rng) -> usize {
+    pub(super) fn cut_power(&mut self, unsynced: CutEffect, random: &mut impl Rng) -> usize {
         let mut count = 0;
         let of_names = share_kept(unsynced, random);
         self.names.sync(|_| {
@@ -135,10 +135,10 @@ impl Image {
     }
 }
 
-fn share_kept(unsynced: Unsynced, random: &mut impl Rng) -> f64 {
+fn share_kept(unsynced: CutEffect, random: &mut impl Rng) -> f64 {
     match (unsynced, random.random_range(0..4)) {
-        (Unsynced::Dropped, _) | (Unsynced::Torn, 0) => 0.0,
-        (Unsynced::Kept, _) | (Unsynced::Torn, 1) => 1.0,
-        (Unsynced::Torn, _) => random.random(),
+        (CutEffect::Dropped, _) | (CutEffect::Torn, 0) => 0.0,
+        (CutEffect::Kept, _) | (CutEffect::Torn, 1) => 1.0,
+        (CutEffect::Torn, _) => random.random(),
     }
 }

@@ -17,7 +17,7 @@ mod server;
 #[cfg(test)]
 mod tests;
 
-pub use faults::{Condition, Damage, Unsynced};
+pub use faults::{Condition, CutEffect, Damage};
 pub use image::Image;
 pub use mount::Error;
 
@@ -44,7 +44,7 @@ impl Drive {
 
     /// Cut the power and bring it back. Kill the node first, and wait for its end: files that are still open fail from now on.
     /// Conditions stay. Returns how many files and changes of names were not synced.
-    pub fn cut_power(&self, unsynced: Unsynced) -> usize {
+    pub fn cut_power(&self, unsynced: CutEffect) -> usize {
         self.server.change(|model| model.cut_power(unsynced))
     }
 

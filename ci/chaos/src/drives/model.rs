@@ -2,7 +2,7 @@
 
 use super::content::PAGE_BYTES;
 use super::damage::{at_rest, elsewhere};
-use super::faults::{Condition, Damage, Unsynced};
+use super::faults::{Condition, CutEffect, Damage};
 use super::image::{Image, Outcome};
 use super::names::Ino;
 use rand::SeedableRng;
@@ -30,7 +30,7 @@ impl Model {
     }
 
     /// Returns how many files and changes of names were not synced.
-    pub fn cut_power(&mut self, unsynced: Unsynced) -> usize {
+    pub fn cut_power(&mut self, unsynced: CutEffect) -> usize {
         self.image.cut_power(unsynced, &mut self.random)
     }
 

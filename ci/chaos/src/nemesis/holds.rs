@@ -6,11 +6,11 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 pub struct Holds<'a> {
     cluster: &'a Cluster,
-    nodes: Mutex<Vec<Held>>,
+    nodes: Mutex<Vec<NodeHolds>>,
 }
 
 #[derive(Clone, Default)]
-struct Held {
+struct NodeHolds {
     down: u32,
     /// The faults that have paused the present process.
     pauses: Vec<u64>,
@@ -18,7 +18,7 @@ struct Held {
 
 impl<'a> Holds<'a> {
     pub fn new(cluster: &'a Cluster) -> Holds<'a> {
-        Holds { cluster, nodes: Mutex::new(vec![Held::default(); cluster.nodes().len()]) }
+        Holds { cluster, nodes: Mutex::new(vec![NodeHolds::default(); cluster.nodes().len()]) }
     }
 
     /// No fault starts `nodes` during `work`, which has to end them. Afterwards they start, unless another fault holds them.
@@ -57,7 +57,7 @@ impl<'a> Holds<'a> {
         }
     }
 
-    fn nodes(&self) -> MutexGuard<'_, Vec<Held>> {
+    fn nodes(&self) -> MutexGuard<'_, Vec<NodeHolds>> {
         self.nodes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -1,7 +1,7 @@
 //! Faults of processes: signals, and the loss of power.
 
 use super::Strike;
-use crate::drives::{Condition, Drive, Unsynced};
+use crate::drives::{Condition, CutEffect, Drive};
 use crate::error::Result;
 use crate::network::{Cut, End};
 use crate::wait;
@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 /// A node must have ended so long after SIGTERM.
 const STOP_MAX: Duration = Duration::from_secs(120);
 /// What power cuts draw from.
-const CUTS: [Unsynced; 6] = [Unsynced::Torn, Unsynced::Torn, Unsynced::Torn, Unsynced::Dropped, Unsynced::Dropped, Unsynced::Kept];
+const CUTS: [CutEffect; 6] = [CutEffect::Torn, CutEffect::Torn, CutEffect::Torn, CutEffect::Dropped, CutEffect::Dropped, CutEffect::Kept];
 
 /// Strike and heal.
 pub fn carry_out(strike: &Strike, random: &mut ChaCha12Rng) -> Result<()> {

@@ -12,7 +12,7 @@ use jepsen_like::s3::Client;
 
 use super::edit::{Files, NODE_FILE, drive_name};
 use super::sequence::{Edit, MACHINES};
-use crate::cluster::{Cluster, Printed, Setup};
+use crate::cluster::{Cluster, ProcessOutput, Setup};
 use crate::error::{Result, at};
 use crate::knobs::Knobs;
 use crate::wait;
@@ -135,13 +135,13 @@ impl Machines {
     }
 
     /// Runs `keepstone WORDS --config FILE` on the machine of `node`.
-    pub fn keepstone(&mut self, node: usize, words: &[&str]) -> Result<Printed> {
+    pub fn keepstone(&mut self, node: usize, words: &[&str]) -> Result<ProcessOutput> {
         self.cluster.setup.binary.clone_from(&self.installed[node - 1]);
         self.cluster.run(node - 1, &[words, &["--config", NODE_FILE]].concat(), COMMAND_MAX)
     }
 
     /// Runs `keepstone drive replace` for all `drives` side by side, and starts the node once the requests lie in their folders.
-    pub fn replace_drives(&mut self, node: usize, drives: &[usize]) -> Result<Vec<Printed>> {
+    pub fn replace_drives(&mut self, node: usize, drives: &[usize]) -> Result<Vec<ProcessOutput>> {
         self.cluster.setup.binary.clone_from(&self.installed[node - 1]);
         self.started.insert(node);
         let cluster = &self.cluster;

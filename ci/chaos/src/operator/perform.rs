@@ -14,7 +14,7 @@ use super::failure::{Failure, violation};
 use super::identity::Identity;
 use super::machines::{Machines, REPAIR_WAIT};
 use super::sequence::{DRIVES, MEMBERS, Sequence, Step};
-use crate::cluster::Printed;
+use crate::cluster::ProcessOutput;
 
 /// How long started nodes get to serve or refuse. A node without a quorum does neither, and the sequence goes on.
 const START_WAIT: Duration = Duration::from_secs(30);
@@ -156,7 +156,7 @@ impl Operator {
 }
 
 /// The output of a command that must succeed. It may hold a secret key, so it is never printed.
-fn output(node: usize, command: &str, printed: Printed) -> Result<String, Failure> {
+fn output(node: usize, command: &str, printed: ProcessOutput) -> Result<String, Failure> {
     if printed.succeeded {
         Ok(printed.output)
     } else {

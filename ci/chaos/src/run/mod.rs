@@ -9,7 +9,7 @@ mod nodes;
 mod service;
 
 use crate::cluster::{Cluster, Setup};
-use crate::drives::{Condition, Unsynced};
+use crate::drives::{Condition, CutEffect};
 use crate::error::Result;
 use crate::knobs::Plan;
 use crate::nemesis::{self, FaultLog};
@@ -111,7 +111,7 @@ impl Run<'_> {
         let calm = calm::ask(cluster, plan, &faults.damaged, findings).await?;
 
         self.mark("all nodes lose power");
-        cluster.cut_power(&Vec::from_iter(cluster.nodes()), Unsynced::Dropped)?;
+        cluster.cut_power(&Vec::from_iter(cluster.nodes()), CutEffect::Dropped)?;
         cluster.nodes().try_for_each(|node| cluster.start(node))?;
         findings.violations.extend(service::after("all power was lost", cluster, &faults.damaged, within).await);
         if let Some(calm) = calm {
@@ -139,7 +139,7 @@ fn paced(plan: &Plan, until: Duration) -> Vec<Step> {
 
 /// With all nodes down, so that the last power cut leads back to one sound state. The cluster then serves, and only the checkers can object.
 fn begin_to_lie(cluster: &Cluster) -> Result<()> {
-    cluster.cut_power(&Vec::from_iter(cluster.nodes()), Unsynced::Kept)?;
+    cluster.cut_power(&Vec::from_iter(cluster.nodes()), CutEffect::Kept)?;
     cluster.nodes().flat_map(|node| cluster.drives_of(node)).for_each(|drive| drive.begin(Condition::SyncsLie));
     cluster.nodes().try_for_each(|node| cluster.start(node))
 }

@@ -1,7 +1,7 @@
 //! Each condition and each kind of damage has its effect on the model, and ends.
 
 use super::{read, with_file};
-use crate::drives::{Condition, Damage, Unsynced};
+use crate::drives::{Condition, CutEffect, Damage};
 
 #[test]
 fn a_full_drive_stops_a_write_midway_and_reuses_freed_space() {
@@ -42,7 +42,7 @@ fn a_lying_sync_and_a_failed_sync_lose_data() {
     model.begin(Condition::SyncsLie);
     model.write(ino, 0, &[3]).unwrap();
     model.sync(ino).unwrap();
-    model.cut_power(Unsynced::Dropped);
+    model.cut_power(CutEffect::Dropped);
     assert!(!read(&mut model, "f").contains(&3));
 }
 
@@ -53,7 +53,7 @@ fn rot_hits_its_number_of_sectors_and_outlasts_a_power_cut() {
         assert_eq!(model.damage(damage, "slots"), None);
         model.damage(damage, "f").unwrap();
         model.write(ino, 16384, b"x").unwrap();
-        model.cut_power(Unsynced::Dropped);
+        model.cut_power(CutEffect::Dropped);
         assert_eq!(read(&mut model, "f.redb").chunks(512).filter(|sector| **sector != [1; 512]).count(), sectors);
         assert_eq!(with_file("superblock-b", &[1; 512], 1).0.damage(damage, ""), None);
     }

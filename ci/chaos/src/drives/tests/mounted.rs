@@ -1,6 +1,6 @@
 //! A drive as the kernel shows it. No step has a time limit.
 
-use crate::drives::{Condition, Damage, Drive, Image, Unsynced};
+use crate::drives::{Condition, CutEffect, Damage, Drive, Image};
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::os::unix::fs::{FileExt, MetadataExt};
@@ -55,7 +55,7 @@ fn power_cut(drive: &Drive, path: &Path) {
     }
     assert_eq!(fs::read_dir(&folder).unwrap().count(), 200);
 
-    assert_eq!(drive.cut_power(Unsynced::Dropped), 202);
+    assert_eq!(drive.cut_power(CutEffect::Dropped), 202);
     assert!(open.write_all_at(b"late", 0).is_err());
     assert!(!moved.try_exists().unwrap());
     assert_eq!(fs::read_dir(&folder).unwrap().count(), 1);

@@ -1,7 +1,7 @@
 //! Power cuts, compared with a plain record of every state since the last sync.
 
 use super::{find, read, with_file};
-use crate::drives::Unsynced;
+use crate::drives::CutEffect;
 use crate::drives::model::Model;
 use crate::drives::names::ROOT;
 use quickcheck::quickcheck;
@@ -36,13 +36,13 @@ fn synced_bytes_survive_and_no_byte_is_invented() {
                     now.resize(now.len().max(end), 0);
                 }
                 6 => model.sync(ino).unwrap(),
-                7 => _ = model.cut_power(Unsynced::Kept),
+                7 => _ = model.cut_power(CutEffect::Kept),
                 8 => {
-                    model.cut_power(Unsynced::Dropped);
+                    model.cut_power(CutEffect::Dropped);
                     now = states[0].clone();
                 }
                 _ => {
-                    model.cut_power(Unsynced::Torn);
+                    model.cut_power(CutEffect::Torn);
                     now = read(&mut model, "f");
                     assert!(states.iter().any(|state| state.len() <= now.len()) && states.iter().any(|state| state.len() >= now.len()));
                     assert!(now.iter().enumerate().all(|(at, byte)| states.iter().any(|state| state.get(at).unwrap_or(&0) == byte)));
@@ -84,7 +84,7 @@ fn synced_names_survive_and_renames_are_atomic() {
                     safe.extend(now.iter().filter(|(at, _)| *at % 2 == one % 2).map(|(_, file)| *file));
                 }
                 _ => {
-                    model.cut_power(Unsynced::Torn);
+                    model.cut_power(CutEffect::Torn);
                     let found = |at| model.image.names.get(&place(&model, at)).map(|ino| (at, model.image.inode(ino).unwrap().permissions));
                     now = (0..6).filter_map(found).collect();
                     assert!((0..6).all(|at| allowed.contains(&(at, now.get(&at).copied()))));
@@ -104,7 +104,7 @@ fn torn(change: fn(&mut Model, u64)) -> BTreeSet<Vec<u8>> {
     let outcome = |seed| {
         let (mut model, ino) = with_file("f", &[1; 1024], seed);
         change(&mut model, ino);
-        assert_eq!(model.cut_power(Unsynced::Torn), 1);
+        assert_eq!(model.cut_power(CutEffect::Torn), 1);
         read(&mut model, "f")
     };
     (0..100).inspect(|seed| assert_eq!(outcome(*seed), outcome(*seed))).map(outcome).collect()
