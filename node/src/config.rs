@@ -61,19 +61,23 @@ pub fn metrics_at(text: &str) -> Result<MetricsAddress, String> {
     if text == "off" { Ok(MetricsAddress::Nowhere) } else { listen_address(text).map(MetricsAddress::Address) }
 }
 
-/// The `[repair]` section. Set it alike on every node: the root group's leader uses its own value.
+/// The `[repair]` section. Set it alike on every node: the leader of a group uses its own values.
 #[derive(Clone, PartialEq, Eq, Debug, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Repair {
-    /// Minutes before the shards of a closed drive or a silent node are rebuilt elsewhere. Six times as long in a large outage.
+    /// Minutes before the shards of a closed drive or a silent node are rebuilt elsewhere.
     pub after_minutes: u32,
+    /// The same for a whole zone, or another large outage. By default six times `after_minutes`.
+    pub zone_after_minutes: Option<u32>,
+    /// Seconds for which the shards of a deleted object stay, beyond the reads that are under way.
+    pub reclaim_after_seconds: u32,
     /// Days within which every shard on this node's drives is read and verified.
     pub scrub_days: u32,
 }
 
 impl Default for Repair {
     fn default() -> Repair {
-        Repair { after_minutes: 10, scrub_days: 14 }
+        Repair { after_minutes: 10, zone_after_minutes: None, reclaim_after_seconds: 60, scrub_days: 14 }
     }
 }
 

@@ -181,7 +181,7 @@ impl Node {
         let collector =
             repair::Collector { placement: placement.clone(), storage: clients.1.clone(), walks, after: settings.collect_after };
         tasks.push(collector.run(led(&host, &founded.partitions), refounded(&host)));
-        let pace = repair::ComparisonSchedule { round: settings.scrub_within, strays_stay: settings.rebuild_after };
+        let pace = repair::ComparisonSchedule { round: settings.scrub_within, strays_stay: settings.rebuild_after.drive };
         tasks.push(keeper.run(pace));
         let rounds = Arc::<storage::Rounds>::default();
         tasks.push(storage::scrub(storage.clone(), settings.scrub_within, rounds.clone()));

@@ -1,6 +1,6 @@
 //! Validated settings. Values are checked against each other before anything starts.
 
-use crate::config::{ClusterFile, MetricsAddress};
+use crate::config::{ClusterFile, MetricsAddress, Repair};
 use crate::drives::OpenFolder;
 use crate::secrets::Secrets;
 use consensus::StateMachine;
@@ -12,7 +12,7 @@ use std::time::Duration;
 pub use consensus::Settings as ConsensusSettings;
 pub use gateway::Settings as GatewaySettings;
 pub use gateway::http::CONNECTIONS_MAX;
-pub use placement::Bootstrap;
+pub use placement::{Bootstrap, RebuildDelays};
 
 /// How often lifecycle rules are applied. The rules count in days.
 pub const LIFECYCLE_EVERY: Duration = Duration::from_secs(3600);
@@ -20,11 +20,19 @@ pub const LIFECYCLE_EVERY: Duration = Duration::from_secs(3600);
 /// The delay before the slots of an unavailable drive are rebuilt elsewhere. Most reboots take less.
 pub const REBUILD_AFTER: Duration = Duration::from_secs(600);
 
+/// The longest delay for a zone that an operator may set: 30 days.
+const ZONE_AFTER_MINUTES_MAX: u32 = 30 * 1440;
+
 /// Within this time every shard on a drive is read and verified.
 pub const SCRUB_WITHIN: Duration = Duration::from_secs(14 * 86_400);
 
-/// The minimum delay before the space of deleted objects is reclaimed.
+/// The default of [`Settings::collect_after`].
 pub const COLLECT_AFTER: Duration = Duration::from_secs(60);
+
+/// The age of the oldest read reaches the collector in two messages, and each may be 10 s late. A configured delay must cover both.
+const RECLAIM_AFTER_SECONDS_MIN: u32 = 30;
+/// The delay starts over with each new partition leader, so a much longer one might never end.
+const RECLAIM_AFTER_SECONDS_MAX: u32 = 86_400;
 
 /// An orphan blob is deleted if it is still unreferenced this long after it was found. An upload that takes longer may be refused.
 pub const AUDIT_AFTER: Duration = Duration::from_secs(86_400);
@@ -55,9 +63,8 @@ pub struct Settings {
     pub consensus: ConsensusSettings,
     /// How often lifecycle rules are applied: [`LIFECYCLE_EVERY`], except in tests.
     pub lifecycle_every: Duration,
-    /// The delay before the slots of a closed drive or a silent node are rebuilt elsewhere. Six times as long in a large outage. The root
-    /// group's leader uses its own value.
-    pub rebuild_after: Duration,
+    /// The delays before the slots of a closed drive or a silent node are rebuilt elsewhere. The root group's leader uses its own values.
+    pub rebuild_after: RebuildDelays,
     /// Within this time every shard on its drives is read and verified.
     pub scrub_within: Duration,
     /// The minimum delay before the space of deleted objects is reclaimed. Reads in progress extend it.
@@ -91,6 +98,35 @@ pub enum Error {
     TooFewDrives { scheme: Scheme, needs: usize, has: usize },
     #[error("{0}")]
     Unsound(String),
+    #[error("`[repair] zone_after_minutes` is {zone}, but must be at least `after_minutes` ({drive}): a zone waits no less than a drive")]
+    ZoneBeforeDrive { zone: u32, drive: u32 },
+    #[error("`[repair] zone_after_minutes` is {0}, but must be at most {ZONE_AFTER_MINUTES_MAX} (30 days)")]
+    ZoneTooLate(u32),
+    #[error("`[repair] reclaim_after_seconds` is {0}, but must be at least {RECLAIM_AFTER_SECONDS_MIN}, or reads under way could fail")]
+    ReclaimTooSoon(u32),
+    #[error("`[repair] reclaim_after_seconds` is {0}, but must be at most {RECLAIM_AFTER_SECONDS_MAX} (a day)")]
+    ReclaimTooLate(u32),
+}
+
+/// Validates the delays before a rebuild. An `after_minutes` of 0 counts as 1.
+pub fn rebuild_after(repair: &Repair) -> Result<RebuildDelays, Error> {
+    let minutes = |count: u32| Duration::from_secs(60 * u64::from(count));
+    let drive = repair.after_minutes.max(1);
+    match repair.zone_after_minutes {
+        None => Ok(minutes(drive).into()),
+        Some(zone) if zone < drive => Err(Error::ZoneBeforeDrive { zone, drive }),
+        Some(zone) if zone > ZONE_AFTER_MINUTES_MAX => Err(Error::ZoneTooLate(zone)),
+        Some(zone) => Ok(RebuildDelays { drive: minutes(drive), zone: minutes(zone) }),
+    }
+}
+
+/// Validates the delay before deleted space is reclaimed.
+pub fn collect_after(repair: &Repair) -> Result<Duration, Error> {
+    match repair.reclaim_after_seconds {
+        seconds if seconds < RECLAIM_AFTER_SECONDS_MIN => Err(Error::ReclaimTooSoon(seconds)),
+        seconds if seconds > RECLAIM_AFTER_SECONDS_MAX => Err(Error::ReclaimTooLate(seconds)),
+        seconds => Ok(Duration::from_secs(u64::from(seconds))),
+    }
 }
 
 /// Parse a cluster id of 32 hex digits.
@@ -196,6 +232,36 @@ mod tests {
                 })
                 .collect(),
         }
+    }
+
+    fn repair(text: &str) -> Repair {
+        crate::config::parse(std::path::Path::new("node.toml"), text).unwrap()
+    }
+
+    #[test]
+    fn a_zone_waits_six_times_as_long_as_a_drive_unless_it_has_its_own_delay() {
+        let minutes = |text: &str| rebuild_after(&repair(text)).map(|after| (after.drive.as_secs() / 60, after.zone.as_secs() / 60));
+        assert_eq!(rebuild_after(&repair("")), Ok(REBUILD_AFTER.into()));
+        assert_eq!(minutes(""), Ok((10, 60)));
+        assert_eq!(minutes("after_minutes = 15"), Ok((15, 90)));
+        assert_eq!(minutes("after_minutes = 0"), Ok((1, 6)));
+        assert_eq!(minutes("after_minutes = 100000"), Ok((100_000, 600_000)));
+        assert_eq!(minutes("zone_after_minutes = 10"), Ok((10, 10)));
+        assert_eq!(minutes("zone_after_minutes = 43200"), Ok((10, 43_200)));
+        assert_eq!(minutes("zone_after_minutes = 9"), Err(Error::ZoneBeforeDrive { zone: 9, drive: 10 }));
+        assert_eq!(minutes("after_minutes = 0\nzone_after_minutes = 0"), Err(Error::ZoneBeforeDrive { zone: 0, drive: 1 }));
+        assert_eq!(minutes("zone_after_minutes = 43201"), Err(Error::ZoneTooLate(43_201)));
+    }
+
+    #[test]
+    fn the_delay_for_deleted_space_is_settable_within_safe_bounds() {
+        let after = |seconds: u32| collect_after(&repair(&format!("reclaim_after_seconds = {seconds}")));
+        assert_eq!(collect_after(&repair("")), Ok(COLLECT_AFTER));
+        assert_eq!(after(30), Ok(Duration::from_secs(30)));
+        assert_eq!(after(86_400), Ok(Duration::from_secs(86_400)));
+        assert_eq!(after(86_401), Err(Error::ReclaimTooLate(86_401)));
+        let error = after(29).unwrap_err().to_string();
+        assert!(error.contains("`[repair] reclaim_after_seconds` is 29, but must be at least 30"), "{error}");
     }
 
     #[test]

@@ -218,7 +218,7 @@ impl Up {
             metrics: self.metrics.unwrap_or_default(),
             consensus: Default::default(),
             lifecycle_every: settings::LIFECYCLE_EVERY,
-            rebuild_after: settings::REBUILD_AFTER,
+            rebuild_after: settings::REBUILD_AFTER.into(),
             scrub_within: self.scrub_within.map_or(settings::SCRUB_WITHIN, |seconds| Duration::from_secs(seconds.max(1))),
             collect_after: settings::COLLECT_AFTER,
             audit_after: settings::AUDIT_AFTER,

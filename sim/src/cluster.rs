@@ -107,7 +107,7 @@ impl Cluster {
                 metrics: node::config::MetricsAddress::Address(address(index, METRICS_PORT)),
                 consensus: consensus_settings(&plan.knobs),
                 lifecycle_every: plan.knobs.day_ms.map_or(settings::LIFECYCLE_EVERY, |day_ms| Duration::from_millis(day_ms / WALKS_A_DAY)),
-                rebuild_after: Duration::from_millis(plan.knobs.rebuild_after_ms),
+                rebuild_after: Duration::from_millis(plan.knobs.rebuild_after_ms).into(),
                 scrub_within: Duration::from_millis(plan.knobs.scrub_within_ms),
                 collect_after: Duration::from_millis(plan.knobs.collect_after_ms),
                 audit_after: Duration::from_millis(plan.knobs.audit_after_ms),

@@ -16,6 +16,7 @@ use crate::changes::Changes;
 use crate::commands::{Command, Query, Reply, decoded, unexpected};
 use crate::leader::{Refusal, SERVICE, WATCH, error_of};
 use crate::open_volumes::OpenVolumes;
+use crate::rebuild_delays::RebuildDelays;
 use crate::root::drives::current_map;
 use crate::root::time::agree;
 use crate::rows::NewDrive;
@@ -76,7 +77,7 @@ pub(crate) struct RootLeader {
     /// There is something to seal.
     wake: Notify,
     /// How long a drive may be away before its slots are rebuilt elsewhere.
-    pub rebuild_after: Duration,
+    pub rebuild_after: RebuildDelays,
 }
 
 #[derive(Default)]
@@ -114,7 +115,7 @@ impl State {
     }
 
     /// Drives whose slots must move: those declared lost, and those away for `after`.
-    fn gone(&self, map: &ClusterMap, after: Duration) -> BTreeSet<DriveId> {
+    fn gone(&self, map: &ClusterMap, after: RebuildDelays) -> BTreeSet<DriveId> {
         self.watch.out(map, &self.lost, after).into_iter().chain(self.lost.iter().copied()).collect()
     }
 
@@ -160,7 +161,7 @@ impl Service {
     /// stored cluster differs. The root replicas on this node must feed `changes`.
     ///
     /// Slots on drives that are away for `rebuild_after` are rebuilt on others.
-    pub fn start(rpc: Rpc, host: Arc<Host>, bootstrap: Bootstrap, changes: Changes, rebuild_after: Duration) -> Service {
+    pub fn start(rpc: Rpc, host: Arc<Host>, bootstrap: Bootstrap, changes: Changes, rebuild_after: impl Into<RebuildDelays>) -> Service {
         let root_leader = Arc::new(RootLeader {
             groups: host.client(),
             host,
@@ -169,7 +170,7 @@ impl Service {
             state: Mutex::default(),
             entering: runtime::sync::Mutex::new(()),
             wake: Notify::new(),
-            rebuild_after,
+            rebuild_after: rebuild_after.into(),
         });
         // Weak: the registry outlives this service, and must not keep it and its host alive.
         let weak: Weak<RootLeader> = Arc::downgrade(&root_leader);
@@ -439,7 +440,8 @@ impl RootLeader {
     pub fn out_of_reach(&self) -> BTreeSet<DriveId> {
         let state = self.state();
         let Some(founded) = &state.founded else { return BTreeSet::new() };
-        state.watch.out(&founded.bootstrap.map, &state.lost, self.rebuild_after.max(CLOSED_MAX))
+        let after = if self.rebuild_after.drive < CLOSED_MAX { CLOSED_MAX.into() } else { self.rebuild_after };
+        state.watch.out(&founded.bootstrap.map, &state.lost, after)
     }
 
     /// Recovered groups: the highest recovery number, and the node that reported it.

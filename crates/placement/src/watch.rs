@@ -5,6 +5,7 @@
 //! counts as one tick. A new leader assumes that every node is alive until it has led for [`SUSPECT_AFTER`]. Suspicion only steers new data
 //! away; it seals nothing and loses nothing.
 
+use crate::rebuild_delays::RebuildDelays;
 use crate::scheme_choice::Exclusion;
 use crate::{DriveHealth, Heartbeat, REFOUNDED_MAX, TO_BE_REPLACED_MAX};
 use consensus::ReplicaPlace;
@@ -18,8 +19,6 @@ pub const TICK_MAX: Duration = Duration::from_secs(1);
 /// Voters on a drive are replaced once its node has reported it closed for this long. Until then a restart may bring it back. Metadata is
 /// small, so it waits less than data.
 pub const CLOSED_MAX: Duration = Duration::from_secs(60);
-/// The factor by which rebuilds are delayed when many drives are away at once.
-const STORM_PATIENCE: u32 = 6;
 /// Most drives that a heartbeat may carry.
 const DRIVES_PER_NODE_MAX: usize = 1024;
 
@@ -245,12 +244,12 @@ impl Liveness {
         silence.max(seen.closed.get(&drive).copied())
     }
 
-    /// Drives whose slots must move, because they have been closed or silent for `after`.
+    /// Drives whose slots must move, because they have been closed or silent for `after.drive`.
     ///
-    /// A large outage is probably temporary (a switch, a power cut, an upgrade), so it gets six times as long. Large means a whole zone, or
+    /// A large outage is probably temporary (a switch, a power cut, an upgrade), so it gets `after.zone`. Large means a whole zone, or
     /// more than one node and more than a tenth of all drives. Drives in `lost` do not count. Nor do failures that began after a drive was
     /// out: its rebuild must not stop just when more is lost.
-    pub fn out(&self, map: &ClusterMap, lost: &BTreeSet<DriveId>, after: Duration) -> BTreeSet<DriveId> {
+    pub fn out(&self, map: &ClusterMap, lost: &BTreeSet<DriveId>, after: RebuildDelays) -> BTreeSet<DriveId> {
         let (mut away, mut total) = (Vec::new(), 0);
         let mut zones = BTreeMap::<&str, usize>::new();
         for node in &map.nodes {
@@ -263,7 +262,7 @@ impl Liveness {
         // The outage of a drive that has been away for `since` includes all drives that failed before it was out.
         let is_much = |since: Duration| {
             let (mut drives, mut nodes, mut left) = (0, BTreeSet::new(), zones.clone());
-            for (_, node, _) in away.iter().filter(|(other, ..)| *other + after > since) {
+            for (_, node, _) in away.iter().filter(|(other, ..)| *other + after.drive > since) {
                 drives += 1;
                 nodes.insert(node.id);
                 *left.get_mut(node.zone.as_str()).expect("counted above") -= 1;
@@ -274,7 +273,7 @@ impl Liveness {
         times.sort_unstable();
         // The longer one is away, the fewer are away together with it.
         let alone = times.get(times.partition_point(|since| is_much(*since))).copied();
-        let is_out = |since: Duration| since >= after * STORM_PATIENCE || since >= after && alone.is_some_and(|alone| since >= alone);
+        let is_out = |since: Duration| since >= after.zone || since >= after.drive && alone.is_some_and(|alone| since >= alone);
         away.into_iter().filter(|(since, ..)| is_out(*since)).map(|(_, _, drive)| drive).collect()
     }
 
@@ -478,7 +477,7 @@ mod tests {
 
     #[test]
     fn slots_leave_a_node_that_stays_away_and_wait_longer_for_much_at_once() {
-        let (map, after) = (map(3, 4, 2), Duration::from_secs(600));
+        let (map, after) = (map(3, 4, 2), RebuildDelays::from(Duration::from_secs(600)));
         let mut watch = Liveness::default();
         watch.begin_term(&map);
         let mut minutes = |count: u64, away: &[u64], closed: &[u64]| {
@@ -506,6 +505,24 @@ mod tests {
         assert_eq!(minutes(50, &[2, 5], &[]), 4);
         watch.begin_term(&map);
         assert!(watch.out(&map, &BTreeSet::new(), after).is_empty(), "a new leader has seen nothing of it");
+    }
+
+    #[test]
+    fn a_zone_waits_for_its_own_delay() {
+        let map = map(3, 4, 2);
+        let mut watch = Liveness::default();
+        watch.begin_term(&map);
+        for _ in 0..20 * 60 {
+            led(&mut watch, 1);
+            for node in 5..=12 {
+                watch.heard(&map, heartbeat(node, &[]));
+            }
+        }
+        let out = |zone_minutes: u64| {
+            let after = RebuildDelays { drive: Duration::from_secs(600), zone: Duration::from_secs(60 * zone_minutes) };
+            watch.out(&map, &BTreeSet::new(), after).len()
+        };
+        assert_eq!([10, 20, 21, 600].map(out), [8, 8, 0, 0]);
     }
 
     #[test]

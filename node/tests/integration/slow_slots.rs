@@ -58,7 +58,7 @@ fn settings() -> Settings {
         metrics: MetricsAddress::Nowhere,
         consensus: Default::default(),
         lifecycle_every: LIFECYCLE_EVERY,
-        rebuild_after: REBUILD_AFTER,
+        rebuild_after: REBUILD_AFTER.into(),
         scrub_within: SCRUB_WITHIN,
         collect_after: COLLECT_AFTER,
         audit_after: AUDIT_AFTER,
