@@ -18,6 +18,7 @@ pub mod report;
 pub mod secrets;
 mod serving;
 pub mod settings;
+mod spare_watch;
 pub mod status;
 pub mod survey;
 mod text_notes;

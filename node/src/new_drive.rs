@@ -23,7 +23,7 @@ pub enum Drive {
     ///
     /// Swap the disk or empty the folder first. The node may be running or stopped. For `keepstone up` the folder is DIR/drive-N. The old
     /// drive counts as lost from then on, even if it comes back. To replace a machine, run this for each of its folders, then start the
-    /// node
+    /// node. While it waits, the command warns if some data survives no further loss
     Replace {
         /// The folder, as listed in the node's configuration file
         #[arg(value_name = "FOLDER")]
@@ -35,6 +35,13 @@ pub enum Drive {
         #[arg(long, value_name = "SECONDS", default_value_t = 86_400)]
         wait: u64,
     },
+}
+
+/// The lines of the progress note that were printed last.
+#[derive(Default)]
+struct Progress {
+    left: String,
+    warning: String,
 }
 
 pub async fn run(command: Drive) -> Result<(), String> {
@@ -77,7 +84,7 @@ fn has_superblock(folder: &Path) -> bool {
 
 async fn wait_for(folder: &Path, device: u64, wait: Duration) -> Result<(), String> {
     let begun = now();
-    let (mut silent, mut said) = (true, None);
+    let (mut silent, mut said_waiting, mut progress) = (true, false, Progress::default());
     while now().saturating_duration_since(begun) < wait {
         let answer = read_note(&folder.join(drive::REQUEST))?;
         if let Some(answer) = &answer
@@ -90,21 +97,20 @@ async fn wait_for(folder: &Path, device: u64, wait: Duration) -> Result<(), Stri
             if std::mem::take(&mut silent) {
                 println!("{}: the drive is replaced", folder.display());
             }
-            if left.is_none() {
+            let Some(left) = left else {
                 println!("the rebuild is complete");
                 return Ok(());
-            }
-            if let Some(lost) = left.as_deref().and_then(|left| left.strip_prefix(LOST)) {
+            };
+            if let Some(lost) = left.strip_prefix(LOST) {
                 let _ = fs::remove_file(folder.join(LEFT));
                 return Err(format!("the rebuild has ended, but there are {}", lost.trim()));
             }
-            if left != said {
-                println!("left to rebuild: {}", left.as_deref().unwrap_or_default().trim());
-                said = left;
+            for line in progress.news(&left) {
+                println!("{line}");
             }
-        } else if silent && said.is_none() && now().saturating_duration_since(begun) >= SILENCE {
+        } else if silent && !said_waiting && now().saturating_duration_since(begun) >= SILENCE {
             println!("waiting: the node of this folder must be running, and the root group must have a quorum");
-            said = Some(String::new());
+            said_waiting = true;
         }
         sleep(LOOK).await;
     }
@@ -112,6 +118,20 @@ async fn wait_for(folder: &Path, device: u64, wait: Duration) -> Result<(), Stri
         true => format!("{}: no node accepted the replacement request, so it was withdrawn", folder.display()),
         false => "the drive is replaced, but the rebuild is not complete; it continues in the background".to_owned(),
     })
+}
+
+impl Progress {
+    /// The lines to print for this text of the note: those that changed. The note is empty for a moment while the node rewrites it.
+    fn news(&mut self, note: &str) -> Vec<String> {
+        let mut news = Vec::new();
+        for (line, (said, label)) in note.lines().zip([(&mut self.left, "left to rebuild"), (&mut self.warning, "WARNING")]) {
+            if line != said.as_str() {
+                news.push(format!("{label}: {line}"));
+                line.clone_into(said);
+            }
+        }
+        news
+    }
 }
 
 /// Checks that the folder is empty, and is not a mount point without its disk.
@@ -146,6 +166,17 @@ fn told(path: &Path, error: &std::io::Error) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn progress_and_its_warning_are_printed_when_they_change() {
+        let mut progress = Progress::default();
+        assert_eq!(progress.news("3 volumes\n"), ["left to rebuild: 3 volumes"]);
+        assert_eq!(progress.news("3 volumes\nno spare\n"), ["WARNING: no spare"]);
+        assert!(progress.news("").is_empty(), "a note that is being rewritten");
+        assert_eq!(progress.news("2 volumes\nno spare\n"), ["left to rebuild: 2 volumes"]);
+        assert_eq!(progress.news("1 volumes\nstill none\n"), ["left to rebuild: 1 volumes", "WARNING: still none"]);
+        assert!(progress.news("1 volumes\n").is_empty());
+    }
 
     #[test]
     fn a_rebuild_is_complete_only_if_the_drive_is_there_without_its_note() {

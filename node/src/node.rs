@@ -10,6 +10,7 @@ use crate::report::Reporter;
 use crate::secrets::Secrets;
 use crate::serving::{HeldBytes, Local, Readiness, S3Endpoint, WRITER_TRY, serve_s3};
 use crate::settings::{Bootstrap, ListenPolicy, Settings};
+use crate::spare_watch::SpareWatch;
 use crate::{founding_note, level_note, operator, raft_groups};
 use placement::Heartbeat;
 use protocol::{ClusterMap, DriveId, GroupId, NodeId, ROOT, Volume, VolumeId};
@@ -194,7 +195,7 @@ impl Node {
             placement: placement.clone(),
             groups: host.client(),
         };
-        let source = metrics::Source::new(reporter.clone(), view, ready.clone(), &host, &storage);
+        let source = metrics::Source::new(reporter.clone(), view.clone(), ready.clone(), &host, &storage);
         let (metrics, telling) = metrics::start(settings.metrics, source).await;
         tasks.push(telling);
         let local =
@@ -208,6 +209,7 @@ impl Node {
             storage: storage.clone(),
             host: host.clone(),
             rpc: rpc.clone(),
+            spares: SpareWatch::new(view),
         };
         tasks.push(task::spawn(replacer.run()));
         let secret_keys = gateway::secret_keys::SecretKeys::new(&settings.secrets.store, map.cluster);

@@ -117,6 +117,14 @@ impl ClusterView {
         overview
     }
 
+    /// A warning if some volumes or groups survive no further loss. They are counted as for an overview.
+    pub(crate) async fn spare_warning(&self, deadline: Instant) -> Result<Option<String>, Error> {
+        let ids: Vec<NodeId> = self.map.nodes.iter().map(|node| node.id).collect();
+        let nodes = report::ask(&self.rpc, &ids, deadline).await;
+        let (_, root) = self.root(&nodes, deadline).await?;
+        Ok(spares::warning(&root.volumes, &root.groups, root.uncounted))
+    }
+
     async fn root(&self, nodes: &BTreeMap<NodeId, ReportAnswer>, deadline: Instant) -> Result<(ClusterMap, Root), Error> {
         let mut health = self.placement.health(deadline).await?;
         let new = self.placement.new_drives(deadline).await?;

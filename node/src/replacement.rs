@@ -5,7 +5,7 @@
 //! 2. The node picks the drive to replace: the one named, the only one missing, or any if there are requests for all missing drives.
 //! 3. The root group declares that drive lost and issues a new drive id.
 //! 4. The node writes its notes, formats the folder, and uses the drive at once.
-//! 5. The file `left-to-rebuild` shows the progress until everything is rebuilt.
+//! 5. The file `left-to-rebuild` shows the progress until everything is rebuilt. It warns while a volume or group has no spare left.
 //!
 //! Always holds: no folder is formatted without a request or while it holds data, and no working drive is replaced. The new drive has its
 //! own id, so the old one can never be mistaken for it. Every step can be interrupted and repeated.
@@ -13,6 +13,7 @@
 use crate::drives::{DriveFolder, DriveTable, OpenFolder, mark_replicas_created};
 use crate::founding_note;
 use crate::report::{self, ReportAnswer};
+use crate::spare_watch::SpareWatch;
 use crate::text_notes::{REPLACES, read, replaced_by, write};
 use drive::{Inspection, REQUEST};
 use placement::{Bootstrap, NewDrive, current_map};
@@ -29,7 +30,8 @@ use std::time::Duration;
 const LOOK: Duration = Duration::from_secs(1);
 /// The longest wait for the root group.
 const ANSWER_WAIT: Duration = Duration::from_secs(10);
-/// A file on a new drive: how much is left to rebuild, as text. It is removed when the rebuild is complete.
+/// A file on a new drive: how much is left to rebuild, as a line of text. A second line is a warning about missing spares. The file is
+/// removed when the rebuild is complete.
 pub const LEFT: &str = drive::NOTES[3];
 /// The prefix of [`LEFT`] if the rebuild has ended and objects are lost.
 pub const LOST: &str = "lost: ";
@@ -63,11 +65,17 @@ pub(crate) struct DriveReplacer {
     pub storage: Arc<storage::Server>,
     pub host: Arc<consensus::Host>,
     pub rpc: Rpc,
+    pub spares: SpareWatch,
 }
 
 impl DriveReplacer {
-    /// Polls for replacement requests and carries them out.
+    /// Replaces drives and reports on their rebuilds, until it is dropped.
     pub async fn run(self) {
+        futures::future::join(self.serve_requests(), self.spares.run()).await;
+    }
+
+    /// Polls for replacement requests and carries them out.
+    async fn serve_requests(&self) {
         loop {
             sleep(LOOK).await;
             self.say_what_is_left().await;
@@ -117,6 +125,8 @@ impl DriveReplacer {
         if former.is_empty() {
             return;
         }
+        // Asked first, so that the count runs while the root leader still counts what is left.
+        let warning = self.spares.warning().map_or(String::new(), |warning| format!("{warning}\n"));
         let until = now() + ANSWER_WAIT;
         let Ok(groups) = self.placement.groups(until).await else { return };
         let replicas = groups.iter().filter(|group| group.voters.iter().any(|voter| former.contains(&voter.drive))).count();
@@ -127,7 +137,7 @@ impl DriveReplacer {
         }
         let left = match (volumes, replicas) {
             (0, 0) => self.lost().await,
-            _ => Some(format!("{volumes} volumes, {replicas} replicas\n")),
+            _ => Some(format!("{volumes} volumes, {replicas} replicas\n{warning}")),
         };
         let written = disk.clone();
         let _ = disk::run(disk, move || match left {

@@ -53,6 +53,19 @@ impl Spares {
     }
 }
 
+/// One line for an operator that waits for a rebuild; `None` if all volumes and groups have a spare. `uncounted`: there are more volumes.
+pub(super) fn warning(volumes: &Spares, groups: &Spares, uncounted: bool) -> Option<String> {
+    let without_spare = |spares: &Spares| spares.by_spare.range(..=0).map(|(_, number)| *number).sum::<u64>();
+    let numbers = [(without_spare(volumes), "volume"), (without_spare(groups), "metadata group")];
+    let named: Vec<String> = numbers.iter().filter(|(number, _)| *number > 0).map(|(number, what)| count(*number, what)).collect();
+    if named.is_empty() {
+        return None;
+    }
+    let (least, named) = (if uncounted { "at least " } else { "" }, named.join(" and "));
+    let dead = if volumes.dead() + groups.dead() > 0 { ". Some are unavailable already: see `keepstone status`" } else { "" };
+    Some(format!("{least}{named} can survive no further loss. Touch no other drive or node until the rebuild is complete{dead}"))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -75,5 +88,23 @@ mod tests {
         volumes.add(1, 4, 6);
         assert!(volumes.describe("volume", "drive").ends_with("no further loss, 1 CANNOT BE READ NOW"));
         assert_eq!((volumes.total(), volumes.lacking, volumes.dead()), (6, 3, 1));
+    }
+
+    #[test]
+    fn a_warning_counts_what_has_no_spare_left() {
+        let (mut volumes, mut groups) = (Spares::default(), Spares::default());
+        volumes.add(5, 4, 6);
+        groups.add(4, 3, 5);
+        assert_eq!(warning(&volumes, &groups, false), None);
+        groups.add(3, 3, 5);
+        assert_eq!(
+            warning(&volumes, &groups, false).unwrap(),
+            "1 metadata group can survive no further loss. Touch no other drive or node until the rebuild is complete"
+        );
+        volumes.add(4, 4, 6);
+        volumes.add(3, 4, 6);
+        let text = warning(&volumes, &groups, true).unwrap();
+        assert!(text.starts_with("at least 2 volumes and 1 metadata group can survive no further loss."), "{text}");
+        assert!(text.ends_with("Some are unavailable already: see `keepstone status`"), "{text}");
     }
 }
