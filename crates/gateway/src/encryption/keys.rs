@@ -99,6 +99,7 @@ pub struct StoreKey {
 }
 
 const MASTER: &[u8] = b"keepstone master 1";
+const SEAL: &[u8] = b"keepstone seal 1";
 
 impl StoreKey {
     /// That of the store secret and cluster behind `secret_keys`.
@@ -130,6 +131,22 @@ impl StoreKey {
         let rewrapped = Envelope { form, object_key };
         // It will replace the only copy of the key.
         if self.open(&rewrapped, name, None)?.key.0 == object.key.0 { Ok(rewrapped) } else { Err(Error::Damaged) }
+    }
+
+    /// Encrypts `text` for a client that brings it back. The salt follows from `fields` and `text`: equal ones give equal bytes on all
+    /// gateways, and no AES key encrypts two texts.
+    pub(crate) fn seal(&self, fields: &[&[u8]], mut text: Vec<u8>) -> Vec<u8> {
+        let key = self.key.derive(&[&[SEAL], fields].concat());
+        let salt: Salt = *key.derive(&[b"salt", &text]).0.first_chunk().expect("16 of 32 bytes");
+        let tag = key.cipher(&[b"text"], &salt).encrypt(0, true, &mut text);
+        [&salt[..], &text, &tag].concat()
+    }
+
+    /// The text that [`StoreKey::seal`] was given with these `fields`.
+    pub(crate) fn unseal(&self, fields: &[&[u8]], sealed: &[u8]) -> Result<Vec<u8>, NotAuthentic> {
+        let (salt, chunk) = sealed.split_first_chunk().ok_or(NotAuthentic)?;
+        let key = self.key.derive(&[&[SEAL], fields].concat());
+        Ok(key.cipher(&[b"text"], salt).decrypt(0, true, &mut chunk.to_vec())?.to_vec())
     }
 
     /// A new, random object key. `customer` counts only for that form.

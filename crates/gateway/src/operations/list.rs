@@ -2,10 +2,15 @@
 //!
 //! Keys are ordered by their UTF-8 bytes. A page goes only as far as all partitions have been read. After a long scan over hidden keys it
 //! ends early, possibly empty, and the next page continues there. A token holds only a key and how to continue from it.
+//!
+//! Always holds: only the root of the bucket's account reads or chooses a position that is no entry. Such a position names a deleted key,
+//! or lies inside a common prefix, where a choice of positions would find the keys by bisection. Other callers get it sealed. The root
+//! keeps the plain form because older releases know no other, and serve no other caller.
 
 use super::{Operations, etag, signed, soon, timestamp};
 use crate::details::invalid_argument;
 use crate::digest;
+use crate::encryption::keys::StoreKey;
 use access::Acl;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -13,18 +18,20 @@ use metadata::{BucketRef, ListEntry, ListPage, ListQuery};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use protocol::limits::{KEY_BYTES_MAX, LIST_KEYS_MAX};
 use s3s::dto::*;
-use s3s::{S3Error, S3Request, S3Response, S3Result};
+use s3s::{S3Error, S3Request, S3Response, S3Result, s3_error};
 
 /// First byte of a continuation token: go on behind this entry,
 const BEHIND_ENTRY: u8 = 1;
-/// or behind this key, up to which there is no entry.
+/// or behind this key, up to which there is no entry,
 const BEHIND_KEY: u8 = 2;
+/// or behind such a key that is sealed.
+const BEHIND_SEALED_KEY: u8 = 3;
 /// What `encoding-type=url` leaves as it is.
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~').remove(b'/');
 
 /// The token that continues after the entry `key`.
 pub(super) fn token(key: &str) -> String {
-    token_of(BEHIND_ENTRY, key)
+    token_of(BEHIND_ENTRY, key.as_bytes())
 }
 
 /// The entry that a token continues after.
@@ -34,9 +41,9 @@ pub(super) fn token_key(token: Option<&str>) -> S3Result<Option<String>> {
         .transpose()
 }
 
-fn token_of(kind: u8, key: &str) -> String {
+fn token_of(kind: u8, position: &[u8]) -> String {
     let mut bytes = vec![kind];
-    bytes.extend_from_slice(key.as_bytes());
+    bytes.extend_from_slice(position);
     URL_SAFE_NO_PAD.encode(bytes)
 }
 
@@ -58,13 +65,16 @@ enum Continuation {
     Entry(String),
     /// After this key, up to which there is no further entry. If it is inside a common prefix, later keys may still yield that prefix.
     Key(String),
+    /// A [`Continuation::Key`] that the caller can neither read nor make.
+    Sealed(Vec<u8>),
 }
 
 impl Continuation {
     fn token(&self) -> String {
         match self {
-            Continuation::Entry(entry) => token_of(BEHIND_ENTRY, entry),
-            Continuation::Key(key) => token_of(BEHIND_KEY, key),
+            Continuation::Entry(entry) => token_of(BEHIND_ENTRY, entry.as_bytes()),
+            Continuation::Key(key) => token_of(BEHIND_KEY, key.as_bytes()),
+            Continuation::Sealed(sealed) => token_of(BEHIND_SEALED_KEY, sealed),
         }
     }
 
@@ -72,8 +82,15 @@ impl Continuation {
         match decoded(token) {
             Some((BEHIND_ENTRY, entry)) => Ok(Continuation::Entry(entry)),
             Some((BEHIND_KEY, key)) => Ok(Continuation::Key(key)),
-            _ => Err(no_token(token)),
+            _ => Continuation::of_sealed(token).ok_or_else(|| no_token(token)),
         }
+    }
+
+    /// A sealed position is one text as token and as marker. It is too long for a key.
+    fn of_sealed(text: &str) -> Option<Continuation> {
+        let bytes = URL_SAFE_NO_PAD.decode(text).ok()?;
+        let sealed = bytes.strip_prefix(&[BEHIND_SEALED_KEY]).filter(|sealed| sealed.len() > KEY_BYTES_MAX)?;
+        Some(Continuation::Sealed(sealed.to_vec()))
     }
 
     /// As a marker of ListObjects version 1, where a marker means an entry. A position inside a common prefix is not an entry. It is
@@ -85,14 +102,61 @@ impl Continuation {
                 format!("{key}{}{:0DIGITS$}", ".".repeat(dots), key.len())
             }
             Continuation::Entry(name) | Continuation::Key(name) => name.clone(),
+            Continuation::Sealed(_) => self.token(),
         }
     }
 
     fn of_marker(marker: String) -> Continuation {
         match key_of_marker(&marker) {
             Some(key) => Continuation::Key(key.to_string()),
-            None => Continuation::Entry(marker),
+            None => Continuation::of_sealed(&marker).unwrap_or(Continuation::Entry(marker)),
         }
+    }
+}
+
+/// What all pages of one listing share. A sealed position is valid for no other.
+#[derive(Clone, Copy)]
+struct Listing<'a> {
+    bucket: &'a str,
+    prefix: &'a str,
+    delimiter: Option<&'a str>,
+}
+
+/// Fills a key to the greatest length, so that a sealed one does not tell its own. UTF-8 never has this byte.
+const PADDING: u8 = 0xff;
+
+impl<'a> Listing<'a> {
+    /// `next` as the caller may see it.
+    fn conceal(self, store_key: &StoreKey, next: Continuation, is_root: bool) -> Continuation {
+        match next {
+            Continuation::Key(key) if !is_root => {
+                let mut text = key.into_bytes();
+                text.resize(text.len().max(KEY_BYTES_MAX), PADDING);
+                Continuation::Sealed(store_key.seal(&self.fields(), text))
+            }
+            other => other,
+        }
+    }
+
+    /// The query of the page that begins at `begin`, if the caller may begin there.
+    fn query(self, store_key: &StoreKey, begin: Option<Continuation>, is_root: bool, max: u32) -> S3Result<ListQuery> {
+        let foreign = || s3_error!(InvalidArgument, "The continuation token or marker is not of this listing. Start the listing again.");
+        let (after, passed) = match begin {
+            Some(Continuation::Entry(entry)) => (Some(entry), None),
+            Some(Continuation::Key(key)) if is_root => (None, Some(key)),
+            Some(Continuation::Key(_)) => return Err(foreign()),
+            Some(Continuation::Sealed(sealed)) => {
+                let mut text = store_key.unseal(&self.fields(), &sealed).map_err(|_| foreign())?;
+                text.retain(|byte| *byte != PADDING);
+                (None, Some(String::from_utf8(text).map_err(|_| foreign())?))
+            }
+            None => (None, None),
+        };
+        Ok(ListQuery { prefix: self.prefix.to_string(), delimiter: self.delimiter.map(str::to_string), after, max, passed })
+    }
+
+    fn fields(self) -> [&'a [u8]; 4] {
+        ["listing", self.bucket, self.prefix, self.delimiter.unwrap_or_default()].map(str::as_bytes)
     }
 }
 
@@ -159,8 +223,8 @@ impl Operations {
         let delimiter = input.delimiter.filter(|delimiter| !delimiter.is_empty());
         let marker = input.marker.unwrap_or_default();
         let begin = Some(marker.clone()).filter(|marker| !marker.is_empty()).map(Continuation::of_marker);
-        let query = query_of(&prefix, delimiter.as_deref(), begin, max);
-        let page = self.page(&input.bucket, query, escape, true).await?;
+        let listing = Listing { bucket: &input.bucket, prefix: &prefix, delimiter: delimiter.as_deref() };
+        let page = self.page(listing, begin, max, escape, true).await?;
         // Without a delimiter the last key, if there is one, is the marker, and S3 does not repeat it.
         let told = delimiter.is_some() || page.contents.is_empty();
         let next = page.next.as_ref().filter(|_| told).map(|next| next.marker(&prefix, delimiter.as_deref()));
@@ -191,8 +255,8 @@ impl Operations {
             Some(token) => Some(Continuation::of_token(token)?),
             None => input.start_after.clone().filter(|start| !start.is_empty()).map(Continuation::Entry),
         };
-        let query = query_of(&prefix, delimiter.as_deref(), begin, max);
-        let page = self.page(&input.bucket, query, escape, input.fetch_owner == Some(true)).await?;
+        let listing = Listing { bucket: &input.bucket, prefix: &prefix, delimiter: delimiter.as_deref() };
+        let page = self.page(listing, begin, max, escape, input.fetch_owner == Some(true)).await?;
         Ok(S3Response::new(ListObjectsV2Output {
             name: Some(input.bucket),
             prefix: Some(shown(&prefix, escape)),
@@ -210,8 +274,14 @@ impl Operations {
         }))
     }
 
-    async fn page(&self, bucket: &str, query: ListQuery, escape: bool, owner: bool) -> S3Result<Page> {
+    async fn page(&self, listing: Listing<'_>, begin: Option<Continuation>, max: u32, escape: bool, owner: bool) -> S3Result<Page> {
         let deadline = soon();
+        let view = self.bucket_access(listing.bucket, deadline).await?;
+        if matches!(begin, Some(Continuation::Key(_))) {
+            // The next incarnation may be another account's.
+            self.permit.rely_on(&view);
+        }
+        let query = listing.query(&self.store_key, begin, self.permit.is_root_of(view.owner()), max)?;
         let metadata = &self.cluster.metadata;
         // Even a page of nothing must prove that the bucket exists.
         let nothing = query.max == 0 || !possible_prefix(&query.prefix);
@@ -220,20 +290,13 @@ impl Operations {
             let asked = asked.clone();
             async move { metadata.list(&bucket, asked, deadline).await }
         };
-        let (view, page) = self.in_view(bucket, deadline, list).await?;
+        let (view, page) = self.in_view(listing.bucket, deadline, list).await?;
         let owners = if owner { Some(self.owners().await?) } else { None };
         let owner = |acl: &Acl| owners.as_ref().map(|owners| owners.of_object(&view, acl));
-        Ok(show(if nothing { ListPage::default() } else { page }, escape, owner))
+        let page = show(if nothing { ListPage::default() } else { page }, escape, owner);
+        let next = page.next.map(|next| listing.conceal(&self.store_key, next, self.permit.is_root_of(view.owner())));
+        Ok(Page { next, ..page })
     }
-}
-
-fn query_of(prefix: &str, delimiter: Option<&str>, begin: Option<Continuation>, max: u32) -> ListQuery {
-    let (after, passed) = match begin {
-        Some(Continuation::Entry(entry)) => (Some(entry), None),
-        Some(Continuation::Key(key)) => (None, Some(key)),
-        None => (None, None),
-    };
-    ListQuery { prefix: prefix.to_string(), delimiter: delimiter.map(str::to_string), after, max, passed }
 }
 
 fn show(page: ListPage, escape: bool, owner: impl Fn(&Acl) -> Option<Owner>) -> Page {
@@ -266,7 +329,51 @@ fn show(page: ListPage, escape: bool, owner: impl Fn(&Acl) -> Option<Owner>) -> 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::secret_keys::SecretKeys;
     use quickcheck::quickcheck;
+
+    const HOME: Listing<'static> = Listing { bucket: "bucket", prefix: "home/", delimiter: Some("/") };
+
+    fn store_key(secret: &[u8]) -> StoreKey {
+        StoreKey::new(&SecretKeys::new(&runtime::rpc::Secret(secret.into()), protocol::ClusterId(7)))
+    }
+
+    fn sealed(key: &str) -> Continuation {
+        HOME.conceal(&store_key(b"secret"), Continuation::Key(key.into()), false)
+    }
+
+    #[test]
+    fn only_the_root_reads_a_position_that_is_no_entry() {
+        let store_key = store_key(b"secret");
+        for key in ["home/bob/diary".to_owned(), format!("home/bob/diary{}", "é".repeat(505))] {
+            let (token, marker) = (sealed(&key).token(), sealed(&key).marker("home/", Some("/")));
+            assert_eq!((&token, token.len()), (&marker, 1410), "the same each time, and of one length");
+            assert!(!URL_SAFE_NO_PAD.decode(&token).unwrap().windows(5).any(|bytes| bytes == b"diary"));
+            for begin in [Continuation::of_token(&token).unwrap(), Continuation::of_marker(marker)] {
+                let query = HOME.query(&store_key, Some(begin), false, 10).unwrap();
+                assert_eq!((query.after, query.passed.as_ref()), (None, Some(&key)));
+            }
+        }
+        assert_eq!(HOME.conceal(&store_key, Continuation::Key("k".into()), true).token(), "Ams", "as older releases read it");
+        assert_eq!(HOME.conceal(&store_key, Continuation::Entry("k".into()), false).token(), "AWs");
+    }
+
+    #[test]
+    fn a_sealed_position_is_valid_only_unchanged_and_in_its_listing() {
+        let is_taken = |listing: Listing<'_>, secret: &[u8], begin| listing.query(&store_key(secret), Some(begin), false, 10).is_ok();
+        let begin = sealed("home/bob/diary");
+        assert!(is_taken(HOME, b"secret", begin.clone()) && !is_taken(HOME, b"other", begin.clone()));
+        for other in [Listing { bucket: "other", ..HOME }, Listing { prefix: "", ..HOME }, Listing { delimiter: None, ..HOME }] {
+            assert!(!is_taken(other, b"secret", begin.clone()));
+        }
+        let Continuation::Sealed(bytes) = begin else { panic!("not sealed") };
+        for at in [0, 16, 25, bytes.len() - 1] {
+            let mut changed = bytes.clone();
+            changed[at] ^= 1;
+            assert!(!is_taken(HOME, b"secret", Continuation::Sealed(changed)));
+            assert!(!is_taken(HOME, b"secret", Continuation::Sealed(bytes[..at].to_vec())));
+        }
+    }
 
     #[test]
     fn a_page_has_at_most_a_thousand_entries_and_no_less_than_none() {
@@ -301,7 +408,7 @@ mod tests {
         let next = page(Some("deep/0700")).unwrap();
         assert_eq!(next.marker("", None), "deep/0700", "without a delimiter any key is a marker");
         assert_eq!(next.marker("deep/", Some("/")), "deep/0700");
-        let query = |begin: Continuation| query_of("", Some("/"), Some(begin), 10);
+        let query = |begin: Continuation| Listing { prefix: "", ..HOME }.query(&store_key(b"secret"), Some(begin), true, 10).unwrap();
         // A marker within a common prefix cuts off the rest of it; this one must not.
         for begin in [Continuation::of_marker(next.marker("", Some("/"))), Continuation::of_token(&next.token()).unwrap()] {
             assert_eq!((query(begin.clone()).after, query(begin).passed.as_deref()), (None, Some("deep/0700")));

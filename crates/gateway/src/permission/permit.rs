@@ -116,7 +116,7 @@ impl Permit {
         if let Holder::Client(client) = &self.holder { Some(client) } else { None }
     }
 
-    fn is_root_of(&self, account: AccountId) -> bool {
+    pub fn is_root_of(&self, account: AccountId) -> bool {
         self.client().map_or(self.account() == Some(account), |client| client.caller.is_root_of(account))
     }
 

@@ -1,6 +1,8 @@
 //! Policies, and the values that the gateway gives to their conditions.
 
 use super::*;
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use runtime::process::block_on;
 
 #[test]
@@ -9,6 +11,7 @@ fn policies_decide_by_what_the_request_does() {
         let site = Site::start().await;
         a_policy_is_its_accounts_alone(&site).await;
         only_who_may_list_learns_what_is_missing(&site).await;
+        no_token_or_marker_looks_into_a_folder(&site).await;
         sources_and_deleted_keys_are_judged_each(&site).await;
         conditions_see_the_request(&site).await;
         conditions_see_tags(&site).await;
@@ -54,6 +57,30 @@ async fn only_who_may_list_learns_what_is_missing(site: &Site) {
         }
     }
     user.may_not(ask("GET /missing")).await;
+}
+
+async fn no_token_or_marker_looks_into_a_folder(site @ Site { ann, bob, .. }: &Site) {
+    site.bucket("homes", "BucketOwnerEnforced").await;
+    ann.may(ask("PUT /homes/home/eve/notes")).await;
+    ann.begin(ask("POST /homes/home/eve/notes")).await;
+    let top = r#""StringEquals":{"s3:prefix":"home/","s3:delimiter":"/"}"#;
+    site.set_policy("homes", &[statement("Allow", &bob.account.to_string(), "ListBucket*", "homes", top)]).await;
+    let list = |more: &str| ask(&format!("GET /homes?prefix=home/&delimiter=/&{more}"));
+    let folder = "<Prefix>home/eve/<";
+    bob.gets(list("list-type=2"), 200, folder).await;
+
+    let token = URL_SAFE_NO_PAD.encode(b"\x02home/eve/m");
+    for inside in [format!("list-type=2&continuation-token={token}"), format!("marker={:.<1025}0010", "home/eve/m")] {
+        bob.gets(list(&inside), 400, ">InvalidArgument<").await;
+        // As older releases gave it to the root.
+        ann.gets(list(&inside), 200, folder).await;
+    }
+    for marker in
+        ["marker", "list-type=2&start-after", "versions&key-marker", "versions&version-id-marker=null&key-marker", "uploads&key-marker"]
+    {
+        bob.gets(list(&format!("{marker}=home/a")), 200, folder).await;
+        assert!(!bob.may(list(&format!("{marker}=home/eve/m"))).await.contains(folder), "{marker}");
+    }
 }
 
 async fn sources_and_deleted_keys_are_judged_each(site @ Site { ann, bob, .. }: &Site) {
