@@ -127,6 +127,8 @@ pub(super) fn of_headers<'a>(operation: Operation, header: impl Fn(&str) -> Opti
         (has("x-amz-acl") && !is("x-amz-acl", "private") && !is("x-amz-acl", "bucket-owner-full-control"))
             || GRANTS.iter().any(|(name, _)| has(name))
     };
+    // The answer tells whether a guess at the content is right.
+    let guesses = || has("if-match") || (has("if-none-match") && !is("if-none-match", "*"));
     let asked: &[(bool, Action)] = match operation {
         Operation::CreateBucket => &[
             (grants(), Action::PutBucketAcl),
@@ -139,10 +141,9 @@ pub(super) fn of_headers<'a>(operation: Operation, header: impl Fn(&str) -> Opti
             (has("x-amz-tagging"), Action::PutObjectTagging),
             (has("x-amz-object-lock-mode") || has("x-amz-object-lock-retain-until-date"), Action::PutObjectRetention),
             (has("x-amz-object-lock-legal-hold"), Action::PutObjectLegalHold),
-            // The answer tells whether a guess at the content is right.
-            (has("if-match"), Action::GetObject),
+            (guesses(), Action::GetObject),
         ],
-        Operation::CompleteMultipartUpload => &[(has("if-match"), Action::GetObject)],
+        Operation::CompleteMultipartUpload => &[(guesses(), Action::GetObject)],
         _ => &[],
     };
     asked.iter().filter(|(is_asked, _)| *is_asked).map(|(_, action)| *action).collect()

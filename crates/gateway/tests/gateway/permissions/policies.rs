@@ -16,6 +16,7 @@ fn policies_decide_by_what_the_request_does() {
         conditions_see_the_request(&site).await;
         conditions_see_tags(&site).await;
         parts_are_judged_by_their_upload(&site).await;
+        only_a_reader_may_guess_an_etag(&site).await;
         locks_need_rights_of_their_own(&site).await;
     });
 }
@@ -162,6 +163,22 @@ async fn parts_are_judged_by_their_upload(site @ Site { ann, .. }: &Site) {
     user.gets(ask(&format!("GET {own}")), 200, ":user/writer<").await;
     user.may(ask(&format!("DELETE {own}"))).await;
     user.may_not(ask(&format!("DELETE {hers}"))).await;
+}
+
+async fn only_a_reader_may_guess_an_etag(site @ Site { ann, .. }: &Site) {
+    site.bucket("guess", "BucketOwnerEnforced").await;
+    ann.may(ask("PUT /guess/open")).await;
+    let user = site.user("guesser", &[allow("", "PutObject", "guess/*"), allow("", "GetObject", "guess/open")]).await;
+    let upload = user.begin(ask("POST /guess/key")).await;
+    user.may(ask(&format!("PUT {upload}&partNumber=1"))).await;
+    let part = "<Part><PartNumber>1</PartNumber><ETag>d41d8cd98f00b204e9800998ecf8427e</ETag></Part>";
+    let complete = ask(&format!("POST {upload}")).source(format!("<CompleteMultipartUpload>{part}</CompleteMultipartUpload>"));
+    for write in [ask("PUT /guess/key"), ask("PUT /guess/key").header("x-amz-copy-source", "guess/open"), complete] {
+        user.may_not(write.clone().header("if-none-match", "\"guess\"")).await;
+        let (_, text) = user.send(&write.header("if-none-match", "*")).await;
+        assert!(text.contains(">PreconditionFailed<"), "{text}");
+    }
+    user.may(ask("PUT /guess/open").header("if-none-match", "\"guess\"")).await;
 }
 
 async fn locks_need_rights_of_their_own(site @ Site { ann, .. }: &Site) {
