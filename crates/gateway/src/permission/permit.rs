@@ -300,7 +300,9 @@ impl Permit {
             (None, _) => Resource::All,
         };
         let (version, late) = (self.need.version.as_deref(), self.late.get());
-        let values = RequestValues { head: &client.head, version, late, asked_too_early: Cell::new(false) };
+        // A request for an object needs ListBucket only to learn that it is missing. That is judged as the listing that would tell it.
+        let listed_key = self.need.key.as_deref().filter(|_| action == Action::ListBucket);
+        let values = RequestValues { head: &client.head, version, listed_key, late, asked_too_early: Cell::new(false) };
         let ask = Ask { action, resource, values: &values };
         let facts = Facts { bucket: view.map(|view| client.facts_of(view)), object };
         let decision = access::decide(&client.caller, &ask, &facts);

@@ -132,6 +132,8 @@ impl Head {
 pub(super) struct RequestValues<'a> {
     pub head: &'a Head,
     pub version: Option<&'a str>,
+    /// The decision is about a listing with this key as its prefix, and no other parameter.
+    pub listed_key: Option<&'a str>,
     pub late: Option<&'a LateValues>,
     /// A policy asked for a late value before it was known. It was told that there is none.
     pub asked_too_early: Cell<bool>,
@@ -184,6 +186,7 @@ impl Values for RequestValues<'_> {
             // A policy demands this header to forbid overwriting, and a list of ETags would not.
             RequestKey::Header("if-none-match") => self.header("if-none-match").filter(|value| *value == "*").map(Cow::from),
             RequestKey::Header(name) => self.header(name).map(Cow::from),
+            RequestKey::Query(name) if self.listed_key.is_some() => self.listed_key.filter(|_| *name == "prefix").map(Cow::from),
             RequestKey::Query("versionId") => self.version.map(Cow::from),
             RequestKey::Query(name) => head.parameter(name),
             RequestKey::AuthType => head.signature().map(|(kind, _)| kind.into()),

@@ -11,6 +11,7 @@ fn policies_decide_by_what_the_request_does() {
         let site = Site::start().await;
         a_policy_is_its_accounts_alone(&site).await;
         only_who_may_list_learns_what_is_missing(&site).await;
+        a_key_is_missing_for_callers_that_may_list_it_as_a_prefix(&site).await;
         no_token_or_marker_looks_into_a_folder(&site).await;
         sources_and_deleted_keys_are_judged_each(&site).await;
         conditions_see_the_request(&site).await;
@@ -58,6 +59,29 @@ async fn only_who_may_list_learns_what_is_missing(site: &Site) {
         }
     }
     user.may_not(ask("GET /missing")).await;
+}
+
+async fn a_key_is_missing_for_callers_that_may_list_it_as_a_prefix(site @ Site { bob, .. }: &Site) {
+    site.bucket("prefixed", "BucketOwnerEnforced").await;
+    let account = bob.account.to_string();
+    let list = |effect, condition| statement(effect, &account, "ListBucket", "prefixed", condition);
+    for (mut statements, is_public_listed) in [
+        (vec![list("Allow", r#""StringLike":{"s3:prefix":"public/*"}"#)], true),
+        (vec![list("Allow", r#""StringNotLike":{"s3:prefix":"secret/*"}"#)], true),
+        (vec![list("Allow", ""), list("Deny", r#""StringLike":{"s3:prefix":"secret/*"}"#)], true),
+        (vec![list("Allow", ""), list("Deny", r#""StringNotLike":{"s3:prefix":"public/*"}"#)], true),
+        (vec![list("Allow", r#""StringEquals":{"s3:delimiter":"/"}"#)], false),
+    ] {
+        statements.push(allow(&account, "*", "prefixed/*"));
+        site.set_policy("prefixed", &statements).await;
+        for (key, is_listed) in [("public/no", is_public_listed), ("secret/no", false)] {
+            bob.gets(ask(&format!("GET /prefixed?prefix={key}")), if is_listed { 200 } else { 403 }, "").await;
+            let copy = ask("PUT /prefixed/public/copy").header("x-amz-copy-source", format!("prefixed/{key}"));
+            for request in [ask(&format!("HEAD /prefixed/{key}")), ask(&format!("GET /prefixed/{key}?prefix=public/&delimiter=/")), copy] {
+                bob.gets(request, if is_listed { 404 } else { 403 }, "").await;
+            }
+        }
+    }
 }
 
 async fn no_token_or_marker_looks_into_a_folder(site @ Site { ann, bob, .. }: &Site) {
