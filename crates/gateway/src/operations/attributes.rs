@@ -9,7 +9,7 @@ use crate::encryption::keys::ObjectName;
 use crate::{digest, error, revision, version};
 use protocol::Body;
 use s3s::dto::*;
-use s3s::{S3Request, S3Response, S3Result, s3_error};
+use s3s::{S3Error, S3Request, S3Response, S3Result, s3_error};
 
 const NAMES: [&str; 5] = ["ETag", "Checksum", "ObjectParts", "StorageClass", "ObjectSize"];
 /// How often the record is read, if its version is gone each time before its parts are.
@@ -60,7 +60,19 @@ impl Operations {
             };
             return Ok(S3Response::with_headers(output, revision::headers(found.seen)));
         }
-        Err(s3_error!(ServiceUnavailable, "The object was replaced while its parts were read. Try again."))
+        Err(replaced())
+    }
+
+    /// For GET and HEAD of the part that was uploaded as `number`. As in the list of parts, only a composite checksum shows those of parts.
+    pub(super) async fn checksum_of_part(&self, found: &ResolvedVersion, key: &str, number: u16) -> S3Result<Checksum> {
+        let (Body::Parts { upload, .. }, Some(protocol::Checksum { composite: true, .. })) = (&found.record.body, &found.record.checksum)
+        else {
+            return Ok(Checksum::default());
+        };
+        let rows =
+            self.cluster.metadata.completed_parts(&found.bucket, key, *upload, number, 1, soon()).await.map_err(error::of_metadata)?;
+        let row = rows.first().filter(|row| row.number == number).ok_or_else(replaced)?;
+        Ok(Checksum { checksum_type: Some(digest::checksum_type(true)), ..digest::show(row.checksum.as_ref(), 1) })
     }
 
     /// `None` for an object that was not uploaded in parts. Single parts are listed only for a composite checksum, which is made of theirs.
@@ -95,6 +107,10 @@ impl Operations {
             parts: Some(rows.iter().map(object_part).collect()),
         })))
     }
+}
+
+fn replaced() -> S3Error {
+    s3_error!(ServiceUnavailable, "The object was replaced while its parts were read. Try again.")
 }
 
 fn object_part(row: &metadata::Part) -> ObjectPart {

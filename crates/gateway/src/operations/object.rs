@@ -36,7 +36,7 @@ const CONTENT_TYPE: &str = "binary/octet-stream";
 
 /// Fill what GetObject and HeadObject show alike.
 macro_rules! describe {
-    ($output:ident, $record:ident, $version:ident, $asked:ident, $mode:expr) => {
+    ($output:ident, $record:ident, $version:ident, $asked:ident, $checksum:ident) => {
         $output.accept_ranges = Some("bytes".into());
         $output.content_length = Some(signed($asked.range.end - $asked.range.start));
         $output.content_range = $asked.partial.then(|| range::content_range(&$asked.range, $record.bytes));
@@ -50,10 +50,7 @@ macro_rules! describe {
         $output.cache_control = $record.headers.cache_control.clone();
         $output.version_id = $version;
         $output.metadata = Some($record.headers.user.iter().cloned().collect());
-        // The checksum is of the whole: shown with a part of it, clients would compare it with that part.
-        if $mode.as_ref().is_some_and(|mode| mode.as_str() == ChecksumMode::ENABLED) && $asked.is_whole($record.bytes) {
-            $output.checksum_type = set_checksums!($output, digest::show($record.checksum.as_ref(), parts_of(&$record)));
-        }
+        $output.checksum_type = set_checksums!($output, $checksum);
     };
 }
 impl Operations {
@@ -142,6 +139,7 @@ impl Operations {
             let told = self.told_encryption(&current.extra, &headers);
             let asked = RequestedRange::of(&current, &headers, input.range, input.part_number)?;
             let restricted = self.restricted_headers(&current, &input.key, named.is_some());
+            let checksum = self.checksum_of_read(&current, &input.key, &asked, input.checksum_mode.as_ref()).await?;
             let ResolvedVersion { bucket, record, seen, version, .. } = current;
             // Not a byte was sent: if the version was replaced meanwhile, the new one is read.
             match failed {
@@ -163,7 +161,7 @@ impl Operations {
             if named.is_none() {
                 output.expiration = self.expiration(&input.bucket, &input.key, &record).await;
             }
-            describe!(output, record, version, asked, input.checksum_mode);
+            describe!(output, record, version, asked, checksum);
             let mut headers = raw_expires(&record, input.response_expires.is_some());
             headers.extend(revision::headers(seen));
             headers.extend(told);
@@ -180,12 +178,13 @@ impl Operations {
         let told = self.told_encryption(&current.extra, &headers);
         let asked = RequestedRange::of(&current, &headers, input.range, input.part_number)?;
         let restricted = self.restricted_headers(&current, &input.key, named.is_some());
+        let checksum = self.checksum_of_read(&current, &input.key, &asked, input.checksum_mode.as_ref()).await?;
         let ResolvedVersion { record, seen, version, .. } = current;
         let mut output = HeadObjectOutput::default();
         if named.is_none() {
             output.expiration = self.expiration(&input.bucket, &input.key, &record).await;
         }
-        describe!(output, record, version, asked, input.checksum_mode);
+        describe!(output, record, version, asked, checksum);
         // s3s does this for GET alone.
         output.content_type = input.response_content_type.or(output.content_type);
         output.content_language = input.response_content_language.or(output.content_language);
@@ -198,6 +197,23 @@ impl Operations {
         headers.extend(restricted);
         output.expires = input.response_expires;
         Ok(S3Response::with_headers(output, headers))
+    }
+
+    /// The checksum that GET and HEAD show. Clients compare it with the bytes that they get, so that of the whole never goes with a part.
+    async fn checksum_of_read(
+        &self,
+        found: &ResolvedVersion,
+        key: &str,
+        asked: &RequestedRange,
+        mode: Option<&ChecksumMode>,
+    ) -> S3Result<Checksum> {
+        let record = &found.record;
+        match asked.part {
+            _ if mode.is_none_or(|mode| mode.as_str() != ChecksumMode::ENABLED) => Ok(Checksum::default()),
+            _ if asked.is_whole(record.bytes) => Ok(digest::show(record.checksum.as_ref(), parts_of(record))),
+            Some(number) => self.checksum_of_part(found, key, number).await,
+            None => Ok(Checksum::default()),
+        }
     }
 
     /// The headers of GET and HEAD that need rights of their own: the number of tags, the retention and the legal hold.
@@ -370,6 +386,8 @@ struct RequestedRange {
     partial: bool,
     /// With `partNumber`, of an object in parts.
     parts_count: Option<i32>,
+    /// Then also the number that the part was uploaded with. Uploads may skip numbers, and reads count without gaps.
+    part: Option<u16>,
 }
 
 impl RequestedRange {
@@ -395,9 +413,9 @@ impl RequestedRange {
         }
         match range {
             Some(range) if conditions::range_holds(headers, &record.etag, record.modified_ms) => {
-                Ok(RequestedRange { range: range::resolve(range, record.bytes)?, partial: true, parts_count: None })
+                Ok(RequestedRange { range: range::resolve(range, record.bytes)?, partial: true, parts_count: None, part: None })
             }
-            _ => Ok(RequestedRange { range: 0..record.bytes, partial: false, parts_count: None }),
+            _ => Ok(RequestedRange { range: 0..record.bytes, partial: false, parts_count: None, part: None }),
         }
     }
 
@@ -411,12 +429,12 @@ impl RequestedRange {
     fn part(record: &Record, asked: i32) -> S3Result<RequestedRange> {
         let number = usize::try_from(asked).ok().filter(|number| (1..=usize::from(protocol::limits::PART_NUMBER_MAX)).contains(number));
         let number = number.ok_or_else(|| no_part_number(asked))?;
-        let (range, parts_count) = match &record.body {
+        let (range, parts_count, part) = match &record.body {
             Body::Parts { parts, .. } if number <= parts.len() => {
                 let start: u64 = parts[..number - 1].iter().map(|part| part.bytes).sum();
-                (start..start + parts[number - 1].bytes, i32::try_from(parts.len()).ok())
+                (start..start + parts[number - 1].bytes, i32::try_from(parts.len()).ok(), Some(parts[number - 1].number))
             }
-            Body::Inline(_) | Body::Blobs(_) if number == 1 => (0..record.bytes, None),
+            Body::Inline(_) | Body::Blobs(_) if number == 1 => (0..record.bytes, None, None),
             _ => {
                 let mut error =
                     S3Error::with_message(S3ErrorCode::Custom("InvalidPartNumber".into()), "The requested partnumber is not satisfiable");
@@ -425,7 +443,7 @@ impl RequestedRange {
             }
         };
         // An empty object has no range that a header could name.
-        Ok(RequestedRange { partial: !range.is_empty(), range, parts_count })
+        Ok(RequestedRange { partial: !range.is_empty(), range, parts_count, part })
     }
 }
 

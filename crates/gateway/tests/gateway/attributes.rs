@@ -17,13 +17,13 @@ async fn document(client: &Client, request: Request) -> Element {
     client.call(&request).await.unwrap().xml().await.unwrap()
 }
 
-/// An upload with CRC32 checksums of this type.
-async fn upload(client: &Client, checksum_type: &str, parts: &[Vec<u8>]) {
+/// An upload with CRC32 checksums of this type, whose parts are numbered from `first`.
+async fn upload(client: &Client, checksum_type: &str, first: u16, parts: &[Vec<u8>]) {
     let create = object("POST").query("uploads", "").header("x-amz-checksum-algorithm", "CRC32");
     let created = document(client, create.header("x-amz-checksum-type", checksum_type)).await;
     let of_upload = |method| object(method).query("uploadId", created.text_of("UploadId"));
     let mut listed = String::new();
-    for (number, bytes) in (1..).zip(parts) {
+    for (number, bytes) in (first..).zip(parts) {
         let sum = Checksum::Crc32.of(bytes);
         let put = of_upload("PUT").query("partNumber", format!("{number}")).header("x-amz-checksum-crc32", &sum);
         let etag = client.call(&put.source(bytes.clone())).await.unwrap().header("etag").to_owned();
@@ -68,7 +68,7 @@ fn the_parts_of_a_composite_checksum_are_listed_in_pages() {
     block_on(async {
         let (client, _server) = served().await;
         let bodies = [vec![1; 5 << 20], b"hello".to_vec()];
-        upload(&client, "COMPOSITE", &bodies).await;
+        upload(&client, "COMPOSITE", 1, &bodies).await;
         let all = [0, 1].map(|index| format!("{} {} {}", index + 1, bodies[index].len(), Checksum::Crc32.of(&bodies[index])));
         for (after, max, expected, next, truncated) in [
             ("0", "9", 0..2, "2", "false"),
@@ -87,7 +87,28 @@ fn the_parts_of_a_composite_checksum_are_listed_in_pages() {
         let sum = head.header("x-amz-checksum-crc32").strip_suffix("-2").unwrap();
         expect(&client, attributes("Checksum"), 200, &format!(">{sum}</ChecksumCRC32><ChecksumType>COMPOSITE<")).await;
 
-        upload(&client, "FULL_OBJECT", &bodies[1..]).await;
+        upload(&client, "FULL_OBJECT", 1, &bodies[1..]).await;
         expect(&client, attributes("ObjectParts"), 200, "<ObjectParts><PartsCount>1</PartsCount></ObjectParts>").await;
+    });
+}
+
+#[test]
+fn a_part_of_a_composite_checksum_is_read_with_its_own() {
+    block_on(async {
+        let (client, _server) = served().await;
+        let shown = async |request: Request| {
+            let reply = client.call(&request).await.unwrap();
+            ["x-amz-checksum-crc32", "x-amz-checksum-type"].map(|name| reply.header(name).to_owned())
+        };
+        let part = |method: &str, number: &str| object(method).query("partNumber", number).header("x-amz-checksum-mode", "ENABLED");
+        let bodies = [vec![1; 5 << 20], b"hello".to_vec()];
+        // Reads count the parts 2 and 3 as 1 and 2.
+        upload(&client, "COMPOSITE", 2, &bodies).await;
+        for (method, number, body) in [("HEAD", "1", &bodies[0]), ("HEAD", "2", &bodies[1]), ("GET", "2", &bodies[1])] {
+            assert_eq!(shown(part(method, number)).await, [Checksum::Crc32.of(body), "COMPOSITE".to_owned()], "{method} {number}");
+        }
+        assert_eq!(shown(object("HEAD").query("partNumber", "2")).await, ["", ""]);
+        upload(&client, "FULL_OBJECT", 1, &bodies[1..]).await;
+        assert_eq!(shown(part("HEAD", "1")).await, ["", ""]);
     });
 }
