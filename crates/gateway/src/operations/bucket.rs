@@ -5,7 +5,7 @@ use crate::details::invalid_argument;
 use crate::error;
 use crate::grants::StatedAcl;
 use crate::permission::LateValues;
-use access::Ownership;
+use access::{Acl, Ownership};
 use placement::{BucketAccess, BucketState};
 use s3s::dto::*;
 use s3s::{S3ErrorCode, S3Request, S3Response, S3Result, s3_error};
@@ -42,11 +42,13 @@ impl Operations {
             lock: locks.then(|| crate::lock::encode(metadata::BucketLock::default())),
             ..self.access_of_new(owner, &req.headers).await?
         };
+        let acl = StatedAcl::of_headers(&req.headers)?.map(|_| settings.acl.clone());
         match self.buckets.create(&input.bucket, owner, settings).await {
-            // S3's first region answers as if it had just been created, and changes nothing: scripts count on it.
+            // S3's first region answers as if it had just been created: scripts count on it.
             Err(error) if error.code() == &S3ErrorCode::BucketAlreadyOwnedByYou && self.region == FIRST_REGION => {
-                // A client that asked for object lock must not believe that it has it.
-                if locks && self.present_access(&input.bucket, soon()).await?.access.lock.is_none() {
+                // Nothing changes, so a client that asked for object lock or an ACL must not believe that it has it.
+                if (locks || acl.is_some()) && !has_settings(&self.present_access(&input.bucket, soon()).await?.access, locks, acl.as_ref())
+                {
                     return Err(error);
                 }
             }
@@ -154,6 +156,12 @@ impl Operations {
             prefix: input.prefix,
         }))
     }
+}
+
+/// Whether a bucket has object lock if `locks`, and `acl` if one is stated. While ACLs do not count, it is private.
+fn has_settings(bucket: &BucketAccess, locks: bool, acl: Option<&Acl>) -> bool {
+    let has_acl = |acl: &Acl| if bucket.ownership_in_force().acls_count() { *acl == bucket.acl } else { acl.is_default() };
+    (!locks || bucket.lock.is_some()) && acl.is_none_or(has_acl)
 }
 
 /// S3's rules for new names, and the endings that it keeps to itself.

@@ -18,6 +18,7 @@ fn acls_grant_what_they_say() {
     block_on(async {
         let site = Site::start().await;
         bucket_and_object_are_public_apart(&site).await;
+        a_bucket_is_not_created_again_with_another_acl(&site).await;
         each_version_and_upload_has_its_own(&site).await;
         a_writer_owns_until_ownership_is_enforced(&site).await;
         blocks_refuse_and_void_public_grants(&site).await;
@@ -51,6 +52,23 @@ async fn bucket_and_object_are_public_apart(site @ Site { ann, bob, nobody, .. }
     bob.may(ask("PUT /apart/key?acl").header("x-amz-grant-read", format!("id={}", bob.canonical_id))).await;
     bob.may(ask("GET /apart/key")).await;
     bob.may_not(canned("PUT /apart/key?acl", "private")).await;
+}
+
+async fn a_bucket_is_not_created_again_with_another_acl(site @ Site { ann, nobody, .. }: &Site) {
+    let public = || canned("PUT /again", "public-read").header("x-amz-object-ownership", "ObjectWriter");
+    site.bucket("again", "BucketOwnerEnforced").await;
+    ann.may(canned("PUT /again", "private")).await;
+    site.user("creator", &[allow("", "CreateBucket", "*")]).await.may(canned("PUT /again", "private")).await;
+    ann.gets(public(), 409, ">BucketAlreadyOwnedByYou<").await;
+    ann.may(ownership("again", "ObjectWriter")).await;
+    ann.may(canned("PUT /again", "private")).await;
+    ann.gets(public(), 409, ">BucketAlreadyOwnedByYou<").await;
+
+    ann.may(canned("PUT /again?acl", "public-read")).await;
+    ann.gets(canned("PUT /again", "private"), 409, ">BucketAlreadyOwnedByYou<").await;
+    ann.may(public()).await;
+    ann.may(ask("PUT /again")).await;
+    nobody.may(ask("GET /again")).await;
 }
 
 async fn each_version_and_upload_has_its_own(site @ Site { ann, nobody, .. }: &Site) {
