@@ -50,6 +50,7 @@ use crate::{digest, document, text};
 /// s3s, set up.
 pub struct Dispatch {
     service: S3Service,
+    pub screen: Arc<Screen>,
 }
 
 /// Marks the second pass of a request. Only [`RewriteRoute`] makes one; clients cannot send extensions.
@@ -77,8 +78,8 @@ impl Dispatch {
         builder.set_host(gate.hosts.clone());
         let screen = Arc::new(Screen::new(gate));
         builder.set_access(Fence(screen.clone()));
-        builder.set_route(RewriteRoute(screen));
-        Dispatch { service: builder.build() }
+        builder.set_route(RewriteRoute(screen.clone()));
+        Dispatch { service: builder.build(), screen }
     }
 
     /// Serve an admitted request, which carries its [`RequestFacts`].

@@ -284,7 +284,8 @@ impl Edge {
         let source = proxies::source(&self.trusted_proxies, peer.ip(), self.tls.is_some(), &head.headers);
         let mut visit = self.recorder.clone().map(|recorder| Visit::begin(recorder, &head, source.address, begun));
         let is_empty = incoming.is_end_stream();
-        let cross_origin = self.cors.as_ref().and_then(|placement| CrossOrigin::of(&head, &self.gate.hosts, placement));
+        let cross_origin =
+            self.cors.as_ref().and_then(|placement| CrossOrigin::of(&head, &self.gate.hosts, placement, &self.dispatch.screen));
         let admitted = match &cross_origin {
             Some(cross_origin) if cross_origin.is_preflight() => Err(cross_origin.preflight().await),
             _ => self.admit(&mut head, incoming, &watch).await.map_err(Refusal::into_response),

@@ -4,6 +4,7 @@
 //! - A rule grants no permission. The request that follows a preflight is judged like any other.
 //! - A bucket that does not exist is answered like one without rules.
 //! - Of a request's text, only an origin and header names that were parsed come back in headers.
+//! - Its look-ups share the bound of anonymous callers, because no signature was verified for them.
 
 pub mod rules;
 
@@ -18,6 +19,7 @@ use s3s::{Body, HttpResponse, S3ErrorCode};
 use crate::gate::operation::Level;
 use crate::gate::refusal::Refusal;
 use crate::gate::target::{Hosts, read_target};
+use crate::permission::Screen;
 use rules::{METHODS, Rule};
 
 /// The longest that an answer waits for rules that are not cached.
@@ -30,6 +32,7 @@ const VARY: &str = "Origin, Access-Control-Request-Headers, Access-Control-Reque
 /// What CORS needs to know of a request to a bucket or an object.
 pub struct CrossOrigin<'a> {
     placement: &'a placement::Client,
+    screen: &'a Screen,
     path: S3Path,
     is_preflight: bool,
     /// `Origin` as it came.
@@ -42,7 +45,7 @@ pub struct CrossOrigin<'a> {
 
 impl<'a> CrossOrigin<'a> {
     /// `None`: the request addresses no bucket, or no rule could change its answer.
-    pub fn of(head: &request::Parts, hosts: &Hosts, placement: &'a placement::Client) -> Option<CrossOrigin<'a>> {
+    pub fn of(head: &request::Parts, hosts: &Hosts, placement: &'a placement::Client, screen: &'a Screen) -> Option<CrossOrigin<'a>> {
         let origin = head.headers.get(header::ORIGIN).cloned();
         if origin.is_none() && !matches!(head.method, Method::OPTIONS | Method::GET | Method::HEAD) {
             return None;
@@ -51,7 +54,7 @@ impl<'a> CrossOrigin<'a> {
         path.get_bucket_name()?;
         let asked = head.headers.get(header::ACCESS_CONTROL_REQUEST_METHOD).and_then(|value| Method::from_bytes(value.as_bytes()).ok());
         let (method, headers) = (asked.unwrap_or_else(|| head.method.clone()), asked_headers(&head.headers));
-        Some(CrossOrigin { placement, path, is_preflight: head.method == Method::OPTIONS, origin, method, headers })
+        Some(CrossOrigin { placement, screen, path, is_preflight: head.method == Method::OPTIONS, origin, method, headers })
     }
 
     pub fn is_preflight(&self) -> bool {
@@ -109,7 +112,10 @@ impl<'a> CrossOrigin<'a> {
 
     /// `None`: there is no such bucket.
     async fn fetch_access(&self) -> Result<Option<Arc<BucketAccess>>, Refusal> {
-        match self.placement.bucket_view(self.bucket(), runtime::time::now() + WAIT).await {
+        let deadline = runtime::time::now() + WAIT;
+        let turn = self.screen.anonymous_turn(self.placement, self.bucket(), WAIT).await;
+        let _turn = turn.map_err(|_| Refusal::new(S3ErrorCode::SlowDown, "Please reduce your request rate."))?;
+        match self.placement.bucket_view(self.bucket(), deadline).await {
             Ok(view) => Ok(Some(view.access)),
             Err(placement::Error::NoSuchBucket) => Ok(None),
             // No details: the client is not authenticated.
@@ -155,4 +161,34 @@ fn asked_headers(headers: &HeaderMap) -> Option<Vec<HeaderName>> {
     let lines = headers.get_all(header::ACCESS_CONTROL_REQUEST_HEADERS).iter();
     let names = lines.flat_map(|line| line.as_bytes().split(|byte| *byte == b',')).map(<[u8]>::trim_ascii).filter(|name| !name.is_empty());
     names.enumerate().map(|(count, name)| HeaderName::from_bytes(name).ok().filter(|_| count < HEADERS_MAX)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::gate::Gate;
+    use crate::identity::Identity;
+    use protocol::{ClusterId, NodeId};
+    use runtime::rpc::{Rpc, Secret, Settings};
+
+    #[test]
+    fn a_look_up_of_rules_waits_its_turn_among_those_of_anonymous_callers() {
+        runtime::process::block_on(async {
+            // It does not listen and has no peers.
+            let (secret, listen) = (Secret(b"secret".as_slice().into()), "127.0.0.1:0".parse().unwrap());
+            let rpc = Rpc::new(Settings { node: NodeId(1), cluster: ClusterId(7), secret, listen, peers: Default::default() });
+            let placement = placement::Client::new(rpc.clone(), consensus::Client::new(rpc, Vec::new()));
+            let identities = Identity::new("key", "secret").into();
+            let gate = Gate { identities, region: "us-east-1".into(), hosts: Hosts::default(), presigned_v2: true };
+            let screen = Screen::new(&gate);
+            let mut turns = Vec::new();
+            while let Ok(turn) = screen.anonymous_turn(&placement, "other", Duration::from_millis(50)).await {
+                turns.push(turn.unwrap());
+            }
+            let request = request::Builder::new().method(Method::OPTIONS).uri("/bucket/key").header("host", "localhost");
+            let (head, ()) = request.body(()).unwrap().into_parts();
+            let cross_origin = CrossOrigin::of(&head, &gate.hosts, &placement, &screen).unwrap();
+            assert_eq!(cross_origin.fetch_access().await.err().map(|refusal| refusal.code), Some(S3ErrorCode::SlowDown));
+        });
+    }
 }

@@ -3,11 +3,12 @@
 //! Always holds: an anonymous caller keeps no seat, and what all of them can make the gateway hold or ask is bounded.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use access::Caller;
 use http::{Extensions, HeaderMap, Uri};
 use placement::BucketView;
-use runtime::sync::Semaphore;
+use runtime::sync::{Semaphore, SemaphorePermit};
 use runtime::time;
 use s3s::auth::{Credentials, S3Auth};
 use s3s::{S3Result, s3_error};
@@ -101,12 +102,16 @@ impl Screen {
 
     async fn fetch(&self, placement: &placement::Client, name: &str, is_anonymous: bool) -> S3Result<BucketView> {
         let deadline = soon();
-        let _turn = if is_anonymous && placement.cached_bucket(name).is_none() {
-            let turn = time::timeout(protocol::limits::PUT_WAIT, self.anonymous_lookups.acquire()).await;
-            Some(turn.map_err(|_| error::slow_down())?)
-        } else {
-            None
-        };
+        let _turn = if is_anonymous { self.anonymous_turn(placement, name, protocol::limits::PUT_WAIT).await? } else { None };
         placement.bucket_view(name, deadline).await.map_err(error::of_placement)
+    }
+
+    /// What a look-up for a caller that is not authenticated must hold. `None`: the bucket is cached.
+    pub async fn anonymous_turn(&self, placement: &placement::Client, name: &str, wait: Duration) -> S3Result<Option<SemaphorePermit<'_>>> {
+        if placement.cached_bucket(name).is_some() {
+            return Ok(None);
+        }
+        let turn = time::timeout(wait, self.anonymous_lookups.acquire()).await.map_err(|_| error::slow_down())?;
+        Ok(Some(turn.expect("the semaphore is never closed")))
     }
 }
