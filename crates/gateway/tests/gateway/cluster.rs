@@ -217,13 +217,13 @@ impl Cluster {
 pub async fn served() -> (Client, Task<()>) {
     let cluster = Cluster::start().await;
     let identities = gateway::identity::Identities::new(Identity::new("key", "secret"), cluster.placement.clone(), secret_keys());
-    let gate = Gate { identities, region: "us-east-1".into(), hosts: Hosts::default(), presigned_v2: true };
+    let gate = Gate { identities, region: "us-east-1".into(), hosts: Hosts::new(&["s3.test".to_owned()]), presigned_v2: true };
     let listener = TcpListener::bind("127.0.0.1:0".parse().unwrap()).await.unwrap();
     let address = listener.local_addr().unwrap();
     let server = runtime::task::spawn(async move {
         // The rest of it goes on until the end of this task.
         let cluster = cluster;
-        Arc::new(Edge::new(gate, cluster.operations, Limits::default())).serve(listener).await;
+        Arc::new(Edge::new(gate, cluster.operations, Limits::default()).with_cors(cluster.placement.clone())).serve(listener).await;
     });
     let client = Client::new(address, Credentials::new("key", "secret"), "us-east-1").with_timeout(Duration::from_secs(90));
     client.create_bucket("bucket").await.unwrap();
