@@ -1,6 +1,8 @@
 //! Policies, and the values that the gateway gives to their conditions.
 
 use super::*;
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use runtime::process::block_on;
 
 #[test]
@@ -9,10 +11,13 @@ fn policies_decide_by_what_the_request_does() {
         let site = Site::start().await;
         a_policy_is_its_accounts_alone(&site).await;
         only_who_may_list_learns_what_is_missing(&site).await;
+        a_key_is_missing_for_callers_that_may_list_it_as_a_prefix(&site).await;
+        no_token_or_marker_looks_into_a_folder(&site).await;
         sources_and_deleted_keys_are_judged_each(&site).await;
         conditions_see_the_request(&site).await;
         conditions_see_tags(&site).await;
         parts_are_judged_by_their_upload(&site).await;
+        only_a_reader_may_guess_an_etag(&site).await;
         locks_need_rights_of_their_own(&site).await;
     });
 }
@@ -54,6 +59,53 @@ async fn only_who_may_list_learns_what_is_missing(site: &Site) {
         }
     }
     user.may_not(ask("GET /missing")).await;
+}
+
+async fn a_key_is_missing_for_callers_that_may_list_it_as_a_prefix(site @ Site { bob, .. }: &Site) {
+    site.bucket("prefixed", "BucketOwnerEnforced").await;
+    let account = bob.account.to_string();
+    let list = |effect, condition| statement(effect, &account, "ListBucket", "prefixed", condition);
+    for (mut statements, is_public_listed) in [
+        (vec![list("Allow", r#""StringLike":{"s3:prefix":"public/*"}"#)], true),
+        (vec![list("Allow", r#""StringNotLike":{"s3:prefix":"secret/*"}"#)], true),
+        (vec![list("Allow", ""), list("Deny", r#""StringLike":{"s3:prefix":"secret/*"}"#)], true),
+        (vec![list("Allow", ""), list("Deny", r#""StringNotLike":{"s3:prefix":"public/*"}"#)], true),
+        (vec![list("Allow", r#""StringEquals":{"s3:delimiter":"/"}"#)], false),
+    ] {
+        statements.push(allow(&account, "*", "prefixed/*"));
+        site.set_policy("prefixed", &statements).await;
+        for (key, is_listed) in [("public/no", is_public_listed), ("secret/no", false)] {
+            bob.gets(ask(&format!("GET /prefixed?prefix={key}")), if is_listed { 200 } else { 403 }, "").await;
+            let copy = ask("PUT /prefixed/public/copy").header("x-amz-copy-source", format!("prefixed/{key}"));
+            for request in [ask(&format!("HEAD /prefixed/{key}")), ask(&format!("GET /prefixed/{key}?prefix=public/&delimiter=/")), copy] {
+                bob.gets(request, if is_listed { 404 } else { 403 }, "").await;
+            }
+        }
+    }
+}
+
+async fn no_token_or_marker_looks_into_a_folder(site @ Site { ann, bob, .. }: &Site) {
+    site.bucket("homes", "BucketOwnerEnforced").await;
+    ann.may(ask("PUT /homes/home/eve/notes")).await;
+    ann.begin(ask("POST /homes/home/eve/notes")).await;
+    let top = r#""StringEquals":{"s3:prefix":"home/","s3:delimiter":"/"}"#;
+    site.set_policy("homes", &[statement("Allow", &bob.account.to_string(), "ListBucket*", "homes", top)]).await;
+    let list = |more: &str| ask(&format!("GET /homes?prefix=home/&delimiter=/&{more}"));
+    let folder = "<Prefix>home/eve/<";
+    bob.gets(list("list-type=2"), 200, folder).await;
+
+    let token = URL_SAFE_NO_PAD.encode(b"\x02home/eve/m");
+    for inside in [format!("list-type=2&continuation-token={token}"), format!("marker={:.<1025}0010", "home/eve/m")] {
+        bob.gets(list(&inside), 400, ">InvalidArgument<").await;
+        // As older releases gave it to the root.
+        ann.gets(list(&inside), 200, folder).await;
+    }
+    for marker in
+        ["marker", "list-type=2&start-after", "versions&key-marker", "versions&version-id-marker=null&key-marker", "uploads&key-marker"]
+    {
+        bob.gets(list(&format!("{marker}=home/a")), 200, folder).await;
+        assert!(!bob.may(list(&format!("{marker}=home/eve/m"))).await.contains(folder), "{marker}");
+    }
 }
 
 async fn sources_and_deleted_keys_are_judged_each(site @ Site { ann, bob, .. }: &Site) {
@@ -135,6 +187,22 @@ async fn parts_are_judged_by_their_upload(site @ Site { ann, .. }: &Site) {
     user.gets(ask(&format!("GET {own}")), 200, ":user/writer<").await;
     user.may(ask(&format!("DELETE {own}"))).await;
     user.may_not(ask(&format!("DELETE {hers}"))).await;
+}
+
+async fn only_a_reader_may_guess_an_etag(site @ Site { ann, .. }: &Site) {
+    site.bucket("guess", "BucketOwnerEnforced").await;
+    ann.may(ask("PUT /guess/open")).await;
+    let user = site.user("guesser", &[allow("", "PutObject", "guess/*"), allow("", "GetObject", "guess/open")]).await;
+    let upload = user.begin(ask("POST /guess/key")).await;
+    user.may(ask(&format!("PUT {upload}&partNumber=1"))).await;
+    let part = "<Part><PartNumber>1</PartNumber><ETag>d41d8cd98f00b204e9800998ecf8427e</ETag></Part>";
+    let complete = ask(&format!("POST {upload}")).source(format!("<CompleteMultipartUpload>{part}</CompleteMultipartUpload>"));
+    for write in [ask("PUT /guess/key"), ask("PUT /guess/key").header("x-amz-copy-source", "guess/open"), complete] {
+        user.may_not(write.clone().header("if-none-match", "\"guess\"")).await;
+        let (_, text) = user.send(&write.header("if-none-match", "*")).await;
+        assert!(text.contains(">PreconditionFailed<"), "{text}");
+    }
+    user.may(ask("PUT /guess/open").header("if-none-match", "\"guess\"")).await;
 }
 
 async fn locks_need_rights_of_their_own(site @ Site { ann, .. }: &Site) {
