@@ -30,6 +30,10 @@ fn bytes_names_and_lengths_are_those_of_files() {
     file.read_at(0, &mut read).unwrap();
     assert_eq!(&read, b"\0\0\0\0\0hello");
     assert!(matches!(file.read_at(1, &mut read), Err(Error::Io { .. })), "past the end");
+    assert!(matches!(file.read_new(1, 10), Err(Error::Io { .. })), "past the end, after a short read");
+    let mut middle = [0; 7];
+    file.read_at(2, &mut middle).unwrap();
+    assert_eq!((&file.read_new(2, 7).unwrap()[..], file.read_new(10, 0).unwrap().len()), (&middle[..], 0));
     file.allocate(8192).unwrap();
     assert_eq!(file.len().unwrap(), 8192);
     file.punch(0, 4096).unwrap();
