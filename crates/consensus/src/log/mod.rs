@@ -81,7 +81,7 @@ struct ActiveSegment {
     sectors: u32,
     next_sector: u32,
     next_batch: u32,
-    /// Sectors below this one are known to have been written at some time.
+    /// Sectors below this one need no zeros ahead of their batches.
     written: u32,
 }
 
@@ -95,14 +95,24 @@ impl ActiveSegment {
         self.left().saturating_sub(self.sectors as usize / LIGHT_PARTS)
     }
 
-    /// Sectors of zeros to write behind the next batch, which has `sectors`.
+    /// Write zeros behind the batch of `sectors` that was just written, if it is small and has reached new blocks.
     ///
     /// The first write to a reserved block changes the file system's own tables, and its sync takes about twice as long. One such sync
     /// then serves many small batches. Zeros behind the last batch are unwritten sectors, whichever of them a power cut keeps.
-    fn zeros_behind(&self, sectors: u32) -> u32 {
+    fn zero_behind(&mut self, sectors: u32) -> disk::Result<()> {
         let (end, step) = (self.next_sector + sectors, self.sectors / ZEROED_PARTS);
-        let is_small = sectors < step / 4;
-        if is_small && end > self.written { step.min(self.sectors.saturating_sub(end)) } else { 0 }
+        if sectors >= step / 4 || end <= self.written || end >= self.sectors {
+            return Ok(());
+        }
+        self.written = self.sectors.min(end + step);
+        match self.file.write_at(u64::from(end) * SECTOR_BYTES as u64, &vec![0; (self.written - end) as usize * SECTOR_BYTES]) {
+            // Some file systems ignore reservations. The batch is whole and must count, so this is no lack of room for it.
+            Err(disk::Error::Full { .. }) => {
+                self.written = self.sectors;
+                Ok(())
+            }
+            written => written,
+        }
     }
 }
 
@@ -269,20 +279,18 @@ impl Log {
     fn put(&mut self, encoded: &EncodedBatch, records: &[Record]) -> Result<(), Error> {
         let generation = *self.generations.last().expect("the active one is the last");
         let active = self.active.as_mut().expect("one was begun");
-        let mut bytes = encoded.place(BatchPosition { generation, sector: active.next_sector, batch: active.next_batch });
+        let bytes = encoded.place(BatchPosition { generation, sector: active.next_sector, batch: active.next_batch });
         let sectors = u32::try_from(encoded.sectors()).expect("batches are bounded");
-        let zeros = active.zeros_behind(sectors);
-        bytes.resize((sectors + zeros) as usize * SECTOR_BYTES, 0);
         let written = match active.file.write_at(u64::from(active.next_sector) * SECTOR_BYTES as u64, &bytes) {
             Err(error @ disk::Error::Full { .. }) => return Err(error.into()),
             Err(error) => Err(error),
-            Ok(()) => {
+            Ok(()) => active.zero_behind(sectors).and_then(|()| {
                 blocking_waypoint("consensus-batch-written");
                 match active.file.sync() {
                     Err(_) if runtime::planted("fsync-error-believed") => Ok(()),
                     synced => synced,
                 }
-            }
+            }),
         };
         if let Err(error) = written {
             // Whether the bytes are there is unknown, and the next batch would claim that they are.
@@ -290,7 +298,6 @@ impl Log {
             return Err(error.into());
         }
         active.next_sector += sectors;
-        active.written = active.written.max(active.next_sector + zeros);
         active.next_batch += 1;
         assert_eq!(encoded.head.records.len(), records.len(), "the records that are noted are those that were written");
         self.table.clone_from(&encoded.head.records);
