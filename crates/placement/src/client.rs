@@ -14,6 +14,7 @@ mod identities;
 mod levels;
 mod mirror;
 mod owners;
+mod roles;
 mod roster;
 mod session;
 mod watching;

@@ -63,7 +63,7 @@ pub struct Directory {
     cluster: [u8; 16],
     pub(crate) standing: Standing,
     pub(crate) rows: BTreeMap<String, Arc<LoadedRow>>,
-    /// By access key, made at first use.
+    /// By access key, or by the key of a role's row. Made at first use.
     pub(crate) callers: Mutex<BTreeMap<String, Arc<Caller>>>,
     pub(crate) canonical_ids: OnceLock<BTreeMap<CanonicalId, AccountId>>,
 }

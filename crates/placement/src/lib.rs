@@ -17,6 +17,7 @@ pub mod level;
 mod move_choice;
 pub mod open_volumes;
 pub mod replicas;
+pub mod roles;
 pub mod root;
 mod rows;
 pub mod scheme_choice;

@@ -6,6 +6,7 @@ use crate::Error;
 use crate::accounts::{Account, FULL, Holder, KeyOwner, StoredPolicy, User};
 use crate::commands::{Command, Reply, applied_somehow};
 use crate::directory::{Directory, Edit};
+use crate::roles::Role;
 use crate::rows::{Identity, SALT_BYTES};
 use access::{AccountId, Kind, Policy};
 use runtime::time::Instant;
@@ -127,7 +128,7 @@ impl Client {
         .await
     }
 
-    /// Remove a policy that no user has.
+    /// Remove a policy that no user or role has.
     pub async fn remove_policy(&self, name: &str, deadline: Instant) -> Result<(), Error> {
         self.edit(deadline, |directory, edit| {
             if directory.get::<StoredPolicy>(name).is_none() {
@@ -135,6 +136,9 @@ impl Client {
             }
             if let Some((user, _)) = directory.all::<User>().iter().find(|(_, user)| user.policies.iter().any(|own| own == name)) {
                 return refuse(format!("the user {user} has this policy: detach it first"));
+            }
+            if let Some((role, _)) = directory.all::<Role>().iter().find(|(_, role)| role.policies.iter().any(|own| own == name)) {
+                return refuse(format!("the role {role} has this policy: put the role without it first"));
             }
             edit.remove::<StoredPolicy>(name);
             Ok(())
@@ -193,20 +197,20 @@ fn put_account(directory: &Directory, edit: &mut Edit, account: Account) -> Resu
     Ok(account)
 }
 
-fn existing(directory: &Directory, id: AccountId) -> Result<Account, Error> {
+pub(super) fn existing(directory: &Directory, id: AccountId) -> Result<Account, Error> {
     directory.account(id).as_deref().cloned().ok_or_else(|| Error::Refused(format!("there is no account {id}")))
 }
 
-fn check_name(name: &str) -> Result<(), Error> {
+pub(super) fn check_name(name: &str) -> Result<(), Error> {
     if access::is_valid_name(name) { Ok(()) } else { refuse("a name has 1 to 64 letters, digits and characters of +=,.@_-".into()) }
 }
 
-fn sorted(mut names: Vec<String>) -> Vec<String> {
+pub(super) fn sorted(mut names: Vec<String>) -> Vec<String> {
     names.sort();
     names.dedup();
     names
 }
 
-fn refuse<T>(why: String) -> Result<T, Error> {
+pub(super) fn refuse<T>(why: String) -> Result<T, Error> {
     Err(Error::Refused(why))
 }

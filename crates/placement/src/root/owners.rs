@@ -7,6 +7,7 @@ use crate::Error;
 use crate::accounts::{Account, KeyOwner, User};
 use crate::commands::Reply;
 use crate::directory::{Encoded, KEY_BYTES_MAX, ROW_BYTES_MAX, Writes, key};
+use crate::roles::KeyMark;
 use crate::rows::SALT_BYTES;
 use consensus::RowsMut;
 
@@ -55,11 +56,14 @@ pub(super) fn issue_key(
     }
 }
 
-/// Remove an identity, and its user if that has no other key.
+/// Remove an identity with its mark, and its user if that has no other key.
 pub(super) fn remove_key(rows: &mut RowsMut<'_>, counters: &Counters, access_key: &str) -> Result<Verdict, Error> {
     let verdict = identities::remove(rows, access_key)?;
     let Some(owner) = tables::find::<KeyOwner>(rows, access_key) else { return Ok(verdict) };
     tables::write(rows, counters, &key::<KeyOwner>(access_key), None);
+    if tables::find::<KeyMark>(rows, access_key).is_some() {
+        tables::write(rows, counters, &key::<KeyMark>(access_key), None);
+    }
     if let Some(user) = owner.user_row()
         && !identities::access_keys(rows).iter().any(|other| tables::find::<KeyOwner>(rows, other).as_ref() == Some(&owner))
     {

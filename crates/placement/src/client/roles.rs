@@ -1,0 +1,68 @@
+//! Client calls that change roles and end sessions. All [require level 2](Client::require_level), and explain a broken rule in an
+//! [`Error::Refused`].
+
+use super::Client;
+use super::owners::{check_name, existing, refuse, sorted};
+use crate::Error;
+use crate::accounts::KeyOwner;
+use crate::directory::Directory;
+use crate::roles::{KeyMark, ROLE_DURATIONS_S, Role, SessionMark};
+use access::{AccountId, Kind, Policy};
+use runtime::time::Instant;
+
+impl Client {
+    /// Create or replace a role. A role that exists keeps its mark, and so its sessions.
+    pub async fn put_role(&self, account: AccountId, name: &str, role: &Role, deadline: Instant) -> Result<(), Error> {
+        check_name(name)?;
+        Policy::parse(Kind::Trust, &role.trust).map_err(|error| Error::Refused(error.to_string()))?;
+        if !ROLE_DURATIONS_S.contains(&role.duration_s_max) {
+            return refuse(format!("a session of a role lasts {} to {} seconds", ROLE_DURATIONS_S.start(), ROLE_DURATIONS_S.end()));
+        }
+        let (row, policies) = (Role::row_name(account, name), sorted(role.policies.clone()));
+        self.edit(deadline, |directory, edit| {
+            existing(directory, account)?;
+            directory.check_policies(&policies)?;
+            let mark = directory.get::<Role>(&row).map_or_else(SessionMark::draw, |present| present.mark);
+            edit.put(&row, &Role { policies: policies.clone(), mark, ..role.clone() });
+            Ok(())
+        })
+        .await
+    }
+
+    /// Remove a role. Its sessions end for good.
+    pub async fn remove_role(&self, account: AccountId, name: &str, deadline: Instant) -> Result<(), Error> {
+        self.edit(deadline, |directory, edit| {
+            existing_role(directory, account, name)?;
+            edit.remove::<Role>(&Role::row_name(account, name));
+            Ok(())
+        })
+        .await
+    }
+
+    /// End the present sessions of a role.
+    pub async fn end_role_sessions(&self, account: AccountId, name: &str, deadline: Instant) -> Result<(), Error> {
+        self.edit(deadline, |directory, edit| {
+            edit.put(&Role::row_name(account, name), &Role { mark: SessionMark::draw(), ..existing_role(directory, account, name)? });
+            Ok(())
+        })
+        .await
+    }
+
+    /// End the present sessions that an access key began, those of roles too. The root group does not know the key in a node's own file:
+    /// `is_own` says that it is one.
+    pub async fn end_key_sessions(&self, access_key: &str, is_own: bool, deadline: Instant) -> Result<(), Error> {
+        self.edit(deadline, |directory, edit| {
+            if !is_own && directory.get::<KeyOwner>(access_key).is_none() {
+                return Err(Error::NoSuchIdentity);
+            }
+            edit.put(access_key, &KeyMark(SessionMark::draw()));
+            Ok(())
+        })
+        .await
+    }
+}
+
+fn existing_role(directory: &Directory, account: AccountId, name: &str) -> Result<Role, Error> {
+    let role = directory.get::<Role>(&Role::row_name(account, name)).as_deref().cloned();
+    role.ok_or_else(|| Error::Refused(format!("account {account} has no role {name:?}: see `keepstone role list`")))
+}
