@@ -81,12 +81,17 @@ impl Figures {
     /// A request is answered `took` after its head came.
     pub(crate) fn answered(&self, operation: Option<Operation>, status: StatusCode, took: Duration) {
         let operation = operation.map_or(NONE, Operation::name);
-        self.requests.get_or_create(&ResponseLabels { operation, status: status.as_u16() }).inc();
-        self.seconds.get_or_create(&OperationLabels { operation }).observe(took.as_secs_f64());
+        self.count(operation, status, took);
         if let Some(listener) = self.listener.get().filter(|_| status.is_success()) {
             let only_reads = ["Get", "Head", "List"].iter().any(|verb| operation.starts_with(verb));
             listener(!only_reads, took);
         }
+    }
+
+    /// The same for an operation that touches no object, so that the listener is not told.
+    pub(crate) fn count(&self, operation: &'static str, status: StatusCode, took: Duration) {
+        self.requests.get_or_create(&ResponseLabels { operation, status: status.as_u16() }).inc();
+        self.seconds.get_or_create(&OperationLabels { operation }).observe(took.as_secs_f64());
     }
 
     /// Call `listener` for each successful request with whether it changed something and how long it took. Only the first listener is kept.

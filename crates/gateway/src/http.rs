@@ -54,6 +54,7 @@ use crate::reports::{Kind, Reports, claimed_key, quoted};
 use crate::request::RequestFacts;
 use crate::seats::{ActiveRequest, Eviction, Seat, Seats};
 use crate::socket::Socket;
+use crate::sts::{self, ActionName, Circumstances, Sts};
 
 /// Limits and timeouts for client connections.
 #[derive(Clone, Copy, Debug)]
@@ -104,6 +105,7 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 pub struct Edge {
     gate: Gate,
     dispatch: Dispatch,
+    sts: Sts,
     room: ChunkRoom,
     limits: Limits,
     reports: Reports,
@@ -124,6 +126,7 @@ impl Edge {
         let host_id = BASE64.encode([runtime::entropy::u64(), runtime::entropy::u64()].map(u64::to_be_bytes).concat());
         let (reports, figures) = (Reports::default(), Figures::default());
         Edge {
+            sts: Sts::new(gate.identities.clone()),
             gate,
             dispatch,
             room: ChunkRoom::default(),
@@ -285,7 +288,14 @@ impl Edge {
         let mut visit = self.recorder.clone().map(|recorder| Visit::begin(recorder, &head, source.address, begun));
         let is_empty = incoming.is_end_stream();
         let cross_origin = self.cors.as_ref().and_then(|placement| CrossOrigin::of(&head, &self.gate.hosts, placement));
+        let is_of_sts = sts::is_call(&head, &self.gate.hosts);
         let admitted = match &cross_origin {
+            _ if is_of_sts => {
+                // Its reader bounds the length.
+                let body = self.guarded(incoming, &Framing::Plain { length: 0 }, &watch);
+                let circumstances = Circumstances { source, tls_version, region: &self.gate.region };
+                Err(Box::pin(self.sts.answer(&head, body, circumstances, &seat, &request_id)).await)
+            }
             Some(cross_origin) if cross_origin.is_preflight() => Err(cross_origin.preflight().await),
             _ => self.admit(&mut head, incoming, &watch).await.map_err(Refusal::into_response),
         };
@@ -294,7 +304,7 @@ impl Edge {
                 if let Some(visit) = &mut visit {
                     visit.stopped(&head, &self.gate.hosts);
                 }
-                (answered, None, is_empty)
+                (answered, None, is_empty || (is_of_sts && watch.is_read_whole()))
             }
             Ok((admitted, body, success)) => {
                 let facts = self.facts(&request_id, peer, tls_version, source, admitted, seat, watch.clone());
@@ -333,8 +343,12 @@ impl Edge {
         if !read_whole {
             response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
         }
-        self.figures.answered(operation, response.status(), time::since(begun));
-        let (status, operation) = (response.status().as_u16(), operation.map(Operation::name));
+        let action = response.extensions().get::<ActionName>().map(|action| action.0);
+        match action {
+            Some(action) => self.figures.count(action, response.status(), time::since(begun)),
+            None => self.figures.answered(operation, response.status(), time::since(begun)),
+        }
+        let (status, operation) = (response.status().as_u16(), operation.map(Operation::name).or(action));
         tracing::debug!(%peer, request_id, operation, status, "request");
         if status >= 500 && status != 501 {
             let operation = operation.unwrap_or("a request");
@@ -353,21 +367,22 @@ impl Edge {
         incoming: Incoming,
         watch: &Arc<BodyWatch>,
     ) -> Result<(AdmittedRequest, Body, Option<Success>), Refusal> {
-        let guarded = |framing: &Framing| {
-            Body::http_body_unsync(GuardedBody::new(incoming, framing, watch.clone(), self.room.clone(), self.limits.body_idle))
-        };
         if let Some(form) = Form::of(head, &self.gate.hosts)? {
-            let body = guarded(&form.framing());
+            let body = self.guarded(incoming, &form.framing(), watch);
             let upload = form.open(&self.gate, head, body, watch.clone(), self.tls.is_some()).await?;
             return Ok((upload.admitted, upload.file, Some(upload.success)));
         }
         let admitted = self.gate.admit(head, time::wall_ms())?;
         self.gate.verify(&admitted).await?;
-        let mut body = guarded(&admitted.framing);
+        let mut body = self.guarded(incoming, &admitted.framing, watch);
         if admitted.mechanism == Mechanism::Anonymous {
             body = crate::unsigned::verified(&mut head.headers, &admitted.framing, body, watch.clone())?;
         }
         Ok((admitted, body, None))
+    }
+
+    fn guarded(&self, incoming: Incoming, framing: &Framing, watch: &Arc<BodyWatch>) -> Body {
+        Body::http_body_unsync(GuardedBody::new(incoming, framing, watch.clone(), self.room.clone(), self.limits.body_idle))
     }
 
     fn facts(
@@ -408,7 +423,7 @@ impl Edge {
 fn is_signature_refused(response: &HttpResponse) -> bool {
     let says = |document: &[u8]| {
         let text = String::from_utf8_lossy(document);
-        text.contains("<Code>SignatureDoesNotMatch<") || text.contains("<Code>InvalidAccessKeyId<")
+        ["<Code>SignatureDoesNotMatch<", "<Code>InvalidAccessKeyId<", "<Code>InvalidClientTokenId<"].iter().any(|code| text.contains(code))
     };
     response.status() == StatusCode::FORBIDDEN && response.body().bytes().is_some_and(|document| says(&document))
 }

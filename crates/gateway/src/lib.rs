@@ -28,6 +28,7 @@ mod latency;
 mod lifecycle;
 mod lifecycle_cache;
 mod lock;
+pub mod oidc;
 pub mod operations;
 mod orphans;
 mod owners;
@@ -45,8 +46,10 @@ mod request;
 mod revision;
 mod seats;
 pub mod secret_keys;
+mod sessions;
 mod share;
 mod socket;
+mod sts;
 mod suspects;
 mod tags;
 mod text;
@@ -195,6 +198,11 @@ impl Gateway {
     /// Post the events of the partitions that `led` names, for ever.
     pub async fn deliver_events(&self, led: impl Fn() -> Vec<protocol::GroupId>) {
         self.delivery.clone().run(led).await;
+    }
+
+    /// Keep the keys of OIDC providers up to date while `leads_root` says so, for ever.
+    pub async fn refresh_provider_keys(&self, leads_root: impl Fn() -> bool) {
+        oidc::refresh_all(&self.delivery.cluster.placement, leads_root).await;
     }
 
     /// The spool for this gateway's access logs, on the drives that `disks` names. No log is written unless it is run.

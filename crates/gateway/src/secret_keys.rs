@@ -21,7 +21,7 @@ const LABEL: &[u8] = b"keepstone s3 secret keys 1";
 /// Base32 of RFC 4648.
 const LETTERS: &[u8; 32] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZ234567";
 /// Bytes of a secret key before they are written as letters.
-const SECRET_BYTES: usize = 25;
+pub(crate) const SECRET_BYTES: usize = 25;
 /// What begins every access key that is drawn.
 const ACCESS_KEY_PREFIX: &str = "KS";
 /// Random bytes of an access key.
@@ -68,14 +68,15 @@ pub fn access_key(random: [u8; ACCESS_KEY_BYTES]) -> String {
     format!("{ACCESS_KEY_PREFIX}{}", letters(&random))
 }
 
-fn mac(key: &[u8], parts: &[&[u8]]) -> [u8; 32] {
+/// HMAC-SHA256 of `parts`, one after the other.
+pub(crate) fn mac(key: &[u8], parts: &[&[u8]]) -> [u8; 32] {
     let mut mac = Hmac::<Sha256>::new_from_slice(key).expect("HMAC takes keys of any length");
     parts.iter().for_each(|part| mac.update(part));
     mac.finalize().into_bytes().into()
 }
 
 /// Base32 of a multiple of five bytes.
-fn letters(bytes: &[u8]) -> String {
+pub(crate) fn letters(bytes: &[u8]) -> String {
     let mut text = String::with_capacity(bytes.len() / 5 * 8);
     for group in bytes.chunks_exact(5) {
         let bits = group.iter().fold(0u64, |bits, byte| bits << 8 | u64::from(*byte));

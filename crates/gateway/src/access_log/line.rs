@@ -12,7 +12,7 @@ const IN_WORDS: &AsciiSet = &IN_QUOTES.add(b' ').add(b'%').add(b'+');
 /// Longer texts are cut. The longest key still fits when each of its bytes is escaped.
 const FIELD_BYTES_MAX: usize = 4096;
 /// Parts of the names of parameters whose values are secret.
-const SECRETS: [&str; 3] = ["signature", "security-token", "customer-key"];
+const SECRETS: [&str; 4] = ["signature", "security-token", "webidentitytoken", "customer-key"];
 
 /// What a line says about a request. An empty text is shown as `-`.
 #[derive(Clone, Default)]

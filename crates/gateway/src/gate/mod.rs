@@ -25,6 +25,7 @@ use s3s::dto::Range;
 use s3s::path::S3Path;
 
 use crate::identity::Identities;
+use crate::sessions::TOKEN_HEADER;
 use crate::text;
 use framing::{Framing, read_framing};
 use operation::{Content, Level, Operation, Row, find_row};
@@ -76,6 +77,9 @@ impl Gate {
         let mechanism = find_mechanism(&head.headers, &query, self.presigned_v2)?;
         let target = read_target(&self.hosts, &head.uri, &head.headers)?;
 
+        if mechanism == Mechanism::QueryV2 {
+            carry_token(&query, &mut head.headers);
+        }
         let carried = carried_headers(mechanism, &query, &head.headers)?;
         let copies = [&head.headers, &carried].iter().any(|headers| headers.contains_key("x-amz-copy-source"));
         let is_apart = |name: &str| mechanism.is_parameter(name) || is_carried(mechanism, name);
@@ -185,6 +189,14 @@ fn check_head(head: &request::Parts) -> Result<(), Refusal> {
 /// Whether a presigned query of version 4 carries the header `name`: SDKs move headers there, and S3 honours them.
 fn is_carried(mechanism: Mechanism, name: &str) -> bool {
     mechanism == Mechanism::QueryV4 && !mechanism.is_parameter(name) && is_amazon(name)
+}
+
+/// A link of version 2 has its session token in the query, but signs it as a header.
+fn carry_token(query: &Query, headers: &mut HeaderMap) {
+    let token = query.iter().find(|(name, _)| name.eq_ignore_ascii_case(TOKEN_HEADER));
+    if let Some(token) = token.and_then(|(_, token)| HeaderValue::from_str(token).ok()) {
+        headers.entry(TOKEN_HEADER).or_insert(token);
+    }
 }
 
 /// Whether SDKs repeat the header `name` in a presigned query of version 2. It is the header that is signed and honoured.

@@ -39,6 +39,7 @@ pub const EVERYWHERE: &[PermittedField] = &[
     ("x-amz-date", Rule::Any),
     ("x-amz-content-sha256", Rule::Any),
     ("x-amz-user-agent", Rule::Any),
+    ("x-amz-security-token", Rule::Any),
     ("x-amz-expected-bucket-owner", Rule::Any),
     ("x-amz-api-version", Rule::Values(&["2006-03-01"])),
     ("x-amz-request-payer", Rule::Values(&["requester"])),

@@ -126,12 +126,19 @@ pub struct SignedRequest<'a> {
 }
 
 /// A signature of version 2, and what it has to be the signature of.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq)]
 pub struct PresignedClaim {
     /// The access key that the request claims.
     pub access_key: String,
     signature: String,
     signed: String,
+}
+
+impl std::fmt::Debug for PresignedClaim {
+    /// What is signed can hold a session token.
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("PresignedClaim").field("access_key", &self.access_key).finish_non_exhaustive()
+    }
 }
 
 impl PresignedClaim {
@@ -203,7 +210,7 @@ pub fn restate(headers: &mut HeaderMap) {
 }
 
 /// When a request was signed, as `x-amz-date` has it: that, or `Date` if it is not there.
-fn signing_date(headers: &HeaderMap) -> Option<String> {
+pub(crate) fn signing_date(headers: &HeaderMap) -> Option<String> {
     if headers.contains_key(AMZ_DATE) {
         return text(headers, &AMZ_DATE).map(str::to_owned);
     }
@@ -217,14 +224,14 @@ fn signing_date(headers: &HeaderMap) -> Option<String> {
 }
 
 /// What the header `Authorization` of version 4 says, in whatever order.
-struct Fields<'a> {
-    credential: &'a str,
-    signed_headers: &'a str,
-    signature: &'a str,
+pub(crate) struct Fields<'a> {
+    pub credential: &'a str,
+    pub signed_headers: &'a str,
+    pub signature: &'a str,
 }
 
 impl<'a> Fields<'a> {
-    fn parse(authorization: &'a str) -> Result<Fields<'a>, String> {
+    pub fn parse(authorization: &'a str) -> Result<Fields<'a>, String> {
         let fields = authorization.strip_prefix(ALGORITHM).filter(|fields| fields.starts_with(' ')).ok_or("the algorithm is unknown")?;
         let field = |name: &str| {
             let mut found = fields.split(',').filter_map(|field| field.trim().strip_prefix(name)?.strip_prefix('='));
@@ -340,7 +347,7 @@ pub fn unknown_access_key(access_key: &str) -> Refusal {
 const FREE: [&str; 2] = ["x-amz-content-sha256", "x-amz-user-agent"];
 
 /// Host and every other `x-amz-*` header must be signed, or what is not could have been added on the way.
-fn check_signed_headers(headers: &HeaderMap, signed: &str) -> Result<(), Refusal> {
+pub(crate) fn check_signed_headers(headers: &HeaderMap, signed: &str) -> Result<(), Refusal> {
     let is_signed = |name: &str| signed.split(';').any(|other| other == name);
     let must_be_signed = |name: &str| name == "host" || (name.starts_with("x-amz-") && !FREE.contains(&name));
     match headers.keys().map(HeaderName::as_str).find(|name| must_be_signed(name) && !is_signed(name)) {
@@ -350,7 +357,7 @@ fn check_signed_headers(headers: &HeaderMap, signed: &str) -> Result<(), Refusal
     }
 }
 
-fn check_window(date: &str, date_ms: u64, now_ms: u64) -> Result<(), Refusal> {
+pub(crate) fn check_window(date: &str, date_ms: u64, now_ms: u64) -> Result<(), Refusal> {
     if date_ms.abs_diff(now_ms) <= WINDOW_MS {
         return Ok(());
     }
@@ -364,7 +371,7 @@ fn check_window(date: &str, date_ms: u64, now_ms: u64) -> Result<(), Refusal> {
 pub(crate) struct Scope<'a> {
     pub date: &'a str,
     region: &'a str,
-    service: &'a str,
+    pub service: &'a str,
 }
 
 impl<'a> Scope<'a> {

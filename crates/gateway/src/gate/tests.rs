@@ -127,7 +127,6 @@ fn what_is_not_built_is_refused_by_name() {
         ("PUT", "/bucket/key", vec![length, ("x-amz-object-lock-event-hold", "ON")], "x-amz-object-lock-event-hold"),
         ("PUT", "/bucket/key", vec![length, ("x-amz-checksum-sha512", "x")], "x-amz-checksum-sha512"),
         ("PUT", "/bucket/key", vec![length, ("x-amz-checksum-xxhash128", "x")], "x-amz-checksum-xxhash128"),
-        ("PUT", "/bucket/key", vec![length, ("x-amz-security-token", "1")], "x-amz-security-token"),
         ("PUT", "/bucket/key?tagging", vec![length, ("x-amz-grant-read", "id=1")], "x-amz-grant-read"),
         ("PUT", "/bucket/key", vec![length, ("x-amz-write-offset-bytes", "1")], "x-amz-write-offset-bytes"),
         ("PUT", "/bucket/key", vec![length, ("x-amz-meta-", "1")], "x-amz-meta-"),
@@ -259,7 +258,7 @@ fn headers_in_a_presigned_query_are_headers() {
     let signed = PRESIGNED.replace("SignedHeaders=host", "SignedHeaders=host%3Bx-amz-checksum-crc32");
     let (_, headers) = admit_presigned("PUT", &format!("/b-1/k?{signed}&{early}"), Some("1")).unwrap();
     assert_eq!(headers["x-amz-checksum-crc32"], "AAAAAA==");
-    for extra in ["x-amz-storage-class=GLACIER", "X-Amz-Security-Token=a", "x-amz-website-redirect-location=a", "x-amz-%00=a"] {
+    for extra in ["x-amz-storage-class=GLACIER", "x-amz-website-redirect-location=a", "x-amz-%00=a"] {
         assert_eq!(admit_presigned("PUT", &format!("/b-1/k?{PRESIGNED}&{extra}"), Some("1")).unwrap_err(), NotImplemented, "{extra}");
     }
 }

@@ -20,8 +20,9 @@ use crate::error;
 use crate::gate::Gate;
 use crate::gate::operation::{Content, Operation};
 use crate::gate::signing::Mechanism;
-use crate::identity::Identities;
+use crate::identity::{Identities, stray_token};
 use crate::request::{FormSigner, RequestFacts};
+use crate::sessions;
 
 /// Look-ups of uncached buckets that anonymous callers may have under way. Each is a read of the root group.
 const ANONYMOUS_LOOKUPS_MAX: usize = 8;
@@ -50,13 +51,19 @@ impl Screen {
     pub async fn pass(&self, signer: Option<&str>, uri: &Uri, headers: HeaderMap, extensions: &mut Extensions) -> S3Result<()> {
         let facts = extensions.get::<RequestFacts>().expect("the edge gives them to every request").clone();
         let form = extensions.get::<FormSigner>();
+        let token = sessions::token_of(&headers);
         let caller = match signer.or_else(|| form?.access_key.as_deref()) {
             Some(access_key) => {
+                // A temporary secret key still signs after its session has ended.
+                if !self.identities.is_temporary(access_key) {
+                    facts.seat.keep();
+                }
+                let caller = self.identities.caller(access_key, token).await?;
                 facts.seat.keep();
-                let caller = self.identities.caller(access_key, extensions).await?;
                 facts.requester.get_or_init(|| caller.principal.arn());
                 caller
             }
+            None if token.is_some() => return Err(stray_token()),
             None if form.is_some() || facts.mechanism == Mechanism::Anonymous => Arc::new(Caller::anonymous()),
             None => return Err(error::access_denied()),
         };

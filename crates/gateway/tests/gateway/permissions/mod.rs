@@ -3,6 +3,7 @@
 mod acls;
 mod owners;
 mod policies;
+mod sessions;
 
 use crate::cluster::{Cluster, secret_keys};
 use access::{AccountId, CanonicalId};

@@ -1,0 +1,16 @@
+//! OpenID Connect: the providers that an operator has named, their public keys, and the tokens that they sign.
+//!
+//! Always holds: keys come only from the operator's file or URL. Nothing that a token names is fetched or trusted.
+
+mod jwt;
+mod key_set;
+mod provider;
+mod refresh;
+
+pub(crate) use jwt::{Jwt, Rejection};
+pub use key_set::{KEY_SET_BYTES_MAX, KeySet};
+pub use provider::{KeySource, Provider};
+pub(crate) use refresh::{Refresher, refresh_all};
+
+/// The longest issuer, subject, audience and key id.
+pub(crate) const CLAIM_BYTES_MAX: usize = 255;

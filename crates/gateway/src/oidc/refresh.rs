@@ -1,0 +1,86 @@
+//! Keeps the keys of providers with a URL up to date. The root group's leader fetches them regularly, so that withdrawn keys go. A gateway
+//! fetches them when none of them verifies a token, because some providers sign with a new key at once.
+//!
+//! Always holds: whatever clients send, a gateway asks a provider at most once in [`DEMAND_PAUSE`]. A failed fetch leaves the keys alone.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use futures::StreamExt;
+use placement::{Client, Directory, Edit};
+use runtime::time::{self, Instant};
+use s3s::StdError;
+
+use super::provider::Provider;
+
+const REFRESH_EVERY: Duration = Duration::from_secs(600);
+const DEMAND_PAUSE: Duration = Duration::from_secs(10);
+/// The longest wait for the root group.
+const WAIT: Duration = Duration::from_secs(5);
+const FETCHES_MAX: usize = 8;
+
+/// When the last fetch for a client ended, and whether it succeeded. Locked during a fetch, so that concurrent callers share one.
+type LastDemand = runtime::sync::Mutex<Option<(Instant, bool)>>;
+
+/// Fetches keys on behalf of clients.
+#[derive(Default)]
+pub(crate) struct Refresher {
+    /// By the name of the provider's row.
+    demands: Mutex<BTreeMap<String, Arc<LastDemand>>>,
+}
+
+impl Refresher {
+    /// The provider in `row` of `directory`, with keys that are at most [`DEMAND_PAUSE`] old. `None` if they cannot be had.
+    pub async fn refreshed(&self, placement: &Client, directory: &Directory, row: &str) -> Option<Arc<Provider>> {
+        let demand = {
+            let mut demands = self.demands.lock().expect("nothing panics under this lock");
+            demands.retain(|row, _| directory.get::<Provider>(row).is_some());
+            demands.entry(row.to_owned()).or_default().clone()
+        };
+        let mut last = time::timeout(2 * WAIT, demand.lock()).await.ok()?;
+        if last.is_none_or(|(at, _)| time::since(at) >= DEMAND_PAUSE) {
+            // Noted first: a client that hangs up drops this future.
+            *last = Some((time::now(), false));
+            let succeeded = refresh(placement, row, &*directory.get::<Provider>(row)?).await;
+            *last = Some((time::now(), succeeded));
+        }
+        last.filter(|(_, succeeded)| *succeeded)?;
+        drop(last);
+        placement.directory(time::now() + WAIT).await.ok()?.get(row)
+    }
+}
+
+/// Refresh the keys of all providers whenever it is time and `leads_root` says so, for ever.
+pub(crate) async fn refresh_all(placement: &Client, leads_root: impl Fn() -> bool) {
+    loop {
+        time::sleep(REFRESH_EVERY).await;
+        let providers = placement.last_directory().filter(|_| leads_root()).map(|directory| directory.all::<Provider>());
+        let each = |(row, provider): (String, Arc<Provider>)| async move {
+            refresh(placement, &row, &provider).await;
+        };
+        futures::stream::iter(providers.unwrap_or_default()).for_each_concurrent(FETCHES_MAX, each).await;
+    }
+}
+
+/// Whether it succeeded. A failure is logged.
+async fn refresh(placement: &Client, row: &str, known: &Provider) -> bool {
+    let stored = store_fetched(placement, row, known).await;
+    stored.inspect_err(|error| tracing::warn!(provider = row, %error, "cannot refresh the keys of an OIDC provider")).is_ok()
+}
+
+async fn store_fetched(placement: &Client, row: &str, known: &Provider) -> Result<(), StdError> {
+    let Some(source) = &known.source else { return Ok(()) };
+    let keys = source.fetch_keys().await?;
+    if keys == known.keys {
+        return Ok(());
+    }
+    // If the row has changed meanwhile, it may have newer keys or another source.
+    let replace = |directory: &Directory, edit: &mut Edit| {
+        if directory.get::<Provider>(row).is_some_and(|present| *present == *known) {
+            edit.put(row, &Provider { keys: keys.clone(), ..known.clone() });
+        }
+        Ok(())
+    };
+    Ok(placement.edit(time::now() + WAIT, replace).await?)
+}

@@ -1,0 +1,155 @@
+//! The parameters of a call, from its query and its form.
+//!
+//! Always holds: a parameter is honoured or refused, and has one value. No fault quotes a value other than the session policy.
+
+use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
+
+use access::{AccountId, Kind, Policy, Resource};
+use placement::roles::ROLE_DURATIONS_S;
+
+use super::answer::Fault;
+use crate::gate::query::Query;
+
+const VERSION: &str = "2011-06-15";
+const KEY_DURATIONS_S: RangeInclusive<u32> = 900..=129_600;
+const KEY_DURATION_S: u32 = 43_200;
+/// Unless the call says otherwise, or the role's limit is lower.
+pub(super) const ROLE_DURATION_S: u32 = 3600;
+const EXTERNAL_ID_BYTES: RangeInclusive<usize> = 2..=1224;
+/// How much of an unknown name a fault repeats.
+const QUOTED_CHARACTERS_MAX: usize = 32;
+
+/// It has no `Debug`, because it can hold a provider's token.
+pub(super) enum Call {
+    GetCallerIdentity,
+    GetSessionToken { duration_s: u32 },
+    AssumeRole(RoleWish),
+    AssumeRoleWithWebIdentity { wish: RoleWish, token: String },
+}
+
+/// The session of a role that a caller asks for.
+pub(super) struct RoleWish {
+    pub account: AccountId,
+    pub role: String,
+    pub session_name: String,
+    pub duration_s: Option<u32>,
+    /// A valid session policy.
+    pub policy: Option<String>,
+    pub external_id: Option<String>,
+}
+
+/// Those that were not taken yet.
+struct Parameters(BTreeMap<String, String>);
+
+impl Call {
+    pub fn parse(query: &Query, form: &Query) -> Result<Call, Fault> {
+        let mut given = Parameters(BTreeMap::new());
+        // SDKs send an empty list as a name without a value.
+        for (name, value) in query.iter().chain(form.iter()).filter(|(name, value)| !value.is_empty() || *name == "Policy") {
+            if given.0.insert(name.to_owned(), value.to_owned()).is_some() {
+                return Err(Fault::invalid(format!("The parameter {} occurs more than once.", shortened(name))));
+            }
+        }
+        let action = given.0.remove("Action").ok_or_else(|| Fault::bad("MissingAction", "The request names no Action."))?;
+        if given.0.remove("Version").is_some_and(|version| version != VERSION) {
+            return Err(Fault::bad("InvalidAction", format!("Only STS of version {VERSION} is implemented. There is no IAM API.")));
+        }
+        let call = match action.as_str() {
+            "GetCallerIdentity" => Call::GetCallerIdentity,
+            "GetSessionToken" => Call::GetSessionToken { duration_s: given.duration_s(KEY_DURATIONS_S)?.unwrap_or(KEY_DURATION_S) },
+            "AssumeRole" => Call::AssumeRole(RoleWish { external_id: given.external_id()?, ..given.wish()? }),
+            "AssumeRoleWithWebIdentity" => {
+                Call::AssumeRoleWithWebIdentity { wish: given.wish()?, token: given.required("WebIdentityToken")? }
+            }
+            other => return Err(Fault::bad("InvalidAction", format!("The action {} is not implemented.", shortened(other)))),
+        };
+        match given.0.keys().next() {
+            Some(name) => Err(Fault::not_implemented(format!("The parameter {} is not implemented for {action}.", shortened(name)))),
+            None => Ok(call),
+        }
+    }
+
+    pub fn name(&self) -> &'static str {
+        match self {
+            Call::GetCallerIdentity => "GetCallerIdentity",
+            Call::GetSessionToken { .. } => "GetSessionToken",
+            Call::AssumeRole(_) => "AssumeRole",
+            Call::AssumeRoleWithWebIdentity { .. } => "AssumeRoleWithWebIdentity",
+        }
+    }
+}
+
+impl Parameters {
+    fn required(&mut self, name: &str) -> Result<String, Fault> {
+        self.0.remove(name).ok_or_else(|| Fault::invalid(format!("The parameter {name} is required.")))
+    }
+
+    fn wish(&mut self) -> Result<RoleWish, Fault> {
+        let (arn, session_name) = (self.required("RoleArn")?, self.required("RoleSessionName")?);
+        let Some(Resource::Role(account, role)) = Resource::parse(&arn) else {
+            return Err(Fault::invalid("RoleArn must look like arn:aws:iam::ACCOUNT:role/NAME, with an account of 12 digits."));
+        };
+        if session_name.len() < 2 || !access::is_valid_name(&session_name) {
+            return Err(Fault::invalid("RoleSessionName must have 2 to 64 letters, digits and characters of +=,.@_-"));
+        }
+        let policy = self.0.remove("Policy");
+        if let Some(text) = &policy {
+            let code = if text.len() > access::SESSION_POLICY_BYTES_MAX { "PackedPolicyTooLarge" } else { "MalformedPolicyDocument" };
+            Policy::parse(Kind::Session, text).map_err(|malformed| Fault::bad(code, malformed.to_string()))?;
+        }
+        let duration_s = self.duration_s(ROLE_DURATIONS_S)?;
+        Ok(RoleWish { account, role: role.to_owned(), session_name, duration_s, policy, external_id: None })
+    }
+
+    fn duration_s(&mut self, range: RangeInclusive<u32>) -> Result<Option<u32>, Fault> {
+        let Some(text) = self.0.remove("DurationSeconds") else { return Ok(None) };
+        let duration_s = text.parse().ok().filter(|duration_s| range.contains(duration_s));
+        duration_s.map(Some).ok_or_else(|| Fault::invalid(format!("DurationSeconds must be from {} to {}.", range.start(), range.end())))
+    }
+
+    fn external_id(&mut self) -> Result<Option<String>, Fault> {
+        match self.0.remove("ExternalId") {
+            Some(id) if !EXTERNAL_ID_BYTES.contains(&id.len()) => Err(Fault::invalid("ExternalId must have 2 to 1224 characters.")),
+            id => Ok(id),
+        }
+    }
+}
+
+fn shortened(text: &str) -> String {
+    text.chars().take(QUOTED_CHARACTERS_MAX).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_parameter_is_honoured_or_refused() {
+        let role = "Action=AssumeRole&RoleArn=arn:aws:iam::000000000001:role/r&RoleSessionName=ab";
+        let long_policy = format!("Policy={}", "+".repeat(2049));
+        for (query, form, expected) in [
+            ("", "Action=GetCallerIdentity&Version=2011-06-15", "GetCallerIdentity"),
+            ("Action=GetSessionToken", "DurationSeconds=129600", "GetSessionToken"),
+            ("Action=GetSessionToken", "DurationSeconds=899", "ValidationError"),
+            ("Action=GetSessionToken", "TokenCode=123456", "NotImplemented"),
+            ("Action=GetSessionToken", "Policy={}", "NotImplemented"),
+            ("Action=GetSessionToken", "Action=GetCallerIdentity", "ValidationError"),
+            ("", "Action=CreateAccessKey&Version=2010-05-08", "InvalidAction"),
+            ("", "Action=GetFederationToken", "InvalidAction"),
+            ("", "", "MissingAction"),
+            (role, "Tags=&ExternalId=ab&DurationSeconds=43200", "AssumeRole"),
+            (role, "DurationSeconds=43201", "ValidationError"),
+            (role, "ExternalId=a", "ValidationError"),
+            (role, "PolicyArns.member.1.arn=a", "NotImplemented"),
+            (role, "Policy=", "MalformedPolicyDocument"),
+            (role, &long_policy, "PackedPolicyTooLarge"),
+            (&role.replace("=ab", "=a/b"), "", "ValidationError"),
+            (&role.replace("role/r", "user/r"), "", "ValidationError"),
+            (&role.replace("=AssumeRole", "=AssumeRoleWithWebIdentity"), "", "ValidationError"),
+        ] {
+            let call = Call::parse(&Query::parse(Some(query)).unwrap(), &Query::parse(Some(form)).unwrap());
+            assert_eq!(call.map_or_else(|fault| fault.code, |call| call.name()), expected, "{query} {form}");
+        }
+    }
+}
