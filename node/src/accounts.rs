@@ -42,7 +42,7 @@ pub enum AccountCommand {
         #[command(flatten)]
         settings: AccountFlags,
     },
-    /// Remove an account that has no buckets and no identities
+    /// Remove an account that has no buckets, identities, roles, providers or targets
     Remove {
         #[command(flatten)]
         store: StoreFlags,

@@ -67,6 +67,13 @@ pub enum Identity {
         /// As `identity list` prints it
         access_key: String,
     },
+    /// End the sessions that an identity began, within 30 seconds. It can begin new ones
+    EndSessions {
+        #[command(flatten)]
+        store: StoreFlags,
+        /// As `identity list` prints it, or the key in the node's credentials file
+        access_key: String,
+    },
     /// Remove an identity permanently. Its requests are refused within 30 seconds
     Remove {
         #[command(flatten)]
@@ -146,6 +153,7 @@ pub async fn run(command: Identity) -> Result<(), Failure> {
             println!("{access_key} is enabled");
             Ok(())
         }
+        Identity::EndSessions { store, access_key } => end_sessions(&store, &access_key).await,
         Identity::Remove { store, access_key } => {
             let operator = connect_to_change(&store, &access_key)?;
             operator.remove_identity(&access_key, wait()).await.map_err(|error| late(&error))?;
@@ -177,6 +185,13 @@ async fn create(operator: &Operator, label: &str, owner: OwnerFlags) -> Result<(
         let rights = if is_full { " It may read, write and delete everything there." } else { "" };
         eprintln!("It belongs to the {}, in account {}.{rights}", accounts::holder(&directory, &owner), owner.account);
     }
+    Ok(())
+}
+
+async fn end_sessions(store: &StoreFlags, access_key: &str) -> Result<(), Failure> {
+    let is_own = store.own_key()?.is_some_and(|(own, _)| own == access_key);
+    store.connect()?.placement().end_key_sessions(access_key, is_own, wait()).await?;
+    println!("the sessions of {access_key} are ended: within {} s every gateway will refuse them", bound());
     Ok(())
 }
 

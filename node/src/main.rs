@@ -10,6 +10,8 @@ mod identities;
 mod keys;
 mod new_drive;
 mod policies;
+mod providers;
+mod roles;
 mod secret_watch;
 mod store_flags;
 mod targets;
@@ -79,6 +81,16 @@ enum Command {
     Policy {
         #[command(subcommand)]
         command: policies::PolicyCommand,
+    },
+    /// Create, list and remove roles, which give temporary credentials their rights
+    Role {
+        #[command(subcommand)]
+        command: roles::RoleCommand,
+    },
+    /// Create, list and remove the OpenID Connect providers whose tokens roles may trust, such as a Kubernetes cluster
+    Oidc {
+        #[command(subcommand)]
+        command: providers::ProviderCommand,
     },
     /// Create, list, restrict, rotate, disable and remove S3 identities
     Identity {
@@ -209,6 +221,8 @@ fn main() -> ExitCode {
             Command::Account { command } => accounts::run(command).await,
             Command::Target { command } => targets::run(command).await,
             Command::Policy { command } => policies::run(command).await,
+            Command::Role { command } => roles::run(command).await,
+            Command::Oidc { command } => providers::run(command).await,
             Command::Drive { command } => Ok(new_drive::run(command).await?),
             Command::Identity { command } => identities::run(command).await,
             Command::Key { command } => keys::run(command).await,

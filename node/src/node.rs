@@ -197,8 +197,9 @@ impl Node {
         let source = metrics::Source::new(reporter.clone(), view, ready.clone(), &host, &storage);
         let (metrics, telling) = metrics::start(settings.metrics, source).await;
         tasks.push(telling);
-        let local =
-            Local { pace: storage.pace().clone(), drive_table: drive_table.clone(), led: Box::new(led(&host, &founded.partitions)) };
+        let root = led(&host, &[ROOT]);
+        let (led, leads_root) = (Box::new(led(&host, &founded.partitions)), Box::new(move || !root().is_empty()));
+        let local = Local { pace: storage.pace().clone(), drive_table: drive_table.clone(), led, leads_root };
         let replacer = DriveReplacer {
             node: settings.node,
             founding: founded.clone(),

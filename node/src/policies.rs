@@ -1,4 +1,4 @@
-//! `keepstone policy`: what users may do.
+//! `keepstone policy`: what users and roles may do.
 
 mod confirmation;
 mod question;
@@ -13,7 +13,7 @@ use std::path::PathBuf;
 
 #[derive(Subcommand)]
 pub enum PolicyCommand {
-    /// Create or replace a policy for users. Bucket policies are set through S3
+    /// Create or replace a policy for users and roles. Bucket policies are set through S3
     Put {
         #[command(flatten)]
         store: StoreFlags,
@@ -34,7 +34,7 @@ pub enum PolicyCommand {
         #[command(flatten)]
         store: StoreFlags,
     },
-    /// Remove a policy that no user has
+    /// Remove a policy that no user or role has
     Remove {
         #[command(flatten)]
         store: StoreFlags,

@@ -32,6 +32,8 @@ pub(crate) struct Local {
     pub drive_table: Arc<DriveTable>,
     /// The partitions that the node leads. It delivers their events.
     pub led: Box<dyn Fn() -> Vec<protocol::GroupId> + Send + Sync>,
+    /// Whether the node leads the root group. It then refreshes the keys of OIDC providers.
+    pub leads_root: Box<dyn Fn() -> bool + Send + Sync>,
 }
 
 /// `None` until it is known whether S3 can be served.
@@ -65,7 +67,7 @@ pub(crate) async fn serve_s3(
     groups: consensus::Client,
     storage: storage::Client,
     secret_keys: gateway::secret_keys::SecretKeys,
-    Local { pace, drive_table, led }: Local,
+    Local { pace, drive_table, led, leads_root }: Local,
     ready: watch::Sender<Option<Result<S3Endpoint, String>>>,
 ) {
     let writer = loop {
@@ -110,6 +112,7 @@ pub(crate) async fn serve_s3(
             runtime::select! {
                 () = gateway.deliver_events(led) => {}
                 () = spool.run() => {}
+                () = gateway.refresh_provider_keys(leads_root) => {}
             }
         }
         Err(error) => {

@@ -2,7 +2,7 @@
 //! right counts again.
 
 use crate::store_flags::StoreFlags;
-use crate::{ANSWER_WAIT, Failure, accounts};
+use crate::{ANSWER_WAIT, Failure, accounts, providers, roles};
 use clap::Args;
 use placement::{AccessPart, Client, Error};
 use runtime::time::now;
@@ -31,6 +31,8 @@ impl Confirmation {
         }
         if !self.apply {
             accounts::print_all(&directory);
+            roles::print_all(&directory);
+            providers::print_all(&directory);
             print_buckets(placement).await?;
             println!("nothing was changed; repeat the changes that were lost, and add --apply");
             return Ok(());

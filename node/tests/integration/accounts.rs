@@ -27,20 +27,20 @@ pub fn becomes(client: &Client, request: &Request, expected: u16) {
 }
 
 /// The commands for the `up` in this folder. Arguments are separated by spaces.
-struct Commands<'a>(&'a Path);
+pub struct Commands<'a>(pub &'a Path);
 
 impl Commands<'_> {
     fn run(&self, line: &str) -> CommandOutput {
         said(&line.split(' ').chain(["--data", self.0.to_str().unwrap()]).collect::<Vec<_>>())
     }
 
-    fn ok(&self, line: &str) -> String {
+    pub fn ok(&self, line: &str) -> String {
         let said = self.run(line);
         assert!(said.success, "{line}: {said:?}");
         said.stdout
     }
 
-    fn fails(&self, line: &str, why: &str) {
+    pub fn fails(&self, line: &str, why: &str) {
         let said = self.run(line);
         assert!(!said.success && format!("{}{}", said.stdout, said.stderr).contains(why), "{line}: {said:?}");
     }

@@ -20,6 +20,7 @@ mod ports;
 mod recover;
 mod released;
 mod replace;
+mod roles;
 mod s3;
 mod secret_change;
 mod secrets;
