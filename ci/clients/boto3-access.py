@@ -1,4 +1,4 @@
-"""boto3 on who may do what: accounts, policies, ACLs, encryption, locks, forms, and the events that tell of it."""
+"""boto3 on who may do what: accounts, policies, ACLs, temporary credentials, encryption, locks, forms, and the events that tell of it."""
 
 import json
 import os
@@ -16,7 +16,7 @@ from botocore import UNSIGNED
 from botocore.config import Config
 from botocore.exceptions import ClientError
 
-from report import CERTIFICATE, ENDPOINT, LARGE, MIDDLE, bytes_of, compare, must, run, serve, step
+from report import CERTIFICATE, ENDPOINT, LARGE, MIDDLE, bytes_of, compare, fetch, must, run, serve, step
 
 ACCOUNT = "000000000001"
 
@@ -197,10 +197,72 @@ def logging():
     must(target.items() <= s3.get_bucket_logging(Bucket="logged")["LoggingEnabled"].items(), "another target")
 
 
+def sts(**keys):
+    return boto3.client("sts", endpoint_url=ENDPOINT, **keys)
+
+
+def temporary(answer):
+    keys = answer["Credentials"]
+    must(keys["Expiration"] > datetime.now(timezone.utc), "it has expired")
+    return dict(aws_access_key_id=keys["AccessKeyId"], aws_secret_access_key=keys["SecretAccessKey"], aws_session_token=keys["SessionToken"])
+
+
+def role(name, action, principal, condition, *flags):
+    with open("trust.json", "w") as file:
+        file.write(policy({"Effect": "Allow", "Action": action, "Principal": principal, "Condition": {"StringEquals": condition}}))
+    return keepstone("role", "put", name, "trust.json", *flags).strip()
+
+
+def session_token():
+    key, keys = bucket("session"), temporary(sts().get_session_token(DurationSeconds=900))
+    must(sts(**keys).get_caller_identity()["Arn"] == f"arn:aws:iam::{ACCOUNT}:root", "another caller")
+    for signature in None, "s3v4":
+        who = client(signature, **keys)
+        who.upload_file(LARGE, "session", "large")
+        reads(who, **key)
+        must(fetch(who.generate_presigned_url("get_object", key)) == b"hello", "wrong bytes by a link")
+        post(who, "session", 204)
+    refused(sts(**keys).get_session_token)
+    refused(client(**{**keys, "aws_session_token": None}).get_object, "InvalidAccessKeyId", **key)
+
+
+def assumed_role():
+    key, user = bucket("assumed"), sts(**identity("--user", "guest", "--no-policy"))
+    arn = role("visitor", "sts:AssumeRole", {"AWS": user.get_caller_identity()["Arn"]}, {"sts:ExternalId": "known"}, "--policy", "full")
+    wish = {"RoleArn": arn, "RoleSessionName": "visit"}
+    refused(user.assume_role, **wish)
+    refused(user.assume_role, "MalformedPolicyDocument", **wish, Policy="{}")
+    only_reading = policy({"Effect": "Allow", "Action": "s3:GetObject", "Resource": "arn:aws:s3:::assumed/*"})
+    who = client(**temporary(user.assume_role(**wish, ExternalId="known", Policy=only_reading)))
+    reads(who, **key)
+    refused(who.delete_object, **key)
+    keepstone("role", "remove", "visitor")
+    refused(who.get_object, "InvalidAccessKeyId", **key)
+
+
+def web_identity():
+    """As in a pod: another process, which has only a token and three variables."""
+    bucket("workload")
+    signed = os.path.join(os.path.dirname(os.path.abspath(__file__)), "../../crates/gateway/tests/oidc")
+    url = serve({"/keys": bytes_of(f"{signed}/keys.json")}, queue.Queue()) + "/keys"
+    provider = keepstone("oidc", "put", "https://cluster.test", "--audience", "keepstone", "--keys-url", url).strip()
+    subject = {"cluster.test:sub": "system:serviceaccount:shop:backup"}
+    arn = role("pod", "sts:AssumeRoleWithWebIdentity", {"Federated": provider}, subject, "--policy", "bucket:workload")
+    variables = [f"AWS_ENDPOINT_URL={ENDPOINT}", f"AWS_ROLE_ARN={arn}", f"AWS_WEB_IDENTITY_TOKEN_FILE={signed}/rs256.jwt"]
+    program = """import boto3
+print(boto3.client("s3").get_object(Bucket="workload", Key="key")["Body"].read(), boto3.client("sts").get_caller_identity()["Arn"])"""
+    said = run("env", "-u", "AWS_ACCESS_KEY_ID", "-u", "AWS_SECRET_ACCESS_KEY", *variables, sys.executable, "-c", program)
+    must(said.startswith(f"b'hello' arn:aws:sts::{ACCOUNT}:assumed-role/pod/"), said)
+    refused(sts().assume_role_with_web_identity, "InvalidIdentityToken", RoleArn=arn, RoleSessionName="job", WebIdentityToken="a.b.c")
+
+
 step("accounts", accounts)
 step("policy of an identity", read_only)
 step("policy of a bucket", bucket_policy)
 step("acl", acls)
+step("session token", session_token)
+step("role", assumed_role)
+step("web identity", web_identity)
 step("encryption SSE-S3", store_key)
 step("encryption SSE-KMS", named_key)
 step("encryption SSE-C", customer_key)
