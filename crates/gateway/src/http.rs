@@ -284,11 +284,11 @@ impl Edge {
         let (method, resource) = (head.method.clone(), head.uri.path().to_owned());
         let (authorization, uri) = (head.headers.get(header::AUTHORIZATION).cloned(), head.uri.clone());
 
+        let is_of_sts = sts::is_call(&head, &self.gate.hosts);
         let source = proxies::source(&self.trusted_proxies, peer.ip(), self.tls.is_some(), &head.headers);
         let mut visit = self.recorder.clone().map(|recorder| Visit::begin(recorder, &head, source.address, begun));
         let is_empty = incoming.is_end_stream();
         let cross_origin = self.cors.as_ref().and_then(|placement| CrossOrigin::of(&head, &self.gate.hosts, placement));
-        let is_of_sts = sts::is_call(&head, &self.gate.hosts);
         let admitted = match &cross_origin {
             _ if is_of_sts => {
                 // Its reader bounds the length.
