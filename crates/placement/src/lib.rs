@@ -18,6 +18,7 @@ mod move_choice;
 pub mod open_volumes;
 mod rebuild_delays;
 pub mod replicas;
+pub mod roles;
 pub mod root;
 mod rows;
 pub mod scheme_choice;
