@@ -38,12 +38,16 @@ impl Refresher {
             demands.retain(|row, _| directory.get::<Provider>(row).is_some());
             demands.entry(row.to_owned()).or_default().clone()
         };
-        let mut last = time::timeout(2 * WAIT, demand.lock()).await.ok()?;
+        let mut last = time::timeout(2 * WAIT, demand.clone().lock_owned()).await.ok()?;
         if last.is_none_or(|(at, _)| time::since(at) >= DEMAND_PAUSE) {
-            // Noted first: a client that hangs up drops this future.
-            *last = Some((time::now(), false));
-            let succeeded = refresh(placement, row, &*directory.get::<Provider>(row)?).await;
-            *last = Some((time::now(), succeeded));
+            let (placement, row, known) = (placement.clone(), row.to_owned(), directory.get::<Provider>(row)?);
+            // The fetch outlives a client that hangs up. Otherwise any stranger could use up each turn.
+            let fetch = async move {
+                let succeeded = refresh(&placement, &row, &known).await;
+                *last = Some((time::now(), succeeded));
+            };
+            runtime::task::spawn(fetch).detach();
+            last = time::timeout(2 * WAIT, demand.lock_owned()).await.ok()?;
         }
         last.filter(|(_, succeeded)| *succeeded)?;
         drop(last);
