@@ -46,6 +46,8 @@ pub struct Cluster {
 struct MachineState {
     /// The node that runs at present.
     running: Weak<Node>,
+    /// How often a node began to start on it.
+    starts: u64,
     /// Tells it to end in order.
     stop: Arc<Notify>,
     /// Drives that show in the place of another, by ordinal.
@@ -125,6 +127,11 @@ impl Cluster {
     /// The node that runs on a machine, if it has started.
     pub fn node(&self, index: usize) -> Option<Arc<Node>> {
         lock(&self.seats[index]).running.upgrade()
+    }
+
+    /// How often a node began to start on a machine.
+    pub fn starts(&self, index: usize) -> u64 {
+        lock(&self.seats[index]).starts
     }
 
     /// Tell a node to end in order. Its machine is dead when it has.
@@ -236,6 +243,7 @@ async fn live(mut settings: settings::Settings, drives: Vec<SimDrive>, seat: Arc
         let refused = refused.iter().filter(|refused| !dark(&refused.reason));
         lock(&seat).refused.extend(refused.filter_map(|refused| Some((ordinal(refused.drive)?, refused.reason.clone()))));
     };
+    lock(&seat).starts += 1;
     match Node::start(settings, slots).await {
         Ok(node) => {
             note(node.refused());

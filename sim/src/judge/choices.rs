@@ -2,6 +2,7 @@
 //! otherwise show only as a delay.
 
 use super::drives::{Drives, Harm};
+use crate::cluster::Cluster;
 use crate::violation::Violation;
 use consensus::ReplicaStatus;
 use node::inspect::ChosenDrive;
@@ -16,7 +17,8 @@ const KNOWN_AFTER: Duration = Duration::from_secs(30);
 /// What was seen so far.
 #[derive(Default)]
 pub struct Choices {
-    away: BTreeMap<DriveId, Instant>,
+    /// Since when a drive is away, and how often its machine had started then. A life between two looks is enough for a heartbeat.
+    away: BTreeMap<DriveId, (Instant, Option<u64>)>,
     /// The root group's leader, its term, and since when it leads.
     leader: Option<((u64, ReplicaId), Instant)>,
     judged: BTreeSet<u64>,
@@ -24,10 +26,18 @@ pub struct Choices {
 
 impl Choices {
     /// Take in how drives and leaders are, and judge what was `chosen` since the last call.
-    pub fn judge(&mut self, chosen: Vec<ChosenDrive>, drives: &Drives, harm: &Harm, status: &[ReplicaStatus]) -> Vec<Violation> {
+    pub fn judge(
+        &mut self,
+        chosen: Vec<ChosenDrive>,
+        cluster: &Cluster,
+        drives: &Drives,
+        harm: &Harm,
+        status: &[ReplicaStatus],
+    ) -> Vec<Violation> {
         let out: BTreeSet<DriveId> = harm.outs().collect();
-        self.away.retain(|drive, _| out.contains(drive));
-        out.into_iter().for_each(|drive| _ = self.away.entry(drive).or_insert_with(now));
+        let starts = |drive: DriveId| drives.get(drive).map(|place| cluster.starts(place.machine));
+        self.away.retain(|drive, (_, then)| out.contains(drive) && *then == starts(*drive));
+        out.into_iter().for_each(|drive| _ = self.away.entry(drive).or_insert_with(|| (now(), starts(drive))));
         let leaders = status.iter().filter(|replica| replica.group == ROOT && replica.leader == Some(replica.replica));
         let leader = leaders.map(|replica| (replica.term, replica.replica)).max();
         if leader != self.leader.map(|(leader, _)| leader) {
@@ -38,7 +48,7 @@ impl Choices {
         let mut found = Vec::new();
         for ChosenDrive { attempt, what, drive } in chosen {
             let is_new = self.judged.insert(attempt);
-            if let Some(away) = self.away.get(&drive).map(|from| since(*from)).filter(|away| is_new && knows && *away >= KNOWN_AFTER) {
+            if let Some(away) = self.away.get(&drive).map(|(from, _)| since(*from)).filter(|away| is_new && knows && *away >= KNOWN_AFTER) {
                 let text = format!("{} was chosen for {what}, and is away for {} s", drives.label(drive), away.as_secs());
                 found.push(Violation::new("chosen-drive-lives", text));
             }

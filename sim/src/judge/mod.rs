@@ -156,7 +156,7 @@ impl Judge {
         let mut state = self.advanced();
         let harm = Harm::now(&self.drives(), &self.cluster);
         let chosen = node::inspect::chosen(state.logs.root().rows());
-        let misplaced = state.choices.judge(chosen, &self.drives(), &harm, &status);
+        let misplaced = state.choices.judge(chosen, &self.cluster, &self.drives(), &harm, &status);
         state.found.extend(misplaced);
         state.damage.note(&self.cluster);
         let State { growth, logs, found, .. } = &mut *state;
