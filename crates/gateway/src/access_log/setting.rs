@@ -72,7 +72,9 @@ pub(crate) fn wall_time() -> OffsetDateTime {
     OffsetDateTime::from_unix_timestamp_nanos(i128::from(runtime::time::wall_ms()) * 1_000_000).unwrap_or(OffsetDateTime::UNIX_EPOCH)
 }
 
+// A key ends in random digits, and a simulation build has no entropy outside a simulation.
 #[cfg(test)]
+#[cfg(not(madsim))]
 mod tests {
     use super::*;
 

@@ -163,7 +163,9 @@ fn asked_headers(headers: &HeaderMap) -> Option<Vec<HeaderName>> {
     names.enumerate().map(|(count, name)| HeaderName::from_bytes(name).ok().filter(|_| count < HEADERS_MAX)).collect()
 }
 
+// On the real executor.
 #[cfg(test)]
+#[cfg(not(madsim))]
 mod tests {
     use super::*;
     use crate::gate::Gate;
