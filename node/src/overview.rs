@@ -14,7 +14,7 @@ pub(crate) use figures::Labels;
 use crate::raft_groups::presumed;
 use crate::report::{self, LostObject, Report, ReportAnswer, StoppedReplica};
 use consensus::ReplicaPlace;
-use placement::directory::Standing;
+use placement::directory::ClusterStanding;
 use placement::level::{LEVEL, Obstacle};
 use placement::{Error, Health, current_map};
 use protocol::{ClusterMap, DriveId, DriveState, GroupId, NodeId, ReplicaId, SlotIndex, VolumeId, VolumeState};
@@ -60,7 +60,7 @@ pub struct Overview {
 #[derive(Clone, PartialEq, Debug)]
 struct Root {
     health: Health,
-    standing: Standing,
+    standing: ClusterStanding,
     /// What keeps the level from rising.
     obstacle: Option<Obstacle>,
     /// What is left to rebuild of each lost or closed drive: volumes (`None`: not counted yet) and replicas.

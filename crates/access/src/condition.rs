@@ -7,7 +7,7 @@ use base64::engine::general_purpose::STANDARD;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
-use crate::document::{Element, Malformed};
+use crate::document::{DocumentError, Element};
 use crate::inquiry::{Inquiry, Truth};
 use crate::key::{Key, RequestKey};
 use crate::network::Network;
@@ -71,14 +71,14 @@ enum Operand {
 
 impl Condition {
     /// Reads the `Condition` of a statement. All that it returns must hold.
-    pub(crate) fn parse_all(element: Element, variables: bool) -> Result<Vec<Condition>, Malformed> {
+    pub(crate) fn parse_all(element: Element, variables: bool) -> Result<Vec<Condition>, DocumentError> {
         let mut conditions = Vec::new();
         for (name, keys) in element.into_fields("Condition")? {
-            let operator = Operator::parse(&name).ok_or_else(|| Malformed::quoting("Invalid Condition type", &name))?;
+            let operator = Operator::parse(&name).ok_or_else(|| DocumentError::quoting("Invalid Condition type", &name))?;
             for (key, values) in keys.into_fields(&name)? {
                 let operand = |text: &String| {
                     Operand::parse(operator.family, text, variables)?
-                        .ok_or_else(|| Malformed::quoting(&format!("Invalid value for {name}"), text))
+                        .ok_or_else(|| DocumentError::quoting(&format!("Invalid value for {name}"), text))
                 };
                 let operands = values.into_texts(&key)?.iter().map(operand).collect::<Result<_, _>>()?;
                 conditions.push(Condition { operator, key: Key::parse(&key)?, operands });
@@ -171,7 +171,7 @@ fn orders(comparison: &str) -> Option<Orders> {
 
 impl Operand {
     /// `None` if `text` is not of the family's type.
-    fn parse(family: Family, text: &str, variables: bool) -> Result<Option<Operand>, Malformed> {
+    fn parse(family: Family, text: &str, variables: bool) -> Result<Option<Operand>, DocumentError> {
         let pattern = |wildcards| Pattern::parse(text, Syntax { wildcards, variables });
         let has_variable = |pattern: &Pattern| pattern.keys().next().is_some();
         let boolean = text.to_ascii_lowercase().parse::<bool>().ok();

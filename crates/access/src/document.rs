@@ -35,15 +35,15 @@ pub enum Kind<'a> {
 /// Why a document is refused, for its author. Text of the document is shortened and escaped.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
-pub struct Malformed(String);
+pub struct DocumentError(String);
 
-impl Malformed {
-    pub(crate) fn new(message: impl Into<String>) -> Malformed {
-        Malformed(message.into())
+impl DocumentError {
+    pub(crate) fn new(message: impl Into<String>) -> DocumentError {
+        DocumentError(message.into())
     }
 
-    pub(crate) fn quoting(message: &str, text: &str) -> Malformed {
-        Malformed(format!("{message}: {:?}", text.chars().take(QUOTED_CHARACTERS_MAX).collect::<String>()))
+    pub(crate) fn quoting(message: &str, text: &str) -> DocumentError {
+        DocumentError(format!("{message}: {:?}", text.chars().take(QUOTED_CHARACTERS_MAX).collect::<String>()))
     }
 }
 
@@ -57,7 +57,7 @@ pub(crate) enum Element {
 }
 
 impl Element {
-    pub(crate) fn parse(kind: Kind<'_>, text: &str) -> Result<Element, Malformed> {
+    pub(crate) fn parse(kind: Kind<'_>, text: &str) -> Result<Element, DocumentError> {
         let bytes_max = match kind {
             Kind::Bucket(_) => BUCKET_POLICY_BYTES_MAX,
             Kind::Identity => IDENTITY_POLICY_BYTES_MAX,
@@ -65,47 +65,47 @@ impl Element {
             Kind::Trust => TRUST_POLICY_BYTES_MAX,
         };
         if text.len() > bytes_max {
-            return Err(Malformed(format!("Policy exceeds the maximum allowed size of {bytes_max} bytes")));
+            return Err(DocumentError(format!("Policy exceeds the maximum allowed size of {bytes_max} bytes")));
         }
-        serde_json::from_str(text).map_err(|error| Malformed(format!("Policies must be valid JSON: {error}")))
+        serde_json::from_str(text).map_err(|error| DocumentError(format!("Policies must be valid JSON: {error}")))
     }
 
-    pub(crate) fn into_text(self, name: &str) -> Result<String, Malformed> {
+    pub(crate) fn into_text(self, name: &str) -> Result<String, DocumentError> {
         match self {
             Element::Text(text) => Ok(text),
-            _ => Err(Malformed::quoting("Expected a string in", name)),
+            _ => Err(DocumentError::quoting("Expected a string in", name)),
         }
     }
 
-    pub(crate) fn into_fields(self, name: &str) -> Result<Fields, Malformed> {
+    pub(crate) fn into_fields(self, name: &str) -> Result<Fields, DocumentError> {
         match self {
             Element::Object(fields) => Ok(fields),
-            _ => Err(Malformed::quoting("Expected an object in", name)),
+            _ => Err(DocumentError::quoting("Expected an object in", name)),
         }
     }
 
     /// At least one element. The brackets around a single one are optional.
-    pub(crate) fn into_list(self, name: &str) -> Result<Vec<Element>, Malformed> {
+    pub(crate) fn into_list(self, name: &str) -> Result<Vec<Element>, DocumentError> {
         match self {
-            Element::List(list) if list.is_empty() => Err(Malformed::quoting("Empty list in", name)),
+            Element::List(list) if list.is_empty() => Err(DocumentError::quoting("Empty list in", name)),
             Element::List(list) => Ok(list),
             single => Ok(vec![single]),
         }
     }
 
-    pub(crate) fn into_texts(self, name: &str) -> Result<Vec<String>, Malformed> {
+    pub(crate) fn into_texts(self, name: &str) -> Result<Vec<String>, DocumentError> {
         self.into_list(name)?.into_iter().map(|element| element.into_text(name)).collect()
     }
 }
 
 /// Removes the optional string `name`.
-pub(crate) fn take_text(fields: &mut Fields, name: &str) -> Result<Option<String>, Malformed> {
+pub(crate) fn take_text(fields: &mut Fields, name: &str) -> Result<Option<String>, DocumentError> {
     fields.remove(name).map(|element| element.into_text(name)).transpose()
 }
 
 /// Fails if a field is left after all known ones were taken.
-pub(crate) fn refuse_rest(fields: &Fields) -> Result<(), Malformed> {
-    fields.keys().next().map_or(Ok(()), |name| Err(Malformed::quoting("Unknown or prohibited field", name)))
+pub(crate) fn refuse_rest(fields: &Fields) -> Result<(), DocumentError> {
+    fields.keys().next().map_or(Ok(()), |name| Err(DocumentError::quoting("Unknown or prohibited field", name)))
 }
 
 impl<'de> Deserialize<'de> for Element {
@@ -151,7 +151,7 @@ impl<'de> Visitor<'de> for ElementVisitor {
         let mut fields = Fields::new();
         while let Some((name, element)) = entries.next_entry::<String, Element>()? {
             if fields.contains_key(&name) {
-                return Err(A::Error::custom(Malformed::quoting("duplicate field", &name)));
+                return Err(A::Error::custom(DocumentError::quoting("duplicate field", &name)));
             }
             fields.insert(name, element);
         }

@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
-use crate::document::Malformed;
+use crate::document::DocumentError;
 
 /// A fact that only the request can tell.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -103,10 +103,10 @@ const ABSENT: &str = "
 
 impl Key {
     /// Names are compared without case, but for the name of a tag or provider within them.
-    pub(crate) fn parse(name: &str) -> Result<Key, Malformed> {
+    pub(crate) fn parse(name: &str) -> Result<Key, DocumentError> {
         Key::fixed(&name.to_ascii_lowercase())
             .or_else(|| Key::composed(name))
-            .ok_or_else(|| Malformed::quoting("Policy has an invalid condition key", name))
+            .ok_or_else(|| DocumentError::quoting("Policy has an invalid condition key", name))
     }
 
     fn fixed(name: &str) -> Option<Key> {
@@ -180,22 +180,22 @@ fn find(names: &'static str, name: &str) -> Option<&'static str> {
 
 /// The values of an imagined request.
 #[derive(Clone, Debug, Default)]
-pub struct Given {
+pub struct GivenValues {
     values: Vec<(RequestKey, String)>,
     tags: Vec<(String, String)>,
 }
 
-impl Given {
+impl GivenValues {
     /// Gives the condition key `name` one more value. Fails for an unknown key, and for one that a request cannot choose.
-    pub fn add(&mut self, name: &str, value: &str) -> Result<(), Malformed> {
+    pub fn add(&mut self, name: &str, value: &str) -> Result<(), DocumentError> {
         match Key::parse(name)? {
             Key::Request(key) => self.values.push((key, value.to_owned())),
             Key::ExistingTag(tag) => self.tags.push((tag, value.to_owned())),
             Key::CurrentTime => {
-                let time = OffsetDateTime::parse(value, &Rfc3339).map_err(|_| Malformed::quoting("Not a date of RFC 3339", value))?;
+                let time = OffsetDateTime::parse(value, &Rfc3339).map_err(|_| DocumentError::quoting("Not a date of RFC 3339", value))?;
                 self.values.push((RequestKey::EpochTime, time.unix_timestamp().to_string()));
             }
-            _ => return Err(Malformed::quoting("A request cannot choose the value of", name)),
+            _ => return Err(DocumentError::quoting("A request cannot choose the value of", name)),
         }
         Ok(())
     }
@@ -206,7 +206,7 @@ impl Given {
     }
 }
 
-impl Values for Given {
+impl Values for GivenValues {
     fn get(&self, key: &RequestKey) -> Vec<Cow<'_, str>> {
         self.values.iter().filter(|(given, _)| given == key).map(|(_, value)| value.as_str().into()).collect()
     }

@@ -25,9 +25,11 @@ pub use acl::{Acl, CannedAcl, GRANTS_MAX, Grant, Grantee, Ownership, Permission,
 pub use action::Action;
 pub use caller::{Caller, Session};
 pub use decision::{BucketFacts, Decision, Facts, ObjectFacts, Reason, decide, decide_trust};
-pub use document::{BUCKET_POLICY_BYTES_MAX, IDENTITY_POLICY_BYTES_MAX, Kind, Malformed, SESSION_POLICY_BYTES_MAX, TRUST_POLICY_BYTES_MAX};
+pub use document::{
+    BUCKET_POLICY_BYTES_MAX, DocumentError, IDENTITY_POLICY_BYTES_MAX, Kind, SESSION_POLICY_BYTES_MAX, TRUST_POLICY_BYTES_MAX,
+};
 pub use inquiry::Ask;
-pub use key::{Given, RequestKey, Values};
+pub use key::{GivenValues, RequestKey, Values};
 pub use network::Network;
 pub use policy::{Citation, Policy};
 pub use principal::{Principal, WebIdentity};

@@ -4,7 +4,7 @@
 
 use std::borrow::Cow;
 
-use crate::document::Malformed;
+use crate::document::DocumentError;
 use crate::inquiry::{Budget, Inquiry, Truth};
 use crate::key::Key;
 
@@ -29,11 +29,12 @@ enum Piece {
 }
 
 impl Pattern {
-    pub(crate) fn parse(text: &str, syntax: Syntax) -> Result<Pattern, Malformed> {
+    pub(crate) fn parse(text: &str, syntax: Syntax) -> Result<Pattern, DocumentError> {
         let mut pattern = Pattern::default();
         let mut rest = text;
         while let Some((before, opened)) = rest.split_once("${").filter(|_| syntax.variables) {
-            let (variable, after) = opened.split_once('}').ok_or_else(|| Malformed::quoting("Policy has an unclosed variable", text))?;
+            let (variable, after) =
+                opened.split_once('}').ok_or_else(|| DocumentError::quoting("Policy has an unclosed variable", text))?;
             pattern.push(before, syntax.wildcards);
             match variable {
                 "*" | "?" | "$" => pattern.push(variable, false),
@@ -208,11 +209,11 @@ fn find<'t>(run: &[Piece], text: &'t str, budget: &Budget) -> Option<Option<&'t 
     Some(None)
 }
 
-fn parse_variable(variable: &str) -> Result<Piece, Malformed> {
+fn parse_variable(variable: &str) -> Result<Piece, DocumentError> {
     let Some((name, default)) = variable.split_once(',') else {
         return Ok(Piece::Variable { key: Key::parse(variable.trim())?, default: None });
     };
     let default = default.trim().strip_prefix('\'').and_then(|quoted| quoted.strip_suffix('\''));
-    let default = default.ok_or_else(|| Malformed::quoting("The default of a variable needs single quotes", variable))?;
+    let default = default.ok_or_else(|| DocumentError::quoting("The default of a variable needs single quotes", variable))?;
     Ok(Piece::Variable { key: Key::parse(name.trim())?, default: Some(default.to_owned()) })
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
-use crate::document::{Element, Kind, Malformed, refuse_rest, take_text};
+use crate::document::{DocumentError, Element, Kind, refuse_rest, take_text};
 use crate::inquiry::Inquiry;
 use crate::principal::Naming;
 use crate::statement::Statement;
@@ -19,21 +19,21 @@ pub struct Policy {
 
 impl Policy {
     /// Compiles `text`. Fails if it is too long for its kind, or has an element, action, operator, key or value that cannot be judged.
-    pub fn parse(kind: Kind<'_>, text: &str) -> Result<Policy, Malformed> {
+    pub fn parse(kind: Kind<'_>, text: &str) -> Result<Policy, DocumentError> {
         let mut fields = Element::parse(kind, text)?.into_fields("Policy")?;
         let variables = match take_text(&mut fields, "Version")?.as_deref() {
             Some("2012-10-17") => true,
             Some("2008-10-17") | None => false,
-            Some(other) => return Err(Malformed::quoting("The policy must contain a valid version string", other)),
+            Some(other) => return Err(DocumentError::quoting("The policy must contain a valid version string", other)),
         };
         take_text(&mut fields, "Id")?;
         let listed =
-            fields.remove("Statement").ok_or_else(|| Malformed::new("Missing required field Statement"))?.into_list("Statement")?;
+            fields.remove("Statement").ok_or_else(|| DocumentError::new("Missing required field Statement"))?.into_list("Statement")?;
         refuse_rest(&fields)?;
         let statements = listed.into_iter().map(|element| Statement::parse(kind, element, variables)).collect::<Result<Vec<_>, _>>()?;
         let mut sids = BTreeSet::new();
         if let Some(sid) = statements.iter().filter_map(|statement| statement.sid.as_deref()).find(|sid| !sids.insert(*sid)) {
-            return Err(Malformed::quoting("Statement IDs in a single policy must be unique", sid));
+            return Err(DocumentError::quoting("Statement IDs in a single policy must be unique", sid));
         }
         let title = match kind {
             Kind::Bucket(_) => "the bucket policy",

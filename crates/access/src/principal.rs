@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::account::{AccountId, CanonicalId, is_valid_name};
-use crate::document::{Element, Kind, Malformed};
+use crate::document::{DocumentError, Element, Kind};
 
 /// Who makes a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -102,8 +102,8 @@ pub(crate) enum PrincipalPattern {
 }
 
 impl PrincipalPattern {
-    pub(crate) fn parse_all(kind: Kind<'_>, element: Element) -> Result<Vec<Self>, Malformed> {
-        let invalid = |text: &str| Malformed::quoting("Invalid principal in policy", text);
+    pub(crate) fn parse_all(kind: Kind<'_>, element: Element) -> Result<Vec<Self>, DocumentError> {
+        let invalid = |text: &str| DocumentError::quoting("Invalid principal in policy", text);
         if let Element::Text(text) = &element {
             return if text == "*" { Ok(vec![Self::Everybody]) } else { Err(invalid(text)) };
         }

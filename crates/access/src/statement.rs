@@ -6,7 +6,7 @@ use std::sync::LazyLock;
 
 use crate::action::{Action, ActionSet, NEVER_ASKED, Target};
 use crate::condition::Condition;
-use crate::document::{Element, Fields, Kind, Malformed, refuse_rest, take_text};
+use crate::document::{DocumentError, Element, Fields, Kind, refuse_rest, take_text};
 use crate::inquiry::{Inquiry, Truth};
 use crate::key::Key;
 use crate::pattern::{Pattern, Syntax};
@@ -44,14 +44,14 @@ impl Statement {
         Statement { sid: None, denies: true, actions, principals: None, resources: None, conditions: Vec::new() }
     }
 
-    pub(crate) fn parse(kind: Kind<'_>, element: Element, variables: bool) -> Result<Statement, Malformed> {
+    pub(crate) fn parse(kind: Kind<'_>, element: Element, variables: bool) -> Result<Statement, DocumentError> {
         let mut fields = element.into_fields("Statement")?;
         let sid = take_text(&mut fields, "Sid")?.filter(|sid| !sid.is_empty());
         let denies = match take_text(&mut fields, "Effect")?.as_deref() {
             Some("Allow") => false,
             Some("Deny") => true,
-            Some(other) => return Err(Malformed::quoting("Invalid effect", other)),
-            None => return Err(Malformed::new("Missing required field Effect")),
+            Some(other) => return Err(DocumentError::quoting("Invalid effect", other)),
+            None => return Err(DocumentError::new("Missing required field Effect")),
         };
         // A policy written for AWS may grant rights of other services. It may not seem to take any away.
         let is_personal = matches!(kind, Kind::Identity | Kind::Session);
@@ -80,22 +80,22 @@ impl Statement {
     }
 
     /// Refuses elements that are valid alone and make no sense together.
-    fn check(&self, kind: Kind<'_>) -> Result<(), Malformed> {
+    fn check(&self, kind: Kind<'_>) -> Result<(), DocumentError> {
         if !self.denies && self.principals.as_ref().is_some_and(|principals| principals.negated) {
-            return Err(Malformed::new("NotPrincipal is only allowed with the effect Deny"));
+            return Err(DocumentError::new("NotPrincipal is only allowed with the effect Deny"));
         }
         if self.actions.iter().next().is_none() {
             return Ok(());
         }
         if self.reads_object_tags() && !self.actions.iter().any(Action::sees_tags) {
-            return Err(Malformed::new("s3:ExistingObjectTag does not apply to any action in statement"));
+            return Err(DocumentError::new("s3:ExistingObjectTag does not apply to any action in statement"));
         }
         if let (Kind::Bucket(bucket), Some(Negatable { listed, negated: false })) = (kind, &self.resources) {
             let is_covered = |target| {
                 self.actions.iter().any(|action| action.target() == target) && listed.iter().any(|arn| arn.may_name(bucket, target))
             };
             if !is_covered(Target::Bucket) && !is_covered(Target::Object) {
-                return Err(Malformed::new("Action does not apply to any resource(s) in statement"));
+                return Err(DocumentError::new("Action does not apply to any resource(s) in statement"));
             }
         }
         Ok(())
@@ -139,17 +139,21 @@ impl Statement {
 }
 
 /// Removes and parses `name` or its `Not` form, of which there must be exactly one.
-fn take<T>(fields: &mut Fields, name: &str, parse: impl FnOnce(Element, bool) -> Result<T, Malformed>) -> Result<Negatable<T>, Malformed> {
+fn take<T>(
+    fields: &mut Fields,
+    name: &str,
+    parse: impl FnOnce(Element, bool) -> Result<T, DocumentError>,
+) -> Result<Negatable<T>, DocumentError> {
     let (element, negated) = match (fields.remove(name), fields.remove(&format!("Not{name}"))) {
         (Some(element), None) => (element, false),
         (None, Some(element)) => (element, true),
-        (None, None) => return Err(Malformed::new(format!("Missing required field {name}"))),
-        (Some(_), Some(_)) => return Err(Malformed::new(format!("A statement has both {name} and Not{name}"))),
+        (None, None) => return Err(DocumentError::new(format!("Missing required field {name}"))),
+        (Some(_), Some(_)) => return Err(DocumentError::new(format!("A statement has both {name} and Not{name}"))),
     };
     Ok(Negatable { listed: parse(element, negated)?, negated })
 }
 
-fn parse_actions(kind: Kind<'_>, element: Element, may_be_foreign: bool) -> Result<ActionSet, Malformed> {
+fn parse_actions(kind: Kind<'_>, element: Element, may_be_foreign: bool) -> Result<ActionSet, DocumentError> {
     let mut actions = ActionSet::default();
     for written in element.into_texts("Action")? {
         let name = written.to_ascii_lowercase();
@@ -165,7 +169,7 @@ fn parse_actions(kind: Kind<'_>, element: Element, may_be_foreign: bool) -> Resu
         let pattern = Pattern::glob(&name);
         let mut named = ACTION_NAMES.iter().filter(|(known, _)| pattern.matches_name(known)).peekable();
         if !belongs || named.peek().is_none() {
-            return Err(Malformed::quoting("Policy has invalid action", &written));
+            return Err(DocumentError::quoting("Policy has invalid action", &written));
         }
         named.filter_map(|(_, action)| *action).for_each(|action| actions.insert(action));
     }
@@ -182,8 +186,8 @@ struct ResourcePattern {
 }
 
 impl ResourcePattern {
-    fn parse(kind: Kind<'_>, arn: &str, variables: bool, may_be_foreign: bool) -> Result<ResourcePattern, Malformed> {
-        let invalid = || Malformed::quoting("Policy has invalid resource", arn);
+    fn parse(kind: Kind<'_>, arn: &str, variables: bool, may_be_foreign: bool) -> Result<ResourcePattern, DocumentError> {
+        let invalid = || DocumentError::quoting("Policy has invalid resource", arn);
         let parts = Pattern::parse(arn, Syntax { wildcards: true, variables })?.into_arn_parts();
         let [_, partition, service, region, account, path] = parts.filter(|_| arn == "*" || arn.starts_with("arn:")).ok_or_else(invalid)?;
         let has_early_variable = [&partition, &service, &region, &account].iter().any(|part| part.keys().next().is_some());

@@ -4,7 +4,7 @@
 //! its meaning.
 
 use crate::bucket_access::{AccessPart, BucketAccess};
-use crate::directory::{Standing, StoredRow, Writes};
+use crate::directory::{ClusterStanding, StoredRow, Writes};
 use crate::rows::{Group, Identity, NewDrive, Plan, SALT_BYTES, Tags, Work};
 use crate::{Bootstrap, Bucket, BucketLifecycle, Error};
 use access::AccountId;
@@ -235,10 +235,10 @@ pub enum Reply {
     VolumeAndWork(Volume, Option<Work>),
     NewDrive(NewDrive),
     NewDrives(Vec<NewDrive>),
-    Standing(Standing),
-    DirectoryIndex(Standing, Option<Vec<(String, u64)>>),
+    Standing(ClusterStanding),
+    DirectoryIndex(ClusterStanding, Option<Vec<(String, u64)>>),
     DirectoryRows(Vec<Option<StoredRow>>),
-    BucketAccess(Box<(Bucket, BucketAccess, Standing)>),
+    BucketAccess(Box<(Bucket, BucketAccess, ClusterStanding)>),
 }
 
 /// The volumes that may still change by writing, and how many there are of each kind.

@@ -28,19 +28,19 @@ pub trait Row: Serialize + DeserializeOwned + Send + Sync + 'static {
 
 /// The encoding of a row. Some rows hold tokens, so `Debug` shows only the length.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Encoded(pub(crate) Vec<u8>);
+pub struct EncodedRow(pub(crate) Vec<u8>);
 
 /// A row as the root group stores it.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct StoredRow {
     /// The root group's revision that wrote it.
     pub revision: u64,
-    pub value: Encoded,
+    pub value: EncodedRow,
 }
 
 /// What holds for the whole cluster.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Standing {
+pub struct ClusterStanding {
     /// See [`crate::level`].
     pub level: u32,
     /// The root group's revision that last changed the directory; 0 if none did.
@@ -52,16 +52,16 @@ pub struct Standing {
 /// An edit on its way to the root group.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Writes {
-    /// [`Standing::edited`] of the directory that the edit was made from.
+    /// [`ClusterStanding::edited`] of the directory that the edit was made from.
     pub seen: u64,
     /// By key. `None` removes the row.
-    pub rows: BTreeMap<String, Option<Encoded>>,
+    pub rows: BTreeMap<String, Option<EncodedRow>>,
 }
 
 /// All tables at one moment.
 pub struct Directory {
     cluster: [u8; 16],
-    pub(crate) standing: Standing,
+    pub(crate) standing: ClusterStanding,
     pub(crate) rows: BTreeMap<String, Arc<LoadedRow>>,
     /// By access key, or by the key of a role's row. Made at first use.
     pub(crate) callers: Mutex<BTreeMap<String, Arc<Caller>>>,
@@ -79,13 +79,13 @@ pub(crate) struct LoadedRow {
 /// Changes to several rows, which take effect together or not at all.
 #[derive(Default)]
 pub struct Edit {
-    rows: BTreeMap<String, Option<Encoded>>,
+    rows: BTreeMap<String, Option<EncodedRow>>,
     /// [`Row::ROWS_MAX`] of the tables that are written to.
     limits: BTreeMap<&'static str, usize>,
 }
 
 impl Directory {
-    pub(crate) fn new(cluster: [u8; 16], standing: Standing, rows: BTreeMap<String, Arc<LoadedRow>>) -> Directory {
+    pub(crate) fn new(cluster: [u8; 16], standing: ClusterStanding, rows: BTreeMap<String, Arc<LoadedRow>>) -> Directory {
         Directory { cluster, standing, rows, callers: Mutex::default(), canonical_ids: OnceLock::new() }
     }
 
@@ -139,7 +139,7 @@ impl Edit {
     /// Create or replace a row. Its name has at most 512 bytes.
     pub fn put<R: Row>(&mut self, name: &str, row: &R) {
         self.limits.insert(R::TABLE, R::ROWS_MAX);
-        self.rows.insert(key::<R>(name), Some(Encoded::of(row)));
+        self.rows.insert(key::<R>(name), Some(EncodedRow::of(row)));
     }
 
     /// Remove a row, if it exists.
@@ -164,21 +164,21 @@ impl Edit {
     }
 }
 
-impl Encoded {
-    pub(crate) fn of<R: Row>(row: &R) -> Encoded {
-        Encoded(wire::encode(row))
+impl EncodedRow {
+    pub(crate) fn of<R: Row>(row: &R) -> EncodedRow {
+        EncodedRow(wire::encode(row))
     }
 }
 
-impl fmt::Debug for Encoded {
+impl fmt::Debug for EncodedRow {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} bytes", self.0.len())
     }
 }
 
-impl Default for Standing {
-    fn default() -> Standing {
-        Standing { level: 1, edited: 0, unconfirmed: false }
+impl Default for ClusterStanding {
+    fn default() -> ClusterStanding {
+        ClusterStanding { level: 1, edited: 0, unconfirmed: false }
     }
 }
 

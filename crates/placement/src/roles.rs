@@ -76,12 +76,12 @@ impl Directory {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::directory::Encoded;
+    use crate::directory::EncodedRow;
 
     #[test]
     fn the_bytes_of_the_rows_stay_as_documented() {
         let role = Role { trust: "t".into(), policies: vec!["p".into()], duration_s_max: 900, mark: SessionMark([7; 8]) };
-        assert_eq!(Encoded::of(&role).0, [1, 1, b't', 1, 1, b'p', 0x84, 7, 7, 7, 7, 7, 7, 7, 7, 7]);
-        assert_eq!(Encoded::of(&KeyMark(role.mark)).0, [1, 7, 7, 7, 7, 7, 7, 7, 7]);
+        assert_eq!(EncodedRow::of(&role).0, [1, 1, b't', 1, 1, b'p', 0x84, 7, 7, 7, 7, 7, 7, 7, 7, 7]);
+        assert_eq!(EncodedRow::of(&KeyMark(role.mark)).0, [1, 7, 7, 7, 7, 7, 7, 7, 7]);
     }
 }

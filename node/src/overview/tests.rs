@@ -43,7 +43,7 @@ fn well(nodes: u64) -> Overview {
         volumes_at_risk: 0,
     };
     let mut root = Root {
-        standing: Standing { level: 2, ..Standing::default() },
+        standing: ClusterStanding { level: 2, ..ClusterStanding::default() },
         obstacle: None,
         health,
         leaving: BTreeMap::new(),

@@ -2,7 +2,7 @@
 
 use crate::store_flags::StoreFlags;
 use crate::{ANSWER_WAIT, Failure};
-use access::{AccountId, Acl, Action, Ask, BucketFacts, Caller, Facts, Given, ObjectFacts, Principal, RequestKey, Resource, Values};
+use access::{AccountId, Acl, Action, Ask, BucketFacts, Caller, Facts, GivenValues, ObjectFacts, Principal, RequestKey, Resource, Values};
 use clap::Args;
 use placement::{BucketView, Client, Directory, Error};
 use runtime::time::{now, wall_ms};
@@ -58,8 +58,8 @@ impl Question {
         if decision.allowed { Ok(()) } else { Err("not allowed".into()) }
     }
 
-    fn given(&self) -> Result<Given, Failure> {
-        let mut given = Given::default();
+    fn given(&self) -> Result<GivenValues, Failure> {
+        let mut given = GivenValues::default();
         for pair in &self.with {
             let (key, value) = pair.split_once('=').ok_or_else(|| format!("--with takes KEY=VALUE, not {pair:?}"))?;
             given.add(key, value).map_err(|error| error.to_string())?;

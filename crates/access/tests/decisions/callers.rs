@@ -67,7 +67,7 @@ fn callers_are_judged_as_the_table_says() {
         let Setting { ownership, block, .. } = setting;
         let bucket = Some(BucketFacts { owner: OWNER, policy: policy.as_ref(), acl: &setting.bucket_acl, ownership, block });
         let (arn, action) = (format!("arn:aws:s3:::{path}"), Action::parse(&format!("s3:{action}")).unwrap());
-        let ask = Ask { action, resource: Resource::parse(&arn).unwrap(), values: &Given::default() };
+        let ask = Ask { action, resource: Resource::parse(&arn).unwrap(), values: &GivenValues::default() };
         let verdict = |caller: &Caller| {
             let allowed =
                 decide(caller, &ask, &Facts { bucket, object: Some(ObjectFacts { acl: &setting.object_acl, tags: &[] }) }).allowed;

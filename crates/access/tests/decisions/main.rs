@@ -19,7 +19,7 @@ fn document(statements: &[Value]) -> String {
 }
 
 /// Whether a user with this policy may read an object, and whether a Deny applies.
-fn judge(policy: Policy, given: &Given) -> (bool, bool) {
+fn judge(policy: Policy, given: &GivenValues) -> (bool, bool) {
     let caller = Caller::new(Principal::User { account: AccountId::FIRST, name: "app".into() }, &[0; 16], vec![Arc::new(policy)]);
     let (ask, acl) = (Ask { action: Action::GetObject, resource: Resource::Object("b", "k"), values: given }, Acl::default());
     let decision = decide(&caller, &ask, &Facts { bucket: None, object: Some(ObjectFacts { acl: &acl, tags: given.tags() }) });
@@ -28,7 +28,7 @@ fn judge(policy: Policy, given: &Given) -> (bool, bool) {
 
 /// Whether an Allow with this condition applies, and whether a Deny does.
 fn applies(condition: &Value, values: &[(&str, &str)]) -> (bool, bool) {
-    let mut given = Given::default();
+    let mut given = GivenValues::default();
     values.iter().for_each(|(key, value)| given.add(key, value).expect("a key of requests"));
     let [allow, deny] = ["Allow", "Deny"].map(|effect| {
         let text = document(&[json!({ "Effect": effect, "Action": "s3:*", "Resource": "*", "Condition": condition })]);
@@ -113,7 +113,7 @@ fn no_single_edit_of_a_policy_panics() {
     let text = public_with(
         r#","Condition":{"DateLessThan":{"aws:EpochTime":"2030-01-01T00:00Z"},"ArnLike":{"aws:PrincipalArn":"arn:*:${s3:prefix, 'a'}"}}"#,
     );
-    let mut given = Given::default();
+    let mut given = GivenValues::default();
     given.add("aws:EpochTime", "1").unwrap();
     let edits = (0..text.len())
         .flat_map(|at| ["", "é", "*", "?", ":", "${", "}", "'", "."].map(|new| [&text[..at], new, &text[at + 1..]].concat()));

@@ -5,7 +5,7 @@ use super::roster::IDENTITY_AGE_MAX;
 use crate::accounts::Account;
 use crate::bucket_access::{AccessPart, BucketAccess, BucketView};
 use crate::commands::{Command, Query, Reply, applied_somehow, unexpected};
-use crate::directory::Standing;
+use crate::directory::ClusterStanding;
 use crate::{Bucket, BucketState, Error};
 use access::AccountId;
 use protocol::{BucketId, wire};
@@ -47,7 +47,7 @@ impl Client {
             // Nothing was set at that revision. If something is by now, the view is older than the change, and is fetched again.
             (revision, None) => {
                 let bucket = Bucket::clone(&*self.bucket_now(name, deadline).await?);
-                Ok(self.keep_view((bucket, BucketAccess::default(), Standing::default()), revision, asked))
+                Ok(self.keep_view((bucket, BucketAccess::default(), ClusterStanding::default()), revision, asked))
             }
         }
     }
@@ -106,7 +106,12 @@ impl Client {
         Client { inner: self.inner.clone(), bound: Some(id) }
     }
 
-    fn keep_view(&self, (bucket, settings, standing): (Bucket, BucketAccess, Standing), revision: u64, asked: Instant) -> BucketView {
+    fn keep_view(
+        &self,
+        (bucket, settings, standing): (Bucket, BucketAccess, ClusterStanding),
+        revision: u64,
+        asked: Instant,
+    ) -> BucketView {
         // Twice, for the compiled policy.
         let bytes = VIEW_BYTES + 2 * wire::encode(&settings).len();
         let mut view = BucketView::new(bucket, settings, self.learn(standing).unconfirmed);

@@ -3,7 +3,7 @@
 use super::{Client, pause};
 use crate::Error;
 use crate::commands::{Command, Query, Reply, unexpected};
-use crate::directory::Standing;
+use crate::directory::ClusterStanding;
 use crate::level::{LEVEL, Obstacle, obstacle};
 use runtime::time::{Instant, now, sleep_until};
 use std::sync::atomic::Ordering;
@@ -48,11 +48,11 @@ impl Client {
     }
 
     /// How the cluster stands now, linearizable.
-    pub async fn standing(&self, deadline: Instant) -> Result<Standing, Error> {
+    pub async fn standing(&self, deadline: Instant) -> Result<ClusterStanding, Error> {
         match self.query_if_known(Query::Standing, deadline).await? {
             (_, Some(Reply::Standing(standing))) => Ok(self.learn(standing)),
             (_, Some(other)) => Err(unexpected(&other)),
-            (_, None) => Ok(Standing::default()),
+            (_, None) => Ok(ClusterStanding::default()),
         }
     }
 
@@ -63,8 +63,8 @@ impl Client {
     }
 
     /// Note the level, and return the standing as it applies: before level 2 there were no permissions to lose.
-    pub(super) fn learn(&self, standing: Standing) -> Standing {
+    pub(super) fn learn(&self, standing: ClusterStanding) -> ClusterStanding {
         self.learn_level(standing.level);
-        Standing { unconfirmed: standing.unconfirmed && self.level() >= 2, ..standing }
+        ClusterStanding { unconfirmed: standing.unconfirmed && self.level() >= 2, ..standing }
     }
 }

@@ -7,7 +7,7 @@ use super::{Client, pause};
 use crate::Error;
 use crate::accounts::KeyOwner;
 use crate::commands::{Command, Query, Reply, unexpected};
-use crate::directory::{Directory, Edit, Encoded, LoadedRow, Standing, StoredRow, Writes, key};
+use crate::directory::{ClusterStanding, Directory, Edit, EncodedRow, LoadedRow, StoredRow, Writes, key};
 use access::Caller;
 use runtime::time::{Instant, now, timeout_at};
 use std::collections::BTreeMap;
@@ -155,8 +155,8 @@ impl Client {
     /// can be among them.
     async fn load_at_first_level(&self, cluster: [u8; 16], deadline: Instant) -> Result<Option<(u64, Arc<Directory>)>, Error> {
         let (revision, identities) = self.list_identities(deadline).await?;
-        let standing: Standing = self.standing(deadline).await?;
-        let root = LoadedRow::new(StoredRow { revision: 0, value: Encoded::of(&KeyOwner::FIRST_ROOT) });
+        let standing: ClusterStanding = self.standing(deadline).await?;
+        let root = LoadedRow::new(StoredRow { revision: 0, value: EncodedRow::of(&KeyOwner::FIRST_ROOT) });
         let rows = identities.iter().map(|identity| (key::<KeyOwner>(&identity.access_key), root.clone())).collect();
         Ok((standing.level < 2).then(|| (revision, Arc::new(Directory::new(cluster, standing, rows)))))
     }

@@ -6,7 +6,7 @@ use super::{Counters, Verdict, buckets, identities, tables};
 use crate::Error;
 use crate::accounts::{Account, KeyOwner, User};
 use crate::commands::Reply;
-use crate::directory::{Encoded, KEY_BYTES_MAX, ROW_BYTES_MAX, Writes, key};
+use crate::directory::{EncodedRow, KEY_BYTES_MAX, ROW_BYTES_MAX, Writes, key};
 use crate::roles::KeyMark;
 use crate::rows::SALT_BYTES;
 use consensus::RowsMut;
@@ -20,7 +20,7 @@ pub(super) fn enter_second_level(rows: &mut RowsMut<'_>, counters: &Counters) ->
         return Verdict::Unchanged(Reply::Done);
     }
     for access_key in identities::access_keys(rows) {
-        tables::write(rows, counters, &key::<KeyOwner>(&access_key), Some(Encoded::of(&KeyOwner::FIRST_ROOT)));
+        tables::write(rows, counters, &key::<KeyOwner>(&access_key), Some(EncodedRow::of(&KeyOwner::FIRST_ROOT)));
     }
     tables::set_standing(rows, |standing| (standing.level, standing.edited) = (2, counters.revision + 1));
     Verdict::Changed(Reply::Done)
@@ -102,22 +102,22 @@ mod tests {
     use crate::Root;
     use crate::accounts::StoredPolicy;
     use crate::commands::{Command, FOURTH, Query, THIRD};
-    use crate::directory::Standing;
+    use crate::directory::ClusterStanding;
     use crate::root::testing::Model;
     use access::AccountId;
     use consensus::StateMachine;
 
     const KEYS: [&str; 2] = ["KSAAAAAAAAAAAAAAAA", "KSBBBBBBBBBBBBBBBB"];
 
-    fn index(model: &Model) -> (Standing, Vec<String>) {
+    fn index(model: &Model) -> (ClusterStanding, Vec<String>) {
         let Ok(Reply::DirectoryIndex(standing, Some(index))) = model.query(Query::DirectoryIndex { known: None }).result else { panic!() };
         (standing, index.into_iter().map(|(key, _)| key).collect())
     }
 
     fn issue(seen: u64, access_key: &str) -> Command {
         let owner = KeyOwner { account: AccountId::FIRST, user: Some("ann".into()) };
-        let user = (key::<User>(&owner.user_row().unwrap()), Some(Encoded::of(&User { policies: Vec::new() })));
-        let rows = [user, (key::<KeyOwner>(access_key), Some(Encoded::of(&owner)))].into();
+        let user = (key::<User>(&owner.user_row().unwrap()), Some(EncodedRow::of(&User { policies: Vec::new() })));
+        let rows = [user, (key::<KeyOwner>(access_key), Some(EncodedRow::of(&owner)))].into();
         Command::IssueKey { access_key: access_key.into(), name: String::new(), salt: [1; 16], writes: Writes { seen, rows } }
     }
 
@@ -169,9 +169,9 @@ mod tests {
     #[test]
     fn the_bytes_of_the_rows_stay_as_documented() {
         let account = Account { id: AccountId(300), name: "a".into(), email: Some("@".into()), ..Account::first() };
-        assert_eq!(Encoded::of(&account).0, [1, 0xac, 2, 1, b'a', 1, 1, b'@', 0, 0, 0, 0, 0]);
-        assert_eq!(Encoded::of(&User { policies: vec!["p".into()] }).0, [1, 1, 1, b'p']);
-        assert_eq!(Encoded::of(&KeyOwner { account: AccountId(2), user: Some("u".into()) }).0, [1, 2, 1, 1, b'u']);
-        assert_eq!(Encoded::of(&StoredPolicy { text: "{}".into() }).0, [1, 2, b'{', b'}']);
+        assert_eq!(EncodedRow::of(&account).0, [1, 0xac, 2, 1, b'a', 1, 1, b'@', 0, 0, 0, 0, 0]);
+        assert_eq!(EncodedRow::of(&User { policies: vec!["p".into()] }).0, [1, 1, 1, b'p']);
+        assert_eq!(EncodedRow::of(&KeyOwner { account: AccountId(2), user: Some("u".into()) }).0, [1, 2, 1, 1, b'u']);
+        assert_eq!(EncodedRow::of(&StoredPolicy { text: "{}".into() }).0, [1, 2, b'{', b'}']);
     }
 }

@@ -1,11 +1,11 @@
 //! How the root group stores the [directory](crate::directory), and the row that says how the cluster stands.
 //!
-//! Always holds: every write of a named row sets [`Standing::edited`] to the revision of its command.
+//! Always holds: every write of a named row sets [`ClusterStanding::edited`] to the revision of its command.
 
 use super::{Counters, decode_row};
 use crate::Error;
 use crate::commands::Reply;
-use crate::directory::{self, Encoded, Row, Standing, StoredRow};
+use crate::directory::{self, ClusterStanding, EncodedRow, Row, StoredRow};
 use bytes::Bytes;
 use consensus::{Rows, RowsMut};
 use protocol::wire;
@@ -17,15 +17,15 @@ const PREFIX_END: &[u8] = b"named0";
 /// An answer takes no further row once it has this many bytes.
 const PAGE_BYTES: usize = 512 << 10;
 
-pub(super) fn standing(rows: &RowsMut<'_>) -> Standing {
+pub(super) fn standing(rows: &RowsMut<'_>) -> ClusterStanding {
     decode_row(rows.get(STANDING)).unwrap_or_default()
 }
 
-pub(super) fn query_standing(rows: &Rows<'_>) -> Standing {
+pub(super) fn query_standing(rows: &Rows<'_>) -> ClusterStanding {
     decode_row(rows.get(STANDING)).unwrap_or_default()
 }
 
-pub(super) fn set_standing(rows: &mut RowsMut<'_>, change: impl FnOnce(&mut Standing)) {
+pub(super) fn set_standing(rows: &mut RowsMut<'_>, change: impl FnOnce(&mut ClusterStanding)) {
     let mut standing = standing(rows);
     change(&mut standing);
     rows.put(STANDING, &wire::encode(&standing));
@@ -36,7 +36,7 @@ pub(super) fn check_level(rows: &RowsMut<'_>) -> Result<(), Error> {
 }
 
 /// Write a row; `None` removes it.
-pub(super) fn write(rows: &mut RowsMut<'_>, counters: &Counters, name: &str, value: Option<Encoded>) {
+pub(super) fn write(rows: &mut RowsMut<'_>, counters: &Counters, name: &str, value: Option<EncodedRow>) {
     let revision = counters.revision + 1;
     match value {
         Some(value) => rows.put(&key(name), &wire::encode(&StoredRow { revision, value })),

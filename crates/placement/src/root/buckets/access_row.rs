@@ -124,7 +124,7 @@ fn key(name: &str) -> Vec<u8> {
 mod tests {
     use super::*;
     use crate::commands::{Command, Query};
-    use crate::directory::{Encoded, Writes};
+    use crate::directory::{EncodedRow, Writes};
     use crate::root::testing::Model;
     use access::{Acl, Grant, Ownership};
 
@@ -175,7 +175,7 @@ mod tests {
     fn an_unfinished_creation_goes_on_only_for_its_account_and_with_its_lock() {
         let mut model = Model::at_second_level();
         assert!(matches!(begin(&mut model, 2, locked()), Err(Error::Refused(_))));
-        let rows = [("account/000000000002".to_owned(), Some(Encoded::of(&Account::first())))].into();
+        let rows = [("account/000000000002".to_owned(), Some(EncodedRow::of(&Account::first())))].into();
         model.apply(Command::Edit(Writes { seen: 2, rows })).result.unwrap();
         let first = begin(&mut model, 2, locked()).unwrap();
         assert_eq!(begin(&mut model, 1, locked()), Err(Error::BucketExists { owner: "000000000002".into() }));
