@@ -57,6 +57,7 @@ type Excuse = (&'static str, &'static str, &'static str);
 
 /// The only exceptions from [`RULES`].
 const ALLOWED: &[Excuse] = &[
+    ("node/src/allocator.rs", "unsafe", "an allocator is unsafe by its trait"),
     ("node/src/files.rs", "files", "configuration, credentials and the status file of the composition root"),
     ("node/src/new_drive.rs", "files", "a replacement request lies in a folder that is not a drive yet"),
     ("crates/erasure/src/combine.rs", "unsafe", "calls code for a processor feature that it has just detected"),

@@ -4,6 +4,7 @@
 #[macro_use]
 mod output;
 mod accounts;
+mod allocator;
 mod certificate;
 mod files;
 mod identities;
@@ -33,10 +34,6 @@ use tracing_subscriber::filter::filter_fn;
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 use up::Up;
-
-/// It reuses the buffers of blobs, where glibc's allocator maps and clears new pages for each. It is faster for small allocations too.
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// Why a command failed. `main` prints it.
 type Failure = Box<dyn std::error::Error>;
