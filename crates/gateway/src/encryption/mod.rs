@@ -6,5 +6,7 @@ pub(crate) mod cipher;
 pub(crate) mod headers;
 pub mod keys;
 
+// They draw keys, and a simulation build has no entropy outside a simulation.
 #[cfg(test)]
+#[cfg(not(madsim))]
 mod tests;

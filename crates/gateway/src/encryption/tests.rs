@@ -88,7 +88,6 @@ fn an_envelope_opens_only_for_its_object_context_and_key() {
 }
 
 #[test]
-#[cfg(not(madsim))] // Draws from the real entropy.
 fn a_rewrapped_envelope_holds_the_same_key() {
     let store = store(b"secret");
     let next = store.draw_master("s3");
@@ -99,7 +98,6 @@ fn a_rewrapped_envelope_holds_the_same_key() {
 }
 
 #[test]
-#[cfg(not(madsim))] // Draws from the real entropy.
 fn the_same_part_or_body_is_never_encrypted_alike_but_keeps_its_etag() {
     let store = store(b"secret");
     let key = store.open(&envelope("s3"), NAME, None).unwrap();
