@@ -88,8 +88,6 @@ pub const WAYPOINTS: &[&str] = &[
     "lifecycle-set-everywhere",
     "repair-before-removing-a-stray",
     "repair-filling-begun",
-    "spread-everywhere",
-    "spreading-begun",
     "upload-aborted",
     "upload-before-complete",
     "upload-completed",

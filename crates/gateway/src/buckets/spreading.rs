@@ -10,7 +10,6 @@ use crate::{error, lock};
 use metadata::Protection;
 use placement::{AccessPart, Bucket, BucketAccess, BucketState, BucketView};
 use protocol::BucketId;
-use runtime::probe::waypoint;
 use runtime::time::Instant;
 use s3s::{S3ErrorCode, S3Result};
 
@@ -24,7 +23,6 @@ impl Buckets {
         self.to_the_end(async move {
             steps.placement.require_level(soon()).await.map_err(error::of_level)?;
             let view = steps.placement.set_bucket_access(&name, id, part, soon()).await.map_err(error::of_placement)?;
-            waypoint("spreading-begun").await;
             steps.finish_spreading(view).await
         })
         .await
@@ -58,7 +56,6 @@ impl Steps {
 
     async fn spread_once(&self, view: &BucketView, deadline: Instant) -> S3Result<()> {
         self.send_access(&view.bucket, &view.access, deadline).await?;
-        waypoint("spread-everywhere").await;
         self.placement.finish_spreading(&view.bucket.name, view.bucket.attempt, deadline).await.map_err(error::of_placement)
     }
 
