@@ -24,7 +24,7 @@ pub struct Client {
     rpc: Rpc,
 }
 
-/// Blocks of one shard, each verified against its checksum here, after the network.
+/// Blocks of one shard, each verified against its checksum on this node.
 #[derive(Clone, Debug)]
 pub struct Blocks {
     pub header: ShardHeader,
