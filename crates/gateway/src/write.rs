@@ -356,6 +356,7 @@ impl WritePath {
             safe: None,
             failed: FailedTargets::default(),
             full: Vec::new(),
+            likely_full: Vec::new(),
             may_come_back: false,
             picking: false,
             problem: None,
@@ -459,8 +460,10 @@ struct BlobWrite<'a> {
     /// The attempt that counts.
     safe: Option<usize>,
     failed: FailedTargets,
-    /// Drives that answered `Full`. The second time, the drive counts as full and not just the slot.
+    /// Drives that answered `Full`, which may mean the slot or the drive.
     full: Vec<DriveId>,
+    /// Those that answered so again. They are avoided only while there are others: open volumes take blobs in turn, and fill together.
+    likely_full: Vec<DriveId>,
     /// Some failure may pass by itself: it is worth asking again.
     may_come_back: bool,
     picking: bool,
@@ -559,10 +562,11 @@ impl BlobWrite<'_> {
         self.attempts.iter().any(|attempt| !attempt.failed)
     }
 
-    fn pick(&mut self, failed: FailedTargets) {
+    fn pick(&mut self, mut failed: FailedTargets) {
         if self.picking || self.attempts.iter().filter(|attempt| !attempt.sealed).count() >= ATTEMPTS_MAX {
             return;
         }
+        failed.drives.extend(&self.likely_full);
         self.picking = true;
         let (volumes, deadline) = (self.path.volumes.clone(), self.deadline);
         self.events.push(Box::pin(async move { Event::Picked(volumes.pick(&failed, deadline).await) }));
@@ -580,6 +584,14 @@ impl BlobWrite<'_> {
         if self.live() {
             // The attempt under way is all there is.
             self.problem = Some(error);
+            return Ok(());
+        }
+        if matches!(error, volumes::Error::CannotPlace { .. }) && !self.likely_full.is_empty() {
+            // A drive that is full indeed refuses the slot of a new volume.
+            runtime::probe!("drives-with-full-slots-tried-again");
+            self.likely_full.clear();
+            self.problem = Some(error);
+            self.pick(self.failed.clone());
             return Ok(());
         }
         if definite {
@@ -649,9 +661,9 @@ impl BlobWrite<'_> {
                 false
             }
             Drive { .. } | Corrupt { .. } => true,
-            Full if self.full.contains(&place.drive) => true,
             Full => {
-                self.full.push(place.drive);
+                let drives = if self.full.contains(&place.drive) { &mut self.likely_full } else { &mut self.full };
+                drives.push(place.drive);
                 false
             }
             StaleEpoch { .. } | Sealed { .. } | NotFound | Invalid { .. } => false,
