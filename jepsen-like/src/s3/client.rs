@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use http_body_util::BodyExt;
 use hyper::client::conn::http1::{self, SendRequest};
-use runtime::io::{AsyncReadExt, AsyncWriteExt};
+use runtime::io::{AsyncReadExt, AsyncWriteExt, Duplex};
 use runtime::net::TcpStream;
 use runtime::sync::{OwnedSemaphorePermit, Semaphore};
 use runtime::task::{self, Task};
@@ -89,8 +89,15 @@ pub struct Client {
 
 struct Pool {
     endpoint: SocketAddr,
+    tls: Option<Tls>,
     idle: Mutex<Vec<Connection>>,
     permits: Arc<Semaphore>,
+}
+
+/// What the server's certificate is verified against.
+struct Tls {
+    name: String,
+    trusted: String,
 }
 
 struct Connection {
@@ -119,7 +126,7 @@ impl Client {
 
     /// With at most `connections` at a time; further requests wait for one.
     pub fn with_connections(endpoint: SocketAddr, credentials: Credentials, region: impl Into<String>, connections: usize) -> Client {
-        let pool = Pool { endpoint, idle: Mutex::new(Vec::new()), permits: Arc::new(Semaphore::new(connections)) };
+        let pool = Pool { endpoint, tls: None, idle: Mutex::new(Vec::new()), permits: Arc::new(Semaphore::new(connections)) };
         Client {
             pool: Arc::new(pool),
             credentials,
@@ -128,6 +135,14 @@ impl Client {
             timeout: TIMEOUT,
             headers: Vec::new(),
         }
+    }
+
+    /// The same over HTTPS, on connections of its own. The server's certificate must cover `name`, and be signed by one in the PEM text
+    /// `trusted`. Otherwise requests are [`Error::Unsent`], as they always are in a simulation.
+    pub fn with_tls(&self, name: impl Into<String>, trusted: impl Into<String>) -> Client {
+        let tls = Some(Tls { name: name.into(), trusted: trusted.into() });
+        let pool = Pool { endpoint: self.pool.endpoint, tls, idle: Mutex::new(Vec::new()), permits: self.pool.permits.clone() };
+        Client { pool: Arc::new(pool), ..self.clone() }
     }
 
     /// The same connections under other credentials.
@@ -161,7 +176,8 @@ impl Client {
     /// request must be sent with it.
     pub fn presigned_url(&self, request: &Request) -> String {
         assert!(matches!(request.auth, Auth::Query { .. } | Auth::QueryV2 { .. }), "only a query can carry its own signature");
-        format!("http://{}{}", self.host, self.prepare(request).target)
+        let scheme = if self.pool.tls.is_some() { "https" } else { "http" };
+        format!("{scheme}://{}{}", self.host, self.prepare(request).target)
     }
 
     fn prepare(&self, request: &Request) -> PreparedRequest {
@@ -280,7 +296,7 @@ impl Pool {
             }
         }
         let connect = async {
-            let stream = TcpStream::connect(self.endpoint).await.map_err(|error| Error::Unsent(format!("connect: {error}")))?;
+            let stream = self.stream().await?;
             let (sender, connection) =
                 http1::Builder::new().handshake(runtime::http::Io::new(stream)).await.map_err(|error| Error::Unsent(chain(&error)))?;
             let driver = task::spawn(async move {
@@ -293,6 +309,12 @@ impl Pool {
             Ok(connected) => connected,
             Err(_) => Err(Error::Unsent(format!("connect to {}: timed out", self.endpoint))),
         }
+    }
+
+    async fn stream(&self) -> Result<Box<dyn Duplex>, Error> {
+        let plain = TcpStream::connect(self.endpoint).await.map_err(|error| Error::Unsent(format!("connect: {error}")))?;
+        let Some(Tls { name, trusted }) = &self.tls else { return Ok(Box::new(plain)) };
+        runtime::tls::connect(Box::new(plain), name, trusted).await.map_err(|error| Error::Unsent(format!("TLS: {error}")))
     }
 }
 

@@ -34,6 +34,9 @@ impl OwnBucket {
             match client.head_bucket(&name).await {
                 Ok(()) => continue,
                 Err(error) if error.status() == Some(404) => {}
+                Err(error @ Error::Unsent(_)) => {
+                    return Err(format!("HeadBucket {name}: {error}; check the endpoint, and with HTTPS also --ca-file"));
+                }
                 Err(error) => return Err(format!("HeadBucket {name}: {error}; check the endpoint, the keys and AWS_REGION")),
             }
             let mut request = Request::bucket("PUT", &name);

@@ -34,10 +34,13 @@ use verdict::{Finding, Verdict};
 /// Keys come from `AWS_ACCESS_KEY_ID` and `AWS_SECRET_ACCESS_KEY`. The run creates its own buckets, and removes them.
 #[derive(clap::Args)]
 pub struct Arguments {
-    /// The store, as `http://HOST[:PORT]`. Repeat it for several gateways of one store
+    /// The store, as `http://HOST[:PORT]` or `https://HOST[:PORT]`. Repeat it for several gateways of one store
     #[arg(long, value_name = "URL", required = true)]
     endpoint: Vec<Endpoint>,
-    /// Send `AWS_SESSION_TOKEN` to the store, unencrypted
+    /// For HTTPS, trust only the certificates in this PEM file. Default: those in `SSL_CERT_FILE`, or the system's
+    #[arg(long, value_name = "FILE")]
+    ca_file: Option<PathBuf>,
+    /// Send `AWS_SESSION_TOKEN` to the store. Without HTTPS it travels unencrypted
     #[arg(long)]
     session_token: bool,
     /// Check only these properties
@@ -65,8 +68,9 @@ pub struct Arguments {
 /// An error means that the store could not be judged, or that a bucket is left behind.
 pub fn run(arguments: &Arguments) -> Result<ExitCode, String> {
     let variable = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
+    let client = |endpoint: &Endpoint| endpoint.client(variable, arguments.session_token, arguments.ca_file.as_deref());
     let trial = Trial {
-        clients: arguments.endpoint.iter().map(|endpoint| endpoint.client(variable, arguments.session_token)).collect::<Result<_, _>>()?,
+        clients: arguments.endpoint.iter().map(client).collect::<Result<_, _>>()?,
         seed: arguments.seed.unwrap_or_else(|| runtime::entropy::u64() >> 32),
         length: Duration::from_secs(arguments.seconds),
         fault_command: arguments.fault_command.clone(),

@@ -4,11 +4,12 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use jepsen_like::history::{Action, ObservedObject, Outcome, Part, Recorder, Value};
-use jepsen_like::s3::Client;
+use jepsen_like::s3::{Client, Error};
 use jepsen_like::workload::{Step, Work};
-use runtime::io::{AsyncReadExt, AsyncWriteExt};
+use runtime::io::{AsyncReadExt, AsyncWriteExt, Duplex};
 use runtime::net::TcpListener;
 use runtime::process::block_on;
+use runtime::tls::{Acceptor, Certificate, Pem};
 
 use super::bucket::OwnBucket;
 use super::endpoint::Endpoint;
@@ -66,21 +67,26 @@ fn a_store_may_accept_small_parts() {
 
 /// Runs `test` against a server that answers everything with 200 and the probe's ETag. Returns the heads of the requests.
 fn requests_of(test: impl AsyncFnOnce(Client)) -> Vec<String> {
-    requests_with(false, test)
+    requests_with(None, async |endpoint| test(endpoint.client(any_variable, false, None).unwrap()).await)
 }
 
-/// The same, with or without `--session-token`. All environment variables seem to be set.
-fn requests_with(session_token: bool, test: impl AsyncFnOnce(Client)) -> Vec<String> {
+/// The same, over HTTPS if there is a `certificate`.
+fn requests_with(certificate: Option<&Pem>, test: impl AsyncFnOnce(Endpoint)) -> Vec<String> {
     const REPLY: &str = "HTTP/1.1 200 OK\r\netag: \"900150983cd24fb0d6963f7d28e17f72\"\r\ncontent-length: 0\r\nconnection: close\r\n\r\n";
     let heads = Arc::new(Mutex::new(Vec::new()));
     let seen = heads.clone();
+    let acceptor = certificate.map(|pem| Acceptor::new(Certificate::parse(pem).unwrap()));
+    let scheme = if acceptor.is_some() { "https" } else { "http" };
     block_on(async {
         let listener = TcpListener::bind("127.0.0.1:0".parse().unwrap()).await.unwrap();
-        let endpoint: Endpoint = format!("http://{}", listener.local_addr().unwrap()).parse().unwrap();
-        let client = endpoint.client(|_| Some("value".to_owned()), session_token).unwrap();
+        let endpoint: Endpoint = format!("{scheme}://{}", listener.local_addr().unwrap()).parse().unwrap();
         let _server = runtime::task::spawn(async move {
             loop {
-                let (mut stream, _) = listener.accept().await.unwrap();
+                let mut stream: Box<dyn Duplex> = Box::new(listener.accept().await.unwrap().0);
+                if let Some(acceptor) = &acceptor {
+                    let Ok((secured, _)) = acceptor.accept(stream).await else { continue };
+                    stream = secured;
+                }
                 let mut head = String::new();
                 while !head.ends_with("\r\n\r\n") {
                     head.push(char::from(stream.read_u8().await.unwrap()));
@@ -89,17 +95,43 @@ fn requests_with(session_token: bool, test: impl AsyncFnOnce(Client)) -> Vec<Str
                 stream.read_exact(&mut vec![0; length]).await.unwrap();
                 seen.lock().unwrap().push(head);
                 stream.write_all(REPLY.as_bytes()).await.unwrap();
+                stream.flush().await.unwrap();
             }
         });
-        test(client).await;
+        test(endpoint).await;
     });
     heads.lock().unwrap().clone()
+}
+
+/// All environment variables seem to be set.
+fn any_variable(_: &str) -> Option<String> {
+    Some("value".to_owned())
+}
+
+#[test]
+fn over_https_only_a_trusted_certificate_with_the_right_name_gets_a_request() {
+    let now_ms = runtime::time::wall_ms();
+    let made_for = |name: &str| Pem::self_signed(&[name.to_owned()], now_ms - 3_600_000..now_ms + 3_600_000).unwrap();
+    let (right, stranger, misnamed) = (made_for("127.0.0.1"), made_for("127.0.0.1"), made_for("store.example"));
+    for (shown, trusted, is_good) in [(&right, &right, true), (&right, &stranger, false), (&misnamed, &misnamed, false)] {
+        let ca_file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&ca_file, &trusted.chain).unwrap();
+        let heads = requests_with(Some(shown), async |endpoint| {
+            match endpoint.client(any_variable, false, Some(ca_file.path())).unwrap().create_bucket("bucket").await {
+                Ok(()) => assert!(is_good),
+                Err(error) => assert!(!is_good && matches!(&error, Error::Unsent(reason) if reason.contains("certificate")), "{error}"),
+            }
+        });
+        assert_eq!(heads.len(), usize::from(is_good));
+    }
 }
 
 #[test]
 fn the_session_token_is_sent_only_on_request() {
     for asked in [false, true] {
-        let heads = requests_with(asked, async |client| client.create_bucket("bucket").await.unwrap());
+        let heads = requests_with(None, async |endpoint| {
+            endpoint.client(any_variable, asked, None).unwrap().create_bucket("bucket").await.unwrap()
+        });
         assert_eq!(heads[0].contains("x-amz-security-token: value"), asked);
     }
 }
