@@ -15,6 +15,8 @@ use crate::workspace::{self, Flavour};
 const SWEEP_SECONDS: u32 = 120;
 /// The seed is fixed and the calm phase is left out, so that the step is red for a change, not for a new plan or a busy machine.
 const CHAOS: [&str; 7] = ["--minutes", "5", "--seed", "1", "--canary", "--no-calm", "--or-skip"];
+/// Short, and it has a wiped drive, edited files, nodes that must be refused and a command.
+const OPERATOR: [&str; 3] = ["operator", "nodes-added", "--or-skip"];
 /// Lines of a failed step that are shown.
 const TAIL_LINES: usize = 200;
 /// A step that takes longer says what it is at, this often.
@@ -118,6 +120,8 @@ fn steps(wall: u32) -> Result<Vec<Step>, String> {
     let mut sweep = Command::new(workspace::simulator());
     sweep.current_dir(workspace::root()).args(["sweep", "all", "--commit", "--fresh", "--wall", &wall.to_string()]);
     sweep.args(["--json".as_ref(), workspace::root().join("target/ci/sweep.json").as_os_str()]);
+    let mut operator = chaos::program();
+    operator.current_dir(workspace::root()).args(OPERATOR);
     let mut on_processes = chaos::program();
     on_processes.args(CHAOS);
     Ok(vec![
@@ -140,7 +144,11 @@ fn steps(wall: u32) -> Result<Vec<Step>, String> {
             &format!("all scenarios for {wall} s: past failures, seeds of the commit, fresh seeds, the canary"),
             vec![workspace::build_simulator(), sweep],
         ),
-        step("chaos", "scenarios on real processes for five minutes, and their canary", vec![chaos::build(true), on_processes]),
+        step(
+            "chaos",
+            "real processes: one sequence of the operator, the canary, and scenarios for five minutes",
+            vec![chaos::build(true), operator, on_processes],
+        ),
     ])
 }
 

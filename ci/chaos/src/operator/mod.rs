@@ -47,12 +47,21 @@ pub struct Arguments {
     /// Print the sequence instead of running it
     #[arg(long)]
     print: bool,
+    /// Exit with 0 if this machine lacks something that `cargo ci chaos` needs, and say what
+    #[arg(long)]
+    or_skip: bool,
 }
 
 /// Runs one sequence. The exit code is a failure after a violation. An error means that there is no verdict.
 pub fn run(arguments: &Arguments) -> Result<ExitCode> {
     if arguments.print {
         print!("{}", choose(arguments)?.1.to_lines());
+        return Ok(ExitCode::SUCCESS);
+    }
+    if arguments.or_skip
+        && let lacks @ [_, ..] = isolation::lacks().as_slice()
+    {
+        println!("SKIPPED: this machine lacks {}", lacks.join(", "));
         return Ok(ExitCode::SUCCESS);
     }
     let isolation = isolation::enter().map_err(|error| format!("{error}; this machine lacks: {}", isolation::lacks().join(", ")))?;
@@ -71,10 +80,12 @@ pub fn run(arguments: &Arguments) -> Result<ExitCode> {
         Ok(()) => {
             let writes = history.operations.iter().filter(|operation| operation.is_acknowledged()).count();
             println!("{name}: passed; {} requests, {writes} acknowledged changes", history.operations.len());
+            println!("test result: ok. 1 passed; 0 failed");
             Ok(ExitCode::SUCCESS)
         }
         Err(Failure::Violation { check, text }) => {
             println!("{name}: FAILED {check}: {text}\nagain: {again}");
+            println!("test result: FAILED. 0 passed; 1 failed");
             Ok(ExitCode::FAILURE)
         }
         Err(Failure::Instrument(error)) => Err(error),
