@@ -5,6 +5,8 @@
 //!
 //! SDKs give all tries of one call the same id. A later try gets the first one's outcome. If that was certainly not applied, the write runs
 //! again.
+//!
+//! Always holds: at most one try of a call is under way. Of the calls that ended, the last [`KNOWN_MAX`] are remembered.
 
 use http::HeaderMap;
 use metadata::client::CommandOutcome;
@@ -87,26 +89,32 @@ impl Repeats {
         call: Option<Call>,
         write: impl Future<Output = CommandOutcome<AppliedWrite>> + Send + 'static,
     ) -> CommandOutcome<AppliedWrite> {
-        if let Some(earlier) = call.as_ref().and_then(|call| self.known().calls.get(call).cloned()) {
-            let seen = heard(earlier).await;
+        let mut not_applied = None;
+        let outcome = loop {
+            // One lock for looking up and remembering: two tries can arrive at once on different threads.
+            let earlier = {
+                let mut known = self.known();
+                match call.as_ref().and_then(|call| known.latest_try(call, not_applied.as_ref())) {
+                    Some(earlier) => earlier,
+                    None => {
+                        let (tell, outcome) = watch::channel(None);
+                        if !self.under_way.spawn(async move { drop(tell.send_replace(Some(write.await))) }) {
+                            return CommandOutcome::without_answer(Error::Busy);
+                        }
+                        if let Some(call) = call {
+                            known.remember(call, outcome.clone(), time::now());
+                        }
+                        break outcome;
+                    }
+                }
+            };
+            let seen = heard(earlier.clone()).await;
             if matches!(seen.result, Ok(_) | Err(Error::Unknown(_))) {
                 runtime::probe!("conditional-write-repeated");
                 return seen;
             }
-        }
-        let (tell, outcome) = watch::channel(None);
-        let started = self.under_way.spawn(async move {
-            let _ = tell.send_replace(Some(write.await));
-        });
-        if !started {
-            return CommandOutcome::without_answer(Error::Busy);
-        }
-        if runtime::planted("conditional-write-remembered-when-answered") {
-            heard(outcome.clone()).await;
-        }
-        if let Some(call) = call {
-            self.known().remember(call, outcome.clone(), time::now());
-        }
+            not_applied = Some(earlier);
+        };
         heard(outcome).await
     }
 
@@ -116,16 +124,33 @@ impl Repeats {
 }
 
 impl RememberedCalls {
+    /// The latest try of `call`, unless that is the one known as `not_applied`.
+    fn latest_try(&self, call: &Call, not_applied: Option<&PendingOutcome>) -> Option<PendingOutcome> {
+        let latest = self.calls.get(call).filter(|latest| not_applied.is_none_or(|refused| !refused.same_channel(latest)))?;
+        let is_overlooked = is_under_way(latest) && runtime::planted("conditional-write-remembered-when-answered");
+        (!is_overlooked).then(|| latest.clone())
+    }
+
+    /// Makes room by forgetting the oldest calls that have ended. Those under way are bounded by [`UNDER_WAY_MAX`].
     fn remember(&mut self, call: Call, outcome: PendingOutcome, now: Instant) {
-        let is_over = |since: Instant| now.saturating_duration_since(since) >= KNOWN_FOR;
-        while self.since.len() >= KNOWN_MAX || self.since.front().is_some_and(|(since, _)| is_over(*since)) {
-            let Some((_, oldest)) = self.since.pop_front() else { break };
-            self.calls.remove(&oldest);
+        for _ in 0..self.since.len() {
+            let is_full = self.since.len() >= KNOWN_MAX;
+            let goes = |(since, _): &mut (Instant, Call)| is_full || now.saturating_duration_since(*since) >= KNOWN_FOR;
+            let Some((_, oldest)) = self.since.pop_front_if(goes) else { break };
+            if self.calls.get(&oldest).is_some_and(is_under_way) {
+                self.since.push_back((now, oldest));
+            } else {
+                self.calls.remove(&oldest);
+            }
         }
         if self.calls.insert(call.clone(), outcome).is_none() {
             self.since.push_back((now, call));
         }
     }
+}
+
+fn is_under_way(outcome: &PendingOutcome) -> bool {
+    outcome.has_changed().is_ok() && outcome.borrow().is_none()
 }
 
 /// The outcome that the write's task reports, if it does so in time.
@@ -145,6 +170,7 @@ mod tests {
     use protocol::Revision;
     use runtime::process::block_on;
     use runtime::sync::oneshot;
+    use std::sync::Arc;
 
     fn call(name: &str, key: &str) -> Option<Call> {
         let headers = HeaderMap::from_iter([(http::HeaderName::from_static("amz-sdk-invocation-id"), name.parse().unwrap())]);
@@ -190,14 +216,46 @@ mod tests {
     }
 
     #[test]
+    fn of_tries_that_waited_for_a_refused_one_only_one_writes() {
+        block_on(async {
+            let repeats = Repeats::new();
+            let slowly = |result| async move {
+                time::sleep(Duration::from_millis(10)).await;
+                seen(result)
+            };
+            let tries = [Err(Error::Busy), Ok(1), Ok(2)].map(|result| repeats.once(call("a", "k"), slowly(result)));
+            let ends: Vec<_> = futures::future::join_all(tries).await.into_iter().map(|end| end.result.map(|made| made.revision)).collect();
+            assert!(ends[0].is_err() && ends[1].is_ok() && ends[1] == ends[2], "{ends:?}");
+        });
+    }
+
+    #[test]
+    fn tries_on_different_threads_write_once() {
+        block_on(async {
+            let repeats = Arc::new(Repeats::new());
+            for round in 0..2000 {
+                let [one, other] = [1, 2].map(|revision| {
+                    let repeats = repeats.clone();
+                    runtime::task::spawn(async move { outcome(&repeats, call(&round.to_string(), "k"), Ok(revision)).await })
+                });
+                assert_eq!(one.await, other.await, "round {round}");
+            }
+        });
+    }
+
+    #[test]
     fn what_is_remembered_is_bounded() {
         let mut known = RememberedCalls::default();
-        let (_tell, outcome) = watch::channel(None);
+        let (_, outcome) = watch::channel(Some(seen(Ok(1))));
         let now = time::now();
+        let (tell, under_way) = watch::channel(None);
+        known.remember(call("slow", "k").unwrap(), under_way, now);
         for number in 0..KNOWN_MAX + 10 {
             known.remember(call(&number.to_string(), "k").unwrap(), outcome.clone(), now);
         }
         assert_eq!((known.calls.len(), known.since.len()), (KNOWN_MAX, KNOWN_MAX));
+        assert!(known.latest_try(&call("slow", "k").unwrap(), None).is_some(), "a call under way is not forgotten");
+        drop(tell);
         known.remember(call("last", "k").unwrap(), outcome, now + KNOWN_FOR);
         assert_eq!((known.calls.len(), known.since.len()), (1, 1));
         assert!(call(&"x".repeat(NAME_BYTES_MAX + 1), "k").is_none() && call("", "k").is_none());
