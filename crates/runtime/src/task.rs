@@ -100,10 +100,11 @@ impl TaskSet {
         }
         let key = held.next;
         held.next += 1;
-        // The task's end waits for this lock, so it cannot leave before it was entered.
-        let leave = LeaveGuard { held: Arc::downgrade(&self.held), key };
+        // The task's end waits for this lock, so it cannot leave before it was entered. The guard is made inside, because an executor that
+        // shuts down drops the future right here.
+        let table = Arc::downgrade(&self.held);
         let task = spawn(async move {
-            let _leave = leave;
+            let _leave = LeaveGuard { held: table, key };
             future.await;
         });
         held.tasks.insert(key, task);
