@@ -318,6 +318,7 @@ impl Permit {
             let is_initiator = view.is_some_and(|view| self.initiated_in.get() == Some(&view.bucket.id));
             verdict.allowed = (is_initiator && self.is_open_to_initiator(action, verdict))
                 || (!self.need.is_of_a_version && client.may_furnish(&ask, facts));
+            verdict.needs_late_values = values.asked_too_early.get();
         }
         if !verdict.allowed {
             let request_id = client.head.facts.request_id.as_str();
