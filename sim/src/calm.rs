@@ -6,6 +6,7 @@ use crate::cluster::Cluster;
 use crate::judge::Judge;
 use crate::nemesis::FaultLog;
 use crate::plan::{DRIVE_BYTES, Plan};
+use crate::rights::Rights;
 use crate::said::StatusRoute;
 use crate::violation::Violation;
 use crate::{identities, late};
@@ -78,10 +79,21 @@ pub async fn work(
             if extra == Extra::FarAway {
                 calm.ask_far_away(&nodes).await;
             }
+            calm
+        })
+        .await;
+    // Beside the other requests, because it mostly waits for caches.
+    let rights = {
+        let (cluster, own, seed) = (cluster.clone(), own.clone(), plan.seed);
+        asking.spawn(async move { Rights::ask(cluster.operator(), own, seed).await })
+    };
+    calm = asking
+        .spawn(async move {
             calm.ask_everything().await;
             calm
         })
         .await;
+    let mut rights = rights.await;
     found.extend(ended.await);
     if let Some(rotting) = rotting {
         found.extend(late::ends(judge, plan, rotting).await);
@@ -114,15 +126,18 @@ pub async fn work(
         away.iter().for_each(|node| cluster.machines[*node].kill_silently());
     }
     let serves: Vec<usize> = (0..cluster.machines.len()).filter(|node| !away.contains(node)).collect();
-    calm = asking
+    (calm, rights) = asking
         .spawn(async move {
             calm.ask_again(&when, &serves, time::now() + SERVES_WITHIN).await;
-            calm
+            rights.ask_again(&when, &serves).await;
+            (calm, rights)
         })
         .await;
     away.iter().for_each(|node| cluster.machines[*node].restart());
     let (judge, clients, healed) = (judge.clone(), clients.to_vec(), time::now());
     asking.spawn(async move { judge.serves_again(&clients, healed).await }).await;
+    let cluster = cluster.clone();
+    found.extend(asking.spawn(async move { rights.end(&cluster).await }).await);
     found.extend(calm.findings().iter().map(|finding| Violation::new(finding.check, finding.text.clone())));
     found
 }

@@ -47,6 +47,8 @@ mod report;
 #[cfg(madsim)]
 mod reproduce;
 #[cfg(madsim)]
+mod rights;
+#[cfg(madsim)]
 mod run;
 #[cfg(madsim)]
 mod said;

@@ -1,0 +1,81 @@
+//! Who may do what, in the calm: accounts, policies, ACLs, CORS, forms and temporary credentials. Every run draws permissions and
+//! requests for a model of the verdict, and takes some of the other topics. Topics run side by side, each in accounts of its own.
+
+mod accounts;
+mod actions;
+mod asker;
+mod conditions;
+mod cors;
+mod documents;
+mod drawn;
+mod forms;
+mod races;
+mod sessions;
+mod tenant;
+mod web;
+
+use crate::cluster::Cluster;
+use crate::violation::Violation;
+use asker::Asker;
+use futures::future::join_all;
+use jepsen_like::s3::Client;
+use jepsen_like::workload::Draws;
+use node::operator::Operator;
+use runtime::time;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// A cluster that is not at level 2 after so long has nodes of an older release.
+const LEVEL_WAIT: Duration = Duration::from_secs(3);
+/// Topics of a run beside the drawn requests.
+const TOPICS_TAKEN: usize = 2;
+const TOPICS: [&str; 9] = ["accounts", "actions", "conditions", "cors", "documents", "forms", "races", "sessions", "web"];
+
+/// What the topics of a run have found, and the answers that must last.
+pub struct Rights(Vec<Asker>);
+
+impl Rights {
+    /// Ask through `clients`, one for each gateway. Does nothing below level 2.
+    pub async fn ask(operator: Operator, clients: Vec<Client>, seed: u64) -> Rights {
+        if operator.placement().require_level(time::now() + LEVEL_WAIT).await.is_err() {
+            return Rights(Vec::new());
+        }
+        let (operator, mut draws) = (Arc::new(operator), Draws::new(seed, "rights"));
+        let (mut left, mut taken) = (TOPICS.to_vec(), vec!["drawn"]);
+        taken.extend((0..TOPICS_TAKEN).map(|_| left.swap_remove(draws.one_of(left.len()))));
+        let askers: Vec<Asker> = taken.into_iter().map(|topic| Asker::new(topic, operator.clone(), &clients, seed)).collect();
+        Rights(join_all(askers.into_iter().map(work)).await)
+    }
+
+    /// Ask the gateways in `serves` for all that must last, after what `when` says.
+    pub async fn ask_again(&mut self, when: &str, serves: &[usize]) {
+        for asker in &mut self.0 {
+            asker.ask_again(when, serves).await;
+        }
+    }
+
+    /// What was wrong. It sets a node's clock back for a moment, so nothing else may be under way.
+    pub async fn end(mut self, cluster: &Cluster) -> Vec<Violation> {
+        if let Some(asker) = self.0.iter_mut().find(|asker| asker.topic == "sessions") {
+            sessions::expire(asker, &cluster.machines).await;
+        }
+        self.0.into_iter().flat_map(Asker::into_findings).collect()
+    }
+}
+
+async fn work(mut asker: Asker) -> Asker {
+    // A topic gives up if one of the operator's commands fails.
+    let _: Option<()> = match asker.topic {
+        "accounts" => Box::pin(accounts::work(&mut asker)).await,
+        "actions" => Box::pin(actions::work(&mut asker)).await,
+        "conditions" => Box::pin(conditions::work(&mut asker)).await,
+        "cors" => Box::pin(cors::work(&mut asker)).await,
+        "documents" => Box::pin(documents::work(&mut asker)).await,
+        "forms" => Box::pin(forms::work(&mut asker)).await,
+        "races" => Box::pin(races::work(&mut asker)).await,
+        "sessions" => Box::pin(sessions::work(&mut asker)).await,
+        "web" => Box::pin(web::work(&mut asker)).await,
+        _ => Box::pin(drawn::work(&mut asker)).await,
+    };
+    asker
+}
