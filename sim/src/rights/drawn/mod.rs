@@ -164,6 +164,10 @@ impl<'a> Turn<'a> {
         refusals.extend(made.as_ref().err());
         // Without a source the tags stay unknown, and with them a verdict that depends on them.
         refusals.extend((!self.world.objects.contains_key(source) && replaces).then_some(DENIED));
+        // Whether a writer by the bucket's ACL may give an ACL or tags is first judged before the tags are known.
+        if refusals.is_empty() && team.is_some() && self.world.bucket.acls_count() && self.has_condition_on(REQUEST_TAG) {
+            refusals = vec![OK, DENIED];
+        }
         // Tags may be judged after the ACL.
         refusals.extend((made.is_err() && !self.world.bucket.acls_count()).then_some((400, "AccessControlListNotSupported")));
         if self.send(request, refusals, OK).await.is(OK) {
@@ -235,7 +239,8 @@ impl<'a> Turn<'a> {
         if self.asker.draws.once_in(2) {
             let refusals = denied_unless(self.world.bucket.allows(self.question("PutObject")));
             let part = self.send(of_upload("PUT").query("partNumber", "1").source("part"), refusals.clone(), OK).await;
-            let complete = of_upload("POST").source(complete_upload(&[(1, part.header("etag").to_owned())]));
+            let etag = if part.is(OK) { part.header("etag").to_owned() } else { "0".repeat(32) };
+            let complete = of_upload("POST").source(complete_upload(&[(1, etag)]));
             if self.send(complete, refusals, OK).await.is(OK) {
                 self.world.objects.insert(key, made);
             }
@@ -293,14 +298,17 @@ impl<'a> Turn<'a> {
         let mut values = self.values.clone();
         values.insert("s3:prefix", key.to_owned());
         let missing = (404, if self.is_named { "NoSuchVersion" } else { "NoSuchKey" });
-        let statements = bucket.policy.iter().chain(&self.caller.policies).chain(self.caller.session_policy.iter().flatten());
-        let reads_tags = statements.flat_map(|statement| &statement.conditions).any(|(_, key, _)| *key == EXISTING_TAG);
         match bucket.allows(Question { key: None, values: &values, ..self.question("ListBucket") }) {
             true if allowed => vec![missing],
             // The verdict may depend on the object that is not there.
-            true if bucket.acls_count() || reads_tags => vec![missing, DENIED],
+            true if bucket.acls_count() || self.has_condition_on(EXISTING_TAG) => vec![missing, DENIED],
             _ => vec![DENIED],
         }
+    }
+
+    fn has_condition_on(&self, key: &str) -> bool {
+        let statements = self.world.bucket.policy.iter().chain(&self.caller.policies).chain(self.caller.session_policy.iter().flatten());
+        statements.flat_map(|statement| &statement.conditions).any(|(_, own, _)| *own == key)
     }
 
     fn question<'q>(&'q self, action: &'q str) -> Question<'q> {

@@ -71,12 +71,13 @@ impl World {
         let user = |account: usize, name: &str| caller(account, "User", vec![tenants[account].arn(&format!("user/{name}"))]);
         let names = vec![format!("arn:aws:sts::{}:assumed-role/worker/visit", ids[of_role]), tenants[of_role].arn("role/worker")];
         let worker = Caller { is_session: true, ..caller(of_role, "AssumedRole", names) };
+        let of_anonymous = [("aws:PrincipalAccount", "anonymous".to_owned()), ("aws:PrincipalType", "Anonymous".to_owned())];
         let callers = vec![
             (ann.clone(), user(HOME, "ann")),
             (gus, user(GUEST, "gus")),
             (session(asker, &ann, call("GetSessionToken")).await, Caller { is_session: true, ..user(HOME, "ann") }),
             (bob, user(HOME, "bob")),
-            (Signer::Anonymous, Caller::default()),
+            (Signer::Anonymous, Caller { values: of_anonymous.into(), ..Caller::default() }),
             root(HOME),
             root(GUEST),
             root(FIRST),
