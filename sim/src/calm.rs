@@ -62,6 +62,11 @@ pub async fn work(
     let watching = judge.clone();
     // Logs are cut behind what is applied: entries are read as they come.
     let mut calm = Calm::new(&own, borders, plan.seed).on_change(move || watching.watch());
+    calm.site = jepsen_like::calm::Site {
+        domain: Some(crate::cluster::DOMAIN),
+        day_ms: plan.knobs.day_ms,
+        partitions: Some(plan.knobs.partitions),
+    };
     let nodes = nodes(cluster);
     let mut random = stream_for(plan.seed, "calm extra", 0, 0);
     let extra = EXTRAS[random.random_range(0..EXTRAS.len())];

@@ -27,6 +27,8 @@ const METRICS_PORT: u16 = 9180;
 /// Walks for lifecycles in a day, where days are short.
 const WALKS_A_DAY: u64 = 5;
 const REGION: &str = "us-east-1";
+/// Its subdomains name buckets.
+pub const DOMAIN: &str = "store.test";
 const ACCESS_KEY: &str = "SIMULATED";
 const SECRET_KEY: &str = "simulated-secret";
 
@@ -341,7 +343,7 @@ fn gateway_settings(listen: SocketAddr, knobs: &Knobs) -> settings::GatewaySetti
         presigned_v2: true,
         bytes_max: knobs.gateway_bytes_max,
         connections_max: knobs.connections_max,
-        domains: Vec::new(),
+        domains: vec![DOMAIN.to_string()],
         trusted_proxies: access::Network::parse(&client_address(0).to_string()).into_iter().collect(),
         inline_bytes_max: knobs.inline_bytes_max,
         // Small, so that small objects have several blobs.

@@ -10,7 +10,7 @@ use futures::future::join_all;
 use md5::{Digest, Md5};
 use runtime::time::{self, Instant};
 
-use super::Borders;
+use super::{Borders, Site};
 use crate::s3::{Client, Element, Error, REPLY_BYTES_MAX, Request};
 use crate::workload::Draws;
 
@@ -45,6 +45,8 @@ pub struct Calm {
     /// The gateway that is asked next.
     turn: usize,
     pub(super) borders: Borders,
+    /// What the caller knows of the cluster's settings.
+    pub site: Site,
     pub(super) draws: Draws,
     /// Numbers of contents that were made.
     contents: u64,
@@ -129,6 +131,7 @@ impl Calm {
             clients: clients.iter().map(|client| client.with_timeout(TIMEOUT)).collect(),
             turn: 0,
             borders,
+            site: Site::default(),
             draws: Draws::new(seed, "calm"),
             contents: 0,
             found: Vec::new(),

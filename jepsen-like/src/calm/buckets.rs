@@ -83,7 +83,7 @@ impl Calm {
 }
 
 /// Texts of the leaves of a document, with the names around them: what it says, however it is written.
-fn leaves(root: &Element, around: &str) -> Vec<String> {
+pub(super) fn leaves(root: &Element, around: &str) -> Vec<String> {
     let name = format!("{around}/{}", root.name);
     let mut all: Vec<String> = root.children.iter().flat_map(|child| leaves(child, &name)).collect();
     if root.children.is_empty() && !root.text.trim().is_empty() {

@@ -6,13 +6,16 @@
 
 mod ask;
 mod buckets;
+mod cases;
 mod conditions;
 mod copies;
 mod crowd;
 mod cut_off;
 mod digests;
 mod drawn;
+mod envelope;
 mod listings;
+mod manner;
 mod object;
 mod objects;
 mod ranges;
@@ -39,6 +42,17 @@ pub struct Borders {
     pub memory_bytes: u64,
 }
 
+/// Settings of the cluster that decide some answers.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Site {
+    /// The domain whose subdomains name buckets, if there is one.
+    pub domain: Option<&'static str>,
+    /// The length of a lifecycle's days, if they are shortened.
+    pub day_ms: Option<u64>,
+    /// Metadata partitions, if their number is known.
+    pub partitions: Option<u16>,
+}
+
 impl Calm {
     /// Ask for all there is, topic after topic, in an order of the seed's.
     pub async fn ask_everything(&mut self) {
@@ -62,6 +76,7 @@ impl Calm {
             // Connections and caches grow old.
             self.pause(10).await;
         }
+        cases::work(self).await;
         drawn::work(self).await;
         objects::last(self).await;
         self.remember().await;

@@ -249,7 +249,8 @@ impl Chunked {
             let value = chunking.trailer_value.clone().unwrap_or_else(|| sum.finish());
             out.put_slice(format!("{}:{value}\r\n", checksum.header()).as_bytes());
             if let Some((signer, _)) = &chunking.signer {
-                let signature = signer.trailer(&self.previous, &format!("{}:{value}\n", checksum.header()));
+                let signed = if chunking.spoil_chunk == Some(self.number) { "another value" } else { &value };
+                let signature = signer.trailer(&self.previous, &format!("{}:{signed}\n", checksum.header()));
                 out.put_slice(format!("x-amz-trailer-signature:{signature}\r\n").as_bytes());
             }
         }

@@ -26,7 +26,7 @@ pub use body::{BrokenOff, Source};
 pub use checksum::{Checksum, Sum};
 pub use client::{CONNECTIONS, Client, Error, REPLY_BYTES_MAX, Reply, Step, TIMEOUT, raw_exchange};
 pub use content::{Content, Mismatch, Verifier};
-pub use request::{Auth, Payload, Request, Tamper};
+pub use request::{Auth, Payload, Request, Rewording, Tamper};
 pub use sign::{Credentials, iso_date};
 pub use verbs::{BucketPage, Condition, Head, List, ListKind, ListingRow, Page, Part, WriteReply};
 pub use xml::{Element, complete_upload, escape};

@@ -36,6 +36,9 @@ pub enum Auth {
     Anonymous,
 }
 
+/// A change to the target and the headers of a signed request.
+pub type Rewording = fn(&mut String, &mut Vec<(String, String)>);
+
 /// What a faulty or hostile caller gets wrong. The default changes nothing.
 #[derive(Clone, Debug, Default)]
 pub struct Tamper {
@@ -46,7 +49,11 @@ pub struct Tamper {
     pub service: Option<String>,
     /// Spoil the signature of the request.
     pub signature: bool,
-    /// Spoil the signature of this chunk, counted from 0.
+    /// Send the time of signing as `Date`, not as `x-amz-date`.
+    pub plain_date: bool,
+    /// Change the path with its query, and the headers, after signing.
+    pub reword: Option<Rewording>,
+    /// Spoil the signature of this chunk, counted from 0. The trailer follows the last, empty chunk.
     pub chunk_signature: Option<u64>,
     /// Claim this `x-amz-content-sha256`.
     pub payload_hash: Option<String>,
@@ -170,7 +177,7 @@ pub(super) fn prepare(request: &Request, credentials: &Credentials, region: &str
     let signer = Signer::new(credentials, region, service, at_ms);
     let length = request.source.length();
 
-    let mut headers = vec![("host".to_owned(), host.to_owned())];
+    let mut headers = if has(&request.headers, "host") { Vec::new() } else { vec![("host".to_owned(), host.to_owned())] };
     headers.extend(request.headers.iter().cloned());
     let mut chunking = chunking(request);
     if let Some(chunking) = &chunking {
@@ -188,7 +195,10 @@ pub(super) fn prepare(request: &Request, credentials: &Credentials, region: &str
         Auth::Header => {
             let hash = tamper.payload_hash.clone().unwrap_or_else(|| payload_hash(request));
             headers.push(("x-amz-content-sha256".to_owned(), hash.clone()));
-            headers.push(("x-amz-date".to_owned(), signer.date().to_owned()));
+            headers.push(match tamper.plain_date {
+                true => ("date".to_owned(), sign::rfc2822_date(at_ms).replace("+0000", "GMT")),
+                false => ("x-amz-date".to_owned(), signer.date().to_owned()),
+            });
             // The seed signature does not depend on content-length, which is left unsigned as most clients do.
             let signable = Signable { method: &request.method, path: &request.path, query: &query, headers: &headers };
             let (authorization, seed) = signer.authorization(&signable, &hash);
@@ -233,6 +243,9 @@ pub(super) fn prepare(request: &Request, credentials: &Credentials, region: &str
     let text = sign::canonical_query(&query);
     if !text.is_empty() || !tamper.unsigned_query.is_empty() {
         target = format!("{target}?{text}{}", tamper.unsigned_query);
+    }
+    if let Some(reword) = tamper.reword {
+        reword(&mut target, &mut headers);
     }
     let manner = Manner { abort_after: tamper.abort_after, pace: tamper.pace };
     PreparedRequest { method: request.method.clone(), target, headers, body: Outgoing::new(request.source.clone(), chunking, manner) }

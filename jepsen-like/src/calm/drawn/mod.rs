@@ -7,6 +7,7 @@
 mod ask;
 mod draw;
 mod model;
+mod revisions;
 mod right;
 
 use std::collections::BTreeMap;
@@ -15,17 +16,19 @@ use time::OffsetDateTime;
 use time::format_description::well_known::Rfc2822;
 
 use super::ask::{Answer, Calm};
+use super::{envelope, manner};
 use crate::s3::Request;
 use ask::{Ask, RequestKind, Versioning, shown};
 use draw::Drawer;
 use model::{Bucket, Model};
+use revisions::Revisions;
 
 /// Requests of a run.
 const REQUESTS: usize = 150;
 
 pub(super) async fn work(calm: &mut Calm) {
     let mut drawer = Drawer::new(calm.draws.number(), calm.borders);
-    let mut run = Run { model: Model::default(), clocks: BTreeMap::new() };
+    let mut run = Run { model: Model::default(), clocks: BTreeMap::new(), revisions: Revisions::default() };
     for (name, versioning) in [("never", None), ("enabled", Some(Versioning::Enabled)), ("suspended", Some(Versioning::Suspended))] {
         let bucket = calm.bucket(&format!("drawn-{name}")).await;
         run.model.buckets.push(Bucket::new(&bucket));
@@ -49,6 +52,7 @@ struct Run {
     model: Model,
     /// What each gateway took for the time when it last answered.
     clocks: BTreeMap<usize, OffsetDateTime>,
+    revisions: Revisions,
 }
 
 impl Run {
@@ -56,16 +60,20 @@ impl Run {
     async fn ask(&mut self, calm: &mut Calm, gateway: usize, ask: Ask) -> bool {
         let Some(right) = self.model.answer(&ask) else { return false };
         let request = ask.request();
-        let answer = calm.ask_of(gateway, &request).await;
+        let sent = manner::any(request.clone(), &mut calm.draws, calm.site);
+        let answer = calm.ask_of(gateway, &sent).await;
         if let Some(time) = date(answer.header("date")) {
             self.clocks.insert(gateway, time);
         }
         let head = request.method == "HEAD";
         let mut wrong = right.differences(head, (answer.status, &answer.code), &answer.headers, &answer.body);
         if wrong.is_empty() {
+            wrong.extend(envelope::faults(&request, &answer));
+            wrong.extend(self.revisions.follow(&ask, &answer));
             wrong.extend(self.model.learn(&ask, &answer.headers, &answer.xml()).err());
         }
         if !wrong.is_empty() {
+            wrong.push(format!("it was signed as {:?}, for the path {}", sent.auth, sent.path));
             self.wrong(calm, gateway, &ask, &answer, &wrong);
         }
         true
@@ -105,6 +113,6 @@ impl Run {
 }
 
 /// A date of HTTP.
-fn date(text: &str) -> Option<OffsetDateTime> {
+pub(super) fn date(text: &str) -> Option<OffsetDateTime> {
     OffsetDateTime::parse(text, &Rfc2822).ok()
 }

@@ -57,7 +57,7 @@ impl Bucket {
         };
         let object = StoredObject::whole(source.object.contents.clone(), dress, copy.kind.unwrap_or(source.object.sum.kind));
         let mut texts = object.sum.texts();
-        texts.push(("ETag", Text::is(&object.etag)));
+        texts.extend([("ETag", Text::is(&object.etag)), ("ChecksumType", Text::is(object.sum.type_name()))]);
         self.add(key, Some(object));
         let right = source.on(self.made(ExpectedReply::good(200)));
         Some(ExpectedReply { body: Body::Document(Document { texts, ..Document::default() }), ..right })

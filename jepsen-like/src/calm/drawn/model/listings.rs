@@ -1,9 +1,10 @@
 //! Listings: pages of keys, or of versions, with common prefixes.
 
 use super::super::ask::{After, List, Listing};
+use super::super::date;
 use super::super::right::{Body, Document, ExpectedReply, Row, Text};
 use super::{Bucket, Learning, Version};
-use crate::s3::Element;
+use crate::s3::{Element, iso_date};
 
 /// Entries of a page at most.
 const ENTRIES_MAX: u32 = 1000;
@@ -94,9 +95,14 @@ impl Bucket {
                     if list.listing == Listing::Versions {
                         row.extend([("VersionId", self.id_text(key, version)), ("IsLatest", Text::is(newest))]);
                     }
+                    if let Some(modified) = date(&version.modified).and_then(|date| u64::try_from(date.unix_timestamp()).ok()) {
+                        row.push(("LastModified", Text::is(iso_date(modified * 1000).replace('Z', ".000Z"))));
+                    }
                     match &version.object {
                         Some(object) => {
                             row.extend([("ETag", Text::is(&object.etag)), ("Size", Text::is(object.bytes()))]);
+                            row.push(("ChecksumAlgorithm", Text::is(object.sum.kind.name())));
+                            row.extend([("ChecksumType", Text::is(object.sum.type_name())), ("StorageClass", Text::is("STANDARD"))]);
                             objects.push(row);
                         }
                         None => markers.push(row),

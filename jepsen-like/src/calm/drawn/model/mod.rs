@@ -263,7 +263,7 @@ impl AbsenceReason {
             AbsenceReason::Key => ExpectedReply::refused(404, "NoSuchKey"),
             AbsenceReason::Version => ExpectedReply::refused(404, "NoSuchVersion"),
             AbsenceReason::Hidden(id) => marked(ExpectedReply::refused(404, "NoSuchKey"), id),
-            AbsenceReason::Marker(id) => marked(ExpectedReply::refused(405, "MethodNotAllowed"), id),
+            AbsenceReason::Marker(id) => marked(ExpectedReply::refused(405, "MethodNotAllowed").with("allow", "DELETE"), id),
         }
     }
 }

@@ -78,7 +78,19 @@ impl Bucket {
         let object = version.object.as_ref().expect("markers are not found");
         if let Some((status, code)) = read.conditions.of_read(&object.etag) {
             let refused = ExpectedReply::refused(status, code);
-            return if status == 304 { refused.with("etag", &object.etag) } else { refused };
+            if status != 304 {
+                return refused;
+            }
+            // A cache renews these from a 304.
+            let stored = |name: &str| object.dress.headers.get(name).cloned().unwrap_or_default();
+            let mut right = refused.with("etag", &object.etag);
+            if read.shapes.is_empty() {
+                right = right.with("cache-control", stored("cache-control")).with("expires", stored("expires"));
+            }
+            if self.tells_ids() {
+                right = right.with_text("x-amz-version-id", self.id_text(key, version));
+            }
+            return if version.modified.is_empty() { right } else { right.with("last-modified", &version.modified) };
         }
         let length = object.bytes();
         let is_of = |etag: &String| *etag == object.etag;

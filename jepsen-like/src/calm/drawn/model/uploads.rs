@@ -283,6 +283,7 @@ impl Bucket {
         let object = upload.made_of(&complete.parts);
         let mut texts = vec![("Bucket", Text::is(&self.name)), ("Key", Text::is(key)), ("ETag", Text::is(&object.etag))];
         texts.extend(object.sum.texts());
+        texts.push(("ChecksumType", Text::is(object.sum.type_name())));
         let number = self.add(key, Some(object));
         let right =
             ExpectedReply { body: Body::Document(Document { texts, ..Document::default() }), ..self.made(ExpectedReply::good(200)) };
