@@ -13,6 +13,8 @@ mod diff;
 #[cfg(madsim)]
 mod durability;
 #[cfg(madsim)]
+mod guarded;
+#[cfg(madsim)]
 mod heap;
 #[cfg(madsim)]
 mod identities;
@@ -42,6 +44,8 @@ mod processes;
 mod progress;
 #[cfg(madsim)]
 mod protection;
+#[cfg(madsim)]
+mod receiver;
 #[cfg(madsim)]
 mod report;
 #[cfg(madsim)]

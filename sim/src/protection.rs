@@ -22,14 +22,19 @@ pub async fn begin(
     seed: u64,
     deadline: Instant,
 ) -> Result<Workload, Box<dyn Error + Send + Sync>> {
-    let keys = |issued: IssuedKeys| Credentials::new(&*issued.identity.access_key, &*issued.secret_key);
     operator.placement().require_level(deadline).await?;
-    let account = operator.placement().create_account("neighbours", None, deadline).await?.id;
+    let callers = callers(&operator, "neighbours", deadline).await?;
+    Ok(Workload::begin(kind, Trial::new(clients, callers, seed, move || judge.cluster_time_ms())).await?)
+}
+
+/// A new user of the first account, and one of the new account `name`.
+pub async fn callers(operator: &Operator, name: &str, deadline: Instant) -> Result<Callers, Box<dyn Error + Send + Sync>> {
+    let keys = |issued: IssuedKeys| Credentials::new(&*issued.identity.access_key, &*issued.secret_key);
+    let account = operator.placement().create_account(name, None, deadline).await?.id;
     let member = keys(operator.create_identity("member", deadline).await?);
     let user = |_: &str| Holder::User { account, name: "neighbour".to_owned(), policies: None };
     let neighbour = keys(operator.issue_key("neighbour", user, deadline).await?);
-    let callers = Callers { member, neighbour, neighbour_account: account.to_string() };
-    Ok(Workload::begin(kind, Trial::new(clients, callers, seed, move || judge.cluster_time_ms())).await?)
+    Ok(Callers { member, neighbour, neighbour_account: account.to_string() })
 }
 
 /// The first slot file that holds plain text of the encryption workload.

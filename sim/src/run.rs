@@ -1,6 +1,7 @@
 //! One run: build the cluster, let clients work while the plan's faults strike, heal, read everything back, judge.
 
 use crate::cluster::{Cluster, client_address};
+use crate::guarded::Guard;
 use crate::judge::Judge;
 use crate::lifecycle::Lifecycles;
 use crate::nemesis::{self, FaultLog};
@@ -94,6 +95,8 @@ pub async fn run(plan: Plan, watch: Watch) -> Report {
         }
     }
 
+    let guard = clients_machine.spawn(Guard::new(&cluster, &judge, &plan, &scenario).before_faults()).await;
+
     let recorder = Arc::new(Recorder::new());
     let _watching = watch.start(cluster.clone(), plan.shape);
     let told = judge.clone();
@@ -118,6 +121,7 @@ pub async fn run(plan: Plan, watch: Watch) -> Report {
             workload
         })
     });
+    let guarding = clients_machine.spawn(guard.under_faults());
     let book = plan.knobs.identities.then(Arc::<identities::Book>::default);
     let operating = book.clone().map(|book| {
         let office = Machine::start("operator", client_address(1), Vec::new(), std::future::pending::<()>);
@@ -162,7 +166,12 @@ pub async fn run(plan: Plan, watch: Watch) -> Report {
     judge.is_whole_again(healed, &plan).await;
     judge.losses_are_told(healed).await;
     let read_back = clients_machine.spawn(async move { work.read_all(SETTLE_MAX).await }).await;
+    let is_unharmed = deeds.damaged.is_empty() && deeds.exchanged.is_empty();
+    let guard = clients_machine.spawn(guarding.await.in_the_calm(is_unharmed)).await;
     report.violations.extend(calm::work(&cluster, &judge, &plan, &clients_machine, &clients, &deeds).await);
+    let findings = clients_machine.spawn(guard.end()).await;
+    report.violations.extend(findings.violations);
+    said.extend(findings.tally);
     judge.space_returns(&clients_machine, &plan).await;
     drop(judging);
     let history = recorder.history();

@@ -4,6 +4,7 @@
 //! Always holds: a 5xx or a lost answer proves nothing, and its request may take effect at any later time.
 
 mod encryption;
+pub mod guarded;
 mod lock;
 mod permission;
 mod policy;
