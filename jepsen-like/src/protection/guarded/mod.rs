@@ -34,6 +34,8 @@ const ACCOUNT: &str = "000000000001";
 const REGION: &str = "us-east-1";
 /// Keys that begin so are the member's, which may not bypass a retention.
 const MEMBERS: &str = "member/";
+/// The bucket in which ACLs stay off.
+const WITHOUT_ACLS: usize = 1;
 const KEY_STARTS: [&str; 5] = ["in/", "a b+/", "", "x/in/", MEMBERS];
 const KEY_ENDS: [&str; 4] = [".jpg", " é&~*.txt", "", ".jpg.old"];
 /// Between two requests while faults strike.

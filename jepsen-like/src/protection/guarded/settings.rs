@@ -5,7 +5,7 @@ use super::ask::{Answer, Caller, INVALID_ARGUMENT, NO_CONTENT, OK, leaves, leave
 use super::forms::DefaultForm;
 use super::locks::{DefaultRetention, lock_document};
 use super::rules::{ALL_TO, CONFIGURATIONS, Rule, rules_document};
-use super::{Guarded, MEMBERS, Versioning, Weather};
+use super::{Guarded, MEMBERS, Versioning, WITHOUT_ACLS, Weather};
 use crate::s3::Request;
 use futures::future::{join, join_all};
 use runtime::time;
@@ -80,7 +80,8 @@ pub(super) fn denial(bucket: &str, action: &str, prefix: &str) -> Request {
 
 impl Guarded {
     pub(super) async fn make_bucket(&mut self, name: &str, has_lock: bool) {
-        let request = Request::bucket("PUT", name);
+        let ownership = if name == self.buckets[WITHOUT_ACLS].name { "BucketOwnerEnforced" } else { "BucketOwnerPreferred" };
+        let request = Request::bucket("PUT", name).header("x-amz-object-ownership", ownership);
         let answer = self.insist(&if has_lock { request.header("x-amz-bucket-object-lock-enabled", "true") } else { request }).await;
         // The reply to an earlier try was lost.
         if answer.code != "BucketAlreadyOwnedByYou" {

@@ -3,7 +3,7 @@
 use super::ask::{Answer, INVALID_REQUEST, NO_CONTENT, OK, Verdict, date_text, with_bytes, with_document};
 use super::forms::{Form, SOURCE_SSE, SSE, Wish};
 use super::locks::Lock;
-use super::{Guarded, MEMBERS, Object, Place, REGION, Version, Versioning};
+use super::{Guarded, Object, Place, REGION, Version, Versioning, WITHOUT_ACLS};
 use crate::s3::{Auth, Request, complete_upload, iso_date, part_bytes_min};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -310,7 +310,10 @@ impl Guarded {
         let request = self.request_of("PUT", &place, &version, is_current);
         let (request, verdict, event) = match self.draws.below(3) {
             0 => (Request { method: "DELETE".to_owned(), ..request }.query("tagging", ""), NO_CONTENT, "ObjectTagging:Delete"),
-            1 if !place.key.starts_with(MEMBERS) => (request.query("acl", "").header("x-amz-acl", "private"), OK, "ObjectAcl:Put"),
+            1 if place.bucket != WITHOUT_ACLS => {
+                let Some(request) = self.other_acl(request.query("acl", "")).await else { return };
+                (request, OK, "ObjectAcl:Put")
+            }
             _ => (with_document(request, "tagging", tags), OK, "ObjectTagging:Put"),
         };
         let answer = self.ask(&request).await;
@@ -319,6 +322,16 @@ impl Guarded {
         }
         self.expect_event(&answer, &place, event, &version.id);
         self.read_back(&place, &version.id).await;
+    }
+
+    /// `request` with other grants than its version has. Setting the same ones is no change, and makes no event.
+    async fn other_acl(&mut self, request: Request) -> Option<Request> {
+        let answer = self.ask(&Request { method: "GET".to_owned(), ..request.clone() }).await;
+        let root = self.is(&answer, OK).then(|| answer.xml())?;
+        let owner = format!("id=\"{}\"", root.child("Owner")?.text_of("ID"));
+        let has_read = root.child("AccessControlList")?.all("Grant").any(|grant| grant.text_of("Permission") == "READ");
+        let request = request.header("x-amz-grant-full-control", &*owner);
+        Some(request.header(if has_read { "x-amz-grant-read-acp" } else { "x-amz-grant-read" }, owner))
     }
 }
 
