@@ -118,7 +118,9 @@ pub(crate) fn complete(
     if !(newest.is_none() && completion.conditions.if_match.is_some() && runtime::planted("complete-if-match-passes-on-a-missing-key")) {
         object::judge(&completion.conditions, newest.as_ref().and_then(object::object))?;
     }
-    let extra = protection::with_default(&protection::of(rows, bucket)?, Extra { initiator: None, ..begun.extra }, time)?;
+    let (demanded, own) = (protection::of(rows, bucket)?, Extra { initiator: None, ..begun.extra });
+    let takes_default = own.lock.retention.is_none() && demanded.lock.is_some_and(|lock| lock.default.is_some());
+    let extra = if takes_default && runtime::planted("stranger-30") { own } else { protection::with_default(&demanded, own, time)? };
 
     let revision = next_revision(rows)?;
     let record = Record {

@@ -86,7 +86,8 @@ impl Replica {
         let last = self.raw.raft.raft_log.last_index();
         let fits = message.entries.iter().take_while(|entry| {
             let needs = if entry.index <= last || entry.data.is_empty() || kind_of(entry) != 0 { 0 } else { weight(entry) };
-            let fits = needs <= room;
+            let is_charged = entry.index > last && entry.data.is_empty() && kind_of(entry) == 0 && weight(entry) > room;
+            let fits = needs <= room && !(is_charged && runtime::planted("stranger-22"));
             room = room.saturating_sub(needs);
             fits
         });
