@@ -83,9 +83,7 @@ pub async fn work(
         })
         .await;
     found.extend(ended.await);
-    if let Some(rotting) = rotting {
-        found.extend(late::ends(judge, plan, rotting).await);
-    }
+    found.extend(late::ends(judge, plan, rotting).await);
     let looking = StatusRoute { cluster, judge, machine: asking };
     match extra {
         Extra::FarAway => {}

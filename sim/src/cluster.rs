@@ -62,6 +62,8 @@ struct MachineState {
     edited: Option<EditedConfig>,
     /// The present life found its folders listed the other way round.
     reversed: bool,
+    /// Changes the settings of its next lives.
+    retune: Option<fn(&mut settings::Settings)>,
 }
 
 /// What stands in an edited configuration.
@@ -144,6 +146,11 @@ impl Cluster {
         lock(&self.seats[index]).upgraded = true;
     }
 
+    /// All nodes run with changed settings from their next lives on.
+    pub fn retune(&self, change: fn(&mut settings::Settings)) {
+        self.seats.iter().for_each(|seat| lock(seat).retune = Some(change));
+    }
+
     /// An operator edits the configuration of a node, which its next lives find.
     pub fn edit(&self, index: usize, random: &mut ChaCha12Rng) {
         lock(&self.seats[index]).edited = Some(edited(&self.file, random));
@@ -219,6 +226,7 @@ async fn live(mut settings: settings::Settings, drives: Vec<SimDrive>, seat: Arc
     let slots: Vec<DriveFolder> = {
         let mut seat = lock(&seat);
         seat.stop = stop.clone();
+        seat.retune.iter().for_each(|change| change(&mut settings));
         if seat.upgraded {
             settings.machine = next::machine;
         }

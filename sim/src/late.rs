@@ -1,6 +1,7 @@
 //! Rots a few shards late in a run, after volumes were reopened and much was deleted. One background round must find and repair them all,
 //! and the audit must remove no referenced blob. No other check notices an incomplete round.
 
+use crate::drills;
 use crate::judge::Judge;
 use crate::plan::Plan;
 use crate::violation::Violation;
@@ -18,30 +19,40 @@ const LATE_MS: std::ops::Range<u64> = 5_000..25_000;
 /// Once it is found, what rotted is rebuilt in this time: volumes are sealed for it one after another.
 const MENDED_WITHIN: Duration = Duration::from_secs(120);
 
-/// Seal all volumes now, so that those which are written to next take blobs again; and where rounds are short let shards rot while clients go on. `None` where
-/// nothing is mended within a run.
-pub async fn begin(judge: &Arc<Judge>, plan: &Plan) -> Option<Task<()>> {
+/// What goes on beside the clients.
+pub struct LateWork {
+    drills: Task<Vec<Violation>>,
+    rotting: Option<Task<()>>,
+}
+
+/// Seal all volumes now, so that those which are written to next take blobs again. While clients go on, carry out the drills, and let shards
+/// rot where rounds are short.
+pub async fn begin(judge: &Arc<Judge>, plan: &Plan) -> LateWork {
     if judge.may_make_slots() {
         judge.seal_all().await;
     }
-    if plan.knobs.scrub_within_ms > ROUND_MS_MAX || !judge.expects_mending(plan) {
-        return None;
-    }
-    let (judge, mut random) = (judge.clone(), stream_for(plan.seed, "late", 0, 0));
-    Some(spawn(async move {
-        time::sleep(Duration::from_millis(random.random_range(LATE_MS))).await;
-        judge.rot_indexes(&mut random);
-        for shard in judge.some_shards(&mut random) {
-            let length = shard.bytes.end - shard.bytes.start;
-            let within = random.random_range(0..length.max(1));
-            // It stood there a moment ago.
-            let _ = shard.drive.rot(&shard.file, shard.bytes.start + within, 1.min(length), &mut random);
-        }
-    }))
+    let is_mended = plan.knobs.scrub_within_ms <= ROUND_MS_MAX && judge.expects_mending(plan);
+    LateWork { drills: spawn(drills::run(plan.seed)), rotting: is_mended.then(|| spawn(rot(judge.clone(), plan.seed))) }
 }
 
-/// Clients are done: whether all is whole again soon.
-pub async fn ends(judge: &Arc<Judge>, plan: &Plan, rotting: Task<()>) -> Vec<Violation> {
-    rotting.await;
-    judge.is_whole_by(time::now() + Duration::from_millis(plan.knobs.scrub_within_ms) * 2 + MENDED_WITHIN).await
+async fn rot(judge: Arc<Judge>, seed: u64) {
+    let mut random = stream_for(seed, "late", 0, 0);
+    time::sleep(Duration::from_millis(random.random_range(LATE_MS))).await;
+    judge.rot_indexes(&mut random);
+    for shard in judge.some_shards(&mut random) {
+        let length = shard.bytes.end - shard.bytes.start;
+        let within = random.random_range(0..length.max(1));
+        // It stood there a moment ago.
+        let _ = shard.drive.rot(&shard.file, shard.bytes.start + within, 1.min(length), &mut random);
+    }
+}
+
+/// Clients are done: what the drills found, and whether all is whole again soon.
+pub async fn ends(judge: &Arc<Judge>, plan: &Plan, work: LateWork) -> Vec<Violation> {
+    let mut found = work.drills.await;
+    if let Some(rotting) = work.rotting {
+        rotting.await;
+        found.extend(judge.is_whole_by(time::now() + Duration::from_millis(plan.knobs.scrub_within_ms) * 2 + MENDED_WITHIN).await);
+    }
+    found
 }

@@ -11,6 +11,8 @@ mod command;
 #[cfg(madsim)]
 mod diff;
 #[cfg(madsim)]
+mod drills;
+#[cfg(madsim)]
 mod durability;
 #[cfg(madsim)]
 mod heap;

@@ -11,12 +11,15 @@ use rand::Rng;
 use rand::seq::SliceRandom;
 use rand_chacha::ChaCha12Rng;
 use runtime::side::SimDrive;
-use runtime::time::Instant;
+use runtime::time::{Instant, now, sleep};
 use std::collections::BTreeMap;
 use std::ops::Range;
+use std::time::Duration;
 
 /// Volumes of which a slot is struck.
 const VOLUMES: usize = 3;
+/// A scrub has begun on a drive so long after it got a slot: it looks for both every ten seconds.
+const SCRUBBED_WITHIN: Duration = Duration::from_secs(60);
 
 /// Bytes of a shard, or of what describes it, on a drive.
 pub struct Shard {
@@ -87,6 +90,22 @@ impl Judge {
             Ledger::take(&self.drives(), &Harm::now(&self.drives(), &self.cluster), logs, slots)
         };
         redundancy::judge(ledger, deadline).await
+    }
+
+    /// All faults are healed: whether the scrub has begun on each drive that joined a running node and has shards.
+    pub async fn new_drives_are_scrubbed(&self) -> Option<Violation> {
+        let new: Vec<u64> = inspect::new_drives(self.advanced().logs.root().rows()).into_iter().map(|(_, new)| new.0).collect();
+        let deadline = now() + SCRUBBED_WITHIN;
+        loop {
+            let nodes = (0..self.cluster.machines.len()).filter(|_| !new.is_empty()).filter_map(|index| self.cluster.node(index));
+            let mut drives = nodes.flat_map(|node| node.report().drives).filter(|drive| new.contains(&drive.drive));
+            let left = drives.find(|drive| drive.closed.is_none() && drive.shards > 0 && drive.scrubbed.is_none())?;
+            if now() >= deadline {
+                return Some(Violation::new("new-drive-scrubbed", format!("{} has shards, and no scrub reads them", left.label)));
+            }
+            drop(drives);
+            sleep(Duration::from_secs(1)).await;
+        }
     }
 
     /// Whether volumes may be sealed, and slots come to other drives, without breaking what the scenario expects.

@@ -21,6 +21,7 @@ mod logs;
 mod losses;
 mod memory;
 mod moved;
+mod needless;
 mod orphans;
 mod outages;
 mod panics;
@@ -36,6 +37,7 @@ mod strays;
 mod surface;
 mod time;
 mod unreadable;
+mod upkeep;
 mod volumes;
 mod witness;
 mod works;
@@ -102,6 +104,7 @@ struct State {
     time: time::ClusterTime,
     choices: choices::Choices,
     damage: drives::CountedDamage,
+    works: needless::SeenWorks,
     /// Drives enough for all voters are as they were.
     voters_full: bool,
     /// Files that were shown wrongly at some time.
@@ -131,6 +134,7 @@ impl Judge {
             time: time::ClusterTime::default(),
             choices: choices::Choices::default(),
             damage: drives::CountedDamage::default(),
+            works: needless::SeenWorks::default(),
             voters_full: false,
             struck: BTreeSet::new(),
             touched: BTreeSet::new(),
@@ -159,7 +163,8 @@ impl Judge {
         let misplaced = state.choices.judge(chosen, &self.cluster, &self.drives(), &harm, &status);
         state.found.extend(misplaced);
         state.damage.note(&self.cluster);
-        let State { growth, logs, found, .. } = &mut *state;
+        let State { growth, logs, found, works, .. } = &mut *state;
+        works.note(logs);
         found.extend(growth.watch(&self.scenario, &self.cluster, &self.drives(), logs));
         if let Some(most) = self.scenario.expect.unreadable_max.filter(|_| state.unreadable.is_due()) {
             let State { logs, slots, unreadable, found, .. } = &mut *state;
@@ -230,6 +235,8 @@ impl Judge {
         state.found.extend(unkept);
         let unexplained = state.damage.unexplained(&excused, &self.drives());
         state.found.extend(unexplained);
+        let needless = state.works.unexplained(&excused);
+        state.found.extend(needless);
         let lost = node::inspect::lost_drives(state.logs.root().rows());
         state.voters_full = redundancy::has_room_for_voters(&self.scenario, &damaged.iter().copied().chain(lost).collect());
         let missing = std::mem::take(&mut state.missing);
@@ -252,6 +259,8 @@ impl Judge {
 
     /// All faults are healed, the last one at `healed`: whether all that was lost is rebuilt in time, as the scenario says it or as `plan` lets expect.
     pub async fn is_whole_again(&self, healed: Instant, plan: &Plan) {
+        let unscrubbed = self.new_drives_are_scrubbed().await;
+        self.state.lock().expect("nothing panics under this lock").found.extend(unscrubbed);
         let Some(within) = redundancy::expected(&self.scenario, plan) else { return };
         let ledger = || {
             let mut state = self.advanced();
@@ -281,6 +290,12 @@ impl Judge {
 
     /// All faults are healed, and clients are done: whether the space of what they deleted returns, where `plan` lets expect it. Asked from `machine`.
     pub async fn space_returns(&self, machine: &Machine, plan: &Plan) {
+        let early = self.advanced().works.too_early(Duration::from_millis(plan.knobs.rebuild_after_ms));
+        self.state.lock().expect("nothing panics under this lock").found.extend(early);
+        if self.has_upkeep(plan) {
+            let found = self.upkeep(machine, plan).await;
+            return self.state.lock().expect("nothing panics under this lock").found.extend(found);
+        }
         if queues::is_expected(&self.scenario, plan) {
             let mut found = queues::judge(&self.cluster, machine, runtime::time::now() + SPACE_WITHIN).await;
             if found.is_empty() {

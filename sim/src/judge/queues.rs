@@ -23,9 +23,13 @@ const LEAVE_GARBAGE: [Fault; 6] =
 
 /// Whether the queues must be empty at the end of a run of `plan`: the scenario says so, or the grace is short and every slot comes back.
 pub fn is_expected(scenario: &Scenario, plan: &Plan) -> bool {
-    let collects = plan.faults.iter().all(|planned| !planned.beyond && !LEAVE_GARBAGE.contains(&planned.fault));
     let is_soon = plan.knobs.collect_after_ms <= GRACE_MS_MAX && redundancy::expected(scenario, plan).is_some();
-    scenario.expect.queues_empty || (collects && is_soon)
+    scenario.expect.queues_empty || (loses_no_tombstones(plan) && is_soon)
+}
+
+/// Whether all that is deleted in a run of `plan` can be collected, and stays deleted.
+pub fn loses_no_tombstones(plan: &Plan) -> bool {
+    plan.faults.iter().all(|planned| !planned.beyond && !LEAVE_GARBAGE.contains(&planned.fault))
 }
 
 /// Wait until the queues of all partitions are empty, until `deadline`; asks as an operator on `machine`.

@@ -1,0 +1,74 @@
+//! Checks that no slot is rebuilt or moved without a reason. Needless work loses nothing, so no other check sees it.
+
+use super::drives::name;
+use super::logs::Logs;
+use crate::violation::Violation;
+use consensus::StateMachine;
+use node::inspect;
+use placement::commands::{Answer, Query, Reply};
+use placement::{Plan, Root, Work};
+use protocol::{DriveId, VolumeId, wire};
+use runtime::side;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+/// The works that were seen so far.
+#[derive(Default)]
+pub struct SeenWorks {
+    /// Volumes of which a slot was to move. A moved slot may lack shards through no fault of its drive.
+    moved: BTreeSet<VolumeId>,
+    /// Drives on which a slot of another volume was rebuilt.
+    in_place: BTreeMap<DriveId, VolumeId>,
+    /// The first move that only a long absence of its drive explains, and its time since the start of the run.
+    first_move: Option<(VolumeId, DriveId, Duration)>,
+}
+
+/// All works in the root group's rows.
+pub fn works(logs: &Logs) -> Vec<Work> {
+    match wire::decode(&Root.query(&logs.root().rows().rows(), &wire::encode(&Query::Works))) {
+        Ok(Answer { result: Ok(Reply::Works(works)), .. }) => works,
+        _ => Vec::new(),
+    }
+}
+
+impl SeenWorks {
+    /// Take in the works that are under way.
+    pub fn note(&mut self, logs: &Logs) {
+        // A recovered group may have lost layouts and references.
+        if !logs.founded_anew().is_empty() {
+            return;
+        }
+        let root = logs.root().rows();
+        for Work { volume, plan: Plan::Move { slot, to, .. }, .. } in works(logs) {
+            let Some(volume) = inspect::volume(root, volume) else { continue };
+            let Some(from) = volume.slots.get(usize::from(slot.0)).map(|place| place.drive) else { continue };
+            if from != to.drive {
+                self.moved.insert(volume.id);
+                if !volume.at_risk && inspect::lost_drives(root).is_empty() {
+                    self.first_move.get_or_insert((volume.id, from, Duration::from_nanos(side::elapsed_ns())));
+                }
+            } else if !self.moved.contains(&volume.id) {
+                self.in_place.insert(from, volume.id);
+            }
+        }
+    }
+
+    /// A slot that moved before any drive can have been away for `rebuild_after`. Half of it allows for fast clocks.
+    pub fn too_early(&self, rebuild_after: Duration) -> Option<Violation> {
+        let (volume, drive, at) = self.first_move.filter(|(.., at)| *at < rebuild_after / 2)?;
+        let (drive, at, after) = (name(drive), at.as_secs(), rebuild_after.as_secs());
+        let text = format!("a slot of volume {volume} was to leave {drive} after {at} s, and a drive may be away for {after} s");
+        Some(Violation::new("moved-for-nothing", text))
+    }
+
+    /// Slots that were rebuilt on drives that no fault has `touched`.
+    pub fn unexplained(&self, touched: &BTreeSet<DriveId>) -> Vec<Violation> {
+        let text =
+            |(drive, volume): (&DriveId, &VolumeId)| format!("a slot of volume {volume} was rebuilt on the undamaged {}", name(*drive));
+        self.in_place
+            .iter()
+            .filter(|(drive, _)| !touched.contains(drive))
+            .map(|one| Violation::new("rebuilt-for-nothing", text(one)))
+            .collect()
+    }
+}
