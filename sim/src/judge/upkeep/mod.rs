@@ -136,8 +136,9 @@ impl Judge {
                 left.push(format!("{file} on {} is damaged", drives.label(*drive)));
             }
         }
+        let is_set_aside = |id, name: &str| struck.iter().any(|(drive, file)| *drive == id && name.strip_suffix(".damaged") == Some(file));
         for (id, place) in drives.iter().filter(|(id, _)| harm.out(*id).is_none()) {
-            let unfinished = place.drive.files().into_iter().filter(|file| file.name.ends_with(".target"));
+            let unfinished = place.drive.files().into_iter().filter(|file| file.name.ends_with(".target") || is_set_aside(id, &file.name));
             left.extend(unfinished.map(|file| format!("{} has {}", drives.label(id), file.name)));
         }
         let mut found: Vec<Violation> = left.into_iter().map(|text| Violation::new("upkeep-ends", text)).collect();
