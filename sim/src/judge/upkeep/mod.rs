@@ -25,7 +25,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// Share of the runs that have this phase, if their faults allow it.
-const SHARE: f64 = 1.0;
+const SHARE: f64 = 0.4;
 /// With more bytes in slots the scrubs take too much processor time.
 const SHARD_BYTES_MAX: u64 = 128 << 20;
 const BUCKET: &str = "upkeep";
