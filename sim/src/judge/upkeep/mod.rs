@@ -10,7 +10,6 @@ mod writer;
 use super::drives::Harm;
 use super::{Judge, needless, orphans, queues, slots, strays};
 use crate::plan::{DRIVE_BYTES, Plan};
-use crate::run::create_buckets;
 use crate::violation::Violation;
 use futures::future::join3;
 use jepsen_like::scenario::{Fault, Redundancy};
@@ -70,8 +69,8 @@ impl Judge {
     pub(super) async fn upkeep(&self, machine: &Machine, plan: &Plan) -> Vec<Violation> {
         let mut random = stream_for(plan.seed, "upkeep", 0, 0);
         let gateway = random.random_range(0..self.cluster.machines.len());
-        if let Err(error) = machine.spawn(create_buckets(self.cluster.client(gateway), vec![BUCKET.to_owned()], now() + STEP)).await {
-            return vec![Violation::new("serves-after-faults", format!("the bucket {BUCKET} cannot be created: {error}"))];
+        if let Err(text) = machine.spawn(reader::create_bucket(self.cluster.client(gateway))).await {
+            return vec![Violation::new("serves-after-faults", text)];
         }
         let object = reader::write(&self.cluster, machine, gateway, plan).await;
         let late = self.write_without_records(machine, &mut random).await;

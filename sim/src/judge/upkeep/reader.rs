@@ -5,7 +5,7 @@ use super::{BUCKET, LOOK, STEP};
 use crate::cluster::Cluster;
 use crate::plan::Plan;
 use crate::violation::Violation;
-use jepsen_like::s3::{Content, Error};
+use jepsen_like::s3::{Client, Content, Error};
 use runtime::side::Machine;
 use runtime::time::{now, since, sleep};
 use std::sync::Arc;
@@ -25,6 +25,13 @@ const REPORTED: Duration = Duration::from_secs(3);
 const SLACK: Duration = Duration::from_secs(3);
 /// Long enough for a collector that does not wait for reads.
 const GRACE: Duration = Duration::from_secs(2);
+
+/// Create the bucket of this phase.
+pub async fn create_bucket(client: Client) -> Result<(), String> {
+    // The reply to an earlier try may have been lost.
+    let is_owned = |error: Error| if error.code() == Some("BucketAlreadyOwnedByYou") { Ok(()) } else { Err(error) };
+    again("the creation of a bucket", || async { client.create_bucket(BUCKET).await.or_else(is_owned) }).await
+}
 
 /// Write the object, where the knobs let it be read slowly.
 pub async fn write(cluster: &Cluster, machine: &Machine, gateway: usize, plan: &Plan) -> Option<Content> {
