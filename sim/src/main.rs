@@ -3,6 +3,8 @@
 #[cfg(madsim)]
 mod bugs;
 #[cfg(madsim)]
+mod callers;
+#[cfg(madsim)]
 mod calm;
 #[cfg(madsim)]
 mod cluster;
@@ -46,6 +48,8 @@ mod protection;
 mod report;
 #[cfg(madsim)]
 mod reproduce;
+#[cfg(madsim)]
+mod root;
 #[cfg(madsim)]
 mod run;
 #[cfg(madsim)]

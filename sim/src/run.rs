@@ -1,5 +1,6 @@
 //! One run: build the cluster, let clients work while the plan's faults strike, heal, read everything back, judge.
 
+use crate::callers::Callers;
 use crate::cluster::{Cluster, client_address};
 use crate::judge::Judge;
 use crate::lifecycle::Lifecycles;
@@ -126,6 +127,7 @@ pub async fn run(plan: Plan, watch: Watch) -> Report {
         let watching = clients_machine.spawn(async move { identities::watch(&clients, &asked, until).await });
         (office.spawn(async move { identities::work(cluster.operator(), book, until).await }), watching)
     });
+    let mut callers = Callers::start(&cluster, &judge, &plan);
     let deeds = nemesis::carry_out(&cluster, &judge, &clients_machine, &plan, time::now()).await;
     let healed = time::now();
     {
@@ -139,6 +141,8 @@ pub async fn run(plan: Plan, watch: Watch) -> Report {
         let failed = clients_machine.spawn(confirming).await.err();
         report.violations.extend(failed.map(|error| Violation::new("serves-after-faults", format!("policy confirm fails: {error}"))));
     }
+    callers.healed();
+    let checkpointing = task::spawn(judge.clone().checkpoints_come(plan.clone()));
     working.await;
     let mut said = BTreeMap::new();
     if let Some(expiring) = expiring {
@@ -162,6 +166,8 @@ pub async fn run(plan: Plan, watch: Watch) -> Report {
     judge.is_whole_again(healed, &plan).await;
     judge.losses_are_told(healed).await;
     let read_back = clients_machine.spawn(async move { work.read_all(SETTLE_MAX).await }).await;
+    report.violations.extend(callers.end().await);
+    report.violations.extend(judge.is_tidy(&plan, &deeds).await);
     report.violations.extend(calm::work(&cluster, &judge, &plan, &clients_machine, &clients, &deeds).await);
     judge.space_returns(&clients_machine, &plan).await;
     drop(judging);
@@ -172,6 +178,11 @@ pub async fn run(plan: Plan, watch: Watch) -> Report {
     };
     judge.explain(&ids(&deeds.damaged), &ids(&deeds.rotten_states), &ids(&deeds.exchanged));
     report.violations.extend(judge.end(&history, &read_back, &deeds.sealed).await);
+    report.violations.extend(judge.members_are_recorded(&plan).await);
+    report.violations.extend(callers.judge(&judge).into_iter().chain(crate::root::judge_drawn(plan.seed)));
+    if checkpointing.is_finished() {
+        report.violations.extend(checkpointing.await);
+    }
     report.violations.extend(refused_without_reason(&cluster, &deeds));
     report.violations.extend(deeds.refused_new.iter().map(|text| Violation::new("new-drive-taken", text.clone())));
     report.deeds = deeds;

@@ -2,7 +2,7 @@
 //! Clients would not notice a wrong report, but an operator would act on it.
 
 use crate::cluster::Cluster;
-use crate::judge::{Facts, Judge, words};
+use crate::judge::{Facts, Judge, space, words};
 use crate::violation::Violation;
 use jepsen_like::s3::{Auth, Client, REPLY_BYTES_MAX, Request};
 use rand::Rng;
@@ -49,12 +49,21 @@ impl StatusRoute<'_> {
         found
     }
 
-    /// The same while a drive is away from a node that runs, if nothing becomes unreadable then.
+    /// The same while a drive is away from a node that runs, or a whole node is, if nothing becomes unreadable then.
     pub async fn without_a_drive(&self, random: &mut ChaCha12Rng) -> Vec<Violation> {
-        if self.judge.truth().spare < 1 {
+        let truth = self.judge.truth();
+        if truth.spare < 1 {
             return Vec::new();
         }
         let machine = &self.cluster.machines[random.random_range(0..self.cluster.machines.len())];
+        // The closed drives of a node that is away stay as it reported them last.
+        let is_whole = truth.facts.get("whether all is well").is_some_and(|well| well == "true");
+        if is_whole && truth.spare >= machine.drives().len() as i64 && random.random_ratio(1, 3) {
+            machine.kill();
+            let found = self.agrees(&format!("While {} is away", machine.name())).await;
+            machine.restart();
+            return found;
+        }
         let drive = &machine.drives()[random.random_range(0..machine.drives().len())];
         drive.set_gone(Some("it was pulled"));
         let found = self.agrees(&format!("While {} is away", drive.label())).await;
@@ -70,7 +79,7 @@ impl StatusRoute<'_> {
         let mut agreed: BTreeSet<(&'static str, String)> = BTreeSet::new();
         loop {
             let said = self.look().await;
-            let is = self.judge.truth().facts;
+            let is: Facts = self.judge.truth().facts.into_iter().chain(self.judge.details()).collect();
             let mut wrong = Vec::new();
             for (who, facts) in &said {
                 for (of, said) in facts.iter().filter(|(of, _)| !agreed.contains(&(*who, (*of).clone()))) {
@@ -162,7 +171,11 @@ impl StatusRoute<'_> {
 const STATUS: &str = "keepstone status says";
 const METRICS: &str = "the metrics say";
 /// What must be told at all.
-const EXPECTED: [(&str, &str); 9] = [
+const EXPECTED: [(&str, &str); 13] = [
+    (STATUS, "the level"),
+    (STATUS, "groups that are short of voters"),
+    (STATUS, "slots that are being rebuilt"),
+    (METRICS, "the number of nodes that are away"),
     (STATUS, "nodes that are away"),
     (STATUS, "closed drives"),
     (STATUS, "volumes by spare"),
@@ -213,6 +226,12 @@ async fn counts(client: &Client, watcher: &Client) -> Result<(), String> {
         let value = page.lines().find_map(|line| line.strip_prefix(LINE)?.trim().parse::<f64>().ok());
         Ok::<f64, String>(value.unwrap_or(0.0))
     };
+    for (method, path, due) in [("GET", LIVE, 200), ("HEAD", "/metrics", 200), ("POST", "/metrics", 405), ("GET", "/nothing", 404)] {
+        let status = watcher.send(&Request::new(method, path).auth(Auth::Anonymous).timeout(ANSWER)).await.map(|reply| reply.status);
+        if !status.as_ref().is_ok_and(|status| *status == due) {
+            return Err(format!("{method} {path} is answered {status:?}, not {due}"));
+        }
+    }
     let before = counted().await?;
     let request = Request::bucket("GET", "nobody-made-it").query("location", "");
     for _ in 0..COUNTED {
@@ -249,6 +268,16 @@ fn of_status(status: &Value) -> Facts {
     tell("volumes by spare", spares(&volumes["by_spare"], &volumes["unreadable"]));
     tell("groups by spare", spares(&groups["by_spare"], &groups["without_majority"]));
     tell("whether all is well", status["well"].to_string());
+    tell("the level", format!("{}, unconfirmed: {}", status["level"], status["permissions_unconfirmed"]));
+    tell("slots that are being rebuilt", status["slots_being_rebuilt"].to_string());
+    tell("groups that are short of voters", status["groups_short_of_voters"].to_string());
+    for node in status["nodes"].as_array().into_iter().flatten() {
+        tell(&format!("node {}", node["node"]), format!("in {}, answers: {}", node["zone"].as_str().unwrap_or_default(), node["answers"]));
+        for drive in node["drives"].as_array().into_iter().flatten().filter(|drive| drive["closed"].is_null()) {
+            let bytes = |field: &str| drive[field].as_u64().unwrap_or_default();
+            tell(&format!("the space of drive {}", drive["drive"]), space(bytes("free_bytes"), bytes("total_bytes")));
+        }
+    }
     facts
 }
 
@@ -269,8 +298,19 @@ fn of_metrics(page: &str) -> Facts {
         if let (Some(slots), Some(shards), Some(bytes)) = (number("drive_slots"), number("drive_shards"), number("drive_shard_bytes")) {
             facts.insert(format!("drive {drive}"), words(slots, shards, bytes));
         }
+        if let (Some(free), Some(total)) = (number("drive_free_bytes"), number("drive_size_bytes")) {
+            facts.insert(format!("the space of drive {drive}"), space(free, total));
+        }
     }
     let whole = |name: &str| of(name, "").map(|value| (value as u64).to_string());
+    let node = page.lines().find_map(|line| line.strip_prefix("keepstone_node_info")?.split_once("node=\"")?.1.split('"').next());
+    let node = node.unwrap_or_default();
+    for group in values.get("raft_term").into_iter().flat_map(BTreeMap::keys) {
+        let said = ["raft_leads", "raft_has_leader", "raft_term"].map(|name| of(name, group).map_or(u64::MAX, |value| value as u64));
+        facts.insert(format!("group {group} at node {node}"), format!("{said:?}"));
+    }
+    facts.extend(whole("raft_replicas_in_trouble").map(|replicas| (format!("replicas in trouble at node {node}"), replicas)));
+    facts.extend(whole("cluster_nodes_away").map(|nodes| ("the number of nodes that are away".to_owned(), nodes)));
     facts.extend(whole("cluster_drives_closed").map(|closed| ("the number of closed drives".to_owned(), closed)));
     facts.extend(whole("cluster_volumes_at_risk").map(|volumes| ("volumes at risk".to_owned(), volumes)));
     facts.extend(of("cluster_well", "").map(|well| ("whether all is well".to_owned(), (well > 0.0).to_string())));

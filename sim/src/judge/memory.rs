@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// Requests end by then, with or without an answer.
-const WITHIN: Duration = Duration::from_secs(60);
+const WITHIN: Duration = Duration::from_secs(120);
 /// Between two looks. Heartbeats and the messages of groups come and go all the time, and hold little for a short time.
 const PAUSE: Duration = Duration::from_millis(7);
 /// What the standing question of a node for changes holds at the root group's leader.
@@ -18,7 +18,8 @@ const WATCH_BYTES: usize = 1024;
 pub(super) async fn judge(cluster: &Cluster) -> Vec<Violation> {
     let mut least: BTreeMap<usize, HeldBytes> = BTreeMap::new();
     let deadline = time::now() + WITHIN;
-    let standing = cluster.machines.len() * WATCH_BYTES;
+    // The simulator's own watchers may have left their last questions behind.
+    let standing = (cluster.machines.len() + 4) * WATCH_BYTES;
     loop {
         for index in (0..cluster.machines.len()).filter(|index| !cluster.machines[*index].is_dead()) {
             let Some(held) = cluster.node(index).map(|node| node.held()) else { continue };

@@ -3,10 +3,12 @@
 //! and judges all when it is over.
 
 mod acknowledged;
+mod away;
 mod buckets;
 mod caches;
 mod choices;
 mod claims;
+mod details;
 mod drives;
 mod expiry;
 mod facts;
@@ -29,6 +31,7 @@ mod redundancy;
 mod refoundings;
 mod refusals;
 mod replicas;
+mod root_log;
 mod rows;
 mod rules;
 mod slots;
@@ -36,12 +39,15 @@ mod strays;
 mod surface;
 mod time;
 mod unreadable;
+mod upkeep;
 mod volumes;
 mod witness;
 mod works;
 
+pub use details::space;
 pub use facts::{Facts, words};
 pub use panics::watch_panics;
+pub use root_log::{PROPOSER, ProposalName};
 pub use witness::AcceptedCommand;
 
 use crate::cluster::Cluster;

@@ -3,6 +3,7 @@
 //! a command that is retried is applied once here whatever the replicas do.
 
 use super::expiry::Expiry;
+use super::root_log::RootLog;
 use super::rules::Rules;
 use super::works::StandingWork;
 use crate::violation::Violation;
@@ -59,6 +60,8 @@ pub struct AcceptedCommand {
 /// What the simulator knows of one group.
 pub struct Witness {
     pub group: GroupId,
+    /// Empty for a partition.
+    pub root_log: RootLog,
     machine: Arc<dyn StateMachine>,
     rows: MemoryRows,
     applied: u64,
@@ -81,6 +84,7 @@ impl Witness {
     pub fn new(group: GroupId, machine: Arc<dyn StateMachine>) -> Witness {
         Witness {
             group,
+            root_log: RootLog::default(),
             machine,
             rows: MemoryRows::default(),
             applied: 0,
@@ -175,12 +179,15 @@ impl Witness {
         self.broken.extend(standing.and_then(|standing| standing.judge(&self.rows)));
         if self.group != protocol::ROOT {
             self.note(index, entry.term, command, &reply, known_ms);
+        } else {
+            self.broken.extend(self.root_log.judge(session, command, &reply, &mut self.rows));
         }
     }
 
     /// The group was recovered with all that was applied by now, as of the entry `index`.
     pub fn refounded(&mut self, index: u64) {
         self.machine.after_recovery(&mut self.rows.rows_mut());
+        self.root_log.model.recovered();
         self.applied = index;
     }
 

@@ -1,0 +1,172 @@
+//! The model's groups and drives: replacements of voters, what recoveries leave, lost drives and their successors.
+
+use super::{Ids, Outcome, ask, refused, shows, spread};
+use consensus::rows::MemoryRows;
+use consensus::{Members, ReplicaPlace};
+use placement::commands::{Command, Query, Reply};
+use placement::{Bootstrap, Error, Group, NewDrive, Replacement};
+use protocol::{Drive, DriveId, DriveState, GroupId, NodeId, ROOT, ReplicaId};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Most groups in an answer.
+const PAGE_MAX: u32 = 256;
+/// The first ordinal of a new drive.
+const FIRST_ORDINAL: u16 = 1 << 15;
+
+#[derive(Clone, Default, PartialEq)]
+pub struct GroupRows {
+    pub rows: BTreeMap<GroupId, Group>,
+    lost: BTreeSet<DriveId>,
+    pub new: BTreeMap<DriveId, NewDrive>,
+    ordinals: u16,
+}
+
+impl GroupRows {
+    /// The groups of a new cluster. Their voters are taken from `rows`, if they are spread well.
+    pub fn founded(founded: &Bootstrap, rows: &MemoryRows) -> Result<GroupRows, String> {
+        let mut groups = GroupRows::default();
+        for group in [ROOT].iter().chain(&founded.partitions).copied() {
+            let Ok(Reply::Groups(page)) = ask(rows, &Query::Groups { from: group, max: 1 }) else {
+                return Err("no groups are shown".into());
+            };
+            let voters = page.first().map(|row| row.voters.clone()).unwrap_or_default();
+            spread::founders(&founded.map, &voters).map_err(|wrong| format!("group {group} is founded so that {wrong}"))?;
+            let last = voters.iter().map(|voter| voter.replica).max().unwrap_or(ReplicaId(0));
+            let wanted = voters.len() as u8;
+            let row = Group { group, voters, last, replacing: None, ended: 0, wanted, era: 0, doubtful: false, former: Vec::new() };
+            groups.rows.insert(group, row);
+        }
+        Ok(groups)
+    }
+
+    /// Lost commands may have given out ids, and exchanged voters.
+    pub fn recovered(&mut self) {
+        self.ordinals += 1024;
+        for row in self.rows.values_mut() {
+            row.last.0 += 1 << 16;
+            row.doubtful = true;
+        }
+    }
+
+    /// Whether queries show groups and drives as they are here.
+    pub fn shows(&self, rows: &MemoryRows) -> Result<(), String> {
+        let groups = self.rows.values().take(PAGE_MAX as usize).cloned().collect();
+        shows(rows, &Query::Groups { from: ROOT, max: PAGE_MAX }, &Ok(Reply::Groups(groups)))?;
+        let second = self.rows.values().skip(1).take(2).cloned().collect();
+        shows(rows, &Query::Groups { from: GroupId(ROOT.0 + 1), max: 2 }, &Ok(Reply::Groups(second)))?;
+        shows(rows, &Query::LostDrives, &Ok(Reply::Drives(self.lost.iter().copied().collect())))?;
+        shows(rows, &Query::NewDrives, &Ok(Reply::NewDrives(self.new.values().cloned().collect())))
+    }
+
+    /// Apply `command` and return its reply; `None` if it is about no group or drive.
+    pub fn predict(&mut self, command: &Command, founded: &Bootstrap, ids: &mut Ids, said: &Outcome) -> Option<Outcome> {
+        Some(match *command {
+            Command::LoseDrive { drive } => self.find(founded, drive).ok_or_else(refused).map(|_| {
+                self.lost.insert(drive);
+                Reply::Done
+            }),
+            Command::ReplaceDrive { drive } => self.replace_drive(founded, drive),
+            Command::BeginReplace { group, leaves, node, drive } => {
+                let fits = !self.lost.contains(&drive) && self.find(founded, drive).is_some_and(|(on, _)| on == node);
+                self.change(group, |row| begin(row, leaves, (node, drive), fits, || ids.next_attempt(said)))
+            }
+            Command::FinishReplace { group, attempt } => self.change(group, |row| end(row, attempt, true)),
+            Command::AbandonReplace { group, attempt } => self.change(group, |row| end(row, attempt, false)),
+            Command::NoteMembers { ref members } => self.change(members.group, |row| note(row, members)),
+            Command::FormerTold { group, replica } => self.change(group, |row| {
+                let at = row.former.iter().position(|place| place.replica == replica);
+                _ = at.map(|at| row.former.remove(at));
+                Ok(())
+            }),
+            _ => return None,
+        })
+    }
+
+    fn change(&mut self, group: GroupId, change: impl FnOnce(&mut Group) -> Result<(), Error>) -> Outcome {
+        let row = self.rows.get_mut(&group).ok_or_else(refused)?;
+        change(row)?;
+        Ok(Reply::Group(row.clone()))
+    }
+
+    fn find(&self, founded: &Bootstrap, id: DriveId) -> Option<(NodeId, Drive)> {
+        let first = founded.map.nodes.iter().flat_map(|node| node.drives.iter().map(|drive| (node.id, drive)));
+        let mut all = first.chain(self.new.values().map(|new| (new.node, &new.drive)));
+        all.find(|(_, drive)| drive.id == id).map(|(node, drive)| (node, drive.clone()))
+    }
+
+    fn replace_drive(&mut self, founded: &Bootstrap, replaces: DriveId) -> Outcome {
+        if let Some(known) = self.new.values().find(|new| new.replaces == replaces) {
+            return Ok(Reply::NewDrive(known.clone()));
+        }
+        let (node, former) = self.find(founded, replaces).filter(|_| self.lost.contains(&replaces)).ok_or_else(refused)?;
+        let id = DriveId::at_bootstrap(node, FIRST_ORDINAL.checked_add(self.ordinals).ok_or_else(refused)?);
+        self.ordinals += 1;
+        let new = NewDrive { node, drive: Drive { id, state: DriveState::In, ..former }, replaces };
+        self.new.insert(id, new.clone());
+        Ok(Reply::NewDrive(new))
+    }
+}
+
+fn begin(
+    row: &mut Group,
+    leaves: Option<ReplicaId>,
+    to: (NodeId, DriveId),
+    fits: bool,
+    attempt: impl FnOnce() -> u64,
+) -> Result<(), Error> {
+    if let Some(begun) = row.replacing {
+        return if (begun.leaves, (begun.enters.node, begun.enters.drive)) == (leaves, to) { Ok(()) } else { Err(refused()) };
+    }
+    let has_place = match leaves {
+        Some(leaves) => row.voters.iter().any(|voter| voter.replica == leaves),
+        None => row.voters.len() < usize::from(row.wanted),
+    };
+    if !fits || !has_place || row.voters.iter().any(|voter| voter.drive == to.1) {
+        return Err(refused());
+    }
+    row.last.0 += 1;
+    row.replacing = Some(Replacement { attempt: attempt(), leaves, enters: ReplicaPlace { replica: row.last, node: to.0, drive: to.1 } });
+    Ok(())
+}
+
+fn end(row: &mut Group, attempt: u64, has_entered: bool) -> Result<(), Error> {
+    let Some(Replacement { leaves, enters, .. }) = row.replacing.take_if(|begun| begun.attempt == attempt) else {
+        return if attempt > 0 && attempt == row.ended { Ok(()) } else { Err(Error::StaleAttempt) };
+    };
+    row.ended = attempt;
+    match row.voters.iter().position(|voter| Some(voter.replica) == leaves) {
+        Some(at) if has_entered => row.voters[at] = enters,
+        None if has_entered && leaves.is_none() => row.voters.push(enters),
+        _ => {}
+    }
+    Ok(())
+}
+
+/// A report counts if it is of a later recovery, or clears the doubt about the present one.
+fn note(row: &mut Group, members: &Members) -> Result<(), Error> {
+    let era = members.version >> 32;
+    let is_later = era > row.era;
+    if era < row.era || !(is_later || row.doubtful) {
+        return Ok(());
+    }
+    if members.voters.is_empty() {
+        return Err(refused());
+    }
+    let lists = [&members.voters, &members.outgoing, &members.learners, &members.parting];
+    let belongs = |id: ReplicaId| lists.iter().any(|list| list.iter().any(|place| place.replica == id));
+    let is_gone = |id: ReplicaId| id <= members.last && !belongs(id);
+    let is_over = |begun: &mut Replacement| {
+        let votes = members.voters.iter().any(|voter| voter.replica == begun.enters.replica);
+        is_later || is_gone(begun.enters.replica) || (votes && begun.leaves.is_none_or(is_gone))
+    };
+    let over = row.replacing.take_if(is_over);
+    row.ended = over.map_or(row.ended, |over| over.attempt);
+    if is_later {
+        row.former.extend(over.map(|over| over.enters).iter().chain(&row.voters));
+    }
+    row.former.retain(|place| !belongs(place.replica));
+    row.voters.clone_from(&members.voters);
+    row.last.0 = row.last.0.clamp(members.last.0, members.last.0 + (1 << 19));
+    (row.era, row.doubtful) = (era, is_later);
+    Ok(())
+}

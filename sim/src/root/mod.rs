@@ -1,0 +1,216 @@
+//! A model of the root group, written apart from its state machine: buckets and their settings, groups, drives, writers and time.
+//!
+//! It predicts every reply in full, and the rows that queries show afterwards. It learns only new ids from the replies, and these must
+//! rise. It follows the root group's log, and [drawn commands](drawn) that a cluster sends only in rare races.
+
+mod buckets;
+mod drawn;
+mod groups;
+mod heartbeats;
+mod members;
+mod spread;
+
+use crate::violation::Violation;
+use buckets::BucketRows;
+use consensus::StateMachine;
+use consensus::rows::MemoryRows;
+use groups::GroupRows;
+use placement::commands::{Answer, Command, Query, Reply};
+use placement::{Bootstrap, Error, Root};
+use protocol::{ReplicaId, WriterId, wire};
+use runtime::side::stream_for;
+use std::collections::BTreeSet;
+use std::mem::discriminant;
+
+/// How far a group recovery advances each counter.
+const SKIPPED: u64 = 1 << 32;
+/// Clocks agree within this, and one mark advances cluster time by at most that, in milliseconds.
+const AGREE_MS: u64 = 75_000;
+const STEP_MS_MAX: u64 = 300_000;
+
+type Outcome = Result<Reply, Error>;
+
+/// The rules that need no cluster, under inputs that `seed` draws.
+pub fn judge_drawn(seed: u64) -> Vec<Violation> {
+    let stream = |name: &str| stream_for(seed, name, 0, 0);
+    let found = [
+        ("root-as-modelled", drawn::judge(&mut stream("drawn commands"))),
+        ("members-by-rules", members::judge(&mut stream("drawn changes"))),
+        ("replicas-spread", spread::judge(&mut stream("drawn maps"))),
+        ("silence-counted", heartbeats::judge(&mut stream("drawn heartbeats"))),
+    ];
+    found.into_iter().filter_map(|(check, outcome)| Some(Violation::new(check, outcome.err()?))).collect()
+}
+
+/// What the root group must hold by now.
+#[derive(Default)]
+pub struct RootModel {
+    revision: u64,
+    writer: u64,
+    time_ms: u64,
+    is_at_second_level: bool,
+    founded: Option<Bootstrap>,
+    ids: Ids,
+    buckets: BucketRows,
+    groups: GroupRows,
+    /// After a wrong reply the model no longer knows the rows.
+    is_lost: bool,
+}
+
+/// The highest ids that were seen. Work on volumes takes attempts too, so the next one cannot be predicted.
+#[derive(Default)]
+struct Ids {
+    attempt: u64,
+    bucket: u64,
+}
+
+impl Ids {
+    /// The new attempt: the one in the reply, unless that is an old one.
+    fn next_attempt(&mut self, said: &Outcome) -> u64 {
+        let told = match said {
+            Ok(Reply::Bucket(bucket)) => bucket.attempt,
+            Ok(Reply::Lifecycle(lifecycle)) => lifecycle.bucket.attempt,
+            Ok(Reply::BucketAccess(access)) => access.0.attempt,
+            Ok(Reply::Group(group)) => group.replacing.map_or(0, |replacing| replacing.attempt),
+            _ => 0,
+        };
+        self.attempt = told.max(self.attempt + 1);
+        self.attempt
+    }
+}
+
+/// A refusal whose words do not matter.
+fn refused() -> Error {
+    Error::Refused(String::new())
+}
+
+fn malformed() -> Error {
+    Error::Malformed(String::new())
+}
+
+/// The reply to `query` in these rows of the root group.
+pub fn ask(rows: &MemoryRows, query: &Query) -> Outcome {
+    wire::decode::<Answer>(&Root.query(&rows.rows(), &wire::encode(query))).map_err(|_| malformed())?.result
+}
+
+fn same(what: impl FnOnce() -> String, said: &Outcome, due: &Outcome) -> Result<(), String> {
+    match (said, due) {
+        (Err(said), Err(due @ (Error::Refused(words) | Error::Malformed(words) | Error::Unavailable(words))))
+            if words.is_empty() && discriminant(said) == discriminant(due) =>
+        {
+            Ok(())
+        }
+        _ if said == due => Ok(()),
+        _ => Err(format!("{:.400} is answered {:.900}, not {:.900}", what(), format!("{said:?}"), format!("{due:?}"))),
+    }
+}
+
+/// Whether `query` shows what is `due`.
+fn shows(rows: &MemoryRows, query: &Query, due: &Outcome) -> Result<(), String> {
+    same(|| format!("{query:?}"), &ask(rows, query), due)
+}
+
+impl RootModel {
+    /// `command` of the log was applied at `version`, gave `answer`, and left `rows`.
+    pub fn judge(&mut self, command: &[u8], version: u32, answer: &[u8], rows: &MemoryRows) -> Option<Violation> {
+        if self.is_lost {
+            return None;
+        }
+        let wrong = self.follow(&wire::decode(command).ok()?, version, answer, rows).err()?;
+        self.is_lost = true;
+        Some(Violation::new("root-as-modelled", wrong))
+    }
+
+    /// The root group was recovered.
+    pub fn recovered(&mut self) {
+        for number in [&mut self.revision, &mut self.writer, &mut self.ids.attempt, &mut self.ids.bucket] {
+            *number += SKIPPED;
+        }
+        self.groups.recovered();
+    }
+
+    fn follow(&mut self, command: &Command, version: u32, answer: &[u8], rows: &MemoryRows) -> Result<(), String> {
+        let what = || format!("{:.400}", format!("{command:?}"));
+        let Answer { revision, result: said } = wire::decode(answer).map_err(|error| format!("the answer to {}: {error}", what()))?;
+        let before = std::mem::replace(&mut self.revision, revision);
+        let name = buckets::name_in(command);
+        let state = |model: &RootModel| {
+            let bucket = name.as_ref().and_then(|name| model.buckets.rows.get(name).cloned());
+            (bucket, model.groups.clone(), model.writer, model.time_ms)
+        };
+        let former = state(self);
+        let due = if version < since(command) { Some(Err(malformed())) } else { self.predict(command, &said, rows)? };
+        let now = state(self);
+        if let Some(due) = &due {
+            same(what, &said, due)?;
+        }
+        // Watchers hear of a change only if it has a revision of its own.
+        let steps = u64::from(now != former)..=u64::from(said.is_ok());
+        if revision.checked_sub(before).is_none_or(|step| !steps.contains(&step)) {
+            return Err(format!("{} takes the revision from {before} to {revision}", what()));
+        }
+        let shown = match &name {
+            Some(name) => self.buckets.shows(name, rows),
+            None if due.is_some() && !matches!(command, Command::OpenWriter) => {
+                self.groups.shows(rows).and_then(|()| shows(rows, &Query::Time, &Ok(Reply::Time { now_ms: self.time_ms })))
+            }
+            None => Ok(()),
+        };
+        shown.map_err(|wrong| format!("after {}, {wrong}", what()))
+    }
+
+    /// The reply that is due; `None` for commands about volumes, identities and accounts.
+    fn predict(&mut self, command: &Command, said: &Outcome, rows: &MemoryRows) -> Result<Option<Outcome>, String> {
+        Ok(match (command, &self.founded) {
+            (Command::Bootstrap(wanted), Some(stored)) => Some(if wanted == stored { Ok(Reply::Done) } else { Err(refused()) }),
+            (Command::Bootstrap(wanted), None) if said.is_ok() => {
+                self.groups = GroupRows::founded(wanted, rows)?;
+                self.founded = Some(wanted.clone());
+                shows(rows, &Query::Bootstrap, &Ok(Reply::Bootstrap(self.founded.clone())))?;
+                Some(Ok(Reply::Done))
+            }
+            (Command::OpenWriter, _) => {
+                self.writer += 1;
+                Some(Ok(Reply::Writer(WriterId(self.writer))))
+            }
+            (Command::MarkTime { clocks }, _) => Some(self.mark(clocks)),
+            (Command::EnterSecondLevel, _) => {
+                self.is_at_second_level |= said.is_ok();
+                None
+            }
+            (_, None) => said.is_ok().then(|| buckets::name_in(command)).flatten().map(|_| Err(Error::Unavailable(String::new()))),
+            (_, Some(founded)) => match self.groups.predict(command, founded, &mut self.ids, said) {
+                Some(due) => Some(due),
+                None => self.buckets.predict(command, founded, self.is_at_second_level, &mut self.ids, said),
+            },
+        })
+    }
+
+    fn mark(&mut self, clocks: &[(ReplicaId, Option<u64>)]) -> Outcome {
+        if clocks.is_empty() || clocks.iter().map(|(voter, _)| voter).collect::<BTreeSet<_>>().len() < clocks.len() {
+            return Err(malformed());
+        }
+        let heard: Vec<u64> = clocks.iter().filter_map(|(_, shown)| *shown).collect();
+        let is_most = |count: usize| count > clocks.len() / 2;
+        let agree = heard.iter().any(|from| is_most(heard.iter().filter(|other| (*from..=from + AGREE_MS).contains(other)).count()));
+        // The latest time that a majority has reached.
+        let reached = heard.iter().copied().filter(|time| is_most(heard.iter().filter(|other| *other >= time).count())).max();
+        if let Some(reached) = reached.filter(|_| agree) {
+            self.time_ms = if self.time_ms == 0 { reached } else { reached.clamp(self.time_ms, self.time_ms + STEP_MS_MAX) };
+        }
+        Ok(Reply::Time { now_ms: self.time_ms })
+    }
+}
+
+/// The command version below which a modelled command is refused.
+fn since(command: &Command) -> u32 {
+    match command {
+        Command::ReplaceDrive { .. } => 2,
+        Command::EnterSecondLevel
+        | Command::BeginBucket { .. }
+        | Command::SetBucketAccess { .. }
+        | Command::FinishSpreading { .. }
+        | Command::InBucket { .. } => 4,
+        _ => 1,
+    }
+}
