@@ -6,7 +6,7 @@ use crate::judge::{Judge, PROPOSER, ProposalName};
 use crate::violation::Violation;
 use bytes::Bytes;
 use consensus::client::{Error, Session};
-use placement::commands::Command;
+use placement::commands::{Command, Query};
 use protocol::{CommandId, ROOT, WriterId, wire};
 use rand::Rng;
 use rand_chacha::ChaCha12Rng;
@@ -21,6 +21,8 @@ const PROPOSALS_MAX: u64 = 60;
 const WINDOW: u64 = 1024;
 /// A call returns by its deadline; this is for the clock's steps.
 const LATE_MAX: Duration = Duration::from_millis(50);
+/// The longest wait for a connection to the leader.
+const OPENING: Duration = Duration::from_secs(1);
 
 /// One call, and what it returned.
 pub struct Proposal {
@@ -29,6 +31,13 @@ pub struct Proposal {
     is_finished: bool,
     is_late: bool,
     outcome: Result<Bytes, Error>,
+}
+
+impl Proposal {
+    /// It was told that the command never will be applied.
+    fn is_denied(&self) -> bool {
+        matches!(self.outcome, Err(Error::Unavailable { .. } | Error::Busy { .. }))
+    }
 }
 
 /// Runs on `own` until the faults are `healed`. A delivery takes up to `latency_us`.
@@ -67,14 +76,24 @@ pub async fn work(
             Some((writer, counter, _)) => ((writer, counter), Command::OpenWriter),
             None => ((0, PROPOSER + number), Command::FinishCreateBucket { name: "never-begun".into(), attempt: PROPOSER + number }),
         };
+        // A repetition that succeeds would hide whether the first call was applied.
+        if proposals.iter().any(|earlier: &Proposal| earlier.name == name && earlier.is_denied()) {
+            continue;
+        }
         let under_way = Duration::from_micros(random.random_range(0..2 * latency_us + 500));
         let (is_cut, is_reset) = (random.random_ratio(1, 5), random.random_ratio(3, 4));
         let wait = if !is_cut && random.random_ratio(1, 5) { under_way } else { Duration::from_millis(random.random_range(100..1500)) };
+        // Often the command arrives for certain, over a connection that a query has opened, and only its reply is lost.
+        let is_deaf = is_cut && random.random();
+        if is_deaf {
+            let _ = client.read(ROOT, wire::encode(&Query::Time).into(), time::now() + OPENING).await;
+            cluster.machines.iter().for_each(|node| side::block(node, &own[0]));
+        }
         let deadline = time::now() + wait;
         let proposing = async { (client.propose(ROOT, session, wire::encode(&command).into(), deadline).await, time::now()) };
         let cutting = async {
             if is_cut {
-                time::sleep(under_way).await;
+                time::sleep(if is_deaf { Duration::from_micros(2 * latency_us) } else { under_way }).await;
                 side::partition(&own, &cluster.machines);
                 cluster.machines.iter().filter(|_| is_reset).for_each(|node| side::reset_connections(&own[0], node));
             }
@@ -82,6 +101,7 @@ pub async fn work(
         let ((outcome, ended), ()) = futures::future::join(proposing, cutting).await;
         if is_cut {
             side::heal(&own, &cluster.machines);
+            cluster.machines.iter().filter(|_| is_deaf).for_each(|node| side::unblock(node, &own[0]));
         }
         proposals.push(Proposal {
             name,
@@ -100,10 +120,12 @@ pub fn judge(proposals: &[Proposal], judge: &Judge) -> Vec<Violation> {
     let mut found = Vec::new();
     for (name, calls) in calls {
         let replies = applied.get(&name).map_or(&[][..], Vec::as_slice);
-        let is_denied = |call: &&Proposal| matches!(call.outcome, Err(Error::Unavailable { .. } | Error::Busy { .. }));
         let claims = [
             ("was applied twice", replies.len() > 1),
-            ("was applied, and its caller was told that it never will be", !replies.is_empty() && calls.iter().all(is_denied)),
+            (
+                "was applied, and its caller was told that it never will be",
+                !replies.is_empty() && calls.iter().all(|call| call.is_denied()),
+            ),
             ("got a reply that the log does not give", calls.iter().flat_map(|call| &call.outcome).any(|reply| !replies.contains(reply))),
             (
                 "is unfinished, and called too old",

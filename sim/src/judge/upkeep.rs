@@ -120,6 +120,8 @@ impl Judge {
         if !can_work(plan) {
             return Vec::new();
         }
+        // After a recovery the root leader tries only once to remove learners that no row explains.
+        let knows_learners = plan.faults.iter().all(|planned| planned.fault != Fault::GroupsRecovered);
         let wrong = || {
             let (status, state, mut found) = (self.status(), self.advanced(), BTreeSet::new());
             let Ok(Reply::Groups(rows)) = crate::root::ask(state.logs.root().rows(), &Query::Groups { from: ROOT, max: u32::MAX }) else {
@@ -132,7 +134,10 @@ impl Judge {
                 let mut running = status.iter().filter(|one| one.group == group && one.trouble.is_none() && members.is_voter(one.replica));
                 let claims = [
                     ("is recorded with other voters", row.replacing.is_none() && ids(&row.voters) != ids(&members.voters)),
-                    ("keeps a learner that nothing is to make a voter", row.replacing.is_none() && !members.learners.is_empty()),
+                    (
+                        "keeps a learner that nothing is to make a voter",
+                        knows_learners && row.replacing.is_none() && !members.learners.is_empty(),
+                    ),
                     (
                         "is recorded with a replacement that it has made",
                         row.replacing.is_some_and(|begun| members.is_voter(begun.enters.replica)),
