@@ -3,11 +3,15 @@
 #[cfg(madsim)]
 mod bugs;
 #[cfg(madsim)]
+mod callers;
+#[cfg(madsim)]
 mod calm;
 #[cfg(madsim)]
 mod cluster;
 #[cfg(madsim)]
 mod command;
+#[cfg(madsim)]
+mod companions;
 #[cfg(madsim)]
 mod diff;
 #[cfg(madsim)]
@@ -54,6 +58,8 @@ mod report;
 mod reproduce;
 #[cfg(madsim)]
 mod rights;
+#[cfg(madsim)]
+mod root;
 #[cfg(madsim)]
 mod run;
 #[cfg(madsim)]

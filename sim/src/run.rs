@@ -1,14 +1,15 @@
 //! One run: build the cluster, let clients work while the plan's faults strike, heal, read everything back, judge.
 
+use crate::callers::Callers;
+use crate::calm;
 use crate::cluster::{Cluster, client_address};
+use crate::companions::{Companions, Stage};
 use crate::guarded::Guard;
 use crate::judge::Judge;
-use crate::lifecycle::Lifecycles;
 use crate::nemesis::{self, FaultLog};
 use crate::plan::{DriveAddress, Plan};
 use crate::timeline::Watch;
 use crate::violation::Violation;
-use crate::{calm, identities, protection};
 use jepsen_like::history::{History, Recorder};
 use jepsen_like::s3::Client;
 use jepsen_like::scenario::Fault;
@@ -77,24 +78,8 @@ pub async fn run(plan: Plan, watch: Watch) -> Report {
         return report;
     }
 
-    let lifecycles = plan.knobs.day_ms.map(|day_ms| Lifecycles::draw(plan.seed, Duration::from_millis(day_ms), plan.knobs.partitions));
-    if let Some(lifecycles) = lifecycles.clone() {
-        let clients = clients.clone();
-        let begun = clients_machine.spawn(async move { lifecycles.begin(&clients, time::now() + START_MAX).await }).await;
-        let text = |error| format!("the lifecycle of a bucket cannot be set in a cluster without faults: {error}");
-        report.violations.extend(begun.err().map(|error| Violation::new("serves-at-start", text(error))));
-    }
-
-    let mut protected = None;
-    if let Some(kind) = scenario.knobs.protection {
-        let (cluster, judge, clients, deadline) = (cluster.clone(), judge.clone(), clients.clone(), time::now() + START_MAX);
-        let beginning = async move { protection::begin(kind, cluster.operator(), judge, &clients, plan.seed, deadline).await };
-        match clients_machine.spawn(beginning).await {
-            Ok(workload) => protected = Some(workload),
-            Err(error) => report.violations.push(Violation::new("serves-at-start", format!("{kind:?} cannot be set up: {error}"))),
-        }
-    }
-
+    let stage = Stage { cluster: &cluster, judge: &judge, machine: &clients_machine, clients: &clients };
+    let companions = Companions::begin(stage, &plan, &scenario, &mut report).await;
     let guard = clients_machine.spawn(Guard::new(&cluster, &judge, &plan, &scenario).before_faults()).await;
 
     let recorder = Arc::new(Recorder::new());
@@ -107,29 +92,9 @@ pub async fn run(plan: Plan, watch: Watch) -> Report {
         let untils: Vec<Duration> = scenario.workloads.iter().map(|workload| workload.until).collect();
         clients_machine.spawn(async move { work.run(steps, &untils).await })
     };
-    let expiring = lifecycles.map(|mut lifecycles| {
-        let (clients, until) = (clients.clone(), time::now() + scenario.until());
-        clients_machine.spawn(async move {
-            lifecycles.work(&clients, until).await;
-            lifecycles
-        })
-    });
-    let protecting = protected.map(|mut workload| {
-        let until = time::now() + scenario.until();
-        clients_machine.spawn(async move {
-            workload.work(until).await;
-            workload
-        })
-    });
+    let companions = companions.work(time::now() + scenario.until());
     let guarding = clients_machine.spawn(guard.under_faults());
-    let book = plan.knobs.identities.then(Arc::<identities::Book>::default);
-    let operating = book.clone().map(|book| {
-        let office = Machine::start("operator", client_address(1), Vec::new(), std::future::pending::<()>);
-        let (cluster, clients, until) = (cluster.clone(), clients.clone(), time::now() + scenario.until());
-        let asked = book.clone();
-        let watching = clients_machine.spawn(async move { identities::watch(&clients, &asked, until).await });
-        (office.spawn(async move { identities::work(cluster.operator(), book, until).await }), watching)
-    });
+    let mut callers = Callers::start(&cluster, &judge, &plan);
     let deeds = nemesis::carry_out(&cluster, &judge, &clients_machine, &plan, time::now()).await;
     let healed = time::now();
     {
@@ -143,35 +108,22 @@ pub async fn run(plan: Plan, watch: Watch) -> Report {
         let failed = clients_machine.spawn(confirming).await.err();
         report.violations.extend(failed.map(|error| Violation::new("serves-after-faults", format!("policy confirm fails: {error}"))));
     }
+    callers.healed();
+    let checkpointing = task::spawn(judge.clone().checkpoints_come(plan.clone()));
     working.await;
-    let mut said = BTreeMap::new();
-    if let Some(expiring) = expiring {
-        let (clients, mut lifecycles) = (clients.clone(), expiring.await);
-        said.extend(lifecycles.tally());
-        report.violations.extend(clients_machine.spawn(async move { lifecycles.end(&clients).await }).await);
-    }
-    if let Some(protecting) = protecting {
-        let findings = clients_machine.spawn(protecting.await.end()).await;
-        report.violations.extend(findings.violations.into_iter().chain(protection::find_plain_text(&cluster)));
-        said.extend(findings.tally);
-    }
-    if let (Some((working, watching)), Some(book)) = (operating, book) {
-        working.await;
-        report.violations.extend(watching.await);
-        said.extend(book.tally());
-        let clients = clients.clone();
-        report.violations.extend(clients_machine.spawn(async move { identities::ends(&clients, &book).await }).await);
-    }
+    companions.end(&mut report).await;
 
     judge.is_whole_again(healed, &plan).await;
     judge.losses_are_told(healed).await;
     let read_back = clients_machine.spawn(async move { work.read_all(SETTLE_MAX).await }).await;
-    let is_unharmed = deeds.damaged.is_empty() && deeds.exchanged.is_empty();
-    let guard = clients_machine.spawn(guarding.await.in_the_calm(is_unharmed)).await;
+    let guard = guarding.await;
+    report.violations.extend(callers.end().await);
+    report.violations.extend(judge.is_tidy(&plan, &deeds).await);
+    let guard = clients_machine.spawn(guard.in_the_calm(deeds.damaged.is_empty() && deeds.exchanged.is_empty())).await;
     report.violations.extend(calm::work(&cluster, &judge, &plan, &clients_machine, &clients, &deeds).await);
     let findings = clients_machine.spawn(guard.end()).await;
     report.violations.extend(findings.violations);
-    said.extend(findings.tally);
+    report.tally.extend(findings.tally);
     judge.space_returns(&clients_machine, &plan).await;
     drop(judging);
     let history = recorder.history();
@@ -181,11 +133,15 @@ pub async fn run(plan: Plan, watch: Watch) -> Report {
     };
     judge.explain(&ids(&deeds.damaged), &ids(&deeds.rotten_states), &ids(&deeds.exchanged));
     report.violations.extend(judge.end(&history, &read_back, &deeds.sealed).await);
+    report.violations.extend(judge.members_are_recorded(&plan).await);
+    report.violations.extend(callers.judge(&judge).into_iter().chain(crate::root::judge_drawn(plan.seed)));
+    if checkpointing.is_finished() {
+        report.violations.extend(checkpointing.await);
+    }
     report.violations.extend(refused_without_reason(&cluster, &deeds));
     report.violations.extend(deeds.refused_new.iter().map(|text| Violation::new("new-drive-taken", text.clone())));
     report.deeds = deeds;
-    report.tally = history.tally();
-    report.tally.extend(said);
+    report.tally.extend(history.tally());
     report.tally.extend(judge.standing().into_iter().map(|(name, count)| (name.to_owned(), count)));
     report.took = time::now().duration_since(began);
     report

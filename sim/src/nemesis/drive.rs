@@ -19,6 +19,8 @@ const HANDS: Duration = Duration::from_millis(500);
 /// Time for replicas to run again by themselves, and how often is looked whether they do.
 const BY_ITSELF: Duration = Duration::from_secs(15);
 const LOOK: Duration = Duration::from_millis(250);
+/// How long a dying drive is read-only, in milliseconds.
+const READ_ONLY_MS: std::ops::Range<u64> = 100..2_000;
 const SECTOR_BYTES: u64 = 512;
 /// Draws of a place with content, before one without is taken.
 const DRAWS_MAX: usize = 20;
@@ -45,6 +47,7 @@ pub async fn carry_out(blow: &FaultStrike<'_>, copies: Vec<(DriveAddress, SimDri
         places.iter().for_each(|place| what(world.drive(*place), folder, random));
     };
     match blow.planned.fault {
+        Fault::DriveGone if random.random() => return read_only_then_gone(blow, random).await,
         Fault::DriveGone => each(|drive, _, _| drive.fail_for_good("pulled"), random),
         Fault::SyncError => each(|drive, _, random| drive.fail_next_sync(random), random),
         Fault::SectorError => each(|drive, folder, random| mark(drive, folder, random, false), random),
@@ -70,6 +73,18 @@ pub async fn carry_out(blow: &FaultStrike<'_>, copies: Vec<(DriveAddress, SimDri
         _ => return condition(blow, random).await,
     }
     blow.let_go();
+}
+
+/// The drives refuse writes and still read, as when the kernel remounts a file system after an error. Then they fail for good.
+async fn read_only_then_gone(blow: &FaultStrike<'_>, random: &mut ChaCha12Rng) {
+    let drives = || blow.struck.drives.iter().map(|place| blow.world.drive(*place));
+    drives().for_each(|drive| drive.set_refuses_writes(true));
+    blow.let_go();
+    time::sleep(Duration::from_millis(random.random_range(READ_ONLY_MS))).await;
+    for drive in drives() {
+        drive.fail_for_good("pulled");
+        drive.set_refuses_writes(false);
+    }
 }
 
 /// Change drives while their machines are down.

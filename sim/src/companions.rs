@@ -1,0 +1,126 @@
+//! The work that goes on beside a plan's clients, if knobs or the seed ask for it: lifecycles, protected buckets, and an operator of
+//! identities. Each has a model of its own, and its requests are not in the history.
+
+use crate::cluster::{Cluster, client_address};
+use crate::identities::{self, Book};
+use crate::judge::Judge;
+use crate::lifecycle::Lifecycles;
+use crate::plan::Plan;
+use crate::protection;
+use crate::run::{Report, START_MAX};
+use crate::violation::Violation;
+use jepsen_like::protection::Workload;
+use jepsen_like::s3::Client;
+use jepsen_like::scenario::Scenario;
+use runtime::side::Machine;
+use runtime::task::Task;
+use runtime::time::{self, Instant};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// A cluster, and what asks and judges it.
+#[derive(Clone, Copy)]
+pub struct Stage<'a> {
+    pub cluster: &'a Arc<Cluster>,
+    pub judge: &'a Arc<Judge>,
+    /// The machine of the clients.
+    pub machine: &'a Machine,
+    pub clients: &'a [Client],
+}
+
+/// Companions whose buckets are set up.
+pub struct Companions<'a> {
+    stage: Stage<'a>,
+    lifecycles: Option<Lifecycles>,
+    protected: Option<Workload>,
+    has_identities: bool,
+}
+
+/// Companions at work.
+pub struct RunningCompanions<'a> {
+    stage: Stage<'a>,
+    lifecycles: Option<Task<Lifecycles>>,
+    protected: Option<Task<Workload>>,
+    identities: Option<IdentityWork>,
+}
+
+struct IdentityWork {
+    book: Arc<Book>,
+    operating: Task<()>,
+    watching: Task<Vec<Violation>>,
+}
+
+impl<'a> Companions<'a> {
+    /// Set up buckets and identities, before any fault. What the cluster refuses is a violation.
+    pub async fn begin(stage: Stage<'a>, plan: &Plan, scenario: &Scenario, report: &mut Report) -> Companions<'a> {
+        let lifecycles = plan.knobs.day_ms.map(|day_ms| Lifecycles::draw(plan.seed, Duration::from_millis(day_ms), plan.knobs.partitions));
+        if let Some(lifecycles) = lifecycles.clone() {
+            let clients = stage.clients.to_vec();
+            let begun = stage.machine.spawn(async move { lifecycles.begin(&clients, time::now() + START_MAX).await }).await;
+            let text = |error| format!("the lifecycle of a bucket cannot be set in a cluster without faults: {error}");
+            report.violations.extend(begun.err().map(|error| Violation::new("serves-at-start", text(error))));
+        }
+        let mut protected = None;
+        if let Some(kind) = scenario.knobs.protection {
+            let (cluster, judge, clients) = (stage.cluster.clone(), stage.judge.clone(), stage.clients.to_vec());
+            let (seed, deadline) = (plan.seed, time::now() + START_MAX);
+            let beginning = async move { protection::begin(kind, cluster.operator(), judge, &clients, seed, deadline).await };
+            match stage.machine.spawn(beginning).await {
+                Ok(workload) => protected = Some(workload),
+                Err(error) => report.violations.push(Violation::new("serves-at-start", format!("{kind:?} cannot be set up: {error}"))),
+            }
+        }
+        Companions { stage, lifecycles, protected, has_identities: plan.knobs.identities }
+    }
+
+    /// Let them work while faults strike.
+    pub fn work(self, until: Instant) -> RunningCompanions<'a> {
+        let stage = self.stage;
+        let lifecycles = self.lifecycles.map(|mut lifecycles| {
+            let clients = stage.clients.to_vec();
+            stage.machine.spawn(async move {
+                lifecycles.work(&clients, until).await;
+                lifecycles
+            })
+        });
+        let protected = self.protected.map(|mut workload| {
+            stage.machine.spawn(async move {
+                workload.work(until).await;
+                workload
+            })
+        });
+        let identities = self.has_identities.then(|| {
+            let office = Machine::start("operator", client_address(1), Vec::new(), std::future::pending::<()>);
+            let book = Arc::<Book>::default();
+            let (cluster, clients, asked, kept) = (stage.cluster.clone(), stage.clients.to_vec(), book.clone(), book.clone());
+            let watching = stage.machine.spawn(async move { identities::watch(&clients, &asked, until).await });
+            let operating = office.spawn(async move { identities::work(cluster.operator(), kept, until).await });
+            IdentityWork { book, operating, watching }
+        });
+        RunningCompanions { stage, lifecycles, protected, identities }
+    }
+}
+
+impl RunningCompanions<'_> {
+    /// All faults are healed: wait for each, and let it demand its last answers.
+    pub async fn end(self, report: &mut Report) {
+        let Stage { cluster, machine, clients, .. } = self.stage;
+        if let Some(working) = self.lifecycles {
+            let (clients, mut lifecycles) = (clients.to_vec(), working.await);
+            report.tally.extend(lifecycles.tally());
+            report.violations.extend(machine.spawn(async move { lifecycles.end(&clients).await }).await);
+        }
+        if let Some(working) = self.protected {
+            let findings = machine.spawn(working.await.end()).await;
+            report.violations.extend(findings.violations.into_iter().chain(protection::find_plain_text(cluster)));
+            report.tally.extend(findings.tally);
+        }
+        if let Some(IdentityWork { book, operating, watching }) = self.identities {
+            operating.await;
+            report.violations.extend(watching.await);
+            report.tally.extend(book.tally());
+            let clients = clients.to_vec();
+            report.violations.extend(machine.spawn(async move { identities::ends(&clients, &book).await }).await);
+        }
+    }
+}
