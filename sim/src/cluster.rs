@@ -288,9 +288,24 @@ fn address(index: usize, port: u16) -> SocketAddr {
     SocketAddr::new(IpAddr::V4(Ipv4Addr::new(10, 1, 0, index as u8 + 1)), port)
 }
 
-/// Address of the `index`-th machine of clients.
-pub fn client_address(index: usize) -> IpAddr {
-    IpAddr::V4(Ipv4Addr::new(10, 2, 0, index as u8 + 1))
+/// The machines that run no node. All are listed here, so that no two share an address.
+#[derive(Clone, Copy)]
+pub enum Outsider {
+    Clients,
+    Operator,
+    Receiver,
+    Drill,
+    Caller,
+    Callee,
+    Proposer,
+    Observer,
+    Changer,
+}
+
+impl Outsider {
+    pub fn address(self) -> IpAddr {
+        IpAddr::V4(Ipv4Addr::new(10, 2, 0, self as u8 + 1))
+    }
 }
 
 fn file(shape: &Shape, knobs: &Knobs) -> ClusterFile {
@@ -352,7 +367,7 @@ fn gateway_settings(listen: SocketAddr, knobs: &Knobs) -> settings::GatewaySetti
         bytes_max: knobs.gateway_bytes_max,
         connections_max: knobs.connections_max,
         domains: vec![DOMAIN.to_string()],
-        trusted_proxies: access::Network::parse(&client_address(0).to_string()).into_iter().collect(),
+        trusted_proxies: access::Network::parse(&Outsider::Clients.address().to_string()).into_iter().collect(),
         inline_bytes_max: knobs.inline_bytes_max,
         // Small, so that small objects have several blobs.
         blob_bytes: knobs.blob_bytes,

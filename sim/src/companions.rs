@@ -1,7 +1,7 @@
 //! The work that goes on beside a plan's clients, if knobs or the seed ask for it: lifecycles, protected buckets, and an operator of
 //! identities. Each has a model of its own, and its requests are not in the history.
 
-use crate::cluster::{Cluster, client_address};
+use crate::cluster::{Cluster, Outsider};
 use crate::identities::{self, Book};
 use crate::judge::Judge;
 use crate::lifecycle::Lifecycles;
@@ -90,7 +90,7 @@ impl<'a> Companions<'a> {
             })
         });
         let identities = self.has_identities.then(|| {
-            let office = Machine::start("operator", client_address(1), Vec::new(), std::future::pending::<()>);
+            let office = Machine::start("operator", Outsider::Operator.address(), Vec::new(), std::future::pending::<()>);
             let book = Arc::<Book>::default();
             let (cluster, clients, asked, kept) = (stage.cluster.clone(), stage.clients.to_vec(), book.clone(), book.clone());
             let watching = stage.machine.spawn(async move { identities::watch(&clients, &asked, until).await });

@@ -1,7 +1,7 @@
 //! [`Guard`] runs the workload of locks, encryption, events and access logs in a share of all runs, and plays its operator: it adds,
 //! replaces and removes targets, rotates keys, and restarts a node. Some runs begin it before their faults, the others in the calm.
 
-use crate::cluster::{Cluster, client_address};
+use crate::cluster::{Cluster, Outsider};
 use crate::judge::Judge;
 use crate::plan::{DRIVE_BYTES, Plan};
 use crate::protection;
@@ -178,7 +178,7 @@ impl Guard {
         Ok(Stage {
             clients: clients(&self.cluster),
             callers,
-            source: client_address(0).to_string(),
+            source: Outsider::Clients.address().to_string(),
             clock_ms: Box::new(move |gateway| clocks.machines[gateway].wall_ms().0),
             latest_ms: Box::new(move || latest.machines.iter().map(|machine| machine.wall_ms().1).max().unwrap_or_default()),
             cluster_time_ms: Box::new(move || timing.cluster_time_ms()),

@@ -2,7 +2,7 @@
 //!
 //! Always holds: an event counts as received only if the receiver answers 2xx in time.
 
-use crate::cluster::client_address;
+use crate::cluster::Outsider;
 use gateway::events::Webhook;
 use jepsen_like::protection::guarded::Post;
 use rand::Rng;
@@ -18,8 +18,6 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-/// Its number among the machines of clients.
-const MACHINE: usize = 40;
 const PORT: u16 = 8080;
 const CONNECTIONS_MAX: usize = 4096;
 /// Longer than a node waits for an answer.
@@ -52,14 +50,14 @@ impl Receiver {
         let state = State { random, open: BTreeMap::new(), may_hang: false, accepted: Vec::new(), wrong: Vec::new() };
         let receiver = Receiver(Arc::new(Mutex::new(state)));
         let serving = receiver.clone();
-        Machine::start("receiver", client_address(MACHINE), Vec::new(), move || serving.clone().serve());
+        Machine::start("receiver", Outsider::Receiver.address(), Vec::new(), move || serving.clone().serve());
         receiver
     }
 
     /// The address number `door` of a target.
     pub fn webhook(target: &str, door: u32) -> Webhook {
         let path = path(target, door);
-        Webhook { url: format!("http://{}:{PORT}{path}", client_address(MACHINE)), token: Some(token(&path)), trusted: None }
+        Webhook { url: format!("http://{}:{PORT}{path}", Outsider::Receiver.address()), token: Some(token(&path)), trusted: None }
     }
 
     /// From now on only this address of a target accepts its events, or none.
@@ -84,7 +82,7 @@ impl Receiver {
     }
 
     async fn serve(self) {
-        let listener = TcpListener::bind(SocketAddr::new(client_address(MACHINE), PORT)).await.expect("the machine is its own");
+        let listener = TcpListener::bind(SocketAddr::new(Outsider::Receiver.address(), PORT)).await.expect("the machine is its own");
         let connections = TaskSet::new(CONNECTIONS_MAX);
         loop {
             let Ok((stream, _)) = listener.accept().await else { continue };

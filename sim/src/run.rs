@@ -2,7 +2,7 @@
 
 use crate::callers::Callers;
 use crate::calm;
-use crate::cluster::{Cluster, client_address};
+use crate::cluster::{Cluster, Outsider};
 use crate::companions::{Companions, Stage};
 use crate::guarded::Guard;
 use crate::judge::Judge;
@@ -55,7 +55,7 @@ pub async fn run(plan: Plan, watch: Watch) -> Report {
     if plan.knobs.founding_cut {
         cut_founding(&cluster, plan.seed).await;
     }
-    let clients_machine = Machine::start("clients", client_address(0), Vec::new(), std::future::pending::<()>);
+    let clients_machine = Machine::start("clients", Outsider::Clients.address(), Vec::new(), std::future::pending::<()>);
     let clients: Vec<Client> = (0..cluster.machines.len()).map(|index| cluster.client(index)).collect();
 
     let judge = Arc::new(Judge::new(&scenario, cluster.clone()));

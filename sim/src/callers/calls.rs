@@ -1,7 +1,7 @@
 //! Calls between two ends of the RPC that know what the other saw: while links break, with deadlines that run out, and with secrets that
 //! change. Between nodes, retries hide what a single call promises.
 
-use crate::cluster::client_address;
+use crate::cluster::Outsider;
 use crate::violation::Violation;
 use bytes::Bytes;
 use protocol::{ClusterId, NodeId};
@@ -38,7 +38,7 @@ fn secret(text: &str) -> Secret {
 }
 
 fn end(node: NodeId, cluster: ClusterId, known: &str, peer: NodeId) -> Rpc {
-    let listen = SocketAddr::new(client_address(201), 7000);
+    let listen = SocketAddr::new(Outsider::Callee.address(), 7000);
     Rpc::new(Settings { node, cluster, secret: secret(known), listen, peers: [(peer, listen)].into() })
 }
 

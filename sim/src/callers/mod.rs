@@ -5,7 +5,7 @@ mod calls;
 mod observer;
 mod proposer;
 
-use crate::cluster::{Cluster, client_address};
+use crate::cluster::{Cluster, Outsider};
 use crate::judge::Judge;
 use crate::plan::{DRIVE_BYTES, Plan};
 use crate::violation::Violation;
@@ -27,8 +27,8 @@ pub struct Callers {
     proposals: Vec<Proposal>,
 }
 
-fn machine(name: &str, number: usize) -> Machine {
-    Machine::start(name, client_address(200 + number), Vec::new(), std::future::pending::<()>)
+fn machine(name: &str, which: Outsider) -> Machine {
+    Machine::start(name, which.address(), Vec::new(), std::future::pending::<()>)
 }
 
 impl Callers {
@@ -37,7 +37,11 @@ impl Callers {
         let stream = |name: &str| stream_for(plan.seed, name, 0, 0);
         let (mut callers, mut random) = (Callers::default(), stream("callers"));
         if random.random_ratio(1, 4) {
-            callers.judging.push(spawn(calls::work(machine("caller", 0), machine("callee", 1), stream("calls"))));
+            callers.judging.push(spawn(calls::work(
+                machine("caller", Outsider::Caller),
+                machine("callee", Outsider::Callee),
+                stream("calls"),
+            )));
         }
         // There the root group may lose commands, or refuse them for good.
         if plan.faults.iter().any(|planned| planned.beyond || planned.fault == Fault::GroupsRecovered)
@@ -47,14 +51,14 @@ impl Callers {
         }
         callers.judging.push(spawn(judge.clone().away_voters_are_replaced(plan.clone())));
         if random.random() {
-            let own = machine("proposer", 2);
+            let own = machine("proposer", Outsider::Proposer);
             let work = proposer::work(cluster.clone(), own.clone(), plan.knobs.latency_us.1, callers.healed.clone(), stream("proposals"));
             callers.proposing = Some(own.spawn(work));
         }
         if random.random_ratio(2, 5) {
-            let (own, healed) = (machine("observer", 3), callers.healed.clone());
+            let (own, healed) = (machine("observer", Outsider::Observer), callers.healed.clone());
             let work = observer::work(cluster.clone(), judge.clone(), own, healed, stream("observer"));
-            callers.judging.push(machine("changer", 4).spawn(work));
+            callers.judging.push(machine("changer", Outsider::Changer).spawn(work));
         }
         callers
     }

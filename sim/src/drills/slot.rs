@@ -3,7 +3,7 @@
 
 use super::shards::{AT, SCHEME, ShardModel, UNKNOWN, blocks, done, kind, send};
 use super::{Verdict, demand, same};
-use crate::cluster::client_address;
+use crate::cluster::Outsider;
 use drive::inspect::{RecordView, SlotView};
 use drive::{Drive, Operation, Slot, file_name};
 use futures::future::join_all;
@@ -21,8 +21,6 @@ use std::time::Duration;
 
 const LIVES: usize = 5;
 const STEPS: usize = 9;
-/// Among the machines of clients.
-const MACHINE: usize = 200;
 /// A pass over the slot ends in this time.
 const PASS: Duration = Duration::from_millis(300);
 /// After so many deletions a pass reclaims runs of deleted shards that are this long.
@@ -47,7 +45,7 @@ struct SlotDrill {
 
 pub async fn run(random: ChaCha12Rng) -> Verdict {
     let platter = SimDrive::new("the spare drive", 64 << 30);
-    let machine = Machine::start("drill", client_address(MACHINE), vec![platter.clone()], std::future::pending::<()>);
+    let machine = Machine::start("drill", Outsider::Drill.address(), vec![platter.clone()], std::future::pending::<()>);
     let mut model = ShardModel::default();
     model.epoch = 2;
     let mut drill =

@@ -3,7 +3,7 @@
 //! Its metadata lives on the same drives. When a group has no quorum any more the life ends; what was seen until then counts.
 
 use super::tally::{LifeTotals, Tally};
-use crate::cluster::{Cluster, client_address};
+use crate::cluster::{Cluster, Outsider};
 use crate::judge::Judge;
 use crate::nemesis::replaced;
 use crate::plan::{DRIVE_BYTES, DriveAddress, Plan};
@@ -79,7 +79,7 @@ impl Life {
         let plan = Plan::draw("durability", CLUSTER, self.seed).map_err(|error| error.to_string())?;
         side::set_default_link(plan.knobs.link());
         let cluster = Arc::new(Cluster::start(&plan));
-        let office = Machine::start("clients", client_address(0), Vec::new(), std::future::pending::<()>);
+        let office = Machine::start("clients", Outsider::Clients.address(), Vec::new(), std::future::pending::<()>);
         let scenario = plan.scenario().map_err(|error| error.to_string())?;
         let judge = Judge::new(&scenario, cluster.clone());
         let ids = |place: &DriveAddress| cluster.bootstrap.map.nodes[place.node].drives[place.drive].id;

@@ -106,7 +106,9 @@ impl Judge {
         let is_uncut = |one: &&ReplicaStatus| {
             let applied = then.iter().filter(|other| other.group == one.group).map(|other| other.applied).min().unwrap_or(0);
             // A restart begins the wait again.
-            let has_run = drives.get(one.drive).is_some_and(|place| before[place.machine] == now[place.machine] && !now[place.machine].1);
+            let has_run = drives
+                .get(one.drive)
+                .is_some_and(|place| before[place.machine] == now[place.machine] && !now[place.machine].1 && place.drive.gone().is_none());
             let is_whole = state.logs.voters(one.group).count() == then.iter().filter(|other| other.group == one.group).count();
             has_run && is_whole && state.logs.log(one.group, one.replica, one.drive).is_some_and(|log| !log.removed && log.start < applied)
         };

@@ -22,6 +22,11 @@ const NAMES_REFUSED: [&str; 12] = [
 pub(super) async fn work(calm: &mut Calm) {
     let place = Place::new(calm, "settings").await;
     calm.cases(creations(&place)).await;
+    // A repeat must not ask for what the bucket lacks. Below level 2, object lock is refused earlier.
+    let locked = place.bucket("PUT").header("x-amz-bucket-object-lock-enabled", "true");
+    if calm.ask_of(0, &locked).await.status != 503 {
+        calm.case(refused(locked, 409, "BucketAlreadyOwnedByYou")).await;
+    }
     calm.cases(versioning(&place)).await;
     calm.cases(fixed(&place)).await;
     calm.case(place.untouched()).await;
@@ -41,9 +46,8 @@ fn creations(place: &Place) -> Vec<Case> {
         refused(Request::bucket("DELETE", &longest), 404, "NoSuchBucket"),
         good(configured(&longest, "<LocationConstraint>us-east-1</LocationConstraint>")).header("location", format!("/{longest}")),
         answered(Request::bucket("DELETE", &longest), 204),
-        // In this region it succeeds again, unless it asks for what the bucket lacks.
+        // In this region it succeeds again.
         good(place.bucket("PUT")),
-        refused(place.bucket("PUT").header("x-amz-bucket-object-lock-enabled", "true"), 409, "BucketAlreadyOwnedByYou"),
         good(place.bucket("HEAD")).header("x-amz-bucket-region", "us-east-1"),
         refused(place.bucket("DELETE"), 409, "BucketNotEmpty"),
         refused(place.setting("GET", "tagging"), 404, "NoSuchTagSet"),
