@@ -18,9 +18,17 @@ const VOLUMES: usize = 3;
 /// A byte in each copy of a slot's header.
 const HEADERS: [u64; 2] = [30, 4096 + 30];
 
+/// A slot file that was struck.
+pub(super) struct StruckSlot {
+    pub drive: DriveId,
+    pub file: String,
+    /// A blob that the damage affects. Once that is deleted, the slot may need no rebuild.
+    pub blob: BlobId,
+}
+
 impl Judge {
-    /// Strike some of `volumes`. Returns the files that were struck.
-    pub(super) fn damage_slots(&self, volumes: &[VolumeId], random: &mut ChaCha12Rng) -> Vec<(DriveId, String)> {
+    /// Strike some of `volumes`.
+    pub(super) fn damage_slots(&self, volumes: &[VolumeId], random: &mut ChaCha12Rng) -> Vec<StruckSlot> {
         let (mut state, drives) = (self.advanced(), self.drives());
         let living: BTreeSet<BlobId> = state.logs.living().flat_map(|(.., version)| &version.blobs).map(|blob| blob.blob).collect();
         let mut struck = Vec::new();
@@ -29,26 +37,25 @@ impl Judge {
             let count = if volume.at_risk { 0 } else { random.random_range(1..=volume.scheme.parity().max(1)).min(volume.scheme.parity()) };
             for (index, place) in (0..).zip(&volume.slots).choose_multiple(random, count) {
                 let at = SlotAddress { volume: volume.id, generation: volume.generation, slot: SlotIndex(index) };
-                if let Some(location) = drives.get(place.drive) {
-                    // A strike that fails half way may have done damage too.
-                    let _ = strike(&location.drive, at, &living, random);
-                    struck.push((place.drive, file_name(at)));
-                }
+                let blob = drives.get(place.drive).and_then(|location| strike(&location.drive, at, &living, random));
+                struck.extend(blob.map(|blob| StruckSlot { drive: place.drive, file: file_name(at), blob }));
             }
         }
-        state.touched.extend(struck.iter().map(|(drive, _)| *drive));
-        state.struck.extend(struck.iter().cloned());
+        state.touched.extend(struck.iter().map(|slot| slot.drive));
+        state.struck.extend(struck.iter().map(|slot| (slot.drive, slot.file.clone())));
         struck
     }
 }
 
-fn strike(drive: &SimDrive, at: SlotAddress, living: &BTreeSet<BlobId>, random: &mut ChaCha12Rng) -> Option<()> {
+/// Returns the blob whose shard was aimed at, unless there was none.
+fn strike(drive: &SimDrive, at: SlotAddress, living: &BTreeSet<BlobId>, random: &mut ChaCha12Rng) -> Option<BlobId> {
     let (name, disk) = (file_name(at), drive.mount());
     let file = disk.open(&name, Open::Existing).ok()?;
     let scan = slots::scan(&*file, &SlotView::open(&*file).ok()?.ok()?).ok()?;
     let shards: Vec<_> = scan.living().filter(|shard| living.contains(&shard.address.blob)).collect();
     let shard = if random.random_bool(0.3) { shards.last()? } else { shards.choose(random)? };
-    match random.random_range(0..8) {
+    // A strike that fails half way may have done damage too.
+    let _ = match random.random_range(0..8) {
         0 => disk.remove(&name).and_then(|()| disk.sync_dir("slots")),
         1 => file.set_len(shard.fields.start).and_then(|()| file.sync()),
         2 => HEADERS.into_iter().try_for_each(|offset| drive.rot(&name, offset, 1, random)),
@@ -56,6 +63,6 @@ fn strike(drive: &SimDrive, at: SlotAddress, living: &BTreeSet<BlobId>, random: 
         4 => drive.rot(&name, random.random_range(shard.fields.clone()), 1, random),
         5 => drive.damage(&name, shard.bytes.start, 1),
         _ => drive.rot(&name, shard.bytes.clone().choose(random)?, 1, random),
-    }
-    .ok()
+    };
+    Some(shard.address.blob)
 }

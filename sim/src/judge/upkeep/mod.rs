@@ -11,11 +11,12 @@ use super::drives::Harm;
 use super::{Judge, needless, orphans, queues, slots, strays};
 use crate::plan::{DRIVE_BYTES, Plan};
 use crate::violation::Violation;
+use damage::StruckSlot;
 use futures::future::join3;
 use jepsen_like::scenario::{Fault, Redundancy};
 use node::inspect;
 use node::settings::Settings;
-use protocol::{DriveId, VolumeId, VolumeState};
+use protocol::{BlobId, DriveId, VolumeId, VolumeState};
 use rand::Rng;
 use rand::seq::SliceRandom;
 use runtime::side::{Machine, stream_for};
@@ -106,7 +107,7 @@ impl Judge {
         used.into_iter().filter(is_sealed).filter(|id| inspect::work_attempt(root, *id).is_none()).collect()
     }
 
-    async fn all_is_tidy(&self, struck: &[(DriveId, String)], deadline: Instant) -> Vec<Violation> {
+    async fn all_is_tidy(&self, struck: &[StruckSlot], deadline: Instant) -> Vec<Violation> {
         loop {
             let left = self.untidy(struck);
             if left.is_empty() || now() >= deadline {
@@ -119,12 +120,13 @@ impl Judge {
     }
 
     /// What upkeep has still to do. The dearer looks come only when the cheaper ones find nothing.
-    fn untidy(&self, struck: &[(DriveId, String)]) -> Vec<Violation> {
+    fn untidy(&self, struck: &[StruckSlot]) -> Vec<Violation> {
         let (state, drives) = (self.advanced(), self.drives());
         let (logs, harm) = (&state.logs, Harm::now(&drives, &self.cluster));
         let volumes = inspect::volumes(logs.root().rows());
         let mut left: Vec<String> = needless::works(logs).iter().map(|work| format!("volume {} is worked on", work.volume)).collect();
-        for (drive, file) in struck {
+        let living: BTreeSet<BlobId> = logs.living().flat_map(|(.., version)| &version.blobs).map(|blob| blob.blob).collect();
+        for StruckSlot { drive, file, .. } in struck.iter().filter(|slot| living.contains(&slot.blob)) {
             let is_there =
                 slots::files(drives.durable(*drive).as_ref()).unwrap_or_default().iter().any(|at| drive::file_name(*at) == *file);
             let is_placed = |at: protocol::layout::SlotAddress| {
@@ -135,7 +137,7 @@ impl Judge {
                 left.push(format!("{file} on {} is damaged", drives.label(*drive)));
             }
         }
-        let is_set_aside = |id, name: &str| struck.iter().any(|(drive, file)| *drive == id && name.strip_suffix(".damaged") == Some(file));
+        let is_set_aside = |id, name: &str| struck.iter().any(|slot| slot.drive == id && name.strip_suffix(".damaged") == Some(&slot.file));
         for (id, place) in drives.iter().filter(|(id, _)| harm.out(*id).is_none()) {
             let unfinished = place.drive.files().into_iter().filter(|file| file.name.ends_with(".target") || is_set_aside(id, &file.name));
             left.extend(unfinished.map(|file| format!("{} has {}", drives.label(id), file.name)));
