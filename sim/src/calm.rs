@@ -40,8 +40,8 @@ const EXTRAS: [Extra; 3] = [Extra::FarAway, Extra::CutOff, Extra::Said];
 /// Faults after which a zone may hold more voters of a group than the others can spare.
 const MOVE_REPLICAS: [Fault; 2] = [Fault::DriveDeclaredLost, Fault::GroupsRecovered];
 
-/// Ask for everything, strike, ask again; what was not answered as it must be. Does nothing where a cluster may refuse for good: beyond the budget, and where
-/// drives are small.
+/// Ask for everything, strike, ask again; what was not answered as it must be. Does nothing where a cluster may refuse for good:
+/// beyond the budget, where drives are small, and where a node cannot start again.
 pub async fn work(
     cluster: &Arc<Cluster>,
     judge: &Arc<Judge>,
@@ -50,7 +50,7 @@ pub async fn work(
     clients: &[Client],
     deeds: &FaultLog,
 ) -> Vec<Violation> {
-    if plan.faults.iter().any(|fault| fault.beyond) || plan.knobs.drive_bytes < DRIVE_BYTES {
+    if plan.faults.iter().any(|fault| fault.beyond) || plan.knobs.drive_bytes < DRIVE_BYTES || cluster.has_node_without_drives() {
         return Vec::new();
     }
     let borders = Borders {

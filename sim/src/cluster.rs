@@ -133,6 +133,11 @@ impl Cluster {
         lock(&self.seats[index]).running.upgrade()
     }
 
+    /// Whether all drives of some node have failed for good. That node cannot start again.
+    pub fn has_node_without_drives(&self) -> bool {
+        self.machines.iter().any(|machine| machine.drives().iter().all(SimDrive::has_failed))
+    }
+
     /// How often a node began to start on a machine.
     pub fn starts(&self, index: usize) -> u64 {
         lock(&self.seats[index]).starts

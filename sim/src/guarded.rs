@@ -124,6 +124,11 @@ impl Guard {
 
     /// All faults are healed. `is_unharmed`: none has damaged or exchanged a drive.
     pub async fn in_the_calm(mut self, is_unharmed: bool) -> Guard {
+        // It asks every gateway, and restarts nodes.
+        if self.cluster.has_node_without_drives() {
+            self.found.extend(self.begun.take().into_iter().flat_map(|(guarded, _)| guarded.into_findings().violations));
+            return self;
+        }
         if self.beginning == Beginning::InTheCalm {
             self.begin(is_unharmed).await;
         }
