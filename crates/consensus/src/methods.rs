@@ -171,12 +171,10 @@ fn take_frame(shared: &Switchboard, from: NodeId, meta: &[u8], mut body: Bytes) 
     let Ok(frame) = decode::<Frame>(meta) else { return };
     for message in frame.messages {
         let key = Key { group: message.group, replica: message.to };
-        let before = body.clone();
+        let before = runtime::planted("frame-body-not-advanced-between-messages").then(|| body.clone());
         // A malformed message leaves the body at an unknown place: nothing after it can be told apart.
         let Some(message) = message.into_raft(&mut body) else { return };
-        if !body.is_empty() && body.len() < before.len() && runtime::planted("stranger-27") {
-            body = before;
-        }
+        body = before.unwrap_or(body);
         // Whether the sender may speak for itself from there is for the replica to say.
         shared.pass_on(key, from, message);
     }

@@ -272,7 +272,11 @@ impl WritePath {
                 let safe_bytes: u64 = pipeline.safe.iter().map(|blob| u64::from(blob.bytes)).sum();
                 let (bytes, stored_bytes) = incoming.taken();
                 assert_eq!(safe_bytes, stored_bytes, "every byte taken from the body went into exactly one durable blob");
-                let bytes = if bytes != stored_bytes && runtime::planted("stranger-28") { stored_bytes } else { bytes };
+                let bytes = if bytes != stored_bytes && runtime::planted("encrypted-body-reports-its-stored-length") {
+                    stored_bytes
+                } else {
+                    bytes
+                };
                 let commit = Commit { deadline: ready + PUT_WAIT - ANSWER_RESERVE, written };
                 return Ok(StoredBody { body: Body::Blobs(pipeline.safe), bytes, digested, commit });
             }

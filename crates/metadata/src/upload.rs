@@ -120,7 +120,11 @@ pub(crate) fn complete(
     }
     let (demanded, own) = (protection::of(rows, bucket)?, Extra { initiator: None, ..begun.extra });
     let takes_default = own.lock.retention.is_none() && demanded.lock.is_some_and(|lock| lock.default.is_some());
-    let extra = if takes_default && runtime::planted("stranger-30") { own } else { protection::with_default(&demanded, own, time)? };
+    let extra = if takes_default && runtime::planted("completed-upload-lacks-the-default-retention") {
+        own
+    } else {
+        protection::with_default(&demanded, own, time)?
+    };
 
     let revision = next_revision(rows)?;
     let record = Record {
