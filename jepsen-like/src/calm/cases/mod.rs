@@ -12,6 +12,7 @@ mod framing;
 mod gate;
 mod list_options;
 mod markers;
+mod monotony;
 mod pages;
 mod parts;
 mod rules;
@@ -25,7 +26,7 @@ use super::ask::Calm;
 const TOPICS: usize = 16;
 /// Topics of one run.
 const DRAWN: usize = 3;
-/// One run in so many has a topic that costs as much as ten others.
+/// One run in so many has each of the topics that cost as much as ten others.
 const COSTLY_ONCE_IN: u64 = 16;
 
 pub(super) async fn work(calm: &mut Calm) {
@@ -53,6 +54,7 @@ pub(super) async fn work(calm: &mut Calm) {
     match calm.draws.below(COSTLY_ONCE_IN) {
         0 => Box::pin(markers::work(calm)).await,
         1 => Box::pin(wire::slowly(calm)).await,
+        2 => Box::pin(monotony::work(calm)).await,
         _ => {}
     }
 }
