@@ -36,7 +36,9 @@ fn put(table: &mut Table<'_>, hash: &mut StateHash, key: &[u8], value: &[u8]) {
 
 fn remove(table: &mut Table<'_>, hash: &mut StateHash, key: &[u8]) {
     hash.write(StateHash::TAG_SESSIONS, key, None);
-    or_unwind(table.remove(key));
+    if !runtime::planted("finished-replies-never-removed") {
+        or_unwind(table.remove(key));
+    }
 }
 
 fn reply_key(writer: u64, counter: u64) -> [u8; 16] {

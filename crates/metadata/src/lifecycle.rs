@@ -17,7 +17,7 @@ mod walk;
 pub use client::Walks;
 
 use consensus::RowsMut;
-use protocol::{BucketId, Lifecycle};
+use protocol::{BucketId, Lifecycle, Versioning};
 use runtime::probe;
 
 use crate::error::{malformed, stale};
@@ -62,7 +62,8 @@ pub(crate) fn forget(rows: &mut RowsMut<'_>, bucket: BucketId) {
 
 /// Remove what is due at `now_ms` of cluster time among the rows from `at` on, in the walk that is at `from`.
 pub(crate) fn expire(rows: &mut RowsMut<'_>, bucket: BucketId, from: &Cursor, at: &[u8], now_ms: u64) -> Result<ExpiryStep, Error> {
-    match bucket::find(rows, bucket)?.map(|row| row.state) {
+    let known = bucket::find(rows, bucket)?;
+    match known.as_ref().map(|row| row.state) {
         None | Some(BucketState::Removed) => return Err(Error::NotOpen),
         Some(BucketState::Closed) => return Err(Error::Closed),
         Some(BucketState::Open) => {}
@@ -84,7 +85,9 @@ pub(crate) fn expire(rows: &mut RowsMut<'_>, bucket: BucketId, from: &Cursor, at
         let marker = match what {
             ExpiryTarget::Current(_) => {
                 probe!("lifecycle-expired-a-current-object");
-                let deletion = Deletion { modified_ms: now_ms, ..Deletion::default() };
+                let is_versioned = known.as_ref().is_some_and(|row| row.versioning != Versioning::Unversioned);
+                let modified_ms = if is_versioned && runtime::planted("marker-of-an-expiry-has-no-time") { 0 } else { now_ms };
+                let deletion = Deletion { modified_ms, ..Deletion::default() };
                 let applied = object::delete(rows, bucket, &key, &deletion, &terms)?;
                 applied.version.filter(|_| applied.marker)
             }

@@ -62,7 +62,9 @@ async fn scrub_drive(id: DriveId, drive: Arc<Drive>, round: Duration, rounds: Ar
     let mut noted = now();
     while drive.disk().closed().is_none() {
         let begun = now();
-        let within = place.filter(|place| place.after.is_some()).and_then(|place| drive.slot(place.slot).ok());
+        let within = place
+            .filter(|place| place.after.is_some() || runtime::planted("scrub-never-leaves-a-finished-slot"))
+            .and_then(|place| drive.slot(place.slot).ok());
         let Some(slot) = within.or_else(|| drive.slot_behind(place.map(|place| place.slot))) else {
             sleep(LOOK).await;
             continue;

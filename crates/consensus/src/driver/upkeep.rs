@@ -158,6 +158,7 @@ impl Driver {
     pub(super) fn checkpointed(&mut self, key: Key, result: Result<Meta, Error>) {
         let meta = match result {
             Ok(meta) => meta,
+            Err(_) if runtime::planted("failed-checkpoint-ignored") => return,
             Err(error) => return self.stop_of(key, &error),
         };
         let now = time::now();

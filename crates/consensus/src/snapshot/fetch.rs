@@ -294,7 +294,7 @@ async fn fetch_proof(rpc: &Rpc, from: NodeId, token: u64) -> Result<(u64, u64), 
 async fn ask(rpc: &Rpc, from: NodeId, method: Method, meta: &Bytes) -> Result<ReceivedReply, Error> {
     let (mut last, mut attempts) = ("no time was left".to_owned(), 0);
     let until = time::now() + PAGE_PATIENCE;
-    while time::now() < until {
+    while time::now() < until || runtime::planted("silent-snapshot-sender-asked-for-ever") {
         attempts += 1;
         if attempts == 2 {
             runtime::probe!("consensus-snapshot-page-asked-again");

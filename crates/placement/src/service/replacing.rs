@@ -166,7 +166,9 @@ impl ReplacementReasons {
         let leaves = lost.map(|voter| (voter, "its drive is lost")).or_else(|| spent().map(|voter| (voter, "it is beyond repair")));
         let leaves = leaves.or_else(|| away().map(|voter| (voter, "its drive has been unreachable for too long")));
         let replaced = leaves.map(|(voter, reason)| (Some(voter.replica), reason));
-        let enters = || row.is_short().then_some((None, "its group has too few voters"));
+        let enters = || {
+            (row.is_short() && !runtime::planted("short-group-never-gets-more-voters")).then_some((None, "its group has too few voters"))
+        };
         let misplaced = || self.misplaced.get(&row.group).filter(|replica| row.voters.iter().any(|voter| voter.replica == **replica));
         let spread = || misplaced().map(|replica| (Some(*replica), MISPLACED));
         replaced.or_else(enters).or_else(spread)
