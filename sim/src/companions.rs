@@ -7,9 +7,8 @@ use crate::judge::Judge;
 use crate::lifecycle::Lifecycles;
 use crate::plan::Plan;
 use crate::protection;
-use crate::run::{Report, START_MAX};
 use crate::violation::Violation;
-use jepsen_like::protection::Workload;
+use jepsen_like::protection::{Findings, Workload};
 use jepsen_like::s3::Client;
 use jepsen_like::scenario::Scenario;
 use runtime::side::Machine;
@@ -17,6 +16,9 @@ use runtime::task::Task;
 use runtime::time::{self, Instant};
 use std::sync::Arc;
 use std::time::Duration;
+
+/// Simulated time in which a cluster without faults must set up the buckets of a companion.
+const SETUP_MAX: Duration = Duration::from_secs(60);
 
 /// A cluster, and what asks and judges it.
 #[derive(Clone, Copy)]
@@ -52,22 +54,22 @@ struct IdentityWork {
 
 impl<'a> Companions<'a> {
     /// Set up buckets and identities, before any fault. What the cluster refuses is a violation.
-    pub async fn begin(stage: Stage<'a>, plan: &Plan, scenario: &Scenario, report: &mut Report) -> Companions<'a> {
+    pub async fn begin(stage: Stage<'a>, plan: &Plan, scenario: &Scenario, violations: &mut Vec<Violation>) -> Companions<'a> {
         let lifecycles = plan.knobs.day_ms.map(|day_ms| Lifecycles::draw(plan.seed, Duration::from_millis(day_ms), plan.knobs.partitions));
         if let Some(lifecycles) = lifecycles.clone() {
             let clients = stage.clients.to_vec();
-            let begun = stage.machine.spawn(async move { lifecycles.begin(&clients, time::now() + START_MAX).await }).await;
+            let begun = stage.machine.spawn(async move { lifecycles.begin(&clients, time::now() + SETUP_MAX).await }).await;
             let text = |error| format!("the lifecycle of a bucket cannot be set in a cluster without faults: {error}");
-            report.violations.extend(begun.err().map(|error| Violation::new("serves-at-start", text(error))));
+            violations.extend(begun.err().map(|error| Violation::new("serves-at-start", text(error))));
         }
         let mut protected = None;
         if let Some(kind) = scenario.knobs.protection {
             let (cluster, judge, clients) = (stage.cluster.clone(), stage.judge.clone(), stage.clients.to_vec());
-            let (seed, deadline) = (plan.seed, time::now() + START_MAX);
+            let (seed, deadline) = (plan.seed, time::now() + SETUP_MAX);
             let beginning = async move { protection::begin(kind, cluster.operator(), judge, &clients, seed, deadline).await };
             match stage.machine.spawn(beginning).await {
                 Ok(workload) => protected = Some(workload),
-                Err(error) => report.violations.push(Violation::new("serves-at-start", format!("{kind:?} cannot be set up: {error}"))),
+                Err(error) => violations.push(Violation::new("serves-at-start", format!("{kind:?} cannot be set up: {error}"))),
             }
         }
         Companions { stage, lifecycles, protected, has_identities: plan.knobs.identities }
@@ -103,24 +105,26 @@ impl<'a> Companions<'a> {
 
 impl RunningCompanions<'_> {
     /// All faults are healed: wait for each, and let it demand its last answers.
-    pub async fn end(self, report: &mut Report) {
+    pub async fn end(self) -> Findings {
+        let mut all = Findings::default();
         let Stage { cluster, machine, clients, .. } = self.stage;
         if let Some(working) = self.lifecycles {
             let (clients, mut lifecycles) = (clients.to_vec(), working.await);
-            report.tally.extend(lifecycles.tally());
-            report.violations.extend(machine.spawn(async move { lifecycles.end(&clients).await }).await);
+            all.tally.extend(lifecycles.tally());
+            all.violations.extend(machine.spawn(async move { lifecycles.end(&clients).await }).await);
         }
         if let Some(working) = self.protected {
             let findings = machine.spawn(working.await.end()).await;
-            report.violations.extend(findings.violations.into_iter().chain(protection::find_plain_text(cluster)));
-            report.tally.extend(findings.tally);
+            all.violations.extend(findings.violations.into_iter().chain(protection::find_plain_text(cluster)));
+            all.tally.extend(findings.tally);
         }
         if let Some(IdentityWork { book, operating, watching }) = self.identities {
             operating.await;
-            report.violations.extend(watching.await);
-            report.tally.extend(book.tally());
+            all.violations.extend(watching.await);
+            all.tally.extend(book.tally());
             let clients = clients.to_vec();
-            report.violations.extend(machine.spawn(async move { identities::ends(&clients, &book).await }).await);
+            all.violations.extend(machine.spawn(async move { identities::ends(&clients, &book).await }).await);
         }
+        all
     }
 }

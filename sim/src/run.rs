@@ -79,7 +79,7 @@ pub async fn run(plan: Plan, watch: Watch) -> Report {
     }
 
     let stage = Stage { cluster: &cluster, judge: &judge, machine: &clients_machine, clients: &clients };
-    let companions = Companions::begin(stage, &plan, &scenario, &mut report).await;
+    let companions = Companions::begin(stage, &plan, &scenario, &mut report.violations).await;
     let guard = clients_machine.spawn(Guard::new(&cluster, &judge, &plan, &scenario).before_faults()).await;
 
     let recorder = Arc::new(Recorder::new());
@@ -111,7 +111,9 @@ pub async fn run(plan: Plan, watch: Watch) -> Report {
     callers.healed();
     let checkpointing = task::spawn(judge.clone().checkpoints_come(plan.clone()));
     working.await;
-    companions.end(&mut report).await;
+    let findings = companions.end().await;
+    report.violations.extend(findings.violations);
+    report.tally.extend(findings.tally);
 
     judge.is_whole_again(healed, &plan).await;
     judge.losses_are_told(healed).await;

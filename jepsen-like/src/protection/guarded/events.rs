@@ -3,7 +3,7 @@
 //! Always holds: the targets are judged as a consumer must work. An event whose sequencer is not above the last of its key is a repeat.
 
 use super::ask::{Answer, Caller, OK, date_ms, with_bytes, with_document};
-use super::rules::{ALL_TO, Rule, rules_document};
+use super::rules::{ALL_TO, Rule, TARGETS, rules_document};
 use super::{ACCOUNT, Guarded, Place, REGION, Versioning};
 use crate::s3::Request;
 use runtime::time::{self, Instant};
@@ -12,8 +12,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-/// The targets that rules name.
-pub const TARGETS: [&str; 2] = ["first", "second"];
 /// A target that refuses everything.
 pub const DEAF_TARGET: &str = "deaf";
 

@@ -15,8 +15,9 @@ mod rules;
 mod settings;
 mod writes;
 
-pub use events::{DEAF_TARGET, Post, TARGETS};
+pub use events::{DEAF_TARGET, Post};
 pub use forms::RING_KEY;
+pub use rules::TARGETS;
 
 use super::trial::{Callers, Findings};
 use crate::s3::{Client, Request};

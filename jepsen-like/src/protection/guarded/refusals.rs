@@ -1,11 +1,11 @@
 //! Requests about locks, encryption, events and logs that must be refused, and change nothing.
 
 use super::ask::{INVALID_ARGUMENT, INVALID_REQUEST, MALFORMED, NOT_IMPLEMENTED, Verdict, date_text, with_bytes, with_document};
-use super::events::{DEAF_TARGET, TARGETS};
+use super::events::DEAF_TARGET;
 use super::forms::{CONTEXT, Form, KEY_ID, SSE, default_document};
 use super::locks::{HOLD, MODE, UNTIL, lock_document_of};
 use super::logs::logging_document;
-use super::rules::{ALL_TO, OVERLAPPING, rule, rules_document};
+use super::rules::{ALL_TO, OVERLAPPING, TARGETS, rule, rules_document};
 use super::settings::{SKIP_TEST, versioning};
 use super::{ACCOUNT, Guarded, Weather};
 use crate::s3::Request;

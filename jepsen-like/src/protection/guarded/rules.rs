@@ -1,8 +1,10 @@
 //! The notification configurations that buckets are given.
 
-use super::events::TARGETS;
 use super::{ACCOUNT, REGION};
 use crate::s3::escape;
+
+/// The targets that rules name.
+pub const TARGETS: [&str; 2] = ["first", "second"];
 
 /// One rule.
 #[derive(PartialEq, Eq, Debug)]
