@@ -39,7 +39,7 @@ pub async fn write(cluster: &Cluster, machine: &Machine, gateway: usize, plan: &
         return None;
     }
     let (client, content) = (cluster.client(gateway), Content::repeating(plan.seed, OBJECT_BYTES));
-    machine.spawn(async move { client.put(BUCKET, KEY, content.clone()).await.ok().map(|_| content) }).await
+    machine.spawn(async move { client.put(BUCKET, KEY, content).await.ok().map(|_| content) }).await
 }
 
 pub async fn read_slowly(cluster: &Arc<Cluster>, machine: &Machine, gateway: usize, object: Option<Content>) -> Vec<Violation> {
