@@ -56,9 +56,11 @@ pub struct BucketView {
     pub access: Arc<BucketAccess>,
     /// The compiled bucket policy. One that this build cannot read denies everything.
     pub policy: Option<Arc<Policy>>,
-    /// Rights may have been withdrawn since: serve only roots of the owner's account. Either the view is older than
-    /// [`IDENTITY_AGE_MAX`](crate::IDENTITY_AGE_MAX), or the root group was recovered and nobody has confirmed its permissions.
+    /// Rights may have been withdrawn since: serve only roots of the owner's account. Either the view has `expired`, or the root group was
+    /// recovered and nobody has confirmed its permissions.
     pub outdated: bool,
+    /// It is older than [`IDENTITY_AGE_MAX`](crate::IDENTITY_AGE_MAX), so rights may also have been granted since.
+    pub expired: bool,
 }
 
 impl Default for BucketAccess {
@@ -115,7 +117,12 @@ impl BucketView {
             })
         };
         let policy = settings.policy.as_deref().map(compile).map(Arc::new);
-        BucketView { bucket: Arc::new(bucket), access: Arc::new(settings), policy, outdated }
+        BucketView { bucket: Arc::new(bucket), access: Arc::new(settings), policy, outdated, expired: false }
+    }
+
+    pub(crate) fn expire_if(&mut self, is_too_old: bool) {
+        self.expired |= is_too_old;
+        self.outdated |= is_too_old;
     }
 
     /// The account that owns the bucket.

@@ -227,7 +227,8 @@ impl Permit {
             return Ok(());
         }
         let client = self.client().ok_or_else(access_denied)?;
-        require(self.account().is_some() || view.policy.is_some() || view.access.ownership_in_force().acls_count())?;
+        // Anonymous callers get the answer that a missing bucket gets: 403 while the root group answers, and 503 otherwise.
+        require(view.expired || self.account().is_some() || view.policy.is_some() || view.access.ownership_in_force().acls_count())?;
         if view.outdated {
             return Err(s3_error!(ServiceUnavailable, "The bucket's permissions cannot be looked up at this moment. Please try again."));
         }

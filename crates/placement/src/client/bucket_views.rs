@@ -121,7 +121,7 @@ impl Client {
             caches.views.keep(&view.bucket.name, view.clone(), bytes, revision, asked);
         }
         // The process may have been paused since it asked.
-        view.outdated |= now().saturating_duration_since(asked) >= IDENTITY_AGE_MAX;
+        view.expire_if(now().saturating_duration_since(asked) >= IDENTITY_AGE_MAX);
         view
     }
 }

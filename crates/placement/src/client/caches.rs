@@ -193,7 +193,7 @@ impl Caches {
     pub fn view(&self, name: &str) -> Option<Dated<BucketView>> {
         let now = now();
         let mut known = self.views.get(name, now, self.is_live(now))?;
-        known.value.outdated |= known.is_expired;
+        known.value.expire_if(known.is_expired);
         Some(known)
     }
 
