@@ -591,7 +591,10 @@ impl BlobWrite<'_> {
             self.problem = Some(error);
             return Ok(());
         }
-        if matches!(error, volumes::Error::CannotPlace { .. }) && !self.likely_full.is_empty() {
+        if matches!(error, volumes::Error::CannotPlace { .. })
+            && !self.likely_full.is_empty()
+            && !runtime::planted("two-full-slots-taken-for-a-full-drive")
+        {
             // A drive that is full indeed refuses the slot of a new volume.
             runtime::probe!("drives-with-full-slots-tried-again");
             self.likely_full.clear();
