@@ -1,12 +1,10 @@
 //! Clients write, upload and copy objects in every form of encryption, and read them whole and in ranges. Each key is written once, so a
 //! read has one right answer.
 
+use super::customer_key::with_key;
 use super::trial::{Answer, Trial, header, with_body};
 use crate::s3::{Client, Error, Request, part_bytes_min};
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use md5::{Digest, Md5};
 use rand::Rng;
 use rand_chacha::ChaCha12Rng;
 use runtime::time::{self, Instant};
@@ -168,15 +166,8 @@ impl Form {
     }
 
     /// Adds the customer's key, if there is one, in headers that begin with `prefix`.
-    fn opening(self, mut request: Request, prefix: &str) -> Request {
-        let Form::Customer(byte) = self else { return request };
-        // Such keys need TLS. A simulation has none, so the client speaks as a trusted proxy that ended it.
-        request.headers.retain(|(name, _)| name != "x-forwarded-proto");
-        request
-            .header("x-forwarded-proto", "https")
-            .header(&format!("{prefix}-customer-algorithm"), "AES256")
-            .header(&format!("{prefix}-customer-key"), STANDARD.encode([byte; 32]))
-            .header(&format!("{prefix}-customer-key-md5"), STANDARD.encode(Md5::digest([byte; 32])))
+    fn opening(self, request: Request, prefix: &str) -> Request {
+        if let Form::Customer(byte) = self { with_key(request, prefix, byte) } else { request }
     }
 
     fn is_shown_by(self, headers: &http::HeaderMap) -> bool {

@@ -3,6 +3,7 @@
 //!
 //! Always holds: a 5xx or a lost answer proves nothing, and its request may take effect at any later time.
 
+mod customer_key;
 mod encryption;
 pub mod guarded;
 mod lock;

@@ -2,10 +2,10 @@
 
 use super::ask::Answer;
 use super::{ACCOUNT, Guarded, REGION};
+use crate::protection::customer_key::{key_md5, with_key};
 use crate::s3::Request;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use md5::{Digest, Md5};
 use runtime::time;
 use std::collections::BTreeMap;
 
@@ -60,15 +60,8 @@ pub(super) struct DefaultForm {
 
 impl Form {
     /// Adds the customer's key, if there is one, in headers that begin with `prefix`.
-    pub fn opening(self, mut request: Request, prefix: &str) -> Request {
-        let Form::Customer(byte) = self else { return request };
-        // Such keys need TLS, so the client speaks as a trusted proxy that ended it.
-        request.headers.retain(|(name, _)| name != "x-forwarded-proto");
-        request
-            .header("x-forwarded-proto", "https")
-            .header(&format!("{prefix}-customer-algorithm"), "AES256")
-            .header(&format!("{prefix}-customer-key"), STANDARD.encode([byte; 32]))
-            .header(&format!("{prefix}-customer-key-md5"), key_md5(byte))
+    pub fn opening(self, request: Request, prefix: &str) -> Request {
+        if let Form::Customer(byte) = self { with_key(request, prefix, byte) } else { request }
     }
 
     /// All headers about encryption in an answer to `request`.
@@ -141,10 +134,6 @@ pub(super) fn default_document(applied: &str, bucket_key: bool) -> String {
         "<ServerSideEncryptionConfiguration><Rule><ApplyServerSideEncryptionByDefault>{applied}</ApplyServerSideEncryptionByDefault>\
          <BucketKeyEnabled>{bucket_key}</BucketKeyEnabled></Rule></ServerSideEncryptionConfiguration>"
     )
-}
-
-fn key_md5(byte: u8) -> String {
-    STANDARD.encode(Md5::digest([byte; 32]))
 }
 
 impl Guarded {
