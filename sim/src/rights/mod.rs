@@ -1,4 +1,4 @@
-//! Who may do what, in the calm: accounts, policies, ACLs, CORS, forms and temporary credentials. Every run draws permissions and
+//! Permissions, in the calm: accounts, policies, ACLs, CORS, forms and temporary credentials. Every run draws permissions and
 //! requests for a model of the verdict, and takes some of the other topics. Topics run side by side, each in accounts of its own.
 
 mod accounts;

@@ -1,4 +1,4 @@
-//! Temporary credentials: who gets them, for how long, and what ends them.
+//! Temporary credentials: which callers get them, for how long, and what ends them.
 
 use super::asker::{Answer, Asker, DENIED, OK, Outcome, Signer, UNKNOWN_KEY, soon};
 use super::tenant::{Tenant, call, credentials, policy, result, role, session, statement, with};

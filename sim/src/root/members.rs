@@ -108,7 +108,7 @@ fn answers(members: &Members, id: ReplicaId) -> Result<(), &'static str> {
     let claims = [
         ("its members", members.all().count() == all.len() && members.place(id) == all.iter().find(|place| place.replica == id)),
         ("votes", members.has_vote(id) == votes && members.with_vote().filter(|place| place.replica == id).count() == usize::from(votes)),
-        ("who is gone", members.is_gone(id) == (id <= members.last && !has(&all, id))),
+        ("which replica is gone", members.is_gone(id) == (id <= members.last && !has(&all, id))),
         ("being settled", members.is_settled() == (members.outgoing.len() + members.parting.len() == 0)),
         ("being sound", members.is_sound()),
         ("no voters", is_unsound(&|spoiled| spoiled.voters.clear())),

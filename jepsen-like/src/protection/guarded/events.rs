@@ -16,7 +16,7 @@ use std::time::Duration;
 pub const DEAF_TARGET: &str = "deaf";
 
 const LOOK_EVERY: Duration = Duration::from_millis(200);
-/// Who S3 says has expired a version.
+/// The principal in the event of an expiry.
 const SERVICE: &str = "s3.amazonaws.com";
 /// Buckets in which everything expires: one without versioning, and one with object lock.
 const EXPIRING: [&str; 2] = ["guarded-expiring", "guarded-expiring-locked"];
