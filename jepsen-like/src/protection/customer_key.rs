@@ -13,9 +13,5 @@ pub(super) fn with_key(mut request: Request, prefix: &str, byte: u8) -> Request 
         .header("x-forwarded-proto", "https")
         .header(&format!("{prefix}-customer-algorithm"), "AES256")
         .header(&format!("{prefix}-customer-key"), STANDARD.encode([byte; 32]))
-        .header(&format!("{prefix}-customer-key-md5"), key_md5(byte))
-}
-
-pub(super) fn key_md5(byte: u8) -> String {
-    STANDARD.encode(Md5::digest([byte; 32]))
+        .header(&format!("{prefix}-customer-key-md5"), STANDARD.encode(Md5::digest([byte; 32])))
 }

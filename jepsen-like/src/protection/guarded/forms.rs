@@ -2,7 +2,7 @@
 
 use super::ask::Answer;
 use super::{ACCOUNT, Guarded, REGION};
-use crate::protection::customer_key::{key_md5, with_key};
+use crate::protection::customer_key::with_key;
 use crate::s3::Request;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
