@@ -171,6 +171,7 @@ mod tests {
     use runtime::process::block_on;
     use runtime::sync::oneshot;
     use std::sync::Arc;
+    use std::sync::atomic::{AtomicUsize, Ordering};
 
     fn call(name: &str, key: &str) -> Option<Call> {
         let headers = HeaderMap::from_iter([(http::HeaderName::from_static("amz-sdk-invocation-id"), name.parse().unwrap())]);
@@ -233,10 +234,19 @@ mod tests {
     fn tries_on_different_threads_write_once() {
         block_on(async {
             let repeats = Arc::new(Repeats::new());
-            for round in 0..2000 {
+            for round in 0..500 {
+                let arrived = Arc::new(AtomicUsize::new(0));
                 let [one, other] = [1, 2].map(|revision| {
-                    let repeats = repeats.clone();
-                    runtime::task::spawn(async move { outcome(&repeats, call(&round.to_string(), "k"), Ok(revision)).await })
+                    let (repeats, arrived, call) = (repeats.clone(), arrived.clone(), call(&round.to_string(), "k"));
+                    runtime::task::spawn(async move {
+                        // Waking a thread takes longer than the race lasts. The wait is bounded, as there may be only one thread.
+                        arrived.fetch_add(1, Ordering::SeqCst);
+                        let until = time::now() + Duration::from_millis(2);
+                        while arrived.load(Ordering::SeqCst) < 2 && time::now() < until {
+                            std::hint::spin_loop();
+                        }
+                        outcome(&repeats, call, Ok(revision)).await
+                    })
                 });
                 assert_eq!(one.await, other.await, "round {round}");
             }
