@@ -18,7 +18,7 @@ where
     F: Future + Send + 'static,
     F::Output: Send + 'static,
 {
-    Task { handle: Some(tokio::spawn(future)) }
+    Task { handle: Some(tokio::spawn(crate::side::scheduled(future))) }
 }
 
 /// Hold a task that was started elsewhere.

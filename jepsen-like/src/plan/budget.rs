@@ -95,6 +95,7 @@ pub fn cost(fault: Fault) -> Cost {
         | Fault::DriveFull
         | Fault::DriveStuck
         | Fault::DriveUnreadable
+        | Fault::DriveUnwritable
         | Fault::DriveMountedTwice => Cost::Outage,
         Fault::BadNetwork
         | Fault::SlowLink

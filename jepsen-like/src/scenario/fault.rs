@@ -133,6 +133,8 @@ faults! {
     /// The node restarts, and for a while it cannot open the files of shards on the drive, as if too many were open; or one read of them fails, once. All that
     /// lies there is well.
     DriveUnreadable = "drive-unreadable", Drives, Ends;
+    /// Files of one kind cannot be changed (EIO), such as logs, states or slots. All that lies there is well.
+    DriveUnwritable = "drive-unwritable", Drives, Ends, SimulatedOnly;
     /// A sync fails, and the dirty pages are dropped.
     SyncError = "sync-error", Drives;
     /// A sector cannot be read.
@@ -225,7 +227,7 @@ mod tests {
             assert_eq!(json, format!("\"{}\"", fault.name()));
             assert_eq!(serde_json::from_str::<Fault>(&json).unwrap(), *fault);
         }
-        assert_eq!(Fault::ALL.len(), 49);
+        assert_eq!(Fault::ALL.len(), 50);
     }
 
     #[test]
@@ -267,6 +269,7 @@ mod tests {
                 "rolling-upgrade",
                 "configuration-edited",
                 "groups-recovered",
+                "drive-unwritable",
                 "log-rot",
                 "last-batch-rot",
                 "leader-transfer",

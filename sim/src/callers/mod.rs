@@ -50,6 +50,7 @@ impl Callers {
             return callers;
         }
         callers.judging.push(spawn(judge.clone().away_voters_are_replaced(plan.clone())));
+        callers.judging.push(spawn(judge.clone().followers_keep_up(plan.clone())));
         if random.random() {
             let own = machine("proposer", Outsider::Proposer);
             let work = proposer::work(cluster.clone(), own.clone(), plan.knobs.latency_us.1, callers.healed.clone(), stream("proposals"));

@@ -5,6 +5,7 @@ use crate::cluster::Cluster;
 use crate::judge::Judge;
 use crate::violation::Violation;
 use consensus::rows::MemoryRows;
+use futures::FutureExt;
 use jepsen_like::s3::{Client, Request};
 use node::inspect;
 use node::operator::Operator;
@@ -46,15 +47,18 @@ pub async fn work(
     healed: Arc<OnceLock<Instant>>,
     mut random: ChaCha12Rng,
 ) -> Vec<Violation> {
-    let connecting = cluster.clone();
-    let observer = own.spawn(async move { connecting.operator().placement().clone() }).await;
-    let watch = || {
+    let connect = || {
+        let cluster = cluster.clone();
+        own.spawn(async move { cluster.operator().placement().clone() })
+    };
+    let watch = |observer: &placement::Client| {
         let observer = observer.clone();
         own.spawn(async move { observer.watch().await })
     };
-    let look = |lookup: &Lookup| own.spawn(look_up(observer.clone(), lookup.clone()));
+    let look = |observer: &placement::Client, lookup: &Lookup| own.spawn(look_up(observer.clone(), lookup.clone()));
+    let mut observer = connect().await;
     let (operator, client) = (cluster.operator(), cluster.client(random.random_range(0..cluster.machines.len())).with_timeout(CALL));
-    let mut watching = Some(watch());
+    let mut watching = Some(watch(&observer));
     let _ = client.create_bucket(BUCKET).await;
     let key =
         operator.create_identity("observed", time::now() + CALL).await.map(|issued| issued.identity.access_key.clone()).unwrap_or_default();
@@ -63,16 +67,26 @@ pub async fn work(
     for round in 1..=ROUNDS_MAX {
         let new: Vec<Lookup> = judge.with_root(newest).into_iter().filter(|new| !lookups.contains(new)).collect();
         lookups.extend(new);
-        futures::future::join_all(lookups.iter().map(&look)).await;
-        let trouble = random.random_range(0..5);
+        futures::future::join_all(lookups.iter().map(|lookup| look(&observer, lookup))).await;
+        let trouble = random.random_range(0..7);
         match trouble {
             0 | 1 => watching = None,
             // Answers to queries race with pushed changes.
             2 => cluster.machines.iter().for_each(|node| side::set_link(node, &own, Link::calm(PAUSE / 40..PAUSE / 2))),
             3 => cluster.machines.iter().for_each(|node| side::block(node, &own)),
+            // A client with empty caches gets its answers, and pushed changes overtake them before it acts.
+            4 | 5 => {
+                observer = connect().await;
+                watching = Some(watch(&observer));
+                let _ = look(&observer, &Lookup::Map).await;
+                time::sleep(PAUSE).await;
+            }
             _ => {}
         }
-        let racing: Vec<_> = lookups.iter().filter(|_| trouble == 2).map(&look).collect();
+        let mut racing: Vec<_> = lookups.iter().filter(|_| trouble == 2).map(|lookup| look(&observer, lookup)).collect();
+        if matches!(trouble, 4 | 5) {
+            racing.extend(lookups.iter().map(|lookup| own.spawn(held_up(look_up(observer.clone(), lookup.clone())))));
+        }
         change(&operator, &client, &key, round, &mut random).await;
         let is_last = round == ROUNDS_MAX || healed.get().is_some();
         if is_last {
@@ -88,12 +102,12 @@ pub async fn work(
         }
         // Sometimes entries are left to expire by age.
         if watching.is_none() && (is_last || random.random_ratio(3, 4)) {
-            watching = Some(watch());
+            watching = Some(watch(&observer));
         }
         let (mut open, begun) = (lookups.clone(), time::now());
         while !open.is_empty() {
             time::sleep(PAUSE).await;
-            let said = futures::future::join_all(open.iter().map(&look)).await;
+            let said = futures::future::join_all(open.iter().map(|lookup| look(&observer, lookup))).await;
             let due: Vec<String> = judge.with_root(|root| open.iter().map(|lookup| truth(&cluster, root, lookup)).collect());
             let wrong: Vec<_> =
                 open.into_iter().zip(said.into_iter().zip(due)).filter(|(_, (said, due))| said.as_ref() != Ok(due)).collect();
@@ -107,7 +121,7 @@ pub async fn work(
         if is_last {
             break;
         }
-        watching.get_or_insert_with(&watch);
+        watching.get_or_insert_with(|| watch(&observer));
         for _ in 0..random.random_range(1..10) {
             time::sleep(if healed.get().is_some() { Duration::ZERO } else { PAUSE }).await;
         }
@@ -142,6 +156,16 @@ fn newest(root: &MemoryRows) -> Vec<Lookup> {
     let buckets =
         buckets.into_iter().rev().take(NEWEST).flat_map(|bucket| [Lookup::Bucket(bucket.name.clone()), Lookup::View(bucket.name)]);
     buckets.chain(inspect::volumes(root).iter().rev().take(NEWEST).map(|volume| Lookup::Volume(volume.id))).collect()
+}
+
+/// Begin `future`, and leave it alone for a while, as a starved task would.
+async fn held_up<F: Future>(future: F) -> F::Output {
+    let mut future = std::pin::pin!(future);
+    if let Some(output) = future.as_mut().now_or_never() {
+        return output;
+    }
+    time::sleep(CALL / 2).await;
+    future.await
 }
 
 async fn look_up(observer: placement::Client, lookup: Lookup) -> Result<String, Error> {

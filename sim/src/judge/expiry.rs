@@ -1,12 +1,12 @@
 //! [`Expiry`] checks that lifecycles remove only what matches a rule and is old enough by cluster time. It replays a partition's commands
 //! without the product's state machine.
 
+use super::witness::accepted;
 use crate::violation::Violation;
-use metadata::commands::{Command, Reply};
+use metadata::commands::Command;
 use metadata::{AppliedWrite, CompletedUpload, ExpiredItem, ExpiryStep, ExpiryTarget, TaggedVersion};
 use protocol::lifecycle::{Expiration, Filter, Rule};
-use protocol::{BucketId, Lifecycle, Record, Revision, UploadId, VersionId, wire};
-use serde::de::DeserializeOwned;
+use protocol::{BucketId, Lifecycle, Record, Revision, UploadId, VersionId};
 use std::collections::BTreeMap;
 use std::fmt;
 
@@ -220,16 +220,13 @@ impl fmt::Display for TrackedVersion {
     }
 }
 
-/// What a partition answered to a command that it accepted.
-fn accepted<T: DeserializeOwned>(reply: &[u8]) -> Option<T> {
-    wire::decode::<Reply<T>>(reply).ok()?.result.ok()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use metadata::commands::Reply;
     use metadata::{Cursor, Preconditions};
     use protocol::lifecycle::NoncurrentExpiration;
+    use protocol::wire;
     use serde::Serialize;
 
     const BUCKET: BucketId = BucketId(7);

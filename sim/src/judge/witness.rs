@@ -5,6 +5,7 @@
 use super::expiry::Expiry;
 use super::root_log::RootLog;
 use super::rules::Rules;
+use super::stamps;
 use super::works::StandingWork;
 use crate::violation::Violation;
 use bytes::Bytes;
@@ -207,7 +208,8 @@ impl Witness {
         let Some((_, command)) = metadata::commands::decode(command) else { return };
         let broken = self.rules.judge(&command, reply);
         let expired = self.expiry.judge(&command, reply, known_ms);
-        self.broken.extend(broken.into_iter().chain(expired).map(|mut broken| {
+        let misdated = stamps::judge(&command, reply, &self.rows);
+        self.broken.extend(broken.into_iter().chain(expired).chain(misdated).map(|mut broken| {
             broken.text += &format!(" (group {}, entry {index})", self.group);
             broken
         }));
@@ -257,6 +259,6 @@ impl Witness {
 }
 
 /// What a partition answered to a command that it accepted.
-fn accepted<T: serde::de::DeserializeOwned>(reply: &[u8]) -> Option<T> {
+pub(super) fn accepted<T: serde::de::DeserializeOwned>(reply: &[u8]) -> Option<T> {
     wire::decode::<Reply<T>>(reply).ok()?.result.ok()
 }

@@ -21,6 +21,8 @@ const BY_ITSELF: Duration = Duration::from_secs(15);
 const LOOK: Duration = Duration::from_millis(250);
 /// How long a dying drive is read-only, in milliseconds.
 const READ_ONLY_MS: std::ops::Range<u64> = 100..2_000;
+/// Parts of the paths of the files that an unwritable drive does not change.
+const FILE_KINDS: [&str; 8] = ["", ".redb", ".redb", ".seg", ".manifest", ".tail", SHARDS, ".index"];
 const SECTOR_BYTES: u64 = 512;
 /// Draws of a place with content, before one without is taken.
 const DRAWS_MAX: usize = 20;
@@ -77,13 +79,17 @@ pub async fn carry_out(blow: &FaultStrike<'_>, copies: Vec<(DriveAddress, SimDri
 
 /// The drives refuse writes and still read, as when the kernel remounts a file system after an error. Then they fail for good.
 async fn read_only_then_gone(blow: &FaultStrike<'_>, random: &mut ChaCha12Rng) {
-    let drives = || blow.struck.drives.iter().map(|place| blow.world.drive(*place));
-    drives().for_each(|drive| drive.set_refuses_writes(true));
+    let (world, number) = (blow.world, blow.planned.number);
+    for place in &blow.struck.drives {
+        world.standing().drives.entry(*place).or_default().unwritable.insert(number, "");
+        world.set_conditions(*place);
+    }
     blow.let_go();
     time::sleep(Duration::from_millis(random.random_range(READ_ONLY_MS))).await;
-    for drive in drives() {
-        drive.fail_for_good("pulled");
-        drive.set_refuses_writes(false);
+    for place in &blow.struck.drives {
+        world.drive(*place).fail_for_good("pulled");
+        world.standing().drives.entry(*place).or_default().unwritable.remove(&number);
+        world.set_conditions(*place);
     }
 }
 
@@ -135,7 +141,7 @@ async fn unreadable(blow: &FaultStrike<'_>, random: &mut ChaCha12Rng) {
     count(|faults| *faults -= 1);
 }
 
-/// Full, slow or stuck, for a while.
+/// Full, slow, stuck or unwritable, for a while.
 async fn condition(blow: &FaultStrike<'_>, random: &mut ChaCha12Rng) {
     let (world, number, fault) = (blow.world, blow.planned.number, blow.planned.fault);
     // Full at once, in the middle of some later write, or to where it takes no shards and everything else.
@@ -145,12 +151,14 @@ async fn condition(blow: &FaultStrike<'_>, random: &mut ChaCha12Rng) {
         _ => random.random_range(32 << 20..320 << 20),
     };
     let factor = random.random_range(20..200);
+    let files = FILE_KINDS[random.random_range(0..FILE_KINDS.len())];
     for place in &blow.struck.drives {
         let mut standing = world.standing();
         let conditions = standing.drives.entry(*place).or_default();
         match fault {
             Fault::DriveFull => drop(conditions.full.insert(number, free)),
             Fault::DriveSlow => drop(conditions.slow.insert(number, factor)),
+            Fault::DriveUnwritable => drop(conditions.unwritable.insert(number, files)),
             Fault::DriveStuck => conditions.stuck += 1,
             other => unreachable!("{} is no condition of a drive", other.name()),
         }
@@ -165,6 +173,7 @@ async fn condition(blow: &FaultStrike<'_>, random: &mut ChaCha12Rng) {
             match fault {
                 Fault::DriveFull => drop(conditions.full.remove(&number)),
                 Fault::DriveSlow => drop(conditions.slow.remove(&number)),
+                Fault::DriveUnwritable => drop(conditions.unwritable.remove(&number)),
                 _ => conditions.stuck -= 1,
             }
         }
@@ -211,6 +220,7 @@ impl World {
         drive.set_free(conditions.full.values().min().copied());
         drive.set_slow(conditions.slow.values().max().copied().unwrap_or(1));
         drive.set_stuck(conditions.stuck > 0);
+        drive.set_refuses_writes(&conditions.unwritable.into_values().collect::<Vec<_>>());
         drive.set_refuses_opens((conditions.unreadable > 0).then_some(SHARDS));
     }
 

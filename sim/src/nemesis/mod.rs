@@ -25,7 +25,7 @@ use aim::FaultTarget;
 use jepsen_like::scenario::{Fault, Strikes};
 use jepsen_like::timeline::{FaultEvent, Stage};
 use protocol::{DriveId, NodeId};
-use runtime::side::{self, Machine, ReachedWaypoint, SimDrive};
+use runtime::side::{self, Machine, ReachedWaypoint, SimDrive, Starvation};
 use runtime::sync::Notify;
 use runtime::task;
 use runtime::time::{self, Instant};
@@ -33,6 +33,9 @@ use standing::ActiveFaults;
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
+
+/// Where tasks starve, one wake-up of so many is late.
+const STARVED_ONE_IN: u32 = 200;
 
 /// All that the nemesis did.
 #[derive(Clone, Default, Debug)]
@@ -85,11 +88,16 @@ pub async fn carry_out(cluster: &Arc<Cluster>, judge: &Arc<Judge>, clients: &Mac
         done: Mutex::default(),
     });
     (0..cluster.machines.len()).for_each(|node| world.set_clock(node));
+    for (node, machine) in (0..).zip(&cluster.machines).filter(|_| plan.knobs.starved_ms > 0) {
+        let (longest, random) = (Duration::from_millis(plan.knobs.starved_ms), side::stream_for(plan.seed, "starvation", node, 0));
+        side::starve(machine, Some(Starvation { one_in: STARVED_ONE_IN, longest, random }));
+    }
     let strikes: Vec<_> = plan.faults.iter().map(|planned| task::spawn(strike(world.clone(), planned.clone()))).collect();
     for fault in strikes {
         fault.await;
     }
     for node in 0..cluster.machines.len() {
+        side::starve(world.machine(node), None);
         world.revive(node);
     }
     world.done.lock().expect("nothing panics under this lock").clone()

@@ -29,6 +29,8 @@ pub struct Process {
 pub struct Conditions {
     pub full: BTreeMap<u64, u64>,
     pub slow: BTreeMap<u64, u32>,
+    /// Parts of the paths of files that cannot be changed.
+    pub unwritable: BTreeMap<u64, &'static str>,
     pub stuck: u32,
     /// Files of shards cannot be opened.
     pub unreadable: u32,

@@ -37,6 +37,9 @@ pub struct Knobs {
     /// How even drives are, and when their system writes by itself.
     #[serde(default)]
     pub drives: Habits,
+    /// Until the last fault is healed, a task of a node sometimes waits up to so long for a processor. 0: never.
+    #[serde(default)]
+    pub starved_ms: u64,
     /// Metadata partitions.
     pub partitions: u16,
     /// Bytes of applied commands after which a replica's state is made durable.
@@ -175,6 +178,10 @@ impl Knobs {
         if expect.none_sealed || expect.slots_max.is_some() || expect.nothing_grows || fixed.blob_bytes.is_some() {
             knobs.small_limits.remove("slot-bytes");
         }
+        // These scenarios say how little their own faults may cost.
+        if expect.none_sealed || expect.slots_max.is_some() || expect.nothing_grows || expect.outages_max.is_some() {
+            knobs.starved_ms = 0;
+        }
         let size = |bytes: Option<u64>, drawn: usize| bytes.map_or(drawn, |bytes| usize::try_from(bytes).expect("64 bits"));
         knobs.blob_bytes = size(fixed.blob_bytes, knobs.blob_bytes);
         knobs.inline_bytes_max = size(fixed.inline_bytes_max, knobs.inline_bytes_max);
@@ -242,6 +249,7 @@ impl Knobs {
                 stall_every: *one(&mut stream("stalls"), &[0, 10_000, 1_000]),
                 write_back: *one(&mut stream("write back"), &[WriteBack::Never, WriteBack::Later, WriteBack::AtOnceInPart]),
             },
+            starved_ms: *one(&mut stream("starved"), &[0, 0, 0, 0, 30, 300]),
             partitions: *one(&mut stream("partitions"), &[4, 1, 2, 7]),
             checkpoint_bytes,
             checkpoint_after_ms: *one(&mut stream("checkpoint time"), &[30_000, 5_000, 1_000]),

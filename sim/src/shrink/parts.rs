@@ -30,11 +30,12 @@ pub const KINDS: [Kind; 6] = [Kind::Faults, Kind::Stretches, Kind::Clients, Kind
 const STRETCHES: usize = 16;
 
 /// What calms the world.
-const CALMS: [fn(&mut Knobs); 6] = [
+const CALMS: [fn(&mut Knobs); 7] = [
     |knobs| knobs.clocks.fill(Default::default()),
     |knobs| knobs.tail = None,
     |knobs| knobs.bytes_per_second = None,
     |knobs| knobs.latency_us = (200, 3000),
+    |knobs| knobs.starved_ms = 0,
     |knobs| knobs.drives.stall_every = 0,
     |knobs| knobs.drives.write_back = Default::default(),
 ];

@@ -33,6 +33,12 @@ pub(crate) fn entropy_stream(_purpose: &str) -> ChaCha12Rng {
     ChaCha12Rng::from_os_rng()
 }
 
+/// The future itself, in production.
+#[inline(always)]
+pub(crate) fn scheduled<F>(future: F) -> F {
+    future
+}
+
 #[inline(always)]
 pub(crate) fn is_shrunk(_name: &'static str) -> bool {
     false

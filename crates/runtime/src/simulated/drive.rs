@@ -50,7 +50,8 @@ pub(super) struct State {
     failed_for_good: bool,
     slow: u32,
     pub stuck: bool,
-    pub refuses_writes: bool,
+    /// Files whose names contain one of these cannot be changed.
+    pub refuses_writes: Vec<&'static str>,
     /// Files of this folder cannot be opened.
     pub refuses_opens: Option<String>,
     pub next: PendingFaults,
@@ -99,7 +100,7 @@ impl SimDrive {
             failed_for_good: false,
             slow: 1,
             stuck: false,
-            refuses_writes: false,
+            refuses_writes: Vec::new(),
             refuses_opens: None,
             next: PendingFaults::default(),
             cut_after: None,
@@ -291,9 +292,9 @@ impl SimDrive {
         self.state().platter.free_max = bytes.map(|bytes| bytes / super::pages::PAGE_BYTES);
     }
 
-    /// Writes fail with EIO, or work again.
-    pub fn set_refuses_writes(&self, refuses: bool) {
-        self.state().refuses_writes = refuses;
+    /// Changes of files whose paths contain one of `parts` fail with EIO. `""` is in every path. All other changes work.
+    pub fn set_refuses_writes(&self, parts: &[&'static str]) {
+        self.state().refuses_writes = parts.to_vec();
     }
 
     /// Files in `folder` cannot be opened, as if too many were open; `None` lifts that.

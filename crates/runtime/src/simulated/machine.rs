@@ -117,7 +117,7 @@ impl Machine {
     {
         // A handle from an earlier life would spawn into that: ask for the present one.
         let node = madsim::runtime::Handle::current().get_node(self.id).expect("machines are never removed");
-        crate::task::held(node.spawn(future))
+        crate::task::held(node.spawn(super::scheduled(future)))
     }
 
     /// Set its clocks from now on: see [`Clock`].

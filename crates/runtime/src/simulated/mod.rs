@@ -23,6 +23,7 @@ mod present;
 mod probes;
 pub(crate) mod process;
 mod run;
+mod starvation;
 pub(crate) mod tls;
 mod waypoint;
 
@@ -43,6 +44,7 @@ pub use net::{
 pub use pages::shared_page_bytes;
 pub use probes::{listen, places_of_bugs, plant, probes, shrink_limits};
 pub use run::{Settings, run};
+pub use starvation::{Starvation, starve};
 pub use waypoint::{ArmedWaypoint, ReachedWaypoint, arm_waypoint};
 
 pub(crate) use clock::{now, sleep, sleep_until, timeout, wall_ms};
@@ -52,6 +54,7 @@ pub(crate) use ids::never_twice;
 pub(crate) use net::{TcpListener, TcpStream};
 pub use probes::probe;
 pub(crate) use probes::{is_shrunk, planted, tell};
+pub(crate) use starvation::scheduled;
 pub(crate) use waypoint::{blocking_waypoint, waypoint};
 
 /// Refused: a simulation's drives are handed over by the simulator.

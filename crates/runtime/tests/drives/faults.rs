@@ -133,12 +133,15 @@ fn a_drive_that_refuses_writes_still_reads() {
     let drive = drive();
     let disk = drive.mount();
     let file = synced(&disk, "a", &[1; 512]);
-    drive.set_refuses_writes(true);
+    drive.set_refuses_writes(&[""]);
     assert!(matches!(file.write_at(0, &[2; 512]), Err(Error::Io { .. })));
     assert!(matches!(disk.open("b", Open::New), Err(Error::Io { .. })));
     assert_eq!(all(&file), [1; 512]);
-    drive.set_refuses_writes(false);
+    drive.set_refuses_writes(&["b"]);
     file.write_at(0, &[2; 512]).unwrap();
+    assert!(matches!(disk.open("b", Open::New), Err(Error::Io { .. })));
+    drive.set_refuses_writes(&[]);
+    disk.open("b", Open::New).unwrap();
 }
 
 #[test]

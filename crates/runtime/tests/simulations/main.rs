@@ -5,3 +5,4 @@
 mod clocks;
 mod drive_habits;
 mod drive_jobs;
+mod starvation;

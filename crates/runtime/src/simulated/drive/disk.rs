@@ -123,7 +123,7 @@ impl Mount {
         }
         self.note(operation);
         let served = state.charge(operation.kind, operation.bytes);
-        if changes && operation.kind != Kind::Sync && state.refuses_writes {
+        if changes && operation.kind != Kind::Sync && state.refuses_writes.iter().any(|part| operation.name.contains(part)) {
             return Err(self.error(operation.name, Fault::Io { offset: operation.offset, reason: "the drive refuses writes" }));
         }
         Ok(served)
