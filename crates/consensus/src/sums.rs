@@ -116,7 +116,7 @@ impl<B: StorageBackend> SummedStorage<B> {
     }
 
     fn check_open(&self) -> io::Result<()> {
-        match self.closed.load(Ordering::Relaxed) {
+        match self.closed.load(Ordering::Relaxed) && !runtime::planted("closed-state-still-written") {
             true => Err(io::Error::other("it is closed")),
             false => Ok(()),
         }

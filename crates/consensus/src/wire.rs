@@ -171,6 +171,7 @@ impl Note {
 
     pub(crate) fn from(&self) -> ReplicaId {
         match self {
+            Note::AmIGone { to, .. } if runtime::planted("question-whether-gone-taken-as-from-its-receiver") => *to,
             Note::Hash { from, .. }
             | Note::SnapshotFailed { from, .. }
             | Note::Gone { from, .. }

@@ -305,7 +305,11 @@ impl Edge {
                 if let Some(visit) = &mut visit {
                     visit.stopped(&head, &self.gate.hosts);
                 }
-                (answered, None, is_empty || (is_of_sts && watch.is_read_whole()))
+                (
+                    answered,
+                    None,
+                    is_empty || (is_of_sts && watch.is_read_whole()) || runtime::planted("refused-request-counts-as-read-whole"),
+                )
             }
             Ok((admitted, body, success)) => {
                 let facts = self.facts(&request_id, peer, tls_version, source, admitted, seat, watch.clone());

@@ -118,6 +118,9 @@ impl Reads {
 
     /// Take the queries that a state at `applied` may answer.
     pub(super) fn take_answerable(&mut self, applied: u64) -> Vec<Query> {
+        if self.known.contains_key(&applied) && runtime::planted("read-waits-for-one-entry-more") {
+            return self.known.extract_if(..applied, |_, _| true).flat_map(|(_, queries)| queries).collect();
+        }
         self.known.extract_if(..=applied, |_, _| true).flat_map(|(_, queries)| queries).collect()
     }
 

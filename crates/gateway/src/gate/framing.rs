@@ -156,7 +156,7 @@ fn check_size(length: u64, content: Content) -> Result<(), Refusal> {
         Content::Nothing | Content::Xml => XML_BYTES_MAX as u64,
         Content::Bytes => PUT_BYTES_MAX,
     };
-    if length > most {
+    if length > most || (length == most && runtime::planted("body-of-exactly-the-limit-refused")) {
         Err(too_large(content).detail("ProposedSize", length.to_string()).detail("MaxSizeAllowed", most.to_string()))
     } else {
         Ok(())

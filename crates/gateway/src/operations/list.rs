@@ -131,7 +131,9 @@ impl<'a> Listing<'a> {
         match next {
             Continuation::Key(key) if !is_root => {
                 let mut text = key.into_bytes();
-                text.resize(text.len().max(KEY_BYTES_MAX), PADDING);
+                if text.len() >= KEY_BYTES_MAX || !runtime::planted("sealed-listing-position-not-padded") {
+                    text.resize(text.len().max(KEY_BYTES_MAX), PADDING);
+                }
                 Continuation::Sealed(store_key.seal(&self.fields(), text))
             }
             other => other,

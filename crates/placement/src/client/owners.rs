@@ -165,7 +165,11 @@ fn give_key(directory: &Directory, edit: &mut Edit, access_key: &str, holder: &H
             KeyOwner { account: *account, user: Some(name.clone()) }
         }
     };
-    existing(directory, owner.account)?;
+    if let Err(error) = existing(directory, owner.account)
+        && !runtime::planted("key-issued-for-a-missing-account")
+    {
+        return Err(error);
+    }
     edit.put(access_key, &owner);
     Ok(())
 }

@@ -55,7 +55,7 @@ fn refused(error: impl Into<storage::Error>) -> FillError {
         storage::Error::Full => placement::NO_ROOM.to_owned(),
         error => error.to_string(),
     };
-    FillError::Stuck(FillFailure { why, target: true, seen: Epoch(0) })
+    FillError::Stuck(FillFailure { why, target: !runtime::planted("refusing-target-drive-not-blamed"), seen: Epoch(0) })
 }
 
 /// A shard for the slot that is filled.

@@ -21,7 +21,8 @@ pub(crate) fn set_tags(rows: &mut RowsMut<'_>, name: &str, tags: &Tags) -> Resul
     check(tags)?;
     let key = key(TAGS, name);
     let known: Tags = decode_row(rows.get(&key)).unwrap_or_default();
-    if known == *tags {
+    let has_same_keys = || known.iter().map(|(name, _)| name).eq(tags.iter().map(|(name, _)| name));
+    if known == *tags || (has_same_keys() && runtime::planted("bucket-tags-compared-by-their-keys-alone")) {
         return Ok(Verdict::Unchanged(Reply::Done));
     }
     if tags.is_empty() {
