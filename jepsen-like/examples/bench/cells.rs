@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use jepsen_like::s3::{Content, List, ListKind, Payload, Request, Source};
 use jepsen_like::workload::Draws;
 
+use crate::limits::ProcessorTicks;
 use crate::servers::{Server, Usage};
 
 pub const BUCKET: &str = "bench";
@@ -82,6 +83,8 @@ pub struct Cell {
     pub p99: Duration,
     /// Of the server, for each operation.
     pub cpu: Duration,
+    /// Share of the time in which the machine's processors worked, for client, server or kernel. Near 1 they are the limit.
+    pub busy: f64,
     /// Bytes on drives for each byte stored, and bytes sent to drives for each byte stored (PUT only).
     pub on_disk: Option<f64>,
     pub written: Option<f64>,
@@ -121,13 +124,13 @@ pub async fn create_bucket(server: &Server) -> Result<(), String> {
     server.client.create_bucket(BUCKET).await.map(drop).map_err(|error| format!("creating a bucket: {error}"))
 }
 
-/// Measure the cells of `series` on a fresh `server` that has the bucket.
-pub async fn run(server: &Server, plan: &Plan, series: Series) -> Result<Vec<Cell>, String> {
+/// Measure the cells of `series` on a `server` that has just started and has the bucket. Each `round` writes objects of its own.
+pub async fn run(server: &Server, plan: &Plan, series: Series, round: usize) -> Result<Vec<Cell>, String> {
     // Stores make their first volumes with the first object.
     server.client.put(BUCKET, "first", content("first", 0, 1 << 20)).await.map_err(|error| format!("PUT: {error}"))?;
     warm_up(server).await?;
     let cells = match series {
-        Series::Objects { size, concurrencies } => object_cells(server, plan, size, concurrencies).await?,
+        Series::Objects { size, concurrencies } => object_cells(server, plan, size, concurrencies, round).await?,
         Series::Listings => list_cells(server, plan).await?.into(),
     };
     cells.iter().for_each(note);
@@ -150,10 +153,10 @@ async fn warm_up(server: &Server) -> Result<(), String> {
     Err(format!("the store does not answer within {PROMPT:?} for {WARM_UP:?} on end: is the machine busy?"))
 }
 
-async fn object_cells(server: &Server, plan: &Plan, size: u64, concurrencies: &[usize]) -> Result<Vec<Cell>, String> {
+async fn object_cells(server: &Server, plan: &Plan, size: u64, concurrencies: &[usize], round: usize) -> Result<Vec<Cell>, String> {
     let mut cells = Vec::new();
     for &concurrency in concurrencies {
-        let prefix = format!("{size}-{concurrency}");
+        let prefix = format!("{size}-{concurrency}-{round}");
         let (put, keys) = put_cell(server, plan, &prefix, size, concurrency).await?;
         let get = get_cell(server, plan, &prefix, size, keys, RequestPacing::AtOnce(concurrency)).await?;
         let rate = get.operations_per_s() * LOAD;
@@ -167,13 +170,14 @@ async fn object_cells(server: &Server, plan: &Plan, size: u64, concurrencies: &[
 
 fn note(cell: &Cell) {
     eprintln!(
-        "  {:<20} {:>9.1} op/s {:>8.1} MiB/s  p50 {:>9.2?}  p99 {:>9.2?}  cpu/op {:>9.2?}",
+        "  {:<20} {:>9.1} op/s {:>8.1} MiB/s  p50 {:>9.2?}  p99 {:>9.2?}  cpu/op {:>9.2?}  busy {:>3.0} %",
         cell.name(),
         cell.operations_per_s(),
         cell.mib_per_s(),
         cell.p50,
         cell.p99,
-        cell.cpu
+        cell.cpu,
+        cell.busy * 100.0
     );
 }
 
@@ -273,7 +277,7 @@ async fn folders_cell(server: &Server, plan: &Plan) -> Result<Cell, String> {
 
 async fn pages_cell(server: &Server, plan: &Plan) -> Result<Cell, String> {
     let before = server.usage();
-    let begun = Instant::now();
+    let watch @ Stopwatch { begun, .. } = Stopwatch::start();
     let mut latencies = Vec::new();
     let mut listed = 0;
     let mut list = List { prefix: "list/".to_owned(), keys_max: Some(PAGE_KEYS), ..List::default() };
@@ -293,7 +297,7 @@ async fn pages_cell(server: &Server, plan: &Plan) -> Result<Cell, String> {
             _ => break,
         }
     }
-    let measured = Measurement { seconds: begun.elapsed().as_secs_f64(), latencies };
+    let measured = watch.stop(latencies);
     let after = server.usage();
     Ok(cell(Verb::List, plan.list_keys, 1, measured, &before, &after))
 }
@@ -301,6 +305,25 @@ async fn pages_cell(server: &Server, plan: &Plan) -> Result<Cell, String> {
 pub struct Measurement {
     pub seconds: f64,
     pub latencies: Vec<Duration>,
+    /// As [`Cell::busy`].
+    busy: f64,
+}
+
+/// The beginning of a measurement.
+#[derive(Clone, Copy)]
+struct Stopwatch {
+    begun: Instant,
+    ticks: ProcessorTicks,
+}
+
+impl Stopwatch {
+    fn start() -> Stopwatch {
+        Stopwatch { ticks: ProcessorTicks::now(), begun: Instant::now() }
+    }
+
+    fn stop(self, latencies: Vec<Duration>) -> Measurement {
+        Measurement { seconds: self.begun.elapsed().as_secs_f64(), latencies, busy: self.ticks.busy_since() }
+    }
 }
 
 /// Call `operation` with 0, 1, 2, ... from `concurrency` tasks until `time` or `limit` is reached; each task does at
@@ -311,7 +334,7 @@ where
     O: Future<Output = Result<(), String>> + Send + 'static,
 {
     let next = Arc::new(AtomicU64::new(0));
-    let begun = Instant::now();
+    let watch @ Stopwatch { begun, .. } = Stopwatch::start();
     let mut workers = Vec::new();
     for _ in 0..concurrency {
         let (next, operation) = (next.clone(), operation.clone());
@@ -333,7 +356,7 @@ where
     for worker in workers {
         latencies.extend(worker.await?);
     }
-    Ok(Measurement { seconds: begun.elapsed().as_secs_f64(), latencies })
+    Ok(watch.stop(latencies))
 }
 
 /// Call `operation` `rate` times a second for `time`. The time of one counts from when its turn was, so one that had to wait
@@ -344,7 +367,7 @@ where
     O: Future<Output = Result<(), String>> + Send + 'static,
 {
     let next = Arc::new(AtomicU64::new(0));
-    let begun = Instant::now();
+    let watch @ Stopwatch { begun, .. } = Stopwatch::start();
     let total = (time.as_secs_f64() * rate).ceil().max(1.0) as u64;
     let mut workers = Vec::new();
     for _ in 0..CONNECTIONS {
@@ -367,7 +390,7 @@ where
     for worker in workers {
         latencies.extend(worker.await?);
     }
-    Ok(Measurement { seconds: begun.elapsed().as_secs_f64(), latencies })
+    Ok(watch.stop(latencies))
 }
 
 fn cell(verb: Verb, size: u64, concurrency: usize, mut measured: Measurement, before: &Usage, after: &Usage) -> Cell {
@@ -385,6 +408,7 @@ fn cell(verb: Verb, size: u64, concurrency: usize, mut measured: Measurement, be
         p50: at(0.50),
         p99: at(0.99),
         cpu: (after.cpu.saturating_sub(before.cpu)).div_f64(operations as f64),
+        busy: measured.busy,
         on_disk: per_byte(after.on_disk.saturating_sub(before.on_disk)),
         written: match (before.written, after.written) {
             (Some(before), Some(after)) => per_byte(after - before),

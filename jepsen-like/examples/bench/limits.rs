@@ -160,3 +160,26 @@ fn loopback(time: Duration) -> std::io::Result<f64> {
     let _ = source.join();
     Ok(rate)
 }
+
+/// The kernel's count of time, over all processors.
+#[derive(Clone, Copy)]
+pub struct ProcessorTicks {
+    all: u64,
+    idle: u64,
+}
+
+impl ProcessorTicks {
+    pub fn now() -> ProcessorTicks {
+        // By proc_stat(5): user, nice, system, idle, iowait, irq, softirq, steal. The guests' time that follows is part of user.
+        let stat = std::fs::read_to_string("/proc/stat").unwrap_or_default();
+        let ticks: Vec<u64> = stat.split_whitespace().skip(1).take(8).filter_map(|field| field.parse().ok()).collect();
+        ProcessorTicks { all: ticks.iter().sum(), idle: ticks.iter().skip(3).take(2).sum() }
+    }
+
+    /// The share of the time since then in which the processors were not idle. 0 if the kernel does not say.
+    pub fn busy_since(self) -> f64 {
+        let now = ProcessorTicks::now();
+        let (all, idle) = (now.all.saturating_sub(self.all), now.idle.saturating_sub(self.idle));
+        all.saturating_sub(idle) as f64 / all.max(1) as f64
+    }
+}

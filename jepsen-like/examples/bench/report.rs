@@ -52,25 +52,26 @@ pub fn table(limits: &Limits, results: &[Results], upkeep: &[Upkeep]) -> String 
 fn cells_table(text: &mut String, limits: &Limits, results: &[Results]) {
     let rivals = &results[1..];
     text.push_str(
-        "\n## Cells\n\n| cell | op/s | MiB/s | p50 ms | p99 ms | CPU ms/op | syncs/op | sent to drives B/B | on drives B/B | of limit |",
+        "\n## Cells\n\n| cell | op/s | MiB/s | p50 ms | p99 ms | CPU ms/op | processors busy | syncs/op | sent to drives B/B | on drives B/B | of limit |",
     );
     for Results { name, .. } in rivals {
         let _ = write!(text, " {name} op/s | p50 ms | p99 ms | CPU ms/op | speed, ours / its |");
     }
-    let _ = writeln!(text, "\n|{}", "---|".repeat(10 + 5 * rivals.len()));
+    let _ = writeln!(text, "\n|{}", "---|".repeat(11 + 5 * rivals.len()));
     let optional = |value: Option<f64>| value.map_or("n/a".to_owned(), |value| format!("{value:.2}"));
     let ms = |time: std::time::Duration| time.as_secs_f64() * 1000.0;
     for (index, cell) in results[0].cells.iter().enumerate() {
         let (limit, reached) = share(limits, cell);
         let _ = write!(
             text,
-            "| {} | {:.1} | {:.1} | {:.2} | {:.2} | {:.3} | {} | {} | {} | {:.1} % of {limit} |",
+            "| {} | {:.1} | {:.1} | {:.2} | {:.2} | {:.3} | {:.0} % | {} | {} | {} | {:.1} % of {limit} |",
             cell.name(),
             cell.operations_per_s(),
             cell.mib_per_s(),
             ms(cell.p50),
             ms(cell.p99),
             ms(cell.cpu),
+            cell.busy * 100.0,
             optional(cell.syncs),
             optional(cell.written),
             optional(cell.on_disk),
@@ -124,7 +125,7 @@ fn cell_json(limits: &Limits, cell: &Cell) -> Value {
         "p50_ms": cell.p50.as_secs_f64() * 1000.0, "p99_ms": cell.p99.as_secs_f64() * 1000.0,
         "cpu_ms_per_operation": cell.cpu.as_secs_f64() * 1000.0, "syncs_per_operation": cell.syncs,
         "sent_to_drives_per_byte": cell.written, "on_drives_per_byte": cell.on_disk,
-        "limit": limit, "share_of_limit": reached,
+        "processors_busy": cell.busy, "limit": limit, "share_of_limit": reached,
     })
 }
 

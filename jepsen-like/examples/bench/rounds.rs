@@ -1,6 +1,6 @@
 //! Measures the same cells on several stores in turns, and keeps the median round of each cell.
 //!
-//! Only one store runs at a time, in a fresh folder. So its background work and its unsynced pages burden no other store.
+//! Only one store runs at a time, in a fresh folder unless its variant keeps one. So its background work and its unsynced pages burden no other store.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -58,10 +58,10 @@ pub async fn run(contenders: &[(String, Contender)], plan: &Plan, folder: &Path)
                 let (name, contender) = &contenders[index];
                 eprintln!("{name}, round {} of {}", round + 1, plan.rounds);
                 let server = contender.start(folder).await?;
-                rounds[index].push(cells::run(&server, plan, series).await.map_err(|error| format!("{name}: {error}"))?);
+                rounds[index].push(cells::run(&server, plan, series, round).await.map_err(|error| format!("{name}: {error}"))?);
                 all[index].resident_peak = all[index].resident_peak.max(server.resident_peak());
                 drop(server);
-                std::fs::remove_dir_all(folder).map_err(|error| format!("{}: {error}", folder.display()))?;
+                servers::make_empty(folder)?;
                 Command::new("sync").status().map_err(|error| format!("cannot start sync: {error}"))?;
             }
         }

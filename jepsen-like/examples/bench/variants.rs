@@ -18,13 +18,16 @@ const POLICY: &str = r#"{"Version": "2012-10-17", "Statement": [
      "Condition": {"NotIpAddress": {"aws:SourceIp": ["10.0.0.0/8", "127.0.0.0/8"]}}},
     {"Effect": "Deny", "Principal": "*", "Action": ["s3:GetObject", "s3:PutObject"], "Resource": "arn:aws:s3:::bench/*/private/*"}]}"#;
 
+/// Objects between two lines of progress.
+const FILLING_STEP: u64 = 500_000;
+
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Variant {
     /// The bucket encrypts by default, with SSE-S3.
     Encrypted,
     /// The caller is a user with a policy, and the bucket has a policy too.
     Policies,
-    /// The bucket holds so many empty objects before the first cell.
+    /// The bucket holds so many empty objects before the first cell. They are written once, and all rounds use that store.
     Stored(u64),
     /// Six processes in three zones, asked through one of them.
     Zones,
@@ -56,6 +59,7 @@ impl Variant {
     pub async fn start(self, binary: &Path, folder: &Path) -> Result<Server, String> {
         let mut server = match self {
             Variant::Zones => servers::three_zones(binary, folder)?,
+            Variant::Stored(count) => return filled(binary, &folder.with_file_name(format!("stored-{count}")), count).await,
             _ => servers::keepstone(binary, folder).await?,
         };
         cells::create_bucket(&server).await?;
@@ -67,8 +71,7 @@ impl Variant {
                 create.args(["identity", "create", "--policy", "read-write", "--data"]).arg(server.data());
                 server.client = server.client.with_credentials(servers::credentials(&mut create)?);
             }
-            Variant::Stored(count) => store(&server, count).await?,
-            Variant::Zones => {}
+            Variant::Stored(_) | Variant::Zones => {}
         }
         Ok(server)
     }
@@ -79,11 +82,22 @@ async fn configure(server: &Server, subresource: &str, document: &'static str) -
     server.client.call_whole(&request).await.map(drop).map_err(|error| format!("setting the bucket's {subresource}: {error}"))
 }
 
-async fn store(server: &Server, count: u64) -> Result<(), String> {
-    let client = server.client.clone();
-    let put = move |index| {
-        let client = client.clone();
-        async move { client.put(BUCKET, &format!("stored/{index:012}"), Source::Empty).await.map(drop).map_err(|error| format!("PUT: {error}")) }
-    };
-    cells::measure(Duration::MAX, cells::CONNECTIONS, count, put).await.map(drop)
+/// Start on `folder`, and write `count` objects if it is new.
+async fn filled(binary: &Path, folder: &Path, count: u64) -> Result<Server, String> {
+    if folder.exists() {
+        return servers::keepstone_again(binary, folder, &[]).await;
+    }
+    let server = servers::keepstone(binary, folder).await?;
+    cells::create_bucket(&server).await?;
+    for first in (0..count).step_by(FILLING_STEP as usize) {
+        let client = server.client.clone();
+        let put = move |index| {
+            let (client, key) = (client.clone(), format!("stored/{:012}", first + index));
+            async move { client.put(BUCKET, &key, Source::Empty).await.map(drop).map_err(|error| format!("PUT: {error}")) }
+        };
+        let step = FILLING_STEP.min(count - first);
+        let rate = step as f64 / cells::measure(Duration::MAX, cells::CONNECTIONS, step, put).await?.seconds;
+        eprintln!("  {} of {count} objects stored, {rate:.0} a second, {} MiB resident", first + step, server.resident_peak() >> 20);
+    }
+    Ok(server)
 }
