@@ -2,7 +2,10 @@
 //!
 //! Coefficients are split into bits (`27x = 16x + 8x + 2x + x`), so the sum needs only doublings and XORs. The compiler turns these into
 //! SSE2 or NEON, which every processor of its family has. On x86-64 the same loop is also compiled for AVX2 and AVX-512, and the processor
-//! is asked at run time. So one binary runs everywhere.
+//! is asked at run time. So one binary runs everywhere. A processor with GFNI multiplies directly.
+
+#[cfg(target_arch = "x86_64")]
+mod gfni;
 
 /// Bytes that are worked on at once: their sum stays in registers.
 const LANES: usize = 128;
@@ -11,17 +14,27 @@ type Lanes = [u8; LANES];
 
 /// `output` = the sum of `inputs`, each times its coefficient in `row`. All have the same length.
 pub(crate) fn combine(row: &[u8], inputs: &[&[u8]], output: &mut [u8]) {
-    let terms = Terms::of(row);
-    let whole: Vec<&[Lanes]> = terms.of.iter().map(|&input| inputs[input].as_chunks().0).collect();
+    let whole: Vec<&[Lanes]> = inputs.iter().map(|input| input.as_chunks().0).collect();
     let (chunks, rest) = output.as_chunks_mut();
-    terms.sum(&whole, chunks);
+    sum(row, &whole, chunks);
     if !rest.is_empty() {
         let padded: Vec<[Lanes; 1]> = inputs.iter().map(|input| [pad(input.as_chunks::<LANES>().1)]).collect();
-        let padded: Vec<&[Lanes]> = terms.of.iter().map(|&input| padded[input].as_slice()).collect();
+        let padded: Vec<&[Lanes]> = padded.iter().map(|input| input.as_slice()).collect();
         let mut last = [[0; LANES]];
-        terms.sum(&padded, &mut last);
+        sum(row, &padded, &mut last);
         rest.copy_from_slice(&last[0][..rest.len()]);
     }
+}
+
+fn sum(row: &[u8], inputs: &[&[Lanes]], output: &mut [Lanes]) {
+    assert_eq!(row.len(), inputs.len(), "each input has a coefficient");
+    #[cfg(target_arch = "x86_64")]
+    if gfni::is_available() {
+        // SAFETY: the processor has the features that the function is compiled for.
+        return unsafe { gfni::sum(row, inputs, output) };
+    }
+    let terms = Terms::of(row);
+    terms.sum(&terms.arrange(inputs), output);
 }
 
 /// Which inputs are added between two doublings.
@@ -42,6 +55,11 @@ impl Terms {
             }
         }
         terms
+    }
+
+    /// `inputs` in the order in which they are added.
+    fn arrange<'a>(&self, inputs: &[&'a [Lanes]]) -> Vec<&'a [Lanes]> {
+        self.of.iter().map(|&input| inputs[input]).collect()
     }
 
     /// By the widest instructions that this processor has.
@@ -127,21 +145,25 @@ mod tests {
 
     #[test]
     fn narrower_instructions_give_the_same_bytes() {
-        let terms = Terms::of(&[27, 28, 18, 255]);
-        let inputs: Vec<[Lanes; 2]> = (0..terms.of.len())
-            .map(|input| [0, 1].map(|half| std::array::from_fn(|at| (at * 7 + half + input * 29).to_le_bytes()[0])))
-            .collect();
+        let inputs: Vec<[Lanes; 2]> =
+            (0..4).map(|input| [0, 1].map(|half| std::array::from_fn(|at| (at * 14 + half + input * 29).to_le_bytes()[0]))).collect();
         let inputs: Vec<&[Lanes]> = inputs.iter().map(|input| input.as_slice()).collect();
-        let (mut widest, mut narrower) = ([[0; LANES]; 2], [[0; LANES]; 2]);
-        terms.sum(&inputs, &mut widest);
-        terms.sum_portable(&inputs, &mut narrower);
-        assert_eq!(widest, narrower);
-        #[cfg(target_arch = "x86_64")]
-        if is_x86_feature_detected!("avx2") {
-            narrower = [[0; LANES]; 2];
-            // SAFETY: the processor has the feature that the function is compiled for.
-            unsafe { terms.sum_avx2(&inputs, &mut narrower) };
-            assert_eq!(widest, narrower);
+        for coefficient in 0..=255 {
+            let row = [coefficient, 28, 0, coefficient.wrapping_mul(7)];
+            let by = |form: &dyn Fn(&mut [Lanes])| {
+                let mut output = [[9; LANES]; 2];
+                form(&mut output);
+                output
+            };
+            let (best, terms) = (by(&|output| sum(&row, &inputs, output)), Terms::of(&row));
+            let arranged = terms.arrange(&inputs);
+            assert_eq!(best, by(&|output| terms.sum(&arranged, output)));
+            assert_eq!(best, by(&|output| terms.sum_portable(&arranged, output)));
+            #[cfg(target_arch = "x86_64")]
+            if is_x86_feature_detected!("avx2") {
+                // SAFETY: the processor has the feature that the function is compiled for.
+                assert_eq!(best, by(&|output| unsafe { terms.sum_avx2(&arranged, output) }));
+            }
         }
     }
 
