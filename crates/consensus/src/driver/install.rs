@@ -78,9 +78,12 @@ impl Driver {
             }
             Err(error) => {
                 tracing::warn!(replica = %key, %error, "a snapshot could not be fetched");
-                let from = ReplicaId(message.from);
-                if let Some(node) = replica.node_of(from) {
-                    self.send_note(node, Note::SnapshotFailed { group: key.group, to: from, from: key.replica });
+                // A later leader may have been told to wait for this fetch.
+                let sender = ReplicaId(message.from);
+                let waiting = [Some(sender), replica.leader().filter(|leader| ![sender, key.replica].contains(leader))];
+                let waiting = waiting.map(|peer| Some((peer?, replica.node_of(peer?)?)));
+                for (to, node) in waiting.into_iter().flatten() {
+                    self.send_note(node, Note::SnapshotFailed { group: key.group, to, from: key.replica });
                 }
                 self.remove_file(state_name(key, file), None);
                 return;
