@@ -13,6 +13,8 @@ mod command;
 #[cfg(madsim)]
 mod companions;
 #[cfg(madsim)]
+mod confirmation;
+#[cfg(madsim)]
 mod diff;
 #[cfg(madsim)]
 mod drills;

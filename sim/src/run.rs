@@ -4,6 +4,7 @@ use crate::callers::Callers;
 use crate::calm;
 use crate::cluster::{Cluster, Outsider};
 use crate::companions::{Companions, Stage};
+use crate::confirmation::Confirmation;
 use crate::guarded::Guard;
 use crate::judge::Judge;
 use crate::nemesis::{self, FaultLog};
@@ -81,6 +82,10 @@ pub async fn run(plan: Plan, watch: Watch) -> Report {
     let stage = Stage { cluster: &cluster, judge: &judge, machine: &clients_machine, clients: &clients };
     let companions = Companions::begin(stage, &plan, &scenario, &mut report.violations).await;
     let guard = clients_machine.spawn(Guard::new(&cluster, &judge, &plan, &scenario).before_faults()).await;
+    let confirmation = match plan.faults.iter().any(|planned| planned.fault == Fault::GroupsRecovered) {
+        true => Some(clients_machine.spawn(Confirmation::prepare(cluster.clone())).await),
+        false => None,
+    };
 
     let recorder = Arc::new(Recorder::new());
     let _watching = watch.start(cluster.clone(), plan.shape);
@@ -101,12 +106,8 @@ pub async fn run(plan: Plan, watch: Watch) -> Report {
         let (judge, clients) = (judge.clone(), clients.clone());
         clients_machine.spawn(async move { judge.serves_again(&clients, healed).await }).await;
     }
-    if plan.faults.iter().any(|planned| planned.fault == Fault::GroupsRecovered) {
-        // The manual's last step of a recovery. Until then only the nodes' own keys are served.
-        let cluster = cluster.clone();
-        let confirming = async move { cluster.operator().placement().confirm_permissions(time::now() + SETTLE_MAX).await };
-        let failed = clients_machine.spawn(confirming).await.err();
-        report.violations.extend(failed.map(|error| Violation::new("serves-after-faults", format!("policy confirm fails: {error}"))));
+    if let Some(confirmation) = confirmation {
+        report.violations.extend(clients_machine.spawn(confirmation.confirm(judge.clone())).await);
     }
     callers.healed();
     let checkpointing = task::spawn(judge.clone().checkpoints_come(plan.clone()));

@@ -8,6 +8,7 @@ mod buckets;
 mod caches;
 mod choices;
 mod claims;
+mod clients;
 mod details;
 mod drives;
 mod expiry;
@@ -61,11 +62,10 @@ use claims::Claims;
 use consensus::ReplicaStatus;
 use consensus::group_recovery::RecoveryDecision;
 use drives::{Drives, Harm};
-use jepsen_like::check;
 use jepsen_like::history::{History, Operation};
 use jepsen_like::s3::Client;
 use jepsen_like::scenario::{Acknowledged, Scenario};
-use jepsen_like::workload::{self, BucketContents};
+use jepsen_like::workload::BucketContents;
 use ledger::Ledger;
 use logs::Logs;
 use protocol::{BlobId, BucketId, DriveId, GroupId, Home, ROOT, ReplicaId};
@@ -85,9 +85,6 @@ const SPACE_WITHIN: Duration = Duration::from_secs(180);
 
 /// Simulated time in which the space of what no record names must return.
 const ORPHANS_WITHIN: Duration = Duration::from_secs(120);
-
-/// The version of partitions' commands from which on no version of a key shows an earlier time than the one before it.
-const TIMES_KEPT_FROM: u32 = 2;
 
 /// Judges one run.
 pub struct Judge {
@@ -207,6 +204,11 @@ impl Judge {
         let Some(place) = drives.get(plan.from.drive) else { return };
         // What was decided at an earlier attempt is taken in.
         self.advanced().logs.expect(plan, place.drive.inspect().as_ref());
+    }
+
+    /// Whether an operator has recovered the root group.
+    pub fn has_recovered_the_root(&self) -> bool {
+        self.advanced().logs.founded_anew().contains_key(&ROOT)
     }
 
     /// Commands that a group accepted lately, the oldest first.
@@ -537,76 +539,5 @@ impl Judge {
         }
         found.extend(surface::judge(&self.drives(), struck));
         (ledger, std::mem::take(found))
-    }
-
-    /// Keys of a bucket that faults beyond the budget have cost.
-    fn lost_keys<'a>(&self, bucket: &str, ledger: &'a Ledger) -> BTreeSet<&'a str> {
-        if !self.beyond_budget() {
-            return BTreeSet::new();
-        }
-        let state = self.state.lock().expect("nothing panics under this lock");
-        let id = node::inspect::bucket(state.logs.root().rows(), bucket).map(|bucket| bucket.id);
-        ledger.lost().filter(|line| Some(line.bucket) == id).map(|line| line.key.as_str()).collect()
-    }
-
-    /// Which of `keys` are unavailable because faults beyond the budget cost their group its quorum. Includes absent keys.
-    fn out_of_reach<'a>(&self, bucket: &str, keys: impl Iterator<Item = &'a String>) -> BTreeSet<&'a str> {
-        if !self.beyond_budget() {
-            return BTreeSet::new();
-        }
-        let state = self.state.lock().expect("nothing panics under this lock");
-        let lacking = ledger::without_quorum(&Harm::now(&self.drives(), &self.cluster), &state.logs);
-        let Some(bucket) = node::inspect::bucket(state.logs.root().rows(), bucket) else { return BTreeSet::new() };
-        let group = |key: &str| bucket.partitions[(protocol::key_hash(bucket.id, key) % bucket.partitions.len() as u64) as usize];
-        keys.map(String::as_str).filter(|key| lacking.contains(&group(key))).collect()
-    }
-
-    /// Whether a write was applied at a version of commands that holds its time back behind that of what it replaces.
-    fn keeps_times(&self, operation: &Operation) -> bool {
-        // Revisions of two partitions may be the same: values are not.
-        let Some(name) = operation.writes().map(|value| format!("{}:{}", value.id, value.bytes)) else { return false };
-        let state = self.state.lock().expect("nothing panics under this lock");
-        let is_named = |version: &witness::Version| version.value.as_ref() == Some(&name);
-        let written = state.logs.find(&operation.key, |written| written.version.as_ref().is_some_and(is_named));
-        written.is_some_and(|(_, written)| written.applied_at >= TIMES_KEPT_FROM)
-    }
-
-    /// What the clients saw. Beyond the budget, keys may be unreadable that the ledger calls lost or that are out of reach, and no others.
-    fn judge_history(&self, history: &History, read_back: &BTreeMap<String, BucketContents>, ledger: &Ledger) -> Vec<Violation> {
-        let (mut violations, mut found): (Vec<check::Violation>, Vec<Violation>) = (Vec::new(), Vec::new());
-        for (bucket, BucketContents { finals, listed }) in read_back {
-            let lost = self.lost_keys(bucket, ledger);
-            let mut unsound = check::read_back(history, bucket, finals);
-            let silent = self.out_of_reach(bucket, finals.keys());
-            let excused = |key: &str| lost.contains(key) || silent.contains(key);
-            unsound.retain(|violation| !matches!(violation, check::Violation::Unreadable { key, .. } if excused(key)));
-            violations.extend(unsound);
-            found.extend(ledger::readable_though_lost(&lost, finals));
-            match listed {
-                Ok(listed) => violations.extend(check::listing(finals, listed)),
-                Err(_) if !silent.is_empty() || (self.beyond_budget() && ledger.0.iter().any(|line| line.without_quorum)) => {}
-                Err(error) => found.push(Violation::new("listable-at-the-end", format!("no listing of {bucket}: {error}"))),
-            }
-        }
-        if !self.beyond_budget() {
-            found.extend(refusals::judge(history));
-        }
-        if let Some(most) = self.scenario.expect.outages_max {
-            found.extend(outages::judge(history, most));
-        }
-        violations.extend(check::answers(history));
-        violations.extend(check::times(history, |operation| self.keeps_times(operation)));
-        if self.scenario.expect.linearizable {
-            violations.extend(check::linearizable(history));
-            violations.extend(check::model::uploads(history));
-            violations.extend(check::model::versions(history));
-            let founded = workload::buckets(&self.scenario);
-            violations.extend(check::model::buckets(history, &founded.iter().map(String::as_str).collect::<Vec<_>>()));
-        }
-        if self.scenario.expect.listings_complete {
-            violations.extend(check::listings(history));
-        }
-        found.extend(violations.iter().map(|violation| Violation::new(violation.check(), violation.to_string())));
-        found
     }
 }

@@ -48,7 +48,10 @@ async fn times(calm: &mut Calm, place: &Place) {
     let mut last = calm.case_of(gateway, place.untouched()).await;
     for (auth, offset_s, status, code) in signed {
         let Some(now) = date(last.header("date")) else { return };
-        let at_ms = u64::try_from((now.unix_timestamp() + offset_s) * 1000).ok();
+        // A library checks the expiry of links too, by the system's clock. In a simulation that is ours, which may be ahead of the gateway's.
+        let is_nearly_expired = status == 200 && offset_s < -900;
+        let own_s = i64::try_from(runtime::time::wall_ms() / 1000).ok().filter(|_| is_nearly_expired);
+        let at_ms = u64::try_from((now.unix_timestamp().max(own_s.unwrap_or(0)) + offset_s) * 1000).ok();
         let plain_date = calm.draws.once_in(2);
         let request = tampered(place.get(KEY).auth(auth), |tamper| (tamper.at_ms, tamper.plain_date) = (at_ms, plain_date));
         last = calm.case_of(gateway, refused(request, status, code)).await;

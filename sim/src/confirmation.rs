@@ -1,0 +1,70 @@
+//! The operator's last step of a group recovery. A recovery of the root group may lose the withdrawal of a right. So until the operator
+//! confirms the permissions, only the nodes' own keys are served.
+
+use crate::cluster::Cluster;
+use crate::judge::Judge;
+use crate::violation::Violation;
+use jepsen_like::s3::{Credentials, Request};
+use runtime::time::{self, Instant};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The longest wait for a command, and for gateways to obey it.
+const WAIT: Duration = Duration::from_secs(60);
+const PAUSE: Duration = Duration::from_millis(500);
+
+/// A key that the root group knew before its recovery. Use it on the clients' machine.
+pub struct Confirmation {
+    cluster: Arc<Cluster>,
+    /// `None` where older programs keep the cluster below the level that has permissions.
+    key: Option<Credentials>,
+}
+
+impl Confirmation {
+    /// Issue the key, before any fault.
+    pub async fn prepare(cluster: Arc<Cluster>) -> Confirmation {
+        let operator = cluster.operator();
+        let issue = async {
+            operator.placement().require_level(soon()).await?;
+            operator.create_identity("from-before-the-recovery", soon()).await
+        };
+        Confirmation { key: issue.await.ok().map(|issued| Credentials::new(issued.identity.access_key, issued.secret_key)), cluster }
+    }
+
+    /// All faults are healed: the key must not work, and must work once the permissions are confirmed.
+    pub async fn confirm(self, judge: Arc<Judge>) -> Vec<Violation> {
+        let mut found = Vec::new();
+        let tries: Vec<(usize, &Credentials)> =
+            (0..self.cluster.machines.len()).filter_map(|gateway| Some((gateway, self.key.as_ref()?))).collect();
+        let is_doubted = judge.has_recovered_the_root();
+        for &(gateway, key) in &tries {
+            if is_doubted && self.serves(gateway, key).await {
+                let text = format!("node {} serves a key from before the recovery, which is not confirmed", gateway + 1);
+                found.push(Violation::new("rights-wait-for-confirmation", text));
+            }
+        }
+        if let Err(error) = self.cluster.operator().placement().confirm_permissions(soon()).await {
+            found.push(Violation::new("serves-after-faults", format!("policy confirm fails: {error}")));
+            return found;
+        }
+        let deadline = soon();
+        for (gateway, key) in tries {
+            while !self.serves(gateway, key).await {
+                if time::now() >= deadline {
+                    found.push(Violation::new("good-identity-served", format!("node {} refuses a key after policy confirm", gateway + 1)));
+                    break;
+                }
+                time::sleep(PAUSE).await;
+            }
+        }
+        found
+    }
+
+    async fn serves(&self, gateway: usize, key: &Credentials) -> bool {
+        self.cluster.client(gateway).with_credentials(key.clone()).call_whole(&Request::new("GET", "/")).await.is_ok()
+    }
+}
+
+fn soon() -> Instant {
+    time::now() + WAIT
+}
