@@ -61,6 +61,7 @@ const ALLOWED: &[Excuse] = &[
     ("node/src/files.rs", "files", "configuration, credentials and the status file of the composition root"),
     ("node/src/new_drive.rs", "files", "a replacement request lies in a folder that is not a drive yet"),
     ("crates/erasure/src/combine.rs", "unsafe", "calls code for a processor feature that it has just detected"),
+    ("crates/erasure/src/combine/gfni.rs", "unsafe", "takes bytes as vector registers of the same size"),
     ("jepsen-like/src/plan/mod.rs", "files", "plans are saved and loaded around a run, not in it"),
     ("sim/src/", "processes", "a process for each seed"),
     ("sim/src/", "files", "reads scenarios, writes reports"),

@@ -24,8 +24,6 @@ use std::time::Duration;
 const RPC_PORT: u16 = 7000;
 const S3_PORT: u16 = 9000;
 const METRICS_PORT: u16 = 9180;
-/// Words of a simulated drive's errors that are over by the next start. A refusal for one of them does not count.
-const PASSING_FAULTS: [&str; 3] = ["power was lost", "its process has ended", "the drive refuses writes"];
 /// Walks for lifecycles in a day, where days are short.
 const WALKS_A_DAY: u64 = 5;
 const REGION: &str = "us-east-1";
@@ -255,7 +253,9 @@ async fn live(mut settings: settings::Settings, drives: Vec<SimDrive>, seat: Arc
     };
     let note = |refused: &[RefusedDrive]| {
         let ordinal = |drive: DriveId| drives::ids(id).take(drives.len()).position(|id| id == drive);
-        let refused = refused.iter().filter(|refused| !PASSING_FAULTS.iter().any(|words| refused.reason.contains(words)));
+        // Power that fails while the node starts takes its drives first: that life does not count as a refusal.
+        let dark = |reason: &str| reason.contains("power was lost") || reason.contains("its process has ended");
+        let refused = refused.iter().filter(|refused| !dark(&refused.reason));
         lock(&seat).refused.extend(refused.filter_map(|refused| Some((ordinal(refused.drive)?, refused.reason.clone()))));
     };
     lock(&seat).starts += 1;

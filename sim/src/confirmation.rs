@@ -16,8 +16,7 @@ const PAUSE: Duration = Duration::from_millis(500);
 /// A key that the root group knew before its recovery. Use it on the clients' machine.
 pub struct Confirmation {
     cluster: Arc<Cluster>,
-    /// `None` where older programs keep the cluster below the level that has permissions.
-    key: Option<Credentials>,
+    key: Result<Credentials, placement::Error>,
 }
 
 impl Confirmation {
@@ -28,16 +27,17 @@ impl Confirmation {
             operator.placement().require_level(soon()).await?;
             operator.create_identity("from-before-the-recovery", soon()).await
         };
-        Confirmation { key: issue.await.ok().map(|issued| Credentials::new(issued.identity.access_key, issued.secret_key)), cluster }
+        Confirmation { key: issue.await.map(|issued| Credentials::new(issued.identity.access_key, issued.secret_key)), cluster }
     }
 
     /// All faults are healed: the key must not work, and must work once the permissions are confirmed.
     pub async fn confirm(self, judge: Arc<Judge>) -> Vec<Violation> {
-        let mut found = Vec::new();
-        let tries: Vec<(usize, &Credentials)> =
-            (0..self.cluster.machines.len()).filter_map(|gateway| Some((gateway, self.key.as_ref()?))).collect();
-        let is_doubted = judge.has_recovered_the_root();
-        for &(gateway, key) in &tries {
+        let key = match &self.key {
+            Ok(key) => key,
+            Err(error) => return vec![Violation::new("serves-at-start", format!("identity create fails: {error}"))],
+        };
+        let (mut found, gateways, is_doubted) = (Vec::new(), 0..self.cluster.machines.len(), judge.has_recovered_the_root());
+        for gateway in gateways.clone() {
             if is_doubted && self.serves(gateway, key).await {
                 let text = format!("node {} serves a key from before the recovery, which is not confirmed", gateway + 1);
                 found.push(Violation::new("rights-wait-for-confirmation", text));
@@ -48,7 +48,7 @@ impl Confirmation {
             return found;
         }
         let deadline = soon();
-        for (gateway, key) in tries {
+        for gateway in gateways {
             while !self.serves(gateway, key).await {
                 if time::now() >= deadline {
                     found.push(Violation::new("good-identity-served", format!("node {} refuses a key after policy confirm", gateway + 1)));

@@ -149,7 +149,8 @@ async fn run(options: Options) -> Result<(), String> {
     let data = options.data.as_ref().unwrap_or(&options.out).join("keepstone-bench-data");
     let fail = |error: std::io::Error| format!("{}: {error}", data.display());
     std::fs::create_dir_all(&options.out).map_err(fail)?;
-    std::fs::create_dir_all(&data).map_err(fail)?;
+    // A run that was stopped may have left a store half filled.
+    servers::make_empty(&data)?;
 
     eprintln!("measuring the machine");
     let limits = limits::measure(&data.join("limits"), options.plan.quick).map_err(fail)?;

@@ -1,7 +1,7 @@
 //! [`Expiry`] checks that lifecycles remove only what matches a rule and is old enough by cluster time. It replays a partition's commands
 //! without the product's state machine.
 
-use super::witness::accepted;
+use super::replies::accepted;
 use crate::violation::Violation;
 use metadata::commands::Command;
 use metadata::{AppliedWrite, CompletedUpload, ExpiredItem, ExpiryStep, ExpiryTarget, TaggedVersion};

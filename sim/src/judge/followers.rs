@@ -52,6 +52,8 @@ impl Judge {
             let text = || format!("replica {replica} of group {group} has applied {applied}, and another had {due} {WITHIN:?} ago");
             (is_led && *applied < due && state.logs.members(*group).is_voter(*replica)).then(|| Violation::new("follower-keeps-up", text()))
         };
-        status.iter().filter_map(behind).collect()
+        // A new voter may have been promoted a little behind, just now.
+        let has_run = |one: &&ReplicaStatus| then.iter().any(|other| (other.group, other.replica) == (one.group, one.replica));
+        status.iter().filter(has_run).filter_map(behind).collect()
     }
 }

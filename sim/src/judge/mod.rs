@@ -34,6 +34,7 @@ mod redundancy;
 mod refoundings;
 mod refusals;
 mod replicas;
+mod replies;
 mod root_log;
 mod rows;
 mod rules;

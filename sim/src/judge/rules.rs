@@ -1,12 +1,12 @@
 //! [`Rules`] checks each command of a partition's log without the product's state machine. So a broken fence (I10, I11) or a forbidden blob
 //! reference (I5, Home) shows at once, long before data is lost.
 
+use super::replies::accepted;
 use crate::violation::Violation;
-use metadata::commands::{Command, Reply};
+use metadata::commands::Command;
 use metadata::rows::Share;
 use metadata::{AppliedWrite, CompletedUpload, ExpiredItem, ExpiryStep, ExpiryTarget, TaggedVersion};
-use protocol::{BlobId, Body, BucketId, Home, Revision, VersionId, Versioning, WriterId, key_hash, wire};
-use serde::de::DeserializeOwned;
+use protocol::{BlobId, Body, BucketId, Home, Revision, VersionId, Versioning, WriterId, key_hash};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
@@ -247,16 +247,13 @@ impl Rules {
     }
 }
 
-/// What a partition answered to a command that it accepted.
-fn accepted<T: DeserializeOwned>(reply: &[u8]) -> Option<T> {
-    wire::decode::<Reply<T>>(reply).ok()?.result.ok()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use metadata::Preconditions;
+    use metadata::commands::Reply;
     use protocol::record::Headers;
+    use protocol::wire;
     use protocol::{BlobRef, Record, VolumeId};
     use serde::Serialize;
 

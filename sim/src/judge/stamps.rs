@@ -1,6 +1,6 @@
 //! Checks that a new version is stored with the time that its command brought. Clients cannot check that for a marker that a lifecycle makes.
 
-use super::witness::accepted;
+use super::replies::accepted;
 use crate::violation::Violation;
 use consensus::rows::MemoryRows;
 use metadata::commands::Command;

@@ -25,8 +25,6 @@ const CUT_WITHIN: Duration = Duration::from_secs(20);
 const NONE_REPLACED_NS: u64 = 59_000_000_000;
 /// Faults of nodes that change what is on their drives.
 const OF_REPLICAS: [Fault; 3] = [Fault::GroupsRecovered, Fault::LastBatchRot, Fault::ConfigurationEdited];
-/// Faults after which needless files may stay until the next start.
-const LEAVE_FILES: [Fault; 3] = [Fault::DriveFull, Fault::DriveUnwritable, Fault::GroupsRecovered];
 
 /// Whether groups can do all their work once the faults are healed.
 fn can_work(plan: &Plan) -> bool {
@@ -56,7 +54,8 @@ impl Judge {
             return Vec::new();
         }
         let mut found = memory::judge(&self.cluster).await;
-        if !plan.faults.iter().any(|planned| LEAVE_FILES.contains(&planned.fault)) {
+        // What a full drive or a recovery leaves behind may stay until the next start.
+        if !plan.faults.iter().any(|planned| matches!(planned.fault, Fault::DriveFull | Fault::GroupsRecovered)) {
             found.extend(ends("no-files-left-behind", time::now() + FILES_GO_WITHIN, || self.needless_files(deeds)).await);
         }
         if spares_drives(plan) && side::elapsed_ns() < NONE_REPLACED_NS {

@@ -3,6 +3,7 @@
 //! a command that is retried is applied once here whatever the replicas do.
 
 use super::expiry::Expiry;
+use super::replies::accepted;
 use super::root_log::RootLog;
 use super::rules::Rules;
 use super::stamps;
@@ -12,11 +13,11 @@ use bytes::Bytes;
 use consensus::inspect::{LoggedEntry, Session, decode_change, decode_command};
 use consensus::rows::MemoryRows;
 use consensus::{Change, StateMachine};
-use metadata::commands::{Command, Reply};
+use metadata::commands::Command;
 use metadata::rows::{PartRow, decode};
 use metadata::{AppliedWrite, CompletedUpload, keys};
 use protocol::lifecycle::Rule;
-use protocol::{BlobId, BlobRef, Body, BucketId, GroupId, Home, Record, Revision, wire};
+use protocol::{BlobId, BlobRef, Body, BucketId, GroupId, Home, Record, Revision};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
@@ -256,9 +257,4 @@ impl Witness {
             }
         }
     }
-}
-
-/// What a partition answered to a command that it accepted.
-pub(super) fn accepted<T: serde::de::DeserializeOwned>(reply: &[u8]) -> Option<T> {
-    wire::decode::<Reply<T>>(reply).ok()?.result.ok()
 }

@@ -42,7 +42,8 @@ pub async fn carry_out(blow: &FaultStrike<'_>, copies: Vec<(DriveAddress, SimDri
         _ => blow.struck.folder,
     };
     let damaging = crate::plan::budget::cost(blow.planned.fault) == crate::plan::budget::Cost::Damage;
-    if damaging || blow.planned.fault == Fault::DriveMountedTwice {
+    // These lose nothing, but a node may refuse the drive, or a replica may give its state up.
+    if damaging || matches!(blow.planned.fault, Fault::DriveMountedTwice | Fault::DriveUnwritable) {
         world.damaged(places);
     }
     let each = |what: fn(&SimDrive, &str, &mut ChaCha12Rng), random: &mut ChaCha12Rng| {
@@ -228,6 +229,10 @@ impl World {
     /// want of room run again by themselves.
     async fn restart_if_it_gave_up(&self, place: DriveAddress) {
         let patience = time::now() + BY_ITSELF;
+        // A node that is starting may have given the drive up already, and cannot be asked yet.
+        while time::now() < patience && self.cluster.node(place.node).is_none() && !self.machine(place.node).is_dead() {
+            time::sleep(LOOK).await;
+        }
         while time::now() < patience && self.gave_up(place, false) && !self.gave_up(place, true) {
             time::sleep(LOOK).await;
         }
