@@ -148,7 +148,7 @@ mod tests {
         let inputs: Vec<[Lanes; 2]> =
             (0..4).map(|input| [0, 1].map(|half| std::array::from_fn(|at| (at * 14 + half + input * 29).to_le_bytes()[0]))).collect();
         let inputs: Vec<&[Lanes]> = inputs.iter().map(|input| input.as_slice()).collect();
-        for coefficient in 0..=255 {
+        for coefficient in 0..=u8::MAX {
             let row = [coefficient, 28, 0, coefficient.wrapping_mul(7)];
             let by = |form: &dyn Fn(&mut [Lanes])| {
                 let mut output = [[9; LANES]; 2];
