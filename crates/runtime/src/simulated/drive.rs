@@ -50,7 +50,7 @@ pub(super) struct State {
     failed_for_good: bool,
     slow: u32,
     pub stuck: bool,
-    /// Files whose names contain one of these cannot be changed.
+    /// A file cannot be changed if its path contains one of these.
     pub refuses_writes: Vec<&'static str>,
     /// Files of this folder cannot be opened.
     pub refuses_opens: Option<String>,
@@ -292,7 +292,7 @@ impl SimDrive {
         self.state().platter.free_max = bytes.map(|bytes| bytes / super::pages::PAGE_BYTES);
     }
 
-    /// Changes of files whose paths contain one of `parts` fail with EIO. `""` is in every path. All other changes work.
+    /// Changing a file fails with EIO if its path contains one of `parts`. `""` is in every path. All other changes work.
     pub fn set_refuses_writes(&self, parts: &[&'static str]) {
         self.state().refuses_writes = parts.to_vec();
     }
