@@ -203,7 +203,7 @@ impl Replica {
             persisted: self.raw.raft.raft_log.term(persisted).ok().filter(|term| *term > 0).map(|term| (persisted, term)),
             state_hash: meta.state_hash,
             members: Some(self.members.clone()),
-            trouble: self.agreement.diverged.then(|| "its state differs from that of another replica".to_owned()),
+            trouble: self.agreement.disputed.then(|| "its state differs from that of another replica".to_owned()),
             to_be_replaced: false,
             program_too_old: false,
             healed: self.healed.clone(),

@@ -233,6 +233,9 @@ impl Segment {
     /// The last batch that had been durable and where it ends, in sectors, if this is the last segment of its log.
     fn durable_end(&self, what: &dyn Fn(String) -> Error) -> Result<Option<(u32, usize)>, Error> {
         let Some((&last, &shape)) = self.batches.last_key_value() else {
+            if self.may_have_lost_a_batch_at(0) && !runtime::planted("rotten-segment-taken-for-unwritten") {
+                return Err(what(format!("segment {}: everything", self.generation)));
+            }
             return Ok(None);
         };
         let end = shape.sector + shape.count;
@@ -246,14 +249,17 @@ impl Segment {
                 Ok(before.map(|before| (before, shape.sector)))
             }
             BatchCondition::Whole | BatchCondition::Rotten => {
-                // Two bad sectors in a row where the next batch would begin may be a whole batch that rotted away.
-                let after = &self.found[end.min(self.found.len())..];
-                if after.iter().take_while(|found| **found == SectorCondition::Rotten).count() >= 2 {
+                if self.may_have_lost_a_batch_at(end) {
                     return Err(what(format!("segment {}: everything after batch {last}", self.generation)));
                 }
                 Ok(Some((last, end)))
             }
         }
+    }
+
+    /// Whether the bad sectors from `sector` on, where a batch would begin, are enough for a whole one that rotted away.
+    fn may_have_lost_a_batch_at(&self, sector: usize) -> bool {
+        self.found.iter().skip(sector).take_while(|found| **found == SectorCondition::Rotten).count() >= BATCH_SECTORS_MIN
     }
 
     /// The head of the first batch, if a copy is whole.

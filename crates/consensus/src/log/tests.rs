@@ -256,6 +256,17 @@ fn a_last_batch_that_rotted_away_stops_the_drive() {
 }
 
 #[test]
+fn a_last_segment_that_rotted_away_stops_the_drive() {
+    let disk = written(&[vec![record(A, 1, vec![entry(1, 1, 13_000)])], vec![record(A, 2, vec![entry(2, 2, 2_000)])]]);
+    let last = disk.segments().into_iter().rfind(|name| name.contains("log-")).unwrap();
+    assert_eq!(last, segment_name(2), "the second batch began a segment");
+    let mut bytes = disk.bytes(&last);
+    bytes.chunks_mut(SECTOR_BYTES).filter(|sector| sector.iter().any(|byte| *byte != 0)).for_each(|sector| sector[100] ^= 0x55);
+    disk.set(&last, bytes);
+    assert!(matches!(open(&disk), Err(Error::Damaged { .. })), "the vote of term 2 and an entry would be forgotten");
+}
+
+#[test]
 fn entries_are_replaced_from_the_first_new_one_on() {
     let disk =
         written(&[vec![record(A, 1, (1..=5).map(|index| entry(index, 1, 10)).collect())], vec![record(A, 2, vec![entry(3, 2, 10)])]]);

@@ -22,9 +22,10 @@ pub(crate) struct Agreement {
     pub(super) heard: BTreeMap<u64, BTreeMap<ReplicaId, u64>>,
     pub last_mark_sent: u64,
     rest: Rest,
+    /// A difference was seen and logged.
     pub diverged: bool,
-    /// A peer has another hash at some mark, and no majority is known to agree with this replica. It refuses commands and queries until the
-    /// remaining voters report.
+    /// A peer has another hash at some mark, and no majority is known to agree with this replica there or later. It refuses commands and
+    /// queries until the remaining voters report.
     pub disputed: bool,
 }
 
@@ -84,9 +85,14 @@ impl Replica {
     /// that this replica does not have. Where no majority is known to agree, nothing is taken or answered any more.
     pub(crate) fn compare(&mut self) -> bool {
         let meta = self.state.meta();
-        self.agreement.disputed = false;
+        let (mut differs_at, mut agreed_at) = (None, None);
         for (index, hash) in meta.marks.iter().chain(&self.agreement.rest.mark) {
             let Some(heard) = self.agreement.heard.get(index) else { continue };
+            let voters = || heard.iter().filter(|(from, _)| self.members.is_voter(**from)).map(|(_, hash)| hash);
+            let own = usize::from(self.members.is_voter(self.key.replica)) + voters().filter(|other| *other == hash).count();
+            if own > self.members.voters.len() / 2 {
+                agreed_at = agreed_at.max(Some(*index));
+            }
             let mut known = heard.iter().filter(|(from, _)| self.members.place(**from).is_some());
             if known.all(|(_, other)| other == hash) {
                 continue;
@@ -96,16 +102,16 @@ impl Replica {
                 tracing::error!(replica = %self.key, index, hash, ?heard, "replicas that applied the same entries hold different states");
                 self.agreement.diverged = true;
             }
-            let voters = || heard.iter().filter(|(from, _)| self.members.is_voter(**from)).map(|(_, hash)| hash);
             for other in voters().filter(|other| *other != hash) {
                 let count = voters().filter(|one| *one == other).count();
                 if count > self.members.voters.len() / 2 {
                     return true;
                 }
             }
-            let own = usize::from(self.members.is_voter(self.key.replica)) + voters().filter(|other| *other == hash).count();
-            self.agreement.disputed |= own <= self.members.voters.len() / 2;
+            differs_at = differs_at.max(Some(*index));
         }
+        // A voter that caught up by a snapshot never reports the marks before it. The hash rolls, so a later mark covers them.
+        self.agreement.disputed = differs_at > agreed_at;
         // What was said of an index that this replica went past, and of which it has no hash, is of no use any more.
         let marked = |index| meta.marks.iter().chain(&self.agreement.rest.mark).any(|(marked, _)| *marked == index);
         self.agreement.heard.retain(|index, _| *index >= meta.applied || marked(*index));

@@ -216,6 +216,19 @@ fn nothing_is_taken_while_no_majority_agrees_on_a_state() {
 }
 
 #[test]
+fn a_majority_at_a_later_mark_ends_a_dispute_and_the_trouble() {
+    let mut replica = voter(&[(1024, 7), (2048, 9), (3072, 11)]);
+    let mut told = |from, index, hash| {
+        replica.note_hash(ReplicaId(from), index, hash);
+        assert!(!replica.compare());
+        (replica.agreement.disputed, replica.status(protocol::DriveId(1)).trouble.is_some())
+    };
+    assert_eq!(told(2, 1024, 8), (true, true));
+    assert_eq!(told(3, 2048, 9), (false, false), "a replica with trouble runs none of a leader's services");
+    assert_eq!(told(2, 3072, 12), (true, true), "an earlier majority says nothing of a later mark");
+}
+
+#[test]
 fn a_command_whose_caller_is_gone_is_not_taken() {
     let mut replica = lonely_leader();
     let last = replica.raw.raft.raft_log.last_index();
