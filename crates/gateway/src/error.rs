@@ -144,10 +144,10 @@ pub fn of_read(error: read::Error) -> S3Error {
     match error {
         read::Error::Busy => slow_down(),
         read::Error::Gone => no_such_key(),
-        read::Error::TooFew { have, need, missing, lost: true } => {
+        read::Error::TooFew { have, need, missing, lost: true, .. } => {
             s3_error!(InternalError, "The object is damaged: {have} of {need} shards needed are intact. Lost: {missing}.")
         }
-        read::Error::TooFew { have, need, missing, lost: false } => s3_error!(
+        read::Error::TooFew { have, need, missing, lost: false, .. } => s3_error!(
             ServiceUnavailable,
             "The object cannot be read at this moment: {have} of {need} shards needed were reached. Bring back: {missing}."
         ),

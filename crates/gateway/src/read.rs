@@ -83,6 +83,8 @@ pub enum Error {
         missing: String,
         /// The missing ones are lost or damaged rather than out of reach.
         lost: bool,
+        /// Some slot has the shard, with a bad block among those asked for.
+        met_rot: bool,
     },
     /// Enough shards, all with right checksums of their own, and they do not make the blob of the record.
     #[error("the blob fails its checksum")]
@@ -137,8 +139,37 @@ impl ReadPath {
         self.gather(home, &fresh, blob, range, deadline).await
     }
 
-    /// Read the blocks of `range` from any k slots of one layout, and decode them.
+    /// Read `range` from the slots of one layout.
     async fn gather(
+        &self,
+        home: Home,
+        layout: &Volume,
+        blob: &BlobRef,
+        range: Range<usize>,
+        deadline: Instant,
+    ) -> Result<Vec<Bytes>, Error> {
+        let stripe_bytes = layout.scheme.data() * SHARD_BLOCK_BYTES;
+        let stripes = range.start / stripe_bytes..range.end.div_ceil(stripe_bytes);
+        match self.gather_at_once(home, layout, blob, range.clone(), deadline).await {
+            Err(Error::TooFew { met_rot: true, .. }) if stripes.len() > 1 && !runtime::planted("scattered-rot-loses-a-blob") => {}
+            outcome => return outcome,
+        }
+        // A slot refuses all blocks for one that is rotten. Each stripe may still have k intact ones.
+        runtime::probe!("read-stripe-by-stripe");
+        let mut pieces = Vec::new();
+        for start in stripes.map(|stripe| stripe * stripe_bytes) {
+            let part = start.max(range.start)..(start + stripe_bytes).min(range.end);
+            pieces.extend(Box::pin(self.gather_at_once(home, layout, blob, part, deadline)).await?);
+        }
+        if range.len() == blob.bytes as usize && erasure::verify(&pieces, blob.checksum).is_err() {
+            tracing::error!(volume = %layout.id, blob = ?blob.blob, "a decoded blob fails its checksum");
+            return Err(Error::Damaged);
+        }
+        Ok(pieces)
+    }
+
+    /// Read all blocks of `range` from the same k slots, and decode them.
+    async fn gather_at_once(
         &self,
         home: Home,
         layout: &Volume,
@@ -162,6 +193,7 @@ impl ReadPath {
             signed: vec![Vec::new(); layout.slots.len()],
             failed: Vec::new(),
             lost: 0,
+            met_rot: false,
             events: FuturesUnordered::new(),
         };
         let decoded = gathering.run(whole).await?;
@@ -230,6 +262,7 @@ struct BlobFetch<'a> {
     failed: Vec<usize>,
     /// Of the failed ones, those that answered that they do not have it intact.
     lost: usize,
+    met_rot: bool,
     events: FuturesUnordered<BoxFuture<'a, SlotAnswer>>,
 }
 
@@ -354,6 +387,7 @@ impl BlobFetch<'_> {
                 runtime::probe!("shard-corrupt-on-read");
                 // One rotten shard says nothing about the next append: a volume that is sealed for it is closed for good.
                 self.lost += 1;
+                self.met_rot = true;
             }
             Drive { .. } => {
                 self.path.suspects.suspect_drive(place.drive, SUSPICION);
@@ -427,7 +461,7 @@ impl BlobFetch<'_> {
         let need = self.layout.scheme.data();
         // The blob is not lost if the unreachable shards would be enough.
         let lost = self.layout.slots.len() - self.lost < need;
-        Error::TooFew { have, need, missing: drive_names(map.as_deref(), &missing), lost }
+        Error::TooFew { have, need, missing: drive_names(map.as_deref(), &missing), lost, met_rot: self.met_rot }
     }
 }
 
