@@ -37,6 +37,7 @@ pub struct Cluster {
     pub machines: Vec<Machine>,
     /// What it was founded as.
     pub bootstrap: settings::Bootstrap,
+    site: Site,
     /// The file that says so.
     file: ClusterFile,
     /// By machine.
@@ -89,14 +90,19 @@ type Work = dyn Fn(&[(DriveId, Arc<dyn Disk>)], &settings::ConsensusSettings) + 
 impl Cluster {
     /// Format the drives and start every machine.
     pub fn start(plan: &Plan) -> Cluster {
-        let file = file(&plan.shape, &plan.knobs);
+        Cluster::start_at(Site::Run, plan.seed, &plan.shape, &plan.knobs)
+    }
+
+    /// The same for a cluster without a plan.
+    pub fn start_at(site: Site, seed: u64, shape: &Shape, knobs: &Knobs) -> Cluster {
+        let file = file(site, shape, knobs);
         let bootstrap = settings::bootstrap(&file).expect("a scenario's cluster is sound");
         let mut machines = Vec::new();
         let mut seats = Vec::new();
         for (index, node) in bootstrap.map.nodes.iter().enumerate() {
-            let drives: Vec<SimDrive> = node.drives.iter().map(|drive| SimDrive::new(&drive.label, plan.knobs.drive_bytes)).collect();
+            let drives: Vec<SimDrive> = node.drives.iter().map(|drive| SimDrive::new(&drive.label, knobs.drive_bytes)).collect();
             for drive in &drives {
-                drive.set_habits(plan.knobs.drives, stream_for(plan.seed, &format!("habits of {}", drive.label()), 0, 0));
+                drive.set_habits(knobs.drives, stream_for(seed, &format!("habits of {}", drive.label()), 0, 0));
             }
             let slots: Vec<DriveFolder> = drives.iter().map(|drive| Ok(drive.mount())).collect();
             drives::bootstrap(bootstrap.map.cluster, node.id, &slots).expect("new drives are empty");
@@ -109,23 +115,23 @@ impl Cluster {
                 configured: bootstrap.clone(),
                 faults: Vec::new(),
                 listens: settings::ListenPolicy::Always,
-                gateway: gateway_settings(address(index, S3_PORT), &plan.knobs),
-                metrics: node::config::MetricsAddress::Address(address(index, METRICS_PORT)),
-                consensus: consensus_settings(&plan.knobs),
-                lifecycle_every: plan.knobs.day_ms.map_or(settings::LIFECYCLE_EVERY, |day_ms| Duration::from_millis(day_ms / WALKS_A_DAY)),
-                rebuild_after: Duration::from_millis(plan.knobs.rebuild_after_ms).into(),
-                scrub_within: Duration::from_millis(plan.knobs.scrub_within_ms),
-                collect_after: Duration::from_millis(plan.knobs.collect_after_ms),
-                audit_after: Duration::from_millis(plan.knobs.audit_after_ms),
+                gateway: gateway_settings(site.address(index, S3_PORT), knobs),
+                metrics: node::config::MetricsAddress::Address(site.address(index, METRICS_PORT)),
+                consensus: consensus_settings(knobs),
+                lifecycle_every: knobs.day_ms.map_or(settings::LIFECYCLE_EVERY, |day_ms| Duration::from_millis(day_ms / WALKS_A_DAY)),
+                rebuild_after: Duration::from_millis(knobs.rebuild_after_ms).into(),
+                scrub_within: Duration::from_millis(knobs.scrub_within_ms),
+                collect_after: Duration::from_millis(knobs.collect_after_ms),
+                audit_after: Duration::from_millis(knobs.audit_after_ms),
                 open_folder: folders(&seat, &drives),
                 machine: node::inspect::machine,
             };
-            let name = format!("node-{}", node.id);
+            let name = format!("{}-{}", site.machines(), node.id);
             let mounted = drives.clone();
             let machine = Machine::start(&name, node.address.ip(), drives, move || live(settings.clone(), mounted.clone(), seat.clone()));
             machines.push(machine);
         }
-        Cluster { machines, bootstrap, file, seats }
+        Cluster { machines, bootstrap, site, file, seats }
     }
 
     /// The node that runs on a machine, if it has started.
@@ -160,7 +166,7 @@ impl Cluster {
 
     /// An operator edits the configuration of a node, which its next lives find.
     pub fn edit(&self, index: usize, random: &mut ChaCha12Rng) {
-        lock(&self.seats[index]).edited = Some(edited(&self.file, random));
+        lock(&self.seats[index]).edited = Some(edited(self.site, &self.file, random));
     }
 
     /// The next lives of a machine do an errand instead of running its node; they end when it is done.
@@ -207,7 +213,7 @@ impl Cluster {
     }
 
     fn client_at(&self, index: usize, port: u16) -> Client {
-        Client::new(address(index, port), Credentials::new(ACCESS_KEY, SECRET_KEY), REGION)
+        Client::new(self.site.address(index, port), Credentials::new(ACCESS_KEY, SECRET_KEY), REGION)
     }
 }
 
@@ -289,8 +295,25 @@ fn secrets() -> Secrets {
 }
 
 /// Address of the `index`-th node: 10.1.0.(index + 1).
-fn address(index: usize, port: u16) -> SocketAddr {
-    SocketAddr::new(IpAddr::V4(Ipv4Addr::new(10, 1, 0, index as u8 + 1)), port)
+/// The clusters of one simulation. Each has names and addresses of its own.
+#[derive(Clone, Copy)]
+pub enum Site {
+    Run,
+    Drill,
+}
+
+impl Site {
+    fn address(self, index: usize, port: u16) -> SocketAddr {
+        SocketAddr::new(IpAddr::V4(Ipv4Addr::new(10, 1, self as u8, index as u8 + 1)), port)
+    }
+
+    /// What the names of its machines begin with.
+    fn machines(self) -> &'static str {
+        match self {
+            Site::Run => "node",
+            Site::Drill => "store-drill-node",
+        }
+    }
 }
 
 /// The machines that run no node. All are listed here, so that no two share an address.
@@ -305,6 +328,8 @@ pub enum Outsider {
     Proposer,
     Observer,
     Changer,
+    GroupDrill,
+    StoreDrill,
 }
 
 impl Outsider {
@@ -313,7 +338,7 @@ impl Outsider {
     }
 }
 
-fn file(shape: &Shape, knobs: &Knobs) -> ClusterFile {
+fn file(site: Site, shape: &Shape, knobs: &Knobs) -> ClusterFile {
     let nodes = shape.zones * shape.nodes_per_zone;
     ClusterFile {
         id: "5eed5eed5eed5eed5eed5eed5eed5eed".to_string(),
@@ -329,7 +354,7 @@ fn file(shape: &Shape, knobs: &Knobs) -> ClusterFile {
                 id: NodeId(index as u64 + 1).0,
                 zone: format!("zone-{}", index / shape.nodes_per_zone),
                 rack: None,
-                address: address(index, RPC_PORT),
+                address: site.address(index, RPC_PORT),
                 drives: shape.drives_per_node as u16,
             })
             .collect(),
@@ -337,7 +362,7 @@ fn file(shape: &Shape, knobs: &Knobs) -> ClusterFile {
 }
 
 /// `file` after an operator was at it: one to all of its lists are other ones.
-fn edited(file: &ClusterFile, random: &mut ChaCha12Rng) -> EditedConfig {
+fn edited(site: Site, file: &ClusterFile, random: &mut ChaCha12Rng) -> EditedConfig {
     let mut file = file.clone();
     let edits = random.random_range(1..=3);
     for _ in 0..edits {
@@ -345,7 +370,7 @@ fn edited(file: &ClusterFile, random: &mut ChaCha12Rng) -> EditedConfig {
         match random.random_range(0..8) {
             0 => (0..random.random_range(1..=3)).for_each(|_| {
                 let last = file.node.iter().map(|node| node.id).max().expect("it lists a node");
-                file.node.push(ClusterNode { id: last + 1, address: address(last as usize, RPC_PORT), ..file.node[any].clone() });
+                file.node.push(ClusterNode { id: last + 1, address: site.address(last as usize, RPC_PORT), ..file.node[any].clone() });
             }),
             // Also the node itself.
             1 if file.node.len() > 1 => _ = file.node.remove(any),

@@ -6,6 +6,7 @@ use std::process::ExitCode;
 use clap::{Args, Parser, Subcommand};
 use runtime::side;
 
+use crate::drills::Drill;
 use crate::leaks::{self, Leak};
 use crate::once::{self, Options};
 use crate::processes::Source;
@@ -38,6 +39,18 @@ enum Command {
     Durability(durability::Arguments),
     /// Prove that each planted bug is found
     Bugs(bugs::Arguments),
+    /// Run one drill without a cluster
+    Drill {
+        drill: Drill,
+        #[arg(long)]
+        seed: u64,
+        /// Switch a planted bug on
+        #[arg(long, value_name = "NAME")]
+        bug: Vec<String>,
+        /// Log to stderr: error, warn, info, debug, or `crate=level` pairs
+        #[arg(long, value_name = "FILTER")]
+        log: Option<String>,
+    },
     /// Let a known leak of nondeterminism into a run: its event hash must differ from process to process
     Leak {
         kind: Leak,
@@ -85,6 +98,7 @@ pub fn main() -> ExitCode {
         Command::Report(arguments) => report::run(&arguments),
         Command::Durability(arguments) => durability::run(&arguments),
         Command::Bugs(arguments) => bugs::run(&arguments),
+        Command::Drill { drill, seed, bug, log } => once::drill(drill, seed, &Options { bug, log, ..Options::default() }),
         Command::Leak { kind, seed } => {
             side::run(side::Settings::new(seed), move || async move { leaks::spill(kind) });
             println!("event hash: {:016x}", side::event_hash());

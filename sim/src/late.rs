@@ -1,7 +1,6 @@
 //! Rots a few shards late in a run, after volumes were reopened and much was deleted. One background round must find and repair them all,
 //! and the audit must remove no referenced blob. No other check notices an incomplete round.
 
-use crate::drills;
 use crate::judge::Judge;
 use crate::plan::Plan;
 use crate::violation::Violation;
@@ -19,20 +18,14 @@ const LATE_MS: std::ops::Range<u64> = 5_000..25_000;
 /// Once it is found, what rotted is rebuilt in this time: volumes are sealed for it one after another.
 const MENDED_WITHIN: Duration = Duration::from_secs(120);
 
-/// What goes on beside the clients.
-pub struct LateWork {
-    drills: Task<Vec<Violation>>,
-    rotting: Option<Task<()>>,
-}
-
-/// Seal all volumes now, so that those which are written to next take blobs again. While clients go on, carry out the drills, and let shards
-/// rot where rounds are short.
-pub async fn begin(judge: &Arc<Judge>, plan: &Plan) -> LateWork {
+/// Seal all volumes now, so that those which are written to next take blobs again. Where rounds are short, returns the task that lets shards
+/// rot while clients go on.
+pub async fn begin(judge: &Arc<Judge>, plan: &Plan) -> Option<Task<()>> {
     if judge.may_make_slots() {
         judge.seal_all().await;
     }
     let is_mended = plan.knobs.scrub_within_ms <= ROUND_MS_MAX && judge.expects_mending(plan);
-    LateWork { drills: spawn(drills::run(plan.seed)), rotting: is_mended.then(|| spawn(rot(judge.clone(), plan.seed))) }
+    is_mended.then(|| spawn(rot(judge.clone(), plan.seed)))
 }
 
 async fn rot(judge: Arc<Judge>, seed: u64) {
@@ -47,12 +40,9 @@ async fn rot(judge: Arc<Judge>, seed: u64) {
     }
 }
 
-/// Clients are done: what the drills found, and whether all is whole again soon.
-pub async fn ends(judge: &Arc<Judge>, plan: &Plan, work: LateWork) -> Vec<Violation> {
-    let mut found = work.drills.await;
-    if let Some(rotting) = work.rotting {
-        rotting.await;
-        found.extend(judge.is_whole_by(time::now() + Duration::from_millis(plan.knobs.scrub_within_ms) * 2 + MENDED_WITHIN).await);
-    }
-    found
+/// Clients are done: whether all is whole again soon.
+pub async fn ends(judge: &Arc<Judge>, plan: &Plan, rotting: Option<Task<()>>) -> Vec<Violation> {
+    let Some(rotting) = rotting else { return Vec::new() };
+    rotting.await;
+    judge.is_whole_by(time::now() + Duration::from_millis(plan.knobs.scrub_within_ms) * 2 + MENDED_WITHIN).await.into_iter().collect()
 }

@@ -8,6 +8,7 @@ use std::time::Instant;
 use clap::Args;
 use runtime::side;
 
+use crate::drills::Drill;
 use crate::heap;
 use crate::inventory;
 use crate::judge;
@@ -49,23 +50,14 @@ pub fn run(plan: Plan, source: &Source, options: &Options) -> Result<ExitCode, S
         println!("scenario {} seed {}: {}", plan.scenario, plan.seed, scenario.claim);
         print_faults(&plan);
     }
-    for bug in &options.bug {
-        if !inventory::is_planted(bug) {
-            return Err(format!("no bug called `{bug}` is planted; `cargo sim bugs --list` names them"));
-        }
-    }
-    if let Some(filter) = &options.log {
-        log(filter)?;
-    }
+    prepare(options)?;
     if to_stdout {
         side::record_events(Box::new(std::io::BufWriter::with_capacity(1 << 16, std::io::stdout())));
     } else if let Some(path) = &options.events {
         let file = std::fs::File::create(path).map_err(|error| format!("{}: {error}", path.display()))?;
         side::record_events(Box::new(std::io::BufWriter::with_capacity(1 << 16, file)));
     }
-    side::plant(options.bug.clone());
     side::shrink_limits(plan.knobs.small_limits.clone());
-    judge::watch_panics();
 
     let watch = if options.timeline.is_some() { Watch::on() } else { Watch::off() };
     let (name, seed) = (plan.scenario.clone(), plan.seed);
@@ -103,6 +95,33 @@ pub fn run(plan: Plan, source: &Source, options: &Options) -> Result<ExitCode, S
         print(&outcome, &idle, &again(source, options));
     }
     Ok(if outcome.failed() { ExitCode::FAILURE } else { ExitCode::SUCCESS })
+}
+
+/// Carry out one drill alone.
+pub fn drill(drill: Drill, seed: u64, options: &Options) -> Result<ExitCode, String> {
+    prepare(options)?;
+    let violations = side::run(side::Settings::new(seed), move || {
+        heap::begin();
+        drill.run(seed)
+    });
+    violations.iter().for_each(|violation| println!("VIOLATION: {violation}"));
+    println!("event hash: {:016x}", side::event_hash());
+    Ok(if violations.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+/// Switch the bugs and the log on, and keep panics.
+fn prepare(options: &Options) -> Result<(), String> {
+    for bug in &options.bug {
+        if !inventory::is_planted(bug) {
+            return Err(format!("no bug called `{bug}` is planted; `cargo sim bugs --list` names them"));
+        }
+    }
+    if let Some(filter) = &options.log {
+        log(filter)?;
+    }
+    side::plant(options.bug.clone());
+    judge::watch_panics();
+    Ok(())
 }
 
 /// Show what all nodes log, as far as `filter` lets it through.

@@ -5,6 +5,7 @@ use crate::calm;
 use crate::cluster::{Cluster, Outsider};
 use crate::companions::{Companions, Stage};
 use crate::confirmation::Confirmation;
+use crate::drills;
 use crate::guarded::Guard;
 use crate::judge::Judge;
 use crate::nemesis::{self, FaultLog};
@@ -21,6 +22,7 @@ use runtime::task;
 use runtime::time::{self, Instant};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 /// Simulated time in which a new cluster must serve.
@@ -60,8 +62,13 @@ pub async fn run(plan: Plan, watch: Watch) -> Report {
     let clients: Vec<Client> = (0..cluster.machines.len()).map(|index| cluster.client(index)).collect();
 
     let judge = Arc::new(Judge::new(&scenario, cluster.clone()));
-    let hearing = judge.clone();
-    side::listen(Box::new(move |kind, numbers| hearing.told(kind, numbers)));
+    let (hearing, is_over) = (judge.clone(), Arc::new(AtomicBool::new(false)));
+    let is_deaf = is_over.clone();
+    side::listen(Box::new(move |kind, numbers| {
+        if !is_deaf.load(Ordering::Relaxed) {
+            hearing.told(kind, numbers);
+        }
+    }));
     let watching = judge.clone();
     let judging = task::spawn(async move {
         loop {
@@ -140,6 +147,8 @@ pub async fn run(plan: Plan, watch: Watch) -> Report {
     report.violations.extend(callers.judge(&judge).into_iter().chain(crate::root::judge_drawn(plan.seed)));
     if checkpointing.is_finished() {
         report.violations.extend(checkpointing.await);
+    } else {
+        drop(checkpointing);
     }
     report.violations.extend(refused_without_reason(&cluster, &deeds));
     report.violations.extend(deeds.refused_new.iter().map(|text| Violation::new("new-drive-taken", text.clone())));
@@ -147,6 +156,11 @@ pub async fn run(plan: Plan, watch: Watch) -> Report {
     report.tally.extend(history.tally());
     report.tally.extend(judge.standing().into_iter().map(|(name, count)| (name.to_owned(), count)));
     report.took = time::now().duration_since(began);
+
+    // The drills have groups, blobs and limits of their own, which the judge would take for the cluster's.
+    is_over.store(true, Ordering::Relaxed);
+    cluster.machines.iter().chain([&clients_machine]).for_each(Machine::kill);
+    report.violations.extend(drills::run(plan.seed).await);
     report
 }
 

@@ -185,7 +185,7 @@ impl Slot {
     pub async fn ids(&self, after: Option<BlobId>) -> Result<Vec<BlobId>, Refusal> {
         self.open()?;
         let file = self.file.clone();
-        disk::run_if_awaited(&self.disk, move || file.ids(after, IDS_PAGE_MAX)).await
+        disk::run_if_awaited(&self.disk, move || file.ids(after, runtime::shrinkable("id-page", IDS_PAGE_MAX, 7))).await
     }
 
     /// Which of `blobs` are neither here nor deleted.

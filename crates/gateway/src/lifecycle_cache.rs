@@ -68,7 +68,8 @@ impl LifecycleCache {
             Some(failed) => failed.wait_until,
             None => now + WAIT,
         };
-        if self.added_bytes.fetch_add(ENTRY_BYTES, Ordering::Relaxed) >= BYTES_MAX {
+        if self.added_bytes.fetch_add(ENTRY_BYTES, Ordering::Relaxed) >= runtime::shrinkable("lifecycle-cache", BYTES_MAX, 4 * ENTRY_BYTES)
+        {
             entries.clear();
             self.added_bytes.store(ENTRY_BYTES, Ordering::Relaxed);
         }

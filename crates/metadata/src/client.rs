@@ -437,7 +437,7 @@ fn capped(max: u32) -> usize {
 /// lose all progress at the deadline.
 fn enough(deadline: Instant) -> impl Fn() -> bool {
     let begun = runtime::time::now();
-    let until = begun + deadline.saturating_duration_since(begun) * 2 / 5;
+    let until = begun + deadline.saturating_duration_since(begun) * runtime::shrinkable("listing-time", 2, 0) / 5;
     move || runtime::time::now() >= until
 }
 

@@ -26,6 +26,10 @@ const STEP_BLOBS: usize = 4096;
 /// Most entries in one answer.
 const ENTRIES_MAX: u32 = 256;
 
+fn step_blobs() -> usize {
+    runtime::shrinkable("garbage-blobs", STEP_BLOBS, 3)
+}
+
 /// Queue what the command of `revision` replaced.
 pub(crate) fn queue(rows: &mut RowsMut<'_>, revision: Revision, ordinal: u8, home: Home, condemned: GarbageContent) {
     write(rows, &keys::garbage(GarbageId { revision, ordinal }), &GarbageRow { home, condemned });
@@ -60,7 +64,7 @@ pub(crate) fn list(rows: &impl Read, after: Option<GarbageId>, max: u32) -> Resu
         let step = next_step(rows, &row.condemned, u16::MAX)?;
         blobs += step.blobs.len();
         steps.push(Garbage { id, home: row.home, blobs: step.blobs, through: step.through, more: step.more });
-        if blobs >= STEP_BLOBS {
+        if blobs >= step_blobs() {
             break;
         }
     }
@@ -116,7 +120,7 @@ fn next_step(rows: &impl Read, condemned: &GarbageContent, through: u16) -> Resu
     let mut step = Step { blobs: Vec::new(), numbers: Vec::new(), through: 0, more: false };
     let mut take = |key: &[u8], value: &[u8]| -> Result<bool, Error> {
         let row: PartRow = decode(key, value)?;
-        let full = step.numbers.len() >= runtime::shrinkable("garbage-parts", STEP_PARTS_MAX, 1) || step.blobs.len() >= STEP_BLOBS;
+        let full = step.numbers.len() >= runtime::shrinkable("garbage-parts", STEP_PARTS_MAX, 1) || step.blobs.len() >= step_blobs();
         if full || row.part.number > through {
             step.more = true;
             return Ok(false);

@@ -134,7 +134,7 @@ pub(crate) fn list(rows: &impl Read, after: Option<BucketId>) -> Result<Vec<(Buc
             Ok(walked) => found.push(walked),
             Err(error) => failed = Some(error),
         }
-        failed.is_none() && found.len() < PAGE_MAX
+        failed.is_none() && found.len() < runtime::shrinkable("lifecycle-page", PAGE_MAX, 2)
     });
     failed.map_or(Ok(found), Err)
 }

@@ -29,6 +29,11 @@ const SEEK_BYTES: usize = 8 << 10;
 /// A page of whole rows ends, with at least one entry, when they reach this.
 pub(crate) const REPLY_BYTES: usize = 2 << 20;
 
+/// [`WORK_BYTES`], unless a simulation shrinks it.
+pub(crate) fn work_bytes() -> usize {
+    runtime::shrinkable("listing-work", WORK_BYTES, 2 * SEEK_BYTES)
+}
+
 /// Keys that have a current object, and common prefixes of such.
 pub(crate) fn objects(rows: &impl Read, bucket: BucketId, query: &ListQuery, work_max: usize) -> Result<Page<ListEntry>, Error> {
     bucket::readable(rows, bucket)?;

@@ -19,7 +19,6 @@ use crate::answers::{self, WithExtra};
 use crate::commands::{self, Command, Query, Reply, THIRD};
 use crate::error::{UNKNOWN_COMMAND, malformed};
 use crate::events::{self, EventKind};
-use crate::listing::WORK_BYTES;
 use crate::rows::{Read, skip_revisions};
 use crate::{
     Completion, Deletion, Error, Part, Upload, ages, amend, blob, bucket, garbage, guard, lifecycle, listing, object, protection, rewrap,
@@ -171,17 +170,21 @@ impl StateMachine for Partition {
             Query::CompletedParts { upload, first_number, max } => {
                 answered_with_extra(rows, upload::completed_parts(rows, upload, first_number, max))
             }
-            Query::List { bucket, query } => answered_with_extra(rows, listing::objects(rows, bucket, &query, WORK_BYTES)),
+            Query::List { bucket, query } => answered_with_extra(rows, listing::objects(rows, bucket, &query, listing::work_bytes())),
             Query::Upload { bucket, key, upload } => answered_with_extra(rows, upload::get(rows, bucket, &key, upload)),
             Query::ListParts { bucket, key, upload, after, max } => {
                 answered_with_extra(rows, upload::list_parts(rows, bucket, &key, upload, after, max))
             }
-            Query::ListUploads { bucket, query } => answered_with_extra(rows, listing::uploads(rows, bucket, &query, WORK_BYTES)),
+            Query::ListUploads { bucket, query } => {
+                answered_with_extra(rows, listing::uploads(rows, bucket, &query, listing::work_bytes()))
+            }
             Query::FormerEnvelopes { current, from } => answered(rows, rewrap::list(rows, &current, &from)),
             Query::Named { asked } => answered(rows, blob::named(rows, &asked)),
             Query::Garbage { after, max } => answered(rows, garbage::list(rows, after, max)),
             Query::Usage { bucket } => answered(rows, bucket::usage(rows, bucket)),
-            Query::ListVersions { bucket, query } => answered_with_extra(rows, listing::versions(rows, bucket, &query, WORK_BYTES)),
+            Query::ListVersions { bucket, query } => {
+                answered_with_extra(rows, listing::versions(rows, bucket, &query, listing::work_bytes()))
+            }
             Query::Place { bucket, key, version } => {
                 let readable = bucket::readable(rows, bucket);
                 answered(rows, readable.and_then(|_| versions::place(rows, bucket, &key, version)))

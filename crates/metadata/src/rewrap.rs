@@ -55,7 +55,9 @@ pub(crate) fn list(rows: &impl Read, current: &MasterKey, from: &[u8]) -> Result
     };
     let (mut page, mut seen, mut failed) = (EnvelopePage { entries: Vec::new(), next }, 0, None);
     rows.visit(from, &keys::family(family).end, &mut |row, value| {
-        if seen == ROWS_MAX || page.entries.len() == ENTRIES_MAX {
+        if seen == runtime::shrinkable("rewrap-rows", ROWS_MAX, 20)
+            || page.entries.len() == runtime::shrinkable("rewrap-page", ENTRIES_MAX, 2)
+        {
             page.next = Some(row.to_vec());
             return false;
         }

@@ -382,7 +382,7 @@ fn keep_result(rows: &mut RowsMut<'_>, revision: Revision, upload: UploadId, res
     let mut counters = rows.counters()?;
     counters.completed += 1;
     let all = keys::family(keys::COMPLETIONS);
-    while counters.completed > RESULTS_KEPT
+    while counters.completed > runtime::shrinkable("completed-results", RESULTS_KEPT, 3)
         && let Some((key, value)) = rows.first(&all.start, &all.end)
     {
         rows.remove(&keys::completed(decode(&key, &value)?));

@@ -106,7 +106,7 @@ impl Losses {
             *known = object;
             return false;
         }
-        match found.kept.len() < KEPT_MAX {
+        match found.kept.len() < runtime::shrinkable("named-losses", KEPT_MAX, 1) {
             true => _ = found.kept.insert(at, object),
             false => found.more += 1,
         }

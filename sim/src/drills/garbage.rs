@@ -2,20 +2,17 @@
 //!
 //! Always holds: a blob that a command stops referencing is queued under a revision of that command, and no other blob is queued.
 
+use super::partition::MemoryPartition;
 use super::{Verdict, demand, same};
-use consensus::StateMachine;
-use consensus::rows::MemoryRows;
-use metadata::commands::{Command, Query, Reply, encode};
+use metadata::commands::{Command, Query};
 use metadata::rows::Share;
 use metadata::{AppliedWrite, CompletedUpload, Extra, Garbage, NamedPart, Part, Preconditions, StoredPage, StoredPosition, Terms};
 use protocol::record::Headers;
-use protocol::{BlobId, BlobRef, Body, BucketId, GroupId, Record, Revision, UploadId, VersionId, Versioning, VolumeId, WriterId, wire};
+use protocol::{BlobId, BlobRef, Body, BucketId, Record, Revision, UploadId, VersionId, Versioning, VolumeId, WriterId};
 use rand::Rng;
 use rand::seq::IteratorRandom;
 use rand_chacha::ChaCha12Rng;
-use serde::de::DeserializeOwned;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
 const STEPS: usize = 160;
 const BUCKET: BucketId = BucketId(1);
@@ -27,10 +24,7 @@ const BLOB_BYTES: u32 = 5 << 20;
 type Parts = BTreeMap<u16, (String, Vec<BlobId>)>;
 
 struct GarbageModel {
-    machine: Arc<dyn StateMachine>,
-    rows: MemoryRows,
-    /// As of the last reply.
-    revision: Revision,
+    partition: MemoryPartition,
     attempt: u64,
     versioning: Versioning,
     /// By key and revision, which is 0 for the null version. A marker has no blobs.
@@ -44,12 +38,8 @@ struct GarbageModel {
 }
 
 pub fn run(random: &mut ChaCha12Rng) -> Verdict {
-    let (machine, mut rows) = (node::inspect::machine(GroupId(1)), MemoryRows::default());
-    rows.set_version(machine.version());
     let mut model = GarbageModel {
-        machine,
-        rows,
-        revision: Revision(0),
+        partition: MemoryPartition::new(),
         attempt: 1,
         versioning: Versioning::Unversioned,
         versions: BTreeMap::new(),
@@ -59,16 +49,16 @@ pub fn run(random: &mut ChaCha12Rng) -> Verdict {
         floors: BTreeMap::new(),
     };
     let share = Share { index: 0, of: 1 };
-    model.must::<()>(&Command::OpenBucket { bucket: BUCKET, attempt: 1, share })?;
+    model.partition.must::<()>(&Command::OpenBucket { bucket: BUCKET, attempt: 1, share })?;
     for number in 0..STEPS {
         model.change(|model| model.step(number, random))?;
     }
     model.walk(random)?;
     let attempt = model.attempt + 1;
-    model.must::<bool>(&Command::CloseBucket { bucket: BUCKET, attempt, share })?;
+    model.partition.must::<bool>(&Command::CloseBucket { bucket: BUCKET, attempt, share })?;
     model.change(|model| {
         let left = std::mem::take(&mut model.uploads).len();
-        (0..left).try_for_each(|_| model.must::<bool>(&Command::DiscardUploads { bucket: BUCKET, attempt, max: 2 }).map(drop))
+        (0..left).try_for_each(|_| model.partition.must::<bool>(&Command::DiscardUploads { bucket: BUCKET, attempt, max: 2 }).map(drop))
     })?;
     // Each step takes an entry or a blob away.
     for _ in 0..model.blobs.len() + 2 * STEPS {
@@ -85,22 +75,6 @@ fn ids(blobs: &[BlobRef]) -> Vec<BlobId> {
 }
 
 impl GarbageModel {
-    /// `None` if it is refused.
-    fn apply<T: DeserializeOwned>(&mut self, command: &Command) -> Option<T> {
-        let reply: Reply<T> = wire::decode(&self.machine.apply(&mut self.rows.rows_mut(), &encode(&Terms::default(), command))).ok()?;
-        self.revision = reply.revision;
-        reply.result.ok()
-    }
-
-    fn must<T: DeserializeOwned>(&mut self, command: &Command) -> Result<T, String> {
-        self.apply(command).ok_or_else(|| format!("{command:?} is refused"))
-    }
-
-    fn ask<T: DeserializeOwned>(&self, query: &Query) -> Result<T, String> {
-        let reply = wire::decode::<Reply<T>>(&self.machine.query(&self.rows.rows(), &wire::encode(query)));
-        reply.ok().and_then(|reply| reply.result.ok()).ok_or_else(|| format!("{query:?} is refused"))
-    }
-
     fn referenced(&self) -> BTreeSet<BlobId> {
         let parts = self.uploads.values().flat_map(|(_, parts)| parts.values()).map(|(_, blobs)| blobs);
         self.versions.values().chain(parts).flatten().copied().collect()
@@ -108,12 +82,12 @@ impl GarbageModel {
 
     /// Queue what `step` stops referencing, and compare the index of blobs.
     fn change(&mut self, step: impl FnOnce(&mut GarbageModel) -> Verdict) -> Verdict {
-        let (before, revision) = (self.referenced(), self.revision);
+        let (before, revision) = (self.referenced(), self.partition.revision);
         step(self)?;
         let mut expected = self.referenced();
         self.queued.extend(before.difference(&expected).map(|blob| (*blob, revision)));
         expected.extend(self.queued.keys());
-        let named: BTreeSet<BlobId> = self.ask::<Vec<BlobId>>(&Query::Named { asked: self.blobs.clone() })?.into_iter().collect();
+        let named: BTreeSet<BlobId> = self.partition.ask::<Vec<BlobId>>(&Query::Named { asked: self.blobs.clone() })?.into_iter().collect();
         let wrong = named.symmetric_difference(&expected).next();
         wrong.map_or(Ok(()), |blob| same(&format!("whether blob {blob} is named"), named.contains(blob), expected.contains(blob)))
     }
@@ -126,13 +100,13 @@ impl GarbageModel {
             (7, _) if number > STEPS / 3 => {
                 self.attempt += 1;
                 self.versioning = if random.random() { Versioning::Enabled } else { Versioning::Suspended };
-                self.must(&Command::SetVersioning { bucket: BUCKET, attempt: self.attempt, versioning: self.versioning })
+                self.partition.must(&Command::SetVersioning { bucket: BUCKET, attempt: self.attempt, versioning: self.versioning })
             }
             (7..10, _) => self.collect(random).map(drop),
             (10, _) => self.settle(random),
             (11, Some(upload)) => {
                 let (key, _) = self.uploads.remove(&upload).expect("it was chosen among them");
-                self.must(&Command::AbortUpload { bucket: BUCKET, key: key.to_owned(), upload: UploadId(upload) })
+                self.partition.must(&Command::AbortUpload { bucket: BUCKET, key: key.to_owned(), upload: UploadId(upload) })
             }
             (12..14, Some(upload)) => self.complete(upload, random),
             (14..22, Some(upload)) => self.put_part(upload, random),
@@ -140,7 +114,15 @@ impl GarbageModel {
                 let (upload, headers) = (UploadId(number as u128 + 1), Headers::default());
                 self.uploads.insert(upload.0, (key, Parts::new()));
                 let key = key.to_owned();
-                self.must(&Command::CreateUpload { bucket: BUCKET, key, upload, headers, tags: Vec::new(), checksum: None, created_ms: 0 })
+                self.partition.must(&Command::CreateUpload {
+                    bucket: BUCKET,
+                    key,
+                    upload,
+                    headers,
+                    tags: Vec::new(),
+                    checksum: None,
+                    created_ms: 0,
+                })
             }
         }
     }
@@ -180,7 +162,7 @@ impl GarbageModel {
             body: Body::Blobs(blobs.clone()),
         };
         let command = Command::Put { bucket: BUCKET, key: key.to_owned(), record, conditions: Preconditions::default() };
-        let applied: Option<AppliedWrite> = self.apply(&command);
+        let applied: Option<AppliedWrite> = self.partition.apply(&Terms::default(), &command).ok();
         if let Some(applied) = &applied {
             self.add_version(key, applied.revision, ids(&blobs));
         }
@@ -193,7 +175,7 @@ impl GarbageModel {
         let version = named.map(|revision| if revision == 0 { VersionId::Null } else { VersionId::Numbered(Revision(revision)) });
         let conditions = Preconditions::default();
         let applied: AppliedWrite =
-            self.must(&Command::Delete { bucket: BUCKET, key: key.to_owned(), version, conditions, modified_ms: 0 })?;
+            self.partition.must(&Command::Delete { bucket: BUCKET, key: key.to_owned(), version, conditions, modified_ms: 0 })?;
         if named.is_none() && self.versioning != Versioning::Unversioned {
             self.add_version(key, applied.revision, Vec::new());
         } else {
@@ -213,7 +195,11 @@ impl GarbageModel {
         let (bytes, body) = (blobs.len() as u64 * u64::from(BLOB_BYTES), Body::Blobs(blobs.clone()));
         let part = Part { number, bytes, etag, checksum: None, modified_ms: 0, body, extra: Extra::default() };
         let command = Command::PutPart { bucket: BUCKET, key: (*key).to_owned(), upload: UploadId(upload), part };
-        same(&format!("whether a part of {:?} is accepted", ids(&blobs)), self.apply::<()>(&command).is_some(), is_new)
+        same(
+            &format!("whether a part of {:?} is accepted", ids(&blobs)),
+            self.partition.apply::<()>(&Terms::default(), &command).is_ok(),
+            is_new,
+        )
     }
 
     fn complete(&mut self, upload: u128, random: &mut ChaCha12Rng) -> Verdict {
@@ -231,11 +217,11 @@ impl GarbageModel {
             checksum: None,
             modified_ms: 0,
         };
-        let completed: CompletedUpload = self.must(&command)?;
+        let completed: CompletedUpload = self.partition.must(&command)?;
         self.uploads.remove(&upload);
         self.add_version(key, completed.record.revision, parts.into_values().flat_map(|(_, blobs)| blobs).collect());
         // A repeated one changes nothing.
-        self.must::<CompletedUpload>(&command).map(drop)
+        self.partition.must::<CompletedUpload>(&command).map(drop)
     }
 
     /// Raise a floor to about the next blob, and try to lower it.
@@ -245,12 +231,12 @@ impl GarbageModel {
         *floor = up_to.max(*floor);
         [up_to, up_to / 2]
             .into_iter()
-            .try_for_each(|up_to| self.must::<Vec<BlobId>>(&Command::Settle { writer, up_to, asked: Vec::new() }).map(drop))
+            .try_for_each(|up_to| self.partition.must::<Vec<BlobId>>(&Command::Settle { writer, up_to, asked: Vec::new() }).map(drop))
     }
 
     /// Collect a step of some entry. False if the queue is empty.
     fn collect(&mut self, random: &mut ChaCha12Rng) -> Result<bool, String> {
-        let entries: Vec<Garbage> = self.ask(&Query::Garbage { after: None, max: 6 })?;
+        let entries: Vec<Garbage> = self.partition.ask(&Query::Garbage { after: None, max: 6 })?;
         for entry in &entries {
             for blob in ids(&entry.blobs) {
                 let referenced = self.queued.get(&blob).ok_or_else(|| format!("blob {blob} is in the queue, and is no garbage"))?;
@@ -259,12 +245,12 @@ impl GarbageModel {
         }
         let Some((at, entry)) = entries.iter().enumerate().choose(random) else { return Ok(false) };
         if let Some(next) = entries.get(at + 1) {
-            same("the page behind an entry", self.ask(&Query::Garbage { after: Some(entry.id), max: 1 })?, vec![next.clone()])?;
+            same("the page behind an entry", self.partition.ask(&Query::Garbage { after: Some(entry.id), max: 1 })?, vec![next.clone()])?;
         }
         let command = Command::Collect { entry: entry.id, through: entry.through };
-        same("whether a step ends its entry", self.must::<bool>(&command)?, !entry.more)?;
+        same("whether a step ends its entry", self.partition.must::<bool>(&command)?, !entry.more)?;
         // A second collector may have read the same step.
-        self.must::<bool>(&command)?;
+        self.partition.must::<bool>(&command)?;
         ids(&entry.blobs).iter().for_each(|blob| _ = self.queued.remove(blob));
         Ok(true)
     }
@@ -273,7 +259,7 @@ impl GarbageModel {
     fn walk(&self, random: &mut ChaCha12Rng) -> Verdict {
         let (mut unmet, mut from): (BTreeSet<BlobId>, _) = (self.versions.values().flatten().copied().collect(), StoredPosition::default());
         for _ in 0..self.blobs.len() + STEPS {
-            let page: StoredPage = self.ask(&Query::Stored { from, blobs_max: random.random_range(1..6) })?;
+            let page: StoredPage = self.partition.ask(&Query::Stored { from, blobs_max: random.random_range(1..6) })?;
             page.entries.iter().flat_map(|entry| &entry.blobs).for_each(|blob| _ = unmet.remove(&blob.blob));
             let Some(next) = page.next else { return same("blobs that a walk over records leaves out", unmet, BTreeSet::new()) };
             from = next;

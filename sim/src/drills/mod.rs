@@ -1,29 +1,80 @@
-//! Drills: single parts of the product get drawn requests directly, and a model predicts each answer. A cluster sends a stale, repeated or
-//! damaged request to these parts only in rare races. A drill does so in every run, on drives and rows of its own.
+//! Drills: single parts of the product get drawn requests and faults directly, and a model predicts each answer. A cluster meets a stale,
+//! repeated or damaged request only in rare races, and its fault budget forbids much. So every run ends with the drills, after its cluster
+//! is gone.
 
+mod fences;
 mod garbage;
+mod group;
+mod limits;
+mod partition;
 mod shards;
 mod slot;
 mod spread;
+mod store;
+mod superblock;
 mod volumes;
 
 use crate::violation::Violation;
-use runtime::side::stream_for;
+use crate::{inventory, judge};
+use clap::ValueEnum;
+use rand::Rng;
+use runtime::side::{self, Link, stream_for};
 use std::fmt::Debug;
+use std::time::Duration;
 
 /// The first wrong answer of a drill.
 type Verdict = Result<(), String>;
 
-/// Carry out all drills that `seed` draws.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
+pub enum Drill {
+    /// The garbage queue of a partition
+    Garbage,
+    /// The states and settings of a bucket in a partition
+    Fences,
+    /// What a partition refuses, and what it keeps only a few of
+    Limits,
+    /// Volumes and works in the root group
+    Volumes,
+    /// Where new volumes are put
+    Spread,
+    /// The superblocks of a drive
+    Superblock,
+    /// One slot file
+    Slot,
+    /// Two Raft groups on machines of their own
+    Group,
+    /// A small store that loses objects or runs short of something
+    Store,
+}
+
+impl Drill {
+    /// Carry it out as `seed` draws it, with links and limits of its own. No node may run meanwhile.
+    pub async fn run(self, seed: u64) -> Vec<Violation> {
+        let mut random = stream_for(seed, &format!("drill {self:?}"), 0, 0);
+        side::set_default_link(Link::calm(Duration::from_micros(100)..Duration::from_micros(if random.random() { 500 } else { 5_000 })));
+        side::shrink_limits(inventory::LIMITS.iter().map(|(name, _)| (*name).to_owned()).filter(|_| random.random()).collect());
+        let found = match self {
+            Drill::Garbage => garbage::run(&mut random).map_err(|text| Violation::new("garbage-as-modelled", text)),
+            Drill::Fences => fences::run(&mut random).map_err(|text| Violation::new("fences-as-modelled", text)),
+            Drill::Limits => limits::run(&mut random).map_err(|text| Violation::new("partition-keeps-its-limits", text)),
+            Drill::Volumes => volumes::run(&mut random).map_err(|text| Violation::new("volumes-as-modelled", text)),
+            Drill::Spread => spread::run(&mut random).map_err(|text| Violation::new("spread-evenly", text)),
+            Drill::Superblock => superblock::run(random).await.map_err(|text| Violation::new("drive-known-by-its-superblock", text)),
+            Drill::Slot => slot::run(random).await.map_err(|text| Violation::new("slot-as-modelled", text)),
+            Drill::Group => group::run(random).await.map_err(|text| Violation::new("group-as-promised", text)),
+            Drill::Store => store::run(seed, random).await.map_err(|text| Violation::new("store-as-promised", text)),
+        };
+        found.err().into_iter().chain(judge::take_panics()).collect()
+    }
+}
+
+/// Carry out all drills, one after another.
 pub async fn run(seed: u64) -> Vec<Violation> {
-    let stream = |name: &str| stream_for(seed, &format!("drill of {name}"), 0, 0);
-    let found = [
-        garbage::run(&mut stream("garbage")).map_err(|text| Violation::new("garbage-as-modelled", text)),
-        volumes::run(&mut stream("volumes")).map_err(|text| Violation::new("volumes-as-modelled", text)),
-        spread::run(&mut stream("spread")).map_err(|text| Violation::new("spread-evenly", text)),
-        slot::run(stream("a slot")).await.map_err(|text| Violation::new("slot-as-modelled", text)),
-    ];
-    found.into_iter().filter_map(Result::err).collect()
+    let mut found = Vec::new();
+    for drill in Drill::value_variants() {
+        found.extend(drill.run(seed).await);
+    }
+    found
 }
 
 fn same<T: PartialEq + Debug>(what: &str, got: T, expected: T) -> Verdict {

@@ -161,7 +161,15 @@ impl ShardModel {
         let all: Vec<BlobId> = self.living.keys().chain(&self.dead).copied().chain([UNKNOWN]).collect();
         let after = all.iter().copied().choose(random).filter(|_| random.random());
         let behind: Vec<BlobId> = self.living.keys().copied().filter(|blob| Some(*blob) > after).collect();
-        same("the ids", done("asking for ids", slot.ids(after).await)?, behind)?;
+        let mut ids: Vec<BlobId> = Vec::new();
+        while ids.len() <= behind.len() {
+            let page = done("asking for ids", slot.ids(ids.last().copied().or(after)).await)?;
+            if page.is_empty() {
+                break;
+            }
+            ids.extend(page);
+        }
+        same("the ids", ids, behind)?;
         same("what it lacks", done("asking what it lacks", slot.lacks(all.clone()).await)?, vec![UNKNOWN])?;
         let absent = all[self.living.len()..].to_vec();
         for blob in absent.iter().choose_multiple(random, 2) {

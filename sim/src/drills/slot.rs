@@ -144,6 +144,10 @@ impl SlotDrill {
             return Ok(());
         }
         demand(self.files().iter().any(|name| name.ends_with(".index")), || "no index is written".to_owned())?;
+        // A small step ends within a run, and leaves its last shards as they are.
+        if runtime::shrinkable("hole-bytes", false, true) {
+            return Ok(());
+        }
         let is_dead = |record: &RecordView| record.shard.as_ref().is_some_and(|shard| self.model.dead.contains(&shard.address.blob));
         let records = self.records();
         let left = records.windows(2).find(|pair| pair.iter().all(is_dead) && pair[0].bytes + pair[1].bytes >= RUN_BYTES_MIN);

@@ -38,7 +38,7 @@ mod replies;
 mod root_log;
 mod rows;
 mod rules;
-mod slots;
+pub mod slots;
 mod stamps;
 mod strays;
 mod surface;
@@ -52,7 +52,7 @@ mod works;
 
 pub use details::space;
 pub use facts::{Facts, words};
-pub use panics::watch_panics;
+pub use panics::{take_panics, watch_panics};
 pub use root_log::{PROPOSER, ProposalName};
 pub use witness::AcceptedCommand;
 
@@ -424,7 +424,7 @@ impl Judge {
             Violation::new("id-never-twice", format!("the {kind} {} was given out twice", id.join("/")))
         };
         found.extend(side::repeated().into_iter().map(repeated));
-        found.extend(panics::take());
+        found.extend(panics::take_panics());
         found.into_iter().map(|violation| violation.of_run(over_ns)).collect()
     }
 

@@ -18,7 +18,7 @@ pub fn watch_panics() {
 }
 
 /// Those since the last call.
-pub(super) fn take() -> Vec<Violation> {
+pub fn take_panics() -> Vec<Violation> {
     let panics = std::mem::take(&mut *PANICS.lock().unwrap_or_else(PoisonError::into_inner));
     panics.iter().map(|(ns, panic)| Violation { found_ns: Some(*ns), ..Violation::panic(panic) }).collect()
 }

@@ -16,6 +16,11 @@ use std::time::Duration;
 /// Capacity of a drive where the scenario does not say.
 pub const DRIVE_BYTES: u64 = 64 << 30;
 
+/// Limits whose small values change what clients see. Only drills shrink them.
+pub const DRILL_LIMITS: [&str; 5] = ["completed-results", "listing-time", "named-losses", "queued-events", "spool-file"];
+/// Limits of the caches that serve a gateway while it cannot reach the root group.
+const CACHES: [&str; 3] = ["bucket-cache", "view-cache", "volume-cache"];
+
 /// Settings of the cluster and its world.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -181,6 +186,7 @@ impl Knobs {
         // These scenarios say how little their own faults may cost.
         if expect.none_sealed || expect.slots_max.is_some() || expect.nothing_grows || expect.outages_max.is_some() {
             knobs.starved_ms = 0;
+            knobs.small_limits.retain(|name| !CACHES.contains(&name.as_str()));
         }
         let size = |bytes: Option<u64>, drawn: usize| bytes.map_or(drawn, |bytes| usize::try_from(bytes).expect("64 bits"));
         knobs.blob_bytes = size(fixed.blob_bytes, knobs.blob_bytes);
@@ -217,7 +223,8 @@ impl Knobs {
         knobs
     }
 
-    fn draw_all(seed: u64, shape: &Shape) -> Knobs {
+    /// The knobs that `seed` draws where no scenario fixes any.
+    pub fn draw_all(seed: u64, shape: &Shape) -> Knobs {
         let stream = |knob: &str| stream_for(seed, &format!("plan knob {knob}"), 0, 0);
         let latency_us = *one(&mut stream("latency"), &[(200, 3_000), (50, 400), (100, 1_000), (1_000, 8_000)]);
         let tail = one(&mut stream("tail"), &[None, None, Some(1_000), Some(10_000)])
@@ -235,7 +242,7 @@ impl Knobs {
         let small_share = *one(&mut stream("limits"), &[0.0, 0.3, 0.8]);
         // Parts of 5 MiB make a run much dearer.
         let share_of = |name: &str| if name == "part-bytes" { 0.9 } else { small_share };
-        let limits = inventory::LIMITS.iter().map(|(name, _)| (*name).to_owned());
+        let limits = inventory::LIMITS.iter().map(|(name, _)| (*name).to_owned()).filter(|name| !DRILL_LIMITS.contains(&name.as_str()));
         Knobs {
             small_limits: limits.filter(|name| stream(name).random_bool(share_of(name))).collect(),
             latency_us,

@@ -31,6 +31,10 @@ const BYTES_AT_ONCE: u64 = 64 << 20;
 const DEAD_MIN: u64 = 8;
 const DEAD_SHARE: u64 = 64;
 
+fn bytes_at_once() -> u64 {
+    runtime::shrinkable("hole-bytes", BYTES_AT_ONCE, 32 << 10)
+}
+
 /// A round over the runs of a slot.
 #[derive(Default)]
 pub(super) struct Round {
@@ -190,7 +194,7 @@ impl SlotFile {
             if gap.end - gap.start < RUN_BYTES_MIN {
                 continue;
             }
-            if runs.len() >= runtime::shrinkable("hole-batch", RUNS_AT_ONCE, 2) || bytes >= BYTES_AT_ONCE {
+            if runs.len() >= runtime::shrinkable("hole-batch", RUNS_AT_ONCE, 2) || bytes >= bytes_at_once() {
                 next = Some(gap.start);
                 break;
             }
@@ -261,7 +265,7 @@ impl SlotFile {
             if matches!(record.content, Content::Shard(_)) {
                 *bytes += record.total_bytes();
             }
-            if *bytes >= BYTES_AT_ONCE {
+            if *bytes >= bytes_at_once() {
                 rest = Some(run.range.end).filter(|at| *at < gap.end);
                 break;
             }

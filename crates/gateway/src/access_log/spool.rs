@@ -73,7 +73,8 @@ impl Spool {
             }
         }
         let Files { open, closed } = &mut *files;
-        let due = open.extract_if(.., |_, (begun, file)| file.bytes >= FILE_BYTES || time::since(*begun) >= FILE_AGE);
+        let (age, bytes) = runtime::shrinkable("spool-file", (FILE_AGE, FILE_BYTES), (Duration::from_secs(6), 8 << 10));
+        let due = open.extract_if(.., |_, (begun, file)| file.bytes >= bytes || time::since(*begun) >= age);
         closed.extend(due.map(|(_, (_, file))| file));
         self.show(&files);
         self.closed.notify_one();

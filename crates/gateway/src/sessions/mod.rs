@@ -61,7 +61,7 @@ impl Sessions {
         }
         let policy = Arc::new(Policy::parse(Kind::Session, text).unwrap_or_else(|_| Policy::deny_all()));
         let mut compiled = lock();
-        if compiled.len() >= COMPILED_MAX {
+        if compiled.len() >= runtime::shrinkable("session-policies", COMPILED_MAX, 1) {
             compiled.clear();
         }
         compiled.insert(text.to_owned(), policy.clone());

@@ -38,6 +38,10 @@ pub struct QueueSize {
     pub bytes: u64,
 }
 
+fn page_max() -> usize {
+    runtime::shrinkable("event-page", PAGE_MAX, 2)
+}
+
 pub(crate) fn backlog(rows: &impl Read) -> Result<Backlog, Error> {
     Ok(rows.row(&keys::backlog())?.unwrap_or_default())
 }
@@ -47,7 +51,7 @@ pub(super) fn push(rows: &mut RowsMut<'_>, target: &str, event: &Event) -> Resul
     let mut backlog = backlog(rows)?;
     let free_bytes = ROOM_BYTES.saturating_sub(backlog.queues.values().map(|queue| queue.bytes).sum());
     let queue = backlog.queues.entry(target.to_owned()).or_default();
-    if queue.events < EVENTS_MAX && queue.bytes < free_bytes.max(GRANTED_BYTES) {
+    if queue.events < runtime::shrinkable("queued-events", EVENTS_MAX, 5) && queue.bytes < free_bytes.max(GRANTED_BYTES) {
         let value = wire::encode(event);
         queue.events += 1;
         queue.bytes += value.len() as u64;
@@ -64,7 +68,7 @@ pub(crate) fn page(rows: &impl Read, target: &str) -> Result<Vec<Event>, Error> 
     let (all, mut events) = (keys::events(target, Revision(u64::MAX)), Vec::new());
     rows.visit(&all.start, &all.end, &mut |key, value| {
         events.push(decode(key, value));
-        events.len() < PAGE_MAX
+        events.len() < page_max()
     });
     events.into_iter().collect()
 }
@@ -76,7 +80,7 @@ pub(crate) fn remove(rows: &mut RowsMut<'_>, target: &str, through: Revision) ->
     let (range, mut done) = (keys::events(target, through), Vec::new());
     rows.visit(&range.start, &range.end, &mut |key, value| {
         done.push((key.to_vec(), value.len() as u64));
-        done.len() < PAGE_MAX
+        done.len() < page_max()
     });
     for (key, bytes) in done {
         rows.remove(&key);

@@ -61,7 +61,7 @@ impl<V: Clone> DatedCache<V> {
             return;
         }
         self.forget(name);
-        while self.bytes + bytes > BYTES_MAX
+        while self.bytes + bytes > runtime::shrinkable("view-cache", BYTES_MAX, 6 << 10)
             && let Some(oldest) = self.entries.iter().min_by_key(|(_, entry)| entry.true_at).map(|(name, _)| name.clone())
         {
             self.forget(&oldest);

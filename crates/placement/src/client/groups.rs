@@ -30,7 +30,7 @@ impl Client {
         let mut groups: Vec<Group> = Vec::new();
         loop {
             let from = groups.last().map_or(ROOT, |last| GroupId(last.group.0 + 1));
-            match self.query(Query::Groups { from, max: PAGE_MAX }, deadline).await? {
+            match self.query(Query::Groups { from, max: runtime::shrinkable("group-page", PAGE_MAX, 2) }, deadline).await? {
                 (_, Reply::Groups(page)) if page.is_empty() => return Ok(groups),
                 (_, Reply::Groups(page)) => groups.extend(page),
                 (_, other) => return Err(unexpected(&other)),

@@ -73,7 +73,7 @@ pub(super) fn query_rows(rows: &Rows<'_>, keys: &[String]) -> Reply {
         let row = rows.get(&key(name));
         bytes += row.as_ref().map_or(1, Bytes::len);
         page.push(decode_row(row));
-        if bytes >= PAGE_BYTES {
+        if bytes >= runtime::shrinkable("directory-page", PAGE_BYTES, 200) {
             break;
         }
     }

@@ -425,7 +425,8 @@ impl Keeper {
             pages.push(stray.ids(after).await.map_err(|error| error.to_string())?);
         }
         // Behind the end of a full page a slot may have more.
-        let through = pages.iter().filter(|page| page.len() == IDS_PAGE_MAX).filter_map(|page| page.last()).min().copied();
+        let full = runtime::shrinkable("id-page", IDS_PAGE_MAX, 7);
+        let through = pages.iter().filter(|page| page.len() == full).filter_map(|page| page.last()).min().copied();
         let mut held: BTreeMap<BlobId, Holders> = BTreeMap::new();
         for (page, holder) in pages.iter().zip(slots.iter().map(|slot| Holders::of(*slot)).chain([Holders::STRAY])) {
             for blob in page.iter().take_while(|blob| through.is_none_or(|through| **blob <= through)) {

@@ -9,7 +9,7 @@ pub type Listener = Box<dyn Fn(&'static str, &[u64]) + Send + Sync>;
 static PLANTED: OnceLock<BTreeSet<String>> = OnceLock::new();
 /// Places of planted bugs that code came to, whether they are switched on or not.
 static PLACES: Mutex<BTreeSet<&'static str>> = Mutex::new(BTreeSet::new());
-static SHRUNK: OnceLock<BTreeSet<String>> = OnceLock::new();
+static SHRUNK: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
 static LISTENER: OnceLock<Listener> = OnceLock::new();
 static PROBES: Mutex<BTreeMap<&'static str, u64>> = Mutex::new(BTreeMap::new());
 
@@ -28,14 +28,14 @@ pub fn places_of_bugs() -> BTreeSet<&'static str> {
     PLACES.lock().expect("nothing panics under this lock").clone()
 }
 
-/// Give the [`shrinkable`](crate::shrinkable) limits `names` their small values, for the whole life of this process. Panics if it was
-/// done before.
+/// Give the [`shrinkable`](crate::shrinkable) limits `names` their small values, and all others their usual ones. Call it while no node
+/// runs: replicas of one group must agree on some limits.
 pub fn shrink_limits(names: BTreeSet<String>) {
-    SHRUNK.set(names).expect("limits are shrunk once, before the simulation starts");
+    *SHRUNK.lock().expect("nothing panics under this lock") = names;
 }
 
 pub(crate) fn is_shrunk(name: &'static str) -> bool {
-    SHRUNK.get().is_some_and(|shrunk| shrunk.contains(name))
+    SHRUNK.lock().expect("nothing panics under this lock").contains(name)
 }
 
 pub(crate) fn tell(kind: &'static str, numbers: &[u64]) {

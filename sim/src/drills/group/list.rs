@@ -1,0 +1,88 @@
+//! The state machine of the group drill: a list of numbers that only grows.
+
+use bytes::Bytes;
+use consensus::{Rows, RowsMut, StateMachine};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+/// More than a session keeps for a retry.
+const LONG_REPLY_BYTES: usize = 70 << 10;
+const LENGTH_ROW: &[u8] = b"length";
+const HEAD_BYTES: usize = 9;
+
+/// What a command does beside appending its number.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Load {
+    /// It carries so many bytes, which only the log holds.
+    Logged(usize),
+    /// It carries so many bytes, which the state keeps too.
+    Stored(usize),
+    LongReply,
+}
+
+pub struct List {
+    /// The newest version of commands that this program knows.
+    pub version: u32,
+    /// The next command writes a row that no other replica has, as bad memory would make it. No query reads that row.
+    pub errs: Arc<AtomicBool>,
+}
+
+/// The command that appends `number`. Its reply begins with the number's position in the list.
+pub fn append(number: u64, load: Load) -> Bytes {
+    let (kind, bytes) = match load {
+        Load::Logged(bytes) => (b'l', bytes),
+        Load::Stored(bytes) => (b's', bytes),
+        Load::LongReply => (b'r', 0),
+    };
+    let mut command = vec![kind; HEAD_BYTES + bytes];
+    command[1..HEAD_BYTES].copy_from_slice(&number.to_be_bytes());
+    command.into()
+}
+
+/// The query for the list from `position` on.
+pub fn from(position: u64) -> Bytes {
+    Bytes::copy_from_slice(&position.to_be_bytes())
+}
+
+/// The numbers in a reply.
+pub fn numbers(reply: &[u8]) -> impl Iterator<Item = u64> {
+    reply.as_chunks().0.iter().map(|bytes| u64::from_be_bytes(*bytes))
+}
+
+fn row(family: u8, position: &[u8]) -> Vec<u8> {
+    [&[family], position].concat()
+}
+
+impl StateMachine for List {
+    fn version(&self) -> u32 {
+        self.version
+    }
+
+    fn apply(&self, rows: &mut RowsMut<'_>, command: &[u8]) -> Vec<u8> {
+        assert!(rows.version() <= self.version, "a replica applies commands at a version that its program does not know");
+        let length = rows.get(LENGTH_ROW).and_then(|value| numbers(&value).next()).unwrap_or(0);
+        let position = length.to_be_bytes();
+        rows.put(&row(b'n', &position), &command[1..HEAD_BYTES]);
+        rows.put(LENGTH_ROW, &(length + 1).to_be_bytes());
+        if command[0] == b's' {
+            rows.put(&row(b's', &position), &command[HEAD_BYTES..]);
+        }
+        if self.errs.swap(false, Ordering::Relaxed) {
+            rows.put(b"error", &position);
+        }
+        let mut reply = position.to_vec();
+        reply.resize(if command[0] == b'r' { LONG_REPLY_BYTES } else { position.len() }, 0);
+        reply
+    }
+
+    fn after_recovery(&self, _: &mut RowsMut<'_>) {}
+
+    fn query(&self, rows: &Rows<'_>, query: &[u8]) -> Vec<u8> {
+        let mut reply = Vec::new();
+        rows.scan(&row(b'n', query), b"o", &mut |_, value| {
+            reply.extend_from_slice(value);
+            true
+        });
+        reply
+    }
+}

@@ -1,0 +1,137 @@
+//! Trials that use a resource up: the space of drives, the memory and the lists of a leader, the window of a session.
+
+use super::ledger::session;
+use super::list::Load;
+use super::node::Node;
+use super::{GroupDrill, Harm, PATIENCE, Traffic, WRITERS};
+use crate::drills::{Verdict, demand, same};
+use consensus::client::Error;
+use futures::future::join_all;
+use protocol::GroupId;
+use protocol::limits::COMMAND_BYTES_MAX;
+use rand::Rng;
+use runtime::{side, time};
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+/// A leader on a full drive hands over at most once in 10 s.
+const SERVED_WITHIN: Duration = Duration::from_secs(25);
+/// No writer waits for longer.
+const LAST_COMMAND: Duration = Duration::from_millis(2_500);
+/// In a smaller segment, the part that is kept for votes holds too few of them.
+const ELECTIONS_FIT_FROM: u64 = 256 << 10;
+/// More than a replica lets wait, of commands or of queries.
+const CROWD: usize = 4_300;
+/// Commands that a writer may have unfinished.
+const WINDOW: u64 = 1024;
+
+impl GroupDrill {
+    /// One drive or all run full under large commands. Some have no reserves, as a drive that the first release filled.
+    pub(super) async fn drives_fill(&mut self, victim: usize) -> Result<Harm, String> {
+        let full: Vec<usize> = if self.random.random() { vec![victim] } else { (0..self.nodes.len()).collect() };
+        let has_reserves = self.random.random();
+        self.tell(format!("{} drives are full, with reserves: {has_reserves}", full.len()));
+        for index in full.iter().copied() {
+            let free = if self.random.random() { 0 } else { self.random.random_range(0..200 << 10) };
+            if has_reserves {
+                self.nodes[index].drive.set_free(Some(free));
+                continue;
+            }
+            let before = self.promises(index).await;
+            self.nodes[index].machine.kill();
+            let names = self.nodes[index].drive.files().into_iter().map(|file| file.name);
+            self.remove_files(index, names.filter(|name| name.starts_with("raft/spare-") || name.starts_with("raft/room-")).collect())
+                .await?;
+            self.nodes[index].drive.set_free(Some(free));
+            self.start_alone(index, &before, Harm::Healable).await?;
+        }
+        self.set_traffic(Traffic::Heavy);
+        self.pause(1_000..8_000).await;
+        if full.len() > 1 {
+            self.set_traffic(Traffic::None);
+            time::sleep(LAST_COMMAND).await;
+        }
+        let even: Vec<_> = self.ledgers.iter().filter(|ledger| self.is_even(ledger.group)).cloned().collect();
+        if self.random.random() {
+            let before = self.promises(victim).await;
+            self.nodes[victim].machine.kill();
+            self.tell("it is killed".to_owned());
+            self.pause(0..3_000).await;
+            self.start_alone(victim, &before, Harm::Healable).await?;
+        }
+        let since = time::now();
+        for ledger in self.ledgers.iter().filter(|_| full.len() == 1) {
+            self.until(|| ledger.has_acknowledged_since(since), "a group with one full drive takes commands").await?;
+        }
+        // Where no command waits for room, and the logs have some for elections, reads go on.
+        for ledger in even.iter().filter(|_| self.settings.segment_bytes >= ELECTIONS_FIT_FROM) {
+            let outcome = ledger.read(None, SERVED_WITHIN).await;
+            let has_stopped = self.nodes.iter().flat_map(Node::replicas).any(|one| one.group == ledger.group && one.trouble.is_some());
+            demand(outcome.is_ok() || has_stopped, || format!("no read on full drives: {outcome:?}; {}", self.troubles()))?;
+        }
+        self.nodes.iter().for_each(|node| node.drive.set_free(None));
+        Ok(Harm::Healable)
+    }
+
+    /// Whether all replicas of a group have applied the same entries, and have no others.
+    fn is_even(&self, group: GroupId) -> bool {
+        let statuses = self.nodes.iter().flat_map(Node::replicas).filter(|status| status.group == group);
+        let indexes = statuses.flat_map(|one| [one.applied, one.committed, one.persisted.map_or(0, |(index, _)| index)]);
+        indexes.collect::<BTreeSet<u64>>().len() == 1
+    }
+
+    /// More commands or queries come at once than fit, while a voter reaches no peer. Each is served or refused, and memory stays bounded.
+    pub(super) async fn overload(&mut self, group: GroupId, victim: usize) -> Result<Harm, String> {
+        let (ledger, wait, kind) = (self.ledger(group), Duration::from_secs(3), self.random.random_range(0..4));
+        self.cut_off(victim, side::partition);
+        match kind {
+            0 => drop(join_all((0..CROWD).map(|_| ledger.read(None, wait))).await),
+            1 => drop(join_all((0..CROWD).map(|_| ledger.append(None, Load::Logged(0), wait))).await),
+            _ => {
+                let load = Load::Logged(self.random.random_range(300 << 10..COMMAND_BYTES_MAX - 100));
+                for _ in 0..2 {
+                    join_all((0..8).map(|_| ledger.append(None, load, wait))).await;
+                }
+            }
+        }
+        self.cut_off(victim, side::heal);
+        self.settle(None).await?;
+        // The bound of a node, and what `docs/consensus.md` lets come on top of it.
+        let bound = self.settings.entries_bytes * 2 + COMMAND_BYTES_MAX;
+        let most = self.nodes.iter().filter_map(Node::host).map(|host| host.entries_held().most).max().unwrap_or(0);
+        demand(most <= bound, || format!("entries took {most} bytes of a node's memory, and {bound} is the bound"))?;
+        Ok(Harm::None)
+    }
+
+    /// Commands are repeated within and beyond their session, before and after a voter dies.
+    pub(super) async fn sessions(&mut self, group: GroupId, victim: usize) -> Result<Harm, String> {
+        let ledger = self.ledger(group);
+        let [short, long, later, beyond] = [(); 4].map(|()| ledger.fresh());
+        let (writer, small) = (WRITERS + short, Load::Logged(0));
+        let send = |counter, lowest, number, load| ledger.send(Some(session(writer, counter, lowest)), number, load, PATIENCE);
+        let first = send(1, 1, short, small).await.map_err(|error| error.to_string())?;
+        // Its reply is lost if it has to be repeated.
+        let _ = send(2, 1, long, Load::LongReply).await;
+        if self.random.random() {
+            let before = self.promises(victim).await;
+            self.nodes[victim].machine.kill();
+            self.start_alone(victim, &before, Harm::None).await?;
+        }
+        same("the position in the reply to a repeated command", send(1, 1, short, small).await.ok(), Some(first))?;
+        let again = ledger.send(Some(session(writer, 2, 1)), long, Load::LongReply, Duration::from_secs(3)).await;
+        expect("a repeated command whose reply was too long to be kept", &again, matches!(again, Err(Error::Unknown { .. })))?;
+        let outside = send(1 + WINDOW, 1, beyond, small).await;
+        expect("a command beyond the window", &outside, outside.is_err())?;
+        let inside = send(WINDOW + 1, 2, later, small).await;
+        expect("the last command of the window", &inside, inside.is_ok())?;
+        let finished = send(1, 1, short, small).await;
+        expect("a command that its writer has finished", &finished, matches!(finished, Err(Error::TooOld { .. })))?;
+        let huge = ledger.append(None, Load::Logged(COMMAND_BYTES_MAX), PATIENCE).await;
+        expect("a command above the limit", &huge, matches!(huge, Err(Error::Unavailable { .. })))?;
+        Ok(Harm::None)
+    }
+}
+
+fn expect(what: &str, outcome: &Result<u64, Error>, is_right: bool) -> Verdict {
+    demand(is_right, || format!("{what}: {outcome:?}"))
+}

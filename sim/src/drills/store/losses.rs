@@ -1,0 +1,193 @@
+//! Trials of repair beyond the fault budget: objects that lose more shards than there is parity, and a drive that takes no rebuilt slot.
+
+use super::{BUCKET, DATA, PARITY, Store, answered, served, until};
+use crate::drills::{Verdict, demand, same};
+use crate::judge::slots;
+use drive::inspect::SlotView;
+use jepsen_like::s3::{Content, Error};
+use protocol::limits::SHARD_BLOCK_BYTES;
+use protocol::{BlobId, SlotIndex};
+use rand::Rng;
+use rand::seq::{IndexedRandom, SliceRandom};
+use runtime::disk::Open;
+use runtime::side::{Machine, SimDrive};
+use std::collections::BTreeSet;
+use std::ops::Range;
+
+/// Each shard has two blocks.
+pub const BLOB_BYTES: usize = 2 * DATA as usize * SHARD_BLOCK_BYTES;
+const SLOTS: usize = (DATA + PARITY) as usize;
+
+/// A shard as it lies on a drive.
+struct Shard {
+    drive: SimDrive,
+    file: String,
+    blob: BlobId,
+    slot: SlotIndex,
+    bytes: Range<u64>,
+}
+
+impl Shard {
+    fn is_intact(&self) -> bool {
+        !self
+            .drive
+            .fault_marks()
+            .iter()
+            .any(|mark| mark.file == self.file && mark.bytes.start < self.bytes.end && self.bytes.start < mark.bytes.end)
+    }
+}
+
+/// An object, and its blobs in their order.
+struct Stored {
+    key: String,
+    content: Content,
+    blobs: Vec<BlobId>,
+}
+
+impl Store {
+    /// Some objects lose one shard more than they can bear. They fail without a wrong byte and are reported, until they are deleted or
+    /// replaced. Their neighbours lose as much as they can bear, and are served and repaired.
+    pub(super) async fn objects_are_lost(&mut self) -> Verdict {
+        let mut lost = Vec::new();
+        for nth in 0..self.random.random_range(1..=3) {
+            let object = self.store(&format!("lost-{nth}"), 2).await?;
+            lost.push((object, self.random.random_range(0..2)));
+        }
+        let (bruised, scattered) = (self.store("bruised", 1).await?, self.store("scattered", 1).await?);
+        let is_at_rest = self.random.random();
+        self.cluster.machines.iter().filter(|_| is_at_rest).for_each(Machine::kill);
+        for (object, blob) in &lost {
+            let block = self.random.random_range(0..2);
+            self.spoil(object.blobs[*blob], &[block; PARITY as usize + 1]);
+        }
+        self.spoil(bruised.blobs[0], &[0; PARITY as usize]);
+        // Four shards are bad, and no stripe lacks more than two blocks.
+        self.spoil(scattered.blobs[0], &[0, 0, 1, 1]);
+        self.cluster.machines.iter().filter(|_| is_at_rest).for_each(Machine::restart);
+
+        self.reads_as(&bruised.key, bruised.content).await?;
+        for (object, blob) in &lost {
+            self.fails_cleanly(object, *blob).await?;
+        }
+        let names: BTreeSet<&str> = lost.iter().map(|(object, _)| object.key.as_str()).collect();
+        self.await_report(&names, names.len()).await?;
+        self.reads_as(&scattered.key, scattered.content).await?;
+
+        for (gone, (object, _)) in lost.iter().enumerate() {
+            let client = self.client();
+            match self.random.random() {
+                true => served("a deletion", || client.delete(BUCKET, &object.key)).await?,
+                false => drop(self.put(&object.key, 100).await?),
+            }
+            self.await_report(&names, names.len() - gone - 1).await?;
+        }
+        // A rebuild needs whole shards, and gives up on a slot with one blob that has too few.
+        self.put(&scattered.key, 100).await?;
+        self.await_whole(&[&bruised]).await?;
+        self.reads_as(&bruised.key, bruised.content).await
+    }
+
+    /// A drive fails for good, and one that could take its slots refuses them. They go to the others.
+    pub(super) async fn target_refuses(&mut self) -> Verdict {
+        let mut objects = Vec::new();
+        for nth in 0..6 {
+            objects.push(self.store(&format!("object-{nth}"), 1).await?);
+        }
+        let shards = self.shards();
+        let failed = &shards.choose(&mut self.random).ok_or("no drive has a shard")?.drive;
+        let is_failed = |drive: &SimDrive| drive.label() == failed.label();
+        let machine = self.cluster.machines.iter().find(|machine| machine.drives().iter().any(is_failed)).expect("it is of some node");
+        let others: Vec<&SimDrive> = machine.drives().iter().filter(|drive| !is_failed(drive)).collect();
+        others.choose(&mut self.random).expect("a node has four drives").set_refuses_writes(&[".target"]);
+        failed.fail_for_good("pulled");
+        self.await_whole(&objects.iter().collect::<Vec<_>>()).await?;
+        self.reads_as(&objects[0].key, objects[0].content).await
+    }
+
+    /// Stores an object of so many blobs.
+    async fn store(&mut self, key: &str, count: usize) -> Result<Stored, String> {
+        let before: BTreeSet<BlobId> = self.shards().iter().map(|shard| shard.blob).collect();
+        let content = self.put(key, count * BLOB_BYTES).await?;
+        let new: BTreeSet<BlobId> = self.shards().iter().map(|shard| shard.blob).filter(|blob| !before.contains(blob)).collect();
+        // An attempt that met a full slot leaves a blob with too few shards.
+        let blobs: Vec<BlobId> = new.into_iter().filter(|blob| self.intact_slots(*blob) == SLOTS).collect();
+        same(&format!("the number of new blobs of {key}"), blobs.len(), count)?;
+        Ok(Stored { key: key.to_owned(), content, blobs })
+    }
+
+    /// Spoils one drawn shard of `blob` for each of `blocks`, in that block.
+    fn spoil(&mut self, blob: BlobId, blocks: &[u64]) {
+        let mut shards: Vec<Shard> = self.shards().into_iter().filter(|shard| shard.blob == blob).collect();
+        shards.shuffle(&mut self.random);
+        for (shard, block) in shards.iter().zip(blocks) {
+            // Far from the ends of the block: a sector that cannot be read must lie within it.
+            let offset = shard.bytes.start + block * SHARD_BLOCK_BYTES as u64 + self.random.random_range(4096..60_000);
+            let spoiled = match self.random.random() {
+                true => shard.drive.rot(&shard.file, offset, 1, &mut self.random),
+                false => shard.drive.damage(&shard.file, offset, 1),
+            };
+            spoiled.expect("the file was just read");
+        }
+    }
+
+    /// A read of the lost blob fails with 500, or is cut off once it has begun. The other blob is served, and no copy is made.
+    async fn fails_cleanly(&mut self, object: &Stored, lost: usize) -> Verdict {
+        let (client, key) = (self.client(), object.key.as_str());
+        let outcome = match answered(|| client.get_stream(BUCKET, key)).await {
+            Ok(reply) => reply.verify(object.content).await,
+            Err(error) => Err(error),
+        };
+        let is_clean = matches!(outcome, Err(Error::Refused { status: 500, .. } | Error::Unknown(_)));
+        demand(is_clean, || format!("a read of {key}, whose blob {lost} is lost: {outcome:?}"))?;
+        let first = ((1 - lost) * BLOB_BYTES) as u64;
+        let range = format!("bytes={first}-{}", first + BLOB_BYTES as u64 - 1);
+        let (_, bytes) = served("the intact blob of a lost object", || client.get_range(BUCKET, key, &range)).await?;
+        demand(bytes == object.content.slice(first, BLOB_BYTES as u64).bytes(), || format!("{range} of {key} has wrong bytes"))?;
+        let copied = answered(|| client.copy(BUCKET, key, BUCKET, "copy")).await;
+        let found = answered(|| client.head(BUCKET, "copy")).await;
+        demand(copied.is_err() && found.is_err_and(|error| error.status() == Some(404)), || format!("a copy of {key}: {copied:?}"))
+    }
+
+    /// Waits until the nodes count so many lost objects. They never name another one than `names`.
+    async fn await_report(&self, names: &BTreeSet<&str>, count: usize) -> Verdict {
+        until(|| {
+            let nodes = (0..self.cluster.machines.len()).filter_map(|index| self.cluster.node(index));
+            // Several nodes may report one partition.
+            let mut counts = std::collections::BTreeMap::new();
+            for losses in nodes.flat_map(|node| node.report().lost) {
+                let wrong = losses.some.iter().find(|object| object.bucket != BUCKET || !names.contains(object.key.as_str()));
+                demand(wrong.is_none(), || format!("{wrong:?} is called lost"))?;
+                counts.entry(losses.partition).and_modify(|most| *most = losses.objects.max(*most)).or_insert(losses.objects);
+            }
+            let told: u64 = counts.values().sum();
+            Ok((told != count as u64).then(|| format!("{count} objects are lost, and the nodes count {told}")))
+        })
+        .await
+    }
+
+    async fn await_whole(&self, objects: &[&Stored]) -> Verdict {
+        let lacks_shards = |object: &&&Stored| object.blobs.iter().any(|blob| self.intact_slots(*blob) < SLOTS);
+        until(|| Ok(objects.iter().find(lacks_shards).map(|object| format!("{} still lacks shards", object.key)))).await
+    }
+
+    fn intact_slots(&self, blob: BlobId) -> usize {
+        self.shards().iter().filter(|shard| shard.blob == blob && shard.is_intact()).map(|shard| shard.slot).collect::<BTreeSet<_>>().len()
+    }
+
+    /// The living shards on all drives that work.
+    fn shards(&self) -> Vec<Shard> {
+        let mut shards = Vec::new();
+        for drive in self.cluster.machines.iter().flat_map(Machine::drives).filter(|drive| !drive.has_failed()) {
+            let disk = drive.inspect();
+            for at in slots::files(disk.as_ref()).unwrap_or_default() {
+                let name = drive::file_name(at);
+                let Ok(file) = disk.open(&name, Open::Existing) else { continue };
+                let Ok(Ok(view)) = SlotView::open(&*file) else { continue };
+                let Ok(scan) = slots::scan(&*file, &view) else { continue };
+                let shard = |blob, bytes| Shard { drive: drive.clone(), file: name.clone(), blob, slot: at.slot, bytes };
+                shards.extend(scan.living().map(|found| shard(found.address.blob, found.bytes.clone())));
+            }
+        }
+        shards
+    }
+}
