@@ -7,7 +7,7 @@ pub fn planted(name: &'static str) -> bool {
 }
 
 /// The size of a page, batch or file: `usual` in production, `small` in a simulation whose plan lists `name`. Short runs then cross
-/// borders that production crosses only with millions of objects. All nodes of a run get the same answer, from its start to its end.
+/// borders that production crosses only with millions of objects. All nodes of a run get the same answer, for as long as they run.
 #[inline(always)]
 pub fn shrinkable<T>(name: &'static str, usual: T, small: T) -> T {
     if crate::side::is_shrunk(name) { small } else { usual }

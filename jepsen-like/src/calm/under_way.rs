@@ -127,8 +127,9 @@ async fn read_while_deleted(calm: &mut Calm) {
     }
     let client = calm.client();
     let mut verifier = Verifier::of(object.contents.clone());
+    let reply = client.call(&object.request("GET")).await;
     let reading = async {
-        let mut reply = client.call(&object.request("GET")).await?;
+        let mut reply = reply?;
         while let Some(piece) = reply.next().await? {
             verifier.feed(&piece)?;
             time::sleep(READ_TIME.mul_f64(piece.len() as f64 / READ_BYTES as f64)).await;

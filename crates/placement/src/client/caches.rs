@@ -56,7 +56,7 @@ impl Caches {
             client: runtime::entropy::u64(),
             map: Cache::new(1, AGE_MAX),
             buckets: Cache::new(runtime::shrinkable("bucket-cache", BUCKETS_MAX, 3), AGE_MAX),
-            volumes: Cache::new(runtime::shrinkable("volume-cache", VOLUMES_MAX, 8), AGE_MAX),
+            volumes: Cache::new(VOLUMES_MAX, AGE_MAX),
             roster: None,
             views: DatedCache::new(),
             directory: DatedCache::new(),

@@ -68,6 +68,9 @@ impl GroupDrill {
         let (sector, near) = *places.choose(random).expect("there are some");
         let (count, is_unreadable) = (*RUNS.choose(random).expect("there are some"), random.random_bool(0.3));
         let first = (near / SECTOR_BYTES + 2).saturating_sub(random.random_range(0..count + 5));
+        // At times all that the newest segment holds.
+        let (sector, first, count) =
+            if random.random_bool(0.08) { (last, 0, last.offset / SECTOR_BYTES + 8) } else { (sector, first, count) };
         for offset in (first..first + count).map(|sector| sector * SECTOR_BYTES) {
             // A sector beyond the end of its file is spared.
             let _ = match is_unreadable {
@@ -79,18 +82,28 @@ impl GroupDrill {
         count
     }
 
-    /// A manifest or a state rots or is lost, or the whole log is, while the node is down.
+    /// A manifest or a state rots or is lost, or segments of the log are, while the node is down.
     pub(super) async fn files_rot(&mut self, victim: usize) -> Result<Harm, String> {
         let before = self.promises(victim).await;
         self.nodes[victim].machine.kill();
         let (drive, random) = (self.nodes[victim].drive.clone(), &mut self.random);
-        let kinds = [(".redb", Harm::Healable), (".redb", Harm::Healable), (".manifest", Harm::Fatal), (".seg", Harm::Fatal)];
+        let kinds = [
+            (".redb", Harm::Healable),
+            (".redb", Harm::Healable),
+            (".manifest", Harm::Fatal),
+            (".seg", Harm::Fatal),
+            (".seg", Harm::Fatal),
+        ];
         let (kind, harm) = *kinds.choose(random).expect("there are some");
         let files: Vec<Entry> = drive.files().into_iter().filter(|file| file.name.ends_with(kind)).collect();
         let file = files.choose(random).ok_or_else(|| format!("a node with a voter has no file {kind}"))?;
         if kind == ".seg" || random.random_bool(0.3) {
-            let lost: Vec<String> =
+            let mut lost: Vec<String> =
                 files.iter().filter(|one| kind == ".seg" || one.name == file.name).map(|one| one.name.clone()).collect();
+            // Of a log with several segments, perhaps only the oldest: nothing then tells the terms of its entries.
+            if lost.iter().filter(|name| name.starts_with("raft/log-")).count() > 1 && random.random_bool(0.8) {
+                lost.truncate(1);
+            }
             self.tell(format!("{lost:?} are lost"));
             self.remove_files(victim, lost).await?;
         } else {

@@ -40,6 +40,7 @@ enum Trial {
     PowerFails,
     WritesFail,
     DrivesFill,
+    FallsBehind,
     Overload,
     Sessions,
     ReplicaErrs,
@@ -49,18 +50,19 @@ enum Trial {
 }
 
 /// Each trial, and how often it is drawn.
-const WEIGHTS: [(Trial, u32); 11] = [
+const WEIGHTS: [(Trial, u32); 12] = [
     (Trial::LogRots, 9),
-    (Trial::FilesRot, 2),
+    (Trial::FilesRot, 3),
     (Trial::PowerFails, 3),
     (Trial::WritesFail, 2),
     (Trial::DrivesFill, 4),
+    (Trial::FallsBehind, 2),
     (Trial::Overload, 1),
     (Trial::Sessions, 1),
     (Trial::ReplicaErrs, 1),
     (Trial::Upgrade, 1),
     (Trial::Exchange, 2),
-    (Trial::LearnerLeaves, 1),
+    (Trial::LearnerLeaves, 2),
 ];
 
 /// The worst that a trial may have done to the replicas of a node.
@@ -144,6 +146,7 @@ impl GroupDrill {
                 Trial::PowerFails => self.power_fails(victim).await,
                 Trial::WritesFail => self.writes_fail(victim).await,
                 Trial::DrivesFill => self.drives_fill(victim).await,
+                Trial::FallsBehind => self.falls_behind(victim).await,
                 Trial::Overload => self.overload(group, victim).await,
                 Trial::Sessions => self.sessions(group, victim).await,
                 Trial::ReplicaErrs => self.replica_errs(victim).await,

@@ -1,4 +1,4 @@
-//! Trials that use a resource up: the space of drives, the memory and the lists of a leader, the window of a session.
+//! Trials that use a resource up: the space and speed of drives, the memory and the lists of a leader, the window of a session.
 
 use super::ledger::session;
 use super::list::Load;
@@ -48,6 +48,13 @@ impl GroupDrill {
         self.set_traffic(Traffic::Heavy);
         self.pause(1_000..8_000).await;
         if full.len() > 1 {
+            // Small commands take the last sectors.
+            let ledger = &self.ledgers[0];
+            for _ in 0..if self.random.random() { 200 } else { 0 } {
+                if ledger.append(None, Load::Logged(0), Duration::from_secs(1)).await.is_err() {
+                    break;
+                }
+            }
             self.set_traffic(Traffic::None);
             time::sleep(LAST_COMMAND).await;
         }
@@ -78,6 +85,34 @@ impl GroupDrill {
         let statuses = self.nodes.iter().flat_map(Node::replicas).filter(|status| status.group == group);
         let indexes = statuses.flat_map(|one| [one.applied, one.committed, one.persisted.map_or(0, |(index, _)| index)]);
         indexes.collect::<BTreeSet<u64>>().len() == 1
+    }
+
+    /// A voter misses much, and catches up on a slow drive while large commands go on. Its peers may die or hand leadership over meanwhile.
+    pub(super) async fn falls_behind(&mut self, victim: usize) -> Result<Harm, String> {
+        let before = self.promises(victim).await;
+        self.nodes[victim].machine.kill();
+        self.set_traffic(Traffic::Heavy);
+        for ledger in &self.ledgers {
+            join_all((0..40).map(|_| ledger.append(None, Load::Stored(30_000), PATIENCE))).await;
+        }
+        self.start_alone(victim, &before, Harm::None).await?;
+        self.nodes[victim].drive.set_slow(self.random.random_range(1..100));
+        for _ in 0..self.random.random_range(1..4) {
+            let bursts = self.ledgers.iter().flat_map(|ledger| (0..10).map(|_| ledger.append(None, Load::Logged(30_000), LAST_COMMAND)));
+            join_all(bursts).await;
+            self.pause(0..1_000).await;
+            let other = (victim + self.random.random_range(1..self.nodes.len())) % self.nodes.len();
+            match (self.random.random_range(0..3), self.nodes[other].host()) {
+                (0, Some(host)) => self.ledgers.iter().for_each(|ledger| _ = host.transfer_leadership(ledger.group)),
+                (1, _) => {
+                    self.nodes[other].machine.kill();
+                    self.start_alone(other, &[], Harm::None).await?;
+                }
+                _ => {}
+            }
+        }
+        self.nodes[victim].drive.set_slow(1);
+        Ok(Harm::None)
     }
 
     /// More commands or queries come at once than fit, while a voter reaches no peer. Each is served or refused, and memory stays bounded.
