@@ -5,6 +5,7 @@ mod blank;
 mod chaos;
 mod circles;
 mod clients;
+mod coverage;
 mod early_build;
 mod edges;
 mod invariants;
@@ -32,6 +33,8 @@ Commands:
               --verbose        show the output of passing steps too
   edges     dependencies of crates, import circles, banned names, references in the docs
   sim ...   the simulator, built for it: `cargo sim` is the same (try `cargo sim --help`)
+  coverage  the lines of the product that no run of a sweep reaches; takes the arguments of `cargo sim sweep`
+            (default: all --wall 900)
   chaos ... scenarios on a cluster of real processes; needs root (try `cargo ci chaos --help`)
   judge ... the consistency of any S3 store (try `cargo ci judge --help`)
   bench     S3 on loopback against the machine's limits, and against SeaweedFS and Garage if they are installed
@@ -59,9 +62,10 @@ fn main() -> ExitCode {
         "judge" => chaos::judge(rest),
         "bench" => bench::run(rest),
         "help" | "--help" | "-h" => Ok(help()),
-        "test" | "edges" | "clients" if wants_help => Ok(help()),
+        "test" | "edges" | "clients" | "coverage" if wants_help => Ok(help()),
         "test" => test::run(rest),
         "edges" => edges::run(rest),
+        "coverage" => coverage::run(rest),
         "clients" => clients::run(rest),
         other => Err(format!("no command \"{other}\"; `cargo ci help` lists them")),
     };

@@ -145,7 +145,7 @@ pub(crate) fn join_entries(entries: Vec<Entry>, mut body: Bytes) -> Option<Vec<e
 pub(crate) enum Note {
     /// `from` had this state hash when it had applied `index` (I9).
     Hash { group: GroupId, to: ReplicaId, from: ReplicaId, index: u64, hash: u64 },
-    /// `from` could not fetch a snapshot. The leader `to` offered it, or may be waiting for that fetch to end.
+    /// `from` has not fetched the snapshot that the leader `to` offered: the fetch failed, or another one was under way.
     SnapshotFailed { group: GroupId, to: ReplicaId, from: ReplicaId },
     /// `to` has left for good, as the configuration that `from` applied proves.
     Gone { group: GroupId, to: ReplicaId, from: ReplicaId, members: Box<Members> },

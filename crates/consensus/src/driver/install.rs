@@ -26,7 +26,7 @@ impl Driver {
         let Some(replica) = self.replicas.get_mut(&key) else { return };
         let Ok(offer) = protocol::wire::decode::<SnapshotOffer>(&message.get_snapshot().data) else { return };
         let stale = offer.index <= replica.raw.raft.raft_log.committed || message.term < replica.raw.raft.term;
-        let busy = replica.incoming.fetching.is_some() || replica.incoming.fetched.is_some() || replica.incoming.switching.is_some();
+        let busy = replica.incoming.is_under_way();
         let from = replica.node_of(ReplicaId(message.from));
         if stale && !busy {
             // Raft answers by itself where it stands, and takes nothing that it has.
@@ -35,6 +35,7 @@ impl Driver {
             return;
         }
         if let Some(node) = from.filter(|_| busy) {
+            replica.incoming.turned_down = Some((ReplicaId(message.from), node));
             let note = Note::SnapshotBusy { group: key.group, to: ReplicaId(message.from), from: key.replica };
             return self.send_note(node, note);
         }
@@ -78,11 +79,8 @@ impl Driver {
             }
             Err(error) => {
                 tracing::warn!(replica = %key, %error, "a snapshot could not be fetched");
-                // A later leader may have been told to wait for this fetch.
-                let sender = ReplicaId(message.from);
-                let waiting = [Some(sender), replica.leader().filter(|leader| ![sender, key.replica].contains(leader))];
-                let waiting = waiting.map(|peer| Some((peer?, replica.node_of(peer?)?)));
-                for (to, node) in waiting.into_iter().flatten() {
+                let to = ReplicaId(message.from);
+                if let Some(node) = replica.node_of(to) {
                     self.send_note(node, Note::SnapshotFailed { group: key.group, to, from: key.replica });
                 }
                 self.remove_file(state_name(key, file), None);

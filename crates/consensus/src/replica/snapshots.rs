@@ -5,7 +5,7 @@ use crate::log::{Hard, Start};
 use crate::members::MEMBERS_MAX;
 use crate::reserved::InUse;
 use crate::state::State;
-use protocol::ReplicaId;
+use protocol::{NodeId, ReplicaId};
 use raft::eraftpb::{Entry, Message};
 use runtime::time::{self, Instant};
 use std::collections::BTreeMap;
@@ -21,6 +21,19 @@ pub(crate) struct IncomingSnapshot {
     pub fetching: Option<u64>,
     pub fetched: Option<FetchedSnapshot>,
     pub switching: Option<SnapshotSwitch>,
+    /// The last leader whose offer was turned down because of this one. It waits until it is told that its offer has failed.
+    pub turned_down: Option<(ReplicaId, NodeId)>,
+}
+
+impl IncomingSnapshot {
+    pub(crate) fn is_under_way(&self) -> bool {
+        self.fetching.is_some() || self.fetched.is_some() || self.switching.is_some()
+    }
+
+    /// The leader that may offer again, once: the snapshot before its own is installed or given up. That one may be too old for it.
+    pub(crate) fn take_waiting_leader(&mut self) -> Option<(ReplicaId, NodeId)> {
+        if self.is_under_way() { None } else { self.turned_down.take() }
+    }
 }
 
 /// A snapshot that was fetched and waits for Raft to take or leave it.
