@@ -2,6 +2,7 @@
 //! repeated or damaged request only in rare races, and its fault budget forbids much. So every run ends with the drills, after its cluster
 //! is gone.
 
+mod claims;
 mod fences;
 mod garbage;
 mod group;
@@ -37,6 +38,8 @@ pub enum Drill {
     Volumes,
     /// Where new volumes are put
     Spread,
+    /// The losses that a cluster says it survives
+    Claims,
     /// The superblocks of a drive
     Superblock,
     /// One slot file
@@ -59,6 +62,7 @@ impl Drill {
             Drill::Limits => limits::run(&mut random).map_err(|text| Violation::new("partition-keeps-its-limits", text)),
             Drill::Volumes => volumes::run(&mut random).map_err(|text| Violation::new("volumes-as-modelled", text)),
             Drill::Spread => spread::run(&mut random).map_err(|text| Violation::new("spread-evenly", text)),
+            Drill::Claims => claims::run(&mut random).map_err(|text| Violation::new("durability-as-claimed", text)),
             Drill::Superblock => superblock::run(random).await.map_err(|text| Violation::new("drive-known-by-its-superblock", text)),
             Drill::Slot => slot::run(random).await.map_err(|text| Violation::new("slot-as-modelled", text)),
             Drill::Group => group::run(random).await.map_err(|text| Violation::new("group-as-promised", text)),

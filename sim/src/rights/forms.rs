@@ -15,7 +15,7 @@ const FLAWED: usize = 12;
 const BOUNDARY: &str = "----border";
 const HOUR_MS: u64 = 3_600_000;
 const INVALID: Outcome = (400, "InvalidArgument");
-const FLAWS: [(&str, Outcome); 21] = [
+const FLAWS: [(&str, Outcome); 27] = [
     ("expired", DENIED),
     ("other value", DENIED),
     ("other start", DENIED),
@@ -33,6 +33,12 @@ const FLAWS: [(&str, Outcome); 21] = [
     ("no key", INVALID),
     ("two keys", INVALID),
     ("no policy", INVALID),
+    ("two signatures", INVALID),
+    ("line break in a header", INVALID),
+    ("large head", (400, "RequestHeaderSectionTooLarge")),
+    ("condition of two fields", (400, "InvalidPolicyDocument")),
+    ("condition without text", (400, "InvalidPolicyDocument")),
+    ("short condition", (400, "InvalidPolicyDocument")),
     ("no end", (400, "MalformedPOSTRequest")),
     ("many fields", (400, "MaxPostPreDataLengthExceededError")),
     ("other type", (412, "PreconditionFailed")),
@@ -117,7 +123,17 @@ impl Form {
             "field names another bucket" => form.fields.push(("bucket", "forms-other".to_owned())),
             "no key" => drop(form.fields.remove(0)),
             "two keys" => form.fields.push(("key", "up/other".to_owned())),
+            "two signatures" => form.fields.extend([("x-amz-signature", "0".to_owned()), ("signature", "0".to_owned())]),
+            "line break in a header" => form.add("Content-Language", "en\r\nx-amz-acl: public-read"),
+            "large head" => {
+                form.fields.push(("Content-Disposition", "x".repeat(33 << 10)));
+                form.conditions.push(json!(["starts-with", "$Content-Disposition", ""]));
+            }
+            "condition of two fields" => form.conditions.push(json!({ "Cache-Control": "no-cache", "x-amz-meta-list": "a,b" })),
+            "condition without text" => form.conditions.push(json!({ "Cache-Control": ["no-cache"] })),
+            "short condition" => form.conditions.push(json!(["eq", "$Cache-Control"])),
             "many fields" => form.fields.extend(vec![("x-ignore-many", String::new()); 100]),
+            "" => form.add("x-amz-meta-escaped", "a\"b\\c"),
             _ => {}
         }
         form

@@ -116,6 +116,8 @@ fn links(place: &Place) -> Vec<Case> {
             .header("x-amz-tagging-count", 1)
             .header("x-amz-checksum-type", "FULL_OBJECT"),
         good(place.object("PUT", "copy").auth(LINK).query("x-amz-copy-source", format!("{}/{KEY}", place.name))).text("ETag", ETAG),
+        bad_argument(get().query("AWSAccessKeyId", "second").query("Signature", "way")),
+        bad_argument(place.get(KEY).query("AWSAccessKeyId", "second").query("Signature", "way")),
         good(put("linked").query("x-amz-meta-a", "1").header("x-amz-meta-a", "1")),
         good(place.get("linked")).header("x-amz-meta-a", "1"),
         bad_argument(put("linked").query("x-amz-meta-a", "1").header("x-amz-meta-a", "2")),

@@ -125,6 +125,10 @@ impl Guarded {
         let mut logged = BTreeSet::new();
         for (bucket, target) in [LOG_BUCKET, GONE_BUCKET, LOG_BUCKET].into_iter().enumerate() {
             let (name, format) = (self.buckets[bucket].name, self.pick(&FORMATS));
+            // A setting that replaces another. Lines under the first one have nowhere to go.
+            if target == GONE_BUCKET {
+                self.set_logging(name, logging_document(target, "former/", format)).await;
+            }
             self.set_logging(name, logging_document(target, &format!("{name}/"), format)).await;
             self.buckets[bucket].cached.clear();
             if target == LOG_BUCKET {

@@ -47,6 +47,10 @@ impl GroupDrill {
         // Every head has two copies, and peers have the entries.
         let harm = if sectors > 1 { Harm::Fatal } else { Harm::Healable };
         self.pause(0..4_000).await;
+        if self.random.random_bool(0.15) {
+            self.tell("all its peers are exchanged".to_owned());
+            self.replace_peers_of(victim).await?;
+        }
         self.start_alone(victim, &before, harm).await?;
         // The log remembers its loss, at whatever step of healing the node dies.
         while self.nodes[victim].refusal().is_none() && self.random.random_bool(0.3) {

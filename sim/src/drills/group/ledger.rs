@@ -1,7 +1,6 @@
 //! [`Ledger`]: the client of one group, which remembers each outcome and checks every read against them.
 
 use super::list::{self, Load};
-use bytes::Bytes;
 use consensus::Client;
 use consensus::client::{Error, Session};
 use protocol::{CommandId, GroupId, WriterId};
@@ -70,7 +69,14 @@ impl Ledger {
     pub async fn read(&self, skipped: Option<u64>, wait: Duration) -> Result<(), Error> {
         let length = self.state().known.last_key_value().map_or(0, |(position, _)| position + 1);
         let first = skipped.unwrap_or(length.saturating_sub(1));
-        let reply: Bytes = self.client.read(self.group, list::from(first), time::now() + wait).await?;
+        let deadline = time::now() + wait;
+        let reply = self.client.read(self.group, list::from(first), deadline).await.inspect_err(|error| {
+            // Another replica may answer, unless the group sheds load or its replicas differ.
+            let is_final = matches!(error, Error::Busy { .. }) || error.to_string().contains("different states");
+            if time::now() < deadline && !is_final {
+                self.state().contradict(format!("a read is given up before its deadline: {error}"));
+            }
+        })?;
         let (mut state, mut end) = (self.state(), first);
         for number in list::numbers(&reply) {
             state.learn(end, number);

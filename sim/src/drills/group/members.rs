@@ -1,12 +1,14 @@
 //! Trials that change a group: its voters and learners, with stale requests among the steps, and the version of its commands.
 
+use super::ledger::Ledger;
 use super::node::{GROUPS, Node};
 use super::{GroupDrill, Harm, PATIENCE, index_of};
 use crate::drills::{Verdict, demand};
 use consensus::{Change, Members, ReplicaPlace};
 use protocol::{GroupId, ReplicaId};
 use rand::Rng;
-use runtime::{side, time};
+use runtime::{side, task, time};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The wait for a request that must not succeed.
@@ -18,6 +20,19 @@ impl GroupDrill {
         let members = self.swap(group, leaves).await?;
         if self.nodes[index_of(&leaves)].place(leaves.replica) == leaves {
             self.remove(group, leaves, &members).await?;
+        }
+        Ok(())
+    }
+
+    /// A node that is down will find none of the peers that it knows.
+    pub(super) async fn replace_peers_of(&self, victim: usize) -> Verdict {
+        for group in GROUPS {
+            for peer in self.members(group).await?.voters.into_iter().filter(|voter| index_of(voter) != victim) {
+                // The spare node must be one that runs.
+                if self.spare(&self.members(group).await?).id != self.nodes[victim].id {
+                    self.replace(group, peer).await?;
+                }
+            }
         }
         Ok(())
     }
@@ -38,6 +53,14 @@ impl GroupDrill {
             2 => self.nodes[victim].machine.kill(),
             _ => {}
         }
+        // Queries wait at the voter when it goes.
+        let read = |ledger: Arc<Ledger>| async move {
+            loop {
+                drop(ledger.read(None, PATIENCE).await);
+                time::sleep(Duration::from_millis(20)).await;
+            }
+        };
+        let _reading = task::spawn(read(self.ledger(group)));
         let after = self.swap(group, leaves).await?;
         match condition {
             1 => self.cut_off(victim, side::heal),
