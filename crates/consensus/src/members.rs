@@ -147,7 +147,7 @@ impl Members {
 
     /// Whether the voters before and those after an exchange have to agree.
     pub fn is_joint(&self) -> bool {
-        !self.outgoing.is_empty()
+        !self.outgoing.is_empty() || (!self.parting.is_empty() && runtime::planted("parting-voters-count-as-joint"))
     }
 
     /// Whether no exchange of voters is under way, to the end of it.
@@ -190,7 +190,8 @@ impl Members {
             let mut seen = BTreeSet::new();
             among.into_iter().flatten().all(|place| seen.insert(place.replica))
         };
-        let moved = |old: &ReplicaPlace| voters.iter().any(|voter| voter.replica == old.replica && voter != old);
+        let differs = |voter: &ReplicaPlace, old: &ReplicaPlace| voter != old || runtime::planted("staying-voter-counts-as-moved");
+        let moved = |old: &ReplicaPlace| voters.iter().any(|voter| voter.replica == old.replica && differs(voter, old));
         let known = |place: &ReplicaPlace| (ReplicaId(1)..=self.last).contains(&place.replica);
         let apart = once([voters, learners, parting]) && once([outgoing, learners, parting]);
         apart && !outgoing.iter().any(moved) && lists.into_iter().flatten().all(known)
@@ -330,7 +331,9 @@ impl Change {
                 change.set_changes(vec![single(ConfChangeType::AddNode, enters), single(ConfChangeType::RemoveNode, leaves)].into());
             }
             Change::Enter(replica) => {
-                change.set_transition(ConfChangeTransition::Explicit);
+                if !runtime::planted("entering-voter-skips-joint-configuration") {
+                    change.set_transition(ConfChangeTransition::Explicit);
+                }
                 change.set_changes(vec![single(ConfChangeType::AddNode, replica)].into());
             }
             Change::Leave => {}

@@ -248,7 +248,9 @@ impl<'a> RowsMut<'a> {
 
     /// Set `key` to `value`.
     pub fn put(&mut self, key: &[u8], value: &[u8]) {
-        self.hash.write(StateHash::TAG_ROWS, key, Some(value));
+        if !runtime::planted("put-rows-left-out-of-the-state-hash") {
+            self.hash.write(StateHash::TAG_ROWS, key, Some(value));
+        }
         match &mut self.inner {
             RowsMutInner::Database(table) => {
                 or_unwind(table.insert(key, encode_value(key, value).as_slice()));

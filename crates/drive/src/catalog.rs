@@ -46,7 +46,9 @@ impl Catalog {
 
     /// Where the blob's shard lies, if it is there.
     pub(crate) fn get(&self, blob: &BlobId) -> disk::Result<Option<Entry>> {
-        Ok(match self.find(blob)? {
+        let found =
+            if runtime::planted("shard-lookup-forgets-the-index") { self.known().recent.get(blob).copied() } else { self.find(blob)? };
+        Ok(match found {
             Some(BlobState::Living(entry)) => Some(entry),
             Some(BlobState::Dead) | None => None,
         })

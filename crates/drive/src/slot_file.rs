@@ -565,7 +565,7 @@ impl SlotFile {
             Some(BlobState::Living(entry)) => entry,
             Some(BlobState::Dead) => return Err(Refusal::NotFound),
             // It may have been there: absence can only be claimed by a slot that is whole.
-            None if !self.state().is_whole() => {
+            None if !self.state().is_whole() && !runtime::planted("damaged-slot-claims-a-shard-is-absent") => {
                 return Err(Refusal::Corrupt { detail: format!("{blob:?} is not found, and parts of its slot are damaged") });
             }
             None => return Err(Refusal::NotFound),

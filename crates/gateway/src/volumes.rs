@@ -332,7 +332,9 @@ impl Volumes {
         if state.open.len() >= OPEN || state.spread_at.is_some_and(|at| at > now) {
             return;
         }
-        state.spread_at = Some(now + SPREAD_EVERY);
+        if !runtime::planted("volume-spreading-never-paused") {
+            state.spread_at = Some(now + SPREAD_EVERY);
+        }
         let volumes = Arc::downgrade(self);
         state.spreading = Some(runtime::task::spawn(async move {
             let Some(volumes) = volumes.upgrade() else { return };

@@ -321,7 +321,7 @@ fn choose(rows: &impl Read, upload: UploadId, named: &[NamedPart]) -> Result<(Ve
             }
             Some(part) => failed = Some(Error::InvalidPart { number: part.number }),
         }
-        failed.is_none()
+        failed.is_none() && !(wanted.peek().is_none() && runtime::planted("parts-behind-the-last-named-one-not-collected"))
     });
     if let Some(error) = failed {
         return Err(error);

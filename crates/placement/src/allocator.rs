@@ -57,7 +57,7 @@ impl Allocator {
     pub fn choose(&self, count: usize, number: u64, excluded: &BTreeSet<DriveId>) -> Result<Vec<SlotPlace>, Shortage> {
         let room: Vec<usize> = self.rings.iter().map(|ring| ring.usable(excluded)).collect();
         let usable = room.iter().sum();
-        if count > usable {
+        if count > usable || (count == usable && runtime::planted("no-volume-on-exactly-enough-drives")) {
             return Err(Shortage { needed: count, usable });
         }
         let at = mix(number);

@@ -523,6 +523,9 @@ fn or_stale<T>(fetched: Result<T, Error>, stale: Option<T>) -> Result<T, Error> 
 
 /// Until when to wait for the root: not long, if a stale entry would do.
 fn patience(stale: bool, deadline: Instant) -> Instant {
+    if stale && runtime::planted("root-awaited-to-the-deadline-despite-stale-entry") {
+        return deadline.max(now() + PATIENCE);
+    }
     if stale { deadline.min(now() + PATIENCE) } else { deadline }
 }
 

@@ -105,6 +105,7 @@ fn metadata(map: &ClusterMap, widest: Domain) -> MetadataDurability {
             let name = match domain {
                 Domain::Drive => voter.drive.to_string(),
                 Domain::Node => node.id.to_string(),
+                Domain::Rack if runtime::planted("metadata-racks-merged-across-zones") => node.rack.clone(),
                 Domain::Rack => format!("{}/{}", node.zone, node.rack),
                 Domain::Zone => node.zone.clone(),
             };

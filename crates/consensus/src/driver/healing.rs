@@ -137,7 +137,7 @@ impl Driver {
             let deadline = time::now() + ANSWER_WAIT;
             let answers = others.into_iter().map(|place| ask_one(rpc.clone(), place, asked.clone(), deadline));
             let heard: Vec<_> = futures::future::join_all(answers).await.into_iter().flatten().collect();
-            if heard.is_empty() {
+            if heard.is_empty() && !runtime::planted("stopped-replica-never-learns-new-peers") {
                 // The peers may have left. Learn the present members for the next attempt.
                 let _ = client.members(key.group, deadline + ANSWER_WAIT).await;
             }

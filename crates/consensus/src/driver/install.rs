@@ -63,7 +63,9 @@ impl Driver {
         let Some(replica) = self.replicas.get_mut(&key).filter(|replica| replica.incoming.fetching == Some(file)) else {
             return self.remove_file(state_name(key, file), result.ok());
         };
-        replica.incoming.fetching = None;
+        if !(result.is_err() && runtime::planted("failed-snapshot-fetch-leaves-the-replica-busy")) {
+            replica.incoming.fetching = None;
+        }
         match result {
             Ok(state) => {
                 replica.bring_up_to_date(&mut message, state.meta());

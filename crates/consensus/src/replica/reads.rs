@@ -128,7 +128,8 @@ impl Reads {
     pub(super) fn abandon(self) {
         let under_way = self.under_way.into_values().flat_map(|flight| flight.queries);
         for query in self.new.into_iter().chain(under_way).chain(self.known.into_values().flatten()) {
-            let _ = query.waiter.send((Answer::NoReplica, Bytes::new()));
+            let answer = if runtime::planted("reads-of-a-stopped-replica-refused-for-good") { Answer::Failed } else { Answer::NoReplica };
+            let _ = query.waiter.send((answer, Bytes::new()));
         }
     }
 }

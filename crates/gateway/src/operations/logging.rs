@@ -20,7 +20,8 @@ impl Operations {
             None => None,
         };
         // So turning off what was never on also succeeds beside nodes of an older release.
-        if view.access.logging != stored {
+        let stays_on = view.access.logging.is_some() && stored.is_some();
+        if view.access.logging != stored && !(stays_on && runtime::planted("changed-logging-target-not-stored")) {
             self.set_access(&view, AccessPart::Logging(stored)).await?;
         }
         Ok(S3Response::new(PutBucketLoggingOutput::default()))

@@ -119,7 +119,9 @@ impl Caches {
             Change::Directory => self.directory.all_changed(revision),
             Change::Standing => {
                 self.views.all_changed(revision);
-                self.directory.all_changed(revision);
+                if !runtime::planted("standing-change-keeps-cached-directory") {
+                    self.directory.all_changed(revision);
+                }
             }
             Change::Volume(volume) => {
                 if volume.state == VolumeState::Sealed {

@@ -66,7 +66,8 @@ pub fn current_map(founding: &ClusterMap, new: &[NewDrive]) -> ClusterMap {
             node.drives.push(drive.clone());
         }
     }
-    for replaced in new.iter().map(|new| new.replaces) {
+    for new in new {
+        let replaced = if runtime::planted("replacement-drive-marked-out") { new.drive.id } else { new.replaces };
         let all = map.nodes.iter_mut().flat_map(|node| &mut node.drives);
         all.filter(|drive| drive.id == replaced).for_each(|drive| drive.state = DriveState::Out);
     }

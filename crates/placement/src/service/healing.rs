@@ -115,7 +115,8 @@ impl Survey {
     fn end_round(&mut self) {
         let left = std::mem::take(&mut self.left);
         // A drive that is gone gets no new slots. So a clean result stays clean, except for work that was already in flight.
-        let pause = if left.is_empty() && self.due.is_empty() { CLEAN_PAUSE } else { ROUND_PAUSE };
+        let is_clean = self.due.is_empty() && (left.is_empty() || runtime::planted("survey-rests-long-with-slots-left-on-gone-drives"));
+        let pause = if is_clean { CLEAN_PAUSE } else { ROUND_PAUSE };
         self.left_before = Some(left);
         self.begins = Some(now() + pause);
     }

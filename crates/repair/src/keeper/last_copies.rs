@@ -33,7 +33,7 @@ impl Keeper {
         let whole: Vec<SlotIndex> = whole.map(|(index, _)| *index).collect();
         // A slot that moved back may lack blobs and still call itself intact.
         let are_alike = digests.iter().flatten().all(|digest| digests.iter().flatten().next() == Some(digest));
-        if whole.len() >= data && are_alike && !thorough {
+        if whole.len() >= data && !thorough && (are_alike || runtime::planted("last-copies-missed-when-intact-slots-differ")) {
             return Ok(false);
         }
         let mut after = None;
