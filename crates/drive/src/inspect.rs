@@ -52,6 +52,13 @@ pub struct ShardView {
     pub block_checksums: Vec<u32>,
 }
 
+impl ShardView {
+    /// The bytes of the file in which rot makes the shard unreadable. The header's checksum covers the zeros behind its fields too.
+    pub fn checked(&self) -> Range<u64> {
+        self.fields.start..self.bytes.end
+    }
+}
+
 /// The address in the name of a slot's file, without its folder; `None` if it is the name of something else.
 pub fn address_of(name: &str) -> Option<SlotAddress> {
     crate::drive::parse_file_name(name)

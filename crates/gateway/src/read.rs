@@ -150,14 +150,20 @@ impl ReadPath {
     ) -> Result<Vec<Bytes>, Error> {
         let stripe_bytes = layout.scheme.data() * SHARD_BLOCK_BYTES;
         let stripes = range.start / stripe_bytes..range.end.div_ceil(stripe_bytes);
-        match self.gather_at_once(home, layout, blob, range.clone(), deadline).await {
-            Err(Error::TooFew { met_rot: true, .. }) if stripes.len() > 1 && !runtime::planted("scattered-rot-loses-a-blob") => {}
+        let failure = match self.gather_at_once(home, layout, blob, range.clone(), deadline).await {
+            Err(error @ Error::TooFew { met_rot: true, .. }) if stripes.len() > 1 && !runtime::planted("scattered-rot-loses-a-blob") => {
+                error
+            }
             outcome => return outcome,
-        }
+        };
         // A slot refuses all blocks for one that is rotten. Each stripe may still have k intact ones.
         runtime::probe!("read-stripe-by-stripe");
         let mut pieces = Vec::new();
         for start in stripes.map(|stripe| stripe * stripe_bytes) {
+            // A call without time would get healthy nodes reported as unreachable.
+            if runtime::time::now() >= deadline {
+                return Err(failure);
+            }
             let part = start.max(range.start)..(start + stripe_bytes).min(range.end);
             pieces.extend(Box::pin(self.gather_at_once(home, layout, blob, part, deadline)).await?);
         }

@@ -133,8 +133,7 @@ impl Ledger {
                     shards.push(shard.and_then(|shard| {
                         let name = file_name(shard.view.address.at);
                         // The zeros behind both do not matter, whatever becomes of them.
-                        let mark =
-                            [&shard.view.fields, &shard.view.bytes].into_iter().find_map(|bytes| harm.mark(place.drive, &name, bytes));
+                        let mark = harm.mark(place.drive, &name, &shard.view.checked());
                         match (harm.out(place.drive), mark) {
                             (Some(out), _) => Err(ShardState::Out(out)),
                             (None, Some(mark)) => Err(ShardState::Marked(mark.wrong)),

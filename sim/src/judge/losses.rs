@@ -54,7 +54,7 @@ pub fn readable(blob: BlobId, drives: &Drives, harm: &Harm, logs: &Logs, slots: 
         for (slot, place) in volume.slots.iter().enumerate().filter(|(_, place)| harm.out(place.drive) != Some(OutageCause::Drive)) {
             let Ok(shard) = acknowledged::shard(&volume, slot, named, Home::of(written.bucket, key), drives, slots) else { continue };
             let name = file_name(shard.view.address.at);
-            let is_marked = [&shard.view.fields, &shard.view.bytes].into_iter().any(|bytes| harm.mark(place.drive, &name, bytes).is_some());
+            let is_marked = harm.mark(place.drive, &name, &shard.view.checked()).is_some();
             whole += usize::from(!is_marked);
         }
         if whole >= volume.scheme.data() {

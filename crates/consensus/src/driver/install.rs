@@ -35,7 +35,9 @@ impl Driver {
             return;
         }
         if let Some(node) = from.filter(|_| busy) {
-            replica.incoming.turned_down = Some((ReplicaId(message.from), node));
+            if message.term >= replica.raw.raft.term {
+                replica.incoming.turned_down = Some((ReplicaId(message.from), node));
+            }
             let note = Note::SnapshotBusy { group: key.group, to: ReplicaId(message.from), from: key.replica };
             return self.send_note(node, note);
         }
@@ -45,6 +47,7 @@ impl Driver {
         runtime::probe!("consensus-snapshot-fetched");
         let file = replica.next_file;
         replica.incoming.fetching = Some(file);
+        replica.incoming.turned_down = None;
         replica.next_file += 1;
         self.running.fetches += 1;
         let source = Source { node: from, replica: ReplicaId(message.from) };

@@ -40,7 +40,8 @@ impl GroupDrill {
         if is_cut_off {
             self.cut_off(victim, side::heal);
         }
-        let mut sectors = 0;
+        // Rot of an earlier trial may still lie in a segment.
+        let mut sectors = self.nodes[victim].drive.fault_marks().iter().filter(|mark| mark.file.ends_with(".seg")).count() as u64;
         for _ in 0..if self.random.random_bool(0.25) { 2 } else { 1 } {
             sectors += self.spoil_log(victim);
         }

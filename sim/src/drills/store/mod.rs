@@ -4,6 +4,7 @@
 mod clients;
 mod listing;
 mod losses;
+mod root;
 mod secret;
 mod spool;
 
@@ -16,8 +17,9 @@ use protocol::Scheme;
 use rand::Rng;
 use rand::seq::IndexedRandom;
 use rand_chacha::ChaCha12Rng;
-use runtime::side::Machine;
+use runtime::side::{self, Habits, Machine};
 use runtime::time;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 const BUCKET: &str = "drill";
@@ -36,10 +38,11 @@ enum Trial {
     ListingsAreCut,
     SpoolsFail,
     SecretDiffers,
+    RootIsAway,
 }
 
 /// Each trial, and how often it is drawn.
-const WEIGHTS: [(Trial, u32); 7] = [
+const WEIGHTS: [(Trial, u32); 8] = [
     (Trial::ObjectsAreLost, 4),
     (Trial::TargetRefuses, 2),
     (Trial::SeatsRunOut, 1),
@@ -47,6 +50,7 @@ const WEIGHTS: [(Trial, u32); 7] = [
     (Trial::ListingsAreCut, 1),
     (Trial::SpoolsFail, 2),
     (Trial::SecretDiffers, 1),
+    (Trial::RootIsAway, 1),
 ];
 
 struct Store {
@@ -72,13 +76,15 @@ impl Store {
     fn start(trial: Trial, seed: u64, random: ChaCha12Rng) -> Store {
         let (zones, drives_per_node) = match trial {
             Trial::SeatsRunOut | Trial::ReadersStall | Trial::ListingsAreCut => (1, 6),
-            Trial::TargetRefuses => (3, 4),
+            Trial::TargetRefuses | Trial::RootIsAway => (3, 4),
             Trial::ObjectsAreLost | Trial::SpoolsFail | Trial::SecretDiffers => (3, 2),
         };
         let shape = Shape { zones, nodes_per_zone: 1, drives_per_node, scheme: Scheme::ReedSolomon { k: DATA, m: PARITY } };
         let drawn = Knobs::draw_all(seed, &shape);
         let knobs = Knobs {
             partitions: drawn.partitions.min(2),
+            // A stalled sync would get a blob written twice.
+            drives: Habits::default(),
             blob_bytes: losses::BLOB_BYTES,
             gateway_bytes_max: if trial == Trial::ReadersStall { clients::MEMORY_BYTES } else { protocol::limits::GATEWAY_BYTES_MAX },
             connections_max: if trial == Trial::SeatsRunOut { clients::SEATS } else { drawn.connections_max },
@@ -89,8 +95,9 @@ impl Store {
             ..drawn
         };
         match trial {
-            Trial::ListingsAreCut => runtime::side::shrink_limits(["listing-work", "listing-time"].map(str::to_owned).into()),
-            Trial::SpoolsFail => runtime::side::shrink_limits(["spool-file".to_owned()].into()),
+            Trial::ListingsAreCut => side::shrink_limits(["listing-work", "listing-time"].map(str::to_owned).into()),
+            Trial::RootIsAway => side::shrink_limits(BTreeSet::new()),
+            Trial::SpoolsFail => side::shrink_limits(["spool-file".to_owned()].into()),
             _ => {}
         }
         Store { cluster: Cluster::start_at(Site::Drill, seed, &shape, &knobs), random }
@@ -106,6 +113,7 @@ impl Store {
             Trial::ListingsAreCut => self.listings_are_cut().await,
             Trial::SpoolsFail => self.spools_fail().await,
             Trial::SecretDiffers => self.secret_differs().await,
+            Trial::RootIsAway => self.root_is_away().await,
         }
     }
 
