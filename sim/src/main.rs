@@ -21,6 +21,8 @@ mod drills;
 #[cfg(madsim)]
 mod durability;
 #[cfg(madsim)]
+mod first_buckets;
+#[cfg(madsim)]
 mod guarded;
 #[cfg(madsim)]
 mod heap;

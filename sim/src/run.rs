@@ -6,6 +6,7 @@ use crate::cluster::{Cluster, Outsider};
 use crate::companions::{Companions, Stage};
 use crate::confirmation::Confirmation;
 use crate::drills;
+use crate::first_buckets::create_buckets;
 use crate::guarded::Guard;
 use crate::judge::Judge;
 use crate::nemesis::{self, FaultLog};
@@ -19,7 +20,7 @@ use jepsen_like::workload::{self, Work};
 use rand::Rng;
 use runtime::side::{self, Machine, stream_for};
 use runtime::task;
-use runtime::time::{self, Instant};
+use runtime::time;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -189,20 +190,4 @@ fn refused_without_reason(cluster: &Cluster, deeds: &FaultLog) -> Vec<Violation>
     let refused = cluster.refused().into_iter().filter(|(place, _)| !deeds.damaged.contains(place));
     let text = |(place, reason): (DriveAddress, String)| format!("{place} is good, and its node refused it: {reason}");
     refused.map(|refused| Violation::new("good-drive-refused", text(refused))).collect()
-}
-
-/// Make `buckets` in a new cluster, as soon as it serves.
-pub async fn create_buckets(client: Client, buckets: Vec<String>, deadline: Instant) -> Result<(), String> {
-    for bucket in buckets {
-        loop {
-            match client.create_bucket(&bucket).await {
-                Ok(()) => break,
-                // An earlier attempt's reply was lost.
-                Err(error) if error.code() == Some("BucketAlreadyOwnedByYou") => break,
-                Err(error) if time::now() >= deadline => return Err(error.to_string()),
-                Err(_) => time::sleep(Duration::from_millis(200)).await,
-            }
-        }
-    }
-    Ok(())
 }

@@ -49,8 +49,9 @@ fn claims(map: &ClusterMap, scheme: Scheme) -> Verdict {
     for slots in (1..=VOLUMES).filter_map(|number| allocator.choose(scheme.total(), number, &BTreeSet::new()).ok()) {
         let slots: Vec<_> = slots.iter().map(|slot| (slot.node, slot.drive)).collect();
         for domain in DOMAINS {
-            // Its zones are alike, so every volume is as bad as the worst.
-            same(&format!("the {domain}s that {scheme} may lose"), told.losses.of(domain), survived(map, domain, &slots, scheme.parity()))?;
+            // A claim is about the worst volume that the allocator may make.
+            let (claimed, real) = (told.losses.of(domain), survived(map, domain, &slots, scheme.parity()));
+            demand(claimed <= real, || format!("{scheme} is said to survive the loss of {claimed} {domain}s, and survives {real}"))?;
         }
         same(&format!("the spares of {scheme}"), told.spare_after_widest, scheme.parity().checked_sub(counts(map, widest, &slots)[0]))?;
     }

@@ -4,6 +4,7 @@
 
 use super::tally::{LifeTotals, Tally};
 use crate::cluster::{Cluster, Outsider};
+use crate::first_buckets::create_buckets;
 use crate::judge::Judge;
 use crate::nemesis::replaced;
 use crate::plan::{DRIVE_BYTES, DriveAddress, Plan};
@@ -217,7 +218,7 @@ async fn make_volume(placement: &placement::Client, storage: &storage::Client, u
 
 /// Write an object now and then, whatever comes of it.
 async fn write(clients: Vec<Client>) {
-    let _ = run::create_buckets(clients[0].clone(), vec![BUCKET.to_owned()], time::now() + run::START_MAX).await;
+    let _ = create_buckets(clients[0].clone(), vec![BUCKET.to_owned()], time::now() + run::START_MAX).await;
     for number in 0u64.. {
         let client = &clients[number as usize % clients.len()];
         let _ = client.put(BUCKET, &format!("key-{}", number % OBJECTS), vec![number as u8; OBJECT_BYTES]).await;

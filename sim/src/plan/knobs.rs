@@ -17,7 +17,7 @@ use std::time::Duration;
 pub const DRIVE_BYTES: u64 = 64 << 30;
 
 /// Limits whose small values change what clients see. Only drills shrink them.
-pub const DRILL_LIMITS: [&str; 5] = ["completed-results", "listing-time", "named-losses", "queued-events", "spool-file"];
+pub const DRILL_LIMITS: [&str; 6] = ["completed-results", "listing-time", "listing-work", "named-losses", "queued-events", "spool-file"];
 /// Limits of the caches that serve a gateway while it cannot reach the root group.
 const CACHES: [&str; 2] = ["bucket-cache", "view-cache"];
 

@@ -1,7 +1,7 @@
 //! Trials that change a group: its voters and learners, with stale requests among the steps, and the version of its commands.
 
 use super::ledger::Ledger;
-use super::node::{GROUPS, Node};
+use super::node::{GROUPS, Node, VOTERS};
 use super::{GroupDrill, Harm, PATIENCE, index_of};
 use crate::drills::{Verdict, demand};
 use consensus::{Change, Members, ReplicaPlace};
@@ -43,7 +43,7 @@ impl GroupDrill {
         let leaves = *before.voters.iter().find(|voter| index_of(voter) == victim).expect("the victim has a voter");
         let unproved = self.client.remove_replica(group, leaves, &before, time::now() + BRIEFLY).await;
         demand(unproved.is_err(), || "a voter is removed by a configuration that has it".to_owned())?;
-        let first_voter = ReplicaId(self.random.random_range(1..=3));
+        let first_voter = ReplicaId(self.random.random_range(1..=VOTERS));
         self.must_not_create(group, self.spare(&before).place(first_voter)).await?;
 
         let condition = self.random.random_range(0..3);
@@ -87,6 +87,12 @@ impl GroupDrill {
             self.client.create_replica(group, learner, time::now() + PATIENCE).await.map_err(|error| error.to_string())?;
         }
         self.pause(0..1_000).await;
+        // Until it has caught up, it knows only the first voters.
+        if members.voters.iter().all(|voter| voter.replica > ReplicaId(VOTERS)) {
+            let knows_itself =
+                || self.status(group, &learner).and_then(|one| one.members).is_some_and(|known| known.is_learner(learner.replica));
+            self.until(knows_itself, "a learner catches up").await?;
+        }
         self.cut_off(index_of(&learner), side::partition);
         let after = self.change(group, Change::RemoveLearner(learner.replica)).await?;
         if self.random.random() {

@@ -16,7 +16,7 @@ pub const NODES: u64 = 4;
 /// The id under which the drill itself calls.
 pub const CALLER: u64 = NODES + 1;
 pub const GROUPS: [GroupId; 2] = [GroupId(1), GroupId(2)];
-const VOTERS: u64 = 3;
+pub const VOTERS: u64 = 3;
 const DRIVE_BYTES: u64 = 64 << 30;
 const PORT: u16 = 7000;
 

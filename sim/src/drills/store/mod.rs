@@ -10,8 +10,8 @@ mod spool;
 
 use super::{Verdict, demand};
 use crate::cluster::{Cluster, Outsider, Site};
+use crate::first_buckets::create_buckets;
 use crate::plan::{Knobs, Shape};
-use crate::run::create_buckets;
 use jepsen_like::s3::{Client, Content, Error};
 use protocol::Scheme;
 use rand::Rng;
@@ -76,8 +76,8 @@ impl Store {
     fn start(trial: Trial, seed: u64, random: ChaCha12Rng) -> Store {
         let (zones, drives_per_node) = match trial {
             Trial::SeatsRunOut | Trial::ReadersStall | Trial::ListingsAreCut => (1, 6),
-            Trial::TargetRefuses | Trial::RootIsAway => (3, 4),
-            Trial::ObjectsAreLost | Trial::SpoolsFail | Trial::SecretDiffers => (3, 2),
+            Trial::TargetRefuses => (3, 4),
+            Trial::ObjectsAreLost | Trial::SpoolsFail | Trial::SecretDiffers | Trial::RootIsAway => (3, 2),
         };
         let shape = Shape { zones, nodes_per_zone: 1, drives_per_node, scheme: Scheme::ReedSolomon { k: DATA, m: PARITY } };
         let drawn = Knobs::draw_all(seed, &shape);

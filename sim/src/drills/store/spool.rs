@@ -2,7 +2,7 @@
 
 use super::{BUCKET, LOOK_EVERY, PATIENCE, Store, served};
 use crate::drills::{Verdict, demand};
-use crate::run::create_buckets;
+use crate::first_buckets::create_buckets;
 use jepsen_like::s3::{Client, Request};
 use rand::Rng;
 use runtime::side::{self, SimDrive};
