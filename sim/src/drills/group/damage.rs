@@ -26,7 +26,8 @@ impl GroupDrill {
         if is_cut_off {
             // A leader logs these commands, and never commits them.
             self.cut_off(victim, side::partition);
-            for ledger in self.ledgers.iter().cycle().take(self.random.random_range(1..8)).cloned() {
+            for nth in 0..self.random.random_range(1..8) {
+                let ledger = self.ledgers[nth % self.ledgers.len()].clone();
                 let (after, load) = (Duration::from_millis(self.random.random_range(0..300)), Load::Logged(600));
                 lonely.push(task::spawn(async move {
                     time::sleep(after).await;
