@@ -9,8 +9,8 @@ use crate::receiver::Receiver;
 use crate::violation::Violation;
 use access::AccountId;
 use gateway::events::Target;
-use jepsen_like::protection::Findings;
 use jepsen_like::protection::guarded::{DEAF_TARGET, Guarded, RING_KEY, Stage, TARGETS, Weather};
+use jepsen_like::protection::{Callers, Findings};
 use jepsen_like::s3::{Auth, Client, Request};
 use jepsen_like::scenario::{Fault, Protection, Scenario};
 use node::operator::Operator;
@@ -33,6 +33,8 @@ const STEPS: usize = 50;
 const WAIT: Duration = Duration::from_secs(60);
 /// Pauses between the tries of an event grow to five minutes.
 const EVENTS_WITHIN: Duration = Duration::from_secs(400);
+/// As `good-identity-served` demands.
+const KEYS_KNOWN_WITHIN: Duration = Duration::from_secs(30);
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 const OF_CLOCKS: [Fault; 4] = [Fault::ClockSkew, Fault::ClockDrift, Fault::ClockJump, Fault::ClockFreeze];
 /// Faults under which a node that lives on spools its lines within seconds, and keeps them.
@@ -173,6 +175,7 @@ impl Guard {
     async fn stage(&self, operator: &Operator, receiver: &Receiver) -> Result<Stage, Failure> {
         operator.placement().require_level(soon()).await?;
         let callers = protection::callers(operator, "guarded", soon()).await?;
+        await_keys(&self.cluster, &callers).await;
         operator.create_key(RING_KEY, soon()).await?;
         for target in TARGETS.into_iter().chain([DEAF_TARGET]) {
             put_target(operator, target, 0).await?;
@@ -277,6 +280,19 @@ impl Guard {
             if time::now() >= deadline {
                 let text = format!("{waiting} events wait, {dropped} were dropped, and {discarded} of {doomed} were discarded");
                 return guarded.violated("event-queues-empty", text);
+            }
+        }
+    }
+}
+
+/// A gateway whose watch has not yet noticed a dead root leader refuses a new key for some seconds.
+async fn await_keys(cluster: &Cluster, callers: &Callers) {
+    let deadline = time::now() + KEYS_KNOWN_WITHIN;
+    for client in clients(cluster) {
+        for keys in [&callers.member, &callers.neighbour] {
+            let client = client.with_credentials(keys.clone());
+            while client.list_buckets().await.is_err_and(|error| error.code() == Some("InvalidAccessKeyId")) && time::now() < deadline {
+                time::sleep(LOOK_EVERY).await;
             }
         }
     }
