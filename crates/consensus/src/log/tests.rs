@@ -257,7 +257,7 @@ fn a_last_batch_that_rotted_away_stops_the_drive() {
 
 #[test]
 fn a_last_segment_that_rotted_away_stops_the_drive() {
-    let disk = written(&[vec![record(A, 1, vec![entry(1, 1, 13_000)])], vec![record(A, 2, vec![entry(2, 2, 2_000)])]]);
+    let disk = written(&[vec![record(A, 1, vec![entry(1, 1, 11_000)])], vec![record(A, 2, vec![entry(2, 2, 2_000)])]]);
     let last = disk.segments().into_iter().rfind(|name| name.contains("log-")).unwrap();
     assert_eq!(last, segment_name(2), "the second batch began a segment");
     let mut bytes = disk.bytes(&last);
