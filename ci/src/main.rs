@@ -8,6 +8,7 @@ mod clients;
 mod coverage;
 mod early_build;
 mod edges;
+mod failures;
 mod invariants;
 mod links;
 mod markdown;

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use crate::chaos;
 use crate::early_build::EarlyBuild;
+use crate::failures;
 use crate::workspace::{self, Flavour};
 
 /// Wall time of the sweep.
@@ -17,8 +18,6 @@ const SWEEP_SECONDS: u32 = 120;
 const CHAOS: [&str; 7] = ["--minutes", "5", "--seed", "1", "--canary", "--no-calm", "--or-skip"];
 /// Short, and it has a wiped drive, edited files, nodes that must be refused and a command.
 const OPERATOR: [&str; 3] = ["operator", "nodes-added", "--or-skip"];
-/// Lines of a failed step that are shown.
-const TAIL_LINES: usize = 200;
 /// A step that takes longer says what it is at, this often.
 const PROGRESS_EVERY: Duration = Duration::from_secs(30);
 /// Characters of a progress line.
@@ -190,9 +189,8 @@ fn run_steps(mut steps: Vec<Step>, verbose: bool) -> Result<ExitCode, String> {
         total.ignored += counts.ignored;
         println!("      {}, {} passed, {}", if succeeded { "ok" } else { "FAILED" }, counts.passed, seconds(started.elapsed()));
         if !succeeded {
-            let lines: Vec<&str> = output.lines().collect();
             if !verbose {
-                println!("{}", lines[lines.len().saturating_sub(TAIL_LINES)..].join("\n"));
+                println!("{}", failures::excerpt(&output));
             }
             println!("\nwhole output: {}", log.display());
             println!("run just this step: cargo ci test --only {}", step.name);
