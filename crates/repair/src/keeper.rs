@@ -7,6 +7,7 @@ mod comparing;
 mod fill;
 mod last_copies;
 mod proving;
+mod shard;
 
 use crate::losses::Losses;
 use fill::FillError;

@@ -5,15 +5,12 @@
 //! save last copies while they are away.
 
 use super::Keeper;
-use crate::sources::{Holder, ListedBlob, Sources, reported_copies};
-use bytes::Bytes;
-use erasure::Code;
-use futures::stream::{FuturesUnordered, StreamExt, iter};
+use super::shard::{RebuildOutcome, shard_bytes};
+use crate::sources::{ListedBlob, Sources, reported_copies};
+use futures::stream::{StreamExt, iter};
 use placement::{FillFailure, Plan, Work};
-use protocol::layout::{ShardAddress, ShardHeader, SlotAddress};
-use protocol::limits::SHARD_BLOCK_BYTES;
+use protocol::layout::SlotAddress;
 use protocol::{BlobId, Epoch, SlotIndex, SlotPlace, Volume, VolumeState};
-use runtime::task::yield_now;
 use runtime::time::{now, sleep};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -21,8 +18,6 @@ use storage::Filling;
 
 /// The longest wait for the root group or a partition.
 const ANSWER_WAIT: Duration = Duration::from_secs(10);
-/// The longest wait for a shard.
-const SHARD_WAIT: Duration = Duration::from_secs(10);
 /// Limits of a chunk: the blobs that are rebuilt together. Without clients they are synced once.
 const CHUNK_BLOBS: usize = 64;
 const CHUNK_BYTES: usize = 16 << 20;
@@ -58,48 +53,11 @@ fn refused(error: impl Into<storage::Error>) -> FillError {
     FillError::Stuck(FillFailure { why, target: !runtime::planted("refusing-target-drive-not-blamed"), seen: Epoch(0) })
 }
 
-/// A shard for the slot that is filled.
-type Shard = (BlobId, ShardHeader, Bytes);
-
-/// The outcome for one blob.
-enum RebuildOutcome {
-    Shard(Shard),
-    /// Too few slots have it, by their own answers.
-    Gap,
-    /// It was deleted since the slots listed it.
-    Dead,
-    /// Some slot did not answer, or not now.
-    Later,
-}
-
 /// Blobs that the new slot does not get.
 #[derive(Default)]
 struct MissingBlobs {
     gaps: BTreeSet<BlobId>,
     dead: BTreeSet<BlobId>,
-}
-
-/// The outcome of reading a whole shard.
-enum ShardRead {
-    Intact(Bytes),
-    /// It does not match its writer's checksum.
-    Lost,
-    /// A slot of the layout listed it, still has its file, and no longer has the shard.
-    Dead,
-    Later,
-}
-
-/// The outcome for a blob with too few readable shards. `listed` slots of the layout listed it, and `dead` of them no longer have it.
-/// `is_later` says that some source could not be read now.
-///
-/// One slot's absence proves no deletion: its drive may have returned as an old copy. A deletion goes to all slots, so a retry sees it on
-/// the others. If not, the work is abandoned, and the next attempt gets new lists.
-fn without_enough_shards(listed: usize, dead: usize, parity: usize, is_later: bool) -> RebuildOutcome {
-    match dead {
-        0 if !is_later => RebuildOutcome::Gap,
-        1.. if dead == listed || dead > parity => RebuildOutcome::Dead,
-        _ => RebuildOutcome::Later,
-    }
 }
 
 impl Keeper {
@@ -304,83 +262,6 @@ impl Keeper {
         }
         Ok(named)
     }
-
-    /// This slot's shard of a blob: copied if a source has it, otherwise computed from any k others.
-    async fn shard(&self, volume: &Volume, slot: SlotIndex, found: &ListedBlob) -> RebuildOutcome {
-        let Some((header, holders)) = agreed(found) else { return RebuildOutcome::Gap };
-        let (mut is_later, mut dead) = (false, 0);
-        for holder in holders.iter().filter(|holder| holder.slot == slot) {
-            match self.read(volume, found.blob, holder).await {
-                ShardRead::Intact(bytes) => {
-                    runtime::probe!("repair: a shard was copied");
-                    return RebuildOutcome::Shard((found.blob, header.clone(), bytes));
-                }
-                ShardRead::Later => is_later = true,
-                ShardRead::Lost => {}
-                ShardRead::Dead => dead += 1,
-            }
-        }
-        let code = Code { data: volume.scheme.data(), parity: volume.scheme.parity() };
-        let mut shards: Vec<Option<Bytes>> = vec![None; volume.slots.len()];
-        let mut waiting = holders.iter().filter(|holder| holder.slot != slot).map(|holder| (*holder).clone());
-        let mut reads = FuturesUnordered::new();
-        let read = |holder: Holder| async move { (holder.slot, self.read(volume, found.blob, &holder).await) };
-        reads.extend(waiting.by_ref().take(code.data).map(read));
-        while let Some((from, outcome)) = reads.next().await {
-            match outcome {
-                ShardRead::Intact(bytes) => {
-                    // A stray slot and a slot of the layout may supply the same shard.
-                    if shards[usize::from(from.0)].replace(bytes).is_some() {
-                        reads.extend(waiting.next().map(read));
-                    }
-                }
-                ShardRead::Lost if waiting.clone().next().is_some() && runtime::planted("rotten-source-not-replaced-by-the-next") => {}
-                outcome => {
-                    is_later |= matches!(outcome, ShardRead::Later);
-                    dead += usize::from(matches!(outcome, ShardRead::Dead));
-                    reads.extend(waiting.next().map(read));
-                }
-            }
-        }
-        let turn = self.server.pace().turn().await;
-        let rebuilt = erasure::rebuild_one(code, header.blob_bytes as usize, &shards, usize::from(slot.0));
-        // A large blob takes milliseconds: other tasks run before the next one.
-        yield_now().await;
-        drop(turn);
-        let Ok(bytes) = rebuilt else {
-            // `NotFound` counts as a deletion only if fewer than k shards remain. Otherwise the blob is rebuilt, and a deletion in progress
-            // reaches this slot before it completes.
-            let listed = holders.iter().filter(|holder| !holder.is_former).count();
-            return without_enough_shards(listed, dead, code.parity, is_later);
-        };
-        if erasure::checksum(&bytes) != header.shard_checksums[usize::from(slot.0)] {
-            tracing::error!(volume = %volume.id, blob = ?found.blob, "a shard computed from intact shards does not match its writer's checksum");
-            return RebuildOutcome::Gap;
-        }
-        RebuildOutcome::Shard((found.blob, header.clone(), bytes))
-    }
-
-    /// Read a whole shard and verify its writer's checksum.
-    async fn read(&self, volume: &Volume, blob: BlobId, holder: &Holder) -> ShardRead {
-        let Holder { slot, place, header, .. } = holder;
-        let at = SlotAddress { volume: volume.id, generation: volume.generation, slot: *slot };
-        let blocks = u32::try_from(shard_bytes(volume, header).div_ceil(SHARD_BLOCK_BYTES)).expect("a blob has at most 32 MiB");
-        let read = self.storage.read_to_repair(*place, ShardAddress { at, blob }, 0, blocks, now() + SHARD_WAIT).await;
-        match read {
-            Ok(read)
-                if read.header == *header && header.shard_checksums.get(usize::from(slot.0)) == Some(&erasure::checksum(&read.bytes)) =>
-            {
-                ShardRead::Intact(read.bytes)
-            }
-            // A drive that lost the whole file gives the same answer. A stray slot gets no tombstones.
-            Err(storage::Error::NotFound) if !holder.is_former => {
-                let has_file = self.storage.digest(*place, at, now() + SHARD_WAIT).await.is_ok();
-                if has_file { ShardRead::Dead } else { ShardRead::Later }
-            }
-            Ok(_) | Err(storage::Error::Corrupt { .. }) => ShardRead::Lost,
-            Err(_) => ShardRead::Later,
-        }
-    }
 }
 
 /// The same blobs in runs of a bounded size.
@@ -411,35 +292,4 @@ async fn next_chunk(sources: &mut Sources, volume: &Volume) -> Vec<ListedBlob> {
         chunk.push(found);
     }
     chunk
-}
-
-fn shard_bytes(volume: &Volume, header: &ShardHeader) -> usize {
-    let code = Code { data: volume.scheme.data(), parity: volume.scheme.parity() };
-    erasure::shard_bytes(code, header.blob_bytes as usize)
-}
-
-/// The header on which most holders agree, and those holders. `None` if there are no holders.
-fn agreed(found: &ListedBlob) -> Option<(&ShardHeader, Vec<&Holder>)> {
-    let with = |header: &ShardHeader| found.holders.iter().filter(|holder| holder.header == *header).collect::<Vec<_>>();
-    let most = found.holders.iter().map(|holder| &holder.header).max_by_key(|header| with(header).len())?;
-    Some((most, with(most)))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_blob_that_few_slots_lack_does_not_count_as_deleted() {
-        for is_later in [false, true] {
-            for dead in [1, 2] {
-                assert!(matches!(without_enough_shards(5, dead, 2, is_later), RebuildOutcome::Later));
-            }
-            assert!(matches!(without_enough_shards(5, 3, 2, is_later), RebuildOutcome::Dead));
-            assert!(matches!(without_enough_shards(2, 2, 2, is_later), RebuildOutcome::Dead));
-        }
-        // Only stray slots list it.
-        assert!(matches!(without_enough_shards(0, 0, 2, true), RebuildOutcome::Later));
-        assert!(matches!(without_enough_shards(0, 0, 2, false), RebuildOutcome::Gap));
-    }
 }
