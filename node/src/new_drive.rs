@@ -109,7 +109,9 @@ async fn wait_for(folder: &Path, device: u64, wait: Duration) -> Result<(), Stri
                 println!("{line}");
             }
         } else if silent && !said_waiting && now().saturating_duration_since(begun) >= SILENCE {
-            println!("waiting: the node of this folder must be running, and the root group must have a quorum");
+            println!(
+                "waiting: the node of this folder must be running, and the root group must have a quorum. The node's log tells of other obstacles"
+            );
             said_waiting = true;
         }
         sleep(LOOK).await;

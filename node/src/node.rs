@@ -425,7 +425,7 @@ async fn renew(settings: &Settings, drives: &[DriveFolder]) {
         }
         time::sleep(VERIFY_INTERVAL).await;
     }
-    tracing::error!("cannot replace this node's drives yet: no quorum of the root group answers");
+    tracing::error!("cannot replace this node's drives yet: no other node answers, or the root group does not agree");
 }
 
 async fn mount(settings: &Settings, drives: Vec<DriveFolder>) -> Result<(Vec<MountedDrive>, Vec<RefusedDrive>), drives::DuplicateDrive> {

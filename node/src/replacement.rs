@@ -177,7 +177,8 @@ pub(crate) async fn replace(
     if asked.is_empty() {
         return ready;
     }
-    let Ok(known) = placement.new_drives(now() + ANSWER_WAIT).await else { return ready };
+    let known = placement.new_drives(now() + ANSWER_WAIT).await;
+    let Ok(known) = known.inspect_err(|why| tracing::warn!(%why, "drive replacement postponed")) else { return ready };
     let mut missing = missing(node, founding, &known, taken);
     // Where all that are missing are replaced it does not matter which folder gets which.
     let is_clear = asked.len() >= missing.len();
@@ -198,8 +199,8 @@ pub(crate) async fn replace(
         };
         match outcome {
             Ok(new) => ready.push((place, disk, new)),
-            // The request stays, and is tried again.
-            Err(ReplacementFailure::Passing(why)) => tracing::debug!(drive = disk.label(), why, "drive replacement postponed"),
+            // The request stays, and is tried again. Each try has waited for `ANSWER_WAIT`.
+            Err(ReplacementFailure::Passing(why)) => tracing::warn!(drive = disk.label(), why, "drive replacement postponed"),
             Err(ReplacementFailure::Refused(why)) => {
                 tracing::warn!(drive = disk.label(), why, "drive replacement refused");
                 let told = disk.clone();

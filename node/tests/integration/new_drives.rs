@@ -1,10 +1,11 @@
 //! Disks die and are swapped, one after another, and so are whole machines: nothing is lost, though more die than any parity has.
 
+use crate::accounts::becomes;
 use crate::released::archive;
 use crate::released::want::ExpectedContent;
 use crate::server::{Up, folders, keepstone};
 use crate::three_zones::{Zones, said};
-use jepsen_like::s3::{Client, Content};
+use jepsen_like::s3::{Client, Content, Request};
 use runtime::process::block_on;
 use std::fs;
 use std::os::unix::fs::MetadataExt;
@@ -35,6 +36,13 @@ fn read(client: &Client, numbers: std::ops::Range<u64>) {
     });
 }
 
+/// Waits until all groups apply this release's commands, as a bucket with Object Lock needs. A replica that is lost before that holds
+/// up every replacement.
+fn await_newest_commands(client: &Client) {
+    becomes(client, &Request::bucket("PUT", "upgraded").header("x-amz-bucket-object-lock-enabled", "true"), 200);
+    block_on(async { client.delete_bucket("upgraded").await.unwrap() });
+}
+
 /// Bytes that slot files take of their disks.
 fn on_disk(data: &Path) -> u64 {
     let slots = folders(data).into_iter().flat_map(|folder| fs::read_dir(folder.join("slots")).into_iter().flatten().flatten());
@@ -52,6 +60,7 @@ fn each_folder_of_one_machine_can_be_lost_in_its_turn() {
     let mut up = Up::start(folder.path());
     block_on(async { up.client().create_bucket(BUCKET).await.unwrap() });
     write(&up.client(), 0..12);
+    await_newest_commands(&up.client());
     let folders = folders(folder.path());
     // Bytes that are to come back until the end.
     let passing = Content::new(99, 64 << 20);
@@ -103,6 +112,7 @@ fn what_the_first_release_stored_is_made_whole_again_and_gives_its_space_back() 
     let data = folder.path().join("data");
     let want = ExpectedContent::read(&release.join("want.json"));
     let up = Up::start(&data);
+    await_newest_commands(&up.client());
     // As many as the parity has, and one more.
     for lost in folders(&data).iter().take(3) {
         empty(lost);
@@ -133,6 +143,7 @@ fn every_machine_can_be_renewed_in_its_turn() {
     let clients = zones.clients();
     block_on(async { clients[0].create_bucket(BUCKET).await.unwrap() });
     write(&clients[0], 0..8);
+    await_newest_commands(&clients[0]);
     for node in 1..=6u16 {
         zones.kill(node);
         let drives: Vec<_> = (1..=2).map(|drive| zones.drive(node, drive)).collect();

@@ -229,6 +229,26 @@ fn a_majority_at_a_later_mark_ends_a_dispute_and_the_trouble() {
 }
 
 #[test]
+fn a_newer_version_is_reported_to_each_new_leader_at_once_and_raised_at_once() {
+    let mut replica = voter(&[]);
+    replica.members.machine = 0;
+    let reports = |replica: &mut Replica| [(); 2].map(|()| replica.agree_on_version().map(|leader| leader.replica.0));
+    assert_eq!(reports(&mut replica), [None, None], "it has no leader");
+    for (term, leader) in [(1, 2), (2, 3)] {
+        replica.raw.raft.become_follower(term, leader);
+        assert_eq!(reports(&mut replica), [Some(leader), None]);
+    }
+    replica.raw.raft.become_candidate();
+    replica.raw.raft.become_leader();
+    replica.raw.raft.pending_conf_index = 0;
+    for (from, is_raised) in [(2, false), (3, true)] {
+        replica.note_known(ReplicaId(from), 1);
+        replica.agree_on_version();
+        assert_eq!(replica.raw.raft.has_pending_conf(), is_raised);
+    }
+}
+
+#[test]
 fn a_command_whose_caller_is_gone_is_not_taken() {
     let mut replica = lonely_leader();
     let last = replica.raw.raft.raft_log.last_index();

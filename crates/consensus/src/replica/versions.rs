@@ -9,7 +9,7 @@ use protocol::ReplicaId;
 use runtime::sync::oneshot;
 use std::collections::BTreeMap;
 
-/// Ticks between two looks at whether the version of a group's commands can be raised.
+/// Ticks between two reports of a follower to the same leader.
 const VERSION_TICKS: u64 = 16;
 
 /// What a leader knows about the programs of the other members.
@@ -21,11 +21,13 @@ pub(super) struct VersionPoll {
     /// A replica that was not heard for so long has no say in the version of commands.
     away_ticks: u64,
     ticks: u64,
+    /// The term of this replica's last report.
+    told_in: u64,
 }
 
 impl VersionPoll {
     pub(super) fn new(away_ticks: u64) -> VersionPoll {
-        VersionPoll { knows: BTreeMap::new(), active: BTreeMap::new(), away_ticks, ticks: 0 }
+        VersionPoll { knows: BTreeMap::new(), active: BTreeMap::new(), away_ticks, ticks: 0, told_in: 0 }
     }
 }
 
@@ -38,17 +40,22 @@ impl Replica {
     }
 
     /// Count a tick. A leader raises the version once the members know a newer one. A follower that knows a newer one reports it
-    /// periodically: then the leader to report to is returned.
+    /// to each new leader at once, and then periodically: then the leader to report to is returned.
+    ///
+    /// Neither waits, because a member that dies before it has reported holds the whole group back until it counts as away.
     pub(crate) fn agree_on_version(&mut self) -> Option<ReplicaPlace> {
         self.versions.ticks += 1;
         let own = self.machine.version();
-        if own <= self.members.machine || !self.versions.ticks.is_multiple_of(VERSION_TICKS) {
+        if own <= self.members.machine {
             return None;
         }
         if !self.leads() {
             self.versions.knows.clear();
             self.versions.active.clear();
-            return self.leader().and_then(|leader| self.members.place(leader)).copied();
+            let leader = self.leader().and_then(|leader| self.members.place(leader)).copied()?;
+            let is_new = std::mem::replace(&mut self.versions.told_in, self.raw.raft.term) != self.raw.raft.term;
+            let is_new = is_new && !runtime::planted("version-reported-only-now-and-then");
+            return (is_new || self.versions.ticks.is_multiple_of(VERSION_TICKS)).then_some(leader);
         }
         let lately = |replica: ReplicaId| {
             let (version, at) = self.versions.knows.get(&replica)?;

@@ -398,8 +398,10 @@ impl RootLeader {
         let replace = Command::ReplaceDrive { drive };
         // Check before the drive is declared lost for good: otherwise nothing could replace it.
         if self.version() < Some(replace.since()) {
-            let why = "not all replicas of the root group have confirmed that their build can replace drives; an unreachable one is ignored after 70 minutes";
-            return Err(Error::Unavailable(why.into()));
+            return Err(Error::Unavailable(format!(
+                "not all replicas of the root group have confirmed that their build can replace drives. A silent one is waited for during \
+                 70 minutes. If all nodes run this release, `keepstone group replace --drive {drive}` ends the wait for this drive"
+            )));
         }
         self.propose(Command::LoseDrive { drive }, deadline).await?;
         let new = match self.propose(replace, deadline).await? {
