@@ -294,12 +294,12 @@ fn secrets() -> Secrets {
     Secrets::undivided(Secret(Arc::from(&b"the secret of a simulated cluster"[..])), node::config::Encryption::Require)
 }
 
-/// Address of the `index`-th node: 10.1.0.(index + 1).
 /// The clusters of one simulation. Each has names and addresses of its own.
 #[derive(Clone, Copy)]
 pub enum Site {
     Run,
     Drill,
+    CostDrill,
 }
 
 impl Site {
@@ -312,6 +312,7 @@ impl Site {
         match self {
             Site::Run => "node",
             Site::Drill => "store-drill-node",
+            Site::CostDrill => "cost-drill-node",
         }
     }
 }
@@ -330,6 +331,7 @@ pub enum Outsider {
     Changer,
     GroupDrill,
     StoreDrill,
+    CostDrill,
 }
 
 impl Outsider {

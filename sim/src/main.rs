@@ -39,6 +39,8 @@ mod leaks;
 #[cfg(madsim)]
 mod lifecycle;
 #[cfg(madsim)]
+mod log;
+#[cfg(madsim)]
 mod nemesis;
 #[cfg(madsim)]
 mod next;

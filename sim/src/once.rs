@@ -116,18 +116,9 @@ fn prepare(options: &Options) -> Result<(), String> {
             return Err(format!("no bug called `{bug}` is planted; `cargo sim bugs --list` names them"));
         }
     }
-    if let Some(filter) = &options.log {
-        log(filter)?;
-    }
+    crate::log::start(options.log.as_deref())?;
     side::plant(options.bug.clone());
     judge::watch_panics();
-    Ok(())
-}
-
-/// Show what all nodes log, as far as `filter` lets it through.
-pub fn log(filter: &str) -> Result<(), String> {
-    let filter = tracing_subscriber::EnvFilter::try_new(format!("{filter},s3s=off")).map_err(|error| error.to_string())?;
-    tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr).with_ansi(false).init();
     Ok(())
 }
 

@@ -1,4 +1,4 @@
-//! TLS 1.2 and 1.3 for HTTP/1.1, over any stream. A simulation has no TLS: no certificate can be made or read there.
+//! TLS 1.2 and 1.3 for HTTP/1.1, over any stream. A simulation has a stand-in that encrypts nothing.
 //!
 //! Always holds: no error quotes a key.
 

@@ -48,6 +48,8 @@ pub enum Drill {
     Group,
     /// A small store that loses objects or runs short of something
     Store,
+    /// What requests, idle time and single faults cost a small store
+    Costs,
 }
 
 impl Drill {
@@ -67,6 +69,7 @@ impl Drill {
             Drill::Slot => slot::run(random).await.map_err(|text| Violation::new("slot-as-modelled", text)),
             Drill::Group => group::run(random).await.map_err(|text| Violation::new("group-as-promised", text)),
             Drill::Store => store::run(seed, random).await.map_err(|text| Violation::new("store-as-promised", text)),
+            Drill::Costs => store::costs::run(seed, random).await.map_err(|text| Violation::new("costs-in-bounds", text)),
         };
         found.err().into_iter().chain(judge::take_panics()).collect()
     }

@@ -6,7 +6,7 @@ mod chain;
 mod life;
 mod tally;
 
-use crate::{heap, judge, once, processes};
+use crate::{heap, judge, processes};
 use clap::Args;
 use life::Life;
 use runtime::side;
@@ -59,9 +59,7 @@ pub fn run(arguments: &Arguments) -> Result<ExitCode, String> {
 
 /// One life in this process.
 fn one(arguments: &Arguments) -> Result<LifeTotals, String> {
-    if let Some(filter) = &arguments.log {
-        once::log(filter)?;
-    }
+    crate::log::start(arguments.log.as_deref())?;
     judge::watch_panics();
     let life = Life {
         seed: arguments.from,

@@ -5,7 +5,7 @@ use super::Shape;
 use crate::inventory;
 use jepsen_like::scenario::Scenario;
 use node::settings::{AUDIT_AFTER, COLLECT_AFTER, CONNECTIONS_MAX, ConsensusSettings, REBUILD_AFTER, SCRUB_WITHIN};
-use protocol::limits::{GATEWAY_BYTES_MAX, INLINE_BYTES_MAX};
+use protocol::limits::{BLOB_BYTES, GATEWAY_BYTES_MAX, INLINE_BYTES_MAX};
 use rand::Rng;
 use rand_chacha::ChaCha12Rng;
 use runtime::side::{Habits, Link, WriteBack, stream_for};
@@ -221,6 +221,37 @@ impl Knobs {
         knobs.founding_cut = fixed.founding_cut;
         knobs.day_ms = fixed.day.map(|day| u64::try_from(day.as_millis()).expect("less than a year"));
         knobs
+    }
+
+    /// A node's default settings, on even drives and with perfect clocks. Only the cache is smaller, and the log's segments.
+    pub fn usual(shape: &Shape) -> Knobs {
+        let consensus = ConsensusSettings::default();
+        Knobs {
+            small_limits: BTreeSet::new(),
+            tail: None,
+            bytes_per_second: None,
+            blob_bytes: BLOB_BYTES,
+            inline_bytes_max: INLINE_BYTES_MAX,
+            gateway_bytes_max: GATEWAY_BYTES_MAX,
+            drives: Habits::default(),
+            starved_ms: 0,
+            checkpoint_bytes: consensus.checkpoint_bytes,
+            checkpoint_after_ms: u64::try_from(consensus.checkpoint_after.as_millis()).expect("less than a year"),
+            tail_bytes: consensus.tail_bytes,
+            segment_bytes: 1 << 20,
+            cache_bytes: cache_bytes(),
+            mark_interval: mark_interval(),
+            snapshot_page_bytes: consensus.snapshot_page_bytes,
+            clocks: vec![ClockKnob::default(); shape.nodes()],
+            entries_bytes: entries_bytes(),
+            log_memory_bytes: log_memory_bytes(),
+            snapshot_idle_ms: snapshot_idle_ms(),
+            collect_after_ms: collect_after_ms(),
+            audit_after_ms: audit_after_ms(),
+            scrub_within_ms: scrub_within_ms(),
+            rebuild_after_ms: rebuild_after_ms(),
+            ..Knobs::draw_all(0, shape)
+        }
     }
 
     /// The knobs that `seed` draws where no scenario fixes any.

@@ -74,6 +74,20 @@ pub(crate) fn never_twice(_kind: &'static str, _id: &[u64]) {}
 #[inline(always)]
 pub(crate) fn tell(_kind: &'static str, _numbers: &[u64]) {}
 
+/// Only a simulation counts calls.
+#[inline(always)]
+pub(crate) fn count_call(_method: u16) {}
+
+/// Only a simulation counts replies.
+#[inline(always)]
+pub(crate) fn count_reply(_method: u16, _bytes: usize) {}
+
+/// Only a simulated machine forgets methods.
+#[inline(always)]
+pub(crate) fn served_as(method: u16) -> u16 {
+    method
+}
+
 /// Feed the event hash of the simulation; nothing in production.
 #[inline(always)]
 pub(crate) fn note(_kind: &'static str, _bytes: &[u8]) {}

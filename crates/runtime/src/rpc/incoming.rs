@@ -286,7 +286,7 @@ impl ServedConnection<'_> {
         R: crate::io::AsyncRead + Unpin,
     {
         let deadline = now() + Duration::from_millis(u64::from(header.remaining_ms)).min(DEADLINE_MAX);
-        let method = Method(header.method);
+        let method = Method(crate::side::served_as(header.method));
         let serve = match self.services.find(method) {
             Ok(serve) => serve,
             Err(reason) => {

@@ -244,17 +244,22 @@ impl Rpc {
         body: Vec<Bytes>,
         deadline: Instant,
     ) -> Result<ReceivedReply, Error> {
-        if to == self.node() {
-            return self.inner.services.call_own(method, epoch, meta, body, deadline).await;
-        }
-        frame::check_sizes(meta.len(), body.iter().map(Bytes::len).sum())
-            .map_err(|error| Error::Unreachable { to, reason: error.to_string() })?;
-        let link = self.link(to, class).ok_or_else(|| Error::Unreachable { to, reason: "its address is not known".to_string() })?;
-        link.call(method, epoch, meta, body, deadline).await
+        crate::side::count_call(method.0);
+        let reply = if to == self.node() {
+            self.inner.services.call_own(Method(crate::side::served_as(method.0)), epoch, meta, body, deadline).await?
+        } else {
+            frame::check_sizes(meta.len(), body.iter().map(Bytes::len).sum())
+                .map_err(|error| Error::Unreachable { to, reason: error.to_string() })?;
+            let link = self.link(to, class).ok_or_else(|| Error::Unreachable { to, reason: "its address is not known".to_string() })?;
+            link.call(method, epoch, meta, body, deadline).await?
+        };
+        crate::side::count_reply(method.0, reply.body.len());
+        Ok(reply)
     }
 
     /// Send a one-way message on the control connection; dropped if it cannot go at once.
     pub fn cast(&self, to: NodeId, method: Method, meta: Bytes, body: Vec<Bytes>) {
+        crate::side::count_call(method.0);
         if frame::check_sizes(meta.len(), body.iter().map(Bytes::len).sum()).is_err() {
             tracing::error!(%to, method = method.0, "a one-way message is too large and was dropped");
         } else if to == self.node() {

@@ -120,6 +120,11 @@ impl Machine {
         crate::task::held(node.spawn(super::scheduled(future)))
     }
 
+    /// From now on its services answer calls of `methods` as a build would that does not have them.
+    pub fn set_unknown_methods(&self, methods: &[crate::rpc::Method]) {
+        super::methods::set_unknown(self.number(), methods.iter().map(|method| method.0).collect());
+    }
+
     /// Set its clocks from now on: see [`Clock`].
     pub fn set_clock(&self, clock: Clock) {
         super::note("machine clock", format!("{} {clock:?}", self.name).as_bytes());

@@ -15,6 +15,7 @@ mod ids;
 mod interpose;
 mod job;
 mod machine;
+mod methods;
 mod net;
 mod pages;
 pub(crate) mod peer_tls;
@@ -37,6 +38,7 @@ pub use habits::{Habits, WriteBack};
 pub use ids::repeated;
 pub use interpose::pin_address_space;
 pub use machine::Machine;
+pub use methods::{Calls, calls};
 pub use net::{
     Connections, Link, block, clear_link, connections, heal, heal_all, partition, partition_one_way, reset_connections, set_default_link,
     set_link, set_slow_accept, unblock,
@@ -51,6 +53,7 @@ pub(crate) use clock::{now, sleep, sleep_until, timeout, wall_ms};
 pub(crate) use entropy::{fill_entropy, stream as entropy_stream};
 pub(crate) use event::note;
 pub(crate) use ids::never_twice;
+pub(crate) use methods::{count_call, count_reply, served_as};
 pub(crate) use net::{TcpListener, TcpStream};
 pub use probes::probe;
 pub(crate) use probes::{is_shrunk, planted, tell};

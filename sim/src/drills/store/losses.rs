@@ -1,48 +1,13 @@
 //! Trials of repair beyond the fault budget: objects that lose more shards than there is parity, and a drive that takes no rebuilt slot.
 
-use super::{BUCKET, DATA, PARITY, Store, answered, served, until};
-use crate::drills::{Verdict, demand, same};
-use crate::judge::slots;
-use drive::inspect::SlotView;
-use jepsen_like::s3::{Content, Error};
-use protocol::limits::SHARD_BLOCK_BYTES;
-use protocol::{BlobId, SlotIndex};
+use super::shards::{BLOB_BYTES, Stored};
+use super::{BUCKET, PARITY, Store, answered, served, until};
+use crate::drills::{Verdict, demand};
+use jepsen_like::s3::Error;
 use rand::Rng;
-use rand::seq::{IndexedRandom, SliceRandom};
-use runtime::disk::Open;
+use rand::seq::IndexedRandom;
 use runtime::side::{Machine, SimDrive};
 use std::collections::BTreeSet;
-use std::ops::Range;
-
-/// Each shard has two blocks.
-pub const BLOB_BYTES: usize = 2 * DATA as usize * SHARD_BLOCK_BYTES;
-const SLOTS: usize = (DATA + PARITY) as usize;
-
-/// A shard as it lies on a drive.
-struct Shard {
-    drive: SimDrive,
-    file: String,
-    blob: BlobId,
-    slot: SlotIndex,
-    bytes: Range<u64>,
-}
-
-impl Shard {
-    fn is_intact(&self) -> bool {
-        !self
-            .drive
-            .fault_marks()
-            .iter()
-            .any(|mark| mark.file == self.file && mark.bytes.start < self.bytes.end && self.bytes.start < mark.bytes.end)
-    }
-}
-
-/// An object, and its blobs in their order.
-struct Stored {
-    key: String,
-    content: Content,
-    blobs: Vec<BlobId>,
-}
 
 impl Store {
     /// Some objects lose one shard more than they can bear. They fail without a wrong byte and are reported, until they are deleted or
@@ -81,9 +46,8 @@ impl Store {
             }
             self.await_report(&names, names.len() - gone - 1).await?;
         }
-        // A rebuild needs whole shards, and gives up on a slot with one blob that has too few.
-        self.put(&scattered.key, 100).await?;
-        self.await_whole(&[&bruised]).await?;
+        self.await_whole(&[&bruised, &scattered]).await?;
+        self.reads_as(&scattered.key, scattered.content).await?;
         self.reads_as(&bruised.key, bruised.content).await
     }
 
@@ -102,32 +66,6 @@ impl Store {
         failed.fail_for_good("pulled");
         self.await_whole(&objects.iter().collect::<Vec<_>>()).await?;
         self.reads_as(&objects[0].key, objects[0].content).await
-    }
-
-    /// Stores an object of so many blobs.
-    async fn store(&mut self, key: &str, count: usize) -> Result<Stored, String> {
-        let before: BTreeSet<BlobId> = self.shards().iter().map(|shard| shard.blob).collect();
-        let content = self.put(key, count * BLOB_BYTES).await?;
-        let new: BTreeSet<BlobId> = self.shards().iter().map(|shard| shard.blob).filter(|blob| !before.contains(blob)).collect();
-        // An attempt that met a full slot leaves a blob with too few shards.
-        let blobs: Vec<BlobId> = new.into_iter().filter(|blob| self.intact_slots(*blob) == SLOTS).collect();
-        same(&format!("the number of new blobs of {key}"), blobs.len(), count)?;
-        Ok(Stored { key: key.to_owned(), content, blobs })
-    }
-
-    /// Spoils one drawn shard of `blob` for each of `blocks`, in that block.
-    fn spoil(&mut self, blob: BlobId, blocks: &[u64]) {
-        let mut shards: Vec<Shard> = self.shards().into_iter().filter(|shard| shard.blob == blob).collect();
-        shards.shuffle(&mut self.random);
-        for (shard, block) in shards.iter().zip(blocks) {
-            // Far from the ends of the block: a sector that cannot be read must lie within it.
-            let offset = shard.bytes.start + block * SHARD_BLOCK_BYTES as u64 + self.random.random_range(4096..60_000);
-            let spoiled = match self.random.random() {
-                true => shard.drive.rot(&shard.file, offset, 1, &mut self.random),
-                false => shard.drive.damage(&shard.file, offset, 1),
-            };
-            spoiled.expect("the file was just read");
-        }
     }
 
     /// A read of the lost blob fails with 500, or is cut off once it has begun. The other blob is served, and no copy is made.
@@ -149,7 +87,7 @@ impl Store {
     }
 
     /// Waits until the nodes count so many lost objects. They never name another one than `names`.
-    async fn await_report(&self, names: &BTreeSet<&str>, count: usize) -> Verdict {
+    pub(super) async fn await_report(&self, names: &BTreeSet<&str>, count: usize) -> Verdict {
         until(|| {
             let nodes = (0..self.cluster.machines.len()).filter_map(|index| self.cluster.node(index));
             // Several nodes may report one partition.
@@ -163,31 +101,5 @@ impl Store {
             Ok((told != count as u64).then(|| format!("{count} objects are lost, and the nodes count {told}")))
         })
         .await
-    }
-
-    async fn await_whole(&self, objects: &[&Stored]) -> Verdict {
-        let lacks_shards = |object: &&&Stored| object.blobs.iter().any(|blob| self.intact_slots(*blob) < SLOTS);
-        until(|| Ok(objects.iter().find(lacks_shards).map(|object| format!("{} still lacks shards", object.key)))).await
-    }
-
-    fn intact_slots(&self, blob: BlobId) -> usize {
-        self.shards().iter().filter(|shard| shard.blob == blob && shard.is_intact()).map(|shard| shard.slot).collect::<BTreeSet<_>>().len()
-    }
-
-    /// The living shards on all drives that work.
-    fn shards(&self) -> Vec<Shard> {
-        let mut shards = Vec::new();
-        for drive in self.cluster.machines.iter().flat_map(Machine::drives).filter(|drive| !drive.has_failed()) {
-            let disk = drive.inspect();
-            for at in slots::files(disk.as_ref()).unwrap_or_default() {
-                let name = drive::file_name(at);
-                let Ok(file) = disk.open(&name, Open::Existing) else { continue };
-                let Ok(Ok(view)) = SlotView::open(&*file) else { continue };
-                let Ok(scan) = slots::scan(&*file, &view) else { continue };
-                let shard = |blob, bytes| Shard { drive: drive.clone(), file: name.clone(), blob, slot: at.slot, bytes };
-                shards.extend(scan.living().map(|found| shard(found.address.blob, found.bytes.clone())));
-            }
-        }
-        shards
     }
 }

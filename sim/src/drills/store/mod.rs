@@ -2,11 +2,15 @@
 //! seats, so little memory or so little time that it must turn clients away.
 
 mod clients;
+pub mod costs;
 mod listing;
 mod losses;
+mod older;
 mod root;
 mod secret;
+mod shards;
 mod spool;
+mod tls;
 
 use super::{Verdict, demand};
 use crate::cluster::{Cluster, Outsider, Site};
@@ -39,10 +43,12 @@ enum Trial {
     SpoolsFail,
     SecretDiffers,
     RootIsAway,
+    NodeIsOlder,
+    GatewayServesTls,
 }
 
 /// Each trial, and how often it is drawn.
-const WEIGHTS: [(Trial, u32); 8] = [
+const WEIGHTS: [(Trial, u32); 10] = [
     (Trial::ObjectsAreLost, 4),
     (Trial::TargetRefuses, 2),
     (Trial::SeatsRunOut, 1),
@@ -51,6 +57,8 @@ const WEIGHTS: [(Trial, u32); 8] = [
     (Trial::SpoolsFail, 2),
     (Trial::SecretDiffers, 1),
     (Trial::RootIsAway, 1),
+    (Trial::NodeIsOlder, 1),
+    (Trial::GatewayServesTls, 1),
 ];
 
 struct Store {
@@ -76,8 +84,8 @@ impl Store {
     fn start(trial: Trial, seed: u64, random: ChaCha12Rng) -> Store {
         let (zones, drives_per_node) = match trial {
             Trial::SeatsRunOut | Trial::ReadersStall | Trial::ListingsAreCut => (1, 6),
-            Trial::TargetRefuses => (3, 4),
-            Trial::ObjectsAreLost | Trial::SpoolsFail | Trial::SecretDiffers | Trial::RootIsAway => (3, 2),
+            Trial::TargetRefuses | Trial::NodeIsOlder => (3, 4),
+            Trial::ObjectsAreLost | Trial::SpoolsFail | Trial::SecretDiffers | Trial::RootIsAway | Trial::GatewayServesTls => (3, 2),
         };
         let shape = Shape { zones, nodes_per_zone: 1, drives_per_node, scheme: Scheme::ReedSolomon { k: DATA, m: PARITY } };
         let drawn = Knobs::draw_all(seed, &shape);
@@ -85,7 +93,7 @@ impl Store {
             partitions: drawn.partitions.min(2),
             // A stalled sync would get a blob written twice.
             drives: Habits::default(),
-            blob_bytes: losses::BLOB_BYTES,
+            blob_bytes: shards::BLOB_BYTES,
             gateway_bytes_max: if trial == Trial::ReadersStall { clients::MEMORY_BYTES } else { protocol::limits::GATEWAY_BYTES_MAX },
             connections_max: if trial == Trial::SeatsRunOut { clients::SEATS } else { drawn.connections_max },
             rebuild_after_ms: 2_000,
@@ -100,7 +108,11 @@ impl Store {
             Trial::SpoolsFail => side::shrink_limits(["spool-file".to_owned()].into()),
             _ => {}
         }
-        Store { cluster: Cluster::start_at(Site::Drill, seed, &shape, &knobs), random }
+        let cluster = Cluster::start_at(Site::Drill, seed, &shape, &knobs);
+        if trial == Trial::NodeIsOlder {
+            cluster.machines[older::OLDER].set_unknown_methods(&older::LATER_METHODS);
+        }
+        Store { cluster, random }
     }
 
     async fn go_through(&mut self, trial: Trial) -> Verdict {
@@ -114,6 +126,8 @@ impl Store {
             Trial::SpoolsFail => self.spools_fail().await,
             Trial::SecretDiffers => self.secret_differs().await,
             Trial::RootIsAway => self.root_is_away().await,
+            Trial::NodeIsOlder => self.node_is_older().await,
+            Trial::GatewayServesTls => self.gateway_serves_tls().await,
         }
     }
 

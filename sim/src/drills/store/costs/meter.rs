@@ -1,0 +1,124 @@
+//! Counts what all nodes of a store do, and compares it with a budget.
+
+use crate::cluster::Cluster;
+use crate::drills::{Verdict, demand};
+use crate::log;
+use runtime::side::{self, Machine, SimDrive};
+use runtime::time::{self, Instant};
+use storage::messages::{APPEND, READ};
+
+/// What is counted.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Unit {
+    /// Attempts to propose a command to a group.
+    Commands,
+    /// Attempts to query a group.
+    Queries,
+    /// Shards that are sent to slots.
+    Appends,
+    /// Reads of shards for clients.
+    ShardReads,
+    /// What those return, in KiB.
+    ShardKib,
+    /// Other calls to slots: upkeep and repair.
+    SlotCalls,
+    /// Heartbeats, watches and requests to the root's leader.
+    LeaderCalls,
+    /// Batches of Raft messages.
+    RaftCasts,
+    OtherCalls,
+    Syncs,
+    DiskOperations,
+    /// Lines in the log at the level `warn` or `error`.
+    Warnings,
+}
+
+use Unit::*;
+
+const UNITS: [Unit; 12] =
+    [Commands, Queries, Appends, ShardReads, ShardKib, SlotCalls, LeaderCalls, RaftCasts, OtherCalls, Syncs, DiskOperations, Warnings];
+
+/// The most of some units. A unit that is not listed may not occur.
+pub type Budget<'a> = &'a [(Unit, u64)];
+
+/// What a store does by itself.
+#[derive(Clone, Copy)]
+pub struct Background {
+    pub in_ten_seconds: Budget<'static>,
+    /// Besides, at any moment: a round of upkeep, a checkpoint, a new volume.
+    pub at_once: Budget<'static>,
+}
+
+/// Of a healthy store.
+pub const IDLE: Background = Background {
+    in_ten_seconds: &[(Commands, 1), (Queries, 65), (LeaderCalls, 420), (RaftCasts, 1450), (OtherCalls, 6), (DiskOperations, 2700)],
+    at_once: &[
+        (Commands, 8),
+        (Queries, 26),
+        (Appends, 6),
+        (ShardReads, 8),
+        (ShardKib, 512),
+        (SlotCalls, 150),
+        (LeaderCalls, 60),
+        (RaftCasts, 320),
+        (OtherCalls, 12),
+        (Syncs, 90),
+        (DiskOperations, 600),
+    ],
+};
+
+/// The counts at one moment.
+pub struct Meter {
+    at: Instant,
+    counts: [u64; UNITS.len()],
+}
+
+impl Meter {
+    pub fn read(cluster: &Cluster) -> Meter {
+        let mut counts = [0; UNITS.len()];
+        for (method, calls) in side::calls() {
+            counts[unit_of(method) as usize] += calls.count;
+        }
+        counts[ShardKib as usize] = side::calls().get(&READ.0).map_or(0, |calls| calls.reply_bytes >> 10);
+        let drives = || cluster.machines.iter().flat_map(Machine::drives);
+        counts[Syncs as usize] = drives().map(SimDrive::syncs).sum();
+        counts[DiskOperations as usize] = drives().map(SimDrive::operations).sum();
+        counts[Warnings as usize] = log::warnings().count;
+        Meter { at: time::now(), counts }
+    }
+
+    /// Demands that no more was done since this reading than the `background`, and `each` for so many `requests`.
+    pub fn demand(&self, cluster: &Cluster, what: &str, requests: u64, each: Budget, background: Background) -> Verdict {
+        let (later, ms) = (Meter::read(cluster), time::since(self.at).as_millis() as u64);
+        for unit in UNITS {
+            let of = |budget: Budget| budget.iter().find(|(listed, _)| *listed == unit).map_or(0, |(_, most)| *most);
+            let most = requests * of(each) + ms * of(background.in_ten_seconds) / 10_000 + of(background.at_once);
+            let used = later.counts[unit as usize] - self.counts[unit as usize];
+            demand(used <= most, || {
+                let example = if unit == Warnings { format!("; the last: {}", log::warnings().last) } else { String::new() };
+                format!("{what}, {requests} requests in {ms} ms: {used} {unit:?}, and {most} are enough{example}")
+            })?;
+        }
+        Ok(())
+    }
+}
+
+/// Demands that `what` has taken at most `most_ms` since `begun`.
+pub fn waited(what: &str, begun: Instant, most_ms: u64) -> Verdict {
+    let took = time::since(begun);
+    demand(took.as_millis() <= u128::from(most_ms), || format!("{what} took {took:?}, and {most_ms} ms are enough"))
+}
+
+/// The numbers of methods are part of the format on the wire, so they do not change.
+fn unit_of(method: u16) -> Unit {
+    match method {
+        _ if method == APPEND.0 => Appends,
+        _ if method == READ.0 => ShardReads,
+        0x0100..=0x01ff => SlotCalls,
+        0x0201 => RaftCasts,
+        0x0202 => Commands,
+        0x0203 => Queries,
+        0x0300..=0x03ff => LeaderCalls,
+        _ => OtherCalls,
+    }
+}

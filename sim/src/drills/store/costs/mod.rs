@@ -1,0 +1,77 @@
+//! The drill of costs. A right answer can still take needless round trips, syncs or waits, and a retry can lose its pause. So a small store
+//! with production's settings is metered: while it is healthy, during its upkeep, or under one fault. The bounds count work and simulated time: they do not
+//! depend on the machine.
+
+mod faults;
+mod meter;
+mod requests;
+mod upkeep;
+
+use super::shards::BLOB_BYTES;
+use super::{BUCKET, DATA, PARITY, PATIENCE, Store};
+use crate::cluster::{Cluster, Outsider, Site};
+use crate::drills::Verdict;
+use crate::first_buckets::create_buckets;
+use crate::plan::{Knobs, Shape};
+use faults::Fault;
+use protocol::Scheme;
+use protocol::limits::SHARD_BLOCK_BYTES;
+use rand::Rng;
+use rand::seq::IndexedRandom;
+use rand_chacha::ChaCha12Rng;
+use runtime::side::{self, Link, Machine};
+use runtime::time;
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+/// One way between two machines.
+const LATENCY: Duration = Duration::from_millis(2);
+const STRIPE_BYTES: usize = DATA as usize * SHARD_BLOCK_BYTES;
+const REBUILD_AFTER: Duration = Duration::from_secs(30);
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Trial {
+    Requests,
+    Upkeep,
+    Under(Fault),
+}
+
+pub async fn run(seed: u64, mut random: ChaCha12Rng) -> Verdict {
+    let trial = match random.random_range(0..10) {
+        0..2 => Trial::Requests,
+        2..4 => Trial::Upkeep,
+        _ => Trial::Under(*Fault::ALL.choose(&mut random).expect("there are some")),
+    };
+    side::shrink_limits(BTreeSet::new());
+    side::set_default_link(Link::calm(LATENCY..LATENCY + Duration::from_micros(100)));
+    let shape = Shape { zones: 3, nodes_per_zone: 2, drives_per_node: 2, scheme: Scheme::ReedSolomon { k: DATA, m: PARITY } };
+    let rebuild_after_ms = REBUILD_AFTER.as_millis() as u64;
+    let knobs = Knobs { partitions: 2, blob_bytes: BLOB_BYTES, rebuild_after_ms, ..Knobs::usual(&shape) };
+    let knobs = if trial == Trial::Upkeep { upkeep::hurried(knobs) } else { knobs };
+    let machine = Machine::start("cost-drill", Outsider::CostDrill.address(), Vec::new(), std::future::pending::<()>);
+    let verdict = machine.spawn(async move {
+        let mut store = Store { cluster: Cluster::start_at(Site::CostDrill, seed, &shape, &knobs), random };
+        let verdict = store.be_metered(trial).await;
+        store.cluster.machines.iter().for_each(Machine::kill);
+        verdict.map_err(|text| format!("{trial:?}: {text}"))
+    });
+    let verdict = verdict.await;
+    machine.kill();
+    verdict
+}
+
+impl Store {
+    async fn be_metered(&mut self, trial: Trial) -> Verdict {
+        let begun = time::now();
+        create_buckets(self.cluster.client(0), vec![BUCKET.to_owned()], time::now() + PATIENCE).await?;
+        meter::waited("the first bucket of a new cluster", begun, 7_000)?;
+        let begun = time::now();
+        self.await_level().await?;
+        meter::waited("the newest commands in a cluster that serves", begun, 1_000)?;
+        match trial {
+            Trial::Requests => self.requests_cost_little().await,
+            Trial::Upkeep => self.upkeep_costs_little().await,
+            Trial::Under(fault) => self.fault_costs_little(fault).await,
+        }
+    }
+}

@@ -1,0 +1,119 @@
+//! The shards of a drill's objects, as they lie on the drives.
+
+use super::{DATA, PARITY, Store, until};
+use crate::drills::{Verdict, same};
+use crate::judge::slots;
+use drive::inspect::SlotView;
+use jepsen_like::s3::Content;
+use protocol::limits::SHARD_BLOCK_BYTES;
+use protocol::{BlobId, SlotIndex};
+use rand::Rng;
+use rand::seq::SliceRandom;
+use runtime::disk::Open;
+use runtime::side::{Machine, SimDrive};
+use std::collections::BTreeSet;
+use std::ops::Range;
+
+/// Each shard has two blocks.
+pub const BLOB_BYTES: usize = 2 * DATA as usize * SHARD_BLOCK_BYTES;
+const SLOTS: usize = (DATA + PARITY) as usize;
+
+/// A shard as it lies on a drive.
+pub struct Shard {
+    pub drive: SimDrive,
+    file: String,
+    blob: BlobId,
+    slot: SlotIndex,
+    bytes: Range<u64>,
+}
+
+impl Shard {
+    fn is_intact(&self) -> bool {
+        !self
+            .drive
+            .fault_marks()
+            .iter()
+            .any(|mark| mark.file == self.file && mark.bytes.start < self.bytes.end && self.bytes.start < mark.bytes.end)
+    }
+}
+
+/// An object, and its blobs in their order.
+pub struct Stored {
+    pub key: String,
+    pub content: Content,
+    pub blobs: Vec<BlobId>,
+}
+
+impl Store {
+    /// Stores an object of so many blobs.
+    pub(super) async fn store(&mut self, key: &str, count: usize) -> Result<Stored, String> {
+        let before: BTreeSet<BlobId> = self.shards().iter().map(|shard| shard.blob).collect();
+        let content = self.put(key, count * BLOB_BYTES).await?;
+        let new: BTreeSet<BlobId> = self.shards().iter().map(|shard| shard.blob).filter(|blob| !before.contains(blob)).collect();
+        // An attempt that met a full slot leaves a blob with too few shards.
+        let blobs: Vec<BlobId> = new.into_iter().filter(|blob| self.intact_slots(*blob) == SLOTS).collect();
+        same(&format!("the number of new blobs of {key}"), blobs.len(), count)?;
+        Ok(Stored { key: key.to_owned(), content, blobs })
+    }
+
+    /// Spoils one drawn shard of `blob` for each of `blocks`, in that block.
+    pub(super) fn spoil(&mut self, blob: BlobId, blocks: &[u64]) {
+        let mut shards: Vec<Shard> = self.shards().into_iter().filter(|shard| shard.blob == blob).collect();
+        shards.shuffle(&mut self.random);
+        for (shard, block) in shards.iter().zip(blocks) {
+            // Far from the ends of the block: a sector that cannot be read must lie within it.
+            let offset = shard.bytes.start + block * SHARD_BLOCK_BYTES as u64 + self.random.random_range(4096..60_000);
+            let spoiled = match self.random.random() {
+                true => shard.drive.rot(&shard.file, offset, 1, &mut self.random),
+                false => shard.drive.damage(&shard.file, offset, 1),
+            };
+            spoiled.expect("the file was just read");
+        }
+    }
+
+    pub(super) async fn await_whole(&self, objects: &[&Stored]) -> Verdict {
+        let lacks_shards = |object: &&&Stored| object.blobs.iter().any(|blob| self.intact_slots(*blob) < SLOTS);
+        until(|| Ok(objects.iter().find(lacks_shards).map(|object| format!("{} still lacks shards", object.key)))).await
+    }
+
+    /// Waits until each of `blobs` has all its shards.
+    pub(super) async fn await_rebuilt(&self, blobs: &BTreeSet<BlobId>) -> Verdict {
+        until(|| {
+            let shards = self.shards();
+            let slots = |blob| shards.iter().filter(|shard| shard.blob == blob).map(|shard| shard.slot).collect::<BTreeSet<_>>().len();
+            Ok(blobs.iter().find(|blob| slots(**blob) < SLOTS).map(|blob| format!("{blob:?} still lacks shards")))
+        })
+        .await
+    }
+
+    pub(super) async fn await_gone(&self, object: &Stored) -> Verdict {
+        let is_there = || self.shards().iter().any(|shard| object.blobs.contains(&shard.blob));
+        until(|| Ok(is_there().then(|| format!("shards of {} are still there", object.key)))).await
+    }
+
+    /// The blobs of which `drive` has shards.
+    pub(super) fn blobs_on(&self, drive: &SimDrive) -> BTreeSet<BlobId> {
+        self.shards().iter().filter(|shard| shard.drive.label() == drive.label()).map(|shard| shard.blob).collect()
+    }
+
+    fn intact_slots(&self, blob: BlobId) -> usize {
+        self.shards().iter().filter(|shard| shard.blob == blob && shard.is_intact()).map(|shard| shard.slot).collect::<BTreeSet<_>>().len()
+    }
+
+    /// The living shards on all drives that work.
+    pub(super) fn shards(&self) -> Vec<Shard> {
+        let mut shards = Vec::new();
+        for drive in self.cluster.machines.iter().flat_map(Machine::drives).filter(|drive| !drive.has_failed()) {
+            let disk = drive.inspect();
+            for at in slots::files(disk.as_ref()).unwrap_or_default() {
+                let name = drive::file_name(at);
+                let Ok(file) = disk.open(&name, Open::Existing) else { continue };
+                let Ok(Ok(view)) = SlotView::open(&*file) else { continue };
+                let Ok(scan) = slots::scan(&*file, &view) else { continue };
+                let shard = |blob, bytes| Shard { drive: drive.clone(), file: name.clone(), blob, slot: at.slot, bytes };
+                shards.extend(scan.living().map(|found| shard(found.address.blob, found.bytes.clone())));
+            }
+        }
+        shards
+    }
+}
