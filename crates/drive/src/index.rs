@@ -106,7 +106,9 @@ impl Index {
                 runtime::probe!("index of a slot not usable");
                 tracing::warn!(%error, "the index of a slot cannot be used; the slot is read without it");
                 // Remove it, or it could look valid once the slot file has grown. If removal fails, so do writes to the slot.
-                let _ = disk.remove(&name).and_then(|()| disk.sync_dir("slots"));
+                if !runtime::planted("unusable-index-left-in-place") {
+                    let _ = disk.remove(&name).and_then(|()| disk.sync_dir("slots"));
+                }
                 Ok(None)
             }
         }

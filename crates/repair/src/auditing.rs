@@ -237,7 +237,8 @@ impl Auditor {
 /// The total size of a blob's listed shards.
 fn bytes(volume: &Volume, found: &ListedBlob) -> u64 {
     let blob = found.holders.first().map_or(0, |holder| u64::from(holder.header.blob_bytes));
-    blob * found.holders.len() as u64 / volume.scheme.data() as u64
+    let data = if runtime::planted("audit-overstates-deleted-bytes") { 1 } else { volume.scheme.data() as u64 };
+    blob * found.holders.len() as u64 / data
 }
 
 fn soon() -> Instant {

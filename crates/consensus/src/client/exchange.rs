@@ -34,7 +34,7 @@ impl Client {
         let nodes: BTreeSet<NodeId> = known.all().map(|place| place.node).collect();
         let newest = |told: Vec<MembersReply>| told.into_iter().max_by_key(|told| (told.members.version, told.leader.is_some()));
         let mut told = newest(self.ask_nodes(group, nodes, until).await);
-        if told.as_ref().is_none_or(|told| told.leader.is_none()) {
+        if told.as_ref().is_none_or(|told| told.leader.is_none() && !runtime::planted("moved-group-not-looked-for")) {
             // The group may have moved to other nodes, and those that it left know no more than this one.
             let all = self.ask_all_members(group, deadline.min(time::now() + ATTEMPT)).await;
             told = newest(all.into_iter().chain(told).collect());

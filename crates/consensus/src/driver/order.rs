@@ -302,7 +302,8 @@ impl Driver {
         let Some(replica) = self.replicas.get_mut(&key) else { return };
         replica.job = false;
         // Raft follows a change before it hears that its entry was applied; behind a snapshot it is further already.
-        let gone = replica.incoming.switching.is_none() && replica.follow(applied.changes);
+        let follows = replica.incoming.switching.is_none() || runtime::planted("old-member-change-followed-behind-snapshot");
+        let gone = follows && replica.follow(applied.changes);
         replica.applied = applied.meta.applied;
         replica.raw.mut_store().applied_to(replica.applied);
         replica.checkpoint.applied_bytes += applied.bytes;

@@ -104,7 +104,8 @@ impl Replica {
             }
             for other in voters().filter(|other| *other != hash) {
                 let count = voters().filter(|one| *one == other).count();
-                if count > self.members.voters.len() / 2 {
+                let half = self.members.voters.len() / 2;
+                if count > half || (count == half && runtime::planted("minority-hash-condemns-a-replica")) {
                     return true;
                 }
             }

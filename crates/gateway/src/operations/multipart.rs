@@ -134,7 +134,7 @@ impl Operations {
         let expected = if wanted.is_none() { expected.and_default() } else { expected };
         let home = Home::of(bucket.id, &input.key);
         let mut incoming = IncomingBody::of_client(input.body.take(), bytes, trailing_headers, expected, extensions.get::<RequestFacts>())
-            .encrypted(encryption.encryptor);
+            .encrypted(if runtime::planted("part-stored-unencrypted") { None } else { encryption.encryptor });
         let stored = self.write.store_part(home, &mut incoming, Memory::PerBlob).await.map_err(error::of_write)?;
         let part = metadata::Part {
             number,

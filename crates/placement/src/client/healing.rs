@@ -120,7 +120,12 @@ impl Client {
     /// Report that the fill failed. The leader abandons the work and retries later.
     pub async fn not_filled(&self, work: &Work, refusal: FillFailure, deadline: Instant) -> Result<(), Error> {
         let Work { volume, attempt, .. } = *work;
-        match self.inner.leader.ask(&LeaderRequest::NotFilled { volume, attempt, refusal }, deadline).await? {
+        let request = if runtime::planted("failed-fill-reported-as-filled") {
+            LeaderRequest::Filled { volume, attempt }
+        } else {
+            LeaderRequest::NotFilled { volume, attempt, refusal }
+        };
+        match self.inner.leader.ask(&request, deadline).await? {
             LeaderReply::Done => Ok(()),
             other => Err(Error::Malformed(format!("unexpected answer {other:?}"))),
         }
