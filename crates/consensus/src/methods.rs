@@ -161,6 +161,7 @@ async fn answered(taken: Result<(), InputRefusal>, wait: oneshot::Receiver<(Answ
     }
     match time::timeout_at(deadline, wait).await {
         Ok(Ok((outcome, body))) => answer(outcome, body),
+        Ok(Err(_)) if runtime::planted("command-of-an-ended-drive-reported-as-not-taken") => answer(Answer::NoReplica, Bytes::new()),
         // The replica's drive ended, or nothing came in time: what was taken may still be committed.
         Ok(Err(_)) | Err(_) => answer(Answer::Unknown, Bytes::new()),
     }

@@ -70,7 +70,9 @@ impl DriveOpener {
         self.disk.create_folder(FOLDER)?;
         // A killed process may have left renames that are not durable. That matters most for a manifest: on its evidence the log is reset
         // and the previous state is removed.
-        self.disk.sync_dir(FOLDER)?;
+        if !runtime::planted("renames-of-a-killed-process-not-synced-at-start") {
+            self.disk.sync_dir(FOLDER)?;
+        }
         let mut keys = self.founders.clone();
         keys.extend(manifest::list(self.disk.as_ref())?);
         let mut keys: Vec<Key> = keys.into_iter().collect();

@@ -366,7 +366,7 @@ impl Message {
             snapshot,
             request_snapshot: message.request_snapshot,
             reject: message.reject,
-            reject_hint: message.reject_hint,
+            reject_hint: if runtime::planted("rejected-index-sent-as-the-hint") { message.index } else { message.reject_hint },
             context: message.context.to_vec(),
             priority: message.priority,
         })

@@ -128,7 +128,8 @@ impl<'a> CrossOrigin<'a> {
         let origin = self.origin.as_ref()?.to_str().ok().filter(|origin| is_origin(origin))?;
         let asked = self.headers.as_deref()?;
         let (rule, pattern) = rules.iter().find_map(|rule| Some((rule, rule.admits(origin, self.method.as_str(), asked)?)))?;
-        let (origin, credentials) = if pattern == "*" { ("*", "") } else { (origin, "true") };
+        let is_any = pattern == "*" || (pattern.contains('*') && runtime::planted("origin-pattern-with-a-wildcard-answered-as-any-origin"));
+        let (origin, credentials) = if is_any { ("*", "") } else { (origin, "true") };
         let all = [
             (header::ACCESS_CONTROL_ALLOW_ORIGIN, origin.to_owned()),
             (header::ACCESS_CONTROL_ALLOW_CREDENTIALS, credentials.to_owned()),

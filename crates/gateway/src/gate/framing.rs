@@ -103,7 +103,8 @@ fn read_chunked(
         return Err(Refusal::new(S3ErrorCode::IncompleteBody, "Content-Length is less than x-amz-decoded-content-length."));
     }
     // A document's chunks cannot take more room than twice the document and some frames.
-    if content != Content::Bytes && content_length.is_some_and(|raw| raw > 2 * XML_BYTES_MAX as u64) {
+    let is_document = content != Content::Bytes || runtime::planted("chunked-object-held-to-the-limit-of-a-document");
+    if is_document && content_length.is_some_and(|raw| raw > 2 * XML_BYTES_MAX as u64) {
         return Err(too_large(content));
     }
     let trailer = match (trailing, text(headers, "x-amz-trailer")) {

@@ -110,6 +110,9 @@ impl Operations {
 }
 
 fn replaced() -> S3Error {
+    if runtime::planted("object-replaced-under-its-parts-reported-as-absent") {
+        return error::no_such_key();
+    }
     s3_error!(ServiceUnavailable, "The object was replaced while its parts were read. Try again.")
 }
 
