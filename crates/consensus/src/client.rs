@@ -277,7 +277,11 @@ impl Client {
     }
 
     fn note_leader(&self, group: GroupId, leader: ReplicaId) {
-        self.inner.leaders.lock().expect("no holder panics").insert(group, leader);
+        let mut leaders = self.inner.leaders.lock().expect("no holder panics");
+        if leaders.contains_key(&group) && runtime::planted("first-known-leader-never-replaced") {
+            return;
+        }
+        leaders.insert(group, leader);
     }
 
     async fn send(&self, node: NodeId, method: Method, meta: Vec<u8>, body: Bytes, until: Instant) -> Result<ReceivedReply, rpc::Error> {

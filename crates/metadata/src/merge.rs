@@ -93,7 +93,7 @@ where
 /// How many lines to ask of each partition for `wanted` in total: its fair share plus four standard deviations, as hashes spread keys
 /// evenly. A partition that holds more is asked again.
 fn share(wanted: usize, partitions: usize) -> u32 {
-    let fair = wanted.div_ceil(partitions);
+    let fair = if planted("every-partition-asked-for-a-whole-page") { wanted } else { wanted.div_ceil(partitions) };
     let ask = if partitions == 1 { wanted } else { wanted.min(fair + 4 * fair.isqrt() + 4) };
     u32::try_from(ask).unwrap_or(u32::MAX)
 }

@@ -356,7 +356,9 @@ impl Client {
         let fetched = self.fetch_volume(volume, patience(stale.is_some(), deadline)).await;
         let volume = or_stale(fetched, stale)?;
         // Reset the age of a stale entry too. Otherwise every read would wait for an unreachable root.
-        self.caches().touch_volume(volume.id);
+        if !runtime::planted("unreachable-root-awaited-by-every-read") {
+            self.caches().touch_volume(volume.id);
+        }
         Ok(volume)
     }
 

@@ -132,7 +132,8 @@ impl Auditor {
     async fn unnamed(&self, id: VolumeId, room: usize) -> Result<Vec<(BlobId, u64)>, String> {
         let volume = self.at_rest(id).await?;
         let answers = self.fence(&volume).await;
-        let first = answers.iter().zip(&volume.slots).find(|(answer, _)| answer.is_ok());
+        let counts = |node: NodeId| node == self.node || !runtime::planted("volume-audited-by-every-holder");
+        let first = answers.iter().zip(&volume.slots).find(|(answer, place)| answer.is_ok() && counts(place.node));
         if first.is_none_or(|(_, place)| place.node != self.node) {
             return Ok(Vec::new());
         }

@@ -69,7 +69,9 @@ impl SlotFile {
     /// Whether enough entries are only in memory to justify a new index.
     pub(crate) fn lacks_index(&self) -> bool {
         let (recent, indexed) = self.catalog.spread();
-        recent >= BEHIND_MIN.max(indexed / BEHIND_SHARE) && self.may_be_indexed()
+        let share = indexed / BEHIND_SHARE;
+        let due = if runtime::planted("unchanged-slot-index-rewritten") { BEHIND_MIN.min(share) } else { BEHIND_MIN.max(share) };
+        recent >= due && self.may_be_indexed()
     }
 
     /// A damaged slot gets no index. With one, the next start would not see the damage, and would report lost shards as never stored. Until

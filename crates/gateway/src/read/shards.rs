@@ -228,7 +228,9 @@ impl BlobFetch<'_> {
                 self.met_rot = true;
             }
             Drive { .. } => {
-                self.path.suspects.suspect_drive(place.drive, SUSPICION);
+                if !runtime::planted("closed-drive-asked-by-every-read") {
+                    self.path.suspects.suspect_drive(place.drive, SUSPICION);
+                }
                 placement.report_slot(self.layout.id, slot_index(slot), placement::service::DRIVE_AWAY);
             }
             Unreachable { .. } => {
