@@ -199,7 +199,7 @@ pub(crate) async fn replace(
         };
         match outcome {
             Ok(new) => ready.push((place, disk, new)),
-            // The request stays, and is tried again. Each try has waited for `ANSWER_WAIT`.
+            // The request stays, and is tried again.
             Err(ReplacementFailure::Passing(why)) => tracing::warn!(drive = disk.label(), why, "drive replacement postponed"),
             Err(ReplacementFailure::Refused(why)) => {
                 tracing::warn!(drive = disk.label(), why, "drive replacement refused");

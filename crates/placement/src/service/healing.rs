@@ -398,10 +398,8 @@ impl RootLeader {
         let replace = Command::ReplaceDrive { drive };
         // Check before the drive is declared lost for good: otherwise nothing could replace it.
         if self.version() < Some(replace.since()) {
-            return Err(Error::Unavailable(format!(
-                "not all replicas of the root group have confirmed that their build can replace drives. A silent one is waited for during \
-                 70 minutes. If all nodes run this release, `keepstone group replace --drive {drive}` ends the wait for this drive"
-            )));
+            let why = "not all replicas of the root group have confirmed that their build can replace drives; an unreachable one is ignored after 70 minutes";
+            return Err(Error::Unavailable(why.into()));
         }
         self.propose(Command::LoseDrive { drive }, deadline).await?;
         let new = match self.propose(replace, deadline).await? {

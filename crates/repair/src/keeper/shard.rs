@@ -139,24 +139,27 @@ impl Keeper {
     async fn salvage(&self, volume: &Volume, slot: SlotIndex, blob: BlobId, header: &ShardHeader, holders: &[&Holder]) -> RebuildOutcome {
         let (code, blob_bytes) = (code_of(volume), header.blob_bytes as usize);
         let mut shard = BytesMut::with_capacity(shard_bytes(volume, header));
+        // Holders that failed other than by rot are not asked again: each stripe would wait for them.
+        let mut failed = vec![false; holders.len()];
         for first in 0..Stripes::all(code, blob_bytes).count {
-            let (mut blocks, mut is_later) = (vec![None; code.total()], false);
-            for holder in holders {
-                if blocks.iter().flatten().count() == code.data {
-                    break;
+            let mut blocks = vec![None; code.total()];
+            for (holder, failed) in holders.iter().zip(&mut failed) {
+                if *failed || blocks.iter().flatten().count() == code.data {
+                    continue;
                 }
                 let address = address(volume, blob, holder);
                 match self.storage.read_to_repair(holder.place, address, first, 1, now() + SHARD_WAIT).await {
                     Ok(read) if read.header == *header => blocks[usize::from(holder.slot.0)] = Some(read.bytes),
                     Ok(_) | Err(storage::Error::Corrupt { .. }) => {}
-                    Err(_) => is_later = true,
+                    Err(_) => *failed = true,
                 }
             }
             let stripe_bytes = Stripes { first, count: 1 }.in_blob(code, blob_bytes).len();
             let own = blocks[usize::from(slot.0)].take();
+            let _turn = self.server.pace().turn().await;
             match own.map_or_else(|| erasure::rebuild_one(code, stripe_bytes, &blocks, usize::from(slot.0)), Ok) {
                 Ok(block) => shard.extend_from_slice(&block),
-                Err(_) if is_later => return RebuildOutcome::Later,
+                Err(_) if failed.contains(&true) => return RebuildOutcome::Later,
                 Err(_) => return RebuildOutcome::Gap,
             }
         }

@@ -1,4 +1,4 @@
-//! The trial of a node that lacks the RPC methods which came after the first release.
+//! The trial of a node that lacks the RPC methods for repair and levels, as the first release does.
 
 use super::{BUCKET, PATIENCE, Store, answered, served};
 use crate::drills::{Verdict, demand, same};
