@@ -1,5 +1,6 @@
 //! Identities that an operator makes and ends, and what all nodes share, on six real processes.
 
+use crate::accounts::await_newest_commands;
 use crate::three_zones::Zones;
 use jepsen_like::s3::{Auth, Client, Credentials, Error, Request};
 use runtime::process::block_on;
@@ -78,6 +79,7 @@ fn identities_come_and_go_at_every_gateway_and_no_file_has_their_secrets() {
     zones.script(&["up"]);
     let clients = zones.clients();
     block_on(async { clients[0].create_bucket(BUCKET).await.unwrap() });
+    await_newest_commands(&clients[0]);
     let identity = |node: u16, arguments: &[&str]| zones.keepstone(node, &[&["identity"], arguments].concat());
 
     let made = identity(2, &["create", "--name", "nightly backup"]);

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::os::unix::fs::PermissionsExt;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// Sizes on both sides of the inline border and of a blob.
 const SIZES: [u64; 6] = [0, 1, 8 << 10, (8 << 10) + 1, 300_000, (8 << 20) + 5];
@@ -46,7 +46,12 @@ fn what_was_acknowledged_is_there_after_kill_nine_and_nothing_else_is_half_there
                     })
                 })
                 .collect();
-            runtime::time::sleep(Duration::from_millis(700 + 330 * round)).await;
+            let (before, end) = (acknowledged.lock().unwrap().len(), Instant::now() + Duration::from_secs(60));
+            while acknowledged.lock().unwrap().len() < before + SIZES.len() {
+                assert!(Instant::now() < end, "too few writes are acknowledged in round {round}");
+                runtime::time::sleep(Duration::from_millis(10)).await;
+            }
+            runtime::time::sleep(Duration::from_millis(400 + 330 * round)).await;
             up.kill();
             stop.store(true, Ordering::Relaxed);
             for writer in writers {
@@ -57,7 +62,6 @@ fn what_was_acknowledged_is_there_after_kill_nine_and_nothing_else_is_half_there
     let up = Up::start(&data);
     let client = up.client();
     let acknowledged = acknowledged.lock().unwrap();
-    assert!(acknowledged.len() > 20, "only {} writes were acknowledged", acknowledged.len());
     block_on(async {
         let tried = tried.lock().unwrap().clone();
         for (key, content) in &tried {

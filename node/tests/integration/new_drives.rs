@@ -1,11 +1,11 @@
 //! Disks die and are swapped, one after another, and so are whole machines: nothing is lost, though more die than any parity has.
 
-use crate::accounts::becomes;
+use crate::accounts::await_newest_commands;
 use crate::released::archive;
 use crate::released::want::ExpectedContent;
 use crate::server::{Up, folders, keepstone};
 use crate::three_zones::{Zones, said};
-use jepsen_like::s3::{Client, Content, Request};
+use jepsen_like::s3::{Client, Content};
 use runtime::process::block_on;
 use std::fs;
 use std::os::unix::fs::MetadataExt;
@@ -34,13 +34,6 @@ fn read(client: &Client, numbers: std::ops::Range<u64>) {
             reply.verify(content(number)).await.unwrap_or_else(|error| panic!("{number}: {error}"));
         }
     });
-}
-
-/// Waits until all groups apply this release's commands, as a bucket with Object Lock needs. A replica that is lost before that holds
-/// up every replacement.
-fn await_newest_commands(client: &Client) {
-    becomes(client, &Request::bucket("PUT", "upgraded").header("x-amz-bucket-object-lock-enabled", "true"), 200);
-    block_on(async { client.delete_bucket("upgraded").await.unwrap() });
 }
 
 /// Bytes that slot files take of their disks.

@@ -58,7 +58,6 @@ fn groups_that_lost_most_of_their_voters_are_recovered_by_their_operator() {
     let before = voters(&zones.group(6, &["status"]));
     assert!(before.len() == 5 && before.iter().all(|(all, _)| *all == 5), "{before:?}");
     (1..=6).for_each(|node| zones.kill(node));
-    std::thread::sleep(Duration::from_secs(1));
     // Out of the way; one of them comes back later.
     for node in LOST {
         std::fs::rename(zones.data.join(format!("node-{node}")), zones.data.join(format!("away-{node}"))).unwrap();
@@ -126,7 +125,6 @@ fn groups_that_lost_most_of_their_voters_are_recovered_by_their_operator() {
     }
     // All of it stands after a restart, and one of those that were lost comes back.
     LEFT.iter().for_each(|node| zones.kill(*node));
-    std::thread::sleep(Duration::from_millis(500));
     std::fs::rename(zones.data.join("away-1"), zones.data.join("node-1")).unwrap();
     LEFT.iter().for_each(|node| zones.start(*node));
     LEFT.iter().for_each(|node| zones.serves(*node));

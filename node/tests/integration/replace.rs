@@ -44,11 +44,11 @@ fn the_replicas_of_a_node_that_died_are_replaced_under_writes() {
     let written = std::thread::scope(|scope| {
         let writing = scope.spawn(|| block_on(write(&clients, &stop)));
         // Both of its drives: their numbers are its own, 16 bits up.
-        for drive in ["65536", "65537"] {
-            let told = zones.group(3, &["replace", "--drive", drive, "--wait", "90"]);
-            assert!(told.contains(": 0 replicas left to replace"), "{told}");
-        }
+        let told = ["65536", "65537"].map(|drive| zones.try_keepstone(3, &["group", "replace", "--drive", drive, "--wait", "90"]));
         stop.store(true, Ordering::Relaxed);
+        for told in told {
+            assert!(told.success && format!("{}{}", told.stdout, told.stderr).contains(": 0 replicas left to replace"), "{told:?}");
+        }
         writing.join().unwrap()
     });
     let after = zones.group(2, &["status"]);

@@ -92,10 +92,16 @@ impl Zones {
         }
     }
 
-    /// SIGKILL to one node.
+    /// SIGKILL to one node. Waits until it has let go of its files and ports.
     pub fn kill(&self, node: u16) {
-        if let Ok(pid) = std::fs::read_to_string(self.data.join(format!("node-{node}.pid"))) {
-            let _ = Command::new("kill").arg("-9").arg(pid.trim()).status();
+        let file = self.data.join(format!("node-{node}.pid"));
+        let Ok(pid) = std::fs::read_to_string(&file) else { return };
+        // Another process may get the number later.
+        let _ = std::fs::remove_file(file);
+        let _ = Command::new("kill").arg("-9").arg(pid.trim()).status();
+        let end = Instant::now() + Duration::from_secs(40);
+        while has_threads(pid.trim()) && Instant::now() < end {
+            std::thread::sleep(Duration::from_millis(10));
         }
     }
 
@@ -117,6 +123,12 @@ impl Zones {
         let config = self.data.join(format!("node-{node}.toml"));
         said(&[arguments, &["--config", config.to_str().unwrap()]].concat())
     }
+}
+
+/// Whether a thread of the process has not ended. The first one stays as a zombie until somebody waits for it.
+fn has_threads(pid: &str) -> bool {
+    let threads = std::fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten();
+    threads.filter_map(|thread| std::fs::read_to_string(thread.path().join("stat")).ok()).any(|stat| !stat.contains(") Z "))
 }
 
 /// What `keepstone` says to these arguments, whatever comes of it.

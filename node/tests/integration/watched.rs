@@ -148,10 +148,10 @@ fn the_store_of_one_machine_says_how_it_is() {
     assert!(json["stored_bytes"].as_u64().unwrap() >= 4_500_000, "{json}");
 
     std::fs::rename(&folders(&data)[2], folder.path().join("pulled")).unwrap();
-    let broken = until(|| status_of(&data, &[]), |said| said.stdout.contains("is closed"));
+    let is_told = |said: &CommandOutput| said.stdout.contains("is closed") && said.stdout.contains("survives the loss of 1 more drive");
+    let broken = until(|| status_of(&data, &[]), is_told);
     assert!(!broken.success && broken.stdout.starts_with("NOT ALL IS WELL\n"), "{broken:?}");
     assert!(broken.stdout.contains("drive-3") && broken.stdout.contains("keepstone drive replace"), "{broken:?}");
-    assert!(broken.stdout.contains("survives the loss of 1 more drive"), "{broken:?}");
     up.kill();
     let ended = status_of(&data, &[]);
     assert!(!ended.success && ended.stdout.contains("does not answer"), "{ended:?}");
@@ -163,7 +163,7 @@ fn the_store_of_one_machine_says_how_it_is() {
     let mut starting = keepstone();
     starting.args(["up", "--listen", "127.0.0.1:0", "--metrics", "off", "--data"]).arg(&data).stdout(Stdio::null()).stderr(Stdio::null());
     let mut starting = starting.spawn().unwrap();
-    let stuck = until(|| status_of(&data, &[]), |said| said.stdout.contains("is closed"));
+    let stuck = until(|| status_of(&data, &[]), |said| said.stdout.matches("is closed").count() >= 4);
     let _ = (starting.kill(), starting.wait());
     assert!(!stuck.success && stuck.stdout.contains("no majority") && stuck.stdout.matches("is closed").count() == 4, "{stuck:?}");
 }
