@@ -34,6 +34,9 @@ pub const FOUNDING: [&str; 3] = ["founding-drive-noted", "founding-drive-noted",
 const FOUNDING_CUTS_MAX: usize = 30;
 /// Simulated time after the last fault in which everything must be readable.
 const SETTLE_MAX: Duration = Duration::from_secs(60);
+/// The calm begins no sooner after the last fault. A connection that a fault cut is given up after 5 s, and for 5 s more the next call
+/// to that peer fails at once.
+const CALM_AFTER: Duration = Duration::from_secs(11);
 /// How often the judge looks at the drives when nothing is acknowledged.
 const WATCH_INTERVAL: Duration = Duration::from_millis(200);
 
@@ -130,6 +133,7 @@ pub async fn run(plan: Plan, watch: Watch) -> Report {
     let guard = guarding.await;
     report.violations.extend(callers.end().await);
     report.violations.extend(judge.is_tidy(&plan, &deeds).await);
+    time::sleep_until(healed + CALM_AFTER).await;
     let guard = clients_machine.spawn(guard.in_the_calm(deeds.damaged.is_empty() && deeds.exchanged.is_empty())).await;
     report.violations.extend(calm::work(&cluster, &judge, &plan, &clients_machine, &clients, &deeds).await);
     let findings = clients_machine.spawn(guard.end()).await;

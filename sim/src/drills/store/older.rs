@@ -15,6 +15,8 @@ pub const LATER_METHODS: [Method; 6] = [BURY, DIGEST, IDS, READ_TO_REPAIR, HELD,
 pub const OLDER: usize = 2;
 /// Several rounds of the scrub, the audit and the garbage collection.
 const ROUNDS: Duration = Duration::from_secs(45);
+/// An election, and several tries to raise the level.
+const AWAY: Duration = Duration::from_secs(12);
 
 impl Store {
     /// Objects are served and rebuilt with the older node's shards, and none is called lost. What needs the next level is refused for good,
@@ -50,9 +52,12 @@ impl Store {
 
         let older = &self.cluster.machines[OLDER];
         older.kill();
+        time::sleep(AWAY).await;
+        let (operator, deadline) = (self.cluster.operator(), time::now() + PATIENCE);
+        let standing = operator.placement().standing(deadline).await.map_err(|error| error.to_string())?;
+        same("the level while the older node is away", standing.level, 1)?;
         older.set_unknown_methods(&[]);
         older.restart();
-        let (operator, deadline) = (self.cluster.operator(), time::now() + PATIENCE);
         operator.placement().require_level(deadline).await.map_err(|error| format!("after the upgrade: {error}"))?;
         served("a bucket with locks after the upgrade", || client.call_whole(&locked)).await?;
         for object in &objects {

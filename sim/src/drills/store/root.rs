@@ -32,6 +32,11 @@ impl Store {
             let took = time::since(begun);
             demand(bytes == content.bytes() && took < SERVED_WITHIN, || format!("read {number} has wrong bytes, or took {took:?}"))?;
         }
+        let begun = time::now();
+        for _ in 0..READS {
+            client.get(BUCKET, "key").await.map_err(|error| format!("a read in a row without a root group: {error}"))?;
+        }
+        demand(time::since(begun) < SERVED_WITHIN, || format!("{READS} reads in a row took {:?}", time::since(begun)))?;
         same("a new bucket without a root group", client.create_bucket("new").await.err().and_then(|error| error.status()), Some(503))?;
         self.restart_the_others(&[]);
         create_buckets(self.client(), vec!["new".to_owned()], time::now() + PATIENCE).await

@@ -133,7 +133,8 @@ impl Store {
         let healed = time::now();
         write(&self.cluster.client(index), "healed").await?;
         waited("a write at the node after its fault", healed, if fault == QuorumIsLost { 7_000 } else { 3_000 })?;
-        self.idles("a store after its fault").await
+        self.idles("a store after its fault").await?;
+        self.knows_its_leaders(&client).await
     }
 
     /// A client writes and reads while the fault is new, and once it is known.

@@ -113,17 +113,27 @@ impl Store {
         self.put("first", STRIPE_BYTES).await?;
         time::sleep(SETTLED).await;
         for (kind, needs) in NEEDS {
-            for number in 0..WARMING {
-                kind.make(&owner, &user, number).await?;
-            }
-            let (meter, begun) = (Meter::read(&self.cluster), time::now());
-            for number in WARMING..WARMING + METERED {
-                kind.make(&owner, &user, number).await?;
-            }
-            waited(&format!("{METERED} times {kind:?}"), begun, METERED * needs.ms())?;
-            meter.demand(&self.cluster, &format!("{kind:?}"), METERED, &needs.budget(), IDLE)?;
+            self.meter(kind, needs, &owner, &user).await?;
         }
         self.idles("a store that is left alone").await
+    }
+
+    /// Demands that commands and queries go straight to their leaders, whichever those are by now.
+    pub(super) async fn knows_its_leaders(&self, client: &Client) -> Verdict {
+        self.meter(Kind::PutInline, COMMAND, client, client).await?;
+        self.meter(Kind::GetInline, QUERY, client, client).await
+    }
+
+    async fn meter(&self, kind: Kind, needs: Needs, owner: &Client, user: &Client) -> Verdict {
+        for number in 0..WARMING {
+            kind.make(owner, user, number).await?;
+        }
+        let (meter, begun) = (Meter::read(&self.cluster), time::now());
+        for number in WARMING..WARMING + METERED {
+            kind.make(owner, user, number).await?;
+        }
+        waited(&format!("{METERED} times {kind:?}"), begun, METERED * needs.ms())?;
+        meter.demand(&self.cluster, &format!("{kind:?}"), METERED, &needs.budget(), IDLE)
     }
 
     /// Demands that the store comes to rest.
