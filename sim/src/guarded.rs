@@ -285,7 +285,7 @@ impl Guard {
     }
 }
 
-/// A gateway whose watch has not yet noticed a dead root leader refuses a new key for some seconds.
+/// Until its watch notices a dead root leader, a gateway refuses a new key. That takes some seconds.
 async fn await_keys(cluster: &Cluster, callers: &Callers) {
     let deadline = time::now() + KEYS_KNOWN_WITHIN;
     for client in clients(cluster) {

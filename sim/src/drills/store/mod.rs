@@ -24,6 +24,7 @@ use rand_chacha::ChaCha12Rng;
 use runtime::side::{self, Habits, Machine};
 use runtime::time;
 use std::collections::BTreeSet;
+use std::fmt::Debug;
 use std::time::Duration;
 
 const BUCKET: &str = "drill";
@@ -68,14 +69,18 @@ struct Store {
 
 pub async fn run(seed: u64, mut random: ChaCha12Rng) -> Verdict {
     let (trial, _) = *WEIGHTS.choose_weighted(&mut random, |(_, weight)| *weight).expect("there are some");
-    let machine = Machine::start("store-drill", Outsider::StoreDrill.address(), Vec::new(), std::future::pending::<()>);
-    let verdict = machine.spawn(async move {
+    on_own_machine("store-drill", Outsider::StoreDrill, async move {
         let mut store = Store::start(trial, seed, random);
         let verdict = store.go_through(trial).await;
-        store.cluster.machines.iter().for_each(Machine::kill);
-        verdict.map_err(|text| format!("{trial:?}: {text}"))
-    });
-    let verdict = verdict.await;
+        store.end(trial, verdict)
+    })
+    .await
+}
+
+/// Runs the clients of a trial on a machine that ends with them.
+async fn on_own_machine(name: &str, place: Outsider, trial: impl Future<Output = Verdict> + Send + 'static) -> Verdict {
+    let machine = Machine::start(name, place.address(), Vec::new(), std::future::pending::<()>);
+    let verdict = machine.spawn(trial).await;
     machine.kill();
     verdict
 }
@@ -129,6 +134,12 @@ impl Store {
             Trial::NodeIsOlder => self.node_is_older().await,
             Trial::GatewayServesTls => self.gateway_serves_tls().await,
         }
+    }
+
+    /// Kills all nodes, and names the trial in its verdict.
+    fn end(&self, trial: impl Debug, verdict: Verdict) -> Verdict {
+        self.cluster.machines.iter().for_each(Machine::kill);
+        verdict.map_err(|text| format!("{trial:?}: {text}"))
     }
 
     /// A client of a drawn gateway, with connections of its own.

@@ -49,9 +49,10 @@ impl Store {
     pub(super) async fn store(&mut self, key: &str, count: usize) -> Result<Stored, String> {
         let before: BTreeSet<BlobId> = self.shards().iter().map(|shard| shard.blob).collect();
         let content = self.put(key, count * BLOB_BYTES).await?;
-        let new: BTreeSet<BlobId> = self.shards().iter().map(|shard| shard.blob).filter(|blob| !before.contains(blob)).collect();
+        let shards = self.shards();
+        let new: BTreeSet<BlobId> = shards.iter().map(|shard| shard.blob).filter(|blob| !before.contains(blob)).collect();
         // An attempt that met a full slot leaves a blob with too few shards.
-        let blobs: Vec<BlobId> = new.into_iter().filter(|blob| self.intact_slots(*blob) == SLOTS).collect();
+        let blobs: Vec<BlobId> = new.into_iter().filter(|blob| intact_slots(&shards, *blob) == SLOTS).collect();
         same(&format!("the number of new blobs of {key}"), blobs.len(), count)?;
         Ok(Stored { key: key.to_owned(), content, blobs })
     }
@@ -72,16 +73,17 @@ impl Store {
     }
 
     pub(super) async fn await_whole(&self, objects: &[&Stored]) -> Verdict {
-        let lacks_shards = |object: &&&Stored| object.blobs.iter().any(|blob| self.intact_slots(*blob) < SLOTS);
-        until(|| Ok(objects.iter().find(lacks_shards).map(|object| format!("{} still lacks shards", object.key)))).await
+        self.await_rebuilt(&objects.iter().flat_map(|object| object.blobs.iter().copied()).collect()).await
     }
 
-    /// Waits until each of `blobs` has all its shards.
+    /// Waits until each of `blobs` has all its shards intact.
     pub(super) async fn await_rebuilt(&self, blobs: &BTreeSet<BlobId>) -> Verdict {
         until(|| {
             let shards = self.shards();
-            let slots = |blob| shards.iter().filter(|shard| shard.blob == blob).map(|shard| shard.slot).collect::<BTreeSet<_>>().len();
-            Ok(blobs.iter().find(|blob| slots(**blob) < SLOTS).map(|blob| format!("{blob:?} still lacks shards")))
+            Ok(blobs
+                .iter()
+                .find(|blob| intact_slots(&shards, **blob) < SLOTS)
+                .map(|blob| format!("blob {}/{} still lacks shards", blob.writer.0, blob.counter)))
         })
         .await
     }
@@ -94,10 +96,6 @@ impl Store {
     /// The blobs of which `drive` has shards.
     pub(super) fn blobs_on(&self, drive: &SimDrive) -> BTreeSet<BlobId> {
         self.shards().iter().filter(|shard| shard.drive.label() == drive.label()).map(|shard| shard.blob).collect()
-    }
-
-    fn intact_slots(&self, blob: BlobId) -> usize {
-        self.shards().iter().filter(|shard| shard.blob == blob && shard.is_intact()).map(|shard| shard.slot).collect::<BTreeSet<_>>().len()
     }
 
     /// The living shards on all drives that work.
@@ -116,4 +114,8 @@ impl Store {
         }
         shards
     }
+}
+
+fn intact_slots(shards: &[Shard], blob: BlobId) -> usize {
+    shards.iter().filter(|shard| shard.blob == blob && shard.is_intact()).map(|shard| shard.slot).collect::<BTreeSet<_>>().len()
 }

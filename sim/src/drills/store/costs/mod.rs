@@ -8,7 +8,7 @@ mod requests;
 mod upkeep;
 
 use super::shards::BLOB_BYTES;
-use super::{BUCKET, DATA, PARITY, PATIENCE, Store};
+use super::{BUCKET, DATA, PARITY, PATIENCE, Store, on_own_machine};
 use crate::cluster::{Cluster, Outsider, Site};
 use crate::drills::Verdict;
 use crate::first_buckets::create_buckets;
@@ -19,7 +19,7 @@ use protocol::limits::SHARD_BLOCK_BYTES;
 use rand::Rng;
 use rand::seq::IndexedRandom;
 use rand_chacha::ChaCha12Rng;
-use runtime::side::{self, Link, Machine};
+use runtime::side::{self, Link};
 use runtime::time;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -48,16 +48,12 @@ pub async fn run(seed: u64, mut random: ChaCha12Rng) -> Verdict {
     let rebuild_after_ms = REBUILD_AFTER.as_millis() as u64;
     let knobs = Knobs { partitions: 2, blob_bytes: BLOB_BYTES, rebuild_after_ms, ..Knobs::usual(&shape) };
     let knobs = if trial == Trial::Upkeep { upkeep::hurried(knobs) } else { knobs };
-    let machine = Machine::start("cost-drill", Outsider::CostDrill.address(), Vec::new(), std::future::pending::<()>);
-    let verdict = machine.spawn(async move {
+    on_own_machine("cost-drill", Outsider::CostDrill, async move {
         let mut store = Store { cluster: Cluster::start_at(Site::CostDrill, seed, &shape, &knobs), random };
         let verdict = store.be_metered(trial).await;
-        store.cluster.machines.iter().for_each(Machine::kill);
-        verdict.map_err(|text| format!("{trial:?}: {text}"))
-    });
-    let verdict = verdict.await;
-    machine.kill();
-    verdict
+        store.end(trial, verdict)
+    })
+    .await
 }
 
 impl Store {

@@ -1,4 +1,4 @@
-//! What each kind of request costs in a healthy store whose caches are warm, and what the store does when it is left alone.
+//! What each kind of request costs in a healthy store with warm caches, and what the store does when it is left alone.
 
 use super::meter::{IDLE, Meter, Unit, Unit::*, waited};
 use super::{BLOB_BYTES, BUCKET, LATENCY, PATIENCE, STRIPE_BYTES, Store};
