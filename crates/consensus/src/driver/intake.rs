@@ -127,12 +127,7 @@ impl Driver {
                 0
             }
             Input::ShutDown { done } => {
-                for replica in self.replicas.values_mut().filter(|replica| replica.leads()) {
-                    if let Some(successor) = replica.successor() {
-                        replica.raw.transfer_leader(successor);
-                    }
-                    self.dirty.insert(replica.key);
-                }
+                self.hand_all_over();
                 self.closing = Some((time::now() + HANDOVER_WAIT, done));
                 0
             }

@@ -243,6 +243,17 @@ impl Driver {
         self.batch.clear();
     }
 
+    /// Begin a handover for each leader that has none under way. A driver that closes calls this at every turn: Raft forgets who is
+    /// active once in each election timeout, so a leader may know no successor until its next heartbeat is answered.
+    pub(super) fn hand_all_over(&mut self) {
+        for replica in self.replicas.values_mut().filter(|replica| replica.leads() && replica.raw.raft.lead_transferee.is_none()) {
+            if let Some(successor) = replica.successor() {
+                replica.raw.transfer_leader(successor);
+                self.dirty.insert(replica.key);
+            }
+        }
+    }
+
     pub(super) fn may_close(&self) -> bool {
         let waits = self.replicas.values().any(|replica| replica.leads() && !replica.votes_alone());
         let late = self.closing.as_ref().is_none_or(|(deadline, _)| time::now() >= *deadline);
