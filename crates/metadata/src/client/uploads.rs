@@ -97,7 +97,11 @@ impl Client {
             && matches!(seen.result, Err(Error::Unknown(_)))
             && self.upload(bucket, key, upload, runtime::time::now() + ASK_WAIT).await == Err(Error::NoSuchUpload)
         {
-            return self.command_seen(group, &command, (runtime::time::now() + ASK_WAIT).into()).await;
+            let again = self.command_seen(group, &command, (runtime::time::now() + ASK_WAIT).into()).await;
+            // Any other failure says nothing about the first try.
+            if matches!(again.result, Ok(_) | Err(Error::NoSuchUpload)) || runtime::planted("failed-second-complete-taken-for-the-first") {
+                return again;
+            }
         }
         seen
     }
