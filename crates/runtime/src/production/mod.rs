@@ -82,6 +82,12 @@ pub(crate) fn count_call(_method: u16) {}
 #[inline(always)]
 pub(crate) fn count_reply(_method: u16, _bytes: usize) {}
 
+/// Only a simulator intercepts calls.
+#[inline(always)]
+pub(crate) async fn pass(_to: protocol::NodeId, _method: crate::rpc::Method, _leg: crate::rpc::Leg) -> Result<(), crate::rpc::Error> {
+    Ok(())
+}
+
 /// Only a simulated machine forgets methods.
 #[inline(always)]
 pub(crate) fn served_as(method: u16) -> u16 {

@@ -42,6 +42,15 @@ pub enum Class {
     Bulk,
 }
 
+/// A point in a call at which a simulator can intercept it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Leg {
+    /// Nothing is sent yet.
+    Request,
+    /// The reply has come, and the caller has not seen it.
+    Reply,
+}
+
 /// A request as its service sees it.
 pub struct Request {
     pub from: NodeId,
@@ -245,6 +254,7 @@ impl Rpc {
         deadline: Instant,
     ) -> Result<ReceivedReply, Error> {
         crate::side::count_call(method.0);
+        crate::side::pass(to, method, Leg::Request).await?;
         let reply = if to == self.node() {
             self.inner.services.call_own(Method(crate::side::served_as(method.0)), epoch, meta, body, deadline).await?
         } else {
@@ -254,6 +264,7 @@ impl Rpc {
             link.call(method, epoch, meta, body, deadline).await?
         };
         crate::side::count_reply(method.0, reply.body.len());
+        crate::side::pass(to, method, Leg::Reply).await?;
         Ok(reply)
     }
 

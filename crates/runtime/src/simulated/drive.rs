@@ -351,6 +351,11 @@ impl SimDrive {
         self.state().platter.entries()
     }
 
+    /// The files of which a power cut could take the name, or bytes that were written.
+    pub fn unsynced(&self) -> Vec<String> {
+        self.state().platter.unsynced()
+    }
+
     /// Operations so far.
     pub fn operations(&self) -> u64 {
         self.state().operations

@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::content::{Content, Cut, PendingSync, SECTOR_BYTES, View};
 use super::fault::{Corruption, Fault, FaultMark};
+use super::hazards::{self, Hazard};
 use super::pages::PAGE_BYTES;
 use crate::disk::{Entry, Open};
 
@@ -23,6 +24,8 @@ pub(super) struct Platter {
     /// Changes of folders since their last sync, in order.
     changes: Vec<Change>,
     last_change: u64,
+    /// The changes up to this one are of processes that have ended.
+    last_inherited: u64,
     folders: BTreeSet<String>,
     capacity_pages: u64,
     used_pages: u64,
@@ -33,6 +36,8 @@ pub(super) struct Platter {
 #[derive(Clone, Default)]
 struct File {
     content: Content,
+    /// Bytes were written since its last sync began. A new length or a hole does not count.
+    is_dirty: bool,
     /// How often each mount has it open.
     handles: BTreeMap<u64, u64>,
 }
@@ -83,6 +88,7 @@ impl Platter {
             durable_names: BTreeMap::new(),
             changes: Vec::new(),
             last_change: 0,
+            last_inherited: 0,
             folders: BTreeSet::from([String::new()]),
             capacity_pages: capacity / PAGE_BYTES,
             used_pages: 0,
@@ -123,6 +129,7 @@ impl Platter {
 
     /// What a mount had open is closed: its process is no more.
     pub fn close_all(&mut self, mount: u64) {
+        self.last_inherited = self.last_change;
         let opened: Vec<u64> = self.files.iter_mut().filter_map(|(number, file)| file.handles.remove(&mount).map(|_| *number)).collect();
         self.forget_if_lost(opened);
     }
@@ -145,6 +152,12 @@ impl Platter {
     /// All names and lengths, of all folders.
     pub fn entries(&self) -> Vec<Entry> {
         self.names.iter().map(|(name, file)| Entry { name: name.clone(), bytes: self.length(*file, View::Truth) }).collect()
+    }
+
+    /// The files whose names or bytes are not durable.
+    pub fn unsynced(&self) -> Vec<String> {
+        let is_durable = |name: &String, file: &u64| self.durable_names.get(name) == Some(file) && !self.files[file].is_dirty;
+        self.names.iter().filter(|(name, file)| !is_durable(name, file)).map(|(name, _)| name.clone()).collect()
     }
 
     fn names_of(&self, view: View) -> &BTreeMap<String, u64> {
@@ -172,6 +185,9 @@ impl Platter {
             return Err(Fault::NotFound);
         }
         let file = self.names.remove(from).ok_or(Fault::NotFound)?;
+        if self.files[&file].is_dirty {
+            hazards::note(Hazard::RenamedUnsynced { to: to.to_string() });
+        }
         self.names.insert(to.to_string(), file);
         self.changed(folder_of(to).to_string(), file, ChangeKind::Rename { from: from.to_string(), to: to.to_string() });
         Ok(())
@@ -179,6 +195,11 @@ impl Platter {
 
     pub fn remove(&mut self, name: &str) -> Result<(), Fault> {
         let file = self.names.remove(name).ok_or(Fault::NotFound)?;
+        for change in self.changes.iter().filter(|change| change.number <= self.last_inherited && change.folder == folder_of(name)) {
+            if let ChangeKind::Rename { to, .. } = &change.what {
+                hazards::note(Hazard::RemovedAfterUnsyncedRename { removed: name.to_string(), renamed: to.clone() });
+            }
+        }
         self.changed(folder_of(name).to_string(), file, ChangeKind::Remove(name.to_string()));
         Ok(())
     }
@@ -296,6 +317,7 @@ impl Platter {
         if bytes.is_empty() {
             return Ok(());
         }
+        self.file(file).is_dirty = true;
         let free = self.free_pages();
         let end = offset + bytes.len() as u64;
         let written = &mut self.files.get_mut(&file).expect("open files are kept").content;
@@ -355,6 +377,7 @@ impl Platter {
     }
 
     pub fn begin_sync(&mut self, file: u64) -> PendingSync {
+        self.file(file).is_dirty = false;
         self.file(file).content.begin_sync()
     }
 
@@ -392,6 +415,7 @@ impl Platter {
             if !self.files[file].content.is_synced() {
                 self.recount(*file, |content| content.cut(cut, random));
             }
+            self.file(*file).is_dirty = false;
             self.file(*file).handles.clear();
         }
         let cut = cut.unwrap_or_else(|| Cut::draw(random));
