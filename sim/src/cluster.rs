@@ -300,6 +300,8 @@ pub enum Site {
     Run,
     Drill,
     CostDrill,
+    StepDrill,
+    FlakyDrill,
 }
 
 impl Site {
@@ -313,6 +315,8 @@ impl Site {
             Site::Run => "node",
             Site::Drill => "store-drill-node",
             Site::CostDrill => "cost-drill-node",
+            Site::StepDrill => "step-drill-node",
+            Site::FlakyDrill => "flaky-drill-node",
         }
     }
 }
@@ -332,6 +336,8 @@ pub enum Outsider {
     GroupDrill,
     StoreDrill,
     CostDrill,
+    StepDrill,
+    FlakyDrill,
 }
 
 impl Outsider {

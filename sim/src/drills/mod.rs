@@ -4,6 +4,7 @@
 
 mod claims;
 mod fences;
+mod flaky;
 mod garbage;
 mod group;
 mod limits;
@@ -50,6 +51,10 @@ pub enum Drill {
     Store,
     /// What requests, idle time and single faults cost a small store
     Costs,
+    /// S3 requests that are overtaken, or fail, at one of their steps
+    Steps,
+    /// Repair and garbage collection while single calls fail
+    Flaky,
 }
 
 impl Drill {
@@ -70,8 +75,10 @@ impl Drill {
             Drill::Group => group::run(random).await.map_err(|text| Violation::new("group-as-promised", text)),
             Drill::Store => store::run(seed, random).await.map_err(|text| Violation::new("store-as-promised", text)),
             Drill::Costs => store::costs::run(seed, random).await.map_err(|text| Violation::new("costs-in-bounds", text)),
+            Drill::Steps => store::steps::run(seed, random).await.map_err(|text| Violation::new("same-as-in-some-order", text)),
+            Drill::Flaky => store::flaky::run(seed, random).await.map_err(|text| Violation::new("upkeep-bears-failed-calls", text)),
         };
-        found.err().into_iter().chain(judge::take_panics()).collect()
+        found.err().into_iter().chain(judge::take_hazards()).chain(judge::take_panics()).collect()
     }
 }
 

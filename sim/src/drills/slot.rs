@@ -13,7 +13,7 @@ use rand::Rng;
 use rand::seq::IteratorRandom;
 use rand_chacha::ChaCha12Rng;
 use runtime::disk::{self, Open};
-use runtime::side::{Machine, SimDrive};
+use runtime::side::{FaultMark, Machine, SimDrive};
 use runtime::time::timeout;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -28,6 +28,8 @@ const DELETED_MIN: usize = 8;
 const RUN_BYTES_MIN: u64 = 8192;
 /// Where the two copies of a slot's header lie.
 const HEADERS: [u64; 2] = [0, 4096];
+/// So many bytes at the beginning of an index are checked when it is opened.
+const INDEX_FIELDS_BYTES: u64 = 48;
 
 struct SlotDrill {
     platter: SimDrive,
@@ -162,8 +164,9 @@ impl SlotDrill {
     fn rot_index(&mut self) {
         for file in self.platter.files().into_iter().filter(|file| file.name.ends_with(".index") && file.bytes > 0) {
             self.story.push("rot in the index");
+            let within = if self.random.random_ratio(1, 3) { INDEX_FIELDS_BYTES } else { file.bytes };
             // It stood there a moment ago.
-            let _ = self.platter.rot(&file.name, self.random.random_range(0..file.bytes), 1, &mut self.random);
+            let _ = self.platter.rot(&file.name, self.random.random_range(0..within), 1, &mut self.random);
         }
     }
 
@@ -325,6 +328,9 @@ impl SlotDrill {
             }
         }
         self.model.deleted = 0;
+        // An index that a start has refused could pass for a good one later, when the slot has grown.
+        let is_refused = |mark: &FaultMark| mark.file.ends_with(".index") && mark.bytes.start < INDEX_FIELDS_BYTES;
+        demand(!self.platter.fault_marks().iter().any(is_refused), || "an index with a rotten header is kept".to_owned())?;
         if std::mem::take(&mut self.header_rotted) {
             // The copy that is left may be the older one.
             same("whether a slot that lost a copy of its header is sealed", slot.fence_state().1, true)?;

@@ -15,7 +15,7 @@ const PAUSE: Duration = Duration::from_millis(7);
 const WATCH_BYTES: usize = 1024;
 
 /// The clients are gone: whether each node has given back all at some moment from now on.
-pub(super) async fn judge(cluster: &Cluster) -> Vec<Violation> {
+pub async fn judge(cluster: &Cluster) -> Vec<Violation> {
     let mut least: BTreeMap<usize, HeldBytes> = BTreeMap::new();
     let deadline = time::now() + WITHIN;
     // The simulator's own watchers may have left their last questions behind.

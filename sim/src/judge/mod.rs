@@ -16,6 +16,7 @@ mod facts;
 mod fences;
 mod followers;
 mod growth;
+mod hazards;
 mod late;
 mod layout;
 mod ledger;
@@ -23,7 +24,7 @@ mod liveness;
 mod log_files;
 mod logs;
 mod losses;
-mod memory;
+pub mod memory;
 mod moved;
 mod needless;
 mod orphans;
@@ -52,6 +53,7 @@ mod works;
 
 pub use details::space;
 pub use facts::{Facts, words};
+pub use hazards::take_hazards;
 pub use panics::{take_panics, watch_panics};
 pub use root_log::{PROPOSER, ProposalName};
 pub use witness::AcceptedCommand;
@@ -424,6 +426,7 @@ impl Judge {
             Violation::new("id-never-twice", format!("the {kind} {} was given out twice", id.join("/")))
         };
         found.extend(side::repeated().into_iter().map(repeated));
+        found.extend(take_hazards());
         found.extend(panics::take_panics());
         found.into_iter().map(|violation| violation.of_run(over_ns)).collect()
     }

@@ -1,7 +1,7 @@
-//! Trials that harm what one node has stored: rot, lost files, power cuts, failing writes and a wrong row.
+//! Trials that harm what one node has stored: rot, lost files, failing writes and a wrong row.
 
 use super::list::Load;
-use super::{GroupDrill, Harm, PATIENCE, Traffic};
+use super::{GroupDrill, Harm};
 use crate::drills::same;
 use consensus::inspect::entry_sectors;
 use rand::Rng;
@@ -149,28 +149,6 @@ impl GroupDrill {
         let removing = disk.clone();
         let remove = move || names.iter().try_for_each(|name| removing.remove(name)).and_then(|()| removing.sync_dir("raft"));
         runtime::disk::run(&disk, remove).await.map_err(|error| format!("files cannot be removed: {error}"))
-    }
-
-    /// Power fails at a drawn operation of the drive, several times. In between the node falls behind, so that it needs snapshots.
-    pub(super) async fn power_fails(&mut self, victim: usize) -> Result<Harm, String> {
-        if self.random.random() {
-            self.set_traffic(Traffic::Heavy);
-        }
-        for _ in 0..self.random.random_range(1..5) {
-            let before = self.promises(victim).await;
-            let node = &self.nodes[victim];
-            if self.random.random_bool(0.2) {
-                node.stop();
-                self.until(|| node.machine.is_dead(), "a node ends in order").await?;
-            } else {
-                node.drive.cut_power_after(self.random.random_range(0..80), &mut self.random);
-                time::timeout(PATIENCE, node.drive.power_lost()).await.map_err(|_| "a voter's drive is idle".to_owned())?;
-            }
-            node.machine.cut_power(&mut self.random);
-            self.pause(0..1_500).await;
-            self.start_alone(victim, &before, Harm::None).await?;
-        }
-        Ok(Harm::None)
     }
 
     /// The drive refuses writes to one kind of file, and then loses power. Nothing that was durable before is lost.

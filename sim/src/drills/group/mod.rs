@@ -4,6 +4,7 @@
 //! Always holds: a trial begins and ends with three voters in each group that run and agree.
 
 mod damage;
+mod deaths;
 mod ledger;
 mod list;
 mod members;
@@ -38,7 +39,11 @@ enum Trial {
     LogRots,
     FilesRot,
     PowerFails,
+    DiesAtStep,
     WritesFail,
+    DriveGoes,
+    LeaderStops,
+    CallsFail,
     DrivesFill,
     FallsBehind,
     Overload,
@@ -50,11 +55,15 @@ enum Trial {
 }
 
 /// Each trial, and how often it is drawn.
-const WEIGHTS: [(Trial, u32); 12] = [
+const WEIGHTS: [(Trial, u32); 16] = [
     (Trial::LogRots, 9),
     (Trial::FilesRot, 3),
     (Trial::PowerFails, 3),
+    (Trial::DiesAtStep, 3),
     (Trial::WritesFail, 2),
+    (Trial::DriveGoes, 2),
+    (Trial::LeaderStops, 2),
+    (Trial::CallsFail, 2),
     (Trial::DrivesFill, 4),
     (Trial::FallsBehind, 2),
     (Trial::Overload, 1),
@@ -144,6 +153,10 @@ impl GroupDrill {
                 Trial::LogRots => self.log_rots(victim).await,
                 Trial::FilesRot => self.files_rot(victim).await,
                 Trial::PowerFails => self.power_fails(victim).await,
+                Trial::DiesAtStep => self.dies_at_step(victim).await,
+                Trial::DriveGoes => self.drive_goes(group, victim).await,
+                Trial::LeaderStops => self.leader_stops(group).await,
+                Trial::CallsFail => self.calls_fail(victim).await,
                 Trial::WritesFail => self.writes_fail(victim).await,
                 Trial::DrivesFill => self.drives_fill(victim).await,
                 Trial::FallsBehind => self.falls_behind(victim).await,

@@ -4,6 +4,7 @@ use super::ledger::session;
 use super::list::Load;
 use super::node::Node;
 use super::{GroupDrill, Harm, PATIENCE, Traffic, WRITERS};
+use crate::drills::flaky::flaky;
 use crate::drills::{Verdict, demand, same};
 use consensus::client::Error;
 use futures::future::join_all;
@@ -90,11 +91,7 @@ impl GroupDrill {
     /// A voter misses much, and catches up on a slow drive while large commands go on. Its peers may die or hand leadership over meanwhile.
     pub(super) async fn falls_behind(&mut self, victim: usize) -> Result<Harm, String> {
         let before = self.promises(victim).await;
-        self.nodes[victim].machine.kill();
-        self.set_traffic(Traffic::Heavy);
-        for ledger in &self.ledgers {
-            join_all((0..40).map(|_| ledger.append(None, Load::Stored(30_000), PATIENCE))).await;
-        }
+        self.miss_much(victim).await;
         self.start_alone(victim, &before, Harm::None).await?;
         self.nodes[victim].drive.set_slow(self.random.random_range(1..100));
         for _ in 0..self.random.random_range(1..4) {
@@ -113,6 +110,25 @@ impl GroupDrill {
         }
         self.nodes[victim].drive.set_slow(1);
         Ok(Harm::None)
+    }
+
+    /// A voter misses much, and catches up while its calls for pages and entries fail.
+    pub(super) async fn calls_fail(&mut self, victim: usize) -> Result<Harm, String> {
+        let before = self.promises(victim).await;
+        self.miss_much(victim).await;
+        let _failing = flaky(&self.nodes[victim].machine, &mut self.random);
+        self.start_alone(victim, &before, Harm::None).await?;
+        self.pause(1_000..5_000).await;
+        Ok(Harm::None)
+    }
+
+    /// Kills a node. Its peers then take more large commands than most logs keep for it.
+    pub(super) async fn miss_much(&self, victim: usize) {
+        self.nodes[victim].machine.kill();
+        self.set_traffic(Traffic::Heavy);
+        for ledger in &self.ledgers {
+            join_all((0..40).map(|_| ledger.append(None, Load::Stored(30_000), PATIENCE))).await;
+        }
     }
 
     /// More commands or queries come at once than fit, while a voter reaches no peer. Each is served or refused, and memory stays bounded.

@@ -3,6 +3,7 @@
 
 mod clients;
 pub mod costs;
+pub mod flaky;
 mod listing;
 mod losses;
 mod older;
@@ -10,6 +11,7 @@ mod root;
 mod secret;
 mod shards;
 mod spool;
+pub mod steps;
 mod tls;
 
 use super::{Verdict, demand};

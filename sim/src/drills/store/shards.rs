@@ -6,9 +6,9 @@ use crate::judge::slots;
 use drive::inspect::SlotView;
 use jepsen_like::s3::Content;
 use protocol::limits::SHARD_BLOCK_BYTES;
-use protocol::{BlobId, SlotIndex};
+use protocol::{BlobId, SlotIndex, VolumeId};
 use rand::Rng;
-use rand::seq::SliceRandom;
+use rand::seq::{IteratorRandom, SliceRandom};
 use runtime::disk::Open;
 use runtime::side::{Machine, SimDrive};
 use std::collections::BTreeSet;
@@ -22,7 +22,8 @@ const SLOTS: usize = (DATA + PARITY) as usize;
 pub struct Shard {
     pub drive: SimDrive,
     file: String,
-    blob: BlobId,
+    pub volume: VolumeId,
+    pub blob: BlobId,
     slot: SlotIndex,
     bytes: Range<u64>,
 }
@@ -47,14 +48,23 @@ pub struct Stored {
 impl Store {
     /// Stores an object of so many blobs.
     pub(super) async fn store(&mut self, key: &str, count: usize) -> Result<Stored, String> {
-        let before: BTreeSet<BlobId> = self.shards().iter().map(|shard| shard.blob).collect();
+        let before = self.blobs();
         let content = self.put(key, count * BLOB_BYTES).await?;
-        let shards = self.shards();
-        let new: BTreeSet<BlobId> = shards.iter().map(|shard| shard.blob).filter(|blob| !before.contains(blob)).collect();
-        // An attempt that met a full slot leaves a blob with too few shards.
-        let blobs: Vec<BlobId> = new.into_iter().filter(|blob| intact_slots(&shards, *blob) == SLOTS).collect();
+        let blobs = self.blobs_since(&before);
         same(&format!("the number of new blobs of {key}"), blobs.len(), count)?;
         Ok(Stored { key: key.to_owned(), content, blobs })
+    }
+
+    /// The blobs that have a living shard.
+    pub(super) fn blobs(&self) -> BTreeSet<BlobId> {
+        self.shards().iter().map(|shard| shard.blob).collect()
+    }
+
+    /// The whole blobs that are not among those from `before`. An attempt that met a full slot leaves one with too few shards.
+    pub(super) fn blobs_since(&self, before: &BTreeSet<BlobId>) -> Vec<BlobId> {
+        let shards = self.shards();
+        let new: BTreeSet<BlobId> = shards.iter().map(|shard| shard.blob).filter(|blob| !before.contains(blob)).collect();
+        new.into_iter().filter(|blob| intact_slots(&shards, *blob) == SLOTS).collect()
     }
 
     /// Spoils one drawn shard of `blob` for each of `blocks`, in that block.
@@ -69,6 +79,14 @@ impl Store {
                 false => shard.drive.damage(&shard.file, offset, 1),
             };
             spoiled.expect("the file was just read");
+        }
+    }
+
+    /// Flips a bit in a drawn shard of `blob`, however short that is.
+    pub(super) fn rot(&mut self, blob: BlobId) {
+        if let Some(shard) = self.shards().into_iter().filter(|shard| shard.blob == blob).choose(&mut self.random) {
+            let offset = self.random.random_range(shard.bytes);
+            shard.drive.rot(&shard.file, offset, 1, &mut self.random).expect("the file was just read");
         }
     }
 
@@ -108,7 +126,7 @@ impl Store {
                 let Ok(file) = disk.open(&name, Open::Existing) else { continue };
                 let Ok(Ok(view)) = SlotView::open(&*file) else { continue };
                 let Ok(scan) = slots::scan(&*file, &view) else { continue };
-                let shard = |blob, bytes| Shard { drive: drive.clone(), file: name.clone(), blob, slot: at.slot, bytes };
+                let shard = |blob, bytes| Shard { drive: drive.clone(), file: name.clone(), volume: at.volume, blob, slot: at.slot, bytes };
                 shards.extend(scan.living().map(|found| shard(found.address.blob, found.bytes.clone())));
             }
         }
@@ -116,6 +134,7 @@ impl Store {
     }
 }
 
-fn intact_slots(shards: &[Shard], blob: BlobId) -> usize {
+/// How many of its slots have an intact shard of `blob`.
+pub fn intact_slots(shards: &[Shard], blob: BlobId) -> usize {
     shards.iter().filter(|shard| shard.blob == blob && shard.is_intact()).map(|shard| shard.slot).collect::<BTreeSet<_>>().len()
 }
