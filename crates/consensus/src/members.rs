@@ -294,6 +294,12 @@ impl Members {
     /// Whether Raft has the same.
     pub(crate) fn is_as(&self, conf: &ConfState) -> bool {
         let sorted = |mut conf: ConfState| {
+            if runtime::planted("outgoing-voters-compared-unsorted") {
+                for ids in [&mut conf.voters, &mut conf.learners, &mut conf.learners_next] {
+                    ids.sort_unstable();
+                }
+                return conf;
+            }
             for ids in [&mut conf.voters, &mut conf.voters_outgoing, &mut conf.learners, &mut conf.learners_next] {
                 ids.sort_unstable();
             }

@@ -157,6 +157,10 @@ impl<B: StorageBackend> SummedStorage<B> {
         header[..bytes.len()].copy_from_slice(bytes);
         let sum = header_sum(&header);
         header[HEADER_PAYLOAD_BYTES..].copy_from_slice(&sum);
+        if runtime::planted("state-header-and-its-sum-written-apart") {
+            self.inner.write(0, &header[..HEADER_PAYLOAD_BYTES])?;
+            return self.inner.write(HEADER_PAYLOAD_BYTES as u64, &header[HEADER_PAYLOAD_BYTES..]);
+        }
         self.inner.write(0, &header)
     }
 }

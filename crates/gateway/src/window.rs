@@ -150,7 +150,8 @@ impl Window {
 
     pub fn take(&self) -> Option<Bytes> {
         let mut state = self.lock();
-        let chunk = state.chunks.pop_front()?;
+        let next = if runtime::planted("response-chunks-leave-in-reverse") { state.chunks.pop_back() } else { state.chunks.pop_front() };
+        let chunk = next?;
         state.start += chunk.len() as u64;
         state.waiting -= chunk.len() as u64;
         Some(chunk)

@@ -281,6 +281,9 @@ impl Shape {
         if slots == 0 || slots > self.drives() || slots > SLOTS_MAX {
             return None;
         }
+        if slots == self.drives() && runtime::planted("scheme-does-not-fit-exactly-enough-drives") {
+            return None;
+        }
         let room = self.domains(Domain::Zone);
         let mut worst = WorstSpread { zones: fill(slots, &room, None), total: slots, ..WorstSpread::default() };
         assert_eq!(worst.zones.iter().sum::<usize>(), slots, "all slots fit: there are at least as many drives");

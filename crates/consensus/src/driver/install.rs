@@ -100,6 +100,9 @@ impl Driver {
     }
 
     pub(super) fn remove_file(&mut self, name: String, state: Option<State>) {
+        if state.is_none() && runtime::planted("failed-snapshot-file-is-never-removed") {
+            return;
+        }
         let disk = self.disk.clone();
         self.jobs.push(Box::pin(async move {
             let run = disk.clone();

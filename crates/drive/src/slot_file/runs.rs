@@ -195,7 +195,9 @@ impl SlotFile {
                 continue;
             }
             if runs.len() >= runtime::shrinkable("hole-batch", RUNS_AT_ONCE, 2) || bytes >= bytes_at_once() {
-                next = Some(gap.start);
+                if !runtime::planted("reclaim-round-ends-at-its-first-batch") {
+                    next = Some(gap.start);
+                }
                 break;
             }
             match self.runs(&mut pages, gap, &mut bytes) {

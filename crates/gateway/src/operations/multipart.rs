@@ -259,7 +259,7 @@ impl Operations {
             let last = parts.last().map(|part| part.number);
             found.extend(parts.into_iter().map(|part| (part.number, UploadedPart { bytes: part.bytes, checksum: part.checksum })));
             match last {
-                Some(last) if more => after = last,
+                Some(last) if more => after = last + u16::from(runtime::planted("complete-skips-a-part-between-pages")),
                 _ => return Ok(Some((upload, found))),
             }
         }

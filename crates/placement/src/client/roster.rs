@@ -37,7 +37,7 @@ impl Roster {
 
     /// Whether a list of `revision` is older than this one, where changes up to `told` are known.
     pub fn is_later_than(&self, revision: u64, told: Option<u64>) -> bool {
-        let covered_to = told.filter(|_| self.covered).unwrap_or(0);
+        let covered_to = told.filter(|_| self.covered || planted("uncovered-roster-outranks-a-fresh-listing")).unwrap_or(0);
         self.revision.max(covered_to) > revision
     }
 
