@@ -208,7 +208,7 @@ impl<B: StorageBackend> StorageBackend for SummedStorage<B> {
             return Err(invalid(format!("{len} bytes are no whole blocks")));
         }
         let blocks = with_sums(len / BLOCK_BYTES);
-        self.inner.set_len(blocks * BLOCK_BYTES)?;
+        self.inner.set_len(if runtime::planted("state-file-sized-without-its-sums") { len } else { blocks * BLOCK_BYTES })?;
         // Written, they would make the file longer.
         self.groups.lock().expect("nothing panics under this lock").retain(|group, _| offset_of(*group) < blocks * BLOCK_BYTES);
         Ok(())

@@ -124,7 +124,10 @@ impl Sources {
     pub fn are_complete(&self) -> bool {
         let whole: Vec<&Source> = self.layout().filter(|source| source.at_end).collect();
         // A volume sealed before it was built has no files, and no blob in it was ever acknowledged.
-        let absent = self.layout().filter(|source| matches!(source.failed, Some(storage::Error::NotFound))).count();
+        let absent = match runtime::planted("silent-slots-taken-for-absent-by-rebuild") {
+            true => self.layout().filter(|source| source.failed.is_some()).count(),
+            false => self.layout().filter(|source| matches!(source.failed, Some(storage::Error::NotFound))).count(),
+        };
         whole.iter().any(|source| source.intact) || whole.len() + absent > self.parity
     }
 
@@ -182,7 +185,7 @@ impl Sources {
     }
 
     fn layout(&self) -> impl Iterator<Item = &Source> {
-        self.all.iter().filter(|source| !source.is_former)
+        self.all.iter().filter(|source| !source.is_former || runtime::planted("stray-slots-counted-as-the-layout"))
     }
 }
 

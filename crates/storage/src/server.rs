@@ -283,6 +283,7 @@ impl Drives {
     async fn ids(&self, request: &Request) -> Result<Vec<BlobId>, Error> {
         let SlotQuery { drive, at, after } = decode_request(&request.meta)?;
         let slot = self.slot(request, drive, at, Duration::MAX).await?;
+        let after = if runtime::planted("id-pages-always-begin-at-the-start") { None } else { after };
         within(request, slot.ids(after)).await
     }
 

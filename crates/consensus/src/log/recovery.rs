@@ -76,7 +76,9 @@ impl ReplayedReplica {
         if record.entries.is_empty() {
             return;
         }
-        self.entries.split_off(&record.first());
+        if !runtime::planted("replaced-log-tail-returns-at-restart") {
+            self.entries.split_off(&record.first());
+        }
         self.lost.split_off(&record.first());
         match entries {
             Some(entries) => self.entries.extend(entries.into_iter().map(|entry| (entry.index, entry))),

@@ -94,6 +94,9 @@ impl DriveSchedule {
     }
 
     fn is_to_be_compared(&self, at: SlotAddress) -> bool {
+        if runtime::planted("slot-never-compared-again-once-overdue") {
+            return self.slots.get(&at).is_none_or(|next| next.compared >= now());
+        }
         self.slots.get(&at).is_none_or(|next| next.compared <= now())
     }
 
