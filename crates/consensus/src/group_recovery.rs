@@ -89,6 +89,8 @@ pub fn recover_group(
 ) -> Result<RecoveredGroup, Error> {
     let key = Key { group: plan.group, replica: plan.from.replica };
     let no = |reason: &str| refused(plan, reason.to_owned());
+    // As at a start: files are removed on the evidence of renames that a killed process may have left unsynced.
+    disk.sync_dir(FOLDER)?;
     let (mut log, mut recovered) =
         Log::open(disk.clone(), plan.from.drive, settings.segment_bytes, false, &manifest::list(disk.as_ref())?)?;
     manifest::settle_prepared(disk.as_ref(), |key| stands(&recovered, key))?;

@@ -151,8 +151,9 @@ impl Spares {
         if bytes > self.segment_bytes {
             bytes = self.segment_bytes;
             file.set_len(bytes)?;
-            file.sync()?;
         }
+        // Also for zeros that a killed process wrote: a power cut would bring back what they cover.
+        file.sync()?;
         if self.files.len() >= SPARES_MAX {
             let shortest = (0..self.files.len()).min_by_key(|at| self.files[*at].bytes).expect("there are some");
             if self.files[shortest].bytes >= bytes {
