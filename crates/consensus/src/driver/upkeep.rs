@@ -243,12 +243,11 @@ impl Driver {
         self.batch.clear();
     }
 
-    /// Begin a handover for each leader that has none under way. A driver that closes calls this at every turn: Raft forgets who is
-    /// active once in each election timeout, so a leader may know no successor until its next heartbeat is answered.
+    /// Let each leader hand over. A driver that closes calls this at every turn: Raft forgets who is active once in each election
+    /// timeout, so a leader may know no successor, or only a poor one, until its next heartbeats are answered.
     pub(super) fn hand_all_over(&mut self) {
-        for replica in self.replicas.values_mut().filter(|replica| replica.leads() && replica.raw.raft.lead_transferee.is_none()) {
-            if let Some(successor) = replica.successor() {
-                replica.raw.transfer_leader(successor);
+        for replica in self.replicas.values_mut().filter(|replica| replica.leads()) {
+            if replica.hand_over() {
                 self.dirty.insert(replica.key);
             }
         }

@@ -1,4 +1,4 @@
-//! A leader whose drive is slow or full hands leadership to another voter.
+//! A leader whose drive is slow or full, or whose node stops, hands leadership to another voter.
 
 use super::Replica;
 use protocol::ReplicaId;
@@ -65,6 +65,13 @@ impl Replica {
         tracing::warn!(replica = %self.key, successor, "its drive has no room for the log; handing leadership over");
         self.raw.transfer_leader(successor);
         true
+    }
+
+    /// Begin a handover to the best successor, unless one is under way to a voter whose log is as long. Returns whether it began one.
+    pub(crate) fn hand_over(&mut self) -> bool {
+        let matched = |id: Option<u64>| Some(self.raw.raft.prs().get(id?)?.matched);
+        let better = self.successor().filter(|id| matched(Some(*id)) > matched(self.raw.raft.lead_transferee));
+        better.inspect(|id| self.raw.transfer_leader(*id)).is_some()
     }
 
     /// The best next leader: the active voter with the longest log.
