@@ -193,11 +193,11 @@ impl Rpc {
         if peer == self.node() {
             return;
         }
-        let link = |class| Link::new(self.inner.own.clone(), peer, class, address);
-        let known = {
-            let mut peers = self.peers();
-            peers.entry(peer).or_insert_with(|| Peer { control: link(Class::Control), bulk: link(Class::Bulk) }).clone()
+        let new = || {
+            let (control, bulk) = Link::pair(&self.inner.own, peer, address);
+            Peer { control, bulk }
         };
+        let known = self.peers().entry(peer).or_insert_with(new).clone();
         known.control.set_address(address);
         known.bulk.set_address(address);
     }

@@ -6,6 +6,7 @@
 //! - The queue and the number of calls are bounded.
 //! - A peer that owes an answer is given up after [`SILENCE_MAX`], even if no caller is waiting.
 //! - A dead connection fails all its calls at once.
+//! - A bulk connection takes no new calls once the control connection to its peer has broken.
 
 use bytes::Bytes;
 use protocol::NodeId;
@@ -49,6 +50,8 @@ pub(crate) struct Link {
     own: Arc<Identity>,
     to: NodeId,
     class: Class,
+    /// Of a control link, the bulk link to the same peer.
+    bulk: Option<Arc<Link>>,
     state: Mutex<State>,
 }
 
@@ -113,8 +116,14 @@ impl Drop for QueuedBytes {
 }
 
 impl Link {
-    pub fn new(own: Arc<Identity>, to: NodeId, class: Class, address: SocketAddr) -> Arc<Link> {
-        Arc::new(Link { own, to, class, state: Mutex::new(State { address, current: None, draining: Vec::new(), failed: None }) })
+    /// The control link and the bulk link to one peer.
+    pub fn pair(own: &Arc<Identity>, to: NodeId, address: SocketAddr) -> (Arc<Link>, Arc<Link>) {
+        let link = |class, bulk| {
+            let state = Mutex::new(State { address, current: None, draining: Vec::new(), failed: None });
+            Arc::new(Link { own: own.clone(), to, class, bulk, state })
+        };
+        let bulk = link(Class::Bulk, None);
+        (link(Class::Control, Some(bulk.clone())), bulk)
     }
 
     /// The peer is at `address` from now on.
@@ -283,7 +292,12 @@ impl Driver {
             Ok((stream, session)) => {
                 self.connection.established.store(true, Ordering::Relaxed);
                 self.note(None);
-                self.run(stream, session, queued).await
+                let ended = self.run(stream, session, queued).await;
+                // An idle bulk connection is not pinged. If the peer has lost power, only its next call would find out, and fail.
+                if let Some(bulk) = self.link.upgrade().and_then(|link| link.bulk.clone()).filter(|_| !ended.clean) {
+                    bulk.renew();
+                }
+                ended
             }
             Err(error) => {
                 let silent = matches!(error, handshake::Error::Silent { .. });

@@ -19,6 +19,7 @@ pub const CLAIMS: &[Claim] = &[
     ("a-peer-that-is-slow-to-answer-is-not-silent", || Box::pin(a_slow_peer_is_not_silent())),
     ("a-call-that-is-given-up-frees-its-body-at-once", || Box::pin(a_given_up_call_frees_its_body())),
     ("a-call-that-was-withdrawn-unwritten-is-never-sent", || Box::pin(a_withdrawn_call_is_never_sent())),
+    ("an-idle-bulk-connection-does-not-outlive-its-peer", || Box::pin(an_idle_connection_does_not_outlive_its_peer())),
 ];
 
 const ECHO: Method = Method(0x0101);
@@ -44,12 +45,9 @@ fn settings(number: u8) -> Settings {
     Settings { node, cluster, secret, listen: address(number), peers: BTreeMap::from([(NodeId(2), address(2))]) }
 }
 
-/// Two nodes that are connected.
-async fn nodes() -> Nodes {
-    let (one, two) = (machine(1), machine(2));
-    let served: Arc<AtomicUsize> = Arc::default();
-    let counting = served.clone();
-    let server = two.spawn(async move {
+/// Starts the called node on `two`, and counts its requests.
+fn serve(two: &Machine, counting: Arc<AtomicUsize>) -> Task<(Rpc, Task<()>)> {
+    two.spawn(async move {
         let rpc = Rpc::new(settings(2));
         let serve = move |request: runtime::rpc::Request| {
             counting.fetch_add(1, Ordering::SeqCst);
@@ -62,7 +60,14 @@ async fn nodes() -> Nodes {
         rpc.register(1, Arc::new(serve));
         let listening = rpc.listen().await.unwrap();
         (rpc, listening)
-    });
+    })
+}
+
+/// Two nodes that are connected.
+async fn nodes() -> Nodes {
+    let (one, two) = (machine(1), machine(2));
+    let served: Arc<AtomicUsize> = Arc::default();
+    let server = serve(&two, served.clone());
     let nodes = Nodes { one, two, client: Rpc::new(settings(1)), served, _server: server.await };
     assert!(matches!(nodes.call(ECHO, vec![]).await, Some(Ok(_))));
     assert!(nodes.client.is_reachable(NodeId(2)));
@@ -207,4 +212,18 @@ async fn a_withdrawn_call_is_never_sent() {
     // Those that were answered, and the one whose outcome is unknown.
     assert_eq!(nodes.served.load(Ordering::SeqCst), 3);
     assert_eq!(nodes.open_connections(), 1);
+}
+
+async fn an_idle_connection_does_not_outlive_its_peer() {
+    let nodes = nodes().await;
+    let client = nodes.client.clone();
+    let control = async move { client.call(NodeId(2), Class::Control, ECHO, 0, Bytes::new(), vec![], now() + GIVE_UP).await };
+    nodes.one.spawn(control).await.unwrap();
+    nodes.two.kill_silently();
+    sleep(ms(500)).await;
+    nodes.two.restart();
+    let _server = serve(&nodes.two, nodes.served.clone()).await;
+    sleep(ms(3000)).await;
+    let outcome = nodes.call(ECHO, vec![]).await;
+    assert!(matches!(outcome, Some(Ok(_))), "{outcome:?}");
 }
