@@ -3,6 +3,7 @@
 use super::asker::{Asker, DENIED, DONE, OK, Signer, UNKNOWN_KEY, soon};
 use super::tenant::{Tenant, key, names, policy, role, statement, tagging};
 use access::{AccountId, Ownership};
+use futures::future::join;
 use jepsen_like::s3::Request;
 use placement::Holder;
 
@@ -40,6 +41,11 @@ pub async fn work(asker: &mut Asker) -> Option<()> {
     asker.done("identity remove", operator.remove_identity(former.access_key(), soon()).await)?;
     let cyd = key(asker, user("cyd", None)).await?;
     asker.done("account set", placement.change_account(id, |account| account.new_buckets = Ownership::ObjectWriter, soon()).await)?;
+
+    // Each of two commands at once would be right by itself.
+    let issue = |policy| operator.issue_key(policy, move |_| user("dan", Some(&[policy])), soon());
+    let (one, other) = join(issue("full"), issue("read-only")).await;
+    asker.refused("one of two keys with different policies for a new user", one.and(other));
 
     let trust = policy(&[home.trusted()]);
     asker.refused("a name twice", placement.create_account(&home.name, None, soon()).await);

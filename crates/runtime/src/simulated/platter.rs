@@ -36,10 +36,17 @@ pub(super) struct Platter {
 #[derive(Clone, Default)]
 struct File {
     content: Content,
-    /// Bytes were written since its last sync began. A new length or a hole does not count.
-    is_dirty: bool,
+    /// Writes so far, and how many of them are durable or lost. A new length or a hole is no write.
+    writes: u64,
+    settled_writes: u64,
     /// How often each mount has it open.
     handles: BTreeMap<u64, u64>,
+}
+
+impl File {
+    fn is_dirty(&self) -> bool {
+        self.settled_writes < self.writes
+    }
 }
 
 #[derive(Clone)]
@@ -156,7 +163,7 @@ impl Platter {
 
     /// The files whose names or bytes are not durable.
     pub fn unsynced(&self) -> Vec<String> {
-        let is_durable = |name: &String, file: &u64| self.durable_names.get(name) == Some(file) && !self.files[file].is_dirty;
+        let is_durable = |name: &String, file: &u64| self.durable_names.get(name) == Some(file) && !self.files[file].is_dirty();
         self.names.iter().filter(|(name, file)| !is_durable(name, file)).map(|(name, _)| name.clone()).collect()
     }
 
@@ -185,7 +192,7 @@ impl Platter {
             return Err(Fault::NotFound);
         }
         let file = self.names.remove(from).ok_or(Fault::NotFound)?;
-        if self.files[&file].is_dirty {
+        if self.files[&file].is_dirty() {
             hazards::note(Hazard::RenamedUnsynced { to: to.to_string() });
         }
         self.names.insert(to.to_string(), file);
@@ -317,7 +324,7 @@ impl Platter {
         if bytes.is_empty() {
             return Ok(());
         }
-        self.file(file).is_dirty = true;
+        self.file(file).writes += 1;
         let free = self.free_pages();
         let end = offset + bytes.len() as u64;
         let written = &mut self.files.get_mut(&file).expect("open files are kept").content;
@@ -376,14 +383,16 @@ impl Platter {
         Ok(())
     }
 
-    pub fn begin_sync(&mut self, file: u64) -> PendingSync {
-        self.file(file).is_dirty = false;
-        self.file(file).content.begin_sync()
+    /// Returns what the sync covers, and the writes so far.
+    pub fn begin_sync(&mut self, file: u64) -> (PendingSync, u64) {
+        (self.file(file).content.begin_sync(), self.file(file).writes)
     }
 
-    pub fn end_sync(&mut self, file: u64, syncing: PendingSync) -> Result<(), Fault> {
+    pub fn end_sync(&mut self, file: u64, (syncing, writes): (PendingSync, u64)) -> Result<(), Fault> {
         // The file may have lost its name and its handles while the sync was under way.
-        self.files.get_mut(&file).map_or(Ok(()), |file| file.content.end_sync(syncing))
+        let Some(file) = self.files.get_mut(&file) else { return Ok(()) };
+        file.settled_writes = file.settled_writes.max(writes);
+        file.content.end_sync(syncing)
     }
 
     /// A sync that failed: the file holds from now on what of it reached the drive.
@@ -415,7 +424,7 @@ impl Platter {
             if !self.files[file].content.is_synced() {
                 self.recount(*file, |content| content.cut(cut, random));
             }
-            self.file(*file).is_dirty = false;
+            self.file(*file).settled_writes = self.file(*file).writes;
             self.file(*file).handles.clear();
         }
         let cut = cut.unwrap_or_else(|| Cut::draw(random));

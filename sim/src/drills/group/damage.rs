@@ -147,7 +147,12 @@ impl GroupDrill {
     pub(super) async fn remove_files(&self, victim: usize, names: Vec<String>) -> Result<(), String> {
         let disk = self.nodes[victim].drive.mount();
         let removing = disk.clone();
-        let remove = move || names.iter().try_for_each(|name| removing.remove(name)).and_then(|()| removing.sync_dir("raft"));
+        let remove = move || {
+            // Or the removal would count as a hazard of the product.
+            removing.sync_dir("raft")?;
+            names.iter().try_for_each(|name| removing.remove(name))?;
+            removing.sync_dir("raft")
+        };
         runtime::disk::run(&disk, remove).await.map_err(|error| format!("files cannot be removed: {error}"))
     }
 

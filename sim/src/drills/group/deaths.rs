@@ -89,6 +89,21 @@ impl GroupDrill {
         Ok(Harm::None)
     }
 
+    /// A leader that is cut off logs many commands, and its successor replaces them by a few. They stay replaced at its next start.
+    pub(super) async fn tail_is_replaced(&mut self, group: GroupId, victim: usize) -> Result<Harm, String> {
+        let ledger = self.ledger(group);
+        self.set_traffic(Traffic::None);
+        self.cut_off(victim, side::partition);
+        join_all((0..20).map(|_| ledger.append(None, Load::Logged(0), Duration::from_secs(1)))).await;
+        self.pause(1_500..3_000).await;
+        self.cut_off(victim, side::heal);
+        self.settle(None).await?;
+        let before = self.promises(victim).await;
+        self.nodes[victim].machine.kill();
+        self.start_alone(victim, &before, Harm::None).await?;
+        Ok(Harm::None)
+    }
+
     /// The drive of a running node is pulled while commands without a session are under way. None that was taken may be called refused.
     pub(super) async fn drive_goes(&mut self, group: GroupId, victim: usize) -> Result<Harm, String> {
         let (before, ledger) = (self.promises(victim).await, self.ledger(group));

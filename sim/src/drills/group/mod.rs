@@ -43,6 +43,7 @@ enum Trial {
     WritesFail,
     DriveGoes,
     LeaderStops,
+    TailIsReplaced,
     CallsFail,
     DrivesFill,
     FallsBehind,
@@ -55,7 +56,7 @@ enum Trial {
 }
 
 /// Each trial, and how often it is drawn.
-const WEIGHTS: [(Trial, u32); 16] = [
+const WEIGHTS: [(Trial, u32); 17] = [
     (Trial::LogRots, 9),
     (Trial::FilesRot, 3),
     (Trial::PowerFails, 3),
@@ -63,6 +64,7 @@ const WEIGHTS: [(Trial, u32); 16] = [
     (Trial::WritesFail, 2),
     (Trial::DriveGoes, 2),
     (Trial::LeaderStops, 2),
+    (Trial::TailIsReplaced, 2),
     (Trial::CallsFail, 2),
     (Trial::DrivesFill, 4),
     (Trial::FallsBehind, 2),
@@ -156,6 +158,7 @@ impl GroupDrill {
                 Trial::DiesAtStep => self.dies_at_step(victim).await,
                 Trial::DriveGoes => self.drive_goes(group, victim).await,
                 Trial::LeaderStops => self.leader_stops(group).await,
+                Trial::TailIsReplaced => self.tail_is_replaced(group, victim).await,
                 Trial::CallsFail => self.calls_fail(victim).await,
                 Trial::WritesFail => self.writes_fail(victim).await,
                 Trial::DrivesFill => self.drives_fill(victim).await,
@@ -243,7 +246,8 @@ impl GroupDrill {
             match node.replica(promise.group, promise.replica) {
                 Some(status) if status.trouble.is_none() => {
                     let last = status.persisted.map_or(0, |(index, _)| index).max(status.applied);
-                    let is_kept = last >= promise.applied && status.term >= promise.term;
+                    let ends_well = status.persisted.is_none_or(|(_, term)| term >= promise.applied_term);
+                    let is_kept = last >= promise.applied && status.term >= promise.term && ends_well;
                     demand(is_kept, || format!("a replica runs without what it had: {promise:?}, and now {status:?}"))?;
                 }
                 Some(status) => demand(harm != Harm::None, || format!("an unharmed replica does not run: {status:?}"))?,
@@ -263,7 +267,8 @@ impl GroupDrill {
             let now = self.nodes[victim].replica(group, replica).filter(|now| now.trouble.is_none())?;
             // On a full drive a new term waits in memory.
             let term = if is_full { now.persisted.map_or(0, |(_, term)| term) } else { term };
-            Some(Promise { group, replica, term, applied: now.applied })
+            let applied_term = now.persisted.filter(|(index, _)| *index == now.applied).map_or(0, |(_, term)| term);
+            Some(Promise { group, replica, term, applied: now.applied, applied_term })
         };
         earlier.into_iter().filter_map(promise).collect()
     }
@@ -325,6 +330,8 @@ struct Promise {
     replica: ReplicaId,
     term: u64,
     applied: u64,
+    /// The term of that entry, or 0 if it is not known. No later entry can have a lower one.
+    applied_term: u64,
 }
 
 fn index_of(place: &ReplicaPlace) -> usize {

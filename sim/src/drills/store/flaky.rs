@@ -7,7 +7,7 @@ use super::shards::{BLOB_BYTES, intact_slots};
 use super::{BUCKET, DATA, PARITY, PATIENCE, Store, on_own_machine, served, until};
 use crate::cluster::{Cluster, Outsider, Site};
 use crate::drills::flaky::flaky;
-use crate::drills::{Verdict, demand};
+use crate::drills::{Verdict, demand, same};
 use crate::first_buckets::create_buckets;
 use crate::plan::{Knobs, Shape};
 use futures::TryFutureExt;
@@ -22,19 +22,22 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 const OBJECT_BYTES: usize = 40_000;
-const OBJECTS: usize = 12;
+/// So many are kept that the list of a slot has several small pages.
+const KEPT: usize = 24;
+/// So many are deleted, so many expire, and so many are written while calls fail.
+const PASSING: usize = 3;
 const LOOK: Duration = Duration::from_millis(250);
 /// Looks at the drives while calls fail.
 const LOOKS: usize = 100;
 /// A file stays unsynced for no more looks in a row.
 const UNSYNCED_MAX: usize = 6;
-/// Ends of names. A state is synced at checkpoints, a slot that is being filled at its end, and the scrub's note never.
-const SYNCED_LATE: [&str; 3] = [".redb", ".target", "scrubbed"];
+/// Ends of names. A state is synced at checkpoints, and a slot that is being filled at its end. The others never are.
+const SYNCED_LATE: [&str; 4] = [".redb", ".target", ".tail", "scrubbed"];
 /// A day lasts some seconds.
 const LIFECYCLE: &str = "<LifecycleConfiguration><Rule><ID>old</ID><Filter><Prefix>expired/</Prefix></Filter><Status>Enabled</Status>\
     <Expiration><Days>1</Days></Expiration></Rule></LifecycleConfiguration>";
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Fault {
     ShardsRot,
     DriveFails,
@@ -76,19 +79,19 @@ impl Store {
     async fn calls_fail(&mut self, story: &mut Vec<Fault>) -> Verdict {
         create_buckets(self.cluster.client(0), vec![BUCKET.to_owned()], time::now() + PATIENCE).await?;
         let (client, mut kept) = (self.client(), Kept::default());
-        for nth in 0..OBJECTS {
-            let (key, before) = (format!("{}/{nth}", ["kept", "deleted", "kept", "expired"][nth % 4]), self.blobs());
-            let content = self.put(&key, OBJECT_BYTES).await?;
-            if key.starts_with("kept/") {
-                kept.objects.push((key, content));
-                kept.shards.extend(self.blobs_since(&before).into_iter().map(|blob| (blob, 0)));
-            }
+        for nth in 0..KEPT {
+            let key = format!("kept/{nth}");
+            kept.objects.push((key.clone(), self.put(&key, OBJECT_BYTES).await?));
         }
         // Only the row of a part references this blob.
-        let (before, part) = (self.blobs(), Content::repeating(1, OBJECT_BYTES as u64));
+        let part = Content::repeating(1, OBJECT_BYTES as u64);
         let upload = served("an upload", || client.create_upload(BUCKET, "uploaded")).await?;
         let parts = [(1, served("a part", || client.upload_part(BUCKET, "uploaded", &upload, 1, part)).await?)];
-        kept.shards.extend(self.blobs_since(&before).into_iter().map(|blob| (blob, 0)));
+        kept.shards.extend(self.blobs_since(&BTreeSet::new()).into_iter().map(|blob| (blob, 0)));
+        same("the number of kept blobs", kept.shards.len(), KEPT + 1)?;
+        for key in (0..PASSING).flat_map(|nth| [format!("deleted/{nth}"), format!("expired/{nth}")]) {
+            self.put(&key, OBJECT_BYTES).await?;
+        }
         let lifecycle = Request::bucket("PUT", BUCKET).query("lifecycle", "").source(LIFECYCLE);
         served("a lifecycle", || client.call_whole(&lifecycle)).await?;
         self.seal_all().await?;
@@ -131,7 +134,9 @@ impl Store {
             for (fault, _) in faults.iter().filter(|(_, at)| *at == look) {
                 story.push(*fault);
                 self.inflict(*fault, kept);
-                kept.shards.values_mut().for_each(|most| *most = 0);
+                // The shards of a drive that has left still count. A power cut may take back a slot that was being rebuilt.
+                let cost = usize::from(*fault != Fault::DriveLeaves);
+                kept.shards.values_mut().for_each(|most| *most = most.saturating_sub(cost));
             }
             self.keeps(&mut kept.shards)?;
             self.syncs_soon(&mut unsynced)?;
@@ -161,9 +166,17 @@ impl Store {
         }
     }
 
-    /// Demands that no blob has fewer intact shards than `before`, and that no node reports a loss.
+    /// Demands that no blob has fewer intact shards than `before`, that each slot has all of them that its volume has, and that no
+    /// node reports a loss.
     fn keeps(&self, before: &mut BTreeMap<BlobId, usize>) -> Verdict {
         let shards = self.shards();
+        let of_kept = || shards.iter().filter(|shard| before.contains_key(&shard.blob));
+        let volumes: BTreeMap<BlobId, VolumeId> = of_kept().map(|shard| (shard.blob, shard.volume)).collect();
+        let mut slots = BTreeMap::new();
+        of_kept().for_each(|shard| *slots.entry((shard.drive.label(), &shard.file, shard.volume)).or_insert(0) += 1);
+        for ((drive, file, volume), has) in slots {
+            same(&format!("the kept blobs in {file} on {drive}"), has, volumes.values().filter(|of| **of == volume).count())?;
+        }
         for (blob, most) in before {
             let now = intact_slots(&shards, *blob);
             demand(now >= *most, || format!("blob {}/{} had {most} shards, and has {now}", blob.writer.0, blob.counter))?;
@@ -209,7 +222,7 @@ async fn write_and_delete(client: Client) -> Result<Vec<(String, Content)>, Stri
     // These requests may be repeated, even if their gateway died.
     let as_unsent = |error| if let Error::Unknown(why) = error { Error::Unsent(why) } else { error };
     let mut written = Vec::new();
-    for nth in (1..OBJECTS).step_by(4) {
+    for nth in 0..PASSING {
         let (deleted, key, content) =
             (format!("deleted/{nth}"), format!("late/{nth}"), Content::repeating(nth as u64, OBJECT_BYTES as u64));
         served("a deletion", || client.delete(BUCKET, &deleted).map_err(as_unsent)).await?;

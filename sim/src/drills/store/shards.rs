@@ -21,7 +21,7 @@ const SLOTS: usize = (DATA + PARITY) as usize;
 /// A shard as it lies on a drive.
 pub struct Shard {
     pub drive: SimDrive,
-    file: String,
+    pub file: String,
     pub volume: VolumeId,
     pub blob: BlobId,
     slot: SlotIndex,

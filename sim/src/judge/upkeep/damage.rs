@@ -56,7 +56,8 @@ fn strike(drive: &SimDrive, at: SlotAddress, living: &BTreeSet<BlobId>, random: 
     let shard = if random.random_bool(0.3) { shards.last()? } else { shards.choose(random)? };
     // A strike that fails half way may have done damage too.
     let _ = match random.random_range(0..8) {
-        0 => disk.remove(&name).and_then(|()| disk.sync_dir("slots")),
+        // Without the first sync, the removal could count as a hazard of the product.
+        0 => disk.sync_dir("slots").and_then(|()| disk.remove(&name)).and_then(|()| disk.sync_dir("slots")),
         1 => file.set_len(shard.fields.start).and_then(|()| file.sync()),
         2 => HEADERS.into_iter().try_for_each(|offset| drive.rot(&name, offset, 1, random)),
         3 => drive.rot(&name, HEADERS[random.random_range(0..HEADERS.len())], 1, random),

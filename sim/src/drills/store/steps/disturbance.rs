@@ -15,7 +15,6 @@ use runtime::side::{self, Fate, Interception};
 use runtime::sync::{Receiver, channel, oneshot};
 use runtime::time;
 use std::collections::BTreeSet;
-use std::pin::pin;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use storage::messages::{APPEND, READ};
@@ -27,7 +26,7 @@ const COMMAND: Method = Method(0x0202);
 const WATCH: Method = Method(0x0303);
 const STEPS_PER_TRY: usize = 2;
 const SHARD_STEPS_APART: usize = 5;
-/// A rival may wait for the request that it overtakes. That one goes on after this time.
+/// A rival may wait for the call that is held. That one goes on after this time.
 const HELD_MAX: Duration = Duration::from_millis(700);
 /// After a loss of calls, the root group counts all nodes as reachable again by then.
 const REACHABLE: Duration = Duration::from_secs(3);
@@ -46,7 +45,7 @@ pub enum Disturbance {
     OneLost {
         step: usize,
     },
-    /// So are all later ones until the answer, or only those of its method. The client may then try again.
+    /// So are all later ones until the answer, or only those of its method. The client may then try again, with other bytes.
     AllLost {
         step: usize,
         only_its_method: bool,
@@ -69,6 +68,20 @@ impl Disturbance {
             .map(draw)
             .chain(steps.iter().rfind(|(_, method)| *method == COMMAND).map(unheard))
             .collect()
+    }
+
+    /// Whether clients must not notice it. A read can be tried elsewhere, and a rival that is done stands in no way. But a change of a
+    /// bucket may shut others out, and bytes or parts that are being read may go with their version.
+    pub fn is_borne_by(&self, first: Operation) -> bool {
+        use Operation::{Attributes, Copy, CopyIfAbsent, CopyPart, Get, GetPart, GetRange, GetVersion};
+        let reads_twice = matches!(first, Get | GetRange | GetPart | GetVersion | Attributes | Copy | CopyIfAbsent | CopyPart);
+        match self {
+            Disturbance::OneLost { .. } => first.is_read(),
+            Disturbance::Overtaken { rivals, .. } => {
+                !(reads_twice || first.is_of_bucket() || rivals.iter().any(|(_, rival)| rival.is_of_bucket()))
+            }
+            Disturbance::AllLost { .. } | Disturbance::GatewayDies { .. } => false,
+        }
     }
 
     fn draw(first: Operation, step: usize, random: &mut ChaCha12Rng) -> Disturbance {
@@ -120,11 +133,8 @@ impl StepDrill {
                 let overtaking = async {
                     let mut answers = Vec::new();
                     for (number, (_, rival)) in (1..).zip(rivals) {
-                        let hold = held.recv().await;
-                        let mut asking = pin!(bucket.ask(&self.witness, *rival, number));
-                        let answer = time::timeout(HELD_MAX, &mut asking).await;
-                        drop(hold);
-                        answers.push((*rival, if let Ok(answer) = answer { answer } else { asking.await }));
+                        let _hold = held.recv().await;
+                        answers.push((*rival, bucket.ask(&self.witness, *rival, number).await));
                     }
                     answers
                 };
@@ -135,11 +145,7 @@ impl StepDrill {
                 let losing = self.intercept(false, move |now, _, _| if now == step { Fate::Lost } else { Fate::Passes });
                 let answer = asking.await;
                 end(losing).await;
-                match answer {
-                    // A read can always be tried elsewhere. No twin gives this answer.
-                    Answer::NotDone(text) | Answer::InDoubt(text) if first.is_read() => vec![(first, Answer::Final(text))],
-                    answer => vec![(first, answer)],
-                }
+                vec![(first, answer)]
             }
             Disturbance::AllLost { step, only_its_method, as_busy, is_repeated } => {
                 let mut struck = None;
@@ -174,7 +180,7 @@ impl StepDrill {
         }
     }
 
-    /// Holds the calls of `steps`. Each goes on when the sender that the receiver gets for it is dropped.
+    /// Holds the calls of `steps`. Each goes on when the sender that the receiver gets for it is dropped, or after [`HELD_MAX`].
     fn hold_at(&self, steps: BTreeSet<usize>, is_deaf: bool) -> (Interception, Receiver<oneshot::Sender<()>>) {
         let (holds, held) = channel(steps.len());
         let holding = self.intercept(is_deaf, move |step, _, _| {
@@ -184,7 +190,7 @@ impl StepDrill {
             let (hold, released) = oneshot::channel();
             // Without a receiver the call goes on at once.
             let _ = holds.try_send(hold);
-            Fate::Held(released.map(drop).boxed())
+            Fate::Held(time::timeout(HELD_MAX, released).map(drop).boxed())
         });
         (holding, held)
     }

@@ -117,6 +117,8 @@ impl StepDrill {
         let answers = self.disturb(case.first, &bucket, disturbance).await;
         let all: Vec<String> = answers.iter().map(|(operation, answer)| format!("{operation:?} is answered [{answer}]")).collect();
         let told = |text: String| format!("under {disturbance:?}, {}: {text}", all.join(", "));
+        let are_final = answers.iter().all(|(_, answer)| answer.is_final());
+        demand(are_final || !disturbance.is_borne_by(case.first), || told("that is no reason to fail".to_owned()))?;
         // A deletion that finds objects may fail to reopen the bucket, and answers all the same.
         if answers.iter().any(|(operation, answer)| answer.is_in_doubt() || (*operation == Operation::DeleteBucket && answer.is_final())) {
             self.await_resolved().await.map_err(told)?;
