@@ -243,7 +243,7 @@ impl Driver {
         self.batch.clear();
     }
 
-    /// Let each leader hand over. A driver that closes calls this at every turn: Raft forgets who is active once in each election
+    /// Let each leader hand over. A driver that closes calls this at every turn: Raft clears its marks of active voters in each election
     /// timeout, so a leader may know no successor, or only a poor one, until its next heartbeats are answered.
     pub(super) fn hand_all_over(&mut self) {
         for replica in self.replicas.values_mut().filter(|replica| replica.leads()) {

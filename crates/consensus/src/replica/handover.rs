@@ -1,4 +1,4 @@
-//! A leader whose drive is slow or full, or whose node stops, hands leadership to another voter.
+//! A leader on a slow or full drive, or on a node that stops, hands leadership to another voter.
 
 use super::Replica;
 use protocol::ReplicaId;
@@ -67,7 +67,7 @@ impl Replica {
         true
     }
 
-    /// Begin a handover to the best successor, unless one is under way to a voter whose log is as long. Returns whether it began one.
+    /// Begin a handover to the best successor, unless one is under way to a voter with as long a log. Returns whether it began one.
     pub(crate) fn hand_over(&mut self) -> bool {
         let matched = |id: Option<u64>| Some(self.raw.raft.prs().get(id?)?.matched);
         let better = self.successor().filter(|id| matched(Some(*id)) > matched(self.raw.raft.lead_transferee));

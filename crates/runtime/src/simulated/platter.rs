@@ -161,7 +161,7 @@ impl Platter {
         self.names.iter().map(|(name, file)| Entry { name: name.clone(), bytes: self.length(*file, View::Truth) }).collect()
     }
 
-    /// The files whose names or bytes are not durable.
+    /// The files with a name or bytes that are not durable.
     pub fn unsynced(&self) -> Vec<String> {
         let is_durable = |name: &String, file: &u64| self.durable_names.get(name) == Some(file) && !self.files[file].is_dirty();
         self.names.iter().filter(|(name, file)| !is_durable(name, file)).map(|(name, _)| name.clone()).collect()

@@ -2,8 +2,8 @@
 //! or its calls fail, or its gateway dies.
 //!
 //! No model of S3 is needed. The same requests are made one after another, undisturbed, in twins of the bucket. The disturbed bucket must
-//! give the answers of one such order, and end as that twin does. A request of unknown outcome may be left out of the order. One whose
-//! answer says that nothing changed must be.
+//! give the answers of one such order, and end as that twin does. A request of unknown outcome may be left out of the order. One that
+//! is told that nothing changed must be.
 
 mod answer;
 mod bucket;
@@ -31,7 +31,7 @@ use std::time::Duration;
 
 /// No case begins once so many buckets were made.
 const BUCKETS: usize = 40;
-/// The node whose gateway is disturbed, and the one through which all else is asked.
+/// The node with the disturbed gateway, and the one through which all else is asked.
 const DISTURBED: usize = 0;
 const WITNESS: usize = 1;
 /// Blobs that no record references are gone by then.
