@@ -84,8 +84,8 @@ start_node() {
   echo $! > "$data/node-$node.pid"
 }
 
-# Whether a process runs. Some containers never reap zombies, so those count as ended.
-runs() { kill -0 "$1" 2>/dev/null && ! grep -q '^State:.Z' "/proc/$1/status" 2>/dev/null; }
+# Whether a process runs. Some containers never reap zombies, so where /proc shows threads, one of them must be alive.
+runs() { kill -0 "$1" 2>/dev/null && { [ ! -d /proc/self/task ] || grep -qs '^State:.[^ZX]' "/proc/$1"/task/*/status; }; }
 
 # Signal nodes, and wait until they have ended: their drives can be used again then.
 stop_nodes() {
