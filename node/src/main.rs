@@ -25,6 +25,7 @@ use node::operator::{Operator, line};
 use node::{drives, founding, recover, settings};
 use protocol::{DriveId, GroupId, NodeId, ReplicaId};
 use runtime::disk::Disk;
+use runtime::process::stop_requested;
 use secret_watch::SecretWatch;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -268,7 +269,7 @@ async fn run_up(up: Up) -> Result<(), Failure> {
     let running = up.start().await?;
     print!("{}", running.banner);
     runtime::select! {
-        ended = run_until_stopped(running.node, running.certificate, None, status_file) => ended,
+        ended = run_until(stop_requested(), running.node, running.certificate, None, status_file) => ended,
         never = running.identity.watch() => match never {},
     }
 }
@@ -466,9 +467,11 @@ async fn run_node(config: &Path, status_file: Option<PathBuf>) -> Result<(), Fai
         machine: ::node::raft_groups::machine,
     };
     let slots = up::open_folders(node, &config.drives);
+    // One listener for all phases: a signal between two listeners would be lost.
+    let mut stop = std::pin::pin!(stop_requested());
     // A new cluster waits here for all of its nodes.
     let running = runtime::select! {
-        stopped = runtime::process::stop_requested() => return Ok(stopped?),
+        stopped = &mut stop => return Ok(stopped?),
         started = node::Node::start(settings, slots) => started?,
     };
     let tell_metrics = |address| println!("node {node} serves metrics at http://{address}/metrics");
@@ -486,14 +489,15 @@ async fn run_node(config: &Path, status_file: Option<PathBuf>) -> Result<(), Fai
         Ok::<(), String>(())
     };
     runtime::select! {
-        stopped = runtime::process::stop_requested() => { stopped?; return shut_down(running).await; }
+        stopped = &mut stop => { stopped?; return shut_down(running).await; }
         served = waiting => served?,
         () = secrets.run(&running) => {}
     }
-    run_until_stopped(running, certificate, Some(secrets), status_file).await
+    run_until(stop, running, certificate, Some(secrets), status_file).await
 }
 
-async fn run_until_stopped(
+async fn run_until(
+    stop: impl Future<Output = std::io::Result<()>>,
     node: node::Node,
     certificate: Option<CertificateFiles>,
     secrets: Option<SecretWatch>,
@@ -524,7 +528,7 @@ async fn run_until_stopped(
         }
     };
     runtime::select! {
-        stopped = runtime::process::stop_requested() => stopped?,
+        stopped = stop => stopped?,
         () = status => {}
         () = reloading => {}
         () = following => {}
