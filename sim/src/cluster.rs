@@ -202,6 +202,15 @@ impl Cluster {
         node::operator::line(&self.bootstrap.map, &secrets())
     }
 
+    /// What makes a line and a client of the groups, on the machine that calls it.
+    pub fn root_clients(&self) -> impl FnOnce() -> (Rpc, consensus::Client) + Send + use<> {
+        let bootstrap = self.bootstrap.clone();
+        move || {
+            let rpc = node::operator::line(&bootstrap.map, &secrets());
+            (rpc.clone(), consensus::Client::new(rpc, node::raft_groups::groups(&bootstrap)))
+        }
+    }
+
     /// An S3 client of one node's gateway.
     pub fn client(&self, index: usize) -> Client {
         self.client_at(index, S3_PORT)
@@ -302,6 +311,8 @@ pub enum Site {
     CostDrill,
     StepDrill,
     FlakyDrill,
+    MovesDrill,
+    CacheDrill,
 }
 
 impl Site {
@@ -317,6 +328,8 @@ impl Site {
             Site::CostDrill => "cost-drill-node",
             Site::StepDrill => "step-drill-node",
             Site::FlakyDrill => "flaky-drill-node",
+            Site::MovesDrill => "moves-drill-node",
+            Site::CacheDrill => "cache-drill-node",
         }
     }
 }
@@ -338,6 +351,9 @@ pub enum Outsider {
     CostDrill,
     StepDrill,
     FlakyDrill,
+    MovesDrill,
+    CacheDrill,
+    CacheObserver,
 }
 
 impl Outsider {

@@ -90,7 +90,8 @@ impl Transfers {
             if expected >= wanted {
                 return;
             }
-            if transfer.owed() == 0 && transfer.steady_pace().is_some_and(|pace| pace < PACE_LEAST) {
+            let least = if runtime::planted("brisk-transfer-ended-for-others") { PACE_EASY } else { PACE_LEAST };
+            if transfer.owed() == 0 && transfer.steady_pace().is_some_and(|pace| pace < least) {
                 runtime::probe!("slow-transfer-ended");
                 expected += transfer.end();
             }

@@ -55,6 +55,10 @@ pub enum Drill {
     Steps,
     /// Repair and garbage collection while single calls fail
     Flaky,
+    /// Drives that leave and return, more than there is parity
+    Moves,
+    /// What a client of the root group caches, while all of it changes
+    Caches,
 }
 
 impl Drill {
@@ -77,6 +81,8 @@ impl Drill {
             Drill::Costs => store::costs::run(seed, random).await.map_err(|text| Violation::new("costs-in-bounds", text)),
             Drill::Steps => store::steps::run(seed, random).await.map_err(|text| Violation::new("same-as-in-some-order", text)),
             Drill::Flaky => store::flaky::run(seed, random).await.map_err(|text| Violation::new("upkeep-bears-failed-calls", text)),
+            Drill::Moves => store::moves::run(seed, random).await.map_err(|text| Violation::new("moves-lose-nothing", text)),
+            Drill::Caches => store::caches::run(seed, random).await.map_err(|text| Violation::new("cached-was-true-lately", text)),
         };
         found.err().into_iter().chain(judge::take_hazards()).chain(judge::take_panics()).collect()
     }

@@ -1,8 +1,8 @@
 //! Fills one slot of a sealed volume on a target drive, from the other slots.
 //!
 //! Always holds (I7): a rebuilt shard is written only if it matches its writer's checksum. The slot counts only after all of it was read
-//! back. It holds every referenced blob, with two exceptions (see `check_gaps`): the sources are lost for good, or the slot moves back to
-//! save last copies while they are away.
+//! back. It holds every referenced blob, with two exceptions (see `check_gaps`): the sources are lost for good, or they are away while
+//! stray slots hold last copies.
 
 use super::Keeper;
 use super::shard::{RebuildOutcome, shard_bytes};
@@ -69,6 +69,7 @@ impl Keeper {
             return Err(FillError::Over);
         }
         let copies = reported_copies(self.placement.last_copies(work.volume, now() + ANSWER_WAIT).await).map_err(stuck)?;
+        // For any slot of the volume. A stale stray may list a deleted blob, which stays referenced until the missing slots are rebuilt.
         let saves = !copies.is_empty();
         let mut sources = Sources::open(self.storage.clone(), &volume, copies.into_iter().chain([(slot, to)]).collect()).await;
         let (answered, needed, seen) = (sources.answered(), volume.scheme.data(), sources.epoch_seen());

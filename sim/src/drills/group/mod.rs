@@ -10,6 +10,7 @@ mod list;
 mod members;
 mod node;
 mod pressure;
+mod storm;
 
 use super::{Verdict, demand};
 use crate::cluster::Outsider;
@@ -53,10 +54,11 @@ enum Trial {
     Upgrade,
     Exchange,
     LearnerLeaves,
+    Storm,
 }
 
 /// Each trial, and how often it is drawn.
-const WEIGHTS: [(Trial, u32); 17] = [
+const WEIGHTS: [(Trial, u32); 18] = [
     (Trial::LogRots, 9),
     (Trial::FilesRot, 3),
     (Trial::PowerFails, 3),
@@ -74,6 +76,7 @@ const WEIGHTS: [(Trial, u32); 17] = [
     (Trial::Upgrade, 1),
     (Trial::Exchange, 2),
     (Trial::LearnerLeaves, 2),
+    (Trial::Storm, 10),
 ];
 
 /// The worst that a trial may have done to the replicas of a node.
@@ -169,6 +172,7 @@ impl GroupDrill {
                 Trial::Upgrade => self.upgrade(victim).await,
                 Trial::Exchange => self.exchange(group, victim).await,
                 Trial::LearnerLeaves => self.learner_leaves(group).await,
+                Trial::Storm => self.storm().await,
             }?;
             self.set_traffic(Traffic::Light);
             self.settle((harm == Harm::Fatal).then_some(victim)).await?;

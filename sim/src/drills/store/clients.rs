@@ -1,9 +1,11 @@
 //! Trials of clients that hold what others need: the seats of a gateway, and its memory.
 
-use super::{BUCKET, Store, served};
+use super::{BUCKET, PATIENCE, Store, served};
 use crate::drills::{Verdict, demand};
-use jepsen_like::s3::Error;
+use futures::future::join_all;
+use jepsen_like::s3::{Client, Content, Error, Request, Tamper};
 use rand::Rng;
+use rand::seq::IndexedRandom;
 use runtime::io::AsyncReadExt;
 use runtime::net::TcpStream;
 use runtime::{task, time};
@@ -18,6 +20,13 @@ const STRANGER_GRACE: Duration = Duration::from_millis(950);
 const SERVED_WITHIN: Duration = Duration::from_secs(15);
 /// Longer than a response may make no progress.
 const TOO_IDLE: Duration = Duration::from_secs(75);
+/// Bytes a second: far too slow to keep memory that others need, and then fast enough to be never ended.
+const PACES: [u64; 4] = [CRAWL, 160 << 10, STEADY, 50 << 20];
+const CRAWL: u64 = 24 << 10;
+/// The client reads a whole window at once. Any slower, and the wire is silent for over a second.
+const STEADY: u64 = 500 << 10;
+/// Part of the message of an upload that is ended for others.
+const ENDED: &str = "slowest";
 
 impl Store {
     /// Downloads and strangers take all seats. Newcomers are served: first the strangers give way, then idle clients, and never a download.
@@ -77,5 +86,58 @@ impl Store {
         time::sleep(TOO_IDLE).await;
         let outcome = forgotten.verify(content).await;
         demand(matches!(outcome, Err(Error::Unknown(_))), || format!("a download that stalled for {TOO_IDLE:?}: {outcome:?}"))
+    }
+
+    /// Uploads and downloads of all paces need more memory than the gateway has, while its drives stall at times. Only those that crawl
+    /// are ended. The others may have to try again, and then succeed.
+    pub(super) async fn transfers_crowd(&mut self) -> Verdict {
+        let (large, mut transfers) = (self.put("large", OBJECT_BYTES / 2).await?, Vec::new());
+        for nth in 0..self.random.random_range(10..24) {
+            let (client, pace) = (self.client().with_timeout(PATIENCE), *PACES.choose(&mut self.random).expect("there are some"));
+            let content = Content::repeating(self.random.random(), self.random.random_range(200_000..1_600_000));
+            transfers.push(match self.random.random_ratio(2, 3) {
+                true => task::spawn(upload(client, format!("upload-{nth}"), content, pace)),
+                false => task::spawn(download(client, large, pace)),
+            });
+        }
+        let drives = self.cluster.machines[0].drives();
+        for is_stuck in [true, false].repeat(self.random.random_range(0..5)) {
+            time::sleep(Duration::from_millis(self.random.random_range(200..2_500))).await;
+            drives.iter().for_each(|drive| drive.set_stuck(is_stuck));
+        }
+        join_all(transfers).await.into_iter().collect()
+    }
+}
+
+/// Sends an object at `pace`, and reads it back. One that crawls is tried once.
+async fn upload(client: Client, key: String, content: Content, pace: u64) -> Verdict {
+    let step = Duration::from_millis(50);
+    let tamper = Tamper { pace: Some(((pace * step.as_millis() as u64 / 1000) as usize, step)), ..Tamper::default() };
+    let (request, deadline) = (Request::object("PUT", BUCKET, &key).source(content).tamper(tamper), time::now() + PATIENCE);
+    loop {
+        match client.call_whole(&request).await {
+            Ok(_) => break,
+            Err(Error::Refused { status: 503, .. } | Error::Unknown(_)) if pace == CRAWL => return Ok(()),
+            Err(Error::Refused { status: 503, message, .. }) if !message.contains(ENDED) && time::now() < deadline => {}
+            Err(error) => return Err(format!("an upload of {pace} bytes a second: {error}")),
+        }
+    }
+    let reply = served(&key, || client.get_stream(BUCKET, &key)).await?;
+    reply.verify(content).await.map_err(|error| format!("{key} does not read back: {error}"))
+}
+
+/// Takes the large object at `pace`.
+async fn download(client: Client, content: Content, pace: u64) -> Verdict {
+    let (mut reply, expected, mut taken) = (served("a download", || client.get_stream(BUCKET, "large")).await?, content.bytes(), 0);
+    loop {
+        match reply.next().await {
+            Ok(Some(piece)) => {
+                demand(expected[taken..].starts_with(&piece), || format!("a download has wrong bytes from {taken} on"))?;
+                taken += piece.len();
+                time::sleep(Duration::from_secs_f64(piece.len() as f64 / pace as f64)).await;
+            }
+            Ok(None) => return demand(taken == expected.len(), || format!("a download ends after {taken} bytes")),
+            Err(error) => return demand(pace < STEADY, || format!("a download of {pace} bytes a second is cut: {error}")),
+        }
     }
 }

@@ -182,9 +182,7 @@ impl Store {
             demand(now >= *most, || format!("blob {}/{} had {most} shards, and has {now}", blob.writer.0, blob.counter))?;
             *most = now;
         }
-        let nodes = (0..self.cluster.machines.len()).filter_map(|index| self.cluster.node(index));
-        let lost = nodes.flat_map(|node| node.report().lost).find(|losses| losses.objects > 0);
-        lost.map_or(Ok(()), |losses| Err(format!("a node reports {losses:?}")))
+        self.reports_no_loss()
     }
 
     /// Demands that nothing is written and then left to the page cache. `looks` counts how long each file has been unsynced.

@@ -86,6 +86,12 @@ impl Store {
         demand(copied.is_err() && found.is_err_and(|error| error.status() == Some(404)), || format!("a copy of {key}: {copied:?}"))
     }
 
+    pub(super) fn reports_no_loss(&self) -> Verdict {
+        let nodes = (0..self.cluster.machines.len()).filter_map(|index| self.cluster.node(index));
+        let lost = nodes.flat_map(|node| node.report().lost).find(|losses| losses.objects > 0);
+        lost.map_or(Ok(()), |losses| Err(format!("a node reports {losses:?}")))
+    }
+
     /// Waits until the nodes count so many lost objects. They never name another one than `names`.
     pub(super) async fn await_report(&self, names: &BTreeSet<&str>, count: usize) -> Verdict {
         until(|| {

@@ -1,11 +1,13 @@
 //! The drill of a whole store. A small cluster of its own goes through one trial that no run could pass: it loses objects, or it has so few
 //! seats, so little memory or so little time that it must turn clients away.
 
+pub mod caches;
 mod clients;
 pub mod costs;
 pub mod flaky;
 mod listing;
 mod losses;
+pub mod moves;
 mod older;
 mod root;
 mod secret;
@@ -42,6 +44,7 @@ enum Trial {
     TargetRefuses,
     SeatsRunOut,
     ReadersStall,
+    TransfersCrowd,
     ListingsAreCut,
     SpoolsFail,
     SecretDiffers,
@@ -51,11 +54,12 @@ enum Trial {
 }
 
 /// Each trial, and how often it is drawn.
-const WEIGHTS: [(Trial, u32); 10] = [
+const WEIGHTS: [(Trial, u32); 11] = [
     (Trial::ObjectsAreLost, 4),
     (Trial::TargetRefuses, 2),
     (Trial::SeatsRunOut, 1),
     (Trial::ReadersStall, 1),
+    (Trial::TransfersCrowd, 2),
     (Trial::ListingsAreCut, 1),
     (Trial::SpoolsFail, 2),
     (Trial::SecretDiffers, 1),
@@ -90,7 +94,7 @@ async fn on_own_machine(name: &str, place: Outsider, trial: impl Future<Output =
 impl Store {
     fn start(trial: Trial, seed: u64, random: ChaCha12Rng) -> Store {
         let (zones, drives_per_node) = match trial {
-            Trial::SeatsRunOut | Trial::ReadersStall | Trial::ListingsAreCut => (1, 6),
+            Trial::SeatsRunOut | Trial::ReadersStall | Trial::TransfersCrowd | Trial::ListingsAreCut => (1, 6),
             Trial::TargetRefuses | Trial::NodeIsOlder => (3, 4),
             Trial::ObjectsAreLost | Trial::SpoolsFail | Trial::SecretDiffers | Trial::RootIsAway | Trial::GatewayServesTls => (3, 2),
         };
@@ -101,7 +105,10 @@ impl Store {
             // A stalled sync would get a blob written twice.
             drives: Habits::default(),
             blob_bytes: shards::BLOB_BYTES,
-            gateway_bytes_max: if trial == Trial::ReadersStall { clients::MEMORY_BYTES } else { protocol::limits::GATEWAY_BYTES_MAX },
+            gateway_bytes_max: match trial {
+                Trial::ReadersStall | Trial::TransfersCrowd => clients::MEMORY_BYTES,
+                _ => protocol::limits::GATEWAY_BYTES_MAX,
+            },
             connections_max: if trial == Trial::SeatsRunOut { clients::SEATS } else { drawn.connections_max },
             rebuild_after_ms: 2_000,
             scrub_within_ms: 8_000,
@@ -129,6 +136,7 @@ impl Store {
             Trial::TargetRefuses => self.target_refuses().await,
             Trial::SeatsRunOut => self.seats_run_out().await,
             Trial::ReadersStall => self.readers_stall().await,
+            Trial::TransfersCrowd => self.transfers_crowd().await,
             Trial::ListingsAreCut => self.listings_are_cut().await,
             Trial::SpoolsFail => self.spools_fail().await,
             Trial::SecretDiffers => self.secret_differs().await,

@@ -16,9 +16,10 @@ use std::ops::Range;
 
 /// Each shard has two blocks.
 pub const BLOB_BYTES: usize = 2 * DATA as usize * SHARD_BLOCK_BYTES;
-const SLOTS: usize = (DATA + PARITY) as usize;
+pub const SLOTS: usize = (DATA + PARITY) as usize;
 
 /// A shard as it lies on a drive.
+#[derive(Clone)]
 pub struct Shard {
     pub drive: SimDrive,
     pub file: String,
