@@ -214,7 +214,8 @@ pub(crate) fn decode(bytes: &[u8], offset: u64, frame: &Frame) -> Option<Record>
 }
 
 fn tombstone_bytes(blobs: usize) -> usize {
-    (TOMBSTONES_AT + 16 * blobs + 4).next_multiple_of(SECTOR_BYTES)
+    let checksum = if runtime::planted("tombstone-header-has-no-room-for-its-checksum") { 0 } else { 4 };
+    (TOMBSTONES_AT + 16 * blobs + checksum).next_multiple_of(SECTOR_BYTES)
 }
 
 fn header_bytes(scheme: Scheme, shard_bytes: usize) -> usize {

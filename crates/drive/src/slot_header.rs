@@ -167,6 +167,7 @@ pub(crate) fn decode(sector: &[u8; SECTOR_BYTES]) -> Result<SlotHeader, HeaderEr
 pub(crate) fn encode_scheme(scheme: Scheme) -> [u8; 3] {
     match scheme {
         Scheme::ReedSolomon { k, m } => [1, k, m],
+        Scheme::Replicas { n } if runtime::planted("replicas-stored-with-the-kind-of-reed-solomon") => [1, n, 0],
         Scheme::Replicas { n } => [2, n, 0],
     }
 }

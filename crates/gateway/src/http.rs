@@ -223,7 +223,9 @@ impl Edge {
             let under_way = seat.begin(body.clone());
             async move {
                 let (response, read_whole, visit) = edge.respond(request, peer, tls_version, seat, body).await;
-                under_way.answering();
+                if !runtime::planted("answer-never-marked-as-begun") {
+                    under_way.answering();
+                }
                 is_clean.store(read_whole, Ordering::Relaxed);
                 Ok::<_, Infallible>(response.map(|body| Answer { body, visit, _under_way: under_way }))
             }

@@ -34,7 +34,8 @@ pub(crate) fn check_new(rows: &impl Read, blobs: &[BlobRef]) -> Result<(), Error
             _ => floor_of(rows, blob.writer)?,
         };
         floor = Some((blob.writer, limit));
-        if blob.counter <= limit {
+        let is_settled = if planted("blob-at-the-floor-committed") { blob.counter < limit } else { blob.counter <= limit };
+        if is_settled {
             probe!("commit-of-a-settled-blob");
             return Err(Error::Settled);
         }

@@ -77,7 +77,8 @@ impl Sources {
         left_behind.dedup();
         let all = layout.chain(left_behind.into_iter().map(|(slot, place)| source(slot, place, true))).collect();
         let Volume { id, generation, epoch, scheme, .. } = *volume;
-        let mut sources = Sources { storage, volume: id, generation, epoch, parity: scheme.parity(), all };
+        let parity = if runtime::planted("rebuild-takes-data-count-for-parity") { scheme.data() } else { scheme.parity() };
+        let mut sources = Sources { storage, volume: id, generation, epoch, parity, all };
         sources.read_on().await;
         sources
     }

@@ -330,7 +330,10 @@ impl Driver {
 
 fn answer_queries(state: &State, machine: &dyn crate::StateMachine, queries: Vec<Query>) -> Result<(), Error> {
     let asked: Vec<Bytes> = queries.iter().map(|query| query.query.clone()).collect();
-    let answers = state.query(machine, &asked)?;
+    let mut answers = state.query(machine, &asked)?;
+    if runtime::planted("batched-queries-answered-in-reverse") {
+        answers.reverse();
+    }
     for (query, answer) in queries.into_iter().zip(answers) {
         let _ = query.waiter.send((Answer::Reply, answer));
     }
