@@ -191,6 +191,7 @@ impl Replica {
     pub(crate) fn status(&self, drive: DriveId) -> ReplicaStatus {
         let meta = self.state.meta();
         let persisted = self.raw.raft.raft_log.persisted;
+        let differs = if runtime::planted("settled-dispute-stays-a-trouble") { self.agreement.diverged } else { self.agreement.disputed };
         ReplicaStatus {
             group: self.key.group,
             replica: self.key.replica,
@@ -203,7 +204,7 @@ impl Replica {
             persisted: self.raw.raft.raft_log.term(persisted).ok().filter(|term| *term > 0).map(|term| (persisted, term)),
             state_hash: meta.state_hash,
             members: Some(self.members.clone()),
-            trouble: self.agreement.disputed.then(|| "its state differs from that of another replica".to_owned()),
+            trouble: differs.then(|| "its state differs from that of another replica".to_owned()),
             to_be_replaced: false,
             program_too_old: false,
             healed: self.healed.clone(),

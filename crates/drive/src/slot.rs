@@ -43,7 +43,8 @@ pub(crate) struct Admission {
 
 impl Admission {
     pub(crate) fn new() -> Arc<Admission> {
-        let grains = |bytes: usize| Arc::new(Semaphore::new(bytes / GRAIN_BYTES));
+        let grain = if runtime::planted("drive-admission-counts-bytes-as-grains") { 1 } else { GRAIN_BYTES };
+        let grains = |bytes: usize| Arc::new(Semaphore::new(bytes / grain));
         Arc::new(Admission { queued: grains(QUEUED_BYTES_MAX), reading: grains(READING_BYTES_MAX) })
     }
 

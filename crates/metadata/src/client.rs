@@ -437,7 +437,8 @@ fn capped(max: u32) -> usize {
 /// lose all progress at the deadline.
 fn enough(deadline: Instant) -> impl Fn() -> bool {
     let begun = runtime::time::now();
-    let until = begun + deadline.saturating_duration_since(begun) * runtime::shrinkable("listing-time", 2, 0) / 5;
+    let divisor = if planted("listing-scans-past-its-deadline") { 1 } else { 5 };
+    let until = begun + deadline.saturating_duration_since(begun) * runtime::shrinkable("listing-time", 2, 0) / divisor;
     move || runtime::time::now() >= until
 }
 

@@ -159,7 +159,7 @@ pub(crate) fn check_body(body: &Body, bytes: u64, is_encrypted: bool) -> Result<
     if held != expected {
         return Err(malformed("the body has another length than its record says"));
     }
-    if bytes > protocol::limits::PUT_BYTES_MAX {
+    if bytes > protocol::limits::PUT_BYTES_MAX || (bytes == protocol::limits::PUT_BYTES_MAX && planted("largest-allowed-body-refused")) {
         return Err(malformed("larger than 5 GiB"));
     }
     Ok(())

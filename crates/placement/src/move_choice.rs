@@ -26,7 +26,8 @@ pub fn excess(map: &ClusterMap, scheme: Scheme, slots: &[SlotPlace]) -> usize {
         };
         *domains.entry(domain).or_default() += 1;
     }
-    domains.into_values().map(|slots: usize| slots.saturating_sub(scheme.parity())).sum()
+    let beyond = domains.into_values().map(|slots: usize| slots.saturating_sub(scheme.parity()));
+    if runtime::planted("only-the-fullest-domain-counts-as-excess") { beyond.max().unwrap_or(0) } else { beyond.sum() }
 }
 
 /// What can be done for a volume now.

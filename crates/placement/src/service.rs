@@ -124,7 +124,7 @@ impl State {
     fn lacks_space(&mut self, volume: VolumeId, epoch: Option<Epoch>, slot: SlotIndex) {
         let Some((place, state)) = self.volumes.slot(volume, slot) else { return };
         self.reopening.forget(volume);
-        if state == VolumeState::Building {
+        if state == VolumeState::Building || planted("full-slot-taken-for-a-full-drive") {
             // No shard was sent to it since it was made or reopened, so it is not the slot that is full. The next heartbeat may say so,
             // too.
             self.watch.full(place.node, place.drive);

@@ -199,7 +199,8 @@ impl Driver {
 
     pub(super) fn compare(&mut self, key: Key) {
         if self.replicas.get_mut(&key).is_some_and(Replica::compare) {
-            self.stop(key, "its state differs from that of a majority of its group", StopCause::Damaged);
+            let why = if runtime::planted("diverged-replica-reopened") { StopCause::Log } else { StopCause::Damaged };
+            self.stop(key, "its state differs from that of a majority of its group", why);
         }
     }
 

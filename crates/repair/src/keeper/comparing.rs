@@ -130,7 +130,8 @@ impl DriveSchedule {
             }
             // More drives may be lost at any moment.
             Ok(SlotFinding::Stray) => {
-                NextCheck { due: soon.min(now() + STRAY_LOOK), compared: now(), failures: 0, stray_since: stray_since.or(Some(now())) }
+                let stray_since = if runtime::planted("stray-slot-never-comes-of-age") { stray_since } else { stray_since.or(Some(now())) };
+                NextCheck { due: soon.min(now() + STRAY_LOOK), compared: now(), failures: 0, stray_since }
             }
             Ok(SlotFinding::Needed(_)) => {
                 NextCheck { due: now() + PAUSE_MIN, compared: now(), failures: 0, stray_since: stray_since.or(Some(now())) }
