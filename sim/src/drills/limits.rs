@@ -8,7 +8,8 @@ use metadata::commands::{Command, Query};
 use metadata::events::{Backlog, Event, Origin};
 use metadata::rows::Share;
 use metadata::{AppliedWrite, CompletedUpload, Error, Extra, Guard, Lock, NamedPart, Part, Preconditions, Terms};
-use protocol::{BlobId, BucketId, Home, Record, UploadId, WriterId};
+use protocol::limits::BLOB_BYTES_MAX;
+use protocol::{BlobId, BlobRef, Body, BucketId, Home, Record, UploadId, VolumeId, WriterId};
 use rand::Rng;
 use rand_chacha::ChaCha12Rng;
 use runtime::side;
@@ -46,6 +47,17 @@ fn complete(upload: u128, numbers: &[u16]) -> Command {
     Command::CompleteUpload { bucket: BUCKET, key, upload: UploadId(upload), parts, conditions, checksum: None, modified_ms: 0 }
 }
 
+/// A record of so many bytes in the largest blobs, which are numbered from `first`.
+fn of_blobs(bytes: u64, first: u64) -> Record {
+    let blob = |(counter, start): (u64, u64)| BlobRef {
+        volume: VolumeId(1),
+        blob: BlobId { writer: WriterId(1), counter },
+        bytes: (bytes - start).min(BLOB_BYTES_MAX as u64) as u32,
+        checksum: 0,
+    };
+    Record { bytes, body: Body::Blobs((first..).zip((0..bytes).step_by(BLOB_BYTES_MAX)).map(blob).collect()), ..record() }
+}
+
 /// The command is accepted if `is_sound`, and else refused as malformed.
 fn judge<T: DeserializeOwned>(partition: &mut MemoryPartition, terms: &Terms, command: Command, is_sound: bool) -> Verdict {
     let what: String = format!("{command:?}").chars().take(300).collect();
@@ -66,6 +78,8 @@ fn bounds(partition: &mut MemoryPartition) -> Verdict {
         (long(0), record(), false),
         ("a\0b".to_owned(), record(), true),
         (long(1), Record { bytes: 2, ..record() }, false),
+        (long(1), of_blobs(5 << 30, 1), true),
+        (long(1), of_blobs((5 << 30) + 1, 1000), false),
         (long(1), many(10), true),
         (long(1), many(11), false),
         (long(1), tagged(&[("b", ""), ("a", "")]), false),

@@ -125,9 +125,6 @@ impl DriveSchedule {
                 NextCheck { due: soon, compared: now() + schedule.round, failures: 0, stray_since: None }
             }
             Ok(SlotFinding::Placed) => NextCheck { due: soon, compared, failures: 0, stray_since: None },
-            Ok(SlotFinding::Stray) if runtime::planted("stray-slot-never-comes-of-age") => {
-                NextCheck { due: soon.min(now() + STRAY_LOOK), compared: now(), failures: 0, stray_since }
-            }
             // More drives may be lost at any moment.
             Ok(SlotFinding::Stray) => {
                 let stray_since = if runtime::planted("stray-slot-never-comes-of-age") { stray_since } else { stray_since.or(Some(now())) };

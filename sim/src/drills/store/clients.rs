@@ -3,7 +3,7 @@
 use super::{BUCKET, PATIENCE, Store, served};
 use crate::drills::{Verdict, demand};
 use futures::future::join_all;
-use jepsen_like::s3::{Client, Content, Error, Request, Tamper};
+use jepsen_like::s3::{Auth, Client, Content, Error, Request, Step, Tamper, raw_exchange};
 use rand::Rng;
 use rand::seq::IndexedRandom;
 use runtime::io::AsyncReadExt;
@@ -86,6 +86,18 @@ impl Store {
         time::sleep(TOO_IDLE).await;
         let outcome = forgotten.verify(content).await;
         demand(matches!(outcome, Err(Error::Unknown(_))), || format!("a download that stalled for {TOO_IDLE:?}: {outcome:?}"))
+    }
+
+    /// A client closes its sending side after its request, and takes long to read. It gets the whole response.
+    pub(super) async fn reader_half_closes(&mut self) -> Verdict {
+        let (content, client) = (self.put("large", OBJECT_BYTES).await?, self.client());
+        let url = client.presigned_url(&Request::object("GET", BUCKET, "large").auth(Auth::Query { expires_s: 600 }));
+        let (host, target) = url.trim_start_matches("http://").split_once('/').expect("it names an object");
+        let pause = Duration::from_millis(self.random.random_range(6_000..20_000));
+        let steps = [Step::Send(format!("GET /{target} HTTP/1.1\r\nHost: {host}\r\n\r\n").into()), Step::Shutdown, Step::Pause(pause)];
+        let (read, _) =
+            raw_exchange(client.endpoint(), &steps, SERVED_WITHIN, 2 * OBJECT_BYTES).await.map_err(|error| error.to_string())?;
+        demand(read.ends_with(&content.bytes()), || format!("a client that has closed its side gets only {} bytes", read.len()))
     }
 
     /// Uploads and downloads of all paces need more memory than the gateway has, while its drives stall at times. Only those that crawl

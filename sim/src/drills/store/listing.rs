@@ -1,14 +1,18 @@
-//! The trial of listings whose pages are cut for time among keys that are hidden behind delete markers.
+//! The trials of listings whose pages are cut for time among keys that are hidden behind delete markers.
 
 use super::{BUCKET, PATIENCE, Store, answered, served};
 use crate::drills::{Verdict, demand, same};
 use crate::protection;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use futures::FutureExt;
 use jepsen_like::s3::{Client, Element, Error, Request};
 use rand::Rng;
+use runtime::rpc::Leg;
+use runtime::side::{self, Fate};
 use runtime::time;
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 const KEYS: usize = 120;
 const PAGES_MAX: usize = 4 * KEYS;
@@ -31,23 +35,7 @@ impl Store {
         let owner = self.client();
         let callers = protection::callers(&self.cluster.operator(), "drill", time::now() + PATIENCE).await;
         let member = owner.with_credentials(callers.map_err(|error| error.to_string())?.member);
-        let enable = Request::bucket("PUT", BUCKET).query("versioning", "");
-        let enable = enable.source("<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>");
-        served("versioning", || owner.call_whole(&enable)).await?;
-        let (mut visible, mut hidden) = (Vec::new(), Vec::new());
-        for number in 0..KEYS {
-            let folder = ["", "a/", "b/", "b/c/", "z/"][self.random.random_range(0..5)];
-            match self.random.random_bool(0.05) {
-                true => visible.push(format!("{folder}{number:03}")),
-                false => hidden.push(format!("{folder}{number:03}{SECRET}{}", "x".repeat(self.random.random_range(0..700)))),
-            }
-        }
-        for key in &visible {
-            self.put(key, 1).await?;
-        }
-        for _ in 0..2 {
-            served("deletions", || owner.delete_objects(BUCKET, &hidden)).await?;
-        }
+        let visible = self.hide_most_keys().await?;
         for (is_second_version, delimiter) in [(false, ""), (false, "/"), (true, ""), (true, "/")] {
             let listing = Listing { is_second_version, delimiter, max: if self.random.random() { 1000 } else { 2 } };
             let rolled_up =
@@ -71,6 +59,42 @@ impl Store {
             }
         }
         Ok(())
+    }
+
+    /// The partitions answer so slowly that no request can scan all hidden keys by its deadline. Each page must make some progress.
+    pub(super) async fn listings_are_slow(&mut self) -> Verdict {
+        let mut visible = self.hide_most_keys().await?;
+        visible.sort_unstable();
+        let delay = Duration::from_millis(self.random.random_range(100..400));
+        let _slow = side::intercept(&self.cluster.machines[0], move |_, leg| match leg {
+            Leg::Request => Fate::Passes,
+            Leg::Reply => Fate::Held(time::sleep(delay).boxed()),
+        });
+        let listing = Listing { is_second_version: self.random.random(), delimiter: "", max: 1000 };
+        same(&format!("{listing:?}"), listing.follow(&self.client()).await?.0, visible)
+    }
+
+    /// Fills a versioned bucket with delete markers, and a few objects. Returns the keys of those.
+    async fn hide_most_keys(&mut self) -> Result<Vec<String>, String> {
+        let owner = self.client();
+        let enable = Request::bucket("PUT", BUCKET).query("versioning", "");
+        let enable = enable.source("<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>");
+        served("versioning", || owner.call_whole(&enable)).await?;
+        let (mut visible, mut hidden) = (Vec::new(), Vec::new());
+        for number in 0..KEYS {
+            let folder = ["", "a/", "b/", "b/c/", "z/"][self.random.random_range(0..5)];
+            match self.random.random_bool(0.05) {
+                true => visible.push(format!("{folder}{number:03}")),
+                false => hidden.push(format!("{folder}{number:03}{SECRET}{}", "x".repeat(self.random.random_range(0..700)))),
+            }
+        }
+        for key in &visible {
+            self.put(key, 1).await?;
+        }
+        for _ in 0..2 {
+            served("deletions", || owner.delete_objects(BUCKET, &hidden)).await?;
+        }
+        Ok(visible)
     }
 }
 

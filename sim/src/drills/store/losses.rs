@@ -7,7 +7,12 @@ use jepsen_like::s3::Error;
 use rand::Rng;
 use rand::seq::IndexedRandom;
 use runtime::side::{Machine, SimDrive};
+use runtime::time;
 use std::collections::BTreeSet;
+use std::time::Duration;
+
+/// A response that cannot be completed ends in this time, and so before its client gives up.
+const CUT_WITHIN: Duration = Duration::from_secs(15);
 
 impl Store {
     /// Some objects lose one shard more than they can bear. They fail without a wrong byte and are reported, until they are deleted or
@@ -72,7 +77,7 @@ impl Store {
     async fn fails_cleanly(&mut self, object: &Stored, lost: usize) -> Verdict {
         let (client, key) = (self.client(), object.key.as_str());
         let outcome = match answered(|| client.get_stream(BUCKET, key)).await {
-            Ok(reply) => reply.verify(object.content).await,
+            Ok(reply) => time::timeout(CUT_WITHIN, reply.verify(object.content)).await.map_err(|_| format!("a read of {key} hangs"))?,
             Err(error) => Err(error),
         };
         let is_clean = matches!(outcome, Err(Error::Refused { status: 500, .. } | Error::Unknown(_)));

@@ -45,7 +45,9 @@ enum Trial {
     SeatsRunOut,
     ReadersStall,
     TransfersCrowd,
+    ReaderHalfCloses,
     ListingsAreCut,
+    ListingsAreSlow,
     SpoolsFail,
     SecretDiffers,
     RootIsAway,
@@ -54,13 +56,15 @@ enum Trial {
 }
 
 /// Each trial, and how often it is drawn.
-const WEIGHTS: [(Trial, u32); 11] = [
+const WEIGHTS: [(Trial, u32); 13] = [
     (Trial::ObjectsAreLost, 4),
     (Trial::TargetRefuses, 2),
     (Trial::SeatsRunOut, 1),
     (Trial::ReadersStall, 1),
     (Trial::TransfersCrowd, 2),
+    (Trial::ReaderHalfCloses, 1),
     (Trial::ListingsAreCut, 1),
+    (Trial::ListingsAreSlow, 1),
     (Trial::SpoolsFail, 2),
     (Trial::SecretDiffers, 1),
     (Trial::RootIsAway, 1),
@@ -94,7 +98,12 @@ async fn on_own_machine(name: &str, place: Outsider, trial: impl Future<Output =
 impl Store {
     fn start(trial: Trial, seed: u64, random: ChaCha12Rng) -> Store {
         let (zones, drives_per_node) = match trial {
-            Trial::SeatsRunOut | Trial::ReadersStall | Trial::TransfersCrowd | Trial::ListingsAreCut => (1, 6),
+            Trial::SeatsRunOut
+            | Trial::ReadersStall
+            | Trial::TransfersCrowd
+            | Trial::ReaderHalfCloses
+            | Trial::ListingsAreCut
+            | Trial::ListingsAreSlow => (1, 6),
             Trial::TargetRefuses | Trial::NodeIsOlder => (3, 4),
             Trial::ObjectsAreLost | Trial::SpoolsFail | Trial::SecretDiffers | Trial::RootIsAway | Trial::GatewayServesTls => (3, 2),
         };
@@ -118,6 +127,7 @@ impl Store {
         };
         match trial {
             Trial::ListingsAreCut => side::shrink_limits(["listing-work", "listing-time"].map(str::to_owned).into()),
+            Trial::ListingsAreSlow => side::shrink_limits(["listing-work".to_owned()].into()),
             Trial::RootIsAway => side::shrink_limits(BTreeSet::new()),
             Trial::SpoolsFail => side::shrink_limits(["spool-file".to_owned()].into()),
             _ => {}
@@ -138,6 +148,8 @@ impl Store {
             Trial::ReadersStall => self.readers_stall().await,
             Trial::TransfersCrowd => self.transfers_crowd().await,
             Trial::ListingsAreCut => self.listings_are_cut().await,
+            Trial::ListingsAreSlow => self.listings_are_slow().await,
+            Trial::ReaderHalfCloses => self.reader_half_closes().await,
             Trial::SpoolsFail => self.spools_fail().await,
             Trial::SecretDiffers => self.secret_differs().await,
             Trial::RootIsAway => self.root_is_away().await,
@@ -150,6 +162,10 @@ impl Store {
     fn end(&self, trial: impl Debug, verdict: Verdict) -> Verdict {
         self.cluster.machines.iter().for_each(Machine::kill);
         verdict.map_err(|text| format!("{trial:?}: {text}"))
+    }
+
+    fn scheme(&self) -> Scheme {
+        self.cluster.bootstrap.scheme
     }
 
     /// A client of a drawn gateway, with connections of its own.

@@ -3,8 +3,8 @@
 //!
 //! Always holds: a drive that leaves keeps its files. So only rot and old copies of drives may cost a kept object a shard.
 
-use super::shards::{BLOB_BYTES, SLOTS, Shard, intact_slots};
-use super::{BUCKET, DATA, LOOK_EVERY, PARITY, PATIENCE, Store, on_own_machine, served};
+use super::shards::{BLOB_BYTES, Shard, intact_slots};
+use super::{BUCKET, LOOK_EVERY, PATIENCE, Store, on_own_machine, served};
 use crate::cluster::{Cluster, Outsider, Site};
 use crate::drills::flaky::flaky;
 use crate::drills::{Verdict, demand};
@@ -25,6 +25,14 @@ use std::time::Duration;
 const DRIVES_PER_NODE: usize = 5;
 /// Each zone keeps room for its two slots of a new volume.
 const AWAY_PER_NODE_MAX: usize = 3;
+const SCHEMES: [Scheme; 6] = [
+    Scheme::ReedSolomon { k: 4, m: 2 },
+    Scheme::ReedSolomon { k: 4, m: 2 },
+    Scheme::ReedSolomon { k: 3, m: 3 },
+    Scheme::ReedSolomon { k: 2, m: 1 },
+    Scheme::ReedSolomon { k: 2, m: 4 },
+    Scheme::Replicas { n: 3 },
+];
 const OBJECT_BYTES: usize = 20_000;
 const ROUNDS: usize = 5;
 /// Rebuilds and comparisons that have failed for minutes pause for minutes.
@@ -47,6 +55,9 @@ struct Away {
 
 struct Moves {
     store: Store,
+    /// Of its scheme: so many shards restore a blob, and it has so many.
+    data: usize,
+    slots: usize,
     kept: Vec<Kept>,
     away: Vec<Away>,
     /// For people.
@@ -54,7 +65,8 @@ struct Moves {
 }
 
 pub async fn run(seed: u64, mut random: ChaCha12Rng) -> Verdict {
-    let shape = Shape { zones: 3, nodes_per_zone: 1, drives_per_node: DRIVES_PER_NODE, scheme: Scheme::ReedSolomon { k: DATA, m: PARITY } };
+    let scheme = *SCHEMES.choose(&mut random).expect("there are some");
+    let shape = Shape { zones: 3, nodes_per_zone: 1, drives_per_node: DRIVES_PER_NODE, scheme };
     let knobs = Knobs {
         partitions: 1,
         blob_bytes: BLOB_BYTES,
@@ -66,7 +78,14 @@ pub async fn run(seed: u64, mut random: ChaCha12Rng) -> Verdict {
     };
     on_own_machine("moves-drill", Outsider::MovesDrill, async move {
         let store = Store { cluster: Cluster::start_at(Site::MovesDrill, seed, &shape, &knobs), random };
-        let mut drill = Moves { store, kept: Vec::new(), away: Vec::new(), story: Vec::new() };
+        let mut drill = Moves {
+            store,
+            data: scheme.data(),
+            slots: scheme.total(),
+            kept: Vec::new(),
+            away: Vec::new(),
+            story: vec![scheme.to_string()],
+        };
         let verdict = drill.rounds().await;
         drill.store.end(drill.story, verdict)
     })
@@ -87,7 +106,8 @@ impl Moves {
             let returning = self.store.random.random_range(0..=2 * self.away.len()).min(self.away.len());
             let returned: Vec<SimDrive> = (0..returning).map(|_| self.bring_back()).collect();
             // Without strays, more losses than parity only make everything wait.
-            let leaving = if returned.is_empty() { 1..=2 } else { 2..=4 };
+            let parity = self.slots - self.data;
+            let leaving = if returned.is_empty() { 1..=parity } else { parity..=parity + 2 };
             for _ in 0..self.store.random.random_range(leaving) {
                 self.take_away(&returned, &groups);
             }
@@ -109,7 +129,7 @@ impl Moves {
         self.await_readable().await?;
         self.tell("awaiting one whole copy".to_owned());
         self.watch(|drill, shards| {
-            let odd = drill.kept.iter().find(|object| !is_one_whole_copy(shards, object.blob))?;
+            let odd = drill.kept.iter().find(|object| !is_one_whole_copy(shards, object.blob, drill.slots))?;
             Some(format!("{} has stray shards, or too few with {} intact slots", odd.key, intact_slots(shards, odd.blob)))
         })
         .await?;
@@ -122,9 +142,10 @@ impl Moves {
             let content = self.store.put(&key, OBJECT_BYTES).await?;
             // A write that was tried twice may have left two.
             if let [blob] = self.store.blobs_since(&before)[..] {
-                self.kept.push(Kept { key, content, blob, floor: SLOTS });
+                self.kept.push(Kept { key, content, blob, floor: self.slots });
             }
         }
+        demand(!self.kept.is_empty(), || "the drives show no whole blob of any object".to_owned())?;
         if self.kept.len() > 2 {
             let (client, object) = (self.store.client(), self.kept.swap_remove(self.store.random.random_range(0..self.kept.len())));
             served("a deletion", || client.delete(BUCKET, &object.key)).await?;
@@ -134,7 +155,7 @@ impl Moves {
 
     /// Some objects that can bear it lose a shard.
     fn rot(&mut self) {
-        for object in self.kept.iter_mut().filter(|object| object.floor == SLOTS) {
+        for object in self.kept.iter_mut().filter(|object| object.floor == self.slots) {
             if self.store.random.random_ratio(1, 16) {
                 self.store.rot(object.blob);
                 object.floor -= 1;
@@ -154,7 +175,7 @@ impl Moves {
     fn restore(&mut self, node: usize, drive: &SimDrive, copy: &SimDrive) {
         let shards = self.store.shards();
         let cost = |object: &Kept| shards.iter().filter(|shard| shard.blob == object.blob && shard.drive.label() == drive.label()).count();
-        if has_replicas(drive) || self.kept.iter().any(|object| object.floor < usize::from(DATA) + cost(object)) {
+        if has_replicas(drive) || self.kept.iter().any(|object| object.floor < self.data + cost(object)) {
             return;
         }
         self.kept.iter_mut().for_each(|object| object.floor -= cost(object));
@@ -216,13 +237,13 @@ impl Moves {
     /// If the drives that are there have enough shards of every blob, all objects become whole on them.
     async fn await_whole(&mut self) -> Verdict {
         let (all, present) = (self.store.shards(), there(self.store.shards()));
-        if all.iter().any(|shard| intact_slots(&all, shard.blob) >= DATA.into() && intact_slots(&present, shard.blob) < DATA.into()) {
+        if all.iter().any(|shard| intact_slots(&all, shard.blob) >= self.data && intact_slots(&present, shard.blob) < self.data) {
             return self.await_readable().await;
         }
         self.tell("awaiting rebuilds".to_owned());
         self.watch(|drill, shards| {
             let present = there(shards.to_vec());
-            let short = drill.kept.iter().find(|object| intact_slots(&present, object.blob) < SLOTS)?;
+            let short = drill.kept.iter().find(|object| intact_slots(&present, object.blob) < drill.slots)?;
             Some(format!("{} is not whole on the drives that are there", short.key))
         })
         .await
@@ -232,7 +253,7 @@ impl Moves {
     async fn await_readable(&mut self) -> Verdict {
         self.tell("awaiting reads".to_owned());
         let present = there(self.store.shards());
-        let readable = self.kept.iter().filter(|object| intact_slots(&present, object.blob) >= DATA.into());
+        let readable = self.kept.iter().filter(|object| intact_slots(&present, object.blob) >= self.data);
         let deadline = time::now() + MENDED_WITHIN;
         for (key, content) in readable.map(|object| (object.key.clone(), object.content)).collect::<Vec<_>>() {
             loop {
@@ -268,8 +289,8 @@ impl Moves {
         for object in &mut self.kept {
             let slots = intact_slots(&shards, object.blob);
             demand(slots >= object.floor, || format!("{} is left with {slots} intact slots", object.key))?;
-            if is_one_whole_copy(&shards, object.blob) {
-                object.floor = SLOTS;
+            if is_one_whole_copy(&shards, object.blob, self.slots) {
+                object.floor = self.slots;
             }
         }
         Ok(shards)
@@ -291,6 +312,6 @@ fn there(mut shards: Vec<Shard>) -> Vec<Shard> {
     shards
 }
 
-fn is_one_whole_copy(shards: &[Shard], blob: BlobId) -> bool {
-    intact_slots(shards, blob) == SLOTS && shards.iter().filter(|shard| shard.blob == blob).count() == SLOTS
+fn is_one_whole_copy(shards: &[Shard], blob: BlobId, slots: usize) -> bool {
+    intact_slots(shards, blob) == slots && shards.iter().filter(|shard| shard.blob == blob).count() == slots
 }

@@ -1,6 +1,6 @@
 //! The shards of a drill's objects, as they lie on the drives.
 
-use super::{DATA, PARITY, Store, until};
+use super::{DATA, Store, until};
 use crate::drills::{Verdict, same};
 use crate::judge::slots;
 use drive::inspect::SlotView;
@@ -16,7 +16,6 @@ use std::ops::Range;
 
 /// Each shard has two blocks.
 pub const BLOB_BYTES: usize = 2 * DATA as usize * SHARD_BLOCK_BYTES;
-pub const SLOTS: usize = (DATA + PARITY) as usize;
 
 /// A shard as it lies on a drive.
 #[derive(Clone)]
@@ -65,7 +64,7 @@ impl Store {
     pub(super) fn blobs_since(&self, before: &BTreeSet<BlobId>) -> Vec<BlobId> {
         let shards = self.shards();
         let new: BTreeSet<BlobId> = shards.iter().map(|shard| shard.blob).filter(|blob| !before.contains(blob)).collect();
-        new.into_iter().filter(|blob| intact_slots(&shards, *blob) == SLOTS).collect()
+        new.into_iter().filter(|blob| intact_slots(&shards, *blob) == self.scheme().total()).collect()
     }
 
     /// Spoils one drawn shard of `blob` for each of `blocks`, in that block.
@@ -101,7 +100,7 @@ impl Store {
             let shards = self.shards();
             Ok(blobs
                 .iter()
-                .find(|blob| intact_slots(&shards, **blob) < SLOTS)
+                .find(|blob| intact_slots(&shards, **blob) < self.scheme().total())
                 .map(|blob| format!("blob {}/{} still lacks shards", blob.writer.0, blob.counter)))
         })
         .await
