@@ -183,8 +183,8 @@ impl RootLeader {
             }
         }
         self.state().end_late_reopenings();
-        // Last copies go first, because objects are unreadable until then. Those that failed before go after the other moves, which may
-        // help their volumes.
+        // Last copies go first, because objects are unreadable until then. Where work keeps failing they take turns with the other moves:
+        // either kind may be the one that helps.
         self.bring_slots_back(false).await?;
         self.survey().await?;
         self.begin_moves().await?;
@@ -199,6 +199,10 @@ impl RootLeader {
             let is_calm = gone.is_empty() && state.volumes.at_risk == 0;
             let survey = &mut state.healing.survey;
             let is_first = survey.gone.is_empty() || !runtime::planted("drives-lost-later-keep-their-slots");
+            if !survey.gone.is_subset(gone) {
+                // The drive that is back may have what rebuilds have lacked.
+                state.healing.pauses.clear();
+            }
             if survey.gone != *gone && is_first {
                 *survey = Survey { gone: gone.clone(), ..Survey::default() };
             }
@@ -464,9 +468,9 @@ impl RebuildState {
         !self.is_worked_on(volume) && self.pauses.get(&volume).is_none_or(|(_, until)| now() >= *until)
     }
 
-    /// Whether the last work on a volume failed.
-    pub fn has_failed(&self, volume: VolumeId) -> bool {
-        self.pauses.contains_key(&volume)
+    /// Whether other moves of a volume go before those of its last copies. That changes with each failure.
+    pub fn defers_last_copies(&self, volume: VolumeId) -> bool {
+        self.pauses.get(&volume).is_some_and(|(failures, _)| failures % 2 == 1)
     }
 
     /// End the volume's backoff, because a retry may succeed now.
@@ -535,6 +539,18 @@ impl RebuildState {
 mod tests {
     use super::*;
     use protocol::Generation;
+
+    #[test]
+    #[cfg(not(madsim))]
+    fn moves_that_keep_failing_take_turns_with_last_copies() {
+        let (mut healing, volume) = (RebuildState::default(), VolumeId(1));
+        let turns = [1, 2, 3, 4].map(|attempt| {
+            let defers = healing.defers_last_copies(volume);
+            healing.note_failure(volume, attempt, false);
+            defers
+        });
+        assert_eq!(turns, [false, true, false, true]);
+    }
 
     #[test]
     fn a_volume_is_due_as_long_as_enough_of_its_drives_can_be_read_also_lost_ones() {

@@ -70,13 +70,13 @@ impl RootLeader {
         Ok(())
     }
 
-    /// Begin to move back one slot of each volume that has last copies. `again` selects the volumes whose last work failed; otherwise the
-    /// rest are taken.
-    pub async fn bring_slots_back(&self, again: bool) -> Result<(), Error> {
+    /// Begin to move back one slot of each volume that has last copies. `deferred` selects the volumes that let other moves go first;
+    /// otherwise the rest are taken.
+    pub async fn bring_slots_back(&self, deferred: bool) -> Result<(), Error> {
         let volumes = {
             let state = &mut *self.state();
             let healing = &state.healing;
-            state.last_copies.turn(|volume| healing.is_free(volume) && healing.has_failed(volume) == again)
+            state.last_copies.turn(|volume| healing.is_free(volume) && healing.defers_last_copies(volume) == deferred)
         };
         for id in volumes {
             let volume = match self.read(Query::Volume { volume: id }, now() + STEP).await {
