@@ -89,7 +89,9 @@ pub fn say(machine: &Machine, drive: &SimDrive, former: Option<DriveId>) -> disk
     let file = folder.open(REQUEST, Open::OrNew)?;
     file.set_len(0)?;
     file.write_at(0, text.as_bytes())?;
-    file.sync()
+    file.sync()?;
+    // A request that a power cut took away would look as if its node had taken it.
+    folder.sync_dir("")
 }
 
 /// What stands in the place of the word; `None` if it is gone, as it was taken.
