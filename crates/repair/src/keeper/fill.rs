@@ -187,7 +187,7 @@ impl Keeper {
     /// Broken and hedged writes leave unreferenced gaps in every volume; those are ignored. A referenced gap waits for silent slots. It is
     /// lost only if none is left to wait for and the slot's former drive was declared lost.
     ///
-    /// With `may_lack` the slot moves here to save other blobs, and goes without the gaps. Their shards stay on the former drive, which
+    /// With `may_lack` stray slots hold last copies, and the slot goes without the gaps. Their shards stay on the former drive, which
     /// reports them if it returns. Returns true in that case.
     async fn check_gaps(
         &self,

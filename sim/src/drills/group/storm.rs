@@ -133,7 +133,7 @@ impl GroupDrill {
     }
 }
 
-/// Exchanges voters, or lets learners come and go, until it `is_over`. `places` has one for each node. Returns the last members.
+/// Exchanges voters, or adds and removes a learner that is never created, until it `is_over`. `places` has one for each node. Returns the last members.
 async fn keep_changing(
     client: Client,
     mut members: Members,

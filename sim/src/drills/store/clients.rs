@@ -1,6 +1,6 @@
 //! Trials of clients that hold what others need: the seats of a gateway, and its memory.
 
-use super::{BUCKET, PATIENCE, Store, served};
+use super::{BUCKET, LOOK_EVERY, PATIENCE, Store, served};
 use crate::drills::{Verdict, demand};
 use futures::future::join_all;
 use jepsen_like::s3::{Auth, Client, Content, Error, Request, Step, Tamper, raw_exchange};
@@ -20,11 +20,13 @@ const STRANGER_GRACE: Duration = Duration::from_millis(950);
 const SERVED_WITHIN: Duration = Duration::from_secs(15);
 /// Longer than a response may make no progress.
 const TOO_IDLE: Duration = Duration::from_secs(75);
-/// Bytes a second: far too slow to keep memory that others need, and then fast enough to be never ended.
+/// Bytes a second: one at which an upload is ended for others, and three at which it is not.
 const PACES: [u64; 4] = [CRAWL, 160 << 10, STEADY, 50 << 20];
 const CRAWL: u64 = 24 << 10;
 /// The client reads a whole window at once. Any slower, and the wire is silent for over a second.
 const STEADY: u64 = 500 << 10;
+/// A response is cut when the gateway itself cannot get its next bytes for 5 s. Its client has waited at least so long by then.
+const STARVED: Duration = Duration::from_secs(3);
 /// Part of the message of an upload that is ended for others.
 const ENDED: &str = "slowest";
 
@@ -100,8 +102,8 @@ impl Store {
         demand(read.ends_with(&content.bytes()), || format!("a client that has closed its side gets only {} bytes", read.len()))
     }
 
-    /// Uploads and downloads of all paces need more memory than the gateway has, while its drives stall at times. Only those that crawl
-    /// are ended. The others may have to try again, and then succeed.
+    /// Uploads and downloads of all paces need more memory than the gateway has, while its drives stall at times. Only uploads that crawl
+    /// and downloads below [`STEADY`] are ended for others. The other uploads may have to try again, and then succeed.
     pub(super) async fn transfers_crowd(&mut self) -> Verdict {
         let (large, mut transfers) = (self.put("large", OBJECT_BYTES / 2).await?, Vec::new());
         for nth in 0..self.random.random_range(10..24) {
@@ -130,7 +132,9 @@ async fn upload(client: Client, key: String, content: Content, pace: u64) -> Ver
         match client.call_whole(&request).await {
             Ok(_) => break,
             Err(Error::Refused { status: 503, .. } | Error::Unknown(_)) if pace == CRAWL => return Ok(()),
-            Err(Error::Refused { status: 503, message, .. }) if !message.contains(ENDED) && time::now() < deadline => {}
+            Err(Error::Refused { status: 503, message, .. }) if !message.contains(ENDED) && time::now() < deadline => {
+                time::sleep(LOOK_EVERY).await
+            }
             Err(error) => return Err(format!("an upload of {pace} bytes a second: {error}")),
         }
     }
@@ -142,6 +146,7 @@ async fn upload(client: Client, key: String, content: Content, pace: u64) -> Ver
 async fn download(client: Client, content: Content, pace: u64) -> Verdict {
     let (mut reply, expected, mut taken) = (served("a download", || client.get_stream(BUCKET, "large")).await?, content.bytes(), 0);
     loop {
+        let asked = time::now();
         match reply.next().await {
             Ok(Some(piece)) => {
                 demand(expected[taken..].starts_with(&piece), || format!("a download has wrong bytes from {taken} on"))?;
@@ -149,7 +154,11 @@ async fn download(client: Client, content: Content, pace: u64) -> Verdict {
                 time::sleep(Duration::from_secs_f64(piece.len() as f64 / pace as f64)).await;
             }
             Ok(None) => return demand(taken == expected.len(), || format!("a download ends after {taken} bytes")),
-            Err(error) => return demand(pace < STEADY, || format!("a download of {pace} bytes a second is cut: {error}")),
+            Err(error) => {
+                return demand(pace < STEADY || time::since(asked) >= STARVED, || {
+                    format!("a download of {pace} bytes a second is cut: {error}")
+                });
+            }
         }
     }
 }

@@ -17,7 +17,7 @@ use rand::Rng;
 use rand::seq::{IndexedRandom, IteratorRandom};
 use rand_chacha::ChaCha12Rng;
 use runtime::side::SimDrive;
-use runtime::time;
+use runtime::time::{self, Instant};
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -35,7 +35,7 @@ const SCHEMES: [Scheme; 6] = [
 ];
 const OBJECT_BYTES: usize = 20_000;
 const ROUNDS: usize = 5;
-/// Rebuilds and comparisons that have failed for minutes pause for minutes.
+/// Comparisons that have failed for minutes pause for up to ten.
 const MENDED_WITHIN: Duration = Duration::from_secs(900);
 
 /// An acknowledged object of one blob.
@@ -60,6 +60,7 @@ struct Moves {
     slots: usize,
     kept: Vec<Kept>,
     away: Vec<Away>,
+    begun: Instant,
     /// For people.
     story: Vec<String>,
 }
@@ -84,6 +85,7 @@ pub async fn run(seed: u64, mut random: ChaCha12Rng) -> Verdict {
             slots: scheme.total(),
             kept: Vec::new(),
             away: Vec::new(),
+            begun: time::now(),
             story: vec![scheme.to_string()],
         };
         let verdict = drill.rounds().await;
@@ -254,7 +256,7 @@ impl Moves {
         self.tell("awaiting reads".to_owned());
         let present = there(self.store.shards());
         let readable = self.kept.iter().filter(|object| intact_slots(&present, object.blob) >= self.data);
-        let deadline = time::now() + MENDED_WITHIN;
+        let deadline = self.deadline();
         for (key, content) in readable.map(|object| (object.key.clone(), object.content)).collect::<Vec<_>>() {
             loop {
                 match self.store.client().get(BUCKET, &key).await {
@@ -274,11 +276,11 @@ impl Moves {
 
     /// Waits until `lacks` names nothing, and demands that nothing is lost meanwhile.
     async fn watch(&mut self, lacks: impl Fn(&Moves, &[Shard]) -> Option<String>) -> Verdict {
-        let deadline = time::now() + MENDED_WITHIN;
+        let deadline = self.deadline();
         loop {
             let shards = self.look()?;
             let Some(what) = lacks(self, &shards) else { return Ok(()) };
-            demand(time::now() < deadline, || format!("after {MENDED_WITHIN:?}, {what}"))?;
+            demand(time::now() < deadline, || format!("after more than {MENDED_WITHIN:?}, {what}"))?;
             time::sleep(2 * LOOK_EVERY).await;
         }
     }
@@ -294,6 +296,11 @@ impl Moves {
             }
         }
         Ok(shards)
+    }
+
+    /// A rebuild may pause for as long again as it has been failing.
+    fn deadline(&self) -> Instant {
+        time::now() + MENDED_WITHIN + time::since(self.begun)
     }
 
     fn tell(&mut self, what: String) {

@@ -1,4 +1,4 @@
-//! Changes the rows of the root group, one command at a time, and reads the truth after each.
+//! Changes the rows of the root group, and reads the truth after each step that a lookup can show.
 
 use super::lookup::{BUCKETS, CALL, KEYS, Lookup, Truth, VOLUMES};
 use crate::drills::Verdict;

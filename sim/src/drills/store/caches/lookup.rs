@@ -32,8 +32,15 @@ impl Lookup {
         keys.chain(buckets).chain(VOLUMES.map(Lookup::Volume)).chain([Lookup::Directory]).collect()
     }
 
-    pub fn is_volume(self) -> bool {
-        matches!(self, Lookup::Volume(_))
+    /// Whether one cache answers both.
+    pub fn shares_cache(self, other: Lookup) -> bool {
+        let cache = |lookup| match lookup {
+            Lookup::Directory | Lookup::Caller(_) => 0,
+            Lookup::Identity(_) => 1,
+            Lookup::View(_) | Lookup::Bucket(_) => 2,
+            Lookup::Volume(_) => 3,
+        };
+        cache(self) == cache(other)
     }
 
     /// Nothing fences these, so they must expire.

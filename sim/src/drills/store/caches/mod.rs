@@ -13,14 +13,16 @@ use crate::drills::{Verdict, demand};
 use crate::first_buckets::create_buckets;
 use crate::plan::{Knobs, Shape};
 use changes::Changer;
-use observer::{Observations, Sighting};
+use lookup::{Lookup, Truth};
+use observer::Sighting;
 use placement::IDENTITY_AGE_MAX;
 use protocol::Scheme;
 use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha12Rng;
 use runtime::side::Machine;
 use runtime::sync::watch;
-use runtime::time;
+use runtime::time::{self, Instant};
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -55,20 +57,25 @@ async fn observe(store: &mut Store, machine: &Machine, random: ChaCha12Rng) -> V
         changer.change(overtaken).await?;
     }
     let observations = observing.await;
-    observations.sightings.iter().try_for_each(|sighting| judge(sighting, &observations, &changer))
+    for lookup in Lookup::all() {
+        let troubles = observations.troubles(lookup);
+        observations.sightings.iter().filter(|one| one.lookup == lookup).try_for_each(|one| judge(one, &troubles, changer.truth()))?;
+    }
+    Ok(())
 }
 
-fn judge(sighting: &Sighting, observations: &Observations, changer: &Changer) -> Verdict {
+fn judge(sighting: &Sighting, troubles: &[Range<Instant>], truth: &Truth) -> Verdict {
     let Sighting { lookup, during, answer } = sighting;
     // An entry that served in place of the root's answer counts as new.
-    let is_troubled = observations.troubles.iter().any(|trouble| trouble.start <= during.end && during.start <= trouble.end + LAG_MAX);
+    let is_troubled = troubles.iter().any(|trouble| trouble.start <= during.end && during.start <= trouble.end + LAG_MAX);
     let value = match answer {
         Ok(value) => value,
         Err(error) => return demand(is_troubled, || format!("{lookup:?} fails while the root answers: {error}")),
     };
-    let Some(lag) = changer.truth().lag(*lookup, value, during) else {
+    let Some(lag) = truth.lag(*lookup, value, during) else {
         // The cluster changes volumes by itself, so some of their states are never read.
-        return demand(lookup.is_volume(), || format!("{lookup:?} was never {value}"));
+        let is_its = matches!(lookup, Lookup::Volume(id) if value.contains(&format!("id: {id:?},")));
+        return demand(is_its, || format!("{lookup:?} was never {value}"));
     };
     let is_right = if is_troubled { !lookup.grants_rights() || lag <= IDENTITY_AGE_MAX } else { lag <= LAG_MAX };
     demand(is_right, || format!("{lookup:?} is answered as it was {lag:?} before (the root was hard to reach: {is_troubled}): {value}"))

@@ -51,8 +51,16 @@ pub struct Sighting {
 #[derive(Default)]
 pub struct Observations {
     pub sightings: Vec<Sighting>,
-    /// When the root did not answer, or not in time.
-    pub troubles: Vec<Range<Instant>>,
+    /// When the root could not be reached.
+    cuts: Vec<Range<Instant>>,
+}
+
+impl Observations {
+    /// When the root did not answer for the cache of `lookup`, or not in time.
+    pub fn troubles(&self, lookup: Lookup) -> Vec<Range<Instant>> {
+        let slow = self.sightings.iter().filter(|one| one.lookup.shares_cache(lookup) && one.during.end - one.during.start >= SLOW);
+        slow.map(|one| &one.during).chain(&self.cuts).cloned().collect()
+    }
 }
 
 /// Names a lookup that waits for the root, so that its row can be changed just then.
@@ -87,9 +95,8 @@ pub async fn run(
         let askers =
             (0..ASKERS).map(|_| task::spawn(keep_asking(client.clone(), waiting.clone(), end, ChaCha12Rng::from_seed(random.random()))));
         seen.sightings.extend(join_all(askers.collect::<Vec<_>>()).await.into_iter().flatten());
-        seen.troubles.extend(is_cut_off.then(|| begun..time::now()));
+        seen.cuts.extend(is_cut_off.then(|| begun..time::now()));
     }
-    seen.troubles.extend(seen.sightings.iter().map(|one| one.during.clone()).filter(|during| during.end - during.start >= SLOW));
     seen
 }
 
