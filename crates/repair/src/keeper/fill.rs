@@ -69,7 +69,7 @@ impl Keeper {
             return Err(FillError::Over);
         }
         let copies = reported_copies(self.placement.last_copies(work.volume, now() + ANSWER_WAIT).await).map_err(stuck)?;
-        // For any slot of the volume. A stale stray may list a deleted blob, which stays referenced until the missing slots are rebuilt.
+        // This holds for any slot of the volume, not only for those with last copies.
         let saves = !copies.is_empty();
         let mut sources = Sources::open(self.storage.clone(), &volume, copies.into_iter().chain([(slot, to)]).collect()).await;
         let (answered, needed, seen) = (sources.answered(), volume.scheme.data(), sources.epoch_seen());

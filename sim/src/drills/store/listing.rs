@@ -1,4 +1,4 @@
-//! The trials of listings whose pages are cut for time among keys that are hidden behind delete markers.
+//! The trials of listings that end their pages for lack of time, among keys that are hidden behind delete markers.
 
 use super::{BUCKET, PATIENCE, Store, answered, served};
 use crate::drills::{Verdict, demand, same};
