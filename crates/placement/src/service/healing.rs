@@ -55,6 +55,14 @@ const NO_DRIVE: &str = "no drive is free (it needs 5% free space and no slot of 
 /// A drive that could not be filled is given nothing else for this long.
 const DRIVE_PAUSE: Duration = Duration::from_secs(60);
 
+/// The kinds of work that compete for a volume.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum WorkKind {
+    LastCopies,
+    Move,
+    InPlace,
+}
+
 /// The leader's soft state about rebuilds.
 #[derive(Default)]
 pub(crate) struct RebuildState {
@@ -183,13 +191,14 @@ impl RootLeader {
             }
         }
         self.state().end_late_reopenings();
-        // Last copies go first, because objects are unreadable until then. Where work keeps failing they take turns with the other moves:
-        // either kind may be the one that helps.
-        self.bring_slots_back(false).await?;
+        // Last copies go first, because objects are unreadable until then. Where work keeps failing, the kinds take turns at going first:
+        // any of them may be the one that can succeed.
+        self.mend_damaged(|first| first == WorkKind::InPlace).await?;
+        self.bring_slots_back(|first| first != WorkKind::Move).await?;
         self.survey().await?;
         self.begin_moves().await?;
-        self.bring_slots_back(true).await?;
-        self.mend_damaged().await
+        self.bring_slots_back(|first| first == WorkKind::Move).await?;
+        self.mend_damaged(|first| first != WorkKind::InPlace).await
     }
 
     /// Continue the walk over the volumes. Restart it if the set of gone drives has changed.
@@ -199,8 +208,8 @@ impl RootLeader {
             let is_calm = gone.is_empty() && state.volumes.at_risk == 0;
             let survey = &mut state.healing.survey;
             let is_first = survey.gone.is_empty() || !runtime::planted("drives-lost-later-keep-their-slots");
-            if !survey.gone.is_subset(gone) {
-                // The drive that is back may have what rebuilds have lacked.
+            if survey.gone != *gone {
+                // A drive that is back may have what rebuilds have lacked. One that has gone brings new and urgent work.
                 state.healing.pauses.clear();
             }
             if survey.gone != *gone && is_first {
@@ -266,12 +275,14 @@ impl RootLeader {
         Ok(())
     }
 
-    /// Begin in-place rebuilds of damaged slots. Unsealed volumes are sealed first, one at a time.
-    async fn mend_damaged(&self) -> Result<(), Error> {
+    /// Begin in-place rebuilds of damaged slots. Unsealed volumes are sealed first, one at a time. `chosen` selects volumes by the kind
+    /// of work that goes first on them.
+    async fn mend_damaged(&self, chosen: fn(WorkKind) -> bool) -> Result<(), Error> {
         let damaged: Vec<_> = {
             let healing = &self.state().healing;
             let all = healing.damaged.iter().flat_map(|(node, slots)| slots.iter().map(|slot| (*node, *slot)));
-            all.filter(|(node, (drive, volume, _))| healing.is_free(*volume) && healing.takes(*node, *drive)).take(CHOSEN_MAX).collect()
+            let is_due = |volume: VolumeId| chosen(healing.goes_first(volume)) && healing.is_free(volume);
+            all.filter(|(node, (drive, volume, _))| is_due(*volume) && healing.takes(*node, *drive)).take(CHOSEN_MAX).collect()
         };
         for (node, (drive, id, slot)) in damaged {
             let to = SlotPlace { node, drive };
@@ -468,9 +479,13 @@ impl RebuildState {
         !self.is_worked_on(volume) && self.pauses.get(&volume).is_none_or(|(_, until)| now() >= *until)
     }
 
-    /// Whether other moves of a volume go before those of its last copies. That changes with each failure.
-    pub fn defers_last_copies(&self, volume: VolumeId) -> bool {
-        self.pauses.get(&volume).is_some_and(|(failures, _)| failures % 2 == 1)
+    /// The kind of work that goes first on a volume. It changes with each failure.
+    pub fn goes_first(&self, volume: VolumeId) -> WorkKind {
+        match self.pauses.get(&volume).map_or(0, |(failures, _)| failures % 3) {
+            0 => WorkKind::LastCopies,
+            1 => WorkKind::Move,
+            _ => WorkKind::InPlace,
+        }
     }
 
     /// End the volume's backoff, because a retry may succeed now.
@@ -542,14 +557,14 @@ mod tests {
 
     #[test]
     #[cfg(not(madsim))]
-    fn moves_that_keep_failing_take_turns_with_last_copies() {
+    fn kinds_of_work_that_keep_failing_take_turns() {
         let (mut healing, volume) = (RebuildState::default(), VolumeId(1));
         let turns = [1, 2, 3, 4].map(|attempt| {
-            let defers = healing.defers_last_copies(volume);
+            let first = healing.goes_first(volume);
             healing.note_failure(volume, attempt, false);
-            defers
+            first
         });
-        assert_eq!(turns, [false, true, false, true]);
+        assert_eq!(turns, [WorkKind::LastCopies, WorkKind::Move, WorkKind::InPlace, WorkKind::LastCopies]);
     }
 
     #[test]

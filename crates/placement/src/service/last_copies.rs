@@ -4,7 +4,7 @@
 //! Nodes report such files every few seconds. The reports are soft state of the root leader.
 
 use super::RootLeader;
-use super::healing::{CHOSEN_MAX, STEP};
+use super::healing::{CHOSEN_MAX, STEP, WorkKind};
 use crate::Error;
 use crate::commands::{Query, Reply, unexpected};
 use crate::leader::LastCopy;
@@ -50,7 +50,7 @@ impl LastCopies {
         let all: BTreeSet<VolumeId> = self.all().map(|(_, slot)| slot.at.volume).filter(|volume| is_free(*volume)).collect();
         let (before, behind): (Vec<VolumeId>, Vec<VolumeId>) = all.into_iter().partition(|volume| Some(*volume) <= self.last);
         let next: Vec<VolumeId> = behind.into_iter().chain(before).take(CHOSEN_MAX).collect();
-        self.last = next.last().copied();
+        self.last = next.last().copied().or(self.last);
         next
     }
 }
@@ -70,13 +70,13 @@ impl RootLeader {
         Ok(())
     }
 
-    /// Begin to move back one slot of each volume that has last copies. `deferred` selects the volumes that let other moves go first;
-    /// otherwise the rest are taken.
-    pub async fn bring_slots_back(&self, deferred: bool) -> Result<(), Error> {
+    /// Begin to move back one slot of each volume that has last copies. `chosen` selects volumes by the kind of work that goes first on
+    /// them.
+    pub async fn bring_slots_back(&self, chosen: fn(WorkKind) -> bool) -> Result<(), Error> {
         let volumes = {
             let state = &mut *self.state();
             let healing = &state.healing;
-            state.last_copies.turn(|volume| healing.is_free(volume) && healing.defers_last_copies(volume) == deferred)
+            state.last_copies.turn(|volume| healing.is_free(volume) && chosen(healing.goes_first(volume)))
         };
         for id in volumes {
             let volume = match self.read(Query::Volume { volume: id }, now() + STEP).await {
@@ -137,7 +137,9 @@ mod tests {
     fn volumes_that_cannot_be_helped_hold_up_no_others() {
         let told = BTreeMap::from([(NodeId(1), (now(), (0..KNOWN_MAX as u64).map(|volume| copy(volume, 0, 1)).collect()))]);
         let mut copies = LastCopies { told, last: None };
-        let seen: BTreeSet<VolumeId> = (0..KNOWN_MAX / CHOSEN_MAX).flat_map(|_| copies.turn(|_| true)).collect();
+        // A pass asks twice, and one answer may be empty.
+        let pass = |_| [copies.turn(|_| true), copies.turn(|_| false)].concat();
+        let seen: BTreeSet<VolumeId> = (0..KNOWN_MAX / CHOSEN_MAX).flat_map(pass).collect();
         assert_eq!(seen.len(), KNOWN_MAX);
         assert_eq!(copies.turn(|_| true).first(), Some(&VolumeId(0)));
     }

@@ -212,7 +212,8 @@ impl RootLeader {
                 candidates.retain(|volume| !volumes.has(*volume));
                 candidates.truncate(LOOKED_AT_MAX);
             }
-            if candidates.is_empty() && reopening.is_able(node) && reopening.is_awaiting(all.filter(|drive| takes(*drive)), now()) {
+            // The writer's own node may be among those that have not reported yet.
+            if candidates.is_empty() && reopening.is_awaiting(all.filter(|drive| takes(*drive)), now()) {
                 runtime::probe!("placement: a writer waited for word of sealed volumes with room");
                 return Err(Error::Busy);
             }
