@@ -117,6 +117,18 @@ fn what_is_not_well_is_named_with_what_to_do_and_how_long_it_takes() {
 }
 
 #[test]
+fn unreadable_objects_come_with_a_warning_against_wiping_drives() {
+    for (drives, advice) in [(vec![], "drives back. If"), (vec![20], "drives back, first drive 20 (/data/0, zone z1). If")] {
+        let mut broken = well(6);
+        let Some(ReportAnswer::Said(report, _)) = broken.nodes.get_mut(&NodeId(1)) else { panic!() };
+        let some = vec![LostObject { bucket: "photos".into(), key: "a".into(), drives }];
+        report.lost = vec![crate::report::LostObjects { partition: 1, objects: 1, some }];
+        let text = broken.to_string();
+        assert!(text.contains("photos/a. Wipe no drive that is away") && text.contains(advice), "{text}");
+    }
+}
+
+#[test]
 fn a_zone_that_is_away_is_one_line_and_many_troubles_are_few() {
     let mut broken = well(600);
     for node in 3..=4 {

@@ -118,12 +118,11 @@ impl Overview {
         let more = if number > names.len().min(NAMED_MAX) as u64 { ", ..." } else { "" };
         let drives: BTreeSet<u64> = some.iter().flat_map(|lost| lost.drives.iter().copied()).collect();
         let drives: Vec<String> = drives.into_iter().take(NAMED_MAX).map(|id| self.name(DriveId(id))).collect();
-        let back = match drives.is_empty() {
-            true => String::new(),
-            false => format!("what is missing may be on {}: bring that back if you can. Else ", drives.join(", ")),
-        };
+        let first = if drives.is_empty() { String::new() } else { format!(", first {}", drives.join(", ")) };
+        // Only drives of the present layouts are known by name. A former one may have kept shards that a move had to go without.
         Some(format!(
-            "{} cannot be read, as more of their shards are lost than there is parity: {named}{more}; {back}write them anew",
+            "{} cannot be read, as too few shards are on the drives in use: {named}{more}. Wipe no drive that is away or was declared lost: \
+             it may hold the rest. Bring such drives back{first}. If that does not help, write the objects anew",
             count(number, "object")
         ))
     }

@@ -8,7 +8,8 @@
 //! - The layout was the same before and after.
 //! - The record, read after the slots answered, still references the blob.
 //!
-//! So a blob that is away, moving or just deleted never counts as lost. Telling a slot that it lacks a blob needs the same proof.
+//! So a blob that is moving, just deleted, or on silent drives of its layout never counts as lost. One that only stray slots on missing
+//! drives can complete does, because nothing knows of those slots. Telling a slot that it lacks a blob needs the same proof.
 
 use super::Keeper;
 use crate::losses::{Losses, LostObject};
