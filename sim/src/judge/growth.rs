@@ -17,6 +17,9 @@ const COUNT_EVERY: Duration = Duration::from_secs(5);
 /// Fewer counts in a third say nothing.
 const COUNTS_MIN: usize = 10;
 
+/// Writers need so many volumes without a node that is down.
+const MADE_FOR_AN_OUTAGE_MAX: usize = 4;
+
 /// What is counted, and by how much it may differ beside half of what there was: a few of something come and go.
 const KINDS: [(&str, u64); 7] = [
     ("volumes", 4),
@@ -34,6 +37,10 @@ pub struct Growth {
     began: Option<Instant>,
     next: Option<Instant>,
     counts: Vec<[u64; KINDS.len()]>,
+    /// While a node is down: the number of volumes before that.
+    before_outage: Option<usize>,
+    /// Volumes that were needed because a node was down. They and their slots are not counted.
+    made_for_outages: usize,
     /// Since when each drive is known to be lost.
     lost: BTreeMap<DriveId, Instant>,
     /// Of them, those that were told to be in use yet.
@@ -44,9 +51,22 @@ impl Growth {
     /// Look at what `scenario` promises, as often as it may be; what is wrong already.
     pub fn watch(&mut self, scenario: &Scenario, cluster: &Cluster, drives: &Drives, logs: &Logs) -> Vec<Violation> {
         if scenario.expect.nothing_grows {
+            self.note_outage(cluster, logs);
             self.note(cluster, drives, logs, scenario.until());
         }
         scenario.expect.mended_within.map_or(Vec::new(), |within| self.unmended(logs, drives, within))
+    }
+
+    fn note_outage(&mut self, cluster: &Cluster, logs: &Logs) {
+        let is_down = cluster.machines.iter().any(|machine| machine.is_dead());
+        if is_down == self.before_outage.is_some() {
+            return;
+        }
+        let volumes = node::inspect::volumes(logs.root().rows()).len();
+        match self.before_outage.take() {
+            Some(before) => self.made_for_outages += volumes.saturating_sub(before).min(MADE_FOR_AN_OUTAGE_MAX),
+            None => self.before_outage = Some(volumes),
+        }
     }
 
     /// Count if it is time, until `until` after the first count: what comes then is no life of the cluster, but the end of a run.
@@ -57,7 +77,7 @@ impl Growth {
             return;
         }
         self.next = Some(now + COUNT_EVERY);
-        self.counts.push(count(cluster, drives, logs));
+        self.counts.push(count(cluster, drives, logs, self.made_for_outages));
     }
 
     /// What there is more of in the last third than in the first.
@@ -108,7 +128,7 @@ impl Growth {
     }
 }
 
-fn count(cluster: &Cluster, drives: &Drives, logs: &Logs) -> [u64; KINDS.len()] {
+fn count(cluster: &Cluster, drives: &Drives, logs: &Logs, excused_volumes: usize) -> [u64; KINDS.len()] {
     let files = |folder: &str, is_counted: fn(&str) -> bool| {
         let on = |drive| drives.durable(drive).list(folder).unwrap_or_default().iter().filter(|file| is_counted(&file.name)).count();
         drives.iter().map(|(drive, _)| on(drive)).sum::<usize>()
@@ -116,8 +136,8 @@ fn count(cluster: &Cluster, drives: &Drives, logs: &Logs) -> [u64; KINDS.len()] 
     let running = (0..cluster.machines.len()).filter(|index| !cluster.machines[*index].is_dead());
     let nodes: Vec<_> = running.filter_map(|index| cluster.node(index)).collect();
     let counts = [
-        node::inspect::volumes(logs.root().rows()).len(),
-        files("slots", |name| address_of(name).is_some()),
+        node::inspect::volumes(logs.root().rows()).len().saturating_sub(excused_volumes),
+        files("slots", |name| address_of(name).is_some()).saturating_sub(excused_volumes * cluster.bootstrap.scheme.total()),
         // Each slot has an index once it was sealed.
         files("slots", |name| address_of(name).is_none() && !name.ends_with(".index")),
         files("raft", |name| name.starts_with("log-")),
