@@ -71,9 +71,11 @@ impl Drive {
         let (drive, suffix) = (self.clone(), format!("{:016x}{FILLING_SUFFIX}", runtime::entropy::u64()));
         let in_place = !matches!(self.slot(at), Err(Refusal::NotFound));
         disk::run(self.disk(), move || {
-            let file = Some(SlotFile::begin(drive.disk(), at, epoch, scheme, true, &suffix)?);
             let promised = SpaceReservation::new(drive.clone(), 0);
-            Ok(Filling { drive, file, suffix, at, in_place, promised })
+            // It comes first, so that dropping it removes a file that got no headers.
+            let mut filling = Filling { drive, file: None, suffix, at, in_place, promised };
+            filling.file = Some(SlotFile::begin(filling.drive.disk(), at, epoch, scheme, true, &filling.suffix)?);
+            Ok(filling)
         })
         .await
     }
