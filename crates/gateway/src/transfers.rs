@@ -80,11 +80,16 @@ impl Transfers {
             .filter_map(|transfer| transfer.pace().filter(|pace| *pace < PACE_EASY).map(|pace| (pace, transfer)))
             .collect();
         slow.sort_by_key(|(pace, _)| *pace);
+        let owed_before = expected;
         for (_, transfer) in &slow {
             if expected >= wanted {
                 return;
             }
             expected += transfer.give_back();
+        }
+        // With what is free already, that may be enough. If not, the waiting request calls again.
+        if expected > owed_before {
+            return;
         }
         for (_, transfer) in &slow {
             if expected >= wanted {
