@@ -37,6 +37,7 @@ const TABLE: [(&str, &[&str]); 16] = [
             "access",
             "runtime",
             "protocol",
+            "repair",
             "drive",
             "erasure",
             "consensus",

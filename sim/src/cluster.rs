@@ -313,6 +313,7 @@ pub enum Site {
     FlakyDrill,
     MovesDrill,
     CacheDrill,
+    GatewayDrill,
 }
 
 impl Site {
@@ -330,6 +331,7 @@ impl Site {
             Site::FlakyDrill => "flaky-drill-node",
             Site::MovesDrill => "moves-drill-node",
             Site::CacheDrill => "cache-drill-node",
+            Site::GatewayDrill => "gateway-drill-node",
         }
     }
 }
@@ -354,6 +356,11 @@ pub enum Outsider {
     MovesDrill,
     CacheDrill,
     CacheObserver,
+    DriveDrill,
+    HostDrill,
+    LeaderDrill,
+    RepairDrill,
+    GatewayDrill,
 }
 
 impl Outsider {

@@ -8,7 +8,7 @@ use std::time::Instant;
 use clap::Args;
 use runtime::side;
 
-use crate::drills::Drill;
+use crate::drills::{self, Drill};
 use crate::heap;
 use crate::inventory;
 use crate::judge;
@@ -63,7 +63,7 @@ pub fn run(plan: Plan, source: &Source, options: &Options) -> Result<ExitCode, S
     let (name, seed) = (plan.scenario.clone(), plan.seed);
     let started = Instant::now();
     let usual = side::Settings::new(seed);
-    let (watched, settings) = (watch.clone(), side::Settings { time_max: usual.time_max + scenario.until(), ..usual });
+    let (watched, settings) = (watch.clone(), side::Settings { time_max: usual.time_max + scenario.until() + drills::TIME_MAX, ..usual });
     let report = side::run(settings, move || {
         heap::begin();
         run::run(plan, watched)

@@ -3,12 +3,15 @@
 //! is gone.
 
 mod claims;
+mod drive;
 mod fences;
 mod flaky;
 mod garbage;
 mod group;
+mod host;
 mod limits;
 mod partition;
+mod rows;
 mod shards;
 mod slot;
 mod spread;
@@ -23,6 +26,9 @@ use rand::Rng;
 use runtime::side::{self, Link, stream_for};
 use std::fmt::Debug;
 use std::time::Duration;
+
+/// Simulated time for all drills of a run. Beyond it one of them is taken to hang.
+pub const TIME_MAX: Duration = Duration::from_secs(3 * 3600);
 
 /// The first wrong answer of a drill.
 type Verdict = Result<(), String>;
@@ -59,6 +65,18 @@ pub enum Drill {
     Moves,
     /// What a client of the root group caches, while all of it changes
     Caches,
+    /// All commands and queries of partitions in memory, through their client
+    Rows,
+    /// A whole drive and the server of its slots
+    Drive,
+    /// The logs, states and tools of a Raft host
+    Host,
+    /// What the root leader decides from the reports of nodes
+    Leader,
+    /// Rebuilds, comparisons, audits and proofs of loss, case by case
+    Repair,
+    /// The paths of a gateway that only trouble opens
+    Gateway,
 }
 
 impl Drill {
@@ -83,6 +101,12 @@ impl Drill {
             Drill::Flaky => store::flaky::run(seed, random).await.map_err(|text| Violation::new("upkeep-bears-failed-calls", text)),
             Drill::Moves => store::moves::run(seed, random).await.map_err(|text| Violation::new("moves-lose-nothing", text)),
             Drill::Caches => store::caches::run(seed, random).await.map_err(|text| Violation::new("cached-was-true-lately", text)),
+            Drill::Rows => rows::run(random).await.map_err(|text| Violation::new("partition-as-modelled", text)),
+            Drill::Drive => drive::run(seed, random).await.map_err(|text| Violation::new("drive-as-promised", text)),
+            Drill::Host => host::run(seed, random).await.map_err(|text| Violation::new("host-as-promised", text)),
+            Drill::Leader => store::leader::run(seed, random).await.map_err(|text| Violation::new("leader-as-promised", text)),
+            Drill::Repair => store::repair::run(seed, random).await.map_err(|text| Violation::new("repair-as-promised", text)),
+            Drill::Gateway => store::gateway::run(seed, random).await.map_err(|text| Violation::new("gateway-as-promised", text)),
         };
         found.err().into_iter().chain(judge::take_hazards()).chain(judge::take_panics()).collect()
     }

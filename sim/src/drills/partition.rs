@@ -10,8 +10,8 @@ use serde::de::DeserializeOwned;
 use std::sync::Arc;
 
 pub struct MemoryPartition {
-    machine: Arc<dyn StateMachine>,
-    rows: MemoryRows,
+    pub machine: Arc<dyn StateMachine>,
+    pub rows: MemoryRows,
     /// As of the last reply.
     pub revision: Revision,
 }

@@ -23,7 +23,7 @@ const LARGE: [usize; 3] = [SHARD_BLOCK_BYTES, SHARD_BLOCK_BYTES + 700, 2 * SHARD
 /// More might fill a small slot.
 const LARGE_MAX: usize = 4;
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub struct ShardModel {
     pub living: BTreeMap<BlobId, (ShardHeader, Bytes)>,
     pub dead: BTreeSet<BlobId>,

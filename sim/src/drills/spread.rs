@@ -1,8 +1,8 @@
 //! Asks for the scheme and the drives of new volumes, on drawn maps with drawn drives missing.
 
 use super::{Verdict, demand, same};
-use placement::Allocator;
-use placement::scheme_choice::{Exclusion, choose_scheme};
+use placement::scheme_choice::{Exclusion, choose_scheme, says_full};
+use placement::{Allocator, Error};
 use protocol::{ClusterId, ClusterMap, Drive, DriveId, DriveState, Node, NodeId, Scheme, SlotPlace};
 use rand::Rng;
 use rand_chacha::ChaCha12Rng;
@@ -41,6 +41,7 @@ pub fn run(random: &mut ChaCha12Rng) -> Verdict {
             let (class, missing) = (CLASSES[random.random_range(0..CLASSES.len())], missing(&map, random));
             let of = |text| format!("a volume of {class} on {} nodes without the drives {missing:?}: {text}", map.nodes.len());
             volume(&map, &allocator, class, &missing, number).map_err(of)?;
+            refusal(&map, class, &missing, number).map_err(of)?;
         }
     }
     Ok(())
@@ -76,6 +77,22 @@ fn volume(map: &ClusterMap, allocator: &Allocator, class: Scheme, missing: &BTre
         same("the scheme", scheme, class)?;
     }
     Ok(())
+}
+
+/// Where no volume can be placed, the error says whether space would do, and names the drives that would help.
+fn refusal(map: &ClusterMap, class: Scheme, missing: &BTreeSet<DriveId>, number: u64) -> Verdict {
+    let kinds = [Exclusion::Full(String::new()), Exclusion::Drive(String::new()), Exclusion::Avoided];
+    let kind = |drive: DriveId| kinds[((drive.0 + number) % (number % 3 + 1)) as usize].clone();
+    let unusable: BTreeMap<DriveId, Exclusion> = missing.iter().map(|drive| (*drive, kind(*drive))).collect();
+    let Err(Error::CannotPlace { missing: text, .. }) = choose_scheme(map, class, &unusable) else { return Ok(()) };
+    let drives = || map.nodes.iter().flat_map(|node| &node.drives);
+    let is_full = |drive: &Drive| unusable.get(&drive.id) == Some(&kinds[0]);
+    let space_would_do = drives().filter(|drive| is_full(drive) || !missing.contains(&drive.id)).count() >= class.total();
+    same(&format!("whether {text:?} says that the store is full"), says_full(&text), space_would_do)?;
+    let helps = |drive: &&Drive| if space_would_do { is_full(drive) } else { missing.contains(&drive.id) };
+    let named: Vec<&Drive> = drives().filter(|drive| text.contains(&drive.label)).collect();
+    let is_right = named.iter().all(helps) && named.len() >= drives().filter(helps).count().min(class.total());
+    demand(is_right, || format!("{text:?} names the wrong drives"))
 }
 
 /// No domain has two slots more than one beside it that has a drive left: zones, then racks, then nodes.

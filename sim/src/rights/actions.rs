@@ -1,11 +1,11 @@
 //! Each operation needs its own actions on its own resource. A session that is allowed just those must pass, and one that is denied just
 //! one of them must not. A request passes with any answer but 403 or a failure.
 
-use super::asker::{Asker, DENIED};
+use super::asker::{Asker, DENIED, OK};
 use super::tenant::{Tenant, statement, tagging};
 use jepsen_like::s3::Request;
 
-const TAKEN: usize = 24;
+const TAKEN: usize = 40;
 
 /// Method, key or `-` for the bucket, parameters, headers, and actions. `-` stands for none. Documents are empty, so nothing changes.
 const TABLE: &str = "
@@ -18,6 +18,8 @@ const TABLE: &str = "
     PUT - - - CreateBucket
     PUT - - x-amz-acl=private CreateBucket
     PUT - - x-amz-acl=public-read CreateBucket PutBucketAcl
+PUT - - x-amz-grant-write=id=keepstone CreateBucket PutBucketAcl
+PUT - - x-amz-bucket-object-lock-enabled=false CreateBucket
     PUT - - x-amz-object-ownership=Unknown CreateBucket PutBucketOwnershipControls
     GET - location - GetBucketLocation
     GET - policyStatus - GetBucketPolicyStatus
@@ -61,12 +63,15 @@ const TABLE: &str = "
     POST new uploads - PutObject
     POST new uploads x-amz-tagging=a=b PutObject PutObjectTagging
     POST new uploads x-amz-acl=public-read PutObject PutObjectAcl
+POST new uploads x-amz-object-lock-legal-hold=ON PutObject PutObjectLegalHold
     PUT new uploadId=none,partNumber=1 - PutObject
     POST new uploadId=none - PutObject
     POST new uploadId=none if-match=\"other\" PutObject GetObject
     GET new uploadId=none - ListMultipartUploadParts
     DELETE new uploadId=none - AbortMultipartUpload
     DELETE new - - DeleteObject
+DELETE new - if-match=* DeleteObject
+DELETE new - x-amz-bypass-governance-retention=true DeleteObject
     DELETE new - if-match=\"other\" DeleteObject GetObject
     DELETE new versionId=null - DeleteObjectVersion";
 
@@ -100,6 +105,8 @@ type Case = (Request, Vec<(String, String)>);
 
 pub async fn work(asker: &mut Asker) -> Option<()> {
     let home = Tenant::furnished(asker).await?;
+    // The tags of `key` come and go.
+    asker.expect(&home.root, home.object("PUT", "source").header("x-amz-tagging", "team=red"), OK).await;
     for (request, needs) in asker.some(TAKEN, cases(&home)) {
         let allows: Vec<_> = needs.iter().map(|(action, resource)| statement("Allow", action, resource)).collect();
         let session = home.confined(asker, &allows).await;
@@ -125,6 +132,9 @@ fn cases(home: &Tenant) -> Vec<Case> {
     let need = |action: &str, rest: &str| (format!("s3:{action}"), home.resource(rest));
     let copy = home.object("PUT", "copy").header("x-amz-copy-source", format!("{}/key", home.name));
     cases.push((copy.header("x-amz-tagging-directive", "REPLACE"), vec![need("PutObject", "/copy"), need("GetObject", "/key")]));
+    let tagged = home.object("PUT", "copy").header("x-amz-copy-source", format!("{}/source?versionId=null", home.name));
+    let of_source = ["GetObjectVersion", "GetObjectVersionTagging"].map(|action| need(action, "/source"));
+    cases.push((tagged, [of_source, ["PutObject", "PutObjectTagging"].map(|action| need(action, "/copy"))].concat()));
     let locked = Request::bucket("PUT", "actions-s3alias").header("x-amz-bucket-object-lock-enabled", "true");
     let actions = ["s3:CreateBucket", "s3:PutBucketObjectLockConfiguration", "s3:PutBucketVersioning"];
     cases.push((locked, actions.map(|action| (action.to_owned(), "arn:aws:s3:::actions-s3alias".to_owned())).to_vec()));

@@ -25,6 +25,9 @@ pub const OK: Outcome = (200, "");
 pub const DONE: Outcome = (204, "");
 pub const DENIED: Outcome = (403, "AccessDenied");
 pub const UNKNOWN_KEY: Outcome = (403, "InvalidAccessKeyId");
+pub const INVALID: Outcome = (400, "InvalidArgument");
+pub const MALFORMED_XML: Outcome = (400, "MalformedXML");
+pub const UNSUPPORTED: Outcome = (501, "NotImplemented");
 
 /// What a request is signed with.
 #[derive(Clone, Debug)]
@@ -162,6 +165,16 @@ impl Asker {
         answer
     }
 
+    /// One after another. A finding names the row, as rows may differ only in their bodies.
+    pub async fn expect_all(&mut self, signer: &Signer, cases: Vec<(Request, Outcome)>) {
+        for (row, (request, outcome)) in cases.into_iter().enumerate() {
+            let answer = self.ask(signer, &request).await;
+            if !answer.is(outcome) {
+                self.wrong(&answer, &format!("expected {outcome:?} in row {row} of its table"));
+            }
+        }
+    }
+
     /// As [`Asker::expect`], and the answer must be the same after the last fault.
     pub async fn expect_for_good(&mut self, signer: &Signer, request: Request, outcome: Outcome) -> Answer {
         let answer = self.expect(signer, request.clone(), outcome).await;
@@ -251,7 +264,7 @@ pub async fn send(client: &Client, signer: &Signer, request: &Request) -> Answer
         (Signer::Anonymous, request) => (client.clone(), request.auth(Auth::Anonymous)),
         (Signer::Node, request) => (client.clone(), request),
         (Signer::Key(keys), request) => (client.with_credentials(keys.clone()), request),
-        (Signer::Session(keys, token), request) if request.auth == Auth::Header => {
+        (Signer::Session(keys, token), request) if !matches!(request.auth, Auth::Query { .. }) => {
             (client.with_credentials(keys.clone()), request.header("x-amz-security-token", token))
         }
         (Signer::Session(keys, token), request) => (client.with_credentials(keys.clone()), request.query("X-Amz-Security-Token", token)),

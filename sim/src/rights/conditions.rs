@@ -8,7 +8,7 @@ use runtime::time;
 use serde_json::{Value, json};
 
 const OPERATORS_TAKEN: usize = 24;
-const KEYS_TAKEN: usize = 18;
+const KEYS_TAKEN: usize = 30;
 const DAY_MS: u64 = 86_400_000;
 
 /// Operator, its negation, the policy's value; behind `+` values that fit, behind `-` those that do not, behind `?` those of another type.
@@ -135,6 +135,9 @@ fn keys(home: &Tenant) -> Vec<(Request, &'static str, &'static str, String)> {
     let located = "<CreateBucketConfiguration><LocationConstraint>eu-west-1</LocationConstraint></CreateBucketConfiguration>";
     let (account, role, source) = (home.id.to_string(), home.arn("role/all"), format!("{}/key", home.name));
     let (user_id, seconds) = (format!("AROA{account}all:visit"), [now_ms / 1000 - 3600, now_ms / 1000 + 3600].map(|at| at.to_string()));
+    let of_upload = |method: &str| home.object(method, "new").query("uploadId", "none");
+    let copy_of = |source: &str| put().header("x-amz-copy-source", format!("{}/{source}", home.name));
+    let (old_link, spaced) = (|| head().auth(Auth::QueryV2 { expires_s: 7200 }), format!("{}/a b+", home.name));
     let is = "StringEquals";
     let cases = vec![
         (head(), "IpAddress", "aws:SourceIp", "10.2.0.1"),
@@ -186,6 +189,25 @@ fn keys(home: &Tenant) -> Vec<(Request, &'static str, &'static str, String)> {
         (home.object("PUT", "key").query("tagging", "").source(tagging("team", "red")), is, "s3:RequestObjectTag/team", "red"),
         (put(), "Bool", "s3:ObjectCreationOperation", "true"),
         (home.object("POST", "new").query("uploads", ""), "Bool", "s3:ObjectCreationOperation", "false"),
+        (of_upload("PUT").query("partNumber", "1"), "Bool", "s3:ObjectCreationOperation", "false"),
+        (of_upload("POST"), "Bool", "s3:ObjectCreationOperation", "true"),
+        (copy_of("key"), "Bool", "s3:ObjectCreationOperation", "true"),
+        (head(), "Null", "s3:ObjectCreationOperation", "true"),
+        (copy_of("a+b%2B"), is, "s3:x-amz-copy-source", &spaced),
+        (copy_of("key").header("x-amz-metadata-directive", "replace"), is, "s3:x-amz-metadata-directive", "REPLACE"),
+        (put().header("x-amz-storage-class", "standard"), is, "s3:x-amz-storage-class", "STANDARD"),
+        (put().header("x-amz-acl", ""), "Null", "s3:x-amz-acl", "true"),
+        (put().header("if-match", "\"a\", \"b\""), "Null", "s3:if-match", "false"),
+        (head().query("prefix", "ignored"), "Null", "s3:prefix", "true"),
+        (list().query("uploads", "").query("max-keys", "1"), "Null", "s3:max-keys", "true"),
+        (list().query("list-type", "2").query("max-keys", "7"), is, "s3:max-keys", "7"),
+        (list().query("versions", "").query("prefix", "a"), is, "s3:prefix", "a"),
+        (head(), "Null", "s3:versionid", "true"),
+        (old_link(), is, "s3:signatureversion", "AWS"),
+        (old_link(), is, "s3:authType", "REST-QUERY-STRING"),
+        (old_link(), "Null", "s3:signatureAge", "true"),
+        (presigned(), is, "s3:signatureversion", "AWS4-HMAC-SHA256"),
+        (retained(), "DateEquals", "s3:object-lock-retain-until-date", &in_days),
         (copy, is, "s3:x-amz-copy-source", &source),
         (locked(), is, "s3:object-lock-mode", "GOVERNANCE"),
         (locked(), "DateEquals", "s3:object-lock-retain-until-date", &in_days),

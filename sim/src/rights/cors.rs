@@ -1,8 +1,9 @@
 //! Drawn CORS rules, and drawn preflights and requests from other origins.
 
-use super::asker::{Answer, Asker, DENIED, DONE, OK, Signer};
+use super::asker::{Answer, Asker, DENIED, DONE, OK, Signer, UNSUPPORTED};
 use super::drawn::matches;
 use super::tenant::Tenant;
+use crate::cluster::DOMAIN;
 use jepsen_like::s3::Request;
 
 const REQUESTS: usize = 40;
@@ -28,6 +29,12 @@ pub async fn work(asker: &mut Asker) -> Option<()> {
     let preflight = || home.object("OPTIONS", "key").header("origin", ORIGINS[0]).header("access-control-request-method", "GET");
     asker.pin();
     let invalid = [
+        (String::new(), "MalformedXML"),
+        (rule("").replace("<AllowedOrigin>*</AllowedOrigin>", ""), "MalformedXML"),
+        (rule("").replace("<AllowedMethod>GET</AllowedMethod>", ""), "MalformedXML"),
+        (rule("<MaxAgeSeconds>1,000</MaxAgeSeconds>"), "MalformedXML"),
+        (rule("<ExposeHeader>a b</ExposeHeader>"), "InvalidRequest"),
+        (rule(&format!("<AllowedOrigin>{}</AllowedOrigin>", "o".repeat(64 << 10))), "MaxMessageLengthExceeded"),
         (rule("").repeat(101), "MalformedXML"),
         (rule("<MaxAgeSeconds>-1</MaxAgeSeconds>"), "MalformedXML"),
         (rule("<AllowedMethod>PATCH</AllowedMethod>"), "InvalidRequest"),
@@ -36,9 +43,10 @@ pub async fn work(asker: &mut Asker) -> Option<()> {
         (rule("<ExposeHeader>x-*</ExposeHeader>"), "InvalidRequest"),
         (rule(&format!("<ID>{}</ID>", "i".repeat(256))), "InvalidArgument"),
     ];
-    for (rules, code) in asker.some(3, invalid) {
+    for (rules, code) in invalid {
         asker.expect(&home.root, put(&rules), (400, code)).await;
     }
+    rare(asker, &home).await;
     asker.expect(&home.root, put(&rule("").repeat(100)), OK).await;
     asker.expect(&Signer::Anonymous, preflight(), OK).await;
     asker.expect(&home.root, home.setting("DELETE", "cors"), DONE).await;
@@ -67,10 +75,42 @@ pub async fn work(asker: &mut Asker) -> Option<()> {
     }
     let plain = asker.expect(&home.root, home.object("GET", "key"), OK).await;
     shows(asker, &plain, Default::default());
+    let plain = asker.expect(&home.root, home.object("HEAD", "key"), OK).await;
+    shows(asker, &plain, Default::default());
     for _ in 0..REQUESTS {
         ask(asker, &home, &rules).await;
     }
     Some(())
+}
+
+/// One large rule: its id, the limit of headers, origins with ports, and answers to writes and on a bucket's own host.
+async fn rare(asker: &mut Asker, home: &Tenant) {
+    let (id, origin) = ("ü".repeat(255), "http://[::1]:8080");
+    let origins = format!("<AllowedOrigin>{}</AllowedOrigin><AllowedOrigin> http://* </AllowedOrigin>", "o".repeat(60 << 10));
+    let rule = format!("<ID>{id}</ID>{origins}<AllowedMethod>PUT</AllowedMethod><AllowedHeader>*</AllowedHeader>");
+    let set = home.setting("PUT", "cors").source(format!("<CORSConfiguration><CORSRule>{rule}</CORSRule></CORSConfiguration>"));
+    asker.expect(&home.root, set, OK).await;
+    let shown = asker.expect(&home.root, home.setting("GET", "cors"), OK).await;
+    asker.same(&shown, "the id", shown.text(&["CORSRule", "ID"]), &id);
+    let preflight = |count: usize| {
+        let request = home.bucket("OPTIONS").header("origin", origin).header("access-control-request-method", "PUT");
+        request.header("access-control-request-headers", vec!["a"; count - 1].join(",")).header("access-control-request-headers", "b,")
+    };
+    let on_host = Request { path: "/key".to_owned(), ..preflight(2) }.header("host", format!("{}.{DOMAIN}", home.name));
+    let put = || home.object("PUT", "other").header("origin", origin);
+    let cases = [
+        (preflight(128), OK, origin),
+        (preflight(129), FORBIDDEN, ""),
+        (preflight(2).header("access-control-request-headers", "no name"), FORBIDDEN, ""),
+        (on_host, OK, origin),
+        (put(), OK, origin),
+        (put().header("x-amz-unknown", "1"), UNSUPPORTED, origin),
+        (home.object("DELETE", "other").header("origin", origin), DONE, ""),
+    ];
+    for (request, outcome, allowed) in cases {
+        let answer = asker.expect(&home.root, request, outcome).await;
+        asker.same(&answer, "the origin", answer.header("access-control-allow-origin"), allowed);
+    }
 }
 
 async fn ask(asker: &mut Asker, home: &Tenant, rules: &[Rule]) {

@@ -23,7 +23,9 @@ pub async fn work(asker: &mut Asker) -> Option<()> {
     }
     asker.note.clear();
     asker.expect(&home.root, home.setting("PUT", "policy").source(policy(&[open])), DONE).await;
-    for (signer, request, outcome) in asker.some(14, requests(&home)) {
+    let shown = asker.expect(&home.root, home.setting("GET", "policy"), OK).await;
+    asker.same(&shown, "the type", shown.header("content-type"), "application/json");
+    for (signer, request, outcome) in requests(&home) {
         asker.expect(&signer, request, outcome).await;
     }
     // Nothing outlives its bucket.
@@ -133,6 +135,12 @@ fn requests(home: &Tenant) -> Vec<(Signer, Request, Outcome)> {
         (Signer::Anonymous, get().header("x-amz-security-token", "stray"), (400, "InvalidToken")),
         (Signer::Anonymous, Request::new("GET", "/"), DENIED),
         (Signer::Anonymous, other(), DENIED),
+        (Signer::Anonymous, home.object("HEAD", "key").query("response-expires", "0"), (400, "InvalidRequest")),
+        (Signer::Anonymous, get().query("response-expires", "0"), (400, "InvalidRequest")),
+        (Signer::Anonymous, Request::bucket("POST", "documents-nowhere").query("delete", ""), DENIED),
+        (Signer::Anonymous, Request::object("PUT", "documents-nowhere", "key"), DENIED),
+        (root(), get().header("x-amz-expected-bucket-owner", &home.name), DENIED),
+        (root(), copy().header("x-amz-source-expected-bucket-owner", home.id.to_string()).header("if-match", "*"), (404, "NoSuchKey")),
         (root(), get().header("x-amz-expected-bucket-owner", home.id.to_string()), OK),
         (root(), get().header("x-amz-expected-bucket-owner", "000000000001"), DENIED),
         (root(), copy().header("x-amz-source-expected-bucket-owner", "000000000001"), DENIED),

@@ -1,6 +1,6 @@
 //! Uploads by POST form: drawn forms with at most one flaw. A sound one stores what it says, and a flawed one nothing.
 
-use super::asker::{Asker, DENIED, DONE, OK, Outcome, Signer};
+use super::asker::{Asker, DENIED, DONE, INVALID, OK, Outcome, Signer};
 use super::tenant::{Tenant, statement, tagging, with};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
@@ -14,7 +14,6 @@ const SOUND: usize = 7;
 const FLAWED: usize = 12;
 const BOUNDARY: &str = "----border";
 const HOUR_MS: u64 = 3_600_000;
-const INVALID: Outcome = (400, "InvalidArgument");
 const FLAWS: [(&str, Outcome); 27] = [
     ("expired", DENIED),
     ("other value", DENIED),
@@ -52,8 +51,19 @@ struct Form {
 
 pub async fn work(asker: &mut Asker) -> Option<()> {
     let home = Tenant::furnished(asker).await?;
-    let by_form =
-        with(statement("Allow", "s3:Put*", &home.resource("/up/*")), "Condition", json!({ "StringEquals": { "s3:authType": "POST" } }));
+    let as_form = json!({ "StringEquals": { "s3:authType": "POST" } });
+    let by_form = with(statement("Allow", "s3:Put*", &home.resource("/up/*")), "Condition", as_form);
+    let of_version =
+        |name: &str| with(statement("Allow", "*", "*"), "Condition", json!({ "StringEquals": { "s3:signatureversion": name } }));
+    let young = with(statement("Allow", "*", "*"), "Condition", json!({ "NumericLessThan": { "s3:signatureAge": 1_800_000 } }));
+    // What is allowed, and whether that admits versions 4 and 2. The latter has no age.
+    for (allowed, admits) in
+        [(of_version("AWS4-HMAC-SHA256"), [DONE, DENIED]), (of_version("AWS"), [DENIED, DONE]), (young, [DONE, DENIED])]
+    {
+        let session = home.confined(asker, &[allowed]).await;
+        let signed = |by_version_2: bool| Form::new(&home, "", 1).sign(&session, "", by_version_2).request(&home, "", "signed", "1");
+        asker.expect_all(&Signer::Anonymous, vec![(signed(false), admits[0]), (signed(true), admits[1])]).await;
+    }
     let (writer, reader) = (home.confined(asker, &[by_form]).await, home.confined(asker, &[statement("Allow", "s3:Get*", "*")]).await);
     let mut flaws = asker.some(FLAWED, FLAWS);
     flaws.extend([("", DONE); SOUND]);
@@ -189,7 +199,7 @@ impl Form {
     }
 }
 
-fn mac<M: Mac + KeyInit>(key: &[u8], text: &str) -> Vec<u8> {
+pub fn mac<M: Mac + KeyInit>(key: &[u8], text: &str) -> Vec<u8> {
     let mut mac = M::new_from_slice(key).expect("HMAC takes keys of any length");
     mac.update(text.as_bytes());
     mac.finalize().into_bytes().to_vec()

@@ -4,14 +4,19 @@
 mod accounts;
 mod actions;
 mod asker;
+mod calls;
 mod conditions;
 mod cors;
 mod documents;
 mod drawn;
+mod fields;
 mod forms;
 mod races;
 mod sessions;
+mod settings;
 mod tenant;
+mod uploads;
+mod versions;
 mod web;
 
 use crate::cluster::Cluster;
@@ -28,8 +33,23 @@ use std::time::Duration;
 /// A cluster that is not at level 2 after so long has nodes of an older release.
 const LEVEL_WAIT: Duration = Duration::from_secs(3);
 /// Topics of a run beside the drawn requests.
-const TOPICS_TAKEN: usize = 2;
-const TOPICS: [&str; 9] = ["accounts", "actions", "conditions", "cors", "documents", "forms", "races", "sessions", "web"];
+const TOPICS_TAKEN: usize = 3;
+const TOPICS: [&str; 14] = [
+    "accounts",
+    "actions",
+    "calls",
+    "conditions",
+    "cors",
+    "documents",
+    "fields",
+    "forms",
+    "races",
+    "sessions",
+    "settings",
+    "uploads",
+    "versions",
+    "web",
+];
 
 /// What the topics of a run have found, and the answers that must last.
 pub struct Rights(Vec<Asker>);
@@ -68,12 +88,17 @@ async fn work(mut asker: Asker) -> Asker {
     let _: Option<()> = match asker.topic {
         "accounts" => Box::pin(accounts::work(&mut asker)).await,
         "actions" => Box::pin(actions::work(&mut asker)).await,
+        "calls" => Box::pin(calls::work(&mut asker)).await,
         "conditions" => Box::pin(conditions::work(&mut asker)).await,
         "cors" => Box::pin(cors::work(&mut asker)).await,
         "documents" => Box::pin(documents::work(&mut asker)).await,
+        "fields" => Box::pin(fields::work(&mut asker)).await,
         "forms" => Box::pin(forms::work(&mut asker)).await,
         "races" => Box::pin(races::work(&mut asker)).await,
         "sessions" => Box::pin(sessions::work(&mut asker)).await,
+        "settings" => Box::pin(settings::work(&mut asker)).await,
+        "uploads" => Box::pin(uploads::work(&mut asker)).await,
+        "versions" => Box::pin(versions::work(&mut asker)).await,
         "web" => Box::pin(web::work(&mut asker)).await,
         _ => Box::pin(drawn::work(&mut asker)).await,
     };

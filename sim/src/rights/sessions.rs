@@ -147,5 +147,6 @@ pub async fn expire(asker: &mut Asker, machines: &[Machine]) {
     machine.set_clock(clock);
     for (session, outcome) in sessions {
         asker.expect(&session, Request::new("GET", "/").query("prefix", "sessions"), outcome).await;
+        asker.expect(&session, call("GetCallerIdentity"), if outcome == OK { OK } else { (403, outcome.1) }).await;
     }
 }

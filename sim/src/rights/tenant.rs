@@ -7,6 +7,14 @@ use placement::roles::{Role, SessionMark};
 use placement::{Account, Holder};
 use serde_json::{Value, json};
 
+/// The headers of a request with a customer's key, through a proxy that has TLS.
+pub const CUSTOMER_KEY: [(&str, &str); 4] = [
+    ("x-amz-server-side-encryption-customer-algorithm", "AES256"),
+    ("x-amz-server-side-encryption-customer-key", "a2tra2tra2tra2tra2tra2tra2tra2tra2tra2tra2s="),
+    ("x-amz-server-side-encryption-customer-key-md5", "mT2HRsMGJ5IX5C+0rreZ8Q=="),
+    ("x-forwarded-proto", "https"),
+];
+
 /// An account and its root's key.
 #[derive(Clone)]
 pub struct Tenant {
@@ -61,6 +69,11 @@ impl Tenant {
         asker.expect(&tenant.root, tenant.bucket("PUT"), OK).await;
         asker.expect(&tenant.root, tenant.object("PUT", "key").header("x-amz-tagging", "team=red").source("content"), OK).await;
         Some(tenant)
+    }
+
+    /// CreateBucket with object lock, and so with versions, and with ACLs.
+    pub fn versioned_bucket(name: &str) -> Request {
+        Request::bucket("PUT", name).header("x-amz-bucket-object-lock-enabled", "true").header("x-amz-object-ownership", "ObjectWriter")
     }
 
     /// A request for the bucket of the account's name.

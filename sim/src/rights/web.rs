@@ -44,11 +44,31 @@ pub async fn work(asker: &mut Asker) -> Option<()> {
         (&home, "job", "other-key-id", INVALID),
         (&home, "job", "other-algorithm", INVALID),
         (&home, "job", "critical", INVALID),
+        (&home, "no-vault", "no-key-id", OK),
+        (&home, "no-vault", "no-start", OK),
+        (&home, "no-vault", "fractions", OK),
+        (&home, "no-vault", "longest-subject", OK),
+        (&home, "no-vault", "one-known-audience", OK),
+        (&home, "no-vault", "long-subject", INVALID),
+        (&home, "no-vault", "empty-subject", INVALID),
+        (&home, "no-vault", "no-end", INVALID),
+        (&home, "no-vault", "no-audience", INVALID),
+        (&home, "no-vault", "other-issuer", INVALID),
+        (&home, "no-vault", "no-algorithm", INVALID),
+        (&home, "no-vault", "no-signature", INVALID),
+        (&home, "no-vault", "changed-claims", INVALID),
+        (&home, "no-vault", "two-parts", INVALID),
     ];
     for (tenant, role, token, outcome) in cases {
         asker.note = format!("The token is {token}");
         asker.expect(&Signer::Anonymous, assume(tenant, role, token), outcome).await;
     }
+    // Files with tokens end in a newline, and some SDKs sign the call.
+    let mut from_file = assume(&home, "job", "curve");
+    from_file.query.iter_mut().filter(|(name, _)| name == "WebIdentityToken").for_each(|(_, token)| token.push('\n'));
+    asker.expect(&guest.root, from_file, OK).await;
+    let lasting = |seconds: &str| assume(&home, "job", "curve").query("DurationSeconds", seconds);
+    asker.expect_all(&Signer::Anonymous, vec![(lasting("7200"), OK), (lasting("7201"), (400, "ValidationError"))]).await;
     let facts: Value =
         json!({ "StringEquals": { "issuer.test:sub": "job", "issuer.test:aud": "store", "aws:FederatedProvider": provider } });
     let confined = assume(&home, "job", "curve").query("Policy", policy(&[with(statement("Allow", "*", "*"), "Condition", facts)]));
@@ -56,6 +76,11 @@ pub async fn work(asker: &mut Asker) -> Option<()> {
     let told = ["SubjectFromWebIdentityToken", "Audience", "Provider"].map(|name| result(&begun, &[name]));
     asker.same(&begun, "the identity", told, ["job", "store", ISSUER]);
     asker.expect(&credentials(&begun), Request::new("GET", "/"), OK).await;
+    let visit = format!("arn:aws:sts::{}:assumed-role/job/visit", home.id);
+    asker.same(&begun, "the session", result(&begun, &["AssumedRoleUser", "Arn"]), &visit);
+    let denying = assume(&home, "job", "curve").query("Policy", policy(&[statement("Deny", "*", "*")]));
+    let denied = credentials(&asker.expect(&Signer::Anonymous, denying, OK).await);
+    asker.expect_all(&denied, vec![(Request::new("GET", "/"), DENIED), (call("GetSessionToken"), DENIED)]).await;
 
     let (audience, removes, outcome) = asker.one(&[("store", false, OK), ("vault", false, UNKNOWN_KEY), ("store", true, UNKNOWN_KEY)]);
     if removes {

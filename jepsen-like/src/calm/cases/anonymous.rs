@@ -6,7 +6,7 @@ use runtime::time;
 use sha2::{Digest, Sha256};
 
 use super::super::ask::Calm;
-use super::case::{DIGITS, ETAG, KEY, Place, answered, bad_argument, bad_request, good, refused, tampered, unsupported};
+use super::case::{DIGITS, ETAG, KEY, Place, STALL, answered, bad_argument, bad_request, good, refused, tampered, unsupported};
 use crate::s3::{Auth, Checksum, Payload};
 
 /// Every gateway obeys a new policy within this time.
@@ -53,4 +53,18 @@ pub(super) async fn work(calm: &mut Calm) {
     for case in cases {
         calm.case_of(gateway, case).await;
     }
+    documents(calm, gateway, &place).await;
+}
+
+/// Anonymous documents share 16 MiB, and give it back when they are broken off.
+async fn documents(calm: &mut Calm, gateway: usize, place: &Place) {
+    let delete = || place.delete("<Object><Key>k</Key></Object>").auth(Auth::Anonymous);
+    let stalling = tampered(delete(), |tamper| (tamper.content_length, tamper.pace) = (Some(Some(2 << 20)), Some((usize::MAX, STALL))));
+    // A document of another client may take the room of one more.
+    calm.crowd_out(gateway, &stalling, 9, 2).await;
+    let deadline = time::now() + OBEYED_WITHIN;
+    while calm.ask_of(gateway, &delete()).await.status == 503 && time::now() < deadline {
+        time::sleep(PAUSE).await;
+    }
+    calm.case_of(gateway, bad_request(delete())).await;
 }

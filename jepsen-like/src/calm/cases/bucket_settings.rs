@@ -22,6 +22,9 @@ const NAMES_REFUSED: [&str; 12] = [
 pub(super) async fn work(calm: &mut Calm) {
     let place = Place::new(calm, "settings").await;
     calm.cases(creations(&place)).await;
+    // The first region has no name there.
+    let location = calm.case(good(place.setting("GET", "location"))).await;
+    calm.same(&location, "the location", location.xml().text.as_str(), "");
     // A repeat must not ask for what the bucket lacks. Below level 2, object lock is refused earlier.
     let locked = place.bucket("PUT").header("x-amz-bucket-object-lock-enabled", "true");
     if calm.ask_of(0, &locked).await.status != 503 {
@@ -48,6 +51,10 @@ fn creations(place: &Place) -> Vec<Case> {
         answered(Request::bucket("DELETE", &longest), 204),
         // In this region it succeeds again.
         good(place.bucket("PUT")),
+        good(configured(&place.name, "<LocationConstraint/>")),
+        good(place.bucket("PUT").source(" \n").header("x-amz-bucket-object-lock-enabled", "false")),
+        unsupported(configured(&longest, "<Location><Name>a</Name><Type>AvailabilityZone</Type></Location>")),
+        unsupported(configured(&longest, "<Tags/>")),
         good(place.bucket("HEAD")).header("x-amz-bucket-region", "us-east-1"),
         refused(place.bucket("DELETE"), 409, "BucketNotEmpty"),
         refused(place.setting("GET", "tagging"), 404, "NoSuchTagSet"),

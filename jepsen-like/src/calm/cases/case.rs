@@ -1,5 +1,9 @@
 //! [`Case`]: a request and what its answer must say. [`Place`]: the bucket that a topic's requests go to.
 
+use std::time::Duration;
+
+use futures::future::join_all;
+
 use super::super::ask::{Answer, Calm};
 use super::super::envelope;
 use crate::s3::{Element, Request, Rewording, Tamper};
@@ -12,6 +16,8 @@ pub(super) const ETAG: &str = "\"781e5e245d69b566979b86e28d23f2c7\"";
 pub(super) const OTHER_ETAG: &str = "\"00000000000000000000000000000000\"";
 /// Stands for every error code.
 pub(super) const ANY_CODE: &str = "*";
+/// A pause before the end of a body, in which all requests that were sent with it arrive.
+pub(super) const STALL: Duration = Duration::from_secs(4);
 /// Characters of a text that a finding shows.
 const SHOWN_CHARACTERS: usize = 200;
 
@@ -186,6 +192,15 @@ impl Calm {
             self.wrong(&answer, &format!("{}; it was sent with {sent}", faults.join("; ")));
         }
         answer
+    }
+
+    /// Send `request` so many times at once that one of them finds no room. Up to `refused_max` may be told to slow down.
+    pub(super) async fn crowd_out(&mut self, gateway: usize, request: &Request, count: usize, refused_max: usize) {
+        let answers = join_all((0..count).map(|_| self.ask_of(gateway, request))).await;
+        let refused = answers.iter().filter(|answer| answer.code == "SlowDown").count();
+        if !(1..=refused_max).contains(&refused) {
+            self.wrong(&answers[0], &format!("of {count} such requests at once, {refused} are told to slow down"));
+        }
     }
 
     /// One after another.

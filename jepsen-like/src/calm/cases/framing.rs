@@ -1,5 +1,7 @@
 //! Bodies in aws-chunked framing, written out byte for byte, and the digests that come with a body.
 
+use std::time::Duration;
+
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use md5::{Digest, Md5};
@@ -7,7 +9,7 @@ use md5::{Digest, Md5};
 use super::super::ask::Calm;
 use super::super::manner::LINK;
 use super::super::object::payload;
-use super::case::{Case, DIGITS, ETAG, KEY, Place, bad_request, good, refused, tampered, unsupported};
+use super::case::{Case, DIGITS, ETAG, KEY, Place, STALL, bad_request, good, refused, tampered, unsupported};
 use crate::s3::{Checksum, Content, Payload, Request};
 
 const UNSIGNED_CHUNKS: &str = "STREAMING-UNSIGNED-PAYLOAD-TRAILER";
@@ -19,6 +21,7 @@ pub(super) async fn work(calm: &mut Calm) {
     calm.cases(chunks(&place)).await;
     calm.cases(announcements(&place)).await;
     calm.cases(digests(&place)).await;
+    calm.cases(pieces(&place)).await;
     large_chunks(calm, &place).await;
     calm.case(place.untouched()).await;
     sizes(calm, &place).await;
@@ -43,6 +46,8 @@ fn chunks(place: &Place) -> Vec<Case> {
         format!("a\r\n{DIGITS}\r\n0\r\n{CRC32}:{sum}"),
     ];
     let incomplete = [
+        format!("a\r\n{DIGITS}\rx{end}"),
+        format!("ffffffffffffffff\r\n{DIGITS}\r\n{end}"),
         format!("9\r\n012345678\r\n{end}"),
         format!("b\r\n{DIGITS}x\r\n{end}"),
         format!("a\r\n{DIGITS}xx{end}"),
@@ -50,6 +55,10 @@ fn chunks(place: &Place) -> Vec<Case> {
         "a\r\n012345678".to_owned(),
     ];
     let malformed = [
+        format!("\r\n{DIGITS}\r\n{end}"),
+        format!("a;chunk-signature=00\r\n{DIGITS}\r\n{end}"),
+        format!("a\r\n{DIGITS}\r\n0\r\n{CRC32}\r\n\r\n"),
+        format!("a\r\n{DIGITS}\r\n0\r\n{CRC32}:{sum}{}\r\n\r\n", " ".repeat(5000)),
         format!("+a\r\n{DIGITS}\r\n{end}"),
         format!("a\n{DIGITS}\r\n{end}"),
         format!("a;other=1\r\n{DIGITS}\r\n{end}"),
@@ -68,6 +77,43 @@ fn chunks(place: &Place) -> Vec<Case> {
     cases.extend(incomplete.iter().map(|body| refused(put(KEY, body), 400, "IncompleteBody")));
     cases.extend(malformed.iter().map(|body| bad_request(put(KEY, body))));
     cases.push(bad_request(framed(place.object("PUT", KEY), SIGNED_CHUNKS, &format!("a\r\n{DIGITS}\r\n0\r\n\r\n"))));
+    cases
+}
+
+/// Each framing with no bytes, with a few bytes at a time, and announced as too long.
+fn pieces(place: &Place) -> Vec<Case> {
+    let paced = |request: Request, bytes: usize| tampered(request, |tamper| tamper.pace = Some((bytes, Duration::from_millis(1))));
+    let announcing = |request: Request, bytes: u64| tampered(request, |tamper| tamper.decoded_length = Some(bytes));
+    let mut cases = Vec::new();
+    for (payload, bytes) in [(payload(1), 1), (payload(3), 7), (payload(4), 13)] {
+        let put = |body: &str| place.put("pieces", body).payload(payload.clone());
+        cases.extend([
+            good(put("")),
+            good(place.get("pieces")).body(""),
+            good(paced(put(DIGITS), bytes)).header("etag", ETAG),
+            refused(announcing(put(DIGITS), (5 << 30) + 1), 400, "EntityTooLarge").text("MaxSizeAllowed", 5u64 << 30),
+            refused(announcing(put(DIGITS), 5 << 30), 400, "IncompleteBody"),
+            refused(announcing(put(DIGITS).query("tagging", ""), (2 << 20) + 1), 400, "MaxMessageLengthExceeded"),
+        ]);
+    }
+    let naming = |name: &str| place.put("pieces", DIGITS).payload(payload(1)).header("x-amz-sdk-checksum-algorithm", name);
+    let tagging = || place.put("pieces", "<Tagging><TagSet/></Tagging>").query("tagging", "");
+    cases.extend([
+        good(naming(Checksum::ALL[0].name())),
+        bad_request(naming(Checksum::ALL[1].name())),
+        good(tampered(tagging().payload(payload(1)), |tamper| tamper.content_length = Some(None))),
+        bad_request(tagging().header("x-amz-sdk-checksum-algorithm", "CRC32")),
+        refused(tampered(tagging(), |tamper| tamper.content_length = Some(None)), 411, "MissingContentLength"),
+        // A request that the gateway rewrites keeps its trailer.
+        refused(
+            tampered(place.put(KEY, "other").payload(payload(1)).header("expires", "never"), |tamper| {
+                tamper.trailer_value = Some(Checksum::ALL[0].of(b""));
+            }),
+            400,
+            "BadDigest",
+        ),
+        good(place.put("pieces", DIGITS).payload(payload(4)).header("expires", "never")).header("etag", ETAG),
+    ]);
     cases
 }
 
@@ -134,6 +180,9 @@ async fn large_chunks(calm: &mut Calm, place: &Place) {
     for _ in 0..5 {
         calm.case_of(gateway, refused(announcing(16 << 20), 400, "IncompleteBody")).await;
     }
+    // Documents wait for no other memory, so these are all under way at once: 2 MiB more than there is room for.
+    let stalling = tampered(announcing(2 << 20).query("tagging", ""), |tamper| tamper.pace = Some((usize::MAX, STALL)));
+    calm.crowd_out(gateway, &stalling, 33, 1).await;
 }
 
 /// Chunks of unlike sizes: the gateway joins small ones, and reserves memory for large signed ones.

@@ -9,10 +9,12 @@ use crate::s3::{Checksum, Request};
 const SUBRESOURCES: &str = "accelerate acl analytics append attributes cors delete encryption intelligent-tiering inventory legal-hold \
     lifecycle list-type location logging metrics notification object-lock ownershipControls partNumber policy policyStatus position \
     publicAccessBlock renameObject replication requestPayment restore retention select select-type session torrent uploads versioning \
-    versions website x-amz-acl X-Amz-Unknown";
+    versions website x-amz-acl X-Amz-Unknown abac annotation annotations event-hold metadataConfiguration metadataInventoryTable \
+    metadataJournalTable metadataTable storageClass";
 /// Parameters that shape other answers.
 const IDLE: &str = "prefix delimiter marker max-keys max-parts max-uploads start-after continuation-token encoding-type fetch-owner \
-    key-marker version-id-marker upload-id-marker part-number-marker response-content-type response-expires";
+    key-marker version-id-marker upload-id-marker part-number-marker response-content-type response-expires bucket-region max-buckets \
+    max-directory-buckets response-cache-control response-content-disposition response-content-encoding response-content-language";
 const LONG_AGO: &str = "Thu, 01 Jan 1998 00:00:00 GMT";
 
 pub(super) async fn work(calm: &mut Calm) {
@@ -52,6 +54,12 @@ fn parameters(place: &Place) -> Vec<Case> {
         bad_argument(get().query("partNumber", "one")).argument("partNumber", "one"),
         bad_argument(get().query("versionId", "0000000000000001000000000000FFFF")),
         bad_argument(get().query("versionId", "0000000000000001000000000000fff")),
+        bad_argument(get().query("versionId", "<&>\r\u{1}")).argument("versionId", "<&>\r\u{fffd}"),
+        bad_argument(get().query("partNumber", "<&>\r\u{1}")).argument("partNumber", "<&>\r\u{fffd}"),
+        bad_argument(get().query("versionId", "")),
+        bad_argument(place.bucket("GET").query("prefix", "a").query("prefix", "b")),
+        bad_argument(place.bucket("GET").query("list-type", "2").query("fetch-owner", "yes")),
+        good(get().query("own", "x".repeat(16_000))),
         good(many(64)),
         bad_argument(many(65)),
         refused(get().query("own", "x".repeat(17_000)), 400, "InvalidURI"),
@@ -101,6 +109,13 @@ fn headers(place: &Place) -> Vec<Case> {
     cases.extend([
         good(idle.iter().fold(place.setting("GET", "location"), |request, (name, value)| request.header(name, *value))),
         good(get().header("x-amz-checksum-mode", "enabled")).header("x-amz-checksum-crc64nvme", Checksum::Crc64Nvme.of(DIGITS.as_bytes())),
+        good(get().header("range", "bytes=-")).body(DIGITS),
+        good(place.object("HEAD", KEY).header("range", "lines=1-2")).header("content-length", 10),
+        good(
+            ["x-amz-acl", "x-amz-tagging", "x-amz-storage-class", "x-amz-grant-read"]
+                .iter()
+                .fold(place.put("idle", DIGITS), |request, name| request.header(name, "")),
+        ),
         good(get().header("x-amz-meta-much", "m".repeat(3000))),
         good(get().header("x-amz-website-redirect-location", "")),
         good(get().header("range", "bytes=0-1").header("range", "bytes=2-3")).body(DIGITS),
@@ -133,6 +148,8 @@ fn hosts(place: &Place, domain: &str) -> Vec<Case> {
         old_link,
     ];
     let mut cases: Vec<Case> = requests.map(|request| good(request).body(DIGITS)).into();
+    let too_long = on_host(place.get(&format!("a/{}", "k".repeat(1023))), domain);
+    cases.push(refused(too_long, 400, "KeyTooLongError").text("Size", 1025));
     cases.push(good(on_host(place.bucket("GET"), domain)).text("Name", &place.name));
     cases
 }

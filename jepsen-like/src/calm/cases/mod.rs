@@ -11,21 +11,23 @@ mod expiration;
 mod framing;
 mod gate;
 mod list_options;
+mod manual;
 mod markers;
 mod monotony;
 mod pages;
 mod parts;
 mod rules;
 mod signatures;
+mod small_uploads;
 mod texts;
 mod times;
 mod wire;
 
 use super::ask::Calm;
 
-const TOPICS: usize = 16;
+const TOPICS: usize = 18;
 /// Topics of one run.
-const DRAWN: usize = 3;
+const DRAWN: usize = 4;
 /// One run in so many has each of the topics that cost as much as ten others.
 const COSTLY_ONCE_IN: u64 = 16;
 
@@ -48,6 +50,8 @@ pub(super) async fn work(calm: &mut Calm) {
             12 => Box::pin(signatures::work(calm)).await,
             13 => Box::pin(texts::work(calm)).await,
             14 => Box::pin(times::work(calm)).await,
+            15 => Box::pin(manual::work(calm)).await,
+            16 => Box::pin(small_uploads::work(calm)).await,
             _ => Box::pin(wire::work(calm)).await,
         }
     }

@@ -20,6 +20,13 @@ const MARKERS: &str = "<ExpiredObjectDeleteMarker>true</ExpiredObjectDeleteMarke
 pub(super) async fn work(calm: &mut Calm) {
     let place = Place::new(calm, "rules").await;
     without_ids(calm, &place).await;
+    let most: String = (0..1000).map(|id| rule(&id.to_string(), PREFIX, DAYS)).collect();
+    calm.case(good(set(&place, &most))).await;
+    // Some tools write this beside days and dates.
+    for when in ["<Days>1</Days>", DATE] {
+        let expiration = within("Expiration", &format!("{when}{}", MARKERS.replace("true", "false")));
+        calm.case(good(set(&place, &rule("r", PREFIX, &expiration)))).await;
+    }
     let rules = sound();
     let minimum = ["varies_by_storage_class", "all_storage_classes_128K"][calm.draws.one_of(2)];
     calm.case(good(set(&place, &rules).header(MINIMUM, minimum)).header(MINIMUM, minimum)).await;

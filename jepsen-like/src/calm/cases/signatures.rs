@@ -98,6 +98,19 @@ fn in_headers(place: &Place) -> Vec<Case> {
         malformed(reworded(get(), |_, headers| edit(headers, "authorization", |value| value.replacen("/20", "/19", 1)))),
         malformed(reworded(get(), |_, headers| edit(headers, "authorization", |value| format!("{value},Signature=00")))),
         bad_argument(reworded(get(), |_, headers| edit(headers, "authorization", |_| "Bearer 1".to_owned()))),
+        bad_argument(with_unsigned(get(), "authorization", "AWS4-HMAC-SHA256 second")),
+        bad_argument(get().query("X-Amz-Algorithm", "AWS4-HMAC-SHA256")),
+        malformed(reworded(get(), |_, headers| edit(headers, "authorization", |value| value.replace("aws4_request", "aws4_request/more")))),
+        malformed(reworded(get(), |_, headers| edit(headers, "authorization", |value| value.replace("SignedHeaders=", "Other=")))),
+        refused(reworded(get(), |_, headers| edit(headers, "x-amz-date", |value| value.replace('T', "t"))), 403, "AccessDenied"),
+        refused(reworded(get(), |_, headers| edit(headers, "x-amz-date", |value| value.replace('Z', ""))), 403, "AccessDenied"),
+        // `x-amz-date` outweighs `Date`.
+        good(with_unsigned(get(), "date", "Thu, 01 Jan 1998 00:00:00 GMT")),
+        // A name counts as signed only as a whole.
+        refused(with_unsigned(put().header("x-amz-meta-ab", "1"), "x-amz-meta-a", "1"), 403, "AccessDenied"),
+        refused(tampered(get(), |tamper| tamper.at_ms = Some(981_173_106_000)), 403, "RequestTimeTooSkewed")
+            .text("RequestTime", "20010203T040506Z")
+            .text("MaxAllowedSkewMilliseconds", 900_000),
         bad_argument(get().query("X-Amz-Signature", "00")),
         bad_argument(get().query("Signature", "00")),
         bad_argument(get().auth(LINK).query("AWSAccessKeyId", "other")),
@@ -122,6 +135,25 @@ fn links(place: &Place) -> Vec<Case> {
         good(place.get("linked")).header("x-amz-meta-a", "1"),
         bad_argument(put("linked").query("x-amz-meta-a", "1").header("x-amz-meta-a", "2")),
         refused(put("linked").header("x-amz-checksum-crc32", "AAAAAA=="), 400, "BadDigest"),
+        good(
+            place
+                .object("POST", "linked")
+                .auth(LINK)
+                .query("uploads", "")
+                .query("x-amz-checksum-algorithm", "CRC32")
+                .query("x-amz-checksum-type", "FULL_OBJECT"),
+        )
+        .header("x-amz-checksum-algorithm", "CRC32")
+        .header("x-amz-checksum-type", "FULL_OBJECT"),
+        bad_argument(put("linked").query("x-amz-meta-a", "1").query("X-Amz-Meta-A", "2")),
+        unsupported(put("linked").query("x-amz-meta-a", "1\r\n2")),
+        malformed(reworded(get(), |target, _| *target = target.replace("X-Amz-Algorithm=", "own="))),
+        malformed(reworded(get(), |target, _| *target = target.replace("X-Amz-Credential=", "own="))),
+        malformed(reworded(get(), |target, _| *target = target.replace("X-Amz-Date=", "own="))),
+        malformed(reworded(get(), |target, _| *target = target.replace("X-Amz-SignedHeaders=", "own="))),
+        malformed(reworded(get(), |target, _| *target = target.replace("X-Amz-Signature=", "own="))),
+        malformed(reworded(get(), |target, _| *target = target.replace("aws4_request", "aws5_request"))),
+        malformed(reworded(get(), |target, _| *target = target.replace("X-Amz-Date=", "X-Amz-Date=0"))),
         unsupported(put("linked").query("x-amz-storage-class", "GLACIER")),
         refused(with_unsigned(put("linked"), "x-amz-tagging", "a=1"), 403, "AccessDenied"),
         refused(with_unsigned(place.object("PUT", "linked").auth(LINK), "x-amz-copy-source", "/a/b"), 403, "AccessDenied"),
@@ -147,6 +179,14 @@ fn old_links(place: &Place, upload: &str) -> Vec<Case> {
         good(put().header("content-type", "a/b").header("content-md5", md5).header("x-amz-meta-b", "2").header("x-amz-meta-a", "1")),
         good(place.get("old")).header("content-type", "a/b").header("x-amz-meta-a", "1"),
         good(put().header("content-type", "a/b").query("content-type", "a/b").header("x-amz-meta-a", "1").query("x-amz-meta-a", "1")),
+        good(put().query("x-amz-checksum-crc32", "AAAAAA==")),
+        mismatch(put().query("content-md5", "AAAA")),
+        mismatch(with_unsigned(put(), "content-md5", "AAAA")),
+        mismatch(tampered(get(), |tamper| tamper.unsigned_query = "&partNumber=1".to_owned())),
+        mismatch(tampered(get(), |tamper| tamper.unsigned_query = "&response-content-type=a".to_owned())),
+        refused(reworded(get(), |target, _| *target = target.replace("Expires=", "own=")), 403, "AccessDenied"),
+        refused(reworded(get(), |target, _| *target = target.replace("Signature=", "own=")), 403, "AccessDenied"),
+        refused(reworded(get(), |target, _| *target = target.replace("AWSAccessKeyId=", "own=")), 403, "AccessDenied"),
         mismatch(put().query("content-type", "a/b")),
         mismatch(put().header("x-amz-meta-a", "1").query("x-amz-meta-a", "2")),
         unsupported(put().query("x-amz-meta-a", "1")),

@@ -44,9 +44,15 @@ pub(super) async fn slowly(calm: &mut Calm) {
     for _ in 0..3 {
         slow.extend([Step::Pause(Duration::from_secs(12)), send(&"x".repeat(2000))]);
     }
+    let mut trickle = vec![put("stalled", "content-length: 10\r\n\r\n")];
+    for _ in 0..10 {
+        trickle.extend([Step::Pause(Duration::from_secs(4)), send("x")]);
+    }
     let exchanges = [
         Exchange::new("a slow body", slow, &["200 OK"]),
         Exchange::new("a body that stalls", vec![put("stalled", "content-length: 10\r\n\r\n01234")], &["400 Bad", "<Code>RequestTimeout<"]),
+        // Its answer may be lost when the gateway closes the connection.
+        Exchange::new("a body that trickles", trickle, &[]).without("200 OK"),
         Exchange::new("a head that stalls", vec![put("stalled", "content-le")], &[]),
         Exchange::new("an idle connection", vec![head(&client, place.get(KEY), "\r\n")], &["200 OK", DIGITS]),
     ];

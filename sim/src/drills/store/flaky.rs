@@ -200,7 +200,7 @@ impl Store {
     }
 
     /// Only sealed volumes are audited.
-    async fn seal_all(&self) -> Verdict {
+    pub(super) async fn seal_all(&self) -> Verdict {
         until(|| Ok(self.cluster.node(0).is_none().then(|| "a node does not start".to_owned()))).await?;
         let volumes: BTreeSet<VolumeId> = self.shards().iter().map(|shard| shard.volume).collect();
         let node = self.cluster.node(0).expect("it runs");

@@ -15,7 +15,8 @@ def text(data):
 def token(key, header=None, **claims):
     header = {"alg": "ES256", "kid": "curve", **(header or {})}
     claims = {"iss": "https://issuer.test", "sub": "job", "aud": "store", "nbf": 1000, "exp": 9_000_000_000, **claims}
-    signed = ".".join(text(json.dumps(part).encode()) for part in (header, claims))
+    parts = [{name: value for name, value in part.items() if value is not None} for part in (header, claims)]
+    signed = ".".join(text(json.dumps(part).encode()) for part in parts)
     if key is primes:
         return f"{signed}.{text(key.sign(signed.encode(), padding.PKCS1v15(), SHA256()))}"
     halves = utils.decode_dss_signature(key.sign(signed.encode(), ec.ECDSA(SHA256())))
@@ -41,6 +42,20 @@ tokens = {
     "other-key-id": token(curve, {"kid": "rsa"}),
     "other-algorithm": token(curve, {"alg": "RS256"}),
     "critical": token(curve, {"crit": ["exp"]}),
+    "no-key-id": token(curve, {"kid": None}),
+    "no-start": token(curve, nbf=None),
+    "fractions": token(curve, nbf=1000.5, exp=9_000_000_000.5),
+    "longest-subject": token(curve, sub="s" * 255),
+    "long-subject": token(curve, sub="s" * 256),
+    "empty-subject": token(curve, sub=""),
+    "no-end": token(curve, exp=None),
+    "no-audience": token(curve, aud=[]),
+    "one-known-audience": token(curve, aud=["elsewhere", "store"]),
+    "other-issuer": token(curve, iss="https://other.test"),
+    "no-algorithm": token(curve, {"alg": "none"}).rsplit(".", 1)[0] + ".",
+    "no-signature": token(curve).rsplit(".", 1)[0] + ".",
+    "changed-claims": token(curve).rsplit(".", 1)[0] + "." + token(curve, sub="stranger").rsplit(".", 1)[1],
+    "two-parts": token(curve).rsplit(".", 1)[0],
 }
 folder = Path(__file__).parent
 (folder / "keys.json").write_text(json.dumps({"keys": keys}) + "\n")

@@ -1,0 +1,44 @@
+//! Tries a whole drive, and the server of its slots, against `docs/slots.md`. Each trial gets a drive of its own.
+
+mod bench;
+mod client;
+mod interrupted;
+mod inventory;
+mod limits;
+mod pace;
+mod recovery;
+mod scrub;
+mod server;
+mod tricks;
+mod upkeep;
+
+use crate::cluster::Outsider;
+use crate::drills::Verdict;
+use bench::Bench;
+use rand_chacha::ChaCha12Rng;
+use runtime::side::Machine;
+
+pub async fn run(_seed: u64, random: ChaCha12Rng) -> Verdict {
+    let machine = Machine::start("drive-drill", Outsider::DriveDrill.address(), Vec::new(), std::future::pending::<()>);
+    let verdict = machine
+        .spawn(async move {
+            let mut bench = Bench::new(random);
+            trials(&mut bench).await.map_err(|text| format!("{}: {text}", bench.trial))
+        })
+        .await;
+    machine.kill();
+    verdict
+}
+
+async fn trials(bench: &mut Bench) -> Verdict {
+    interrupted::run(bench).await?;
+    recovery::run(bench).await?;
+    inventory::run(bench).await?;
+    limits::run(bench).await?;
+    upkeep::run(bench).await?;
+    server::run(bench).await?;
+    client::run(bench).await?;
+    pace::run(bench).await?;
+    // It takes up to two minutes of simulated time.
+    if bench.one_in(2) { scrub::run(bench).await } else { Ok(()) }
+}

@@ -1,0 +1,98 @@
+//! The scrub reads each shard once a round, from the drive itself and evenly. It goes on after a restart, and after an error.
+
+use super::bench::{Bench, DRIVE_BYTES, RECORDS, address, rpc};
+use super::tricks::{Kind, Step, Trick};
+use crate::drills::shards::done;
+use crate::drills::{Verdict, demand, same};
+use drive::figures::figures;
+use drive::file_name;
+use protocol::DriveId;
+use rand::Rng;
+use runtime::time::{now, sleep};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+use storage::{Rounds, Server};
+
+const DRIVE: DriveId = DriveId(1);
+const SHARDS: usize = 80;
+/// Of a shard with its header.
+const RECORD_BYTES: u64 = 1024;
+
+pub async fn run(bench: &mut Bench) -> Verdict {
+    let trial = bench.any(&["two rounds", "a restart", "a drive that is added again", "an error"]);
+    bench.clear(&format!("a scrub, {trial}"), DRIVE_BYTES);
+    let drive = done("a start", bench.open().await)?;
+    let (first, last) = (bench.random.random_range(4..10), bench.random.random_range(1..6));
+    for (volume, shards) in (1..).zip([first, 0, SHARDS - first - last, last]) {
+        let slot = bench.create(&drive, address(volume)).await?;
+        bench.put(&slot, &vec![512; shards]).await?;
+        bench.fence(&slot).await?;
+    }
+    let server = Arc::new(Server::open(&rpc(1), vec![(DRIVE, bench.mount())]).await.0);
+    sleep(Duration::from_secs(1)).await;
+    let round = Duration::from_secs(if matches!(trial, "two rounds" | "an error") { 30 } else { 100 });
+    let (rounds, counted, begun) = (Arc::new(Rounds::default()), figures(), now());
+    let share = || server.open_drives().first().and_then(|(_, drive)| rounds.share(DRIVE, drive));
+    same("the progress before the first step", share(), None)?;
+    bench.tricks.take_steps();
+    let scrub = storage::scrub(server.clone(), round, rounds.clone());
+    match trial {
+        "two rounds" => {
+            let record = bench.random.random_range(0..last as u64);
+            bench.rot(&file_name(address(4)), RECORDS + record * RECORD_BYTES + 600)?;
+            sleep(round / 2).await;
+            same("the progress in the third of four slots", share(), Some(0.75))?;
+            sleep(round * 2).await;
+            drop(scrub);
+            sleep(Duration::from_millis(100)).await;
+            let read = scrubbed(bench)?;
+            demand(read.len() > 2 * SHARDS, || format!("{} shards of {SHARDS} are read in two rounds and a half", read.len()))?;
+            read.chunks_exact(SHARDS).try_for_each(|round| same("the shards of a round", distinct(round), SHARDS))?;
+            for (number, step) in (0..).zip(&read) {
+                // A step reads four shards ahead. One that finds none rests for a second, at most once in each slot.
+                let (due, at) = (round * number / SHARDS as u32, step.when - begun);
+                let rests = Duration::from_secs(4) * (number / SHARDS as u32 + 1);
+                demand(at + round / 20 >= due && at <= due + rests + round / 100, || format!("shard {number} is read after {at:?}"))?;
+            }
+            same("the bytes that count as scrubbed", figures().scrubbed_bytes - counted.scrubbed_bytes, read.len() as u64 * RECORD_BYTES)?;
+            same("the damage that two rounds count", figures().found_damaged - counted.found_damaged, 2)?;
+            same("the damaged slots", server.damaged_slots(8).await, vec![(DRIVE, address(4))])
+        }
+        "an error" => {
+            bench.tricks.plan(Trick::Fails, 0..1, |step| step.kind == Kind::Forget);
+            // Beside clients, a step waits for its turn.
+            let turn = server.pace().turn().await;
+            server.pace().note(storage::Kind::Read, now());
+            sleep(Duration::from_millis(900)).await;
+            demand(scrubbed(bench).is_err(), || "a step does not wait for its turn".to_owned())?;
+            drop(turn);
+            sleep(round + round / 2).await;
+            bench.tricks.end();
+            same("the shards that are read", distinct(&scrubbed(bench)?[1..]), SHARDS)
+        }
+        _ => {
+            // The position was saved after a minute. From the beginning, the time that follows would not be enough.
+            sleep(Duration::from_secs(68)).await;
+            let scrub = (trial != "a restart").then_some(scrub);
+            server.add_drive(DRIVE, bench.mount()).await.map_err(|error| error.to_string())?;
+            sleep(Duration::from_secs(1)).await;
+            let _scrub = scrub.unwrap_or_else(|| storage::scrub(server.clone(), round, rounds.clone()));
+            sleep(Duration::from_secs(60)).await;
+            same("the shards that are read", distinct(&scrubbed(bench)?), SHARDS)
+        }
+    }
+}
+
+/// A step for each shard that was dropped from the cache. All of its record must be.
+fn scrubbed(bench: &Bench) -> Result<Vec<Step>, String> {
+    let steps: Vec<Step> = bench.tricks.take_steps().into_iter().filter(|step| step.kind == Kind::Forget).collect();
+    demand(!steps.is_empty(), || "nothing is read from the drive itself".to_owned())?;
+    let is_record = |step: &Step| step.bytes.start.is_multiple_of(RECORD_BYTES) && step.bytes.end == step.bytes.start + RECORD_BYTES;
+    demand(steps.iter().all(is_record), || "a part of a shard is read from the cache".to_owned())?;
+    Ok(steps)
+}
+
+fn distinct(steps: &[Step]) -> usize {
+    steps.iter().map(|step| (&step.name, step.bytes.start)).collect::<BTreeSet<_>>().len()
+}

@@ -1,0 +1,88 @@
+//! Reads that stand still after their first step, for so long that their version is replaced and collected.
+
+use super::bench::{Bench, QUERY, content, pause};
+use crate::drills::{Verdict, demand, same};
+use futures::future::join;
+use jepsen_like::s3::{Checksum, Request, complete_upload};
+use rand::Rng;
+use runtime::rpc::Leg;
+use storage::messages::READ;
+
+const OLD_BYTES: usize = 9_000;
+const NEW_BYTES: usize = 9_001;
+/// A read may wait a little longer for one step.
+const HELD_MS: u64 = 4_500;
+const SUM: Checksum = Checksum::Crc32;
+
+/// The key exists all the time. So the answer describes one of its versions, or asks for another try where the docs allow that.
+pub async fn objects_are_replaced(mut bench: Bench) -> Verdict {
+    let is_lost = bench.random.random();
+    let bench = &bench;
+    rules_come_late(bench, is_lost).await?;
+    let of_part = |method| bench.object(method, "key").query("partNumber", "1").header("x-amz-checksum-mode", "ENABLED");
+    let attributes = bench.object("GET", "key").query("attributes", "").header("x-amz-object-attributes", "ObjectParts,ObjectSize");
+    for (request, method, among, may_fail) in [
+        (bench.object("GET", "key"), QUERY, 1..2, false),
+        (bench.object("GET", "key"), READ, 0..usize::MAX, false),
+        (attributes, QUERY, 1..2, false),
+        (of_part("GET"), QUERY, 1..2, true),
+        (bench.copy("key", "copy"), QUERY, 1..2, true),
+    ] {
+        upload(bench, OLD_BYTES).await?;
+        let what = format!("{} {:?} that is overtaken at {method:?}", request.method, request.query);
+        let (is_copy, is_attributes) = (request.method == "PUT", request.query.iter().any(|(name, _)| name == "attributes"));
+        let held = bench.hold(method, among, HELD_MS);
+        let replacing = async {
+            pause(100).await;
+            upload(bench, NEW_BYTES).await
+        };
+        let (answer, replaced) = join(bench.ask(request), replacing).await;
+        replaced?;
+        drop(held);
+        if may_fail && answer.outcome == "503 ServiceUnavailable" {
+            continue;
+        }
+        let answer = answer.is(&what, "200")?;
+        let answer = if is_copy { bench.expect(bench.object("GET", "copy"), "200").await? } else { answer };
+        let describes = |bytes: usize| {
+            let sum = SUM.of(&content(bytes).bytes());
+            match is_attributes {
+                true => [format!("<ObjectSize>{bytes}<"), format!("<Size>{bytes}<"), sum].iter().all(|part| answer.text().contains(part)),
+                false => answer.body == content(bytes).bytes() && ["", &sum].contains(&answer.header(SUM.header())),
+            }
+        };
+        demand(describes(OLD_BYTES) || describes(NEW_BYTES), || format!("{what} describes no version"))?;
+    }
+    Ok(())
+}
+
+/// A request waits only briefly for the rules of `x-amz-expiration`. Rules that come late, or only at a later try, are shown from then on.
+/// This comes first: in its first 5 s a gateway makes no query of its own.
+async fn rules_come_late(bench: &Bench, is_lost: bool) -> Verdict {
+    let rule = "<ID>all</ID><Filter></Filter><Status>Enabled</Status><Expiration><Days>9</Days></Expiration>";
+    let document = format!("<LifecycleConfiguration><Rule>{rule}</Rule></LifecycleConfiguration>");
+    bench.elsewhere(Request::bucket("PUT", &bench.bucket).query("lifecycle", "").source(document)).await?;
+    bench.elsewhere(bench.put("ruled", 1)).await?;
+    pause(500).await;
+    bench.expect(bench.object("GET", "ruled").query("tagging", ""), "200").await?;
+    let trouble = if is_lost { bench.lose(QUERY, Leg::Request, 1) } else { bench.hold(QUERY, 1..2, 2_000) };
+    bench.ask(bench.object("HEAD", "ruled")).await.came_within("a read while its rules do not come", "200", 0..600)?;
+    pause(if is_lost { 5_500 } else { 2_200 }).await;
+    drop(trouble);
+    for _ in 0..if is_lost { 2 } else { 0 } {
+        pause(5_000).await;
+        bench.expect(bench.object("HEAD", "ruled"), "200").await?;
+    }
+    let answer = bench.expect(bench.object("HEAD", "ruled"), "200").await?;
+    same("whether rules that came late are shown", answer.header("x-amz-expiration").ends_with("rule-id=\"all\""), true)
+}
+
+/// Stores the key in one part, with a composite checksum.
+async fn upload(bench: &Bench, bytes: usize) -> Verdict {
+    let begin = bench.object("POST", "key").query("uploads", "").header("x-amz-checksum-algorithm", SUM.name());
+    let (id, sum) = (bench.elsewhere(begin).await?.xml().text_of("UploadId").to_owned(), SUM.of(&content(bytes).bytes()));
+    let part = bench.put("key", bytes).query("uploadId", &id).query("partNumber", "1").header(SUM.header(), &sum);
+    let etag = bench.elsewhere(part).await?.header("etag").to_owned();
+    let document = complete_upload(&[(1, etag)]).replace("</Part>", &format!("<ChecksumCRC32>{sum}</ChecksumCRC32></Part>"));
+    bench.elsewhere(bench.object("POST", "key").query("uploadId", id).source(document)).await.map(drop)
+}

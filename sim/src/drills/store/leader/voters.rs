@@ -1,0 +1,139 @@
+//! The trial of voters that must be replaced (`docs/placement.md`, "Replacing Raft replicas"). Five partitions really run, one more than
+//! the leader handles at a time. Their nodes only say that something is wrong.
+
+use super::stage::{Setup, Stage, done, soon, wait};
+use crate::drills::{Verdict, demand, same};
+use consensus::ReplicaPlace;
+use consensus::members::Change;
+use placement::Group;
+use placement::commands::Command;
+use protocol::{DriveId, NodeId, ReplicaId};
+use rand::Rng;
+use runtime::time;
+use std::time::Duration;
+
+pub const SETUP: Setup = Setup { shape: (3, 1, 1, 3), partitions: 5, ..Setup::USUAL };
+/// A few passes of the leader and an exchange, in seconds.
+const REPLACED_S: u64 = 20;
+/// How often the leader checks the spread of voters.
+const SPREAD_S: u64 = 60;
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Cause {
+    BeyondRepair,
+    LogDamaged,
+    Lost,
+    Closed,
+    ZoneWasFull,
+    TargetFails,
+}
+
+pub async fn run(stage: &mut Stage) -> Verdict {
+    stage.settle().await?;
+    let quick = [Cause::BeyondRepair, Cause::LogDamaged, Cause::Lost][stage.random.random_range(0..3)];
+    let slow = [Cause::Closed, Cause::ZoneWasFull, Cause::TargetFails][stage.random.random_range(0..3)];
+    if stage.random.random() {
+        root_is_recovered(stage).await?;
+    }
+    for cause in [slow, quick] {
+        replace(stage, cause).await.map_err(|text| format!("{cause:?}: {text}"))?;
+    }
+    Ok(())
+}
+
+/// The recovery has lost the command that began a replacement. Each group is asked for its members, and the learner goes.
+async fn root_is_recovered(stage: &Stage) -> Verdict {
+    let before = done(stage.client.groups(soon()).await)?;
+    let (row, places) = (&before[0], stage.reports().drives.clone());
+    let free = places.iter().find(|place| row.drives().all(|drive| drive != place.drive)).ok_or("no drive is free")?;
+    let learner = ReplicaPlace { replica: ReplicaId(row.last.0 + 1), node: free.node, drive: free.drive };
+    let added = stage.groups().change(row.group, Change::AddLearner(learner), soon()).await;
+    demand(matches!(added, Ok(Ok(_))), || format!("a learner is not added: {added:?}"))?;
+    stage.recover().await?;
+    // A leader that was there before notices it when it next checks the spread.
+    let after = until(stage, SPREAD_S + REPLACED_S, |row| !row.doubtful).await?;
+    demand(before.iter().zip(&after).all(|(before, after)| before.voters == after.voters), || format!("a recovery leaves {after:?}"))?;
+    let members = stage.groups().members(row.group, soon()).await.map_err(|error| error.to_string())?.members;
+    same("the learners that no row explains", members.learners, Vec::new())
+}
+
+async fn replace(stage: &mut Stage, cause: Cause) -> Verdict {
+    let before = done(stage.client.groups(soon()).await)?;
+    let row = &before[stage.random.random_range(0..before.len())];
+    let is_alone = |voter: &&ReplicaPlace| on_node(row, voter.node) == 1;
+    let voter = *row.voters.iter().find(is_alone).ok_or_else(|| format!("the zones of {row:?} are uneven"))?;
+    let own: Vec<DriveId> = stage.reports().drives.iter().filter(|place| place.node == voter.node).map(|place| place.drive).collect();
+    let spare: Vec<DriveId> = own.into_iter().filter(|drive| *drive != voter.drive).collect();
+    let of_drive = matches!(cause, Cause::LogDamaged | Cause::Lost | Cause::Closed);
+    let leaves = |of: &Group, one: &ReplicaPlace| if of_drive { one.drive == voter.drive } else { (of.group, *one) == (row.group, voter) };
+    let has_left = |of: &Group| of.replacing.is_none() && !of.voters.iter().any(|one| leaves(of, one));
+    let beyond_repair = (voter.node, row.group, voter.replica);
+    match cause {
+        Cause::BeyondRepair => {
+            // Only the replica's own node is believed.
+            stage.reports().beyond_repair.push((NodeId(voter.node.0 % 3 + 1), row.group, voter.replica));
+            wait(6.0).await;
+            same("the groups after a report by another node", &done(stage.client.groups(soon()).await)?, &before)?;
+            stage.reports().beyond_repair.push(beyond_repair);
+        }
+        Cause::LogDamaged => _ = stage.reports().without_replicas.insert(voter.drive),
+        Cause::Lost => done(stage.client.lose_drive(voter.drive, soon()).await)?,
+        Cause::Closed => {
+            stage.reports().closed.insert(voter.drive);
+            wait(57.0).await;
+            same("the groups within a minute", &done(stage.client.groups(soon()).await)?, &before)?;
+        }
+        Cause::ZoneWasFull => {
+            stage.reports().closed.extend(&spare);
+            stage.reports().beyond_repair.push(beyond_repair);
+            until(stage, REPLACED_S, has_left).await?;
+            stage.reports().closed.clear();
+            until(stage, SPREAD_S + REPLACED_S, is_even).await?;
+        }
+        Cause::TargetFails => {
+            // An earlier leader began to put a replica on a drive that has failed since.
+            stage.reports().without_replicas.insert(spare[0]);
+            wait(1.5).await;
+            stage
+                .propose(Command::BeginReplace { group: row.group, leaves: Some(voter.replica), node: voter.node, drive: spare[0] })
+                .await?;
+            stage.reports().beyond_repair.push(beyond_repair);
+        }
+    }
+    let has_failed = |one: &ReplicaPlace| cause == Cause::TargetFails && one.drive == spare[0];
+    let after = until(stage, REPLACED_S, |of| has_left(of) && !of.voters.iter().any(has_failed)).await?;
+    wait(2.0).await;
+    for (before, after) in before.iter().zip(&after) {
+        let stays = |one: &&ReplicaPlace| !leaves(before, one) && !has_failed(one);
+        let is_kept = cause == Cause::ZoneWasFull || before.voters.iter().filter(stays).all(|one| after.voters.contains(one));
+        demand(is_kept && is_even(after) && after.voters.len() == before.voters.len(), || format!("{before:?} has become {after:?}"))?;
+        // The row, the group and the nodes agree.
+        let members = stage.groups().members(after.group, soon()).await.map_err(|error| error.to_string())?.members;
+        let running = stage.hosts.values().flat_map(|host| host.status()).filter(|status| status.group == after.group).count();
+        let agree = members.learners.is_empty() && after.voters.iter().all(|one| members.voters.contains(one));
+        demand(agree && running == after.voters.len(), || format!("{after:?} has {running} replicas and {members:?}"))?;
+    }
+    let mut reports = stage.reports();
+    (reports.closed, reports.without_replicas, reports.beyond_repair) = Default::default();
+    Ok(())
+}
+
+/// Waits until all groups are as `holds` says.
+async fn until(stage: &Stage, seconds: u64, holds: impl Fn(&Group) -> bool) -> Result<Vec<Group>, String> {
+    let deadline = time::now() + Duration::from_secs(seconds);
+    loop {
+        wait(1.0).await;
+        let groups = done(stage.client.groups(soon()).await)?;
+        let Some(late) = groups.iter().find(|row| !holds(row)) else { return Ok(groups) };
+        demand(time::now() < deadline, || format!("after {seconds} s, a group is still {late:?}"))?;
+    }
+}
+
+/// Each node is a zone.
+fn is_even(row: &Group) -> bool {
+    row.replacing.is_none() && (1..=3).all(|node| (1..=2).contains(&on_node(row, NodeId(node))))
+}
+
+fn on_node(row: &Group, node: NodeId) -> usize {
+    row.voters.iter().filter(|voter| voter.node == node).count()
+}

@@ -1,0 +1,142 @@
+//! Cases of a fill that meets a blob with too few whole shards.
+
+use super::bench::{Bench, HOME, secs};
+use super::fills::Ending::{Abandoned, Filled, FilledWithLoss};
+use super::script::Call;
+use crate::drills::Verdict;
+use crate::drills::shards::done;
+use protocol::limits::SHARD_BLOCK_BYTES;
+use protocol::{BlobId, GroupId};
+use rand::Rng;
+use runtime::time::sleep;
+
+impl Bench {
+    /// A referenced blob of which the other slots have one shard too few.
+    async fn store_gap(&mut self) -> BlobId {
+        let files = [&self.others[..self.k - 1], &[self.own()]].concat();
+        self.store(&files).await
+    }
+
+    /// The table for a referenced blob with too few shards.
+    pub async fn meets_a_gap(&mut self) -> Verdict {
+        let is_in_place = self.maybe("in place", 6);
+        if is_in_place {
+            self.place_slot(HOME);
+        }
+        self.stock_with(2, &self.layout()).await;
+        let gap = self.store_gap().await;
+        self.state().rotten_blocks.insert((HOME, gap, 0));
+        let silent = self.maybe("another slot is silent", 2).then(|| self.others[self.k].0);
+        let (mut are_lost, mut are_gone) = (true, true);
+        for drive in [self.own().0].into_iter().chain(silent) {
+            if drive != HOME {
+                self.silence(drive);
+            }
+            let (is_lost, is_gone) = self.pick(&[(true, true), (true, true), (false, true), (false, false)]);
+            self.state().lost.extend(is_lost.then_some(drive));
+            self.state().gone.extend(is_gone.then_some(drive));
+            (are_lost, are_gone) = (are_lost && is_lost, are_gone && is_gone);
+        }
+        let has_last_copies = self.maybe("last copies", 2);
+        if has_last_copies {
+            self.report_stray(0).await;
+        }
+        self.fill().await;
+        if is_in_place || !(are_lost || has_last_copies && are_gone) {
+            return self.ends(Abandoned).await;
+        } else if !are_lost && self.maybe("a drive returns", 2) {
+            self.hold(Call::Named).await?;
+            let drive = silent.filter(|_| self.random.random()).unwrap_or(self.own().0);
+            self.state().gone.remove(&drive);
+            self.release();
+            return self.ends(Abandoned).await;
+        }
+        self.ends(FilledWithLoss(gap)).await?;
+        if has_last_copies { Ok(()) } else { self.seeks_the_loss(gap, silent).await }
+    }
+
+    /// No blob is given up because a question about it got no answer, or because a shard does not match its writer's checksum.
+    pub async fn doubts_a_gap(&mut self) -> Verdict {
+        #[derive(Clone, Copy, Debug)]
+        enum Doubt {
+            Refused(Call),
+            UnknownPartition,
+            WrongChecksum,
+        }
+        use Doubt::*;
+        self.stock_with(2, &self.layout()).await;
+        let calls = [Call::Named, Call::Bootstrap, Call::LostDrives, Call::LeftOn, Call::LastCopiesOf].map(Refused);
+        let doubt = self.pick(&[&calls[..], &[UnknownPartition, WrongChecksum]].concat());
+        match doubt {
+            Refused(call) => {
+                self.store_gap().await;
+                self.report_stray(0).await;
+                self.state().refused.insert((call, None));
+            }
+            UnknownPartition => {
+                let files = self.others[..self.k - 1].to_vec();
+                let blob = self.put(&files).await;
+                self.record(GroupId(4), &[blob]);
+                self.state().partitions.push(GroupId(4));
+            }
+            WrongChecksum => {
+                let (blob, mut encoded) = (self.new_blob(), self.encode(100));
+                encoded.header.shard_checksums[usize::from(self.slot.0)] ^= 1;
+                self.write(blob, &encoded, &self.others).await;
+                self.reference(blob);
+            }
+        }
+        self.lose_own(matches!(doubt, Refused(Call::LastCopiesOf)));
+        self.fill().await;
+        self.ends(Abandoned).await
+    }
+
+    /// A listed blob counts as deleted if it has gone from all slots that listed it, or from more than there is parity, and their files
+    /// are still there.
+    pub async fn meets_a_deletion(&mut self) -> Verdict {
+        let (k, m, others) = (self.k, self.m, self.others.clone());
+        let (listed, gone) = self.pick(&[(k + m - 1, m), (k + m - 1, m + 1), (k + m - 1, k + m - 1), (1, 1), (k, k), (k, 1)]);
+        self.stock_with(2, &self.layout()).await;
+        let (blob, files_go) = (self.store(&others[..listed]).await, self.maybe("with their files", 4));
+        self.lose_own(true);
+        self.fill().await;
+        self.hold(Call::Read).await?;
+        for file in &others[..gone] {
+            match files_go {
+                true => self.hide_file(file.0),
+                false => done("a deletion", self.file(*file).await.bury(vec![blob]).await)?,
+            }
+        }
+        self.release();
+        let deleted = [blob];
+        self.ends(if !files_go && (gone == listed || gone > m) { Filled(&deleted) } else { Abandoned }).await
+    }
+
+    /// If rot leaves fewer than k whole shards, k blocks in each stripe are enough.
+    pub async fn goes_stripe_by_stripe(&mut self) -> Verdict {
+        let is_in_place = self.maybe("in place", 3);
+        if is_in_place {
+            self.place_slot(HOME);
+        }
+        let (layout, shard_bytes) = (self.layout(), self.pick(&[SHARD_BLOCK_BYTES + 700, 2 * SHARD_BLOCK_BYTES]));
+        let blob = self.put_sized(shard_bytes, &layout).await;
+        self.reference(blob);
+        let (worst, is_lost) = (self.pick(&[0, 1]), !is_in_place && self.maybe("a stripe has too few", 4));
+        // In place, the slot's own block is the only way to the worst stripe.
+        let in_worst = if is_in_place || is_lost { self.m } else { self.m - 1 };
+        let rotten = layout[..in_worst].iter().map(|(drive, _)| (*drive, blob, worst));
+        self.state().rotten_blocks.extend(rotten.chain([(layout[in_worst].0, blob, 1 - worst), (HOME, blob, 1 - worst)]));
+        if !is_in_place {
+            self.lose_own(true);
+        }
+        self.fill().await;
+        if !is_lost && self.maybe("reads fail for a while", 2) {
+            self.hold(Call::LaterBlock).await?;
+            self.state().unreadable = Some(blob);
+            self.release();
+            sleep(secs(1)).await;
+            self.state().unreadable = None;
+        }
+        self.ends(if is_lost { FilledWithLoss(blob) } else { Filled(&[]) }).await
+    }
+}

@@ -1,0 +1,152 @@
+//! [`Script`]: what the root group and the partitions answer, which faults the slots show, and what all of them were told.
+
+use metadata::{Cursor, Garbage, StoredEntry, StoredPosition};
+use placement::{DriveRoom, FillFailure, LastCopy, Work};
+use protocol::{BlobId, BucketId, DriveId, GroupId, NodeId, Revision, SlotIndex, SlotPlace, Volume, VolumeId, WriterId};
+use runtime::time::{Instant, sleep};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+
+/// The kinds of calls that a case can count, refuse or hold.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum Call {
+    // To a slot.
+    Fence,
+    LaterPage,
+    Read,
+    LaterBlock,
+    Digest,
+    Ids,
+    Held,
+    Bury,
+    // To the root group.
+    Volume,
+    Volumes,
+    VolumeAndWork,
+    Bootstrap,
+    LostDrives,
+    Seal,
+    // To its leader.
+    Works,
+    Outcome,
+    Reading,
+    LastCopies,
+    LastCopiesOf,
+    LeftOn,
+    // To a partition.
+    Named,
+    Stored,
+    Settle,
+    Collect,
+    Lifecycles,
+    MarkAge,
+    Other,
+}
+
+/// The rows of a bucket with a lifecycle are numbers.
+#[derive(Default)]
+pub struct Lifecycle {
+    pub cursor: Cursor,
+    pub due: BTreeSet<u8>,
+    pub is_closed: bool,
+}
+
+/// What a node reports when it asks for work.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct NodeReport {
+    pub node: NodeId,
+    pub damaged: Vec<(DriveId, VolumeId, SlotIndex)>,
+    pub reading_ms: u64,
+}
+
+#[derive(Default)]
+pub struct State {
+    // The root group and its leader.
+    pub volumes: BTreeMap<VolumeId, Volume>,
+    pub work: Option<Work>,
+    pub partitions: Vec<GroupId>,
+    pub lost: Vec<DriveId>,
+    pub gone: BTreeSet<DriveId>,
+    pub copies: Vec<(SlotIndex, SlotPlace)>,
+    /// The leader runs a build that knows no last copies.
+    pub is_older: bool,
+    pub reading_ms: u64,
+    pub time_ms: u64,
+
+    // The partitions.
+    pub revision: u64,
+    pub records: BTreeMap<(GroupId, StoredPosition), StoredEntry>,
+    /// All steps of all entries, oldest first.
+    pub queue: Vec<(GroupId, Garbage)>,
+    pub lifecycles: BTreeMap<(GroupId, BucketId), Lifecycle>,
+
+    // Faults of slots.
+    /// The answer of these drives to everything.
+    pub failing: BTreeMap<DriveId, storage::Error>,
+    /// Their slots say that they are not intact.
+    pub damaged: BTreeSet<DriveId>,
+    /// Their shards come with other bytes.
+    pub garbled: BTreeSet<DriveId>,
+    pub rotten_blocks: BTreeSet<(DriveId, BlobId, u32)>,
+    /// No slot has time to read it.
+    pub unreadable: Option<BlobId>,
+
+    /// Calls that fail: those to one drive or partition, or all.
+    pub refused: BTreeSet<(Call, Option<u64>)>,
+    /// These calls wait before they are served.
+    pub held: Option<Call>,
+    /// The blobs that may be deleted, and from when on.
+    pub deletable: BTreeMap<BlobId, Instant>,
+
+    // What they were told.
+    pub calls: BTreeMap<(Call, u64), usize>,
+    pub outcome: Option<Result<(), FillFailure>>,
+    pub report: Option<NodeReport>,
+    pub room: Vec<DriveRoom>,
+    pub last_copies: Vec<LastCopy>,
+    pub tombstones: BTreeSet<(DriveId, VolumeId, BlobId)>,
+    pub floors: BTreeMap<(GroupId, WriterId), u64>,
+    pub marks: Vec<(GroupId, Revision, u64)>,
+    /// Calls that must never be made.
+    pub wrong: Vec<String>,
+}
+
+/// Shared by a case and the services.
+#[derive(Clone, Default)]
+pub struct Script(Arc<Mutex<State>>);
+
+impl Script {
+    pub fn state(&self) -> MutexGuard<'_, State> {
+        self.0.lock().expect("nothing panics under this lock")
+    }
+
+    /// Counts a call to the drive or group `to`, and waits while its kind is held. False if it is to fail.
+    pub async fn admits(&self, call: Call, to: u64) -> bool {
+        *self.state().calls.entry((call, to)).or_default() += 1;
+        while self.state().held == Some(call) {
+            sleep(Duration::from_millis(20)).await;
+        }
+        let state = self.state();
+        !state.refused.contains(&(call, None)) && !state.refused.contains(&(call, Some(to)))
+    }
+}
+
+impl State {
+    pub fn count(&self, call: Call) -> usize {
+        self.calls.range((call, 0)..=(call, u64::MAX)).map(|(_, count)| count).sum()
+    }
+
+    pub fn count_at(&self, call: Call, to: u64) -> usize {
+        self.calls.get(&(call, to)).copied().unwrap_or(0)
+    }
+
+    pub fn work_on(&self, volume: VolumeId) -> Option<Work> {
+        self.work.filter(|work| work.volume == volume)
+    }
+
+    /// Whether all slots of the volume's present layout have a tombstone for `blob`.
+    pub fn is_buried(&self, volume: VolumeId, blob: BlobId) -> bool {
+        self.volumes[&volume].slots.iter().all(|place| self.tombstones.contains(&(place.drive, volume, blob)))
+    }
+}

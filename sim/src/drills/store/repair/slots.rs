@@ -1,0 +1,80 @@
+//! Passes calls to real slots, and adds the faults of the [`Script`].
+
+use super::script::{Call, Script};
+use bytes::Bytes;
+use protocol::{DriveId, wire};
+use runtime::rpc::{Class, Reply, Request, Rpc};
+use runtime::time::now;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use storage::messages::{self, Bury, Fence, PresenceQuery, Read, SlotQuery};
+use storage::{Digest, Error, Page, PresenceReply};
+
+/// `server` gives the end behind which a drive is served.
+pub async fn serve(script: &Script, server: impl Fn(DriveId) -> Rpc, request: Request) -> Reply {
+    let served = pass(script, server, request).await;
+    served.unwrap_or_else(|error| Reply { meta: wire::encode(&Err::<(), _>(error)).into(), body: Vec::new() })
+}
+
+async fn pass(script: &Script, server: impl Fn(DriveId) -> Rpc, request: Request) -> Result<Reply, Error> {
+    let Request { method, epoch, deadline, meta, .. } = request;
+    let (mut read, mut bury) = (None, None);
+    let (call, drive) = match method {
+        messages::FENCE => {
+            let Fence { drive, after, .. } = decode(&meta);
+            (if after.is_none() { Call::Fence } else { Call::LaterPage }, drive)
+        }
+        messages::READ | messages::READ_TO_REPAIR => {
+            let Read { drive, first, .. } = *read.insert(decode::<Read>(&meta));
+            (if first == 0 { Call::Read } else { Call::LaterBlock }, drive)
+        }
+        messages::BURY => (Call::Bury, bury.insert(decode::<Bury>(&meta)).drive),
+        messages::DIGEST => (Call::Digest, decode::<SlotQuery>(&meta).drive),
+        messages::IDS => (Call::Ids, decode::<SlotQuery>(&meta).drive),
+        messages::HELD => (Call::Held, decode::<PresenceQuery>(&meta).drive),
+        other => panic!("repair sends no {other:?} to slots"),
+    };
+    if !script.admits(call, drive.0).await {
+        return Err(Error::Busy);
+    }
+    {
+        let mut state = script.state();
+        for blob in bury.iter().flat_map(|bury| &bury.blobs) {
+            if state.deletable.get(blob).is_none_or(|from| now() < *from) {
+                state.wrong.push(format!("blob {blob} is deleted, and must still stay"));
+            }
+        }
+        state.failing.get(&drive).cloned().map_or(Ok(()), Err)?;
+        if let Some(Read { shard, first, count, .. }) = read {
+            if state.unreadable == Some(shard.blob) {
+                return Err(Error::Busy);
+            } else if (first..first + count).any(|block| state.rotten_blocks.contains(&(drive, shard.blob, block))) {
+                return Err(Error::Corrupt { detail: "rot".to_owned() });
+            }
+        }
+    }
+    let server = server(drive);
+    let reply = server.call(server.node(), Class::Control, method, epoch, meta, Vec::new(), deadline).await?;
+    let mut state = script.state();
+    if let Some(Bury { at, blobs, .. }) = bury {
+        decode::<Result<(), Error>>(&reply.meta)?;
+        state.tombstones.extend(blobs.into_iter().map(|blob| (drive, at.volume, blob)));
+    }
+    let meta = match method {
+        _ if !state.damaged.contains(&drive) => reply.meta,
+        messages::FENCE => amended(&reply.meta, |page| Page { intact: false, ..page }),
+        messages::DIGEST => amended(&reply.meta, |digest| Digest { intact: false, ..digest }),
+        messages::HELD => amended(&reply.meta, |held| PresenceReply { intact: false, ..held }),
+        _ => reply.meta,
+    };
+    let body = if state.garbled.contains(&drive) { reply.body.iter().map(|byte| !byte).collect() } else { reply.body };
+    Ok(Reply { meta, body: vec![body] })
+}
+
+fn decode<T: DeserializeOwned>(meta: &[u8]) -> T {
+    wire::decode(meta).expect("both ends are of this build")
+}
+
+fn amended<T: Serialize + DeserializeOwned>(meta: &[u8], amend: impl FnOnce(T) -> T) -> Bytes {
+    wire::encode(&decode::<Result<T, Error>>(meta).map(amend)).into()
+}
