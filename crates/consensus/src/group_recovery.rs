@@ -110,7 +110,11 @@ pub fn recover_group(
         Record { key: new, hard: Some(stands), start: Some(start), reset: true, ..Record::default() },
         Record { key, hard, start: Some(old_start), reset: true, removed: true, ..Record::default() },
     ];
-    log.write(&decision).map_err(Error::Unknown)?;
+    log.write(&decision).map_err(if runtime::planted("unknown-recovery-outcome-reported-as-plain-failure") {
+        Error::Log
+    } else {
+        Error::Unknown
+    })?;
     let tidied = manifest::settle_prepared(disk.as_ref(), |key| key == new)
         .and_then(|_| manifest::remove_files(disk.as_ref(), key))
         .and_then(|()| disk.sync_dir(FOLDER));

@@ -357,6 +357,7 @@ impl Drive {
         let mut removed = false;
         for name in names {
             match self.disk.remove(name) {
+                Ok(()) if runtime::planted("slot-removal-stops-after-the-first-file") => return Ok(self.disk.sync_dir("slots")?),
                 Ok(()) => removed = true,
                 Err(disk::Error::NotFound { .. }) => {}
                 Err(error) => return Err(error.into()),

@@ -140,7 +140,7 @@ impl Index {
         let mut index = Index::new(disk, name.to_string(), header, Vec::new());
         for block in 0..listing {
             let bytes = index.block(file, 1 + blocks + block)?;
-            let left = (blocks + 1) as usize - index.borders.len();
+            let left = (blocks + u64::from(!runtime::planted("last-border-of-an-index-not-read"))) as usize - index.borders.len();
             index.borders.extend(bytes.chunks_exact(ID_BYTES).take(left.min(IDS)).map(|mut id| get_id(&mut id)));
         }
         Ok(index)

@@ -204,7 +204,13 @@ impl Client {
                 continue;
             }
             if members.is_voter(enters.replica) {
-                return match leaves.filter(|leaves| !members.is_gone(*leaves)) {
+                return match leaves.filter(|leaves| {
+                    if runtime::planted("finished-exchange-reported-as-not-made") {
+                        members.is_gone(*leaves)
+                    } else {
+                        !members.is_gone(*leaves)
+                    }
+                }) {
                     None => Ok(members),
                     Some(leaves) => {
                         let reason = format!("replica {} is already a voter, but did not replace {leaves}", enters.replica);

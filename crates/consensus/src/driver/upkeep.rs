@@ -138,7 +138,8 @@ impl Driver {
         let max = self.shared.settings.log_memory_bytes;
         // No checkpoint gives back what is not applied yet.
         let applied = |replica: &Replica| replica.raw.store().applied_bytes();
-        let total: usize = self.replicas.values().map(applied).sum();
+        let each = self.replicas.values().map(applied);
+        let total: usize = if runtime::planted("log-memory-judged-by-the-largest-replica") { each.max().unwrap_or(0) } else { each.sum() };
         if total <= max {
             return BTreeSet::new();
         }

@@ -295,7 +295,11 @@ impl Operations {
         let (view, page) = self.in_view(listing.bucket, deadline, list).await?;
         let owners = if owner { Some(self.owners().await?) } else { None };
         let owner = |acl: &Acl| owners.as_ref().map(|owners| owners.of_object(&view, acl));
-        let page = show(if nothing { ListPage::default() } else { page }, escape, owner);
+        let page = show(
+            if nothing && !runtime::planted("probe-entry-shown-in-an-empty-listing") { ListPage::default() } else { page },
+            escape,
+            owner,
+        );
         let next = page.next.map(|next| listing.conceal(&self.store_key, next, self.permit.is_root_of(view.owner())));
         Ok(Page { next, ..page })
     }

@@ -119,6 +119,10 @@ impl Screen {
             return Ok(None);
         }
         let turn = time::timeout(wait, self.anonymous_lookups.acquire()).await.map_err(|_| error::slow_down())?;
-        Ok(Some(turn.expect("the semaphore is never closed")))
+        Ok(if runtime::planted("anonymous-turn-given-back-before-the-lookup") {
+            None
+        } else {
+            Some(turn.expect("the semaphore is never closed"))
+        })
     }
 }

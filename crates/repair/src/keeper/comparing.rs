@@ -430,7 +430,8 @@ impl Keeper {
         }
         // Behind the end of a full page a slot may have more.
         let full = runtime::shrinkable("id-page", IDS_PAGE_MAX, 7);
-        let through = pages.iter().filter(|page| page.len() == full).filter_map(|page| page.last()).min().copied();
+        let ends = pages.iter().filter(|page| page.len() == full).filter_map(|page| page.last());
+        let through = if runtime::planted("id-pages-merged-up-to-the-furthest-end") { ends.max() } else { ends.min() }.copied();
         let mut held: BTreeMap<BlobId, Holders> = BTreeMap::new();
         for (page, holder) in pages.iter().zip(slots.iter().map(|slot| Holders::of(*slot)).chain([Holders::STRAY])) {
             for blob in page.iter().take_while(|blob| through.is_none_or(|through| **blob <= through)) {
