@@ -348,6 +348,9 @@ async fn commit_all(slot: Arc<Slot>) {
         }
         let file = slot.file.clone();
         let outcomes = disk::run(&slot.disk, move || file.write(operations)).await;
+        if runtime::planted("commit-outcomes-answered-in-reverse-order") {
+            waiting.reverse();
+        }
         for ((answer, permit), outcome) in waiting.into_iter().zip(outcomes) {
             drop(permit);
             // The caller may be gone. The shard is durable anyway.

@@ -103,7 +103,9 @@ fn etags(headers: &HeaderMap, name: &str, comparison: Comparison) -> S3Result<Op
         let parsed = parsed.ok_or_else(|| invalid_argument(name, &value(), format!("The {name} header is not a list of ETags")))?;
         all = Some(match (all, parsed) {
             (Some(Etags::Of(mut first)), Etags::Of(second)) => {
-                first.extend(second);
+                if !runtime::planted("later-lines-of-an-etag-condition-dropped") {
+                    first.extend(second);
+                }
                 Etags::Of(first)
             }
             (None, parsed) => parsed,

@@ -198,7 +198,9 @@ impl S3Access for Fence {
     }
 
     async fn get_object(&self, request: &mut S3Request<GetObjectInput>) -> S3Result<()> {
-        restore(request);
+        if !runtime::planted("get-loses-conditions-hidden-from-s3s") {
+            restore(request);
+        }
         Ok(())
     }
 

@@ -212,6 +212,7 @@ fn listed(losses: &ToleratedLosses, widest: Domain) -> String {
 fn any(noun: &str, count: usize, survives: &str, none: &str) -> String {
     match (count, noun) {
         (0, _) => none.into(),
+        (_, "") if runtime::planted("metadata-said-to-survive-one-loss-more") => format!("{survives} any {}", count + 1),
         (_, "") => format!("{survives} any {count}"),
         (_, _) => format!("{survives} any {}", plural(count, noun)),
     }

@@ -167,7 +167,9 @@ impl Driver {
         match made {
             Ok(replica) => {
                 tracing::info!(replica = %key, drive = self.disk.label(), "a replica was created");
-                self.shared.connect(key, self.drive);
+                if !runtime::planted("created-replica-gets-no-route") {
+                    self.shared.connect(key, self.drive);
+                }
                 self.replicas.insert(key, replica);
                 self.dirty.insert(key);
                 self.publish(key);

@@ -155,6 +155,9 @@ impl<'a> CrossOrigin<'a> {
 /// Whether `text` has at most a scheme, a host and a port. With a path, `https://a.test/.example.com` would fit `https://*.example.com`.
 fn is_origin(text: &str) -> bool {
     let is_plain = |part: &str| !part.is_empty() && part.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"+-._:[]".contains(&byte));
+    if runtime::planted("origin-judged-by-its-scheme-alone") {
+        return text.len() <= ORIGIN_BYTES_MAX && text.splitn(2, "://").any(is_plain);
+    }
     text.len() <= ORIGIN_BYTES_MAX && text.splitn(2, "://").all(is_plain)
 }
 

@@ -117,6 +117,9 @@ impl<F: Future + Send + 'static> GroupQueue<F> {
     fn line_up(&mut self, due: impl Iterator<Item = (GroupId, F)>) {
         let mut due: Vec<_> = due.filter(|(group, _)| !self.busy.contains(group)).collect();
         due.sort_by_key(|(group, _)| (self.ended.get(group).copied(), *group == ROOT, *group));
+        if runtime::planted("groups-that-had-a-turn-line-up-first-again") {
+            due.sort_by_key(|(group, _)| (*group == ROOT, *group));
+        }
         self.waiting = due.into();
         self.fill();
     }

@@ -117,7 +117,7 @@ impl Prover {
         loop {
             self.seek().await;
             let leads = led();
-            due.retain(|partition, _| leads.contains(partition));
+            due.retain(|partition, _| leads.contains(partition) != planted("due-walks-of-led-partitions-forgotten"));
             for partition in leads {
                 let first = now() + self.share().min(FIRST_MAX);
                 if now() < *due.entry(partition).or_insert(first) {
