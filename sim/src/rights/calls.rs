@@ -12,7 +12,7 @@ const INVALID: Outcome = (400, "ValidationError");
 const MISMATCH: Outcome = (403, "SignatureDoesNotMatch");
 const INCOMPLETE: Outcome = (400, "IncompleteSignature");
 const UNKNOWN: Outcome = (403, "InvalidClientTokenId");
-const WHO: &str = "GetCallerIdentity";
+const CALLER: &str = "GetCallerIdentity";
 const DAY_S: u64 = 86_400;
 /// No answer takes longer.
 const ANSWERED_WITHIN_S: u64 = 16;
@@ -89,29 +89,29 @@ fn parameters(home: &Tenant) -> Vec<(Request, Outcome)> {
     cases.extend([
         (call("GetSessionToken").query("DurationSeconds", "900"), OK),
         (call("GetSessionToken").query("Policy", policy(&[statement("Deny", "*", "*")])), UNSUPPORTED),
-        (call(WHO).query("DurationSeconds", "900"), UNSUPPORTED),
+        (call(CALLER).query("DurationSeconds", "900"), UNSUPPORTED),
         (home.assume("short").query("DurationSeconds", "901"), INVALID),
     ]);
     cases
 }
 
 fn layouts(home: &Tenant) -> Vec<(Request, Outcome)> {
-    let action = format!("Action={WHO}");
+    let action = format!("Action={CALLER}");
     let padded = |bytes: usize| posted(format!("{action:&<bytes$}"));
-    let divided = |bytes: usize| posted("&".repeat(bytes - action.len())).query("Action", WHO);
+    let divided = |bytes: usize| posted("&".repeat(bytes - action.len())).query("Action", CALLER);
     let on_host = Request::new("GET", "/").header("host", format!("{}.{DOMAIN}", home.name));
     vec![
         (padded(16 << 10), OK),
         (padded((16 << 10) + 1), INVALID),
         (divided(16 << 10), OK),
         (divided((16 << 10) + 1), INVALID),
-        (Request { method: "POST".to_owned(), ..call(WHO) }, OK),
-        (posted(action.clone()).query("Action", WHO), INVALID),
-        (call(WHO).query("Action", WHO), INVALID),
+        (Request { method: "POST".to_owned(), ..call(CALLER) }, OK),
+        (posted(action.clone()).query("Action", CALLER), INVALID),
+        (call(CALLER).query("Action", CALLER), INVALID),
         // These are requests of S3, with a parameter of their own.
-        (home.bucket("GET").query("Action", WHO), OK),
-        (on_host.query("Action", WHO), OK),
-        (Request::new("GET", "/").query("OwnAction", WHO), OK),
+        (home.bucket("GET").query("Action", CALLER), OK),
+        (on_host.query("Action", CALLER), OK),
+        (Request::new("GET", "/").query("OwnAction", CALLER), OK),
     ]
 }
 
@@ -189,10 +189,10 @@ async fn answers(asker: &mut Asker, home: &Tenant) {
     let told = (refused.xml.name.as_str(), refused.text(&["Error", "Type"]), refused.text(&["RequestId"]));
     asker.same(&refused, "the envelope", told, ("ErrorResponse", "Sender", refused.header("x-amz-request-id")));
     let assumed = asker.expect(&home.root, home.assume("all"), OK).await;
-    let caller = asker.expect(&credentials(&assumed), call(WHO), OK).await;
+    let caller = asker.expect(&credentials(&assumed), call(CALLER), OK).await;
     let named = ["Arn", "AssumedRoleId"].map(|name| result(&assumed, &["AssumedRoleUser", name]));
     asker.same(&assumed, "the session's names", named, ["Arn", "UserId"].map(|name| result(&caller, &[name])));
-    let caller = asker.expect(&home.root, call(WHO), OK).await;
+    let caller = asker.expect(&home.root, call(CALLER), OK).await;
     asker.same(&caller, "the id of a root", result(&caller, &["UserId"]), &home.id.to_string());
 }
 
@@ -217,10 +217,10 @@ async fn tokens(asker: &mut Asker, home: &Tenant) {
         (Signer::Session(Credentials::new(keys.access_key.clone(), own.secret_key.clone()), token.clone()), MISMATCH),
     ];
     for (signer, outcome) in strangers {
-        asker.expect(&signer, call(WHO), outcome).await;
+        asker.expect(&signer, call(CALLER), outcome).await;
     }
     // Each session has a secret of its own.
     if let Signer::Session(next, token) = session(asker, &home.root, home.assume("all")).await {
-        asker.expect(&Signer::Session(Credentials::new(next.access_key, keys.secret_key.clone()), token), call(WHO), MISMATCH).await;
+        asker.expect(&Signer::Session(Credentials::new(next.access_key, keys.secret_key.clone()), token), call(CALLER), MISMATCH).await;
     }
 }
