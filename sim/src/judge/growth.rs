@@ -17,8 +17,8 @@ const COUNT_EVERY: Duration = Duration::from_secs(5);
 /// Fewer counts in a third say nothing.
 const COUNTS_MIN: usize = 10;
 
-/// Writers need so many volumes without a node that is down.
-const MADE_FOR_AN_OUTAGE_MAX: usize = 4;
+/// Writers need so many volumes without a node that is down. They serve again in its later outages.
+const MADE_FOR_A_NODE_MAX: usize = 4;
 
 /// What is counted, and by how much it may differ beside half of what there was: a few of something come and go.
 const KINDS: [(&str, u64); 7] = [
@@ -37,10 +37,10 @@ pub struct Growth {
     began: Option<Instant>,
     next: Option<Instant>,
     counts: Vec<[u64; KINDS.len()]>,
-    /// While a node is down: the number of volumes before that.
-    before_outage: Option<usize>,
-    /// Volumes that were needed because a node was down. They and their slots are not counted.
-    made_for_outages: usize,
+    /// A node that is down, and the number of volumes before that.
+    outage: Option<(usize, usize)>,
+    /// Volumes that were needed because a node was down, by node. They and their slots are not counted.
+    made_for_outages: BTreeMap<usize, usize>,
     /// Since when each drive is known to be lost.
     lost: BTreeMap<DriveId, Instant>,
     /// Of them, those that were told to be in use yet.
@@ -58,14 +58,15 @@ impl Growth {
     }
 
     fn note_outage(&mut self, cluster: &Cluster, logs: &Logs) {
-        let is_down = cluster.machines.iter().any(|machine| machine.is_dead());
-        if is_down == self.before_outage.is_some() {
-            return;
-        }
-        let volumes = node::inspect::volumes(logs.root().rows()).len();
-        match self.before_outage.take() {
-            Some(before) => self.made_for_outages += volumes.saturating_sub(before).min(MADE_FOR_AN_OUTAGE_MAX),
-            None => self.before_outage = Some(volumes),
+        let volumes = || node::inspect::volumes(logs.root().rows()).len();
+        match self.outage {
+            None => self.outage = cluster.machines.iter().position(|machine| machine.is_dead()).map(|node| (node, volumes())),
+            Some((node, before)) if !cluster.machines[node].is_dead() => {
+                let made = self.made_for_outages.entry(node).or_default();
+                *made = (*made + volumes().saturating_sub(before)).min(MADE_FOR_A_NODE_MAX);
+                self.outage = None;
+            }
+            Some(_) => {}
         }
     }
 
@@ -77,7 +78,7 @@ impl Growth {
             return;
         }
         self.next = Some(now + COUNT_EVERY);
-        self.counts.push(count(cluster, drives, logs, self.made_for_outages));
+        self.counts.push(count(cluster, drives, logs, self.made_for_outages.values().sum()));
     }
 
     /// What there is more of in the last third than in the first.

@@ -73,8 +73,8 @@ pub(crate) struct RebuildState {
     /// Each node's last request for work, with the age of its oldest read. A node that never asks runs an older build and would never do
     /// the work.
     keepers: BTreeMap<NodeId, KeeperReport>,
-    /// Volumes whose rebuild failed: the number of failures, and the end of the backoff.
-    pauses: BTreeMap<VolumeId, (u32, Instant)>,
+    /// Volumes whose rebuild failed.
+    pauses: BTreeMap<VolumeId, Backoff>,
     /// Drives that could not be filled, and until when they are left alone.
     refused: BTreeMap<DriveId, Instant>,
     /// Why the rebuild of each volume is blocked.
@@ -84,6 +84,14 @@ pub(crate) struct RebuildState {
     /// When a volume was last sealed because of a damaged slot.
     sealed: Option<Instant>,
     survey: Survey,
+}
+
+#[derive(Clone, Copy)]
+struct Backoff {
+    failures: u32,
+    until: Instant,
+    /// What is tried first after that.
+    next: WorkKind,
 }
 
 #[derive(Clone, Copy)]
@@ -476,16 +484,12 @@ impl RebuildState {
 
     /// Whether work on a volume may begin now.
     pub fn is_free(&self, volume: VolumeId) -> bool {
-        !self.is_worked_on(volume) && self.pauses.get(&volume).is_none_or(|(_, until)| now() >= *until)
+        !self.is_worked_on(volume) && self.pauses.get(&volume).is_none_or(|backoff| now() >= backoff.until)
     }
 
     /// The kind of work that goes first on a volume. It changes with each failure.
     pub fn goes_first(&self, volume: VolumeId) -> WorkKind {
-        match self.pauses.get(&volume).map_or(0, |(failures, _)| failures % 3) {
-            0 => WorkKind::LastCopies,
-            1 => WorkKind::Move,
-            _ => WorkKind::InPlace,
-        }
+        self.pauses.get(&volume).map_or(WorkKind::LastCopies, |backoff| backoff.next)
     }
 
     /// End the volume's backoff, because a retry may succeed now.
@@ -519,12 +523,17 @@ impl RebuildState {
                 self.refused.insert(to.drive, now() + DRIVE_PAUSE);
             }
         }
+        let failures = self.pauses.get(&volume).map_or(0, |backoff| backoff.failures);
+        let next = match self.goes_first(volume) {
+            WorkKind::LastCopies => WorkKind::Move,
+            WorkKind::Move if self.damaged.values().flatten().any(|(_, damaged, _)| *damaged == volume) => WorkKind::InPlace,
+            WorkKind::Move | WorkKind::InPlace => WorkKind::LastCopies,
+        };
         if self.pauses.len() >= DUE_MAX {
-            self.pauses.retain(|_, (_, until)| now() < *until);
+            self.pauses.retain(|_, backoff| now() < backoff.until);
         }
-        let failures = self.pauses.get(&volume).map_or(0, |(failures, _)| *failures);
         let pause = PAUSE_MIN.saturating_mul(1 << failures.min(16)).min(PAUSE_MAX);
-        self.pauses.insert(volume, (failures + 1, now() + pause));
+        self.pauses.insert(volume, Backoff { failures: failures + 1, until: now() + pause, next });
     }
 
     /// The number of rebuilds in progress onto each drive.
@@ -558,13 +567,18 @@ mod tests {
     #[test]
     #[cfg(not(madsim))]
     fn kinds_of_work_that_keep_failing_take_turns() {
-        let (mut healing, volume) = (RebuildState::default(), VolumeId(1));
-        let turns = [1, 2, 3, 4].map(|attempt| {
-            let first = healing.goes_first(volume);
-            healing.note_failure(volume, attempt, false);
-            first
-        });
-        assert_eq!(turns, [WorkKind::LastCopies, WorkKind::Move, WorkKind::InPlace, WorkKind::LastCopies]);
+        use WorkKind::{InPlace, LastCopies, Move};
+        let mut healing = RebuildState::default();
+        healing.damaged.insert(NodeId(1), vec![(DriveId(1), VolumeId(1), SlotIndex(0))]);
+        let mut turns = |volume| {
+            [1, 2, 3, 4].map(|attempt| {
+                let first = healing.goes_first(volume);
+                healing.note_failure(volume, attempt, false);
+                first
+            })
+        };
+        assert_eq!(turns(VolumeId(1)), [LastCopies, Move, InPlace, LastCopies]);
+        assert_eq!(turns(VolumeId(2)), [LastCopies, Move, LastCopies, Move], "it has no damaged slot");
     }
 
     #[test]

@@ -220,7 +220,7 @@ impl Prover {
         if self.losses.enter(partition, stored.at.clone(), object) {
             probe!("repair: an object is lost");
             let (key, blobs) = (&stored.key, &stored.blobs);
-            tracing::error!(bucket, key, %partition, first = ?blobs.first(), "an object cannot be read: more of its shards are lost than there is parity");
+            tracing::error!(bucket, key, %partition, first = ?blobs.first(), "an object cannot be read: too few of its shards are on the drives in use; wipe no drive that is away");
         }
     }
 
