@@ -361,6 +361,7 @@ pub enum Outsider {
     LeaderDrill,
     RepairDrill,
     GatewayDrill,
+    RowsDrill,
 }
 
 impl Outsider {

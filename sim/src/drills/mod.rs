@@ -10,6 +10,7 @@ mod garbage;
 mod group;
 mod host;
 mod limits;
+mod methods;
 mod partition;
 mod rows;
 mod shards;
@@ -22,9 +23,13 @@ mod volumes;
 use crate::violation::Violation;
 use crate::{inventory, judge};
 use clap::ValueEnum;
+use protocol::{ClusterId, NodeId};
 use rand::Rng;
+use runtime::rpc::{self, Rpc, Secret};
 use runtime::side::{self, Link, stream_for};
-use std::fmt::Debug;
+use std::collections::BTreeMap;
+use std::fmt::{Debug, Display};
+use std::net::SocketAddr;
 use std::time::Duration;
 
 /// Simulated time for all drills of a run. Beyond it one of them is taken to hang.
@@ -119,6 +124,16 @@ pub async fn run(seed: u64) -> Vec<Violation> {
         found.extend(drill.run(seed).await);
     }
     found
+}
+
+/// The RPC of a node that a drill plays.
+fn played_rpc(node: NodeId, cluster: ClusterId, listen: SocketAddr, peers: BTreeMap<NodeId, SocketAddr>) -> Rpc {
+    Rpc::new(rpc::Settings { node, cluster, secret: Secret(b"the secret of the drill".as_slice().into()), listen, peers })
+}
+
+/// The result of a call that must succeed.
+fn done<T>(what: &str, outcome: Result<T, impl Display>) -> Result<T, String> {
+    outcome.map_err(|error| format!("{what} fails: {error}"))
 }
 
 fn same<T: PartialEq + Debug>(what: &str, got: T, expected: T) -> Verdict {

@@ -1,6 +1,6 @@
 //! [`ShardModel`]: what one slot must hold, and how it must answer writes and questions.
 
-use super::{Verdict, demand, same};
+use super::{Verdict, demand, done, same};
 use bytes::Bytes;
 use drive::{Operation, Refusal, Slot, WriteResult};
 use erasure::Code;
@@ -43,12 +43,11 @@ pub fn kind<T>(outcome: &Result<T, Refusal>) -> String {
         Err(Refusal::NotFound) => "not found".to_owned(),
         Err(Refusal::Sealed { slot }) => format!("sealed at {}", slot.0),
         Err(Refusal::StaleEpoch { slot }) => format!("stale at {}", slot.0),
-        Err(other) => other.to_string(),
+        Err(Refusal::Closed { .. }) => "closed".to_owned(),
+        Err(Refusal::Full) => "full".to_owned(),
+        Err(Refusal::NotReady { .. }) => "not ready".to_owned(),
+        Err(Refusal::Busy) => "busy".to_owned(),
     }
-}
-
-pub fn done<T>(what: &str, outcome: Result<T, Refusal>) -> Result<T, String> {
-    outcome.map_err(|refusal| format!("{what} is refused: {refusal}"))
 }
 
 pub fn blocks(shard: &[u8]) -> u32 {

@@ -1,8 +1,8 @@
 //! Leads one slot on a spare drive through several lives of its process: writes, indexes, reclaimed space, crashes, rot, rebuilds, and at
 //! last its removal.
 
-use super::shards::{AT, SCHEME, ShardModel, UNKNOWN, blocks, done, kind, send};
-use super::{Verdict, demand, same};
+use super::shards::{AT, SCHEME, ShardModel, UNKNOWN, blocks, kind, send};
+use super::{Verdict, demand, done, same};
 use crate::cluster::Outsider;
 use drive::inspect::{RecordView, SlotView};
 use drive::{Drive, Operation, Slot, file_name};

@@ -81,8 +81,8 @@ async fn key_ends(asker: &mut Asker, home: &Tenant) -> Option<()> {
     let (late, (ended, took)) = join(send(&client, &ann, &slow), ending).await;
     asker.done("identity rotate or remove", ended)?;
     // Every gateway obeys within 5 s, and so before the document ends.
-    if took < Duration::from_secs(2) && late.is(OK) {
-        asker.wrong(&late, "its key had ended before its document had arrived");
+    if took < Duration::from_secs(2) && !matches!(late.status, 0 | 403 | 503) {
+        asker.wrong(&late, "it is forbidden, as its key had ended before its document had arrived");
     }
     Some(())
 }

@@ -25,7 +25,7 @@ pub async fn work(asker: &mut Asker) -> Option<()> {
     logging(asker, &home).await;
     // No event is ever sent to the target: its test is skipped, and nothing changes in the bucket.
     let row = Target::row_name(home.id, "hook");
-    let target = Target::new(&Receiver::webhook("hook", 0), asker.operator.secret_keys()).ok()?;
+    let target = Target::new(&Receiver::webhook("hook", 0), asker.operator.secret_keys()).expect("the webhook is sound");
     let put = |_: &Directory, edit: &mut Edit| {
         edit.put(&row, &target);
         Ok(())

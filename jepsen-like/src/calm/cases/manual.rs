@@ -9,6 +9,9 @@ use crate::s3::{Checksum, Payload, Request};
 use crate::workload::Draws;
 
 const MANUAL: &str = include_str!("../../../../docs/s3.md");
+const TABLE_HEAD: &str = "| request | operation |";
+/// The row of the one operation without a bucket.
+const WITHOUT_BUCKET: &str = "| `GET /` |";
 const NOWHERE: &str = "calm-nowhere";
 const SOURCE: &str = "x-amz-copy-source";
 /// Headers of other rows that each operation is asked with.
@@ -34,7 +37,9 @@ struct Row {
 
 pub(super) async fn work(calm: &mut Calm) {
     let place = Place::new(calm, "manual").await;
-    let rows: Vec<Row> = MANUAL.lines().filter_map(Row::parse).collect();
+    let table = MANUAL.lines().skip_while(|line| !line.starts_with(TABLE_HEAD)).skip(2).take_while(|line| line.starts_with('|'));
+    let parse = |line| Row::parse(line).unwrap_or_else(|| panic!("this row of docs/s3.md has an unknown form: {line}"));
+    let rows: Vec<Row> = table.filter(|line| !line.starts_with(WITHOUT_BUCKET)).map(parse).collect();
     assert!(rows.len() > 80, "the table of operations in docs/s3.md has changed its form");
     let mut headers: Vec<&Field> = rows.iter().flat_map(|row| &row.headers).collect();
     headers.sort();
@@ -76,7 +81,6 @@ fn passes(request: Request) -> Case {
 }
 
 impl Row {
-    /// `None` for other lines, and for the one operation without a bucket.
     fn parse(line: &'static str) -> Option<Row> {
         let ["", request, operation, body, parameters, headers, ""] = line.split('|').map(str::trim).collect::<Vec<_>>()[..] else {
             return None;

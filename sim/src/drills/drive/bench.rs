@@ -2,8 +2,8 @@
 
 use super::tricks::Tricks;
 use crate::cluster::Outsider;
-use crate::drills::shards::{AT, ShardModel, done, kind, send};
-use crate::drills::{Verdict, same};
+use crate::drills::shards::{AT, ShardModel, kind, send};
+use crate::drills::{Verdict, done, played_rpc, same};
 use bytes::Bytes;
 use drive::{Drive, Operation, Refusal, Shards, Slot};
 use futures::future::join_all;
@@ -12,7 +12,7 @@ use protocol::{BlobId, BucketId, ClusterId, Epoch, Home, NodeId, Scheme, VolumeI
 use rand::Rng;
 use rand_chacha::ChaCha12Rng;
 use runtime::disk::{self, Disk, DiskFile, Open};
-use runtime::rpc::{Rpc, Secret, Settings};
+use runtime::rpc::Rpc;
 use runtime::side::{Cut, SimDrive};
 use runtime::time::timeout;
 use std::collections::BTreeSet;
@@ -40,7 +40,7 @@ pub struct Bench {
     pub scheme: Scheme,
     /// Of the slot that was created last.
     pub model: ShardModel,
-    /// Shards are cut from this. No sector of it is zeros, which would look torn.
+    /// Shards are cut from this. No byte of it is zero: a file that lost zeros at its end is whole again once it is extended.
     noise: Bytes,
     blobs: u64,
 }
@@ -50,7 +50,7 @@ pub fn address(volume: u64) -> SlotAddress {
 }
 
 pub fn is<T>(what: &str, outcome: Result<T, Refusal>, expected: &str) -> Verdict {
-    same(what, if matches!(outcome, Err(Refusal::NotReady { .. })) { "not ready".to_owned() } else { kind(&outcome) }.as_str(), expected)
+    same(what, kind(&outcome).as_str(), expected)
 }
 
 /// Lets the drive write indexes and reclaim space.
@@ -72,14 +72,14 @@ pub fn shards_of(model: &ShardModel) -> Shards {
 pub fn rpc(node: u16) -> Rpc {
     let socket = |node| SocketAddr::new(Outsider::DriveDrill.address(), 7000 + node);
     let peers = (1..=3).map(|node| (NodeId(u64::from(node)), socket(node))).collect();
-    let secret = Secret(b"the secret of the drill".as_slice().into());
-    Rpc::new(Settings { node: NodeId(u64::from(node)), cluster: ClusterId(5), secret, listen: socket(node), peers })
+    played_rpc(NodeId(u64::from(node)), ClusterId(5), socket(node), peers)
 }
 
 impl Bench {
     pub fn new(mut random: ChaCha12Rng) -> Bench {
         let mut noise = vec![0u8; 4 * BLOCK];
         random.fill(&mut noise[..]);
+        noise.iter_mut().for_each(|byte| *byte = (*byte).max(1));
         let (platter, tricks, model) = (SimDrive::new(LABEL, 0), Tricks::new(), ShardModel::default());
         Bench { trial: String::new(), random, platter, tricks, scheme: SCHEMES[0], model, noise: noise.into(), blobs: 0 }
     }
@@ -208,7 +208,10 @@ impl Bench {
     /// What was written to a file, without faults. Empty if there is none.
     pub fn content(&self, name: &str) -> Vec<u8> {
         let read = self.platter.inspect().open(name, Open::Existing).and_then(|file| file.read_new(0, file.len()? as usize));
-        read.map(Vec::from).unwrap_or_default()
+        match read {
+            Err(disk::Error::NotFound { .. }) => Vec::new(),
+            read => Vec::from(read.expect("an inspection meets no fault")),
+        }
     }
 
     /// Changes or creates a file durably, beside the product.
@@ -222,10 +225,9 @@ impl Bench {
         self.edit(name, |file| file.set_len(0).and_then(|()| file.write_at(0, content)));
     }
 
-    pub fn remove(&self, name: &str) {
+    pub fn remove(&self, name: &str) -> Verdict {
         let disk = self.platter.mount_again();
-        // A trial notices in its own way that the file was not there.
-        let _ = disk.remove(name).and_then(|()| disk.sync_dir("slots"));
+        done("the removal of a file", disk.remove(name).and_then(|()| disk.sync_dir("slots")))
     }
 
     pub fn rot(&mut self, name: &str, offset: u64) -> Verdict {

@@ -2,7 +2,7 @@
 
 use super::bench::{BLOCK, Bench, EPOCH, address, rpc};
 use crate::drills::shards::{AT, UNKNOWN};
-use crate::drills::{Verdict, same};
+use crate::drills::{Verdict, demand, same};
 use bytes::Bytes;
 use futures::FutureExt;
 use protocol::layout::ShardAddress;
@@ -24,8 +24,22 @@ pub fn soon() -> Instant {
 
 /// `expected` is "done", or the name of an error.
 pub fn answers<T>(what: &str, outcome: Result<T, Error>, expected: &str) -> Verdict {
-    let text = outcome.map_or_else(|error| format!("{error:?}"), |_| "done".to_owned());
-    if text.split(' ').next() == Some(expected) { Ok(()) } else { Err(format!("{what}: {text}, and {expected} is right")) }
+    let error = outcome.err();
+    let name = match error {
+        None => "done",
+        Some(Error::StaleEpoch { .. }) => "StaleEpoch",
+        Some(Error::Sealed { .. }) => "Sealed",
+        Some(Error::NotFound) => "NotFound",
+        Some(Error::Corrupt { .. }) => "Corrupt",
+        Some(Error::Drive { .. }) => "Drive",
+        Some(Error::Full) => "Full",
+        Some(Error::Busy) => "Busy",
+        Some(Error::Invalid { .. }) => "Invalid",
+        Some(Error::Unreachable { .. }) => "Unreachable",
+        Some(Error::Unknown { .. }) => "Unknown",
+        Some(Error::NotReady { .. }) => "NotReady",
+    };
+    demand(name == expected, || format!("{what}: the error is {error:?}, and {expected} is right"))
 }
 
 fn reply(message: impl Serialize, body: &[u8]) -> Reply {

@@ -3,9 +3,9 @@
 //! Always holds: the slot is as before or as after, and not damaged. It is as after if that was answered. What a start has shown is durable.
 
 use super::bench::{Bench, EPOCH, HEADERS, LABEL, fill, is, pass, shards_of};
-use super::tricks::{Kind, Step, Trick};
-use crate::drills::shards::{AT, ShardModel, done, kind, send};
-use crate::drills::{Verdict, demand, same};
+use super::tricks::{Step, StepKind, Trick};
+use crate::drills::shards::{AT, ShardModel, kind, send};
+use crate::drills::{Verdict, demand, done, same};
 use drive::{Drive, Operation, Refusal, file_name};
 use protocol::Epoch;
 use runtime::time::sleep;
@@ -60,7 +60,7 @@ pub async fn run(bench: &mut Bench) -> Verdict {
 async fn prepare(bench: &mut Bench, procedure: Procedure) -> Result<Case, String> {
     let (drive, slot) = bench.begin(&format!("before {procedure:?}")).await?;
     if procedure == Create {
-        bench.remove(&file_name(AT));
+        bench.remove(&file_name(AT))?;
         return Ok(Case { procedure, write: None, before: Err("not found"), after: Ok(bench.model.clone()) });
     }
     let blobs = bench.put(&slot, &[9000, 700, 700, 700, 700, 700, 700, 700, 700, 1]).await?;
@@ -131,11 +131,11 @@ async fn perform(bench: &Bench, case: &Case, drive: &mut Arc<Drive>) -> Result<(
 async fn strike(bench: &mut Bench, case: &Case, trick: Trick, step: usize) -> Result<bool, String> {
     let mut drive = done("a start", bench.open().await)?;
     if case.procedure != Start {
-        let _ = drive.recovered_slot(AT).await;
+        is("the slot before the procedure", drive.recovered_slot(AT).await, case.before.as_ref().err().copied().unwrap_or("done"))?;
     }
     let picks: fn(&Step) -> bool = match trick {
-        Trick::FindsNoSpace => |step| matches!(step.kind, Kind::Write | Kind::Create),
-        Trick::Dies => |step| !matches!(step.kind, Kind::Look | Kind::Forget),
+        Trick::FindsNoSpace => |step| matches!(step.kind, StepKind::Write | StepKind::Create),
+        Trick::Dies => |step| !matches!(step.kind, StepKind::Look | StepKind::Forget),
         Trick::Fails | Trick::Waits => |_| true,
     };
     bench.tricks.plan(trick, step..step + 1, picks);
@@ -148,7 +148,7 @@ async fn strike(bench: &mut Bench, case: &Case, trick: Trick, step: usize) -> Re
         None => is("the undisturbed procedure", outcome.clone(), "done")?,
     }
     if drive.disk().closed().is_none() {
-        if struck.as_ref().is_none_or(|step| step.kind != Kind::Name) {
+        if struck.as_ref().is_none_or(|step| step.kind != StepKind::Name) {
             has_no_leftovers(bench, &[".target", ".index.new"])?;
         }
         // A failed removal may have taken the slot out of service. It is repeated after a start.
@@ -191,13 +191,13 @@ fn is_fitting(case: &Case, trick: Trick, step: &Step, outcome: &Result<(), Refus
         (Err(Refusal::NotReady { .. }), _) => trick == Trick::Fails || case.procedure == Start,
         (Err(Refusal::Closed { .. }), _) => is_closed,
         (Err(Refusal::Full), Trick::FindsNoSpace) => true,
-        (Err(Refusal::Corrupt { .. }), Trick::Fails) => step.is_on_slot_file(Kind::Read) && case.procedure != Start,
+        (Err(Refusal::Corrupt { .. }), Trick::Fails) => step.is_on_slot_file(StepKind::Read) && case.procedure != Start,
         _ => false,
     };
     demand(fits, || format!("{step:?} ends in {outcome:?}"))?;
     let must_close = match (trick, step.kind) {
-        (Trick::FindsNoSpace, _) | (Trick::Fails, Kind::Read | Kind::Open | Kind::Punch) => false,
-        (Trick::Fails, _) if step.is_on_slot_file(Kind::Write) && (case.write.is_some() || case.procedure == Pass) => true,
+        (Trick::FindsNoSpace, _) | (Trick::Fails, StepKind::Read | StepKind::Open | StepKind::Punch) => false,
+        (Trick::Fails, _) if step.is_on_slot_file(StepKind::Write) && (case.write.is_some() || case.procedure == Pass) => true,
         _ => return Ok(()),
     };
     same(&format!("whether the drive is closed after {step:?}"), is_closed, must_close)

@@ -1,10 +1,10 @@
 //! A drive with slots in every state: what it reports of them, which files it keeps, and how they are replaced and removed.
 
 use super::bench::{Bench, DRIVE_BYTES, EPOCH, HEADERS, RECORDS, address, fill, is};
-use super::tricks::Kind;
-use crate::drills::shards::{AT, done};
+use super::tricks::StepKind;
+use crate::drills::shards::AT;
 use crate::drills::superblock::raise_version;
-use crate::drills::{Verdict, demand, same};
+use crate::drills::{Verdict, demand, done, same};
 use drive::{Drive, DriveUsage, file_name};
 use protocol::layout::SlotAddress;
 use protocol::{Generation, Scheme, VolumeId};
@@ -15,6 +15,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
+
+/// Shards that a filling verifies in one turn, as in `drive/src/filling.rs`.
+const PROVEN_AT_ONCE: usize = 4;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum State {
@@ -62,7 +65,7 @@ pub async fn run(bench: &mut Bench) -> Verdict {
     with(&[Missing, Sound]).into_iter().for_each(|at| drive.miss_slot(at));
     bench.tricks.take_steps();
     demand(timeout(Duration::from_secs(1), drive.clone().recover_slots()).await.is_ok(), || "the recovery does not end".to_owned())?;
-    let opened = bench.tricks.take_steps().into_iter().filter(|step| step.is_on_slot_file(Kind::Open)).map(|step| step.name);
+    let opened = bench.tricks.take_steps().into_iter().filter(|step| step.is_on_slot_file(StepKind::Open)).map(|step| step.name);
     let newest_first = with(&[Sound, Rebuilt, Rotten, Unusable, Newer]).into_iter().rev().map(file_name);
     same("the order of recovery", opened.collect::<Vec<_>>(), newest_first.collect())?;
 
@@ -106,7 +109,7 @@ async fn prepare(bench: &mut Bench) -> Result<(States, DriveUsage, Vec<(SlotAddr
     drawn.shuffle(&mut bench.random);
     bench.create(&drive, AT).await?;
     let stranger = bench.content(&file_name(AT));
-    bench.remove(&file_name(AT));
+    bench.remove(&file_name(AT))?;
     let (mut states, mut usage, mut roomy) = (States::new(), DriveUsage::default(), Vec::new());
     for (volume, state) in (10..).zip(drawn) {
         let at = SlotAddress { generation: Generation(bench.random.random()), ..address(volume) };
@@ -126,7 +129,7 @@ async fn prepare(bench: &mut Bench) -> Result<(States, DriveUsage, Vec<(SlotAddr
             (Missing, _) => {}
         }
         if matches!(state, SetAside | Missing) {
-            bench.remove(&name);
+            bench.remove(&name)?;
         }
         let is_sound = matches!(state, Sound | Rebuilt);
         let shards = if is_sound { 2 } else { u64::from(state == Rotten) };
@@ -158,9 +161,9 @@ async fn replace(bench: &mut Bench, drive: &Arc<Drive>, at: SlotAddress, state: 
     bench.tricks.take_steps();
     done("a filling", fill(drive, at, EPOCH, bench.scheme, shards.clone()).await)?;
     let (steps, slot) = (bench.tricks.take_steps(), done("the filled slot", drive.slot(at))?);
-    let first = steps.iter().find(|step| matches!(step.kind, Kind::Forget | Kind::Read) && step.name.ends_with(".target"));
+    let first = steps.iter().find(|step| matches!(step.kind, StepKind::Forget | StepKind::Read) && step.name.ends_with(".target"));
     let is_uncached =
-        first.is_some_and(|step| step.kind == Kind::Forget && step.bytes.start <= RECORDS && step.bytes.end >= slot.used_bytes());
+        first.is_some_and(|step| step.kind == StepKind::Forget && step.bytes.start <= RECORDS && step.bytes.end >= slot.used_bytes());
     demand(is_uncached, || "a filled slot is verified in the cache".to_owned())?;
     let settled = bench.content(&file_name(at)).chunks(4096).take(2).any(|copy| copy[64..72] == slot.used_bytes().to_le_bytes());
     demand(settled, || "the last shards of a filled slot could be taken for torn".to_owned())?;
@@ -176,7 +179,7 @@ async fn replace(bench: &mut Bench, drive: &Arc<Drive>, at: SlotAddress, state: 
         let turns = AtomicUsize::new(0);
         let turn = || std::future::ready(turns.fetch_add(1, Ordering::Relaxed));
         is("a filling that lacks a shard", filling.finish_in_turns(BTreeSet::from([shards[given_up].0]), turn).await, expected)?;
-        demand(turns.into_inner() * 4 >= shards.len() - 1, || "a filling is verified without waiting for turns".to_owned())?;
+        demand(turns.into_inner() * PROVEN_AT_ONCE >= shards.len() - 1, || "a filling is verified without waiting for turns".to_owned())?;
     }
     is("the removal of a slot that was rebuilt since", drive.remove_slot(at, Some(slot), at.volume).await, "invalid")
 }

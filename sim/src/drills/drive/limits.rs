@@ -1,9 +1,9 @@
 //! Both sides of a drive's limits: free space, the size of a slot, the queue of appends, and what a request may say.
 
 use super::bench::{BLOCK, Bench, EPOCH, address, fill, is, pass, shards_of};
-use super::tricks::{ALL, Kind, Trick};
-use crate::drills::shards::{AT, done, send};
-use crate::drills::{Verdict, demand, same};
+use super::tricks::{ALL, StepKind, Trick};
+use crate::drills::shards::{AT, send};
+use crate::drills::{Verdict, demand, done, same};
 use bytes::Bytes;
 use drive::{Refusal, file_name};
 use futures::future::join_all;
@@ -15,7 +15,6 @@ use std::time::Duration;
 const MIB: u64 = 1 << 20;
 /// More than the headers of a few slots take.
 const MARGIN: u64 = 48 << 10;
-const FULL: &str = "no space left";
 const MOMENT: Duration = Duration::from_millis(50);
 
 pub async fn run(bench: &mut Bench) -> Verdict {
@@ -31,12 +30,12 @@ async fn space(bench: &mut Bench) -> Verdict {
     bench.clear(&format!("little space on {total} bytes"), total);
     let (drive, platter, scheme) = (done("a start", bench.open().await)?, bench.platter.clone(), bench.scheme);
     platter.set_free(Some(reserve + room - MARGIN));
-    is("a creation without room", drive.create_slot(AT, EPOCH, scheme).await, FULL)?;
+    is("a creation without room", drive.create_slot(AT, EPOCH, scheme).await, "full")?;
     platter.set_free(Some(reserve + room + MARGIN));
     let slot = bench.create(&drive, AT).await?;
     platter.set_free(Some(reserve + MARGIN));
     is("a repeated creation without room", drive.create_slot(AT, EPOCH, scheme).await, "done")?;
-    is("an append into the reserve", send(&slot, bench.append(BLOCK)).await, FULL)?;
+    is("an append into the reserve", send(&slot, bench.append(BLOCK)).await, "full")?;
     let blobs = bench.put(&slot, &[1500; 10]).await?;
 
     // The reserve is there for deletions, fences and indexes.
@@ -55,13 +54,13 @@ async fn space(bench: &mut Bench) -> Verdict {
     platter.set_free(Some(left + 10 * MIB));
     let mut first = done("a filling that has room", expect(1, 6 * MIB).await)?;
     same("whether a new slot is filled in place", first.is_in_place(), false)?;
-    is("a second filling without room", expect(2, 4 * MIB + MARGIN).await, FULL)?;
+    is("a second filling without room", expect(2, 4 * MIB + MARGIN).await, "full")?;
     is("a second filling that has room", expect(2, 4 * MIB - MARGIN).await, "done")?;
     done("a filling", first.add(vec![bench.shard(3 * BLOCK)]).await)?;
     is("a second filling once a part of the first is written", expect(2, 4 * MIB - MARGIN).await, "done")?;
-    is("a second filling without room", expect(2, 4 * MIB + MARGIN).await, FULL)?;
+    is("a second filling without room", expect(2, 4 * MIB + MARGIN).await, "full")?;
     platter.set_free(Some(left - MARGIN));
-    is("a filling that runs out of room", first.add(vec![bench.shard(700)]).await, FULL)?;
+    is("a filling that runs out of room", first.add(vec![bench.shard(700)]).await, "full")?;
     let mut in_place = done("a filling in place", expect(AT.volume.0, total).await)?;
     done("a filling in place", in_place.add(shards).await)?;
     drop((first, in_place));
@@ -137,7 +136,7 @@ async fn queue(bench: &mut Bench) -> Verdict {
     (bench.model.epoch, bench.model.sealed) = (EPOCH.0 + 1, true);
     bench.compare(&slot).await?;
 
-    bench.tricks.plan(Trick::Waits, ALL, |step| step.kind == Kind::Read);
+    bench.tricks.plan(Trick::Waits, ALL, |step| step.kind == StepKind::Read);
     let _ = timeout(MOMENT, slot.read(blobs[0], 0, 1)).await;
     demand(drive.held_bytes() >= BLOCK, || "a read that was given up still runs, and holds no bytes".to_owned())?;
     bench.tricks.end();
@@ -156,7 +155,7 @@ async fn full_slot(bench: &mut Bench) -> Verdict {
     same("whether the slot has room", drive.roomy_slots(8).unwrap_or_default().iter().any(|(other, ..)| *other == at), !is_small)?;
     if is_small {
         let rest = (4 * MIB - slot.used_bytes()) as usize - 512;
-        is("an append beyond the size of the slot", send(&slot, bench.append(rest + 1)).await, FULL)?;
+        is("an append beyond the size of the slot", send(&slot, bench.append(rest + 1)).await, "full")?;
         let last = bench.put(&slot, &[rest]).await?;
         let unknown = bench.blob();
         bench.bury(&slot, &[unknown]).await?;

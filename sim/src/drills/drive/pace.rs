@@ -5,7 +5,7 @@ use crate::drills::{Verdict, demand, same};
 use rand::Rng;
 use runtime::task::{TaskSet, spawn};
 use runtime::time::{Instant, now, since, sleep, timeout};
-use std::ops::RangeInclusive;
+use std::ops::{Range, RangeInclusive};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
@@ -13,6 +13,9 @@ use storage::{Kind, Pace, Server};
 
 const SECOND: Duration = Duration::from_secs(1);
 const PIECE: Duration = Duration::from_millis(60);
+/// `PERIOD` of `storage/src/pace.rs`, and its `QUIET` end in which no piece begins, less 10 ms on either side.
+const PERIOD_MS: u128 = 2000;
+const QUIET_MS: Range<u128> = 1760..1990;
 
 /// Clients and work, and the load that they must end in.
 #[derive(Clone)]
@@ -97,9 +100,9 @@ async fn work(pace: &Arc<Pace>, running: &Arc<AtomicU32>, origin: Instant, pause
     let (pieces, end, mut begun) = (TaskSet::new(64), now() + 34 * SECOND, 0);
     while now() < end {
         let turn = pace.turn().await;
-        let (others, phase) = (running.fetch_add(1, Ordering::Relaxed), since(origin).as_millis() % 2000);
+        let (others, phase) = (running.fetch_add(1, Ordering::Relaxed), since(origin).as_millis() % PERIOD_MS);
         demand(f64::from(others) < load(pace).max(1.0) + 0.01, || format!("a piece joins {others} at a load of {}", load(pace)))?;
-        demand(!(1760..1990).contains(&phase), || format!("a piece begins {phase} ms into a period"))?;
+        demand(!QUIET_MS.contains(&phase), || format!("a piece begins {phase} ms into a period"))?;
         begun += usize::from(now() + 4 * SECOND >= end);
         let running = running.clone();
         pieces.spawn(async move {

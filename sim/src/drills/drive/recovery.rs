@@ -1,10 +1,10 @@
 //! What a start makes of a harmed slot file or index: torn writes are dropped, damage is kept and told, and read errors are tried again.
 
 use super::bench::{BLOCK, Bench, EPOCH, HEADERS, RECORDS, address, fill, is};
-use super::tricks::{ALL, Kind, Trick};
-use crate::drills::shards::{AT, UNKNOWN, blocks, done};
+use super::tricks::{ALL, StepKind, Trick};
+use crate::drills::shards::{AT, UNKNOWN, blocks};
 use crate::drills::superblock::raise_version;
-use crate::drills::{Verdict, demand, same};
+use crate::drills::{Verdict, demand, done, same};
 use drive::{Drive, Refusal, Slot, file_name};
 use futures::future::join_all;
 use rand::Rng;
@@ -30,6 +30,20 @@ enum Proof {
     Append,
 }
 
+/// What becomes of an index.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum IndexMishap {
+    IsCut,
+    IsNewer,
+    IsOld,
+    IsOfLostPast,
+    IsRemovedInUse,
+    CannotBeOpened,
+    OutlivesItsEnd,
+}
+
+const NEVER_READY: &str = "the slot is not ready after four tries";
+
 pub async fn run(bench: &mut Bench) -> Verdict {
     for _ in 0..6 {
         last_batch(bench).await?;
@@ -54,10 +68,10 @@ async fn persist(bench: &Bench, drive: &Arc<Drive>) -> Result<(Arc<Slot>, u32), 
             Err(Refusal::NotReady { .. }) => {}
             recovered => return Ok((done("the recovery", recovered)?, tries)),
         }
-        demand(!bench.tricks.take_steps().iter().any(|step| step.kind == Kind::Write), || "a try that failed has written".to_owned())?;
+        demand(!bench.tricks.take_steps().iter().any(|step| step.kind == StepKind::Write), || "a try that failed has written".to_owned())?;
         sleep(Duration::from_secs(1 << tries)).await;
     }
-    Err("the slot is not ready after four tries".to_owned())
+    Err(NEVER_READY.to_owned())
 }
 
 /// Harms one of the two records of the last batch.
@@ -141,7 +155,7 @@ async fn foreign_record(bench: &mut Bench) -> Verdict {
     if is_moved {
         bench.replace(&name, &empty);
     } else {
-        bench.remove(&name);
+        bench.remove(&name)?;
         let drive = done("a start", bench.open().await)?;
         bench.create(&drive, AT).await?;
     }
@@ -152,9 +166,9 @@ async fn foreign_record(bench: &mut Bench) -> Verdict {
 
 /// An index is a cache. Whatever has become of it, the slot holds the same.
 async fn outdated_index(bench: &mut Bench) -> Verdict {
-    let way =
-        bench.any(&["is cut", "is newer", "is old", "is of a lost past", "is removed in use", "cannot be opened", "outlives its end"]);
-    let (drive, mut slot) = bench.begin(&format!("an index that {way}")).await?;
+    use IndexMishap::*;
+    let way = bench.any(&[IsCut, IsNewer, IsOld, IsOfLostPast, IsRemovedInUse, CannotBeOpened, OutlivesItsEnd]);
+    let (drive, mut slot) = bench.begin(&format!("an index that {way:?}")).await?;
     let (name, index) = (file_name(AT), format!("{}.index", file_name(AT)));
     bench.put(&slot, &[1500; 2]).await?;
     let (early_file, early_model) = (bench.content(&name), bench.model.clone());
@@ -164,23 +178,23 @@ async fn outdated_index(bench: &mut Bench) -> Verdict {
     let old_index = bench.content(&index);
     demand(!old_index.is_empty(), || "no index is written".to_owned())?;
     match way {
-        "is cut" => {
+        IsCut => {
             let len = bench.any(&[0, 600, 4096, 8192]);
             bench.edit(&index, |file| file.set_len(len));
         }
-        "is newer" => bench.edit(&index, |file| raise_version(file, 0, 2)),
-        "is old" => {
+        IsNewer => bench.edit(&index, |file| raise_version(file, 0, 2)),
+        IsOld => {
             // It ends inside a run that is one void record now.
             let second = bench.put(&slot, &[1500; 8]).await?;
             bench.bury(&slot, &[&first[3..], &second[..6]].concat()).await?;
             bench.tidy(&drive, &slot).await?;
             bench.replace(&index, &old_index);
         }
-        "is of a lost past" | "outlives its end" => {
+        IsOfLostPast | OutlivesItsEnd => {
             bench.replace(&name, &early_file);
             bench.model = early_model;
-            if way == "is of a lost past" {
-                bench.remove(&index);
+            if way == IsOfLostPast {
+                bench.remove(&index)?;
                 slot = bench.restart().await?.1;
                 bench.put(&slot, &[1500; 9]).await?;
                 bench.replace(&index, &old_index);
@@ -191,13 +205,13 @@ async fn outdated_index(bench: &mut Bench) -> Verdict {
                 bench.bury(&slot, &blobs).await?;
             }
         }
-        _ => {
+        IsRemovedInUse | CannotBeOpened => {
             bench.bury(&slot, &first[..2]).await?;
             bench.put(&slot, &[1500]).await?;
-            if way == "is removed in use" {
-                bench.remove(&index);
+            if way == IsRemovedInUse {
+                bench.remove(&index)?;
             } else {
-                bench.tricks.plan(Trick::Fails, ALL, |step| step.kind == Kind::Open && step.name.ends_with(".index"));
+                bench.tricks.plan(Trick::Fails, ALL, |step| step.kind == StepKind::Open && step.name.ends_with(".index"));
                 for _ in 0..20 {
                     let read = slot.read(first[4], 0, 1).await;
                     demand(matches!(read, Ok(_) | Err(Refusal::NotReady { .. })), || format!("a read ends in {:?}", read.err()))?;
@@ -208,8 +222,9 @@ async fn outdated_index(bench: &mut Bench) -> Verdict {
     }
     let drive = done("a start", bench.open().await)?;
     let (slot, _) = persist(bench, &drive).await?;
-    bench.tricks.end();
-    if way == "is newer" {
+    let struck = bench.tricks.end();
+    demand(way != CannotBeOpened || struck.is_some(), || "the index is never opened".to_owned())?;
+    if way == IsNewer {
         let read_rows = bench.tricks.take_steps().iter().any(|step| step.name == index && step.bytes.start > 0);
         demand(!read_rows, || "an index of another version is used".to_owned())?;
     }
@@ -222,7 +237,7 @@ async fn backoff(bench: &mut Bench) -> Verdict {
     bench.put(&slot, &[700]).await?;
     let pauses: &[u64] = if bench.one_in(4) { &[1, 2, 4, 8, 16, 32, 60] } else { &[1, 2, 4] };
     let drive = done("a start", bench.open().await)?;
-    bench.tricks.plan(Trick::Fails, 0..pauses.len(), |step| step.is_on_slot_file(Kind::Open));
+    bench.tricks.plan(Trick::Fails, 0..pauses.len(), |step| step.is_on_slot_file(StepKind::Open));
     bench.tricks.take_steps();
     let (begun, all) = (now(), Duration::from_secs(pauses.iter().sum()));
     is("a filling in its place", fill(&drive, AT, EPOCH, bench.scheme, Vec::new()).await, "not ready")?;
@@ -234,7 +249,7 @@ async fn backoff(bench: &mut Bench) -> Verdict {
     }
     demand(timeout(Duration::from_secs(5), drive.clone().recover_slots()).await.is_ok(), || "it is not tried again".to_owned())?;
     bench.tricks.end();
-    let tries: Vec<_> = bench.tricks.take_steps().into_iter().filter(|step| step.is_on_slot_file(Kind::Open)).collect();
+    let tries: Vec<_> = bench.tricks.take_steps().into_iter().filter(|step| step.is_on_slot_file(StepKind::Open)).collect();
     let found: Vec<u64> = tries.windows(2).map(|pair| (pair[1].when - pair[0].when + Duration::from_millis(100)).as_secs()).collect();
     // The background looks once a second.
     let fits = found.len() == pauses.len() && found.iter().zip(pauses).all(|(found, pause)| (*pause..=pause + 1).contains(found));
@@ -252,8 +267,9 @@ async fn many_bad_sectors(bench: &mut Bench) -> Verdict {
     let drive = done("a start", bench.open().await)?;
     match persist(bench, &drive).await {
         Ok((slot, _)) if sectors == 64 => is("the read of the shard behind them", slot.read(blobs[1], 0, 1).await, "done"),
-        Err(text) if sectors == 64 => Err(text),
-        _ => is("the slot", drive.slot(AT), "not ready"),
+        Ok(_) => Err("the slot is recovered".to_owned()),
+        Err(text) if sectors == 65 && text == NEVER_READY => is("the slot", drive.slot(AT), "not ready"),
+        Err(text) => Err(text),
     }
 }
 
@@ -283,9 +299,9 @@ async fn two_at_a_time(bench: &mut Bench) -> Verdict {
         bench.create(&drive, address(volume)).await?;
     }
     let drive = done("a start", bench.open().await)?;
-    bench.tricks.plan(Trick::Waits, ALL, |step| step.kind == Kind::Read);
+    bench.tricks.plan(Trick::Waits, ALL, |step| step.kind == StepKind::Read);
     bench.tricks.take_steps();
-    let opened = || bench.tricks.take_steps().iter().filter(|step| step.is_on_slot_file(Kind::Open)).count();
+    let opened = || bench.tricks.take_steps().iter().filter(|step| step.is_on_slot_file(StepKind::Open)).count();
     let (slots, at_once) = futures::join!(join_all([1, 1, 2, 3, 3].map(|volume| drive.recovered_slot(address(volume)))), async {
         sleep(Duration::from_millis(100)).await;
         bench.tricks.end();

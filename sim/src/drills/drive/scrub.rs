@@ -1,9 +1,8 @@
 //! The scrub reads each shard once a round, from the drive itself and evenly. It goes on after a restart, and after an error.
 
 use super::bench::{Bench, DRIVE_BYTES, RECORDS, address, rpc};
-use super::tricks::{Kind, Step, Trick};
-use crate::drills::shards::done;
-use crate::drills::{Verdict, demand, same};
+use super::tricks::{Step, StepKind, Trick};
+use crate::drills::{Verdict, demand, done, same};
 use drive::figures::figures;
 use drive::file_name;
 use protocol::DriveId;
@@ -18,10 +17,26 @@ const DRIVE: DriveId = DriveId(1);
 const SHARDS: usize = 80;
 /// Of a shard with its header.
 const RECORD_BYTES: u64 = 1024;
+/// The volumes that the shards are spread over. In each, one step may find no shard.
+const SLOTS: u32 = 4;
+/// `SCRUBBED_AT_ONCE` of `drive/src/slot.rs`: the shards of one step.
+const SCRUBBED_AT_ONCE: u32 = 4;
+/// The rest after a step that found no shard, as in `storage/src/scrub.rs`.
+const REST_OF_NOTHING: Duration = Duration::from_secs(1);
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum ScrubTrial {
+    TwoRounds,
+    Restart,
+    DriveAddedAgain,
+    FailedStep,
+}
+
+use ScrubTrial::{DriveAddedAgain, FailedStep, Restart, TwoRounds};
 
 pub async fn run(bench: &mut Bench) -> Verdict {
-    let trial = bench.any(&["two rounds", "a restart", "a drive that is added again", "an error"]);
-    bench.clear(&format!("a scrub, {trial}"), DRIVE_BYTES);
+    let trial = bench.any(&[TwoRounds, Restart, DriveAddedAgain, FailedStep]);
+    bench.clear(&format!("a scrub, {trial:?}"), DRIVE_BYTES);
     let drive = done("a start", bench.open().await)?;
     let (first, last) = (bench.random.random_range(4..10), bench.random.random_range(1..6));
     for (volume, shards) in (1..).zip([first, 0, SHARDS - first - last, last]) {
@@ -31,14 +46,14 @@ pub async fn run(bench: &mut Bench) -> Verdict {
     }
     let server = Arc::new(Server::open(&rpc(1), vec![(DRIVE, bench.mount())]).await.0);
     sleep(Duration::from_secs(1)).await;
-    let round = Duration::from_secs(if matches!(trial, "two rounds" | "an error") { 30 } else { 100 });
+    let round = Duration::from_secs(if matches!(trial, TwoRounds | FailedStep) { 30 } else { 100 });
     let (rounds, counted, begun) = (Arc::new(Rounds::default()), figures(), now());
     let share = || server.open_drives().first().and_then(|(_, drive)| rounds.share(DRIVE, drive));
     same("the progress before the first step", share(), None)?;
     bench.tricks.take_steps();
     let scrub = storage::scrub(server.clone(), round, rounds.clone());
     match trial {
-        "two rounds" => {
+        TwoRounds => {
             let record = bench.random.random_range(0..last as u64);
             bench.rot(&file_name(address(4)), RECORDS + record * RECORD_BYTES + 600)?;
             sleep(round / 2).await;
@@ -50,31 +65,33 @@ pub async fn run(bench: &mut Bench) -> Verdict {
             demand(read.len() > 2 * SHARDS, || format!("{} shards of {SHARDS} are read in two rounds and a half", read.len()))?;
             read.chunks_exact(SHARDS).try_for_each(|round| same("the shards of a round", distinct(round), SHARDS))?;
             for (number, step) in (0..).zip(&read) {
-                // A step reads four shards ahead. One that finds none rests for a second, at most once in each slot.
+                // A step reads its later shards ahead of their time. One that finds none rests.
                 let (due, at) = (round * number / SHARDS as u32, step.when - begun);
-                let rests = Duration::from_secs(4) * (number / SHARDS as u32 + 1);
-                demand(at + round / 20 >= due && at <= due + rests + round / 100, || format!("shard {number} is read after {at:?}"))?;
+                let rests = REST_OF_NOTHING * SLOTS * (number / SHARDS as u32 + 1);
+                let ahead = round * SCRUBBED_AT_ONCE / SHARDS as u32;
+                demand(at + ahead >= due && at <= due + rests + round / 100, || format!("shard {number} is read after {at:?}"))?;
             }
             same("the bytes that count as scrubbed", figures().scrubbed_bytes - counted.scrubbed_bytes, read.len() as u64 * RECORD_BYTES)?;
             same("the damage that two rounds count", figures().found_damaged - counted.found_damaged, 2)?;
             same("the damaged slots", server.damaged_slots(8).await, vec![(DRIVE, address(4))])
         }
-        "an error" => {
-            bench.tricks.plan(Trick::Fails, 0..1, |step| step.kind == Kind::Forget);
+        FailedStep => {
+            bench.tricks.plan(Trick::Fails, 0..1, |step| step.kind == StepKind::Forget);
             // Beside clients, a step waits for its turn.
             let turn = server.pace().turn().await;
             server.pace().note(storage::Kind::Read, now());
             sleep(Duration::from_millis(900)).await;
-            demand(scrubbed(bench).is_err(), || "a step does not wait for its turn".to_owned())?;
+            let has_read = bench.tricks.take_steps().iter().any(|step| step.kind == StepKind::Forget);
+            demand(!has_read, || "a step does not wait for its turn".to_owned())?;
             drop(turn);
             sleep(round + round / 2).await;
             bench.tricks.end();
             same("the shards that are read", distinct(&scrubbed(bench)?[1..]), SHARDS)
         }
-        _ => {
+        Restart | DriveAddedAgain => {
             // The position was saved after a minute. From the beginning, the time that follows would not be enough.
             sleep(Duration::from_secs(68)).await;
-            let scrub = (trial != "a restart").then_some(scrub);
+            let scrub = (trial != Restart).then_some(scrub);
             server.add_drive(DRIVE, bench.mount()).await.map_err(|error| error.to_string())?;
             sleep(Duration::from_secs(1)).await;
             let _scrub = scrub.unwrap_or_else(|| storage::scrub(server.clone(), round, rounds.clone()));
@@ -86,7 +103,7 @@ pub async fn run(bench: &mut Bench) -> Verdict {
 
 /// A step for each shard that was dropped from the cache. All of its record must be.
 fn scrubbed(bench: &Bench) -> Result<Vec<Step>, String> {
-    let steps: Vec<Step> = bench.tricks.take_steps().into_iter().filter(|step| step.kind == Kind::Forget).collect();
+    let steps: Vec<Step> = bench.tricks.take_steps().into_iter().filter(|step| step.kind == StepKind::Forget).collect();
     demand(!steps.is_empty(), || "nothing is read from the drive itself".to_owned())?;
     let is_record = |step: &Step| step.bytes.start.is_multiple_of(RECORD_BYTES) && step.bytes.end == step.bytes.start + RECORD_BYTES;
     demand(steps.iter().all(is_record), || "a part of a shard is read from the cache".to_owned())?;

@@ -2,7 +2,7 @@
 
 use super::bench::{BLOCK, Bench, DRIVE_BYTES, EPOCH, LABEL, RECORDS, address, rpc};
 use super::client::{answers, soon};
-use super::tricks::{ALL, Kind, Trick};
+use super::tricks::{ALL, StepKind, Trick};
 use crate::drills::shards::AT;
 use crate::drills::{Verdict, demand, same};
 use drive::{Operation, file_name};
@@ -22,6 +22,14 @@ const BROKEN: SlotPlace = place(2);
 const UNKNOWN: SlotPlace = place(9);
 const SECOND: Duration = Duration::from_secs(1);
 
+/// How a drive leaves its server.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Departure {
+    Pulled,
+    Refused,
+    Replaced,
+}
+
 const fn place(drive: u64) -> SlotPlace {
     SlotPlace { node: NODE, drive: DriveId(drive) }
 }
@@ -35,7 +43,7 @@ pub async fn run(bench: &mut Bench) -> Verdict {
     let blobs = bench.put(&slot, &[2 * BLOCK + 5, 700, 700, 700, 700, 700, 700, 700, 700]).await?;
     let broken = SimDrive::new("a broken drive", DRIVE_BYTES);
     broken.set_refuses_writes(&[""]);
-    bench.tricks.plan(Trick::Waits, ALL, |step| step.is_on_slot_file(Kind::Read));
+    bench.tricks.plan(Trick::Waits, ALL, |step| step.is_on_slot_file(StepKind::Read));
     let own = rpc(1);
     let (server, failed) = Server::open(&own, vec![(GOOD.drive, bench.mount()), (BROKEN.drive, broken.mount())]).await;
     same("the drives that failed", failed.iter().map(|(id, _)| *id).collect(), vec![BROKEN.drive])?;
@@ -168,22 +176,24 @@ async fn drives(bench: &mut Bench, server: &Server, client: &Client, blob: BlobI
     same("the broken drive", status.get(1).map(|drive| (drive.label.as_str(), drive.closed.is_some())), Some(("a broken drive", true)))?;
 
     // However a drive goes, it is closed and let go of.
-    let (way, spare) = (bench.any(&["pulled", "refused", "replaced"]), SimDrive::new("a spare drive", DRIVE_BYTES));
+    let (way, spare) =
+        (bench.any(&[Departure::Pulled, Departure::Refused, Departure::Replaced]), SimDrive::new("a spare drive", DRIVE_BYTES));
     let (disk, held) =
         server.open_drives().first().map(|(_, drive)| (drive.disk().clone(), Arc::downgrade(drive))).ok_or("no drive is open")?;
+    let reason = "the drill took it";
     match way {
-        "pulled" => bench.platter.set_gone(Some("pulled")),
-        "refused" => server.refuse_drive(GOOD.drive, LABEL.to_owned(), "refused".to_owned()),
-        _ => server.add_drive(GOOD.drive, spare.mount()).await.map_err(|error| error.to_string())?,
+        Departure::Pulled => bench.platter.set_gone(Some(reason)),
+        Departure::Refused => server.refuse_drive(GOOD.drive, LABEL.to_owned(), reason.to_owned()),
+        Departure::Replaced => server.add_drive(GOOD.drive, spare.mount()).await.map_err(|error| error.to_string())?,
     }
     sleep(SECOND + SECOND / 10).await;
-    same(&format!("whether a {way} drive is closed, and held"), (disk.closed().is_some(), held.strong_count()), (true, 0))?;
-    let is_gone = way != "replaced";
+    same(&format!("whether a {way:?} drive is closed, and held"), (disk.closed().is_some(), held.strong_count()), (true, 0))?;
+    let is_gone = way != Departure::Replaced;
     same("its state", server.status().first().map(|drive| (drive.closed.is_some(), drive.slots)), Some((is_gone, 0)))?;
     match client.read(GOOD, shard(blob), 0, 1, soon()).await {
-        Err(Error::Drive { detail }) if is_gone && detail.contains(LABEL) && detail.contains(way) => {}
+        Err(Error::Drive { detail }) if is_gone && detail.contains(LABEL) && detail.contains(reason) => {}
         Err(Error::NotFound) if !is_gone => {}
-        read => return Err(format!("a read on a {way} drive ends in {:?}", read.err())),
+        read => return Err(format!("a read on a {way:?} drive ends in {:?}", read.err())),
     }
     bench.platter.set_gone(None);
     server.add_drive(GOOD.drive, bench.mount()).await.map_err(|error| error.to_string())?;
@@ -197,7 +207,7 @@ async fn drives(bench: &mut Bench, server: &Server, client: &Client, blob: BlobI
     if bench.one_in(6) {
         server.add_drive(BROKEN.drive, spare.mount()).await.map_err(|error| error.to_string())?;
         server.open_drives().iter().for_each(|(_, drive)| drive.miss_slot(AT));
-        bench.tricks.plan(Trick::Waits, ALL, |step| step.kind == Kind::Read);
+        bench.tricks.plan(Trick::Waits, ALL, |step| step.kind == StepKind::Read);
         let damaged = timeout(31 * SECOND, server.damaged_slots(8)).await.ok();
         bench.tricks.end();
         same("the damaged slots while one drive hangs", damaged, Some(vec![(BROKEN.drive, AT)]))?;

@@ -7,7 +7,7 @@ use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Kind {
+pub enum StepKind {
     /// Asks for names, a length or free space.
     Look,
     Open,
@@ -24,7 +24,7 @@ pub enum Kind {
 
 #[derive(Clone, Debug)]
 pub struct Step {
-    pub kind: Kind,
+    pub kind: StepKind,
     /// Of an open file, the name that it was opened by.
     pub name: String,
     pub bytes: Range<u64>,
@@ -32,7 +32,7 @@ pub struct Step {
 }
 
 impl Step {
-    pub fn is_on_slot_file(&self, kind: Kind) -> bool {
+    pub fn is_on_slot_file(&self, kind: StepKind) -> bool {
         self.kind == kind && self.name.contains(".slot") && !self.name.contains(".index")
     }
 }
@@ -125,10 +125,10 @@ struct TrickDisk {
 }
 
 impl TrickDisk {
-    fn step(&self, kind: Kind, name: &str, bytes: Range<u64>) -> Result<()> {
+    fn step(&self, kind: StepKind, name: &str, bytes: Range<u64>) -> Result<()> {
         let Some(trick) = self.tricks.meet(Step { kind, name: name.to_owned(), bytes, when: now() }) else { return Ok(()) };
         let (drive, reason) = (self.disk.label().to_owned(), "a trick".to_owned());
-        if trick == Trick::Dies || (trick == Trick::Fails && kind == Kind::Sync) {
+        if trick == Trick::Dies || (trick == Trick::Fails && kind == StepKind::Sync) {
             self.disk.close(&reason);
         }
         match trick {
@@ -146,32 +146,32 @@ impl Disk for TrickDisk {
     }
 
     fn open(&self, name: &str, how: Open) -> Result<Arc<dyn DiskFile>> {
-        self.step(if how == Open::Existing { Kind::Open } else { Kind::Create }, name, 0..0)?;
+        self.step(if how == Open::Existing { StepKind::Open } else { StepKind::Create }, name, 0..0)?;
         Ok(Arc::new(TrickFile { file: self.disk.open(name, how)?, name: name.to_owned(), disk: self.clone() }))
     }
 
     fn list(&self, folder: &str) -> Result<Vec<Entry>> {
-        self.step(Kind::Look, folder, 0..0).and_then(|()| self.disk.list(folder))
+        self.step(StepKind::Look, folder, 0..0).and_then(|()| self.disk.list(folder))
     }
 
     fn create_folder(&self, folder: &str) -> Result<()> {
-        self.step(Kind::Create, folder, 0..0).and_then(|()| self.disk.create_folder(folder))
+        self.step(StepKind::Create, folder, 0..0).and_then(|()| self.disk.create_folder(folder))
     }
 
     fn rename(&self, from: &str, to: &str) -> Result<()> {
-        self.step(Kind::Name, from, 0..0).and_then(|()| self.disk.rename(from, to))
+        self.step(StepKind::Name, from, 0..0).and_then(|()| self.disk.rename(from, to))
     }
 
     fn remove(&self, name: &str) -> Result<()> {
-        self.step(Kind::Name, name, 0..0).and_then(|()| self.disk.remove(name))
+        self.step(StepKind::Name, name, 0..0).and_then(|()| self.disk.remove(name))
     }
 
     fn sync_dir(&self, folder: &str) -> Result<()> {
-        self.step(Kind::Sync, folder, 0..0).and_then(|()| self.disk.sync_dir(folder))
+        self.step(StepKind::Sync, folder, 0..0).and_then(|()| self.disk.sync_dir(folder))
     }
 
     fn space(&self) -> Result<Space> {
-        self.step(Kind::Look, "", 0..0).and_then(|()| self.disk.space())
+        self.step(StepKind::Look, "", 0..0).and_then(|()| self.disk.space())
     }
 
     fn watch(&self, name: &str) -> Result<()> {
@@ -203,37 +203,37 @@ struct TrickFile {
 
 impl DiskFile for TrickFile {
     fn read_at(&self, offset: u64, target: &mut [u8]) -> Result<()> {
-        self.disk.step(Kind::Read, &self.name, offset..offset + target.len() as u64).and_then(|()| self.file.read_at(offset, target))
+        self.disk.step(StepKind::Read, &self.name, offset..offset + target.len() as u64).and_then(|()| self.file.read_at(offset, target))
     }
 
     fn write_at(&self, offset: u64, bytes: &[u8]) -> Result<()> {
-        match self.disk.step(Kind::Write, &self.name, offset..offset + bytes.len() as u64) {
+        match self.disk.step(StepKind::Write, &self.name, offset..offset + bytes.len() as u64) {
             Err(full @ Error::Full { .. }) => self.file.write_at(offset, &bytes[..bytes.len() / 1024 * 512]).and(Err(full)),
             met => met.and_then(|()| self.file.write_at(offset, bytes)),
         }
     }
 
     fn len(&self) -> Result<u64> {
-        self.disk.step(Kind::Look, &self.name, 0..0).and_then(|()| self.file.len())
+        self.disk.step(StepKind::Look, &self.name, 0..0).and_then(|()| self.file.len())
     }
 
     fn set_len(&self, bytes: u64) -> Result<()> {
-        self.disk.step(Kind::Write, &self.name, bytes..bytes).and_then(|()| self.file.set_len(bytes))
+        self.disk.step(StepKind::Write, &self.name, bytes..bytes).and_then(|()| self.file.set_len(bytes))
     }
 
     fn sync(&self) -> Result<()> {
-        self.disk.step(Kind::Sync, &self.name, 0..0).and_then(|()| self.file.sync())
+        self.disk.step(StepKind::Sync, &self.name, 0..0).and_then(|()| self.file.sync())
     }
 
     fn allocate(&self, bytes: u64) -> Result<()> {
-        self.disk.step(Kind::Write, &self.name, 0..bytes).and_then(|()| self.file.allocate(bytes))
+        self.disk.step(StepKind::Write, &self.name, 0..bytes).and_then(|()| self.file.allocate(bytes))
     }
 
     fn punch(&self, offset: u64, bytes: u64) -> Result<()> {
-        self.disk.step(Kind::Punch, &self.name, offset..offset + bytes).and_then(|()| self.file.punch(offset, bytes))
+        self.disk.step(StepKind::Punch, &self.name, offset..offset + bytes).and_then(|()| self.file.punch(offset, bytes))
     }
 
     fn forget_cached(&self, range: Range<u64>) -> Result<()> {
-        self.disk.step(Kind::Forget, &self.name, range)
+        self.disk.step(StepKind::Forget, &self.name, range)
     }
 }

@@ -1,9 +1,10 @@
 //! When indexes are written and what they save, how much space deletions give back, and readers that both overtake.
 
 use super::bench::{Bench, RECORDS, address, is, pass};
-use super::tricks::{ALL, Kind, Trick};
-use crate::drills::shards::{AT, UNKNOWN, done};
-use crate::drills::{Verdict, demand, same};
+use super::tricks::{ALL, StepKind, Trick};
+use crate::drills::shards::{AT, UNKNOWN};
+use crate::drills::{Verdict, demand, done, same};
+use bytes::Bytes;
 use drive::figures::figures;
 use drive::{Refusal, Slot, file_name};
 use protocol::{BlobId, Epoch};
@@ -15,6 +16,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 const PAGE: u64 = 4096;
+/// More pages than the slot of an overtaken reader has blobs.
+const PAGES_MAX: usize = 100;
+
+#[derive(Clone, Copy, Debug)]
+enum Question {
+    Read,
+    List,
+    Ids,
+    Scrub,
+}
 
 pub async fn run(bench: &mut Bench) -> Verdict {
     due_indexes(bench).await?;
@@ -33,7 +44,7 @@ pub async fn run(bench: &mut Bench) -> Verdict {
 
 /// Whether an index was written since the steps were last taken.
 fn was_indexed(bench: &Bench) -> bool {
-    bench.tricks.take_steps().iter().any(|step| step.kind == Kind::Write && step.name.contains(".index"))
+    bench.tricks.take_steps().iter().any(|step| step.kind == StepKind::Write && step.name.contains(".index"))
 }
 
 /// An index is due after 8 changes, and a sixteenth of its rows. A start then skips the records that it covers.
@@ -55,12 +66,13 @@ async fn due_indexes(bench: &mut Bench) -> Verdict {
     bench.lose_power();
     let (_, slot) = bench.restart().await?;
     let covered = RECORDS..slot.used_bytes() - 512;
-    let read = bench.tricks.take_steps().into_iter().find(|step| step.is_on_slot_file(Kind::Read) && covered.contains(&step.bytes.start));
+    let read =
+        bench.tricks.take_steps().into_iter().find(|step| step.is_on_slot_file(StepKind::Read) && covered.contains(&step.bytes.start));
     demand(read.is_none(), || format!("a start reads what the index covers: {read:?}"))?;
     bench.compare(&slot).await?;
 
     // The recovery in the background writes a missing one.
-    bench.remove(&format!("{}.index", file_name(AT)));
+    bench.remove(&format!("{}.index", file_name(AT)))?;
     let drive = done("a start", bench.open().await)?;
     let _ = timeout(Duration::from_secs(1), drive.clone().recover_slots()).await;
     same("whether an index is written after a recovery", was_indexed(bench), true)?;
@@ -79,7 +91,7 @@ async fn long_index(bench: &mut Bench) -> Verdict {
     let sample: Vec<BlobId> = dead.iter().step_by(499).chain(dead.iter().rev().step_by(50).take(20)).copied().collect();
     let between: Vec<BlobId> = sample.iter().map(|blob| BlobId { counter: blob.counter + 1, ..*blob }).collect();
     same("what it lacks", done("a question", slot.lacks([sample, between.clone()].concat()).await)?, between)?;
-    let scanned = bench.tricks.take_steps().iter().any(|step| step.is_on_slot_file(Kind::Read) && step.bytes.start == RECORDS);
+    let scanned = bench.tricks.take_steps().iter().any(|step| step.is_on_slot_file(StepKind::Read) && step.bytes.start == RECORDS);
     demand(!scanned, || "the index is not used".to_owned())
 }
 
@@ -142,7 +154,7 @@ async fn single_shard(bench: &mut Bench) -> Verdict {
     let (range, counted) = (start..start + len as u64, figures().given_back_bytes);
     let whole = range.end / PAGE * PAGE - range.start.next_multiple_of(PAGE);
     if fails {
-        bench.tricks.plan(Trick::Fails, ALL, |step| step.kind == Kind::Punch);
+        bench.tricks.plan(Trick::Fails, ALL, |step| step.kind == StepKind::Punch);
     }
     bench.bury(&slot, &blobs[..1]).await?;
     same("the bytes that are counted as given back", figures().given_back_bytes - counted, if fails { 0 } else { whole })?;
@@ -181,8 +193,9 @@ async fn runs(bench: &mut Bench) -> Verdict {
         let deleted = (groups * part.len() * 2048) as u64;
         demand((deleted / 2..=deleted).contains(&counted), || format!("of {deleted} deleted bytes, {counted} count as given back"))?;
         // Also without the index, no deleted blob returns.
-        if bench.one_in(2) && part.start > 1 {
-            bench.remove(&format!("{}.index", file_name(AT)));
+        let index = format!("{}.index", file_name(AT));
+        if bench.one_in(2) && part.start > 1 && bench.has(&index) {
+            bench.remove(&index)?;
         }
         (drive, slot) = bench.restart().await?;
         bench.compare(&slot).await?;
@@ -192,54 +205,56 @@ async fn runs(bench: &mut Bench) -> Verdict {
 
 /// A reader stands still at one of its steps, while shards are deleted and reclaimed, and the index is replaced. That is no damage.
 async fn overtaken_reader(bench: &mut Bench) -> Verdict {
-    let (question, step) = (bench.any(&["read", "list", "ids", "scrub"]), bench.random.random_range(0..5));
-    let (drive, slot) = bench.begin(&format!("{question}, overtaken at step {step}")).await?;
+    let (question, step) = (bench.any(&[Question::Read, Question::List, Question::Ids, Question::Scrub]), bench.random.random_range(0..5));
+    let (drive, slot) = bench.begin(&format!("{question:?}, overtaken at step {step}")).await?;
     let mut blobs = bench.put(&slot, &[9000; 8]).await?;
     bench.tidy(&drive, &slot).await?;
     bench.reopen(&slot).await?;
     blobs.extend(bench.put(&slot, &[9000; 7]).await?);
     bench.fence(&slot).await?;
-    bench.tricks.plan(Trick::Waits, step..step + 1, |step| matches!(step.kind, Kind::Open | Kind::Read));
+    bench.tricks.plan(Trick::Waits, step..step + 1, |step| matches!(step.kind, StepKind::Open | StepKind::Read));
     let found_damaged = figures().found_damaged;
-    let reader = spawn(ask(slot.clone(), question, blobs[1]));
+    let reader = spawn(ask(slot.clone(), question, blobs[1], bench.model.living[&blobs[1]].1.clone()));
     sleep(Duration::from_millis(20)).await;
     // Only the reader may wait, even if it had fewer steps.
     bench.tricks.plan(Trick::Waits, 0..0, |_| false);
     bench.bury(&slot, &blobs[1..10]).await?;
     pass(&drive).await;
     bench.tricks.end();
-    match reader.await {
-        Ok(Some(named)) => demand(bench.model.living.keys().all(|blob| named.contains(blob)), || "a living shard is left out".to_owned())?,
-        Ok(None) | Err(Refusal::NotFound) => {}
-        Err(refusal) => return Err(format!("the reader is refused: {refusal}")),
+    if let Some(named) = reader.await? {
+        demand(bench.model.living.keys().all(|blob| named.contains(blob)), || "a living shard is left out".to_owned())?;
     }
     same("the shards that count as damaged", figures().found_damaged, found_damaged)?;
     bench.compare(&slot).await
 }
 
-/// The blobs that the answer names, if it is a list.
-async fn ask(slot: Arc<Slot>, question: &str, blob: BlobId) -> Result<Option<Vec<BlobId>>, Refusal> {
+/// The blobs that the answer names, if it is a list. A read of `blob` gives its `bytes`, or finds it deleted.
+async fn ask(slot: Arc<Slot>, question: Question, blob: BlobId, bytes: Bytes) -> Result<Option<Vec<BlobId>>, String> {
     let (mut named, mut after, epoch): (_, _, Epoch) = (Vec::new(), None, slot.fence_state().0);
-    loop {
+    for _ in 0..PAGES_MAX {
         after = match question {
-            "read" => return slot.read(blob, 0, 1).await.map(|_| None),
-            "scrub" => return slot.scrub(None).await.map(|_| None),
-            "list" => {
-                let page = slot.list(epoch, after).await?;
-                if !page.intact {
-                    return Err(Refusal::Corrupt { detail: "its list is not intact".to_owned() });
-                }
+            Question::Read => {
+                return match slot.read(blob, 0, 1).await {
+                    Err(Refusal::NotFound) => Ok(None),
+                    read => demand(done("the read", read)?.bytes == bytes, || "the read gives other bytes".to_owned()).map(|()| None),
+                };
+            }
+            Question::Scrub => return done("the scrub", slot.scrub(None).await).map(|_| None),
+            Question::List => {
+                let page = done("the list", slot.list(epoch, after).await)?;
+                demand(page.intact, || "the list is not intact".to_owned())?;
                 named.extend(page.shards.into_iter().map(|(blob, _)| blob));
                 page.next
             }
-            _ => {
-                let page = slot.ids(after).await?;
+            Question::Ids => {
+                let page = done("the list of ids", slot.ids(after).await)?;
                 named.extend(&page);
                 page.last().copied()
             }
         };
-        if after.is_none() || named.len() > 100 {
+        if after.is_none() {
             return Ok(Some(named));
         }
     }
+    Err("the pages do not end".to_owned())
 }

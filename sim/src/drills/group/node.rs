@@ -2,9 +2,10 @@
 
 use super::list::List;
 use crate::cluster::Outsider;
+use crate::drills::played_rpc;
 use consensus::{Bootstrap, GroupSpec, Host, HostDrive, ReplicaPlace, ReplicaStatus, Settings, StateMachine};
 use protocol::{ClusterId, DriveId, GroupId, NodeId, ReplicaId};
-use runtime::rpc::{Rpc, Secret};
+use runtime::rpc::Rpc;
 use runtime::side::{Machine, SimDrive};
 use runtime::sync::Notify;
 use std::net::{IpAddr, SocketAddr};
@@ -137,8 +138,7 @@ pub fn founding() -> Vec<GroupSpec> {
 
 pub fn rpc(number: u64) -> Rpc {
     let peers = (1..=CALLER).map(|number| (NodeId(number), address(number))).collect();
-    let secret = Secret(b"the secret of the drill".as_slice().into());
-    Rpc::new(runtime::rpc::Settings { node: NodeId(number), cluster: ClusterId(5), secret, listen: address(number), peers })
+    played_rpc(NodeId(number), ClusterId(5), address(number), peers)
 }
 
 fn address(number: u64) -> SocketAddr {

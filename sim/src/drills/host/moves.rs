@@ -2,7 +2,7 @@
 
 use super::bench::{Bench, GROUP, MOMENT, OTHER, PATIENCE, patiently, small};
 use super::node::{drive_id, node_id, place};
-use crate::drills::{Verdict, demand, same};
+use crate::drills::{Verdict, demand, done, same};
 use consensus::client::Error;
 use consensus::{Change, Members, ReplicaPlace, Settings};
 use protocol::ReplicaId;
@@ -18,10 +18,6 @@ fn briefly() -> Instant {
 /// It must be refused for good, and not just time out.
 fn refused<T: Debug>(what: &str, outcome: Result<T, Error>) -> Verdict {
     demand(matches!(outcome, Err(Error::Unavailable { .. })), || format!("{what}: {outcome:?}"))
-}
-
-fn done<T>(what: &str, outcome: Result<T, Error>) -> Result<T, String> {
-    outcome.map_err(|error| format!("{what}: {error}"))
 }
 
 pub async fn group_moves(bench: &mut Bench) -> Verdict {
@@ -41,8 +37,8 @@ pub async fn group_moves(bench: &mut Bench) -> Verdict {
     refused("a replica of an unknown group", client.create_replica(OTHER, second, briefly()).await)?;
     refused("a first voter on another node", client.create_replica(GROUP, place(1, 1), briefly()).await)?;
     drop(done("an id is barred", client.change(GROUP, Change::RemoveLearner(ReplicaId(3)), patiently()).await)?);
-    refused("a replica whose id is barred", client.create_replica(GROUP, place(3, 0), briefly()).await)?;
-    refused("a voter whose id is barred", client.enlarge(GROUP, place(3, 2), patiently()).await)?;
+    refused("a replica with a barred id", client.create_replica(GROUP, place(3, 0), briefly()).await)?;
+    refused("a voter with a barred id", client.enlarge(GROUP, place(3, 2), patiently()).await)?;
 
     // A creation that fails, or is cut short by a power cut, can be repeated.
     let drive = bench.nodes[1].drives[0].clone();

@@ -1,10 +1,11 @@
 //! [`Node`]: a machine with two drives, on which the drill opens and ends hosts.
 
 use super::table::Table;
+use crate::drills::played_rpc;
 use consensus::{Bootstrap, GroupSpec, Host, HostDrive, ReplicaPlace, ReplicaStatus, Settings, StateMachine};
 use protocol::{ClusterId, DriveId, GroupId, NodeId, ReplicaId};
 use runtime::disk::{self, Disk};
-use runtime::rpc::{Rpc, Secret};
+use runtime::rpc::Rpc;
 use runtime::side::{Machine, SimDrive};
 use runtime::task::Task;
 use std::collections::BTreeMap;
@@ -110,7 +111,7 @@ impl Node {
     }
 }
 
-/// Does `work` on a drive whose node is down.
+/// Does `work` on a drive of a node that is down.
 pub async fn on_drive<T: Send + 'static>(drive: &SimDrive, work: impl FnOnce(&Arc<dyn Disk>) -> T + Send + 'static) -> T {
     let disk = drive.mount();
     disk::run(&disk.clone(), move || work(&disk)).await
@@ -169,6 +170,5 @@ pub fn address(index: usize) -> SocketAddr {
 
 pub fn rpc(index: usize, address: fn(usize) -> SocketAddr) -> Rpc {
     let peers = (0..NODES).map(|index| (node_id(index), address(index))).collect();
-    let secret = Secret(b"the secret of the host drill".as_slice().into());
-    Rpc::new(runtime::rpc::Settings { node: node_id(index), cluster: ClusterId(13), secret, listen: address(index), peers })
+    played_rpc(node_id(index), ClusterId(13), address(index), peers)
 }

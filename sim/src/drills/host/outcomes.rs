@@ -2,7 +2,8 @@
 
 use super::bench::{GROUP, OTHER, session};
 use super::node::{NODES, node_id, place, spec};
-use super::script::{CREATE, REPLY, Script, Stage, Step, founding};
+use super::script::{REPLY, Script, Stage, Step, founding};
+use crate::drills::methods::CREATE;
 use crate::drills::{Verdict, demand, same};
 use bytes::Bytes;
 use consensus::client::Error;
@@ -235,16 +236,16 @@ async fn members_are_told(stage: &Stage, random: &mut ChaCha12Rng) -> Verdict {
 /// The first voters have left. If they know where the group is, the client learns it in one round. Else it asks all nodes after two.
 async fn group_has_moved(stage: &Stage, random: &mut ChaCha12Rng) -> Verdict {
     let step = *[Step::NoReplica, Step::NotLeader(Some(ReplicaId(7))), Step::NotLeader(None)].choose(random).expect("there are some");
-    let (call, they_know) = (*[Call::Once, Call::InSession, Call::Read, Call::Change].choose(random).expect("some"), random.random());
+    let call = *[Call::Once, Call::InSession, Call::Read, Call::Change].choose(random).expect("some");
+    // A hint at an unknown replica counts as no round. So the client finds the group only if the hinting nodes know that replica.
+    let they_know = random.random::<bool>() || matches!(step, Step::NotLeader(Some(_)));
     let mut script = Script { home: Some(NODES - 1), ..Script::of(vec![step]) };
     let there = Members { voters: vec![place(7, NODES - 1)], last: ReplicaId(7), ..moved(4) };
     script.told[if they_know { 0 } else { NODES - 1 }..].fill(Some((there, None)));
     let client = begin(stage, script).await;
     let outcome = carry_out(&client, call, time::now() + WAIT).await?;
     let attempts = stage.script().attempts.len();
-    // A hint at a replica that no old node knows is taken for no round.
     let attempts_max = match step {
-        Step::NotLeader(Some(_)) if !they_know => return Ok(()),
         Step::NotLeader(Some(_)) => 2,
         Step::NoReplica if they_know => 4,
         _ => 7,

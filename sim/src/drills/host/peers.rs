@@ -5,6 +5,7 @@ use super::bench::{Bench, GROUP, MOMENT, patiently, small};
 use super::node::{self, NODES, node_id, set_file, spec};
 use super::sectors::{SECTOR_BYTES, spoil};
 use super::table::{Command, Range};
+use crate::drills::methods::{FETCH, GROUP_SERVICE, MESSAGES, TAIL};
 use crate::drills::{Verdict, demand, same};
 use consensus::inspect::entry_sectors;
 use futures::FutureExt;
@@ -17,10 +18,6 @@ use runtime::time;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
-const SERVICE: u8 = 2;
-const MESSAGES: Method = Method(0x0201);
-const TAIL: Method = Method(0x0209);
-const FETCH: Method = Method(0x0220);
 /// The terms of the replica's entries. It is in the last of them, and knows [`COMMIT`] entries to be committed.
 const LOG: [u64; 7] = [2, 2, 2, 4, 4, 4, 6];
 const COMMIT: u64 = 2;
@@ -70,8 +67,11 @@ enum Loss {
     Segments,
 }
 
-/// The table of peer reports in `docs/consensus.md`: a loss, a report, and the last entry with which the replica runs again, if it does.
-fn cases() -> Vec<(Loss, Report, Option<(u64, u64)>)> {
+/// A loss, a report, and the last entry with which the replica runs again, if it does.
+type ReportCase = (Loss, Report, Option<(u64, u64)>);
+
+/// The table of peer reports in `docs/consensus.md`.
+fn cases() -> Vec<ReportCase> {
     // An entry of term 0 is one that the peer does not send.
     let follower = |term, commit, log: &[u64]| Report { term, commit, last: log.len() as u64, entries: entries(log), ..Report::default() };
     let leader = |term, commit, log: &[u64]| Report { leads: true, ..follower(term, commit, log) };
@@ -219,7 +219,7 @@ async fn answer_with(bench: &Bench, report: Report) -> (Rpc, Task<()>) {
         let rpc = node::rpc(1, node::address);
         let reply =
             move |_| std::future::ready(Reply { meta: encode(&report).into(), body: vec![data(report.entries.len()).into()] }).boxed();
-        rpc.register(SERVICE, Arc::new(reply));
+        rpc.register(GROUP_SERVICE, Arc::new(reply));
         let listening = rpc.listen().await.expect("the machine is its own");
         (rpc, listening)
     };

@@ -3,6 +3,7 @@
 use super::bench::GROUP;
 use super::node::{self, NODES, spec};
 use crate::cluster::Outsider;
+use crate::drills::methods::{CHANGE, GROUP_SERVICE, MEMBERS};
 use bytes::Bytes;
 use consensus::{Change, Members};
 use futures::FutureExt;
@@ -16,10 +17,6 @@ use serde::Serialize;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard};
 
-const SERVICE: u8 = 2;
-const CHANGE: Method = Method(0x0205);
-const MEMBERS: Method = Method(0x0206);
-pub const CREATE: Method = Method(0x0207);
 pub const REPLY: &[u8] = b"the reply";
 
 /// What meets one attempt. Up to `Failed` these are the answers of a replica, in the order of their numbers on the wire.
@@ -126,7 +123,7 @@ impl Stage {
                 };
                 reply.boxed()
             };
-            rpc.register(SERVICE, Arc::new(serve));
+            rpc.register(GROUP_SERVICE, Arc::new(serve));
             let listening = rpc.listen().await.expect("the machine is the drill's own");
             nodes.push((rpc, listening));
         }

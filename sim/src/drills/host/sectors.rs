@@ -1,6 +1,7 @@
 //! The batches of a log, read by the format that `docs/formats/consensus.md` gives, and drawn harm to them.
 
 use super::node::{read_file, set_file};
+use crate::drills::done;
 use consensus::inspect::entry_sectors;
 use crc_fast::{CrcAlgorithm, checksum};
 use protocol::GroupId;
@@ -23,7 +24,7 @@ pub struct Batch {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Kind {
+pub enum HarmKind {
     None,
     /// The first sector of one more batch was written.
     TornBatch,
@@ -39,7 +40,7 @@ pub enum Kind {
 /// Harm that was done to a log.
 #[derive(Debug)]
 pub struct Harm {
-    pub kind: Kind,
+    pub kind: HarmKind,
     /// The first batch that has bad sectors, counted over the whole log.
     pub batch: Option<usize>,
     /// Whether a node can still tell what the log held, and the entries that it lacks then.
@@ -64,10 +65,10 @@ pub fn batches(drive: &SimDrive) -> Result<Vec<Batch>, String> {
 }
 
 /// The entries of which a part lies in these sectors of an intact log.
-pub fn entries_in(drive: &SimDrive, file: &str, sectors: Range<usize>) -> BTreeSet<(GroupId, u64)> {
-    let all = entry_sectors(drive.inspect().as_ref()).unwrap_or_default().into_iter();
+pub fn entries_in(drive: &SimDrive, file: &str, sectors: Range<usize>) -> Result<BTreeSet<(GroupId, u64)>, String> {
+    let all = done("reading an intact log", entry_sectors(drive.inspect().as_ref()))?.into_iter();
     let inside = all.filter(|one| one.file == file && sectors.contains(&(one.offset as usize / SECTOR_BYTES)));
-    inside.flat_map(|one| one.entries).map(|(group, _, index)| (group, index)).collect()
+    Ok(inside.flat_map(|one| one.entries).map(|(group, _, index)| (group, index)).collect())
 }
 
 /// Lets a sector rot, or makes it unreadable.
@@ -82,7 +83,7 @@ pub fn spoil(drive: &SimDrive, file: &str, sector: usize, random: &mut ChaCha12R
 
 /// Harms the intact log that has `batches`. The ends of the log and of its segments are hit most often.
 pub async fn harm(drive: &SimDrive, batches: &[Batch], random: &mut ChaCha12Rng) -> Result<Harm, String> {
-    use Kind::{BothHeads, Entries, OneHead, TornBatch, TwoBatches, UnbegunSegment};
+    use HarmKind::{BothHeads, Entries, OneHead, TornBatch, TwoBatches, UnbegunSegment};
     let last = batches.len() - 1;
     let any = random.random_range(0..=last);
     let same_file = |nth: &usize| batches[*nth].file == batches[any].file;
@@ -101,7 +102,7 @@ pub async fn harm(drive: &SimDrive, batches: &[Batch], random: &mut ChaCha12Rng)
         }
         (Entries, _) if !entries.is_empty() => {
             let sector = random.random_range(entries);
-            harm.lost = entries_in(drive, file, sector..sector + 1);
+            harm.lost = entries_in(drive, file, sector..sector + 1)?;
             vec![sector]
         }
         (TwoBatches, Some(next)) if *head == 1 && next.head == 1 => {
@@ -110,7 +111,7 @@ pub async fn harm(drive: &SimDrive, batches: &[Batch], random: &mut ChaCha12Rng)
         }
         // A drive is refused if nothing is left of an older segment, even if that had only one batch.
         (BothHeads, _) if *head == 1 && (*sectors != (0..2) || next.is_some() || nth == last) => {
-            (harm.opens, harm.lost) = (nth < last, entries_in(drive, file, sectors.clone()));
+            (harm.opens, harm.lost) = (nth < last, entries_in(drive, file, sectors.clone())?);
             heads(&batches[nth]).to_vec()
         }
         _ => {
@@ -124,10 +125,10 @@ pub async fn harm(drive: &SimDrive, batches: &[Batch], random: &mut ChaCha12Rng)
 }
 
 /// Adds what a power cut may leave behind the `last` batch.
-async fn add_unfinished(drive: &SimDrive, last: &Batch, kind: Kind) -> Result<(), String> {
+async fn add_unfinished(drive: &SimDrive, last: &Batch, kind: HarmKind) -> Result<(), String> {
     let mut bytes = read_file(drive, &last.file)?;
     let (from, to) = (last.sectors.start * SECTOR_BYTES, last.sectors.end * SECTOR_BYTES);
-    if kind == Kind::UnbegunSegment || to == bytes.len() {
+    if kind == HarmKind::UnbegunSegment || to == bytes.len() {
         return set_file(drive, &format!("raft/log-{:016x}.seg", last.generation + 1), Some(vec![0; bytes.len()])).await;
     }
     bytes.copy_within(from..from + SECTOR_BYTES, to);

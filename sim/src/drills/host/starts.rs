@@ -1,4 +1,4 @@
-//! Trials of one node with two drives, whose replicas are the only voters of their groups: which of them a start lets run, and what ends them.
+//! Trials of one node with two drives: which of its replicas a start lets run, and what ends them. Each is the only voter of its group.
 
 use super::bench::{Bench, GROUP, MOMENT, OTHER, small};
 use super::node::{drive_id, on_drive, place, read_file, set_file, spec};
@@ -39,7 +39,7 @@ enum Mishap {
 
 /// What becomes of the replica of [`GROUP`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Fate {
+enum StartOutcome {
     Runs,
     /// Its peers could heal it.
     Stops,
@@ -47,20 +47,20 @@ enum Fate {
     DriveLeftOut,
 }
 
-const MISHAPS: [(Mishap, Fate); 13] = [
-    (Mishap::StrayFiles, Fate::Runs),
-    (Mishap::ManifestLost, Fate::ToBeReplaced),
-    (Mishap::ManifestRots, Fate::Stops),
-    (Mishap::ManifestCut, Fate::Stops),
-    (Mishap::ManifestOfAnother, Fate::Stops),
-    (Mishap::StateLost, Fate::Stops),
-    (Mishap::StateEmpty, Fate::Stops),
-    (Mishap::StateRots, Fate::Stops),
-    (Mishap::StateOfAnother, Fate::Stops),
-    (Mishap::StateOutdated, Fate::Stops),
-    (Mishap::GroupNotNamed, Fate::ToBeReplaced),
-    (Mishap::DriveTwice, Fate::ToBeReplaced),
-    (Mishap::LogLost, Fate::DriveLeftOut),
+const MISHAPS: [(Mishap, StartOutcome); 13] = [
+    (Mishap::StrayFiles, StartOutcome::Runs),
+    (Mishap::ManifestLost, StartOutcome::ToBeReplaced),
+    (Mishap::ManifestRots, StartOutcome::Stops),
+    (Mishap::ManifestCut, StartOutcome::Stops),
+    (Mishap::ManifestOfAnother, StartOutcome::Stops),
+    (Mishap::StateLost, StartOutcome::Stops),
+    (Mishap::StateEmpty, StartOutcome::Stops),
+    (Mishap::StateRots, StartOutcome::Stops),
+    (Mishap::StateOfAnother, StartOutcome::Stops),
+    (Mishap::StateOutdated, StartOutcome::Stops),
+    (Mishap::GroupNotNamed, StartOutcome::ToBeReplaced),
+    (Mishap::DriveTwice, StartOutcome::ToBeReplaced),
+    (Mishap::LogLost, StartOutcome::DriveLeftOut),
 ];
 
 /// [`GROUP`] and [`OTHER`] on the first drive, and [`APART`] on the second. The first start may fail on the first drive, and is repeated.
@@ -102,7 +102,7 @@ pub async fn files_are_wrong(bench: &mut Bench) -> Verdict {
     time::sleep(MOMENT).await;
     bench.nodes[0].stop().await;
     let (images, program) = (drives.clone().map(|drive| drive.copy("a copy")), bench.program.clone());
-    for (mishap, fate) in MISHAPS.choose_multiple(&mut bench.random, 3).copied().collect::<Vec<_>>() {
+    for (mishap, expected) in MISHAPS.choose_multiple(&mut bench.random, 3).copied().collect::<Vec<_>>() {
         bench.tell(format!("{mishap:?}"));
         befall(bench, mishap, &outdated).await?;
         let files = bench.nodes[0].files_of(GROUP);
@@ -111,15 +111,15 @@ pub async fn files_are_wrong(bench: &mut Bench) -> Verdict {
             time::sleep(MOMENT).await;
             let (replicas, host) = (bench.nodes[0].replicas(GROUP), bench.nodes[0].host.clone().expect("it was started"));
             let shown = match replicas.as_slice() {
-                [] if refused.keys().eq([&drive_id(0, 0)]) => Fate::DriveLeftOut,
-                [one] if one.trouble.is_none() && one.members.is_some() => Fate::Runs,
-                [one] if !one.program_too_old && one.term > 0 && one.to_be_replaced => Fate::ToBeReplaced,
-                [one] if !one.program_too_old && one.term > 0 => Fate::Stops,
+                [] if refused.keys().eq([&drive_id(0, 0)]) => StartOutcome::DriveLeftOut,
+                [one] if one.trouble.is_none() && one.members.is_some() => StartOutcome::Runs,
+                [one] if !one.program_too_old && one.term > 0 && one.to_be_replaced => StartOutcome::ToBeReplaced,
+                [one] if !one.program_too_old && one.term > 0 => StartOutcome::Stops,
                 _ => return Err(format!("a start gives {replicas:?}, and leaves out {refused:?}")),
             };
-            same(&format!("the fate of {replicas:?}"), (shown, host.leads(GROUP).is_some()), (fate, fate == Fate::Runs))?;
+            same(&format!("the start of {replicas:?}"), (shown, host.leads(GROUP).is_some()), (expected, expected == StartOutcome::Runs))?;
             let (spent, one) = (host.to_be_replaced(9), host.to_be_replaced(1));
-            let is_listed = spent.contains(&(GROUP, ReplicaId(1))) == (fate == Fate::ToBeReplaced);
+            let is_listed = spent.contains(&(GROUP, ReplicaId(1))) == (expected == StartOutcome::ToBeReplaced);
             let is_cut = one.len() == spent.len().min(1) && one.iter().all(|one| spent.contains(one));
             demand(is_listed && is_cut, || format!("{spent:?} are to be replaced, or {one:?} of them"))?;
         }

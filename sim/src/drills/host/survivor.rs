@@ -3,7 +3,7 @@
 
 use super::bench::{Bench, GROUP, MOMENT, OTHER, PATIENCE, Writer, small};
 use super::node::{drive_id, node_id, on_drive, place, spec};
-use super::sectors::{self, Batch, Harm, Kind, entries_in};
+use super::sectors::{self, Batch, Harm, HarmKind, entries_in};
 use super::table::{COUNT_ROW, Command, draw_key};
 use crate::drills::{Verdict, demand, same};
 use consensus::inspect::{Checkpoint, LogView, ReplicaLog, Session, decode_change, decode_command, read_checkpoint, read_row};
@@ -156,7 +156,7 @@ impl Survivor {
         drive.bring_back(&self.image);
         let harm = match is_harmed {
             true => sectors::harm(drive, &self.batches, &mut bench.random).await?,
-            false => Harm { kind: Kind::None, batch: None, opens: true, lost: BTreeSet::new() },
+            false => Harm { kind: HarmKind::None, batch: None, opens: true, lost: BTreeSet::new() },
         };
         bench.story.truncate(1);
         bench.tell(format!("{harm:?} in {:?} of {} batches", harm.batch.map(|nth| &self.batches[nth]), self.batches.len()));
@@ -169,7 +169,7 @@ impl Survivor {
         let (view, is_cut_short) = view_of(drive).await?;
         let warnings = (view.lost_batches(), is_cut_short);
         tracing::info!("the host drill: inspection shows {} replicas, and warns of {warnings:?}", view.replicas().len());
-        // The batches whose entries may be missing, and whether terms and votes must be shown.
+        // The batches that may lack entries, and whether terms and votes must be shown.
         let (end, nth) = (self.batches.len(), harm.batch.unwrap_or(0));
         let Batch { file, sectors, .. } = &self.batches[nth];
         let next_segment = self.batches.iter().position(|batch| batch.file > *file);
@@ -177,14 +177,14 @@ impl Survivor {
             (None, _) => (0..0, same("lost batches and a cut end of a sound log", warnings, (0, false)).map(|()| true)?),
             // Each segment repeats the votes.
             (Some(0), Some(next)) => (0..next, true),
-            _ if harm.kind != Kind::TwoBatches && sectors.start > 0 && nth + 1 < end && sectors.len() <= SKIPPED_SECTORS => {
+            _ if harm.kind != HarmKind::TwoBatches && sectors.start > 0 && nth + 1 < end && sectors.len() <= SKIPPED_SECTORS => {
                 (nth..nth + 1, same("lost batches and a cut end after one bad batch", warnings, (1, false)).map(|()| false)?)
             }
             _ => (nth..end, demand(warnings != (0, false), || "inspection does not warn of bad batches".to_owned()).map(|()| false)?),
         };
         let mut excused = BTreeSet::new();
         for batches in self.batches[unread].chunk_by(|one, next| one.file == next.file) {
-            excused.extend(entries_in(&self.image, &batches[0].file, batches[0].sectors.start..batches[batches.len() - 1].sectors.end));
+            excused.extend(entries_in(&self.image, &batches[0].file, batches[0].sectors.start..batches[batches.len() - 1].sectors.end)?);
         }
         for (group, IntactReplica { log: intact, .. }) in &self.replicas {
             let log = view.replica(*group, self.place.replica).cloned().unwrap_or_default();

@@ -24,10 +24,12 @@ pub struct Range {
     rows_max: usize,
 }
 
+/// A key, with the byte and the length of its new value. A key without one is removed.
+type RowWrite = (Vec<u8>, Option<(u8, usize)>);
+
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Command {
-    /// Keys, each with the byte and the length of its new value. A key without one is removed.
-    pub writes: Vec<(Vec<u8>, Option<(u8, usize)>)>,
+    pub writes: Vec<RowWrite>,
     pub range: Range,
     /// The reply is padded to this length.
     pub reply_bytes: usize,

@@ -4,7 +4,7 @@
 
 use super::draw::Draw;
 use super::host::Fault::{self, *};
-use super::host::{GROUPS, Host, soon};
+use super::host::{GROUPS, MemoryGroups, soon};
 use super::model::must;
 use crate::drills::fences::event_rules;
 use crate::drills::partition::{kind, record};
@@ -51,13 +51,13 @@ fn name<T>(result: &Result<T, Error>) -> String {
 }
 
 struct Caller {
-    host: Host,
+    host: MemoryGroups,
     client: Client,
     bucket: BucketRef,
 }
 
 pub async fn run(draw: &mut Draw) -> Verdict {
-    let host = Host::new();
+    let host = MemoryGroups::new();
     let caller = Caller { client: host.client(1), host, bucket: BucketRef { id: BucketId(1), partitions: vec![GROUP] } };
     must("opening a bucket", caller.client.open_bucket(&caller.bucket, 1, soon()).await)?;
     must("enabling versioning", caller.client.set_versioning(&caller.bucket, 1, Versioning::Enabled, soon()).await)?;
@@ -227,7 +227,7 @@ impl Caller {
                 self.host.with(GROUP, |replica| replica.partition.rows = backup.clone());
             }
             for _ in 0..writes {
-                self.put(&self.client, soon().into()).await;
+                same("a write", self.put(&self.client, soon().into()).await.as_str(), DONE)?;
             }
             for group in GROUPS {
                 must("a question", walks.named(group, Vec::new(), soon()).await)?;

@@ -1,27 +1,26 @@
-//! [`Host`]: a stand-in for the Raft groups of partitions. It serves the clients of its own process, and fails as it is told to.
+//! [`MemoryGroups`]: a stand-in for the Raft groups of partitions. It serves the clients of its own process, and fails as it is told to.
 
+use crate::cluster::Outsider;
+use crate::drills::methods::{COMMAND, GROUP_SERVICE, QUERY};
 use crate::drills::partition::MemoryPartition;
-use crate::drills::{Verdict, demand};
+use crate::drills::{Verdict, demand, played_rpc};
 use consensus::{GroupSpec, ReplicaPlace};
 use futures::FutureExt;
 use metadata::rows::{Counters, decode};
 use metadata::{Client, commands, keys};
 use protocol::{ClusterId, DriveId, GroupId, NodeId, ReplicaId, Revision, WriterId, wire};
-use runtime::rpc::{Method, Reply, Request, Rpc, Secret, Settings};
+use runtime::rpc::{Reply, Request};
 use runtime::time::{self, Instant};
 use std::collections::BTreeMap;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-pub const ADDRESS: IpAddr = IpAddr::V4(Ipv4Addr::new(10, 11, 0, 1));
 pub const GROUPS: [GroupId; 3] = [GroupId(1), GroupId(2), GroupId(3)];
 /// Far more than a page may have, whatever was asked for.
 const REPLY_BYTES_MAX: usize = 3 << 20;
 
-/// Methods and answers, numbered as in `consensus/src/wire.rs`.
-const PROPOSE: Method = Method(0x0202);
-const READ: Method = Method(0x0203);
+/// Answers, numbered as in `consensus/src/wire.rs`.
 const REPLY: u8 = 0;
 const DROPPED: u8 = 2;
 const BUSY: u8 = 3;
@@ -56,7 +55,7 @@ pub struct Replica {
     complaint: Option<String>,
 }
 
-pub struct Host {
+pub struct MemoryGroups {
     pub groups: consensus::Client,
     replicas: Arc<Mutex<BTreeMap<GroupId, Replica>>>,
 }
@@ -66,19 +65,22 @@ pub fn soon() -> Instant {
     time::now() + Duration::from_secs(60)
 }
 
-impl Host {
-    pub fn new() -> Host {
-        let (node, listen, secret) = (NodeId(1), SocketAddr::new(ADDRESS, 7000), Secret(b"the secret of the drill".as_slice().into()));
-        let rpc = Rpc::new(Settings { node, cluster: ClusterId(11), secret, listen, peers: BTreeMap::new() });
+impl MemoryGroups {
+    pub fn new() -> MemoryGroups {
+        let (node, listen) = (NodeId(1), SocketAddr::new(Outsider::RowsDrill.address(), 7000));
+        let rpc = played_rpc(node, ClusterId(11), listen, BTreeMap::new());
         let replicas = Arc::new(Mutex::new(BTreeMap::from(GROUPS.map(|group| (group, Replica::new())))));
         let served = replicas.clone();
         let service = move |request: Request| {
             let (answer, body) = serve(&mut served.lock().expect("no holder panics"), &request);
             std::future::ready(Reply { meta: wire::encode(&answer).into(), body: vec![body.into()] }).boxed()
         };
-        rpc.register(2, Arc::new(service));
+        rpc.register(GROUP_SERVICE, Arc::new(service));
         let voters = vec![ReplicaPlace { replica: ReplicaId(1), node, drive: DriveId(1) }];
-        Host { groups: consensus::Client::new(rpc, GROUPS.map(|group| GroupSpec { group, voters: voters.clone() }).to_vec()), replicas }
+        MemoryGroups {
+            groups: consensus::Client::new(rpc, GROUPS.map(|group| GroupSpec { group, voters: voters.clone() }).to_vec()),
+            replicas,
+        }
     }
 
     /// Each number serves one client of the whole drill. No cluster gives out such writer ids.
@@ -116,8 +118,8 @@ impl Host {
 
 fn serve(replicas: &mut BTreeMap<GroupId, Replica>, request: &Request) -> (u8, Vec<u8>) {
     let asked: Option<(GroupId, ReplicaId, Option<[u64; 3]>)> = match request.method {
-        PROPOSE => wire::decode(&request.meta).ok(),
-        READ => wire::decode(&request.meta).ok().map(|(group, replica)| (group, replica, None)),
+        COMMAND => wire::decode(&request.meta).ok(),
+        QUERY => wire::decode(&request.meta).ok().map(|(group, replica)| (group, replica, None)),
         _ => None,
     };
     let Some((group, _, session)) = asked else { return (DROPPED, Vec::new()) };
@@ -126,7 +128,7 @@ fn serve(replicas: &mut BTreeMap<GroupId, Replica>, request: &Request) -> (u8, V
     let reply = match fault {
         Some(Fault::Busy) => return (BUSY, Vec::new()),
         Some(Fault::Leaderless) => return (DROPPED, Vec::new()),
-        _ if request.method == READ => Some(replica.partition.machine.query(&replica.partition.rows.rows(), &request.body)),
+        _ if request.method == QUERY => Some(replica.partition.machine.query(&replica.partition.rows.rows(), &request.body)),
         Some(Fault::Refuses) => return (WINDOW_FULL, Vec::new()),
         Some(Fault::Swallows) => return (UNKNOWN, Vec::new()),
         _ => replica.apply_once(session, &request.body),
@@ -137,8 +139,8 @@ fn serve(replicas: &mut BTreeMap<GroupId, Replica>, request: &Request) -> (u8, V
     }
     match fault {
         Some(Fault::Garbles) => (REPLY, vec![9]),
-        Some(Fault::Outdates) if request.method == PROPOSE => (TOO_OLD, Vec::new()),
-        Some(Fault::LosesReply) if request.method == PROPOSE => (UNKNOWN, Vec::new()),
+        Some(Fault::Outdates) if request.method == COMMAND => (TOO_OLD, Vec::new()),
+        Some(Fault::LosesReply) if request.method == COMMAND => (UNKNOWN, Vec::new()),
         _ => (REPLY, reply),
     }
 }

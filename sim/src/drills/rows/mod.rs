@@ -16,6 +16,7 @@ mod uploads;
 mod walks;
 
 use super::Verdict;
+use crate::cluster::Outsider;
 use draw::Draw;
 use model::Model;
 use rand::{Rng, SeedableRng};
@@ -25,7 +26,7 @@ use runtime::side::Machine;
 const STEPS: usize = 2000;
 
 pub async fn run(mut random: ChaCha12Rng) -> Verdict {
-    let machine = Machine::start("rows-drill", host::ADDRESS, Vec::new(), std::future::pending::<()>);
+    let machine = Machine::start("rows-drill", Outsider::RowsDrill.address(), Vec::new(), std::future::pending::<()>);
     let mut draw = move || Draw::new(ChaCha12Rng::seed_from_u64(random.random()));
     let verdict = machine.spawn(async move {
         edges::run(&mut draw())?;

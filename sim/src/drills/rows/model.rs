@@ -1,7 +1,7 @@
 //! [`Model`]: what two buckets must hold, and the rules that several commands share.
 
 use super::draw::Draw;
-use super::host::{GROUPS, Host, soon};
+use super::host::{GROUPS, MemoryGroups, soon};
 use crate::drills::partition::{kind, record};
 use crate::drills::{demand, same};
 use metadata::client::CommandOutcome;
@@ -50,7 +50,7 @@ pub const EVENT_NAMES: [(&str, &[EventKind]); 17] = [
 
 pub struct Model {
     pub draw: Draw,
-    pub host: Host,
+    pub host: MemoryGroups,
     pub client: Client,
     pub walks: Walks,
     pub small_limits: BTreeSet<String>,
@@ -128,7 +128,7 @@ impl Model {
     pub async fn open(mut draw: Draw) -> Result<Model, String> {
         let small_limits: BTreeSet<String> = LIMITS.into_iter().filter(|_| draw.chance(0.5)).map(str::to_owned).collect();
         side::shrink_limits(small_limits.clone());
-        let (host, groups) = (Host::new(), GROUPS[..draw.one(&[1, 2, 3])].to_vec());
+        let (host, groups) = (MemoryGroups::new(), GROUPS[..draw.one(&[1, 2, 3])].to_vec());
         // The keys of their rows are neighbours, and differ by a carry.
         let bucket = Bucket::new(255, groups.clone(), &mut draw);
         let other = Bucket::new(256, groups.into_iter().rev().collect(), &mut draw);

@@ -1,6 +1,7 @@
 //! The trial of a node that lacks the RPC methods for repair and levels, as the first release does.
 
 use super::{BUCKET, PATIENCE, Store, answered, served};
+use crate::drills::methods::LEVEL;
 use crate::drills::{Verdict, demand, same};
 use jepsen_like::s3::{Content, Request};
 use rand::seq::IndexedRandom;
@@ -9,8 +10,7 @@ use runtime::time;
 use std::time::Duration;
 use storage::messages::{BURY, DIGEST, HELD, IDS, READ_TO_REPAIR};
 
-/// The last one asks a node for the highest level that it knows.
-pub const LATER_METHODS: [Method; 6] = [BURY, DIGEST, IDS, READ_TO_REPAIR, HELD, Method(0x0304)];
+pub const LATER_METHODS: [Method; 6] = [BURY, DIGEST, IDS, READ_TO_REPAIR, HELD, LEVEL];
 /// The index of the older node.
 pub const OLDER: usize = 2;
 /// Several rounds of the scrub, the audit and the garbage collection.

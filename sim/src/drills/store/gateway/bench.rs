@@ -21,9 +21,6 @@ use std::net::SocketAddr;
 use std::ops::Range;
 use std::time::Duration;
 
-/// The numbers of methods are part of the format on the wire.
-pub const COMMAND: Method = Method(0x0202);
-pub const QUERY: Method = Method(0x0203);
 /// A call that is held for so many milliseconds outlasts its request.
 pub const FOR_EVER: u64 = 600_000;
 pub const ACCESS_KEY: &str = "DRILLED";
@@ -151,7 +148,7 @@ impl Bench {
         demand(answer.body == content(bytes).bytes(), || format!("{key} has wrong bytes"))
     }
 
-    /// Holds the gateway's requests of `method` whose numbers, from 0, are `among` these, until `ms` from now.
+    /// Holds the gateway's requests of `method` until `ms` from now, if their numbers, from 0, are `among` these.
     pub fn hold(&self, method: Method, among: Range<usize>, ms: u64) -> Interception {
         let (until, mut numbers) = (time::now() + Duration::from_millis(ms), 0..);
         side::intercept(&self.machine, move |called, leg| {

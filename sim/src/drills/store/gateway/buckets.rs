@@ -1,6 +1,7 @@
 //! Bucket changes that were left at each of their steps. The drill makes the first steps itself, as a gateway that then died.
 
-use super::bench::{Bench, COMMAND, connect, pause, soon, text};
+use super::bench::{Bench, connect, pause, soon, text};
+use crate::drills::methods::COMMAND;
 use crate::drills::store::Store;
 use crate::drills::{Verdict, demand, same};
 use futures::future::join;
@@ -21,7 +22,7 @@ const RESOLVED_WITHIN: Duration = Duration::from_secs(200);
 
 /// How far a change got.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Stage {
+enum ChangeStage {
     CreationBegun,
     CreationOpened,
     /// Another gateway was taking it back.
@@ -36,9 +37,9 @@ enum Stage {
     SpreadingBegun,
 }
 
-use Stage::*;
+use ChangeStage::*;
 
-const STAGES: [Stage; 11] = [
+const STAGES: [ChangeStage; 11] = [
     CreationBegun,
     CreationOpened,
     CreationHalfRemoved,
@@ -107,7 +108,12 @@ async fn outlast_trouble(bench: &Bench, dead: &gateway::Cluster) -> Verdict {
     bench.expect(bucket("HEAD"), "200").await.map(drop)
 }
 
-async fn reach(bench: &Bench, dead: &gateway::Cluster, stage: Stage, name: &str) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+async fn reach(
+    bench: &Bench,
+    dead: &gateway::Cluster,
+    stage: ChangeStage,
+    name: &str,
+) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
     let gateway::Cluster { placement, metadata, .. } = dead;
     let is_creation = matches!(stage, CreationBegun | CreationOpened | CreationHalfRemoved);
     if !is_creation {
@@ -142,7 +148,7 @@ async fn reach(bench: &Bench, dead: &gateway::Cluster, stage: Stage, name: &str)
     Ok(())
 }
 
-impl Stage {
+impl ChangeStage {
     fn has_an_object(self) -> bool {
         matches!(self, DeletionBegun | FullClosed | FullHalfReopened | VersioningBegun)
     }
@@ -154,7 +160,7 @@ async fn unfinished(clients: &gateway::Cluster) -> Result<BTreeMap<String, u64>,
     Ok(all.into_iter().filter(|bucket| bucket.name.starts_with("left-")).map(|bucket| (bucket.name, bucket.attempt)).collect())
 }
 
-fn name(stage: Stage) -> String {
+fn name(stage: ChangeStage) -> String {
     format!("left-{stage:?}").to_lowercase()
 }
 

@@ -1,7 +1,9 @@
-//! Clients that stall, leave or send on after a refusal. Each wait of a connection is tried from both sides of its limit.
+//! Clients that stall, leave or send on after a refusal. The waits for a head, a body, a next request and a reader are
+//! tried against their limits. The wait for a TLS handshake is not, and `repeats` tries the end of the wait after a client has closed.
 
-use super::bench::{Bench, QUERY, content, pause, within};
+use super::bench::{Bench, content, pause, within};
 use super::wire::{CLOSED, CUT, SILENT, Wire, forged};
+use crate::drills::methods::QUERY;
 use crate::drills::{Verdict, demand, same};
 use futures::FutureExt;
 use futures::future::try_join_all;

@@ -2,17 +2,16 @@
 
 use super::bench::{Bench, ask, certificate, figure, pause, soon, text, within};
 use super::server::Server;
+use crate::drills::methods::WATCH;
 use crate::drills::store::Store;
 use crate::drills::{Verdict, demand, same};
 use access::AccountId;
 use gateway::events::{Target, Webhook};
 use jepsen_like::s3::{Auth, Request};
 use rand::Rng;
-use runtime::rpc::{Leg, Method};
+use runtime::rpc::Leg;
 use serde_json::Value;
 
-/// The standing question for changes in the root group.
-const WATCH: Method = Method(0x0303);
 /// Events that a queue holds under the small limit `queued-events`.
 const QUEUED: usize = 5;
 

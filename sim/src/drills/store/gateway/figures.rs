@@ -1,8 +1,9 @@
 //! What a gateway tells its operator: metrics, health, and the log of what clients can cause at will.
 
-use super::bench::{ACCESS_KEY, Bench, FOR_EVER, QUERY, ask, pause, within};
+use super::bench::{ACCESS_KEY, Bench, FOR_EVER, ask, pause, within};
 use super::wire::{Wire, forged};
 use crate::cluster::DOMAIN;
+use crate::drills::methods::QUERY;
 use crate::drills::{Verdict, demand, same};
 use crate::log;
 use futures::future::{join, join_all};
@@ -123,24 +124,25 @@ pub async fn failures(mut bench: Bench) -> Verdict {
         2 => (bench.client(), bench.object("GET", "key"), "400 InvalidRequest", "TLS"),
         _ => (client, bench.object("GET", "key"), "503 ServiceUnavailable", "503"),
     };
-    let (lines, answers) = join(reports(), join_all((0..count).map(|_| ask(client.clone(), request.clone())))).await;
+    let (lines, answers) = join(reports(named), join_all((0..count).map(|_| ask(client.clone(), request.clone())))).await;
     answers.into_iter().try_for_each(|answer| answer.is("a request that must fail", outcome).map(drop))?;
     let Some(lines) = lines else { return Ok(()) };
     let counted = |line: &str| line.split_once(" count=").and_then(|(_, rest)| rest.split(' ').next()?.parse::<usize>().ok());
-    let counts: Vec<_> = lines.iter().map(|(_, line)| counted(line).filter(|_| line.contains(named))).collect();
+    let counts: Vec<_> = lines.iter().map(|(_, line)| counted(line)).collect();
     same(&format!("the counts of {named} in {lines:?}"), counts, vec![Some(1), Some(count - 1)])?;
     within("the second line", lines[1].0.saturating_duration_since(lines[0].0), 9_900..10_100)
 }
 
-/// The gateway's reports in the log of the next 21 s. `None`: another warning may have hidden one.
-async fn reports() -> Option<Vec<(time::Instant, String)>> {
+/// The reports that contain `named` in the log of the next 21 s. The node's own gateway writes to that log too. `None`: another warning
+/// may have hidden one.
+async fn reports(named: &str) -> Option<Vec<(time::Instant, String)>> {
     let (mut lines, mut seen, begun) = (Vec::new(), log::warnings().count, time::now());
     while time::since(begun).as_secs() < 21 {
         pause(10).await;
         let warnings = log::warnings();
         match warnings.count - std::mem::replace(&mut seen, warnings.count) {
             0 => {}
-            _ if warnings.last.starts_with("gateway::reports") => lines.push((time::now(), warnings.last)),
+            _ if warnings.last.starts_with("gateway::reports") && warnings.last.contains(named) => lines.push((time::now(), warnings.last)),
             1 => {}
             _ => return None,
         }

@@ -1,7 +1,8 @@
 //! Access logs: the lines of unusual requests, spool files that are harmed or find no room, and what the metrics say about both.
 
-use super::bench::{Bench, COMMAND, QUERY, pause, text};
+use super::bench::{Bench, pause, text};
 use crate::cluster::Outsider;
+use crate::drills::methods::{COMMAND, QUERY};
 use crate::drills::{Verdict, demand, same};
 use access::Network;
 use jepsen_like::s3::{Auth, Request};
@@ -45,7 +46,7 @@ const FORWARDED: [(&[&str], &str); 7] = [
 
 /// The drill's machine, and a network of further proxies that only headers name.
 pub fn proxies() -> Vec<Network> {
-    [&Outsider::GatewayDrill.address().to_string(), "10.16.200.0/24"].into_iter().filter_map(Network::parse).collect()
+    [&Outsider::GatewayDrill.address().to_string(), "10.16.200.0/24"].map(|text| Network::parse(text).expect("it is a network")).to_vec()
 }
 
 pub async fn lines(bench: Bench) -> Verdict {

@@ -63,7 +63,7 @@ enum Trial {
 use Trial::*;
 
 /// These run side by side. Each is drawn in one run of so many.
-const TOGETHER: [(Trial, u32); 21] = [
+const TOGETHER: [(Trial, u32); 20] = [
     (ClientsStall, 6),
     (SeatsGiveWay, 4),
     (HandshakeGivesWay, 6),
@@ -74,7 +74,6 @@ const TOGETHER: [(Trial, u32); 21] = [
     (UploadsBegin, 6),
     (MemoryRunsOut, 8),
     (DownloadsGiveBack, 6),
-    (WritesAreRepeated, 5),
     (WritesLeaveOrphans, 5),
     (SlotsAreSilent, 6),
     (ChangesAreAbandoned, 6),
@@ -86,9 +85,10 @@ const TOGETHER: [(Trial, u32); 21] = [
     (SettingsAreJudged, 3),
     (MinutesPass, 16),
 ];
-/// These follow one by one. Two count queries, and every gateway makes some when the directory changes. One reads the log of the whole
-/// process, and two harm the store.
-const ALONE: [(Trial, u32); 5] = [(HealthIsAsked, 5), (ObjectsAreReplaced, 6), (FailuresAreLogged, 4), (SlotsRefuse, 5), (ShardsRot, 6)];
+/// These follow one by one. Two count queries, and every gateway makes some when the directory changes. One needs its volume to stay
+/// open, one reads the log of the whole process, and two harm the store.
+const ALONE: [(Trial, u32); 6] =
+    [(HealthIsAsked, 5), (ObjectsAreReplaced, 6), (WritesAreRepeated, 6), (FailuresAreLogged, 4), (SlotsRefuse, 5), (ShardsRot, 6)];
 
 pub async fn run(seed: u64, mut random: ChaCha12Rng) -> Verdict {
     let mut draw = |all: &[(Trial, u32)]| -> Vec<(Trial, ChaCha12Rng)> {
@@ -128,6 +128,7 @@ async fn go_through(store: &mut Store, together: Vec<(Trial, ChaCha12Rng)>, alon
         let verdict = match trial {
             HealthIsAsked => figures::health(bench).await,
             ObjectsAreReplaced => races::objects_are_replaced(bench).await,
+            WritesAreRepeated => repeats::outcomes_are_kept(bench).await,
             FailuresAreLogged => figures::failures(bench).await,
             SlotsRefuse => slots::refusals(bench, store).await,
             _ => slots::rot(bench, store).await,
@@ -175,7 +176,6 @@ impl Trial {
             MemoryRunsOut => memory::runs_out(bench).await,
             DownloadsGiveBack => memory::downloads_give_back(bench).await,
             HandshakeGivesWay => seats::handshake_gives_way(bench).await,
-            WritesAreRepeated => repeats::outcomes_are_kept(bench).await,
             WritesLeaveOrphans => slots::orphans(bench, store).await,
             SlotsAreSilent => slots::silence(bench, store).await,
             ChangesAreAbandoned => buckets::changes_end(bench, store).await,
@@ -186,7 +186,9 @@ impl Trial {
             KeysAreFetched => providers::on_demand(bench).await,
             SettingsAreJudged => settings::limits(bench).await,
             MinutesPass => minutes_pass(&bench).await,
-            HealthIsAsked | ObjectsAreReplaced | FailuresAreLogged | SlotsRefuse | ShardsRot => unreachable!("it runs alone"),
+            HealthIsAsked | ObjectsAreReplaced | WritesAreRepeated | FailuresAreLogged | SlotsRefuse | ShardsRot => {
+                unreachable!("it runs alone")
+            }
         };
         verdict.map_err(|text| format!("{self:?}: {text}"))
     }

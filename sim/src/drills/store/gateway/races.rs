@@ -1,6 +1,7 @@
 //! Reads that stand still after their first step, for so long that their version is replaced and collected.
 
-use super::bench::{Bench, QUERY, content, pause};
+use super::bench::{Bench, content, pause};
+use crate::drills::methods::QUERY;
 use crate::drills::{Verdict, demand, same};
 use futures::future::join;
 use jepsen_like::s3::{Checksum, Request, complete_upload};

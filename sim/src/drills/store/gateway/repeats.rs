@@ -1,7 +1,8 @@
 //! Conditional writes whose answers are lost. A retry of the same call gets the outcome of its first try, and no other request does.
 
-use super::bench::{Bench, COMMAND, ask, pause, soon, text, within};
+use super::bench::{Bench, ask, pause, soon, text, within};
 use super::wire::{CLOSED, Wire};
+use crate::drills::methods::COMMAND;
 use crate::drills::{Verdict, demand, same};
 use futures::future::join4;
 use jepsen_like::s3::{Credentials, Request};
@@ -12,7 +13,8 @@ use runtime::time;
 const FAILED: &str = "412 PreconditionFailed";
 
 pub async fn outcomes_are_kept(mut bench: Bench) -> Verdict {
-    // Not inline: such a write may have to open a volume, and would fail on that command.
+    // The objects are too large to be inline. An inline write may first send a command that opens a volume. Its reply would be lost
+    // too, and the write would fail before it is tried.
     let (bytes, name) = (20_000, "n".repeat(bench.random.random_range(127..=128)));
     let member = bench.operator.create_identity("repeating", soon()).await.map_err(text)?;
     let etag = bench.expect(bench.put("source", bytes), "200").await?.header("etag").to_owned();

@@ -17,6 +17,7 @@ use rand::Rng;
 use runtime::rpc::Secret;
 use serde_json::{Value, json};
 use sha2::Sha256;
+use std::io::ErrorKind;
 use std::net::SocketAddr;
 
 pub async fn limits(mut bench: Bench) -> Verdict {
@@ -34,7 +35,9 @@ pub async fn limits(mut bench: Bench) -> Verdict {
         ("an empty region", Settings { region: String::new(), ..usual() }),
         ("a slash in the region", Settings { region: "a/b".to_owned(), ..usual() }),
     ] {
-        demand(Gateway::start(settings, bench.clients.clone()).await.is_err(), || format!("a gateway starts with {what}"))?;
+        // The bench runs with the usual settings. A failure to listen would be of another kind.
+        let refusal = Gateway::start(settings, bench.clients.clone()).await.err().map(|error| error.kind());
+        same(&format!("the refusal of a start with {what}"), refusal, Some(ErrorKind::InvalidInput))?;
     }
     Ok(())
 }
@@ -123,7 +126,8 @@ async fn providers(bench: &Bench) -> Verdict {
     ] {
         let provider = Provider { issuer, audiences, ..provider("rsa", None) };
         let put = provider.put(bench.operator.placement(), account, soon()).await;
-        demand(put.is_ok() == is_taken, || format!("{} for {:?} in {account} gives {put:?}", provider.issuer, provider.audiences))?;
+        let is_right = if is_taken { put.is_ok() } else { matches!(put, Err(placement::Error::Refused(_))) };
+        demand(is_right, || format!("{} for {:?} in {account} gives {put:?}", provider.issuer, provider.audiences))?;
     }
     let arn = Provider::arn(&Provider::row_name(first, "http://plain.test/realm"));
     same("the ARN of a provider", arn.as_str(), "arn:aws:iam::000000000001:oidc-provider/plain.test/realm")

@@ -1,6 +1,7 @@
 //! Slots that are silent or rotten, and the blobs that failed writes leave on them.
 
-use super::bench::{Bench, COMMAND, FOR_EVER, content, pause, soon};
+use super::bench::{Bench, FOR_EVER, content, pause, soon};
+use crate::drills::methods::COMMAND;
 use crate::drills::store::{Store, until};
 use crate::drills::{Verdict, demand, same};
 use futures::FutureExt;
@@ -44,7 +45,7 @@ pub async fn orphans(bench: Bench, store: &Store) -> Verdict {
     drop(lost);
     pause(2_000).await;
     // Without its replies, the gateway may have failed to get a volume.
-    let is_applied = bench.ask(bench.object("HEAD", "in-doubt")).await.outcome == "200";
+    let is_applied = exists(&bench, "in-doubt").await?;
     let referenced = if is_applied { 7 } else { 4 };
     until(|| {
         let blobs = store.blobs().iter().filter(|blob| blob.writer == bench.clients.writer).count();
@@ -53,6 +54,19 @@ pub async fn orphans(bench: Bench, store: &Store) -> Verdict {
     .await?;
     bench.holds("hedged", BLOB_BYTES).await?;
     bench.holds(if is_applied { "in-doubt" } else { "kept" }, 3 * BLOB_BYTES).await
+}
+
+/// Asks again while the answer is 503.
+async fn exists(bench: &Bench, key: &str) -> Result<bool, String> {
+    let deadline = soon();
+    loop {
+        match bench.ask(bench.object("HEAD", key)).await.outcome.as_str() {
+            "200" => return Ok(true),
+            "404" => return Ok(false),
+            "503" if time::now() < deadline => pause(1_000).await,
+            outcome => return Err(format!("HEAD of {key} is answered {outcome}")),
+        }
+    }
 }
 
 /// A silent slot is passed over at once, but only by one read in twenty, and by all after 500 ms. If all are silent, the answer comes in
@@ -143,10 +157,15 @@ pub async fn rot(bench: Bench, store: &mut Store) -> Verdict {
         bench.expect(bench.put(key, bytes), "200").await?;
         let blob = *store.blobs_since(&before).last().ok_or("a write has left no blob")?;
         store.spoil(blob, &vec![0; rotten]);
-        let _silent = bench.hold(READ, 0..usize::from(rotten == 2), FOR_EVER);
+        let silent = bench.hold(READ, 0..usize::from(rotten == 2), FOR_EVER);
         let (read, copy) = join(bench.ask(bench.object("GET", key)), bench.ask(bench.copy(key, "copy"))).await;
-        for outcome in [read.outcome, copy.outcome] {
+        drop(silent);
+        for outcome in [&read.outcome, &copy.outcome] {
             demand(outcomes.contains(&outcome.as_str()), || format!("an object with {rotten} rotten shards is answered {outcome}"))?;
+        }
+        demand(read.outcome != "200" || read.body == content(bytes).bytes(), || format!("{key} has wrong bytes"))?;
+        if copy.outcome == "200" {
+            bench.holds("copy", bytes).await?;
         }
     }
     Ok(())

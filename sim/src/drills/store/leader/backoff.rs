@@ -1,7 +1,7 @@
 //! The trials of works that fail or cannot begin. None may be tried too often, forgotten, or block another.
 
 use super::nodes::ROOM_FOR_MOVES;
-use super::stage::{FAILURE, Setup, Stage, address, done, soon, wait};
+use super::stage::{FAILURE, NOTICED_S, Setup, Stage, address, done, soon, wait};
 use crate::drills::{Verdict, demand, same};
 use placement::{Error, FillFailure, LastCopy, Plan, Work};
 use protocol::{Epoch, SlotIndex, VolumeId};
@@ -10,8 +10,6 @@ use rand::seq::SliceRandom;
 use std::collections::BTreeSet;
 
 pub const SETUP: Setup = Setup { rebuild_after_s: 4, ..Setup::USUAL };
-/// A report and a pass of the leader, in seconds.
-const NOTICED_S: f64 = 5.0;
 /// The same with a walk over all volumes.
 const WALKED_S: f64 = 16.0;
 /// More volumes than one pass looks at.

@@ -1,15 +1,13 @@
 //! The trial of damaged slots and last copies. Reports that are true lead to work, and outdated ones lead to none and block none.
 
 use super::nodes::ROOM_FOR_MOVES;
-use super::stage::{SCHEME, Stage, address, done, soon, wait};
+use super::stage::{NOTICED_S, SCHEME, Stage, address, done, soon, wait};
 use crate::drills::{Verdict, demand, same};
 use placement::{LastCopy, Plan};
 use protocol::layout::SlotAddress;
 use protocol::{Epoch, Generation, SlotIndex, Volume, VolumeId, VolumeState};
 use rand::Rng;
 
-/// A report and a pass of the leader, in seconds.
-const NOTICED_S: f64 = 5.0;
 const UNKNOWN: VolumeId = VolumeId(0);
 
 pub async fn run(stage: &mut Stage) -> Verdict {

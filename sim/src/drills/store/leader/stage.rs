@@ -4,7 +4,7 @@
 
 use super::nodes::{self, Reports};
 use crate::cluster::Outsider;
-use crate::drills::{Verdict, demand, same, spread};
+use crate::drills::{Verdict, demand, played_rpc, same, spread};
 use consensus::{GroupSpec, Host, HostDrive, ReplicaPlace, Rows, RowsMut, StateMachine};
 use placement::commands::{Answer, Command, Query, Reply};
 use placement::{Bootstrap, Changes, Client, Error, FillFailure, RebuildDelays, RoomySlot, Root, Service, Work, place_replicas};
@@ -12,7 +12,7 @@ use protocol::layout::SlotAddress;
 use protocol::{ClusterMap, DriveId, Epoch, GroupId, NodeId, ROOT, ReplicaId, Scheme, SlotIndex, SlotPlace};
 use protocol::{Volume, VolumeId, VolumeState, wire};
 use rand_chacha::ChaCha12Rng;
-use runtime::rpc::{self, Rpc, Secret};
+use runtime::rpc::Rpc;
 use runtime::side::SimDrive;
 use runtime::task::{self, Task};
 use runtime::time::{self, Instant};
@@ -21,6 +21,8 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+/// A report and a pass of the leader, in seconds.
+pub const NOTICED_S: f64 = 5.0;
 pub const SCHEME: Scheme = Scheme::ReedSolomon { k: 4, m: 2 };
 /// What keepers give as the reason of a failure.
 pub const FAILURE: &str = "the drill says so";
@@ -111,8 +113,7 @@ impl Stage {
         let peers: BTreeMap<_, _> = hosted.keys().map(|node| (*node, address(*node))).collect();
         let (mut lines, mut hosts, mut services, mut tasks) = (BTreeMap::new(), BTreeMap::new(), Vec::new(), Vec::new());
         for node in map.nodes.iter().map(|node| node.id).chain((OPERATOR.0..FIRST_VOTER + root_voters).map(NodeId)).collect::<Vec<_>>() {
-            let secret = Secret(b"the secret of the drill".as_slice().into());
-            let rpc = Rpc::new(rpc::Settings { node, cluster: map.cluster, secret, listen: address(node), peers: peers.clone() });
+            let rpc = played_rpc(node, map.cluster, address(node), peers.clone());
             lines.insert(node, (rpc.clone(), consensus::Client::new(rpc.clone(), specs.clone())));
             let Some(own) = hosted.get(&node) else { continue };
             let own: Vec<_> = own.iter().zip(drives.drain(..own.len())).collect();

@@ -3,7 +3,8 @@
 use super::groups;
 use super::script::{Call, Script, State};
 use super::slots;
-use crate::drills::{Verdict, demand};
+use crate::drills::methods::{GROUP_SERVICE, LEADER_SERVICE};
+use crate::drills::{Verdict, demand, played_rpc};
 use bytes::Bytes;
 use consensus::members::VERSIONS_PER_RECOVERY;
 use consensus::{GroupSpec, Members, ReplicaPlace};
@@ -20,7 +21,7 @@ use rand::Rng;
 use rand::seq::{IndexedRandom, SliceRandom};
 use rand_chacha::ChaCha12Rng;
 use repair::{ComparisonSchedule, Keeper};
-use runtime::rpc::{Rpc, Secret, Service, Settings};
+use runtime::rpc::{Rpc, Service};
 use runtime::side::SimDrive;
 use runtime::task::Task;
 use runtime::time::{now, sleep};
@@ -50,7 +51,7 @@ const LOOK: Duration = Duration::from_millis(250);
 pub type File = (DriveId, SlotIndex);
 
 #[derive(Clone)]
-pub struct Encoded {
+pub struct EncodedBlob {
     pub header: ShardHeader,
     pub shards: Vec<Bytes>,
 }
@@ -66,7 +67,7 @@ pub struct Bench {
     /// The slot that the case is about, and the files of the others in a drawn order.
     pub slot: SlotIndex,
     pub others: Vec<File>,
-    pub blobs: BTreeMap<BlobId, Encoded>,
+    pub blobs: BTreeMap<BlobId, EncodedBlob>,
     pub placement: placement::Client,
     pub storage: storage::Client,
     pub walks: Walks,
@@ -91,8 +92,7 @@ pub fn place(drive: DriveId) -> SlotPlace {
 
 /// A node's calls to itself need no network.
 fn rpc(node: NodeId, address: IpAddr) -> Rpc {
-    let (listen, secret) = (SocketAddr::new(address, 7000), Secret(b"the secret of the drill".as_slice().into()));
-    Rpc::new(Settings { node, cluster: ClusterId(1), secret, listen, peers: BTreeMap::new() })
+    played_rpc(node, ClusterId(1), SocketAddr::new(address, 7000), BTreeMap::new())
 }
 
 impl Bench {
@@ -105,12 +105,12 @@ impl Bench {
             async move { slots::serve(&script, |drive| ends[usize::from(drive != HOME)].clone(), request).await }.boxed()
         });
         rpc.register(storage::messages::SERVICE, slots.clone());
-        for service in [groups::GROUP_SERVICE, groups::LEADER_SERVICE] {
+        for service in [GROUP_SERVICE, LEADER_SERVICE] {
             let shared = script.clone();
             let serve: Service = Arc::new(move |request| {
                 let script = shared.clone();
                 match service {
-                    groups::GROUP_SERVICE => async move { groups::serve_group(&script, request).await }.boxed(),
+                    GROUP_SERVICE => async move { groups::serve_group(&script, request).await }.boxed(),
                     _ => async move { groups::serve_leader(&script, HOME, request).await }.boxed(),
                 }
             });
@@ -328,6 +328,11 @@ impl Bench {
             sleep(LOOK).await;
         }
         Ok(())
+    }
+
+    /// Demands that the keeper has asked for work. If it has not, it is no merit that it did nothing wrong.
+    pub fn has_reported(&self) -> Verdict {
+        demand(self.state().report.is_some(), || "the node has never reported".to_owned())
     }
 
     pub fn no_wrong_call(&self) -> Verdict {

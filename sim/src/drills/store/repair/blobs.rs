@@ -1,6 +1,6 @@
 //! Puts blobs into chosen files of the bench's volume, and records that reference them into its partitions.
 
-use super::bench::{Bench, EPOCH, Encoded, File};
+use super::bench::{Bench, EPOCH, EncodedBlob, File};
 use super::groups::BUCKETS;
 use erasure::Code;
 use metadata::{StoredEntry, StoredPosition};
@@ -16,17 +16,17 @@ impl Bench {
         BlobId { writer: WriterId(self.random.random_range(1..=3)), counter: self.random.random_range(1..u64::MAX) }
     }
 
-    pub fn encode(&mut self, shard_bytes: usize) -> Encoded {
+    pub fn encode(&mut self, shard_bytes: usize) -> EncodedBlob {
         let mut blob = self.random.random::<[u8; 31]>().repeat((shard_bytes * self.k).div_ceil(31));
         blob.truncate(shard_bytes * self.k - self.random.random_range(0..self.k));
         let (blob_bytes, blob_checksum) = (blob.len() as u32, erasure::checksum(&blob));
         let shards = erasure::encode(Code { data: self.k, parity: self.m }, &[blob.into()]);
         let (home, shard_checksums) =
             (Home { bucket: BucketId(1), key_hash: 1 }, shards.iter().map(|shard| erasure::checksum(shard)).collect());
-        Encoded { header: ShardHeader { home, scheme: self.scheme, blob_bytes, blob_checksum, shard_checksums }, shards }
+        EncodedBlob { header: ShardHeader { home, scheme: self.scheme, blob_bytes, blob_checksum, shard_checksums }, shards }
     }
 
-    pub async fn write(&self, blob: BlobId, encoded: &Encoded, files: &[File]) {
+    pub async fn write(&self, blob: BlobId, encoded: &EncodedBlob, files: &[File]) {
         for file in files {
             let (slot, shard) = (self.file(*file).await, encoded.shards[usize::from(file.1.0)].clone());
             slot.append(blob, Epoch(EPOCH.0 - 1), encoded.header.clone(), shard).await.expect("it is not fenced yet");

@@ -2,8 +2,7 @@
 
 use super::bench::{Bench, HOME, NEVER, NODE, READING_MS, SPARE, place, secs};
 use super::script::{Call, NodeReport};
-use crate::drills::shards::done;
-use crate::drills::{Verdict, demand, same};
+use crate::drills::{Verdict, demand, done, same};
 use placement::{DriveRoom, RoomySlot};
 use protocol::VolumeState;
 use runtime::disk::{self, Open};
@@ -18,7 +17,8 @@ const REPORTED: u64 = 8;
 impl Bench {
     async fn stays_sound(&self, seconds: u64) -> Verdict {
         let is_sound = |bench: &Bench| bench.state().report.as_ref().is_none_or(|report| report.damaged.is_empty());
-        self.throughout(seconds, "no damage is reported", is_sound).await
+        self.throughout(seconds, "no damage is reported", is_sound).await?;
+        self.has_reported()
     }
 
     async fn is_reported(&self, seconds: u64) -> Verdict {
@@ -66,12 +66,12 @@ impl Bench {
     /// A comparison without all answers is retried after 10 s, and the pause doubles.
     pub async fn compares_again(&mut self) -> Verdict {
         #[derive(Clone, Copy, Debug)]
-        enum Silent {
+        enum Silence {
             AllSlots,
             OneHolder,
             Calls(Call),
         }
-        use Silent::*;
+        use Silence::*;
         self.place_slot(HOME);
         self.stock().await;
         let others = self.others.clone();

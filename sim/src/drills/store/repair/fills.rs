@@ -2,8 +2,8 @@
 
 use super::bench::{Bench, DRIVE_BYTES, EPOCH, File, HOME, NEVER, SPARE, place, secs};
 use super::script::Call;
-use crate::drills::shards::{blocks, done};
-use crate::drills::{Verdict, demand, same};
+use crate::drills::shards::blocks;
+use crate::drills::{Verdict, demand, done, same};
 use placement::{FillFailure, NO_ROOM};
 use protocol::{BlobId, DriveId, Epoch, VolumeState};
 use rand::Rng;
@@ -234,7 +234,8 @@ impl Bench {
         }
         self.fill().await;
         if matches!(delay, LaterEpoch | Reopened) {
-            return self.throughout(5, "nothing is fenced", |bench| bench.state().count(Call::Fence) == 0).await;
+            self.throughout(5, "nothing is fenced", |bench| bench.state().count(Call::Fence) == 0).await?;
+            return self.has_reported();
         }
         self.hold(Call::Read).await?;
         let mut lasts = secs(8);

@@ -1,7 +1,8 @@
-//! The root group, its leader and the partitions, as they answer from the [`Script`]. The numbers of methods and variants are part of the
+//! The root group, its leader and the partitions, as they answer from the [`Script`]. The numbers of variants are part of the
 //! format on the wire, so they do not change.
 
 use super::script::{Call, NodeReport, Script, State};
+use crate::drills::methods::{COMMAND, QUERY};
 use metadata::commands as partition;
 use metadata::{Cursor, ExpiryStep, Garbage, Lookahead, StoredPage};
 use placement::commands::{self as root, Reply as RootReply, UnsealedVolumes};
@@ -10,14 +11,10 @@ use protocol::{
     BlobId, BucketId, ClusterId, ClusterMap, DriveId, GroupId, NodeId, ROOT, ReplicaId, Revision, Scheme, SlotIndex, Versioning, VolumeId,
     VolumeState, WriterId, wire,
 };
-use runtime::rpc::{Method, Reply, Request};
+use runtime::rpc::{Reply, Request};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
-pub const GROUP_SERVICE: u8 = 2;
-pub const LEADER_SERVICE: u8 = 3;
-const PROPOSE: Method = Method(0x0202);
-const READ: Method = Method(0x0203);
 /// Variants of the leader's replies.
 const DONE: u8 = 0;
 const WORKS: u8 = 5;
@@ -115,13 +112,13 @@ fn end_work(state: &mut State, volume: VolumeId, attempt: u64, outcome: Result<(
 /// Commands and queries of all groups.
 pub async fn serve_group(script: &Script, request: Request) -> Reply {
     let group = match request.method {
-        READ => wire::decode::<(GroupId, ReplicaId)>(&request.meta).map(|(group, _)| group),
-        PROPOSE => wire::decode::<(GroupId, ReplicaId, Option<[u64; 3]>)>(&request.meta).map(|(group, ..)| group),
+        QUERY => wire::decode::<(GroupId, ReplicaId)>(&request.meta).map(|(group, _)| group),
+        COMMAND => wire::decode::<(GroupId, ReplicaId, Option<[u64; 3]>)>(&request.meta).map(|(group, ..)| group),
         _ => return Reply::default(),
     };
     let (group, body, sound) = (group.expect("its format is fixed"), &request.body, "both ends are of this build");
     let of_root = |result| wire::encode(&root::Answer { revision: script.state().revision, result });
-    let answer = match (group == ROOT, request.method == READ) {
+    let answer = match (group == ROOT, request.method == QUERY) {
         (true, true) => of_root(query_root(script, wire::decode(body).expect(sound)).await),
         (true, false) => of_root(command_root(script, wire::decode(body).expect(sound)).await),
         (false, true) => query_partition(script, group, wire::decode(body).expect(sound)).await,
@@ -183,7 +180,11 @@ fn bucket(id: u64) -> Bucket {
 }
 
 async fn command_root(script: &Script, command: root::Command) -> Result<RootReply, Error> {
-    let root::Command::SealVolume { volume, epoch } = command else { return Ok(RootReply::Writer(WriterId(runtime::entropy::u64()))) };
+    let (volume, epoch) = match command {
+        root::Command::SealVolume { volume, epoch } => (volume, epoch),
+        root::Command::OpenWriter => return Ok(RootReply::Writer(WriterId(runtime::entropy::u64()))),
+        other => panic!("repair sends no {other:?}"),
+    };
     script.admits(Call::Seal, ROOT.0).await.then_some(()).ok_or(Error::NoSuchVolume)?;
     let mut state = script.state();
     let volume = state.volumes.get_mut(&volume).ok_or(Error::NoSuchVolume)?;

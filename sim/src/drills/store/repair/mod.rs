@@ -96,7 +96,7 @@ pub async fn run(_seed: u64, mut random: ChaCha12Rng) -> Verdict {
     on_own_machine("repair-drill", Outsider::RepairDrill, async move {
         let mut numbers = 1..=u8::MAX;
         let mut start = |case| start(case, numbers.next().expect("there are fewer cases"), ChaCha12Rng::from_seed(random.random()));
-        // Side by side, because all drills of a run share an hour of simulated time.
+        // Side by side, because all drills of a run share `drills::TIME_MAX` of simulated time.
         let together: Vec<_> = CASES.into_iter().flat_map(|(case, times)| std::iter::repeat_n(case, times)).map(&mut start).collect();
         join_all(together).await.into_iter().collect::<Verdict>()?;
         for case in ALONE {

@@ -18,7 +18,7 @@ const REPORTED_AGAIN: u64 = 10 + 6;
 #[derive(Clone, Copy, PartialEq, Debug)]
 enum Obstacle {
     None,
-    /// None either: no slot has a blob, and one was never created.
+    /// No slot of the volume has a blob, and one slot was never created. This does not keep the stray slot from being removed.
     NeverBuilt,
     /// It is in the layout at first.
     MovesLater,

@@ -4,6 +4,7 @@ use super::answer::Answer;
 use super::bucket::Bucket;
 use super::operation::Operation;
 use super::{DISTURBED, StepDrill};
+use crate::drills::methods::{COMMAND, QUERY, WATCH};
 use crate::drills::store::{BUCKET, answered};
 use futures::FutureExt;
 use futures::future::join;
@@ -19,11 +20,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use storage::messages::{APPEND, READ};
 
-/// The methods that requests use: for shards, commands and queries. The numbers are part of the format on the wire.
-const METHODS: [Method; 4] = [APPEND, READ, COMMAND, Method(0x0203)];
-const COMMAND: Method = Method(0x0202);
-/// The standing question for changes in the root group.
-const WATCH: Method = Method(0x0303);
+/// The methods that requests use: for shards, commands and queries.
+const METHODS: [Method; 4] = [APPEND, READ, COMMAND, QUERY];
 const STEPS_PER_TRY: usize = 2;
 const SHARD_STEPS_APART: usize = 5;
 /// A rival may wait for the call that is held. That one goes on after this time.
