@@ -242,7 +242,9 @@ impl Client {
         let until = deadline.min(time::now() + DOUBT);
         if hint.is_some_and(|hint| tour.find(hint).is_none()) {
             self.ask_members(tour.group, tour.place().node, until).await;
-        } else if (tour.asked + 1).is_multiple_of(tour.voters.len()) {
+        }
+        // Also after a hint: its giver may not know the new members either.
+        if (tour.asked + 1).is_multiple_of(tour.voters.len()) {
             tour.rounds += 1;
             // An election ends sooner than the second round; a group that moved to other nodes while this one was away does not.
             if tour.rounds > 1 && self.may_search(tour.group) {

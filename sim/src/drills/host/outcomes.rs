@@ -237,8 +237,7 @@ async fn members_are_told(stage: &Stage, random: &mut ChaCha12Rng) -> Verdict {
 async fn group_has_moved(stage: &Stage, random: &mut ChaCha12Rng) -> Verdict {
     let step = *[Step::NoReplica, Step::NotLeader(Some(ReplicaId(7))), Step::NotLeader(None)].choose(random).expect("there are some");
     let call = *[Call::Once, Call::InSession, Call::Read, Call::Change].choose(random).expect("some");
-    // A hint at an unknown replica counts as no round. So the client finds the group only if the hinting nodes know that replica.
-    let they_know = random.random::<bool>() || matches!(step, Step::NotLeader(Some(_)));
+    let they_know = random.random::<bool>();
     let mut script = Script { home: Some(NODES - 1), ..Script::of(vec![step]) };
     let there = Members { voters: vec![place(7, NODES - 1)], last: ReplicaId(7), ..moved(4) };
     script.told[if they_know { 0 } else { NODES - 1 }..].fill(Some((there, None)));
@@ -246,7 +245,7 @@ async fn group_has_moved(stage: &Stage, random: &mut ChaCha12Rng) -> Verdict {
     let outcome = carry_out(&client, call, time::now() + WAIT).await?;
     let attempts = stage.script().attempts.len();
     let attempts_max = match step {
-        Step::NotLeader(Some(_)) => 2,
+        Step::NotLeader(Some(_)) if they_know => 2,
         Step::NoReplica if they_know => 4,
         _ => 7,
     };
