@@ -37,7 +37,12 @@ fn claims(map: &ClusterMap, scheme: Scheme) -> Verdict {
     same("the widest domain", told.widest, widest)?;
     same(&format!("whether {scheme} fits"), told.fits, all.len() >= scheme.total())?;
     same("whether it stays writable", told.writable_after_widest, all.len() - counts(map, widest, &all)[0] >= scheme.total())?;
-    demand(describe(map, scheme, false).starts_with(&scheme.to_string()), || "the description names another scheme".to_owned())?;
+    let text = describe(map, scheme, false);
+    let (of_data, of_metadata) = text.split_once("metadata").filter(|_| text.starts_with(&scheme.to_string())).ok_or(text.clone())?;
+    for (part, losses) in [(of_data, &told.losses), (of_metadata, &told.metadata.losses)] {
+        let survived = DOMAINS.into_iter().rev().filter(|domain| *domain <= widest).map(|domain| losses.of(domain));
+        same(&format!("the losses in \"{part}\""), named_losses(part), survived.filter(|count| *count > 0).collect())?;
+    }
 
     let voters: Vec<_> = place_replicas(map, &[GroupId(0)])[0].voters.iter().map(|voter| (voter.node, voter.drive)).collect();
     let minority = (voters.len() - 1) / 2;
@@ -56,6 +61,12 @@ fn claims(map: &ClusterMap, scheme: Scheme) -> Verdict {
         same(&format!("the spares of {scheme}"), told.spare_after_widest, scheme.parity().checked_sub(counts(map, widest, &slots)[0]))?;
     }
     Ok(())
+}
+
+/// The numbers in phrases such as "any 1 zone or 2 nodes".
+fn named_losses(text: &str) -> Vec<usize> {
+    let words: Vec<&str> = text.split([' ', ',', ';']).collect();
+    words.windows(2).filter(|pair| ["any", "or"].contains(&pair[0])).filter_map(|pair| pair[1].parse().ok()).collect()
 }
 
 /// How many domains may be lost, whichever they are, with no more than `spare` of `places`.

@@ -1,7 +1,7 @@
-//! Trials at the limits: the window of a session, the largest command and reply, and the last sectors of a full drive.
+//! Trials at the limits: the window of a session, the largest command and reply, memory for entries, and the last sectors of a full drive.
 
-use super::bench::{Bench, GROUP, MOMENT, patiently, session, small};
-use super::node::set_file;
+use super::bench::{Bench, GROUP, MOMENT, OTHER, patiently, session, small};
+use super::node::{set_file, spec};
 use super::sectors::{SECTOR_BYTES, batches};
 use super::table::{Command, Model, Range, Table};
 use crate::drills::{Verdict, demand, same};
@@ -14,6 +14,7 @@ use rand::Rng;
 use rand::seq::IndexedRandom;
 use runtime::time;
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 /// Commands that a writer may have unfinished, and the largest reply that is kept for a retry.
 const WINDOW: u64 = 1024;
@@ -149,4 +150,19 @@ async fn on_full_drives(bench: &mut Bench) -> Verdict {
     let refused = bench.client.propose(GROUP, None, Command::draw(&mut bench.random).encode(400 << 10), patiently()).await;
     demand(matches!(refused, Err(Error::Busy { .. })), || format!("a command for which no drive has room: {refused:?}"))?;
     bench.read(GROUP).await
+}
+
+/// Two groups of one drive each stay below its memory for applied entries, and together they exceed it. Only that makes a checkpoint due.
+pub async fn entries_share_memory(bench: &mut Bench) -> Verdict {
+    const MEMORY_BYTES: usize = 256 << 10;
+    const COMMANDS: usize = 10;
+    let (checkpoint_bytes, checkpoint_after) = (64 << 20, Duration::from_secs(3600));
+    let settings = Settings { log_memory_bytes: MEMORY_BYTES, tail_bytes: 4096, checkpoint_bytes, checkpoint_after, ..Settings::default() };
+    bench.clear(settings, vec![spec(GROUP, 1), spec(OTHER, 1)]);
+    bench.start([0]).await?;
+    for group in [GROUP, OTHER].repeat(COMMANDS) {
+        bench.write(group, MEMORY_BYTES * 4 / 5 / COMMANDS).await?;
+    }
+    let held = || bench.nodes[0].host.as_ref().expect("it runs").entries_held().entries;
+    bench.until(Duration::from_secs(5), "applied entries fit into their memory", || held() <= MEMORY_BYTES).await
 }

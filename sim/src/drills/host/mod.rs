@@ -31,6 +31,7 @@ enum Trial {
     ReplicaEnds,
     SessionsAreKept,
     SizesAreLarge,
+    EntriesShareMemory,
     LogIsFull,
     FollowerLags,
     SnapshotOvertakes,
@@ -40,13 +41,14 @@ enum Trial {
     PeersAreMadeUp,
 }
 
-const TRIALS: [Trial; 13] = [
+const TRIALS: [Trial; 14] = [
     Trial::ClientIsAnswered,
     Trial::QuorumIsLost,
     Trial::FilesAreWrong,
     Trial::ReplicaEnds,
     Trial::SessionsAreKept,
     Trial::SizesAreLarge,
+    Trial::EntriesShareMemory,
     Trial::LogIsFull,
     Trial::FollowerLags,
     Trial::SnapshotOvertakes,
@@ -81,6 +83,7 @@ async fn trials(bench: &mut Bench, machine: &Machine) -> Verdict {
             Trial::ReplicaEnds => starts::replica_ends(bench).await,
             Trial::SessionsAreKept => limits::sessions_are_kept(bench).await,
             Trial::SizesAreLarge => limits::sizes_are_large(bench).await,
+            Trial::EntriesShareMemory => limits::entries_share_memory(bench).await,
             Trial::LogIsFull => limits::log_is_full(bench).await,
             Trial::FollowerLags => followers::follower_lags(bench).await,
             Trial::SnapshotOvertakes => followers::snapshot_overtakes(bench).await,

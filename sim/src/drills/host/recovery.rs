@@ -18,6 +18,8 @@ use runtime::time;
 /// Harmed copies of the drive that are inspected, and how many of them are started too.
 const INSPECTED: usize = 6;
 const STARTED: usize = 3;
+/// The decision of a recovery is among so many of its last disk operations.
+const LAST_OPERATIONS: u64 = 16;
 const TERM_STEP: u64 = 1 << 20;
 
 pub async fn quorum_is_lost(bench: &mut Bench) -> Verdict {
@@ -42,6 +44,9 @@ pub async fn quorum_is_lost(bench: &mut Bench) -> Verdict {
     }
     if !harm.opens {
         return Ok(());
+    }
+    if harm.batch.is_none() {
+        doubt_is_told(bench, &drive, &decision).await?;
     }
     recover_in_tries(bench, &survivor, &harm, decision.clone()).await?;
     let members = is_recovered(bench, &survivor, &harm, &decision).await?;
@@ -70,6 +75,23 @@ async fn recover(bench: &Bench, drive: &SimDrive, decision: &RecoveryDecision) -
     on_drive(drive, move |disk| recover_group(disk, &settings, &decision, &table)).await
 }
 
+/// Power fails at each of the last operations of a recovery, on copies of `drive`. A decision that lasts is never told as a plain failure:
+/// the operator would recover the group again, perhaps from another drive.
+async fn doubt_is_told(bench: &mut Bench, drive: &SimDrive, decision: &RecoveryDecision) -> Verdict {
+    let whole = drive.copy("a copy");
+    recover(bench, &whole, decision).await.map_err(|error| format!("a recovery fails: {error}"))?;
+    for left in 0..LAST_OPERATIONS {
+        let copy = drive.copy("a copy");
+        copy.cut_power_after(whole.operations().saturating_sub(left), &mut bench.random);
+        let outcome = recover(bench, &copy, decision).await;
+        copy.cut_power(&mut bench.random);
+        let is_decided = view_of(&copy).await?.0.replica(GROUP, decision.from.replica).is_some_and(|former| former.removed);
+        let is_right = if is_decided { matches!(outcome, Ok(_) | Err(Error::Unknown(_))) } else { outcome.is_err() };
+        demand(is_right, || format!("a recovery ends with {:?}; whether it took effect: {is_decided}", outcome.map(|done| done.members)))?;
+    }
+    Ok(())
+}
+
 /// Power fails during or right after each try. A try has changed nothing, unless it says that it has or may have.
 async fn recover_in_tries(bench: &mut Bench, survivor: &Survivor, harm: &Harm, mut decision: RecoveryDecision) -> Verdict {
     let drive = bench.nodes[survivor.node].drives[0].clone();
@@ -80,7 +102,7 @@ async fn recover_in_tries(bench: &mut Bench, survivor: &Survivor, harm: &Harm, m
     let mut may_be_done = false;
     for tries_left in (0..bench.random.random_range(1..4)).rev() {
         if tries_left > 0 {
-            let within = if bench.random.random() { 16 } else { copy.operations() };
+            let within = if bench.random.random() { LAST_OPERATIONS } else { copy.operations() };
             drive.cut_power_after(copy.operations().saturating_sub(bench.random.random_range(0..=within)), &mut bench.random);
         }
         let outcome = recover(bench, &drive, &decision).await;

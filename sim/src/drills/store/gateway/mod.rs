@@ -15,6 +15,7 @@ mod seats;
 mod server;
 mod settings;
 mod slots;
+mod strangers;
 mod wire;
 
 use super::{BUCKET, DATA, PARITY, PATIENCE, Store, on_own_machine};
@@ -58,6 +59,7 @@ enum Trial {
     FailuresAreLogged,
     SlotsRefuse,
     ShardsRot,
+    StrangersCrowd,
 }
 
 use Trial::*;
@@ -85,10 +87,17 @@ const TOGETHER: [(Trial, u32); 20] = [
     (SettingsAreJudged, 3),
     (MinutesPass, 16),
 ];
-/// These follow one by one. Two count queries, and every gateway makes some when the directory changes. One needs its volume to stay
+/// These follow one by one. Three count queries, and every gateway makes some when the directory changes. One needs its volume to stay
 /// open, one reads the log of the whole process, and two harm the store.
-const ALONE: [(Trial, u32); 6] =
-    [(HealthIsAsked, 5), (ObjectsAreReplaced, 6), (WritesAreRepeated, 6), (FailuresAreLogged, 4), (SlotsRefuse, 5), (ShardsRot, 6)];
+const ALONE: [(Trial, u32); 7] = [
+    (HealthIsAsked, 5),
+    (StrangersCrowd, 4),
+    (ObjectsAreReplaced, 6),
+    (WritesAreRepeated, 6),
+    (FailuresAreLogged, 4),
+    (SlotsRefuse, 5),
+    (ShardsRot, 6),
+];
 
 pub async fn run(seed: u64, mut random: ChaCha12Rng) -> Verdict {
     let mut draw = |all: &[(Trial, u32)]| -> Vec<(Trial, ChaCha12Rng)> {
@@ -128,6 +137,7 @@ async fn go_through(store: &mut Store, together: Vec<(Trial, ChaCha12Rng)>, alon
         let verdict = match trial {
             HealthIsAsked => figures::health(bench).await,
             ObjectsAreReplaced => races::objects_are_replaced(bench).await,
+            StrangersCrowd => strangers::lookups_are_bounded(bench).await,
             WritesAreRepeated => repeats::outcomes_are_kept(bench).await,
             FailuresAreLogged => figures::failures(bench).await,
             SlotsRefuse => slots::refusals(bench, store).await,
@@ -186,7 +196,7 @@ impl Trial {
             KeysAreFetched => providers::on_demand(bench).await,
             SettingsAreJudged => settings::limits(bench).await,
             MinutesPass => minutes_pass(&bench).await,
-            HealthIsAsked | ObjectsAreReplaced | WritesAreRepeated | FailuresAreLogged | SlotsRefuse | ShardsRot => {
+            HealthIsAsked | StrangersCrowd | ObjectsAreReplaced | WritesAreRepeated | FailuresAreLogged | SlotsRefuse | ShardsRot => {
                 unreachable!("it runs alone")
             }
         };
