@@ -120,8 +120,9 @@ impl Model {
             }
         }
         let (max, is_hurried) = (query.max.min(1000) as usize, self.small_limits.contains("listing-time"));
-        // A partition that runs out of work may not know that nothing follows.
-        let may_tire = self.small_limits.contains("listing-work");
+        // A partition that runs out of work may not know that nothing follows. It seeks past the older versions of each key.
+        let seeks = self.bucket.keys.values().filter(|versions| versions.len() > 1).count();
+        let may_tire = self.small_limits.contains("listing-work") || seeks > 200;
         let mut left: Vec<Line> = expected.into_values().filter(|_| max > 0).collect();
         for _ in 0..left.len() + self.bucket.keys.len() + 2 {
             let (lines, truncated, passed) = self.page(listing, &query, &after).await?;
