@@ -73,7 +73,7 @@ pub(crate) struct RebuildState {
     /// Each node's last request for work, with the age of its oldest read. A node that never asks runs an older build and would never do
     /// the work.
     keepers: BTreeMap<NodeId, KeeperReport>,
-    /// Volumes whose rebuild failed.
+    /// The backoff of each volume after a failed rebuild.
     pauses: BTreeMap<VolumeId, Backoff>,
     /// Drives that could not be filled, and until when they are left alone.
     refused: BTreeMap<DriveId, Instant>,

@@ -1,4 +1,4 @@
-//! Conditional writes whose answers are lost. A retry of the same call gets the outcome of its first try, and no other request does.
+//! Conditional writes with lost answers. A retry of the same call gets the outcome of its first try, and no other request does.
 
 use super::bench::{Bench, ask, pause, soon, text, within};
 use super::wire::{CLOSED, Wire};
