@@ -53,6 +53,28 @@ struct Pool {
     units: u32,
     /// Units that are waited for.
     wanted: AtomicUsize,
+    /// Units in leases. The semaphore cannot tell: it also counts as taken what it has set aside for the first in line.
+    leased: Arc<AtomicUsize>,
+}
+
+/// Units of one pool, given back on drop.
+#[derive(Debug)]
+struct Lease {
+    permit: OwnedSemaphorePermit,
+    leased: Arc<AtomicUsize>,
+}
+
+impl Lease {
+    /// Split off `units`, if it has so many.
+    fn split(&mut self, units: usize) -> Option<Lease> {
+        Some(Lease { permit: self.permit.split(units)?, leased: self.leased.clone() })
+    }
+}
+
+impl Drop for Lease {
+    fn drop(&mut self) {
+        self.leased.fetch_sub(self.permit.num_permits(), Ordering::Relaxed);
+    }
 }
 
 /// A request that waits for units of a pool.
@@ -74,7 +96,7 @@ impl Drop for PoolWaiter<'_> {
 /// Admitted bytes, released on drop.
 #[derive(Debug)]
 pub struct AdmittedMemory {
-    permits: Vec<OwnedSemaphorePermit>,
+    leases: Vec<Lease>,
     units: u32,
 }
 
@@ -86,7 +108,7 @@ pub struct MemoryExhaustion;
 impl Pool {
     fn of(share: Share, bytes: usize) -> Pool {
         let units = u32::try_from((bytes / UNIT).max(1)).unwrap_or(u32::MAX);
-        Pool { share, semaphore: Arc::new(Semaphore::new(units as usize)), units, wanted: AtomicUsize::new(0) }
+        Pool { share, semaphore: Arc::new(Semaphore::new(units as usize)), units, wanted: AtomicUsize::new(0), leased: Arc::default() }
     }
 
     /// Units of `bytes`, never more than there are: a request larger than the bound has all of it to itself.
@@ -94,13 +116,24 @@ impl Pool {
         u32::try_from(bytes.div_ceil(UNIT).max(1)).unwrap_or(u32::MAX).min(self.units)
     }
 
-    fn try_take(&self, bytes: usize) -> Option<(OwnedSemaphorePermit, u32)> {
+    fn try_take(&self, bytes: usize) -> Option<(Lease, u32)> {
         let units = self.units_of(bytes);
         let permit = self.semaphore.clone().try_acquire_many_owned(units).ok()?;
-        Some((permit, units))
+        Some((self.lease(permit), units))
     }
 
-    async fn take(&self, bytes: usize, deadline: Instant, transfers: &Transfers) -> Result<(OwnedSemaphorePermit, u32), MemoryExhaustion> {
+    fn lease(&self, permit: OwnedSemaphorePermit) -> Lease {
+        self.leased.fetch_add(permit.num_permits(), Ordering::Relaxed);
+        Lease { permit, leased: self.leased.clone() }
+    }
+
+    /// Bytes that must be released before all waiting requests fit.
+    fn shortage(&self) -> usize {
+        let claimed = self.leased.load(Ordering::Relaxed) + self.wanted.load(Ordering::Relaxed);
+        claimed.saturating_sub(self.units as usize).saturating_mul(UNIT)
+    }
+
+    async fn take(&self, bytes: usize, deadline: Instant, transfers: &Transfers) -> Result<(Lease, u32), MemoryExhaustion> {
         // This overtakes no request: released memory goes to the first one in line.
         if let Some(taken) = self.try_take(bytes) {
             return Ok(taken);
@@ -109,10 +142,10 @@ impl Pool {
         let _waiting = PoolWaiter::enter(self, units);
         let mut permit = pin!(self.semaphore.clone().acquire_many_owned(units));
         loop {
-            transfers.relieve(self.share, self.wanted.load(Ordering::Relaxed).saturating_mul(UNIT));
+            transfers.relieve(self.share, self.shortage());
             let left = deadline.saturating_duration_since(runtime::time::now());
             runtime::select! {
-                permit = &mut permit => return Ok((permit.expect("the semaphore is never closed"), units)),
+                permit = &mut permit => return Ok((self.lease(permit.expect("the semaphore is never closed")), units)),
                 () = runtime::time::sleep(left.min(RELIEF_PAUSE)) => {}
             }
             if left.is_zero() {
@@ -167,8 +200,8 @@ impl Admission {
     /// Take `bytes` for the beginning of an upload; waits in line. The holder may then wait for the rest of a blob.
     pub async fn begin(&self, bytes: usize, deadline: Instant) -> Result<AdmittedMemory, MemoryExhaustion> {
         let Some(pool) = &self.beginnings else { return self.write(bytes, deadline).await };
-        let (permit, units) = pool.take(bytes, deadline, &self.transfers).await?;
-        Ok(AdmittedMemory { permits: vec![permit], units })
+        let (lease, units) = pool.take(bytes, deadline, &self.transfers).await?;
+        Ok(AdmittedMemory { leases: vec![lease], units })
     }
 
     /// Take `bytes` for a write if they are free now. `spare` bytes must remain free besides.
@@ -177,14 +210,14 @@ impl Admission {
         if pool.semaphore.available_permits().saturating_mul(UNIT) < bytes.saturating_add(spare) {
             return None;
         }
-        let (permit, units) = pool.try_take(bytes)?;
-        Some(AdmittedMemory { permits: vec![permit], units })
+        let (lease, units) = pool.try_take(bytes)?;
+        Some(AdmittedMemory { leases: vec![lease], units })
     }
 
     /// Take `bytes` for a write; waits in line. The caller holds nothing admitted but a beginning.
     pub async fn write(&self, bytes: usize, deadline: Instant) -> Result<AdmittedMemory, MemoryExhaustion> {
-        let (permit, units) = self.pool(bytes).take(bytes, deadline, &self.transfers).await?;
-        Ok(AdmittedMemory { permits: vec![permit], units })
+        let (lease, units) = self.pool(bytes).take(bytes, deadline, &self.transfers).await?;
+        Ok(AdmittedMemory { leases: vec![lease], units })
     }
 
     /// Take `bytes` for one blob of a copy; waits in line. The caller holds nothing admitted.
@@ -200,8 +233,8 @@ impl Admission {
         // Both counts are cut to the smaller pool, so that they can be given back together.
         let bytes = bytes.min(narrow.units as usize * UNIT);
         let (narrowed, units) = narrow.take(bytes, deadline, &self.transfers).await?;
-        let (permit, _) = self.large.take(bytes, deadline, &self.transfers).await?;
-        Ok(AdmittedMemory { permits: vec![narrowed, permit], units })
+        let (lease, _) = self.large.take(bytes, deadline, &self.transfers).await?;
+        Ok(AdmittedMemory { leases: vec![narrowed, lease], units })
     }
 
     /// The share that belongs to a response of `bytes`.
@@ -215,20 +248,20 @@ impl Admission {
     /// Take `bytes` of `share` for a read if they are free now.
     pub fn try_read(&self, share: Share, bytes: usize) -> Option<AdmittedMemory> {
         if share == Share::Small {
-            let (permit, units) = self.small.try_take(bytes)?;
-            return Some(AdmittedMemory { permits: vec![permit], units });
+            let (lease, units) = self.small.try_take(bytes)?;
+            return Some(AdmittedMemory { leases: vec![lease], units });
         }
         let bytes = bytes.min(self.reads.units as usize * UNIT);
         let (narrow, units) = self.reads.try_take(bytes)?;
-        let (permit, _) = self.large.try_take(bytes)?;
-        Some(AdmittedMemory { permits: vec![narrow, permit], units })
+        let (lease, _) = self.large.try_take(bytes)?;
+        Some(AdmittedMemory { leases: vec![narrow, lease], units })
     }
 
     /// Take `bytes` of `share` for a read; waits in line.
     pub async fn read(&self, share: Share, bytes: usize, deadline: Instant) -> Result<AdmittedMemory, MemoryExhaustion> {
         if share == Share::Small {
-            let (permit, units) = self.small.take(bytes, deadline, &self.transfers).await?;
-            return Ok(AdmittedMemory { permits: vec![permit], units });
+            let (lease, units) = self.small.take(bytes, deadline, &self.transfers).await?;
+            return Ok(AdmittedMemory { leases: vec![lease], units });
         }
         self.take_narrowed(&self.reads, bytes, deadline).await
     }
@@ -242,8 +275,8 @@ impl AdmittedMemory {
             return;
         }
         let surplus = (self.units - keep) as usize;
-        for permit in &mut self.permits {
-            drop(permit.split(surplus));
+        for lease in &mut self.leases {
+            drop(lease.split(surplus));
         }
         self.units = keep;
     }
@@ -251,9 +284,9 @@ impl AdmittedMemory {
     /// Split off the memory for `bytes`, or all that is left if that is less.
     pub fn split(&mut self, bytes: usize) -> AdmittedMemory {
         let units = u32::try_from(bytes.div_ceil(UNIT)).unwrap_or(u32::MAX).min(self.units);
-        let permits = self.permits.iter_mut().filter_map(|permit| permit.split(units as usize)).collect();
+        let leases = self.leases.iter_mut().filter_map(|lease| lease.split(units as usize)).collect();
         self.units -= units;
-        AdmittedMemory { permits, units }
+        AdmittedMemory { leases, units }
     }
 }
 
@@ -269,6 +302,28 @@ mod tests {
         assert!(admission.try_write(10 << 20, 0).is_none());
         drop(first);
         assert!(admission.try_write(10 << 20, 4 << 20).is_some());
+    }
+
+    #[test]
+    #[cfg(not(madsim))]
+    fn transfers_are_asked_only_for_what_free_memory_does_not_cover() {
+        use crate::transfers::{PERIOD, Transfer, Upload};
+        runtime::process::block_on(async {
+            let admission = Admission::new(16 << 20, 1 << 20);
+            let mut held = admission.try_write(13 << 20, 0).expect("14 MiB are free");
+            held.shrink_to(12 << 20);
+            let stalled = [0; 4].map(|_| (held.split(3 << 20), Arc::new(Upload::new(Share::Large, 3 << 20, Arc::default()))));
+            for (_, upload) in &stalled {
+                admission.transfers().enter(Arc::downgrade(&(upload.clone() as Arc<dyn Transfer>)));
+            }
+            runtime::time::sleep(PERIOD).await;
+            let mut waiting = pin!(admission.write(5 << 20, runtime::time::now() + Duration::from_secs(60)));
+            assert!(futures::poll!(&mut waiting).is_pending());
+            let (ended, kept): (Vec<_>, Vec<_>) = stalled.into_iter().partition(|(_, upload)| upload.owed() > 0);
+            assert_eq!((ended.len(), kept.len()), (1, 3), "2 MiB are free, and one upload holds 3");
+            drop(ended);
+            assert!(waiting.await.is_ok());
+        });
     }
 
     #[test]

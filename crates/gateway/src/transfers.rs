@@ -62,7 +62,7 @@ impl Transfers {
         list.transfers.push(transfer);
     }
 
-    /// Others wait for `wanted` bytes of `share`.
+    /// Waiting requests need `wanted` more bytes of `share` than are free.
     pub fn relieve(&self, share: Share, wanted: usize) {
         let present: Vec<Arc<dyn Transfer>> = {
             let mut list = self.lock();
@@ -87,7 +87,7 @@ impl Transfers {
             }
             expected += transfer.give_back();
         }
-        // With what is free already, that may be enough. If not, the waiting request calls again.
+        // End nothing while others still give back. If that is not enough, the waiting request calls again.
         if expected > owed_before {
             return;
         }
