@@ -267,10 +267,14 @@ fn start_logging(filter: &str) -> Result<(), Failure> {
 async fn run_up(up: Up) -> Result<(), Failure> {
     let status_file = up.status_file.clone();
     let running = up.start().await?;
-    print!("{}", running.banner);
+    // Polled second, when signals are listened for: a script may answer the banner with one at once.
+    let announced = async {
+        print!("{}", running.banner);
+        running.identity.watch().await
+    };
     runtime::select! {
         ended = run_until(stop_requested(), running.node, running.certificate, None, status_file) => ended,
-        never = running.identity.watch() => match never {},
+        never = announced => match never {},
     }
 }
 
