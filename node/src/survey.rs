@@ -22,7 +22,7 @@ pub struct SurveyedReplica {
     pub commit: u64,
     /// Its log begins after this.
     pub start: u64,
-    /// The last entry: index and term; those of its state if it has no entries.
+    /// The last entry, lost or not: index and term; those of its state if it has no entries.
     pub last: (u64, u64),
     /// Entries between start and last that are lost.
     pub missing: Vec<u64>,
@@ -222,7 +222,10 @@ fn remains(drive: DriveId, disk: &Arc<dyn Disk>, group: GroupId, replica: Replic
     };
     let mut entries = log.entries.range(log.start + 1..);
     let of_state = state.as_ref().map_or((log.start, 0), |state| (state.applied, state.term));
-    let last = entries.next_back().map_or(of_state, |(index, entry)| (*index, entry.term));
+    let readable = entries.next_back().map_or(of_state, |(index, entry)| (*index, entry.term));
+    // Lost entries beyond the commit index may have been acknowledged too.
+    let lost = log.lost.last_key_value().filter(|(index, _)| **index > readable.0 && !runtime::planted("lost-last-entries-not-in-doubt"));
+    let last = lost.map_or(readable, |(index, term)| (*index, *term));
     let missing = (log.start + 1..=last.0.max(log.commit)).filter(|index| !log.entries.contains_key(index)).collect();
     let ReplicaLog { term, vote, commit, start, removed, damaged, .. } = *log;
     let out = match (removed, damaged) {

@@ -2,10 +2,11 @@
 //! stopped, so frequent reads are cheap.
 //!
 //! It shares only the decoding of sectors, batches and entries with recovery, and decides independently what is durable. A batch counts
-//! when all its sectors are on the drive. An incomplete batch that others follow is lost; the next batch's head lists its entries.
+//! when all its sectors were written and a copy of its head is left; entries in rotten sectors are lost. Any other batch that others
+//! follow is lost, and the next batch's head repeats its records.
 
-use super::batch::{Head, StoredBatch, kind_of};
-use super::sector::{Kind, SECTOR_BYTES, SectorCondition, judge};
+use super::batch::{Head, HeadRecord, StoredBatch, kind_of};
+use super::sector::{SECTOR_BYTES, SectorCondition, judge};
 use super::{FOLDER, generation_of, segment_name};
 use bytes::Bytes;
 use protocol::{GroupId, ReplicaId};
@@ -42,6 +43,8 @@ pub struct ReplicaLog {
     /// By index; gaps are entries that the drive lost. Those up to `start` stay until [`LogView::forget`]: they may have been
     /// written and cut between two looks.
     pub entries: BTreeMap<u64, LoggedEntry>,
+    /// The term of each entry after `start` that was written and is lost, by index; 0 if it is not known. The last entry may be one.
+    pub lost: BTreeMap<u64, u64>,
 }
 
 impl ReplicaLog {
@@ -66,7 +69,7 @@ struct ReadCursor {
     sector: u32,
     /// Number of the next batch.
     batch: u32,
-    /// Where the batch before begins, and the CRC of its first sector.
+    /// The first good sector of the batch before, and its CRC.
     last: (u32, [u8; 4]),
 }
 
@@ -79,7 +82,7 @@ impl ReadCursor {
     }
 }
 
-/// A batch whose sectors are all there.
+/// A batch of which every sector was written. Some may have rotted since.
 struct WholeBatch {
     head: Head,
     bytes: Vec<u8>,
@@ -156,7 +159,7 @@ impl LogView {
         }
     }
 
-    /// Batches that were written once and are not there any more.
+    /// Batches that were written once and are lost, wholly or in part.
     pub fn lost_batches(&self) -> u64 {
         self.lost_batches
     }
@@ -211,39 +214,52 @@ impl LogView {
     /// The batch before that of `head` is lost.
     fn lose(&mut self, head: &Head) {
         self.lost_batches += 1;
-        for record in head.previous.iter().filter(|record| !record.entries.is_empty()) {
-            let replica = self.replicas.entry((record.key.group, record.key.replica)).or_default();
-            replica.entries.split_off(&record.first());
+        for record in &head.previous {
+            self.note(record);
         }
     }
 
+    /// Take in all of a record but the data of its entries, which count as lost until they are read.
+    fn note(&mut self, record: &HeadRecord) -> &mut ReplicaLog {
+        let replica = self.replicas.entry((record.key.group, record.key.replica)).or_default();
+        if let Some(hard) = record.hard {
+            (replica.term, replica.vote, replica.commit) = (hard.term, hard.vote, hard.commit);
+        }
+        replica.removed |= record.removed;
+        replica.damaged |= record.damaged;
+        if let Some(start) = record.start {
+            replica.start = start.index;
+            if record.reset {
+                replica.entries.clear();
+                replica.lost.clear();
+            }
+        }
+        for (index, term) in record.lost.iter().flat_map(|run| run.names()) {
+            replica.entries.remove(&index);
+            replica.lost.insert(index, term);
+        }
+        if !record.entries.is_empty() {
+            replica.entries.split_off(&record.first());
+            replica.lost.split_off(&record.first());
+            replica.lost.extend(record.names());
+        }
+        replica.lost = replica.lost.split_off(&(replica.start + 1));
+        replica
+    }
+
     fn take(&mut self, generation: u64, sector: u32, batch: u32, whole: &WholeBatch) {
+        self.lost_batches += u64::from(whole.found.contains(&SectorCondition::Rotten));
         for record in &whole.head.records {
-            let replica = self.replicas.entry((record.key.group, record.key.replica)).or_default();
-            if let Some(hard) = record.hard {
-                (replica.term, replica.vote, replica.commit) = (hard.term, hard.vote, hard.commit);
-            }
-            replica.removed |= record.removed;
-            replica.damaged |= record.damaged;
-            if let Some(start) = record.start {
-                replica.start = start.index;
-                if record.reset {
-                    replica.entries.clear();
-                }
-            }
-            for (index, _) in record.lost.iter().flat_map(|run| run.names()) {
-                replica.entries.remove(&index);
-            }
-            if !record.entries.is_empty() {
-                replica.entries.split_off(&record.first());
-            }
+            let replica = self.note(record);
             for entry in whole.read().decode_entries(record).unwrap_or_default() {
+                replica.lost.remove(&entry.index);
                 replica.entries.insert(entry.index, LoggedEntry { term: entry.term, change: kind_of(&entry) == 1, data: entry.data });
             }
         }
         let count = u32::try_from(whole.found.len()).expect("batches are bounded");
-        let crc = *whole.bytes.first_chunk().expect("a batch has sectors");
-        self.at = Some(ReadCursor { generation, sector: sector + count, batch: batch + 1, last: (sector, crc) });
+        let good = whole.found.iter().position(|found| *found != SectorCondition::Rotten).expect("its head was read");
+        let crc: [u8; 4] = *whole.bytes[good * SECTOR_BYTES..].first_chunk().expect("a batch has sectors");
+        self.at = Some(ReadCursor { generation, sector: sector + count, batch: batch + 1, last: (sector + good as u32, crc) });
     }
 }
 
@@ -274,15 +290,24 @@ fn sectors(file: &Arc<dyn DiskFile>, generation: u64, from: u32, to: u32) -> dis
     Ok((bytes, found))
 }
 
-/// The batch that begins at `sector`, if it is number `batch` and all of it is there.
+/// The batch that begins at `sector`, if it is number `batch`, all of it was written, and its head can be read.
 fn whole_batch(file: &Arc<dyn DiskFile>, generation: u64, sector: u32, batch: u32) -> disk::Result<Option<WholeBatch>> {
-    let (_, first) = sectors(file, generation, sector, sector + 1)?;
-    let Some(SectorCondition::Good(first)) = first.first().copied() else { return Ok(None) };
-    if first.index != 0 || first.batch != batch || first.kind != Kind::Head {
+    let (_, mut ahead) = sectors(file, generation, sector, sector + 1)?;
+    if ahead.contains(&SectorCondition::Rotten) {
+        ahead = sectors(file, generation, sector, sector.saturating_add(AHEAD_SECTORS))?.1;
+    }
+    // Each good sector tells the shape of its batch.
+    let first = (0_u32..).zip(ahead).find(|(_, found)| *found != SectorCondition::Rotten);
+    let Some((index, SectorCondition::Good(first))) = first else { return Ok(None) };
+    if first.index != index || first.batch != batch {
         return Ok(None);
     }
     let (bytes, found) = sectors(file, generation, sector, sector.saturating_add(first.count))?;
-    let there = |found: &SectorCondition| matches!(found, SectorCondition::Good(header) if header.batch == batch);
+    let there = |found: &SectorCondition| match found {
+        SectorCondition::Good(header) => header.batch == batch,
+        SectorCondition::Rotten => true,
+        SectorCondition::Unwritten => false,
+    };
     if found.len() < first.count as usize || !found.iter().all(there) {
         return Ok(None);
     }
@@ -295,6 +320,8 @@ fn whole_batch(file: &Arc<dyn DiskFile>, generation: u64, sector: u32, batch: u3
 fn find_batch(file: &Arc<dyn DiskFile>, generation: u64, from: u32, batch: u32, end: Option<u32>) -> disk::Result<Option<u32>> {
     let to = end.unwrap_or(u32::MAX).min(from.saturating_add(AHEAD_SECTORS));
     let (_, found) = sectors(file, generation, from, to)?;
-    let begins = |found: &SectorCondition| matches!(found, SectorCondition::Good(header) if header.batch == batch && header.index == 0);
-    Ok((from..).zip(&found).find(|(_, found)| begins(found)).map(|(at, _)| at))
+    Ok((from..).zip(&found).find_map(|(at, found)| match found {
+        SectorCondition::Good(header) if header.batch == batch => at.checked_sub(header.index),
+        _ => None,
+    }))
 }

@@ -1,11 +1,11 @@
 //! [`Survivor`]: the drive of a leader that outlived its peers. What an operator is shown of it, and what a start makes of it, must follow
 //! from what was written to it and from the harm done since.
 
-use super::bench::{Bench, GROUP, MOMENT, OTHER, PATIENCE, Writer, small};
+use super::bench::{Bench, GROUP, MOMENT, OTHER, PATIENCE, Writer, patiently, small};
 use super::node::{drive_id, node_id, on_drive, place, spec};
 use super::sectors::{self, Batch, Harm, HarmKind, entries_in};
 use super::table::{COUNT_ROW, Command, draw_key};
-use crate::drills::{Verdict, demand, same};
+use crate::drills::{Verdict, demand, done, same};
 use consensus::inspect::{Checkpoint, LogView, ReplicaLog, Session, decode_change, decode_command, read_checkpoint, read_row};
 use consensus::{Change, ReplicaPlace, ReplicaStatus, Settings};
 use protocol::{GroupId, ReplicaId};
@@ -71,15 +71,26 @@ impl Survivor {
             bench.write_some(OTHER, count).await?;
         }
         let known_committed = *history.keys().nth_back(1).expect("there are several");
+        // The survivor's log may end in the middle of an exchange of voters.
+        let (learner, is_exchange) = (place(9, 3), bench.random.random_ratio(1, 4));
+        if is_exchange {
+            bench.start([3]).await?;
+            done("adding a learner", bench.client.change(GROUP, Change::AddLearner(learner), patiently()).await).map(drop)?;
+            done("creating a learner", bench.client.create_replica(GROUP, learner, patiently()).await)?;
+            bench.agree(GROUP, &[3]).await?;
+        }
         bench.agree(GROUP, &[0, 1, 2]).await?;
         bench.agree(OTHER, &[0, 1, 2]).await?;
         (0..3).filter(|index| *index != node).for_each(|index| bench.nodes[index].kill());
+        bench.nodes[3].wipe();
         let mut changes = BTreeMap::new();
         for _ in 0..bench.random.random_range(0..5) {
-            if changes.is_empty() && bench.random.random_bool(0.3) {
-                let (change, before) = (Change::AddLearner(place(9, 3)), last(bench)?);
+            if changes.is_empty() && (is_exchange || bench.random.random_bool(0.3)) {
+                let exchange = Change::Exchange { enters: learner.replica, leaves: ReplicaId(bench.random.random_range(1..4)) };
+                let (change, before) = (if is_exchange { exchange } else { Change::AddLearner(learner) }, last(bench)?);
                 drop(bench.client.change(GROUP, change, time::now() + LOGGED).await);
-                changes.insert(before + 1, change);
+                // A leader refuses an exchange while it has not heard most of the new voters.
+                changes.extend((last(bench)? > before).then_some((before + 1, change)));
             } else {
                 let command = Command::draw(&mut bench.random);
                 bench.expect(GROUP, &command, 0);
@@ -175,14 +186,18 @@ impl Survivor {
         let next_segment = self.batches.iter().position(|batch| batch.file > *file);
         let (unread, knows_votes) = match (harm.batch, next_segment) {
             (None, _) => (0..0, same("lost batches and a cut end of a sound log", warnings, (0, false)).map(|()| true)?),
+            // It sees all that a start does.
+            _ if harm.kind == HarmKind::OneHead || harm.kind == HarmKind::Entries => {
+                (0..0, same("lost batches and a cut end after one bad sector", warnings, (1, false)).map(|()| true)?)
+            }
             // Each segment repeats the votes.
             (Some(0), Some(next)) => (0..next, true),
             _ if harm.kind != HarmKind::TwoBatches && sectors.start > 0 && nth + 1 < end && sectors.len() <= SKIPPED_SECTORS => {
-                (nth..nth + 1, same("lost batches and a cut end after one bad batch", warnings, (1, false)).map(|()| false)?)
+                (nth..nth + 1, same("lost batches and a cut end after one bad batch", warnings, (1, false)).map(|()| true)?)
             }
             _ => (nth..end, demand(warnings != (0, false), || "inspection does not warn of bad batches".to_owned()).map(|()| false)?),
         };
-        let mut excused = BTreeSet::new();
+        let (mut excused, sees_less) = (harm.lost.clone(), unread.len() > 1 || !knows_votes);
         for batches in self.batches[unread].chunk_by(|one, next| one.file == next.file) {
             excused.extend(entries_in(&self.image, &batches[0].file, batches[0].sectors.start..batches[batches.len() - 1].sectors.end)?);
         }
@@ -202,7 +217,11 @@ impl Survivor {
         for survey in surveys {
             let (shown, intact) = (survey.best().and_then(|best| best.whole_to()), &self.replicas[&survey.group]);
             let whole_to = Some(intact.whole_to(&harm.lost));
-            demand(shown == whole_to || (shown < whole_to && harm.batch.is_some()), || format!("{whole_to:?} is right for {survey}"))?;
+            demand(shown == whole_to || (shown < whole_to && sees_less), || format!("{whole_to:?} is right for {survey}"))?;
+            if !sees_less {
+                let is_in_doubt = whole_to < Some(intact.last());
+                demand(survey.in_doubt().is_some() == is_in_doubt, || format!("the log ended at {}, unlike {survey}", intact.last()))?;
+            }
         }
         Ok(())
     }
