@@ -16,6 +16,7 @@ use runtime::task::Task;
 const STORED_MS: u64 = 9_000;
 /// It is on a drive after so many.
 const SPOOLED_MS: u64 = 1_400;
+const DAY_MS: u64 = 86_400_000;
 const FOLDER: &str = "access-logs";
 const DROPPED: &str = "access_log_lines_dropped_total";
 /// Places of fields, where the time counts as two.
@@ -103,6 +104,11 @@ pub async fn lines(bench: Bench) -> Verdict {
 /// Exactly the lines before a harmed frame are stored. Lines without room or without a target are dropped, and all is counted.
 pub async fn spools(mut bench: Bench) -> Verdict {
     let spooling = begin(&bench).await?;
+    // Each day has a file of its own, and the three batches must share one.
+    let until_midnight = DAY_MS - runtime::time::wall_ms() % DAY_MS;
+    if until_midnight < 5 * SPOOLED_MS {
+        pause(until_midnight + 100).await;
+    }
     let (mut batches, mut ends) = (Vec::new(), vec![0]);
     for _ in 0..3 {
         let count = bench.random.random_range(1..4);
