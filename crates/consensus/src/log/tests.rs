@@ -2,6 +2,7 @@
 
 mod memory_disk;
 mod room;
+mod view;
 
 pub(crate) use memory_disk::MemoryDisk;
 

@@ -1,0 +1,37 @@
+//! What inspection shows of a rotten log, against what a start finds.
+
+use super::*;
+
+/// A copy of `whole` in which these sectors of the only segment are rotten.
+fn rotten(whole: &MemoryDisk, sectors: &[usize]) -> Arc<MemoryDisk> {
+    let (disk, name) = (whole.copy(), whole.segments()[0].clone());
+    let mut bytes = disk.bytes(&name);
+    sectors.iter().for_each(|sector| bytes[sector * SECTOR_BYTES + 100] ^= 0x55);
+    disk.set(&name, bytes);
+    disk
+}
+
+fn assert_shows_what_a_start_finds(whole: &MemoryDisk, sectors: &[usize]) {
+    let (disk, mut view) = (rotten(whole, sectors), LogView::default());
+    view.advance(disk.as_ref()).unwrap();
+    assert!(view.lost_batches() > 0 && !view.is_cut_short(disk.as_ref()).unwrap(), "sectors {sectors:?}");
+    let (_, recovered) = open(&disk).unwrap();
+    for key in [A, B] {
+        let (shown, found) = (view.replica(key.group, key.replica).unwrap(), &recovered[&key]);
+        let entries: Vec<u64> = shown.entries.keys().copied().collect();
+        let expected = (found.hard.unwrap().term, indexes(&recovered, key), &found.lost);
+        assert_eq!((shown.term, entries, &shown.lost), expected, "sectors {sectors:?}, {key}");
+    }
+}
+
+#[test]
+fn after_any_one_rotten_sector_it_shows_what_a_start_finds() {
+    let whole = two_batches();
+    (0..used_sectors(&whole)).for_each(|sector| assert_shows_what_a_start_finds(&whole, &[sector]));
+}
+
+#[test]
+fn it_reads_on_after_a_lost_batch_although_the_next_one_lacks_its_first_head() {
+    let (first, second) = (used_sectors(&written(&[])), used_sectors(&written(&[two_batches_first()])));
+    assert_shows_what_a_start_finds(&two_batches(), &[first, second - 1, second]);
+}
