@@ -205,7 +205,7 @@ pub fn survey(drives: &[(DriveId, Arc<dyn Disk>)]) -> (Vec<Survey>, Vec<String>)
             Err(error) => unreadable.push(format!("{}: its log cannot be read: {error}", disk.label())),
         }
         if view.lost_batches() > 0 {
-            unreadable.push(format!("{}: {} batches of its log are lost", disk.label(), view.lost_batches()));
+            unreadable.push(format!("{}: {} batches of its log are damaged", disk.label(), view.lost_batches()));
         }
         for ((group, replica), log) in view.replicas() {
             groups.entry(*group).or_default().push(remains(*drive, disk, *group, *replica, log));
