@@ -111,10 +111,11 @@ impl Cluster {
         panic!("nobody leads");
     }
 
-    /// Wait until all replicas that run hold the same.
+    /// Wait until all replicas that run hold the same. A drive fetches one snapshot at a time, and an offer that it drops meanwhile comes
+    /// again after 10 s. So each group ahead of this one can cost that long.
     pub async fn agree(&self) {
-        let mut seen = Vec::new();
-        for _ in 0..500 {
+        let (mut seen, give_up) = (Vec::new(), within(60));
+        while time::now() < give_up {
             seen = self.nodes.values().flat_map(|node| node.host.status()).filter(|one| one.group == GROUP).collect();
             if seen.iter().all(|one| (one.applied, one.state_hash) == (seen[0].applied, seen[0].state_hash)) {
                 assert!(seen.iter().all(|one| one.trouble.is_none()), "{seen:?}");
