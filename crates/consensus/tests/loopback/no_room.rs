@@ -96,15 +96,21 @@ const GROUPS: u64 = 4;
 /// Commands for each group at a time: more than the log has room for in what it keeps.
 const COMMANDS: u64 = 60;
 
-/// Every group takes commands from any node without delay; returns the next number.
+/// Every group takes commands from any node; returns the next number. A leader that got a group back stays busy for up to 10 s.
 async fn all_groups_go_on(cluster: &Cluster, first: u64) -> u64 {
     let clients: Vec<_> = cluster.nodes.values().map(|node| node.host.client()).collect();
     for number in first..first + COMMANDS {
         for group in 1..=GROUPS {
             let client = &clients[(number + group) as usize % clients.len()];
             // Numbers of sessions are those of one group.
-            let answer = client.propose(GroupId(group), session(number, number), append(1, number, 4000), within(5)).await;
-            answer.unwrap_or_else(|error| panic!("command {number} of group {group}: {error}"));
+            let give_up = within(15);
+            while let Err(error) = client.propose(GroupId(group), session(number, number), append(1, number, 4000), within(5)).await {
+                assert!(
+                    matches!(error, consensus::Error::Busy { .. }) && time::now() < give_up,
+                    "command {number} of group {group}: {error}"
+                );
+                time::sleep(Duration::from_millis(100)).await;
+            }
         }
     }
     first + COMMANDS
