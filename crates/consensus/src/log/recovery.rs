@@ -372,8 +372,10 @@ pub(crate) fn replay(label: &str, segments: &[Segment]) -> Result<ReplayedLog, E
             };
             if unreadable.take().is_some() {
                 runtime::probe!("consensus-log-batch-named-by-the-next");
+                // Its entries keep the segment that it lay in. Without that one, a later start would not know of their loss.
+                let segments = live.len() - usize::from(number == 0);
                 for record in &head.previous {
-                    take(record, None, &mut replicas, &mut live);
+                    take(record, None, &mut replicas, &mut live[..segments]);
                 }
             }
             for record in &head.records {

@@ -243,6 +243,22 @@ fn the_end_of_an_older_segment_that_rotted_away_is_not_silently_lost() {
     }
 }
 
+/// No summary names these lost entries yet, so their segment must stay although nothing else in it is needed.
+#[test]
+fn a_loss_at_the_end_of_an_older_segment_is_remembered_by_later_starts() {
+    let disk = written(&[vec![record(A, 2, vec![entry(1, 2, 0)])]]);
+    let (older, end) = (disk.segments()[0].clone(), used_sectors(&disk) * SECTOR_BYTES);
+    open(&disk).unwrap().0.write(&[record(B, 1, vec![entry(1, 1, SEGMENT as usize)])]).unwrap();
+    for fill in [0, 0xee] {
+        let (disk, mut bytes) = (disk.copy(), disk.bytes(&older));
+        bytes[end - 3 * SECTOR_BYTES..end].fill(fill);
+        disk.set(&older, bytes);
+        for start in 0..3 {
+            assert_eq!(open(&disk).unwrap().1[&A].lost, BTreeMap::from([(1, 2)]), "start {start}");
+        }
+    }
+}
+
 #[test]
 fn a_last_batch_that_rotted_away_stops_the_drive() {
     let disk = two_batches();
