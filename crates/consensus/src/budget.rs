@@ -23,7 +23,7 @@ const OUTBOX_BYTES_MIN: usize = 1 << 20;
 
 /// The bound, and what is held.
 #[derive(Debug)]
-pub(crate) struct Budget {
+pub struct Budget {
     bytes_max: usize,
     entries: AtomicUsize,
     queued: AtomicUsize,
@@ -42,7 +42,7 @@ pub struct EntryMemory {
 }
 
 impl Budget {
-    /// Of `bytes_max` bytes, [`NODE_BYTES_MIN`] at least.
+    /// Of `bytes_max` bytes, 8 MiB at least.
     pub fn new(bytes_max: usize) -> Arc<Budget> {
         let bytes_max = bytes_max.max(NODE_BYTES_MIN);
         Arc::new(Budget { bytes_max, entries: AtomicUsize::new(0), queued: AtomicUsize::new(0), most: AtomicUsize::new(0) })
@@ -86,12 +86,16 @@ impl Budget {
 
 /// What one replica holds.
 #[derive(Debug)]
-pub(crate) struct Share {
+pub struct Share {
     budget: Arc<Budget>,
     bytes: usize,
 }
 
 impl Share {
+    pub(crate) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
     /// It holds this much now.
     pub fn set(&mut self, bytes: usize) {
         let all = &self.budget.entries;
@@ -128,7 +132,7 @@ impl Drop for Share {
 
 /// Bytes that wait for one driver.
 #[derive(Clone, Debug)]
-pub(crate) struct Inbox {
+pub struct Inbox {
     budget: Arc<Budget>,
     bytes_max: usize,
     queued: Arc<AtomicUsize>,
@@ -147,7 +151,7 @@ impl Inbox {
 
 /// Room that is taken while something waits for a driver.
 #[derive(Debug)]
-pub(crate) struct InboxPermit {
+pub struct InboxPermit {
     budget: Arc<Budget>,
     queued: Arc<AtomicUsize>,
     bytes: usize,

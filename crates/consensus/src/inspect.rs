@@ -12,6 +12,12 @@ use std::sync::Mutex;
 
 pub use crate::log::{EntrySector, LogView, LoggedEntry, ReplicaLog, entry_sectors};
 
+/// The log without a driver, so that the simulator can try it against a model. Unlike all else here, it writes.
+pub mod bare_log {
+    pub use crate::log::{Hard, Key, Log, Record, ReplayedReplica, Run, Start};
+    pub use raft::eraftpb::Entry;
+}
+
 /// The session of a logged command.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Session {

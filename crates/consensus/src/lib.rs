@@ -31,7 +31,7 @@ mod sums;
 mod switchboard;
 mod wire;
 
-pub use budget::EntryMemory;
+pub use budget::{Budget, EntryMemory};
 pub use client::Client;
 pub use digest::RowsDigest;
 pub use error::Error;

@@ -76,7 +76,7 @@ impl Settings {
     }
 
     /// Divide the node's memory among `replicas` and `drives`.
-    pub(crate) fn shared_by(self, replicas: usize, drives: usize) -> Settings {
+    pub fn shared_by(self, replicas: usize, drives: usize) -> Settings {
         let entries_bytes = self.entries_bytes.max(NODE_BYTES_MIN);
         Settings {
             cache_bytes: (self.cache_bytes / replicas.max(1)).max(CACHE_BYTES_MIN),

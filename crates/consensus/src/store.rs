@@ -95,6 +95,11 @@ impl Store {
         self.share.set(self.bytes + self.coming);
     }
 
+    /// Whether the node counts exactly the entries that are here.
+    pub(crate) fn is_counted_exactly(&self) -> bool {
+        self.coming == 0 && self.share.bytes() == self.bytes
+    }
+
     /// What it holds of the node's memory.
     pub(crate) fn share(&self) -> &Share {
         &self.share
@@ -170,6 +175,9 @@ impl Store {
             self.lose(&front);
         }
         self.count();
+        // A cut is rare, and leaves few entries to count.
+        let after = |index: u64| self.entries.iter().filter(|entry| entry.index > index).map(weight).sum::<usize>();
+        assert_eq!((self.bytes, self.unapplied), (after(0), after(self.applied)), "the running totals are the sums of the entries");
         (self.start != before).then_some(self.start)
     }
 

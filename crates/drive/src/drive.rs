@@ -55,6 +55,8 @@ pub struct Drive {
     absent: Mutex<BTreeSet<SlotAddress>>,
     /// Bytes reserved for slots that are being filled.
     pub(crate) promised: AtomicU64,
+    /// How many more files the drives of this process may open.
+    files_left: fn() -> u64,
     /// Logs the shortage of file descriptors once.
     short: Once,
     /// Where the next call of `damaged_slots` continues.
@@ -120,9 +122,15 @@ impl Drive {
             creating: Mutex::new(horizon),
             absent: Mutex::default(),
             promised: AtomicU64::new(0),
+            files_left: disk::files_left,
             short: Once::new(),
             last_reported: Mutex::default(),
         })
+    }
+
+    /// The same drive under another limit on open files. For the simulator, which has none of its own.
+    pub fn with_files_left(self, files_left: fn() -> u64) -> Drive {
+        Drive { files_left, ..self }
     }
 
     pub fn disk(&self) -> &Arc<dyn Disk> {
@@ -198,7 +206,7 @@ impl Drive {
 
     /// Check that a file descriptor can be spared for a slot. A node without descriptors could accept no connection.
     fn may_open(&self) -> Result<(), Refusal> {
-        if disk::files_left() > 0 {
+        if (self.files_left)() > 0 {
             return Ok(());
         }
         let detail = format!("{}: too many open files; raise the limit (ulimit -n) and start again", self.disk.label());

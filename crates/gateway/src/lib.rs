@@ -24,6 +24,7 @@ pub mod health;
 pub mod http;
 pub mod identity;
 mod incoming;
+pub mod inspect;
 mod latency;
 mod lifecycle;
 mod lifecycle_cache;

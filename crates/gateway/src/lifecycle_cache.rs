@@ -30,7 +30,7 @@ type Rules = watch::Receiver<Option<Arc<Lifecycle>>>;
 
 /// The rules of the buckets that were used.
 #[derive(Default)]
-pub(crate) struct LifecycleCache {
+pub struct LifecycleCache {
     entries: Mutex<BTreeMap<BucketId, Entry>>,
     added_bytes: Arc<AtomicUsize>,
 }

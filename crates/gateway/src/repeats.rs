@@ -34,7 +34,7 @@ const NAME_BYTES_MAX: usize = 128;
 type PendingOutcome = watch::Receiver<Option<CommandOutcome<AppliedWrite>>>;
 
 /// The conditional writes of one gateway.
-pub(crate) struct Repeats {
+pub struct Repeats {
     under_way: TaskSet,
     known: Mutex<RememberedCalls>,
 }
@@ -48,7 +48,7 @@ struct RememberedCalls {
 
 /// One call of an SDK, whichever try it is, and what it is to do.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(crate) struct Call {
+pub struct Call {
     name: String,
     /// Clients choose the names, so one caller's must not stand for another's.
     requester: String,
@@ -78,11 +78,13 @@ pub(crate) fn wait(deadline: Instant) -> Wait {
     Wait { deadline, settled: deadline + SETTLE_WAIT }
 }
 
-impl Repeats {
-    pub fn new() -> Repeats {
+impl Default for Repeats {
+    fn default() -> Repeats {
         Repeats { under_way: TaskSet::new(UNDER_WAY_MAX), known: Mutex::default() }
     }
+}
 
+impl Repeats {
     /// The outcome of `write`, or of an earlier try of the same call.
     pub async fn once(
         &self,
@@ -146,6 +148,7 @@ impl RememberedCalls {
         if self.calls.insert(call.clone(), outcome).is_none() {
             self.since.push_back((now, call));
         }
+        assert_eq!(self.calls.len(), self.since.len(), "each remembered call waits once to be forgotten");
     }
 }
 
@@ -190,7 +193,7 @@ mod tests {
     #[test]
     fn a_call_that_was_applied_is_answered_by_what_it_did_and_others_are_judged() {
         block_on(async {
-            let repeats = Repeats::new();
+            let repeats = Repeats::default();
             let refused = || Err(Error::Precondition);
             assert_eq!(outcome(&repeats, call("a", "k"), Ok(1)).await, Ok(1));
             assert_eq!(outcome(&repeats, call("a", "k"), refused()).await, Ok(1), "its own object");
@@ -204,7 +207,7 @@ mod tests {
     #[test]
     fn a_write_comes_to_its_end_although_its_client_hung_up() {
         block_on(async {
-            let repeats = Repeats::new();
+            let repeats = Repeats::default();
             let (release, released) = oneshot::channel::<()>();
             let slow = async move {
                 let _ = released.await;
@@ -219,7 +222,7 @@ mod tests {
     #[test]
     fn of_tries_that_waited_for_a_refused_one_only_one_writes() {
         block_on(async {
-            let repeats = Repeats::new();
+            let repeats = Repeats::default();
             let slowly = |result| async move {
                 time::sleep(Duration::from_millis(10)).await;
                 seen(result)
@@ -233,7 +236,7 @@ mod tests {
     #[test]
     fn tries_on_different_threads_write_once() {
         block_on(async {
-            let repeats = Arc::new(Repeats::new());
+            let repeats = Arc::new(Repeats::default());
             for round in 0..500 {
                 let arrived = Arc::new(AtomicUsize::new(0));
                 let [one, other] = [1, 2].map(|revision| {

@@ -127,6 +127,7 @@ impl Window {
         }
         state.waiting += bytes as u64;
         state.last = bytes as u64;
+        assert!(state.start + state.waiting <= self.end, "nothing is fetched beyond the range");
         let Some(mut admitted) = admitted else { return state.chunks.extend(chunks) };
         state.pace.resume();
         state.steady_pace.resume();
@@ -154,6 +155,7 @@ impl Window {
         let chunk = next?;
         state.start += chunk.len() as u64;
         state.waiting -= chunk.len() as u64;
+        assert!(state.waiting == 0 || !state.chunks.is_empty(), "the bytes that wait are those of the chunks");
         Some(chunk)
     }
 

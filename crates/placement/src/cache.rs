@@ -72,6 +72,7 @@ impl<K: Ord + Clone, V: Clone> Cache<K, V> {
         self.order.insert(self.entered, key.clone());
         self.entries.insert(key, Entry { value, since: Some(now), revision, covered, order: self.entered });
         assert_eq!(self.entries.len(), self.order.len(), "an entry without a place in the order would never be evicted");
+        assert!(self.entries.len() <= self.max, "room was made for the new entry");
     }
 
     /// Apply a pushed change to an older cached entry, which becomes covered. An absent key stays absent.

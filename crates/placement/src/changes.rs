@@ -62,7 +62,7 @@ pub enum Change {
 
 /// One answer to a watcher.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(crate) struct ChangeBatch {
+pub struct ChangeBatch {
     /// With this batch the watcher knows all changes up to this revision.
     pub revision: u64,
     /// The changes after the requested revision, in order, each with its revision. `None` is a reset: entries cached before `revision` may
@@ -187,7 +187,7 @@ impl Changes {
     }
 
     /// The answer for a watcher that knows all changes up to `since`, when the group has reached at least `revision`.
-    pub(crate) fn news(&self, since: Option<u64>, revision: u64) -> ChangeBatch {
+    pub fn news(&self, since: Option<u64>, revision: u64) -> ChangeBatch {
         let Some(since) = since.filter(|since| *since <= revision) else { return ChangeBatch::reset(revision) };
         match self.ring().page(since) {
             Page::Changes { changes, revision: reached, more } if more || reached >= revision => {
@@ -201,7 +201,7 @@ impl Changes {
     }
 
     /// What happened after `since`, if anything is known to have.
-    pub(crate) fn news_already(&self, since: u64) -> Option<ChangeBatch> {
+    pub fn news_already(&self, since: u64) -> Option<ChangeBatch> {
         let ring = self.ring();
         match ring.page(since) {
             Page::Changes { changes, .. } if changes.is_empty() => None,
@@ -211,12 +211,12 @@ impl Changes {
     }
 
     /// A permit for one waiting watcher; `None` if too many wait.
-    pub(crate) fn place(&self) -> Option<OwnedSemaphorePermit> {
+    pub fn place(&self) -> Option<OwnedSemaphorePermit> {
         self.inner.places.clone().try_acquire_owned().ok()
     }
 
     /// Changes when there is something to look for.
-    pub(crate) fn signal(&self) -> watch::Receiver<u64> {
+    pub fn signal(&self) -> watch::Receiver<u64> {
         self.inner.signal.subscribe()
     }
 
@@ -225,7 +225,8 @@ impl Changes {
         self.inner.signal.send_modify(|count| *count += 1);
     }
 
-    fn push(&self, revision: u64, change: impl FnOnce() -> Option<Change>) {
+    /// Record the command that made `revision`, unless another replica on this node was first.
+    pub fn push(&self, revision: u64, change: impl FnOnce() -> Option<Change>) {
         if revision <= self.ring().last {
             return;
         }

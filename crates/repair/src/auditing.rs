@@ -79,7 +79,8 @@ impl Auditor {
                 let (until, pause) = (now() + self.round, self.round / u32::try_from(volumes.len()).unwrap_or(u32::MAX));
                 for id in volumes {
                     self.rest(pause.min(PAUSE_MAX), &mut noted).await;
-                    let room = NOTED_MAX.saturating_sub(noted.values().map(|noted| noted.blobs.len()).sum());
+                    let noted_max = runtime::shrinkable("audit-candidates", NOTED_MAX, 100);
+                    let room = noted_max.saturating_sub(noted.values().map(|noted| noted.blobs.len()).sum());
                     if room == 0 || noted.contains_key(&id) {
                         continue;
                     }

@@ -17,7 +17,21 @@ use std::time::Duration;
 pub const DRIVE_BYTES: u64 = 64 << 30;
 
 /// Limits whose small values change what clients see. Only drills shrink them.
-pub const DRILL_LIMITS: [&str; 6] = ["completed-results", "listing-time", "listing-work", "named-losses", "queued-events", "spool-file"];
+pub const DRILL_LIMITS: [&str; 12] = [
+    "completed-results",
+    "listing-time",
+    "listing-work",
+    "named-losses",
+    "queued-events",
+    "spool-file",
+    // These change how soon repair and reclaiming get to their work.
+    "audit-candidates",
+    "chunk-bytes",
+    "comparison-turn",
+    "hourly-passes",
+    "later-blobs",
+    "told-last-copies",
+];
 /// Limits of the caches that serve a gateway while it cannot reach the root group.
 const CACHES: [&str; 2] = ["bucket-cache", "view-cache"];
 

@@ -97,6 +97,7 @@ impl Driver {
 
     /// Begin the next step for every replica that can be healed and whose time has come.
     pub(super) fn heal(&mut self) {
+        self.assert_jobs_are_known();
         let now = time::now();
         if self.disk.closed().is_some() || self.failed.is_some() || self.closing.is_some() {
             return;

@@ -21,6 +21,17 @@ impl Driver {
         self.running.fetches < FETCHES_MAX
     }
 
+    /// No snapshot and no stopped replica waits for a job that is not under way.
+    pub(super) fn assert_jobs_are_known(&self) {
+        let fetching = self.replicas.values().filter(|replica| replica.incoming.fetching.is_some()).count();
+        let freezing = self.replicas.values().filter(|replica| replica.offers.freezing).count();
+        let healing = self.stopped.values().filter(|stopped| stopped.healing.busy).count();
+        let (fetches, freezes) = (self.running.fetches, self.running.freezes);
+        assert!(fetching <= fetches && fetches <= FETCHES_MAX, "each fetch is counted, and began within the limit");
+        assert!(freezing <= freezes, "each freeze is counted");
+        assert!((fetches + freezes).max(healing) <= self.jobs.len(), "what is counted as under way has a job");
+    }
+
     /// An offer came in: fetch the rows before Raft sees it.
     pub(super) fn fetch(&mut self, key: Key, message: Message) {
         let Some(replica) = self.replicas.get_mut(&key) else { return };

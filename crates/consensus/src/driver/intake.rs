@@ -205,6 +205,7 @@ impl Driver {
     }
 
     pub(super) fn tick(&mut self) {
+        self.assert_replicas_are_in_order();
         let now = time::now();
         // Ticks missed in a pause are skipped: replaying them would depose healthy leaders.
         self.next_tick = (self.next_tick + self.shared.settings.tick).max(now);

@@ -17,6 +17,7 @@ mod batch;
 mod healing;
 mod install;
 mod intake;
+mod invariants;
 mod members;
 mod offering;
 mod order;
@@ -189,6 +190,7 @@ impl Driver {
         for node in self.outbox.frames.keys().copied().collect::<Vec<_>>() {
             self.flush(node);
         }
+        self.assert_jobs_are_counted();
     }
 
     /// A long job may start again: wake the replicas that wait for a checkpoint.

@@ -20,9 +20,9 @@ use std::time::Duration;
 const APPLY_JOB_BYTES: usize = 2 << 20;
 /// Most jobs at once that occupy a thread of the drive for long: checkpoints and freezes. The drive has few threads (`runtime::disk`), and
 /// reads of rows and shards need them too.
-const LONG_JOBS_MAX: usize = 2;
+pub(super) const LONG_JOBS_MAX: usize = 2;
 /// Most freezes among them. A freeze reads the whole state, and checkpoints must bound the log meanwhile.
-const FREEZES_MAX: usize = 1;
+pub(super) const FREEZES_MAX: usize = 1;
 
 impl Driver {
     pub(super) fn ready(&mut self, key: Key) {

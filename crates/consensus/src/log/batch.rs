@@ -23,7 +23,7 @@ const _: () = assert!(u32::MAX as usize / PAYLOAD_BYTES + 1 + 2 * u16::MAX as us
 
 /// What one batch says about one replica.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct Record {
+pub struct Record {
     pub key: Key,
     pub hard: Option<Hard>,
     /// The log of this replica begins after it; entries up to it are gone.
@@ -54,7 +54,7 @@ impl Record {
 
 /// Consecutive entries of one term. Index and term name an entry: no two were ever made that share both.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Run {
+pub struct Run {
     pub first: u64,
     pub count: u64,
     /// 0 if it is not known.

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 /// A replica of a group.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
-pub(crate) struct Key {
+pub struct Key {
     pub group: GroupId,
     pub replica: ReplicaId,
 }
@@ -24,7 +24,7 @@ impl std::fmt::Display for Key {
 
 /// Term, vote and commit index of a replica (Raft's hard state).
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Hard {
+pub struct Hard {
     pub term: u64,
     pub vote: u64,
     pub commit: u64,
@@ -32,7 +32,7 @@ pub(crate) struct Hard {
 
 /// The entry after which a replica's log begins.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Start {
+pub struct Start {
     pub index: u64,
     pub term: u64,
 }

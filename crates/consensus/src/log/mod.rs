@@ -16,10 +16,11 @@ mod sector;
 mod spares;
 mod view;
 
-pub(crate) use batch::{Record, Run, kind_of, runs, type_of};
-pub(crate) use key::{Hard, Key, Start};
+pub use batch::{Record, Run};
+pub(crate) use batch::{kind_of, runs, type_of};
+pub use key::{Hard, Key, Start};
 pub use places::{EntrySector, entry_sectors};
-pub(crate) use recovery::ReplayedReplica;
+pub use recovery::ReplayedReplica;
 pub use view::{LogView, LoggedEntry, ReplicaLog};
 
 use crate::error::Error;
@@ -56,7 +57,7 @@ struct ReplicaSummary {
 }
 
 /// The log of one drive. Calls block on the drive.
-pub(crate) struct Log {
+pub struct Log {
     disk: Arc<dyn Disk>,
     drive: DriveId,
     /// Generations of the segments, oldest first; the last one is written to.
@@ -137,7 +138,7 @@ impl Log {
     /// Open the log of a drive, or create it if `create` and there is none.
     ///
     /// `replicas` are those that live on the drive. Each gets a summary in the log if it has none.
-    pub(crate) fn open(
+    pub fn open(
         disk: Arc<dyn Disk>,
         drive: DriveId,
         segment_bytes: u64,
@@ -238,7 +239,7 @@ impl Log {
     }
 
     /// Whether the oldest segment is wanted back, as there is no room for others.
-    pub(crate) fn is_short(&self) -> bool {
+    pub fn is_short(&self) -> bool {
         self.generations.len() > 1 && self.spares.are_short()
     }
 
@@ -266,12 +267,12 @@ impl Log {
     }
 
     /// Segments on the drive.
-    pub(crate) fn segments(&self) -> usize {
+    pub fn segments(&self) -> usize {
         self.generations.len()
     }
 
     /// Replicas whose entries keep the oldest segment, if it is not the one that is written to.
-    pub(crate) fn pinned_by(&self) -> Vec<Key> {
+    pub fn pinned_by(&self) -> Vec<Key> {
         if self.generations.len() < 2 { Vec::new() } else { self.live[0].keys().copied().collect() }
     }
 

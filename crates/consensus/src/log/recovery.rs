@@ -21,7 +21,7 @@ const CHUNK_SECTORS: usize = (1 << 20) / SECTOR_BYTES;
 
 /// What the log knows of one replica.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct ReplayedReplica {
+pub struct ReplayedReplica {
     pub hard: Option<Hard>,
     pub start: Start,
     /// By index; consecutive from `start.index + 1` but for those that are lost.

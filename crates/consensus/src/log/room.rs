@@ -7,12 +7,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 impl Log {
     /// Look for room for the next segment, if there is none in hand.
-    pub(crate) fn look_for_room(&mut self) -> Result<(), Error> {
+    pub fn look_for_room(&mut self) -> Result<(), Error> {
         Ok(self.spares.make_ahead(self.next_generation)?)
     }
 
     /// Approximate bytes of entries that surely fit; unlimited while the drive has free space.
-    pub(crate) fn room(&self) -> usize {
+    pub fn room(&self) -> usize {
         if !self.spares.is_drive_full() {
             return usize::MAX;
         }
@@ -24,7 +24,7 @@ impl Log {
 
     /// [`Log::write`] the records that fit, and return the rest in order. The caller must write those before any later record of the same
     /// replica. Lack of room is never returned as an error.
-    pub(crate) fn write_what_fits(&mut self, mut records: Vec<Record>) -> Result<Vec<Record>, Error> {
+    pub fn write_what_fits(&mut self, mut records: Vec<Record>) -> Result<Vec<Record>, Error> {
         if records.is_empty() || written(self.write(&records))? {
             return Ok(Vec::new());
         }

@@ -47,6 +47,7 @@ impl Backlog {
             self.bytes -= entry.data.len();
             taken.push(entry);
         }
+        assert!(!self.is_empty() || self.bytes == 0, "only waiting entries are counted");
         self.is_gathering = self.is_empty();
         taken
     }

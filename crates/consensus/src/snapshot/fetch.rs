@@ -99,7 +99,7 @@ impl TailFetcher {
                 return Ok(());
             };
             let Some(last) = heads.last() else { return Ok(()) };
-            let more = received.body.len() >= LOOK_AGAIN_BYTES;
+            let more = received.body.len() >= runtime::shrinkable("snapshot-tail-burst", LOOK_AGAIN_BYTES, 2 << 10);
             let follow = heads.iter().zip(self.upto + 1..).all(|(head, index)| head.index == index);
             let sum: usize = heads.iter().map(|head| head.bytes as usize).sum();
             if !follow || sum != received.body.len() {
@@ -113,7 +113,7 @@ impl TailFetcher {
                 tail.push(&heads, &received.body)?;
                 Ok::<_, Error>(tail.bytes())
             });
-            self.ended = length.await? > TAIL_BYTES_MAX;
+            self.ended = length.await? > runtime::shrinkable("snapshot-tail-file", TAIL_BYTES_MAX, 512 << 10);
             self.upto = upto;
             self.bytes += sum;
             if !more || self.ended {
@@ -233,7 +233,8 @@ async fn fill(
     for round in 1.. {
         fetcher.look().await?;
         // In the last round nothing more is asked for: it would not be applied any more, and the sender would take it for granted.
-        let last = fetcher.ended || fetcher.bytes <= BEHIND_BYTES || round >= ROUNDS_MAX;
+        let is_near = fetcher.bytes <= runtime::shrinkable("snapshot-behind", BEHIND_BYTES, 1 << 10);
+        let last = fetcher.ended || is_near || round >= ROUNDS_MAX;
         fetcher.bytes = 0;
         let frames = fetcher.tail.lock().expect(ALONE).len();
         if frames == 0 {
@@ -258,6 +259,7 @@ async fn fill(
         }
         fetcher.look_during(checkpoint).await??;
     }
+    assert_eq!(state.meta().applied, fetcher.upto, "every entry that was fetched is applied");
     Ok(Arc::into_inner(state).expect("every job has ended"))
 }
 

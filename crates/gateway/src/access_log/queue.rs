@@ -46,7 +46,9 @@ impl Queue {
     }
 
     pub(super) fn take(&self) -> Batches {
-        std::mem::take(&mut *self.waiting()).batches
+        let Waiting { batches, bytes } = std::mem::take(&mut *self.waiting());
+        assert_eq!(bytes, batches.values().map(|(_, lines)| lines.len()).sum::<usize>(), "each waiting line is counted once");
+        batches
     }
 
     fn waiting(&self) -> MutexGuard<'_, Waiting> {

@@ -37,6 +37,8 @@ pub struct Spool {
     disks: Disks,
     files: Mutex<Files>,
     closed: Notify,
+    bytes_max: u64,
+    files_max: usize,
 }
 
 #[derive(Default)]
@@ -48,7 +50,21 @@ struct Files {
 
 impl Spool {
     pub(crate) fn new(queue: Arc<Queue>, operations: Operations, region: String, disks: Disks) -> Spool {
-        Spool { queue, operations, region, disks, files: Mutex::default(), closed: Notify::new() }
+        Spool {
+            queue,
+            operations,
+            region,
+            disks,
+            files: Mutex::default(),
+            closed: Notify::new(),
+            bytes_max: BYTES_MAX,
+            files_max: FILES_MAX,
+        }
+    }
+
+    /// With other bounds for all files together, for drills.
+    pub fn with_room(self, bytes_max: u64, files_max: usize) -> Spool {
+        Spool { bytes_max, files_max, ..self }
     }
 
     /// Store the files that an earlier run left, and go on for ever.
@@ -66,7 +82,7 @@ impl Spool {
     /// Make the queued lines durable. A node calls it before it stops. Waits as long as its drive does.
     pub async fn flush(&self) {
         let mut files = self.files.lock().await;
-        let is_full = files.bytes() >= BYTES_MAX || files.open.len() + files.closed.len() >= FILES_MAX;
+        let is_full = files.bytes() >= self.bytes_max || files.open.len() + files.closed.len() >= self.files_max;
         for (batch, (begun, lines)) in self.queue.take() {
             if is_full || !self.spool(&mut files, batch, begun, &lines).await {
                 self.queue.figures.dropped.inc_by(count(lines.as_bytes()));

@@ -15,7 +15,7 @@ use super::provider::Provider;
 const SKEW_S: f64 = 60.0;
 
 /// A token that is still to be verified. It has no `Debug`.
-pub(crate) struct Jwt<'a> {
+pub struct Jwt<'a> {
     header: JoseHeader,
     claims: Claims,
     signed: &'a str,
@@ -47,7 +47,7 @@ enum Audiences {
 
 /// Why a token is not accepted.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-pub(crate) enum Rejection {
+pub enum Rejection {
     #[error("The token is not a JWT with the claims iss, sub, aud and exp, or its subject is empty or too long.")]
     Malformed,
     #[error("The token must be signed with RS256 or ES256, without critical extensions.")]

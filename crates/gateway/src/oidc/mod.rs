@@ -2,7 +2,7 @@
 //!
 //! Always holds: keys come only from the operator's file or URL. Nothing that a token names is fetched or trusted.
 
-mod jwt;
+pub(crate) mod jwt;
 mod key_set;
 mod provider;
 mod refresh;

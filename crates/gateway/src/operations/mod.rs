@@ -17,7 +17,7 @@ mod logging;
 mod multipart;
 mod notification;
 mod object;
-mod part_checksums;
+pub(crate) mod part_checksums;
 mod policy;
 mod tagging;
 mod terms;
@@ -106,7 +106,7 @@ impl Operations {
             admission,
             buckets,
             lifecycles: LifecycleCache::default(),
-            repeats: Repeats::new(),
+            repeats: Repeats::default(),
             store_key,
             write,
             read,

@@ -8,7 +8,7 @@ use s3s::{S3Result, s3_error};
 use std::collections::BTreeMap;
 
 /// What is known of an uploaded part when its upload completes.
-pub(super) struct UploadedPart {
+pub struct UploadedPart {
     pub bytes: u64,
     pub checksum: Option<Checksum>,
 }
@@ -46,7 +46,7 @@ pub(super) fn upload_checksum(
 }
 
 /// The object's checksum from those of its parts. What is stated must be what was computed.
-pub(super) fn object_checksum(
+pub fn object_checksum(
     wanted: Option<(ChecksumKind, bool)>,
     parts: &[NamedPart],
     uploaded: &BTreeMap<u16, UploadedPart>,

@@ -128,6 +128,7 @@ impl BlobFetch<'_> {
                     None => self.ask(),
                 }
             }
+            self.check_slots();
             if self.events.is_empty() {
                 return Err(self.too_few().await);
             }
@@ -147,6 +148,13 @@ impl BlobFetch<'_> {
                 }
             }
         }
+    }
+
+    fn check_slots(&self) {
+        let hopeful = self.silent.len() + self.blocks.iter().flatten().count();
+        assert_eq!(self.order.len() + hopeful + self.failed.len(), self.layout.slots.len(), "each slot is in exactly one state");
+        assert_eq!(self.silent.len(), self.events.len(), "each silent slot has one call under way");
+        assert!(hopeful >= self.layout.scheme.data() || self.order.is_empty(), "a slot that fails is replaced while any is left");
     }
 
     /// Ask the next slot.

@@ -174,6 +174,7 @@ impl BlobWrite<'_> {
             let Some(event) = event else { return Err(self.late().await) };
             match event {
                 Event::Picked(Ok(volume)) => {
+                    assert!(self.picking, "one volume is picked at a time");
                     self.picking = false;
                     self.send(volume);
                 }

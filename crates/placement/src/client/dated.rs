@@ -69,6 +69,10 @@ impl<V: Clone> DatedCache<V> {
         self.bytes += bytes;
         let entry = Entry { value, bytes, revision, true_at: asked, in_doubt: revision < self.floor, excused: None };
         self.entries.insert(name.to_owned(), entry);
+        // Counting again is cheap while there are few.
+        if self.entries.len() <= 16 {
+            assert_eq!(self.bytes, self.entries.values().map(|entry| entry.bytes).sum::<usize>(), "each entry is counted once");
+        }
     }
 
     /// Something changed at `revision`, so answers that are on their way may be outdated.

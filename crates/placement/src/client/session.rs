@@ -51,6 +51,8 @@ impl Sessions {
         numbers.last += 1;
         let counter = numbers.last;
         numbers.unfinished.insert(counter);
+        // Each earlier command gives up its number before its reference. Ours stands for the new one.
+        assert!(numbers.unfinished.len() <= Arc::strong_count(&self.numbers), "only commands under way are unfinished");
         let lowest_unfinished = numbers.unfinished.first().copied().expect("this very command is unfinished");
         let session = Session { id: CommandId { writer, counter }, lowest_unfinished };
         runtime::probe::never_twice("command", &[protocol::ROOT.0, writer.0, counter]);

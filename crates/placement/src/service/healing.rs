@@ -57,7 +57,7 @@ const DRIVE_PAUSE: Duration = Duration::from_secs(60);
 
 /// The kinds of work that compete for a volume.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum WorkKind {
+pub enum WorkKind {
     LastCopies,
     Move,
     InPlace,
@@ -65,7 +65,7 @@ pub(crate) enum WorkKind {
 
 /// The leader's soft state about rebuilds.
 #[derive(Default)]
-pub(crate) struct RebuildState {
+pub struct RebuildState {
     /// All work, as it was last read; `None` before that.
     works: Option<Vec<Work>>,
     /// When this leader first read the work rows.
@@ -83,7 +83,7 @@ pub(crate) struct RebuildState {
     damaged: BTreeMap<NodeId, Vec<(DriveId, VolumeId, SlotIndex)>>,
     /// When a volume was last sealed because of a damaged slot.
     sealed: Option<Instant>,
-    survey: Survey,
+    pub survey: Survey,
 }
 
 #[derive(Clone, Copy)]
@@ -102,11 +102,11 @@ struct KeeperReport {
 
 /// A walk over all volumes that never ends while something is due.
 #[derive(Default)]
-struct Survey {
+pub struct Survey {
     /// The drives that were gone when the survey began.
-    gone: BTreeSet<DriveId>,
+    pub gone: BTreeSet<DriveId>,
     /// Drives from which nothing can be read at present.
-    away: BTreeSet<DriveId>,
+    pub away: BTreeSet<DriveId>,
     /// The last volume that it read.
     at: Option<VolumeId>,
     /// When the next round begins.
@@ -137,7 +137,8 @@ impl Survey {
         self.begins = Some(now() + pause);
     }
 
-    fn take(&mut self, volume: &Volume) {
+    /// Queue the volume if it is due. The least urgent ones make room.
+    pub fn take(&mut self, volume: &Volume) {
         let is_whole = volume.slots.iter().all(|slot| !self.gone.contains(&slot.drive));
         let is_due = match volume.state {
             VolumeState::Sealed => !is_whole || volume.at_risk,
@@ -455,7 +456,7 @@ impl State {
 
 impl RebuildState {
     /// The due volumes for this pass, continuing after the last one of the previous pass.
-    fn due(&mut self) -> Vec<VolumeId> {
+    pub fn due(&mut self) -> Vec<VolumeId> {
         let may_begin = |(_, volume): &&(usize, VolumeId)| self.is_free(*volume);
         let Survey { due, sought, .. } = &self.survey;
         let behind = |one: &&(usize, VolumeId)| sought.is_none_or(|sought| **one > sought);
@@ -484,7 +485,12 @@ impl RebuildState {
 
     /// Whether work on a volume may begin now.
     pub fn is_free(&self, volume: VolumeId) -> bool {
-        !self.is_worked_on(volume) && self.pauses.get(&volume).is_none_or(|backoff| now() >= backoff.until)
+        !self.is_worked_on(volume) && self.paused_until(volume).is_none_or(|until| now() >= until)
+    }
+
+    /// When the volume's last backoff ends, if one is remembered.
+    pub fn paused_until(&self, volume: VolumeId) -> Option<Instant> {
+        self.pauses.get(&volume).map(|backoff| backoff.until)
     }
 
     /// The kind of work that goes first on a volume. It changes with each failure.
@@ -503,7 +509,7 @@ impl RebuildState {
         Some(left.get(&drive).copied().unwrap_or(0))
     }
 
-    fn note_wait(&mut self, volume: VolumeId, why: &str) {
+    pub fn note_wait(&mut self, volume: VolumeId, why: &str) {
         if self.waits.len() < DUE_MAX || self.waits.contains_key(&volume) {
             self.waits.insert(volume, why.to_owned());
         }
@@ -514,7 +520,7 @@ impl RebuildState {
         self.waits.iter().map(|(volume, why)| (*volume, why.clone())).collect()
     }
 
-    fn note_failure(&mut self, volume: VolumeId, attempt: u64, of_target: bool) {
+    pub fn note_failure(&mut self, volume: VolumeId, attempt: u64, of_target: bool) {
         let works = self.works.get_or_insert_default();
         if let Some(at) = works.iter().position(|work| (work.volume, work.attempt) == (volume, attempt)) {
             let Plan::Move { to, .. } = works.remove(at).plan;

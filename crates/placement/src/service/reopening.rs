@@ -33,7 +33,7 @@ const UNKNOWN_FOR: Duration = Duration::from_secs(60);
 
 /// The leader's soft state about sealed volumes.
 #[derive(Default)]
-pub(crate) struct ReopenState {
+pub struct ReopenState {
     /// Nodes whose programs can reopen slots.
     able: BTreeSet<NodeId>,
     /// Slots with room, from each drive's last report. Reports do not expire: a sealed slot gets no fuller, and a missing drive is not used
@@ -57,7 +57,7 @@ impl ReopenState {
         self.able.contains(&node)
     }
 
-    fn hear(&mut self, node: NodeId, drives: Vec<DriveRoom>) {
+    pub fn hear(&mut self, node: NodeId, drives: Vec<DriveRoom>) {
         self.able.insert(node);
         for DriveRoom { drive, slots } in drives {
             self.room.insert(drive, slots.into_iter().take(ROOMY_MAX).collect());
@@ -70,7 +70,7 @@ impl ReopenState {
     }
 
     /// A slot failed for a reason other than its drive. A reopened volume backs off, twice as long for each failure within an hour.
-    fn note_failure(&mut self, volume: VolumeId, now: Instant) {
+    pub fn note_failure(&mut self, volume: VolumeId, now: Instant) {
         let Some((at, failures)) = self.reopened.get_mut(&volume) else { return };
         if now.saturating_duration_since(*at) >= COUNTS {
             *failures = 0;
@@ -80,7 +80,7 @@ impl ReopenState {
         self.set_aside(volume, now, wait);
     }
 
-    fn note_reopened(&mut self, volume: VolumeId, now: Instant) {
+    pub fn note_reopened(&mut self, volume: VolumeId, now: Instant) {
         if self.reopened.len() >= REMEMBERED_MAX {
             self.reopened.retain(|_, (at, _)| now.saturating_duration_since(*at) < COUNTS);
         }
@@ -89,7 +89,7 @@ impl ReopenState {
         }
     }
 
-    fn set_aside(&mut self, volume: VolumeId, now: Instant, wait: Duration) {
+    pub fn set_aside(&mut self, volume: VolumeId, now: Instant, wait: Duration) {
         if self.aside.len() >= REMEMBERED_MAX {
             self.aside.retain(|_, until| now < *until);
         }
@@ -100,7 +100,7 @@ impl ReopenState {
     }
 
     /// Volumes of which every slot is said to have room, on drives that `takes` lets pass, the emptiest first.
-    fn candidates(&self, scheme: Scheme, takes: impl Fn(DriveId) -> bool, now: Instant) -> Vec<VolumeId> {
+    pub fn candidates(&self, scheme: Scheme, takes: impl Fn(DriveId) -> bool, now: Instant) -> Vec<VolumeId> {
         let mut known: BTreeMap<VolumeId, (u64, BTreeSet<SlotIndex>)> = BTreeMap::new();
         for slot in self.room.iter().filter(|(drive, _)| takes(**drive)).flat_map(|(_, slots)| slots) {
             if slot.scheme == scheme {

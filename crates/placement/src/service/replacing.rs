@@ -95,7 +95,7 @@ pub(crate) async fn replace_lost(root_leader: Arc<RootLeader>) {
 type MisplacedReplicas = BTreeMap<GroupId, ReplicaId>;
 
 /// Runs work for a few groups at a time. A stuck group occupies one place and blocks no other.
-struct GroupQueue<F: Future> {
+pub struct GroupQueue<F: Future> {
     under_way: FuturesUnordered<BoxFuture<'static, (GroupId, F::Output)>>,
     busy: BTreeSet<GroupId>,
     /// The others, as they were found last.
@@ -114,7 +114,7 @@ impl<F: Future> Default for GroupQueue<F> {
 impl<F: Future + Send + 'static> GroupQueue<F> {
     /// Replace the waiting work; running work continues. Groups that have had no turn go first, with the root group last among them.
     /// Changing the root group may move its leadership, which ends all work here.
-    fn line_up(&mut self, due: impl Iterator<Item = (GroupId, F)>) {
+    pub fn line_up(&mut self, due: impl Iterator<Item = (GroupId, F)>) {
         let mut due: Vec<_> = due.filter(|(group, _)| !self.busy.contains(group)).collect();
         due.sort_by_key(|(group, _)| (self.ended.get(group).copied(), *group == ROOT, *group));
         if runtime::planted("groups-that-had-a-turn-line-up-first-again") {
@@ -131,10 +131,11 @@ impl<F: Future + Send + 'static> GroupQueue<F> {
             self.busy.insert(group);
             self.under_way.push(async move { (group, work.await) }.boxed());
         }
+        assert_eq!(self.busy.len(), self.under_way.len(), "a group has one piece of work at a time");
     }
 
     /// The next work to finish; `None` if none is running.
-    async fn next(&mut self) -> Option<(GroupId, F::Output)> {
+    pub async fn next(&mut self) -> Option<(GroupId, F::Output)> {
         let (group, outcome) = self.under_way.next().await?;
         self.busy.remove(&group);
         self.count += 1;
@@ -143,7 +144,7 @@ impl<F: Future + Send + 'static> GroupQueue<F> {
         Some((group, outcome))
     }
 
-    fn is_empty(&self) -> bool {
+    pub fn is_empty(&self) -> bool {
         self.busy.is_empty() && self.waiting.is_empty()
     }
 }

@@ -89,7 +89,7 @@ impl DriveSchedule {
         let behind = all.partition_point(|(at, _)| Some(*at) <= self.last);
         all.rotate_left(behind);
         all.retain(|(at, _)| self.slots.get(at).is_none_or(|next| next.due <= now()));
-        all.truncate(TURN);
+        all.truncate(runtime::shrinkable("comparison-turn", TURN, 16));
         all
     }
 

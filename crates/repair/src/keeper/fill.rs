@@ -104,7 +104,7 @@ impl Keeper {
                 continue;
             }
             later.extend(self.rebuild(&volume, slot, chunk, &mut filling, &mut missing).await?);
-            if later.len() > LATER_MAX {
+            if later.len() > runtime::shrinkable("later-blobs", LATER_MAX, 80) {
                 return Err(stuck(format!("{} blobs of it cannot be read now", later.len())));
             }
         }
@@ -270,7 +270,7 @@ fn chunks(all: impl Iterator<Item = ListedBlob>, volume: &Volume) -> Vec<Vec<Lis
     let (mut chunks, mut bytes) = (vec![Vec::new()], 0);
     for found in all {
         let last = chunks.last_mut().expect("there is one from the start");
-        if last.len() >= CHUNK_BLOBS || bytes >= CHUNK_BYTES {
+        if is_full(last, bytes) {
             bytes = 0;
             chunks.push(Vec::new());
         }
@@ -280,6 +280,12 @@ fn chunks(all: impl Iterator<Item = ListedBlob>, volume: &Volume) -> Vec<Vec<Lis
     chunks
 }
 
+/// Whether a chunk of so many bytes takes no more blobs.
+fn is_full(chunk: &[ListedBlob], bytes: usize) -> bool {
+    chunk.len() >= runtime::shrinkable("rebuild-chunk", CHUNK_BLOBS, 8)
+        || bytes >= runtime::shrinkable("chunk-bytes", CHUNK_BYTES, 256 << 10)
+}
+
 fn blob_bytes(volume: &Volume, found: &ListedBlob) -> usize {
     found.holders.first().map_or(0, |holder| shard_bytes(volume, &holder.header)) * volume.scheme.data()
 }
@@ -287,7 +293,7 @@ fn blob_bytes(volume: &Volume, found: &ListedBlob) -> usize {
 /// Some blobs that follow one another; none at the end.
 async fn next_chunk(sources: &mut Sources, volume: &Volume) -> Vec<ListedBlob> {
     let (mut chunk, mut bytes) = (Vec::new(), 0);
-    while chunk.len() < runtime::shrinkable("rebuild-chunk", CHUNK_BLOBS, 8) && bytes < CHUNK_BYTES {
+    while !is_full(&chunk, bytes) {
         let Some(found) = sources.next().await else { break };
         bytes += blob_bytes(volume, &found);
         chunk.push(found);

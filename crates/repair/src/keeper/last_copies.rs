@@ -69,7 +69,8 @@ impl Keeper {
             let slots: Vec<LastCopy> = {
                 let mut needed = self.needed.lock().expect("nothing panics under this lock");
                 needed.retain(|(drive, _), _| open.contains(drive));
-                let long = needed.iter().filter(|(_, (noticed, _))| since(*noticed) >= PATIENCE).take(TOLD_MAX);
+                let long = needed.iter().filter(|(_, (noticed, _))| since(*noticed) >= PATIENCE);
+                let long = long.take(runtime::shrinkable("told-last-copies", TOLD_MAX, 24));
                 long.map(|((drive, at), (_, epoch))| LastCopy { at: *at, drive: *drive, epoch: *epoch }).collect()
             };
             if (slots.is_empty() && !told) || runtime::planted("last-copies-not-told") {
