@@ -7,10 +7,12 @@ pub const GROUP_SERVICE: u8 = 2;
 pub const MESSAGES: Method = Method(0x0201);
 pub const COMMAND: Method = Method(0x0202);
 pub const QUERY: Method = Method(0x0203);
+pub const PAGE: Method = Method(0x0204);
 pub const CHANGE: Method = Method(0x0205);
 pub const MEMBERS: Method = Method(0x0206);
 pub const CREATE: Method = Method(0x0207);
 pub const TAIL: Method = Method(0x0209);
+pub const PROOF: Method = Method(0x020a);
 pub const FETCH: Method = Method(0x0220);
 
 /// The service of the root leader.

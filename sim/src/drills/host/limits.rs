@@ -163,6 +163,5 @@ pub async fn entries_share_memory(bench: &mut Bench) -> Verdict {
     for group in [GROUP, OTHER].repeat(COMMANDS) {
         bench.write(group, MEMORY_BYTES * 4 / 5 / COMMANDS).await?;
     }
-    let held = || bench.nodes[0].host.as_ref().expect("it runs").entries_held().entries;
-    bench.until(Duration::from_secs(5), "applied entries fit into their memory", || held() <= MEMORY_BYTES).await
+    bench.until(Duration::from_secs(5), "applied entries fit into their memory", || bench.nodes[0].held().entries <= MEMORY_BYTES).await
 }

@@ -4,15 +4,24 @@
 //! Always holds: each trial begins with empty drives.
 
 mod bench;
+mod budget;
+mod checkpoints;
+mod flood;
 mod followers;
+mod leaders;
 mod limits;
 mod moves;
 mod node;
+mod offers;
 mod outcomes;
+mod overload;
 mod peers;
+mod records;
 mod recovery;
+mod roles;
 mod script;
 mod sectors;
+mod senders;
 mod starts;
 mod survivor;
 mod table;
@@ -20,6 +29,7 @@ mod table;
 use crate::cluster::Outsider;
 use crate::drills::Verdict;
 use bench::Bench;
+use rand::seq::IndexedRandom;
 use rand_chacha::ChaCha12Rng;
 use runtime::side::Machine;
 
@@ -27,6 +37,9 @@ use runtime::side::Machine;
 enum Trial {
     ClientIsAnswered,
     QuorumIsLost,
+    LogIsModelled,
+    SnapshotsAreOffered,
+    SnapshotsAreFetched,
     FilesAreWrong,
     ReplicaEnds,
     SessionsAreKept,
@@ -39,11 +52,26 @@ enum Trial {
     ReplicaIsSetBack,
     GroupMoves,
     PeersAreMadeUp,
+    MemoryIsCounted,
+    MembersChange,
+    CrowdWaits,
+    QuorumIsSilent,
+    DriveStandsStill,
+    CheckpointsAreDue,
+    CheckpointsTakeTurns,
+    LargestGoesFirst,
+    DriveIsSlow,
+    LeaderIsAlone,
+    LearnerLags,
 }
 
-const TRIALS: [Trial; 14] = [
+/// Every seed goes through these.
+const TRIALS: [Trial; 19] = [
     Trial::ClientIsAnswered,
     Trial::QuorumIsLost,
+    Trial::LogIsModelled,
+    Trial::SnapshotsAreOffered,
+    Trial::SnapshotsAreFetched,
     Trial::FilesAreWrong,
     Trial::ReplicaEnds,
     Trial::SessionsAreKept,
@@ -56,6 +84,20 @@ const TRIALS: [Trial; 14] = [
     Trial::ReplicaIsSetBack,
     Trial::GroupMoves,
     Trial::PeersAreMadeUp,
+    Trial::MemoryIsCounted,
+    Trial::MembersChange,
+];
+/// Of these, a seed draws two.
+const TRIALS_OF_LOAD: [Trial; 9] = [
+    Trial::CrowdWaits,
+    Trial::QuorumIsSilent,
+    Trial::DriveStandsStill,
+    Trial::CheckpointsAreDue,
+    Trial::CheckpointsTakeTurns,
+    Trial::LargestGoesFirst,
+    Trial::DriveIsSlow,
+    Trial::LeaderIsAlone,
+    Trial::LearnerLags,
 ];
 
 pub async fn run(_seed: u64, random: ChaCha12Rng) -> Verdict {
@@ -73,12 +115,16 @@ pub async fn run(_seed: u64, random: ChaCha12Rng) -> Verdict {
 }
 
 async fn trials(bench: &mut Bench, machine: &Machine) -> Verdict {
-    for trial in TRIALS {
+    let drawn: Vec<Trial> = TRIALS_OF_LOAD.choose_multiple(&mut bench.random, 2).copied().collect();
+    for trial in TRIALS.into_iter().chain(drawn) {
         bench.story.clear();
         bench.tell(format!("{trial:?}"));
         match trial {
             Trial::ClientIsAnswered => outcomes::client_is_answered(machine, &mut bench.random).await,
             Trial::QuorumIsLost => recovery::quorum_is_lost(bench).await,
+            Trial::LogIsModelled => records::log_is_modelled(&mut bench.random).await,
+            Trial::SnapshotsAreOffered => offers::snapshots_are_offered(bench).await,
+            Trial::SnapshotsAreFetched => senders::snapshots_are_fetched(bench).await,
             Trial::FilesAreWrong => starts::files_are_wrong(bench).await,
             Trial::ReplicaEnds => starts::replica_ends(bench).await,
             Trial::SessionsAreKept => limits::sessions_are_kept(bench).await,
@@ -91,6 +137,17 @@ async fn trials(bench: &mut Bench, machine: &Machine) -> Verdict {
             Trial::ReplicaIsSetBack => followers::replica_is_set_back(bench).await,
             Trial::GroupMoves => moves::group_moves(bench).await,
             Trial::PeersAreMadeUp => peers::peers_are_made_up(bench).await,
+            Trial::MemoryIsCounted => budget::memory_is_counted(&mut bench.random),
+            Trial::MembersChange => roles::members_change(&mut bench.random),
+            Trial::CrowdWaits => overload::crowd_waits(bench).await,
+            Trial::QuorumIsSilent => overload::quorum_is_silent(bench).await,
+            Trial::DriveStandsStill => overload::drive_stands_still(bench).await,
+            Trial::CheckpointsAreDue => checkpoints::checkpoints_are_due(bench).await,
+            Trial::CheckpointsTakeTurns => checkpoints::checkpoints_take_turns(bench).await,
+            Trial::LargestGoesFirst => checkpoints::largest_goes_first(bench).await,
+            Trial::DriveIsSlow => leaders::drive_is_slow(bench).await,
+            Trial::LeaderIsAlone => leaders::leader_is_alone(bench).await,
+            Trial::LearnerLags => leaders::learner_lags(bench).await,
         }?;
     }
     Ok(())

@@ -2,7 +2,7 @@
 
 use super::table::Table;
 use crate::drills::played_rpc;
-use consensus::{Bootstrap, GroupSpec, Host, HostDrive, ReplicaPlace, ReplicaStatus, Settings, StateMachine};
+use consensus::{Bootstrap, EntryMemory, GroupSpec, Host, HostDrive, ReplicaPlace, ReplicaStatus, Settings, StateMachine};
 use protocol::{ClusterId, DriveId, GroupId, NodeId, ReplicaId};
 use runtime::disk::{self, Disk};
 use runtime::rpc::Rpc;
@@ -102,6 +102,15 @@ impl Node {
 
     pub fn leads(&self, group: GroupId) -> Option<u64> {
         self.host.as_ref()?.leads(group)
+    }
+
+    pub fn held(&self) -> EntryMemory {
+        self.host.as_ref().expect("a host runs").entries_held()
+    }
+
+    /// Bytes of messages that wait to be sent to the node `index`.
+    pub fn unsent(&self, index: usize) -> usize {
+        self.listening.as_ref().expect("a host runs").0.queued_bytes(node_id(index))
     }
 
     /// The files of the replicas of `group` on its drives.

@@ -13,14 +13,14 @@ use runtime::rpc::{Leg, Method, Reply, Request, Rpc};
 use runtime::side::{self, Fate, Interception, Machine};
 use runtime::task::Task;
 use runtime::time::{self, Instant};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 pub const REPLY: &[u8] = b"the reply";
 
 /// What meets one attempt. Up to `Failed` these are the answers of a replica, in the order of their numbers on the wire.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Step {
     Reply,
     NotLeader(Option<ReplicaId>),

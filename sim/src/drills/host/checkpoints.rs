@@ -1,0 +1,110 @@
+//! Trials of when checkpoints are made, how many at once, and what they leave in memory (`docs/consensus.md`, "Checkpoints").
+
+use super::bench::{Bench, GROUP, MOMENT, small};
+use super::node::{drive_id, spec};
+use crate::drills::{Verdict, demand, same};
+use consensus::Settings;
+use consensus::inspect::read_checkpoint;
+use futures::FutureExt;
+use protocol::{GroupId, ReplicaId};
+use rand::Rng;
+use rand::seq::SliceRandom;
+use runtime::side;
+use runtime::time;
+use std::time::Duration;
+
+const BEGUN: &str = "consensus-before-checkpoint";
+/// A drive looks for due checkpoints once a second.
+const LOOK: Duration = Duration::from_millis(1250);
+const AFTER: Duration = Duration::from_secs(8);
+const KIB: usize = 1 << 10;
+
+/// The checkpoints that all drives have begun.
+fn begun() -> u64 {
+    side::probes().get(BEGUN).copied().unwrap_or(0)
+}
+
+/// Five groups on one drive, in a drawn order.
+async fn found_five(bench: &mut Bench, settings: Settings) -> Result<Vec<GroupId>, String> {
+    let mut groups: Vec<GroupId> = (1..=5).map(GroupId).collect();
+    groups.shuffle(&mut bench.random);
+    bench.clear(settings, groups.iter().map(|group| spec(*group, 1)).collect());
+    bench.start([0]).await?;
+    Ok(groups)
+}
+
+/// A replica makes a checkpoint after enough bytes, after enough time since its first change, and at a shutdown. It makes no other.
+pub async fn checkpoints_are_due(bench: &mut Bench) -> Verdict {
+    bench.found(Settings { checkpoint_bytes: 10 * KIB, checkpoint_after: AFTER, tail_bytes: 4 * KIB, ..small() }, 1).await?;
+    for is_by_time in [false, bench.random.random(), bench.random.random()] {
+        // A look during the last checkpoint may have asked for one more, which follows the next command.
+        bench.write(GROUP, 0).await?;
+        time::sleep(MOMENT).await;
+        let (made, first) = (begun(), time::now());
+        for _ in 0..9 {
+            bench.write(GROUP, KIB).await?;
+            time::sleep(AFTER / 12).await;
+        }
+        same("the checkpoints before one is due", begun(), made)?;
+        if is_by_time {
+            time::sleep_until(first + AFTER + LOOK).await;
+        } else {
+            bench.write(GROUP, KIB).await?;
+            time::sleep(MOMENT).await;
+        }
+        same("the checkpoints after one is due", begun(), made + 1)?;
+        let tail = bench.nodes[0].held().entries;
+        demand((5 * KIB / 2..=4 * KIB).contains(&tail), || format!("a checkpoint leaves {tail} bytes for a tail of 4 KiB"))?;
+        time::sleep(AFTER.mul_f64(bench.random.random_range(0.0..1.5))).await;
+    }
+    bench.write(GROUP, 0).await?;
+    time::sleep(MOMENT).await;
+    let (applied, drive, is_stuck) = (bench.nodes[0].status(GROUP)?.applied, bench.nodes[0].drives[0].clone(), bench.random.random());
+    drive.set_stuck(is_stuck);
+    let stopped = time::timeout(if is_stuck { Duration::from_secs(11) } else { MOMENT }, bench.nodes[0].stop()).await;
+    drive.set_stuck(false);
+    demand(stopped.is_ok(), || format!("a shutdown takes too long; its drive is stuck: {is_stuck}"))?;
+    let durable = || read_checkpoint(drive.durable().as_ref(), drive_id(0, 0), GROUP, ReplicaId(1)).map(|one| one.map(|one| one.applied));
+    if is_stuck { Ok(()) } else { same("what is durable in a state after a shutdown", durable()?, Some(applied)) }
+}
+
+/// Two checkpoints of a drive hang. No third takes a thread, the other groups go on, and all answer queries. Then each has its turn.
+pub async fn checkpoints_take_turns(bench: &mut Bench) -> Verdict {
+    let groups = found_five(bench, Settings { checkpoint_bytes: KIB, ..small() }).await?;
+    let (made, mut armed) = (begun(), [1, 2].map(|nth| side::arm_waypoint(BEGUN, nth)));
+    for group in groups.iter().chain(&groups[2..]) {
+        bench.write(*group, KIB).await?;
+    }
+    time::sleep(LOOK).await;
+    for group in &groups {
+        bench.read(*group).await?;
+    }
+    let mut hanging: Vec<_> = armed.iter_mut().filter_map(|one| one.reached().now_or_never()).collect();
+    same("the checkpoints that a drive begins at once", (begun() - made, hanging.len()), (2, 2))?;
+    hanging.pop();
+    time::sleep(LOOK).await;
+    same("the checkpoints that are made beside one that hangs", begun() - made, 5)
+}
+
+/// Five groups exceed a drive's memory for applied entries. The largest alone gives some back. Later their tails share half of it.
+pub async fn largest_goes_first(bench: &mut Bench) -> Verdict {
+    const MEMORY_BYTES: usize = 250 * KIB;
+    let groups = found_five(bench, Settings { log_memory_bytes: MEMORY_BYTES, checkpoint_after: AFTER, ..Settings::default() }).await?;
+    let (made, first) = (begun(), time::now());
+    for (nth, (group, commands)) in groups.iter().zip([12, 4, 4, 4, 4]).enumerate() {
+        if nth == 4 {
+            time::sleep(LOOK).await;
+            same("the checkpoints while all entries fit", begun(), made)?;
+        }
+        for _ in 0..commands {
+            bench.write(*group, 10 * KIB).await?;
+        }
+    }
+    // A tail has room for two of these commands.
+    for (at, checkpoints, commands) in [(time::now() + LOOK, 1, 18), (first + AFTER + LOOK * 2, 5, 10)] {
+        time::sleep_until(at).await;
+        let held = bench.nodes[0].held().entries;
+        same("the checkpoints, and the commands in memory", (begun() - made, held / (10 * KIB)), (checkpoints, commands))?;
+    }
+    Ok(())
+}
