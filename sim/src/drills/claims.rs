@@ -18,6 +18,9 @@ pub fn run(random: &mut ChaCha12Rng) -> Verdict {
         let mut map = spread::map(shape[0].into(), shape[1].into(), shape[2].into(), shape[3]);
         // Operators name the racks of each zone alike.
         map.nodes.iter_mut().for_each(|node| node.rack = format!("rack-{}", (node.id.0 - 1) / u64::from(shape[2]) % u64::from(shape[1])));
+        if random.random() {
+            map.nodes.iter_mut().for_each(|node| node.drives.truncate(random.random_range(1..=3)));
+        }
         let drawn = Scheme::ReedSolomon { k: random.random_range(2..=6), m: random.random_range(1..=4) };
         let (default, is_best_effort) = default_scheme(&map);
         let of = |text| format!("zones, racks, nodes and drives {shape:?}: {text}");
@@ -39,6 +42,16 @@ fn claims(map: &ClusterMap, scheme: Scheme) -> Verdict {
     same("whether it stays writable", told.writable_after_widest, all.len() - counts(map, widest, &all)[0] >= scheme.total())?;
     let text = describe(map, scheme, false);
     let (of_data, of_metadata) = text.split_once("metadata").filter(|_| text.starts_with(&scheme.to_string())).ok_or(text.clone())?;
+    if widest != Domain::Drive {
+        let [nodes, zones] = [Domain::Node, Domain::Zone].map(|domain| counts(map, domain, &all).len());
+        let named = [format!(" {} drive", all.len()), format!(" {nodes} node"), format!(" {zones} zone")];
+        let is_right = named.iter().all(|figure| of_data.contains(figure)) && text.contains("not writable") != told.writable_after_widest;
+        let has_spare =
+            |part: &str, spare: Option<usize>| spare.map_or(!part.contains("spare"), |n| part.contains(&format!(" {n} to spare")));
+        let has_spares = has_spare(of_data, told.spare_after_widest) && has_spare(of_metadata, told.metadata.spare_after_widest);
+        demand(is_right && has_spares, || format!("\"{text}\" describes {told:?}"))?;
+    }
+    demand(of_metadata.contains(&format!(" {} replica", told.metadata.replicas)), || format!("\"{text}\" describes {told:?}"))?;
     for (part, losses) in [(of_data, &told.losses), (of_metadata, &told.metadata.losses)] {
         let survived = DOMAINS.into_iter().rev().filter(|domain| *domain <= widest).map(|domain| losses.of(domain));
         same(&format!("the losses in \"{part}\""), named_losses(part), survived.filter(|count| *count > 0).collect())?;
@@ -54,9 +67,10 @@ fn claims(map: &ClusterMap, scheme: Scheme) -> Verdict {
     for slots in (1..=VOLUMES).filter_map(|number| allocator.choose(scheme.total(), number, &BTreeSet::new()).ok()) {
         let slots: Vec<_> = slots.iter().map(|slot| (slot.node, slot.drive)).collect();
         for domain in DOMAINS {
-            // A claim is about the worst volume that the allocator may make.
+            // A claim is about the worst volume that the allocator may make. For drives and zones, all are alike.
             let (claimed, real) = (told.losses.of(domain), survived(map, domain, &slots, scheme.parity()));
-            demand(claimed <= real, || format!("{scheme} is said to survive the loss of {claimed} {domain}s, and survives {real}"))?;
+            let is_right = if matches!(domain, Domain::Drive | Domain::Zone) { claimed == real } else { claimed <= real };
+            demand(is_right, || format!("{scheme} is said to survive the loss of {claimed} {domain}s, and survives {real}"))?;
         }
         same(&format!("the spares of {scheme}"), told.spare_after_widest, scheme.parity().checked_sub(counts(map, widest, &slots)[0]))?;
     }

@@ -44,7 +44,12 @@ pub fn run(random: &mut ChaCha12Rng) -> Verdict {
             refusal(&map, class, &missing, number).map_err(of)?;
         }
     }
-    Ok(())
+    // Volumes that leave some drives out do not all leave out the same.
+    let (allocator, mut slots) = (Allocator::new(&map(4, 1, 2, 2)), BTreeMap::<DriveId, usize>::new());
+    for slot in (1..=128).flat_map(|number| allocator.choose(3, number, &BTreeSet::new()).unwrap_or_default()) {
+        *slots.entry(slot.drive).or_default() += 1;
+    }
+    demand(slots.len() == 16 && slots.values().all(|count| (8..=48).contains(count)), || format!("equal drives get {slots:?} slots"))
 }
 
 /// Single drives, and sometimes a whole zone.
@@ -72,6 +77,11 @@ fn volume(map: &ClusterMap, allocator: &Allocator, class: Scheme, missing: &BTre
     };
     if choose(class, &BTreeSet::new()).is_some_and(|slots| survives(class, &slots)) {
         same(&format!("whether {scheme} is at risk"), choice.at_risk, !survives(scheme, &slots))?;
+        // The cheapest code stands in, and a volume is at risk only if none can.
+        let codes = (2..=class.data() as u8).flat_map(|k| (class.parity() as u8..=8).map(move |m| Scheme::ReedSolomon { k, m }));
+        let is_better = |other: &Scheme| choice.at_risk || other.total() * scheme.data() < scheme.total() * other.data();
+        let mut better = codes.filter(|other| (scheme != class || choice.at_risk) && is_better(other));
+        same("a better scheme", better.find(|other| choose(*other, missing).is_some_and(|slots| survives(*other, &slots))), None)?;
     }
     if choose(class, missing).is_some_and(|slots| survives(class, &slots)) {
         same("the scheme", scheme, class)?;
@@ -86,6 +96,12 @@ fn refusal(map: &ClusterMap, class: Scheme, missing: &BTreeSet<DriveId>, number:
     let unusable: BTreeMap<DriveId, Exclusion> = missing.iter().map(|drive| (*drive, kind(*drive))).collect();
     let Err(Error::CannotPlace { missing: text, .. }) = choose_scheme(map, class, &unusable) else { return Ok(()) };
     let drives = || map.nodes.iter().flat_map(|node| &node.drives);
+    let figures: Vec<usize> = text.split([' ', ':']).filter_map(|word| word.parse().ok()).take(3).collect();
+    same(
+        &format!("the needed, usable and all drives in {text:?}"),
+        figures,
+        vec![class.total(), drives().count() - missing.len(), drives().count()],
+    )?;
     let is_full = |drive: &Drive| unusable.get(&drive.id) == Some(&kinds[0]);
     let space_would_do = drives().filter(|drive| is_full(drive) || !missing.contains(&drive.id)).count() >= class.total();
     same(&format!("whether {text:?} says that the store is full"), says_full(&text), space_would_do)?;

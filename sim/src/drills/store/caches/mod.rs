@@ -4,7 +4,7 @@
 //! There is no model: a client with empty caches reads the truth after each change.
 
 mod changes;
-mod lookup;
+pub mod lookup;
 mod observer;
 
 use super::{BUCKET, DATA, PARITY, PATIENCE, Store, on_own_machine};

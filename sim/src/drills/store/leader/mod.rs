@@ -3,11 +3,14 @@
 //! waits of minutes and dozens of volumes cost little.
 
 mod backoff;
+mod bounds;
+mod clients;
 mod damage;
 mod directory;
 mod limits;
 mod moves;
 mod nodes;
+mod refusals;
 mod reopening;
 mod stage;
 mod succession;
@@ -23,7 +26,7 @@ use rand_chacha::ChaCha12Rng;
 use runtime::side::{Machine, SimDrive};
 use stage::{Setup, Stage};
 
-const TRIALS_A_RUN: usize = 3;
+const TRIALS_A_RUN: usize = 4;
 /// Enough for the root group and for each drive of [`voters::SETUP`].
 const DRIVES: usize = 10;
 
@@ -40,10 +43,13 @@ enum Trial {
     NewDrives,
     Voters,
     Directory,
+    RootVoters,
+    Clients,
+    Refusals,
 }
 
 /// Those that draw much of their course are listed twice.
-const TRIALS: [Trial; 14] = [
+const TRIALS: [Trial; 19] = [
     Trial::Moves,
     Trial::Moves,
     Trial::Walks,
@@ -58,10 +64,16 @@ const TRIALS: [Trial; 14] = [
     Trial::Voters,
     Trial::Voters,
     Trial::Directory,
+    Trial::RootVoters,
+    Trial::Clients,
+    Trial::Clients,
+    Trial::Refusals,
+    Trial::Refusals,
 ];
 
 pub async fn run(_seed: u64, mut random: ChaCha12Rng) -> Verdict {
     limits::run(&mut random)?;
+    bounds::run(&mut random).await?;
     let drive = |number| SimDrive::new(&format!("drive {number} of the leader drill"), 64 << 30);
     let drives: Vec<_> = (0..TRIALS_A_RUN * DRIVES).map(drive).collect();
     let machine = Machine::start("leader-drill", Outsider::LeaderDrill.address(), drives.clone(), std::future::pending::<()>);
@@ -83,6 +95,7 @@ async fn go_through(trial: Trial, drives: Vec<SimDrive>, mut random: ChaCha12Rng
         Trial::Backoff => backoff::SETUP,
         Trial::Succession => succession::SETUP,
         Trial::Voters => voters::SETUP,
+        Trial::RootVoters => voters::ROOT_SETUP,
         _ => Setup::USUAL,
     };
     let stage = &mut Stage::start(setup, drives, random).await?;
@@ -97,6 +110,9 @@ async fn go_through(trial: Trial, drives: Vec<SimDrive>, mut random: ChaCha12Rng
         Trial::Succession => succession::leaders_change(stage).await,
         Trial::NewDrives => succession::drives_are_replaced(stage).await,
         Trial::Voters => voters::run(stage).await,
+        Trial::RootVoters => voters::root_voters_leave(stage).await,
+        Trial::Clients => clients::run(stage).await,
+        Trial::Refusals => refusals::run(stage).await,
         Trial::Directory => {
             directory::run(stage).await?;
             tables::run(stage).await

@@ -1,6 +1,6 @@
 //! [`Stage`]: a root group with its service, and the played nodes. All run on one machine, each with a port of its own.
 //!
-//! The root group's voters are no nodes of the map. So its leader stays, with all its soft state, whatever the nodes report.
+//! The root group's voters are mostly no nodes of the map. So its leader stays, with all its soft state, whatever the nodes report.
 
 use super::nodes::{self, Reports};
 use crate::cluster::Outsider;
@@ -18,6 +18,7 @@ use runtime::task::{self, Task};
 use runtime::time::{self, Instant};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::ops::RangeInclusive;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
@@ -38,6 +39,7 @@ pub struct Setup {
     pub shape: (u64, u64, u64, u16),
     /// Seconds until a drive that is away counts as gone. A large outage gets twice as many.
     pub rebuild_after_s: u64,
+    /// 0: the root group runs on the nodes of the map, as in a real cluster.
     pub root_voters: u64,
     /// Partitions that really run, on the drives of the nodes.
     pub partitions: u64,
@@ -56,6 +58,9 @@ pub struct Stage {
     pub watcher: Client,
     pub hosts: BTreeMap<NodeId, Arc<Host>>,
     pub services: Vec<Service>,
+    /// Those of the services.
+    pub changes: Vec<Changes>,
+    rig: Arc<Mutex<Option<Rig>>>,
     lines: BTreeMap<NodeId, (Rpc, consensus::Client)>,
     reports: Arc<Mutex<Reports>>,
     playing: BTreeMap<NodeId, Task<()>>,
@@ -64,7 +69,28 @@ pub struct Stage {
 
 /// The root group's machine. It hides the rows of groups that do not run where the rows say, and knows [`RECOVER`].
 struct RiggedRoot {
-    partitions: u64,
+    groups: RangeInclusive<u64>,
+    rig: Arc<Mutex<Option<Rig>>>,
+}
+
+/// What becomes of some commands or queries. Only for a root group of one voter.
+struct Rig {
+    /// How their `Debug` text begins.
+    kind: &'static str,
+    /// Takes the place of the answer.
+    error: Option<Error>,
+    is_applied: bool,
+    count: usize,
+}
+
+impl RiggedRoot {
+    fn rigged(&self, request: impl FnOnce() -> Option<String>, answer: impl FnOnce() -> Vec<u8>) -> Vec<u8> {
+        let mut rig = self.rig.lock().expect("nothing panics under this lock");
+        let Some(rig) = rig.as_mut().filter(|rig| request().is_some_and(|text| text.starts_with(rig.kind))) else { return answer() };
+        rig.count += 1;
+        let answer = rig.is_applied.then(answer);
+        rig.error.clone().map(|error| wire::encode(&Answer { revision: 0, result: Err(error) })).or(answer).unwrap_or_default()
+    }
 }
 
 impl StateMachine for RiggedRoot {
@@ -76,7 +102,7 @@ impl StateMachine for RiggedRoot {
         if command == RECOVER {
             Root.after_recovery(rows);
         }
-        Root.apply(rows, command)
+        self.rigged(|| Some(format!("{:?}", wire::decode::<Command>(command).ok()?)), || Root.apply(rows, command))
     }
 
     fn after_recovery(&self, rows: &mut RowsMut<'_>) {
@@ -84,10 +110,10 @@ impl StateMachine for RiggedRoot {
     }
 
     fn query(&self, rows: &Rows<'_>, query: &[u8]) -> Vec<u8> {
-        let answer = Root.query(rows, query);
+        let answer = self.rigged(|| Some(format!("{:?}", wire::decode::<Query>(query).ok()?)), || Root.query(rows, query));
         let Ok(Query::Groups { .. }) = wire::decode(query) else { return answer };
         let Ok(Answer { revision, result: Ok(Reply::Groups(mut groups)) }) = wire::decode(&answer) else { return answer };
-        groups.retain(|row| (1..=self.partitions).contains(&row.group.0));
+        groups.retain(|row| self.groups.contains(&row.group.0));
         wire::encode(&Answer { revision, result: Ok(Reply::Groups(groups)) })
     }
 }
@@ -103,7 +129,9 @@ impl Stage {
         let (region, mut specs) = ("us-east-1".to_owned(), place_replicas(&map, &groups));
         let bootstrap = Bootstrap { map: map.clone(), partitions: groups[1..].to_vec(), scheme: SCHEME, best_effort: true, region };
         let voter = |nth| ReplicaPlace { replica: ReplicaId(nth + 1), node: NodeId(FIRST_VOTER + nth), drive: DriveId(nth + 1) };
-        specs[0] = GroupSpec { group: ROOT, voters: (0..root_voters).map(voter).collect() };
+        if root_voters > 0 {
+            specs[0] = GroupSpec { group: ROOT, voters: (0..root_voters).map(voter).collect() };
+        }
         specs.truncate(partitions as usize + 1);
 
         let mut hosted: BTreeMap<NodeId, Vec<DriveId>> = specs[0].voters.iter().map(|voter| (voter.node, vec![voter.drive])).collect();
@@ -112,6 +140,7 @@ impl Stage {
         }
         let peers: BTreeMap<_, _> = hosted.keys().map(|node| (*node, address(*node))).collect();
         let (mut lines, mut hosts, mut services, mut tasks) = (BTreeMap::new(), BTreeMap::new(), Vec::new(), Vec::new());
+        let (mut all_changes, rig) = (Vec::new(), Arc::new(Mutex::new(None)));
         for node in map.nodes.iter().map(|node| node.id).chain((OPERATOR.0..FIRST_VOTER + root_voters).map(NodeId)).collect::<Vec<_>>() {
             let rpc = played_rpc(node, map.cluster, address(node), peers.clone());
             lines.insert(node, (rpc.clone(), consensus::Client::new(rpc.clone(), specs.clone())));
@@ -123,10 +152,11 @@ impl Stage {
                 bootstrap: consensus::Bootstrap::First,
             };
             let (own, changes) = (own.into_iter().map(mount).collect(), Changes::default());
-            let machine = changes.fed_by(Arc::new(RiggedRoot { partitions }));
+            let machine = changes.fed_by(Arc::new(RiggedRoot { groups: root_voters.min(1)..=partitions, rig: rig.clone() }));
             let host = Arc::new(Host::open(rpc.clone(), own, specs.clone(), move |_| machine.clone()).await.0);
             tasks.push(rpc.listen().await.map_err(|error| error.to_string())?);
-            if node > OPERATOR {
+            if node > OPERATOR || root_voters == 0 {
+                all_changes.push(changes.clone());
                 let drive = Duration::from_secs(rebuild_after_s);
                 services.push(Service::start(rpc, host.clone(), bootstrap.clone(), changes, RebuildDelays { drive, zone: drive * 2 }));
             }
@@ -137,7 +167,8 @@ impl Stage {
         tasks.push(watcher.watch());
         let drives = map.nodes.iter().flat_map(|node| node.drives.iter().map(|drive| SlotPlace { node: node.id, drive: drive.id }));
         let reports = Arc::new(Mutex::new(Reports { drives: drives.collect(), ..Reports::default() }));
-        let mut stage = Stage { map, random, client, watcher, hosts, services, lines, reports, playing: BTreeMap::new(), _tasks: tasks };
+        let (changes, playing) = (all_changes, BTreeMap::new());
+        let mut stage = Stage { map, random, client, watcher, hosts, services, changes, rig, lines, reports, playing, _tasks: tasks };
         same("the stored cluster", done(stage.client.founding(time::now() + Duration::from_secs(30)).await)?, bootstrap)?;
         stage.wake_all();
         let deadline = soon();
@@ -150,6 +181,20 @@ impl Stage {
 
     pub fn reports(&self) -> MutexGuard<'_, Reports> {
         nodes::lock(&self.reports)
+    }
+
+    /// Counts the commands or queries of a kind, and answers them with `error`, if there is one.
+    pub fn rig(&self, kind: &'static str, error: Option<Error>, is_applied: bool) {
+        *self.rig.lock().expect("nothing panics under this lock") = Some(Rig { kind, error, is_applied, count: 0 });
+    }
+
+    pub fn refuse(&self, kind: &'static str, error: Error) {
+        self.rig(kind, Some(error), false);
+    }
+
+    /// Returns how many there were.
+    pub fn unrig(&self) -> usize {
+        self.rig.lock().expect("nothing panics under this lock").take().map_or(0, |rig| rig.count)
     }
 
     pub fn silence(&mut self, node: NodeId) {
@@ -175,7 +220,11 @@ impl Stage {
     }
 
     pub fn groups(&self) -> &consensus::Client {
-        &self.lines[&OPERATOR].1
+        self.groups_at(OPERATOR)
+    }
+
+    pub fn groups_at(&self, node: NodeId) -> &consensus::Client {
+        &self.lines[&node].1
     }
 
     pub async fn propose(&self, command: Command) -> Result<Reply, String> {

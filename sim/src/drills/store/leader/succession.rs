@@ -55,7 +55,7 @@ async fn tell_room(stage: &Stage, last: NodeId) -> Verdict {
     Ok(())
 }
 
-async fn hand_over(stage: &Stage) -> Verdict {
+pub async fn hand_over(stage: &Stage) -> Verdict {
     let leader = || stage.hosts.iter().find(|(_, host)| host.leads(ROOT).is_some()).map(|(node, _)| *node);
     let (former, deadline) = (leader().ok_or("the root group has no leader")?, soon());
     while leader().is_none_or(|leader| leader == former) {

@@ -2,6 +2,7 @@
 //! the leader handles at a time. Their nodes only say that something is wrong.
 
 use super::stage::{Setup, Stage, done, soon, wait};
+use super::succession::hand_over;
 use crate::drills::{Verdict, demand, same};
 use consensus::ReplicaPlace;
 use consensus::members::Change;
@@ -13,6 +14,8 @@ use runtime::time;
 use std::time::Duration;
 
 pub const SETUP: Setup = Setup { shape: (3, 1, 1, 3), partitions: 5, ..Setup::USUAL };
+/// One drive is free for each group.
+pub const ROOT_SETUP: Setup = Setup { shape: (3, 1, 2, 1), root_voters: 0, partitions: 1, ..Setup::USUAL };
 /// A few passes of the leader and an exchange, in seconds.
 const REPLACED_S: u64 = 20;
 /// How often the leader checks the spread of voters.
@@ -107,15 +110,46 @@ async fn replace(stage: &mut Stage, cause: Cause) -> Verdict {
         let stays = |one: &&ReplicaPlace| !leaves(before, one) && !has_failed(one);
         let is_kept = cause == Cause::ZoneWasFull || before.voters.iter().filter(stays).all(|one| after.voters.contains(one));
         demand(is_kept && is_even(after) && after.voters.len() == before.voters.len(), || format!("{before:?} has become {after:?}"))?;
-        // The row, the group and the nodes agree.
-        let members = stage.groups().members(after.group, soon()).await.map_err(|error| error.to_string())?.members;
-        let running = stage.hosts.values().flat_map(|host| host.status()).filter(|status| status.group == after.group).count();
-        let agree = members.learners.is_empty() && after.voters.iter().all(|one| members.voters.contains(one));
-        demand(agree && running == after.voters.len(), || format!("{after:?} has {running} replicas and {members:?}"))?;
+        all_agree(stage, after).await?;
     }
     let mut reports = stage.reports();
     (reports.closed, reports.without_replicas, reports.beyond_repair) = Default::default();
     Ok(())
+}
+
+/// The root group replaces its own leader or another voter, and a partition's voter too. A watching gateway learns the new voters unasked,
+/// and the next leader hears all nodes and keeps time.
+pub async fn root_voters_leave(stage: &mut Stage) -> Verdict {
+    let gateway = NodeId(stage.random.random_range(1..=6));
+    let _watch = stage.new_client(gateway).watch();
+    stage.settle().await?;
+    for group in [0, 1] {
+        let (row, is_leader) = (done(stage.client.groups(soon()).await)?.remove(group), stage.random.random_ratio(2, 3));
+        let leads = |voter: &&ReplicaPlace| stage.hosts[&voter.node].leads(row.group).is_some() == is_leader;
+        let voter = *row.voters.iter().find(leads).unwrap_or(&row.voters[0]);
+        stage.reports().beyond_repair.push((voter.node, row.group, voter.replica));
+        let after = until(stage, REPLACED_S, |of| of.replacing.is_none() && !of.voters.contains(&voter)).await?.remove(group);
+        let kept = after.voters.iter().filter(|one| row.voters.contains(one)).count();
+        same(&format!("the voters of {after:?}, and those that it had"), (after.voters.len(), kept), (5, 4))?;
+        wait(3.0).await;
+        let known = stage.groups_at(gateway).known(row.group).map_err(|error| error.to_string())?;
+        demand(after.voters.iter().all(|one| known.voters.contains(one)), || format!("of {after:?}, a gateway knows {known:?}"))?;
+        all_agree(stage, &after).await?;
+    }
+    hand_over(stage).await?;
+    wait(17.0).await;
+    let health = done(stage.client.health(soon()).await)?;
+    same("the suspected nodes, and whether time is held", (health.suspected_nodes, health.cluster_time_held), (Vec::new(), false))?;
+    let told = done(stage.client.cluster_time_ms(soon()).await)?;
+    demand((told..told + 14_000).contains(&time::wall_ms()), || format!("cluster time is {told} at {}", time::wall_ms()))
+}
+
+/// The row, the group and the nodes agree.
+async fn all_agree(stage: &Stage, row: &Group) -> Verdict {
+    let members = stage.groups().members(row.group, soon()).await.map_err(|error| error.to_string())?.members;
+    let running = stage.hosts.values().flat_map(|host| host.status()).filter(|status| status.group == row.group).count();
+    let agree = members.learners.is_empty() && row.voters.iter().all(|one| members.voters.contains(one));
+    demand(agree && running == row.voters.len(), || format!("{row:?} has {running} replicas and {members:?}"))
 }
 
 /// Waits until all groups are as `holds` says.
