@@ -8,9 +8,11 @@ use futures::FutureExt;
 use gateway::secret_keys::SecretKeys;
 use gateway::{Gateway, Settings};
 use jepsen_like::s3::{Client, Content, Credentials, Element, Payload, REPLY_BYTES_MAX, Request};
+use metadata::{BucketRef, Extra};
 use node::operator::Operator;
 use prometheus_client::registry::Registry;
 use protocol::limits::{BLOB_BYTES, GATEWAY_BYTES_MAX, INLINE_BYTES_MAX};
+use protocol::{Record, Version};
 use rand_chacha::ChaCha12Rng;
 use runtime::rpc::{Leg, Method, Rpc, Secret};
 use runtime::side::{self, Fate, Interception, Machine, SimDrive};
@@ -19,12 +21,14 @@ use runtime::time::{self, Instant};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::ops::Range;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 /// A call that is held for so many milliseconds outlasts its request.
 pub const FOR_EVER: u64 = 600_000;
 pub const ACCESS_KEY: &str = "DRILLED";
-const SECRET_KEY: &str = "drilled-secret";
+pub const SECRET_KEY: &str = "drilled-secret";
 const REGION: &str = "us-east-1";
 
 pub struct Bench {
@@ -148,6 +152,19 @@ impl Bench {
         demand(answer.body == content(bytes).bytes(), || format!("{key} has wrong bytes"))
     }
 
+    /// The current version of `key`, as its partition has it.
+    pub async fn record(&self, key: &str) -> Result<(Record, Extra), String> {
+        let (clients, name, key) = (self.clients.clone(), self.bucket.clone(), key.to_owned());
+        let reading = self.machine.spawn(async move {
+            let bucket = clients.placement.bucket(&name, soon()).await.map_err(text)?;
+            let bucket = BucketRef { id: bucket.id, partitions: bucket.partitions.clone() };
+            let (found, _) = clients.metadata.get_seen(&bucket, &key, None, soon()).await.map_err(text)?;
+            let Some(Version::Object(record)) = found.version else { return Err(format!("{key} has no record")) };
+            Ok((record, found.extra))
+        });
+        reading.await
+    }
+
     /// Holds the gateway's requests of `method` until `ms` from now, if their numbers, from 0, are `among` these.
     pub fn hold(&self, method: Method, among: Range<usize>, ms: u64) -> Interception {
         let (until, mut numbers) = (time::now() + Duration::from_millis(ms), 0..);
@@ -165,6 +182,17 @@ impl Bench {
         side::intercept(&self.machine, move |called, at| {
             if (called, at) == (method, leg) && numbers.next() >= Some(spared) { Fate::Lost } else { Fate::Passes }
         })
+    }
+
+    /// Counts the gateway's requests of `method`.
+    pub fn count(&self, method: Method) -> (Arc<AtomicUsize>, Interception) {
+        let count = Arc::new(AtomicUsize::new(0));
+        let counted = count.clone();
+        let counting = side::intercept(&self.machine, move |called, leg| {
+            counted.fetch_add(usize::from((called, leg) == (method, Leg::Request)), Ordering::Relaxed);
+            Fate::Passes
+        });
+        (count, counting)
     }
 
     /// The value of one of the gateway's metrics, with its labels.

@@ -4,7 +4,7 @@ use super::bench::{Bench, connect, pause, soon, text};
 use crate::drills::methods::COMMAND;
 use crate::drills::store::Store;
 use crate::drills::{Verdict, demand, same};
-use futures::future::join;
+use futures::future::{join, join_all};
 use jepsen_like::s3::Request;
 use metadata::BucketRef;
 use placement::{AccessPart, Bucket};
@@ -15,6 +15,7 @@ use runtime::time;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+const SUSPEND: &str = "<VersioningConfiguration><Status>Suspended</Status></VersioningConfiguration>";
 /// Enough to reach both partitions.
 const KEYS: [&str; 5] = ["a", "b", "c", "d", "e"];
 /// Gateways of other trials may take a change over and then lose their calls, or end.
@@ -88,6 +89,23 @@ pub async fn changes_end(bench: Bench, store: &Store) -> Verdict {
     }
     let set = dead.placement.bucket_lifecycle(&name(LifecycleBegun), soon()).await.map_err(text)?.set;
     same("the lifecycle that was finished", set, lifecycle())
+}
+
+/// At most 256 changes are under way, also if their clients have hung up. Each that ends makes room.
+pub async fn changes_crowd(bench: Bench) -> Verdict {
+    let change = || Request::bucket("PUT", &bench.bucket).query("versioning", "").source(SUSPEND).timeout(Duration::from_secs(1));
+    let _slow = bench.hold(COMMAND, 0..usize::MAX, 9_000);
+    // All at once would overflow the queue of connections that wait to be accepted.
+    let ask_after = async |ms: u64| {
+        pause(ms).await;
+        bench.ask(change()).await
+    };
+    let answers = join_all((0..258).map(ask_after).collect::<Vec<_>>()).await;
+    same("the changes that are turned away", answers.iter().filter(|answer| answer.outcome == "503 SlowDown").count(), 2)?;
+    pause(6_000).await;
+    bench.expect(change(), "503 SlowDown").await?;
+    pause(3_000).await;
+    bench.expect(change(), "200").await.map(drop)
 }
 
 /// Changes of a living gateway: they outlast their client and 7 s of lost commands, and clear away a creation that was half taken back.

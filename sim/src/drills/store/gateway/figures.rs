@@ -11,10 +11,9 @@ use jepsen_like::s3::{Auth, Credentials, Request};
 use rand::Rng;
 use rand::seq::IndexedRandom;
 use runtime::rpc::Leg;
-use runtime::side::{self, Fate};
 use runtime::time;
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 
 const LIVE: &str = "/health/live";
@@ -81,12 +80,7 @@ pub async fn health(bench: Bench) -> Verdict {
         bench.expect(request, "403 AccessDenied").await?;
     }
 
-    let queries = Arc::new(AtomicUsize::new(0));
-    let counted = queries.clone();
-    let counting = side::intercept(&bench.machine, move |method, leg| {
-        counted.fetch_add(usize::from((method, leg) == (QUERY, Leg::Request)), Ordering::Relaxed);
-        Fate::Passes
-    });
+    let (queries, counting) = bench.count(QUERY);
     let begun = time::now();
     while time::since(begun).as_secs() < 3 {
         let answers = join_all([(); 4].map(|()| bench.ask(check("GET", READY)))).await;

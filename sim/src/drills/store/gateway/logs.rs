@@ -175,6 +175,25 @@ pub async fn flood(bench: Bench) -> Verdict {
     Ok(())
 }
 
+/// New lines are dropped and counted once the spool has its most files or bytes, and not before. Each line here fills a small file.
+pub async fn spool_fills(mut bench: Bench) -> Verdict {
+    log_to(&bench, &target(&bench)).await?;
+    let (bytes_max, files_max) = (bench.random.random_range(1..50_000), bench.random.random_range(1..6));
+    let disks: Vec<_> = bench.machine.drives().iter().map(SimDrive::mount).collect();
+    let spool = bench.gateway.spool(move || disks.clone()).with_room(bytes_max, files_max);
+    let spooled = || (files(&bench).len(), files(&bench).iter().map(|(_, _, bytes)| bytes).sum::<u64>(), bench.figure(DROPPED));
+    for _ in 0..8 {
+        let (before, long) = (spooled(), "x".repeat(4_000));
+        bench.expect(bench.object("HEAD", "missing").header("user-agent", &long).header("referer", &long), "404").await?;
+        pause(100).await;
+        spool.flush().await;
+        let (after, is_full) = (spooled(), before.0 >= files_max || before.1 >= bytes_max);
+        let what = format!("files and dropped lines after {before:?}, with room for {files_max} files and {bytes_max} bytes");
+        same(&what, (after.0, after.2), if is_full { (before.0, before.2 + 1) } else { (before.0 + 1, before.2) })?;
+    }
+    Ok(())
+}
+
 /// Lines become one object after five minutes.
 pub async fn file_ages(bench: &Bench) -> Verdict {
     let _spooling = begin(bench).await?;

@@ -184,6 +184,23 @@ pub async fn downloads_give_back(bench: Bench) -> Verdict {
     same("the age of the oldest read when none is left", bench.gateway.reads().oldest(), Duration::ZERO)
 }
 
+/// However much memory is free, an upload holds two blobs, and a download that stands still few more.
+pub async fn transfers_look_ahead(bench: Bench) -> Verdict {
+    let blob = bench.settings.blob_bytes;
+    let slow = bench.hold(APPEND, 0..usize::MAX, 1_400);
+    let looking = async {
+        pause(1_300).await;
+        held(&bench, "the blobs of an upload", 3 * blob..4 * blob)
+    };
+    try_join(bench.expect(bench.put("key", 12 * blob), "200"), looking).await?;
+    drop(slow);
+    let stalled = Wire::asking(&bench, bench.object("GET", "key"), 0).await?;
+    pause(1_000).await;
+    held(&bench, "the blobs of a download", blob..4 * blob + 1)?;
+    drop(stalled);
+    is_given_back(&bench).await
+}
+
 fn held(bench: &Bench, what: &str, bytes: Range<usize>) -> Verdict {
     demand(bytes.contains(&bench.held_bytes()), || format!("{what} hold {} bytes, and {bytes:?} are right", bench.held_bytes()))
 }

@@ -4,8 +4,11 @@
 mod bench;
 mod buckets;
 mod connections;
+mod errors;
 mod events;
 mod figures;
+mod formats;
+mod hedges;
 mod logs;
 mod memory;
 mod providers;
@@ -14,6 +17,7 @@ mod repeats;
 mod seats;
 mod server;
 mod settings;
+mod shares;
 mod slots;
 mod strangers;
 mod wire;
@@ -60,12 +64,21 @@ enum Trial {
     SlotsRefuse,
     ShardsRot,
     StrangersCrowd,
+    PartsAreDriven,
+    TablesFill,
+    SpoolFills,
+    ChangesCrowd,
+    FormatsAreKept,
+    OrphansAreProved,
+    TransfersLookAhead,
+    SlotsAreBlamed,
+    WritesAreHedged,
 }
 
 use Trial::*;
 
 /// These run side by side. Each is drawn in one run of so many.
-const TOGETHER: [(Trial, u32); 20] = [
+const TOGETHER: [(Trial, u32); 27] = [
     (ClientsStall, 6),
     (SeatsGiveWay, 4),
     (HandshakeGivesWay, 6),
@@ -86,15 +99,24 @@ const TOGETHER: [(Trial, u32); 20] = [
     (KeysAreFetched, 4),
     (SettingsAreJudged, 3),
     (MinutesPass, 16),
+    (PartsAreDriven, 2),
+    (TablesFill, 6),
+    (SpoolFills, 5),
+    (ChangesCrowd, 12),
+    (FormatsAreKept, 4),
+    (OrphansAreProved, 5),
+    (TransfersLookAhead, 8),
 ];
-/// These follow one by one. Three count queries, and every gateway makes some when the directory changes. One needs its volume to stay
-/// open, one reads the log of the whole process, and two harm the store.
-const ALONE: [(Trial, u32); 7] = [
+/// These follow one by one. Three count queries, and every gateway makes some when the directory changes. Three need their volumes to
+/// stay open, one reads the log of the whole process, and two harm the store.
+const ALONE: [(Trial, u32); 9] = [
     (HealthIsAsked, 5),
     (StrangersCrowd, 4),
     (ObjectsAreReplaced, 6),
     (WritesAreRepeated, 6),
     (FailuresAreLogged, 4),
+    (WritesAreHedged, 10),
+    (SlotsAreBlamed, 5),
     (SlotsRefuse, 5),
     (ShardsRot, 6),
 ];
@@ -109,7 +131,7 @@ pub async fn run(seed: u64, mut random: ChaCha12Rng) -> Verdict {
     small.extend(["event-page", "read-part-page"].into_iter().filter(|_| random.random()));
     // That trial needs spool files of the usual age, and these need small ones.
     if together.iter().any(|(trial, _)| *trial == MinutesPass) {
-        together.retain(|(trial, _)| !matches!(trial, LinesAreLogged | SpoolsAreHarmed));
+        together.retain(|(trial, _)| !matches!(trial, LinesAreLogged | SpoolsAreHarmed | SpoolFills));
     } else {
         small.push("spool-file");
     }
@@ -140,6 +162,8 @@ async fn go_through(store: &mut Store, together: Vec<(Trial, ChaCha12Rng)>, alon
             StrangersCrowd => strangers::lookups_are_bounded(bench).await,
             WritesAreRepeated => repeats::outcomes_are_kept(bench).await,
             FailuresAreLogged => figures::failures(bench).await,
+            WritesAreHedged => hedges::writes_are_rationed(bench).await,
+            SlotsAreBlamed => hedges::slots_are_blamed(bench, store).await,
             SlotsRefuse => slots::refusals(bench, store).await,
             _ => slots::rot(bench, store).await,
         };
@@ -163,7 +187,9 @@ impl Trial {
                 limit(bytes_max, blob_bytes)
             }
             HandshakeGivesWay => (settings.tls, settings.connections_max) = (Some(server::acceptor()), 1),
-            SettingsAreJudged => settings.region = "elsewhere-1".to_owned(),
+            SettingsAreJudged => (settings.region, settings.presigned_v2) = ("elsewhere-1".to_owned(), false),
+            FormatsAreKept => (settings.inline_bytes_max, settings.trusted_proxies) = (formats::INLINE_BYTES, logs::proxies()),
+            TransfersLookAhead => settings.blob_bytes = 100 << 10,
             WritesLeaveOrphans => settings.blob_bytes = slots::BLOB_BYTES,
             SeatsGiveWay => settings.connections_max = random.random_range(5..10),
             LinesAreLogged if random.random_ratio(2, 3) => settings.trusted_proxies = logs::proxies(),
@@ -196,7 +222,15 @@ impl Trial {
             KeysAreFetched => providers::on_demand(bench).await,
             SettingsAreJudged => settings::limits(bench).await,
             MinutesPass => minutes_pass(&bench).await,
-            HealthIsAsked | StrangersCrowd | ObjectsAreReplaced | WritesAreRepeated | FailuresAreLogged | SlotsRefuse | ShardsRot => {
+            PartsAreDriven => drive_parts(&mut bench.random.clone()).await,
+            TablesFill => futures::future::try_join(repeats::calls_fill(&bench), races::rules_fill()).await.map(drop),
+            SpoolFills => logs::spool_fills(bench).await,
+            ChangesCrowd => buckets::changes_crowd(bench).await,
+            FormatsAreKept => formats::are_kept(bench).await,
+            OrphansAreProved => slots::orphans_are_proved(bench).await,
+            TransfersLookAhead => memory::transfers_look_ahead(bench).await,
+            WritesAreHedged | SlotsAreBlamed | HealthIsAsked | StrangersCrowd | ObjectsAreReplaced | WritesAreRepeated
+            | FailuresAreLogged | SlotsRefuse | ShardsRot => {
                 unreachable!("it runs alone")
             }
         };
@@ -207,4 +241,12 @@ impl Trial {
 /// All that takes minutes shares one wait.
 async fn minutes_pass(bench: &Bench) -> Verdict {
     futures::future::try_join3(providers::regularly(bench), logs::file_ages(bench), repeats::after_minutes(bench)).await.map(drop)
+}
+
+/// The parts that need no store.
+async fn drive_parts(random: &mut ChaCha12Rng) -> Verdict {
+    errors::are_told()?;
+    providers::tokens_are_timed()?;
+    hedges::are_timed(random)?;
+    shares::hold(random).await
 }

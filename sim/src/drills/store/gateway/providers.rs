@@ -5,6 +5,7 @@ use super::server::Server;
 use crate::drills::{Verdict, demand, same};
 use access::AccountId;
 use futures::future::{try_join, try_join_all};
+use gateway::inspect::{Jwt, Rejection};
 use gateway::oidc::{KeySet, KeySource, Provider};
 use jepsen_like::s3::{Auth, Request};
 use placement::roles::{Role, SessionMark};
@@ -79,6 +80,25 @@ pub async fn regularly(bench: &Bench) -> Verdict {
     same("the provider after them", stored(bench, account.id).await?, Some((provider("curve", None).keys, Some(source(&server)))))
 }
 
+/// A token is valid from 60 s before its start, and until its end. A key without an id verifies a token that names one.
+pub fn tokens_are_timed() -> Verdict {
+    let mut nameless = key("curve");
+    nameless["kid"] = Value::Null;
+    let keys = KeySet::parse(json!({ "keys": [key("rsa"), nameless] }).to_string().as_bytes()).map_err(text)?;
+    let (provider, early, expired) = (Provider { keys, ..provider("rsa", None) }, Some(Rejection::Early), Some(Rejection::Expired));
+    // The first is valid from 1000 to 2000, and the second from 1000.5.
+    let times = [(939, early), (940, None), (1_999, None), (2_000, expired)].map(|(now_s, rejection)| ("expired", now_s, rejection));
+    for (name, now_s, rejection) in times.into_iter().chain([("fractions", 940, early), ("fractions", 941, None), ("no-start", 0, None)]) {
+        let verified = Jwt::parse(&format!("{}\n", signed(name))).and_then(|token| token.verify(&provider, now_s));
+        same(&format!("the rejection of the token {name} at second {now_s}"), verified.err(), rejection)?;
+    }
+    Ok(())
+}
+
+fn signed(token: &str) -> &'static str {
+    TOKENS.lines().find_map(|line| line.strip_prefix(token)?.strip_prefix(' ')).expect("it is in the file")
+}
+
 /// Keys are taken only over TLS with a trusted certificate, or from loopback. Each URL leads to the trial's own server.
 async fn sources(server: &Server) -> Verdict {
     server.set("/other", &[200], 0, &set_of("rsa"));
@@ -98,9 +118,10 @@ async fn sources(server: &Server) -> Verdict {
 }
 
 async fn assume(bench: &Bench, token: &str, outcome: &str) -> Verdict {
-    let signed = TOKENS.lines().find_map(|line| line.strip_prefix(token)?.strip_prefix(' ')).expect("it is in the file");
-    let call =
-        Request::new("GET", "/").auth(Auth::Anonymous).query("Action", "AssumeRoleWithWebIdentity").query("WebIdentityToken", signed);
+    let call = Request::new("GET", "/")
+        .auth(Auth::Anonymous)
+        .query("Action", "AssumeRoleWithWebIdentity")
+        .query("WebIdentityToken", signed(token));
     let call = call.query("RoleArn", "arn:aws:iam::000000000001:role/job").query("RoleSessionName", "visit");
     bench.ask(call).await.is(&format!("a token of the key {token}"), outcome).map(drop)
 }

@@ -3,10 +3,14 @@
 use super::bench::{Bench, content, pause};
 use crate::drills::methods::QUERY;
 use crate::drills::{Verdict, demand, same};
-use futures::future::join;
+use futures::future::{join, ready};
+use gateway::inspect::LifecycleCache;
 use jepsen_like::s3::{Checksum, Request, complete_upload};
+use protocol::lifecycle::Rule;
+use protocol::{BucketId, Lifecycle};
 use rand::Rng;
 use runtime::rpc::Leg;
+use std::sync::Arc;
 use storage::messages::READ;
 
 const OLD_BYTES: usize = 9_000;
@@ -76,6 +80,24 @@ async fn rules_come_late(bench: &Bench, is_lost: bool) -> Verdict {
     }
     let answer = bench.expect(bench.object("HEAD", "ruled"), "200").await?;
     same("whether rules that came late are shown", answer.header("x-amz-expiration").ends_with("rule-id=\"all\""), true)
+}
+
+/// Rules are fetched once for each change of their bucket. The cache keeps some MiB of them, and never much more than 32.
+pub async fn rules_fill() -> Verdict {
+    let (cache, mut kept) = (LifecycleCache::default(), Vec::new());
+    let get = |bucket: u64, attempt: u64, mark: u64, bytes: usize| {
+        let rule = Rule { id: "x".repeat(bytes), ..Rule::default() };
+        cache.get(BucketId(bucket), attempt, move || ready(Some(Lifecycle { day_ms: mark, rules: vec![rule] })))
+    };
+    for (mark, (attempt, shown)) in (0..).zip([(2, 0), (2, 0), (1, 0), (3, 3), (2, 3)]) {
+        same("the fetch that a request is shown", get(0, attempt, mark, 1).await.map(|rules| rules.day_ms), Some(shown))?;
+    }
+    for bucket in 1..=40 {
+        kept.push(Arc::downgrade(&get(bucket, 1, 0, 1 << 20).await.ok_or("rules that came are not shown")?));
+        let count = kept.iter().filter(|rules| rules.strong_count() > 0).count();
+        demand(count <= 34 && (count >= 4 || bucket % 40 > 0), || format!("{count} MiB of rules are cached after {bucket}"))?;
+    }
+    Ok(())
 }
 
 /// Stores the key in one part, with a composite checksum.

@@ -4,8 +4,14 @@ use super::bench::{Bench, ask, pause, soon, text, within};
 use super::wire::{CLOSED, Wire};
 use crate::drills::methods::COMMAND;
 use crate::drills::{Verdict, demand, same};
-use futures::future::join4;
+use futures::FutureExt;
+use futures::future::{join, join_all, join3, join4};
+use gateway::inspect::{Call, Repeats};
+use http::{HeaderMap, HeaderName};
 use jepsen_like::s3::{Credentials, Request};
+use metadata::client::CommandOutcome;
+use metadata::{AppliedWrite, Error};
+use protocol::{BucketId, Revision};
 use rand::Rng;
 use runtime::rpc::Leg;
 use runtime::time;
@@ -69,6 +75,43 @@ pub async fn after_minutes(bench: &Bench) -> Verdict {
         bench.expect(once(bench.put(key, 1), key), "200").await?;
     }
     Ok(())
+}
+
+/// 4096 calls are remembered, and not many more. One that is under way is never forgotten, and as many may be under way.
+pub async fn calls_fill(bench: &Bench) -> Verdict {
+    let repeats = Repeats::default();
+    let write = |name: &str, bucket: u64, ms: u64, result: Result<u64, Error>| {
+        let headers = HeaderMap::from_iter([(HeaderName::from_static("amz-sdk-invocation-id"), name.parse().expect("it is plain text"))]);
+        let applied = |revision| AppliedWrite { revision: Revision(revision), replaced: false, version: None, marker: false };
+        let outcome = repeats.once(Call::of_request(&headers, "caller", BucketId(bucket), "key", "etag"), async move {
+            if ms > 0 {
+                pause(ms).await;
+            }
+            CommandOutcome { result: result.map(applied), revision: None }
+        });
+        outcome.map(|outcome| outcome.result.map(|applied| applied.revision.0))
+    };
+    for name in [String::new(), "n".repeat(1_000)] {
+        same("two writes without a usable id", join(write(&name, 0, 0, Ok(1)), write(&name, 0, 0, Ok(2))).await, (Ok(1), Ok(2)))?;
+    }
+    let tries = join_all([Err(Error::Busy), Ok(1), Ok(2)].map(|result| write("thrice", 0, 10, result))).await;
+    demand(tries[0].is_err() && tries[1].is_ok() && tries[1] == tries[2], || format!("three tries at once end as {tries:?}"))?;
+    let unknown = Err(Error::Unknown(String::new()));
+    same("a retry in doubt", join(write("doubt", 0, 0, unknown.clone()), write("doubt", 0, 0, Ok(1))).await, (unknown.clone(), unknown))?;
+    if bench.random.clone().random() {
+        // A client that hangs up does not end its write.
+        (0..4096).for_each(|bucket| drop(write("crowd", bucket, 500, Ok(bucket)).now_or_never()));
+        same("a write beyond the bound", write("beyond", 0, 0, Ok(1)).await, Err(Error::Busy))?;
+        same("a retry at the bound", write("crowd", 4095, 0, Ok(0)).await, Ok(4095))?;
+        pause(100).await;
+        return same("a write after the crowd", write("beyond", 0, 0, Ok(2)).await, Ok(2));
+    }
+    write("slow", 0, 10_000, Ok(7)).now_or_never();
+    for bucket in 0..4_200 {
+        same("the same id in another bucket", write("many", bucket, 0, Ok(bucket)).await, Ok(bucket))?;
+    }
+    let retries = join3(write("many", 110, 0, Ok(1)), write("slow", 0, 0, Ok(1)), write("many", 0, 0, Ok(1))).await;
+    same("retries of a recent call, of one under way and of an old one", retries, (Ok(110), Ok(7), Ok(1)))
 }
 
 /// A client closes its side while its write is not answered. It is kept for 5 s, and the write goes on without it.

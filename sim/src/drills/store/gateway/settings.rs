@@ -1,31 +1,34 @@
 //! What an operator gives a gateway, from both sides of each limit: settings, key sets, providers and targets. None is connected to.
 
 use super::bench::{Bench, certificate, soon};
+use super::formats::{base32, mac};
 use super::providers::{key, provider};
 use crate::drills::{Verdict, demand, same};
 use access::AccountId;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use gateway::events::{Target, Webhook};
+use gateway::gate::target::Hosts;
 use gateway::oidc::{KeySet, Provider};
 use gateway::secret_keys::{SecretKeys, access_key};
 use gateway::{Gateway, Settings};
-use hmac::{Hmac, KeyInit, Mac};
-use jepsen_like::s3::Request;
+use jepsen_like::s3::{Auth, Request};
 use protocol::{ClusterId, wire};
 use rand::Rng;
 use runtime::rpc::Secret;
 use serde_json::{Value, json};
-use sha2::Sha256;
 use std::io::ErrorKind;
 use std::net::SocketAddr;
 
 pub async fn limits(mut bench: Bench) -> Verdict {
     secret_keys(bench.random.random(), bench.random.random(), bench.random.random())?;
     key_sets()?;
+    domains()?;
     targets(&bench)?;
     providers(&bench).await?;
     region(&bench).await?;
+    // This gateway has such links turned off.
+    bench.expect(bench.put("key", 1).auth(Auth::QueryV2 { expires_s: 60 }), "400 InvalidRequest").await?;
     let usual = || Settings { listen: SocketAddr::from(([0, 0, 0, 0], 0)), ..bench.settings.clone() };
     for (what, settings) in [
         ("an empty access key", Settings { access_key: String::new(), ..usual() }),
@@ -50,21 +53,31 @@ async fn region(bench: &Bench) -> Verdict {
     same("its location", bench.expect(bucket("GET").query("location", ""), "200").await?.xml().text.as_str(), region)
 }
 
+/// Only a name below a configured domain is a bucket, however the domain is written. The longest domain decides.
+fn domains() -> Verdict {
+    let hosts = Hosts::new(&["example.com", ".S3.Example.com.", "", "other.test:9000"].map(str::to_owned));
+    for (host, bucket) in [
+        ("Photos.s3.EXAMPLE.com:443", Some("photos")),
+        ("a.b.example.com", Some("a.b")),
+        ("photos.other.test:9000", Some("photos")),
+        ("photos.other.test:9001", None),
+        ("s3.example.com:9000", None),
+        ("photosexample.com", None),
+        ("photos.example.com.elsewhere", None),
+        ("localhost.", None),
+    ] {
+        same(&format!("the bucket of the host {host}"), hosts.bucket(host).as_deref(), bucket)?;
+    }
+    Ok(())
+}
+
 /// Secret keys are stored nowhere. If their formula changed, all that were issued would stop working. No `Debug` shows one.
 fn secret_keys(cluster: u128, generation: u64, salt: [u8; 16]) -> Verdict {
-    let mac = |key: &[u8], message: Vec<u8>| {
-        Hmac::<Sha256>::new_from_slice(key).expect("any key will do").chain_update(message).finalize().into_bytes().to_vec()
-    };
-    let base32 = |bytes: &[u8]| -> String {
-        let bits: Vec<u8> = bytes.iter().flat_map(|byte| (0..8).rev().map(move |bit| byte >> bit & 1)).collect();
-        let numbers = bits.chunks(5).map(|bits| bits.iter().fold(0, |number, bit| 2 * number + bit));
-        numbers.map(|number| char::from(if number < 26 { b'A' + number } else { b'2' + number - 26 })).collect()
-    };
     let (keys, name) = (SecretKeys::new(&Secret(salt.into()), ClusterId(cluster)), access_key(std::array::from_fn(|at| salt[at])));
     same("an access key", name.clone(), format!("KS{}", base32(&salt[..10])))?;
-    let labelled = |label: &str| mac(&salt, [label.as_bytes(), &cluster.to_be_bytes()].concat());
+    let labelled = |label: &str| mac(&salt, &[label.as_bytes(), &cluster.to_be_bytes()].concat());
     same("a derived key", keys.derive(b"label").to_vec(), labelled("label"))?;
-    let secret = mac(&labelled("keepstone s3 secret keys 1"), [&generation.to_be_bytes(), &salt[..], name.as_bytes()].concat());
+    let secret = mac(&labelled("keepstone s3 secret keys 1"), &[&generation.to_be_bytes(), &salt[..], name.as_bytes()].concat());
     let identity = placement::Identity { access_key: name, name: String::new(), generation, salt, enabled: true, created_ms: 0 };
     same("a secret key", keys.of(&identity), base32(&secret[..25]))?;
     let shown = format!("{:?}", gateway::identity::Identities::from(gateway::identity::Identity::new("name", "hidden")));

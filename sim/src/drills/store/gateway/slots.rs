@@ -1,19 +1,22 @@
 //! Slots that are silent or rotten, and the blobs that failed writes leave on them.
 
 use super::bench::{Bench, FOR_EVER, content, pause, soon};
-use crate::drills::methods::COMMAND;
+use crate::drills::methods::{COMMAND, QUERY};
 use crate::drills::store::{Store, until};
 use crate::drills::{Verdict, demand, same};
 use futures::FutureExt;
-use futures::future::{join, try_join};
+use futures::future::{join, ready, try_join};
+use gateway::inspect::OrphanQueue;
 use jepsen_like::s3::Tamper;
 use protocol::limits::SHARD_BLOCK_BYTES;
+use protocol::{BlobId, BlobRef, Body};
 use rand::seq::IndexedRandom;
 use runtime::rpc::Leg;
 use runtime::side::{self, Fate, SimDrive};
 use runtime::time;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
-use storage::messages::{APPEND, CREATE_SLOT, READ, REOPEN};
+use storage::messages::{APPEND, BURY, CREATE_SLOT, READ, REOPEN};
 
 pub const BLOB_BYTES: usize = 20_000;
 /// Too little for shards, and enough for logs.
@@ -54,6 +57,39 @@ pub async fn orphans(bench: Bench, store: &Store) -> Verdict {
     .await?;
     bench.holds("hedged", BLOB_BYTES).await?;
     bench.holds(if is_applied { "in-doubt" } else { "kept" }, 3 * BLOB_BYTES).await
+}
+
+/// Only a refusal by the partition lets blobs be deleted, and only once every partition has said that no record references them.
+pub async fn orphans_are_proved(mut bench: Bench) -> Verdict {
+    use metadata::Error::*;
+    bench.expect(bench.put("key", BLOB_BYTES), "200").await?;
+    let Body::Blobs(blobs) = bench.record("key").await?.0.body else { return Err("the object has no blobs".to_owned()) };
+    let (clients, BlobRef { volume, blob, .. }) = (bench.clients.clone(), blobs[0]);
+    let (queue, _deleting) = bench.machine.spawn(async move { OrphanQueue::new(clients) }).await;
+    let refusals = [NotOpen, Closed, Settled, Changed, NeedsOrigin, NeedsTime, TimeInDoubt, LockNotEnabled, MustEncrypt, OlderRelease];
+    let mut cases = vec![(Ok(()), false), (Err(Unknown(String::new())), false), (Err(Malformed(String::new())), false)];
+    cases.extend(refusals.choose_multiple(&mut bench.random, 4).map(|error| (Err(error.clone()), true)));
+    // Any orphan of the write above goes first.
+    pause(2_000).await;
+    let (buried, counting) = bench.count(BURY);
+    // As a machine that was restored to an earlier state would.
+    queue.add(volume, blob);
+    for (counter, (outcome, is_deleted)) in (1_000..).zip(cases) {
+        pause(1_500).await;
+        same("the deletions of blobs that records may reference", buried.load(Ordering::Relaxed), 0)?;
+        let written = queue.body();
+        written.add(volume, BlobId { counter, ..blob });
+        let outcome = written.send(ready(outcome), |outcome| outcome.as_ref().err()).await;
+        drop(written);
+        pause(2_000).await;
+        same(&format!("whether blobs are deleted after {outcome:?}"), buried.swap(0, Ordering::Relaxed) > 0, is_deleted)?;
+    }
+    drop(counting);
+    let lost = bench.lose(QUERY, Leg::Request, 0);
+    queue.add(volume, blob);
+    pause(13_000).await;
+    drop(lost);
+    bench.holds("key", BLOB_BYTES).await
 }
 
 /// Asks again while the answer is 503.

@@ -6,6 +6,7 @@ use crate::drills::{Verdict, demand};
 use futures::FutureExt;
 use futures::future::{join, join_all};
 use jepsen_like::s3::{Auth, Request};
+use rand::Rng;
 use runtime::rpc::Leg;
 use runtime::side::{self, Fate};
 use runtime::time;
@@ -31,12 +32,16 @@ pub async fn lookups_are_bounded(bench: Bench) -> Verdict {
         counted.fetch_add(1, Ordering::Relaxed);
         Fate::Held(time::sleep_until(until).boxed())
     });
-    let asking = join_all((0..CALLERS).map(|nth| bench.ask(Request::bucket("GET", &format!("nowhere-{nth}")).auth(Auth::Anonymous))));
+    // Preflights share the bound.
+    let (method, refusal) = if bench.random.clone().random() { ("GET", "403 AccessDenied") } else { ("OPTIONS", "403 AccessForbidden") };
+    let request = |nth| Request::bucket(method, &format!("nowhere-{nth}")).auth(Auth::Anonymous);
+    let request = |nth| if method == "GET" { request(nth) } else { request(nth).header("origin", "null") };
+    let asking = join_all((0..CALLERS).map(|nth| bench.ask(request(nth))));
     let counting = async {
         pause(WATCHED_MS).await;
         queries.load(Ordering::Relaxed)
     };
     let (answers, under_way) = join(asking, counting).await;
     demand((1..=QUERIES_MAX).contains(&under_way), || format!("{CALLERS} anonymous callers have {under_way} queries under way"))?;
-    answers.into_iter().try_for_each(|answer| answer.is("an anonymous listing of a missing bucket", "403 AccessDenied").map(drop))
+    answers.into_iter().try_for_each(|answer| answer.is("an anonymous request to a missing bucket", refusal).map(drop))
 }
