@@ -1,6 +1,7 @@
 //! Tries a whole drive, and the server of its slots, against `docs/slots.md`. Each trial gets a drive of its own.
 
 mod bench;
+mod bounds;
 mod client;
 mod interrupted;
 mod inventory;
@@ -35,6 +36,7 @@ async fn trials(bench: &mut Bench) -> Verdict {
     recovery::run(bench).await?;
     inventory::run(bench).await?;
     limits::run(bench).await?;
+    bounds::run(bench).await?;
     upkeep::run(bench).await?;
     server::run(bench).await?;
     client::run(bench).await?;

@@ -43,6 +43,7 @@ pub async fn run(bench: &mut Bench) -> Verdict {
     let cases = [
         Case { name: "rare work", pause: 2 * SECOND + PIECE, ..usual.clone() },
         Case { name: "few clients", request_every: SECOND / 2, load: 0.99..=1.0, ..usual.clone() },
+        Case { name: "work that harms a little", slower: |pieces| if pieces > 0 { 1.2 } else { 1.0 }, load: 2.0..=16.0, ..usual.clone() },
         Case { name: "harmful work", slower: |pieces| if pieces > 0 { 2.2 } else { 1.0 }, load: 0.33..=0.34, ..usual.clone() },
         Case { name: "work that harms by its amount", slower: |pieces| 1.0 + f64::from(pieces) / 8.0, load: 1.0..=8.0, ..usual.clone() },
         Case {

@@ -31,6 +31,7 @@ pub async fn run(bench: &mut Bench) -> Verdict {
     due_indexes(bench).await?;
     single_shard(bench).await?;
     runs(bench).await?;
+    due_search(bench).await?;
     for _ in 0..3 {
         overtaken_reader(bench).await?;
     }
@@ -201,6 +202,34 @@ async fn runs(bench: &mut Bench) -> Verdict {
         bench.compare(&slot).await?;
     }
     Ok(())
+}
+
+/// A search for runs is due after 8 deletions, and a 64th of the shards. The hourly one finds the rest, also what a crash interrupted.
+async fn due_search(bench: &mut Bench) -> Verdict {
+    let (shards, deleted, is_due) =
+        bench.any(&[(20, 7, false), (20, 7, false), (20, 8, true), (20, 8, true), (640, 9, false), (640, 10, true)]);
+    let (fails, restarts) = (is_due && bench.one_in(2), bench.one_in(2));
+    let (mut drive, mut slot) =
+        bench.begin(&format!("{deleted} of {shards} shards deleted, punches fail: {fails}, restart: {restarts}")).await?;
+    let blobs = bench.put(&slot, &[1536; 12]).await?;
+    bench.put(&slot, &vec![1; shards - 12]).await?;
+    bench.bury(&slot, &blobs[2..2 + deleted]).await?;
+    bench.tricks.plan(Trick::Fails, if fails { ALL } else { 0..0 }, |step| step.kind == StepKind::Punch);
+    bench.tidy(&drive, &slot).await?;
+    // The index of a large slot may have taken the whole pass.
+    pass(&drive).await;
+    bench.tricks.end();
+    let is_reclaimed = |bench: &Bench| holes(bench, RECORDS + 2 * PAGE..RECORDS + 4 * PAGE) == 2 * PAGE;
+    same("whether a pass reclaims them", is_reclaimed(bench), is_due && !fails)?;
+    if !is_reclaimed(bench) && runtime::shrinkable("hourly-passes", false, true) {
+        if fails || restarts {
+            (drive, slot) = bench.restart().await?;
+        }
+        // Six passes stand for an hour.
+        let _ = timeout(Duration::from_secs(6 * 30), drive.keep_indexes()).await;
+        same("whether the hourly pass reclaims them", is_reclaimed(bench), true)?;
+    }
+    bench.compare(&slot).await
 }
 
 /// A reader stands still at one of its steps, while shards are deleted and reclaimed, and the index is replaced. That is no damage.

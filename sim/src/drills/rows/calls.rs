@@ -70,6 +70,9 @@ pub async fn run(draw: &mut Draw) -> Verdict {
     caller.one_partition_fails(draw).await?;
     caller.one_command_hangs(draw.one(&[5, 5, 5, 1100])).await?;
     caller.older_release(draw.one(&[1, 2])).await?;
+    if draw.chance(0.25) {
+        caller.shares_a_page(draw.one(&[90, 150, 240]), draw.one(&[2, 3])).await?;
+    }
     caller.unsound().await?;
     caller.goes_back().await?;
     caller.host.verdict()
@@ -204,6 +207,20 @@ impl Caller {
             set_version(3);
         };
         same("a write while the version is raised", futures::join!(self.put(&with_terms, soon().into()), raise).0.as_str(), DONE)
+    }
+
+    /// Keys are spread by hash. So a page takes one round of queries, in which each partition reads little more than its share.
+    async fn shares_a_page(&self, max: u32, partitions: usize) -> Verdict {
+        let (client, bucket) = (&self.client, &BucketRef { id: BucketId(3), partitions: GROUPS[..partitions].to_vec() });
+        must("opening a bucket", client.open_bucket(bucket, 1, soon()).await)?;
+        for nth in 0..3 * max {
+            must("a write", client.put(bucket, &nth.to_string(), record(), Default::default(), soon()).await.result)?;
+        }
+        let queries = || GROUPS.into_iter().map(|group| self.host.with(group, |replica| replica.queries)).sum::<usize>();
+        let before = queries();
+        let page = must("a page", client.list(bucket, ListQuery { max, ..Default::default() }, soon()).await)?;
+        same("the lines of a page, and its queries", (page.entries.len(), queries() - before), (max as usize, partitions))?;
+        demand((max..max * 19 / 10).contains(&page.read), || format!("{partitions} partitions read {} rows for {max} lines", page.read))
     }
 
     async fn unsound(&self) -> Verdict {

@@ -1,4 +1,4 @@
-//! What drawn commands do not reach in one partition: older command versions, large limits, years of marks, and rows that do not decode.
+//! What drawn commands do not reach in one partition: older command versions, large limits, and years of marks.
 
 use super::draw::Draw;
 use crate::drills::fences::event_rules;
@@ -16,17 +16,17 @@ use protocol::{
 };
 use runtime::side;
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
 
-const BUCKET: BucketId = BucketId(1);
-const SHARE: Share = Share { index: 0, of: 1 };
-const UPLOAD: UploadId = UploadId(1);
+pub const BUCKET: BucketId = BucketId(1);
+pub const SHARE: Share = Share { index: 0, of: 1 };
+pub const UPLOAD: UploadId = UploadId(1);
 const HOUR_MS: u64 = DAY_MS / 24;
 
 pub fn run(draw: &mut Draw) -> Verdict {
     side::shrink_limits(BTreeSet::new());
     older_versions(draw.one(&[1, 2]))?;
     unsound(draw)?;
-    unreadable(draw)?;
     room_for_events()?;
     match draw.below(6) {
         0 => largest_object(draw.one(&[1, 1, 2]), draw.one(&[0, 1, 1])),
@@ -38,19 +38,19 @@ pub fn run(draw: &mut Draw) -> Verdict {
     }
 }
 
-fn opened() -> Result<MemoryPartition, String> {
+pub fn opened() -> Result<MemoryPartition, String> {
     let mut partition = MemoryPartition::new();
     partition.must::<()>(&Command::OpenBucket { bucket: BUCKET, attempt: 1, share: SHARE })?;
     partition.must::<()>(&Command::SetVersioning { bucket: BUCKET, attempt: 1, versioning: Versioning::Enabled })?;
     Ok(partition)
 }
 
-fn blob(counter: u64) -> BlobId {
+pub fn blob(counter: u64) -> BlobId {
     BlobId { writer: WriterId(1), counter }
 }
 
 /// A part of two blobs, which are larger than real ones.
-fn part(number: u16, bytes: u64) -> Command {
+pub fn part(number: u16, bytes: u64) -> Command {
     let half =
         |nth: u64| BlobRef { volume: VolumeId(1), blob: blob(u64::from(number) * 2 + nth), bytes: ((bytes + nth) / 2) as u32, checksum: 0 };
     let body = Body::Blobs(vec![half(0), half(1)]);
@@ -58,8 +58,8 @@ fn part(number: u16, bytes: u64) -> Command {
     Command::PutPart { bucket: BUCKET, key: "key".to_owned(), upload: UPLOAD, part }
 }
 
-fn complete(count: u16) -> Command {
-    let parts = (1..=count).map(|number| NamedPart { number, etag: record().etag, checksum: None }).collect();
+pub fn complete(numbers: RangeInclusive<u16>) -> Command {
+    let parts = numbers.map(|number| NamedPart { number, etag: record().etag, checksum: None }).collect();
     let (key, conditions) = ("key".to_owned(), Preconditions::default());
     Command::CompleteUpload { bucket: BUCKET, key, upload: UPLOAD, parts, conditions, checksum: None, modified_ms: 0 }
 }
@@ -91,7 +91,7 @@ fn largest_object(version: u32, beyond: u64) -> Verdict {
     partition.rows.set_version(version);
     partition.must::<()>(&create_upload(BUCKET, "key", UPLOAD))?;
     (1..=1025).try_for_each(|number| partition.must::<()>(&part(number, if number == 1025 { beyond } else { 5 << 30 })))?;
-    let bytes = partition.apply::<CompletedUpload>(&Terms::default(), &complete(1025)).ok().map(|completed| completed.record.bytes);
+    let bytes = partition.apply::<CompletedUpload>(&Terms::default(), &complete(1..=1025)).ok().map(|completed| completed.record.bytes);
     same(&format!("a large object at version {version}"), bytes, (version > 1 || beyond == 0).then_some((5 << 40) + beyond))
 }
 
@@ -100,7 +100,7 @@ fn unsound(draw: &mut Draw) -> Verdict {
     partition.must::<()>(&set_lifecycle(BUCKET, 1, 1))?;
     partition.must::<()>(&create_upload(BUCKET, "key", UPLOAD))?;
     partition.must::<()>(&part(1, 2))?;
-    partition.must::<CompletedUpload>(&complete(1))?;
+    partition.must::<CompletedUpload>(&complete(1..=1))?;
     let (key, wide) = ("key".to_owned(), vec![("\u{10ffff}".repeat(65), String::new())]);
     let rewrap = Rewrap { row: Vec::new(), old: Default::default(), new: draw.envelope() };
     let (from, elsewhere) = (Cursor { attempt: 1, ..Cursor::default() }, keys::object(BucketId(2), "key", Revision(1)));
@@ -129,49 +129,6 @@ fn unsound(draw: &mut Draw) -> Verdict {
         let replies = [applied, partition.machine.query(&partition.rows.rows(), &bytes)];
         let is_refused = |reply: &Vec<u8>| matches!(wire::decode(reply), Ok(Reply::<()> { result: Err(Error::Malformed(_)), .. }));
         demand(replies.iter().all(is_refused), || format!("{bytes:?} is not refused as malformed"))?;
-    }
-    Ok(())
-}
-
-/// A query that meets a row of a newer format must fail. To skip the row would hide an object, or call its blobs garbage.
-fn unreadable(draw: &mut Draw) -> Verdict {
-    let (mut partition, bucket, key, upload) = (opened()?, BUCKET, || "key".to_owned(), UploadId(2));
-    for command in
-        [create_upload(BUCKET, "key", UPLOAD), part(1, 2), part(2, 2), set_lifecycle(BUCKET, 1, 1), create_upload(BUCKET, "key", upload)]
-    {
-        partition.must::<()>(&command)?;
-    }
-    partition.must::<()>(&Command::SetEventRules { bucket, attempt: 1, rules: event_rules(1) })?;
-    let with_origin = Terms { origin: Some(Box::default()), ..Terms::default() };
-    partition.apply::<CompletedUpload>(&with_origin, &complete(1)).map_err(|error| error.to_string())?;
-    let (stored, garbage) = (Query::Stored { from: Default::default(), blobs_max: 99 }, Query::Garbage { after: None, max: 9 });
-    let (ahead, former) =
-        (Query::Ahead { bucket, at: Vec::new(), now_ms: 1 }, Query::FormerEnvelopes { current: draw.master(), from: Vec::new() });
-    let get = Query::Get { bucket, key: key(), version: None };
-    let objects = Query::List { bucket, query: metadata::ListQuery { max: 9, ..Default::default() } };
-    let versions = Query::ListVersions { bucket, query: metadata::VersionQuery { max: 9, ..Default::default() } };
-    let uploads = Query::ListUploads { bucket, query: metadata::UploadQuery { max: 9, ..Default::default() } };
-    for (family, queries) in [
-        (keys::OBJECTS, vec![&get, &objects, &versions, &stored, &ahead]),
-        (keys::UPLOADS, vec![&Query::Upload { bucket, key: key(), upload }, &uploads, &stored, &ahead, &former]),
-        (keys::PARTS, vec![&Query::CompletedParts { upload: UPLOAD, first_number: 1, max: 9 }, &stored, &garbage]),
-        (keys::GARBAGE, vec![&garbage]),
-        (keys::UNNAMED, vec![&garbage]),
-        (keys::LIFECYCLES, vec![&Query::Lifecycles { after: None }, &ahead]),
-        (keys::EVENTS, vec![&Query::Events { target: "target".to_owned() }]),
-        (keys::BUCKETS, vec![&get, &Query::Usage { bucket }]),
-        (keys::COUNTERS, vec![&get, &garbage]),
-    ] {
-        let (mut rows, all) = (partition.rows.clone(), keys::family(family));
-        let (row, value) = rows.rows().last(&all.start, &all.end).ok_or_else(|| format!("family {} has no row", char::from(family)))?;
-        for row in [row, rows.rows().first(&all.start, &all.end).expect("there is a last one").0] {
-            rows.rows_mut().put(&row, &[&[3], &value[1..]].concat());
-        }
-        for query in queries {
-            let reply = wire::decode(&partition.machine.query(&rows.rows(), &wire::encode(query)));
-            let fails = matches!(reply, Ok(Reply::<()> { result: Err(Error::Unavailable(_)), .. }));
-            demand(fails, || format!("{query:?} is answered although a row of family {} does not decode", char::from(family)))?;
-        }
     }
     Ok(())
 }

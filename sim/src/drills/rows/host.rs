@@ -49,6 +49,7 @@ pub struct Replica {
     pub faults: Vec<(Fault, Instant)>,
     /// By writer and number.
     pub replies: BTreeMap<(u64, u64), Vec<u8>>,
+    pub queries: usize,
     /// The lowest unfinished number of each writer.
     floors: BTreeMap<u64, u64>,
     before_last_command: Revision,
@@ -124,6 +125,7 @@ fn serve(replicas: &mut BTreeMap<GroupId, Replica>, request: &Request) -> (u8, V
     };
     let Some((group, _, session)) = asked else { return (DROPPED, Vec::new()) };
     let replica = replicas.get_mut(&group).expect("clients know no other groups");
+    replica.queries += usize::from(request.method == QUERY);
     let fault = replica.faults.iter().find(|(_, until)| time::now() < *until).map(|(fault, _)| *fault);
     let reply = match fault {
         Some(Fault::Busy) => return (BUSY, Vec::new()),
@@ -147,8 +149,8 @@ fn serve(replicas: &mut BTreeMap<GroupId, Replica>, request: &Request) -> (u8, V
 
 impl Replica {
     fn new() -> Replica {
-        let (faults, replies, floors, complaint) = Default::default();
-        Replica { partition: MemoryPartition::new(), faults, replies, floors, before_last_command: Revision(0), complaint }
+        let (faults, replies, queries, floors, complaint) = Default::default();
+        Replica { partition: MemoryPartition::new(), faults, replies, queries, floors, before_last_command: Revision(0), complaint }
     }
 
     fn revision(&self) -> Revision {

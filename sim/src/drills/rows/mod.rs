@@ -3,6 +3,7 @@
 //! Two buckets share up to three partitions. They get drawn commands and queries of every kind, and a model predicts each field of each
 //! answer. In the end both are removed, and must leave no row behind.
 
+mod bounds;
 mod calls;
 mod draw;
 mod edges;
@@ -12,6 +13,7 @@ mod listings;
 mod model;
 mod objects;
 mod settings;
+mod unreadable;
 mod uploads;
 mod walks;
 
@@ -30,6 +32,8 @@ pub async fn run(mut random: ChaCha12Rng) -> Verdict {
     let mut draw = move || Draw::new(ChaCha12Rng::seed_from_u64(random.random()));
     let verdict = machine.spawn(async move {
         edges::run(&mut draw())?;
+        unreadable::run(&mut draw())?;
+        bounds::run(&mut draw())?;
         calls::run(&mut draw()).await?;
         let mut model = Model::open(draw()).await?;
         for number in 0..STEPS {

@@ -203,6 +203,19 @@ impl Bench {
         change(self.state().volumes.get_mut(&self.volume).expect("it is known"));
     }
 
+    /// From now on the case is about a new volume with the same layout, and no files yet. Its id is so much higher.
+    pub fn next_volume(&mut self, step: u64) -> VolumeId {
+        let volume = Volume { id: VolumeId(self.volume.0 + step), ..self.state().volumes[&self.volume].clone() };
+        self.volume = volume.id;
+        self.state().volumes.insert(volume.id, volume);
+        self.volume
+    }
+
+    /// That of the keeper's node.
+    pub fn pace(&self) -> Arc<storage::Pace> {
+        self.servers[0].pace().clone()
+    }
+
     pub fn place_slot(&self, drive: DriveId) {
         self.change_volume(|volume| volume.slots[usize::from(self.slot.0)] = place(drive));
     }
@@ -215,7 +228,7 @@ impl Bench {
 
     pub fn begin_work(&self, to: DriveId) {
         let plan = Plan::Move { slot: self.slot, to: place(to), at_risk: false };
-        self.state().work = Some(Work { volume: self.volume, epoch: EPOCH, attempt: 7, plan });
+        self.state().works.push(Work { volume: self.volume, epoch: EPOCH, attempt: 100 + self.volume.0, plan });
     }
 
     /// The drive gives no answer, in one of the ways in which that happens.
@@ -250,7 +263,7 @@ impl Bench {
         state.damaged.clear();
         state.refused.clear();
         state.copies.clear();
-        (state.work, state.partitions) = (None, PARTITIONS.to_vec());
+        (state.works, state.partitions) = (Vec::new(), PARTITIONS.to_vec());
     }
 
     /// The node learns that a partition went through a group recovery.

@@ -82,8 +82,9 @@ impl Bench {
             Calls(call) => self.refuse(call),
         }
         self.keep(NEVER, NEVER).await;
-        let (lasts, pause) = self.pick(&[(5, 10), (25, 20), (65, 40)]);
+        let (lasts, tries, pause) = self.pick(&[(5, 1, 10), (25, 2, 20), (65, 3, 40)]);
         self.stays_sound(lasts).await?;
+        demand(self.state().count(Call::Digest) <= tries * others.len(), || format!("it is tried more than {tries} times in {lasts} s"))?;
         self.lift_obstacles();
         self.is_reported(pause).await
     }

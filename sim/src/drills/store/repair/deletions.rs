@@ -2,7 +2,8 @@
 
 use super::bench::{Bench, NODE, PARTITIONS, SPARE, place, secs};
 use super::script::Call;
-use crate::drills::{Verdict, demand};
+use crate::drills::{Verdict, demand, same};
+use crate::log;
 use metadata::{Garbage, GarbageId};
 use protocol::layout::SlotAddress;
 use protocol::{BlobId, BlobRef, BucketId, GroupId, Home, Revision, Volume, VolumeId, VolumeState};
@@ -46,6 +47,78 @@ impl Bench {
         }
     }
 
+    fn collector(&self) -> Collector {
+        Collector { placement: self.placement.clone(), storage: self.storage.clone(), walks: self.walks.clone(), after: secs(GRACE) }
+    }
+
+    /// Starts the auditor. Both times are in seconds.
+    fn audit(&mut self, round: u64, after: u64) {
+        let (placement, storage, walks) = (self.placement.clone(), self.storage.clone(), self.walks.clone());
+        let (partitions, round, after) = (PARTITIONS.to_vec(), secs(round), secs(after));
+        self.tasks.push(Auditor { node: NODE, placement, storage, walks, partitions, round, after }.run());
+    }
+
+    /// Entries that must stay hold up no others, even if they fill all pages of a round. Their volume is tried again after 5 s, and the
+    /// pause doubles until a try succeeds.
+    pub async fn collects_a_long_queue(&mut self) -> Verdict {
+        self.stock_with(0, &self.layout()).await;
+        let (troubled, calm, silent, partition) = (self.volume, self.add_volume(VolumeState::Open).await, self.own().0, PARTITIONS[0]);
+        let is_long = runtime::shrinkable("garbage-page", false, true) && self.maybe("beyond a round", 2);
+        self.silence(silent);
+        (0..if is_long { 64 * 16 + 5 } else { 1 }).for_each(|_| self.queue(partition, &[troubled], Some(now())));
+        self.queue(partition, &[calm], Some(now()));
+        self.tasks.push(self.collector().run(move || vec![partition], BTreeSet::new));
+        let is_calm_collected = |bench: &Bench| bench.state().queue.last().is_some_and(|(_, step)| step.blobs[0].volume == troubled);
+        self.within(GRACE + 2 * COLLECTED, "the last entry is collected", is_calm_collected).await?;
+        if is_long {
+            return Ok(());
+        }
+        // The first tries are 5, 10, 20 and 40 s apart, or a round more.
+        sleep(secs(50)).await;
+        same("the tries in a minute", self.state().count_at(Call::Bury, silent.0), 4)?;
+        self.lift_obstacles();
+        self.within(40 + COLLECTED, "all is collected", |bench| bench.state().queue.is_empty()).await?;
+        self.silence(silent);
+        self.queue(partition, &[troubled], Some(now()));
+        let tries = self.state().count_at(Call::Bury, silent.0);
+        self.within(GRACE + COLLECTED + 5, "a new failure is tried again", |bench| bench.state().count_at(Call::Bury, silent.0) > tries + 1)
+            .await
+    }
+
+    /// Candidates are bounded over all volumes, and wait for longer than a round. The log tells the count and size of what is deleted.
+    pub async fn audits_many_orphans(&mut self) -> Verdict {
+        // No other case has these volumes, so the log tells them apart.
+        let (former, step, each) =
+            (self.volume, self.random.random_range(1 << 20..1 << 40), runtime::shrinkable("audit-candidates", 9, 60));
+        let (layout, mut volumes) = (self.layout(), Vec::new());
+        for _ in 0..2 {
+            let (volume, mut blobs, mut bytes) = (self.next_volume(step), Vec::new(), 0);
+            self.stock_with(1, &layout).await;
+            for nth in 0..each {
+                let holders = &layout[..if nth < layout.len() { nth + 1 } else { 1 }];
+                blobs.push(self.put_sized(1000, holders).await);
+                bytes += 1000 * holders.len() as u64;
+            }
+            self.state().deletable.extend(blobs.iter().map(|blob| (*blob, now() + secs(40))));
+            volumes.push((volume, blobs, bytes));
+        }
+        self.state().volumes.remove(&former);
+        self.audit(20, 40);
+        let deleted = |bench: &Bench| -> usize {
+            volumes.iter().map(|(volume, blobs, _)| blobs.iter().filter(|blob| bench.state().is_buried(*volume, **blob)).count()).sum()
+        };
+        sleep(secs(85)).await;
+        same("the orphans that one round has found", deleted(self), (2 * each).min(100))?;
+        sleep(secs(if 2 * each > 100 { 60 } else { 0 })).await;
+        same("the orphans that are deleted in the end", deleted(self), 2 * each)?;
+        volumes.iter().try_for_each(|(volume, _, bytes)| {
+            let told = ["blobs", "bytes"].map(|field| log::sum_of_repair(*volume, field));
+            demand(told[0] == each as u64 && told[1].abs_diff(*bytes) < bytes / 100, || {
+                format!("the log tells {told:?} of {each} blobs and {bytes} bytes")
+            })
+        })
+    }
+
     /// Entries wait for the grace period and the oldest read. Those of a volume in trouble stay, and hold up no others.
     pub async fn collects(&mut self) -> Verdict {
         #[derive(Clone, Copy, PartialEq, Debug)]
@@ -72,10 +145,8 @@ impl Bench {
             SilentPartition => _ = self.state().refused.insert((Call::Lifecycles, Some(first.0))),
             None | WorkBeginsMeanwhile | SlotMovesMeanwhile => {}
         }
-        let collector =
-            Collector { placement: self.placement.clone(), storage: self.storage.clone(), walks: self.walks.clone(), after: secs(GRACE) };
         let led = move || if is_recovered { vec![first, spared, second] } else { vec![first, second] };
-        self.tasks.push(collector.run(led, move || BTreeSet::from_iter(is_recovered.then_some(spared))));
+        self.tasks.push(self.collector().run(led, move || BTreeSet::from_iter(is_recovered.then_some(spared))));
         // It may have notes that are old enough, and must not apply them to later entries.
         sleep(secs(self.pick(&[0, GRACE + reading + 3]))).await;
         self.queue(spared, &[calm], Option::None);
@@ -160,9 +231,7 @@ impl Bench {
             let neighbour = self.start_neighbour().await;
             self.change_volume(|volume| volume.slots[0].node = neighbour);
         }
-        let (placement, storage, walks, partitions) =
-            (self.placement.clone(), self.storage.clone(), self.walks.clone(), PARTITIONS.to_vec());
-        self.tasks.push(Auditor { node: NODE, placement, storage, walks, partitions, round: secs(ROUND), after: secs(AFTER) }.run());
+        self.audit(ROUND, AFTER);
         if trouble == FirstSlotIsElsewhere {
             self.throughout(ROUND + 5, "the other node audits", |bench| bench.state().count(Call::Named) == 0).await?;
             let first = self.state().volumes[&self.volume].slots[0].drive;

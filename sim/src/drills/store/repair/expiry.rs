@@ -42,12 +42,27 @@ impl ClusterTime {
 }
 
 impl Bench {
+    /// After each answer the walker rests four times as long as the answer took.
+    pub async fn walks_with_rests(&mut self) -> Verdict {
+        self.state().time_ms = START_MS;
+        self.state().lifecycles.insert((PARTITIONS[0], BucketId(1)), Lifecycle { due: [0].into(), ..Lifecycle::default() });
+        self.tasks.push(repair::carry_out_lifecycles(self.placement.clone(), self.walks.clone(), secs(1), || vec![PARTITIONS[0]]));
+        for calls in 1..=3 {
+            self.hold(Call::Walk).await?;
+            // After a second the client would send the call again.
+            sleep(secs(3) / 5).await;
+            self.release();
+            self.throughout(2, "the walker rests", |bench| bench.state().count(Call::Walk) == calls).await?;
+        }
+        Ok(())
+    }
+
     /// No mark makes a row older than it is. All due rows of the led partitions go, whatever befalls the buckets and partitions before.
     pub async fn expires(&mut self) -> Verdict {
         use ClusterTime::*;
         let time = self.pick(&[Runs, Runs, Runs, IsUnknown, Stands, AdvancesOnce, CatchesUp, CatchesUpInFits]);
         let [first, second, foreign] = PARTITIONS;
-        let refused = self.pick(&[None, Some(Call::Lifecycles), Some(Call::MarkAge), Some(Call::Other)]);
+        let refused = self.pick(&[None, Some(Call::Lifecycles), Some(Call::MarkAge), Some(Call::Walk)]);
         self.state().refused.extend(refused.map(|call| (call, Some(first.0))));
         for (partition, bucket) in PARTITIONS.into_iter().flat_map(|partition| (1..=BUCKETS).map(move |id| (partition, BucketId(id)))) {
             let random = &mut self.random;
@@ -76,7 +91,7 @@ impl Bench {
                 |calls: [Call; 2]| partition != foreign && (partition != first || refused.is_none_or(|call| !calls.contains(&call)));
             same("whether a partition has a recent mark", is_marked, time == Runs && is_reached([Call::Lifecycles, Call::MarkAge]))?;
             for ((_, bucket), lifecycle) in state.lifecycles.iter().filter(|((of, _), _)| *of == partition) {
-                let expires = time != IsUnknown && !lifecycle.is_closed && is_reached([Call::Lifecycles, Call::Other]);
+                let expires = time != IsUnknown && !lifecycle.is_closed && is_reached([Call::Lifecycles, Call::Walk]);
                 same(&format!("whether all due rows of bucket {bucket} in {partition} went"), lifecycle.due.is_empty(), expires)?;
             }
         }

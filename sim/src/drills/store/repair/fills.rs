@@ -241,7 +241,7 @@ impl Bench {
         let mut lasts = secs(8);
         match delay {
             Withdrawn => {
-                self.state().work = None;
+                self.state().works.clear();
                 self.leaves_no_unfinished_file().await?;
                 self.release();
                 return self.throughout(3, "the target has no file", |bench| bench.platter(HOME).files().is_empty()).await;
@@ -304,6 +304,33 @@ impl Bench {
         self.within(60, "the fill ends", |bench| bench.state().outcome.is_some()).await?;
         let failure = self.state().outcome.clone().and_then(Result::err).map(|failure| (failure.target, failure.why == NO_ROOM));
         same("the blame, and whether room is the cause", failure, Some((true, target == HasTooLittleRoom)))
+    }
+
+    /// Beside clients, each computation, each write of about 1 MiB times the load, and each verification waits for a turn of its own.
+    pub async fn fills_in_turns(&mut self) -> Verdict {
+        let (is_computed, blobs, shard_bytes, pieces) =
+            self.pick(&[(false, 1, 100, 2), (true, 1, 100, 3), (true, 1, 100, 3), (false, 2, 700_000, 3)]);
+        self.stock_with(0, &self.layout()).await;
+        let files = if is_computed { self.others.clone() } else { vec![self.own()] };
+        for _ in 0..blobs {
+            self.put_sized(shard_bytes, &files).await;
+        }
+        self.fill().await;
+        self.hold(Call::Read).await?;
+        // Other work holds the only turn, and lets one piece pass at a time.
+        let (pace, mut passed) = (self.pace(), 0);
+        while passed < 10 {
+            let _turn = pace.turn().await;
+            pace.note(storage::Kind::Read, now());
+            self.release();
+            sleep(Duration::from_millis(200)).await;
+            if self.state().outcome.is_some() {
+                break;
+            }
+            passed += 1;
+        }
+        demand((pieces..10).contains(&passed), || format!("the fill takes {passed} turns for {pieces} pieces"))?;
+        self.ends(Filled(&[])).await
     }
 
     /// Sealing raises the epoch once, and needs k fences.

@@ -79,7 +79,7 @@ pub async fn serve_leader(script: &Script, home: DriveId, request: Request) -> R
         LeaderRequest::Works(node, damaged, reading_ms) => {
             state.report = Some(NodeReport { node, damaged, reading_ms });
             let is_own = |Work { plan: Plan::Move { to, .. }, .. }: &Work| to.drive == home;
-            told((WORKS, Vec::from_iter(state.work.filter(is_own))))
+            told((WORKS, Vec::from_iter(state.works.iter().copied().filter(is_own))))
         }
         LeaderRequest::Filled(volume, attempt) => ended(end_work(&mut state, volume, attempt, Ok(()))),
         LeaderRequest::NotFilled(volume, attempt, failure) => ended(end_work(&mut state, volume, attempt, Err(failure))),
@@ -99,7 +99,7 @@ pub async fn serve_leader(script: &Script, home: DriveId, request: Request) -> R
 }
 
 fn end_work(state: &mut State, volume: VolumeId, attempt: u64, outcome: Result<(), FillFailure>) -> Result<(), Error> {
-    let work = state.work.take_if(|work| (work.volume, work.attempt) == (volume, attempt)).ok_or(Error::StaleAttempt)?;
+    let work = state.works.extract_if(.., |work| (work.volume, work.attempt) == (volume, attempt)).next().ok_or(Error::StaleAttempt)?;
     let (Plan::Move { slot, to, .. }, volume) = (work.plan, state.volumes.get_mut(&volume).expect("it has work"));
     if outcome.is_ok() {
         volume.slots[usize::from(slot.0)] = to;
@@ -212,6 +212,7 @@ async fn query_partition(script: &Script, group: GroupId, query: partition::Quer
         Query::Named { .. } => Call::Named,
         Query::Stored { .. } => Call::Stored,
         Query::Lifecycles { .. } => Call::Lifecycles,
+        Query::Ahead { .. } => Call::Walk,
         _ => Call::Other,
     };
     let is_admitted = script.admits(call, group.0).await;
@@ -260,6 +261,7 @@ async fn command_partition(script: &Script, group: GroupId, command: partition::
         Command::Settle { .. } => Call::Settle,
         Command::Collect { .. } => Call::Collect,
         Command::MarkAge { .. } => Call::MarkAge,
+        Command::Expire { .. } => Call::Walk,
         _ => Call::Other,
     };
     let is_admitted = script.admits(call, group.0).await;

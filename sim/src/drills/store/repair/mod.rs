@@ -4,6 +4,7 @@
 mod bench;
 mod blobs;
 mod comparisons;
+mod crowds;
 mod deletions;
 mod expiry;
 mod fills;
@@ -61,10 +62,13 @@ enum Case {
     Collection,
     Audit,
     Expiry,
+    Turns,
+    Rests,
+    Crowd,
 }
 
 /// Each case, and how often a run goes through it.
-const CASES: [(Case, usize); 22] = [
+const CASES: [(Case, usize); 25] = [
     (Case::Fill, 8),
     (Case::Quorum, 6),
     (Case::Lists, 8),
@@ -87,6 +91,9 @@ const CASES: [(Case, usize); 22] = [
     (Case::Collection, 3),
     (Case::Audit, 5),
     (Case::Expiry, 3),
+    (Case::Turns, 1),
+    (Case::Rests, 1),
+    (Case::Crowd, 1),
 ];
 
 /// These come once more, each alone: only then does a warning in the log tell something about them.
@@ -143,6 +150,9 @@ async fn go_through(case: Case, mut bench: Bench) -> Verdict {
         Case::Collection => bench.collects().await,
         Case::Audit => bench.audits().await,
         Case::Expiry => bench.expires().await,
+        Case::Turns => bench.fills_in_turns().await,
+        Case::Rests => bench.walks_with_rests().await,
+        Case::Crowd => bench.meets_a_crowd().await,
     };
     let story = format!("{case:?} of slot {} under {} ({})", bench.slot, bench.scheme, bench.story.join(", "));
     tracing::info!("the drill of repair: {story}");

@@ -41,6 +41,8 @@ pub enum Call {
     Collect,
     Lifecycles,
     MarkAge,
+    /// A look ahead, or a step of expiry.
+    Walk,
     Other,
 }
 
@@ -64,7 +66,7 @@ pub struct NodeReport {
 pub struct State {
     // The root group and its leader.
     pub volumes: BTreeMap<VolumeId, Volume>,
-    pub work: Option<Work>,
+    pub works: Vec<Work>,
     pub partitions: Vec<GroupId>,
     pub lost: Vec<DriveId>,
     pub gone: BTreeSet<DriveId>,
@@ -101,6 +103,8 @@ pub struct State {
 
     // What they were told.
     pub calls: BTreeMap<(Call, u64), usize>,
+    /// The blobs of which a shard was asked for.
+    pub read: BTreeSet<BlobId>,
     pub outcome: Option<Result<(), FillFailure>>,
     pub report: Option<NodeReport>,
     pub room: Vec<DriveRoom>,
@@ -142,7 +146,7 @@ impl State {
     }
 
     pub fn work_on(&self, volume: VolumeId) -> Option<Work> {
-        self.work.filter(|work| work.volume == volume)
+        self.works.iter().copied().find(|work| work.volume == volume)
     }
 
     /// Whether all slots of the volume's present layout have a tombstone for `blob`.

@@ -25,7 +25,10 @@ async fn pass(script: &Script, server: impl Fn(DriveId) -> Rpc, request: Request
             (if after.is_none() { Call::Fence } else { Call::LaterPage }, drive)
         }
         messages::READ | messages::READ_TO_REPAIR => {
-            let Read { drive, first, .. } = *read.insert(decode::<Read>(&meta));
+            let Read { drive, shard, first, .. } = *read.insert(decode::<Read>(&meta));
+            let mut state = script.state();
+            state.read.insert(shard.blob);
+            state.wrong.extend((method == messages::READ).then(|| "a read of repair passes for a client's, and is not paced".to_owned()));
             (if first == 0 { Call::Read } else { Call::LaterBlock }, drive)
         }
         messages::BURY => (Call::Bury, bury.insert(decode::<Bury>(&meta)).drive),
