@@ -66,7 +66,7 @@ impl StateHash {
         head[18..].copy_from_slice(&(value.map_or(0, <[u8]>::len) as u64).to_le_bytes());
         digest.update(&head);
         digest.update(key);
-        digest.update(value.unwrap_or_default());
+        digest.update(value.filter(|_| !runtime::planted("state-hash-leaves-out-the-value")).unwrap_or_default());
         self.0 = digest.finalize();
     }
 }

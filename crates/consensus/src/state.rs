@@ -278,8 +278,9 @@ impl State {
 
     /// Add all rows of another state, without syncing.
     pub(crate) fn copy(&self, of: &FrozenRows, page_bytes: usize) -> Result<(), Error> {
+        let mut after: Option<Bytes> = None;
         for table in [0, 1] {
-            let mut after: Option<Bytes> = None;
+            after = after.filter(|_| runtime::planted("state-copy-keeps-its-position-across-tables"));
             loop {
                 let (rows, last) = of.page(table, after.as_deref(), page_bytes)?;
                 self.fill(table, &rows)?;

@@ -39,7 +39,9 @@ pub(crate) fn set_rules(rows: &mut RowsMut<'_>, bucket: BucketId, attempt: u64, 
     let row = bucket::settable(rows, bucket, attempt)?;
     bucket::store(rows, bucket, &row);
     if rules.rules.is_empty() {
-        forget_rules(rows, bucket);
+        if !runtime::planted("emptied-event-rules-stay-in-force") {
+            forget_rules(rows, bucket);
+        }
     } else {
         write(rows, &keys::event_rules(bucket), rules);
     }

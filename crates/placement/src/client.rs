@@ -121,7 +121,8 @@ impl Client {
             // Each root node has a rhythm of its own: one that does not answer delays no other.
             let mut hearts: BTreeMap<NodeId, Task<()>> = BTreeMap::new();
             loop {
-                let nodes = leader.root_nodes();
+                let is_settled = !hearts.is_empty() && runtime::planted("heartbeats-go-only-to-the-first-known-root-nodes");
+                let nodes: Vec<NodeId> = if is_settled { hearts.keys().copied().collect() } else { leader.root_nodes() };
                 hearts.retain(|node, _| nodes.contains(node));
                 for node in nodes {
                     let beat = || runtime::task::spawn(send_heartbeats(leader.rpc().clone(), node, pulse.clone()));

@@ -156,7 +156,7 @@ impl Driver {
             }
             // It would stand for election, see `Replica::tick`.
             MessageType::MsgTimeoutNow if replica.takes_snapshot() => return,
-            MessageType::MsgSnapshot => {
+            MessageType::MsgSnapshot if !runtime::planted("snapshot-offer-given-to-raft-unfetched") => {
                 self.fetch(key, message);
                 return;
             }

@@ -170,7 +170,7 @@ fn key_of_marker(marker: &str) -> Option<&str> {
     if marker.len() != KEY_BYTES_MAX + 1 + DIGITS {
         return None;
     }
-    let (padded, length) = marker.split_at_checked(KEY_BYTES_MAX + 1)?;
+    let (padded, length) = marker.split_at_checked(KEY_BYTES_MAX + usize::from(!runtime::planted("padded-marker-split-one-byte-early")))?;
     let (key, dots) = padded.split_at_checked(length.parse().ok()?)?;
     (!dots.is_empty() && dots.bytes().all(|byte| byte == b'.')).then_some(key)
 }

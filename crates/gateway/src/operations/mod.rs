@@ -198,9 +198,9 @@ impl Operations {
             Err(metadata::Error::NotOpen) => {}
             result => return Ok((view, result.map_err(error::of_metadata)?)),
         }
-        let view = self.next_incarnation(name, deadline).await?;
-        let result = what(reference(&view.bucket)).await.map_err(error::of_metadata)?;
-        Ok((view, result))
+        let next = self.next_incarnation(name, deadline).await?;
+        let result = what(reference(&next.bucket)).await.map_err(error::of_metadata)?;
+        Ok((if runtime::planted("retry-returns-the-view-of-the-former-bucket") { view } else { next }, result))
     }
 
     /// As [`Self::in_view`], for callers that need no settings.
