@@ -252,8 +252,9 @@ impl Liveness {
     pub fn out(&self, map: &ClusterMap, lost: &BTreeSet<DriveId>, after: RebuildDelays) -> BTreeSet<DriveId> {
         let (mut away, mut total) = (Vec::new(), 0);
         let mut zones = BTreeMap::<&str, usize>::new();
+        let counts = |drive: DriveId| !lost.contains(&drive) || runtime::planted("lost-drives-count-towards-an-outage");
         for node in &map.nodes {
-            for drive in node.drives.iter().filter(|drive| drive.state == DriveState::In && !lost.contains(&drive.id)) {
+            for drive in node.drives.iter().filter(|drive| drive.state == DriveState::In && counts(drive.id)) {
                 total += 1;
                 *zones.entry(&node.zone).or_default() += 1;
                 away.extend(self.away_for(node.id, drive.id).map(|since| (since, node, drive.id)));

@@ -63,7 +63,7 @@ impl Driver {
             report.term = raft.term;
             report.leads = replica.leads();
             // As of the entries in the store, see `serve_tail`.
-            report.commit = store.hard.commit;
+            report.commit = if runtime::planted("fetch-answer-gives-log-end-as-commit") { store.last() } else { store.hard.commit };
             report.start = store.start.index;
             report.last = store.last();
             if let Some(progress) = raft.prs().get(asked.from.0).filter(|_| report.leads) {

@@ -166,7 +166,8 @@ impl SlotFile {
     pub(crate) fn note_lacking(&self, blobs: &[BlobId]) {
         let mut state = self.state();
         let room = SUSPECTS_MAX.saturating_sub(state.lacking.len());
-        state.lacking.extend(blobs.iter().take(room));
+        let noted = if runtime::planted("missing-blobs-noted-as-suspects") { &mut state.suspects } else { &mut state.lacking };
+        noted.extend(blobs.iter().take(room));
     }
 
     pub(super) fn suspect(&self, blob: BlobId) {

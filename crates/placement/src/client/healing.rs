@@ -25,7 +25,11 @@ impl Client {
         reading: Duration,
         deadline: Instant,
     ) -> Result<Vec<Work>, Error> {
-        let reading_ms = u64::try_from(reading.as_millis()).unwrap_or(u64::MAX);
+        let reading_ms = if runtime::planted("age-of-reads-reported-in-seconds") {
+            reading.as_secs()
+        } else {
+            u64::try_from(reading.as_millis()).unwrap_or(u64::MAX)
+        };
         match self.inner.leader.ask(&LeaderRequest::Works { node, damaged: damaged.to_vec(), reading_ms }, deadline).await? {
             LeaderReply::Works(works) => Ok(works),
             other => Err(Error::Malformed(format!("unexpected answer {other:?}"))),
