@@ -23,7 +23,7 @@ pub enum Load {
 pub struct List {
     /// The newest version of commands that this program knows.
     pub version: u32,
-    /// The next command writes a row that no other replica has, as bad memory would make it. No query reads that row.
+    /// The next command writes a row that no other replica has, or one wrong byte, as bad memory would. No query reads either.
     pub errs: Arc<AtomicBool>,
 }
 
@@ -63,11 +63,12 @@ impl StateMachine for List {
         let length = rows.get(LENGTH_ROW).and_then(|value| numbers(&value).next()).unwrap_or(0);
         let position = length.to_be_bytes();
         rows.put(&row(b'n', &position), &command[1..HEAD_BYTES]);
-        rows.put(LENGTH_ROW, &(length + 1).to_be_bytes());
+        let errs = self.errs.swap(false, Ordering::Relaxed);
+        rows.put(LENGTH_ROW, &[&(length + 1).to_be_bytes()[..], &[u8::from(errs && length % 2 == 0)]].concat());
         if command[0] == b's' {
             rows.put(&row(b's', &position), &command[HEAD_BYTES..]);
         }
-        if self.errs.swap(false, Ordering::Relaxed) {
+        if errs && length % 2 == 1 {
             rows.put(b"error", &position);
         }
         let mut reply = position.to_vec();

@@ -73,12 +73,13 @@ enum Trial {
     TransfersLookAhead,
     SlotsAreBlamed,
     WritesAreHedged,
+    BucketIsReplaced,
 }
 
 use Trial::*;
 
 /// These run side by side. Each is drawn in one run of so many.
-const TOGETHER: [(Trial, u32); 27] = [
+const TOGETHER: [(Trial, u32); 28] = [
     (ClientsStall, 6),
     (SeatsGiveWay, 4),
     (HandshakeGivesWay, 6),
@@ -106,6 +107,7 @@ const TOGETHER: [(Trial, u32); 27] = [
     (FormatsAreKept, 4),
     (OrphansAreProved, 5),
     (TransfersLookAhead, 8),
+    (BucketIsReplaced, 4),
 ];
 /// These follow one by one. Three count queries, and every gateway makes some when the directory changes. Three need their volumes to
 /// stay open, one reads the log of the whole process, and two harm the store.
@@ -228,6 +230,7 @@ impl Trial {
             ChangesCrowd => buckets::changes_crowd(bench).await,
             FormatsAreKept => formats::are_kept(bench).await,
             OrphansAreProved => slots::orphans_are_proved(bench).await,
+            BucketIsReplaced => races::bucket_is_replaced(bench).await,
             TransfersLookAhead => memory::transfers_look_ahead(bench).await,
             WritesAreHedged | SlotsAreBlamed | HealthIsAsked | StrangersCrowd | ObjectsAreReplaced | WritesAreRepeated
             | FailuresAreLogged | SlotsRefuse | ShardsRot => {

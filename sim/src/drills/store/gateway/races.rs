@@ -1,7 +1,7 @@
-//! Reads that stand still after their first step, for so long that their version is replaced and collected.
+//! Reads that are overtaken: their version is replaced and collected after their first step, or what the gateway has cached is outdated.
 
 use super::bench::{Bench, content, pause};
-use crate::drills::methods::QUERY;
+use crate::drills::methods::{QUERY, WATCH};
 use crate::drills::{Verdict, demand, same};
 use futures::future::{join, ready};
 use gateway::inspect::LifecycleCache;
@@ -59,6 +59,20 @@ pub async fn objects_are_replaced(mut bench: Bench) -> Verdict {
         demand(describes(OLD_BYTES) || describes(NEW_BYTES), || format!("{what} describes no version"))?;
     }
     Ok(())
+}
+
+/// The bucket is deleted and created again, unknown to the gateway. Its answer is wholly that of the new one.
+pub async fn bucket_is_replaced(bench: Bench) -> Verdict {
+    bench.expect(bench.object("HEAD", "key"), "404").await?;
+    let _unheard = bench.lose(WATCH, Leg::Reply, 0);
+    let (bucket, enable) =
+        (|method| Request::bucket(method, &bench.bucket), "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>");
+    for request in [bucket("DELETE"), bucket("PUT"), bucket("PUT").query("versioning", "").source(enable)] {
+        bench.elsewhere(request).await?;
+    }
+    let written = bench.elsewhere(bench.put("key", 1)).await?;
+    let read = bench.expect(bench.object("GET", "key"), "200").await?;
+    same("the version that is read", read.header("x-amz-version-id"), written.header("x-amz-version-id"))
 }
 
 /// A request waits only briefly for the rules of `x-amz-expiration`. Rules that come late, or only at a later try, are shown from then on.

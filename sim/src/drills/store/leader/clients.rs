@@ -4,10 +4,12 @@
 use super::stage::{SCHEME, Stage, done, soon, wait};
 use crate::drills::store::caches::lookup::{BUCKETS, KEYS, Lookup};
 use crate::drills::{Verdict, demand, same};
+use access::AccountId;
 use futures::FutureExt;
-use futures::future::try_join_all;
+use futures::future::{maybe_done, try_join_all};
+use placement::accounts::KeyOwner;
 use placement::commands::Command;
-use placement::{AccessPart, Client, Error};
+use placement::{AccessPart, Client, Error, Holder};
 use protocol::{BucketId, Epoch, NodeId, Versioning, VolumeId, VolumeState};
 use rand::Rng;
 use runtime::time;
@@ -26,18 +28,37 @@ const LOOKUPS: [Lookup; 7] = [
 ];
 
 pub async fn run(stage: &mut Stage) -> Verdict {
-    stage.propose(Command::EnterSecondLevel).await?;
+    level_rises(stage).await?;
     done(stage.client.create_identity(KEYS[0], "", [0; 16], soon()).await)?;
     let id = create(stage, BUCKETS[0]).await?;
     stage.create(SCHEME, stage.layout([0; 6]), false, VolumeState::Open).await?;
     if stage.random.random() {
-        entries_age(stage).await?;
+        entries_age(stage, id).await?;
         loads_are_shared(stage).await?;
         caches_fill(stage).await
     } else {
         watch_covers(stage, id).await?;
         offers_are_reused(stage).await
     }
+}
+
+/// The level rises, and a user gets a key, while loads of the directory stand still at each of their steps. None takes that key for a root's.
+async fn level_rises(stage: &Stage) -> Verdict {
+    let clients = [(); 6].map(|()| stage.new_client(NODE));
+    let mut loads = clients.each_ref().map(|client| Box::pin(maybe_done(client.directory(soon()))));
+    for first in 0..loads.len() {
+        loads[first..].iter_mut().for_each(|load| _ = load.as_mut().now_or_never());
+        wait(0.05).await;
+    }
+    stage.propose(Command::EnterSecondLevel).await?;
+    let user = Holder::User { account: AccountId::FIRST, name: "user".to_owned(), policies: None };
+    done(stage.client.issue_key(KEYS[2], "", [0; 16], &user, soon()).await)?;
+    for mut load in loads {
+        load.as_mut().await;
+        let directory = done(load.as_mut().take_output().expect("it has ended"))?;
+        demand(directory.get::<KeyOwner>(KEYS[2]).is_none_or(|owner| owner.user.is_some()), || "a user's key is a root's".to_owned())?;
+    }
+    Ok(())
 }
 
 async fn create(stage: &Stage, name: &str) -> Result<BucketId, String> {
@@ -63,13 +84,18 @@ fn ask_root(client: &Client, when: &str, do_all: bool, except: &[Lookup]) -> Ver
 }
 
 /// Without a watch, entries are fresh for 5 s. Stale ones serve in place of the root, and those that grant rights for 30 s.
-async fn entries_age(stage: &mut Stage) -> Verdict {
+async fn entries_age(stage: &mut Stage, id: BucketId) -> Verdict {
     let (client, begun) = (stage.new_client(NODE), time::now());
     let (truth, loaded) = (answers(&client).await?, time::now());
     time::sleep_until(begun + Duration::from_millis(4900)).await;
     ask_root(&client, "within 5 s", false, &[])?;
     let error = [Error::Busy, Error::Unavailable(String::new()), Error::Unknown(String::new())][stage.random.random_range(0..3)].clone();
     stage.refuse("", error);
+    if stage.random.random() {
+        // A change that fails takes no stale entry away.
+        let change = client.set_bucket_access(BUCKETS[0], id, AccessPart::Cors(None), time::now() + Duration::from_millis(50)).await;
+        demand(change.is_err(), || "a setting is changed without the root".to_owned())?;
+    }
     for (from, seconds) in [(loaded, 5), (begun, 28), (loaded, 30)] {
         time::sleep_until(from + Duration::from_secs(seconds)).await;
         if seconds < 30 {

@@ -46,10 +46,11 @@ enum Trial {
     RootVoters,
     Clients,
     Refusals,
+    LostDrives,
 }
 
 /// Those that draw much of their course are listed twice.
-const TRIALS: [Trial; 19] = [
+const TRIALS: [Trial; 20] = [
     Trial::Moves,
     Trial::Moves,
     Trial::Walks,
@@ -69,6 +70,7 @@ const TRIALS: [Trial; 19] = [
     Trial::Clients,
     Trial::Refusals,
     Trial::Refusals,
+    Trial::LostDrives,
 ];
 
 pub async fn run(_seed: u64, mut random: ChaCha12Rng) -> Verdict {
@@ -92,6 +94,7 @@ pub async fn run(_seed: u64, mut random: ChaCha12Rng) -> Verdict {
 async fn go_through(trial: Trial, drives: Vec<SimDrive>, mut random: ChaCha12Rng) -> Verdict {
     let setup = match trial {
         Trial::Moves => moves::setup(&mut random),
+        Trial::LostDrives => moves::LOST_SETUP,
         Trial::Backoff => backoff::SETUP,
         Trial::Succession => succession::SETUP,
         Trial::Voters => voters::SETUP,
@@ -101,6 +104,7 @@ async fn go_through(trial: Trial, drives: Vec<SimDrive>, mut random: ChaCha12Rng
     let stage = &mut Stage::start(setup, drives, random).await?;
     match trial {
         Trial::Moves => moves::drives_go(stage).await,
+        Trial::LostDrives => moves::lost_drives_do_not_count(stage).await,
         Trial::Walks => backoff::walks_go_on(stage).await,
         Trial::Crowd => backoff::volumes_crowd(stage).await,
         Trial::Backoff => backoff::works_fail(stage).await,

@@ -38,6 +38,8 @@ struct Drives {
     barred: BTreeSet<DriveId>,
 }
 
+pub const LOST_SETUP: Setup = Setup { rebuild_after_s: AFTER_S, ..Setup::USUAL };
+
 pub fn setup(random: &mut ChaCha12Rng) -> Setup {
     Setup { shape: *SHAPES.choose(random).expect("there are some"), rebuild_after_s: AFTER_S, ..Setup::USUAL }
 }
@@ -88,6 +90,18 @@ pub async fn drives_go(stage: &mut Stage) -> Verdict {
     drives.barred.clear();
     drives.gone.retain(|_| cause == Cause::Lost);
     carry_out(stage, &drives, false, |volume| volume.at_risk).await.map_err(|text| of(format!("after the return, {text}")))
+}
+
+/// Drives that were declared lost make no large outage of a later failure. Its rebuild begins after the short delay.
+pub async fn lost_drives_do_not_count(stage: &mut Stage) -> Verdict {
+    let volume = stage.sealed([0; 6]).await?;
+    for node in 1..6 {
+        let drive = stage.place(node, 1).drive;
+        stage.reports().closed.insert(drive);
+        done(stage.client.lose_drive(drive, soon()).await)?;
+    }
+    stage.reports().closed.insert(volume.slots[0].drive);
+    stage.work_begins("beside lost drives", volume.id, AFTER_S as f64 + WALKED_S).await.map(drop)
 }
 
 /// Takes the drives away, and returns when they count as gone. Until then no slot moves, and only a closed drive seals a volume.
