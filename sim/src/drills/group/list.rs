@@ -64,11 +64,11 @@ impl StateMachine for List {
         let position = length.to_be_bytes();
         rows.put(&row(b'n', &position), &command[1..HEAD_BYTES]);
         let errs = self.errs.swap(false, Ordering::Relaxed);
-        rows.put(LENGTH_ROW, &[&(length + 1).to_be_bytes()[..], &[u8::from(errs && length % 2 == 0)]].concat());
+        rows.put(LENGTH_ROW, &[&(length + 1).to_be_bytes()[..], &[u8::from(errs && length.is_multiple_of(2))]].concat());
         if command[0] == b's' {
             rows.put(&row(b's', &position), &command[HEAD_BYTES..]);
         }
-        if errs && length % 2 == 1 {
+        if errs && !length.is_multiple_of(2) {
             rows.put(b"error", &position);
         }
         let mut reply = position.to_vec();

@@ -21,6 +21,8 @@ use std::panic::{self, AssertUnwindSafe};
 const CLOSED: BucketId = BucketId(2);
 const BEGUN: UploadId = UploadId(2);
 
+type AllRows = BTreeMap<Vec<u8>, Bytes>;
+
 pub fn run(draw: &mut Draw) -> Verdict {
     let (partition, current) = stocked(draw)?;
     let sound = all(&partition.rows);
@@ -45,7 +47,7 @@ pub fn run(draw: &mut Draw) -> Verdict {
     Ok(())
 }
 
-fn all(rows: &MemoryRows) -> BTreeMap<Vec<u8>, Bytes> {
+fn all(rows: &MemoryRows) -> AllRows {
     let mut all = BTreeMap::new();
     rows.rows().scan(&[0], &[255], &mut |row, value| all.insert(row.to_vec(), Bytes::copy_from_slice(value)).is_none());
     all
@@ -56,7 +58,7 @@ fn with_origin() -> Terms {
 }
 
 /// The reply and the rows that the command leaves. `None` if it stops the replica: the judge does not hear of that panic.
-fn apply(partition: &MemoryPartition, rows: &MemoryRows, command: &Command) -> Option<(Vec<u8>, BTreeMap<Vec<u8>, Bytes>)> {
+fn apply(partition: &MemoryPartition, rows: &MemoryRows, command: &Command) -> Option<(Vec<u8>, AllRows)> {
     let (mut rows, hook) = (rows.clone(), panic::take_hook());
     panic::set_hook(Box::new(|_| {}));
     let reply = panic::catch_unwind(AssertUnwindSafe(|| partition.machine.apply(&mut rows.rows_mut(), &encode(&with_origin(), command))));
