@@ -106,7 +106,7 @@ async fn all_groups_go_on(cluster: &Cluster, first: u64) -> u64 {
             let give_up = within(15);
             while let Err(error) = client.propose(GroupId(group), session(number, number), append(1, number, 4000), within(5)).await {
                 assert!(
-                    matches!(error, consensus::Error::Busy { .. }) && time::now() < give_up,
+                    matches!(error, consensus::client::Error::Busy { .. }) && time::now() < give_up,
                     "command {number} of group {group}: {error}"
                 );
                 time::sleep(Duration::from_millis(100)).await;
