@@ -1,5 +1,5 @@
 //! Read-only access to the log and the checkpoints on a drive, for the simulator's judge and for operators of stopped nodes. It repairs
-//! nothing and takes no locks.
+//! nothing and takes no locks. Only [`bare_log`] writes.
 
 use crate::log::Key;
 use crate::manifest::{self, Manifest, state_name};
