@@ -24,9 +24,11 @@ fn code<T: std::fmt::Debug>(result: Result<T, Error>) -> String {
     }
 }
 
+#[track_caller]
 fn status<T: std::fmt::Debug>(result: Result<T, Error>) -> u16 {
     let error = result.expect_err("must be refused");
-    error.status().unwrap_or_else(|| panic!("no reply: {error}"))
+    let Some(status) = error.status() else { panic!("no reply: {error}") };
+    status
 }
 
 #[test]
@@ -447,8 +449,9 @@ fn broken_requests_leave_no_trace_and_no_memory() {
         assert_eq!(status(client.call_whole(&cut).await), 400);
         let spoiled = put("spoiled").payload(chunks).tamper(Tamper { chunk_signature: Some(100), ..Tamper::default() });
         assert_eq!(status(client.call_whole(&spoiled).await), 403);
-        // A signed chunk is held until it is verified, so its size has a limit.
-        let huge = put("huge").payload(Payload::SignedChunks { chunk_bytes: 64 << 20 }).source(Content::new(1, 65 << 20));
+        // A signed chunk is held until it is verified, so its size has a limit. The gateway drains only 64 MiB of a refused body, and a
+        // client that sends more may get a reset in place of the answer.
+        let huge = put("huge").payload(Payload::SignedChunks { chunk_bytes: (16 << 20) + 1 }).source(Content::new(1, 17 << 20));
         assert_eq!(status(client.call_whole(&huge).await), 400);
         let hash = put("hash").tamper(Tamper { payload_hash: Some("00".repeat(32)), ..Tamper::default() });
         assert_eq!(status(client.call_whole(&hash).await), 400);
