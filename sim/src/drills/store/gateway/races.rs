@@ -35,7 +35,9 @@ pub async fn objects_are_replaced(mut bench: Bench) -> Verdict {
     ] {
         upload(bench, OLD_BYTES).await?;
         let what = format!("{} {:?} that is overtaken at {method:?}", request.method, request.query);
-        let (is_copy, is_attributes) = (request.method == "PUT", request.query.iter().any(|(name, _)| name == "attributes"));
+        let asks = |parameter: &str| request.query.iter().any(|(name, _)| name == parameter);
+        let (is_copy, is_attributes, success) =
+            (request.method == "PUT", asks("attributes"), if asks("partNumber") { "206" } else { "200" });
         let held = bench.hold(method, among, HELD_MS);
         let replacing = async {
             pause(100).await;
@@ -47,7 +49,7 @@ pub async fn objects_are_replaced(mut bench: Bench) -> Verdict {
         if may_fail && answer.outcome == "503 ServiceUnavailable" {
             continue;
         }
-        let answer = answer.is(&what, "200")?;
+        let answer = answer.is(&what, success)?;
         let answer = if is_copy { bench.expect(bench.object("GET", "copy"), "200").await? } else { answer };
         let describes = |bytes: usize| {
             let sum = SUM.of(&content(bytes).bytes());
