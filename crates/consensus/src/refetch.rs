@@ -194,7 +194,8 @@ impl DamagedLog {
         if let Some(entry) = very {
             return EntryOutcome::Found(entry.clone());
         }
-        let committed = reports.iter().filter(|one| one.commit >= index).find_map(|one| one.entries.get(&index));
+        let reach = |one: &PeerReport| if runtime::planted("end-of-a-peers-log-taken-for-its-commit") { one.last } else { one.commit };
+        let committed = reports.iter().filter(|one| reach(one) >= index).find_map(|one| one.entries.get(&index));
         let of_leader = leader.and_then(|leader| leader.entries.get(&index));
         if term == 0 {
             match (committed.or(of_leader), of_leader) {

@@ -211,7 +211,9 @@ impl Volumes {
                     }
                     Err((broken, error)) => {
                         runtime::probe!("volume-build-failed");
-                        avoid.extend(broken);
+                        if !runtime::planted("drives-of-a-failed-build-not-avoided") {
+                            avoid.extend(broken);
+                        }
                         problem = error;
                     }
                 },

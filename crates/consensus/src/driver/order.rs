@@ -43,7 +43,7 @@ impl Driver {
             let hard = ready.hs().map(|hard| Hard { term: hard.term, vote: hard.vote, commit: hard.commit });
             // A leader need not wait for its own drive before the others hear of an entry; all else does.
             messages.extend(ready.take_messages());
-            let persisted = ready.take_persisted_messages();
+            let mut persisted = ready.take_persisted_messages();
             for state in ready.take_read_states() {
                 replica.reads.confirm(&state.request_ctx, state.index);
             }
@@ -67,6 +67,9 @@ impl Driver {
                 let fetched = replica.incoming.fetched.take();
                 assert!(fetched.is_some(), "Raft sees an offer only after its rows were fetched");
                 replica.backlog = Backlog::default();
+                if runtime::planted("snapshot-acknowledged-before-the-switch") {
+                    messages.append(&mut persisted);
+                }
                 replica.incoming.switching = Some(SnapshotSwitch { number, start, hard, entries, messages: persisted, fetched });
                 break;
             }

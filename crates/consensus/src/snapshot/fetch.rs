@@ -285,6 +285,7 @@ async fn fetch_proof(rpc: &Rpc, from: NodeId, token: u64) -> Result<(u64, u64), 
         match decode(&received.meta) {
             Ok(Proof::Known { rows, rows_hash }) => return Ok((rows, rows_hash)),
             Ok(Proof::NotYet) => time::sleep(PAGE_PAUSE).await,
+            Ok(Proof::Gone) if runtime::planted("proof-of-a-released-snapshot-still-awaited") => time::sleep(PAGE_PAUSE).await,
             Ok(Proof::Gone) => return Err(Error::of_sender(LET_GO)),
             Err(error) => return Err(Error::of_sender(&error.to_string())),
         }

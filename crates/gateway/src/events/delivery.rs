@@ -115,7 +115,8 @@ impl Courier {
                     while time::since(begun) < self.pause && self.cached_target() == target {
                         time::sleep(CHECK_EVERY).await;
                     }
-                    self.pause = (self.pause * 2).min(RETRY_MAX);
+                    let doubled = self.pause * 2;
+                    self.pause = if runtime::planted("event-retry-pause-doubles-without-bound") { doubled } else { doubled.min(RETRY_MAX) };
                 }
             }
         }

@@ -65,6 +65,7 @@ impl Client {
     /// An upper bound on the age of the oldest object read in progress at any gateway; `None` while unknown.
     pub async fn reading(&self, deadline: Instant) -> Result<Option<Duration>, Error> {
         match self.inner.leader.ask(&LeaderRequest::Reading, deadline).await? {
+            LeaderReply::Reading(None) if runtime::planted("unknown-age-of-reads-taken-for-zero") => Ok(Some(Duration::ZERO)),
             LeaderReply::Reading(reading_ms) => Ok(reading_ms.map(Duration::from_millis)),
             other => Err(Error::Malformed(format!("unexpected answer {other:?}"))),
         }

@@ -190,7 +190,7 @@ pub(super) fn query_page(rows: &Rows<'_>, after: &str, max: u32) -> Reply {
     if max > 0 {
         rows.scan(&behind(after), PREFIX_END, &mut |_, value| {
             let bucket: Option<Bucket> = decode_row(Some(bytes::Bytes::copy_from_slice(value)));
-            page.extend(bucket.filter(|bucket| bucket.state != BucketState::Creating));
+            page.extend(bucket.filter(|bucket| bucket.state != BucketState::Creating || runtime::planted("half-created-bucket-listed")));
             page.len() < max
         });
     }

@@ -219,7 +219,12 @@ impl RootLeader {
             let all: Vec<ReplicaPlace> = groups.iter().flat_map(|row| row.voters.clone()).collect();
             why.misplaced = self.with_unusable(|map, unusable| {
                 let barred: BTreeSet<DriveId> = why.lost.union(unusable).copied().collect();
-                groups.iter().filter_map(|row| Some((row.group, misplaced(map, &row.voters, &all, &barred)?))).collect()
+                let to_move = |row: &Group| Some((row.group, misplaced(map, &row.voters, &all, &barred)?));
+                if runtime::planted("spread-check-ends-at-the-first-even-group") {
+                    groups.iter().map_while(to_move).collect()
+                } else {
+                    groups.iter().filter_map(to_move).collect()
+                }
             })?;
         }
         let due = groups.iter().filter(|row| why.is_due(row)).cloned().collect();
@@ -345,7 +350,13 @@ impl RootLeader {
             let barred: BTreeSet<DriveId> = why.lost.iter().chain(known).copied().collect();
             // Drives may have gone or come since it was found misplaced.
             let is_due = reason != MISPLACED || misplaced(map, &row.voters, &all, &barred) == leaves;
-            is_due.then(|| replacement(map, &row.voters, leaves, &all, &barred))
+            is_due.then(|| {
+                if runtime::planted("replacement-chosen-against-the-voters-of-all-groups") {
+                    replacement(map, &all, leaves, &row.voters, &barred)
+                } else {
+                    replacement(map, &row.voters, leaves, &all, &barred)
+                }
+            })
         })?;
         let found = found.ok_or_else(|| Error::Refused("the group is spread well again".into()))?;
         let Some((node, drive)) = found else {
