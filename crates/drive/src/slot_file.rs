@@ -177,7 +177,9 @@ impl SlotFile {
         header.sequence = 1;
         slot_header::write(&*file, &header)?;
         file.set_len(RECORDS_START)?;
-        file.sync()?;
+        if !runtime::planted("headers-of-a-new-slot-not-synced") {
+            file.sync()?;
+        }
         let state = State {
             version,
             epoch,

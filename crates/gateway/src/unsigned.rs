@@ -31,7 +31,12 @@ pub(crate) fn verified(headers: &mut HeaderMap, framing: &Framing, body: Body, w
             watch.fail(error.code().clone(), error.message().unwrap_or_default());
             Box::new(error)
         };
-        let Some(bytes) = body.next().await.transpose()? else { return promise.finish().map(|()| None).map_err(failed) };
+        let Some(bytes) = body.next().await.transpose()? else {
+            if runtime::planted("anonymous-body-ends-without-its-digest-compared") {
+                return Ok(None);
+            }
+            return promise.finish().map(|()| None).map_err(failed);
+        };
         let data = promise.feed(bytes).map_err(failed)?;
         Ok(Some((stream::iter(data).map(|piece| Ok::<_, StdError>(Frame::data(piece))), (body, promise, watch))))
     });

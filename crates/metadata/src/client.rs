@@ -341,7 +341,11 @@ impl Client {
             waypoint("bucket-step-in-one-partition").await;
             answer
         });
-        Ok(join_all(sent).await)
+        let answers: Vec<Result<T, Error>> = join_all(sent).await;
+        if answers.iter().any(Result::is_err) && planted("one-failed-partition-hides-the-other-answers") {
+            return answers.into_iter().map(|answer| answer.map(Ok)).collect();
+        }
+        Ok(answers)
     }
 
     /// Send a command under the next number of its partition's session.

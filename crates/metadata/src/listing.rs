@@ -262,7 +262,8 @@ impl<'a> Walk<'a> {
                 // The last entry says where to go on, if there is one.
                 Stop::Tired => {
                     let passed = walked.filter(|_| entries.is_empty());
-                    return Ok(Page { entries, truncated: true, passed, read });
+                    let truncated = !entries.is_empty() || !planted("tired-empty-page-ends-the-listing");
+                    return Ok(Page { entries, truncated, passed, read });
                 }
                 Stop::Seek(behind) => {
                     work += SEEK_BYTES;

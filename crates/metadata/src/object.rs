@@ -94,7 +94,7 @@ pub(crate) fn delete(
         return Ok(AppliedWrite { revision: rows.counters()?.revision, replaced: false, version: deletion.version, marker: false });
     };
     extra.unwrap_or_default().lock.check_removal(terms.time, terms.bypass)?;
-    let revision = next_revision(rows)?;
+    let revision = if planted("removal-reuses-the-last-revision") { rows.counters()?.revision } else { next_revision(rows)? };
     let marker = object(&old).is_none();
     versions::remove(rows, bucket, key, &mut row, old, revision);
     bucket::store(rows, bucket, &row);

@@ -87,6 +87,7 @@ impl Collector {
     async fn round(&self, partition: GroupId, led: &mut LedPartition) -> Result<(), String> {
         let (_, last) = self.walks.lifecycles(partition, None, soon()).await.map_err(|error| error.to_string())?;
         let reading = self.placement.reading(soon()).await.map_err(|error| error.to_string())?;
+        let reading = reading.or_else(|| runtime::planted("unknown-age-of-reads-taken-for-none").then_some(Duration::ZERO));
         let Some(reading) = reading else { return Ok(()) };
         // A read that began before a deletion also began before that deletion's revision was noted.
         let wait = reading + self.after;

@@ -161,6 +161,9 @@ impl Replica {
 
     /// Where a replica of the group is.
     pub(crate) fn node_of(&self, replica: ReplicaId) -> Option<NodeId> {
-        self.members.place(replica).map(|place| place.node).or_else(|| self.met.get(&replica).copied())
+        self.members
+            .place(replica)
+            .map(|place| place.node)
+            .or_else(|| self.met.get(&replica).copied().filter(|_| !runtime::planted("met-replicas-have-no-address")))
     }
 }

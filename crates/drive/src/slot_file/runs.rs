@@ -100,7 +100,8 @@ impl Run {
 
     /// The blocks that can go when the first sector is a void's header.
     fn hole(&self, repeats: bool) -> Range<u64> {
-        let inside = self.range.start + SECTOR_BYTES as u64..self.range.end;
+        let header = if runtime::planted("hole-of-a-run-includes-its-void-header") { 0 } else { SECTOR_BYTES as u64 };
+        let inside = self.range.start + header..self.range.end;
         match &self.fresh {
             Some(fresh) if !repeats => {
                 let (from, to) = (fresh.start / HOLE_BYTES * HOLE_BYTES, fresh.end.next_multiple_of(HOLE_BYTES));

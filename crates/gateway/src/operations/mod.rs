@@ -377,7 +377,8 @@ impl ContentHeaders<'_> {
                 "Your metadata headers exceed the maximum allowed metadata size: {bytes} bytes, at most {USER_METADATA_BYTES_MAX}."
             ));
         }
-        let expires = self.request.get(http::header::EXPIRES).map(crate::text::kept);
+        let expires =
+            self.request.get(http::header::EXPIRES).filter(|_| !runtime::planted("expires-header-not-kept")).map(crate::text::kept);
         Ok(Headers {
             content_type: self.content_type,
             content_encoding: self.content_encoding.and_then(without_aws_chunked),
