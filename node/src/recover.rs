@@ -38,7 +38,9 @@ pub struct Plan {
 pub enum Refusal {
     #[error("nothing of this group is on these drives")]
     Nothing,
-    #[error("most voters of this group are present and complete: start their nodes; no recovery is needed and nothing is lost")]
+    #[error(
+        "most voters of this group are present: start their nodes; no recovery is needed. If one cannot start, list it in --lost and choose another with --from REPLICA"
+    )]
     Quorum,
     #[error(
         "a majority of voters may be present, though damaged. Start their nodes first: they may repair each other. If the group stays down, choose a replica with --from REPLICA"
@@ -173,6 +175,9 @@ mod tests {
         let two = survey(vec![whole(1), whole(2)]);
         assert_eq!(judged(&two, &wish(None, &[3])).unwrap_err(), Refusal::Quorum);
         assert_eq!(judged(&two, &wish(Some(1), &[3])).unwrap_err(), Refusal::Quorum);
+        let cut = survey(vec![whole(1), SurveyedReplica { is_cut_short: true, ..whole(2) }]);
+        assert_eq!(judged(&cut, &wish(Some(1), &[3])).unwrap_err(), Refusal::Quorum, "a start may find more of its log");
+        assert!(judged(&cut, &wish(Some(1), &[2, 3])).unwrap().blind);
         // Two diverged replicas may both wait for the lost one. The operator must give one up explicitly.
         assert_eq!(judged(&two, &wish(None, &[2, 3])).unwrap_err(), Refusal::NotLost(ReplicaId(2)));
         assert_eq!(judged(&two, &wish(Some(1), &[2, 3])).unwrap().refounding.from.replica, ReplicaId(1));

@@ -26,6 +26,8 @@ pub struct SurveyedReplica {
     pub last: (u64, u64),
     /// Entries between start and last that are lost.
     pub missing: Vec<u64>,
+    /// The end of its drive's log cannot be read. It may have had entries after `last`.
+    pub is_cut_short: bool,
     /// Term of the last entry up to which nothing is missing.
     pub whole_term: u64,
     /// Why recovery must not choose it by default.
@@ -73,10 +75,15 @@ impl Survey {
         all().map(|(_, members)| members).filter(|members| members.version >= sure).collect()
     }
 
+    /// The copies of the replica that may run, and lack no entry that they know of.
+    fn gapless(&self, replica: ReplicaId) -> impl Iterator<Item = &SurveyedReplica> {
+        let whole = |one: &SurveyedReplica| one.out.is_none() && one.whole_to().is_some_and(|whole| whole >= one.last.0.max(one.commit));
+        self.remains.iter().filter(move |one| one.replica == replica && whole(one))
+    }
+
     /// Whether these drives hold everything that the replica acknowledged.
     fn is_here(&self, place: &ReplicaPlace) -> bool {
-        let whole = |one: &SurveyedReplica| one.out.is_none() && one.whole_to().is_some_and(|whole| whole >= one.last.0.max(one.commit));
-        self.remains.iter().any(|one| one.replica == place.replica && whole(one))
+        self.gapless(place.replica).any(|one| !one.is_cut_short || runtime::planted("log-without-its-end-counts-as-complete"))
     }
 
     /// Voters with no complete copy on these drives, in any configuration that may have been in force.
@@ -108,9 +115,10 @@ impl Survey {
         (known > whole).then_some((whole + 1, known))
     }
 
-    /// Whether complete voters that are not `lost` form a quorum in every possible configuration. The group then needs no recovery.
+    /// Whether gapless voters that are not `lost` form a quorum in every possible configuration. They would run beside a recovered group.
+    /// Those with a log that is cut short count too: a start may read more of it.
     pub(crate) fn has_quorum(&self, lost: &BTreeSet<ReplicaId>) -> bool {
-        let here = |voter: &ReplicaPlace| !lost.contains(&voter.replica) && self.is_here(voter);
+        let here = |voter: &ReplicaPlace| !lost.contains(&voter.replica) && self.gapless(voter.replica).next().is_some();
         self.possible().iter().all(|members| has_most(members, here))
     }
 
@@ -155,6 +163,9 @@ impl fmt::Display for Survey {
             if let Some(why) = one.out {
                 write!(f, ", UNFIT FOR RECOVERY: {why}")?;
             }
+            if one.is_cut_short {
+                write!(f, ", END OF LOG UNREADABLE")?;
+            }
             match one.missing.len() {
                 0 => writeln!(f)?,
                 count => writeln!(f, ", {count} entries LOST, the first is {}", one.missing[0])?,
@@ -193,10 +204,8 @@ pub fn survey(drives: &[(DriveId, Arc<dyn Disk>)]) -> (Vec<Survey>, Vec<String>)
     let mut unreadable = Vec::new();
     for (drive, disk) in drives {
         let mut view = LogView::default();
-        if let Err(error) = view.advance(disk.as_ref()) {
-            unreadable.push(format!("{}: its log cannot be read: {error}", disk.label()));
-        }
-        match view.is_cut_short(disk.as_ref()) {
+        let is_cut_short = view.advance(disk.as_ref()).and_then(|_| view.is_cut_short(disk.as_ref()));
+        match &is_cut_short {
             Ok(false) => {}
             Ok(true) => unreadable.push(format!(
                 "{}: a part of its log is damaged, and what follows it could not be read: terms, votes and entries may be out of date",
@@ -207,14 +216,22 @@ pub fn survey(drives: &[(DriveId, Arc<dyn Disk>)]) -> (Vec<Survey>, Vec<String>)
         if view.lost_batches() > 0 {
             unreadable.push(format!("{}: {} batches of its log are damaged", disk.label(), view.lost_batches()));
         }
+        let is_cut_short = is_cut_short.unwrap_or(true);
         for ((group, replica), log) in view.replicas() {
-            groups.entry(*group).or_default().push(remains(*drive, disk, *group, *replica, log));
+            groups.entry(*group).or_default().push(remains(*drive, disk, *group, *replica, log, is_cut_short));
         }
     }
     (groups.into_iter().map(|(group, remains)| Survey { group, remains }).collect(), unreadable)
 }
 
-fn remains(drive: DriveId, disk: &Arc<dyn Disk>, group: GroupId, replica: ReplicaId, log: &ReplicaLog) -> SurveyedReplica {
+fn remains(
+    drive: DriveId,
+    disk: &Arc<dyn Disk>,
+    group: GroupId,
+    replica: ReplicaId,
+    log: &ReplicaLog,
+    is_cut_short: bool,
+) -> SurveyedReplica {
     let state = match read_checkpoint(disk.as_ref(), drive, group, replica) {
         Ok(Some(state)) => Ok(state),
         Ok(None) => Err("it has no manifest".to_owned()),
@@ -236,8 +253,22 @@ fn remains(drive: DriveId, disk: &Arc<dyn Disk>, group: GroupId, replica: Replic
     let configurations = state.as_ref().map_or_else(|_| Vec::new(), |state| configurations(state, log));
     let state = state.map(|state| (state.applied, state.rows, state.state_hash));
     let label = disk.label().to_owned();
-    let mut remains =
-        SurveyedReplica { replica, drive, label, term, vote, commit, start, last, missing, whole_term: 0, out, state, configurations };
+    let mut remains = SurveyedReplica {
+        replica,
+        drive,
+        label,
+        term,
+        vote,
+        commit,
+        start,
+        last,
+        missing,
+        is_cut_short,
+        whole_term: 0,
+        out,
+        state,
+        configurations,
+    };
     let whole = remains.whole_to().unwrap_or(0);
     remains.whole_term = if whole == last.0 { last.1 } else { log.entries.get(&whole).map_or(of_state.1, |entry| entry.term) };
     remains
@@ -274,6 +305,7 @@ pub(crate) mod tests {
             start: 4,
             last,
             missing: missing.to_vec(),
+            is_cut_short: false,
             whole_term: last.1,
             out: None,
             state: state.map(|applied| (applied, 7, 0xabc)).ok_or_else(|| "the state is damaged".to_owned()),
@@ -297,6 +329,8 @@ pub(crate) mod tests {
         assert!(!two.is_blind() && two.to_string().contains("absent or incomplete: replica 2 of node 2, drive 2"));
         let damaged = survey(vec![whole(1), remains(3, (12, 3), 10, &[11], Some(5))]);
         assert!(damaged.is_blind(), "a replica that lost entries cannot tell what it acknowledged");
+        let cut = survey(vec![whole(1), SurveyedReplica { is_cut_short: true, ..whole(3) }]);
+        assert!(cut.is_blind() && cut.to_string().contains("END OF LOG UNREADABLE"), "nor can one that lost the end of its log");
         // In a joint configuration both sides have to agree.
         let mut joint = members(3);
         joint.outgoing = joint.voters.clone();

@@ -169,12 +169,15 @@ impl LogView {
     pub fn is_cut_short(&self, disk: &dyn Disk) -> disk::Result<bool> {
         for entry in disk.list(FOLDER)? {
             let Some(generation) = generation_of(&entry.name) else { continue };
-            let (from, after) = match self.at {
-                Some(at) if generation < at.generation => continue,
-                Some(at) if generation == at.generation => (at.sector, Some(at.batch)),
-                _ => (0, None),
-            };
+            if self.at.is_some_and(|at| generation < at.generation) {
+                continue;
+            }
             let file = disk.open(&segment_name(generation), Open::Existing)?;
+            let (from, after) = match self.at {
+                Some(at) if generation == at.generation => (at.sector, Some(at.batch)),
+                // The torn batch may be the first of a new segment.
+                _ => (0, whole_batch(&file, generation, 0, 0)?.is_none().then_some(0)),
+            };
             let (_, found) = sectors(&file, generation, from, u32::MAX)?;
             let lost = |found: &SectorCondition| match found {
                 SectorCondition::Good(header) => after.is_none_or(|after| header.batch > after),

@@ -218,6 +218,9 @@ impl Survivor {
             let (shown, intact) = (survey.best().and_then(|best| best.whole_to()), &self.replicas[&survey.group]);
             let whole_to = Some(intact.whole_to(&harm.lost));
             demand(shown == whole_to || (shown < whole_to && sees_less), || format!("{whole_to:?} is right for {survey}"))?;
+            let is_complete =
+                survey.members().is_some_and(|members| members.voters.contains(&self.place)) && !survey.absent().contains(&self.place);
+            demand(!(is_complete && is_cut_short), || format!("a log without its end counts as complete in {survey}"))?;
             if !sees_less {
                 let is_in_doubt = whole_to < Some(intact.last());
                 demand(survey.in_doubt().is_some() == is_in_doubt, || format!("the log ended at {}, unlike {survey}", intact.last()))?;

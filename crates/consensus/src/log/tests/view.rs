@@ -35,3 +35,20 @@ fn it_reads_on_after_a_lost_batch_although_the_next_one_lacks_its_first_head() {
     let (first, second) = (used_sectors(&written(&[])), used_sectors(&written(&[two_batches_first()])));
     assert_shows_what_a_start_finds(&two_batches(), &[first, second - 1, second]);
 }
+
+#[test]
+fn the_first_batch_of_a_segment_cuts_the_log_short_if_it_rots_but_not_if_it_is_torn() {
+    let whole = two_batches();
+    drop(open(&whole).unwrap());
+    let is_cut_short = |harm: &dyn Fn(&mut [u8])| {
+        let (disk, name, mut view) = (whole.copy(), whole.segments().pop().unwrap(), LogView::default());
+        let mut bytes = disk.bytes(&name);
+        harm(&mut bytes);
+        disk.set(&name, bytes);
+        view.advance(disk.as_ref()).unwrap();
+        assert_eq!(view.replica(A.group, A.replica).unwrap().entries.len(), 3);
+        view.is_cut_short(disk.as_ref()).unwrap()
+    };
+    assert!(!is_cut_short(&|bytes| bytes[SECTOR_BYTES..].fill(0)));
+    assert!(is_cut_short(&|bytes| bytes[..2 * SECTOR_BYTES].fill(0x55)));
+}
