@@ -87,6 +87,7 @@ impl Client {
     }
 
     /// Propose `change` until it is applied, refused, or `deadline`. `Ok(Err(..))`: the group refuses it as it is now.
+    /// Unlike with commands, [`Error::Unavailable`] describes only the last attempt, here and in the calls below. All may be repeated.
     pub async fn change(&self, group: GroupId, change: Change, deadline: Instant) -> Result<Result<Members, ChangeRefusal>, Error> {
         let mut tour = self.tour(group)?;
         let mut reason = "no time was left".to_owned();

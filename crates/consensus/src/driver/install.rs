@@ -34,6 +34,7 @@ impl Driver {
 
     /// An offer came in: fetch the rows before Raft sees it.
     pub(super) fn fetch(&mut self, key: Key, message: Message) {
+        let may_fetch = self.may_fetch();
         let Some(replica) = self.replicas.get_mut(&key) else { return };
         let Ok(offer) = protocol::wire::decode::<SnapshotOffer>(&message.get_snapshot().data) else { return };
         let stale = offer.index <= replica.raw.raft.raft_log.committed || message.term < replica.raw.raft.term;
@@ -45,16 +46,16 @@ impl Driver {
             self.dirty.insert(key);
             return;
         }
-        if let Some(node) = from.filter(|_| busy) {
-            if message.term >= replica.raw.raft.term {
-                replica.incoming.turned_down = Some((ReplicaId(message.from), node));
+        let Some(from) = from else { return };
+        if busy || !may_fetch {
+            if message.term >= replica.raw.raft.term && (busy || !runtime::planted("offer-to-a-busy-drive-forgotten")) {
+                replica.incoming.turned_down = Some((ReplicaId(message.from), from));
             }
-            let note = Note::SnapshotBusy { group: key.group, to: ReplicaId(message.from), from: key.replica };
-            return self.send_note(node, note);
+            if busy {
+                self.send_note(from, Note::SnapshotBusy { group: key.group, to: ReplicaId(message.from), from: key.replica });
+            }
+            return;
         }
-        // If the drive cannot fetch now, the leader offers it again later.
-        let Some(from) = from.filter(|_| self.may_fetch()) else { return };
-        let Some(replica) = self.replicas.get_mut(&key) else { return };
         runtime::probe!("consensus-snapshot-fetched");
         let file = replica.next_file;
         replica.incoming.fetching = Some(file);
@@ -69,6 +70,17 @@ impl Driver {
             let result = snapshot::fetch(rpc, source, offer, target, settings).await;
             FinishedJob::Fetched { key, message: Box::new(message), file, in_use, result }
         }));
+    }
+
+    /// If the drive is free, one leader that was turned down may offer again. One a tick: the others would only be turned down again.
+    pub(super) fn invite_waiting_leader(&mut self) {
+        if !self.may_fetch() {
+            return;
+        }
+        let waiting = self.replicas.values_mut().find_map(|replica| Some((replica.key, replica.incoming.take_waiting_leader()?)));
+        if let Some((key, (to, node))) = waiting {
+            self.send_note(node, Note::SnapshotFailed { group: key.group, to, from: key.replica });
+        }
     }
 
     pub(super) fn fetched(&mut self, key: Key, mut message: Message, file: u64, in_use: InUse, result: Result<State, Error>) {

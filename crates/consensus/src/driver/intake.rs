@@ -220,9 +220,6 @@ impl Driver {
                 let (group, from, version) = (replica.key.group, replica.key.replica, replica.machine.version());
                 tell.push((leader.node, Note::Knows { group, to: leader.replica, from, version }));
             }
-            if let Some((to, node)) = replica.incoming.take_waiting_leader() {
-                tell.push((node, Note::SnapshotFailed { group: replica.key.group, to, from: replica.key.replica }));
-            }
             if let Some((index, hash)) = replica.tick_rest() {
                 at_rest.push(replica.key);
                 tell.extend(replica.hash_for_others(index, hash));
@@ -261,6 +258,7 @@ impl Driver {
         for (node, note) in tell {
             self.send_note(node, note);
         }
+        self.invite_waiting_leader();
         for key in at_rest {
             self.compare(key);
         }

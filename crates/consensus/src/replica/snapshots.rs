@@ -21,7 +21,7 @@ pub(crate) struct IncomingSnapshot {
     pub fetching: Option<u64>,
     pub fetched: Option<FetchedSnapshot>,
     pub switching: Option<SnapshotSwitch>,
-    /// The last leader whose offer was turned down because of this one. It waits until it is told that its offer has failed.
+    /// The last leader that was turned down, because of this snapshot or another on the drive. It waits to hear that its offer has failed.
     pub turned_down: Option<(ReplicaId, NodeId)>,
 }
 

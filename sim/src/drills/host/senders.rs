@@ -9,9 +9,10 @@ use crate::drills::methods::{FETCH, GROUP_SERVICE, MESSAGES, PAGE, PROOF, TAIL};
 use crate::drills::{Verdict, demand, done, same};
 use clap::ValueEnum;
 use consensus::Members;
+use consensus::inspect::LogView;
 use futures::FutureExt;
-use protocol::GroupId;
 use protocol::wire::{FORMAT_VERSION, decode, encode};
+use protocol::{GroupId, ReplicaId};
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha12Rng;
@@ -65,6 +66,8 @@ use Flaw::*;
 /// A message of Raft as it travels: group, kind, receiver, sender and term; what an append has; an offer; and the rest.
 type Message = ((GroupId, u8, u64, u64, u64), (u64, u64, Vec<EntryHead>, u64, u64), Option<Offer>, (u64, bool, u64, Vec<u8>, i64));
 
+const APPEND_RESPONSE: u8 = 1;
+
 /// What a replica tells another beside Raft, each with group, receiver and sender.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 enum Note {
@@ -93,10 +96,18 @@ struct Sender {
     asked: Vec<Instant>,
     offers_from: Option<Instant>,
     notes: Vec<Note>,
+    /// For each acknowledgement of the snapshot: whether a power cut would have left it in place.
+    acknowledged: Vec<bool>,
 }
 
 fn offer(group: GroupId, token: u64) -> Offer {
     Offer { index: INDEX, term: TERM, members: Members::founding(&spec(group, 2)), token, state_hash: 7, marks: Vec::new() }
+}
+
+/// The index up to which the replica's synced log refers to its state.
+fn durable_start(drive: &SimDrive) -> u64 {
+    let mut view = LogView::default();
+    view.advance(drive.durable().as_ref()).ok().and(view.replica(GROUP, ReplicaId(1))).map_or(0, |log| log.start)
 }
 
 fn reply<T: Serialize>(meta: T, body: Vec<u8>) -> Option<Reply> {
@@ -129,7 +140,13 @@ impl Sender {
                 reply::<Report>((TERM, true, INDEX, INDEX, INDEX, 0, Vec::new(), offer), Vec::new())
             }
             _ => {
-                self.notes.extend(decode::<(Vec<Message>, Vec<Note>)>(meta).map(|frame| frame.1).unwrap_or_default());
+                let (messages, notes) = decode::<(Vec<Message>, Vec<Note>)>(meta).unwrap_or_default();
+                self.notes.extend(notes);
+                for ((group, kind, ..), (_, index, ..), _, (_, is_rejected, ..)) in messages {
+                    if (group, kind, is_rejected) == (GROUP, APPEND_RESPONSE, false) {
+                        self.acknowledged.push(durable_start(drive) >= index);
+                    }
+                }
                 Some(Reply::default())
             }
         }
@@ -182,6 +199,7 @@ impl Sender {
     /// The replica has needed no more transfers than it must, has taken as much of the tail as it may, and has asked at the right pace.
     fn is_used_well(&self, silence: Duration) -> Verdict {
         same("the offers that were needed", self.offers, 1 + u64::from(self.flaw > NewerVersion))?;
+        demand(!self.acknowledged.contains(&false), || "a snapshot is acknowledged before it is durable".to_owned())?;
         let is_right = matches!(self.flaw, TailGone | TailSilent | TailEndless | NewerVersion) || self.tail.len() as u64 == TAIL_ENTRIES;
         demand(is_right, || format!("{} entries were fetched behind a snapshot", self.tail.len()))?;
         let pauses: Vec<u128> = self.asked.windows(2).map(|pair| (pair[1] - pair[0]).as_millis()).collect();
@@ -288,9 +306,10 @@ async fn others_wait(bench: &Bench, rpc: &Rpc, sender: &Mutex<Sender>) -> Verdic
     send(rpc, offer(GROUP, OTHER_TOKEN)).await?;
     send(rpc, offer(OTHER, OTHER_TOKEN)).await?;
     time::sleep(MOMENT).await;
-    let told = || [Note::SnapshotBusy(GROUP, 2, 1), FAILED].map(|note| lock(sender).notes.contains(&note));
-    same("whether a second offer is called early, or failed", told(), [true, false])?;
-    bench.until(PROVING * 2, "a waiting leader may offer again", || told()[1]).await?;
+    let told =
+        || [Note::SnapshotBusy(GROUP, 2, 1), FAILED, Note::SnapshotFailed(OTHER, 2, 1)].map(|note| lock(sender).notes.contains(&note));
+    same("whether a second offer is called early, or failed", told(), [true, false, false])?;
+    bench.until(PROVING * 2, "the waiting leaders may offer again", || told() == [true; 3]).await?;
     send(rpc, offer(GROUP, OTHER_TOKEN)).await?;
     time::sleep(MOMENT).await;
     demand(!lock(sender).paged.contains(&OTHER_TOKEN), || "a second or needless snapshot is fetched".to_owned())
