@@ -17,8 +17,9 @@ use std::time::Duration;
 pub const DRIVE_BYTES: u64 = 64 << 30;
 
 /// Limits whose small values change what clients see. Only drills shrink them.
-pub const DRILL_LIMITS: [&str; 12] = [
+pub const DRILL_LIMITS: [&str; 13] = [
     "completed-results",
+    "event-retry-pause",
     "listing-time",
     "listing-work",
     "named-losses",

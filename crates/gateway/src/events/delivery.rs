@@ -115,8 +115,8 @@ impl Courier {
                     while time::since(begun) < self.pause && self.cached_target() == target {
                         time::sleep(CHECK_EVERY).await;
                     }
-                    let doubled = self.pause * 2;
-                    self.pause = if runtime::planted("event-retry-pause-doubles-without-bound") { doubled } else { doubled.min(RETRY_MAX) };
+                    let (doubled, longest) = (self.pause * 2, runtime::shrinkable("event-retry-pause", RETRY_MAX, 5 * RETRY_MIN));
+                    self.pause = if runtime::planted("event-retry-pause-doubles-without-bound") { doubled } else { doubled.min(longest) };
                 }
             }
         }

@@ -1,6 +1,6 @@
 //! A target that refuses its events, beside one that takes them: the pauses between tries, the end of the wait, and the node's metrics.
 
-use super::bench::{Bench, ask, certificate, figure, pause, soon, text, within};
+use super::bench::{Bench, ask, certificate, figure, pause, soon, text};
 use super::server::Server;
 use crate::drills::methods::WATCH;
 use crate::drills::store::Store;
@@ -48,9 +48,8 @@ pub async fn targets_refuse(mut bench: Bench, store: &Store) -> Verdict {
     }
     pause(15_000).await;
     let tries = server.visits("/shaky");
-    let pauses: Vec<_> = tries.windows(2).map(|pair| pair[1].at.saturating_duration_since(pair[0].at)).collect();
-    demand(pauses.len() >= 3 && pauses.windows(2).all(|pair| pair[1] > pair[0] * 5 / 4), || format!("tries are {pauses:?} apart"))?;
-    within("the first pause", pauses[0], 1_000..2_200)?;
+    let pauses: Vec<_> = tries.windows(2).map(|pair| (pair[1].at - pair[0].at).as_secs_f64().round() as u64).collect();
+    same("the seconds between tries", pauses, runtime::shrinkable("event-retry-pause", vec![1, 2, 4, 8], vec![1, 2, 4, 5, 5]))?;
     counted(store, [QUEUED, dropped, 3, tries.len(), 0]).await?;
 
     // A slow target that refuses one event in between. That one is tried again after the shortest pause.

@@ -4,14 +4,16 @@ use super::bench::{Bench, connect, pause, soon, text};
 use crate::drills::store::Store;
 use crate::drills::{Verdict, demand, same};
 use gateway::inspect::{Budget, FailedTargets, Latency, Suspects, VolumeError, Volumes};
-use protocol::{Epoch, SlotPlace, Volume};
+use protocol::{Epoch, SlotPlace, Volume, VolumeState};
 use rand::Rng;
 use rand::seq::IndexedRandom;
 use rand_chacha::ChaCha12Rng;
+use runtime::rpc::Leg;
+use runtime::side::{self, Fate};
 use runtime::time;
 use std::sync::Arc;
 use std::time::Duration;
-use storage::messages::APPEND;
+use storage::messages::{APPEND, CREATE_SLOT, REOPEN};
 
 /// The delay is 4 x p99 of the recent answers, within its bounds. One request in twenty is hedged, and few can be saved up.
 pub fn are_timed(random: &mut ChaCha12Rng) -> Verdict {
@@ -89,7 +91,27 @@ pub async fn slots_are_blamed(mut bench: Bench, store: &Store) -> Verdict {
     let other = pick(&slots[..2]).await.map_err(text)?;
     demand(!slots[..2].iter().any(|place| other.slots.contains(place)), || format!("{other:?} has one of {:?}", &slots[..2]))?;
     let none = pick(&slots[..3]).await;
-    demand(matches!(none, Err(VolumeError::CannotPlace { .. })), || format!("five drives give {none:?}"))
+    demand(matches!(none, Err(VolumeError::CannotPlace { .. })), || format!("five drives give {none:?}"))?;
+    failed_drives_are_passed_over(&bench, store).await
+}
+
+/// The next build of a volume avoids the drives that failed this one, although nothing was reported. Six of eight leave too few.
+async fn failed_drives_are_passed_over(bench: &Bench, store: &Store) -> Verdict {
+    loop {
+        let volume = bench.operator.placement().volume_for_writing(&[], soon()).await.map_err(text)?;
+        if volume.state != VolumeState::Open {
+            break;
+        }
+        let node = store.cluster.node(0).ok_or("the node is down")?;
+        store.cluster.machines[0].spawn(async move { node.seal_volume(volume.id, soon()).await }).await.map_err(text)?;
+    }
+    let is_opening = |method, leg| leg == Leg::Request && [CREATE_SLOT, REOPEN].contains(&method);
+    let _busy = side::intercept(&bench.machine, move |method, leg| if is_opening(method, leg) { Fate::Busy } else { Fate::Passes });
+    let clients = bench.clients.clone();
+    let picking = async move { Volumes::new(clients, Arc::default()).pick(&FailedTargets::default(), soon()).await };
+    // The node's own gateway may have opened a volume meanwhile.
+    let picked = bench.machine.spawn(picking).await;
+    demand(matches!(picked, Ok(_) | Err(VolumeError::CannotPlace { .. })), || format!("builds on busy drives end with {picked:?}"))
 }
 
 /// A write passes over a slow slot early only while its ration lasts, and after 1.5 s in any case.

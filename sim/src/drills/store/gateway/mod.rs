@@ -130,7 +130,7 @@ pub async fn run(seed: u64, mut random: ChaCha12Rng) -> Verdict {
     };
     let (mut together, alone) = (draw(&TOGETHER), draw(&ALONE));
     let mut small = vec!["queued-events"];
-    small.extend(["event-page", "read-part-page"].into_iter().filter(|_| random.random()));
+    small.extend(["event-page", "event-retry-pause", "read-part-page"].into_iter().filter(|_| random.random()));
     // That trial needs spool files of the usual age, and these need small ones.
     if together.iter().any(|(trial, _)| *trial == MinutesPass) {
         together.retain(|(trial, _)| !matches!(trial, LinesAreLogged | SpoolsAreHarmed | SpoolFills));
