@@ -138,6 +138,11 @@ impl Sources {
         self.layout().all(|source| source.at_end || source.slot == slot || lost.contains(&source.place.drive))
     }
 
+    /// Whether this slot of the layout gave its whole list, and knows of nothing that is missing from it.
+    pub fn gave_intact_list(&self, slot: SlotIndex) -> bool {
+        self.layout().any(|source| source.slot == slot && source.at_end && source.intact)
+    }
+
     /// Drives of the layout that did not give the whole list of their slot.
     pub fn silent_drives(&self) -> Vec<DriveId> {
         self.layout().filter(|source| !source.at_end).map(|source| source.place.drive).collect()

@@ -58,6 +58,8 @@ fn refused(error: impl Into<storage::Error>) -> FillError {
 struct MissingBlobs {
     gaps: BTreeSet<BlobId>,
     dead: BTreeSet<BlobId>,
+    /// The slot's current file lists one of the gaps. Some blocks of that shard may be readable.
+    is_gap_listed: bool,
 }
 
 impl Keeper {
@@ -114,7 +116,7 @@ impl Keeper {
         for chunk in chunks(living.into_iter(), &volume) {
             later.extend(self.rebuild(&volume, slot, chunk, &mut filling, &mut missing).await?);
         }
-        let may_lack = saves && self.are_gone(&volume, slot, to, &sources).await?;
+        let may_lack = saves && self.are_gone(&volume, slot, to, &sources, missing.is_gap_listed).await?;
         let is_complete = sources.are_complete() || (may_lack && sources.are_left_behind());
         if !is_complete {
             return Err(stuck(format!("too few slots gave a complete list of their blobs: {}", sources.failures())));
@@ -140,7 +142,7 @@ impl Keeper {
         let is_poorer = self.check_gaps(&volume, slot, to, &missing.gaps, &sources, may_lack).await?;
         missing.gaps.append(&mut missing.dead);
         filling.finish_in_turns(missing.gaps, || self.server.pace().turn()).await.map_err(refused)?;
-        if is_poorer && !self.are_gone(&volume, slot, to, &sources).await? {
+        if is_poorer && !self.are_gone(&volume, slot, to, &sources, missing.is_gap_listed).await? {
             // The switch would drop a returned drive that has the missing blobs. The file here stays a stray slot.
             return Err(stuck("a drive is back that has what this slot lacks"));
         }
@@ -164,7 +166,10 @@ impl Keeper {
         for (found, rebuilt) in chunk.into_iter().zip(rebuilt) {
             match rebuilt {
                 RebuildOutcome::Shard(shard) => shards.push(shard),
-                RebuildOutcome::Gap => _ = missing.gaps.insert(found.blob),
+                RebuildOutcome::Gap => {
+                    missing.gaps.insert(found.blob);
+                    missing.is_gap_listed |= found.holders.iter().any(|holder| holder.slot == slot && !holder.is_former);
+                }
                 RebuildOutcome::Dead => _ = missing.dead.insert(found.blob),
                 RebuildOutcome::Later => later.push(found),
             }
@@ -230,13 +235,23 @@ impl Keeper {
         Ok(false)
     }
 
-    /// Whether the root leader counts as gone both the slot's current drive and all drives that gave no complete list.
-    async fn are_gone(&self, volume: &Volume, slot: SlotIndex, to: SlotPlace, sources: &Sources) -> Result<bool, FillError> {
+    /// Whether the root leader counts as gone all drives that may have shards of the gaps: those that gave no complete list, and the slot's
+    /// current drive. That one may stay if its intact list has no gap, because the slot then loses nothing by moving.
+    async fn are_gone(
+        &self,
+        volume: &Volume,
+        slot: SlotIndex,
+        to: SlotPlace,
+        sources: &Sources,
+        is_gap_listed: bool,
+    ) -> Result<bool, FillError> {
         let drive = volume.slots[usize::from(slot.0)].drive;
         if drive == to.drive {
             return Ok(false);
         }
-        for drive in sources.silent_drives().into_iter().chain([drive]) {
+        let may_have_more =
+            is_gap_listed || !sources.gave_intact_list(slot) || runtime::planted("move-waits-for-a-drive-that-has-answered");
+        for drive in sources.silent_drives().into_iter().chain(may_have_more.then_some(drive)) {
             if self.placement.left_on(drive, now() + ANSWER_WAIT).await.map_err(stuck)?.is_none() {
                 return Ok(false);
             }
@@ -244,7 +259,7 @@ impl Keeper {
         Ok(true)
     }
 
-    /// Which of these blobs are referenced, or were until a moment ago.
+    /// Which of these blobs are referenced, or are garbage that is still queued. Such garbage stays while a drive of its volume is away.
     pub(crate) async fn named(&self, blobs: impl Iterator<Item = BlobId>) -> Result<BTreeSet<BlobId>, FillError> {
         let (all, mut named) = (blobs.collect::<Vec<_>>(), BTreeSet::new());
         if all.is_empty() {

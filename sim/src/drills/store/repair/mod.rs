@@ -45,6 +45,7 @@ enum Case {
     Lists,
     Gap,
     GapInDoubt,
+    GapOfStrays,
     Deletion,
     StraySources,
     Salvage,
@@ -68,12 +69,13 @@ enum Case {
 }
 
 /// Each case, and how often a run goes through it.
-const CASES: [(Case, usize); 25] = [
+const CASES: [(Case, usize); 26] = [
     (Case::Fill, 8),
     (Case::Quorum, 6),
     (Case::Lists, 8),
     (Case::Gap, 16),
     (Case::GapInDoubt, 4),
+    (Case::GapOfStrays, 3),
     (Case::Deletion, 6),
     (Case::StraySources, 3),
     (Case::Salvage, 3),
@@ -133,6 +135,7 @@ async fn go_through(case: Case, mut bench: Bench) -> Verdict {
         Case::Lists => bench.needs_complete_lists().await,
         Case::Gap => bench.meets_a_gap().await,
         Case::GapInDoubt => bench.doubts_a_gap().await,
+        Case::GapOfStrays => bench.moves_past_a_gap().await,
         Case::Deletion => bench.meets_a_deletion().await,
         Case::StraySources => bench.reads_stray_slots().await,
         Case::Salvage => bench.goes_stripe_by_stripe().await,
