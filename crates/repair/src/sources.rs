@@ -90,11 +90,6 @@ impl Sources {
         answered.map(|source| source.slot).collect::<BTreeSet<_>>().len()
     }
 
-    /// Whether no slot of the layout gave anything.
-    pub fn are_left_behind(&self) -> bool {
-        self.layout().all(|source| source.failed.is_some())
-    }
-
     /// Estimate the size of a slot from the source that lists the most bytes.
     pub async fn slot_bytes(&self, shard_bytes: impl Fn(&ShardHeader) -> usize) -> u64 {
         let listed = |source: &Source| source.page.iter().map(|listed| (shard_bytes(&listed.header) + SECTOR_BYTES) as u64).sum::<u64>();
@@ -138,14 +133,13 @@ impl Sources {
         self.layout().all(|source| source.at_end || source.slot == slot || lost.contains(&source.place.drive))
     }
 
-    /// Whether this slot of the layout gave its whole list, and knows of nothing that is missing from it.
-    pub fn gave_intact_list(&self, slot: SlotIndex) -> bool {
-        self.layout().any(|source| source.slot == slot && source.at_end && source.intact)
-    }
-
-    /// Drives of the layout that did not give the whole list of their slot.
+    /// Drives of the layout that did not give the whole list of their slot, and may give more later. One with no usable file will not.
     pub fn silent_drives(&self) -> Vec<DriveId> {
-        self.layout().filter(|source| !source.at_end).map(|source| source.place.drive).collect()
+        let has_no_file = |source: &Source| {
+            matches!(source.failed, Some(storage::Error::NotFound | storage::Error::Corrupt { .. }))
+                && !runtime::planted("move-waits-for-a-drive-without-the-file")
+        };
+        self.layout().filter(|source| !source.at_end && !has_no_file(source)).map(|source| source.place.drive).collect()
     }
 
     /// Why slots gave no list, for people.

@@ -117,8 +117,7 @@ impl Keeper {
             later.extend(self.rebuild(&volume, slot, chunk, &mut filling, &mut missing).await?);
         }
         let may_lack = saves && self.are_gone(&volume, slot, to, &sources, missing.is_gap_listed).await?;
-        let is_complete = sources.are_complete() || (may_lack && sources.are_left_behind());
-        if !is_complete {
+        if !sources.are_complete() && (!may_lack || runtime::planted("last-copies-wait-for-complete-lists")) {
             return Err(stuck(format!("too few slots gave a complete list of their blobs: {}", sources.failures())));
         }
         if !later.is_empty() && runtime::planted("rebuild-leaves-out-what-is-hard-to-get") {
@@ -142,7 +141,7 @@ impl Keeper {
         let is_poorer = self.check_gaps(&volume, slot, to, &missing.gaps, &sources, may_lack).await?;
         missing.gaps.append(&mut missing.dead);
         filling.finish_in_turns(missing.gaps, || self.server.pace().turn()).await.map_err(refused)?;
-        if is_poorer && !self.are_gone(&volume, slot, to, &sources, missing.is_gap_listed).await? {
+        if (is_poorer || !sources.are_complete()) && !self.are_gone(&volume, slot, to, &sources, missing.is_gap_listed).await? {
             // The switch would drop a returned drive that has the missing blobs. The file here stays a stray slot.
             return Err(stuck("a drive is back that has what this slot lacks"));
         }
@@ -235,8 +234,8 @@ impl Keeper {
         Ok(false)
     }
 
-    /// Whether the root leader counts as gone all drives that may have shards of the gaps: those that gave no complete list, and the slot's
-    /// current drive. That one may stay if its intact list has no gap, because the slot then loses nothing by moving.
+    /// Whether the root leader counts as gone all drives that may have more of the gaps: the silent ones, and the slot's current drive if
+    /// it lists a gap. A drive that answers never goes, so waiting for any other would block the move for good.
     async fn are_gone(
         &self,
         volume: &Volume,
@@ -249,8 +248,7 @@ impl Keeper {
         if drive == to.drive {
             return Ok(false);
         }
-        let may_have_more =
-            is_gap_listed || !sources.gave_intact_list(slot) || runtime::planted("move-waits-for-a-drive-that-has-answered");
+        let may_have_more = is_gap_listed || runtime::planted("move-waits-for-a-drive-that-has-answered");
         for drive in sources.silent_drives().into_iter().chain(may_have_more.then_some(drive)) {
             if self.placement.left_on(drive, now() + ANSWER_WAIT).await.map_err(stuck)?.is_none() {
                 return Ok(false);

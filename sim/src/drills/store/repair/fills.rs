@@ -157,7 +157,8 @@ impl Bench {
         self.ends(if answers < self.k { Abandoned } else { Filled(&without) }).await
     }
 
-    /// It takes one intact list of the layout to its end, or more than there is parity.
+    /// It takes one intact list of the layout to its end, or more than there is parity. Last copies need neither, once the silent drives
+    /// are gone.
     pub async fn needs_complete_lists(&mut self) -> Verdict {
         let (layout, has_old_file) = (self.layout(), self.maybe("an old file on the target", 2));
         let files: Vec<File> = layout.iter().copied().chain(has_old_file.then_some((HOME, self.slot))).collect();
@@ -167,8 +168,13 @@ impl Bench {
         self.state().damaged.extend(layout[intact..].iter().map(|(drive, _)| *drive));
         let break_off = runtime::shrinkable("shard-page", false, true) && self.maybe("they break off", 3);
         self.state().refused.extend(layout.iter().filter(|_| break_off).map(|(drive, _)| (Call::LaterPage, Some(drive.0))));
+        let has_last_copies = self.maybe("last copies", 3);
+        if has_last_copies {
+            self.report_stray(0).await;
+            self.state().gone.extend(layout[lists..].iter().map(|(drive, _)| *drive));
+        }
         self.fill().await;
-        self.ends(if !break_off && (intact > 0 || lists > self.m) { Filled(&[]) } else { Abandoned }).await
+        self.ends(if !break_off && (intact > 0 || lists > self.m || has_last_copies) { Filled(&[]) } else { Abandoned }).await
     }
 
     /// Stray slots supply what the layout lacks, but bring no deleted blob back.

@@ -58,14 +58,18 @@ impl Bench {
     /// silent one is not gone. Deleted blobs leave such gaps: stray slots get no tombstones.
     pub async fn moves_past_a_gap(&mut self) -> Verdict {
         self.stock_with(2, &self.layout()).await;
-        let (stray, own, silent) = (self.report_stray(0).await, self.own(), self.others[self.k].0);
-        let (is_listed, is_gone) = (self.maybe("its drive has a rotten shard", 3), !self.maybe("the silent drive is not gone yet", 3));
+        let (stray, own, other) = (self.report_stray(0).await, self.own(), self.others[self.k].0);
+        let is_listed = self.maybe("its drive has a rotten shard", 3);
         let gap = self.store(&[stray].into_iter().chain(is_listed.then_some(own)).collect::<Vec<_>>()).await;
         self.state().rotten_blocks.insert((own.0, gap, 0));
-        self.silence(silent);
-        self.state().gone.extend(is_gone.then_some(silent));
+        let fate = self.pick(&["gone", "without its file", "not gone yet"]);
+        match fate {
+            "without its file" => self.hide_file(other),
+            _ => self.silence(other),
+        }
+        self.state().gone.extend((fate == "gone").then_some(other));
         self.fill().await;
-        self.ends(if is_gone && !is_listed { FilledWithLoss(gap) } else { Abandoned }).await
+        self.ends(if is_listed || fate == "not gone yet" { Abandoned } else { FilledWithLoss(gap) }).await
     }
 
     /// No blob is given up because a question about it got no answer, or because a shard does not match its writer's checksum.
