@@ -53,13 +53,15 @@ fn refused(error: impl Into<storage::Error>) -> FillError {
     FillError::Stuck(FillFailure { why, target: !runtime::planted("refusing-target-drive-not-blamed"), seen: Epoch(0) })
 }
 
-/// Blobs that the new slot does not get.
+/// Blobs that the new slot does not get, and how it compares with the current one.
 #[derive(Default)]
 struct MissingBlobs {
     gaps: BTreeSet<BlobId>,
     dead: BTreeSet<BlobId>,
     /// The slot's current file lists one of the gaps. Some blocks of that shard may be readable.
     is_gap_listed: bool,
+    /// The new slot has a shard that the current file lacks.
+    has_gained: bool,
 }
 
 impl Keeper {
@@ -116,7 +118,7 @@ impl Keeper {
         for chunk in chunks(living.into_iter(), &volume) {
             later.extend(self.rebuild(&volume, slot, chunk, &mut filling, &mut missing).await?);
         }
-        let may_lack = saves && self.are_gone(&volume, slot, to, &sources, missing.is_gap_listed).await?;
+        let may_lack = saves && self.are_gone(&volume, slot, to, &sources, &missing).await?;
         if !sources.are_complete() && (!may_lack || runtime::planted("last-copies-wait-for-complete-lists")) {
             return Err(stuck(format!("too few slots gave a complete list of their blobs: {}", sources.failures())));
         }
@@ -138,10 +140,13 @@ impl Keeper {
         if !later.is_empty() {
             return Err(stuck(format!("{} blobs of it cannot be read now", later.len())));
         }
-        let is_poorer = self.check_gaps(&volume, slot, to, &missing.gaps, &sources, may_lack).await?;
-        missing.gaps.append(&mut missing.dead);
-        filling.finish_in_turns(missing.gaps, || self.server.pace().turn()).await.map_err(refused)?;
-        if (is_poorer || !sources.are_complete()) && !self.are_gone(&volume, slot, to, &sources, missing.is_gap_listed).await? {
+        let awaited = self.check_gaps(&volume, slot, to, &missing.gaps, &sources, may_lack).await?;
+        // An old file on the target may have such a blob, and only have failed to read it. Then that file must not be replaced.
+        let is_given_up = |blob: &&BlobId| !awaited.contains(blob) || runtime::planted("move-back-replaces-an-unread-last-copy");
+        let given_up = missing.gaps.union(&missing.dead).filter(is_given_up).copied().collect();
+        filling.finish_in_turns(given_up, || self.server.pace().turn()).await.map_err(refused)?;
+        let is_poorer = !awaited.is_empty() || !sources.are_complete();
+        if is_poorer && !self.are_gone(&volume, slot, to, &sources, &missing).await? {
             // The switch would drop a returned drive that has the missing blobs. The file here stays a stray slot.
             return Err(stuck("a drive is back that has what this slot lacks"));
         }
@@ -163,11 +168,15 @@ impl Keeper {
         let rebuilt: Vec<RebuildOutcome> = iter(each).buffered(BLOBS_AT_ONCE).collect().await;
         assert_eq!(rebuilt.len(), chunk.len(), "a blob without an outcome would be left out of the slot unnoticed");
         for (found, rebuilt) in chunk.into_iter().zip(rebuilt) {
+            let is_listed = found.holders.iter().any(|holder| holder.slot == slot && !holder.is_former);
             match rebuilt {
-                RebuildOutcome::Shard(shard) => shards.push(shard),
+                RebuildOutcome::Shard(shard) => {
+                    shards.push(shard);
+                    missing.has_gained |= !is_listed;
+                }
                 RebuildOutcome::Gap => {
                     missing.gaps.insert(found.blob);
-                    missing.is_gap_listed |= found.holders.iter().any(|holder| holder.slot == slot && !holder.is_former);
+                    missing.is_gap_listed |= is_listed;
                 }
                 RebuildOutcome::Dead => _ = missing.dead.insert(found.blob),
                 RebuildOutcome::Later => later.push(found),
@@ -192,7 +201,7 @@ impl Keeper {
     /// lost only if none is left to wait for and the slot's former drive was declared lost.
     ///
     /// With `may_lack` stray slots hold last copies, and the slot goes without the gaps. Their shards stay on the former drive, which
-    /// reports them if it returns. Returns true in that case.
+    /// reports them if it returns. Returns those blobs, and none in any other case.
     async fn check_gaps(
         &self,
         volume: &Volume,
@@ -201,13 +210,13 @@ impl Keeper {
         gaps: &BTreeSet<BlobId>,
         sources: &Sources,
         may_lack: bool,
-    ) -> Result<bool, FillError> {
+    ) -> Result<BTreeSet<BlobId>, FillError> {
         let named = match runtime::planted("half-written-blob-counts-as-a-loss") {
             true => gaps.clone(),
             false => self.named(gaps.iter().copied()).await?,
         };
         if named.is_empty() {
-            return Ok(false);
+            return Ok(named);
         }
         let drive = volume.slots[usize::from(slot.0)].drive;
         if drive == to.drive {
@@ -218,7 +227,7 @@ impl Keeper {
             runtime::probe!("repair: a slot came back without all that its volume had");
             tracing::error!(volume = %volume.id, blobs = named.len(), first = ?named.first(), "parts of objects cannot be read or rebuilt until more drives are back");
             self.losses.seek();
-            return Ok(true);
+            return Ok(named);
         }
         let lost = self.placement.lost_drives(now() + ANSWER_WAIT).await.map_err(stuck)?;
         if !sources.all_answered_but(slot, &lost) {
@@ -231,25 +240,26 @@ impl Keeper {
         runtime::probe!("repair: a rebuilt slot lacks what is lost");
         self.losses.seek();
         tracing::error!(volume = %volume.id, blobs = named.len(), first = ?named.first(), "parts of objects are lost: more slots than there is parity");
-        Ok(false)
+        Ok(BTreeSet::new())
     }
 
-    /// Whether the root leader counts as gone all drives that may have more of the gaps: the silent ones, and the slot's current drive if
-    /// it lists a gap. A drive that answers never goes, so waiting for any other would block the move for good.
+    /// Whether the root leader counts as gone all drives that the move waits for: the silent ones, and the slot's current drive. That one
+    /// may stay if the move only adds shards to the slot. A drive that answers never goes, so it would block such a move for good.
     async fn are_gone(
         &self,
         volume: &Volume,
         slot: SlotIndex,
         to: SlotPlace,
         sources: &Sources,
-        is_gap_listed: bool,
+        missing: &MissingBlobs,
     ) -> Result<bool, FillError> {
         let drive = volume.slots[usize::from(slot.0)].drive;
         if drive == to.drive {
             return Ok(false);
         }
-        let may_have_more = is_gap_listed || runtime::planted("move-waits-for-a-drive-that-has-answered");
-        for drive in sources.silent_drives().into_iter().chain(may_have_more.then_some(drive)) {
+        let gains = missing.has_gained || runtime::planted("slot-moves-for-ever-without-a-gain");
+        let is_awaited = missing.is_gap_listed || !gains || runtime::planted("move-waits-for-a-drive-that-has-answered");
+        for drive in sources.silent_drives().into_iter().chain(is_awaited.then_some(drive)) {
             if self.placement.left_on(drive, now() + ANSWER_WAIT).await.map_err(stuck)?.is_none() {
                 return Ok(false);
             }

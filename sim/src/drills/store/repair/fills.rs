@@ -31,7 +31,7 @@ impl Bench {
     }
 
     /// Waits for the report. No unfinished file may stay.
-    async fn outcome(&self) -> Result<Result<(), FillFailure>, String> {
+    pub async fn outcome(&self) -> Result<Result<(), FillFailure>, String> {
         self.within(60, "the fill ends", |bench| bench.state().outcome.is_some()).await?;
         self.leaves_no_unfinished_file().await?;
         Ok(self.state().outcome.clone().expect("it has come"))
@@ -171,6 +171,7 @@ impl Bench {
         let has_last_copies = self.maybe("last copies", 3);
         if has_last_copies {
             self.report_stray(0).await;
+            self.store(&[(HOME, self.slot)]).await;
             self.state().gone.extend(layout[lists..].iter().map(|(drive, _)| *drive));
         }
         self.fill().await;

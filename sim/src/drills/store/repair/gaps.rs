@@ -3,7 +3,7 @@
 use super::bench::{Bench, HOME, secs};
 use super::fills::Ending::{Abandoned, Filled, FilledWithLoss};
 use super::script::Call;
-use crate::drills::{Verdict, done};
+use crate::drills::{Verdict, done, same};
 use protocol::limits::SHARD_BLOCK_BYTES;
 use protocol::{BlobId, GroupId};
 use rand::Rng;
@@ -54,22 +54,42 @@ impl Bench {
         if has_last_copies { Ok(()) } else { self.seeks_the_loss(gap, silent).await }
     }
 
-    /// A slot moves back for its last copies while its drive answers. A gap holds it up only if that drive has a part of the blob, or a
-    /// silent one is not gone. Deleted blobs leave such gaps: stray slots get no tombstones.
+    /// A slot moves back for its last copies while its drive answers. A gap alone does not hold it up. Deleted blobs leave such gaps,
+    /// because stray slots get no tombstones.
     pub async fn moves_past_a_gap(&mut self) -> Verdict {
-        self.stock_with(2, &self.layout()).await;
-        let (stray, own, other) = (self.report_stray(0).await, self.own(), self.others[self.k].0);
-        let is_listed = self.maybe("its drive has a rotten shard", 3);
-        let gap = self.store(&[stray].into_iter().chain(is_listed.then_some(own)).collect::<Vec<_>>()).await;
-        self.state().rotten_blocks.insert((own.0, gap, 0));
-        let fate = self.pick(&["gone", "without its file", "not gone yet"]);
-        match fate {
-            "without its file" => self.hide_file(other),
-            _ => self.silence(other),
+        #[derive(Clone, Copy, PartialEq, Debug)]
+        enum Obstacle {
+            None,
+            DriveIsNotGone,
+            NothingIsGained,
+            CurrentFileHasARottenShard,
+            TargetHasAnUnreadShard,
         }
-        self.state().gone.extend((fate == "gone").then_some(other));
+        use Obstacle::*;
+        let obstacle = self.pick(&[None, None, DriveIsNotGone, NothingIsGained, CurrentFileHasARottenShard, TargetHasAnUnreadShard]);
+        self.stock_with(2, &self.layout()).await;
+        let (stray, own, target, other) = (self.report_stray(0).await, self.own(), (HOME, self.slot), self.others[self.k].0);
+        let gap = match obstacle {
+            CurrentFileHasARottenShard => self.store(&[stray, own]).await,
+            TargetHasAnUnreadShard => self.store(&[stray, target]).await,
+            _ => self.store(&[stray]).await,
+        };
+        self.state().rotten_blocks.extend([(own.0, gap, 0), (HOME, gap, 0)]);
+        if obstacle != NothingIsGained {
+            self.store(&[target]).await;
+        }
+        if obstacle != DriveIsNotGone && self.maybe("another drive has lost its file", 2) {
+            self.hide_file(other);
+        } else {
+            self.silence(other);
+            self.state().gone.extend((obstacle != DriveIsNotGone).then_some(other));
+        }
         self.fill().await;
-        self.ends(if is_listed || fate == "not gone yet" { Abandoned } else { FilledWithLoss(gap) }).await
+        if obstacle != TargetHasAnUnreadShard {
+            return self.ends(if obstacle == None { FilledWithLoss(gap) } else { Abandoned }).await;
+        }
+        same("whether the slot counts as filled", self.outcome().await?.is_ok(), false)?;
+        done("a read of the target's shard", self.file(target).await.read(gap, 0, 1).await).map(drop)
     }
 
     /// No blob is given up because a question about it got no answer, or because a shard does not match its writer's checksum.

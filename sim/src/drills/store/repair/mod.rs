@@ -75,7 +75,7 @@ const CASES: [(Case, usize); 26] = [
     (Case::Lists, 8),
     (Case::Gap, 16),
     (Case::GapInDoubt, 4),
-    (Case::GapOfStrays, 3),
+    (Case::GapOfStrays, 4),
     (Case::Deletion, 6),
     (Case::StraySources, 3),
     (Case::Salvage, 3),
