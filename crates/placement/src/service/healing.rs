@@ -92,6 +92,8 @@ struct Backoff {
     until: Instant,
     /// What is tried first after that.
     next: WorkKind,
+    /// The last target that was to blame for one of these failures.
+    refused_by: Option<DriveId>,
 }
 
 #[derive(Clone, Copy)]
@@ -498,6 +500,11 @@ impl RebuildState {
         self.pauses.get(&volume).map_or(WorkKind::LastCopies, |backoff| backoff.next)
     }
 
+    /// The last target that failed a work on the volume. It is remembered with the backoff, which may outlast the drive's own pause.
+    pub fn refused_by(&self, volume: VolumeId) -> Option<DriveId> {
+        self.pauses.get(&volume)?.refused_by
+    }
+
     /// End the volume's backoff, because a retry may succeed now.
     pub fn try_again(&mut self, volume: VolumeId) {
         self.pauses.remove(&volume);
@@ -521,12 +528,14 @@ impl RebuildState {
     }
 
     pub fn note_failure(&mut self, volume: VolumeId, attempt: u64, of_target: bool) {
+        let mut refused_by = self.refused_by(volume);
         let works = self.works.get_or_insert_default();
         if let Some(at) = works.iter().position(|work| (work.volume, work.attempt) == (volume, attempt)) {
             let Plan::Move { to, .. } = works.remove(at).plan;
             self.refused.retain(|_, until| now() < *until);
             if of_target {
                 self.refused.insert(to.drive, now() + DRIVE_PAUSE);
+                refused_by = Some(to.drive);
             }
         }
         let failures = self.pauses.get(&volume).map_or(0, |backoff| backoff.failures);
@@ -539,7 +548,7 @@ impl RebuildState {
             self.pauses.retain(|_, backoff| now() < backoff.until);
         }
         let pause = PAUSE_MIN.saturating_mul(1 << failures.min(16)).min(PAUSE_MAX);
-        self.pauses.insert(volume, Backoff { failures: failures + 1, until: now() + pause, next });
+        self.pauses.insert(volume, Backoff { failures: failures + 1, until: now() + pause, next, refused_by });
     }
 
     /// The number of rebuilds in progress onto each drive.
@@ -585,6 +594,19 @@ mod tests {
         };
         assert_eq!(turns(VolumeId(1)), [LastCopies, Move, InPlace, LastCopies]);
         assert_eq!(turns(VolumeId(2)), [LastCopies, Move, LastCopies, Move], "it has no damaged slot");
+    }
+
+    #[test]
+    #[cfg(not(madsim))]
+    fn a_target_that_refused_is_remembered_through_later_failures_until_the_backoff_ends() {
+        let (volume, to) = (VolumeId(1), SlotPlace { node: NodeId(1), drive: DriveId(7) });
+        let work = Work { volume, epoch: Epoch(2), attempt: 1, plan: Plan::Move { slot: SlotIndex(0), to, at_risk: false } };
+        let mut healing = RebuildState { works: Some(vec![work]), ..RebuildState::default() };
+        healing.note_failure(volume, 1, true);
+        healing.note_failure(volume, 2, false);
+        assert_eq!([volume, VolumeId(2)].map(|volume| healing.refused_by(volume)), [Some(to.drive), None]);
+        healing.try_again(volume);
+        assert_eq!(healing.refused_by(volume), None);
     }
 
     #[test]

@@ -86,8 +86,14 @@ impl RootLeader {
                 Err(error) => return Err(error),
             };
             let next = self.with_gone(|state, map, gone| {
-                let copies = state.last_copies.needed(&volume);
-                way_back(map, &volume, &copies, &state.targets(map, gone))
+                let (copies, targets) = (state.last_copies.needed(&volume), state.targets(map, gone));
+                // A drive keeps a file with a shard that the move could not read. That file can still be a source for another drive.
+                let mut others = targets.clone();
+                others.barred.extend(state.healing.refused_by(id));
+                match way_back(map, &volume, &copies, &others) {
+                    NextMove::Nothing => way_back(map, &volume, &copies, &targets),
+                    next => next,
+                }
             })?;
             let NextMove::Move(plan) = next else { continue };
             if volume.state != VolumeState::Sealed {
