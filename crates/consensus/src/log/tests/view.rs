@@ -39,10 +39,15 @@ fn it_reads_on_after_a_lost_batch_although_the_next_one_lacks_its_first_head() {
 #[test]
 fn the_first_batch_of_a_segment_cuts_the_log_short_if_it_rots_but_not_if_it_is_torn() {
     let whole = two_batches();
-    drop(open(&whole).unwrap());
+    let (mut log, _) = open(&whole).unwrap();
+    while whole.segments().len() < 2 {
+        log.write(&[record(B, 5, Vec::new())]).unwrap();
+    }
     let is_cut_short = |harm: &dyn Fn(&mut [u8])| {
         let (disk, name, mut view) = (whole.copy(), whole.segments().pop().unwrap(), LogView::default());
         let mut bytes = disk.bytes(&name);
+        // Only its first batch stays.
+        bytes[2 * SECTOR_BYTES..].fill(0);
         harm(&mut bytes);
         disk.set(&name, bytes);
         view.advance(disk.as_ref()).unwrap();
