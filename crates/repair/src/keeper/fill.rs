@@ -1,8 +1,8 @@
 //! Fills one slot of a sealed volume on a target drive, from the other slots.
 //!
 //! Always holds (I7): a rebuilt shard is written only if it matches its writer's checksum. The slot counts only after all of it was read
-//! back. It holds every referenced blob, with two exceptions (see `check_gaps`): the sources are lost for good, or they are away while
-//! stray slots hold last copies.
+//! back. It holds every referenced blob, with two exceptions (see `check_gaps`): the sources are lost for good, or they have too few
+//! shards while stray slots hold last copies.
 
 use super::Keeper;
 use super::shard::{RebuildOutcome, shard_bytes};
@@ -200,8 +200,8 @@ impl Keeper {
     /// Broken and hedged writes leave unreferenced gaps in every volume; those are ignored. A referenced gap waits for silent slots. It is
     /// lost only if none is left to wait for and the slot's former drive was declared lost.
     ///
-    /// With `may_lack` stray slots hold last copies, and the slot goes without the gaps. Their shards stay on the former drive, which
-    /// reports them if it returns. Returns those blobs, and none in any other case.
+    /// With `may_lack` stray slots hold last copies, and the slot goes without the gaps. Any shards of them stay on the former drive,
+    /// which reports them when it is there. Returns those blobs, and none in any other case.
     async fn check_gaps(
         &self,
         volume: &Volume,
@@ -244,7 +244,7 @@ impl Keeper {
     }
 
     /// Whether the root leader counts as gone all drives that the move waits for: the silent ones, and the slot's current drive. That one
-    /// may stay if the move only adds shards to the slot. A drive that answers never goes, so it would block such a move for good.
+    /// may stay if the move only adds shards to the slot. Waiting for a healthy drive to go would block such a move for good.
     async fn are_gone(
         &self,
         volume: &Volume,

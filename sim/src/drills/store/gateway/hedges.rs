@@ -109,7 +109,7 @@ async fn failed_drives_are_passed_over(bench: &Bench, store: &Store) -> Verdict 
     let _busy = side::intercept(&bench.machine, move |method, leg| if is_opening(method, leg) { Fate::Busy } else { Fate::Passes });
     let clients = bench.clients.clone();
     let picking = async move { Volumes::new(clients, Arc::default()).pick(&FailedTargets::default(), soon()).await };
-    // The node's own gateway may have opened a volume meanwhile.
+    // If the root group has an open volume after all, nothing is built and nothing is tested.
     let picked = bench.machine.spawn(picking).await;
     demand(matches!(picked, Ok(_) | Err(VolumeError::CannotPlace { .. })), || format!("builds on busy drives end with {picked:?}"))
 }
