@@ -37,6 +37,11 @@ fn manifest_name(key: Key) -> String {
     format!("{FOLDER}/g{}-r{}.manifest", key.group, key.replica)
 }
 
+/// Where a manifest is written before it is renamed into place. A crash in between leaves this file.
+fn fresh_name(key: Key) -> String {
+    format!("{}.new", manifest_name(key))
+}
+
 fn prepared_name(key: Key) -> String {
     format!("{}{PREPARED}", manifest_name(key))
 }
@@ -77,15 +82,20 @@ pub(crate) fn settle_prepared(disk: &dyn Disk, stands: impl Fn(Key) -> bool) -> 
 /// Remove all files of a replica that left its group, the manifest first: without it, the rest counts for nothing. The
 /// caller syncs the folder, or does it again at the next start.
 pub(crate) fn remove_files(disk: &dyn Disk, key: Key) -> Result<(), disk::Error> {
-    match disk.remove(&manifest_name(key)) {
-        Ok(()) | Err(disk::Error::NotFound { .. }) => {}
-        Err(error) => return Err(error),
-    }
+    remove_if_there(disk, &manifest_name(key))?;
+    remove_if_there(disk, &fresh_name(key))?;
     let prefix = format!("g{}-r{}-", key.group, key.replica);
     for entry in disk.list(FOLDER)?.iter().filter(|entry| entry.name.starts_with(&prefix)) {
-        disk.remove(&format!("{FOLDER}/{}", entry.name))?;
+        remove_if_there(disk, &format!("{FOLDER}/{}", entry.name))?;
     }
     Ok(())
+}
+
+fn remove_if_there(disk: &dyn Disk, name: &str) -> Result<(), disk::Error> {
+    match disk.remove(name) {
+        Err(disk::Error::NotFound { .. }) => Ok(()),
+        result => result,
+    }
 }
 
 impl Manifest {
@@ -125,10 +135,9 @@ impl Manifest {
 
     /// Put this manifest in the place of the one before, durably.
     pub(crate) fn write(&self, disk: &dyn Disk) -> Result<(), disk::Error> {
-        let name = manifest_name(self.key);
-        let fresh = format!("{name}.new");
+        let fresh = fresh_name(self.key);
         self.write_as(disk, &fresh)?;
-        disk.rename(&fresh, &name)?;
+        disk.rename(&fresh, &manifest_name(self.key))?;
         blocking_waypoint("consensus-manifest-renamed");
         disk.sync_dir(FOLDER)
     }
@@ -161,5 +170,27 @@ impl Manifest {
             }
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::log::tests::MemoryDisk;
+
+    #[test]
+    fn a_replica_goes_with_a_manifest_that_was_never_renamed_and_leaves_its_neighbours() {
+        let disk = MemoryDisk::default();
+        let [leaves, stays] = [7, 70].map(|replica| Key { group: GroupId(2), replica: ReplicaId(replica) });
+        let files = |key| [manifest_name(key), fresh_name(key), state_name(key, 1), tail_name(key, 2)];
+        for name in files(leaves).iter().chain(&files(stays)) {
+            disk.open(name, Open::OrNew).unwrap();
+        }
+        remove_files(&disk, leaves).unwrap();
+        // The next start does it again.
+        remove_files(&disk, leaves).unwrap();
+        let left: std::collections::BTreeSet<_> =
+            disk.list(FOLDER).unwrap().iter().map(|entry| format!("{FOLDER}/{}", entry.name)).collect();
+        assert_eq!(left, files(stays).into());
     }
 }

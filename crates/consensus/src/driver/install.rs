@@ -141,6 +141,8 @@ impl Driver {
 
     /// The manifest names the new state durably: now, and not before, the log is reset.
     pub(super) fn switched(&mut self, key: Key, result: Result<(), runtime::disk::Error>) {
+        // The replica may have left its group while its manifest was written.
+        self.remove_late_files(key);
         if let Err(error) = result {
             self.stop_of(key, &error.into());
             // Whether it stopped now or while the manifest was written: this was the job that it is held for.

@@ -288,21 +288,34 @@ impl Driver {
         let goes: Vec<LeavingReplica> = goes;
         for LeavingReplica { key, state, waiter, .. } in goes {
             waiter.into_iter().for_each(done);
-            let disk = self.disk.clone();
-            self.jobs.push(Box::pin(async move {
-                let run = disk.clone();
-                let remove = move || {
-                    drop(state);
-                    manifest::remove_files(disk.as_ref(), key)?;
-                    Ok(disk.sync_dir(FOLDER)?)
-                };
-                waypoint("consensus-replica-left").await;
-                if let Err(error) = disk::run(&run, move || catching(remove)).await {
-                    tracing::warn!(replica = %key, %error, "files of a replica that left stay until the next start");
-                }
-                FinishedJob::Removed
-            }));
+            self.remove_files(key, state);
         }
+    }
+
+    /// A job has ended that may have written files of the replica after they were removed. If so, remove them again.
+    pub(super) fn remove_late_files(&mut self, key: Key) {
+        let is_durable = !self.turnover.leaving.iter().any(|leaving| leaving.key == key);
+        if self.turnover.gone.contains(&key) && is_durable {
+            self.remove_files(key, None);
+        }
+    }
+
+    /// Remove all files of a replica. The log must say durably that it has left.
+    fn remove_files(&mut self, key: Key, state: Option<Arc<State>>) {
+        let disk = self.disk.clone();
+        self.jobs.push(Box::pin(async move {
+            let run = disk.clone();
+            let remove = move || {
+                drop(state);
+                manifest::remove_files(disk.as_ref(), key)?;
+                Ok(disk.sync_dir(FOLDER)?)
+            };
+            waypoint("consensus-replica-left").await;
+            if let Err(error) = disk::run(&run, move || catching(remove)).await {
+                tracing::warn!(replica = %key, %error, "files of a replica that left stay until the next start");
+            }
+            FinishedJob::Removed
+        }));
     }
 
     /// Replicas that receive no entries ask whether they have left their groups. No peer would tell them unasked.

@@ -167,8 +167,10 @@ impl GroupDrill {
     /// The replica goes with its files, and no late request brings it back, before or after a restart.
     async fn is_gone_for_good(&mut self, group: GroupId, place: ReplicaPlace, proof: &Members) -> Verdict {
         let (node, files) = (&self.nodes[index_of(&place)], ["-", "."].map(|end| format!("raft/g{group}-r{}{end}", place.replica)));
-        let has_files = || node.drive.files().iter().any(|file| files.iter().any(|name| file.name.starts_with(name)));
-        self.until(|| self.status(group, &place).is_none() && !has_files(), "a replica that has left goes with its files").await?;
+        let is_its = |name: &String| files.iter().any(|start| name.starts_with(start));
+        let left = || node.drive.files().into_iter().map(|file| file.name).filter(is_its).collect::<Vec<_>>();
+        let gone = self.until(|| self.status(group, &place).is_none() && left().is_empty(), "a replica that has left goes with its files");
+        gone.await.map_err(|text| format!("{:?} are left: {text}", left()))?;
         self.remove(group, place, proof).await?;
         if self.random.random() {
             node.machine.cut_power(&mut self.random);
