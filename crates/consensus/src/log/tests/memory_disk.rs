@@ -112,7 +112,8 @@ impl Disk for MemoryDisk {
     }
 
     fn remove(&self, name: &str) -> disk::Result<()> {
-        let removed = self.files.lock().unwrap().remove(name).expect("removed files exist");
+        let missing = || disk::Error::NotFound { drive: "memory".into(), name: name.into() };
+        let removed = self.files.lock().unwrap().remove(name).ok_or_else(missing)?;
         if let Some(left) = &mut *self.left.lock().unwrap() {
             *left += removed.lock().unwrap().len() as u64;
         }
