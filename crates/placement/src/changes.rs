@@ -302,7 +302,9 @@ fn changed(rows: &RowsMut<'_>, command: &[u8]) -> Option<Change> {
         | Command::ReopenVolume { volume: id, .. }
         | Command::VolumeReopened { volume: id, .. } => volume(id),
         Command::BeginWork { .. } => None,
-        Command::EnterSecondLevel | Command::EnterThirdLevel | Command::ConfirmPermissions => Some(Change::Standing),
+        Command::EnterSecondLevel | Command::EnterThirdLevel | Command::EnterFourthLevel | Command::ConfirmPermissions => {
+            Some(Change::Standing)
+        }
         Command::Edit(_) => Some(Change::Directory),
         Command::InBucket { command, .. } => changed(rows, &command),
         Command::BeginReplace { group, .. }

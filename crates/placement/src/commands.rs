@@ -22,11 +22,15 @@ pub const VERSION_3: u32 = 3;
 pub const VERSION_4: u32 = 4;
 /// From this version on the cluster can enter level 3, at which a user outlives its last key.
 pub const VERSION_5: u32 = 5;
+/// From this version on the cluster can enter level 4.
+pub const VERSION_6: u32 = 6;
 
 /// The level of accounts, permissions, encryption and locks.
 pub const LEVEL_2: u32 = 2;
 /// The level of users without keys, and of the ids of users and roles.
 pub const LEVEL_3: u32 = 3;
+/// The level of websites and of confirmed recoveries.
+pub const LEVEL_4: u32 = 4;
 /// The former names of the versions.
 pub use self::{VERSION_2 as SECOND, VERSION_3 as THIRD, VERSION_4 as FOURTH};
 
@@ -118,6 +122,8 @@ pub enum Command {
     EnterThirdLevel,
     /// Remove some tags of the live bucket `id`, and add or replace others. The rest stay.
     ChangeBucketTags { name: String, id: BucketId, added: Tags, removed: Vec<String> },
+    /// Enter level 4, for good. It includes the levels below.
+    EnterFourthLevel,
 }
 
 impl Command {
@@ -137,6 +143,7 @@ impl Command {
             | Command::FinishSpreading { .. }
             | Command::InBucket { .. } => VERSION_4,
             Command::EnterThirdLevel | Command::ChangeBucketTags { .. } => VERSION_5,
+            Command::EnterFourthLevel => VERSION_6,
             _ => 1,
         }
     }

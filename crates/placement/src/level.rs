@@ -9,7 +9,7 @@
 //! its commands. From then on nodes refuse older releases, whose gateways would grant what the level denies.
 
 use crate::Bootstrap;
-use crate::commands::{VERSION_4, VERSION_5};
+use crate::commands::{VERSION_4, VERSION_5, VERSION_6};
 use crate::leader::{KNOWN_LEVEL, LeaderReply, Refusal};
 use bytes::Bytes;
 use futures::future::join_all;
@@ -18,7 +18,7 @@ use runtime::rpc::{ANNOUNCED_LEVEL, Class, Rpc};
 use runtime::time::{Instant, now};
 use std::time::Duration;
 
-pub use crate::commands::{LEVEL_2, LEVEL_3};
+pub use crate::commands::{LEVEL_2, LEVEL_3, LEVEL_4};
 
 /// The highest level that this build knows.
 pub const LEVEL: u32 = ANNOUNCED_LEVEL as u32;
@@ -83,7 +83,11 @@ async fn of_node(rpc: &Rpc, node: NodeId, level: u32, until: Instant) -> Option<
 }
 
 async fn of_group(groups: &consensus::Client, group: GroupId, level: u32, until: Instant) -> Option<Obstacle> {
-    let of_root = if level >= LEVEL_3 { VERSION_5 } else { VERSION_4 };
+    let of_root = match level {
+        ..=LEVEL_2 => VERSION_4,
+        LEVEL_3 => VERSION_5,
+        _ => VERSION_6,
+    };
     let needed = if group == ROOT { of_root } else { PARTITION_VERSION };
     let is_raised = groups.known(group).is_ok_and(|members| members.machine >= needed)
         || groups.members(group, until).await.is_ok_and(|view| view.members.machine >= needed);

@@ -14,7 +14,7 @@ pub mod time;
 pub mod volumes;
 pub mod writers;
 
-use crate::commands::{Answer, Command, Query, Reply, VERSION_5};
+use crate::commands::{Answer, Command, Query, Reply, VERSION_6};
 use crate::{Bootstrap, BucketAccess, Error};
 use buckets::{access_row, settings};
 use bytes::Bytes;
@@ -62,7 +62,7 @@ pub(crate) enum Verdict {
 
 impl StateMachine for Root {
     fn version(&self) -> u32 {
-        VERSION_5
+        VERSION_6
     }
 
     fn apply(&self, rows: &mut RowsMut<'_>, command: &[u8]) -> Vec<u8> {
@@ -167,6 +167,7 @@ fn apply_command(rows: &mut RowsMut<'_>, counters: &mut Counters, command: Comma
         Command::VolumeReopened { volume, epoch } => volumes::open(rows, volume, epoch),
         Command::EnterSecondLevel => Ok(owners::enter_second_level(rows, counters)),
         Command::EnterThirdLevel => Ok(owners::enter_third_level(rows, counters)),
+        Command::EnterFourthLevel => Ok(owners::enter_fourth_level(rows, counters)),
         Command::ConfirmPermissions => owners::confirm(rows),
         Command::Edit(writes) => owners::edit(rows, counters, writes),
         Command::IssueKey { access_key, name, salt, writes } => owners::issue_key(rows, counters, access_key, name, salt, writes),

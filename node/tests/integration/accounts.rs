@@ -164,7 +164,7 @@ fn mistakes_and_races_of_operators_change_nothing() {
         racing.map(|thread| thread.join().unwrap())
     });
     assert_eq!(made.iter().filter(|made| **made).count(), 1);
-    assert!(commands.run("status").stdout.contains("\nlevel 3\n"));
+    assert!(commands.run("status").stdout.contains(&format!("\nlevel {}\n", placement::level::LEVEL)));
     let before = commands.ok("account list");
     for (line, why) in [
         ("account create keepstone", "exists"),

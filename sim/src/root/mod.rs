@@ -212,6 +212,7 @@ fn since(command: &Command) -> u32 {
         | Command::FinishSpreading { .. }
         | Command::InBucket { .. } => 4,
         Command::EnterThirdLevel => 5,
+        Command::EnterFourthLevel => 6,
         _ => 1,
     }
 }

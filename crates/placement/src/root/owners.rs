@@ -5,7 +5,7 @@
 use super::{Counters, Verdict, buckets, identities, tables};
 use crate::Error;
 use crate::accounts::{Account, KeyOwner, User};
-use crate::commands::{LEVEL_2, LEVEL_3, Reply};
+use crate::commands::{LEVEL_2, LEVEL_3, LEVEL_4, Reply};
 use crate::directory::{EncodedRow, KEY_BYTES_MAX, ROW_BYTES_MAX, Writes, key};
 use crate::roles::KeyMark;
 use crate::rows::SALT_BYTES;
@@ -34,6 +34,15 @@ pub(super) fn enter_third_level(rows: &mut RowsMut<'_>, counters: &Counters) -> 
     }
     enter_second_level(rows, counters);
     tables::set_standing(rows, |standing| (standing.level, standing.edited) = (LEVEL_3, counters.revision + 1));
+    Verdict::Changed(Reply::Done)
+}
+
+pub(super) fn enter_fourth_level(rows: &mut RowsMut<'_>, counters: &Counters) -> Verdict {
+    if tables::standing(rows).level >= LEVEL_4 {
+        return Verdict::Unchanged(Reply::Done);
+    }
+    enter_third_level(rows, counters);
+    tables::set_standing(rows, |standing| standing.level = LEVEL_4);
     Verdict::Changed(Reply::Done)
 }
 

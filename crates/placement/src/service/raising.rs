@@ -3,7 +3,7 @@
 use super::{RootLeader, WORK};
 use crate::Error;
 use crate::commands::{Command, Query, Reply, unexpected};
-use crate::level::{AWAY, LEVEL, LEVEL_2, obstacle};
+use crate::level::{AWAY, LEVEL, LEVEL_2, LEVEL_3, obstacle};
 use runtime::rpc::Rpc;
 use runtime::time::{now, sleep};
 use std::sync::Arc;
@@ -46,7 +46,12 @@ impl RootLeader {
             level += u32::from(found.is_none());
         }
         if level > present {
-            self.propose(if level == LEVEL_2 { Command::EnterSecondLevel } else { Command::EnterThirdLevel }, now() + WORK).await?;
+            let command = match level {
+                LEVEL_2 => Command::EnterSecondLevel,
+                LEVEL_3 => Command::EnterThirdLevel,
+                _ => Command::EnterFourthLevel,
+            };
+            self.propose(command, now() + WORK).await?;
             tracing::info!(level, "raised the cluster's level: older releases are refused from now on");
         }
         found.map_or(Ok(()), |obstacle| Err(Error::Refused(obstacle.to_string())))

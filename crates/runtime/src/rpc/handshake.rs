@@ -19,7 +19,7 @@ use crate::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt, Duplex};
 use crate::side::peer_tls::FIRST_BYTE;
 
 /// The highest cluster level that this build knows. Both ends of a connection announce it; releases before level 3 announce 0.
-pub const ANNOUNCED_LEVEL: u8 = 3;
+pub const ANNOUNCED_LEVEL: u8 = 4;
 /// Where a hello and an answer have it.
 const LEVEL_AT: usize = 6;
 const MAGIC: [u8; 4] = *b"KSHK";
