@@ -3,6 +3,7 @@
 pub mod calm;
 pub mod check;
 pub mod history;
+pub mod margin;
 pub mod plan;
 pub mod protection;
 pub mod report;

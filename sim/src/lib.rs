@@ -23,6 +23,7 @@ mod late;
 mod leaks;
 mod lifecycle;
 mod log;
+mod margin;
 mod nemesis;
 mod next;
 mod once;

@@ -9,11 +9,13 @@ use crate::confirmation::Confirmation;
 use crate::first_buckets::create_buckets;
 use crate::guarded::Guard;
 use crate::judge::Judge;
+use crate::margin::SimulatedWorld;
 use crate::nemesis::{self, FaultLog};
 use crate::plan::{DriveAddress, Phase, Plan};
 use crate::timeline::Watch;
 use crate::violation::Violation;
 use jepsen_like::history::{History, Recorder};
+use jepsen_like::margin::MarginCheck;
 use jepsen_like::s3::Client;
 use jepsen_like::scenario::Fault;
 use jepsen_like::workload::{self, Work};
@@ -91,6 +93,8 @@ pub async fn run(plan: Plan, watch: Watch) -> Report {
         true => Some(clients_machine.spawn(Confirmation::prepare(cluster.clone())).await),
         false => None,
     };
+    let margin = MarginCheck::prepare(SimulatedWorld(cluster.clone()), plan.shape, plan.seed, Duration::ZERO);
+    let margin = if scenario.expect.margin_as_said { Some(clients_machine.spawn(margin).await) } else { None };
 
     let recorder = Arc::new(Recorder::new());
     let _watching = watch.start(cluster.clone(), plan.shape);
@@ -109,6 +113,9 @@ pub async fn run(plan: Plan, watch: Watch) -> Report {
     let guarding = clients_machine.spawn(guard.under_faults());
     let mut callers = if plan.knobs.runs(Phase::Callers) { Callers::start(&cluster, &judge, &plan) } else { Callers::default() };
     let deeds = nemesis::carry_out(&cluster, &judge, &clients_machine, &plan, time::now()).await;
+    if let Some(margin) = margin {
+        report.violations.extend(clients_machine.spawn(async move { margin?.run().await }).await.err());
+    }
     let healed = time::now();
     {
         let (judge, clients) = (judge.clone(), clients.clone());

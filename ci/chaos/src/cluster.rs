@@ -3,6 +3,7 @@
 //! Nodes and drives are counted from 0 here, and from 1 in files and messages. All methods block, and threads may share a cluster.
 
 mod files;
+mod margin;
 mod process;
 
 pub use process::ProcessOutput;

@@ -60,6 +60,7 @@ fn expectations(expect: &Expect) -> Option<String> {
         service_within: _,
         redundancy: _,
         voters_full: _,
+        margin_as_said: _,
         // The rest.
         outages_max,
         unreadable_max,

@@ -45,6 +45,8 @@ pub struct Expect {
     pub nothing_grows: bool,
     /// `mended = "within 90s"`: a drive that was replaced has nothing to give any more, whatever else fails. So the budget forgets it then.
     pub mended_within: Option<Duration>,
+    /// `margin = "as status says"`: see [`crate::margin`].
+    pub margin_as_said: bool,
 }
 
 /// What must be left of acknowledged versions.
@@ -150,6 +152,7 @@ word!(Linearizable = "linearizable");
 word!(Complete = "complete");
 word!(Full = "full");
 word!(Nothing = "none");
+word!(AsSaid = "as status says");
 word!(Empty = "empty");
 word!(Bounded = "bounded");
 
@@ -173,6 +176,7 @@ pub(super) struct ExpectTable {
     sealed: Option<Nothing>,
     growth: Option<Nothing>,
     mended: Option<Within>,
+    margin: Option<AsSaid>,
 }
 
 impl ExpectTable {
@@ -206,6 +210,7 @@ impl From<ExpectTable> for Expect {
             memory_bounded: table.memory.is_some(),
             slots_max: table.slots.map(|AtMost(count)| count),
             none_sealed: table.sealed.is_some(),
+            margin_as_said: table.margin.is_some(),
             nothing_grows: table.growth.is_some(),
             mended_within: table.mended.map(|Within(time)| time),
         }

@@ -17,6 +17,7 @@ use crate::network::{Cut, Link};
 use crate::watch::{self, Watch};
 use findings::Findings;
 use jepsen_like::history::{History, Recorder};
+use jepsen_like::margin::MarginCheck;
 use jepsen_like::scenario::Scenario;
 use jepsen_like::timeline::{Stage, Timeline, TimelineViolation};
 use jepsen_like::violation::Violation;
@@ -64,8 +65,10 @@ pub fn run(plan: &Plan, setup: Setup) -> Result<Outcome> {
             begin_to_lie(&cluster)?;
             findings.violations = block_on(service::at_start(&cluster, &[], GRACE));
         }
+        let margin = scenario.expect.margin_as_said.then(|| block_on(MarginCheck::prepare(&*cluster, plan.shape, plan.seed, GRACE)));
+        let margin = margin.and_then(|prepared| prepared.map_err(|found| findings.violations.push(found)).ok());
         let run = Run { plan, scenario: &scenario, cluster: &cluster, recorder: Arc::new(Recorder::new()), start: Instant::now() };
-        let (ended, timeline) = watch::during(&cluster, run.start, |watch| block_on(run.phases(watch, findings)));
+        let (ended, timeline) = watch::during(&cluster, run.start, |watch| block_on(run.phases(watch, margin, findings)));
         (faults, outcome.timeline, outcome.history) = (ended?, timeline, run.recorder.history());
     }
     findings.violations.append(&mut faults.violations);
@@ -94,7 +97,7 @@ struct Run<'a> {
 }
 
 impl Run<'_> {
-    async fn phases(&self, watch: &Watch<'_>, findings: &mut Findings) -> Result<FaultLog> {
+    async fn phases(&self, watch: &Watch<'_>, margin: Option<MarginCheck<&Cluster>>, findings: &mut Findings) -> Result<FaultLog> {
         let Run { plan, scenario, cluster, .. } = *self;
         self.mark("the clients begin");
         let work = Work::new(&cluster.clients(), self.recorder.clone());
@@ -102,6 +105,9 @@ impl Run<'_> {
         let (steps, clients) = (paced(plan, scenario.until()), work.clone());
         let working = task::spawn(async move { clients.run(steps, &untils).await });
         let faults = nemesis::carry_out(cluster, watch, &plan.faults, self.start)?;
+        if let Some(margin) = margin {
+            findings.violations.extend(margin.run().await.err());
+        }
         working.await;
 
         self.mark("all faults are healed, and the clients are done");

@@ -1,0 +1,51 @@
+//! The simulated cluster as the world of [`jepsen_like::margin`]. Use it on the clients' machine.
+
+use crate::cluster::Cluster;
+use jepsen_like::margin::{Loss, World};
+use jepsen_like::s3::Client;
+use protocol::NodeId;
+use runtime::time;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The longest wait for an overview.
+const ANSWER: Duration = Duration::from_secs(10);
+
+pub struct SimulatedWorld(pub Arc<Cluster>);
+
+impl World for SimulatedWorld {
+    fn clients(&self) -> Vec<Client> {
+        (0..self.0.machines.len()).map(|index| self.0.client(index)).collect()
+    }
+
+    async fn is_well(&self) -> Result<(), String> {
+        let overview = self.0.operator().overview(time::now() + ANSWER).await;
+        if overview.is_well() { Ok(()) } else { Err(overview.to_string()) }
+    }
+
+    async fn may_stop(&self, nodes: &[usize]) -> Result<(), String> {
+        let ids: Vec<NodeId> = nodes.iter().map(|node| NodeId(*node as u64 + 1)).collect();
+        self.0.operator().overview(time::now() + ANSWER).await.ok_to_stop(&ids).map(drop).map_err(|reasons| reasons.join("; "))
+    }
+
+    fn strike(&self, loss: &Loss) -> Result<(), String> {
+        match loss {
+            Loss::Nodes(nodes) => nodes.iter().for_each(|node| self.0.machines[*node].kill_silently()),
+            Loss::Drive(place) => self.0.machines[place.node].drives()[place.drive].set_gone(Some("it was pulled")),
+        }
+        Ok(())
+    }
+
+    fn heal(&self, loss: &Loss) -> Result<(), String> {
+        match loss {
+            Loss::Nodes(nodes) => nodes.iter().for_each(|node| self.0.machines[*node].restart()),
+            Loss::Drive(place) => {
+                let machine = &self.0.machines[place.node];
+                machine.drives()[place.drive].set_gone(None);
+                machine.kill();
+                machine.restart();
+            }
+        }
+        Ok(())
+    }
+}
