@@ -72,7 +72,7 @@ pub struct Repair {
     pub zone_after_minutes: Option<u32>,
     /// Seconds for which the shards of a deleted object stay, beyond the reads that are under way.
     pub reclaim_after_seconds: u32,
-    /// Days within which every shard on this node's drives is read and verified.
+    /// Days within which every shard on this node's drives is read and verified. 0 counts as 1.
     pub scrub_days: u32,
 }
 

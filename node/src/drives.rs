@@ -8,13 +8,17 @@ use crate::{founding_note, text_notes};
 use drive::{Identity, Inspection};
 use placement::{Bootstrap, DriveHealth};
 use protocol::{ClusterId, DriveId, NodeId};
-use runtime::disk::{Disk, Open};
+use runtime::disk::timed::CallTimes;
+use runtime::disk::{Disk, Open, Space};
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 
 /// Written durably after a drive's first replicas exist; before it, missing replicas may be created.
 const REPLICAS_CREATED: &str = "replicas-created";
+
+/// What heartbeats and reports give as the reason why a hung drive is closed. Unlike other closed drives, it comes back by itself.
+pub const HANGS: &str = "it hangs";
 
 /// A drive that is not used, and why.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -193,8 +197,20 @@ struct State {
     refused: BTreeMap<DriveId, String>,
     /// Drives without their replicas.
     logless: BTreeSet<DriveId>,
-    /// Free and total bytes of each file system, as the last heartbeat found them.
+    /// Free and total bytes of each file system, as they were last found.
     spaces: BTreeMap<DriveId, (u64, u64)>,
+    facts: BTreeMap<DriveId, DriveFacts>,
+}
+
+/// What was last found out about a drive, for reports.
+#[derive(Clone, Default)]
+pub(crate) struct DriveFacts {
+    /// The label of a drive that was refused at the start.
+    pub label: String,
+    /// The drives whose place it took.
+    pub replaces: Vec<DriveId>,
+    pub metadata_bytes: Option<u64>,
+    pub write_error: Option<String>,
 }
 
 impl DriveTable {
@@ -206,9 +222,10 @@ impl DriveTable {
         without_replicas: &[RefusedDrive],
     ) -> Arc<DriveTable> {
         let disks = mounted.iter().map(|drive| (drive.identity.drive, drive.disk.clone())).collect();
+        let facts = refused.iter().map(|one| (one.drive, DriveFacts { label: one.label.clone(), ..DriveFacts::default() })).collect();
         let refused = refused.iter().map(|refused| (refused.drive, refused.reason.clone())).collect();
         let logless = without_replicas.iter().map(|drive| drive.drive).collect();
-        Arc::new(DriveTable { state: Mutex::new(State { places, disks, refused, logless, spaces: BTreeMap::new() }) })
+        Arc::new(DriveTable { state: Mutex::new(State { places, disks, refused, logless, spaces: BTreeMap::new(), facts }) })
     }
 
     /// The positions of folders that hold no open drive.
@@ -233,17 +250,39 @@ impl DriveTable {
         }
     }
 
+    /// The drive can host replicas again.
+    pub(crate) fn note_new_log(&self, drive: DriveId) {
+        self.state().logless.remove(&drive);
+    }
+
     /// Drives that are open.
     pub fn drives(&self) -> BTreeSet<DriveId> {
         self.state().disks.iter().filter(|(_, disk)| disk.closed().is_none()).map(|(drive, _)| *drive).collect()
     }
 
+    /// The drives that do not hang.
     pub fn disks(&self) -> Vec<Arc<dyn Disk>> {
-        self.state().disks.values().cloned().collect()
+        self.state().disks.values().filter(|disk| !times(disk).is_hung()).cloned().collect()
     }
 
-    /// Drive health for a heartbeat. `failed` lists the drives whose replicas have stopped. Queries the file systems, and hangs if one
-    /// does.
+    /// The drives that are open, hung ones included.
+    pub(crate) fn open_disks(&self) -> BTreeMap<DriveId, Arc<dyn Disk>> {
+        self.state().disks.iter().filter(|(_, disk)| disk.closed().is_none()).map(|(drive, disk)| (*drive, disk.clone())).collect()
+    }
+
+    pub(crate) fn facts(&self) -> BTreeMap<DriveId, DriveFacts> {
+        self.state().facts.clone()
+    }
+
+    pub(crate) fn note(&self, drive: DriveId, change: impl FnOnce(&mut DriveFacts)) {
+        change(self.state().facts.entry(drive).or_default());
+    }
+
+    pub(crate) fn note_space(&self, drive: DriveId, space: Space) {
+        self.state().spaces.insert(drive, (space.free, space.total));
+    }
+
+    /// The health of each drive. `failed` lists those whose replicas have stopped. Queries the file systems, and hangs if one does.
     pub fn health(&self, failed: &BTreeSet<DriveId>) -> Vec<DriveHealth> {
         // Outside the lock, so that a hanging file system blocks no other caller.
         let disks = self.state().disks.clone();
@@ -252,7 +291,7 @@ impl DriveTable {
         self.last_health(failed)
     }
 
-    /// Like [`Self::health`], with the free space of the last heartbeat. Never waits for a file system.
+    /// Like [`Self::health`], with the free space that was last found. Never waits for a file system.
     pub fn last_health(&self, failed: &BTreeSet<DriveId>) -> Vec<DriveHealth> {
         let mut state = self.state();
         let State { disks, refused, .. } = &mut *state;
@@ -262,6 +301,7 @@ impl DriveTable {
         }
         let of_disk = |(drive, disk): (&DriveId, &Arc<dyn Disk>)| {
             let closed = state.refused.get(drive).cloned().or_else(|| disk.closed());
+            let closed = closed.or_else(|| times(disk).is_hung().then(|| HANGS.to_owned()));
             let (free_bytes, total_bytes) = state.spaces.get(drive).copied().unwrap_or_default();
             let without_replicas = state.logless.contains(drive) || failed.contains(drive);
             DriveHealth { drive: *drive, closed, without_replicas, free_bytes, total_bytes }
@@ -277,6 +317,11 @@ impl DriveTable {
     fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().expect("nothing panics under this lock")
     }
+}
+
+/// All zero for a drive without a timer.
+pub(crate) fn times(disk: &Arc<dyn Disk>) -> CallTimes {
+    disk.timer().map(|timer| timer.times()).unwrap_or_default()
 }
 
 /// Free and total bytes; 0 if they cannot be known.
@@ -370,7 +415,7 @@ mod tests {
     }
 
     #[test]
-    fn only_heartbeats_ask_file_systems_which_may_hang() {
+    fn the_last_health_asks_no_file_system_as_that_may_hang() {
         let folder = tempfile::tempdir().unwrap();
         bootstrap(CLUSTER, NODE, &slots(folder.path(), &["a"])).unwrap();
         let (mounted, _) = mount(CLUSTER, NODE, slots(folder.path(), &["a"])).unwrap();

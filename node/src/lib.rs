@@ -1,6 +1,7 @@
 #![doc = include_str!("../README.md")]
 
 pub mod config;
+mod drive_watch;
 pub mod drives;
 mod fingerprint;
 pub mod founding;
@@ -8,6 +9,7 @@ mod founding_note;
 pub mod inspect;
 mod level_note;
 mod look_alikes;
+mod lost_logs;
 mod metrics;
 pub mod node;
 pub mod operator;

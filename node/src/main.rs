@@ -26,7 +26,7 @@ enum Command {
         #[arg(long, value_name = "FILE")]
         config: PathBuf,
     },
-    /// Replace a failed drive
+    /// List the drives, or replace a failed one
     Drive {
         #[command(subcommand)]
         command: cli::drive::Drive,
@@ -35,6 +35,11 @@ enum Command {
     Group {
         #[command(subcommand)]
         command: cli::group::Group,
+    },
+    /// List the objects that cannot be read
+    Objects {
+        #[command(subcommand)]
+        command: cli::objects::ObjectsCommand,
     },
     /// Create, list, change and remove accounts, which own buckets and users
     Account {
@@ -76,6 +81,10 @@ enum Command {
         #[command(subcommand)]
         command: cli::key::Key,
     },
+    /// Read and verify all shards now. Exits with 0 only if all were read and none is damaged
+    ///
+    /// Clients have priority, and damage is repaired. The scrub goes on if this command is interrupted; run it again to follow it
+    Scrub(cli::scrub::Flags),
     /// Print a new random secret, for the cluster's `secret_file` or `store_secret_file`
     Secret,
     /// Show the health of a cluster or of `keepstone up`, and what to do about problems. Exits with 0 only if all is well
@@ -127,6 +136,7 @@ async fn dispatch(command: Command) -> Result<(), cli::Failure> {
         Command::Bootstrap { config } => cli::bootstrap::run(&config).await,
         Command::Drive { command } => Ok(cli::drive::run(command).await?),
         Command::Group { command } => cli::group::run(command).await,
+        Command::Objects { command } => cli::objects::run(command).await,
         Command::Account { command } => cli::account::run(command).await,
         Command::User { command } => cli::user::run(command).await,
         Command::Target { command } => cli::target::run(command).await,
@@ -135,6 +145,7 @@ async fn dispatch(command: Command) -> Result<(), cli::Failure> {
         Command::Oidc { command } => cli::oidc::run(command).await,
         Command::Identity { command } => cli::identity::run(command).await,
         Command::Key { command } => cli::key::run(command).await,
+        Command::Scrub(flags) => cli::scrub::run(flags).await,
         Command::Secret => cli::secret::run(),
         Command::Status { config, data, json } => cli::status::run(config.as_deref(), &data, json).await,
         Command::Settings { config } => cli::settings::run(&config).await,

@@ -12,10 +12,9 @@ use crate::secrets::Secrets;
 use crate::serving::{HeldBytes, Local, Readiness, S3Endpoint, WRITER_TRY, serve_s3};
 use crate::settings::{Bootstrap, ListenPolicy, Settings};
 use crate::spare_watch::SpareWatch;
-use crate::{founding_note, level_note, look_alikes, operator, raft_groups};
+use crate::{drive_watch, founding_note, level_note, look_alikes, operator, raft_groups};
 use placement::Heartbeat;
 use protocol::{ClusterMap, DriveId, GroupId, NodeId, ROOT, Volume, VolumeId};
-use runtime::disk::Disk;
 use runtime::rpc::{self, Rpc};
 use runtime::sync::watch;
 use runtime::task::{self, Task};
@@ -25,7 +24,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How often each drive compares its open superblock with what its path shows.
+/// The pause before other nodes are asked again.
 const VERIFY_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a stop waits for access logs to reach a drive.
 const SPOOL_WAIT: Duration = Duration::from_secs(5);
@@ -73,7 +72,8 @@ fn lines(refused: &[RefusedDrive]) -> String {
 impl Node {
     /// Mounts `drives`, recovers and runs. Returns before the node is part of a quorum; [`ready`](Self::ready) waits for S3. In a new
     /// cluster, this waits until all nodes have taken part in the bootstrap.
-    pub async fn start(settings: Settings, drives: Vec<DriveFolder>) -> Result<Node, Error> {
+    pub async fn start(mut settings: Settings, drives: Vec<DriveFolder>) -> Result<Node, Error> {
+        let drives = drive_watch::with_timers(drives, &mut settings.open_folder);
         let given = drives.len();
         renew(&settings, &drives).await;
         let places = drives.iter().map(|disk| disk.as_ref().ok().map(Arc::downgrade)).collect();
@@ -136,6 +136,7 @@ impl Node {
             tracing::error!(drive = %drive.label, reason = %drive.reason, "drive refused");
         }
         for drive in &without_replicas {
+            storage.full_scrubs().suspect(drive.drive);
             tracing::error!(drive = %drive.label, reason = %drive.reason, "the drive's metadata replicas cannot run; its shards are still served");
         }
 
@@ -148,8 +149,10 @@ impl Node {
         let placement = placement::Client::new(rpc.clone(), host.client());
         placement.learn_level(level);
         tasks.push(task::spawn(level_note::keep(placement.clone(), mounted.iter().map(|drive| drive.disk.clone()).collect())));
-        tasks.push(task::spawn(watch_drives(mounted.iter().map(|drive| drive.disk.clone()).collect())));
         let drive_table = DriveTable::new(places, &mounted, &refused, &without_replicas);
+        // The first heartbeat must know the free space.
+        drive_table.health(&BTreeSet::new());
+        tasks.push(task::spawn(drive_watch::run(drive_table.clone(), host.clone(), storage.clone())));
         tasks.push(placement.heartbeat(pulse(settings.node, drive_table.clone(), host.clone())));
         tasks.push(placement.watch());
 
@@ -174,11 +177,14 @@ impl Node {
             round: settings.scrub_within,
             after: settings.audit_after,
         };
-        tasks.push(auditor.run());
+        tasks.push(auditor.run_and_report(keeper.losses().clone()));
+        tasks.push(keeper.inventory().adopt_volumes(leads_root(&host)));
+        tasks.push(keeper.inventory().write_off_volumes(keeper.losses().clone(), leads_root(&host)));
+        tasks.push(crate::lost_logs::renew(host.clone(), drive_table.clone(), keeper.inventory(), &mounted, &without_replicas));
         tasks.push(keeper.prove_records(settings.scrub_within, led(&host, &founded.partitions)));
         let collector =
             repair::Collector { placement: placement.clone(), storage: clients.1.clone(), walks, after: settings.collect_after };
-        tasks.push(collector.run(led(&host, &founded.partitions), refounded(&host)));
+        tasks.push(collector.run(led(&host, &founded.partitions), BTreeSet::new));
         let pace = repair::ComparisonSchedule { round: settings.scrub_within, strays_stay: settings.rebuild_after.drive };
         tasks.push(keeper.run(pace));
         let rounds = Arc::<storage::Rounds>::default();
@@ -196,8 +202,7 @@ impl Node {
         let source = metrics::Source::new(reporter.clone(), view.clone(), ready.clone(), &host, &storage);
         let (metrics, telling) = metrics::start(settings.metrics, source).await;
         tasks.push(telling);
-        let root = led(&host, &[ROOT]);
-        let (led, leads_root) = (Box::new(led(&host, &founded.partitions)), Box::new(move || !root().is_empty()));
+        let (led, leads_root) = (Box::new(led(&host, &founded.partitions)), Box::new(leads_root(&host)));
         let local = Local { pace: storage.pace().clone(), drive_table: drive_table.clone(), led, leads_root, expiries };
         let replacer = DriveReplacer {
             node: settings.node,
@@ -269,7 +274,7 @@ impl Node {
         &self.refused
     }
 
-    /// Drives whose shards are served and whose replicas are not, as the log that they share is damaged, and why.
+    /// Drives whose shards are served and whose replicas are not, as their log was damaged at the start, and why.
     pub fn without_replicas(&self) -> &[RefusedDrive] {
         &self.without_replicas
     }
@@ -462,29 +467,11 @@ async fn confirm(placement: placement::Client, founded: Bootstrap, mut drives: V
     }
 }
 
-/// Close each drive whose path shows another drive, or none.
-async fn watch_drives(mut disks: Vec<Arc<dyn Disk>>) {
-    loop {
-        time::sleep(VERIFY_INTERVAL).await;
-        let mut open = Vec::with_capacity(disks.len());
-        for disk in disks {
-            let check = disk.clone();
-            match runtime::disk::run(&disk, move || check.verify()).await {
-                Ok(()) => open.push(disk),
-                Err(error) => {
-                    tracing::error!(%error, "drive closed; fix the cause and restart the node, or swap the disk and run `keepstone drive replace`")
-                }
-            }
-        }
-        disks = open;
-    }
-}
-
 /// What heartbeats say of this node's drives and replicas.
 fn pulse(node: NodeId, drive_table: Arc<DriveTable>, host: Arc<consensus::Host>) -> impl Fn() -> Heartbeat + Send + Sync + 'static {
     let incarnation = runtime::entropy::u64();
     move || {
-        let drives = drive_table.health(&host.failed_drives());
+        let drives = drive_table.last_health(&host.failed_drives());
         let to_be_replaced = host.to_be_replaced(placement::TO_BE_REPLACED_MAX);
         let refounded = host.recovered_groups(placement::REFOUNDED_MAX);
         Heartbeat { node, incarnation, drives, clock_ms: time::wall_ms(), to_be_replaced, refounded }
@@ -501,8 +488,7 @@ fn led(host: &Arc<consensus::Host>, groups: &[GroupId]) -> impl Fn() -> Vec<Grou
     }
 }
 
-/// The groups that this node's replicas know to have gone through group recovery.
-fn refounded(host: &Arc<consensus::Host>) -> impl Fn() -> BTreeSet<GroupId> + Send + Sync + 'static {
-    let host = Arc::downgrade(host);
-    move || host.upgrade().map_or(BTreeSet::new(), |host| host.recovered_groups(usize::MAX).into_iter().map(|(group, _)| group).collect())
+fn leads_root(host: &Arc<consensus::Host>) -> impl Fn() -> bool + Send + Sync + 'static {
+    let root = led(host, &[ROOT]);
+    move || !root().is_empty()
 }

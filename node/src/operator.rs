@@ -12,7 +12,9 @@ mod keys;
 mod policies;
 mod providers;
 mod question;
+mod recoveries;
 mod roles;
+mod scrubs;
 mod targets;
 mod users;
 
@@ -25,6 +27,7 @@ pub use keys::{KeyRing, RetirementWalk};
 pub use providers::{ListedProvider, ProviderKeys};
 pub use question::{AccessAnswer, AccessQuestion, SigningIdentity};
 pub use roles::ListedRole;
+pub use scrubs::DriveScrub;
 pub use targets::ListedTarget;
 pub use users::ListedUser;
 
@@ -118,6 +121,11 @@ impl Operator {
     /// Whether the cluster is well.
     pub async fn overview(&self, deadline: Instant) -> Overview {
         self.view.overview(deadline).await
+    }
+
+    /// See [`ClusterView::count_objects`].
+    pub async fn count_objects(&self, overview: &mut Overview, deadline: Instant) {
+        self.view.count_objects(overview, deadline).await;
     }
 
     /// Fetches the bootstrap record from the root group.

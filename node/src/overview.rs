@@ -3,6 +3,8 @@
 //! Always holds: the cluster is well only if no problem is listed, and each problem comes with advice. A part that does not answer is a
 //! problem too, and hides no other.
 
+mod capacity;
+mod drive_list;
 mod json;
 mod metrics;
 mod spares;
@@ -10,8 +12,10 @@ mod stopping;
 mod text;
 mod trouble;
 
+pub use drive_list::{DriveCondition, ListedDrive};
 pub(crate) use metrics::Labels;
 pub use stopping::StopMargin;
+pub use text::size;
 
 use crate::raft_groups::presumed;
 use crate::report::{self, LostObject, Report, ReportAnswer, StoppedReplica};
@@ -21,6 +25,7 @@ use placement::directory::ClusterStanding;
 use placement::level::{LEVEL, Obstacle};
 use placement::root::volumes::FIRST;
 use placement::scheme_choice::Exclusion;
+use placement::stand_in::StandIns;
 use placement::{Error, Health, current_map};
 use protocol::{ClusterMap, DriveId, DriveState, GroupId, NodeId, ReplicaId, Scheme, SlotIndex, Volume, VolumeId, VolumeState};
 use runtime::rpc::Rpc;
@@ -55,6 +60,10 @@ pub struct Overview {
     root: Result<Root, String>,
     /// `None` if some partition does not answer.
     deleted: Option<PendingGarbage>,
+    /// `None` unless they were counted.
+    objects: Option<capacity::ObjectCount>,
+    /// Problems that the caller found.
+    added_troubles: Vec<String>,
     /// Partitions that do not answer, while the root group does.
     silent: Vec<GroupId>,
     /// Ignored configuration values, and the nodes that have them.
@@ -66,6 +75,8 @@ pub struct Overview {
 struct Root {
     health: Health,
     standing: ClusterStanding,
+    /// Groups whose recovery is not confirmed. Empty below level 4, where none can be: an upgrade must not wait for that.
+    recovered: Vec<GroupId>,
     /// What keeps the level from rising.
     obstacle: Option<Obstacle>,
     /// What is left to rebuild of each lost or closed drive: volumes (`None`: not counted yet) and replicas.
@@ -80,8 +91,11 @@ struct Root {
     /// Voters that run.
     running: BTreeSet<(GroupId, ReplicaId)>,
     volumes: Spares,
-    /// The number of damaged slots.
-    damaged: u64,
+    /// The number of damaged slots of each drive.
+    damaged: BTreeMap<DriveId, u64>,
+    declared_lost: Vec<DriveId>,
+    /// Encryption keys that may have objects under a lost store secret.
+    keys_of_lost_secrets: Vec<String>,
     /// The number of volumes that wait for a rebuild, by reason.
     waits: BTreeMap<String, u64>,
     /// There are more volumes than could be counted in time.
@@ -124,7 +138,8 @@ impl ClusterView {
         map.nodes.iter_mut().for_each(|node| node.drives.retain(|drive| drive.state == DriveState::In));
         // Only the root group knows where the partitions are. They get their own time limit, even if it used up the deadline.
         let (deleted, silent) = if root.is_ok() { self.deleted(now() + DELETED_WAIT).await } else { (None, Vec::new()) };
-        let mut overview = Overview { map, nodes, root, deleted, silent, not_in_force: BTreeMap::new() };
+        let mut overview =
+            Overview { map, nodes, root, deleted, objects: None, added_troubles: Vec::new(), silent, not_in_force: BTreeMap::new() };
         let said: Vec<(NodeId, Vec<String>)> = overview.reports().map(|(node, report, _)| (node, report.not_in_force.clone())).collect();
         said.into_iter().for_each(|(node, said)| overview.add_not_in_force(node, said));
         overview
@@ -163,10 +178,12 @@ impl ClusterView {
                 leaving.insert(drive, (volumes, replicas));
             }
         }
-        let rebuilding = self.placement.all_works(deadline).await?.len();
+        let rebuilding = self.placement.rebuilds(deadline).await?.len();
         let standing = self.placement.standing(deadline).await?;
         let obstacle = if standing.level < LEVEL { self.placement.level_obstacle(deadline).await? } else { None };
+        let can_confirm = standing.level >= placement::level::LEVEL_4;
         let mut root = Root {
+            recovered: if can_confirm { self.placement.unconfirmed_recoveries(deadline).await? } else { Vec::new() },
             standing,
             obstacle,
             health,
@@ -177,7 +194,9 @@ impl ClusterView {
             stopped: BTreeSet::new(),
             running: BTreeSet::new(),
             volumes: Spares::default(),
-            damaged: 0,
+            damaged: BTreeMap::new(),
+            declared_lost: lost.clone(),
+            keys_of_lost_secrets: self.placement.directory(deadline).await?.keys_of_lost_secrets(),
             waits: BTreeMap::new(),
             uncounted: false,
             voters_move: groups.iter().any(|group| group.replacing.is_some() || group.doubtful),
@@ -262,20 +281,29 @@ impl Availability {
             false => Some(Exclusion::Drive("offline".to_owned())),
         };
         let unusable = map.nodes.iter().flat_map(|node| &node.drives).filter_map(|drive| Some((drive.id, exclusion(drive.id)?)));
-        let settings = nodes.values().filter_map(|heard| match heard {
-            ReportAnswer::Said(report, _) => Some(report.stand_ins),
-            ReportAnswer::Older => Some(None),
-            ReportAnswer::Silent(_) => None,
-        });
-        let strictest = settings.reduce(|a, b| Some(a?.max(b?))).flatten();
-        Layout::new(map.clone(), class, strictest, unusable.collect())
+        Layout::new(map.clone(), class, strictest(nodes.values()), unusable.collect())
     }
+}
+
+/// The stand-in schemes that all of these nodes allow, if they answer. `None` if one runs a release without them.
+fn strictest<'a>(nodes: impl Iterator<Item = &'a ReportAnswer>) -> Option<StandIns> {
+    let settings = nodes.filter_map(|heard| match heard {
+        ReportAnswer::Said(report, _) => Some(report.stand_ins),
+        ReportAnswer::Older => Some(None),
+        ReportAnswer::Silent(_) => None,
+    });
+    settings.reduce(|a, b| Some(a?.max(b?))).flatten()
 }
 
 impl Overview {
     /// Nothing is missing, away, or being rebuilt.
     pub fn is_well(&self) -> bool {
         self.troubles().is_empty()
+    }
+
+    /// Adds a problem that the cluster cannot know of, as one line with its effect and advice.
+    pub fn add_trouble(&mut self, line: String) {
+        self.added_troubles.push(line);
     }
 
     /// Records ignored configuration values of `node`.
@@ -347,7 +375,7 @@ impl Root {
         let slots = || volume.slots.iter().zip(0..).map(|(place, index)| (place.drive, volume.id, SlotIndex(index)));
         let sound = slots().filter(|slot| !present.damaged.contains(slot) && !present.unopenable.contains(slot));
         let there: Vec<DriveId> = sound.map(|(drive, ..)| drive).filter(|drive| present.drives.contains(drive)).collect();
-        self.damaged += slots().filter(|slot| present.damaged.contains(slot)).count() as u64;
+        slots().filter(|slot| present.damaged.contains(slot)).for_each(|(drive, ..)| *self.damaged.entry(drive).or_default() += 1);
         self.volumes.add(there.len(), volume.scheme.data(), volume.slots.len());
         self.layout.volumes.add(there.iter().copied(), volume.scheme.data());
         there.len()

@@ -2,12 +2,12 @@
 //!
 //! It is sent as JSON, so that releases with different fields understand each other. It is built from memory and waits for nothing.
 
-use crate::drives::DriveTable;
+use crate::drives::{DriveTable, times};
 use bytes::Bytes;
 use futures::StreamExt;
 use placement::stand_in::StandIns;
 use protocol::{DriveId, GroupId, NodeId, ReplicaId, SlotIndex, VolumeId};
-use runtime::rpc::{Class, Method, Reply, Rpc};
+use runtime::rpc::{Class, Method, Reply, Request, Rpc};
 use runtime::task::{Task, spawn};
 use runtime::time::{self, Instant};
 use serde::{Deserialize, Serialize};
@@ -19,14 +19,19 @@ use std::time::Duration;
 const SERVICE: u8 = 5;
 /// Asks a node for its [`Report`].
 const REPORT: Method = Method(0x0501);
+/// Starts a full scrub of the drive whose number the request holds in JSON, or of all for `null`. The answer is a [`Report`].
+const SCRUB: Method = Method(0x0502);
+/// A drive that has stalled for this many seconds makes PUTs fail.
+const STALLED_S: u64 = protocol::limits::PUT_WAIT.as_secs();
 /// The longest wait for one node.
 const ATTEMPT: Duration = Duration::from_secs(3);
 /// Nodes that are asked at a time.
 const ASKED_AT_ONCE: usize = 64;
 /// The longest reason given for a stopped replica.
 const REASON_CHARS_MAX: usize = 200;
-/// Most unopenable slots that are listed for one drive.
+/// Most unopenable slots, and most damaged ones, that are listed for one drive.
 const UNOPENABLE_MAX: usize = 64;
+const DAMAGED_MAX: usize = 64;
 /// How often the rebuilt bytes are sampled, and over how many samples the rate is computed.
 const NOTE_EVERY: Duration = Duration::from_secs(10);
 const NOTES: usize = 7;
@@ -61,6 +66,8 @@ pub struct Report {
     pub lost: Vec<LostObjects>,
     /// A slot was rebuilt without some referenced blobs, and the node is still searching for the affected objects.
     pub seeks_lost: bool,
+    /// Orphan blobs that its audit has found, if they are too many to delete unasked.
+    pub held_orphans: u64,
     /// If its store secret is not the store's: what follows from that, and what to do.
     pub wrong_store_secret: Option<String>,
     /// The schemes that it allows during an outage.
@@ -109,7 +116,7 @@ impl StoppedReplica {
 pub struct DriveReport {
     pub drive: u64,
     pub label: String,
-    /// Why the drive is closed, if it is.
+    /// Why the drive is closed, if it is. [`HANGS`](crate::drives::HANGS) while it hangs.
     pub closed: Option<String>,
     /// Its shards are served, and it has no metadata.
     pub without_replicas: bool,
@@ -130,6 +137,33 @@ pub struct DriveReport {
     pub damage: u64,
     /// The share of its slots that were verified in this round of the scrub, from 0 to 1.
     pub scrubbed: Option<f64>,
+    /// Its full scrub.
+    pub scrub: Option<storage::ScrubStatus>,
+    /// Drives of a node with the same number share a file system.
+    pub device: Option<u64>,
+    /// The size of its Raft log and state files, which hold the inline objects too.
+    pub metadata_bytes: Option<u64>,
+    /// The moving averages of reads and syncs, in microseconds.
+    pub read_us: Option<u64>,
+    pub sync_us: Option<u64>,
+    /// I/O errors since the node started.
+    pub errors: Option<u64>,
+    /// For how many seconds a call has waited while no sync ended.
+    pub stalled_s: u64,
+    /// Why the last test write to the idle drive failed.
+    pub write_error: Option<String>,
+}
+
+impl DriveReport {
+    /// Whether it is open, but takes no writes at present.
+    pub fn is_failing(&self) -> bool {
+        self.closed.is_none() && (self.stalled_s >= STALLED_S || self.write_error.is_some())
+    }
+
+    /// Whether more of its slots may be damaged than are listed.
+    pub fn may_hide_damage(&self) -> bool {
+        self.damage > 0 || self.scrub.as_ref().is_some_and(|scrub| scrub.after_damage)
+    }
 }
 
 /// The outcome of asking a node for its report.
@@ -187,8 +221,8 @@ impl Reporter {
         let asked = Arc::downgrade(self);
         rpc.register(
             SERVICE,
-            Arc::new(move |_| {
-                let report = asked.upgrade().map(|reporter| reporter.report()).unwrap_or_default();
+            Arc::new(move |request| {
+                let report = asked.upgrade().map(|reporter| reporter.answer(&request)).unwrap_or_default();
                 let meta = Bytes::from(serde_json::to_vec(&report).expect("text and numbers"));
                 Box::pin(std::future::ready(Reply { meta, body: Vec::new() }))
             }),
@@ -200,6 +234,16 @@ impl Reporter {
                 time::sleep(NOTE_EVERY).await;
             }
         })
+    }
+
+    fn answer(&self, request: &Request) -> Report {
+        if request.method == SCRUB
+            && let (Some(storage), Ok(only)) = (self.storage.upgrade(), serde_json::from_slice::<Option<DriveId>>(&request.meta))
+        {
+            let chosen = storage.open_drives().into_iter().filter(|(id, _)| only.is_none_or(|only| only == *id));
+            chosen.for_each(|(id, _)| storage.full_scrubs().request(id));
+        }
+        self.report()
     }
 
     /// Sets [`Report::wrong_store_secret`].
@@ -222,7 +266,7 @@ impl Reporter {
             running_s: time::since(self.since).as_secs(),
             clock_ms: time::wall_ms(),
             drives: self.drives(),
-            damaged_slots: keeper.as_ref().map(|keeper| keeper.damaged()).unwrap_or_default(),
+            damaged_slots: self.storage.upgrade().map(|storage| damaged(&storage)).unwrap_or_default(),
             stopped_replicas: self.host.upgrade().map(|host| stopped(&host, &self.drive_table.drives())).unwrap_or_default(),
             applied: self.host.upgrade().iter().flat_map(|host| host.status()).map(|one| (one.group, one.replica, one.applied)).collect(),
             rebuilt_bytes,
@@ -234,6 +278,7 @@ impl Reporter {
             stand_ins: self.stand_ins.get().copied(),
             not_in_force: self.not_in_force.clone(),
             lost: keeper.as_ref().map(|keeper| lost(keeper.losses())).unwrap_or_default(),
+            held_orphans: keeper.as_ref().map_or(0, |keeper| keeper.losses().held_orphans()),
             seeks_lost: keeper.is_some_and(|keeper| keeper.losses().is_seeking()),
         }
     }
@@ -242,12 +287,15 @@ impl Reporter {
         let (Some(host), Some(storage)) = (self.host.upgrade(), self.storage.upgrade()) else { return Vec::new() };
         let open: BTreeMap<DriveId, Arc<drive::Drive>> = storage.open_drives().into_iter().collect();
         let labels: BTreeMap<DriveId, String> = storage.status().into_iter().map(|status| (status.drive, status.label)).collect();
+        let (disks, facts) = (self.drive_table.open_disks(), self.drive_table.facts());
+        let micros = |time: Duration| u64::try_from(time.as_micros()).unwrap_or(u64::MAX);
         let report = |health: placement::DriveHealth| {
             let placement::DriveHealth { drive, closed, without_replicas, free_bytes, total_bytes } = health;
             let here = open.get(&drive);
             let drive::DriveUsage { slots, unread, shards, bytes, damage } = here.map(|here| here.usage()).unwrap_or_default();
             let scrubbed = here.and_then(|here| self.rounds.share(drive, here));
-            let label = labels.get(&drive).cloned().unwrap_or_default();
+            let (disk, facts) = (disks.get(&drive), facts.get(&drive).cloned().unwrap_or_default());
+            let (label, times) = (labels.get(&drive).cloned().unwrap_or(facts.label), disk.map(times));
             let unopenable = here.map(|here| here.unopenable_slots(UNOPENABLE_MAX)).unwrap_or_default();
             let by_scheme = here.into_iter().flat_map(|here| here.bytes_by_scheme());
             DriveReport {
@@ -266,9 +314,19 @@ impl Reporter {
                 shard_bytes_by_scheme: by_scheme.map(|(scheme, bytes)| (scheme.to_string(), bytes)).collect(),
                 damage,
                 scrubbed,
+                scrub: here.map(|_| storage.full_scrubs().status(drive)),
+                device: disk.and_then(|disk| disk.device()),
+                metadata_bytes: disk.and(facts.metadata_bytes),
+                read_us: times.and_then(|times| times.read).map(micros),
+                sync_us: times.and_then(|times| times.sync).map(micros),
+                errors: times.map(|times| times.errors),
+                stalled_s: times.map_or(0, |times| times.stalled_s()),
+                write_error: facts.write_error,
             }
         };
-        self.drive_table.last_health(&host.failed_drives()).into_iter().map(report).collect()
+        // A replaced drive's folder now holds a sound disk, which must not be swapped.
+        let is_replaced = |drive: DriveId| !disks.contains_key(&drive) && facts.values().any(|facts| facts.replaces.contains(&drive));
+        self.drive_table.last_health(&host.failed_drives()).into_iter().filter(|health| !is_replaced(health.drive)).map(report).collect()
     }
 
     fn note_speed(&self) {
@@ -301,6 +359,13 @@ fn lost(losses: &repair::Losses) -> Vec<LostObjects> {
     losses.told().into_iter().map(of).collect()
 }
 
+fn damaged(storage: &storage::Server) -> Vec<(DriveId, VolumeId, SlotIndex)> {
+    let of_drive = |(id, drive): (DriveId, Arc<drive::Drive>)| {
+        storage.full_scrubs().damaged(id, &drive).into_iter().take(DAMAGED_MAX).map(move |at| (id, at.volume, at.slot))
+    };
+    storage.open_drives().into_iter().flat_map(of_drive).collect()
+}
+
 fn stopped(host: &consensus::Host, open: &BTreeSet<DriveId>) -> Vec<StoppedReplica> {
     let stopped = host.status().into_iter().filter(|replica| open.contains(&replica.drive)).filter_map(|replica| {
         let reason = replica.trouble?.chars().take(REASON_CHARS_MAX).collect();
@@ -311,10 +376,19 @@ fn stopped(host: &consensus::Host, open: &BTreeSet<DriveId>) -> Vec<StoppedRepli
 
 /// Asks `nodes` for their reports, with `until` as the deadline.
 pub async fn ask(rpc: &Rpc, nodes: &[NodeId], until: Instant) -> BTreeMap<NodeId, ReportAnswer> {
+    call(rpc, nodes, REPORT, Bytes::new(), until).await
+}
+
+/// Has `nodes` start a full scrub of `drive`, or of all their drives. A release without such scrubs just reports.
+pub(crate) async fn start_scrubs(rpc: &Rpc, nodes: &[NodeId], drive: Option<DriveId>) -> BTreeMap<NodeId, ReportAnswer> {
+    call(rpc, nodes, SCRUB, serde_json::to_vec(&drive).expect("a number").into(), time::now() + 2 * ATTEMPT).await
+}
+
+async fn call(rpc: &Rpc, nodes: &[NodeId], method: Method, meta: Bytes, until: Instant) -> BTreeMap<NodeId, ReportAnswer> {
     let ask = async |node: NodeId| {
         let asked = time::wall_ms();
         let until = until.min(time::now() + ATTEMPT);
-        let received = rpc.call(node, Class::Control, REPORT, 0, Bytes::new(), Vec::new(), until).await;
+        let received = rpc.call(node, Class::Control, method, 0, meta.clone(), Vec::new(), until).await;
         // Its clock was read about half-way.
         let here = asked.midpoint(time::wall_ms());
         let heard = match received {

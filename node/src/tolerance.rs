@@ -100,7 +100,7 @@ pub(crate) struct Layout {
     map: ClusterMap,
     pub class: Scheme,
     /// The strictest setting of any node, because any may come to lead. `None` if a node's release has no narrower schemes.
-    stand_ins: Option<StandIns>,
+    pub stand_ins: Option<StandIns>,
     unusable: BTreeMap<DriveId, Exclusion>,
     pub volumes: Quorums,
     pub groups: Quorums,

@@ -4,8 +4,9 @@
 //! A bucket may be called `health`. So only a request without signature, query and virtual host is a health check. If that bucket is
 //! public, the checks hide its keys `live` and `ready` from such requests.
 
-use futures::StreamExt;
+use futures::future::join;
 use futures::stream::FuturesUnordered;
+use futures::{FutureExt, StreamExt};
 use http::{HeaderMap, HeaderValue, Method, StatusCode, Uri, header, request};
 use protocol::GroupId;
 use runtime::sync::watch;
@@ -36,6 +37,7 @@ pub enum Question {
 pub struct Health {
     metadata: metadata::Client,
     partitions: Vec<GroupId>,
+    root: Option<placement::Client>,
     latest: CachedAnswer,
 }
 
@@ -83,7 +85,12 @@ impl Health {
         // An evenly spaced sample.
         let apart = partitions.len().div_ceil(ASKED_MAX).max(1);
         let partitions = partitions.iter().step_by(apart).copied().collect();
-        Health { metadata, partitions, latest: CachedAnswer::default() }
+        Health { metadata, partitions, root: None, latest: CachedAnswer::default() }
+    }
+
+    /// Ready only while the root group answers too. Without it, a gateway serves only what it has cached.
+    pub fn with_root(self, root: placement::Client) -> Health {
+        Health { root: Some(root), ..self }
     }
 
     /// Yes or no.
@@ -95,12 +102,18 @@ impl Health {
         }
     }
 
-    /// Whether any partition answers a linearizable read, which shows that this gateway reaches a majority. One partition without quorum
-    /// does not make the gateway useless for the others.
+    /// Whether the root group and any partition answer a linearizable read, so this gateway reaches their majorities. One partition
+    /// without quorum does not make the gateway useless for the others.
     async fn is_ready(&self) -> bool {
         let (metadata, partitions) = (&self.metadata, &self.partitions);
-        self.latest.or_ask(|| answers(metadata.clone(), partitions.clone())).await
+        let ask = || join(answers(metadata.clone(), partitions.clone()), root_answers(self.root.clone())).map(|both| both == (true, true));
+        self.latest.or_ask(ask).await
     }
+}
+
+async fn root_answers(root: Option<placement::Client>) -> bool {
+    let Some(root) = root else { return true };
+    root.standing(now() + WAIT).await.is_ok()
 }
 
 async fn answers(metadata: metadata::Client, partitions: Vec<GroupId>) -> bool {

@@ -51,6 +51,7 @@ pub use health::Health;
 pub use metrics::Figures;
 pub use operations::Operations;
 pub use request::RequestFacts;
+pub use version::shown as version_id;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -126,7 +127,7 @@ impl Gateway {
     /// Listen and serve.
     pub async fn start(settings: Settings, cluster: Cluster) -> std::io::Result<Gateway> {
         let gate = Gateway::gate(&settings, &cluster)?;
-        let health = Arc::new(Health::new(cluster.metadata.clone(), &cluster.partitions));
+        let health = Arc::new(Health::new(cluster.metadata.clone(), &cluster.partitions).with_root(cluster.placement.clone()));
         let placement = cluster.placement.clone();
         let operations = Operations::new(settings.clone(), cluster.clone());
         let log_writer = operations.without_permit();

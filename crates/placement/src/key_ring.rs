@@ -36,12 +36,26 @@ impl Row for Fingerprint {
     const ROWS_MAX: usize = 1;
 }
 
+/// Marks the key of the same name: some of its objects may be wrapped under the lost store secret with this fingerprint.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+struct LostSecret(Fingerprint);
+
+impl Row for LostSecret {
+    const TABLE: &'static str = "lost-secret";
+    const ROWS_MAX: usize = RingKey::ROWS_MAX;
+}
+
 const FINGERPRINT: &str = "fingerprint";
 
 impl Directory {
     /// The fingerprint of the store secret, once a node has recorded it.
     pub fn fingerprint(&self) -> Option<Fingerprint> {
         self.get::<Fingerprint>(FINGERPRINT).map(|recorded| *recorded)
+    }
+
+    /// The names of the keys that may have unreadable objects, because another store secret was adopted.
+    pub fn keys_of_lost_secrets(&self) -> Vec<String> {
+        self.all::<LostSecret>().into_iter().map(|(name, _)| name).collect()
     }
 
     /// [`Error::Refused`], with advice, if another fingerprint than `held` is recorded.
@@ -98,6 +112,17 @@ impl Client {
         self.edit(deadline, rotate).await
     }
 
+    /// Records that all objects of the key `name` are under the store secret `held`. Refused if that is not the store's.
+    pub async fn forget_lost_secret(&self, name: &str, held: Fingerprint, deadline: Instant) -> Result<(), Error> {
+        let forget = |directory: &Directory, edit: &mut Edit| {
+            if directory.get::<LostSecret>(name).is_some() {
+                edit.remove::<LostSecret>(name);
+            }
+            directory.check_fingerprint(held)
+        };
+        self.edit(deadline, forget).await
+    }
+
     /// Records `held` in the place of `lost`, and rotates every key to a generation that `draw` wraps under the new secret.
     /// Refused unless `lost` is what is recorded.
     pub async fn adopt_store_secret(
@@ -117,6 +142,7 @@ impl Client {
             edit.put(FINGERPRINT, &held);
             for (name, former) in directory.all::<RingKey>() {
                 edit.put(&name, &RingKey::after(Some(&former), draw(&name)));
+                edit.put(&name, &LostSecret(lost));
             }
             Ok(())
         };
@@ -135,5 +161,6 @@ mod tests {
         let row =
             RingKey { current: MasterKey { name: "s3".into(), fingerprint: Fingerprint([3; 8]), wrapped }, rotations: 7, since_ms: 8 };
         assert_eq!(protocol::wire::encode(&row), [&[1, 2, b's', b'3'][..], &[3; 8], &[4; 16], &[5; 32], &[6; 16], &[7, 8]].concat());
+        assert_eq!(protocol::wire::encode(&LostSecret(Fingerprint([3; 8]))), [1, 3, 3, 3, 3, 3, 3, 3, 3]);
     }
 }

@@ -21,6 +21,8 @@ pub const TICK_MAX: Duration = Duration::from_secs(1);
 pub const CLOSED_MAX: Duration = Duration::from_secs(60);
 /// A gateway's report that a node is unreachable is confirmed by this much silence: two missed heartbeats.
 const CONFIRMED_AFTER: Duration = Duration::from_secs(2);
+/// The same for a node whose drives a gateway merely avoids. A machine without power refuses nothing, so to gateways it is only slow.
+const AVOIDED_CONFIRMED_AFTER: Duration = Duration::from_secs(3);
 /// Most drives that a heartbeat may carry.
 const DRIVES_PER_NODE_MAX: usize = 1024;
 
@@ -159,6 +161,13 @@ impl Liveness {
         }
     }
 
+    /// A gateway avoids these drives. Those of their nodes that have also missed several heartbeats count as unreachable.
+    pub fn avoided(&mut self, drives: &BTreeSet<DriveId>) {
+        for seen in self.nodes.values_mut().filter(|seen| seen.silence >= AVOIDED_CONFIRMED_AFTER) {
+            seen.unreachable |= seen.drives.keys().any(|drive| drives.contains(drive));
+        }
+    }
+
     /// A drive of the node had no space for a slot: counts until the node's next heartbeat.
     pub fn full(&mut self, node: NodeId, drive: DriveId) {
         if let Some(seen) = self.nodes.get_mut(&node) {
@@ -170,6 +179,12 @@ impl Liveness {
     pub fn lacks_room(&self, node: NodeId, drive: DriveId) -> bool {
         let health = self.nodes.get(&node).and_then(|seen| seen.drives.get(&drive));
         health.is_some_and(|health| health.free_bytes < left_by_rebuilding(health.total_bytes))
+    }
+
+    /// [`protocol::limits::room_for_rewriting`] of a drive at its last heartbeat, in bytes; 0 if there was none.
+    pub fn room_for_rewriting(&self, node: NodeId, drive: DriveId) -> u64 {
+        let health = self.nodes.get(&node).and_then(|seen| seen.drives.get(&drive));
+        health.map_or(0, |health| protocol::limits::room_for_rewriting(health.free_bytes, health.total_bytes))
     }
 
     /// Whether a drive of the node has no space for slots, as far as is known.
@@ -396,6 +411,19 @@ mod tests {
         assert!(liveness.unusable(&map).values().all(|why| matches!(why, Exclusion::Node(_))));
         liveness.heard(&map, heartbeat(3, &[]));
         assert!(liveness.unusable(&map).is_empty());
+    }
+
+    #[test]
+    fn a_node_is_away_early_only_if_it_is_both_avoided_and_silent() {
+        let map = map(3, 1, 2);
+        let mut liveness = Liveness::default();
+        (1..=3).for_each(|node| _ = liveness.heard(&map, heartbeat(node, &[])));
+        led(&mut liveness, 1);
+        liveness.heard(&map, heartbeat(2, &[]));
+        led(&mut liveness, 2);
+        liveness.avoided(&[2, 3].map(|node| DriveId::at_bootstrap(NodeId(node), 0)).into());
+        assert_eq!(liveness.suspected().into_keys().collect::<Vec<_>>(), [NodeId(3)]);
+        assert!(liveness.unusable(&map).values().all(|why| matches!(why, Exclusion::Node(_))));
     }
 
     #[test]

@@ -118,9 +118,10 @@ pub(crate) fn missing(map: &ClusterMap, needed: usize, usable: usize, unusable: 
     if !full {
         names = map.nodes.iter().flat_map(|node| missing_of(node, unusable)).collect();
     }
-    let total: usize = map.nodes.iter().map(|node| node.drives.len()).sum();
+    let total: usize = map.nodes.iter().map(|node| current(node).count()).sum();
     let lacking = needed - usable;
-    let head = format!("needs {needed} drives, {usable} of {total} are usable");
+    let (noun, verb) = (if needed == 1 { "drive" } else { "drives" }, if usable == 1 { "is" } else { "are" });
+    let head = format!("needs {needed} {noun}, {usable} of {total} {verb} usable");
     if names.is_empty() {
         return format!("{head}: add {lacking} more");
     }
@@ -144,19 +145,23 @@ fn full_drives(map: &ClusterMap, unusable: &BTreeMap<DriveId, Exclusion>) -> Vec
     drives.filter_map(name).collect()
 }
 
+/// The drives of `node` without those that were replaced. Their labels now mean other disks.
+fn current(node: &Node) -> impl Iterator<Item = &protocol::Drive> {
+    node.drives.iter().filter(|drive| drive.state != DriveState::Out)
+}
+
 fn missing_of(node: &Node, unusable: &BTreeMap<DriveId, Exclusion>) -> Vec<String> {
     let mut names = Vec::new();
-    for drive in &node.drives {
+    for drive in current(node) {
         match unusable.get(&drive.id) {
             Some(Exclusion::Node(why)) => {
-                let labels: Vec<_> = node.drives.iter().map(|drive| drive.label.as_str()).collect();
+                let labels: Vec<_> = current(node).map(|drive| drive.label.as_str()).collect();
                 // One line for the node, whatever its drives are.
                 return vec![format!("node {} in zone {} ({why}; {})", node.id, node.zone, labels.join(", "))];
             }
             Some(Exclusion::Full(why)) => names.push(format!("{} ({NEARLY_FULL}: {why})", drive.label)),
             Some(Exclusion::Drive(why)) => names.push(format!("{} ({why})", drive.label)),
             Some(Exclusion::Avoided) => names.push(format!("{} (slow or failing for this gateway)", drive.label)),
-            None if drive.state == DriveState::Out => names.push(format!("{} (out)", drive.label)),
             None => {}
         }
     }
@@ -170,6 +175,14 @@ mod tests {
 
     fn scheme(text: &str) -> Scheme {
         text.parse().unwrap()
+    }
+
+    #[test]
+    fn a_replaced_drive_is_neither_counted_nor_asked_back() {
+        let mut map = map(1, 1, 3);
+        map.nodes[0].drives[0].state = DriveState::Out;
+        let unusable = map.nodes[0].drives[..2].iter().map(|drive| (drive.id, Exclusion::Drive("gone".into()))).collect();
+        assert_eq!(missing(&map, 2, 1, &unusable), "needs 2 drives, 1 of 2 is usable: bring back /n1/d1 (gone)");
     }
 
     fn without_zones(map: &ClusterMap, zones: &[&str]) -> BTreeMap<DriveId, Exclusion> {

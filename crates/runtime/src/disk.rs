@@ -7,6 +7,7 @@
 //! failed sync closes the drive, because the kernel may have dropped dirty pages. Every later call fails with [`Error::Closed`].
 
 pub mod intercept;
+pub mod timed;
 
 use bytes::Bytes;
 use std::ops::Range;
@@ -78,6 +79,34 @@ pub struct Space {
     pub free: u64,
 }
 
+/// The type of a drive's file system.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum FileSystem {
+    /// Also ext2 and ext3, which the system does not tell apart from it.
+    Ext4,
+    Xfs,
+    Btrfs,
+    Zfs,
+    Tmpfs,
+    Overlay,
+    Other,
+}
+
+impl FileSystem {
+    /// What can go wrong on it, for operators. `None` if it is supported.
+    pub fn risk(self) -> Option<&'static str> {
+        match self {
+            FileSystem::Ext4 | FileSystem::Xfs => None,
+            FileSystem::Btrfs => Some("btrfs frees deleted space late, and may refuse deletions when it is full"),
+            FileSystem::Zfs => Some("ZFS reserves no space, so it may refuse deletions when it is full"),
+            FileSystem::Tmpfs => Some("tmpfs loses all data when the machine stops"),
+            FileSystem::Overlay => Some("overlayfs usually loses all data when its container is removed"),
+            FileSystem::Other => Some("it may not honour syncs, reserve space or free deleted space"),
+        }
+    }
+}
+
 /// Whether `name` is one that a file or folder of a drive may have. Names are made by us, so this guards against our own
 /// mistakes, and against names that were read from a damaged file; none of them can leave the folder of its drive.
 pub fn is_sound_name(name: &str) -> bool {
@@ -107,6 +136,18 @@ pub trait Disk: Send + Sync + 'static {
     fn sync_dir(&self, folder: &str) -> Result<()>;
     /// Capacity and free bytes.
     fn space(&self) -> Result<Space>;
+    /// The type of its file system; `None` if it has no real one. Does no I/O.
+    fn file_system(&self) -> Option<FileSystem> {
+        None
+    }
+    /// The device number of its file system, if it has a real one. Drives of one machine with the same number share their space.
+    fn device(&self) -> Option<u64> {
+        None
+    }
+    /// The timer of its calls, if [`timed::wrap`] made it.
+    fn timer(&self) -> Option<&timed::CallTimer> {
+        None
+    }
     /// Remember which file system object `name` (a superblock) is, for [`verify`](Self::verify).
     fn watch(&self, name: &str) -> Result<()>;
     /// Close the drive if its path shows another folder or another watched file than those that are open, or none.
@@ -152,6 +193,10 @@ pub trait DiskFile: Send + Sync + 'static {
     fn write_at(&self, offset: u64, bytes: &[u8]) -> Result<()>;
     /// Length in bytes.
     fn len(&self) -> Result<u64>;
+    /// Bytes of the blocks that the file occupies, so without its holes. `None` if the drive does not say.
+    fn allocated_bytes(&self) -> Option<u64> {
+        None
+    }
     /// Cut or extend (with zeros). A power cut before the next sync leaves the old length or this one, none between: file systems
     /// (ext4, XFS) log the length as one change of the inode. A file that grows by being written to may be left on the way.
     fn set_len(&self, bytes: u64) -> Result<()>;

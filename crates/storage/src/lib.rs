@@ -1,14 +1,17 @@
 #![doc = include_str!("../README.md")]
 
 pub mod client;
+mod full_scrub;
 pub mod messages;
 mod pace;
 mod rounds;
 mod scrub;
+mod scrub_note;
 pub mod server;
 mod times;
 
 pub use client::{Blocks, Client, List};
+pub use full_scrub::{FullScrubs, ScrubStatus};
 pub use messages::{Digest, ListedShard, Page, PresenceReply, SOUGHT_MAX};
 pub use pace::{Kind, Pace, Turn};
 pub use rounds::Rounds;

@@ -3,7 +3,7 @@
 //! Each drive is scrubbed separately, a few shards per step. Pauses between steps stretch a round over its configured time. The position is
 //! stored on the drive, so a restart continues the round. A slot remembers damage found here, as it does damage found by clients.
 
-use crate::{Pace, Rounds, Server};
+use crate::{Rounds, Server};
 use drive::{Drive, Refusal, SECTOR_BYTES, ScrubStep};
 use protocol::layout::SlotAddress;
 use protocol::{BlobId, DriveId, Generation, SlotIndex, VolumeId, WriterId};
@@ -43,8 +43,7 @@ pub fn scrub(server: Arc<Server>, round: Duration, rounds: Arc<Rounds>) -> Task<
             for (id, drive) in open {
                 let is_known = under_way.get(&id).is_some_and(|(known, _)| known.ptr_eq(&Arc::downgrade(&drive)));
                 if !is_known {
-                    under_way
-                        .insert(id, (Arc::downgrade(&drive), spawn(scrub_drive(id, drive, round, rounds.clone(), server.pace().clone()))));
+                    under_way.insert(id, (Arc::downgrade(&drive), spawn(scrub_drive(id, drive, round, rounds.clone(), server.clone()))));
                 }
             }
             sleep(LOOK).await;
@@ -53,9 +52,10 @@ pub fn scrub(server: Arc<Server>, round: Duration, rounds: Arc<Rounds>) -> Task<
 }
 
 /// Ends when the drive is closed, so that its handles are released.
-async fn scrub_drive(id: DriveId, drive: Arc<Drive>, round: Duration, rounds: Arc<Rounds>, pace: Arc<Pace>) {
+async fn scrub_drive(id: DriveId, drive: Arc<Drive>, round: Duration, rounds: Arc<Rounds>, server: Arc<Server>) {
     let mut place = read_note(&drive).await;
     let mut noted = now();
+    let mut has_skipped = false;
     while drive.disk().closed().is_none() {
         let begun = now();
         let within = place.filter(|place| place.after.is_some()).and_then(|place| drive.slot(place.slot).ok());
@@ -64,9 +64,10 @@ async fn scrub_drive(id: DriveId, drive: Arc<Drive>, round: Duration, rounds: Ar
             continue;
         };
         let after = place.filter(|place| place.slot == slot.address()).and_then(|place| place.after);
-        let turn = pace.turn().await;
+        let turn = server.pace().turn().await;
         let read = slot.scrub(after).await;
         drop(turn);
+        has_skipped |= read.is_err();
         let ScrubStep { bytes, next } = match read {
             Ok(read) => read,
             Err(Refusal::Closed { .. }) => return,
@@ -75,6 +76,10 @@ async fn scrub_drive(id: DriveId, drive: Arc<Drive>, round: Duration, rounds: Ar
         };
         if next.is_none() && slot.address() < place.map_or(slot.address(), |place| place.slot) {
             runtime::probe!("a scrub began another round");
+        }
+        let is_last = drive.slot_behind(Some(slot.address())).is_none_or(|behind| behind.address() <= slot.address());
+        if next.is_none() && is_last && !std::mem::take(&mut has_skipped) && drive.usage().unread == 0 {
+            server.full_scrubs().note_round_ended(id);
         }
         place = Some(ScrubCursor { slot: slot.address(), after: next });
         rounds.note(id, slot.address());

@@ -10,7 +10,7 @@ use crate::messages::{
     self, Append, CreateSlot, Delete, Digest, Fence, ListedShard, Page, PresenceQuery, PresenceReply, Read, ReadReply, Reopen, SlotQuery,
     decode_request, encode,
 };
-use crate::{Error, Kind, Pace};
+use crate::{Error, FullScrubs, Kind, Pace};
 use bytes::Bytes;
 use drive::{Drive, Slot};
 use futures::FutureExt;
@@ -31,6 +31,7 @@ const VERIFY_EVERY: Duration = Duration::from_secs(1);
 pub struct Server {
     drives: Arc<Drives>,
     pace: Arc<Pace>,
+    full_scrubs: Arc<FullScrubs>,
     _watch: Task<()>,
 }
 
@@ -73,7 +74,8 @@ impl Server {
     /// which may take long. A drive that fails is left out and reported.
     pub async fn open(rpc: &Rpc, drives: Vec<(DriveId, Arc<dyn Disk>)>) -> (Server, Vec<(DriveId, drive::Error)>) {
         let pace = Pace::new();
-        let server = Server { drives: Arc::default(), pace: pace.clone(), _watch: task::spawn(std::future::ready(())) };
+        let server =
+            Server { drives: Arc::default(), pace: pace.clone(), full_scrubs: Arc::default(), _watch: task::spawn(std::future::ready(())) };
         let opened = futures::future::join_all(drives.into_iter().map(|(drive, disk)| {
             let (server, label) = (&server, disk.label().to_string());
             async move { (drive, label, server.add_drive(drive, disk).await) }
@@ -95,7 +97,7 @@ impl Server {
             }),
         );
         let watch = task::spawn(watch(server.drives.clone()));
-        (Server { drives: server.drives, pace, _watch: watch }, failed)
+        (Server { _watch: watch, ..server }, failed)
     }
 
     /// Serve a drive, mounted by the caller, from now on: one that came back while the node runs. Replaces a drive of
@@ -136,11 +138,17 @@ impl Server {
         Ok(self.drives.drive(drive)?.begin_filling(at, epoch, scheme).await?.expecting(bytes).await?)
     }
 
-    /// Slots that need a rebuild, at most `max` per drive.
+    /// As [`begin_filling`](Self::begin_filling), for a slot of the drive that `drive` replaces. See [`drive::Filling::inherited`].
+    pub async fn begin_inheriting(&self, drive: DriveId, at: SlotAddress, epoch: Epoch, scheme: Scheme) -> Result<drive::Filling, Error> {
+        Ok(self.drives.drive(drive)?.begin_filling(at, epoch, scheme).await?.inherited())
+    }
+
+    /// Slots that need a rebuild, at most `max` per drive. New damage asks for a full scrub of its drive.
     pub async fn damaged_slots(&self, max: usize) -> Vec<(DriveId, SlotAddress)> {
         let of_drive = async |(id, drive): (DriveId, Arc<Drive>)| {
             // One that hangs is left out.
             let found = time::timeout(DAMAGED_WAIT, drive.damaged_slots(max)).await.unwrap_or_default();
+            self.full_scrubs.note_damaged(id, &drive, &found);
             found.into_iter().map(|at| (id, at)).collect::<Vec<_>>()
         };
         futures::future::join_all(self.drives.open().into_iter().map(of_drive)).await.concat()
@@ -161,6 +169,11 @@ impl Server {
         &self.pace
     }
 
+    /// The full scrubs of this node's drives. The caller [runs](FullScrubs::run) them.
+    pub fn full_scrubs(&self) -> &Arc<FullScrubs> {
+        &self.full_scrubs
+    }
+
     /// All drives.
     pub fn status(&self) -> Vec<DriveStatus> {
         self.drives.status()
@@ -174,17 +187,24 @@ impl Server {
 
 /// Close drives whose path shows something else than what is open, and let go of drives that are closed.
 async fn watch(drives: Arc<Drives>) {
+    // A task for each drive, so that one that hangs holds up no other.
+    let mut checks: BTreeMap<DriveId, Task<()>> = BTreeMap::new();
     loop {
         time::sleep(VERIFY_EVERY).await;
+        checks.retain(|_, check| !check.is_finished());
         for (id, drive) in drives.open() {
-            let disk = drive.disk().clone();
-            if disk.closed().is_none() {
-                // Its outcome shows in `closed`.
-                let _ = disk::run(drive.disk(), move || disk.verify()).await;
-            }
-            drives.let_go_if_closed(id, &drive);
+            checks.entry(id).or_insert_with(|| task::spawn(verify(drives.clone(), id, drive)));
         }
     }
+}
+
+async fn verify(drives: Arc<Drives>, id: DriveId, drive: Arc<Drive>) {
+    let disk = drive.disk().clone();
+    if disk.closed().is_none() {
+        // Its outcome shows in `closed`.
+        let _ = disk::run(drive.disk(), move || disk.verify()).await;
+    }
+    drives.let_go_if_closed(id, &drive);
 }
 
 impl Drives {
@@ -219,6 +239,7 @@ impl Drives {
             messages::DIGEST => (encode(&self.digest(&request).await), Bytes::new()),
             messages::IDS => (encode(&self.ids(&request).await), Bytes::new()),
             messages::HELD => (encode(&self.held(&request).await), Bytes::new()),
+            messages::SLOTS => (encode(&self.summaries(&request)), Bytes::new()),
             messages::STATUS => (encode(&Ok::<_, Error>(self.status())), Bytes::new()),
             other => (encode(&Err::<(), _>(Error::Invalid { detail: format!("no method {:#06x}", other.0) })), Bytes::new()),
         };
@@ -295,6 +316,22 @@ impl Drives {
             slot.note_lacking(&lacking);
         }
         Ok(PresenceReply { absent, intact: slot.digest().intact })
+    }
+
+    fn summaries(&self, request: &Request) -> Result<Vec<messages::SlotSummary>, Error> {
+        let (drive, after): (DriveId, Option<SlotAddress>) = decode_request(&request.meta)?;
+        let drive = self.drive(drive)?;
+        if drive.usage().unread > 0 {
+            return Err(Error::NotReady { detail: format!("{}: its slots are being read", drive.disk().label()) });
+        }
+        let slots = drive.read_slots().into_iter().filter_map(|(at, slot)| slot.filter(|_| Some(at) > after));
+        let summary = |slot: Arc<Slot>| messages::SlotSummary {
+            at: slot.address(),
+            scheme: slot.scheme(),
+            epoch: slot.fence_state().0,
+            shards: slot.usage().0,
+        };
+        Ok(slots.take(messages::SUMMARIES_MAX).map(summary).collect())
     }
 
     async fn reopen(&self, request: &Request) -> Result<(), Error> {

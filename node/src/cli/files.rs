@@ -105,6 +105,10 @@ impl SecretFiles {
 
 /// One or two lines of 64 hex digits.
 fn read_secrets(path: &Path) -> Result<(Secret, Option<Secret>), Error> {
+    if matches!(path.try_exists(), Ok(false)) {
+        let reason = "the file is missing. If the cluster exists, copy it from another node or a backup: no node hands its secrets out";
+        return Err(Error::Read { path: path.to_path_buf(), reason: reason.to_owned() });
+    }
     check_private(path)?;
     let parse = |line: &str| hex::decode(line).ok().filter(|bytes| bytes.len() == 32).map(|bytes| Secret(Arc::from(bytes)));
     match read(path)?.split_whitespace().map(parse).collect::<Option<Vec<_>>>().as_deref() {
@@ -173,11 +177,26 @@ pub struct NodeConfig {
 
 /// Read the node's file and all that it names.
 pub fn read_node_config(path: &Path) -> Result<NodeConfig, Error> {
+    read_node_config_with(path, SecretFiles::read)
+}
+
+/// The same for a command that derives no key. If the store secret's own file is missing, the cluster secret stands in for it.
+pub fn read_node_config_to_watch(path: &Path) -> Result<NodeConfig, Error> {
+    read_node_config_with(path, |files| {
+        if files.store.exists() {
+            return files.read();
+        }
+        let (cluster, second) = read_secrets(&files.cluster)?;
+        Ok(Secrets { second, ..Secrets::undivided(cluster, files.encryption) })
+    })
+}
+
+fn read_node_config_with(path: &Path, read_secrets: fn(&SecretFiles) -> Result<Secrets, Error>) -> Result<NodeConfig, Error> {
     let file: NodeFile = read_toml(path)?;
     let cluster_path = beside(path, &file.cluster_file);
     let cluster: ClusterFile = read_toml(&cluster_path)?;
     let secret_files = SecretFiles::of(&cluster_path, &cluster);
-    let secrets = secret_files.read()?;
+    let secrets = read_secrets(&secret_files)?;
     let (credentials, credentials_fault) = read_credentials(&beside(path, &file.s3.credentials_file))?;
     let drives = file.drives.iter().map(|drive| beside(path, drive)).collect();
     let tls = match (&file.s3.tls_certificate, &file.s3.tls_key) {

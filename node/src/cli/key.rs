@@ -82,6 +82,7 @@ pub async fn run(command: Key) -> Result<(), Failure> {
         Key::Adopt { lost, store } => {
             store.connect()?.adopt_store_secret(lost, soon()).await?;
             println!("the store uses the configured secret; give each identity a new secret key with `keepstone identity rotate`");
+            eprintln!("Objects under the lost secret cannot be read. Run `keepstone key retire NAME` for each key: it lists them");
         }
     }
     Ok(())

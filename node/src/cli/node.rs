@@ -72,6 +72,9 @@ fn node_settings(
     gateway.bytes_max = s3.bytes_max;
     gateway.connections_max = s3.connections_max;
     gateway.tls = certificate.map(CertificateFiles::acceptor);
+    if config.file.repair.scrub_days == 0 {
+        tracing::warn!("`[repair] scrub_days = 0` counts as 1: the scrub cannot be turned off. To run one now, use `keepstone scrub`");
+    }
     Ok(Settings {
         node,
         secrets: config.secrets.clone(),

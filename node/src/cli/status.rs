@@ -2,23 +2,34 @@
 
 use crate::cli::{FIND_WAIT, Failure, files, soon, up};
 use node::operator::Operator;
+use node::overview::Overview;
 use node::settings;
 use protocol::NodeId;
 use runtime::time::now;
 use std::path::Path;
+use std::time::Duration;
+
+/// The longest wait for the number of objects.
+const COUNT_WAIT: Duration = Duration::from_secs(3);
 
 /// Prints the overview, and fails unless all is well.
 pub async fn run(config: Option<&Path>, data: &Path, json: bool) -> Result<(), Failure> {
     let overview = match config {
         None => {
             let (running, secrets) = up::running_on(data)?;
-            Operator::find(&running, secrets, now() + FIND_WAIT).await.overview(soon()).await
+            look(&Operator::find(&running, secrets, now() + FIND_WAIT).await).await
         }
         Some(config) => {
-            let config = files::read_node_config(config)?;
+            let config = files::read_node_config_to_watch(config)?;
             let (configured, faults) = settings::configured(&config.cluster)?;
             let operator = Operator::find(&configured, config.secrets, now() + FIND_WAIT).await;
-            let mut overview = operator.overview(soon()).await;
+            let mut overview = look(&operator).await;
+            if !files::exists(&config.secret_files.store) {
+                let (file, node) = (config.secret_files.store.display(), config.file.node);
+                overview.add_trouble(format!(
+                    "the store secret's file {file} is missing, so node {node} cannot start again: copy it from another node or a backup"
+                ));
+            }
             // The file may have been edited since its node began.
             let differences = operator.founded().differences(&configured);
             overview.add_not_in_force(NodeId(config.file.node), faults.iter().map(ToString::to_string).chain(differences).collect());
@@ -31,4 +42,10 @@ pub async fn run(config: Option<&Path>, data: &Path, json: bool) -> Result<(), F
         print!("{overview}");
     }
     if overview.is_well() { Ok(()) } else { Err("not all is well".into()) }
+}
+
+async fn look(operator: &Operator) -> Overview {
+    let mut overview = operator.overview(soon()).await;
+    operator.count_objects(&mut overview, now() + COUNT_WAIT).await;
+    overview
 }

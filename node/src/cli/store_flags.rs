@@ -1,11 +1,12 @@
 //! The flags by which a command finds a running store: a cluster, or a `keepstone up`.
 
-use crate::cli::{Failure, files, soon, up};
+use crate::cli::{FIND_WAIT, Failure, files, soon, up};
 use access::AccountId;
 use clap::Args;
 use node::config::Credentials;
 use node::operator::Operator;
 use node::settings;
+use runtime::time::now;
 use std::path::PathBuf;
 
 #[derive(Args)]
@@ -27,6 +28,18 @@ impl StoreFlags {
         };
         let config = files::read_node_config(config)?;
         Ok(Operator::new(&settings::configured(&config.cluster)?.0, config.secrets))
+    }
+
+    /// Connects with the bootstrap record that the nodes have. The operator may lack the store secret, so it must derive no key.
+    pub async fn find_to_watch(&self) -> Result<Operator, Failure> {
+        let (configured, secrets) = match &self.config {
+            None => up::running_on(&self.data)?,
+            Some(config) => {
+                let config = files::read_node_config_to_watch(config)?;
+                (settings::configured(&config.cluster)?.0, config.secrets)
+            }
+        };
+        Ok(Operator::find(&configured, secrets, now() + FIND_WAIT).await)
     }
 
     /// Connects, and looks up an account by name or number. `None` means the first account.

@@ -124,8 +124,10 @@ impl Source {
 }
 
 fn drives(page: &mut Page, drives: &[DriveReport]) {
+    let labels = |drive: &DriveReport| vec![("drive", drive.drive.to_string()), ("folder", drive.label.clone())];
+    let values = drives.iter().filter_map(|drive| Some((labels(drive), drive.errors? as f64))).collect();
+    page.0.register("drive_errors", "Calls that failed with an I/O error", Lines { is_counter: true, values });
     let mut each = |name: &str, help: &str, value: fn(&DriveReport) -> Option<f64>| {
-        let labels = |drive: &DriveReport| vec![("drive", drive.drive.to_string()), ("folder", drive.label.clone())];
         page.gauges(name, help, drives.iter().filter_map(|drive| Some((labels(drive), value(drive)?))).collect());
     };
     each("drive_open", "1 if the drive is in use", |drive| Some(f64::from(drive.closed.is_none())));
@@ -136,5 +138,12 @@ fn drives(page: &mut Page, drives: &[DriveReport]) {
     each("drive_slots", "Parts of volumes on the drive", |drive| Some(drive.slots as f64));
     each("drive_slots_unread", "Slots that were not read yet since the start", |drive| Some(drive.unread as f64));
     each("drive_damage", "Damaged ranges and files", |drive| Some(drive.damage as f64));
+    each("drive_metadata_bytes", "Raft log and state files, with inline objects", |drive| Some(drive.metadata_bytes? as f64));
+    each("drive_read_seconds", "The moving average of reads", |drive| Some(drive.read_us? as f64 / 1e6));
+    each("drive_sync_seconds", "The moving average of syncs", |drive| Some(drive.sync_us? as f64 / 1e6));
+    each("drive_stalled_seconds", "For how long a call has waited while no sync ended", |drive| Some(drive.stalled_s as f64));
+    each("drive_scrub_end_timestamp_seconds", "When its last scrub ended; 0: never", |drive| {
+        Some(drive.scrub.as_ref()?.ended_ms.unwrap_or(0) as f64 / 1e3)
+    });
     each("drive_scrubbed_ratio", "Slots that were verified in this round of the scrub, from 0 to 1", |drive| drive.scrubbed);
 }

@@ -83,6 +83,7 @@ impl Operator {
                 )));
             }
             if walk.found == 0 {
+                self.placement.forget_lost_secret(name, self.store_key().fingerprint(), now() + STEP_WAIT).await?;
                 return Ok(rewrapped);
             }
         }
@@ -118,7 +119,10 @@ impl Operator {
                     let Some(bucket) = buckets.get(&entry.bucket) else { continue };
                     match store_key.rewrap(&entry.envelope, ObjectName { bucket, key: &entry.key }, current) {
                         Ok(new) => changes.push(Rewrap { row: entry.row, old: entry.envelope.object_key, new }),
-                        Err(error) => _ = walk.obstacle.get_or_insert_with(|| format!("{:?} in {bucket}: {error}", entry.key)),
+                        Err(error) => {
+                            tracing::warn!(bucket, key = ?entry.key, %error, "a version or upload cannot be decrypted");
+                            walk.obstacle.get_or_insert_with(|| format!("{:?} in {bucket}: {error}", entry.key));
+                        }
                     }
                 }
                 if !changes.is_empty() {

@@ -30,6 +30,8 @@ impl Overview {
             "level": root.map(|root| root.standing.level),
             "level_waits_for": root.and_then(|root| root.obstacle).map(|obstacle| obstacle.to_string()),
             "permissions_unconfirmed": root.map(|root| root.standing.unconfirmed),
+            "recoveries_unconfirmed": root.map(|root| &root.recovered),
+            "orphans_held": self.reports().map(|(_, report, _)| report.held_orphans).sum::<u64>(),
             "nodes_away": self.away().iter().map(|node| node.0).collect::<Vec<_>>(),
             "drives_closed": self.closed().iter().map(|(drive, why)| json!({ "drive": drive.0, "reason": why })).collect::<Vec<_>>(),
             "partitions_silent": root.map(|_| self.silent.iter().map(|partition| partition.0).collect::<Vec<_>>()),
@@ -47,6 +49,10 @@ impl Overview {
             "stand_in_bytes": root.map(|root| self.stand_in_bytes(root)),
             "clocks_disagree": root.map(|root| root.health.cluster_time_held),
             "stored_bytes": drives().map(|drive| drive.shard_bytes).sum::<u64>(),
+            "metadata_bytes": self.metadata_bytes(),
+            "available_bytes": self.available_bytes(),
+            "objects": self.objects,
+            "scrub_age_s": self.scrub_age().map(|age| age.as_secs()),
             "deleted_bytes": self.deleted.map(|deleted| deleted.bytes),
             "given_back_bytes": self.reports().map(|(_, report, _)| report.given_back_bytes).sum::<u64>(),
             "objects_lost": self.lost().0,
@@ -90,6 +96,7 @@ fn drive(drive: &DriveReport) -> Value {
         "stored_bytes": drive.shard_bytes,
         "damaged_parts": drive.damage,
         "scrubbed": drive.scrubbed,
+        "scrub": drive.scrub,
     })
 }
 

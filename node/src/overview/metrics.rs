@@ -25,6 +25,12 @@ impl Overview {
         };
         gauges.extend([
             ("cluster_drives_closed", "Drives that are away and not declared lost", one(root.health.closed_drives.len() as f64)),
+            (
+                "cluster_writable",
+                "1 if a scheme fits the drives that are online and have space",
+                one(f64::from(root.write_scheme().is_ok())),
+            ),
+            ("cluster_available_bytes", "The most object bytes that still fit", one(self.available_bytes().unwrap_or(0) as f64)),
             ("cluster_volumes", "Volumes by the drives that they can lose yet; -1: they cannot be read", by_spare(&root.volumes)),
             ("cluster_groups", "Metadata groups by the replicas that they can lose yet; -1: they have no majority", by_spare(&root.groups)),
             ("cluster_volumes_at_risk", "Volumes that may not survive the loss of a zone or node", one(root.health.volumes_at_risk as f64)),

@@ -2,7 +2,7 @@
 //!
 //! Always holds: what is unknown counts against stopping. The answer reserves nothing.
 
-use super::{Overview, Root};
+use super::{Overview, Root, strictest};
 use crate::plural::count;
 use protocol::{DriveId, GroupId, NodeId, ReplicaId, Scheme};
 use std::collections::{BTreeMap, BTreeSet};
@@ -46,7 +46,8 @@ impl Overview {
         }
         // A report lists only some of a drive's bad slots, so none of its slots is relied on. Nor is a drive without a report.
         let reported = self.reports().flat_map(|(_, report, _)| &report.drives);
-        let sound: BTreeSet<u64> = reported.filter(|drive| drive.unread == 0 && drive.damage == 0).map(|drive| drive.drive).collect();
+        let sound: BTreeSet<u64> =
+            reported.filter(|drive| drive.unread == 0 && !drive.may_hide_damage()).map(|drive| drive.drive).collect();
         let all = self.map.nodes.iter().flat_map(|node| &node.drives).map(|drive| drive.id);
         let unreliable: BTreeSet<DriveId> = all.filter(|drive| stopped.contains(drive) || !sound.contains(&drive.0)).collect();
 
@@ -58,11 +59,17 @@ impl Overview {
         if voters < 0 {
             reasons.push("a metadata group would have no majority, so its objects could not be read or written".to_owned());
         }
-        match root.layout.scheme_without(&stopped) {
+        // Only a node that stays can lead, and choose the scheme.
+        let mut layout = root.layout.clone();
+        layout.stand_ins = strictest(self.nodes.iter().filter(|(node, _)| !nodes.contains(node)).map(|(_, heard)| heard));
+        match layout.scheme_without(&stopped) {
             Ok(scheme) if reasons.is_empty() => {
                 return Ok(StopMargin { spare_drives: drives.map(i64::unsigned_abs), spare_voters: voters.unsigned_abs(), scheme });
             }
             Ok(_) => {}
+            Err(why) if layout.stand_ins.is_none() && reasons.is_empty() => {
+                reasons.push(format!("writes could be refused, as a node that stays runs an older release; reads go on: {why}"));
+            }
             Err(why) => reasons.push(format!("writes could be refused: {why}")),
         }
         Err(reasons)
@@ -81,6 +88,10 @@ impl Overview {
         let unknowns = [
             (lags, "a metadata replica on another node is still catching up: ask again"),
             (has_unread, "another node has slots that it has not opened, and writes may need them: see `keepstone status`"),
+            (
+                staying().flat_map(|report| &report.drives).any(|drive| drive.is_failing()),
+                "a drive of another node takes no writes: see `keepstone status`",
+            ),
             (root.uncounted, "the volumes could not all be counted in time: ask again"),
             (!self.silent.is_empty(), "a metadata group does not answer: see `keepstone status`"),
             (root.rebuilding > 0, "slots are being rebuilt or moved: wait until that has ended"),

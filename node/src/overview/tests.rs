@@ -1,6 +1,5 @@
 use super::*;
 use crate::report::DriveReport;
-use placement::stand_in::StandIns;
 use protocol::{ClusterId, Drive, Node};
 use std::net::SocketAddr;
 
@@ -45,6 +44,7 @@ fn well(nodes: u64) -> Overview {
         volumes_at_risk: 0,
     };
     let mut root = Root {
+        recovered: Vec::new(),
         standing: ClusterStanding { level: 2, ..ClusterStanding::default() },
         obstacle: None,
         leaving: BTreeMap::new(),
@@ -54,7 +54,9 @@ fn well(nodes: u64) -> Overview {
         stopped: BTreeSet::new(),
         running: (1..=3).map(|replica| (GroupId(1), ReplicaId(replica))).collect(),
         volumes: Spares::default(),
-        damaged: 0,
+        damaged: BTreeMap::new(),
+        declared_lost: Vec::new(),
+        keys_of_lost_secrets: Vec::new(),
         waits: BTreeMap::new(),
         uncounted: false,
         voters_move: false,
@@ -65,7 +67,16 @@ fn well(nodes: u64) -> Overview {
     (0..6).for_each(|_| root.volumes.add(6, 4, 6));
     root.layout.groups.add([10, 30, 50].into_iter().map(DriveId), 2);
     root.layout.volumes.add((1..=6).map(|node| DriveId(node * 10)), 4);
-    Overview { map, nodes, root: Ok(root), deleted: Some(PendingGarbage::default()), silent: Vec::new(), not_in_force: BTreeMap::new() }
+    Overview {
+        map,
+        nodes,
+        root: Ok(root),
+        deleted: Some(PendingGarbage::default()),
+        objects: None,
+        added_troubles: Vec::new(),
+        silent: Vec::new(),
+        not_in_force: BTreeMap::new(),
+    }
 }
 
 fn root(overview: &mut Overview) -> &mut Root {
@@ -91,6 +102,7 @@ fn what_is_well_is_summed_up() {
 6 volumes: each survives the loss of 2 more drives
 5 metadata groups: each survives the loss of 1 more replica
 reads and writes survive the loss of any one zone
+room for up to 478 GiB more
 60.0 GiB stored on the drives; reclaimed since the nodes started: 0 bytes
 scrub: 25 % of this round; nothing damaged found
 clocks: within 0.1 s
@@ -147,7 +159,7 @@ fn a_zone_that_is_away_is_one_line_and_many_troubles_are_few() {
     let closed = (100..200).flat_map(|node| [node * 10, node * 10 + 1]);
     root(&mut broken).health.closed_drives = closed.map(|drive| (DriveId(drive), "pulled".into())).collect();
     let text = broken.to_string();
-    assert!(text.contains("- and 193 more closed drives\n") && text.lines().count() < 20, "{text}");
+    assert!(text.contains("- and 193 more closed drives\n") && text.lines().count() < 21, "{text}");
 }
 
 #[test]
@@ -256,6 +268,8 @@ fn what_is_unknown_counts_against_stopping() {
     refused(|overview| root(overview).health.suspected_nodes.push(NodeId(3)), "would have no majority");
     refused(|overview| report(overview, 4).drives[1].unread = 1, "not opened");
     refused(|overview| report(overview, 3).applied = vec![(GroupId(1), ReplicaId(1), 5000), (GroupId(1), ReplicaId(2), 7)], "catching up");
+    refused(|overview| report(overview, 4).drives[0].scrub = Some(scrub_after_damage()), "could not be read");
+    refused(|overview| report(overview, 4).drives[0].stalled_s = 5, "takes no writes");
     refused(|overview| root(overview).uncounted = true, "counted");
     refused(|overview| root(overview).rebuilding = 1, "being rebuilt");
     refused(|overview| root(overview).voters_move = true, "are changing");
@@ -283,4 +297,37 @@ fn zones_that_look_alike_get_a_warning_and_hold_up_no_upgrade() {
     let mut odd = well(6);
     odd.map.nodes[0].zone = odd.map.nodes[1].zone.to_uppercase();
     assert!(odd.is_well() && odd.to_string().contains("warning: the zones") && odd.json().contains("look alike"), "{odd}");
+}
+
+fn scrub_after_damage() -> storage::ScrubStatus {
+    storage::ScrubStatus { running: true, after_damage: true, read_bytes: 1, total_bytes: 4, ..Default::default() }
+}
+
+#[test]
+fn a_drive_that_stalls_fails_or_may_hide_damage_is_named() {
+    let named = |change: fn(&mut DriveReport), state: DriveCondition, line: &str| {
+        let mut overview = well(6);
+        change(&mut report(&mut overview, 1).drives[0]);
+        assert!(overview.to_string().starts_with(&format!("NOT ALL IS WELL\n- drive 10 (/data/0, zone z1) {line}")), "{overview}");
+        assert_eq!(overview.drives()[0].state, state);
+    };
+    named(|drive| drive.stalled_s = 6, DriveCondition::Failing, "has not answered for 6 seconds");
+    named(|drive| drive.write_error = Some("read-only".into()), DriveCondition::Failing, "failed a test write (read-only)");
+    named(|drive| drive.scrub = Some(scrub_after_damage()), DriveCondition::Damaged, "had damage, so all of it is being scrubbed (25 %)");
+}
+
+#[test]
+fn drives_on_one_file_system_share_its_room() {
+    let mut shared = well(6);
+    (1..=6).for_each(|node| report(&mut shared, node).drives.iter_mut().for_each(|drive| drive.device = Some(1)));
+    assert_eq!(shared.available_bytes().map(|bytes| 2 * bytes), well(6).available_bytes());
+}
+
+#[test]
+fn the_last_node_of_an_older_release_may_stop() {
+    let mut mixed = well(6);
+    root(&mut mixed).layout.class = "rs(4,8)".parse().unwrap();
+    (2..=6).for_each(|node| report(&mut mixed, node).stand_ins = Some(StandIns::Any));
+    assert!(without(&mixed, &[1]).contains("new objects are stored as"), "{}", without(&mixed, &[1]));
+    assert!(without(&mixed, &[2]).contains("older release; reads go on"), "{}", without(&mixed, &[2]));
 }

@@ -37,6 +37,7 @@ impl fmt::Display for Overview {
             writeln!(f, "{}", root.layout.tolerance())?;
             self.stand_ins(root, f)?;
         }
+        self.capacity(f)?;
         self.bytes(f)?;
         self.scrub(f)?;
         let clocks = self.clocks();
@@ -102,6 +103,15 @@ impl Overview {
         Ok(())
     }
 
+    fn capacity(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Some(available) = self.available_bytes() else { return Ok(()) };
+        if let Some(objects) = self.objects {
+            let least = if objects.all_counted { "" } else { "at least " };
+            write!(f, "{least}{} in {}; ", size(objects.bytes), count(objects.count, "object"))?;
+        }
+        writeln!(f, "room for up to {} more", size(available))
+    }
+
     fn bytes(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let drives = || self.reports().flat_map(|(_, report, _)| &report.drives);
         let (stored, given_back) = (
@@ -112,16 +122,30 @@ impl Overview {
         let partly =
             if unread > 0 { format!(", not counting {} still unread since startup", count(unread, "slot")) } else { String::new() };
         write!(f, "{} stored on the drives{partly}", size(stored))?;
+        if self.metadata_bytes() > 0 {
+            write!(f, ", and {} of metadata and inline objects", size(self.metadata_bytes()))?;
+        }
         if let Some(deleted) = self.deleted.filter(|deleted| deleted.bytes > 0) {
             write!(f, "; deleted and not yet reclaimed: {}{}", size(deleted.bytes), if deleted.more { " or more" } else { "" })?;
         }
         writeln!(f, "; reclaimed since the nodes started: {}", size(given_back))
     }
 
+    /// The longest time since a drive with shards ended a scrub. `None` if one never did, or a node does not answer.
+    pub(super) fn scrub_age(&self) -> Option<Duration> {
+        let ages = self.reports().flat_map(|(_, report, _)| {
+            let used = report.drives.iter().filter(|drive| drive.shards > 0);
+            used.map(|drive| Some(report.clock_ms.saturating_sub(drive.scrub.as_ref()?.ended_ms?)))
+        });
+        ages.reduce(|a, b| Some(a?.max(b?)))?.filter(|_| self.away().is_empty()).map(Duration::from_millis)
+    }
+
     fn scrub(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let shares = || self.reports().flat_map(|(_, report, _)| &report.drives).filter_map(|drive| drive.scrubbed);
         let found: u64 = self.reports().map(|(_, report, _)| report.found_damaged).sum();
         let found = if found == 0 { "nothing damaged found".to_owned() } else { format!("{} found damaged", count(found, "shard")) };
+        let ended = self.scrub_age().map(|age| format!("; each drive ended one in the last {}", lasting(age.max(Duration::from_secs(2)))));
+        let found = found + &ended.unwrap_or_default();
         match shares().count() {
             0 => writeln!(f, "scrub: not started yet; {found}"),
             drives => writeln!(f, "scrub: {:.0} % of this round; {found}", 100.0 * shares().sum::<f64>() / drives as f64),
@@ -129,8 +153,8 @@ impl Overview {
     }
 }
 
-/// `1.5 GiB`
-pub(super) fn size(bytes: u64) -> String {
+/// Bytes for people, such as `1.5 GiB`.
+pub fn size(bytes: u64) -> String {
     const UNITS: [&str; 6] = ["KiB", "MiB", "GiB", "TiB", "PiB", "EiB"];
     let mut value = bytes as f64;
     let mut unit = "bytes";
@@ -139,6 +163,9 @@ pub(super) fn size(bytes: u64) -> String {
             break;
         }
         (value, unit) = (value / 1024.0, next);
+    }
+    if bytes == 1 {
+        return "1 byte".to_owned();
     }
     if unit == "bytes" || value >= 100.0 { format!("{value:.0} {unit}") } else { format!("{value:.1} {unit}") }
 }

@@ -2,6 +2,7 @@
 
 use super::text::{lasting, size};
 use super::{Overview, Root};
+use crate::drives::HANGS;
 use crate::plural::count;
 use crate::report::{DriveReport, Report, StoppedReplica};
 use placement::stand_in::StandIns;
@@ -24,6 +25,8 @@ impl Overview {
             ));
         }
         lines.extend(self.lost_objects());
+        lines.extend(self.unconfirmed());
+        lines.extend(self.lost_logs());
         if self.root.as_ref().is_ok_and(|root| root.standing.unconfirmed) {
             lines.push(
                 "the root group was recovered, so only the keys in the nodes' credentials files work: run `keepstone policy confirm`"
@@ -32,18 +35,23 @@ impl Overview {
         }
         let secrets = self.reports().filter_map(|(node, report, _)| Some(format!("node {node}: {}", report.wrong_store_secret.as_ref()?)));
         lines.extend(some(secrets.collect(), "such node"));
+        let keys = self.root.iter().flat_map(|root| &root.keys_of_lost_secrets).map(|key| {
+            format!("objects that key {key} encrypted under the lost store secret cannot be read: `keepstone key retire {key}` lists them. Delete them, and run it again")
+        });
+        lines.extend(some(keys.collect(), "such key"));
+        lines.extend(self.added_troubles.iter().cloned());
         let refusal = self.root.as_ref().ok().and_then(|root| root.write_scheme().err());
         lines.extend(refusal.map(|why| format!("writes are refused: {why}")));
         let away = self.away();
         lines.extend(self.silent(&away));
         let drive = |drive: DriveId| self.name(drive);
-        let closed = self.closed().into_iter().filter(|(closed, _)| !self.is_of(*closed, &away)).map(|(closed, why)| {
-            let name = drive(closed);
-            format!("{name} is closed: {why}. If the disk is intact, fix the cause and restart its node; otherwise swap it and run `keepstone drive replace FOLDER`")
-        });
+        let closed =
+            self.closed().into_iter().filter(|(closed, _)| !self.is_of(*closed, &away)).map(|(closed, why)| self.away_drive(closed, &why));
         lines.extend(some(closed.collect(), "closed drive"));
         lines.extend(some(self.stopped(), "such replica"));
         let open = || self.reports().flat_map(|(_, report, _)| &report.drives).filter(|drive| drive.closed.is_none());
+        lines.extend(some(open().filter_map(|drive| self.failing(drive)).collect(), "failing drive"));
+        lines.extend(some(open().filter_map(|drive| self.scrubbing(drive)).collect(), "such drive"));
         lines.extend(some(open().filter_map(|drive| self.unread(drive)).collect(), "such drive"));
         if let Ok(root) = &self.root {
             if root.volumes.lacking > 0 {
@@ -51,11 +59,6 @@ impl Overview {
             }
             if root.groups.lacking > 0 {
                 lines.push(root.groups.describe("metadata group", "replica"));
-                let logless = open().filter(|drive| drive.without_replicas).map(|logless| {
-                    let name = drive(DriveId(logless.drive));
-                    format!("{name} has lost its Raft log, so its metadata replicas are out of service. If no other drive takes them, swap it and run `keepstone drive replace FOLDER`")
-                });
-                lines.extend(some(logless.collect(), "such drive"));
             } else if let Some(domain) = root.layout.holds_a_quorum(&self.map).filter(|_| root.short == 0) {
                 lines.push(format!(
                     "a metadata group would have no majority without {domain}: keep it online until the voters have spread out; see `keepstone group status`"
@@ -83,9 +86,10 @@ impl Overview {
                 format!("{} {} to be rebuilt: {why}", count(*volumes, "volume"), if *volumes == 1 { "waits" } else { "wait" })
             });
             lines.extend(some(waits.collect(), "such reason"));
-            if root.damaged > 0 {
-                lines.push(format!("{} with damaged parts will be rebuilt from the other drives", count(root.damaged, "slot")));
-            }
+            let damaged = root.damaged.iter().map(|(id, slots)| {
+                format!("{}: {} with damaged parts will be rebuilt from the other drives", drive(*id), count(*slots, "slot"))
+            });
+            lines.extend(some(damaged.collect(), "damaged drive"));
         }
         let damaged = |(_, report, _): (NodeId, &Report, i64)| -> Vec<String> {
             let damaged = report.drives.iter().filter(|drive| drive.closed.is_none() && drive.damage > 0);
@@ -137,6 +141,46 @@ impl Overview {
         lines
     }
 
+    fn away_drive(&self, drive: DriveId, why: &str) -> String {
+        let name = self.name(drive);
+        if why == HANGS {
+            return format!(
+                "{name} hangs, so it counts as away until it answers: check its disk and the kernel's log. If the disk is dead, restart the machine with a new one and run {}",
+                self.replace_command(drive)
+            );
+        }
+        // Some reasons end with their own advice for an intact disk.
+        let intact = if why.contains("start again") { "" } else { " If the disk is intact, fix the cause and restart its node." };
+        format!("{name} is closed: {why}.{intact} If the disk is dead, swap it and run {}", self.replace_command(drive))
+    }
+
+    /// With the drive's folder, if a shell takes that as it is.
+    fn replace_command(&self, drive: DriveId) -> String {
+        let is_plain = |path: &&str| path.contains('/') && path.chars().all(|letter| letter.is_alphanumeric() || "/._-".contains(letter));
+        let folder = self.reported(drive).map(|(_, report)| report.label.as_str()).filter(is_plain).unwrap_or("FOLDER");
+        format!("`keepstone drive replace {folder} --drive {drive}` on its machine")
+    }
+
+    fn failing(&self, drive: &DriveReport) -> Option<String> {
+        drive.is_failing().then(|| {
+            let what = match &drive.write_error {
+                Some(why) => format!("failed a test write ({why})"),
+                None => format!("has not answered for {}", count(drive.stalled_s, "second")),
+            };
+            format!("{} {what}, so writes that need it may fail: check its disk and the kernel's log", self.name(DriveId(drive.drive)))
+        })
+    }
+
+    fn scrubbing(&self, drive: &DriveReport) -> Option<String> {
+        let scrub = drive.scrub.as_ref().filter(|scrub| scrub.after_damage)?;
+        let (id, percent) = (DriveId(drive.drive), scrub.read_bytes.saturating_mul(100) / scrub.total_bytes.max(1));
+        let obstacle = scrub.obstacle.as_ref().map(|why| format!(", held up by: {why}")).unwrap_or_default();
+        Some(format!(
+            "{} had damage, so all of it is being scrubbed ({percent} %{obstacle}); until then volumes may survive fewer losses than shown here. Follow it with `keepstone scrub --drive {id}`",
+            self.name(id)
+        ))
+    }
+
     fn unread(&self, drive: &DriveReport) -> Option<String> {
         if drive.unread == 0 {
             return None;
@@ -146,6 +190,37 @@ impl Overview {
             Some(why) => format!("{name} serves no shards from {slots}: {why}. Fix the cause and restart its node"),
             None => format!("{name} has {slots} still to be checked after its node's start: wait before you stop another node"),
         })
+    }
+
+    /// What waits for `keepstone group confirm`.
+    fn unconfirmed(&self) -> Vec<String> {
+        let recovered = self.root.iter().filter(|root| !root.recovered.is_empty()).map(|root| {
+let groups = count(root.recovered.len() as u64, "metadata group");
+format!("the recovery of {groups} is not confirmed, so older data keeps its space and lifecycles are paused: run `keepstone group confirm`")
+});
+        let held = self.reports().filter(|(_, report, _)| report.held_orphans > 0).map(|(node, report, _)| {
+let blobs = count(report.held_orphans, "blob");
+format!("node {node} found {blobs} that no object references, so metadata may be lost, and it deletes none: run `keepstone group confirm`")
+});
+        some(recovered.chain(held).collect(), "such node")
+    }
+
+    fn lost_logs(&self) -> Vec<String> {
+        let advice = match &self.root {
+            Ok(root) if root.groups.lacking == 0 && root.short == 0 => return Vec::new(),
+            Ok(_) if self.silent.is_empty() => {
+                "They are replaced within minutes, once any recovery is confirmed. If not, swap the disk and run `keepstone drive replace FOLDER`"
+            }
+            _ => {
+                "If its folder raft/ was moved, stop its node and put the folder back. Otherwise stop all nodes and run `keepstone group inspect`. Do not wipe the drive"
+            }
+        };
+        let drives = self.reports().flat_map(|(_, report, _)| &report.drives);
+        let names = drives.filter(|drive| drive.closed.is_none() && drive.without_replicas).map(|drive| self.name(DriveId(drive.drive)));
+        some(
+            names.map(|name| format!("{name} has lost its Raft log, so its metadata replicas are out of service. {advice}")).collect(),
+            "such drive",
+        )
     }
 
     fn lost_objects(&self) -> Option<String> {
@@ -163,7 +238,8 @@ impl Overview {
         // Only drives of the present layouts are known by name. A former one may have kept shards that a move had to go without.
         Some(format!(
             "{} cannot be read, as too few shards are on the drives in use: {named}{more}. Do not wipe a drive that is offline or was declared lost: \
-             it may hold the rest. Bring such drives back{first}. If that does not help, upload the objects again",
+             it may hold the rest. Bring such drives back{first}. If that does not help, upload the objects again or delete them: \
+             `keepstone objects lost` lists them all",
             count(number, "object")
         ))
     }
@@ -234,8 +310,11 @@ impl Overview {
     }
 
     fn name(&self, drive: DriveId) -> String {
-        let known = self.map.drive(drive);
-        known.map_or_else(|| format!("drive {drive}"), |(node, known)| format!("drive {drive} ({}, zone {})", known.label, node.zone))
+        if let Some((node, known)) = self.map.drive(drive) {
+            return format!("drive {drive} ({}, zone {})", known.label, node.zone);
+        }
+        self.reported(drive)
+            .map_or_else(|| format!("drive {drive}"), |(node, report)| format!("drive {drive} ({}, node {node})", report.label))
     }
 }
 

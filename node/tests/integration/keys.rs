@@ -88,7 +88,10 @@ fn encrypted_objects_outlive_rotation_retirement_and_an_edited_secret() {
         let up = Up::start(&data);
         assert_eq!(up.client().send(&object("GET", "inline")).await.unwrap().status, 503);
         up.client().call_whole(&object("GET", "plain")).await.unwrap();
-        assert!(key(&data, &["retire", "pay"]).unwrap_err().contains("fingerprint"));
+        let unreadable = key(&data, &["retire", "pay"]).unwrap_err();
+        assert!(["fingerprint", "inline", "blobs", "parts"].iter().all(|word| unreadable.contains(word)), "{unreadable}");
+        let is_named = || crate::watched::status_of(&data, &[]).stdout.contains("`keepstone key retire pay`");
+        assert!(is_named());
         up.kill();
 
         // No generation of these objects is in the root group any more.
@@ -97,5 +100,7 @@ fn encrypted_objects_outlive_rotation_retirement_and_an_edited_secret() {
         for (name, body) in bodies {
             assert!(up.client().call_whole(&object("GET", name)).await.unwrap().1 == body, "{name}");
         }
+        key(&data, &["retire", "pay"]).unwrap();
+        assert!(!is_named());
     });
 }

@@ -7,6 +7,7 @@
 
 mod accounts;
 mod bucket_settings;
+mod drive_health;
 mod edited;
 mod events;
 mod few_files;
@@ -28,6 +29,7 @@ mod secrets;
 mod server;
 mod slow_slots;
 mod small_clusters;
+mod space;
 mod three_zones;
 mod tls;
 mod versions;

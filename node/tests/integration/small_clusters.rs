@@ -11,9 +11,9 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 /// Starts a cluster whose file has these `settings`, with the bucket `small`. Also returns what `bootstrap` printed.
-fn three_machines(folder: &Path, drives: u16, settings: &str) -> (Zones, String) {
+pub fn three_machines(folder: &Path, drives: u16, settings: &str) -> (Zones, String) {
     let zones = Zones::new(folder);
-    fs::create_dir(&zones.data).unwrap();
+    fs::create_dir_all(&zones.data).unwrap();
     let write = |name: &str, text: &str| {
         fs::write(zones.data.join(name), text).unwrap();
         fs::set_permissions(zones.data.join(name), fs::Permissions::from_mode(0o600)).unwrap();
@@ -121,4 +121,14 @@ fn slots_that_cannot_be_opened_are_named_and_count_as_away() {
     let status = until_it_says(&zones, &["status"], "(node 3 drive 1, zone z3) serves no shards from 1 slot");
     assert!(!status.success && status.stdout.contains("survives the loss of 1 more drive"), "{status:?}");
     program.wait().unwrap();
+}
+
+#[test]
+fn the_status_names_a_missing_store_secret() {
+    let folder = tempfile::tempdir().unwrap();
+    let (zones, _) = three_machines(folder.path(), 1, "scheme = 'replicas(3)'");
+    let file = zones.data.join("cluster.toml");
+    fs::write(&file, format!("store_secret_file = 'gone'\n{}", fs::read_to_string(&file).unwrap())).unwrap();
+    assert!(!until_it_says(&zones, &["status"], "gone is missing, so node 1 cannot start again").success);
+    assert!(zones.try_keepstone(1, &["key", "export"]).stderr.contains("copy it from another node"));
 }

@@ -363,6 +363,8 @@ pub fn slot_index(index: usize) -> SlotIndex {
 /// Drives by label and node, for error messages.
 pub fn drive_names(map: Option<&protocol::ClusterMap>, places: &[SlotPlace]) -> String {
     let name = |place: &SlotPlace| match map.and_then(|map| map.drive(place.drive)) {
+        // Its label now means another disk.
+        Some((node, drive)) if drive.state == protocol::DriveState::Out => format!("the former drive {} of node {}", drive.id, node.id),
         Some((node, drive)) => format!("{} (node {}, zone {})", drive.label, node.id, node.zone),
         None => format!("drive {} of node {}", place.drive, place.node),
     };

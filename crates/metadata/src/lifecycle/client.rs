@@ -5,7 +5,7 @@
 
 use bytes::Bytes;
 use protocol::encryption::MasterKey;
-use protocol::{BlobId, BucketId, GroupId, Revision, WriterId, wire};
+use protocol::{BlobId, BucketId, GroupId, ROOT, Revision, VersionId, WriterId, wire};
 use runtime::time::Instant;
 use serde::de::DeserializeOwned;
 use std::collections::{BTreeMap, BTreeSet};
@@ -97,9 +97,42 @@ impl Walks {
         self.groups.known(partition).is_ok_and(|members| members.recovery_number() == 0) && !self.seen().gone_back.contains(&partition)
     }
 
+    /// Whether one of `partitions` has answered with an older revision than before.
+    pub fn has_gone_back(&self, partitions: &[GroupId]) -> bool {
+        partitions.iter().any(|partition| self.seen().gone_back.contains(partition))
+    }
+
+    /// The recovery number of each recovered group among `partitions` and the root group. It covers all answers so far, as
+    /// [`Walks::is_as_founded`] does.
+    pub fn recoveries(&self, partitions: &[GroupId]) -> BTreeMap<GroupId, u64> {
+        let number = |group: &GroupId| Some((*group, self.groups.known(*group).ok()?.recovery_number()));
+        partitions.iter().chain([&ROOT]).filter_map(number).filter(|(_, number)| *number > 0).collect()
+    }
+
+    /// The last writer that had blobs in `partition` at its recovery `number`. `None` if an older release has recovered it.
+    pub async fn last_writer_before(&self, partition: GroupId, number: u64, deadline: Instant) -> Result<Option<WriterId>, Error> {
+        let (mark, _): (Option<(u64, WriterId)>, _) = self.ask(partition, &Query::RecoveryMark, deadline).await?;
+        Ok(mark.filter(|(marked, _)| *marked == number).map(|(_, writer)| writer))
+    }
+
+    /// The version that `stored` belongs to. `None` for a part of an unfinished upload.
+    pub async fn version_of(&self, partition: GroupId, stored: &crate::StoredEntry, deadline: Instant) -> Result<Option<VersionId>, Error> {
+        let row = &stored.at.row;
+        let Some(inverted) = row.last_chunk().filter(|_| row.starts_with(&[crate::keys::OBJECTS])) else { return Ok(None) };
+        let revision = Revision(!u64::from_be_bytes(*inverted));
+        let query = Query::Place { bucket: stored.bucket, key: stored.key.clone(), version: VersionId::Null };
+        let (null, _): (Option<Revision>, _) = self.ask(partition, &query, deadline).await?;
+        Ok(Some(if null == Some(revision) { VersionId::Null } else { VersionId::Numbered(revision) }))
+    }
+
     /// Next steps of a partition's garbage queue, as [`Client::garbage`](crate::Client::garbage).
     pub async fn garbage(&self, partition: GroupId, after: Option<GarbageId>, max: u32, deadline: Instant) -> Result<Vec<Garbage>, Error> {
         Ok(self.ask(partition, &Query::Garbage { after, max }, deadline).await?.0)
+    }
+
+    /// The counts of a bucket in one partition, as [`Client::usage`](crate::Client::usage).
+    pub async fn usage(&self, partition: GroupId, bucket: BucketId, deadline: Instant) -> Result<Option<crate::BucketUsage>, Error> {
+        Ok(self.ask(partition, &Query::Usage { bucket }, deadline).await?.0)
     }
 
     /// Forget a step of the queue whose blobs are gone from all slots, as [`Client::collect`](crate::Client::collect). What comes twice does nothing the

@@ -62,6 +62,14 @@ impl RootLeader {
             }
             LeaderRequest::Room { drives } => self.hear_of_room(from, drives).map(|()| LeaderReply::Done),
             LeaderRequest::LastCopies { slots } => self.hear_of_last_copies(from, slots).map(|()| LeaderReply::Done),
+            LeaderRequest::Waste { slots } => self.hear_of_waste(from, slots).map(|()| LeaderReply::Done),
+            LeaderRequest::Rebuilds => self.state().rebuilds().map(LeaderReply::Works),
+            LeaderRequest::UnconfirmedRecoveries => self.unconfirmed_recoveries(deadline).await.map(LeaderReply::UnconfirmedRecoveries),
+            LeaderRequest::WriteOff { volume, epoch } => {
+                self.state().healing.write_off(volume, epoch);
+                Ok(LeaderReply::Done)
+            }
+            LeaderRequest::WrittenOff { volume } => Ok(LeaderReply::WrittenOff(self.state().healing.written_off.get(&volume).copied())),
             LeaderRequest::Waits => Ok(LeaderReply::Waits(self.state().healing.waits())),
             LeaderRequest::LastCopiesOf { volume } => Ok(LeaderReply::LastCopies(self.state().last_copies.of(volume))),
             LeaderRequest::Slot { volume, epoch, slot, reason } => self.prepare(deadline).await.map(|()| {
@@ -97,6 +105,7 @@ impl RootLeader {
     async fn volumes(&self, avoid: &[DriveId], from: NodeId, deadline: Instant) -> Result<Vec<Volume>, Error> {
         self.prepare(deadline).await?;
         let avoid: BTreeSet<DriveId> = avoid.iter().take(crate::root::map::DRIVES_MAX).copied().collect();
+        self.state().liveness.avoided(&avoid);
         if let (Decision::Hand(volumes), _) = self.decide(&avoid, from)? {
             return Ok(volumes);
         }

@@ -3,22 +3,25 @@
 //! Invariants:
 //! - All access stays below the opened folder. Names are resolved from its descriptor, and symbolic links are not followed.
 //! - A lock file keeps other processes out while the drive or any of its files is open.
+//! - A closed drive holds no descriptor once its running calls have returned, so it can be unmounted.
 //! - A removed, replaced or unmounted folder closes the drive: [`Disk::verify`] compares the watched superblock with the file at its path.
 //!   The superblock is held open, so its inode number cannot be reused.
 
-use crate::disk::{Disk, DiskFile, Entry, Error, Lane, Open, Result, Space, is_sound_name};
-use bytes::Bytes;
-use rustix::buffer::spare_capacity;
-use rustix::fs::{Advice, AtFlags, Dir, FallocateFlags, FileType, Mode, OFlags};
+mod descriptors;
+mod file;
+
+pub(crate) use descriptors::files_left;
+
+use crate::disk::{Disk, DiskFile, Entry, Error, FileSystem, Lane, Open, Result, Space, is_sound_name};
+use descriptors::{DRIVES, DescriptorTable};
+use file::FolderFile;
+use rustix::fs::{AtFlags, Dir, FileType, Mode, OFlags};
 use rustix::io::Errno;
-use rustix::process::{Resource, getrlimit};
 use std::collections::{BTreeMap, VecDeque};
 use std::fs::{File, TryLockError};
 use std::io;
-use std::num::NonZeroU64;
-use std::ops::Range;
-use std::os::fd::OwnedFd;
-use std::os::unix::fs::{FileExt, MetadataExt};
+use std::os::fd::{AsFd, BorrowedFd};
+use std::os::unix::fs::MetadataExt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -27,60 +30,69 @@ use std::thread::JoinHandle;
 
 /// Held exclusively by the process that has the drive open.
 const LOCK: &str = "lock";
-/// Zeros are written in runs of this length where holes cannot be punched.
-const ZEROS_BYTES: u64 = 64 << 10;
-/// The kernel caches files in aligned units of up to this size (on x86-64), and keeps a unit that a range covers only in part.
-const CACHE_UNIT_BYTES: u64 = 2 << 20;
 
 static SYNCS: AtomicU64 = AtomicU64::new(0);
-/// Files of drives that this process has open.
-static FILES: AtomicU64 = AtomicU64::new(0);
 
 /// fdatasyncs and directory syncs of this process so far.
 pub(crate) fn syncs() -> u64 {
     SYNCS.load(Ordering::Relaxed)
 }
 
-/// How many more files drives may open. A quarter of the limit is kept for connections and for files that cannot wait.
-pub(crate) fn files_left() -> u64 {
-    let granted = getrlimit(Resource::Nofile).current;
-    granted.map_or(u64::MAX, |granted| (granted / 4 * 3).saturating_sub(FILES.load(Ordering::Relaxed)))
-}
-
 /// Open the folder at `path` as a drive. Fails if it is missing or another process has it open.
 pub fn open_folder(path: &Path) -> Result<Arc<dyn Disk>> {
-    let label = path.display().to_string();
-    let failed = |name: &str, error: &io::Error| translate(&label, name, 0, error);
-    // The working folder of the process may change; what the path means must not.
-    let absolute = std::path::absolute(path).map_err(|error| failed("", &error))?;
-    let folder = File::open(&absolute).map_err(|error| failed("", &error))?;
-    let metadata = folder.metadata().map_err(|error| failed("", &error))?;
-    if !metadata.is_dir() {
-        return Err(Error::Closed { drive: label, reason: "is not a folder".to_string() });
-    }
-    let flags = OFlags::RDWR | OFlags::CREATE | OFlags::NOFOLLOW | OFlags::CLOEXEC;
-    let lock = rustix::fs::openat(&folder, LOCK, flags, FILE_MODE).map_err(|error| failed(LOCK, &error.into()))?;
-    let lock = File::from(lock);
-    match lock.try_lock() {
-        Ok(()) => {}
-        Err(TryLockError::WouldBlock) => {
-            return Err(Error::Closed { drive: label, reason: crate::disk::IN_USE.to_string() });
+    Ok(Arc::new(FolderDisk::new(path)?))
+}
+
+impl FolderDisk {
+    fn new(path: &Path) -> Result<FolderDisk> {
+        let label = path.display().to_string();
+        let failed = |name: &str, error: &io::Error| translate(&label, name, 0, error);
+        // The working folder of the process may change; what the path means must not.
+        let absolute = std::path::absolute(path).map_err(|error| failed("", &error))?;
+        let folder = File::open(&absolute).map_err(|error| failed("", &error))?;
+        let metadata = folder.metadata().map_err(|error| failed("", &error))?;
+        if !metadata.is_dir() {
+            return Err(Error::Closed { drive: label, reason: "is not a folder".to_string() });
         }
-        Err(TryLockError::Error(error)) => return Err(failed(LOCK, &error)),
+        let flags = OFlags::RDWR | OFlags::CREATE | OFlags::NOFOLLOW | OFlags::CLOEXEC;
+        let lock = rustix::fs::openat(&folder, LOCK, flags, FILE_MODE).map_err(|error| failed(LOCK, &error.into()))?;
+        let lock = File::from(lock);
+        match lock.try_lock() {
+            Ok(()) => {}
+            Err(TryLockError::WouldBlock) => {
+                return Err(Error::Closed { drive: label, reason: crate::disk::IN_USE.to_string() });
+            }
+            Err(TryLockError::Error(error)) => return Err(failed(LOCK, &error)),
+        }
+        let file_system = rustix::fs::fstatfs(&folder).map_or(FileSystem::Other, |found| file_system_of(found.f_type as u32));
+        DRIVES.fetch_add(1, Ordering::Relaxed);
+        let state = Arc::new(State {
+            label,
+            path: absolute,
+            identity: (metadata.dev(), metadata.ino()),
+            file_system,
+            closed: AtomicBool::new(false),
+            reason: Mutex::new(None),
+            table: Mutex::new(DescriptorTable::new(Root { folder, watched: Mutex::default(), _lock: lock })),
+            closing: Mutex::new(None),
+        });
+        let threads =
+            Lane::ALL.map(|_| Arc::new(Threads { queue: Mutex::new(Queue { jobs: VecDeque::new(), ended: false }), wake: Condvar::new() }));
+        Ok(FolderDisk { state, threads, running: Mutex::new(Vec::new()) })
     }
-    let state = Arc::new(State {
-        label,
-        path: absolute,
-        identity: (metadata.dev(), metadata.ino()),
-        folder,
-        closed: AtomicBool::new(false),
-        reason: Mutex::new(None),
-        watched: Mutex::new(BTreeMap::new()),
-        _lock: lock,
-    });
-    let threads =
-        Lane::ALL.map(|_| Arc::new(Threads { queue: Mutex::new(Queue { jobs: VecDeque::new(), ended: false }), wake: Condvar::new() }));
-    Ok(Arc::new(FolderDisk { state, threads, running: Mutex::new(Vec::new()) }))
+}
+
+/// By the magic numbers of statfs(2).
+fn file_system_of(magic: u32) -> FileSystem {
+    match magic {
+        0xef53 => FileSystem::Ext4,
+        0x5846_5342 => FileSystem::Xfs,
+        0x9123_683e => FileSystem::Btrfs,
+        0x2fc1_2fc1 => FileSystem::Zfs,
+        0x0102_1994 => FileSystem::Tmpfs,
+        0x794c_7630 => FileSystem::Overlay,
+        _ => FileSystem::Other,
+    }
 }
 
 const FILE_MODE: Mode = Mode::from_raw_mode(0o600);
@@ -100,13 +112,47 @@ struct State {
     path: PathBuf,
     /// Device and inode of the folder when it was opened.
     identity: (u64, u64),
-    folder: File,
+    file_system: FileSystem,
     closed: AtomicBool,
     reason: Mutex<Option<String>>,
+    table: Mutex<DescriptorTable>,
+    /// The thread that closes the descriptors of a closed drive.
+    closing: Mutex<Option<JoinHandle<()>>>,
+}
+
+impl Drop for State {
+    fn drop(&mut self) {
+        if let Some(thread) = lock(&self.closing).take() {
+            let _ = thread.join();
+        }
+    }
+}
+
+/// The descriptors that an open drive always holds.
+struct Root {
+    folder: File,
     /// Files whose path must keep showing the object that was opened: superblocks. Held open.
     watched: Mutex<BTreeMap<String, WatchedFile>>,
     /// Unlocked by the system when it is closed: with the last file of the drive, not before.
     _lock: File,
+}
+
+impl Drop for Root {
+    fn drop(&mut self) {
+        DRIVES.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
+/// A folder of a drive, which stays locked while this lives.
+struct OpenFolder {
+    file: File,
+    _root: Arc<Root>,
+}
+
+impl AsFd for OpenFolder {
+    fn as_fd(&self) -> BorrowedFd<'_> {
+        self.file.as_fd()
+    }
 }
 
 struct WatchedFile {
@@ -146,7 +192,16 @@ impl State {
         if kept.is_none() {
             *kept = Some(reason.to_string());
             self.closed.store(true, Ordering::Release);
+            // Closing a file may block on a drive that hangs, and the caller may be an asynchronous task.
+            let table = std::mem::take(&mut *lock(&self.table));
+            *lock(&self.closing) = std::thread::Builder::new().name("drive-close".into()).spawn(move || drop(table)).ok();
         }
+    }
+
+    fn root(&self) -> Result<Arc<Root>> {
+        let root = lock(&self.table).root.clone();
+        self.check()?;
+        Ok(root.expect("only a closed drive has none"))
     }
 
     fn failed(&self, name: &str, offset: u64, error: impl Into<io::Error>) -> Error {
@@ -164,20 +219,21 @@ impl State {
 
     /// The folder `folder`, "" being the drive itself. One component after another, as only the last would be kept from
     /// following a link.
-    fn folder(&self, folder: &str) -> Result<OwnedFd> {
+    fn folder(&self, folder: &str) -> Result<OpenFolder> {
+        let root = self.root()?;
         let failed = |error: Errno| self.failed(folder, 0, error);
-        let mut opened = rustix::fs::openat(&self.folder, ".", FOLDER_FLAGS, Mode::empty()).map_err(failed)?;
+        let mut opened = rustix::fs::openat(&root.folder, ".", FOLDER_FLAGS, Mode::empty()).map_err(failed)?;
         if !folder.is_empty() {
             self.check_name(folder)?;
             for part in folder.split('/') {
                 opened = rustix::fs::openat(&opened, part, FOLDER_FLAGS, Mode::empty()).map_err(failed)?;
             }
         }
-        Ok(opened)
+        Ok(OpenFolder { file: opened.into(), _root: root })
     }
 
     /// The folder that `name` lies in, and its name there.
-    fn place<'a>(&self, name: &'a str) -> Result<(OwnedFd, &'a str)> {
+    fn place<'a>(&self, name: &'a str) -> Result<(OpenFolder, &'a str)> {
         self.check_name(name)?;
         let (folder, last) = name.rsplit_once('/').unwrap_or(("", name));
         Ok((self.folder(folder)?, last))
@@ -197,6 +253,8 @@ fn translate(drive: &str, name: &str, offset: u64, error: &io::Error) -> Error {
         io::ErrorKind::NotFound => Error::NotFound { drive, name },
         io::ErrorKind::AlreadyExists => Error::Exists { drive, name },
         io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => Error::Full { drive },
+        // btrfs can answer EAGAIN when an overwrite finds no space.
+        io::ErrorKind::WouldBlock => Error::Full { drive },
         _ => Error::Io { drive, name, offset, reason: error.to_string() },
     }
 }
@@ -208,16 +266,17 @@ impl Disk for FolderDisk {
 
     fn open(&self, name: &str, how: Open) -> Result<Arc<dyn DiskFile>> {
         self.state.check()?;
-        let flags = OFlags::RDWR | OFlags::NOFOLLOW | OFlags::CLOEXEC;
         let flags = match how {
-            Open::Existing => flags,
-            Open::New => flags | OFlags::CREATE | OFlags::EXCL,
-            Open::OrNew => flags | OFlags::CREATE,
+            Open::Existing => OFlags::empty(),
+            Open::New => OFlags::CREATE | OFlags::EXCL,
+            Open::OrNew => OFlags::CREATE,
         };
-        let (folder, last) = self.state.place(name)?;
-        let file = rustix::fs::openat(&folder, last, flags, FILE_MODE).map_err(|error| self.state.failed(name, 0, error))?;
-        FILES.fetch_add(1, Ordering::Relaxed);
-        Ok(Arc::new(FolderFile { state: self.state.clone(), name: name.to_string(), file: File::from(file) }))
+        let handle = self.state.open_handle(name, flags)?;
+        Ok(Arc::new(FolderFile { state: self.state.clone(), name: name.to_string(), handle }))
+    }
+
+    fn file_system(&self) -> Option<FileSystem> {
+        Some(self.state.file_system)
     }
 
     fn list(&self, folder: &str) -> Result<Vec<Entry>> {
@@ -257,31 +316,39 @@ impl Disk for FolderDisk {
         }
         // Something else of that name is an error now rather than later.
         self.state.folder(folder)?;
-        self.state.synced(folder, File::from(parent).sync_all())
+        self.state.synced(folder, parent.file.sync_all())
     }
 
     fn rename(&self, from: &str, to: &str) -> Result<()> {
         self.state.check()?;
         let ((old_folder, old), (new_folder, new)) = (self.state.place(from)?, self.state.place(to)?);
-        rustix::fs::renameat(&old_folder, old, &new_folder, new).map_err(|error| self.state.failed(from, 0, error))
+        let _pinned = (self.state.pin(from), self.state.pin(to));
+        rustix::fs::renameat(&old_folder, old, &new_folder, new).map_err(|error| self.state.failed(from, 0, error))?;
+        self.state.note_renamed(from, to);
+        Ok(())
     }
 
     fn remove(&self, name: &str) -> Result<()> {
         self.state.check()?;
         let (folder, last) = self.state.place(name)?;
+        let _pinned = self.state.pin(name);
         rustix::fs::unlinkat(&folder, last, AtFlags::empty()).map_err(|error| self.state.failed(name, 0, error))
     }
 
     fn sync_dir(&self, folder: &str) -> Result<()> {
         self.state.check()?;
         let opened = self.state.folder(folder)?;
-        self.state.synced(folder, File::from(opened).sync_all())
+        self.state.synced(folder, opened.file.sync_all())
     }
 
     fn space(&self) -> Result<Space> {
         self.state.check()?;
-        let space = rustix::fs::fstatvfs(&self.state.folder).map_err(|error| self.state.failed("", 0, error))?;
+        let space = rustix::fs::fstatvfs(&self.state.root()?.folder).map_err(|error| self.state.failed("", 0, error))?;
         Ok(Space { total: space.f_blocks * space.f_frsize, free: space.f_bavail * space.f_frsize })
+    }
+
+    fn device(&self) -> Option<u64> {
+        Some(self.state.identity.0)
     }
 
     fn watch(&self, name: &str) -> Result<()> {
@@ -291,7 +358,7 @@ impl Disk for FolderDisk {
         let file = rustix::fs::openat(&folder, last, flags, Mode::empty()).map_err(|error| self.state.failed(name, 0, error))?;
         let file = File::from(file);
         let metadata = file.metadata().map_err(|error| self.state.failed(name, 0, error))?;
-        lock(&self.state.watched).insert(name.to_string(), WatchedFile { identity: (metadata.dev(), metadata.ino()), _file: file });
+        lock(&self.state.root()?.watched).insert(name.to_string(), WatchedFile { identity: (metadata.dev(), metadata.ino()), _file: file });
         Ok(())
     }
 
@@ -300,7 +367,7 @@ impl Disk for FolderDisk {
         let identity = |metadata: std::fs::Metadata| (metadata.dev(), metadata.ino());
         // By the path, from the root of the file system: what an operator would see.
         let folder_is_ours = std::fs::metadata(&self.state.path).is_ok_and(|found| identity(found) == self.state.identity);
-        let files_are_ours = lock(&self.state.watched).iter().all(|(name, watched)| {
+        let files_are_ours = lock(&self.state.root()?.watched).iter().all(|(name, watched)| {
             std::fs::symlink_metadata(self.state.path.join(name)).is_ok_and(|found| identity(found) == watched.identity)
         });
         if !folder_is_ours || !files_are_ours {
@@ -373,119 +440,6 @@ impl Drop for FolderDisk {
             if thread.thread().id() != this_thread {
                 let _ = thread.join();
             }
-        }
-    }
-}
-
-struct FolderFile {
-    state: Arc<State>,
-    name: String,
-    file: File,
-}
-
-impl Drop for FolderFile {
-    fn drop(&mut self) {
-        FILES.fetch_sub(1, Ordering::Relaxed);
-    }
-}
-
-impl FolderFile {
-    fn failed(&self, offset: u64, error: impl Into<io::Error>) -> Error {
-        self.state.failed(&self.name, offset, error)
-    }
-
-    fn write_zeros(&self, offset: u64, end: u64) -> Result<()> {
-        let zeros = vec![0; ZEROS_BYTES.min(end.saturating_sub(offset)) as usize];
-        let mut at = offset;
-        while at < end {
-            let length = ZEROS_BYTES.min(end - at);
-            self.write_at(at, &zeros[..length as usize])?;
-            at += length;
-        }
-        Ok(())
-    }
-}
-
-impl DiskFile for FolderFile {
-    fn read_at(&self, offset: u64, target: &mut [u8]) -> Result<()> {
-        self.state.check()?;
-        self.file.read_exact_at(target, offset).map_err(|error| self.failed(offset, error))
-    }
-
-    fn read_new(&self, offset: u64, bytes: usize) -> Result<Bytes> {
-        self.state.check()?;
-        let mut target = Vec::with_capacity(bytes);
-        while target.len() < bytes {
-            let at = offset + target.len() as u64;
-            match rustix::io::pread(&self.file, spare_capacity(&mut target), at) {
-                Ok(0) => return Err(self.failed(offset, io::ErrorKind::UnexpectedEof)),
-                Ok(_) | Err(Errno::INTR) => {}
-                Err(error) => return Err(self.failed(offset, error)),
-            }
-        }
-        target.truncate(bytes);
-        Ok(target.into())
-    }
-
-    fn write_at(&self, offset: u64, bytes: &[u8]) -> Result<()> {
-        self.state.check()?;
-        self.file.write_all_at(bytes, offset).map_err(|error| self.failed(offset, error))
-    }
-
-    fn len(&self) -> Result<u64> {
-        self.state.check()?;
-        Ok(self.file.metadata().map_err(|error| self.failed(0, error))?.len())
-    }
-
-    fn set_len(&self, bytes: u64) -> Result<()> {
-        self.state.check()?;
-        self.file.set_len(bytes).map_err(|error| self.failed(bytes, error))
-    }
-
-    fn sync(&self) -> Result<()> {
-        self.state.check()?;
-        self.state.synced(&self.name, self.file.sync_data())
-    }
-
-    fn allocate(&self, bytes: u64) -> Result<()> {
-        self.state.check()?;
-        if bytes == 0 {
-            return Ok(());
-        }
-        match rustix::fs::fallocate(&self.file, FallocateFlags::empty(), 0, bytes) {
-            Ok(()) => Ok(()),
-            // File systems without it: the length alone, blocks come with the writes.
-            Err(Errno::OPNOTSUPP) => {
-                if self.len()? < bytes {
-                    self.set_len(bytes)?;
-                }
-                Ok(())
-            }
-            Err(error) => Err(self.failed(bytes, error)),
-        }
-    }
-
-    fn forget_cached(&self, range: Range<u64>) -> Result<()> {
-        self.state.check()?;
-        let (start, end) = (range.start / CACHE_UNIT_BYTES * CACHE_UNIT_BYTES, range.end.next_multiple_of(CACHE_UNIT_BYTES));
-        let Some(bytes) = NonZeroU64::new(end.saturating_sub(start)) else { return Ok(()) };
-        match rustix::fs::fadvise(&self.file, start, Some(bytes), Advice::DontNeed) {
-            // File systems without it keep nothing, or are not asked.
-            Ok(()) | Err(Errno::OPNOTSUPP | Errno::INVAL) => Ok(()),
-            Err(error) => Err(self.failed(0, error)),
-        }
-    }
-
-    fn punch(&self, offset: u64, bytes: u64) -> Result<()> {
-        self.state.check()?;
-        if bytes == 0 {
-            return Ok(());
-        }
-        match rustix::fs::fallocate(&self.file, FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE, offset, bytes) {
-            Ok(()) => Ok(()),
-            // The file system cannot punch holes. Write zeros instead, which frees no space.
-            Err(Errno::OPNOTSUPP) => self.write_zeros(offset, offset.saturating_add(bytes).min(self.len()?)),
-            Err(error) => Err(self.failed(offset, error)),
         }
     }
 }

@@ -64,7 +64,7 @@ pub async fn requests(mut bench: Bench) -> Verdict {
     same("requests of 1.5 s that took at most 1 s, and 2.5 s", [at_most("1.0"), at_most("2.5")], [0, 1])
 }
 
-/// Only exact health checks are answered as such. They cost one round of queries a second, and one partition that answers is enough.
+/// Only exact health checks are answered as such. They cost one round of queries a second, and need the root group and one partition.
 pub async fn health(bench: Bench) -> Verdict {
     let check = |method, path| Request::new(method, path).auth(Auth::Anonymous);
     bench.elsewhere(Request::bucket("PUT", "health")).await?;
@@ -88,15 +88,19 @@ pub async fn health(bench: Bench) -> Verdict {
         pause(200).await;
     }
     drop(counting);
-    // Two partitions, and a look for abandoned changes.
+    // Two partitions, the root group, and a look for abandoned changes.
     let queries = queries.load(Ordering::Relaxed);
-    demand(queries <= 2 * 4 + 2, || format!("three seconds of health checks cost {queries} queries"))?;
+    demand(queries <= 3 * 4 + 2, || format!("three seconds of health checks cost {queries} queries"))?;
 
     for (among, ms) in [(0..usize::MAX, 700), (0..1, FOR_EVER)] {
         pause(STALE).await;
         let _slow = bench.hold(QUERY, among.clone(), ms);
         bench.ask(check("GET", READY)).await.came_within(&format!("a check while the queries {among:?} are slow"), "200", 0..1_000)?;
     }
+    pause(STALE).await;
+    let rootless = bench.lose(QUERY, Leg::Request, 2);
+    bench.ask(check("GET", READY)).await.came_within("a check that only the two partitions answer", "503", 0..2_500)?;
+    drop(rootless);
     pause(STALE).await;
     let lost = bench.lose(QUERY, Leg::Request, 0);
     bench.ask(check("GET", READY)).await.came_within("a check while no query is answered", "503", 0..2_500)?;

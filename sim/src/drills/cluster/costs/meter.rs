@@ -51,7 +51,15 @@ pub struct Background {
 
 /// Of a healthy store.
 pub const IDLE: Background = Background {
-    in_ten_seconds: &[(Commands, 1), (Queries, 65), (LeaderCalls, 420), (RaftCasts, 1450), (OtherCalls, 6), (DiskOperations, 2700)],
+    in_ten_seconds: &[
+        (Commands, 1),
+        (Queries, 65),
+        (LeaderCalls, 420),
+        (RaftCasts, 1450),
+        (OtherCalls, 6),
+        (Syncs, 6),
+        (DiskOperations, 2700),
+    ],
     at_once: &[
         (Commands, 8),
         (Queries, 26),

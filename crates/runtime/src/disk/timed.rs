@@ -1,0 +1,264 @@
+//! [`CallTimer`]: times the calls to a drive, which gives its latency and errors, and shows when it hangs.
+//!
+//! Always holds: the age of a call is counted in ticks, never as a difference of two times. So a paused process finds no drive hung.
+
+use super::{Disk, DiskFile, Entry, Error, FileSystem, Lane, Open, Result, Space};
+use crate::time::{now, since};
+use bytes::Bytes;
+use std::ops::Range;
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+
+/// A drive hangs if a call is this many seconds old, and no sync has ended meanwhile.
+const HUNG_S: u64 = 20;
+/// The same although other syncs end. A sound drive may need long for a large file.
+const HUNG_BESIDE_SYNCS_S: u64 = 50;
+/// About so many of the latest calls make up a latency.
+const AVERAGED_CALLS: u32 = 16;
+
+/// What is known of a drive's calls since it was opened.
+#[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
+pub struct CallTimes {
+    /// The moving average of reads, including those from the page cache. `None` before the first.
+    pub read: Option<Duration>,
+    /// The same for syncs of files.
+    pub sync: Option<Duration>,
+    /// Calls that failed with [`Error::Io`].
+    pub errors: u64,
+    /// The age of the oldest call that has not returned, in seconds; 0 if there is none.
+    pub pending_s: u64,
+    /// Seconds since a sync of a file last succeeded.
+    pub unsynced_s: u64,
+}
+
+impl CallTimes {
+    /// For how many seconds a call has waited while no sync ended.
+    pub fn stalled_s(&self) -> u64 {
+        self.pending_s.min(self.unsynced_s)
+    }
+
+    /// Whether the drive should count as away until its calls return.
+    pub fn is_hung(&self) -> bool {
+        self.stalled_s() >= HUNG_S || self.pending_s >= HUNG_BESIDE_SYNCS_S
+    }
+}
+
+/// The timer of a drive that [`wrap`] made. Its methods never wait for the drive.
+#[derive(Default)]
+pub struct CallTimer(Mutex<State>);
+
+#[derive(Default)]
+struct State {
+    ticks: u64,
+    /// The tick at which each call in progress began, the oldest first. At most one for each thread.
+    pending: Vec<u64>,
+    times: CallTimes,
+}
+
+impl CallTimer {
+    /// The drive's owner calls this once a second.
+    pub fn tick(&self) {
+        let mut state = self.state();
+        state.ticks += 1;
+        state.times.unsynced_s += 1;
+    }
+
+    /// The figures at this moment.
+    pub fn times(&self) -> CallTimes {
+        let state = self.state();
+        CallTimes { pending_s: state.pending.first().map_or(0, |begun| state.ticks - begun), ..state.times }
+    }
+
+    fn track<T>(&self, call: impl FnOnce() -> Result<T>) -> Result<T> {
+        self.measure(call, |_, _| {})
+    }
+
+    /// Makes the call, and gives its duration to `record` if it succeeds.
+    fn measure<T>(&self, call: impl FnOnce() -> Result<T>, record: fn(&mut CallTimes, Duration)) -> Result<T> {
+        let tick = {
+            let mut state = self.state();
+            let tick = state.ticks;
+            state.pending.push(tick);
+            tick
+        };
+        let begun = now();
+        let outcome = call();
+        let (took, mut state) = (since(begun), self.state());
+        let position = state.pending.binary_search(&tick).expect("entered above, in order");
+        state.pending.remove(position);
+        match &outcome {
+            Ok(_) => record(&mut state.times, took),
+            Err(error) => state.times.errors += u64::from(matches!(error, Error::Io { .. })),
+        }
+        outcome
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.0.lock().expect("nothing panics under this lock")
+    }
+}
+
+fn record_read(times: &mut CallTimes, took: Duration) {
+    times.read = Some(average(times.read, took));
+}
+
+fn record_sync(times: &mut CallTimes, took: Duration) {
+    (times.sync, times.unsynced_s) = (Some(average(times.sync, took)), 0);
+}
+
+fn average(former: Option<Duration>, took: Duration) -> Duration {
+    former.map_or(took, |former| (former * (AVERAGED_CALLS - 1) + took) / AVERAGED_CALLS)
+}
+
+/// `disk` with a [timer](Disk::timer) for all calls to it and to the files that it opens.
+pub fn wrap(disk: Arc<dyn Disk>) -> Arc<dyn Disk> {
+    Arc::new(TimedDisk { disk, timer: Arc::default() })
+}
+
+struct TimedDisk {
+    disk: Arc<dyn Disk>,
+    timer: Arc<CallTimer>,
+}
+
+#[warn(clippy::missing_trait_methods, reason = "a default would hide the method of the wrapped drive")]
+impl Disk for TimedDisk {
+    fn label(&self) -> &str {
+        self.disk.label()
+    }
+
+    fn open(&self, name: &str, how: Open) -> Result<Arc<dyn DiskFile>> {
+        Ok(Arc::new(TimedFile { file: self.timer.track(|| self.disk.open(name, how))?, timer: self.timer.clone() }))
+    }
+
+    fn list(&self, folder: &str) -> Result<Vec<Entry>> {
+        self.timer.track(|| self.disk.list(folder))
+    }
+
+    fn create_folder(&self, folder: &str) -> Result<()> {
+        self.timer.track(|| self.disk.create_folder(folder))
+    }
+
+    fn rename(&self, from: &str, to: &str) -> Result<()> {
+        self.timer.track(|| self.disk.rename(from, to))
+    }
+
+    fn remove(&self, name: &str) -> Result<()> {
+        self.timer.track(|| self.disk.remove(name))
+    }
+
+    fn sync_dir(&self, folder: &str) -> Result<()> {
+        self.timer.track(|| self.disk.sync_dir(folder))
+    }
+
+    fn space(&self) -> Result<Space> {
+        self.timer.track(|| self.disk.space())
+    }
+
+    fn file_system(&self) -> Option<FileSystem> {
+        self.disk.file_system()
+    }
+
+    fn device(&self) -> Option<u64> {
+        self.disk.device()
+    }
+
+    fn timer(&self) -> Option<&CallTimer> {
+        Some(&self.timer)
+    }
+
+    fn watch(&self, name: &str) -> Result<()> {
+        self.timer.track(|| self.disk.watch(name))
+    }
+
+    fn verify(&self) -> Result<()> {
+        self.timer.track(|| self.disk.verify())
+    }
+
+    fn close(&self, reason: &str) {
+        self.disk.close(reason);
+    }
+
+    fn closed(&self) -> Option<String> {
+        self.disk.closed()
+    }
+
+    fn submit(&self, lane: Lane, job: Box<dyn FnOnce() + Send>) {
+        self.disk.submit(lane, job);
+    }
+}
+
+struct TimedFile {
+    file: Arc<dyn DiskFile>,
+    timer: Arc<CallTimer>,
+}
+
+#[warn(clippy::missing_trait_methods, reason = "a default would hide the method of the wrapped file")]
+impl DiskFile for TimedFile {
+    fn read_at(&self, offset: u64, target: &mut [u8]) -> Result<()> {
+        self.timer.measure(|| self.file.read_at(offset, target), record_read)
+    }
+
+    fn read_new(&self, offset: u64, bytes: usize) -> Result<Bytes> {
+        self.timer.measure(|| self.file.read_new(offset, bytes), record_read)
+    }
+
+    fn write_at(&self, offset: u64, bytes: &[u8]) -> Result<()> {
+        self.timer.track(|| self.file.write_at(offset, bytes))
+    }
+
+    fn len(&self) -> Result<u64> {
+        self.timer.track(|| self.file.len())
+    }
+
+    fn is_empty(&self) -> Result<bool> {
+        self.timer.track(|| self.file.is_empty())
+    }
+
+    fn allocated_bytes(&self) -> Option<u64> {
+        self.timer.track(|| Ok(self.file.allocated_bytes())).ok()?
+    }
+
+    fn set_len(&self, bytes: u64) -> Result<()> {
+        self.timer.track(|| self.file.set_len(bytes))
+    }
+
+    fn sync(&self) -> Result<()> {
+        self.timer.measure(|| self.file.sync(), record_sync)
+    }
+
+    fn allocate(&self, bytes: u64) -> Result<()> {
+        self.timer.track(|| self.file.allocate(bytes))
+    }
+
+    fn punch(&self, offset: u64, bytes: u64) -> Result<()> {
+        self.timer.track(|| self.file.punch(offset, bytes))
+    }
+
+    fn forget_cached(&self, range: Range<u64>) -> Result<()> {
+        self.timer.track(|| self.file.forget_cached(range))
+    }
+}
+
+#[cfg(test)]
+#[cfg(not(madsim))]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_drive_hangs_until_its_call_returns_and_gets_longer_while_other_syncs_end() {
+        for (syncs, limit_s) in [(false, HUNG_S), (true, HUNG_BESIDE_SYNCS_S)] {
+            let timer = CallTimer::default();
+            (0..100).for_each(|_| timer.tick());
+            let failed = timer.track::<()>(|| {
+                for _ in 0..limit_s {
+                    assert!(!timer.times().is_hung());
+                    timer.measure(|| Ok(()), if syncs { record_sync } else { record_read })?;
+                    timer.tick();
+                }
+                assert!(timer.times().is_hung());
+                Err(Error::Io { drive: String::new(), name: String::new(), offset: 0, reason: String::new() })
+            });
+            assert!(failed.is_err() && !timer.times().is_hung() && timer.times().errors == 1);
+        }
+    }
+}

@@ -1,0 +1,90 @@
+//! The note on a drive that says when its last scrub ended, and where a full scrub goes on after a restart.
+//!
+//! Always holds: the note has a fixed length within one sector, so a write replaces it wholly or not at all.
+
+use runtime::disk::{self, Disk, Open};
+use std::sync::Arc;
+
+const NAME: &str = "full-scrub";
+const NOTE_BYTES: usize = 64;
+
+/// Why a full scrub runs.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum ScrubCause {
+    Request,
+    Damage,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
+pub(crate) struct ScrubNote {
+    /// In milliseconds since 1970; 0 for never.
+    pub ended_ms: u64,
+    /// The full scrub that has not ended, and the first volume that it has still to read.
+    pub pending: Option<(ScrubCause, u64)>,
+}
+
+impl ScrubNote {
+    /// A note that cannot be read may have hidden damage, so it asks for a scrub.
+    pub async fn read(disk: &Arc<dyn Disk>) -> ScrubNote {
+        let opened = disk.clone();
+        let read = disk::run(disk, move || {
+            let file = opened.open(NAME, Open::Existing)?;
+            file.read_new(0, if file.is_empty()? { 0 } else { NOTE_BYTES })
+        });
+        let note = match read.await {
+            Ok(bytes) if !bytes.is_empty() => ScrubNote::decode(&String::from_utf8_lossy(&bytes)),
+            Ok(_) | Err(disk::Error::NotFound { .. }) => Some(ScrubNote::default()),
+            Err(_) => None,
+        };
+        note.unwrap_or(ScrubNote { ended_ms: 0, pending: Some((ScrubCause::Damage, 0)) })
+    }
+
+    /// Durable on return.
+    pub async fn write(self, disk: &Arc<dyn Disk>) -> disk::Result<()> {
+        let opened = disk.clone();
+        let written = disk::run(disk, move || {
+            let file = opened.open(NAME, Open::OrNew)?;
+            let is_new = file.is_empty()?;
+            file.write_at(0, self.encode().as_bytes())?;
+            file.sync()?;
+            if is_new { opened.sync_dir("") } else { Ok(()) }
+        });
+        written.await
+    }
+
+    fn encode(self) -> String {
+        let text = match self.pending {
+            None => self.ended_ms.to_string(),
+            Some((ScrubCause::Request, volume)) => format!("{} request {volume}", self.ended_ms),
+            Some((ScrubCause::Damage, volume)) => format!("{} damage {volume}", self.ended_ms),
+        };
+        format!("{text:<width$}\n", width = NOTE_BYTES - 1)
+    }
+
+    fn decode(text: &str) -> Option<ScrubNote> {
+        let words: Vec<&str> = text.split_whitespace().collect();
+        let pending = match words[..] {
+            [_] => None,
+            [_, "request", volume] => Some((ScrubCause::Request, volume.parse().ok()?)),
+            [_, "damage", volume] => Some((ScrubCause::Damage, volume.parse().ok()?)),
+            _ => return None,
+        };
+        Some(ScrubNote { ended_ms: words[0].parse().ok()?, pending })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_bytes_of_a_note_stay_as_documented() {
+        for (pending, text) in [(None, "5"), (Some((ScrubCause::Request, 7)), "5 request 7"), (Some((ScrubCause::Damage, 0)), "5 damage 0")]
+        {
+            let note = ScrubNote { ended_ms: 5, pending };
+            assert_eq!(note.encode(), format!("{text:<63}\n"));
+            assert_eq!(ScrubNote::decode(&note.encode()), Some(note));
+        }
+        assert_eq!(["", "x", "5 damage", "5 other 1"].map(ScrubNote::decode), [None; 4]);
+    }
+}

@@ -1,0 +1,62 @@
+//! `keepstone drive list`: a table of all drives.
+
+use crate::cli::store_flags::StoreFlags;
+use crate::cli::{Failure, soon};
+use gateway::gate::signing::format_iso;
+use node::overview::{DriveCondition, ListedDrive, size};
+
+const HEADINGS: [&str; 13] =
+    ["DRIVE", "NODE", "ZONE", "STATE", "SIZE", "USED", "SHARDS", "METADATA", "READ", "SYNC", "ERRORS", "SCRUBBED", "FOLDER"];
+
+#[derive(clap::Args)]
+pub struct Flags {
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    store: StoreFlags,
+}
+
+/// Fails only if no node reports on its drives.
+pub async fn run(flags: Flags) -> Result<(), Failure> {
+    let drives = flags.store.find_to_watch().await?.overview(soon()).await.drives();
+    if drives.iter().all(|drive| drive.state == DriveCondition::Unknown) {
+        return Err("no node reports on its drives: see `keepstone status`".into());
+    }
+    if flags.json {
+        println!("{}", serde_json::json!({ "drives": drives }));
+        return Ok(());
+    }
+    let rows: Vec<_> = std::iter::once(HEADINGS.map(str::to_owned)).chain(drives.iter().map(row)).collect();
+    let widths: Vec<usize> = (0..HEADINGS.len()).map(|at| rows.iter().map(|row| row[at].chars().count()).max().unwrap_or(0)).collect();
+    for row in rows {
+        let cells: Vec<String> = row.iter().zip(&widths).map(|(cell, width)| format!("{cell:width$}")).collect();
+        println!("{}", cells.join("  ").trim_end());
+    }
+    Ok(())
+}
+
+fn row(drive: &ListedDrive) -> [String; HEADINGS.len()] {
+    let percent = |part: u64, whole: u64| format!("{:.0} %", 100.0 * part as f64 / whole.max(1) as f64);
+    let latency = |us: u64| format!("{:.2} ms", us as f64 / 1000.0);
+    let scrubbed = drive.scrub.as_ref().and_then(|scrub| match scrub.running {
+        true => Some(format!("now, {}", percent(scrub.read_bytes, scrub.total_bytes))),
+        false => scrub.ended_ms.map(format_iso),
+    });
+    let cells = [
+        Some(drive.drive.to_string()),
+        Some(drive.node.to_string()),
+        Some(drive.zone.clone()),
+        Some(format!("{:?}", drive.state).to_lowercase()),
+        drive.total_bytes.map(size),
+        drive.total_bytes.zip(drive.free_bytes).map(|(total, free)| percent(total.saturating_sub(free), total)),
+        drive.stored_bytes.map(size),
+        drive.metadata_bytes.zip(drive.total_bytes).map(|(bytes, total)| format!("{} ({})", size(bytes), percent(bytes, total))),
+        drive.read_us.map(latency),
+        drive.sync_us.map(latency),
+        drive.errors.map(|errors| errors.to_string()),
+        scrubbed,
+        drive.folder.clone(),
+    ];
+    cells.map(|cell| cell.unwrap_or_else(|| "-".to_owned()))
+}

@@ -1,0 +1,72 @@
+//! Starts full scrubs of drives, and follows them.
+
+use super::{Error, Operator};
+use crate::overview::DriveCondition;
+use crate::report::{self, ReportAnswer};
+use protocol::{DriveId, NodeId};
+use runtime::time::Instant;
+use serde::Serialize;
+use std::collections::{BTreeMap, BTreeSet};
+use storage::ScrubStatus;
+
+/// The scrub of one drive, as it was last heard of.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+pub struct DriveScrub {
+    pub drive: DriveId,
+    pub node: NodeId,
+    #[serde(flatten)]
+    pub status: ScrubStatus,
+    /// Why it did not start, makes no progress, or could not be asked.
+    pub error: Option<String>,
+}
+
+impl Operator {
+    /// Starts a full scrub of `drive`, or of all drives that were not declared lost. One that runs already goes on.
+    /// [`Error::NotFound`] if the cluster has no such drive. It needs no quorum, and may overrun `deadline` by a few seconds.
+    pub async fn start_scrubs(&self, drive: Option<DriveId>, deadline: Instant) -> Result<Vec<DriveScrub>, Error> {
+        let all = self.overview(deadline).await.drives().into_iter();
+        let chosen = all.filter(|one| drive.map_or(one.state != DriveCondition::Lost, |drive| one.drive == drive));
+        let mut scrubs: Vec<DriveScrub> =
+            chosen.map(|one| DriveScrub { drive: one.drive, node: one.node, status: ScrubStatus::default(), error: None }).collect();
+        if let Some(drive) = drive.filter(|_| scrubs.is_empty()) {
+            return Err(Error::NotFound(format!("there is no drive {drive}: `keepstone drive list` shows the numbers")));
+        }
+        let heard = report::start_scrubs(&self.view.rpc, &nodes(&scrubs), drive).await;
+        scrubs.iter_mut().for_each(|scrub| scrub.update(&heard));
+        Ok(scrubs)
+    }
+
+    /// Brings those of `scrubs` up to date that were running.
+    pub async fn follow_scrubs(&self, scrubs: &mut [DriveScrub], deadline: Instant) {
+        let heard = report::ask(&self.view.rpc, &nodes(scrubs), deadline).await;
+        scrubs.iter_mut().filter(|scrub| scrub.status.running).for_each(|scrub| scrub.update(&heard));
+    }
+}
+
+fn nodes(scrubs: &[DriveScrub]) -> Vec<NodeId> {
+    scrubs.iter().map(|scrub| scrub.node).collect::<BTreeSet<_>>().into_iter().collect()
+}
+
+impl DriveScrub {
+    fn update(&mut self, heard: &BTreeMap<NodeId, ReportAnswer>) {
+        match self.status_in(&heard[&self.node]) {
+            Ok(status) => (self.error, self.status) = (status.obstacle.clone(), status),
+            Err(why) => self.error = Some(why),
+        }
+    }
+
+    fn status_in(&self, heard: &ReportAnswer) -> Result<ScrubStatus, String> {
+        const OLDER: &str = "its node runs a release without this command";
+        let report = match heard {
+            ReportAnswer::Said(report, _) => report,
+            ReportAnswer::Older => return Err(OLDER.to_owned()),
+            ReportAnswer::Silent(_) => return Err("its node does not answer".to_owned()),
+        };
+        let drive = report.drives.iter().find(|drive| drive.drive == self.drive.0).ok_or("its node does not have it")?;
+        let status = drive.closed.clone().map_or_else(|| drive.scrub.clone().ok_or_else(|| OLDER.to_owned()), Err)?;
+        if self.status.running && !status.running && status.ended_ms <= self.status.ended_ms {
+            return Err("its node restarted, and has not taken the scrub up again".to_owned());
+        }
+        Ok(status)
+    }
+}

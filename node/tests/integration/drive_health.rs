@@ -1,0 +1,183 @@
+//! Drives that hang, rot or were replaced, as `status`, `scrub` and `drive list` show them.
+
+use crate::server::{Up, folders};
+use crate::three_zones::{CommandOutput, said};
+use crate::watched::{status_of, until};
+use jepsen_like::s3::Content;
+use runtime::process::block_on;
+use serde_json::Value;
+use std::fs;
+use std::os::unix::fs::FileExt;
+use std::path::Path;
+
+fn ask(data: &Path, arguments: &[&str]) -> CommandOutput {
+    said(&[arguments, &["--data", data.to_str().unwrap()]].concat())
+}
+
+fn json(data: &Path, arguments: &[&str]) -> Value {
+    serde_json::from_str(&ask(data, &[arguments, &["--json"]].concat()).stdout).unwrap()
+}
+
+/// A store with 24 objects of 200 kB and an inline one.
+fn filled(data: &Path) -> Up {
+    let up = Up::start(data);
+    let client = up.client();
+    block_on(async {
+        client.create_bucket("bucket").await.unwrap();
+        client.put("bucket", "inline", Content::new(0, 100)).await.unwrap();
+        for number in 0..24 {
+            client.put("bucket", &number.to_string(), Content::new(number, 200_000)).await.unwrap();
+        }
+    });
+    up
+}
+
+/// Damages the last shard of each slot that has some.
+fn rot(drive: &Path) {
+    for slot in fs::read_dir(drive.join("slots")).unwrap().map(Result::unwrap) {
+        let bytes = slot.metadata().unwrap().len();
+        if bytes > 50_000 {
+            fs::OpenOptions::new().write(true).open(slot.path()).unwrap().write_all_at(&[0x55; 16], bytes - 20_000).unwrap();
+        }
+    }
+}
+
+#[test]
+fn a_scrub_names_the_rotten_drive_and_the_figures_count_inline_objects() {
+    let folder = tempfile::tempdir().unwrap();
+    let data = folder.path().join("data");
+    let _up = filled(&data);
+    assert_eq!(json(&data, &["status"])["objects"], serde_json::json!({ "count": 25, "bytes": 4_800_100, "all_counted": true }));
+    assert!(ask(&data, &["scrub", "--drive", "7"]).stderr.contains("there is no drive 7"));
+    assert!(ask(&data, &["scrub"]).success);
+    for drive in json(&data, &["drive", "list"])["drives"].as_array().unwrap() {
+        assert!(drive["errors"] == 0 && drive["sync_us"].is_u64() && drive["scrub"]["ended_ms"].is_u64(), "{drive}");
+        assert!(drive["metadata_bytes"].as_u64() > Some(0), "{drive}");
+    }
+    rot(&folders(&data)[1]);
+    let found = ask(&data, &["scrub"]);
+    let damaged: Vec<&str> = found.stdout.lines().filter(|line| line.ends_with("DAMAGED")).collect();
+    assert!(!found.success && damaged.len() == 1 && damaged[0].starts_with("drive 65537"), "{found:?}");
+    until(|| status_of(&data, &[]), |said| said.success);
+    assert!(ask(&data, &["scrub", "--drive", "65537"]).success);
+}
+
+#[test]
+fn damage_in_one_slot_has_the_whole_drive_repaired_before_all_is_well() {
+    let folder = tempfile::tempdir().unwrap();
+    let data = folder.path().join("data");
+    let up = filled(&data);
+    // A read meets the rot in a data slot, and never that in a parity slot.
+    let is_first_data_slot =
+        |slot: fs::DirEntry| slot.path().to_string_lossy().ends_with("-00.slot") && slot.metadata().unwrap().len() > 50_000;
+    let at = folders(&data).iter().position(|drive| fs::read_dir(drive.join("slots")).unwrap().flatten().any(is_first_data_slot)).unwrap();
+    rot(&folders(&data)[at]);
+    block_on(async {
+        for number in 0..24 {
+            up.client().get("bucket", &number.to_string()).await.unwrap();
+        }
+    });
+    let read_bytes =
+        |said: &CommandOutput| serde_json::from_str::<Value>(&said.stdout).unwrap()["drives"][at]["scrub"]["read_bytes"].as_u64();
+    until(|| ask(&data, &["drive", "list", "--json"]), |said| read_bytes(said) >= Some(24 * 50_000));
+    until(|| status_of(&data, &[]), |said| said.success);
+    assert!(ask(&data, &["scrub"]).success);
+}
+
+mod slow {
+    use super::*;
+    use crate::small_clusters::put_with_retries;
+    use jepsen_like::s3::{Client, Credentials};
+    use node::operator::Operator;
+    use node::overview::{DriveCondition, Overview};
+    use runtime::disk::intercept::{Call, CallKind, Interceptor, wrap};
+    use runtime::time::{now, sleep};
+    use std::sync::{Arc, Weak};
+    use std::time::Duration;
+
+    #[test]
+    fn the_advised_command_replaces_a_drive_which_is_never_named_again() {
+        let folder = tempfile::tempdir().unwrap();
+        let data = folder.path().join("data");
+        let _up = filled(&data);
+        let pull = |number: usize| fs::rename(&folders(&data)[number], folder.path().join(number.to_string())).unwrap();
+        pull(1);
+        fs::create_dir(&folders(&data)[1]).unwrap();
+        let status = until(|| status_of(&data, &[]), |said| said.stdout.contains("`keepstone drive replace")).stdout;
+        let advice = status.split('`').find(|part| part.starts_with("keepstone drive replace")).unwrap();
+        assert!(said(&advice.split(' ').skip(1).chain(["--wait", "120"]).collect::<Vec<_>>()).success, "{advice}");
+        [2, 3, 4, 5].into_iter().for_each(pull);
+        let status = until(|| status_of(&data, &[]), |said| said.stdout.contains("no majority online")).stdout;
+        assert!(status.contains("drive 65538 ") && !status.contains("drive 65537 "), "{status}");
+    }
+
+    /// Blocks writes while its token lives, as `fsfreeze` does. A failing test drops the token, so that the drive's threads end.
+    #[derive(Default)]
+    struct Freezer(std::sync::Mutex<Weak<()>>);
+
+    impl Interceptor for Freezer {
+        fn before(&self, call: Call<'_>) -> runtime::disk::Result<()> {
+            while call.kind == CallKind::Write && self.0.lock().unwrap().strong_count() > 0 {
+                std::thread::sleep(Duration::from_millis(20));
+            }
+            Ok(())
+        }
+    }
+
+    async fn until_overview(operator: &Operator, is_so: impl Fn(&Overview) -> bool) -> Overview {
+        let end = now() + Duration::from_secs(180);
+        loop {
+            let overview = operator.overview(now() + Duration::from_secs(10)).await;
+            if is_so(&overview) {
+                return overview;
+            }
+            assert!(now() < end, "{overview}");
+            sleep(Duration::from_millis(500)).await;
+        }
+    }
+
+    #[test]
+    fn idle_drives_that_hang_count_as_away_until_they_thaw() {
+        let folder = tempfile::tempdir().unwrap();
+        let mut settings = crate::slow_slots::settings();
+        settings.configured.map.nodes[0].address.set_port(crate::ports::reserve());
+        settings.listens = node::settings::ListenPolicy::Always;
+        let freezers: [Arc<Freezer>; 6] = Default::default();
+        let open = |(path, freezer): (std::path::PathBuf, &Arc<Freezer>)| {
+            fs::create_dir(&path).unwrap();
+            Ok(wrap(runtime::disk::open_folder(&path).unwrap(), freezer.clone()))
+        };
+        let drives: Vec<_> = folders(folder.path()).into_iter().zip(&freezers).map(open).collect();
+        node::drives::bootstrap(settings.configured.map.cluster, settings.node, &drives).unwrap();
+        block_on(async {
+            let operator = Operator::new(&settings.configured, settings.secrets.clone());
+            let node = node::Node::start(settings, drives).await.unwrap();
+            let keys = Credentials::new(crate::server::ACCESS_KEY, crate::server::SECRET_KEY);
+            let client = Client::new(node.ready().await.unwrap(), keys, "us-east-1");
+            client.create_bucket("bucket").await.unwrap();
+            put_with_retries(&client, "bucket", "before", Content::new(1, 100_000)).await.unwrap();
+            let all = until_overview(&operator, Overview::is_well).await.drives();
+
+            // One has no replica of the root group, which writes by itself. The other leads a partition.
+            let replicas = |at: usize| node.host().status().into_iter().filter(|one| one.drive == all[at].drive).collect::<Vec<_>>();
+            let leads = |at: usize| replicas(at).iter().any(|one| one.group != protocol::ROOT && one.leader == Some(one.replica));
+            let idle = (0..6).find(|at| replicas(*at).iter().all(|one| one.group != protocol::ROOT)).unwrap();
+            let (hung, token) = ([idle, (0..6).find(|at| leads(*at)).unwrap()], Arc::new(()));
+            hung.iter().for_each(|at| *freezers[*at].0.lock().unwrap() = Arc::downgrade(&token));
+            let is_away = |overview: &Overview, at: usize| {
+                let is_named = overview.to_string().contains(&format!("(drive {at}, zone here) hangs"));
+                is_named && overview.drives()[at].state == DriveCondition::Hung && !leads(at)
+            };
+            let status = until_overview(&operator, |overview| hung.iter().all(|at| is_away(overview, *at))).await.to_string();
+            assert!(!status.contains("each survives the loss of 2 more"), "{status}");
+            put_with_retries(&client, "bucket", "during", Content::new(2, 100_000)).await.unwrap();
+
+            drop(token);
+            until_overview(&operator, Overview::is_well).await;
+            for (key, seed) in [("before", 1), ("during", 2)] {
+                client.get_stream("bucket", key).await.unwrap().verify(Content::new(seed, 100_000)).await.unwrap();
+            }
+            node.shut_down().await;
+        });
+    }
+}
