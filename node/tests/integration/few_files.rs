@@ -14,7 +14,7 @@ use std::process::Command;
 const FILES: u64 = 600;
 
 #[test]
-fn slots_leave_files_for_connections() {
+fn all_slots_are_served_and_leave_files_for_connections() {
     let folder = tempfile::tempdir().unwrap();
     let data = folder.path().join("data");
     Up::start(&data).stop();
@@ -42,12 +42,14 @@ fn slots_leave_files_for_connections() {
             client.get("bucket", &number.to_string()).await.unwrap();
         }
     });
-    let names_the_limit = (0..100).any(|_| {
+    let is_well = (0..100).any(|_| {
         std::thread::sleep(std::time::Duration::from_millis(300));
         let status = crate::three_zones::said(&["status", "--data", data.to_str().unwrap()]);
-        !status.success && status.stdout.contains("too many open files")
+        status.success
     });
+    let open = std::fs::read_dir(format!("/proc/{}/fd", child.id())).unwrap().count() as u64;
     child.kill().unwrap();
     child.wait().unwrap();
-    assert!(names_the_limit, "the status hides slots that cannot be opened");
+    assert!(is_well, "some slots are not read");
+    assert!(open < FILES / 2, "{open} files are open");
 }

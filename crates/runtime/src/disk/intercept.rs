@@ -1,6 +1,6 @@
 //! [`Interceptor`]: lets a test watch, delay or fail the calls to a real or simulated drive. The product does not use it.
 
-use super::{Disk, DiskFile, Entry, Lane, Open, Result, Space};
+use super::{Disk, DiskFile, Entry, FileSystem, Lane, Open, Result, Space};
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -108,6 +108,10 @@ impl Disk for InterceptedDisk {
         self.pass(CallKind::Look, "")?.space().map(|real| self.interceptor.space(real))
     }
 
+    fn file_system(&self) -> Option<FileSystem> {
+        self.disk.file_system()
+    }
+
     fn watch(&self, name: &str) -> Result<()> {
         self.disk.watch(name)
     }
@@ -154,6 +158,10 @@ impl DiskFile for InterceptedFile {
 
     fn len(&self) -> Result<u64> {
         self.pass(CallKind::Look, 0..0, None)?.len()
+    }
+
+    fn allocated_bytes(&self) -> Option<u64> {
+        self.file.allocated_bytes()
     }
 
     fn set_len(&self, bytes: u64) -> Result<()> {

@@ -127,3 +127,19 @@ fn a_job_that_panics_leaves_the_threads_to_the_others() {
     }
     assert_eq!(runtime::process::block_on(async { run(&disk, || 7).await }), 7);
 }
+
+#[test]
+fn a_closed_drive_holds_no_descriptor_though_its_files_are_still_held() {
+    let folder = tempfile::tempdir().unwrap();
+    let disk = open_folder(folder.path()).unwrap();
+    let _file = disk.open("a", Open::New).unwrap();
+    disk.watch("a").unwrap();
+    let holds_some = || {
+        std::thread::sleep(std::time::Duration::from_millis(10));
+        let mut open = std::fs::read_dir("/proc/self/fd").unwrap().flatten().flat_map(|entry| std::fs::read_link(entry.path()));
+        open.any(|path| path.starts_with(folder.path()))
+    };
+    assert!(holds_some());
+    disk.close("as the test wants");
+    assert!((0..3000).any(|_| !holds_some()));
+}
