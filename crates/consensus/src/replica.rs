@@ -4,6 +4,7 @@
 //! checkpoint or switch) changes the state at a time.
 
 mod backlog;
+pub(crate) mod compaction;
 mod handover;
 mod intake;
 mod marks;
@@ -97,6 +98,7 @@ pub(crate) struct Replica {
     /// Applied as of the last checkpoint.
     pub durable: u64,
     pub checkpoint: NextCheckpoint,
+    pub compaction: compaction::NextCompaction,
     /// Next state file number to use.
     pub next_file: u64,
     pub incoming: IncomingSnapshot,
@@ -163,6 +165,7 @@ impl Replica {
             backlog: Backlog::default(),
             job: false,
             checkpoint: NextCheckpoint::default(),
+            compaction: compaction::NextCompaction::default(),
             incoming: IncomingSnapshot::default(),
             proposals: Proposals::default(),
             reads: Reads::new(key, incarnation),

@@ -210,6 +210,10 @@ impl DiskFile for ReservedFile {
         self.file.len()
     }
 
+    fn allocated_bytes(&self) -> Option<u64> {
+        self.file.allocated_bytes()
+    }
+
     fn set_len(&self, bytes: u64) -> Result<()> {
         with_room(&self.reserve, &self.in_use, || self.file.set_len(bytes))
     }

@@ -6,6 +6,8 @@
 //!
 //! Calls block on the drive.
 
+mod barrier;
+mod compaction;
 mod database;
 mod error;
 
@@ -22,8 +24,8 @@ use bytes::Bytes;
 use database::Database;
 use protocol::wire::{decode, encode};
 use raft::eraftpb::Entry;
-use redb::{Durability, ReadableDatabase, ReadableTable, ReadableTableMetadata, TableDefinition};
-use runtime::disk::{Disk, Open};
+use redb::{Durability, ReadableTable, ReadableTableMetadata, TableDefinition};
+use runtime::disk::{Disk, DiskFile, Open};
 use serde::{Deserialize, Serialize};
 use std::ops::Bound;
 use std::sync::{Arc, Mutex};
@@ -49,6 +51,7 @@ pub(crate) struct Meta {
 /// The database of one replica.
 pub(crate) struct State {
     database: Database,
+    file: Arc<dyn DiskFile>,
     /// As of the last commit.
     meta: Mutex<Meta>,
     mark_interval: u64,
@@ -64,7 +67,7 @@ pub(crate) struct AppliedEntries {
     pub bytes: usize,
 }
 
-fn read_meta(database: &redb::Database) -> Result<Meta, Error> {
+fn read_meta(database: &Database) -> Result<Meta, Error> {
     let transaction = database.begin_read()?;
     let table = transaction.open_table(META)?;
     let stored = table.get(META_KEY)?.ok_or_else(|| Error::new("the row with the applied index is missing".to_owned()))?;
@@ -106,7 +109,7 @@ impl State {
         catching(|| {
             let file = disk.open(name, Open::OrNew)?;
             file.set_len(0)?;
-            let database = Database::new(Backend(file), cache_bytes)?;
+            let database = Database::new(Backend(file.clone()), cache_bytes)?;
             let mut transaction = database.begin_write()?;
             // Every durable commit uses two phases. After a one-phase commit, redb would read the next commit's pages even if they were
             // never written, and they would fail their checksums (see `sums`).
@@ -116,7 +119,7 @@ impl State {
             write_meta(&transaction, &meta)?;
             transaction.commit()?;
             disk.sync_dir(crate::log::FOLDER)?;
-            Ok(State { database, meta: Mutex::new(meta), mark_interval })
+            Ok(State { database, file, meta: Mutex::new(meta), mark_interval })
         })
     }
 
@@ -134,7 +137,7 @@ impl State {
             return Err(Error::new(format!("{name} is empty")));
         }
         let (database, meta) = catching(|| {
-            let database = Database::new(Backend(file), cache_bytes)?;
+            let database = Database::new(Backend(file.clone()), cache_bytes)?;
             let meta = read_meta(&database)?;
             Ok((database, meta))
         })?;
@@ -144,7 +147,7 @@ impl State {
         if meta.members.machine > known {
             return Err(Error::newer(meta.members.machine, known));
         }
-        Ok(State { database, meta: Mutex::new(meta), mark_interval })
+        Ok(State { database, file, meta: Mutex::new(meta), mark_interval })
     }
 
     /// What was applied, as of the last commit.
@@ -207,6 +210,7 @@ impl State {
         {
             let mut rows = RowsMut::of_table(transaction.open_table(ROWS)?, &mut hash, members.machine);
             machine.after_recovery(&mut rows);
+            machine.note_recovery(&mut rows, members.recovery_number());
             rows.hash().write(StateHash::TAG_MEMBERS, b"members", Some(&encode(&members)));
         }
         let meta = Meta { key: self.meta().key, applied: at.index, term: at.term, members, state_hash: hash.0, marks: Vec::new() };

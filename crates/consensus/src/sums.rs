@@ -5,6 +5,7 @@
 //!
 //! Checksums are written in the sync that makes their blocks durable, and never earlier. A power cut may keep one without the other, but
 //! only for pages that the last checkpoint does not reference. Those are never read, provided that every durable commit uses two phases.
+//! A compaction does not, and gets a barrier instead (`state/barrier`).
 //! Only the header changes in place; it shares one sector with its checksum.
 //!
 //! Calls block on the drive.

@@ -268,6 +268,7 @@ impl Driver {
         if self.ticks.is_multiple_of(RESERVE_TICKS) {
             self.fill_reserve();
         }
+        self.look_for_free_pages(now);
         // Drives take turns. The replicas of a group fill up together, and their checkpoints would all hold up the logs at once.
         if self.ticks % RELIEF_TICKS == self.drive.0 % RELIEF_TICKS * 3 % RELIEF_TICKS || self.shared.budget.is_short() {
             self.relieve(now);

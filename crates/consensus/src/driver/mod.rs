@@ -14,6 +14,7 @@
 //! segments go ([`Driver::checkpointed`]).
 
 mod batch;
+mod compacting;
 mod healing;
 mod install;
 mod intake;
@@ -59,6 +60,7 @@ enum FinishedJob {
     Logged { log: Box<Log>, batch: u64, result: Result<Vec<Record>, crate::Error> },
     Applied { key: Key, origin: Weak<State>, result: Result<AppliedEntries, Error> },
     Checkpointed { key: Key, origin: Weak<State>, result: Result<Meta, Error> },
+    Compaction { key: Key, origin: Weak<State>, result: Result<compacting::CompactionStep, Error> },
     Frozen { key: Key, result: Result<OfferedSnapshot, Error> },
     Proved { key: Key, frozen: OfferedSnapshot, result: Result<(u64, u64), Error> },
     Fetched { key: Key, message: Box<Message>, file: u64, in_use: InUse, result: Result<State, Error> },
@@ -72,7 +74,7 @@ enum FinishedJob {
 /// The jobs under way that occupy a thread of the drive for long.
 #[derive(Default)]
 struct JobCounts {
-    /// Checkpoints and freezes.
+    /// Checkpoints, freezes, compactions and their measurements.
     long: usize,
     /// Snapshots that are being frozen and hashed.
     freezes: usize,
@@ -97,6 +99,8 @@ pub(crate) struct Driver {
     held: WaitingRecords,
     /// Bytes of entries for which the log surely has room, about.
     log_room: usize,
+    /// The last relief could not look at the log, because a batch was being written. Under load that is nearly always so.
+    relief_missed: bool,
     running: JobCounts,
     dirty: BTreeSet<Key>,
     outbox: Outbox,
@@ -134,6 +138,7 @@ impl Driver {
             batch: NextBatch::first(),
             durable_batch: 0,
             held: WaitingRecords::default(),
+            relief_missed: false,
             running: JobCounts::default(),
             outbox: Outbox { frames: BTreeMap::new(), bytes_max: shared.outbox_bytes() },
             jobs: FuturesUnordered::new(),
@@ -220,6 +225,9 @@ impl Driver {
                     Ok(held) => {
                         self.logged(batch, held);
                         self.batch_durable();
+                        if self.relief_missed && self.log.as_ref().is_some_and(|log| log.is_short()) {
+                            self.relieve(time::now());
+                        }
                     }
                     Err(error) => {
                         self.failed = Some(error.to_string());
@@ -238,6 +246,7 @@ impl Driver {
                     self.checkpointed(key, result);
                 }
             }
+            FinishedJob::Compaction { key, origin, result } => self.compaction_step(key, &origin, result),
             FinishedJob::Frozen { key, result } => self.frozen(key, result),
             FinishedJob::Proved { key, frozen, result } => self.proved(key, &frozen, result),
             FinishedJob::Fetched { key, message, file, in_use, result } => self.fetched(key, *message, file, in_use, result),

@@ -153,6 +153,9 @@ impl Driver {
 
     /// Apply: start the next job on the state of a replica, if none is under way; and answer queries.
     pub(super) fn start_jobs(&mut self, key: Key) {
+        if self.replicas.get(&key).is_some_and(|replica| replica.compaction.is_running) {
+            return;
+        }
         // These two only read the state, so they run beside any other job.
         self.start_queries(key);
         self.start_freeze(key);
@@ -161,6 +164,8 @@ impl Driver {
             self.start_switch(key);
         } else if replica.checkpoint.wanted && replica.applied > replica.durable && self.running.long < LONG_JOBS_MAX {
             self.start_checkpoint(key);
+        } else if self.may_compact(replica) {
+            self.start_compaction(key);
         } else if replica.should_apply() || (self.closing.is_some() && !replica.backlog.is_empty()) {
             self.start_apply(key);
         }

@@ -77,6 +77,7 @@ fn chosen(mut replicas: Vec<(usize, usize, Key)>, mut bytes: usize) -> BTreeSet<
 impl Driver {
     /// Bound what grows: memory and drive space of the log, and the time until a state is durable.
     pub(super) fn relieve(&mut self, now: Instant) {
+        self.relief_missed = self.log.is_none();
         let settings = &self.shared.settings;
         let crowded = self.log.as_ref().is_some_and(|log| log.segments() > settings.segments_max || log.is_short());
         let pinning = if crowded { self.log.as_ref().map(|log| log.pinned_by()).unwrap_or_default() } else { Vec::new() };

@@ -238,9 +238,9 @@ impl Log {
         self.retire(generation)
     }
 
-    /// Whether the oldest segment is wanted back, as there is no room for others.
+    /// Whether the oldest segment is wanted back, as there is little or no room for others.
     pub fn is_short(&self) -> bool {
-        self.generations.len() > 1 && self.spares.are_short()
+        self.generations.len() > 1 && (self.spares.are_short() || self.spares.drive_tight)
     }
 
     /// Make `records` durable: one write, one sync. Then let go of what they made superfluous.
@@ -387,7 +387,10 @@ impl Log {
     /// Have a file ready for the next segment.
     fn make_ahead(&mut self) -> Result<(), Error> {
         let due = self.active.as_ref().is_some_and(|active| active.next_batch % SPARE_EVERY == 1);
-        if due { self.look_for_room() } else { Ok(()) }
+        // On a tight drive the segment before is about to become the spare. Another file would take the clients' space meanwhile.
+        let has_time = self.active.as_ref().is_some_and(|active| active.next_sector < active.sectors / 2);
+        let is_coming = self.spares.drive_tight && self.spares.are_short() && self.generations.len() > 1 && has_time;
+        if due && !is_coming { self.look_for_room() } else { Ok(()) }
     }
 }
 

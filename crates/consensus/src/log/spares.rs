@@ -1,7 +1,7 @@
 //! Spare files for future segments, which let the log continue on a full drive.
 //!
-//! Always holds: their space is never returned to the file system, where other users of the drive would take it. With one spare a log needs
-//! no further space, because each retired segment becomes the next spare.
+//! Always holds: the last whole spare is never returned to the file system, where other users of the drive would take it. With one spare a
+//! log needs no further space, because each retired segment becomes the next spare.
 
 use super::{FOLDER, generation_in, sector::SECTOR_BYTES, segment_name};
 use runtime::disk::{self, Disk, Open};
@@ -9,6 +9,8 @@ use std::sync::Arc;
 
 /// Segments kept for reuse: their blocks are written already, so that a sync does not wait for the file system.
 pub(super) const SPARES_MAX: usize = 2;
+/// With less free space than so many segments, a drive is tight: its log shrinks to one segment and one spare.
+const TIGHT_SEGMENTS: u64 = 32;
 /// Where there is no room for a whole one, a fourth of it is tried, and a sixteenth.
 const SHARES: [u64; 3] = [1, 4, 16];
 
@@ -31,6 +33,8 @@ pub(super) struct Spares {
     files: Vec<Spare>,
     /// There was no room for another one when it was last looked for.
     drive_full: bool,
+    /// See [`TIGHT_SEGMENTS`]; as of the same look.
+    pub(super) drive_tight: bool,
 }
 
 impl Spares {
@@ -38,7 +42,7 @@ impl Spares {
     pub(super) fn found(disk: Arc<dyn Disk>, segment_bytes: u64, files: &[disk::Entry]) -> Spares {
         let spare = |entry: &disk::Entry| Spare { name: format!("{FOLDER}/{}", entry.name), bytes: entry.bytes };
         let files = files.iter().filter(|entry| entry.name.starts_with("spare-")).map(spare).collect();
-        Spares { disk, segment_bytes: segment_bytes.next_multiple_of(SECTOR_BYTES as u64), files, drive_full: false }
+        Spares { disk, segment_bytes: segment_bytes.next_multiple_of(SECTOR_BYTES as u64), files, drive_full: false, drive_tight: false }
     }
 
     /// The highest number in their names: a segment of a lower one would be given the name of one of them when it is let go of.
@@ -67,10 +71,25 @@ impl Spares {
 
     /// Have one for the next segment, `generation`, if there is none and the drive has room: when it is full it is too late.
     pub(super) fn make_ahead(&mut self, generation: u64) -> disk::Result<()> {
+        let free = self.disk.space()?.free;
+        self.drive_tight = free < TIGHT_SEGMENTS * self.segment_bytes;
         if self.are_short() {
             return self.lengthen(generation, self.segment_bytes);
         }
-        self.drive_full = self.disk.space()?.free < self.segment_bytes;
+        self.drive_full = free < self.segment_bytes;
+        self.trim()
+    }
+
+    /// On a tight drive, remove all but one whole spare. The removal need not be durable.
+    fn trim(&mut self) -> disk::Result<()> {
+        while self.drive_tight && self.files.len() > 1 && !self.are_short() {
+            let shortest = (0..self.files.len()).min_by_key(|at| self.files[*at].bytes).expect("there are some");
+            match self.disk.remove(&self.files[shortest].name) {
+                Ok(()) | Err(disk::Error::NotFound { .. }) => _ = self.files.remove(shortest),
+                Err(disk::Error::Full { .. }) => break,
+                Err(error) => return Err(error),
+            }
+        }
         Ok(())
     }
 
@@ -165,6 +184,26 @@ impl Spares {
         let spare = format!("{FOLDER}/spare-{generation:016x}.seg");
         self.disk.rename(&name, &spare)?;
         self.files.push(Spare { name: spare, bytes });
-        Ok(())
+        self.trim()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::log::tests::MemoryDisk;
+
+    #[test]
+    fn a_tight_drive_keeps_one_whole_spare() {
+        let disk = Arc::new(MemoryDisk::default());
+        for (name, bytes) in [("raft/spare-1.seg", 8192), ("raft/spare-2.seg", 4096)] {
+            disk.open(name, Open::New).unwrap().set_len(bytes).unwrap();
+        }
+        let mut spares = Spares::found(disk.clone(), 8192, &disk.list(FOLDER).unwrap());
+        for (free, kept) in [(1 << 20, 2), (1 << 16, 1), (0, 1)] {
+            disk.set_left(free);
+            spares.make_ahead(3).unwrap();
+            assert_eq!((disk.list(FOLDER).unwrap().len(), spares.bytes()), (kept, 8192));
+        }
     }
 }

@@ -80,7 +80,7 @@ macro_rules! from_redb {
         }
     )*};
 }
-from_redb!(DatabaseError, TransactionError, TableError, CommitError);
+from_redb!(DatabaseError, TransactionError, TableError, CommitError, CompactionError);
 
 /// Run work on a state that may unwind: because a row cannot be read (see [`StorageFailure`]), because redb stumbles over
 /// damaged pages, or because of a bug in a state machine. Whatever it was stops this replica and no other.

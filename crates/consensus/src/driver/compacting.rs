@@ -1,0 +1,122 @@
+//! Returns the free pages of states to the file system. `replica/compaction` decides when.
+//!
+//! Always holds: a compaction is its replica's only job, and ends as a checkpoint does. Queries and snapshots wait for it, because redb
+//! compacts only without readers. The replica still votes and appends to its log.
+
+use super::{Driver, FinishedJob};
+use crate::log::Key;
+use crate::replica::Replica;
+use crate::replica::compaction::{FREE_BYTES_MIN, SMALL_BYTES_MAX, SizeHistory, is_worth_compacting};
+use crate::state::{Error, Meta, State, catching};
+use protocol::limits::takes_slots;
+use runtime::disk::{self, Disk};
+use runtime::time::{self, Instant};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+/// The shortest pause between two looks at a state. It is also this many times as long as the last look took.
+const LOOK_EVERY: Duration = Duration::from_secs(10);
+const PAUSE_FACTOR: u32 = 50;
+/// The leader of a large state gives its followers this long to compact theirs. Then it hands over to one of them.
+const FOLLOWERS_FIRST: Duration = Duration::from_secs(120);
+/// How a compaction waits for running queries.
+const READER_TRIES: usize = 20;
+const READER_PAUSE: Duration = Duration::from_millis(10);
+
+/// The outcome of a job of this file.
+pub(super) enum CompactionStep {
+    /// `used` is the bytes in use, if a compaction is due.
+    Measured { history: SizeHistory, used: Option<u64>, begun: Instant },
+    /// `None` if a reader prevented it.
+    Compacted(Option<Meta>),
+}
+
+fn measure(state: &State, disk: &dyn Disk, mut history: SizeHistory, begun: Instant) -> Result<CompactionStep, Error> {
+    let (allocated, mut used) = (state.allocated_bytes()?, None);
+    if allocated > FREE_BYTES_MIN {
+        // By half the free space, so that it comes back before writes are refused.
+        let is_short = disk.space().is_ok_and(|space| !takes_slots(space.free / 2, space.total));
+        if history.note(state.row_count()?, state.meta().applied, is_short) {
+            used = Some(state.used_bytes()?).filter(|used| is_worth_compacting(allocated, *used, is_short));
+        }
+    }
+    Ok(CompactionStep::Measured { history, used, begun })
+}
+
+async fn compact(state: Arc<State>, disk: Arc<dyn Disk>) -> Result<CompactionStep, Error> {
+    for _ in 0..READER_TRIES {
+        let state = state.clone();
+        if let Some(meta) = disk::run(&disk, move || catching(|| state.compact())).await? {
+            runtime::probe!("consensus-state-compacted");
+            return Ok(CompactionStep::Compacted(Some(meta)));
+        }
+        time::sleep(READER_PAUSE).await;
+    }
+    Ok(CompactionStep::Compacted(None))
+}
+
+impl Driver {
+    /// Look at the state that has waited longest, if its time has come. Called once a tick.
+    pub(super) fn look_for_free_pages(&mut self, now: Instant) {
+        if self.running.long > 0 || self.closing.is_some() {
+            return;
+        }
+        self.dirty.extend(self.replicas.values().filter(|replica| replica.compaction.due.is_some()).map(|replica| replica.key));
+        let Some(replica) = self.replicas.values_mut().min_by_key(|replica| replica.compaction.look_at) else { return };
+        if *replica.compaction.look_at.get_or_insert(now + LOOK_EVERY) > now {
+            return;
+        }
+        replica.compaction.look_at = Some(now + LOOK_EVERY);
+        if replica.leads() && replica.compaction.due.is_some_and(|(_, since)| now >= since + FOLLOWERS_FIRST) && is_free(replica) {
+            replica.hand_over();
+        }
+        let (key, state, history, disk) = (replica.key, replica.state.clone(), replica.compaction.history, self.disk.clone());
+        let origin = Arc::downgrade(&state);
+        self.running.long += 1;
+        self.jobs.push(Box::pin(async move {
+            let result = disk::run(&disk.clone(), move || catching(|| measure(&state, &*disk, history, now))).await;
+            FinishedJob::Compaction { key, origin, result }
+        }));
+    }
+
+    /// Whether a replica without a job is to be compacted now.
+    pub(super) fn may_compact(&self, replica: &Replica) -> bool {
+        let Some((used, _)) = replica.compaction.due else { return false };
+        let stalls_group = used > SMALL_BYTES_MAX && replica.leads() && !replica.votes_alone();
+        !stalls_group && is_free(replica) && self.running.long == 0 && self.closing.is_none()
+    }
+
+    pub(super) fn start_compaction(&mut self, key: Key) {
+        let Some(replica) = self.replicas.get_mut(&key) else { return };
+        (replica.job, replica.compaction.is_running, replica.compaction.due) = (true, true, None);
+        self.running.long += 1;
+        let (origin, compacting) = (Arc::downgrade(&replica.state), compact(replica.state.clone(), self.disk.clone()));
+        self.jobs.push(Box::pin(async move { FinishedJob::Compaction { key, origin, result: compacting.await } }));
+    }
+
+    pub(super) fn compaction_step(&mut self, key: Key, origin: &Weak<State>, result: Result<CompactionStep, Error>) {
+        self.long_job_ended();
+        let is_current = self.runs_on(key, origin);
+        let Some(replica) = self.replicas.get_mut(&key).filter(|_| is_current) else { return };
+        self.dirty.insert(key);
+        let next = &mut replica.compaction;
+        match result {
+            Ok(CompactionStep::Measured { history, used, begun }) => {
+                next.look_at = Some(time::now() + LOOK_EVERY.max(time::since(begun) * PAUSE_FACTOR));
+                let since = next.due.map_or(begun, |(_, since)| since);
+                (next.history, next.due) = (history, used.map(|used| (used, since)).or(next.due));
+            }
+            Ok(CompactionStep::Compacted(Some(meta))) => {
+                next.is_running = false;
+                self.checkpointed(key, Ok(meta));
+            }
+            Ok(CompactionStep::Compacted(None)) => (replica.job, next.is_running, next.history) = (false, false, SizeHistory::default()),
+            Err(error) => self.stop_of(key, &error),
+        }
+    }
+}
+
+/// Whether no snapshot holds the replica's rows.
+fn is_free(replica: &Replica) -> bool {
+    !replica.offers.freezing && replica.raw.store().offer.is_none()
+}

@@ -1,0 +1,107 @@
+//! Measures the free pages of a state's file, and returns them to the file system. Calls block on the drive.
+
+use super::{Error, Meta, State};
+use crate::rows::{ROWS, SESSIONS};
+use redb::ReadableTableMetadata;
+
+impl State {
+    /// The number of rows, with those of sessions. Reads only the roots.
+    pub(crate) fn row_count(&self) -> Result<u64, Error> {
+        let transaction = self.database.begin_read()?;
+        Ok(transaction.open_table(ROWS)?.len()? + transaction.open_table(SESSIONS)?.len()?)
+    }
+
+    /// Bytes that the file takes of its drive.
+    pub(crate) fn allocated_bytes(&self) -> Result<u64, Error> {
+        // redb doubles its file, so the second half may be a hole.
+        Ok(self.file.allocated_bytes().unwrap_or(self.file.len()? / 2))
+    }
+
+    /// Bytes of the pages that hold rows. Reads them all, but blocks no other transaction.
+    pub(crate) fn used_bytes(&self) -> Result<u64, Error> {
+        let transaction = self.database.begin_read()?;
+        let tables = [transaction.open_table(ROWS)?.stats()?, transaction.open_table(SESSIONS)?.stats()?];
+        Ok(tables.iter().map(|table| table.stored_bytes() + table.metadata_bytes() + table.fragmented_bytes()).sum())
+    }
+
+    /// Shrink the file in place, and make a checkpoint. `None`, and nothing is done, while a reader holds the rows.
+    pub(crate) fn compact(&self) -> Result<Option<Meta>, Error> {
+        // A compaction does not store the allocator's state. Without the checkpoint, the next start would read the whole file.
+        self.database.compact()?.then(|| self.checkpoint()).transpose()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::log::{Key, tests::MemoryDisk};
+    use crate::{GroupSpec, ReplicaPlace, members::Members};
+    use protocol::{DriveId, GroupId, NodeId, ReplicaId};
+    use runtime::disk::intercept::{Call, CallKind, Interceptor, wrap};
+    use runtime::disk::{self, Disk, Open};
+    use std::sync::{Arc, Mutex};
+
+    const KEY: Key = Key { group: GroupId(1), replica: ReplicaId(1) };
+    const NAME: &str = "raft/state";
+
+    /// Keeps the file as it is at each sync.
+    #[derive(Default)]
+    struct SyncedImages(Mutex<Vec<Vec<u8>>>);
+
+    impl Interceptor for SyncedImages {
+        fn before(&self, call: Call<'_>) -> disk::Result<()> {
+            if let (CallKind::Sync, Some(file)) = (call.kind, call.file) {
+                self.0.lock().unwrap().push(file.read_new(0, file.len()? as usize)?.into());
+            }
+            Ok(())
+        }
+    }
+
+    /// A state of which nine rows in ten were deleted.
+    fn thinned(disk: &Arc<dyn Disk>) -> State {
+        let place = ReplicaPlace { replica: KEY.replica, node: NodeId(1), drive: DriveId(1) };
+        let members = Members::founding(&GroupSpec { group: KEY.group, voters: vec![place] });
+        let meta = Meta { key: KEY, applied: 0, term: 0, members, state_hash: 0, marks: Vec::new() };
+        let state = State::create(disk, NAME, 1 << 20, 1024, meta).unwrap();
+        state.fill(0, &Vec::from_iter((0..=255).map(|row| (vec![row].into(), vec![row; 8000].into())))).unwrap();
+        let mut transaction = state.database.begin_write().unwrap();
+        transaction.set_quick_repair(true);
+        transaction.open_table(ROWS).unwrap().retain(|key, _| key[0] % 10 == 0).unwrap();
+        transaction.commit().unwrap();
+        state
+    }
+
+    #[test]
+    fn a_compaction_waits_for_readers_and_shrinks_the_file_on_a_full_drive() {
+        let memory = Arc::new(MemoryDisk::default());
+        let state = thinned(&(memory.clone() as Arc<dyn Disk>));
+        let (before, reader) = (memory.bytes(NAME).len(), state.freeze().unwrap());
+        assert!((26 * 8000..26 * 9000).contains(&state.used_bytes().unwrap()));
+        assert!(state.compact().unwrap().is_none());
+        drop(reader);
+        memory.set_left(0);
+        assert!(state.compact().unwrap().is_some());
+        assert!(memory.bytes(NAME).len() < before / 3, "{} of {before}", memory.bytes(NAME).len());
+    }
+
+    #[test]
+    fn a_power_cut_before_any_sync_of_a_compaction_loses_no_row() {
+        let images = Arc::new(SyncedImages::default());
+        let state = thinned(&wrap(Arc::new(MemoryDisk::default()), images.clone()));
+        let (rows, first) = (state.freeze().unwrap().digest().unwrap(), images.0.lock().unwrap().len() - 1);
+        state.compact().unwrap().unwrap();
+        let arrivals: [fn(usize) -> bool; 4] = [|block| block == 0, |block| block > 0, |block| block % 2 == 0, |_| true];
+        for (sync, pair) in images.0.lock().unwrap()[first..].windows(2).enumerate() {
+            for arrives in arrivals {
+                let mut torn = pair[0].clone();
+                let blocks = torn.chunks_mut(4096).zip(pair[1].chunks(4096)).enumerate();
+                blocks.filter(|(block, _)| arrives(*block)).for_each(|(_, (old, new))| old.copy_from_slice(new));
+                let disk: Arc<dyn Disk> = Arc::new(MemoryDisk::default());
+                disk.open(NAME, Open::New).unwrap().write_at(0, &torn).unwrap();
+                let state = State::open(&disk, NAME, 1 << 20, 1024, KEY, 1).unwrap_or_else(|error| panic!("sync {sync}: {error}"));
+                assert_eq!(state.freeze().unwrap().digest().unwrap(), rows);
+                state.checkpoint().unwrap();
+            }
+        }
+    }
+}
