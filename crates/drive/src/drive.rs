@@ -23,7 +23,7 @@ use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, Once, RwLock, RwLockReadGuard};
 use std::time::Duration;
 
-/// Most slots on one drive. Each is an open file. A drive normally has about 200. Drives above 600 GB have more, of 3 GiB each, so this
+/// Most slots on one drive. A drive normally has about 200. Drives above 600 GB have more, of 3 GiB each, so this
 /// limit allows 48 TiB.
 const SLOTS_OF_DRIVE_MAX: usize = 16384;
 /// Slots of a drive that are recovered at a time: its other threads serve those that are ready.
@@ -90,6 +90,9 @@ pub struct DriveUsage {
 impl Drive {
     /// List the slots of a mounted drive. No slot file is read yet.
     pub fn open(disk: Arc<dyn Disk>) -> Result<Drive, Error> {
+        if let Some(risk) = disk.file_system().and_then(disk::FileSystem::risk) {
+            tracing::warn!(drive = disk.label(), "unsupported file system: {risk}; use ext4 or XFS for data that matters");
+        }
         disk.create_folder("slots")?;
         let mut slots = BTreeMap::new();
         for entry in disk.list("slots")? {
@@ -301,7 +304,7 @@ impl Drive {
         assert!(file.fence_state().1, "a filled slot is sealed from its first byte");
         let _creating = self.creating.lock().expect("nothing panics under this lock");
         match former {
-            Some(former) => former.hand_over_to(&file, given_up)?,
+            Some(former) => former.hand_over_to(&file, suffix, given_up)?,
             None if matches!(self.slots().get(&at), Some(SlotState::Newer(_))) => {
                 return Err(Refusal::Invalid { detail: format!("{} is of a newer program: {NEWER}", file_name(at)) });
             }
@@ -312,9 +315,13 @@ impl Drive {
                     Ok(()) | Err(disk::Error::NotFound { .. }) => {}
                     Err(error) => return Err(error.into()),
                 }
+                file.take_name(suffix)?;
             }
         }
-        file.take_name(suffix)?;
+        // A drive without a real file system does not say what its holes have freed already.
+        if let Some(former) = former.filter(|_| self.disk.file_system().is_some()) {
+            crate::metrics::RECLAIMED.add(former.space().allocated.saturating_sub(file.end()));
+        }
         let slot = Slot::new(self.disk.clone(), file, self.admission.clone());
         self.slots.write().expect("nothing panics under this lock").insert(at, SlotState::Open(slot));
         Ok(())

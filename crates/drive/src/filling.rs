@@ -35,6 +35,8 @@ pub struct Filling {
     at: SlotAddress,
     /// The drive has this slot already.
     in_place: bool,
+    /// The drive that this one replaces had the slot.
+    is_inherited: bool,
     promised: SpaceReservation,
 }
 
@@ -73,7 +75,7 @@ impl Drive {
         disk::run(self.disk(), move || {
             let promised = SpaceReservation::new(drive.clone(), 0);
             // It comes first, so that dropping it removes a file that got no headers.
-            let mut filling = Filling { drive, file: None, suffix, at, in_place, promised };
+            let mut filling = Filling { drive, file: None, suffix, at, in_place, is_inherited: false, promised };
             filling.file = Some(SlotFile::begin(filling.drive.disk(), at, epoch, scheme, true, &filling.suffix)?);
             Ok(filling)
         })
@@ -104,10 +106,17 @@ impl Filling {
         Ok(self)
     }
 
+    /// In place of [`expecting`](Self::expecting), for a slot of the drive that this one replaces. It may make the drive as full as
+    /// clients could make the other.
+    pub fn inherited(mut self) -> Filling {
+        self.is_inherited = true;
+        self
+    }
+
     /// Add shards; all are durable when this returns.
     pub async fn add(&mut self, shards: Shards) -> Result<(), Refusal> {
-        let (in_place, bytes) = (self.in_place, shards.iter().map(|(_, _, bytes)| bytes.len() as u64).sum());
-        self.run(move |file| file.fill(shards, in_place)).await?;
+        let (replaces, bytes) = (self.in_place || self.is_inherited, shards.iter().map(|(_, _, bytes)| bytes.len() as u64).sum());
+        self.run(move |file| file.fill(shards, replaces)).await?;
         self.promised.keep(bytes);
         Ok(())
     }

@@ -17,6 +17,7 @@ mod slot_file;
 mod slot_header;
 mod superblock;
 mod unread;
+mod waste;
 
 pub use crate::drive::{Drive, DriveUsage};
 pub use filling::{Filling, Shards};
@@ -26,6 +27,7 @@ pub use recovery::{Damage, DamagedRange};
 pub use slot::{IDS_PAGE_MAX, LIST_PAGE_MAX, Slot};
 pub use slot_file::{Blocks, Digest, Operation, Page, ScrubStep, SlotFile, WriteResult, file_name};
 pub use superblock::{Identity, Inspection, NOTES, REQUEST, format, inspect, mount};
+pub use waste::SlotSpace;
 
 /// The former name of [`metrics`].
 #[doc(hidden)]

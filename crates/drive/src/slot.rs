@@ -253,14 +253,14 @@ impl Slot {
         self.file.end()
     }
 
-    /// Prepare `other` to replace this slot's file. Checks that it has every shard except those in `given_up`, and copies the tombstones.
-    pub(crate) fn hand_over_to(&self, other: &SlotFile, given_up: &BTreeSet<BlobId>) -> WriteResult {
-        match self.file.lacking_in(other, given_up)? {
-            None => other.copy_tombstones_of(&self.file),
-            Some(blob) => {
-                Err(Refusal::Invalid { detail: format!("{blob:?} is in the file that would be replaced, and not in the new one") })
-            }
-        }
+    /// The sizes of its file. Does no I/O.
+    pub fn space(&self) -> crate::SlotSpace {
+        self.file.space()
+    }
+
+    /// Give this slot's name to `other`, which was begun under `suffix`. See [`SlotFile::hand_over_to`].
+    pub(crate) fn hand_over_to(&self, other: &SlotFile, suffix: &str, given_up: &BTreeSet<BlobId>) -> WriteResult {
+        self.file.hand_over_to(other, suffix, given_up)
     }
 
     /// Whether something was found damaged at some time.

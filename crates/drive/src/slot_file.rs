@@ -8,6 +8,7 @@
 
 mod indexing;
 mod runs;
+mod space;
 mod upkeep;
 
 use crate::catalog::Catalog;
@@ -42,6 +43,8 @@ pub struct SlotFile {
     frame: Frame,
     /// The file size at which it takes no more shards.
     limit: u64,
+    /// The size of its drive when it was opened.
+    drive_bytes: u64,
     catalog: Catalog,
     /// Held by the writer, never by readers.
     writing: Mutex<()>,
@@ -69,6 +72,12 @@ struct State {
     holes_missing: bool,
     /// Progress of reclaiming runs of deleted shards.
     round: Round,
+    /// Bytes below `end` that take no space, as last measured.
+    hole_bytes: u64,
+    /// A failed write may have left bytes behind `end`.
+    has_tail: bool,
+    /// Another file has taken the slot's name.
+    is_replaced: bool,
 }
 
 /// What a writer asks for.
@@ -189,6 +198,9 @@ impl SlotFile {
             lacking: BTreeSet::new(),
             holes_missing: false,
             round: Round::default(),
+            hole_bytes: 0,
+            has_tail: false,
+            is_replaced: false,
         };
         SlotFile::new(disk, file, name, frame, Catalog::default(), state)
     }
@@ -201,9 +213,10 @@ impl SlotFile {
         catalog: Catalog,
         state: State,
     ) -> Result<SlotFile, E> {
-        let (disk, limit) = (disk.clone(), runtime::shrinkable("slot-bytes", slot_bytes(disk.space()?.total), 4 << 20));
+        let drive_bytes = disk.space()?.total;
+        let (disk, limit) = (disk.clone(), runtime::shrinkable("slot-bytes", slot_bytes(drive_bytes), 4 << 20));
         let (writing, walking, state) = (Mutex::default(), Mutex::default(), Mutex::new(state));
-        Ok(SlotFile { disk, file, name, frame, limit, catalog, writing, walking, state })
+        Ok(SlotFile { disk, file, name, frame, limit, drive_bytes, catalog, writing, walking, state })
     }
 
     /// Give a slot that was begun under `suffix` its name, durably. A file that has it is replaced.
@@ -277,12 +290,16 @@ impl SlotFile {
             lacking: BTreeSet::new(),
             holes_missing: false,
             round: Round::after(recovered.deleted.len() as u64),
+            hole_bytes: 0,
+            has_tail: false,
+            is_replaced: false,
         };
         let slot = SlotFile::new::<Error>(disk, file, name, frame, recovered.catalog, state)?;
         // A crash may have come between a tombstone and this.
         for entry in &recovered.deleted {
             slot.reclaim(entry);
         }
+        slot.measure_holes();
         Ok(slot)
     }
 
@@ -313,7 +330,7 @@ impl SlotFile {
 
     /// Whether it is less than half full.
     pub(crate) fn is_roomy(&self) -> bool {
-        self.end() < self.limit / 2
+        self.end() < self.present_limit() / 2
     }
 
     /// What recovery found damaged.
@@ -332,8 +349,11 @@ impl SlotFile {
     /// outcome for each.
     pub fn write(&self, operations: Vec<Operation>) -> Vec<WriteResult> {
         let _writing = self.writing.lock().expect("a panic here ends the process");
+        if self.state().is_replaced {
+            return vec![Err(Refusal::Busy); operations.len()];
+        }
         let mut outcomes: Vec<WriteResult> = Vec::with_capacity(operations.len());
-        let mut batch = Batch::new(self.end(), self.limit);
+        let mut batch = Batch::new(self.end(), self.present_limit());
         for operation in operations {
             let outcome = match operation {
                 Operation::Append { blob, epoch, header, bytes } => self.admit(&mut batch, outcomes.len(), blob, epoch, header, bytes),
@@ -348,7 +368,7 @@ impl SlotFile {
                 Operation::Bury { blobs } => {
                     self.flush(&mut batch, &mut outcomes);
                     let deleted = self.delete(&blobs);
-                    batch = Batch::new(self.end(), self.limit);
+                    batch = Batch::new(self.end(), self.present_limit());
                     deleted
                 }
                 Operation::Index => {
@@ -418,7 +438,7 @@ impl SlotFile {
     /// Write and sync the batch, enter its shards in the catalog, and set the outcomes of its operations.
     fn flush(&self, next: &mut Batch, outcomes: &mut [WriteResult]) {
         let end = next.end;
-        let mut batch = std::mem::replace(next, Batch::new(end, self.limit));
+        let mut batch = std::mem::replace(next, Batch::new(end, self.present_limit()));
         if batch.records.is_empty() {
             return;
         }
@@ -432,7 +452,7 @@ impl SlotFile {
                 self.state().end = batch.end;
             }
             Err(error) => {
-                *next = Batch::new(batch.start, self.limit);
+                *next = Batch::new(batch.start, self.present_limit());
                 self.undo(batch.start, &error);
                 let refusal = Refusal::of_closing(error);
                 for position in batch.waiting {
@@ -444,26 +464,16 @@ impl SlotFile {
 
     fn write_batch(&self, batch: &Batch) -> disk::Result<()> {
         let space = self.disk.space()?;
-        if room_for_shards(space.free, space.total) < batch.end - batch.start {
+        if (batch.room)(space.free, space.total) < batch.end - batch.start {
             return Err(disk::Error::Full { drive: self.disk.label().to_string() });
         }
+        self.cut_tail()?;
         for (offset, bytes) in &batch.writes {
             self.file.write_at(*offset, bytes)?;
         }
+        self.trim_preallocation(batch.end, space.free)?;
         blocking_waypoint("drive-shards-written");
         self.file.sync()
-    }
-
-    /// Clean up after a failed write. On a full drive, cut the partial write off. Any other failure closes the drive, because the bytes
-    /// beyond the end are unknown.
-    fn undo(&self, end: u64, error: &disk::Error) {
-        let undone = match error {
-            disk::Error::Full { .. } => self.file.set_len(end),
-            error => Err(error.clone()),
-        };
-        if let Err(error) = undone {
-            self.disk.close(&format!("writing {} failed: {error}", self.name));
-        }
     }
 
     fn fence(&self, epoch: Epoch) -> WriteResult {
@@ -492,6 +502,7 @@ impl SlotFile {
     /// Make the new fence durable, then apply it in memory.
     fn change(&self, epoch: Epoch, sealed: bool) -> WriteResult {
         assert!(epoch >= self.fence_state().0, "the epoch of a slot never falls: stale requests were refused before");
+        self.cut_tail()?;
         let header = {
             let state = self.state();
             let Frame { salt, at, scheme } = self.frame;
@@ -624,6 +635,8 @@ struct Batch {
     end: u64,
     /// Bytes that the file may have.
     limit: u64,
+    /// The room that it may take of a drive, from the free and the total bytes.
+    room: fn(u64, u64) -> u64,
     records: Vec<BatchedShard>,
     /// Positions of the operations whose outcome is the batch's.
     waiting: Vec<usize>,
@@ -640,7 +653,8 @@ struct BatchedShard {
 
 impl Batch {
     fn new(start: u64, limit: u64) -> Batch {
-        Batch { start, end: start, limit, records: Vec::new(), waiting: Vec::new(), writes: Vec::new(), gathered: BytesMut::new() }
+        let room = room_for_shards;
+        Batch { start, end: start, limit, room, records: Vec::new(), waiting: Vec::new(), writes: Vec::new(), gathered: BytesMut::new() }
     }
 
     fn push(&mut self, frame: &Frame, shard: Shard, bytes: Bytes) -> Result<(), Refusal> {

@@ -105,6 +105,32 @@ pub(crate) enum LeaderRequest {
     },
     /// Volumes whose rebuild is blocked.
     Waits,
+    /// The sender's slots that need a vacuum. Replaces its previous report.
+    Waste {
+        slots: Vec<WastefulSlot>,
+    },
+    /// All work but vacuums.
+    Rebuilds,
+    /// The groups whose recovery is not confirmed.
+    UnconfirmedRecoveries,
+    /// No object needs this volume, as it is sealed at `epoch`: rebuild its slots even from too few others.
+    WriteOff {
+        volume: VolumeId,
+        epoch: Epoch,
+    },
+    /// The epoch at which this volume was written off, if it was.
+    WrittenOff {
+        volume: VolumeId,
+    },
+}
+
+/// A slot whose file is worth rewriting without its deleted shards. Ordered by the cost of that.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+pub struct WastefulSlot {
+    /// The most space that the new file takes.
+    pub needed_bytes: u64,
+    pub at: SlotAddress,
+    pub drive: DriveId,
 }
 
 /// A stray slot with shards of referenced blobs that the layout cannot supply.
@@ -172,6 +198,8 @@ pub(crate) enum LeaderReply {
     /// Volumes, and for what each waits.
     Waits(Vec<(VolumeId, String)>),
     KnownLevel(u32),
+    UnconfirmedRecoveries(Vec<protocol::GroupId>),
+    WrittenOff(Option<Epoch>),
 }
 
 /// Why a request was refused.

@@ -113,6 +113,11 @@ impl OpenVolumes {
         self.volumes.values().filter(is_reopened).map(|volume| (volume.id, volume.epoch)).collect()
     }
 
+    /// All unsealed volumes.
+    pub fn unsealed(&self) -> impl Iterator<Item = &Volume> {
+        self.volumes.values()
+    }
+
     /// Volumes in state Open.
     pub fn open(&self) -> u64 {
         self.volumes.values().filter(|volume| volume.state == VolumeState::Open).count() as u64

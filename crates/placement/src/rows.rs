@@ -149,6 +149,15 @@ pub struct NewDrive {
     pub replaces: DriveId,
 }
 
+impl NewDrive {
+    /// The drive that stands in the place of `drive` after `all` replacements; `None` if it was not replaced.
+    pub fn successor(all: &[NewDrive], drive: DriveId) -> Option<SlotPlace> {
+        let next = |drive: DriveId| all.iter().find(|new| new.replaces == drive);
+        let last = std::iter::successors(next(drive), |new| next(new.drive.id)).take(all.len()).last()?;
+        Some(SlotPlace { node: last.node, drive: last.drive.id })
+    }
+}
+
 /// A move or rebuild in progress on a volume.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Work {

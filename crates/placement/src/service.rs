@@ -5,14 +5,18 @@
 //! machine checks again. So two nodes that both believe they lead do no harm.
 
 mod healing;
+mod idle_stand_ins;
+mod inheriting;
 mod last_copies;
 mod pushing;
 mod raising;
+mod recoveries;
 mod reopening;
 mod replacing;
 mod requests;
 #[cfg(test)]
 mod tests;
+mod vacuum;
 
 use crate::changes::Changes;
 use crate::commands::{Command, Query, Reply, decoded, unexpected};
@@ -100,6 +104,8 @@ pub(crate) struct State {
     pub healing: RebuildState,
     pub reopening: ReopenState,
     pub last_copies: LastCopies,
+    vacuum: vacuum::VacuumState,
+    idle_stand_ins: idle_stand_ins::IdleStandIns,
 }
 
 impl State {
@@ -353,6 +359,7 @@ impl RootLeader {
                 state.healing = RebuildState::default();
                 state.reopening = ReopenState::default();
                 state.last_copies = LastCopies::default();
+                (state.vacuum, state.idle_stand_ins) = Default::default();
                 state.refreshed = None;
                 (state.complained, state.time_held) = (false, false);
             }
@@ -485,7 +492,7 @@ impl RootLeader {
         let state = self.state();
         let founded = state.founded.as_ref().ok_or_else(|| Error::Unavailable("the cluster is not founded yet".into()))?;
         let map = &founded.bootstrap.map;
-        let unusable = state.unusable(map).into_keys().chain(state.liveness.spent().drives()).collect();
+        let unusable = state.unusable_for_heirs(map).into_keys().chain(state.liveness.spent().drives()).collect();
         Ok(choose(map, &unusable))
     }
 

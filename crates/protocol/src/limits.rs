@@ -69,8 +69,14 @@ pub fn left_by_rebuilding(total: u64) -> u64 {
     total / 20
 }
 
-/// The size of a slot on a drive of `total` bytes. About 200 slots fill a drive, because each costs a row in the root group and an open
-/// file. Only the drive uses this size. A volume is full when its smallest slot is.
+/// Room for a slot that is rewritten in place, or rebuilt on the replacement of its drive. It includes half of what shards leave free, so
+/// that it exists on a drive that clients have filled.
+pub fn room_for_rewriting(free: u64, total: u64) -> u64 {
+    free.saturating_sub((total / 50).min(RESERVED_BYTES_MAX) / 2)
+}
+
+/// The size of a slot on a drive of `total` bytes. About 200 slots fill a drive, because each costs a row in the root group.
+/// Only the drive uses this size. A volume is full when its smallest slot is.
 pub fn slot_bytes(total: u64) -> u64 {
     (total / 200).clamp(SLOT_BYTES, SLOT_BYTES_MAX)
 }

@@ -8,6 +8,7 @@ mod fill;
 mod last_copies;
 mod proving;
 mod shard;
+mod vacuum;
 
 use crate::losses::Losses;
 use fill::FillError;
@@ -24,6 +25,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 pub use comparing::ComparisonSchedule;
+pub use proving::listing::{LossFinding, UnreadableObject};
 
 /// How often the root's leader is asked for work.
 const ASK_EVERY: Duration = Duration::from_secs(2);
@@ -97,6 +99,7 @@ impl Keeper {
             let _looking = spawn(keeper.clone().look_for_damage());
             let _comparing = spawn(keeper.clone().compare_slots(schedule));
             let _telling = spawn(keeper.clone().tell_room());
+            let _waste = spawn(keeper.clone().tell_waste());
             let _needed = spawn(keeper.clone().tell_last_copies());
             loop {
                 let damaged = keeper.damaged();
@@ -151,6 +154,12 @@ impl Keeper {
     /// Objects that cannot be read, as this node knows them.
     pub fn losses(&self) -> &Arc<Losses> {
         &self.losses
+    }
+
+    /// An inventory with this keeper's clients.
+    pub fn inventory(&self) -> crate::inventory::Inventory {
+        let (placement, storage, walks) = (self.placement.clone(), self.storage.clone(), self.walks.clone());
+        crate::inventory::Inventory { placement, storage, walks, partitions: self.partitions.clone() }
     }
 
     /// Bytes of shards that were filled in since the start.

@@ -19,8 +19,8 @@ const SIZE: &str = "768m";
 const PATIENCE: Duration = Duration::from_secs(60);
 
 /// A file system of its own, unmounted when dropped.
-struct Mount {
-    folder: tempfile::TempDir,
+pub struct Mount {
+    pub folder: tempfile::TempDir,
     tenant: Option<Tenant>,
 }
 
@@ -32,9 +32,9 @@ struct Tenant {
 
 impl Mount {
     /// Where mounting is not allowed, reports the calling test as skipped and returns `None`.
-    fn new() -> Option<Mount> {
+    pub fn new(size: &str) -> Option<Mount> {
         let folder = tempfile::tempdir().unwrap();
-        let mounted = Command::new("mount").args(["-t", "tmpfs", "-o", &format!("size={SIZE}"), "tmpfs"]).arg(folder.path()).output();
+        let mounted = Command::new("mount").args(["-t", "tmpfs", "-o", &format!("size={size}"), "tmpfs"]).arg(folder.path()).output();
         if mounted.is_ok_and(|output| output.status.success()) {
             return Some(Mount { folder, tenant: None });
         }
@@ -147,8 +147,9 @@ fn remove_spares(data: &Path) {
 
 #[test]
 fn a_full_store_starts_reads_and_deletes_and_writes_again_when_there_is_space() {
-    let Some(mut mount) = Mount::new() else { return };
+    let Some(mut mount) = Mount::new(SIZE) else { return };
     let mut up = Up::start(&mount.data());
+    assert!(up.printed.contains("unsupported file system: tmpfs"), "{}", up.printed);
     let mut next = block_on(async {
         let client = up.client();
         client.create_bucket(BUCKET).await.unwrap();

@@ -12,7 +12,7 @@ use crate::read_error::ReadErrorPolicy;
 use crate::record::{self, Content, HEADER_BYTES_MAX, Record};
 use crate::recovery::Pages;
 use crate::slot_header::{RECORDS_START, TOMBSTONES_VERSION};
-use crate::{Refusal, SECTOR_BYTES, index, metrics};
+use crate::{Refusal, SECTOR_BYTES, index};
 use protocol::BlobId;
 use runtime::disk;
 use runtime::probe::blocking_waypoint;
@@ -290,11 +290,15 @@ impl SlotFile {
         for run in runs {
             let hole = run.hole(repeats);
             assert!(hole.is_empty() || (run.range.start < hole.start && hole.end <= run.range.end), "a hole stays inside its run");
-            match self.file.punch(hole.start, hole.end - hole.start) {
-                Ok(()) => metrics::RECLAIMED.add(run.gained),
-                Err(error @ disk::Error::Closed { .. }) => return Err(error.into()),
-                Err(error) => tracing::warn!(slot = self.name, %error, "cannot punch a hole; the space of deleted shards stays in use"),
-            }
+            self.count_freed(|| match self.file.punch(hole.start, hole.end - hole.start) {
+                Ok(()) => run.gained,
+                // The sync below reports it.
+                Err(disk::Error::Closed { .. }) => 0,
+                Err(error) => {
+                    tracing::warn!(slot = self.name, %error, "cannot punch a hole; the space of deleted shards stays in use");
+                    0
+                }
+            });
         }
         runtime::probe!("a run of deleted shards was given back");
         self.must(self.file.sync())

@@ -9,7 +9,7 @@ use crate::slot_header::TOMBSTONES_VERSION;
 use bytes::Bytes;
 use protocol::BlobId;
 use protocol::layout::{ShardAddress, ShardHeader};
-use protocol::limits::left_by_rebuilding;
+use protocol::limits::{left_by_rebuilding, room_for_rewriting};
 use runtime::probe::blocking_waypoint;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,12 +19,12 @@ const LACKING_AT_ONCE: usize = 4096;
 const DEAD_AT_ONCE: usize = 100_000;
 
 impl SlotFile {
-    /// Add rebuilt shards, even to a sealed slot. All are durable on return. Leaves free space for clients' writes, unless the slot is
-    /// rebuilt in place: then it ends up no larger than before.
-    pub(crate) fn fill(&self, shards: Vec<(BlobId, ShardHeader, Bytes)>, in_place: bool) -> WriteResult {
+    /// Add rebuilt shards, even to a sealed slot. All are durable on return. Leaves free space for clients' writes, unless the file
+    /// `replaces` one of this drive or its predecessor: then the drive ends up no fuller than before.
+    pub(crate) fn fill(&self, shards: Vec<(BlobId, ShardHeader, Bytes)>, replaces: bool) -> WriteResult {
         let _writing = self.writing.lock().expect("a panic here ends the process");
         let space = self.disk.space()?;
-        if !in_place && space.free < left_by_rebuilding(space.total) {
+        if !replaces && space.free < left_by_rebuilding(space.total) {
             return Err(Refusal::Full);
         }
         let (end, epoch) = {
@@ -32,6 +32,7 @@ impl SlotFile {
             (state.end, state.epoch)
         };
         let mut batch = Batch::new(end, u64::from(u32::MAX));
+        batch.room = room_for_rewriting;
         let mut outcomes: Vec<WriteResult> = Vec::with_capacity(shards.len());
         for (blob, header, bytes) in shards {
             record::check(self.frame.at.slot, self.frame.scheme, &header, &bytes)?;
@@ -46,6 +47,29 @@ impl SlotFile {
     pub(crate) fn settle(&self) -> WriteResult {
         let (epoch, sealed) = self.fence_state();
         self.change(epoch, sealed)
+    }
+
+    /// Replace this file by `other`, which was begun under `suffix` and must have every shard except those in `given_up`. It gets the
+    /// tombstones.
+    ///
+    /// The work may have been abandoned meanwhile, and the volume reopened. So writers wait during the checks, and are refused afterwards:
+    /// what they wrote to this file would be lost.
+    pub(crate) fn hand_over_to(&self, other: &SlotFile, suffix: &str, given_up: &BTreeSet<BlobId>) -> WriteResult {
+        let _writing = self.writing.lock().expect("a panic here ends the process");
+        let (slot, _) = self.fence_state();
+        if slot > other.fence_state().0 {
+            return Err(Refusal::StaleEpoch { slot });
+        }
+        if self.state().is_replaced {
+            return Err(Refusal::Busy);
+        }
+        if let Some(blob) = self.lacking_in(other, given_up)? {
+            return Err(Refusal::Invalid { detail: format!("{blob:?} is in the file that would be replaced, and not in the new one") });
+        }
+        other.copy_tombstones_of(self)?;
+        other.take_name(suffix)?;
+        self.state().is_replaced = true;
+        Ok(())
     }
 
     /// A blob that is here and neither in `other` nor among `given_up`.
@@ -199,6 +223,7 @@ impl SlotFile {
             return Ok(());
         }
         let ids: Vec<BlobId> = new.keys().copied().collect();
+        self.cut_tail()?;
         self.raise_version()?;
         let (mut end, mut bytes) = (start, Vec::new());
         for blobs in ids.chunks(TOMBSTONES_MAX) {
@@ -219,7 +244,7 @@ impl SlotFile {
         }
         new.iter().for_each(|(blob, entry)| self.catalog.delete(*blob, *entry));
         blocking_waypoint("drive-tombstones-durable");
-        new.values().flatten().for_each(|entry| metrics::RECLAIMED.add(self.reclaim(entry)));
+        self.count_freed(|| new.values().flatten().map(|entry| self.reclaim(entry)).sum());
         Ok(())
     }
 

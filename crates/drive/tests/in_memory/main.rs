@@ -7,6 +7,7 @@ mod indexes;
 mod leaving;
 mod memory_disk;
 mod slots;
+mod space;
 mod starting;
 mod superblocks;
 mod tombstones;

@@ -41,6 +41,12 @@ impl Client {
         }
     }
 
+    /// Report this node's slots that need a vacuum. A report counts for 10 s. A leader running an older build answers
+    /// [`Error::Malformed`].
+    pub async fn tell_waste(&self, slots: Vec<crate::WastefulSlot>, deadline: Instant) -> Result<(), Error> {
+        self.inner.leader.ask(&LeaderRequest::Waste { slots }, deadline).await.map(drop)
+    }
+
     /// Report this node's stray slots that hold last copies, replacing the previous report. A leader running an older build answers
     /// [`Error::Malformed`].
     pub async fn tell_last_copies(&self, slots: Vec<LastCopy>, deadline: Instant) -> Result<(), Error> {
@@ -97,6 +103,17 @@ impl Client {
             (_, Reply::Volumes(volumes)) => Ok(volumes),
             (_, other) => Err(unexpected(&other)),
         }
+    }
+
+    /// [`all_works`](Self::all_works) without vacuums, which cost no redundancy. If the leader cannot tell them apart, they are included.
+    pub async fn rebuilds(&self, deadline: Instant) -> Result<Vec<Work>, Error> {
+        let all = self.all_works(deadline).await?;
+        if !all.is_empty()
+            && let Ok(LeaderReply::Works(rebuilds)) = self.inner.leader.ask(&LeaderRequest::Rebuilds, deadline).await
+        {
+            return Ok(rebuilds);
+        }
+        Ok(all)
     }
 
     /// All work on volumes that is under way.

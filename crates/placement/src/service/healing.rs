@@ -66,7 +66,7 @@ pub enum WorkKind {
 #[derive(Default)]
 pub struct RebuildState {
     /// All work, as it was last read; `None` before that.
-    works: Option<Vec<Work>>,
+    pub(super) works: Option<Vec<Work>>,
     /// When this leader first read the work rows.
     since: Option<Instant>,
     /// Each node's last request for work, with the age of its oldest read. A node that never asks runs an older build and would never do
@@ -76,6 +76,8 @@ pub struct RebuildState {
     pauses: BTreeMap<VolumeId, VolumeBackoff>,
     /// Drives that could not be filled, and until when they are left alone.
     refused: BTreeMap<DriveId, Instant>,
+    /// Volumes with too few slots that no object needs, each with the epoch at which that was found.
+    pub written_off: BTreeMap<VolumeId, Epoch>,
     /// Why the rebuild of each volume is blocked.
     waits: BTreeMap<VolumeId, String>,
     /// Damaged slots, from each node's last report.
@@ -201,6 +203,8 @@ impl RootLeader {
             }
         }
         self.state().end_late_reopenings();
+        self.state().seal_idle_stand_ins(self.stand_ins);
+        self.end_hindering_vacuums().await?;
         // Last copies go first, because objects are unreadable until then. Where work keeps failing, the kinds take turns at going first:
         // any of them may be the one that can succeed.
         self.mend_damaged(|first| first == WorkKind::InPlace).await?;
@@ -208,7 +212,8 @@ impl RootLeader {
         self.survey().await?;
         self.begin_moves().await?;
         self.bring_slots_back(|first| first == WorkKind::Move).await?;
-        self.mend_damaged(|first| first != WorkKind::InPlace).await
+        self.mend_damaged(|first| first != WorkKind::InPlace).await?;
+        self.begin_vacuums().await
     }
 
     /// Continue the walk over the volumes. Restart it if the set of gone drives has changed.
@@ -259,7 +264,7 @@ impl RootLeader {
                 (_, other) => return Err(unexpected(&other)),
             };
             let next = self.with_gone(|state, map, gone| {
-                let next = next_move(map, &volume, &state.targets(map, gone));
+                let next = next_move(map, &volume, &state.targets_for(&volume, map, gone));
                 if next != NextMove::Wait {
                     state.healing.survey.due.retain(|(_, due)| *due != id);
                 }
@@ -398,6 +403,9 @@ impl RootLeader {
     pub async fn not_filled(&self, volume: VolumeId, attempt: u64, refusal: &FillFailure, deadline: Instant) -> Result<(), Error> {
         let FillFailure { why, target, seen } = refusal;
         self.propose(Command::AbandonWork { volume, attempt, seen: *seen }, deadline).await?;
+        if self.state().vacuum_failed(volume, attempt, why) {
+            return Ok(());
+        }
         tracing::warn!(%volume, why, "a slot rebuild failed; it will be retried");
         let healing = &mut self.state().healing;
         healing.note_failure(volume, attempt, *target);
@@ -465,7 +473,7 @@ impl RebuildState {
     }
 
     /// Whether `node` has not asked for work for so long: it runs an older program, or does nothing.
-    fn is_without_keeper(&self, node: NodeId, patience: Duration) -> bool {
+    pub(super) fn is_without_keeper(&self, node: NodeId, patience: Duration) -> bool {
         let last = self.keepers.get(&node).map(|keeper| keeper.asked).or(self.since);
         last.is_some_and(|last| now().saturating_duration_since(last) >= patience)
     }
@@ -493,6 +501,15 @@ impl RebuildState {
     /// The last target that failed a work on the volume. It is remembered with the backoff, which may outlast the drive's own pause.
     pub fn refused_by(&self, volume: VolumeId) -> Option<DriveId> {
         self.pauses.get(&volume)?.refused_by
+    }
+
+    /// Queue a volume that the survey leaves out, behind all others.
+    pub fn write_off(&mut self, volume: VolumeId, epoch: Epoch) {
+        if self.written_off.len() >= DUE_MAX {
+            self.written_off.pop_first();
+        }
+        self.written_off.insert(volume, epoch);
+        self.survey.due.insert((usize::MAX, volume));
     }
 
     /// End the volume's backoff, because a retry may succeed now.
@@ -551,12 +568,12 @@ impl RebuildState {
     }
 
     /// Whether a drive could not be filled a moment ago.
-    fn refuses(&self, drive: DriveId) -> bool {
+    pub(super) fn refuses(&self, drive: DriveId) -> bool {
         self.refused.get(&drive).is_some_and(|until| now() < *until)
     }
 
     /// Whether a drive of `node` can be given a slot now.
-    fn takes(&self, node: NodeId, drive: DriveId) -> bool {
+    pub(super) fn takes(&self, node: NodeId, drive: DriveId) -> bool {
         let coming = |is_there: &dyn Fn(&Work) -> bool| self.works.iter().flatten().filter(|work| is_there(work)).count();
         let to_drive = coming(&|work| matches!(work.plan, Plan::Move { to, .. } if to.drive == drive));
         let to_node = coming(&|work| matches!(work.plan, Plan::Move { to, .. } if to.node == node));

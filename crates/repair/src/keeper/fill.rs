@@ -77,16 +77,13 @@ impl Keeper {
         let saves = !copies.is_empty();
         let mut sources = Sources::open(self.storage.clone(), &volume, copies.into_iter().chain([(slot, to)]).collect()).await;
         let (answered, needed, seen) = (sources.answered(), volume.scheme.data(), sources.epoch_seen());
-        if answered < needed || seen > volume.epoch {
+        let is_written_off = answered < needed && self.placement.is_written_off(&volume, now() + ANSWER_WAIT).await;
+        if (answered < needed && !is_written_off) || seen > volume.epoch {
             let why = format!("{answered} slots answer, {needed} are needed: {}", sources.failures());
             return Err(FillError::Stuck(FillFailure { why, target: false, seen }));
         }
         let at = SlotAddress { volume: volume.id, generation: volume.generation, slot };
-        let bytes = sources.slot_bytes(|header| shard_bytes(&volume, header)).await;
-        let mut filling = self.server.begin_filling(to.drive, at, volume.epoch, volume.scheme, bytes).await.map_err(refused)?;
-        if !filling.is_in_place() {
-            runtime::probe::tell("repair-fills-a-drive", &[to.drive.0]);
-        }
+        let mut filling = self.begin_file(&volume, at, to, &sources).await?;
         runtime::probe::waypoint("repair-filling-begun").await;
         let (mut missing, mut later) = (MissingBlobs::default(), Vec::new());
         let mut left_behind: Vec<ListedBlob> = Vec::new();
@@ -108,13 +105,16 @@ impl Keeper {
             }
         }
         let named = self.named(left_behind.iter().map(|found| found.blob)).await?;
-        let (living, dead): (Vec<ListedBlob>, Vec<ListedBlob>) = left_behind.into_iter().partition(|found| named.contains(&found.blob));
+        // After a group recovery, an unreferenced blob may be all that is left of an acknowledged write.
+        let keeps_all = crate::references::check_trusted(&self.placement, &self.walks, &self.partitions).await.is_err();
+        let (living, dead): (Vec<ListedBlob>, Vec<ListedBlob>) =
+            left_behind.into_iter().partition(|found| keeps_all || named.contains(&found.blob));
         missing.dead.extend(dead.into_iter().map(|found| found.blob));
         for chunk in chunks(living.into_iter(), &volume) {
             later.extend(self.rebuild(&volume, slot, chunk, &mut filling, &mut missing).await?);
         }
         let may_lack = saves && self.are_gone(&volume, slot, to, &sources, &missing).await?;
-        if !sources.are_complete() && !may_lack {
+        if !sources.are_complete() && !may_lack && !is_written_off {
             return Err(stuck(format!("too few slots gave a complete list of their blobs: {}", sources.failures())));
         }
         for _ in 0..LATER_TRIES {
@@ -142,6 +142,21 @@ impl Keeper {
             return Err(stuck("a drive is back that has what this slot lacks"));
         }
         Ok(())
+    }
+
+    /// Begin the slot's new file. The target must keep room for clients, unless it replaces the slot's drive.
+    async fn begin_file(&self, volume: &Volume, at: SlotAddress, to: SlotPlace, sources: &Sources) -> Result<Filling, FillError> {
+        let new_drives = self.placement.new_drives(now() + ANSWER_WAIT).await.map_err(stuck)?;
+        let from = volume.slots[usize::from(at.slot.0)].drive;
+        if placement::NewDrive::successor(&new_drives, from) == Some(to) {
+            return self.server.begin_inheriting(to.drive, at, volume.epoch, volume.scheme).await.map_err(refused);
+        }
+        let bytes = sources.slot_bytes(|header| shard_bytes(volume, header)).await;
+        let filling = self.server.begin_filling(to.drive, at, volume.epoch, volume.scheme, bytes).await.map_err(refused)?;
+        if !filling.is_in_place() {
+            runtime::probe::tell("repair-fills-a-drive", &[to.drive.0]);
+        }
+        Ok(filling)
     }
 
     /// Write the shards of these blobs into the slot. Returns the blobs to retry later.

@@ -60,7 +60,10 @@ pub async fn serve_leader(script: &Script, home: DriveId, request: Request) -> R
         wire::encode(&Ok::<_, ()>(reply))
     }
     let failed = |error: Error| wire::encode(&Err::<(), _>((1u8, error)));
-    let request: LeaderRequest = wire::decode(&request.meta).expect("repair asks nothing else");
+    // Like an older leader, it knows no report for vacuum.
+    let Ok(request) = wire::decode::<LeaderRequest>(&request.meta) else {
+        return Reply { meta: failed(Error::Malformed("no such request".to_owned())).into(), body: Vec::new() };
+    };
     let call = match request {
         LeaderRequest::Works(..) => Call::Works,
         LeaderRequest::Reading => Call::Reading,
@@ -157,6 +160,7 @@ async fn query_root(script: &Script, query: root::Query) -> Result<RootReply, Er
             region: String::new(),
         })),
         Query::LostDrives => RootReply::Drives(state.lost.clone()),
+        Query::NewDrives => RootReply::NewDrives(Vec::new()),
         Query::Time => RootReply::Time { now_ms: state.time_ms },
         Query::Buckets { after, .. } => {
             RootReply::Buckets((1..=BUCKETS).map(bucket).filter(|bucket| bucket.name > after).take(BUCKET_PAGE).collect())

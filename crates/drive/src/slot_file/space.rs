@@ -1,0 +1,72 @@
+//! The space that a slot file takes of its drive: what holes have freed, and what failed or speculative writes left behind its end.
+
+use super::SlotFile;
+use crate::metrics;
+use crate::waste::{SlotSpace, length_max, needed_bytes};
+use runtime::disk::{self, FileSystem};
+
+/// Preallocated blocks are returned once the free space is less than this many times the file's length.
+const TRIM_FACTOR: u64 = 64;
+
+impl SlotFile {
+    /// Its sizes. Does no I/O.
+    pub fn space(&self) -> SlotSpace {
+        let ((shards, bytes), (recent, indexed)) = (self.usage(), self.catalog.spread());
+        let needed = needed_bytes(shards, bytes, (recent + indexed).saturating_sub(shards));
+        let (length, is_roomy) = (self.end(), self.is_roomy());
+        SlotSpace { length, allocated: length.saturating_sub(self.state().hole_bytes), needed, is_roomy }
+    }
+
+    /// The file size at which it takes no more shards, given those that it has.
+    pub(super) fn present_limit(&self) -> u64 {
+        let (shards, bytes) = self.usage();
+        self.limit.min(length_max(shards, bytes, self.drive_bytes))
+    }
+
+    /// Run `punch`, which returns the bytes that it expects to free, and count what the file system did free.
+    pub(super) fn count_freed(&self, punch: impl FnOnce() -> u64) {
+        let before = self.measure_holes();
+        let expected = punch();
+        let freed = before.zip(self.measure_holes()).map(|(before, after)| before.saturating_sub(after));
+        metrics::RECLAIMED.add(freed.unwrap_or(expected));
+    }
+
+    /// Note the size of the file's holes. Returns the bytes that it takes, if the drive says.
+    pub(super) fn measure_holes(&self) -> Option<u64> {
+        // btrfs frees an extent only when all of it is punched, but reports each hole as free.
+        let allocated = if self.disk.file_system() == Some(FileSystem::Btrfs) { self.end() } else { self.file.allocated_bytes()? };
+        let mut state = self.state();
+        state.hole_bytes = state.end.saturating_sub(allocated);
+        Some(allocated)
+    }
+
+    /// XFS preallocates up to a file's length behind its `end` for minutes, which makes a drive look full. Setting the length undoes that.
+    pub(super) fn trim_preallocation(&self, end: u64, free: u64) -> disk::Result<()> {
+        let matters = self.disk.file_system() == Some(FileSystem::Xfs) && free / TRIM_FACTOR < end;
+        if matters { self.file.set_len(end) } else { Ok(()) }
+    }
+
+    /// Clean up after a failed write. On a full drive, cut the partial write off. Any other failure closes the drive, because the bytes
+    /// beyond the end are unknown.
+    pub(super) fn undo(&self, end: u64, error: &disk::Error) {
+        let undone = match error {
+            disk::Error::Full { .. } => self.file.set_len(end),
+            error => Err(error.clone()),
+        };
+        self.state().has_tail = undone.is_err();
+        match undone {
+            // With copy on write even that takes space.
+            Ok(()) | Err(disk::Error::Full { .. }) => {}
+            Err(error) => self.disk.close(&format!("writing {} failed: {error}", self.name)),
+        }
+    }
+
+    /// Finish an [`undo`](Self::undo) that found no space. Precedes each append, tombstone and fence: a start would find the stale records.
+    pub(super) fn cut_tail(&self) -> disk::Result<()> {
+        if self.state().has_tail {
+            self.file.set_len(self.end())?;
+            self.state().has_tail = false;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,59 @@
+//! Reports the slots that need a vacuum. The root leader answers with work that fills them in place.
+
+use super::{ANSWER_WAIT, ASK_EVERY, Keeper};
+use placement::WastefulSlot;
+use protocol::DriveId;
+use protocol::layout::SlotAddress;
+use runtime::time::{Instant, now, since, sleep};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Most slots of a drive in one report.
+const SLOTS_MAX: usize = 16;
+/// A slot is reported once it has lost no shard for this long: a vacuum holds up garbage collection, and would copy what is about to go.
+const QUIET: Duration = Duration::from_secs(16);
+/// One that keeps losing shards is reported after this long.
+const WAIT_MAX: Duration = Duration::from_secs(600);
+
+/// A slot that needs a vacuum.
+#[derive(Clone, Copy)]
+struct DueSlot {
+    shards: u64,
+    due_since: Instant,
+    quiet_since: Instant,
+}
+
+impl Keeper {
+    pub(super) async fn tell_waste(self: Arc<Keeper>) {
+        let mut due: BTreeMap<(DriveId, SlotAddress), DueSlot> = BTreeMap::new();
+        loop {
+            sleep(ASK_EVERY).await;
+            let (before, mut told) = (std::mem::take(&mut due), Vec::new());
+            for (id, drive) in self.server.open_drives() {
+                let mut ready = Vec::new();
+                let slots = drive.read_slots().into_iter().filter_map(|(_, slot)| slot);
+                for slot in slots.filter(|slot| !slot.is_stray() && slot.space().needs_vacuum()) {
+                    let (at, shards) = (slot.address(), slot.usage().0);
+                    let mut one = before.get(&(id, at)).copied().unwrap_or(DueSlot { shards, due_since: now(), quiet_since: now() });
+                    if std::mem::replace(&mut one.shards, shards) > shards {
+                        one.quiet_since = now();
+                    }
+                    if since(one.quiet_since) >= QUIET || since(one.due_since) >= WAIT_MAX {
+                        ready.push(WastefulSlot { needed_bytes: slot.space().needed, at, drive: id });
+                    }
+                    due.insert((id, at), one);
+                }
+                // The smallest first: on a full drive each makes room for the next.
+                ready.sort_unstable();
+                told.extend(ready.into_iter().take(SLOTS_MAX));
+            }
+            if !told.is_empty()
+                && let Err(error) = self.placement.tell_waste(told, now() + ANSWER_WAIT).await
+            {
+                // A leader of an older program vacuums nothing.
+                tracing::debug!(%error, "cannot report slots that need a vacuum");
+            }
+        }
+    }
+}

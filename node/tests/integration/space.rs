@@ -1,0 +1,117 @@
+//! Three machines with one small drive each, which clients fill until they get 507.
+
+use crate::full::Mount;
+use crate::small_clusters::{put_with_retries, three_machines};
+use crate::three_zones::{Zones, said};
+use jepsen_like::s3::Content;
+use runtime::process::block_on;
+use std::cell::{Cell, RefCell};
+use std::fs;
+use std::os::unix::fs::{MetadataExt, symlink};
+use std::time::{Duration, Instant};
+
+struct SmallStore {
+    zones: Zones,
+    _mounts: Vec<Mount>,
+    _folder: tempfile::TempDir,
+}
+
+impl SmallStore {
+    fn start(scheme: &str) -> Option<SmallStore> {
+        let mounts: Vec<Mount> = (0..3).map(|_| Mount::new("110m")).collect::<Option<_>>()?;
+        let folder = tempfile::tempdir().unwrap();
+        fs::create_dir(folder.path().join("zones")).unwrap();
+        for (node, mount) in (1..).zip(&mounts) {
+            symlink(mount.folder.path(), folder.path().join(format!("zones/node-{node}"))).unwrap();
+        }
+        let (zones, _) = three_machines(folder.path(), 1, &format!("scheme = '{scheme}'\nbest_effort = true"));
+        Some(SmallStore { zones, _mounts: mounts, _folder: folder })
+    }
+
+    /// Returns the numbers of the objects that were taken.
+    fn fill(&self, bytes: u64) -> Vec<u64> {
+        let (client, next, taken) = (self.zones.clients().remove(0), Cell::new(0), RefCell::new(Vec::new()));
+        let write = async |_| loop {
+            let number = next.replace(next.get() + 1);
+            match put_with_retries(&client, "small", &number.to_string(), Content::new(number, bytes)).await {
+                Ok(()) => taken.borrow_mut().push(number),
+                Err(error) => return assert_eq!(error.status(), Some(507), "{error}"),
+            }
+        };
+        block_on(futures::future::join_all((0..16).map(write)));
+        taken.into_inner()
+    }
+
+    fn delete(&self, numbers: &[u64]) {
+        for numbers in numbers.chunks(200) {
+            let keys: Vec<String> = numbers.iter().map(u64::to_string).collect();
+            assert_eq!(block_on(self.zones.clients()[0].delete_objects("small", &keys)).unwrap(), []);
+        }
+    }
+
+    fn verify(&self, numbers: &[u64], bytes: u64) {
+        let client = self.zones.clients().remove(0);
+        block_on(async {
+            for number in numbers {
+                client.get_stream("small", &number.to_string()).await.unwrap().verify(Content::new(*number, bytes)).await.unwrap();
+            }
+        });
+    }
+
+    /// The most bytes that this folder takes of any drive.
+    fn taken_by(&self, folder: &str) -> u64 {
+        let files = |node| fs::read_dir(self.zones.drive(node, 1).join(folder)).unwrap().flatten().flat_map(|file| file.metadata());
+        (1..=3).map(|node| files(node).map(|file| file.blocks() * 512).sum::<u64>()).max().unwrap()
+    }
+
+    fn await_shrinking(&self, folder: &str, bytes: u64) {
+        let deadline = Instant::now() + Duration::from_secs(400);
+        while self.taken_by(folder) > bytes {
+            assert!(Instant::now() < deadline, "{folder} takes {} bytes, not {bytes}", self.taken_by(folder));
+            std::thread::sleep(Duration::from_secs(1));
+        }
+    }
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn a_store_emptied_of_inline_objects_has_its_space_back() {
+        let Some(store) = SmallStore::start("replicas(3)") else { return };
+        let new = store.taken_by("raft");
+        store.delete(&store.fill(8000));
+        store.await_shrinking("raft", new + (6 << 20));
+        let is_taken = || block_on(store.zones.clients()[0].put("small", "again", Content::new(1, 30 << 20))).is_ok();
+        assert!((0..60).inspect(|_| std::thread::sleep(Duration::from_secs(1))).any(|_| is_taken()));
+    }
+
+    #[test]
+    fn a_full_store_frees_scattered_small_shards() {
+        let Some(store) = SmallStore::start("rs(2,1)") else { return };
+        let (kept, deleted): (Vec<u64>, Vec<u64>) = store.fill(10_000).into_iter().partition(|number| number % 2 == 0);
+        let full = store.taken_by("slots");
+        store.delete(&deleted);
+        store.await_shrinking("slots", full * 55 / 100);
+        store.verify(&kept, 10_000);
+    }
+
+    #[test]
+    fn a_full_store_rebuilds_a_replaced_drive_of_the_same_size() {
+        let Some(store) = SmallStore::start("rs(2,1)") else { return };
+        let (taken, drive) = (store.fill(500_000), store.zones.drive(3, 1));
+        store.zones.kill(3);
+        fs::remove_dir_all(&drive).unwrap();
+        fs::create_dir(&drive).unwrap();
+        let told = std::thread::scope(|scope| {
+            let replacing = scope.spawn(|| said(&["drive", "replace", drive.to_str().unwrap(), "--wait", "240"]));
+            while !drive.join(drive::REQUEST).exists() && !replacing.is_finished() {
+                std::thread::sleep(Duration::from_millis(20));
+            }
+            store.zones.start(3);
+            replacing.join().unwrap()
+        });
+        assert!(told.success && told.stdout.contains("rebuild is complete"), "{told:?}");
+        store.verify(&taken, 500_000);
+    }
+}
