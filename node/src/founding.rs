@@ -104,7 +104,8 @@ pub fn stranger(node: NodeId) -> String {
 pub fn lost(node: NodeId) -> String {
     format!(
         "node {node} belongs to an existing cluster, but its drives here are empty: what they held is missing, if it ever ran. \
-         Bring its drives back, or mount them, and start it again. If they are gone for good, leave this node off: the others keep running. \
+         Bring its drives back, or mount them, and start it again. If they are gone for good, run `keepstone drive replace FOLDER` \
+         for each empty folder, and start this node: its data is rebuilt. To give up the machine instead, leave this node off: \
          `keepstone group status` names its drives, and `keepstone group replace --drive NUMBER` rebuilds each one elsewhere"
     )
 }

@@ -127,7 +127,7 @@ impl fmt::Display for Plan {
         }
         writeln!(
             f,
-            "if a delete is lost, the item reappears, though its data may be gone; volumes that the root group lost cannot be found"
+            "if a delete is lost, the item reappears, though its data may be gone; older data keeps its space until `keepstone group confirm`"
         )?;
         writeln!(f, "the latest retentions, legal holds and object lock configurations may be lost: set them again")?;
         writeln!(

@@ -1,5 +1,5 @@
 //! The operator's last step of a group recovery. A recovery of the root group may lose the withdrawal of a right. So until the operator
-//! confirms the permissions, only the nodes' own keys are served.
+//! confirms the permissions, only the nodes' own keys are served. Older data keeps its space until the recoveries are confirmed too.
 
 use crate::cluster::Cluster;
 use crate::judge::Judge;
@@ -57,7 +57,23 @@ impl Confirmation {
                 time::sleep(PAUSE).await;
             }
         }
+        let deadline = soon();
+        while let Err(error) = self.confirm_recoveries().await {
+            if time::now() >= deadline {
+                found.push(Violation::new("serves-after-faults", format!("group confirm fails: {error}")));
+                break;
+            }
+            time::sleep(PAUSE).await;
+        }
         found
+    }
+
+    async fn confirm_recoveries(&self) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+        let operator = self.cluster.operator();
+        let inventory = operator.inventory(soon()).await?;
+        let review = inventory.review().await?;
+        // Another fault of the run may have taken a drive for good, which the operator's command would wait for.
+        Ok(operator.placement().confirm_recoveries(review.unconfirmed, review.orphans, soon()).await?)
     }
 
     async fn serves(&self, gateway: usize, key: &Credentials) -> bool {

@@ -33,6 +33,10 @@ impl StateMachine for Next {
         self.0.after_recovery(rows);
     }
 
+    fn note_recovery(&self, rows: &mut RowsMut<'_>, recovery_number: u64) {
+        self.0.note_recovery(rows, recovery_number);
+    }
+
     fn query(&self, rows: &Rows<'_>, query: &[u8]) -> Vec<u8> {
         self.0.query(rows, query)
     }

@@ -33,6 +33,13 @@ const APPLY_BYTES: usize = 1 << 20;
 /// Memory for pages of a database meanwhile, in bytes.
 const CACHE_BYTES: usize = 16 << 20;
 
+/// The time of a recovery in milliseconds since 2025; below 2^42. Counters that advance by it leave room for all that an earlier recovery
+/// of the same rows has handed out since. It is added to them, so a wrong clock never takes one back.
+pub fn time_ms(recovery_number: u64) -> u64 {
+    const START_OF_2025_S: u64 = 1_735_689_600;
+    recovery_number.min(u32::MAX.into()).saturating_sub(START_OF_2025_S) * 1000
+}
+
 /// An operator's decision to recover a group.
 #[derive(Clone, Debug)]
 pub struct RecoveryDecision {

@@ -11,7 +11,7 @@ use crate::place::{Bootstrap, GroupSpec, HostDrive};
 use crate::settings::Settings;
 use crate::status::ReplicaStatus;
 use crate::switchboard::Switchboard;
-use crate::{Client, StateMachine, methods};
+use crate::{Client, StateMachine, lost_log, methods};
 use futures::FutureExt;
 use protocol::{DriveId, GroupId, ReplicaId};
 use runtime::disk::{self, Disk};
@@ -104,6 +104,44 @@ impl Host {
     /// Open a drive that is new to the cluster, so that replicas can be created on it. It starts without any.
     pub async fn add_drive(&self, drive: DriveId, disk: Arc<dyn Disk>) -> Result<(), Error> {
         let found = self.open_drive(HostDrive { drive, disk, bootstrap: Bootstrap::First }, BTreeSet::new()).await?;
+        self.start_driver(drive, found, self.shared.attach(drive, 1));
+        Ok(())
+    }
+
+    /// Whether the log of `drive` was opened, at the start or since.
+    pub fn has_log(&self, drive: DriveId) -> bool {
+        self.shared.has(drive)
+    }
+
+    /// Give a new log to a drive that [`Host::open`] reported as [`Error::Damaged`]. Its former replicas are then
+    /// [to be replaced](Host::to_be_replaced), and it takes new ones. Their state files are deleted, but only if `may_delete_states` agrees.
+    ///
+    /// The error says what to wait for: above all, every group needs a quorum without this drive. The call is safe to repeat.
+    pub async fn renew_log(
+        &self,
+        drive: DriveId,
+        disk: Arc<dyn Disk>,
+        may_delete_states: impl Future<Output = bool>,
+    ) -> Result<(), String> {
+        if self.has_log(drive) {
+            return Ok(());
+        }
+        let members = lost_log::fetch_members(&self.client(), self.shared.founding.keys().copied().collect(), drive).await?;
+        let (own, founders, segment_bytes) = (disk.clone(), self.founders_on(drive), self.shared.settings.segment_bytes);
+        let may_delete_states = may_delete_states.await;
+        let reset = move || {
+            if !may_delete_states && lost_log::has_states(own.as_ref())? {
+                return Ok(false);
+            }
+            lost_log::reset(&own, drive, segment_bytes, &members, &founders).map(|()| true)
+        };
+        if !disk::run(&disk, reset).await.map_err(|error| error.to_string())? {
+            return Err("its state files may hold what a recovered group has lost".to_owned());
+        }
+        let opened = self.open_drive(HostDrive { drive, disk, bootstrap: Bootstrap::Again }, self.founders_on(drive)).await;
+        let found = opened.map_err(|error| error.to_string())?;
+        found.keys().into_iter().for_each(|key| self.shared.connect(key, drive));
+        found.known().into_iter().for_each(|key| _ = self.shared.note_home(key, drive));
         self.start_driver(drive, found, self.shared.attach(drive, 1));
         Ok(())
     }

@@ -14,6 +14,7 @@ mod error;
 mod host;
 mod input;
 mod log;
+mod lost_log;
 mod manifest;
 mod methods;
 mod opening;
@@ -62,6 +63,10 @@ pub trait StateMachine: Send + Sync + 'static {
     /// that these rows lack. So advance every counter beyond any value that they can have handed out. Called once, in the transaction of
     /// the recovery; it must depend on the rows alone.
     fn after_recovery(&self, rows: &mut RowsMut<'_>);
+
+    /// Called right after [`StateMachine::after_recovery`], with the new [`Members::recovery_number`]. The same rows may be recovered twice,
+    /// from copies of a drive. So advance the counters further, by [`group_recovery::time_ms`].
+    fn note_recovery(&self, _rows: &mut RowsMut<'_>, _recovery_number: u64) {}
 
     /// Answer a query on a snapshot of the rows that is at least as new as the query's arrival.
     fn query(&self, rows: &Rows<'_>, query: &[u8]) -> Vec<u8>;

@@ -143,6 +143,8 @@ pub enum Query {
     Events { target: String },
     /// What is under other generations of the key `current`, from the row `from` on. [`crate::EnvelopePage`]
     FormerEnvelopes { current: protocol::encryption::MasterKey, from: Vec<u8> },
+    /// The number of the last group recovery, and the last writer that had blobs here then. `Option<(u64, WriterId)>`
+    RecoveryMark,
 }
 
 /// What a partition answers to commands and queries alike.

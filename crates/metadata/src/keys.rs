@@ -45,6 +45,8 @@ pub const UPLOADS: u8 = b'u';
 pub const FLOORS: u8 = b'w';
 /// Every blob that a row of this partition references.
 pub const BLOBS: u8 = b'x';
+/// One row: the last group recovery, and the last writer that the partition knew then.
+pub const RECOVERY: u8 = b'R';
 
 const END: [u8; 2] = [0, 0];
 /// Behind every row of a key, and before every row of the next one.

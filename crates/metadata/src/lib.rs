@@ -21,6 +21,7 @@ mod object;
 pub mod partition;
 mod prefixed;
 mod protection;
+mod recovery;
 mod replies;
 mod rewrap;
 pub mod rows;

@@ -21,8 +21,8 @@ use crate::error::{UNKNOWN_COMMAND, malformed};
 use crate::events::{self, EventKind};
 use crate::rows::{Read, skip_revisions};
 use crate::{
-    Completion, Deletion, Error, Part, Upload, ages, amend, blob, bucket, garbage, guard, lifecycle, listing, object, protection, rewrap,
-    stored, tags, upload, versions,
+    Completion, Deletion, Error, Part, Upload, ages, amend, blob, bucket, garbage, guard, lifecycle, listing, object, protection, recovery,
+    rewrap, stored, tags, upload, versions,
 };
 
 /// One partition. Its whole state is in its rows.
@@ -161,6 +161,10 @@ impl StateMachine for Partition {
         skip_revisions(rows).expect("the counters decode, as every command reads them");
     }
 
+    fn note_recovery(&self, rows: &mut RowsMut<'_>, recovery_number: u64) {
+        recovery::note(rows, recovery_number).expect("the counters decode, as every command reads them");
+    }
+
     fn query(&self, rows: &Rows<'_>, query: &[u8]) -> Vec<u8> {
         let Ok(query) = wire::decode(query) else {
             return answered::<()>(rows, Err(malformed("the query does not decode")));
@@ -192,6 +196,7 @@ impl StateMachine for Partition {
             Query::Lifecycles { after } => answered(rows, lifecycle::list(rows, after)),
             Query::Ahead { bucket, at, now_ms } => answered(rows, lifecycle::ahead(rows, bucket, &at, now_ms)),
             Query::Stored { from, blobs_max } => answered(rows, stored::list(rows, &from, blobs_max)),
+            Query::RecoveryMark => answered(rows, recovery::mark(rows)),
             Query::Backlog => answered(rows, events::queue::backlog(rows)),
             Query::Events { target } => answered(rows, events::queue::page(rows, &target)),
         }

@@ -264,6 +264,10 @@ impl StateMachine for WatchedMachine {
         self.machine.after_recovery(rows);
     }
 
+    fn note_recovery(&self, rows: &mut RowsMut<'_>, recovery_number: u64) {
+        self.machine.note_recovery(rows, recovery_number);
+    }
+
     fn query(&self, rows: &Rows<'_>, query: &[u8]) -> Vec<u8> {
         self.machine.query(rows, query)
     }
@@ -301,7 +305,8 @@ fn changed(rows: &RowsMut<'_>, command: &[u8]) -> Option<Change> {
         | Command::AbandonWork { volume: id, .. }
         | Command::ReopenVolume { volume: id, .. }
         | Command::VolumeReopened { volume: id, .. } => volume(id),
-        Command::BeginWork { .. } => None,
+        Command::AdoptVolume(found) => volume(found.id),
+        Command::BeginWork { .. } | Command::ConfirmRecoveries { .. } => None,
         Command::EnterSecondLevel | Command::EnterThirdLevel | Command::EnterFourthLevel | Command::ConfirmPermissions => {
             Some(Change::Standing)
         }

@@ -14,6 +14,7 @@ mod identities;
 mod levels;
 mod mirror;
 mod owners;
+mod recoveries;
 mod roles;
 mod roster;
 mod session;

@@ -5,6 +5,7 @@
 
 use crate::bucket_access::{AccessPart, BucketAccess};
 use crate::directory::{ClusterStanding, StoredRow, Writes};
+use crate::recoveries::{ConfirmedRecoveries, RecoveryNumbers};
 use crate::rows::{Group, Identity, NewDrive, Plan, SALT_BYTES, Tags, Work};
 use crate::{Bootstrap, Bucket, BucketLifecycle, Error};
 use access::AccountId;
@@ -124,6 +125,10 @@ pub enum Command {
     ChangeBucketTags { name: String, id: BucketId, added: Tags, removed: Vec<String> },
     /// Enter level 4, for good. It includes the levels below.
     EnterFourthLevel,
+    /// An operator accepts what these recoveries have lost, and gives up so many orphan blobs.
+    ConfirmRecoveries { numbers: RecoveryNumbers, orphans: u64 },
+    /// Enter a forgotten volume, or a forgotten epoch of a known one, as its slot files show it. The volume is sealed then.
+    AdoptVolume(Volume),
 }
 
 impl Command {
@@ -144,6 +149,7 @@ impl Command {
             | Command::InBucket { .. } => VERSION_4,
             Command::EnterThirdLevel | Command::ChangeBucketTags { .. } => VERSION_5,
             Command::EnterFourthLevel => VERSION_6,
+            Command::ConfirmRecoveries { .. } | Command::AdoptVolume(_) => VERSION_6,
             _ => 1,
         }
     }
@@ -227,6 +233,8 @@ pub enum Query {
     BucketAccess {
         name: String,
     },
+    /// The group recoveries that were confirmed.
+    Recoveries,
 }
 
 /// The result of a successful command or query.
@@ -262,6 +270,7 @@ pub enum Reply {
     DirectoryIndex(ClusterStanding, Option<Vec<(String, u64)>>),
     DirectoryRows(Vec<Option<StoredRow>>),
     BucketAccess(Box<(Bucket, BucketAccess, ClusterStanding)>),
+    Recoveries(ConfirmedRecoveries),
 }
 
 /// The volumes that may still change by writing, and how many there are of each kind.

@@ -9,6 +9,7 @@ pub mod groups;
 pub mod identities;
 pub mod map;
 pub(crate) mod owners;
+mod recoveries;
 mod tables;
 pub mod time;
 pub mod volumes;
@@ -98,6 +99,10 @@ impl StateMachine for Root {
         tables::set_standing(rows, |standing| standing.unconfirmed = true);
     }
 
+    fn note_recovery(&self, rows: &mut RowsMut<'_>, recovery_number: u64) {
+        recoveries::skip_by_time(rows, recovery_number);
+    }
+
     fn query(&self, rows: &Rows<'_>, query: &[u8]) -> Vec<u8> {
         let counters: Counters = decode_row(rows.get(COUNTERS)).unwrap_or_default();
         let result = match wire::decode::<Query>(query) {
@@ -108,6 +113,7 @@ impl StateMachine for Root {
             Ok(Query::Unsealed) => Ok(volumes::query_unsealed(rows, &counters)),
             Ok(Query::Time) => Ok(Reply::Time { now_ms: time::now_ms(rows.get(time::row())) }),
             Ok(Query::Groups { from, max }) => Ok(groups::query_page(rows, from, max)),
+            Ok(Query::Recoveries) => Ok(recoveries::query(rows)),
             Ok(Query::LostDrives) => Ok(drives::query_lost(rows)),
             Ok(Query::BucketTags { name }) => settings::query_tags(rows, &name),
             Ok(Query::BucketLifecycle { name }) => settings::query_lifecycle(rows, &name),
@@ -147,6 +153,8 @@ fn apply_command(rows: &mut RowsMut<'_>, counters: &mut Counters, command: Comma
         Command::FinishReplace { group, attempt } => groups::finish_replace(rows, group, attempt),
         Command::AbandonReplace { group, attempt } => groups::abandon_replace(rows, group, attempt),
         Command::NoteMembers { members } => groups::note_members(rows, &members),
+        Command::ConfirmRecoveries { numbers, orphans } => recoveries::confirm(rows, numbers, orphans),
+        Command::AdoptVolume(found) => volumes::adoption::adopt(rows, counters, found),
         Command::FormerTold { group, replica } => groups::former_told(rows, group, replica),
         Command::LoseDrive { drive } => drives::lose_drive(rows, drive),
         Command::SetBucketTags { name, tags } => settings::set_tags(rows, &name, &tags),

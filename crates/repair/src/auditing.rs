@@ -8,11 +8,14 @@
 //! - A live gateway's counter only rises, so the floor refuses only blobs older than one that was found `after` ago. An upload that takes
 //!   longer than that fails, and its client is asked to retry.
 //! - A partition that is down or being restored does not answer. One that was recovered or restored from a backup may have lost references
-//!   and floors, so from then on the audit deletes nothing.
+//!   and floors, so the audit deletes nothing until an operator confirms it. Nor does it while it finds [too much](crate::bulk_limit).
 //! - A slot refuses a shard that arrives after its tombstone. A shard copied by a rebuild that began meanwhile is found in the next round.
 //!
 //! The delay `after` protects slow writers; safety does not depend on it. Candidates are kept only in memory.
 
+use crate::bulk_limit::{BulkLimit, VolumeTally};
+use crate::losses::Losses;
+use crate::references::check_trusted;
 use crate::sources::{ListedBlob, Sources};
 use futures::future::join_all;
 use metadata::Walks;
@@ -21,6 +24,7 @@ use protocol::{BlobId, GroupId, NodeId, SlotIndex, Volume, VolumeId, VolumeState
 use runtime::task::{Task, spawn};
 use runtime::time::{Instant, now, since, sleep};
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The longest wait for one answer.
@@ -62,35 +66,46 @@ struct OrphanCandidates {
 impl Auditor {
     /// Audit until the task is dropped.
     pub fn run(self) -> Task<()> {
+        self.run_and_report(Arc::default())
+    }
+
+    /// Like [`Auditor::run`], and keeps [`Losses::held_orphans`] current.
+    pub fn run_and_report(self, losses: Arc<Losses>) -> Task<()> {
         spawn(async move {
-            let mut noted = BTreeMap::new();
+            let (mut noted, mut limit) = (BTreeMap::new(), BulkLimit::default());
             loop {
                 let mut volumes = self.sealed_volumes().await.unwrap_or_else(|error| {
                     tracing::debug!(error, "volumes are audited another time");
                     Vec::new()
                 });
                 if volumes.is_empty() {
-                    self.rest(self.round.min(LOOK_MAX), &mut noted).await;
+                    self.rest(self.round.min(LOOK_MAX), &mut noted, &mut limit, &losses).await;
                     continue;
                 }
+                limit.0.retain(|id, _| noted.contains_key(id) || volumes.binary_search(id).is_ok());
                 // Start at random, or a node that restarts within each round would never reach the last volumes.
                 let first = runtime::entropy::u64() % volumes.len() as u64;
                 volumes.rotate_left(usize::try_from(first).expect("less than a length"));
                 let (until, pause) = (now() + self.round, self.round / u32::try_from(volumes.len()).unwrap_or(u32::MAX));
                 for id in volumes {
-                    self.rest(pause.min(PAUSE_MAX), &mut noted).await;
+                    self.rest(pause.min(PAUSE_MAX), &mut noted, &mut limit, &losses).await;
+                    if losses.held_orphans() > 0 {
+                        // Look again: the references may be back.
+                        noted.remove(&id);
+                    }
                     let noted_max = runtime::shrinkable("audit-candidates", NOTED_MAX, 100);
                     let room = noted_max.saturating_sub(noted.values().map(|noted| noted.blobs.len()).sum());
                     if room == 0 || noted.contains_key(&id) {
                         continue;
                     }
-                    match self.unnamed(id, room).await {
+                    let mut tally = VolumeTally::default();
+                    match self.unnamed(id, room, &mut tally).await.inspect(|_| _ = limit.0.insert(id, tally)) {
                         Ok(blobs) if blobs.is_empty() => {}
                         Ok(blobs) => _ = noted.insert(id, OrphanCandidates { since: now(), tries: TRIES, blobs }),
                         Err(error) => tracing::debug!(volume = %id, error, "a volume is audited another time"),
                     }
                 }
-                self.rest(until.saturating_duration_since(now()), &mut noted).await;
+                self.rest(until.saturating_duration_since(now()), &mut noted, &mut limit, &losses).await;
             }
         })
     }
@@ -108,10 +123,14 @@ impl Auditor {
     }
 
     /// Wait for `time`, and meanwhile delete the candidates that become due.
-    async fn rest(&self, time: Duration, noted: &mut BTreeMap<VolumeId, OrphanCandidates>) {
+    async fn rest(&self, time: Duration, noted: &mut BTreeMap<VolumeId, OrphanCandidates>, limit: &mut BulkLimit, losses: &Losses) {
         let until = now() + time;
         loop {
-            let due: Vec<VolumeId> = noted.iter().filter(|(_, noted)| since(noted.since) >= self.after).map(|(id, _)| *id).collect();
+            let is_bulk = limit.exceeded(0).is_some();
+            let held = if is_bulk { limit.exceeded(self.permitted().await.unwrap_or(0)) } else { None };
+            losses.hold_orphans(held.unwrap_or(0));
+            let due: Vec<VolumeId> =
+                noted.iter().filter(|(_, noted)| held.is_none() && since(noted.since) >= self.after).map(|(id, _)| *id).collect();
             for id in due {
                 let Some(OrphanCandidates { tries, blobs, .. }) = noted.remove(&id) else { continue };
                 if let Err(error) = self.bury(id, &blobs).await {
@@ -119,6 +138,8 @@ impl Auditor {
                     if tries > 1 {
                         noted.insert(id, OrphanCandidates { since: now(), tries: tries - 1, blobs });
                     }
+                } else if is_bulk {
+                    limit.forgive(id);
                 }
             }
             let left = until.saturating_duration_since(now());
@@ -129,8 +150,15 @@ impl Auditor {
         }
     }
 
+    /// How many orphans an operator has given up. That lasts until each volume has had its turn, which may come late in the next round.
+    async fn permitted(&self) -> Result<u64, placement::Error> {
+        let confirmed = self.placement.confirmed_recoveries(soon()).await?;
+        let age = Duration::from_millis(self.placement.cluster_time_ms(soon()).await?.saturating_sub(confirmed.at_ms));
+        Ok(if age <= 2 * (self.round + self.after) + LOOK_MAX { confirmed.orphans } else { 0 })
+    }
+
     /// Up to `room` unreferenced blobs of a volume, with the size of their shards. Empty if another node audits the volume.
-    async fn unnamed(&self, id: VolumeId, room: usize) -> Result<Vec<(BlobId, u64)>, String> {
+    async fn unnamed(&self, id: VolumeId, room: usize, tally: &mut VolumeTally) -> Result<Vec<(BlobId, u64)>, String> {
         let volume = self.at_rest(id).await?;
         let answers = self.fence(&volume).await;
         let first = answers.iter().zip(&volume.slots).find(|(answer, _)| answer.is_ok());
@@ -145,13 +173,17 @@ impl Auditor {
             while listed.len() < runtime::shrinkable("audit-page", ASKED_AT_ONCE, 16)
                 && let Some(found) = sources.next().await
             {
-                listed.insert(found.blob, bytes(&volume, &found));
+                listed.insert(found.blob, (bytes(&volume, &found), found.holders[0].header.home));
             }
             if listed.is_empty() {
                 break;
             }
             let named = self.named(listed.keys().copied().collect()).await?;
-            unnamed.extend(listed.into_iter().filter(|(blob, _)| !named.contains(blob)));
+            tally.blobs += listed.len() as u64;
+            for (blob, (bytes, home)) in listed.into_iter().filter(|(blob, _)| !named.contains(blob)) {
+                tally.add_orphan(home);
+                unnamed.push((blob, bytes));
+            }
             sleep(since(begun) * REST).await;
         }
         unnamed.truncate(room);
@@ -165,6 +197,7 @@ impl Auditor {
         if founding.partitions != self.partitions {
             return Err("this node's list of partitions differs from the cluster's: restart the node".to_owned());
         }
+        let recoveries = self.walks.recoveries(&self.partitions);
         let mut floors: BTreeMap<WriterId, u64> = BTreeMap::new();
         for (blob, _) in noted {
             let floor = floors.entry(blob.writer).or_default();
@@ -180,6 +213,9 @@ impl Auditor {
         for asked in noted.chunks(runtime::shrinkable("orphan-batch", ASKED_AT_ONCE, 2)) {
             let named = self.named(asked.iter().map(|(blob, _)| *blob).collect()).await?;
             left.retain(|(blob, _)| !named.contains(blob));
+        }
+        if self.walks.recoveries(&self.partitions) != recoveries {
+            return Err("a group was recovered meanwhile, and may have lost the floors".to_owned());
         }
         if left.is_empty() {
             return Ok(());
@@ -200,10 +236,8 @@ impl Auditor {
         let mut named = BTreeSet::new();
         for partition in &self.partitions {
             named.extend(self.walks.named(*partition, asked.clone(), soon()).await.map_err(|error| error.to_string())?);
-            if !self.walks.is_as_founded(*partition) {
-                return Err(format!("partition {partition} went through a group recovery and may have lost references"));
-            }
         }
+        check_trusted(&self.placement, &self.walks, &self.partitions).await?;
         Ok(named)
     }
 

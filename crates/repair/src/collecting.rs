@@ -9,7 +9,7 @@
 use futures::StreamExt;
 use futures::stream::iter;
 use metadata::{Garbage, GarbageId, Walks};
-use protocol::{BlobId, GroupId, Revision, VolumeId};
+use protocol::{BlobId, GroupId, Revision, VolumeId, WriterId};
 use runtime::probe;
 use runtime::task::{Task, spawn};
 use runtime::time::{Backoff, Instant, now, sleep};
@@ -60,8 +60,8 @@ impl LedPartition {
 }
 
 impl Collector {
-    /// Collect in the partitions that `led` returns, until the task is dropped. Recovered partitions (`refounded`) are skipped: they may
-    /// have missed deletions, and so reference blobs that are gone.
+    /// Collect in the partitions that `led` returns, until the task is dropped. Those that `refounded` returns are skipped.
+    /// Of a partition whose recovery is not confirmed, only blobs that were written since are collected.
     pub fn run(
         self,
         led: impl Fn() -> Vec<GroupId> + Send + Sync + 'static,
@@ -115,12 +115,35 @@ impl Collector {
             let last = entries.last().map(|last| last.id);
             led.after = last.filter(|last| last.revision <= due);
             entries.retain(|entry| entry.id.revision <= due);
+            if !entries.is_empty()
+                && let Some(last) = self.last_held_writer(partition).await?
+            {
+                entries.retain(|entry| entry.blobs.iter().all(|named| named.blob.writer > last));
+            }
             self.collect_together(partition, &entries, led).await;
             if led.after.is_none() {
                 break;
             }
         }
         Ok(())
+    }
+
+    /// While the recovery of `partition` is not confirmed: the last writer whose blobs stay. A lost command may have locked their objects.
+    async fn last_held_writer(&self, partition: GroupId) -> Result<Option<WriterId>, String> {
+        let Some(number) = self.walks.recoveries(&[partition]).remove(&partition) else { return Ok(None) };
+        if self.placement.are_confirmed([(partition, number)].into(), soon()).await.map_err(|error| error.to_string())? {
+            return Ok(None);
+        }
+        let last = self.walks.last_writer_before(partition, number, soon()).await.map_err(|error| error.to_string())?;
+        Ok(Some(last.unwrap_or(WriterId(u64::MAX))))
+    }
+
+    /// Whether a confirmed recovery of the root group has lost the volume. If a census still adopts it, the audit deletes its orphans.
+    async fn is_forgotten(&self, id: VolumeId) -> bool {
+        let of_root = self.walks.recoveries(&[]);
+        !of_root.is_empty()
+            && self.placement.volume_and_work(id, soon()).await == Err(placement::Error::NoSuchVolume)
+            && self.placement.are_confirmed(of_root, soon()).await == Ok(true)
     }
 
     async fn collect_together(&self, partition: GroupId, entries: &[Garbage], led: &mut LedPartition) {
@@ -141,6 +164,7 @@ impl Collector {
                     led.pauses.remove(&volume);
                     buried.insert(volume);
                 }
+                Err(_) if self.is_forgotten(volume).await => _ = buried.insert(volume),
                 Err(reason) => {
                     tracing::debug!(%volume, reason, "deleted shards stay for now");
                     led.note_failure(volume);
@@ -186,7 +210,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_recovered_partition_is_not_collected() {
+    fn a_partition_that_the_caller_excludes_is_not_collected() {
         assert_eq!(collectable(&BTreeSet::from([GroupId(2)]), vec![GroupId(1), GroupId(2)]), [GroupId(1)]);
     }
 }

@@ -160,6 +160,10 @@ impl Walker {
                 // Nothing is due from the first row to the last, so no command is needed.
                 return Ok(());
             }
+            // A recovery may have brought back a withdrawn rule, or lost a lock or the completion of an upload.
+            if self.placement.are_confirmed(self.walks.recoveries(&[partition]), soon()).await != Ok(true) {
+                return Ok(());
+            }
             let (begun, walk) = (now(), cursor.walk);
             let expired = self.walks.expire(partition, bucket, cursor, ahead.at, now_ms, soon()).await?;
             rest(begun).await;

@@ -1,16 +1,25 @@
 #![doc = include_str!("../README.md")]
 
 mod auditing;
+mod bulk_limit;
+mod census;
 mod collecting;
 mod expiry;
+mod inventory;
 mod keeper;
 mod losses;
+mod references;
+mod review;
 mod seal;
 mod sources;
+mod write_off;
 
 pub use auditing::Auditor;
 pub use collecting::Collector;
 pub use expiry::{Expiries, carry_out_and_report_lifecycles, carry_out_lifecycles};
+pub use inventory::Inventory;
 pub use keeper::{ComparisonSchedule, Keeper};
+pub use keeper::{LossFinding, UnreadableObject};
 pub use losses::{Losses, LostObject, PartitionLosses};
+pub use review::RecoveryReview;
 pub use seal::{Error, SealedVolume, seal};

@@ -5,11 +5,15 @@
 
 use metadata::StoredPosition;
 use protocol::{DriveId, GroupId};
+use runtime::time::{Instant, since};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard};
+use std::time::Duration;
 
 /// Objects, or parts of such, that are known by name in each partition.
 const KEPT_MAX: usize = 64;
+/// How long checks stay frequent after a volume beyond repair was last seen.
+const HURRY: Duration = Duration::from_secs(300);
 
 /// An object of which more shards are lost than there is parity.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -39,6 +43,8 @@ struct State {
     /// The number of requests to search all partitions, and how many of them were served.
     sought: u64,
     looked: u64,
+    hurried: Option<Instant>,
+    held_orphans: u64,
 }
 
 #[derive(Default)]
@@ -64,6 +70,26 @@ impl Losses {
     pub fn is_seeking(&self) -> bool {
         let state = self.state();
         state.looked < state.sought
+    }
+
+    /// The number of orphan blobs that this node's audit has found, if they are too many to delete unasked; else 0. Their records may be lost.
+    pub fn held_orphans(&self) -> u64 {
+        self.state().held_orphans
+    }
+
+    pub(crate) fn hold_orphans(&self, orphans: u64) {
+        if std::mem::replace(&mut self.state().held_orphans, orphans) == 0 && orphans > 0 {
+            tracing::warn!(orphans, "the audit found too many orphan blobs, and deletes none: see `keepstone group confirm`");
+        }
+    }
+
+    /// A volume is beyond repair. Such a loss does not pass by itself, so checks need not be far apart.
+    pub(crate) fn hurry(&self) {
+        self.state().hurried = Some(runtime::time::now());
+    }
+
+    pub(crate) fn is_hurried(&self) -> bool {
+        self.state().hurried.is_some_and(|at| since(at) < HURRY)
     }
 
     /// A referenced blob is lost: request a walk over all partitions now, whichever nodes lead them.

@@ -224,6 +224,18 @@ impl Client {
         messages::decode_reply(&reply.meta)
     }
 
+    /// A page of a drive's readable slots after `after`; empty at the end. [`Error::NotReady`] until the drive has read them all. An older
+    /// build answers [`Error::Invalid`].
+    pub async fn slots(
+        &self,
+        place: SlotPlace,
+        after: Option<SlotAddress>,
+        deadline: Instant,
+    ) -> Result<Vec<messages::SlotSummary>, Error> {
+        let reply = self.call(place.node, Class::Control, messages::SLOTS, Epoch(0), &(place.drive, after), Vec::new(), deadline).await?;
+        messages::decode_reply(&reply.meta)
+    }
+
     /// All drives of a node.
     pub async fn status(&self, node: NodeId, deadline: Instant) -> Result<Vec<DriveStatus>, Error> {
         let reply = self.call(node, Class::Control, messages::STATUS, Epoch(0), &(), Vec::new(), deadline).await?;

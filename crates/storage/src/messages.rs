@@ -37,6 +37,20 @@ pub const IDS: Method = Method(0x0109);
 pub const READ_TO_REPAIR: Method = Method(0x010A);
 /// [`PresenceQuery`] -> [`PresenceReply`].
 pub const HELD: Method = Method(0x010B);
+/// `(DriveId, Option<SlotAddress>)` -> `Vec<SlotSummary>`, at most [`SUMMARIES_MAX`] behind that address, in order.
+pub const SLOTS: Method = Method(0x010F);
+
+/// Most slots in one answer to [`SLOTS`].
+pub const SUMMARIES_MAX: usize = 500;
+
+/// What a readable slot file says of itself.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct SlotSummary {
+    pub at: SlotAddress,
+    pub scheme: Scheme,
+    pub epoch: protocol::Epoch,
+    pub shards: u64,
+}
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct CreateSlot {

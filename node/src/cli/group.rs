@@ -1,5 +1,8 @@
 //! `keepstone group`: the metadata groups of a running cluster, and their recovery on the drives of stopped nodes.
 
+mod confirm;
+
+use crate::cli::store_flags::StoreFlags;
 use crate::cli::{FIND_WAIT, Failure, files, soon};
 use clap::Subcommand;
 use node::operator::Operator;
@@ -15,11 +18,7 @@ use std::time::Duration;
 #[derive(Subcommand)]
 pub enum Group {
     /// Show each group's replicas, its leader, and replacements in progress
-    Status {
-        /// The configuration file of any node of the cluster
-        #[arg(long, value_name = "FILE")]
-        config: PathBuf,
-    },
+    Status(StoreFlags),
     /// Declare a drive permanently lost, and wait until its metadata replicas are rebuilt on other drives.
     ///
     /// Use this only if the drive's data will not come back: the drive never gets a replica again. Each group needs a majority without it.
@@ -65,6 +64,10 @@ pub enum Group {
         #[arg(required = true, value_name = "DIR")]
         drives: Vec<PathBuf>,
     },
+    /// Accept what a group recovery has lost, so that space is reclaimed and lifecycles resume. Deletes nothing without --apply
+    ///
+    /// It first prints what would be deleted. It also releases an audit that found too many orphan blobs to delete them unasked
+    Confirm(confirm::Flags),
 }
 
 pub async fn run(command: Group) -> Result<(), Failure> {
@@ -74,13 +77,18 @@ pub async fn run(command: Group) -> Result<(), Failure> {
             let lost = lost.into_iter().map(ReplicaId).collect();
             recover_group(GroupId(group), &recover::RecoveryRequest { from: from.map(ReplicaId), lost }, apply, &drives)
         }
-        Group::Status { config } => group_status(&config).await,
+        Group::Confirm(flags) => confirm::run(flags).await,
+        Group::Status(store) => group_status(&store).await,
         Group::Replace { config, drive, wait } => replace_drive(&config, DriveId(drive), Duration::from_secs(wait)).await,
     }
 }
 
-async fn group_status(config: &Path) -> Result<(), Failure> {
-    let status = operator(config).await?.status(soon()).await?;
+async fn group_status(store: &StoreFlags) -> Result<(), Failure> {
+    let operator = match &store.config {
+        Some(config) => operator(config).await?,
+        None => store.connect()?,
+    };
+    let status = operator.status(soon()).await?;
     print!("{status}");
     Ok(())
 }
@@ -89,8 +97,13 @@ async fn replace_drive(config: &Path, drive: DriveId, wait: Duration) -> Result<
     let operator = operator(config).await?;
     let until = now() + wait;
     operator.lose_drive(drive, soon()).await?;
-    let progress = |left| println!("drive {drive}: {} left to replace", count(left as u64, "replica"));
-    Ok(operator.wait_until_replaced(drive, progress, until).await?)
+    let progress = |left, obstacle: Option<&str>| {
+        println!("drive {drive}: {} left to replace", count(left as u64, "replica"));
+        if let Some(obstacle) = obstacle {
+            println!("waiting: {obstacle}");
+        }
+    };
+    Ok(operator.follow_replacement(drive, progress, until).await?)
 }
 
 async fn operator(config: &Path) -> Result<Operator, Failure> {
@@ -127,6 +140,7 @@ fn recover_group(group: GroupId, wish: &recover::RecoveryRequest, apply: bool, p
         plan.label
     );
     println!("see `keepstone group status`; for each lost drive, run: keepstone group replace --config FILE --drive NUMBER");
+    println!("if it gets a new disk, run `keepstone drive replace FOLDER` instead; at the end, run `keepstone group confirm`");
     Ok(())
 }
 

@@ -103,7 +103,8 @@ impl Source {
         let Some(host) = self.host.upgrade() else { return };
         // A node may have several replicas of a group, on different drives.
         let mut groups: BTreeMap<GroupId, (bool, bool, u64, u64)> = BTreeMap::new();
-        let mut troubled = 0;
+        // Which replicas a drive without its log had is not known here, so it counts as one.
+        let mut troubled: u32 = self.reporter.report().drives.iter().map(|drive| u32::from(drive.without_replicas)).sum();
         for replica in host.status() {
             let (leads, has_leader, term, behind) = groups.entry(replica.group).or_default();
             *leads |= replica.leader == Some(replica.replica);
@@ -131,6 +132,7 @@ fn drives(page: &mut Page, drives: &[DriveReport]) {
         page.gauges(name, help, drives.iter().filter_map(|drive| Some((labels(drive), value(drive)?))).collect());
     };
     each("drive_open", "1 if the drive is in use", |drive| Some(f64::from(drive.closed.is_none())));
+    each("drive_without_replicas", "1 if its Raft log is lost or damaged", |drive| Some(f64::from(drive.without_replicas)));
     each("drive_size_bytes", "Of the file system of the drive", |drive| Some(drive.total_bytes as f64));
     each("drive_free_bytes", "Of the file system of the drive", |drive| Some(drive.free_bytes as f64));
     each("drive_shards", "Shards that were not deleted", |drive| Some(drive.shards as f64));

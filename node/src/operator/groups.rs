@@ -2,12 +2,13 @@
 
 use super::Operator;
 use crate::raft_groups::presumed;
+use crate::report::{self, ReportAnswer};
 use consensus::client::GroupView;
 use consensus::{Members, ReplicaPlace};
 use placement::{Error, Group, Replacement};
-use protocol::{ClusterMap, DriveId, ROOT, ReplicaId};
+use protocol::{ClusterMap, DriveId, GroupId, ROOT, ReplicaId};
 use runtime::time::{Instant, now, sleep};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::Duration;
 
@@ -29,6 +30,15 @@ pub struct ClusterStatus {
     map: ClusterMap,
     pub groups: Vec<GroupStatus>,
     pub lost: BTreeSet<DriveId>,
+    hosts: ReplicaHosts,
+}
+
+/// What the nodes report of their drives and replicas.
+#[derive(Clone, Default, PartialEq, Eq, Debug)]
+struct ReplicaHosts {
+    /// Open drives, and whether each has its Raft log.
+    has_log: BTreeMap<DriveId, bool>,
+    stopped: BTreeMap<(GroupId, ReplicaId), String>,
 }
 
 impl Operator {
@@ -43,7 +53,15 @@ impl Operator {
         });
         let views = futures::future::join_all(views).await;
         let groups = rows.into_iter().zip(views).map(|(row, view)| GroupStatus { row, view: view.ok() }).collect();
-        Ok(ClusterStatus { map: self.map.clone(), groups, lost })
+        let nodes: Vec<_> = self.map.nodes.iter().map(|node| node.id).collect();
+        let mut hosts = ReplicaHosts::default();
+        for answer in report::ask(&self.view.rpc, &nodes, deadline).await.into_values() {
+            let ReportAnswer::Said(report, _) = answer else { continue };
+            let open = report.drives.iter().filter(|drive| drive.closed.is_none());
+            hosts.has_log.extend(open.map(|drive| (DriveId(drive.drive), !drive.without_replicas)));
+            hosts.stopped.extend(report.stopped_replicas.into_iter().map(|stopped| (stopped.id(), stopped.reason)));
+        }
+        Ok(ClusterStatus { map: self.map.clone(), groups, lost, hosts })
     }
 
     /// Declares a drive permanently lost, so that its replicas are replaced. Returns once that is durable.
@@ -60,12 +78,30 @@ impl Operator {
         deadline: Instant,
     ) -> Result<(), super::Error> {
         let mut reported = None;
+        let on_change = |left, _: Option<&str>| {
+            if reported.replace(left) != Some(left) {
+                progress(left);
+            }
+        };
+        self.follow_replacement(drive, on_change, deadline).await
+    }
+
+    /// Like [`Operator::wait_until_replaced`]. `progress` also gets what holds the replacement up, if anything is known to.
+    pub async fn follow_replacement(
+        &self,
+        drive: DriveId,
+        mut progress: impl FnMut(usize, Option<&str>),
+        deadline: Instant,
+    ) -> Result<(), super::Error> {
+        let mut reported = None;
         loop {
             // The root group may be changing its own members, so a failed query is retried.
             if let Ok(status) = self.status(now() + POLL_WAIT).await {
                 let left = status.left_on(drive);
-                if reported.replace(left) != Some(left) {
-                    progress(left);
+                let mut waiting = status.groups.iter().filter(|group| group.row.drives().any(|own| own == drive));
+                let obstacle = waiting.find_map(|group| status.obstacle(group));
+                if reported.replace((left, obstacle)) != Some((left, obstacle)) {
+                    progress(left, obstacle);
                 }
                 if left == 0 {
                     return Ok(());
@@ -87,6 +123,18 @@ impl ClusterStatus {
         self.groups.iter().filter(|status| status.row.voters.iter().any(|voter| voter.drive == drive)).count()
     }
 
+    /// Why the group cannot get a voter on another drive now.
+    fn obstacle(&self, GroupStatus { row, view }: &GroupStatus) -> Option<&'static str> {
+        let is_free = |drive: &DriveId| !self.lost.contains(drive) && row.drives().all(|own| own != *drive);
+        if view.as_ref().is_none_or(|view| view.leader.is_none()) {
+            Some("a group has no leader: bring most of its voters back, or see `keepstone group recover --help`")
+        } else if row.replacing.is_none() && !self.hosts.has_log.iter().any(|(drive, has_log)| *has_log && is_free(drive)) {
+            Some("no drive is free for another replica: bring one back, or put in a new disk and run `keepstone drive replace FOLDER`")
+        } else {
+            None
+        }
+    }
+
     fn place(&self, place: &ReplicaPlace) -> String {
         match self.map.drive(place.drive) {
             Some((node, drive)) => format!("node {}, drive {} ({}, zone {})", place.node, place.drive, drive.label, node.zone),
@@ -97,7 +145,7 @@ impl ClusterStatus {
 
 impl fmt::Display for ClusterStatus {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for GroupStatus { row, view } in &self.groups {
+        for group @ GroupStatus { row, view } in &self.groups {
             let name = if row.group == ROOT { "root group".to_owned() } else { format!("partition {}", row.group) };
             let leader = view.as_ref().and_then(|view| view.leader);
             match (view, leader) {
@@ -109,6 +157,10 @@ impl fmt::Display for ClusterStatus {
                 write!(f, "  replica {} on {}", voter.replica, self.place(voter))?;
                 if self.lost.contains(&voter.drive) {
                     write!(f, ": DRIVE LOST")?;
+                } else if self.hosts.has_log.get(&voter.drive) == Some(&false) {
+                    write!(f, ": OUT OF SERVICE, its drive has lost its Raft log")?;
+                } else if let Some(reason) = self.hosts.stopped.get(&(row.group, voter.replica)) {
+                    write!(f, ": OUT OF SERVICE, {reason}")?;
                 }
                 match row.replacing.filter(|replacing| replacing.leaves == Some(voter.replica)) {
                     Some(replacing) => {
@@ -129,7 +181,7 @@ impl fmt::Display for ClusterStatus {
                         let how_far = view.as_ref().map_or("", |view| how_far(&view.members, enters.replica));
                         writeln!(f, "; replica {} on {} enters{how_far}", enters.replica, self.place(&enters))?;
                     }
-                    None => writeln!(f)?,
+                    None => writeln!(f, "{}", self.obstacle(group).map(|why| format!("; {why}")).unwrap_or_default())?,
                 }
             }
             for former in &row.former {
@@ -195,7 +247,7 @@ mod tests {
         let members = Members { learners: vec![place(4)], ..presumed(&row) };
         let view = Some(GroupView { members, leader: Some(ReplicaId(1)) });
         let lost = BTreeSet::from([DriveId(2)]);
-        let status = ClusterStatus { map, groups: vec![GroupStatus { row, view }], lost };
+        let status = ClusterStatus { map, groups: vec![GroupStatus { row, view }], lost, hosts: ReplicaHosts::default() };
         assert_eq!(
             status.to_string(),
             "partition 3: replica 1 leads

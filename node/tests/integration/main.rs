@@ -17,6 +17,7 @@ mod full;
 mod identities;
 mod keys;
 mod kill;
+mod losses;
 mod new_drives;
 mod ports;
 mod recover;

@@ -49,7 +49,7 @@ pub async fn put_with_retries(client: &Client, bucket: &str, key: &str, content:
 }
 
 /// Repeats a command until it prints `wanted`.
-fn until_it_says(zones: &Zones, arguments: &[&str], wanted: &str) -> CommandOutput {
+pub fn until_it_says(zones: &Zones, arguments: &[&str], wanted: &str) -> CommandOutput {
     let end = Instant::now() + Duration::from_secs(90);
     loop {
         let output = zones.try_keepstone(1, arguments);

@@ -63,8 +63,13 @@ impl LiveState {
             present.damaged |= status.iter().any(|drive| drive.damage > 0);
             let open = status.iter().map(|drive| drive.drive).filter(|drive| harm.out(*drive).is_none() && drives.get(*drive).is_some());
             let open: BTreeSet<DriveId> = open.collect();
-            let without: BTreeSet<DriveId> =
-                node.without_replicas().iter().map(|refused| refused.drive).chain(node.host().failed_drives()).collect();
+            let without: BTreeSet<DriveId> = node
+                .without_replicas()
+                .iter()
+                .map(|refused| refused.drive)
+                .filter(|drive| !node.host().has_log(*drive))
+                .chain(node.host().failed_drives())
+                .collect();
             present.with_replicas.extend(open.difference(&without));
             present.open.extend(open);
             let status = node.host().status();

@@ -110,7 +110,7 @@ impl Logs {
         }
         let before = self.members(group).clone();
         self.refoundings.done(&planned, &before);
-        self.witnesses.get_mut(&group).expect("one for each group").refounded(planned.index);
+        self.witnesses.get_mut(&group).expect("one for each group").refounded(planned.index, planned.members.recovery_number());
         let PlannedRecovery { from, members, index, .. } = planned;
         self.groups.get_mut(&group).expect("one for each group").push((index, members));
         (next != index).then(|| {

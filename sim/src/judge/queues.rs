@@ -17,9 +17,8 @@ const ANSWER: Duration = Duration::from_secs(5);
 
 /// With a longer grace for reads, in milliseconds, a run would mostly wait.
 const GRACE_MS_MAX: u64 = 2_000;
-/// A recovered partition collects nothing. The other faults can cost a slot its tombstones, and only the audit deletes those shards again.
-const LEAVE_GARBAGE: [Fault; 6] =
-    [Fault::GroupsRecovered, Fault::OldDriveCopy, Fault::LostWrite, Fault::MisdirectedWrite, Fault::BitRot, Fault::SectorError];
+/// These faults can cost a slot its tombstones, and only the audit deletes those shards again.
+const LEAVE_GARBAGE: [Fault; 5] = [Fault::OldDriveCopy, Fault::LostWrite, Fault::MisdirectedWrite, Fault::BitRot, Fault::SectorError];
 
 /// Whether the queues must be empty at the end of a run of `plan`: the scenario says so, or the grace is short and every slot comes back.
 pub fn is_expected(scenario: &Scenario, plan: &Plan) -> bool {

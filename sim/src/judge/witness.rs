@@ -187,8 +187,10 @@ impl Witness {
     }
 
     /// The group was recovered with all that was applied by now, as of the entry `index`.
-    pub fn refounded(&mut self, index: u64) {
+    pub fn refounded(&mut self, index: u64, recovery_number: u64) {
         self.machine.after_recovery(&mut self.rows.rows_mut());
+        self.machine.note_recovery(&mut self.rows.rows_mut(), recovery_number);
+        self.root_log.model.skip_by_time(recovery_number);
         self.root_log.model.recovered();
         self.applied = index;
     }

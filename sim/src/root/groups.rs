@@ -19,6 +19,8 @@ pub struct GroupRows {
     lost: BTreeSet<DriveId>,
     pub new: BTreeMap<DriveId, NewDrive>,
     ordinals: u16,
+    /// A replica may enter on the drive of the one that leaves.
+    pub replaces_in_place: bool,
 }
 
 impl GroupRows {
@@ -68,6 +70,8 @@ impl GroupRows {
             Command::ReplaceDrive { drive } => self.replace_drive(founded, drive),
             Command::BeginReplace { group, leaves, node, drive } => {
                 let fits = !self.lost.contains(&drive) && self.find(founded, drive).is_some_and(|(on, _)| on == node);
+                let blocks = |voter: &ReplicaPlace| voter.drive == drive && !(self.replaces_in_place && Some(voter.replica) == leaves);
+                let fits = fits && self.rows.get(&group).is_some_and(|row| !row.voters.iter().any(blocks));
                 self.change(group, |row| begin(row, leaves, (node, drive), fits, || ids.next_attempt(said)))
             }
             Command::FinishReplace { group, attempt } => self.change(group, |row| end(row, attempt, true)),
@@ -121,7 +125,7 @@ fn begin(
         Some(leaves) => row.voters.iter().any(|voter| voter.replica == leaves),
         None => row.voters.len() < usize::from(row.wanted),
     };
-    if !fits || !has_place || row.voters.iter().any(|voter| voter.drive == to.1) {
+    if !fits || !has_place {
         return Err(refused());
     }
     row.last.0 += 1;

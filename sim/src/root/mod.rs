@@ -129,6 +129,13 @@ impl RootModel {
         self.groups.recovered();
     }
 
+    /// The recovery had this number.
+    pub fn skip_by_time(&mut self, recovery_number: u64) {
+        let time_ms = consensus::group_recovery::time_ms(recovery_number);
+        (self.writer, self.ids.bucket) = (self.writer + time_ms, self.ids.bucket + time_ms);
+        (self.revision, self.ids.attempt) = (self.revision + (time_ms << 10), self.ids.attempt + (time_ms << 10));
+    }
+
     fn follow(&mut self, command: &Command, version: u32, answer: &[u8], rows: &MemoryRows) -> Result<(), String> {
         let what = || format!("{:.400}", format!("{command:?}"));
         let Answer { revision, result: said } = wire::decode(answer).map_err(|error| format!("the answer to {}: {error}", what()))?;
@@ -138,6 +145,7 @@ impl RootModel {
             let bucket = name.as_ref().and_then(|name| model.buckets.rows.get(name).cloned());
             (bucket, model.groups.clone(), model.writer, model.time_ms)
         };
+        self.groups.replaces_in_place = version >= 6;
         let former = state(self);
         let due = if version < since(command) { Some(Err(malformed())) } else { self.predict(command, &said, rows)? };
         let now = state(self);

@@ -126,7 +126,8 @@ async fn named(cluster: &Cluster, walks: &metadata::Walks, blobs: Vec<BlobId>) -
     let founding = cluster.placement.founding(now() + WAIT).await.map_err(|error| error.to_string())?;
     for partition in founding.partitions {
         named.extend(walks.named(partition, blobs.clone(), now() + WAIT).await.map_err(|error| error.to_string())?);
-        if !walks.is_as_founded(partition) {
+        let confirmed = cluster.placement.are_confirmed(walks.recoveries(&[partition]), now() + WAIT);
+        if !walks.is_as_founded(partition) && (walks.has_gone_back(&[partition]) || confirmed.await != Ok(true)) {
             return Err(format!("partition {partition} may have forgotten what it named"));
         }
     }

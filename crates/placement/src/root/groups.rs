@@ -7,10 +7,10 @@
 //!
 //! - A group has one replacement at a time, under an attempt that is never reused. Only that attempt can finish or abandon it.
 //! - A replica id is never reused, even if its replica never joined.
-//! - No two replicas of a group share a drive, and a lost drive gets none.
+//! - No two replicas of a group share a drive, unless one replaces the other. A lost drive gets none.
 
 use super::{Counters, Verdict, decode_row, drives, map, numbered};
-use crate::commands::Reply;
+use crate::commands::{Reply, VERSION_6};
 use crate::rows::{Group, Replacement};
 use crate::{Bootstrap, Error, place_replicas};
 use consensus::members::ID_STEP_MAX;
@@ -57,7 +57,7 @@ pub(super) fn begin_replace(
         None if !row.is_short() => return Err(Error::Refused(format!("group {group} has {} voters already", row.voters.len()))),
         _ => {}
     }
-    check(rows, &row, node, drive).map_err(Error::Refused)?;
+    check(rows, &row, leaves, node, drive).map_err(Error::Refused)?;
     counters.attempt += 1;
     row.last = ReplicaId(row.last.0 + 1);
     let enters = ReplicaPlace { replica: row.last, node, drive };
@@ -164,7 +164,7 @@ pub(super) fn query_page(rows: &Rows<'_>, from: GroupId, max: u32) -> Reply {
 }
 
 /// The leader chose from its soft state. Check the choice against the rows.
-fn check(rows: &RowsMut<'_>, row: &Group, node: NodeId, drive: DriveId) -> Result<(), String> {
+fn check(rows: &RowsMut<'_>, row: &Group, leaves: Option<ReplicaId>, node: NodeId, drive: DriveId) -> Result<(), String> {
     let bootstrap = map::stored(rows).map_err(|error| error.to_string())?;
     let Some((on, known)) = drives::known(rows, &bootstrap.map, drive) else { return Err(format!("drive {drive} is not known")) };
     if on != node {
@@ -173,7 +173,8 @@ fn check(rows: &RowsMut<'_>, row: &Group, node: NodeId, drive: DriveId) -> Resul
     if known.state != DriveState::In || drives::is_lost(rows, drive) {
         return Err(format!("drive {drive} ({}) is out or lost", known.label));
     }
-    if row.drives().any(|other| other == drive) {
+    let is_in_place = rows.version() >= VERSION_6 && row.voters.iter().any(|voter| Some(voter.replica) == leaves && voter.drive == drive);
+    if !is_in_place && row.drives().any(|other| other == drive) {
         return Err(format!("group {} has a replica on drive {drive} ({}) already", row.group, known.label));
     }
     Ok(())

@@ -6,6 +6,7 @@
 //! - A volume has as many slots as its scheme, on distinct drives that were known and In at its creation.
 //! - It takes blobs only after every slot was reported durable and open at its epoch.
 
+pub(super) mod adoption;
 pub mod works;
 
 use super::{Counters, Verdict, decode_row, drives, map, numbered};

@@ -339,7 +339,7 @@ impl RootLeader {
             is_due.then(|| replacement(map, &row.voters, leaves, &all, &barred))
         })?;
         let found = found.ok_or_else(|| Error::Refused("the group is spread well again".into()))?;
-        let Some((node, drive)) = found else {
+        let Some((node, drive)) = found.or_else(|| self.own_drive(row, leaves?, why)) else {
             return Err(Error::Unavailable(format!("no drive is left for a replica of group {}: bring one back", row.group)));
         };
         let begin = Command::BeginReplace { group: row.group, leaves, node, drive };
@@ -351,6 +351,13 @@ impl RootLeader {
             }
             (_, other) => Err(unexpected(&other)),
         }
+    }
+
+    /// The drive of the voter `leaves`, if only that replica is beyond repair, so that its successor can take its place there.
+    fn own_drive(&self, row: &Group, leaves: ReplicaId, why: &ReplacementReasons) -> Option<(NodeId, DriveId)> {
+        let voter = row.voters.iter().find(|voter| voter.replica == leaves && why.spent.has(row.group, voter))?;
+        let is_usable = !why.lost.contains(&voter.drive) && !self.is_barred(voter.drive);
+        (is_usable && self.version() >= Some(crate::commands::VERSION_6)).then_some((voter.node, voter.drive))
     }
 
     async fn finish(&self, row: &Group, replacing: Replacement, members: &Members) -> Result<(), Error> {
@@ -380,7 +387,7 @@ impl RootLeader {
         }
     }
 
-    async fn groups_of_root(&self) -> Result<Vec<Group>, Error> {
+    pub(super) async fn groups_of_root(&self) -> Result<Vec<Group>, Error> {
         let mut groups: Vec<Group> = Vec::new();
         loop {
             let from = groups.last().map_or(ROOT, |last| GroupId(last.group.0 + 1));

@@ -399,10 +399,7 @@ impl Keeper {
             after = next;
         }
         // Checked last, because the answers above reveal a group recovery.
-        match self.partitions.iter().all(|partition| self.walks.is_as_founded(*partition)) {
-            true => Ok(()),
-            false => Err("a recovered partition may have lost references".to_owned()),
-        }
+        crate::references::check_trusted(&self.placement, &self.walks, &self.partitions).await
     }
 
     pub(crate) async fn digests(&self, volume: &Volume, slots: &[SlotIndex]) -> Vec<Result<Digest, storage::Error>> {

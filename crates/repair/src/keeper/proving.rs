@@ -11,7 +11,10 @@
 //! So a blob that is moving, just deleted, or on silent drives of its layout never counts as lost. One that only stray slots on missing
 //! drives can complete does, because nothing knows of those slots. Telling a slot that it lacks a blob needs the same proof.
 
+pub(super) mod listing;
+
 use super::Keeper;
+use crate::inventory::slots;
 use crate::losses::{Losses, LostObject};
 use crate::sources::reported_copies;
 use erasure::Code;
@@ -21,7 +24,7 @@ use futures::stream::iter;
 use metadata::{StoredEntry, StoredPosition, Walks};
 use protocol::layout::{ShardAddress, SlotAddress};
 use protocol::limits::SHARD_BLOCK_BYTES;
-use protocol::{BlobId, BlobRef, BucketId, DriveId, GroupId, SlotIndex, SlotPlace, Volume, VolumeId};
+use protocol::{BlobId, BlobRef, BucketId, DriveId, GroupId, SlotPlace, Volume, VolumeId};
 use runtime::probe;
 use runtime::task::{Task, spawn};
 use runtime::time::{Instant, now, since, sleep};
@@ -39,6 +42,8 @@ const VOLUMES_AT_ONCE: usize = 4;
 const REST: u32 = 4;
 /// The longest interval between the two checks that prove a loss, and between later checks of a lost object.
 const APART_MAX: Duration = Duration::from_secs(180);
+/// The same while a volume is beyond repair.
+const APART_HURRIED: Duration = Duration::from_secs(10);
 /// The longest delay before a partition's new leader walks over it. Leaders may change often.
 const FIRST_MAX: Duration = Duration::from_secs(600);
 /// A round divided by this is the pause before a first walk, between two checks, and before repeating an incomplete walk.
@@ -88,6 +93,8 @@ enum CheckDepth {
 struct BlobFindings {
     /// Unreadable blobs, each with the drives declared lost that may hold the missing shards.
     lost: BTreeMap<BlobId, BTreeSet<DriveId>>,
+    /// Blobs that cannot be read now, each with the silent drives or those with stray slots that may complete it.
+    away: BTreeMap<BlobId, BTreeSet<DriveId>>,
     /// Slots that lack readable blobs.
     lacking: BTreeMap<SlotAddress, (SlotPlace, Vec<BlobId>)>,
     /// Slots did not answer, or layouts changed.
@@ -97,6 +104,7 @@ struct BlobFindings {
 impl BlobFindings {
     fn take(&mut self, other: BlobFindings) {
         self.lost.extend(other.lost);
+        self.away.extend(other.away);
         self.lacking.extend(other.lacking);
         self.is_partial |= other.is_partial;
     }
@@ -110,6 +118,17 @@ impl BlobFindings {
 impl Prover {
     fn share(&self) -> Duration {
         self.round / SHARES
+    }
+
+    /// Wait between two checks.
+    async fn pause(&self) {
+        let until = now() + self.share().min(APART_MAX);
+        loop {
+            runtime::time::sleep_until(until.min(now() + APART_HURRIED)).await;
+            if now() >= until || self.losses.is_hurried() {
+                return;
+            }
+        }
     }
 
     async fn walk_on(&self, led: impl Fn() -> Vec<GroupId>) {
@@ -169,7 +188,9 @@ impl Prover {
             is_whole &= !seen.is_partial;
             let suspects: Vec<StoredEntry> = page.entries.into_iter().filter(|stored| seen.concerns(stored)).collect();
             if !suspects.is_empty() {
-                sleep(self.share().min(APART_MAX)).await;
+                if !self.losses.is_hurried() {
+                    self.pause().await;
+                }
                 is_whole &= self.judge(partition, suspects).await?;
             }
             let Some(next) = page.next else {
@@ -224,7 +245,7 @@ impl Prover {
     /// Look again and again at what is known to be lost.
     async fn look_again(&self) {
         loop {
-            sleep(self.share().min(APART_MAX)).await;
+            self.pause().await;
             for (partition, at) in self.losses.kept() {
                 let begun = now();
                 match self.is_lost(partition, &at).await {
@@ -320,14 +341,14 @@ impl Prover {
         let asked: Vec<BlobId> = blobs.iter().map(|named| named.blob).collect();
         let slots: Vec<(SlotAddress, SlotPlace)> = slots(volume).collect();
         let answers = join_all(slots.iter().map(|(at, place)| self.storage.held(*place, *at, asked.clone(), false, soon()))).await;
-        let (mut is_silent, mut away, mut answered) = (false, BTreeSet::new(), Vec::new());
+        let (mut silent, mut away, mut answered) = (BTreeSet::new(), BTreeSet::new(), Vec::new());
         for ((at, place), answer) in slots.into_iter().zip(answers) {
             match answer {
                 Ok(held) => answered.push((at, place, held.intact, held.absent.into_iter().collect::<BTreeSet<BlobId>>())),
                 // Its file is gone, or cannot be read any more.
                 Err(storage::Error::NotFound | storage::Error::Corrupt { .. }) => {}
                 Err(_) if gone.contains(&place.drive) => _ = away.insert(place.drive),
-                Err(_) => is_silent = true,
+                Err(_) => _ = silent.insert(place.drive),
             }
         }
         for named in blobs {
@@ -339,13 +360,17 @@ impl Prover {
                 for (at, place, ..) in answered.iter().filter(|(_, _, intact, absent)| *intact && absent.contains(&named.blob)) {
                     seen.lacking.entry(*at).or_insert((*place, Vec::new())).1.push(named.blob);
                 }
-            } else if is_silent {
+            } else if !silent.is_empty() {
+                seen.away.insert(named.blob, silent.clone());
                 seen.is_partial = true;
             } else if holders.len() < needed || !self.can_be_read(volume, named, &holders).await? {
                 // Stray slots may hold it, and will then move back.
                 match reported_copies(self.placement.last_copies(volume.id, soon()).await) {
                     Ok(copies) if copies.is_empty() => _ = seen.lost.insert(named.blob, away.clone()),
-                    Ok(_) => seen.is_partial = true,
+                    Ok(copies) => {
+                        seen.away.insert(named.blob, copies.iter().map(|(_, place)| place.drive).collect());
+                        seen.is_partial = true;
+                    }
                     Err(error) => return Err(error.to_string()),
                 }
             }
@@ -385,11 +410,6 @@ impl Prover {
             Err(error) => Err(error.to_string()),
         }
     }
-}
-
-fn slots(volume: &Volume) -> impl Iterator<Item = (SlotAddress, SlotPlace)> {
-    let at = |slot| SlotAddress { volume: volume.id, generation: volume.generation, slot: SlotIndex(slot) };
-    volume.slots.iter().zip(0..).map(move |(place, slot)| (at(slot), *place))
 }
 
 fn soon() -> Instant {

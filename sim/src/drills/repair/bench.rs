@@ -264,11 +264,18 @@ impl Bench {
         state.refused.clear();
         state.copies.clear();
         (state.works, state.partitions) = (Vec::new(), PARTITIONS.to_vec());
+        state.confirmed.numbers = PARTITIONS.map(|partition| (partition, 1)).into();
     }
 
     /// The node learns that a partition went through a group recovery.
     pub fn recover_partition(&mut self) {
         let partition = self.some_partition();
+        self.recover(partition);
+    }
+
+    /// The same for a given partition. [`Bench::lift_obstacles`] confirms it.
+    pub fn recover(&self, partition: protocol::GroupId) {
+        self.state().confirmed.numbers.clear();
         let known = self.groups.known(partition).expect("it was founded");
         self.groups.learn(partition, &Members { version: VERSIONS_PER_RECOVERY, ..known });
     }

@@ -52,7 +52,7 @@ impl Bench {
     }
 
     /// Starts the auditor. Both times are in seconds.
-    fn audit(&mut self, round: u64, after: u64) {
+    pub fn audit(&mut self, round: u64, after: u64) {
         let (placement, storage, walks) = (self.placement.clone(), self.storage.clone(), self.walks.clone());
         let (partitions, round, after) = (PARTITIONS.to_vec(), secs(round), secs(after));
         self.tasks.push(Auditor { node: NODE, placement, storage, walks, partitions, round, after }.run());
@@ -268,7 +268,7 @@ impl Bench {
             let lasts = self.pick(&[5 * AFTER - 1, if trouble == FirstSlotIsElsewhere { AFTER } else { ROUND - 1 }]);
             deleted_within += if lasts < 5 * AFTER { 0 } else { ROUND };
             sleep_until(found + secs(lasts)).await;
-            if matches!(trouble, RecoveredPartition | PartitionsGoBack) {
+            if trouble == PartitionsGoBack {
                 return Ok(());
             }
             self.lift_obstacles();

@@ -161,6 +161,7 @@ async fn query_root(script: &Script, query: root::Query) -> Result<RootReply, Er
         })),
         Query::LostDrives => RootReply::Drives(state.lost.clone()),
         Query::NewDrives => RootReply::NewDrives(Vec::new()),
+        Query::Recoveries => RootReply::Recoveries(state.confirmed.clone()),
         Query::Time => RootReply::Time { now_ms: state.time_ms },
         Query::Buckets { after, .. } => {
             RootReply::Buckets((1..=BUCKETS).map(bucket).filter(|bucket| bucket.name > after).take(BUCKET_PAGE).collect())

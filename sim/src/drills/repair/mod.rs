@@ -20,6 +20,7 @@ mod fills;
 mod gaps;
 mod groups;
 mod proofs;
+mod recoveries;
 mod script;
 mod slots;
 mod strays;
@@ -75,10 +76,13 @@ enum Case {
     Turns,
     Rests,
     Crowd,
+    UnconfirmedFill,
+    UnconfirmedExpiry,
+    BulkAudit,
 }
 
 /// Each case, and how often a run goes through it.
-const CASES: [(Case, usize); 26] = [
+const CASES: [(Case, usize); 29] = [
     (Case::Fill, 8),
     (Case::Quorum, 6),
     (Case::Lists, 8),
@@ -105,6 +109,9 @@ const CASES: [(Case, usize); 26] = [
     (Case::Turns, 1),
     (Case::Rests, 1),
     (Case::Crowd, 1),
+    (Case::UnconfirmedFill, 1),
+    (Case::UnconfirmedExpiry, 1),
+    (Case::BulkAudit, 1),
 ];
 
 /// These come once more, each alone: only then does a warning in the log tell something about them.
@@ -165,6 +172,9 @@ async fn go_through(case: Case, mut bench: Bench) -> Verdict {
         Case::Turns => bench.fills_in_turns().await,
         Case::Rests => bench.walks_with_rests().await,
         Case::Crowd => bench.meets_a_crowd().await,
+        Case::UnconfirmedFill => bench.keeps_what_a_recovery_forgot().await,
+        Case::UnconfirmedExpiry => bench.expires_once_confirmed().await,
+        Case::BulkAudit => bench.audits_in_bulk_once_confirmed().await,
     };
     let story = format!("{case:?} of slot {} under {} ({})", bench.slot, bench.scheme, bench.story.join(", "));
     tracing::info!("the drill of repair: {story}");

@@ -67,6 +67,7 @@ pub struct State {
     // The root group and its leader.
     pub volumes: BTreeMap<VolumeId, Volume>,
     pub works: Vec<Work>,
+    pub confirmed: placement::recoveries::ConfirmedRecoveries,
     pub partitions: Vec<GroupId>,
     pub lost: Vec<DriveId>,
     pub gone: BTreeSet<DriveId>,

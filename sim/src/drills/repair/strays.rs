@@ -116,7 +116,7 @@ impl Bench {
         }
         let is_logged = log::warnings().count > warnings;
         demand(is_logged || !matches!(obstacle, SlotLacksBlob | UnknownVolume), || "the log does not say that it stays".to_owned())?;
-        if matches!(obstacle, RecoveredPartition | UnknownVolume | EarlierBuild) {
+        if matches!(obstacle, UnknownVolume | EarlierBuild) {
             return Ok(());
         } else if let Some((blob, files)) = lacked {
             self.write(blob, &self.blobs[&blob], &files).await;

@@ -50,7 +50,7 @@ impl ReadPath {
             blocks: vec![None; layout.slots.len()],
             signed: vec![Vec::new(); layout.slots.len()],
             failed: Vec::new(),
-            lost: 0,
+            lost: Vec::new(),
             met_rot: false,
             events: FuturesUnordered::new(),
         };
@@ -99,7 +99,7 @@ struct BlobFetch<'a> {
     signed: Vec<Vec<u64>>,
     failed: Vec<usize>,
     /// Of the failed ones, those that answered that they do not have it intact.
-    lost: usize,
+    lost: Vec<usize>,
     met_rot: bool,
     events: FuturesUnordered<BoxFuture<'a, SlotAnswer>>,
 }
@@ -221,12 +221,12 @@ impl BlobFetch<'_> {
         match error {
             NotFound => {
                 runtime::probe!("shard-missing-on-read");
-                self.lost += 1;
+                self.lost.push(slot);
             }
             Corrupt { .. } => {
                 runtime::probe!("shard-corrupt-on-read");
                 // One rotten shard says nothing about the next append: a volume that is sealed for it is closed for good.
-                self.lost += 1;
+                self.lost.push(slot);
                 self.met_rot = true;
             }
             Drive { .. } => {
@@ -298,8 +298,13 @@ impl BlobFetch<'_> {
         let soon = runtime::time::now() + Duration::from_millis(50);
         let map = runtime::time::timeout_at(soon, self.path.cluster.placement.map(soon)).await.ok().and_then(Result::ok);
         let need = self.layout.scheme.data();
-        // The blob is not lost if the unreachable shards would be enough.
-        let lost = self.layout.slots.len() - self.lost < need;
+        // The blob is not lost if the unreachable shards would be enough. A drive that was replaced is not expected back.
+        let is_replaced = |slot: &usize| {
+            let known = map.as_ref().and_then(|map| map.drive(self.layout.slots[*slot].drive));
+            known.is_some_and(|(_, drive)| drive.state == protocol::DriveState::Out)
+        };
+        let gone = self.failed.iter().filter(|slot| self.lost.contains(slot) || is_replaced(slot)).count();
+        let lost = self.layout.slots.len() - gone < need;
         Error::TooFew { have, need, missing: drive_names(map.as_deref(), &missing), lost, met_rot: self.met_rot }
     }
 }

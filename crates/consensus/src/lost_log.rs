@@ -1,0 +1,64 @@
+//! Gives a drive a new Raft log after its own was lost or damaged, so that it can host replicas again.
+//!
+//! Always holds:
+//! - Nothing is removed before every group has committed an entry without this drive. So the others have all that it acknowledged.
+//! - No former replica of the drive runs again, wherever a crash interrupts this. The manifests go first, because a part of the old log
+//!   might pass for a whole one with older votes.
+//! - Before the new log exists, each replica that a group still has here gets a manifest without a vote. Every start then reports it for
+//!   replacement.
+
+use crate::error::Error;
+use crate::log::{FOLDER, Hard, Key, Log, Record, Start};
+use crate::manifest::{self, Manifest};
+use crate::members::Change;
+use protocol::{DriveId, GroupId};
+use runtime::disk::Disk;
+use runtime::time::now;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The longest wait for one group.
+const WAIT: Duration = Duration::from_secs(10);
+
+/// The replicas that `groups` have on `drive`. Fails unless each group commits an entry.
+pub(crate) async fn fetch_members(client: &crate::Client, groups: Vec<GroupId>, drive: DriveId) -> Result<BTreeSet<Key>, String> {
+    let mut here = BTreeSet::new();
+    for group in groups {
+        let answer = client.change(group, Change::Release, now() + WAIT).await.map_err(|error| error.to_string())?;
+        let members = answer.map_err(|refusal| refusal.to_string())?;
+        here.extend(members.all().filter(|place| place.drive == drive).map(|place| Key { group, replica: place.replica }));
+    }
+    Ok(here)
+}
+
+/// Replaces all metadata of the drive by an empty log. `members` still belong to their groups; other `founders` have left. Blocks.
+pub(crate) fn reset(
+    disk: &Arc<dyn Disk>,
+    drive: DriveId,
+    segment_bytes: u64,
+    members: &BTreeSet<Key>,
+    founders: &BTreeSet<Key>,
+) -> Result<(), Error> {
+    for pattern in [".manifest", ".seg"] {
+        for entry in disk.list(FOLDER)?.iter().filter(|entry| entry.name.contains(pattern) || entry.name.ends_with(".redb")) {
+            disk.remove(&format!("{FOLDER}/{}", entry.name))?;
+        }
+        disk.sync_dir(FOLDER)?;
+    }
+    for key in members {
+        manifest::remove_files(disk.as_ref(), *key)?;
+        Manifest { drive, key: *key, file: 1 }.write(disk.as_ref())?;
+    }
+    let (mut log, _) = Log::open(disk.clone(), drive, segment_bytes, true, &Vec::from_iter(members.iter().copied()))?;
+    let (hard, start) = (Some(Hard::default()), Some(Start::default()));
+    for key in founders.difference(members) {
+        log.write(&[Record { key: *key, hard, start, reset: true, removed: true, ..Record::default() }])?;
+    }
+    Ok(())
+}
+
+/// Whether the drive still has the state file of some replica. Blocks.
+pub(crate) fn has_states(disk: &dyn Disk) -> Result<bool, Error> {
+    Ok(disk.list(FOLDER)?.iter().any(|entry| entry.name.ends_with(".redb")))
+}

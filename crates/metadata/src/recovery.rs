@@ -1,0 +1,55 @@
+//! What a group recovery leaves in a partition: revisions of its own, and a mark that tells later blobs from earlier ones.
+//!
+//! Always holds: no blob of a writer above the mark was referenced when the partition was recovered. No command reads the mark, so
+//! replicas of older releases just carry its row.
+
+use crate::rows::{Read, write};
+use crate::{Error, keys};
+use consensus::RowsMut;
+use consensus::group_recovery::time_ms;
+use protocol::WriterId;
+
+/// More revisions than a partition gives out in a millisecond.
+const REVISIONS_PER_MS: u64 = 1 << 10;
+
+pub(crate) fn note(rows: &mut RowsMut<'_>, recovery_number: u64) -> Result<(), Error> {
+    let mut counters = rows.counters()?;
+    counters.revision.0 += time_ms(recovery_number) * REVISIONS_PER_MS;
+    write(rows, &keys::counters(), &counters);
+    let index = keys::family(keys::BLOBS);
+    let writer_in = |row: &[u8]| u64::from_be_bytes(*row[1..].first_chunk().expect("keys of the blob index begin with the writer"));
+    let last = rows.last(&index.start, &index.end).map_or(0, |(row, _)| writer_in(&row));
+    write(rows, &[keys::RECOVERY], &(recovery_number, WriterId(last)));
+    Ok(())
+}
+
+/// The recovery number and the writer of the mark, if there is one.
+pub(crate) fn mark(rows: &impl Read) -> Result<Option<(u64, WriterId)>, Error> {
+    rows.row(&[keys::RECOVERY])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use consensus::rows::MemoryRows;
+    use protocol::BlobId;
+
+    #[test]
+    fn the_mark_has_the_last_writer_and_its_bytes_stay_as_documented() {
+        let mut rows = MemoryRows::default();
+        [300, 7].into_iter().for_each(|writer| rows.rows_mut().put(&keys::blob(BlobId { writer: WriterId(writer), counter: 1 }), &[]));
+        note(&mut rows.rows_mut(), 5).unwrap();
+        assert_eq!(mark(&rows.rows()), Ok(Some((5, WriterId(300)))));
+        assert_eq!(rows.rows().get(b"R").unwrap()[..], [1, 5, 0xac, 2]);
+    }
+
+    #[test]
+    fn two_recoveries_of_the_same_rows_give_different_revisions() {
+        let [first, second] = [1_800_000_000, 1_800_000_001].map(|number| {
+            let mut rows = MemoryRows::default();
+            note(&mut rows.rows_mut(), number).unwrap();
+            rows.rows().counters().unwrap().revision.0
+        });
+        assert!(second > first + 1_000_000);
+    }
+}

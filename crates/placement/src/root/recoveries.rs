@@ -1,0 +1,95 @@
+//! The confirmation of group recoveries, and the counters of a recovered root group.
+//!
+//! Always holds: a confirmation covers only recoveries that the rows of their groups have recorded, and never a later one.
+
+use super::{COUNTERS, Verdict, counters, decode_row, groups, time};
+use crate::Error;
+use crate::commands::Reply;
+use crate::recoveries::{ConfirmedRecoveries, RecoveryNumbers};
+use consensus::group_recovery::time_ms;
+use consensus::{Rows, RowsMut};
+use protocol::wire;
+
+const ROW: &[u8] = b"recoveries";
+/// More commands than the root group applies in a millisecond. Of writers, buckets and volumes it creates fewer than one on average.
+const COMMANDS_PER_MS: u64 = 1 << 10;
+
+pub(super) fn confirm(rows: &mut RowsMut<'_>, numbers: RecoveryNumbers, orphans: u64) -> Result<Verdict, Error> {
+    for (group, number) in &numbers {
+        if groups::find(rows, *group)?.era != *number {
+            return Err(Error::Refused(format!(
+                "the recovery of group {group} is not recorded yet, or is not its last: run the command again"
+            )));
+        }
+    }
+    let mut row: ConfirmedRecoveries = decode_row(rows.get(ROW)).unwrap_or_default();
+    row.numbers.extend(numbers);
+    (row.orphans, row.at_ms) = (orphans, time::now_ms(rows.get(time::row())));
+    rows.put(ROW, &wire::encode(&row));
+    Ok(Verdict::Changed(Reply::Done))
+}
+
+pub(super) fn query(rows: &Rows<'_>) -> Reply {
+    Reply::Recoveries(decode_row(rows.get(ROW)).unwrap_or_default())
+}
+
+/// Advance the counters by the time of the recovery.
+pub(super) fn skip_by_time(rows: &mut RowsMut<'_>, recovery_number: u64) {
+    let (mut counters, time_ms) = (counters(rows), time_ms(recovery_number));
+    for id in [&mut counters.writer, &mut counters.bucket, &mut counters.volume] {
+        *id += time_ms;
+    }
+    for number in [&mut counters.revision, &mut counters.attempt] {
+        *number += time_ms * COMMANDS_PER_MS;
+    }
+    rows.put(COUNTERS, &wire::encode(&counters));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::commands::{Command, VERSION_5, VERSION_6};
+    use crate::root::testing::Model;
+    use consensus::{GroupSpec, Members, StateMachine};
+    use protocol::{GroupId, ROOT};
+
+    #[test]
+    fn a_confirmation_covers_only_the_recorded_recovery_and_its_bytes_stay_as_documented() {
+        let mut model = Model::founded(3, 1, 1);
+        model.0.set_version(VERSION_6);
+        let confirm = |number| Command::ConfirmRecoveries { numbers: [(ROOT, number)].into(), orphans: 300 };
+        assert!(model.apply(confirm(7)).result.is_err());
+        let voters = groups::find(&model.0.rows_mut(), ROOT).unwrap().voters;
+        let survivor = voters[0];
+        let members = Members::founding(&GroupSpec { group: ROOT, voters }).recovered(survivor.node, survivor.drive, 7, 0).unwrap();
+        model.apply(Command::NoteMembers { members }).result.unwrap();
+        assert!(model.apply(confirm(8)).result.is_err());
+        model.apply(confirm(7)).result.unwrap();
+        assert_eq!(model.0.rows().get(ROW).unwrap()[..], [1, 1, 0, 7, 0xac, 2, 0]);
+        let Reply::Recoveries(confirmed) = query(&model.0.rows()) else { panic!() };
+        assert!(confirmed.unconfirmed([(ROOT, 7), (GroupId(1), 0)]).is_empty());
+        assert_eq!(confirmed.unconfirmed([(ROOT, 8), (GroupId(1), 7)]).len(), 2);
+    }
+
+    #[test]
+    fn two_recoveries_of_the_same_rows_give_different_ids() {
+        let [first, second] = [1_800_000_000, 1_800_000_060].map(|number| {
+            let mut model = Model::founded(3, 1, 1);
+            crate::Root.note_recovery(&mut model.0.rows_mut(), number);
+            let counters = counters(&model.0.rows_mut());
+            [counters.writer, counters.bucket, counters.volume, counters.revision, counters.attempt]
+        });
+        assert!(first.iter().zip(second).all(|(first, second)| second >= first + 60_000));
+    }
+
+    #[test]
+    fn from_version_6_on_a_replica_may_share_a_drive_with_the_one_that_it_replaces() {
+        let mut model = Model::founded(3, 1, 1);
+        let voters = groups::find(&model.0.rows_mut(), ROOT).unwrap().voters;
+        for (version, on, is_taken) in [(VERSION_5, voters[0], false), (VERSION_6, voters[1], false), (VERSION_6, voters[0], true)] {
+            model.0.set_version(version);
+            let begin = Command::BeginReplace { group: ROOT, leaves: Some(voters[0].replica), node: on.node, drive: on.drive };
+            assert_eq!(model.apply(begin).result.is_ok(), is_taken);
+        }
+    }
+}

@@ -1,0 +1,39 @@
+//! Enters what a census found on the drives and a recovered root group has forgotten.
+//!
+//! Always holds: the layout of a known volume never changes here, and its epoch only rises.
+
+use super::{UNSEALED, find_mut, store, works};
+use crate::Error;
+use crate::commands::Reply;
+use crate::root::{Counters, Verdict, drives, map, numbered};
+use consensus::RowsMut;
+use protocol::{Epoch, Volume, VolumeState};
+use std::collections::BTreeSet;
+
+/// Seal the volume above `found.epoch`, the highest epoch of its slot files, unless its row has reached that.
+pub(crate) fn adopt(rows: &mut RowsMut<'_>, counters: &mut Counters, found: Volume) -> Result<Verdict, Error> {
+    let (id, epoch) = (found.id, Epoch(found.epoch.0.saturating_add(1)));
+    let volume = match find_mut(rows, id) {
+        // Work that meets a higher epoch raises the volume's by itself.
+        Some(known) if known.epoch >= found.epoch || works::is_worked_on(rows, id) => return Ok(Verdict::Unchanged(Reply::Done)),
+        Some(known) => {
+            counters.volumes_sealed += u64::from(known.state != VolumeState::Sealed);
+            rows.remove(&numbered(UNSEALED, id.0));
+            known
+        }
+        None => {
+            let map = map::stored(rows)?.map;
+            let known = found.slots.iter().filter(|slot| drives::known(rows, &map, slot.drive).is_some_and(|(node, _)| node == slot.node));
+            let distinct = known.map(|slot| slot.drive).collect::<BTreeSet<_>>().len();
+            if distinct != found.slots.len() || distinct != found.scheme.total() {
+                return Err(Error::Refused(format!("the slots of volume {id} are not on distinct known drives")));
+            }
+            counters.volume = counters.volume.max(id.0);
+            counters.volumes_sealed += 1;
+            counters.volumes_at_risk += u64::from(found.at_risk);
+            found
+        }
+    };
+    store(rows, &Volume { state: VolumeState::Sealed, epoch, ..volume });
+    Ok(Verdict::Changed(Reply::Done))
+}

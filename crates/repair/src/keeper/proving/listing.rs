@@ -1,0 +1,134 @@
+//! Lists all unreadable objects at once, for an operator. It applies the proof of the background walk, without its pauses.
+//!
+//! Always holds: it changes nothing, holds one page in memory, and reports whatever it could not check.
+
+use super::{BLOBS, BlobFindings, CheckDepth, Prover, VOLUMES_AT_ONCE};
+use crate::inventory::{Inventory, soon};
+use futures::StreamExt;
+use futures::stream::iter;
+use metadata::{StoredEntry, StoredPosition};
+use protocol::{BlobRef, BucketId, DriveId, GroupId, UploadId, VersionId, VolumeId};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Looks at a volume whose layout keeps changing.
+const TRIES: usize = 3;
+
+type Failure = Box<dyn std::error::Error + Send + Sync>;
+
+/// A version, or an unfinished upload, of which some bytes cannot be read.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct UnreadableObject {
+    pub bucket: BucketId,
+    pub key: String,
+    /// Exactly one of `version` and `upload` is set.
+    pub version: Option<VersionId>,
+    pub upload: Option<UploadId>,
+    /// Stored bytes that the drives in use cannot give.
+    pub lost_bytes: u64,
+    /// Stored bytes that depend on silent drives, on stray slots, or on a volume that a census may still find.
+    pub away_bytes: u64,
+    /// Drives that may hold the missing shards, including those declared lost.
+    pub drives: BTreeSet<DriveId>,
+}
+
+/// One result of [`Inventory::list_losses`].
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum LossFinding {
+    Object(UnreadableObject),
+    /// A partition or volume that could not be checked, and why. It may repeat.
+    Unchecked(String),
+}
+
+impl Inventory {
+    /// Gives each finding to `found` as soon as it is certain. Shards are read only in slots with known damage, so rot that neither a read
+    /// nor a scrub has met is not found.
+    pub async fn list_losses(&self, mut found: impl FnMut(LossFinding)) {
+        let Inventory { placement, storage, walks, partitions } = self.clone();
+        let prover = Prover { placement, storage, walks, partitions, round: Duration::ZERO, losses: Arc::default() };
+        for partition in &self.partitions {
+            let mut last = None;
+            let outcome = prover.list(*partition, &mut last, &mut found).await;
+            last.into_iter().for_each(|(_, object)| found(LossFinding::Object(object)));
+            if let Err(error) = outcome {
+                found(LossFinding::Unchecked(format!("partition {partition}: {error}")));
+            }
+        }
+    }
+}
+
+impl Prover {
+    /// `last` is the latest object with its row. It is held back, because more of its parts may follow.
+    async fn list(
+        &self,
+        partition: GroupId,
+        last: &mut Option<(Vec<u8>, UnreadableObject)>,
+        found: &mut impl FnMut(LossFinding),
+    ) -> Result<(), Failure> {
+        let mut next = Some(StoredPosition::default());
+        while let Some(at) = next {
+            let page = self.walks.stored(partition, at, BLOBS, soon()).await?;
+            let seen = self.check_page(&page.entries, found).await?;
+            for stored in page.entries {
+                let is_missed = |named: &BlobRef| seen.lost.contains_key(&named.blob) || seen.away.contains_key(&named.blob);
+                if !stored.blobs.iter().any(is_missed) || self.still(partition, &stored.at).await?.as_ref() != Some(&stored) {
+                    continue;
+                }
+                if let Some((_, object)) = last.take_if(|(row, _)| *row != stored.at.row) {
+                    found(LossFinding::Object(object));
+                }
+                let version = self.walks.version_of(partition, &stored, soon()).await?;
+                let upload = metadata::keys::upload_of(&stored.at.row).filter(|_| version.is_none()).map(|(_, upload)| upload);
+                let StoredEntry { at, bucket, key, blobs } = stored;
+                let new = UnreadableObject { bucket, key, version, upload, lost_bytes: 0, away_bytes: 0, drives: BTreeSet::new() };
+                let (_, object) = last.get_or_insert((at.row, new));
+                for (missed, bytes) in [(&seen.lost, &mut object.lost_bytes), (&seen.away, &mut object.away_bytes)] {
+                    for (named, drives) in blobs.iter().filter_map(|named| Some((named, missed.get(&named.blob)?))) {
+                        *bytes += u64::from(named.bytes);
+                        object.drives.extend(drives);
+                    }
+                }
+            }
+            next = page.next;
+        }
+        Ok(())
+    }
+
+    async fn check_page(&self, entries: &[StoredEntry], found: &mut impl FnMut(LossFinding)) -> Result<BlobFindings, Failure> {
+        let mut volumes: BTreeMap<VolumeId, Vec<BlobRef>> = BTreeMap::new();
+        entries.iter().flat_map(|stored| &stored.blobs).for_each(|named| volumes.entry(named.volume).or_default().push(*named));
+        let (gone, mut all) = (self.placement.lost_drives(soon()).await?, BlobFindings::default());
+        let checks = iter(volumes).map(async |(id, blobs)| (id, self.check_volume(id, &blobs, &gone).await));
+        for (id, seen) in checks.buffered(VOLUMES_AT_ONCE).collect::<Vec<_>>().await {
+            match seen {
+                Ok(seen) => all.take(seen),
+                Err(error) => found(LossFinding::Unchecked(format!("volume {id}: {error}"))),
+            }
+        }
+        Ok(all)
+    }
+
+    async fn check_volume(&self, id: VolumeId, blobs: &[BlobRef], gone: &[DriveId]) -> Result<BlobFindings, Failure> {
+        let mut seen = BlobFindings::default();
+        for _ in 0..TRIES {
+            let volume = match self.placement.volume_and_work(id, soon()).await {
+                Err(placement::Error::NoSuchVolume) => {
+                    let is_final = self.placement.are_confirmed(self.walks.recoveries(&[]), soon()).await?;
+                    let missed = if is_final { &mut seen.lost } else { &mut seen.away };
+                    missed.extend(blobs.iter().map(|named| (named.blob, BTreeSet::new())));
+                    return Ok(seen);
+                }
+                answer => answer?.0,
+            };
+            for blobs in blobs.chunks(storage::SOUGHT_MAX) {
+                self.ask(&volume, blobs, gone, CheckDepth::Exact, &mut seen).await?;
+            }
+            if self.placement.volume_and_work(id, soon()).await?.0.epoch == volume.epoch {
+                return Ok(seen);
+            }
+            seen = BlobFindings::default();
+        }
+        Err("its layout keeps changing".into())
+    }
+}

@@ -1,0 +1,125 @@
+//! Counts what would be deleted if an operator confirmed the group recoveries. It deletes and fences nothing.
+
+use crate::inventory::{Inventory, slots, soon};
+use futures::future::join_all;
+use placement::recoveries::RecoveryNumbers;
+use protocol::layout::ShardAddress;
+use protocol::{BlobId, BucketId, DriveId, GroupId, Volume, VolumeId};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Most orphan blobs whose bucket and size are read. The others are only counted.
+const MEASURED_MAX: u64 = 10_000;
+/// Garbage entries per page, and blobs per query for references.
+const ENTRIES: u32 = 256;
+const ASKED_AT_ONCE: usize = 10_000;
+
+type Failure = Box<dyn std::error::Error + Send + Sync>;
+
+/// What a confirmation gives up. Bytes are those of objects, without parity.
+#[derive(Clone, Default, PartialEq, Eq, Debug)]
+pub struct RecoveryReview {
+    /// The recoveries that wait for it.
+    pub unconfirmed: RecoveryNumbers,
+    /// Deleted or replaced versions and uploads whose space recovered partitions still hold.
+    pub deleted: u64,
+    /// A lower bound: of a very large upload only the first parts count.
+    pub deleted_bytes: u64,
+    /// Blobs that nothing references. Those of running uploads are among them, but are not deleted once they are committed.
+    pub orphans: u64,
+    /// Number and bytes of up to 10,000 of them, by bucket.
+    pub orphans_by_bucket: BTreeMap<BucketId, (u64, u64)>,
+    /// Buckets whose lifecycle rules resume.
+    pub lifecycles: BTreeSet<BucketId>,
+    /// Drives that could not be checked and are not declared lost.
+    pub silent_drives: Vec<DriveId>,
+    /// Volumes that the root group has forgotten, and of which too few slots were found. Their files stay.
+    pub unadopted: Vec<VolumeId>,
+}
+
+impl Inventory {
+    /// Takes a census, and compares the lists of all slots with all partitions. Fails if a group does not answer.
+    pub async fn review(&self) -> Result<RecoveryReview, Failure> {
+        let mut lifecycles = Vec::new();
+        for &partition in &self.partitions {
+            let mut after = None;
+            while let (page, _) = self.walks.lifecycles(partition, after, soon()).await?
+                && let Some((last, _)) = page.last()
+            {
+                after = Some(*last);
+                lifecycles.extend(page.iter().map(|(bucket, _)| (partition, *bucket)));
+            }
+        }
+        // After an answer of each group, and before the counts: a later recovery is not covered by them.
+        let confirmed = self.placement.confirmed_recoveries(soon()).await?;
+        let unconfirmed = confirmed.unconfirmed(self.walks.recoveries(&self.partitions));
+        lifecycles.retain(|(partition, _)| unconfirmed.contains_key(partition) || unconfirmed.contains_key(&protocol::ROOT));
+        let census = self.census().await?;
+        let mut review = RecoveryReview {
+            unconfirmed,
+            lifecycles: lifecycles.into_iter().map(|(_, bucket)| bucket).collect(),
+            silent_drives: census.silent,
+            unadopted: census.unadopted,
+            ..RecoveryReview::default()
+        };
+        for &partition in &self.partitions {
+            if review.unconfirmed.contains_key(&partition) {
+                self.count_garbage(partition, &mut review).await?;
+            }
+        }
+        let (lost, mut silent) = (self.placement.lost_drives(soon()).await?, BTreeSet::from_iter(review.silent_drives.clone()));
+        for volume in self.fetch_volumes().await?.values() {
+            self.count_orphans(volume, &mut silent, &mut review).await?;
+        }
+        review.silent_drives = silent.into_iter().filter(|drive| !lost.contains(drive)).collect();
+        Ok(review)
+    }
+
+    async fn count_garbage(&self, partition: GroupId, review: &mut RecoveryReview) -> Result<(), Failure> {
+        let mut after = None;
+        loop {
+            let page = self.walks.garbage(partition, after, ENTRIES, soon()).await?;
+            let Some(last) = page.last() else { return Ok(()) };
+            after = Some(last.id);
+            review.deleted += page.len() as u64;
+            review.deleted_bytes += page.iter().flat_map(|entry| &entry.blobs).map(|blob| u64::from(blob.bytes)).sum::<u64>();
+        }
+    }
+
+    /// A drive that fails joins `silent`, and is not asked again.
+    async fn count_orphans(&self, volume: &Volume, silent: &mut BTreeSet<DriveId>, review: &mut RecoveryReview) -> Result<(), Failure> {
+        let mut after = None;
+        loop {
+            let asked: Vec<_> = slots(volume).filter(|(_, place)| !silent.contains(&place.drive)).collect();
+            let pages = join_all(asked.iter().map(|(at, place)| self.storage.ids(*place, *at, after, soon()))).await;
+            // Up to the end of the shortest page all lists are complete.
+            let through = pages.iter().flatten().filter_map(|page| page.last().copied()).min();
+            let mut holders = BTreeMap::new();
+            for ((at, place), page) in asked.into_iter().zip(pages) {
+                match page {
+                    Ok(page) => holders.extend(page.into_iter().filter(|blob| Some(*blob) <= through).map(|blob| (blob, (at, place)))),
+                    Err(storage::Error::NotFound | storage::Error::Corrupt { .. }) => {}
+                    Err(_) => _ = silent.insert(place.drive),
+                }
+            }
+            if through.is_none() {
+                return Ok(());
+            }
+            after = through;
+            for &partition in &self.partitions {
+                let left: Vec<BlobId> = holders.keys().copied().collect();
+                for blobs in left.chunks(ASKED_AT_ONCE) {
+                    self.walks.named(partition, blobs.to_vec(), soon()).await?.iter().for_each(|blob| _ = holders.remove(blob));
+                }
+            }
+            for (blob, (at, place)) in holders {
+                review.orphans += 1;
+                if review.orphans <= MEASURED_MAX
+                    && let Ok(read) = self.storage.read(place, ShardAddress { at, blob }, 0, 1, soon()).await
+                {
+                    let (blobs, bytes) = review.orphans_by_bucket.entry(read.header.home.bucket).or_default();
+                    (*blobs, *bytes) = (*blobs + 1, *bytes + u64::from(read.header.blob_bytes));
+                }
+            }
+        }
+    }
+}

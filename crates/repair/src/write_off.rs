@@ -1,0 +1,101 @@
+//! Writes off volumes that are beyond repair, once no object needs them. Their slots are then rebuilt empty, which ends the trouble.
+//!
+//! Always holds: a volume is written off only if more of its drives than it has parity are declared lost and do not answer, and no record
+//! or upload references it. Until then its layout stays, so a drive that returns after all is read at once.
+
+use crate::inventory::{Inventory, slots, soon};
+use crate::losses::Losses;
+use crate::references::check_trusted;
+use metadata::StoredPosition;
+use protocol::{Volume, VolumeId, VolumeState};
+use runtime::task::{Task, spawn};
+use runtime::time::{now, since, sleep};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The pause between two passes, and the multiple of a page's duration for which a walk rests.
+const PAUSE: Duration = Duration::from_secs(10);
+const REST: u32 = 4;
+/// Approximate blobs per page.
+const BLOBS: u32 = 4096;
+
+type Failure = Box<dyn std::error::Error + Send + Sync>;
+
+impl Inventory {
+    /// Looks for volumes beyond repair while this node leads the root group, until the task is dropped. Has `losses` seek their objects.
+    pub fn write_off_volumes(self, losses: Arc<Losses>, leads_root: impl Fn() -> bool + Send + Sync + 'static) -> Task<()> {
+        spawn(async move {
+            let mut sought = BTreeSet::new();
+            loop {
+                sleep(PAUSE).await;
+                if leads_root()
+                    && let Err(error) = self.write_off(&losses, &mut sought).await
+                {
+                    tracing::debug!(%error, "volumes beyond repair are looked at another time");
+                }
+            }
+        })
+    }
+
+    async fn write_off(&self, losses: &Losses, sought: &mut BTreeSet<VolumeId>) -> Result<(), Failure> {
+        let mut volumes = self.beyond_repair().await?;
+        let before = std::mem::replace(sought, volumes.keys().copied().collect());
+        if volumes.is_empty() {
+            return Ok(());
+        }
+        losses.hurry();
+        if !sought.is_subset(&before) {
+            losses.seek();
+        }
+        // Twice, because an upload that completes during a walk moves behind its cursor.
+        let partitions = self.placement.founding(soon()).await?.partitions;
+        for partition in partitions.repeat(2) {
+            let mut next = Some(StoredPosition::default());
+            while let Some(at) = next.filter(|_| !volumes.is_empty()) {
+                let begun = now();
+                let page = self.walks.stored(partition, at, BLOBS, soon()).await?;
+                page.entries.iter().flat_map(|stored| &stored.blobs).for_each(|blob| _ = volumes.remove(&blob.volume));
+                next = page.next;
+                sleep(since(begun) * REST).await;
+            }
+        }
+        check_trusted(&self.placement, &self.walks, &partitions).await?;
+        for volume in volumes.values() {
+            self.placement.write_off(volume, soon()).await?;
+        }
+        Ok(())
+    }
+
+    async fn beyond_repair(&self) -> Result<BTreeMap<VolumeId, Volume>, placement::Error> {
+        let (mut lost, mut found) = (BTreeSet::new(), BTreeMap::new());
+        for drive in self.placement.lost_drives(soon()).await? {
+            if self.placement.left_on(drive, soon()).await? != Some(0) {
+                lost.insert(drive);
+            }
+        }
+        if lost.is_empty() {
+            return Ok(found);
+        }
+        let mut answers = BTreeMap::new();
+        for (id, volume) in self.fetch_volumes().await? {
+            let on_lost: Vec<_> = slots(&volume).filter(|(_, place)| lost.contains(&place.drive)).collect();
+            if volume.state != VolumeState::Sealed || on_lost.len() <= volume.scheme.parity() {
+                continue;
+            }
+            let mut silent = 0;
+            for (at, place) in on_lost {
+                let is_there = match answers.get(&place.drive) {
+                    Some(known) => *known,
+                    None => matches!(self.storage.digest(place, at, soon()).await, Ok(_) | Err(storage::Error::NotFound)),
+                };
+                answers.insert(place.drive, is_there);
+                silent += usize::from(!is_there);
+            }
+            if silent > volume.scheme.parity() {
+                found.insert(id, volume);
+            }
+        }
+        Ok(found)
+    }
+}

@@ -1,0 +1,59 @@
+//! `keepstone group confirm`: says what a confirmation of group recoveries would delete, and gives it.
+
+use crate::cli::objects::BucketNames;
+use crate::cli::store_flags::StoreFlags;
+use crate::cli::{Failure, soon};
+use node::plural::count;
+use repair::RecoveryReview;
+
+#[derive(clap::Args)]
+pub struct Flags {
+    #[command(flatten)]
+    store: StoreFlags,
+    /// Give up what is listed, permanently
+    #[arg(long)]
+    apply: bool,
+}
+
+pub async fn run(Flags { store, apply }: Flags) -> Result<(), Failure> {
+    let operator = store.connect()?;
+    operator.placement().require_level_of(placement::level::LEVEL_4, soon()).await?;
+    let review = operator.inventory(soon()).await?.review().await;
+    let review =
+        review.map_err(|error| format!("nothing was confirmed, as the store could not be checked; see `keepstone status`: {error}"))?;
+    if review.unconfirmed.is_empty() && review.orphans == 0 && review.silent_drives.is_empty() {
+        println!("nothing waits for a confirmation");
+        return Ok(());
+    }
+    print_review(&review, &BucketNames::fetch(&operator).await?);
+    if apply {
+        operator.confirm_recoveries(&review, soon()).await?;
+        println!("confirmed: deleted objects give their space back within minutes, orphan blobs after the next scrub round");
+    } else {
+        println!("nothing was deleted. Check `keepstone objects lost`, and set lost locks and lifecycle rules again; then add --apply");
+    }
+    Ok(())
+}
+
+fn print_review(review: &RecoveryReview, buckets: &BucketNames) {
+    review.unconfirmed.keys().for_each(|group| println!("group {group} was recovered, and may have lost acknowledged commands"));
+    println!("a confirmation permanently deletes:");
+    println!("- {}: the data of failed uploads, and of writes whose metadata is lost", count(review.orphans, "orphan blob"));
+    for (bucket, (blobs, bytes)) in &review.orphans_by_bucket {
+        println!("    {}: {}, {}", buckets.of(*bucket), count(*blobs, "blob"), count(*bytes, "byte"));
+    }
+    let unmeasured = review.orphans - review.orphans_by_bucket.values().map(|(blobs, _)| blobs).sum::<u64>();
+    if unmeasured > 0 {
+        println!("    not measured: {}", count(unmeasured, "blob"));
+    }
+    if !review.unconfirmed.is_empty() {
+        println!("- the data of {}: at least {}", count(review.deleted, "deleted object"), count(review.deleted_bytes, "byte"));
+        println!("- stray slots that no object needs, and the metadata files beside a damaged Raft log");
+    }
+    review.lifecycles.iter().for_each(|bucket| println!("- all that the lifecycle rules of {} expire", buckets.of(*bucket)));
+    review
+        .unadopted
+        .iter()
+        .for_each(|volume| println!("volume {volume} was forgotten, and too few of its slots were found: its files stay"));
+    review.silent_drives.iter().for_each(|drive| println!("NOT CHECKED: drive {drive} does not answer, and may hold more"));
+}

@@ -1,0 +1,43 @@
+//! Gives new Raft logs to the drives that were without a usable one at the node's start, as soon as that is safe.
+
+use crate::drives::{DriveTable, MountedDrive, RefusedDrive};
+use repair::Inventory;
+use runtime::task::{Task, spawn};
+use runtime::time::{now, sleep};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The pause before each try, and the longest wait for the root group.
+const PAUSE: Duration = Duration::from_secs(10);
+
+/// The task ends when each drive in `logless` has a log or is closed.
+pub fn renew(
+    host: Arc<consensus::Host>,
+    table: Arc<DriveTable>,
+    inventory: Inventory,
+    mounted: &[MountedDrive],
+    logless: &[RefusedDrive],
+) -> Task<()> {
+    let drives = mounted.iter().map(|drive| (drive.identity.drive, drive.disk.clone()));
+    let mut left: Vec<_> = drives.filter(|(drive, _)| logless.iter().any(|logless| logless.drive == *drive)).collect();
+    let Inventory { placement, walks, partitions, .. } = inventory;
+    spawn(async move {
+        while !left.is_empty() {
+            sleep(PAUSE).await;
+            for (drive, disk) in std::mem::take(&mut left) {
+                let is_confirmed = async { placement.are_confirmed(walks.recoveries(&partitions), now() + PAUSE).await == Ok(true) };
+                match host.renew_log(drive, disk.clone(), is_confirmed).await {
+                    Ok(()) => {
+                        table.note_new_log(drive);
+                        tracing::warn!(drive = disk.label(), "the drive has a new Raft log; its former replicas are being replaced");
+                    }
+                    Err(_) if disk.closed().is_some() => {}
+                    Err(reason) => {
+                        tracing::info!(drive = disk.label(), reason, "the drive cannot get a new Raft log yet");
+                        left.push((drive, disk));
+                    }
+                }
+            }
+        }
+    })
+}

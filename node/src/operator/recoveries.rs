@@ -1,0 +1,31 @@
+//! The operator's commands after a loss: listing unreadable objects, and confirming group recoveries.
+
+use super::{Error, Operator};
+use crate::raft_groups::presumed;
+use repair::{Inventory, RecoveryReview};
+use runtime::time::Instant;
+
+impl Operator {
+    /// What [lists lost objects](Inventory::list_losses) and [reviews recoveries](Inventory::review). Fails without the root group.
+    pub async fn inventory(&self, deadline: Instant) -> Result<Inventory, placement::Error> {
+        // Groups may have moved off all of their original nodes.
+        self.placement.groups(deadline).await?.iter().for_each(|row| self.groups.learn(row.group, &presumed(row)));
+        Ok(Inventory {
+            partitions: self.placement.founding(deadline).await?.partitions,
+            placement: self.placement.clone(),
+            storage: storage::Client::new(self.view.rpc.clone()),
+            walks: metadata::Walks::new(self.groups.clone()),
+        })
+    }
+
+    /// Gives up for good what `review` has counted. [`Error::Incomplete`] if it could not check some drive.
+    pub async fn confirm_recoveries(&self, review: &RecoveryReview, deadline: Instant) -> Result<(), Error> {
+        if let Some(drive) = review.silent_drives.first() {
+            return Err(Error::Incomplete(format!(
+                "nothing was confirmed, as drive {drive} could not be checked: bring it back, replace it with `keepstone drive replace FOLDER`, \
+                 or give it up with `keepstone group replace --drive {drive}`"
+            )));
+        }
+        Ok(self.placement.confirm_recoveries(review.unconfirmed.clone(), review.orphans, deadline).await?)
+    }
+}
