@@ -22,7 +22,8 @@ pub(crate) fn presumed(row: &Group) -> Members {
     let voters = row.voters.clone();
     Members {
         group: row.group,
-        version: 1,
+        // A client that reaches a recovered group must know of the recovery, or it would trust all of its answers.
+        version: (row.era * consensus::members::VERSIONS_PER_RECOVERY).max(1),
         voters,
         outgoing: Vec::new(),
         learners: Vec::new(),

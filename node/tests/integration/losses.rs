@@ -142,10 +142,22 @@ mod slow {
         assert!(zones.try_keepstone(3, &["bootstrap"]).stderr.contains("keepstone drive replace FOLDER"));
         let waiting = zones.try_keepstone(1, &["group", "replace", "--drive", "196608", "--wait", "15"]);
         assert!(waiting.stdout.contains("waiting: no drive is free"), "{waiting:?}");
-        for drive in [1, 2].map(|drive| zones.drive(3, drive)) {
+        let replacing = [1, 2].map(|drive| {
+            let drive = zones.drive(3, drive);
             fs::create_dir_all(&drive).unwrap();
-            said(&["drive", "replace", drive.to_str().unwrap(), "--wait", "0"]);
-        }
+            let mut child = crate::server::keepstone()
+                .args(["drive", "replace", "--wait", "400"])
+                .arg(&drive)
+                .stdout(std::process::Stdio::null())
+                .stderr(std::process::Stdio::null())
+                .spawn()
+                .unwrap();
+            while fs::read_dir(&drive).unwrap().all(|entry| entry.unwrap().file_name() == "lock") && child.try_wait().unwrap().is_none() {
+                std::thread::sleep(Duration::from_millis(100));
+            }
+            child
+        });
+        std::thread::sleep(Duration::from_secs(1));
         zones.start(3);
         zones.serves(3);
         assert_eq!(listed("lost"), (false, 30));
@@ -157,5 +169,6 @@ mod slow {
         delete(&zones, 0..30);
         until_status(&zones, "well", true);
         until_status(&zones, "deleted_bytes", 0);
+        replacing.into_iter().for_each(|mut child| assert!(child.wait().unwrap().success()));
     }
 }

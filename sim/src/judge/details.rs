@@ -31,8 +31,10 @@ impl Judge {
                 known.iter_mut().zip(own).for_each(|(known, own)| *known = own.max(*known));
             }
             facts.extend(groups.into_iter().map(|(group, is)| (format!("group {group} at node {id}"), format!("{is:?}"))));
-            facts
-                .insert(format!("replicas in trouble at node {id}"), status.iter().filter(|one| one.trouble.is_some()).count().to_string());
+            let logless = node.without_replicas().iter().filter(|drive| !node.host().has_log(drive.drive)).count()
+                + node.host().failed_drives().len();
+            let troubled = logless + status.iter().filter(|one| one.trouble.is_some()).count();
+            facts.insert(format!("replicas in trouble at node {id}"), troubled.to_string());
         }
         let state = self.advanced();
         for (drive, place) in self.drives().iter().filter(|(_, place)| place.drive.gone().is_none() && !place.drive.has_failed()) {
