@@ -44,7 +44,8 @@ impl State {
     }
 }
 
-#[cfg(all(test, not(madsim)))]
+#[cfg(test)]
+#[cfg(not(madsim))]
 mod tests {
     use super::*;
     use crate::root::testing::sealed_volume;

@@ -187,7 +187,8 @@ impl RootLeader {
     }
 }
 
-#[cfg(all(test, not(madsim)))]
+#[cfg(test)]
+#[cfg(not(madsim))]
 mod tests {
     use super::*;
     use crate::root::testing::{map, sealed_volume};
