@@ -37,7 +37,7 @@ pub struct Client {
 struct Inner {
     rpc: Rpc,
     directory: Arc<Directory>,
-    /// The last known leader of each group.
+    /// The replica of each group to ask first: its last known leader, or one that answered a read in the place of a silent one.
     leaders: Mutex<BTreeMap<GroupId, ReplicaId>>,
     /// When all nodes were last searched for each group.
     searched: Mutex<BTreeMap<GroupId, Instant>>,
@@ -190,12 +190,19 @@ impl Client {
         let mut reason = "no time was left".to_owned();
         let mut busy = false;
         let mut turned_away = false;
+        let (begun, first) = (time::now(), tour.place().replica);
         while time::now() < deadline {
             let place = tour.place();
             let meta = encode(&ReadRequest { group, replica: place.replica });
             let until = deadline.min(time::now() + ATTEMPT);
             match self.attempt(place, wire::READ, meta, query.clone(), until).await {
-                Attempt::Reply(reply) => return Ok(reply),
+                Attempt::Reply(reply) => {
+                    // Otherwise every read would wait for the same replica on a hung drive or a silent node.
+                    if place.replica != first && time::since(begun) >= ATTEMPT / 2 {
+                        self.note_leader(group, place.replica);
+                    }
+                    return Ok(reply);
+                }
                 Attempt::Elsewhere(hint, why) => {
                     reason = why;
                     self.go_on(&mut tour, hint, deadline).await;

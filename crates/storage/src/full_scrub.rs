@@ -131,7 +131,8 @@ impl FullScrubs {
         let mut obstacle = None;
         for at in self.with(id, |state| state.left.clone().unwrap_or_default()) {
             match self.read_slot(id, drive, pace, at).await {
-                Ok(()) | Err(Refusal::NotFound | Refusal::Corrupt { .. }) => self.with(id, |state| state.pass(at, is_damaged(drive, at))),
+                Ok(()) | Err(Refusal::NotFound) => self.with(id, |state| state.pass(at, is_damaged(drive, at))),
+                Err(Refusal::Corrupt { .. }) if is_damaged(drive, at) => self.with(id, |state| state.pass(at, true)),
                 Err(refusal) => obstacle = Some(refusal.to_string()),
             }
             self.save(id, drive, 0, saved).await;

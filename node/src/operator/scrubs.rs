@@ -67,6 +67,7 @@ impl DriveScrub {
         if self.status.running && !status.running && status.ended_ms <= self.status.ended_ms {
             return Err("its node restarted, and has not taken the scrub up again".to_owned());
         }
-        Ok(status)
+        // The node counts anew after a restart, and in a second pass.
+        Ok(ScrubStatus { damaged_slots: status.damaged_slots.max(self.status.damaged_slots), ..status })
     }
 }

@@ -326,7 +326,7 @@ fn drives_on_one_file_system_share_its_room() {
 #[test]
 fn the_last_node_of_an_older_release_may_stop() {
     let mut mixed = well(6);
-    root(&mut mixed).layout.class = "rs(4,8)".parse().unwrap();
+    root(&mut mixed).layout.class = "replicas(12)".parse().unwrap();
     (2..=6).for_each(|node| report(&mut mixed, node).stand_ins = Some(StandIns::Any));
     assert!(without(&mixed, &[1]).contains("new objects are stored as"), "{}", without(&mixed, &[1]));
     assert!(without(&mixed, &[2]).contains("older release; reads go on"), "{}", without(&mixed, &[2]));

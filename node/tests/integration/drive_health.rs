@@ -127,7 +127,7 @@ mod slow {
     async fn until_overview(operator: &Operator, is_so: impl Fn(&Overview) -> bool) -> Overview {
         let end = now() + Duration::from_secs(180);
         loop {
-            let overview = operator.overview(now() + Duration::from_secs(10)).await;
+            let overview = operator.overview(now() + Duration::from_secs(5)).await;
             if is_so(&overview) {
                 return overview;
             }
@@ -150,7 +150,7 @@ mod slow {
         let drives: Vec<_> = folders(folder.path()).into_iter().zip(&freezers).map(open).collect();
         node::drives::bootstrap(settings.configured.map.cluster, settings.node, &drives).unwrap();
         block_on(async {
-            let operator = Operator::new(&settings.configured, settings.secrets.clone());
+            let [operator, newcomer] = [(); 2].map(|()| Operator::new(&settings.configured, settings.secrets.clone()));
             let node = node::Node::start(settings, drives).await.unwrap();
             let keys = Credentials::new(crate::server::ACCESS_KEY, crate::server::SECRET_KEY);
             let client = Client::new(node.ready().await.unwrap(), keys, "us-east-1");
@@ -177,6 +177,12 @@ mod slow {
             for (key, seed) in [("before", 1), ("during", 2)] {
                 client.get_stream("bucket", key).await.unwrap().verify(Content::new(seed, 100_000)).await.unwrap();
             }
+
+            // A new client asks the replica on the first drive first, and must not do so for each of its reads.
+            let token = Arc::new(());
+            *freezers[0].0.lock().unwrap() = Arc::downgrade(&token);
+            until_overview(&newcomer, |overview| is_away(overview, 0) && !overview.to_string().contains("no majority")).await;
+            drop(token);
             node.shut_down().await;
         });
     }
