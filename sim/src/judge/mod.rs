@@ -510,6 +510,10 @@ impl Judge {
             let State { logs, slots, found, .. } = &mut *state;
             found.extend(losses::readable(blob, &self.drives(), &Harm::now(&self.drives(), &self.cluster), logs, slots));
         }
+        if let ("repair-wants-a-vacuum", [drive, volume]) = (kind, numbers) {
+            let mut state = self.state.lock().expect("nothing panics under this lock");
+            state.works.wasteful.insert((DriveId(*drive), protocol::VolumeId(*volume)));
+        }
         if let ("repair-fills-a-drive", [drive]) = (kind, numbers) {
             let found = drives::filled_up(DriveId(*drive), &self.drives());
             self.state.lock().expect("nothing panics under this lock").found.extend(found);

@@ -19,6 +19,8 @@ pub struct SeenWorks {
     moved: BTreeSet<VolumeId>,
     /// Drives on which a slot of another volume was rebuilt.
     in_place: BTreeMap<DriveId, VolumeId>,
+    /// Slots that were reported for a vacuum, which rewrites them without any damage.
+    pub wasteful: BTreeSet<(DriveId, VolumeId)>,
     /// The first move that only a long absence of its drive explains, and its time since the start of the run.
     first_move: Option<(VolumeId, DriveId, Duration)>,
 }
@@ -47,7 +49,7 @@ impl SeenWorks {
                 if !volume.at_risk && inspect::lost_drives(root).is_empty() {
                     self.first_move.get_or_insert((volume.id, from, Duration::from_nanos(side::elapsed_ns())));
                 }
-            } else if !self.moved.contains(&volume.id) {
+            } else if !self.moved.contains(&volume.id) && !self.wasteful.contains(&(from, volume.id)) {
                 self.in_place.insert(from, volume.id);
             }
         }

@@ -40,6 +40,7 @@ impl Keeper {
                         one.quiet_since = now();
                     }
                     if since(one.quiet_since) >= QUIET || since(one.due_since) >= WAIT_MAX {
+                        runtime::probe::tell("repair-wants-a-vacuum", &[id.0, at.volume.0]);
                         ready.push(WastefulSlot { needed_bytes: slot.space().needed, at, drive: id });
                     }
                     due.insert((id, at), one);
