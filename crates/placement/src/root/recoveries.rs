@@ -55,7 +55,7 @@ mod tests {
 
     #[test]
     fn a_confirmation_covers_only_the_recorded_recovery_and_its_bytes_stay_as_documented() {
-        let mut model = Model::founded(3, 1, 1);
+        let mut model = Model::founded(3, 2, 2);
         model.0.set_version(VERSION_6);
         let confirm = |number| Command::ConfirmRecoveries { numbers: [(ROOT, number)].into(), orphans: 300 };
         assert!(model.apply(confirm(7)).result.is_err());
@@ -74,7 +74,7 @@ mod tests {
     #[test]
     fn two_recoveries_of_the_same_rows_give_different_ids() {
         let [first, second] = [1_800_000_000, 1_800_000_060].map(|number| {
-            let mut model = Model::founded(3, 1, 1);
+            let mut model = Model::founded(3, 2, 2);
             crate::Root.note_recovery(&mut model.0.rows_mut(), number);
             let counters = counters(&model.0.rows_mut());
             [counters.writer, counters.bucket, counters.volume, counters.revision, counters.attempt]
@@ -84,7 +84,7 @@ mod tests {
 
     #[test]
     fn from_version_6_on_a_replica_may_share_a_drive_with_the_one_that_it_replaces() {
-        let mut model = Model::founded(3, 1, 1);
+        let mut model = Model::founded(3, 2, 2);
         let voters = groups::find(&model.0.rows_mut(), ROOT).unwrap().voters;
         for (version, on, is_taken) in [(VERSION_5, voters[0], false), (VERSION_6, voters[1], false), (VERSION_6, voters[0], true)] {
             model.0.set_version(version);
