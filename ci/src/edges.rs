@@ -13,17 +13,18 @@ use crate::workspace::{self, Flavour};
 use crate::{circles, invariants, links, planted, sources};
 
 /// crate -> those of ours that it may depend on, outside its tests.
-const TABLE: [(&str, &[&str]); 18] = [
+const TABLE: [(&str, &[&str]); 19] = [
     ("protocol", &[]),
     ("erasure", &[]),
     ("access", &[]),
+    ("select", &[]),
     ("runtime", &["protocol"]),
     ("drive", &["runtime", "protocol", "erasure"]),
     ("consensus", &["runtime", "protocol"]),
     ("storage", &["drive", "runtime", "protocol"]),
     ("metadata", &["consensus", "access", "runtime", "protocol"]),
     ("placement", &["consensus", "access", "runtime", "protocol"]),
-    ("gateway", &["placement", "metadata", "storage", "erasure", "access", "runtime", "protocol"]),
+    ("gateway", &["placement", "metadata", "storage", "erasure", "access", "select", "runtime", "protocol"]),
     ("repair", &["placement", "metadata", "storage", "erasure", "runtime", "protocol"]),
     (
         "keepstone",

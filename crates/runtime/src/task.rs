@@ -22,9 +22,14 @@ where
 }
 
 /// Hold a task that was started elsewhere.
-#[allow(dead_code, reason = "only the simulated side starts tasks on other machines")]
 pub(crate) fn held<T>(handle: tokio::task::JoinHandle<T>) -> Task<T> {
     Task { handle: Some(handle) }
+}
+
+/// Run `work` off the threads that serve tasks, and resume its panic here. It must only compute, and end soon: dropping the future
+/// does not stop it. The caller limits how many run at once. In a simulation it runs in place and takes no time.
+pub async fn compute<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
+    crate::side::compute(work).await
 }
 
 /// Let other tasks run.

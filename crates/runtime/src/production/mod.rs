@@ -34,6 +34,10 @@ pub(crate) fn entropy_stream(_purpose: &str) -> ChaCha12Rng {
     ChaCha12Rng::from_os_rng()
 }
 
+pub(crate) async fn compute<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
+    crate::task::held(tokio::task::spawn_blocking(work)).await
+}
+
 /// The future itself, in production.
 #[inline(always)]
 pub(crate) fn scheduled<F>(future: F) -> F {

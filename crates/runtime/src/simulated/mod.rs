@@ -112,3 +112,9 @@ fn number_of(machine: madsim::task::NodeId) -> u64 {
     std::hash::Hash::hash(&machine, &mut taken);
     taken.0
 }
+
+/// In place: a simulation has one thread.
+pub(crate) async fn compute<T>(work: impl FnOnce() -> T) -> T {
+    tokio::task::yield_now().await;
+    work()
+}
