@@ -1,7 +1,5 @@
 """Headless Chromium shows chromium.html, which uploads from another origin by presigned PUT and by POST form."""
 
-import base64
-import hashlib
 import json
 import os
 import queue
@@ -16,7 +14,7 @@ sys.path.append(sys.path.pop(0))
 import boto3
 from botocore.config import Config
 
-from report import CERTIFICATE, ENDPOINT, LARGE, bytes_of, compare, md5_of, must, run, serve, step
+from report import ENDPOINT, LARGE, bytes_of, chromium_flags, compare, md5_of, must, serve, step
 
 BUCKET, NAME, ETAG = "chromium-bucket", "grüße 1.bin", f'"{md5_of(LARGE)}"'
 s3 = boto3.client("s3", endpoint_url=ENDPOINT, config=Config(signature_version="s3v4", s3={"addressing_style": "path"}))
@@ -42,21 +40,9 @@ def create():
     pages["/signed"] = json.dumps(signed).encode()
 
 
-def flags():
-    yield from ("--headless", "--disable-gpu", "--disable-quic", "--no-first-run", f"--user-data-dir={os.path.abspath('profile')}")
-    yield from ("--disable-background-networking", "--disable-component-update", "--disable-sync")
-    yield "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"
-    if os.geteuid() == 0:
-        yield "--no-sandbox"
-    if CERTIFICATE:
-        # Trusts the server's key, and no other.
-        key = base64.b64decode("".join(run("openssl", "x509", "-in", CERTIFICATE, "-pubkey", "-noout").splitlines()[1:-1]))
-        yield "--ignore-certificate-errors-spki-list=" + base64.b64encode(hashlib.sha256(key).digest()).decode()
-
-
 def browse():
     with open("chromium.log", "wb") as log:
-        browser = subprocess.Popen(["chromium", *flags(), ORIGIN], stdout=log, stderr=log, start_new_session=True)
+        browser = subprocess.Popen(["chromium", *chromium_flags(), ORIGIN], stdout=log, stderr=log, start_new_session=True)
     try:
         seen.update(json.loads(requests.get(timeout=180)[1]))
         seen["plain"] = dict(parse_qsl(urlsplit(requests.get(timeout=180)[0]).query))

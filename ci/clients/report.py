@@ -1,5 +1,6 @@
 """What the drivers of all clients share: steps that report, files that are compared, processes that must succeed."""
 
+import base64
 import hashlib
 import http.server
 import os
@@ -82,10 +83,23 @@ def running(is_ready: Callable[[], bool], *command: str) -> Iterator[None]:
         process.wait(60)
 
 
-def documented(language: str) -> list[str]:
-    """The code blocks in `language` on the manual's page on clients."""
-    page = Path(__file__).parents[2] / "docs/s3/clients.md"
+def documented(language: str, topic: str = "clients") -> list[str]:
+    """The code blocks in `language` on the manual's page on `topic`."""
+    page = Path(__file__).parents[2] / f"docs/s3/{topic}.md"
     return re.findall(f"```{language}\n(.*?)```", page.read_text(), re.DOTALL)
+
+
+def chromium_flags(*hosts: str) -> Iterator[str]:
+    """For a browser that reaches only loopback, also under the names `hosts`."""
+    yield from ("--headless", "--disable-gpu", "--disable-quic", "--no-first-run", f"--user-data-dir={os.path.abspath('profile')}")
+    yield from ("--disable-background-networking", "--disable-component-update", "--disable-sync")
+    yield "--host-resolver-rules=" + "".join(f"MAP {host} 127.0.0.1, " for host in hosts) + "MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"
+    if os.geteuid() == 0:
+        yield "--no-sandbox"
+    if CERTIFICATE:
+        # Trusts the server's key, and no other.
+        key = base64.b64decode("".join(run("openssl", "x509", "-in", CERTIFICATE, "-pubkey", "-noout").splitlines()[1:-1]))
+        yield "--ignore-certificate-errors-spki-list=" + base64.b64encode(hashlib.sha256(key).digest()).decode()
 
 
 def run_and_compare(file, *command):

@@ -14,7 +14,7 @@ use crate::workspace;
 /// What a server may have resident, whatever is asked of it.
 const RESIDENT_BYTES_MAX: u64 = 400 << 20;
 /// The first is no client, but the lines that `keepstone up` prints for two of them.
-const CLIENTS: [&str; 19] = [
+const CLIENTS: [&str; 20] = [
     "snippets",
     "awscli",
     "boto3",
@@ -34,6 +34,7 @@ const CLIENTS: [&str; 19] = [
     "s3fs-fuse",
     "opentofu",
     "nginx",
+    "website",
 ];
 /// From PyPI into an environment of our own.
 const PACKAGES: [&str; 7] = ["awscli", "boto3", "s3cmd", "pyarrow", "s5cmd", "minio", "polars"];
@@ -142,6 +143,7 @@ fn parse(arguments: &[String]) -> Result<Options, String> {
 fn server_flags(client: &str) -> &'static [&'static str] {
     match client {
         "nginx" => &["--domains", DOMAIN, "--trusted-proxies", "127.0.0.1"],
+        "website" => &["--website", "127.0.0.1:0", "--website-domains", "sites.test"],
         "opentofu" => &["--domains", DOMAIN],
         _ => &[],
     }
@@ -184,6 +186,7 @@ fn install(client: &str, folder: &Path) -> Result<PathBuf, String> {
         "mc" => conda_environment(&conda_folder(folder, client), &["minio-client"])?,
         "opentofu" => conda_environment(&conda_folder(folder, client), &["opentofu", "terraform-provider-aws>=6.23"])?,
         "chromium" | "nginx" => debian("openssl").and_then(|_| debian(client)).map(drop)?,
+        "website" => ["openssl", "chromium", "nginx"].into_iter().try_for_each(|program| debian(program).map(drop))?,
         "minio-js" | "aws-js" => node_modules(folder)?,
         // It pins botocore, which would hold back awscli and boto3.
         "s3fs" => return python_environment(folder.join("venv-s3fs"), &["s3fs"]),

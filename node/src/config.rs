@@ -33,6 +33,20 @@ pub struct NodeFile {
     pub repair: Repair,
     #[serde(default)]
     pub metrics: Metrics,
+    /// Without it the node serves no websites.
+    pub website: Option<Website>,
+}
+
+/// The `[website]` section: the port that serves buckets as static websites.
+#[derive(Clone, PartialEq, Eq, Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Website {
+    /// Parsed by [`listen_address`].
+    #[serde(deserialize_with = "listen")]
+    pub listen: SocketAddr,
+    /// Base domains of sites (`bucket.domain`), each read by [`domain`]. Any other host is the name of a bucket.
+    #[serde(default, deserialize_with = "domains")]
+    pub domains: Vec<String>,
 }
 
 /// The `[metrics]` section.
@@ -257,6 +271,10 @@ fn metrics_listen<'de, D: Deserializer<'de>>(deserializer: D) -> Result<MetricsA
 
 fn networks<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<Vec<gateway::Network>, D::Error> {
     Vec::<String>::deserialize(deserializer)?.iter().map(|text| network(text).map_err(serde::de::Error::custom)).collect()
+}
+
+fn domains<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<String>, D::Error> {
+    Vec::<String>::deserialize(deserializer)?.iter().map(|text| domain(text).map_err(serde::de::Error::custom)).collect()
 }
 
 fn yes() -> bool {

@@ -231,6 +231,15 @@ impl Node {
         Ok(served.address)
     }
 
+    /// Waits until S3 is served, then opens the website port and returns its address. Fails if that is taken, or at a second call.
+    pub async fn serve_websites(&self, website: &crate::config::Website) -> Result<SocketAddr, Error> {
+        self.ready().await?;
+        let port = self.ready.borrow().iter().flatten().find_map(|served| served.websites.upgrade());
+        let port = port.ok_or_else(|| Error::Gateway("it has stopped".to_owned()))?;
+        let opened = port.open(website.listen, &website.domains).await;
+        opened.map_err(|error| Error::Listen { address: website.listen, reason: error.to_string() })
+    }
+
     /// The cluster's region, once S3 is served. It comes from the bootstrap record, not from this node's configuration.
     pub fn region(&self) -> Option<String> {
         self.ready.borrow().as_ref()?.as_ref().ok().map(|served| served.region.clone())

@@ -23,6 +23,7 @@ pub(crate) struct S3Endpoint {
     pub figures: gateway::Figures,
     pub region: String,
     pub spool: Weak<gateway::Spool>,
+    pub websites: Weak<gateway::WebsitePort>,
 }
 
 /// What a gateway uses of its own node.
@@ -109,6 +110,7 @@ pub(crate) async fn serve_s3(
                 figures: gateway.figures().clone(),
                 region,
                 spool: Arc::downgrade(&spool),
+                websites: Arc::downgrade(gateway.websites()),
             })));
             // Held for as long as this task runs: until the node is dropped.
             runtime::select! {

@@ -107,6 +107,17 @@ fn places_of_settings(operation: Operation) -> Option<&'static [(&'static str, &
             ("CORSConfiguration", &["CORSRule"]),
             ("CORSRule", &["ID", "AllowedOrigin", "AllowedMethod", "AllowedHeader", "ExposeHeader", "MaxAgeSeconds"]),
         ],
+        Operation::PutBucketWebsite => &[
+            ("", &["WebsiteConfiguration"]),
+            ("WebsiteConfiguration", &["IndexDocument", "ErrorDocument", "RedirectAllRequestsTo", "RoutingRules"]),
+            ("IndexDocument", &["Suffix"]),
+            ("ErrorDocument", &["Key"]),
+            ("RedirectAllRequestsTo", &["HostName", "Protocol"]),
+            ("RoutingRules", &["RoutingRule"]),
+            ("RoutingRule", &["Condition", "Redirect"]),
+            ("Condition", &["KeyPrefixEquals", "HttpErrorCodeReturnedEquals"]),
+            ("Redirect", &["HostName", "Protocol", "ReplaceKeyPrefixWith", "ReplaceKeyWith", "HttpRedirectCode"]),
+        ],
         Operation::PutPublicAccessBlock => &[
             ("", &["PublicAccessBlockConfiguration"]),
             ("PublicAccessBlockConfiguration", &["BlockPublicAcls", "IgnorePublicAcls", "BlockPublicPolicy", "RestrictPublicBuckets"]),

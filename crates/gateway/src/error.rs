@@ -117,6 +117,11 @@ pub fn of_level(error: placement::Error) -> S3Error {
     }
 }
 
+/// 404 for a bucket that is no website.
+pub fn no_such_website() -> S3Error {
+    s3_error!(NoSuchWebsiteConfiguration, "The specified bucket does not have a website configuration")
+}
+
 /// No volume takes the bytes.
 pub fn of_volumes(error: volumes::Error) -> S3Error {
     match error {

@@ -5,25 +5,23 @@
 //! - A request that is refused early is never asked for its body.
 //! - A client that is still sending sees the response before the connection ends.
 
+mod answer;
+mod website;
+
 use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::panic::AssertUnwindSafe;
-use std::pin::{Pin, pin};
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::task::{Context, Poll};
 use std::time::Duration;
 
-use ::time::OffsetDateTime;
-use ::time::format_description::BorrowedFormatItem;
-use ::time::macros::format_description;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
-use bytes::Bytes;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
-use http::{HeaderValue, Method, Request, StatusCode, header, request};
-use http_body::{Body as _, Frame, SizeHint};
+use http::{HeaderValue, Request, StatusCode, header, request};
+use http_body::Body as _;
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
@@ -33,14 +31,14 @@ use runtime::net::{TcpListener, TcpStream};
 use runtime::task::{self, Task};
 use runtime::time;
 use runtime::tls::Acceptor;
-use s3s::{Body, HttpResponse, S3, S3ErrorCode, StdError};
+use s3s::{Body, HttpResponse, S3, S3ErrorCode};
 
 use crate::access_log::visit::{Recorder, Visit};
 use crate::auth::sts::{self, ActionName, Circumstances, Sts};
 use crate::body::{BodyWatch, ChunkRoom, GuardedBody};
 use crate::connection::half_close::HalfClose;
 use crate::connection::handshake;
-use crate::connection::seats::{ActiveRequest, Eviction, Seat, Seats};
+use crate::connection::seats::{Eviction, Seat, Seats};
 use crate::connection::socket::Socket;
 use crate::cors::CrossOrigin;
 use crate::dispatch::Dispatch;
@@ -56,7 +54,9 @@ use crate::log_limit::{Kind, Reports, claimed_key, quoted};
 use crate::metrics::Figures;
 use crate::proxies::{self, Source};
 use crate::request::RequestFacts;
-use crate::{control, error_document, gate};
+use crate::website::port::{SiteDomains, WebsitePort};
+use crate::{control, gate};
+use answer::{Answer, finish};
 
 /// Limits and timeouts for client connections.
 #[derive(Clone, Copy, Debug)]
@@ -103,6 +103,9 @@ const SEAT_PAUSE: Duration = Duration::from_millis(50);
 /// Pause after a failed `accept`, which usually means that descriptors ran out.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
+/// An accepted connection, its peer, and the domains if it came to the website port.
+type Newcomer = (TcpStream, SocketAddr, Option<Arc<SiteDomains>>);
+
 /// Everything before the operations.
 pub struct Edge {
     gate: Gate,
@@ -112,12 +115,13 @@ pub struct Edge {
     limits: Limits,
     reports: Reports,
     health: Option<Arc<Health>>,
-    /// Where the CORS rules of buckets come from.
+    /// Where the CORS rules and websites of buckets come from.
     cors: Option<placement::Client>,
     recorder: Option<Arc<Recorder>>,
     tls: Option<Acceptor>,
     trusted_proxies: Vec<access::Network>,
     figures: Figures,
+    websites: Arc<WebsitePort>,
     /// Identifies this run of the gateway in responses.
     host_id: String,
 }
@@ -140,6 +144,7 @@ impl Edge {
             tls: None,
             trusted_proxies: Vec::new(),
             figures,
+            websites: Arc::default(),
             host_id,
         }
     }
@@ -149,7 +154,7 @@ impl Edge {
         Edge { health: Some(health), ..self }
     }
 
-    /// Also answer preflights, and follow the CORS rules of buckets.
+    /// Also answer preflights, and follow the CORS rules of buckets. Websites need this too.
     pub fn with_cors(self, placement: placement::Client) -> Edge {
         Edge { cors: Some(placement), ..self }
     }
@@ -174,6 +179,11 @@ impl Edge {
         &self.figures
     }
 
+    /// The second port that [`Edge::serve`] serves, once it is open.
+    pub fn websites(&self) -> &Arc<WebsitePort> {
+        &self.websites
+    }
+
     /// The room for large chunks, of all requests together.
     pub fn room(&self) -> &ChunkRoom {
         &self.room
@@ -185,13 +195,13 @@ impl Edge {
         let mut seats = Seats::new(self.limits.connections);
         let mut reporting = pin!(self.reports.tell_late());
         // Accept one connection beyond the limit: others are evicted only for a client that is really waiting.
-        let mut newcomer: Option<(TcpStream, SocketAddr)> = None;
+        let mut newcomer: Option<Newcomer> = None;
         loop {
             if connections.len() < self.limits.connections
-                && let Some((stream, peer)) = newcomer.take()
+                && let Some(client) = newcomer.take()
             {
                 let seat = seats.take(connections.len());
-                connections.push(task::spawn(self.clone().serve_connection(stream, peer, seat)));
+                connections.push(task::spawn(self.clone().serve_connection(client, seat)));
             }
             if newcomer.is_some() {
                 seats.make_room();
@@ -201,7 +211,7 @@ impl Edge {
                 _ = connections.next(), if !connections.is_empty() => {}
                 () = time::sleep(SEAT_PAUSE), if newcomer.is_some() => {}
                 () = &mut reporting => {}
-                accepted = listener.accept(), if newcomer.is_none() => match accepted {
+                accepted = self.accept(&listener), if newcomer.is_none() => match accepted {
                     Ok(accepted) => newcomer = Some(accepted),
                     Err(error) => {
                         tracing::warn!(%error, "cannot accept a connection");
@@ -212,7 +222,15 @@ impl Edge {
         }
     }
 
-    async fn serve_connection(self: Arc<Edge>, stream: TcpStream, peer: SocketAddr, seat: Arc<Seat>) {
+    /// The next connection of either port. S3 clients go first.
+    async fn accept(&self, listener: &TcpListener) -> std::io::Result<Newcomer> {
+        runtime::select! {
+            client = listener.accept() => client.map(|(stream, peer)| (stream, peer, None)),
+            visitor = self.websites.accept() => visitor.map(|(stream, peer, domains)| (stream, peer, Some(domains))),
+        }
+    }
+
+    async fn serve_connection(self: Arc<Edge>, (stream, peer, sites): Newcomer, seat: Arc<Seat>) {
         let is_clean = Arc::new(AtomicBool::new(true));
         let limits = self.limits;
         let socket = Socket::new(stream, is_clean.clone(), limits.write_idle, limits.linger, seat.clone(), self.figures.clone());
@@ -223,8 +241,12 @@ impl Edge {
             let (edge, is_clean, seat, body) = (self.clone(), is_clean.clone(), seat.clone(), Arc::<BodyWatch>::default());
             // At once: hyper looks for the end of the connection before it polls what follows.
             let under_way = seat.begin(body.clone());
+            let sites = sites.clone();
             async move {
-                let (response, read_whole, visit) = edge.respond(request, peer, tls_version, seat, body).await;
+                let (response, read_whole, visit) = match sites {
+                    Some(domains) => Box::pin(edge.respond_as_website(request, &domains, peer, tls_version, seat)).await,
+                    None => edge.respond(request, peer, tls_version, seat, body).await,
+                };
                 under_way.answering();
                 is_clean.store(read_whole, Ordering::Relaxed);
                 Ok::<_, Infallible>(response.map(|body| Answer { body, visit, _under_way: under_way }))
@@ -438,68 +460,4 @@ impl Edge {
 fn is_forbidden_as(response: &HttpResponse, codes: &[&str]) -> bool {
     let says = |document: &[u8]| codes.iter().any(|code| String::from_utf8_lossy(document).contains(&format!("<Code>{code}<")));
     response.status() == StatusCode::FORBIDDEN && response.body().bytes().is_some_and(|document| says(&document))
-}
-
-/// A response's body; its request is under way as long as it lives.
-struct Answer {
-    body: Body,
-    visit: Option<Visit>,
-    _under_way: ActiveRequest,
-}
-
-impl http_body::Body for Answer {
-    type Data = Bytes;
-    type Error = StdError;
-
-    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, StdError>>> {
-        let polled = Pin::new(&mut self.body).poll_frame(cx);
-        if let (Some(visit), Poll::Ready(Some(Ok(frame)))) = (&mut self.visit, &polled) {
-            visit.sent_bytes += frame.data_ref().map_or(0, Bytes::len) as u64;
-        }
-        polled
-    }
-
-    fn is_end_stream(&self) -> bool {
-        self.body.is_end_stream()
-    }
-
-    fn size_hint(&self) -> SizeHint {
-        self.body.size_hint()
-    }
-}
-
-/// What every response has, and S3's form of errors, whose documents end with `about`.
-fn finish(response: &mut HttpResponse, method: &Method, about: &[(&str, &str)]) {
-    // s3s answers 200 to every HEAD; a part of an object is 206 there as it is for GET.
-    if *method == Method::HEAD && response.status() == StatusCode::OK && response.headers().contains_key(header::CONTENT_RANGE) {
-        *response.status_mut() = StatusCode::PARTIAL_CONTENT;
-    }
-    let status = response.status();
-    if status == StatusCode::NOT_MODIFIED || (method == Method::HEAD && !status.is_success()) {
-        *response.body_mut() = Body::empty();
-        response.headers_mut().remove(header::CONTENT_TYPE);
-        response.headers_mut().remove(header::CONTENT_LENGTH);
-    } else if (status.is_client_error() || status.is_server_error())
-        && let Some(document) = response.body().bytes()
-    {
-        let document = String::from_utf8_lossy(&document);
-        let document = error_document::complete(&document, about).unwrap_or_else(|| document.into_owned());
-        // The other errors quote no input, and may list many drives.
-        let is_refusal = status.is_client_error() || status == StatusCode::NOT_IMPLEMENTED;
-        *response.body_mut() = Body::from(if is_refusal { error_document::bounded(&document) } else { document });
-        response.headers_mut().remove(header::CONTENT_LENGTH);
-    }
-    let headers = response.headers_mut();
-    headers.insert(header::SERVER, HeaderValue::from_static("Keepstone"));
-    if let Some(date) = http_date(time::wall_ms()) {
-        headers.insert(header::DATE, date);
-    }
-}
-
-/// `Sun, 06 Nov 1994 08:49:37 GMT`, by our own clock.
-fn http_date(ms: u64) -> Option<HeaderValue> {
-    const FORM: &[BorrowedFormatItem<'_>] =
-        format_description!("[weekday repr:short], [day] [month repr:short] [year] [hour]:[minute]:[second] GMT");
-    let at = OffsetDateTime::from_unix_timestamp(i64::try_from(ms / 1000).ok()?).ok()?;
-    HeaderValue::from_str(&at.format(FORM).ok()?).ok()
 }

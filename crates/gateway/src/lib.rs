@@ -42,6 +42,7 @@ mod supplement;
 mod tags;
 mod text;
 mod version;
+mod website;
 
 pub use access::Network;
 pub use access_log::Spool;
@@ -51,6 +52,7 @@ pub use health::Health;
 pub use metrics::Figures;
 pub use operations::Operations;
 pub use request::RequestFacts;
+pub use website::port::WebsitePort;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -106,6 +108,7 @@ pub struct Gateway {
     delivery: Arc<events::delivery::Delivery>,
     log_lines: Arc<access_log::queue::Queue>,
     log_writer: Operations,
+    websites: Arc<WebsitePort>,
 }
 
 /// The memory that requests hold for bodies.
@@ -148,6 +151,7 @@ impl Gateway {
         let memory = BodyMemory { admission, room: edge.room().clone() };
         let delivery = Arc::new(events::delivery::Delivery { cluster, region: settings.region, figures: figures.events.clone() });
         Ok(Gateway {
+            websites: edge.websites().clone(),
             _task: runtime::task::spawn(edge.serve(listener)),
             address,
             memory,
@@ -217,6 +221,11 @@ impl Gateway {
     /// The metrics of this gateway.
     pub fn figures(&self) -> &Figures {
         &self.figures
+    }
+
+    /// The port for static websites.
+    pub fn websites(&self) -> &Arc<WebsitePort> {
+        &self.websites
     }
 
     /// The address that is served.

@@ -38,6 +38,9 @@ pub struct BucketAccess {
     pub notification: Option<Vec<u8>>,
     /// Some partitions may not know the present lock, encryption or notification yet.
     pub spreading: bool,
+    /// From level 4 on. It is stored and sent beside the other fields, whose bytes stay as they were. A new bucket cannot have it.
+    #[serde(skip)]
+    pub website: Option<Vec<u8>>,
 }
 
 /// A new value for one field of [`BucketAccess`], at most 65 KiB.
@@ -52,6 +55,8 @@ pub enum AccessPart {
     Lock(Vec<u8>),
     Logging(Option<Vec<u8>>),
     Notification(Option<Vec<u8>>),
+    /// Refused below level 4.
+    Website(Option<Vec<u8>>),
 }
 
 /// A bucket and its settings, as they were at one moment. Cheap to clone.
@@ -81,6 +86,7 @@ impl Default for BucketAccess {
             logging: None,
             notification: None,
             spreading: false,
+            website: None,
         }
     }
 }
@@ -102,6 +108,7 @@ impl BucketAccess {
             AccessPart::Lock(lock) => self.lock = Some(lock),
             AccessPart::Logging(logging) => self.logging = logging,
             AccessPart::Notification(notification) => self.notification = notification,
+            AccessPart::Website(website) => self.website = website,
         }
     }
 }

@@ -134,6 +134,7 @@ impl Command {
                 VERSION_2
             }
             Command::ReopenVolume { .. } | Command::VolumeReopened { .. } => VERSION_3,
+            Command::SetBucketAccess { part: AccessPart::Website(_), .. } => VERSION_6,
             Command::EnterSecondLevel
             | Command::ConfirmPermissions
             | Command::Edit(_)
@@ -262,6 +263,8 @@ pub enum Reply {
     DirectoryIndex(ClusterStanding, Option<Vec<(String, u64)>>),
     DirectoryRows(Vec<Option<StoredRow>>),
     BucketAccess(Box<(Bucket, BucketAccess, ClusterStanding)>),
+    /// Takes the place of `BucketAccess` for a bucket that has a [website](BucketAccess::website).
+    BucketWithWebsite(Box<(Bucket, BucketAccess, ClusterStanding)>, Vec<u8>),
 }
 
 /// The volumes that may still change by writing, and how many there are of each kind.

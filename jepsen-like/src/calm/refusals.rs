@@ -96,7 +96,7 @@ fn not_there(object: &Object) -> Vec<Case> {
         (own("DELETE").query("acl", ""), 501, "NotImplemented"),
         (own("DELETE").query("retention", ""), 501, "NotImplemented"),
         (own("GET").query("torrent", ""), 501, "NotImplemented"),
-        (bucket("PUT").query("website", ""), 501, "NotImplemented"),
+        (bucket("PUT").query("replication", ""), 501, "NotImplemented"),
         (bucket("DELETE").query("acl", ""), 501, "NotImplemented"),
         (own("POST"), 405, "MethodNotAllowed"),
         (own("PATCH"), 405, "MethodNotAllowed"),
@@ -113,7 +113,7 @@ fn not_there(object: &Object) -> Vec<Case> {
     ];
     let refused = [
         ("x-amz-server-side-encryption", "aws:kms:dsse"),
-        ("x-amz-website-redirect-location", "/other"),
+        ("x-amz-write-offset-bytes", "1"),
         ("x-amz-storage-class", "GLACIER"),
         ("x-amz-checksum-sha512", "AAAA"),
     ];

@@ -41,6 +41,10 @@ pub async fn run(config: &Path, status_file: Option<PathBuf>) -> Result<(), Fail
     let mut secrets = SecretWatch { cluster_file: config.secret_files.cluster_file.clone(), in_use: config.secrets.clone() };
     let waiting = async {
         let endpoint = running.ready().await.map_err(|error| format!("{error}; see `[s3]` in the node's configuration file"))?;
+        if let Some(website) = &config.file.website {
+            let address = running.serve_websites(website).await.map_err(|error| format!("{error}; see `[website]` in the node's file"))?;
+            println!("node {node} serves websites at {scheme}://{address}");
+        }
         println!("node {node} serves S3 at {scheme}://{endpoint}");
         running.metrics_address().filter(|_| told.is_none()).into_iter().for_each(tell_metrics);
         if let Some(founded) = running.region().filter(|founded| *founded != configured) {

@@ -3,6 +3,7 @@
 mod banner;
 mod key_flags;
 mod tls_flags;
+mod website_flags;
 
 use crate::cli::certificate::CertificateFiles;
 use crate::cli::running::run_until;
@@ -12,7 +13,7 @@ use banner::{Endpoint, banner};
 use clap::Args;
 use key_flags::KeyFlags;
 use node::Node;
-use node::config::{Credentials, MetricsAddress};
+use node::config::{Credentials, MetricsAddress, Website};
 use node::drives;
 use node::secrets::Secrets;
 use node::settings::{self, ListenPolicy, Settings};
@@ -25,6 +26,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 use tls_flags::TlsFlags;
+use website_flags::WebsiteFlags;
 
 /// The data folder, unless another one is named.
 pub const DATA: &str = "./keepstone-data";
@@ -51,6 +53,8 @@ pub struct Up {
     tls: TlsFlags,
     #[command(flatten)]
     keys: KeyFlags,
+    #[command(flatten)]
+    websites: WebsiteFlags,
     /// Believe `X-Forwarded-For` and `X-Forwarded-Proto` from these IP addresses or networks. Separate them by commas, or repeat the flag
     #[arg(long, alias = "trusted-proxy", value_name = "NETWORK", value_delimiter = ',', value_parser = node::config::network)]
     trusted_proxies: Vec<gateway::Network>,
@@ -99,6 +103,8 @@ pub enum Error {
     IdentityLost { path: PathBuf, cluster: ClusterId },
     #[error("{0}; --listen takes another address")]
     Listen(node::node::Error),
+    #[error("{0}; --website takes another address")]
+    Website(node::node::Error),
     #[error("{0}")]
     Credentials(String),
     #[error("{0}")]
@@ -207,7 +213,8 @@ impl Up {
         files::create_folder(&self.data)?;
         let identity = self.identity()?;
         let (credentials, placeholder) = self.keys.credentials(&self.data)?;
-        let certificate = self.tls.certificate(&self.data, self.listen, &self.domains)?;
+        let certificate =
+            self.tls.certificate(&self.data, self.listen, &[&self.domains[..], &self.websites.website_domains[..]].concat())?;
         let (cluster, secrets) = identity.proved()?;
         let identity_file = IdentityFile { path: self.data.join("cluster.toml"), in_use: (cluster, secrets.clone()) };
         let paths = folders_of(&self.data);
@@ -257,10 +264,15 @@ impl Up {
             scheme: if certificate.is_some() { "https" } else { "http" },
             address: node.ready().await.map_err(Error::Listen)?,
             self_signed: certificate.as_ref().filter(|_| self.tls.is_self_signed()).map(CertificateFiles::path),
+            websites: match self.websites.section() {
+                Some(website) => Some(Website { listen: node.serve_websites(&website).await.map_err(Error::Website)?, ..website }),
+                None => None,
+            },
         };
-        // Programs read the keys from what is printed; but a journal keeps them, and others read it.
-        let in_journal = files::prints_to_journal().then(|| "(in credentials.toml of the data folder, or as given)".to_string());
-        let shown = Credentials { secret_key: placeholder.or(in_journal).unwrap_or(credentials.secret_key), ..credentials };
+        // Programs read the keys from what is printed; but a journal or a container's log keeps them, and others read it.
+        let is_kept = std::env::var_os("KEEPSTONE_HIDE_SECRET_KEY").is_some() || files::prints_to_journal();
+        let hidden = is_kept.then(|| "(in credentials.toml of the data folder, or as given)".to_string());
+        let shown = Credentials { secret_key: placeholder.or(hidden).unwrap_or(credentials.secret_key), ..credentials };
         let banner = banner(&self.data, &endpoint, &shown, &bootstrap, &node);
         Ok(RunningCluster { node, banner, certificate, identity: identity_file })
     }

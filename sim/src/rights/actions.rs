@@ -26,6 +26,7 @@ PUT - - x-amz-bucket-object-lock-enabled=false CreateBucket
     DELETE - policy - DeleteBucketPolicy
     DELETE - website - DeleteBucketWebsite
     GET - website - GetBucketWebsite
+    PUT - website - PutBucketWebsite
     GET - replication - GetReplicationConfiguration
     DELETE - replication - PutReplicationConfiguration
     GET key - - GetObject

@@ -97,7 +97,7 @@ fn options(home: &Tenant) -> Vec<(Request, Outcome)> {
         ("x-amz-meta-a", &much, (400, "MetadataTooLarge")),
         ("x-amz-storage-class", "standard", DONE),
         ("x-amz-storage-class", "GLACIER", UNSUPPORTED),
-        ("x-amz-website-redirect-location", "/other", UNSUPPORTED),
+        ("x-amz-website-redirect-location", "other", INVALID),
         ("x-amz-copy-source", "a/b", DONE),
         ("x-amz-trailer", "x-amz-checksum-crc32", DONE),
         ("x-amz-content-sha256", "UNSIGNED-PAYLOAD", DONE),

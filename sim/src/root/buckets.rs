@@ -261,6 +261,7 @@ impl BucketRow {
             AccessPart::Encryption(encryption) => self.access.encryption = encryption,
             AccessPart::Lock(lock) => self.access.lock = Some(lock),
             AccessPart::Notification(notification) => self.access.notification = notification,
+            AccessPart::Website(_) => unreachable!("no simulated client sets a website"),
         }
         if matches!(part, AccessPart::Encryption(_) | AccessPart::Lock(_) | AccessPart::Notification(_)) {
             self.access.spreading = true;

@@ -20,6 +20,7 @@ use crate::gate::operation::{Operation, TABLE};
 use crate::gate::signing::Mechanism;
 use crate::gate::target::{Hosts, read_target};
 use crate::request::RequestFacts;
+use crate::website::page::PageError;
 
 /// What the visits of one gateway share.
 pub(crate) struct Recorder {
@@ -39,6 +40,8 @@ pub(crate) struct Visit {
     path: Option<Arc<S3Path>>,
     facts: Option<RequestFacts>,
     reply: Option<Reply>,
+    /// Only of a request to the website port: its error code, or empty.
+    website_error: Option<String>,
     pub sent_bytes: u64,
 }
 
@@ -54,7 +57,7 @@ impl Visit {
     pub fn begin(recorder: Arc<Recorder>, head: &request::Parts, source: IpAddr, begun: Instant) -> Visit {
         let request_line = (head.method.clone(), head.uri.clone(), head.version);
         let headers = [header::REFERER, header::USER_AGENT, header::HOST].map(|name| head.headers.get(name).cloned());
-        Visit { recorder, begun, source, request_line, headers, path: None, facts: None, reply: None, sent_bytes: 0 }
+        Visit { recorder, begun, source, request_line, headers, path: None, facts: None, reply: None, website_error: None, sent_bytes: 0 }
     }
 
     /// The request is answered without an operation.
@@ -74,6 +77,13 @@ impl Visit {
         let status = response.status().as_u16();
         let document = if status >= 400 { response.body().bytes() } else { None };
         self.reply = Some(Reply { at: time::now(), status, document, headers });
+    }
+
+    /// The same for a request to the website port.
+    pub fn answered_as_website(&mut self, path: S3Path, response: &HttpResponse) {
+        self.path = Some(Arc::new(path));
+        self.website_error = Some(response.extensions().get::<PageError>().map(|error| error.code.clone()).unwrap_or_default());
+        self.answered(response);
     }
 
     fn log(&self) -> Option<Log> {
@@ -112,9 +122,14 @@ impl Visit {
             (line.request_id, line.host_id, line.status) = (request_id, host_id, Some(reply.status));
             line.turnaround_ms = Some(reply.at.saturating_duration_since(self.begun).as_millis());
             line.error = reply.document.as_deref().and_then(error_code).unwrap_or_default().to_owned();
-            if reply.status < 300 && matches!(operation, Some(Operation::GetObject | Operation::HeadObject)) {
+            if reply.status < 300
+                && (self.website_error.is_some() || matches!(operation, Some(Operation::GetObject | Operation::HeadObject)))
+            {
                 line.object_bytes = range.rsplit_once('/').map_or(length.as_str(), |(_, whole)| whole).parse().ok();
             }
+        }
+        if let Some(error) = &self.website_error {
+            (line.operation, line.error, line.version) = (line.operation.replacen("REST", "WEBSITE", 1), error.clone(), String::new());
         }
         line
     }

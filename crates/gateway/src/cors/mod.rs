@@ -46,15 +46,20 @@ pub struct CrossOrigin<'a> {
 impl<'a> CrossOrigin<'a> {
     /// `None`: the request addresses no bucket, or no rule could change its answer.
     pub fn of(head: &request::Parts, hosts: &Hosts, placement: &'a placement::Client, screen: &'a Screen) -> Option<CrossOrigin<'a>> {
-        let origin = head.headers.get(header::ORIGIN).cloned();
-        if origin.is_none() && !matches!(head.method, Method::OPTIONS | Method::GET | Method::HEAD) {
+        if !head.headers.contains_key(header::ORIGIN) && !matches!(head.method, Method::OPTIONS | Method::GET | Method::HEAD) {
             return None;
         }
         let path = read_target(hosts, &head.uri, &head.headers).ok()?.path;
         path.get_bucket_name()?;
+        Some(CrossOrigin::at(head, path, placement, screen))
+    }
+
+    /// Of a request for `path`, which must name a bucket.
+    pub fn at(head: &request::Parts, path: S3Path, placement: &'a placement::Client, screen: &'a Screen) -> CrossOrigin<'a> {
+        let origin = head.headers.get(header::ORIGIN).cloned();
         let asked = head.headers.get(header::ACCESS_CONTROL_REQUEST_METHOD).and_then(|value| Method::from_bytes(value.as_bytes()).ok());
         let (method, headers) = (asked.unwrap_or_else(|| head.method.clone()), asked_headers(&head.headers));
-        Some(CrossOrigin { placement, screen, path, is_preflight: head.method == Method::OPTIONS, origin, method, headers })
+        CrossOrigin { placement, screen, path, is_preflight: head.method == Method::OPTIONS, origin, method, headers }
     }
 
     pub fn is_preflight(&self) -> bool {

@@ -35,10 +35,9 @@ fn is_lacking(row: &Row, name: &str) -> bool {
     use Operation::*;
     let operation = row.operation;
     match name {
-        "x-amz-website-redirect-location"
-        | "x-amz-object-lock-event-hold"
-        | "x-amz-object-lock-event-hold-duration-days"
-        | "x-amz-object-lock-event-hold-duration-years" => matches!(operation, PutObject | CopyObject | CreateMultipartUpload),
+        "x-amz-object-lock-event-hold" | "x-amz-object-lock-event-hold-duration-days" | "x-amz-object-lock-event-hold-duration-years" => {
+            matches!(operation, PutObject | CopyObject | CreateMultipartUpload)
+        }
         "x-amz-checksum-md5"
         | "x-amz-checksum-sha512"
         | "x-amz-checksum-xxhash3"

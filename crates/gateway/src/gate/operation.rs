@@ -118,6 +118,7 @@ named! {
     ListTagsForResource,
     TagResource,
     UntagResource,
+    PutBucketWebsite,
 }
 
 /// What a path names.
@@ -184,7 +185,7 @@ const fn subresource(operation: Operation, method: &'static str, selectors: &'st
 }
 
 /// Every operation of S3 itself that is served.
-pub static TABLE: [Row; 83] = [
+pub static TABLE: [Row; 84] = [
     Row {
         parameters: &[("prefix", Rule::Any), ("max-buckets", Rule::Any), ("continuation-token", Rule::Any), ("bucket-region", Rule::Any)],
         ..row(Operation::ListBuckets, "GET", Level::Service)
@@ -283,7 +284,7 @@ pub static TABLE: [Row; 83] = [
     Row { selectors: &["tagging"], parameters: &[VERSION], ..row(Operation::DeleteObjectTagging, "DELETE", Level::Object) },
     Row {
         selectors: &["uploads"],
-        headers: &[ACL, STORAGE_CLASS, TAGGING, LOCK[0], LOCK[1], LOCK[2], CHECKSUM_ALGORITHM, CHECKSUM_TYPE],
+        headers: &[ACL, STORAGE_CLASS, TAGGING, REDIRECT, LOCK[0], LOCK[1], LOCK[2], CHECKSUM_ALGORITHM, CHECKSUM_TYPE],
         metadata: true,
         ..row(Operation::CreateMultipartUpload, "POST", Level::Object)
     },
@@ -337,6 +338,7 @@ pub static TABLE: [Row; 83] = [
     Row { content: Content::Xml, headers: DIGESTS, ..subresource(Operation::PutBucketCors, "PUT", &["cors"]) },
     subresource(Operation::DeleteBucketCors, "DELETE", &["cors"]),
     subresource(Operation::GetBucketWebsite, "GET", &["website"]),
+    Row { content: Content::Xml, headers: DIGESTS, ..subresource(Operation::PutBucketWebsite, "PUT", &["website"]) },
     subresource(Operation::DeleteBucketWebsite, "DELETE", &["website"]),
     subresource(Operation::GetBucketReplication, "GET", &["replication"]),
     subresource(Operation::DeleteBucketReplication, "DELETE", &["replication"]),

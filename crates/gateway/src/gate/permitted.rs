@@ -66,6 +66,7 @@ pub const GRANTS: &[PermittedField] = &[
 ];
 pub(super) const STORAGE_CLASS: PermittedField = ("x-amz-storage-class", Rule::Values(&["STANDARD"]));
 pub(super) const TAGGING: PermittedField = ("x-amz-tagging", Rule::Any);
+pub(super) const REDIRECT: PermittedField = ("x-amz-website-redirect-location", Rule::Any);
 pub(super) const CHECKSUM_ALGORITHM: PermittedField = ("x-amz-checksum-algorithm", Rule::Values(ALGORITHMS));
 pub(super) const CHECKSUM_MODE: PermittedField = ("x-amz-checksum-mode", Rule::Values(&["ENABLED"]));
 pub(super) const CHECKSUM_TYPE: PermittedField = ("x-amz-checksum-type", Rule::Values(&["COMPOSITE", "FULL_OBJECT"]));
@@ -125,6 +126,7 @@ pub(super) const PUT_HEADERS: &[PermittedField] = &[
     ACL,
     STORAGE_CLASS,
     TAGGING,
+    REDIRECT,
     LOCK[0],
     LOCK[1],
     LOCK[2],
@@ -150,6 +152,7 @@ pub(super) const COPY_HEADERS: &[PermittedField] = &[
     ("x-amz-copy-source-if-unmodified-since", Rule::Any),
     ("x-amz-metadata-directive", Rule::Values(&["COPY", "REPLACE"])),
     TAGGING,
+    REDIRECT,
     LOCK[0],
     LOCK[1],
     LOCK[2],

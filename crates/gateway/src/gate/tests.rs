@@ -297,7 +297,7 @@ fn headers_in_a_presigned_query_are_headers() {
     let signed = PRESIGNED.replace("SignedHeaders=host", "SignedHeaders=host%3Bx-amz-checksum-crc32");
     let (_, headers) = admit_presigned("PUT", &format!("/b-1/k?{signed}&{early}"), Some("1")).unwrap();
     assert_eq!(headers["x-amz-checksum-crc32"], "AAAAAA==");
-    for extra in ["x-amz-storage-class=GLACIER", "x-amz-website-redirect-location=a", "x-amz-%00=a"] {
+    for extra in ["x-amz-storage-class=GLACIER", "x-amz-write-offset-bytes=1", "x-amz-%00=a"] {
         assert_eq!(admit_presigned("PUT", &format!("/b-1/k?{PRESIGNED}&{extra}"), Some("1")).unwrap_err(), NotImplemented, "{extra}");
     }
 }

@@ -63,6 +63,7 @@ impl Operations {
         if !replace
             && !changes_encryption
             && input.storage_class.is_none()
+            && input.website_redirect_location.is_none()
             && source_version.is_none()
             && source_bucket == input.bucket.as_str()
             && source_key == input.key.as_str()
@@ -77,6 +78,7 @@ impl Operations {
             self.permit.demand(&self.bucket_access(&input.bucket, soon()).await?, Action::PutObjectTagging, &input.key, None)?;
         }
         let content = if replace { content_headers!(input, &headers).into_record()? } else { record.headers.clone() };
+        let content = self.with_redirect(content, input.website_redirect_location.take()).await?;
         let kind = match &input.checksum_algorithm {
             Some(algorithm) => digest::kind(algorithm)?,
             None => record.checksum.as_ref().map_or(digest::DEFAULT, |checksum| checksum.kind),

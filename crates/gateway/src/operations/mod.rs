@@ -23,6 +23,7 @@ mod terms;
 mod unset;
 mod versioning;
 mod versions;
+mod website;
 
 pub(crate) use versions::{Order, interleave};
 
@@ -478,6 +479,7 @@ operations! {
     put_bucket_cors(PutBucketCorsInput) -> PutBucketCorsOutput;
     delete_bucket_cors(DeleteBucketCorsInput) -> DeleteBucketCorsOutput;
     get_bucket_website(GetBucketWebsiteInput) -> GetBucketWebsiteOutput;
+    put_bucket_website(PutBucketWebsiteInput) -> PutBucketWebsiteOutput;
     delete_bucket_website(DeleteBucketWebsiteInput) -> DeleteBucketWebsiteOutput;
     get_bucket_replication(GetBucketReplicationInput) -> GetBucketReplicationOutput;
     delete_bucket_replication(DeleteBucketReplicationInput) -> DeleteBucketReplicationOutput;

@@ -73,6 +73,7 @@ impl Operations {
         check_key(&input.key)?;
         let checksum = upload_checksum(input.checksum_algorithm.as_ref(), input.checksum_type.as_ref())?;
         let content = content_headers!(input, &headers).into_record()?;
+        let content = self.with_redirect(content, input.website_redirect_location.take()).await?;
         let tags = &tags::of_header(input.tagging.as_deref())?;
         let mut terms = self.terms_of_new(&input.bucket, &headers).await?;
         let encryption = self.encrypt_object(ObjectName { bucket: &input.bucket, key: &input.key }, &headers, &mut terms.extra).await?;

@@ -18,6 +18,7 @@ use crate::request::RequestFacts;
 use crate::retries::{self, Call};
 use crate::revision::{self, Witness};
 use crate::version::{self, RequestedVersion};
+use crate::website::object_redirect::{self, user_metadata};
 use crate::{error, operations, tags};
 use access::Action;
 use futures::StreamExt;
@@ -49,8 +50,9 @@ macro_rules! describe {
         $output.content_disposition = $record.headers.content_disposition.clone();
         $output.cache_control = $record.headers.cache_control.clone();
         $output.version_id = $version;
-        let metadata: Metadata = $record.headers.user.iter().filter(|(name, _)| fits_a_header(name)).cloned().collect();
-        $output.missing_meta = i32::try_from($record.headers.user.len() - metadata.len()).ok().filter(|missing| *missing > 0);
+        $output.website_redirect_location = object_redirect::get(&$record.headers).cloned();
+        let metadata: Metadata = user_metadata(&$record.headers).filter(|(name, _)| fits_a_header(name)).cloned().collect();
+        $output.missing_meta = i32::try_from(user_metadata(&$record.headers).count() - metadata.len()).ok().filter(|count| *count > 0);
         $output.metadata = Some(metadata);
         $output.checksum_type = set_checksums!($output, $checksum);
     };
@@ -72,6 +74,7 @@ impl Operations {
         let conditions = conditions::of_write(&headers)?;
         let expected = ExpectedDigests::of_request(&headers, input.checksum_algorithm.as_ref(), None)?.or_default();
         let content = content_headers!(input, &headers).into_record()?;
+        let content = self.with_redirect(content, input.website_redirect_location.take()).await?;
         if !content.user.iter().all(|(name, _)| fits_a_header(name)) {
             // An older gateway could not serve the object.
             self.require_third_level().await?;
@@ -411,7 +414,11 @@ impl RequestedRange {
     /// Refusals tell of the version that they were judged on.
     fn of(current: &ResolvedVersion, headers: &HeaderMap, range: Option<Range>, part: Option<i32>) -> S3Result<RequestedRange> {
         RequestedRange::of_record(&current.record, headers, range, part).map_err(|error| {
-            let told = version::headers(false, current.version.as_deref());
+            let mut told = version::headers(false, current.version.as_deref());
+            // A website redirects whatever the range and the conditions.
+            if let Some(Ok(location)) = object_redirect::get(&current.record.headers).map(HeaderValue::try_from) {
+                told.insert(object_redirect::HEADER, location);
+            }
             revision::with_headers(revision::with_error(error, current.seen), told)
         })
     }

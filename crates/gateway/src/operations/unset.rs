@@ -25,10 +25,6 @@ macro_rules! answers {
 }
 
 answers! {
-    get_bucket_website(input: GetBucketWebsiteInput) -> GetBucketWebsiteOutput =
-        Err(not_set(&input.bucket, "NoSuchWebsiteConfiguration", "The specified bucket does not have a website configuration"));
-    delete_bucket_website(_: DeleteBucketWebsiteInput) -> DeleteBucketWebsiteOutput = Ok(Default::default());
-
     get_bucket_replication(input: GetBucketReplicationInput) -> GetBucketReplicationOutput =
         Err(not_set(&input.bucket, "ReplicationConfigurationNotFoundError", "The replication configuration was not found"));
     delete_bucket_replication(_: DeleteBucketReplicationInput) -> DeleteBucketReplicationOutput = Ok(Default::default());

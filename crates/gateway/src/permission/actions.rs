@@ -103,6 +103,7 @@ fn of_operation(operation: Operation, names_version: bool) -> Vec<Action> {
         GetBucketNotificationConfiguration => A::GetBucketNotification,
         PutBucketNotificationConfiguration => A::PutBucketNotification,
         GetBucketWebsite => A::GetBucketWebsite,
+        PutBucketWebsite => A::PutBucketWebsite,
         DeleteBucketWebsite => A::DeleteBucketWebsite,
         GetBucketReplication => A::GetReplicationConfiguration,
         DeleteBucketReplication => A::PutReplicationConfiguration,

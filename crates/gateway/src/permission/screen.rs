@@ -107,7 +107,8 @@ impl Screen {
         self.pass(Some(&signer.access_key), uri, headers, extensions).await
     }
 
-    async fn fetch(&self, placement: &placement::Client, name: &str, is_anonymous: bool) -> S3Result<BucketView> {
+    /// The bucket, possibly cached. It checks no permission.
+    pub async fn fetch(&self, placement: &placement::Client, name: &str, is_anonymous: bool) -> S3Result<BucketView> {
         let deadline = soon();
         let _turn = if is_anonymous { self.anonymous_turn(placement, name, protocol::limits::PUT_WAIT).await? } else { None };
         placement.bucket_view(name, deadline).await.map_err(error::of_placement)

@@ -23,7 +23,7 @@ const LEGAL_HOLD: &str = "x-amz-object-lock-legal-hold";
 /// Never kept beyond the operation's own input.
 const CUSTOMER_KEYS: [&str; 2] = ["x-amz-server-side-encryption-customer-key", "x-amz-copy-source-server-side-encryption-customer-key"];
 /// What CreateMultipartUpload says for the whole upload. Conditions on its parts and its completion are judged by these.
-const OF_UPLOADS: [&str; 13] = [
+const OF_UPLOADS: [&str; 14] = [
     "x-amz-acl",
     "x-amz-grant-full-control",
     "x-amz-grant-read",
@@ -34,6 +34,7 @@ const OF_UPLOADS: [&str; 13] = [
     "x-amz-server-side-encryption-aws-kms-key-id",
     "x-amz-server-side-encryption-customer-algorithm",
     "x-amz-storage-class",
+    "x-amz-website-redirect-location",
     LOCK_MODE,
     RETAIN_UNTIL,
     LEGAL_HOLD,

@@ -215,19 +215,28 @@ impl Cluster {
 
 /// The cluster behind its edge, with an empty bucket; what is served of it ends with the task.
 pub async fn served() -> (Client, Task<()>) {
+    let (client, _, server) = served_with_websites().await;
+    (client, server)
+}
+
+/// The same, and its website port, which is still closed.
+pub async fn served_with_websites() -> (Client, Arc<gateway::WebsitePort>, Task<()>) {
     let cluster = Cluster::start().await;
     let identities = gateway::identity::Identities::new(Identity::new("key", "secret"), cluster.placement.clone(), secret_keys());
     let gate = Gate { identities, region: "us-east-1".into(), hosts: Hosts::new(&["s3.test".to_owned()]), presigned_v2: true };
     let listener = TcpListener::bind("127.0.0.1:0".parse().unwrap()).await.unwrap();
     let address = listener.local_addr().unwrap();
+    let operations = cluster.operations.on_behalf_of(access::AccountId::FIRST);
+    let edge = Arc::new(Edge::new(gate, operations, Limits::default()).with_cors(cluster.placement.clone()));
+    let websites = edge.websites().clone();
     let server = runtime::task::spawn(async move {
         // The rest of it goes on until the end of this task.
-        let cluster = cluster;
-        Arc::new(Edge::new(gate, cluster.operations, Limits::default()).with_cors(cluster.placement.clone())).serve(listener).await;
+        let _cluster = cluster;
+        edge.serve(listener).await;
     });
     let client = Client::new(address, Credentials::new("key", "secret"), "us-east-1").with_timeout(Duration::from_secs(90));
     client.create_bucket("bucket").await.unwrap();
-    (client, server)
+    (client, websites, server)
 }
 
 pub fn request<T>(input: T) -> S3Request<T> {

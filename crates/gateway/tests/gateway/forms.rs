@@ -66,6 +66,8 @@ fn a_form_stores_exactly_its_file_or_nothing() {
         files_end_at_their_boundary(&client).await;
         fields_describe_the_object(&client).await;
         metadata_is_any_text(&client).await;
+        client.call(&Form::signed(&[("key", "moved"), ("x-amz-website-redirect-location", "/new")], &[]).post(b"")).await.unwrap();
+        assert_eq!(client.call(&get("moved")).await.unwrap().header("x-amz-website-redirect-location"), "/new");
         success_is_told_as_asked(&client).await;
     });
 }
@@ -85,7 +87,7 @@ async fn refused_forms_leave_nothing(client: &Client) {
         (good().with("key", ""), "InvalidArgument"),
         (good().with("key", &"k".repeat(1025)), "KeyTooLongError"),
         (Form(good().without("key").0, good().0), "InvalidArgument"),
-        (also("x-amz-website-redirect-location", "/other"), "NotImplemented"),
+        (also("x-amz-website-redirect-location", "other"), "InvalidArgument"),
         (also("content-language", "b\r\nc: d"), "InvalidArgument"),
         (also("x-amz-checksum-crc32", "AAAAAA=="), "BadDigest"),
         (also("tagging", "a=b"), "MalformedXML"),

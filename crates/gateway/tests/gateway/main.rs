@@ -18,3 +18,4 @@ mod permissions;
 mod slow_clients;
 mod stack;
 mod unset;
+mod websites;

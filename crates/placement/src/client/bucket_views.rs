@@ -42,12 +42,13 @@ impl Client {
             self.forget_bucket(name);
         }
         match answer? {
-            (revision, Some(Reply::BucketAccess(found))) => Ok(self.keep_view(*found, revision, asked)),
+            (revision, Some(Reply::BucketAccess(found))) => Ok(self.keep_view(*found, None, revision, asked)),
+            (revision, Some(Reply::BucketWithWebsite(found, website))) => Ok(self.keep_view(*found, Some(website), revision, asked)),
             (_, Some(other)) => Err(unexpected(&other)),
             // Nothing was set at that revision. If something is by now, the view is older than the change, and is fetched again.
             (revision, None) => {
                 let bucket = Bucket::clone(&*self.bucket_now(name, deadline).await?);
-                Ok(self.keep_view((bucket, BucketAccess::default(), ClusterStanding::default()), revision, asked))
+                Ok(self.keep_view((bucket, BucketAccess::default(), ClusterStanding::default()), None, revision, asked))
             }
         }
     }
@@ -96,7 +97,8 @@ impl Client {
         let answer = self.command(Command::SetBucketAccess { name: name.to_owned(), id, part }, deadline).await;
         self.doubt_bucket(name);
         match answer? {
-            (revision, Reply::BucketAccess(set)) => Ok(self.keep_view(*set, revision, asked)),
+            (revision, Reply::BucketAccess(set)) => Ok(self.keep_view(*set, None, revision, asked)),
+            (revision, Reply::BucketWithWebsite(set, website)) => Ok(self.keep_view(*set, Some(website), revision, asked)),
             (_, other) => Err(applied_somehow(&other)),
         }
     }
@@ -136,11 +138,13 @@ impl Client {
     fn keep_view(
         &self,
         (bucket, settings, standing): (Bucket, BucketAccess, ClusterStanding),
+        website: Option<Vec<u8>>,
         revision: u64,
         asked: Instant,
     ) -> BucketView {
         // Twice, for the compiled policy.
-        let bytes = VIEW_BYTES + 2 * wire::encode(&settings).len();
+        let bytes = VIEW_BYTES + 2 * wire::encode(&settings).len() + website.as_ref().map_or(0, Vec::len);
+        let settings = BucketAccess { website, ..settings };
         let mut view = BucketView::new(bucket, settings, self.learn(standing).unconfirmed);
         let mut caches = self.caches();
         caches.keep_bucket(&view.bucket, revision);

@@ -1,7 +1,7 @@
 //! What `keepstone up` prints once it serves S3: endpoint, keys, protection, and lines to paste.
 
 use node::Node;
-use node::config::Credentials;
+use node::config::{Credentials, Website};
 use std::fmt::Write;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::Path;
@@ -12,13 +12,15 @@ pub struct Endpoint<'a> {
     pub address: SocketAddr,
     /// The certificate that they must be told to trust.
     pub self_signed: Option<&'a Path>,
+    /// The website port, if it is open.
+    pub websites: Option<Website>,
 }
 
 /// The whole text, for the store in the folder `data`.
 pub fn banner(data: &Path, endpoint: &Endpoint<'_>, credentials: &Credentials, bootstrap: &placement::Bootstrap, node: &Node) -> String {
     let (access, secret, region, data) = (&credentials.access_key, &credentials.secret_key, &bootstrap.region, data.display());
     let protection = placement::describe(&bootstrap.map, bootstrap.scheme, true);
-    let Endpoint { scheme, address, self_signed } = endpoint;
+    let Endpoint { scheme, address, self_signed, websites } = endpoint;
     let mut text = format!(
         "Keepstone serves S3 at  {scheme}://{address}\n\
          \x20 access key            {access}\n\
@@ -30,6 +32,10 @@ pub fn banner(data: &Path, endpoint: &Endpoint<'_>, credentials: &Credentials, b
     if let Some(file) = self_signed {
         let _ = writeln!(text, "  certificate           {}", file.display());
         let _ = writeln!(text, "                        self-signed: clients must trust this file, as below or with `curl --cacert`");
+    }
+    if let Some(Website { listen, domains }) = websites {
+        let domain = domains.first().and_then(|domain| domain.split(':').next()).unwrap_or("localhost");
+        let _ = writeln!(text, "  websites              {scheme}://BUCKET.{domain}:{}", listen.port());
     }
     if let Some(address) = node.metrics_address() {
         let _ = writeln!(text, "  metrics               http://{address}/metrics");
@@ -87,7 +93,7 @@ mod tests {
     #[test]
     fn pasted_lines_carry_any_secret_to_where_clients_can_connect() {
         let credentials = Credentials { access_key: "a-b_c".into(), secret_key: r"it's\n".into() };
-        let plain = Endpoint { scheme: "http", address: "0.0.0.0:9000".parse().unwrap(), self_signed: None };
+        let plain = Endpoint { scheme: "http", address: "0.0.0.0:9000".parse().unwrap(), self_signed: None, websites: None };
         let text = snippets(&plain, &credentials, "us-east-1");
         assert!(text.contains(r"AWS_SECRET_ACCESS_KEY='it'\''s\n'"), "{text}");
         assert!(text.contains(r"aws_secret_access_key='it\'s\\n'"), "{text}");

@@ -1,11 +1,12 @@
-//! The row with a bucket's [`BucketAccess`]. A bucket without one has the default.
+//! The row with a bucket's [`BucketAccess`]. A bucket without one has the default. Its website has a second row.
 //!
 //! Always holds: the row is written by the command that begins the bucket, and goes with it. Object lock implies enabled versioning, and
 //! `BucketOwnerEnforced` an ACL without grants to others.
 
 use crate::accounts::Account;
 use crate::bucket_access::{AccessPart, BucketAccess, refusals};
-use crate::commands::Reply;
+use crate::commands::{LEVEL_4, Reply};
+use crate::directory::ClusterStanding;
 use crate::root::{Counters, Verdict, buckets, decode_row, tables};
 use crate::{Bucket, BucketState, Error};
 use access::AccountId;
@@ -13,6 +14,7 @@ use consensus::{Rows, RowsMut};
 use protocol::{BucketId, Versioning, wire};
 
 const PREFIX: &[u8] = b"bucket-access/";
+const WEBSITE_PREFIX: &[u8] = b"bucket-website/";
 /// Longest encoded part, and longest row of a new bucket.
 const PART_BYTES_MAX: usize = (65 << 10) + 16;
 
@@ -49,6 +51,9 @@ pub(super) fn check_takeover(rows: &RowsMut<'_>, creating: &Bucket, owner: &str,
 /// Replace one part, so that two settings at once lose nothing. A part that partitions keep takes a new attempt.
 pub(crate) fn set(rows: &mut RowsMut<'_>, counters: &mut Counters, name: &str, id: BucketId, part: AccessPart) -> Result<Verdict, Error> {
     tables::check_level(rows)?;
+    if matches!(part, AccessPart::Website(_)) && tables::standing(rows).level < LEVEL_4 {
+        return Err(Error::Refused("a website needs level 4: upgrade every node first".into()));
+    }
     let mut bucket = buckets::of_incarnation(rows, name, id)?;
     buckets::settings::check_live(Some(bucket.state))?;
     check_length(&wire::encode(&part))?;
@@ -65,7 +70,7 @@ pub(crate) fn set(rows: &mut RowsMut<'_>, counters: &mut Counters, name: &str, i
         buckets::store(rows, &bucket);
     }
     store(rows, name, &settings);
-    Ok(Verdict::Changed(Reply::BucketAccess(Box::new((bucket, settings, tables::standing(rows))))))
+    Ok(Verdict::Changed(reply(bucket, settings, tables::standing(rows))))
 }
 
 /// Every partition has the parts that it keeps, for the current attempt only.
@@ -84,16 +89,23 @@ pub(crate) fn finish_spreading(rows: &mut RowsMut<'_>, name: &str, attempt: u64)
 /// A bucket that exists, with its settings.
 pub(crate) fn query(rows: &Rows<'_>, name: &str) -> Result<Reply, Error> {
     let bucket = buckets::find(rows, name).filter(|bucket| bucket.state != BucketState::Creating).ok_or(Error::NoSuchBucket)?;
-    Ok(Reply::BucketAccess(Box::new((bucket, find_in(rows, name), tables::query_standing(rows)))))
+    Ok(reply(bucket, find_in(rows, name), tables::query_standing(rows)))
+}
+
+fn reply(bucket: Bucket, mut settings: BucketAccess, standing: ClusterStanding) -> Reply {
+    match settings.website.take() {
+        Some(website) => Reply::BucketWithWebsite(Box::new((bucket, settings, standing)), website),
+        None => Reply::BucketAccess(Box::new((bucket, settings, standing))),
+    }
 }
 
 pub(super) fn find(rows: &RowsMut<'_>, name: &str) -> BucketAccess {
-    decode_row(rows.get(&key(name))).unwrap_or_default()
+    BucketAccess { website: decode_row(rows.get(&website_key(name))), ..decode_row(rows.get(&key(name))).unwrap_or_default() }
 }
 
 /// [`find`] within a query.
 pub(super) fn find_in(rows: &Rows<'_>, name: &str) -> BucketAccess {
-    decode_row(rows.get(&key(name))).unwrap_or_default()
+    BucketAccess { website: decode_row(rows.get(&website_key(name))), ..decode_row(rows.get(&key(name))).unwrap_or_default() }
 }
 
 /// The default takes no row. So below level 2 this writes nothing, as replicas of older releases do.
@@ -102,6 +114,11 @@ pub(super) fn store(rows: &mut RowsMut<'_>, name: &str, settings: &BucketAccess)
         rows.put(&key(name), &wire::encode(settings));
     } else if rows.get(&key(name)).is_some() {
         rows.remove(&key(name));
+    }
+    if let Some(website) = &settings.website {
+        rows.put(&website_key(name), &wire::encode(website));
+    } else if rows.get(&website_key(name)).is_some() {
+        rows.remove(&website_key(name));
     }
 }
 
@@ -120,10 +137,14 @@ fn key(name: &str) -> Vec<u8> {
     [PREFIX, name.as_bytes()].concat()
 }
 
+fn website_key(name: &str) -> Vec<u8> {
+    [WEBSITE_PREFIX, name.as_bytes()].concat()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::commands::{Command, Query};
+    use crate::commands::{Command, Query, VERSION_5, VERSION_6};
     use crate::directory::{EncodedRow, Writes};
     use crate::root::testing::Model;
     use access::{Acl, Grant, Ownership};
@@ -169,6 +190,24 @@ mod tests {
         create(&mut model, BucketAccess::default());
         assert_eq!(set(&mut model, id, AccessPart::Policy(None)), Err(Error::NoSuchBucket));
         assert_eq!(model.apply(delete).result, Err(Error::NoSuchBucket));
+    }
+
+    #[test]
+    fn a_website_needs_level_4_outlives_other_settings_and_goes_with_its_bucket() {
+        let mut model = Model::at_second_level();
+        let id = create(&mut model, BucketAccess::default());
+        let website = || AccessPart::Website(Some(vec![9]));
+        model.0.set_version(VERSION_5);
+        assert!(matches!(set(&mut model, id, website()), Err(Error::Malformed(_))), "as a replica that cannot decode it");
+        model.0.set_version(VERSION_6);
+        assert!(matches!(set(&mut model, id, website()), Err(Error::Refused(_))));
+        model.apply(Command::EnterFourthLevel).result.unwrap();
+        set(&mut model, id, website()).unwrap();
+        set(&mut model, id, AccessPart::Cors(None)).unwrap();
+        assert_eq!(model.0.rows().get(b"bucket-website/b").unwrap()[..], [1, 1, 9]);
+        let Ok(Reply::Bucket(deleting)) = model.apply(Command::BeginDeleteBucket { name: "b".into() }).result else { panic!() };
+        model.apply(Command::FinishDeleteBucket { name: "b".into(), attempt: deleting.attempt, removed: true }).result.unwrap();
+        assert_eq!(model.0.rows().get(b"bucket-website/b"), None);
     }
 
     #[test]

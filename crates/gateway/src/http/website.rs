@@ -1,0 +1,188 @@
+//! Answers the requests of the website port.
+//!
+//! Always holds: each object is read by an anonymous GetObject or HeadObject that passes the gate and the permit like any other. That
+//! request is built here. Of the visitor's, it has only the key, [`OF_THE_VISITOR`] and [`OF_THE_PAGE`]: no credentials and no query.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use http::{HeaderValue, Method, Request, StatusCode, header, request};
+use http_body::Body as _;
+use hyper::body::Incoming;
+use percent_encoding::percent_decode_str;
+use protocol::limits::KEY_BYTES_MAX;
+use runtime::time;
+use s3s::path::S3Path;
+use s3s::{Body, HttpResponse, s3_error};
+
+use super::{Edge, finish};
+use crate::access_log::visit::Visit;
+use crate::connection::seats::Seat;
+use crate::cors::CrossOrigin;
+use crate::error;
+use crate::health::{self, Question};
+use crate::log_limit::Kind;
+use crate::proxies::{self, Source};
+use crate::website::configuration::{Site, Website};
+use crate::website::object_redirect;
+use crate::website::page::{Address, PageError, host_name, path_of, redirect};
+use crate::website::port::SiteDomains;
+
+/// Headers that policies may ask about.
+const OF_THE_VISITOR: &[&str] = &["referer", "user-agent"];
+/// Headers that apply to the requested object, but not to an error document or to the index of a folder that is only looked for.
+const OF_THE_PAGE: &[&str] = &["range", "if-range", "if-match", "if-none-match", "if-modified-since", "if-unmodified-since"];
+/// The `operation` of these requests in metrics.
+const OPERATION: &str = "Website";
+
+struct PageRequest<'a> {
+    edge: &'a Edge,
+    head: &'a request::Parts,
+    id: &'a str,
+    peer: SocketAddr,
+    tls_version: Option<&'static str>,
+    source: Source,
+    seat: Arc<Seat>,
+}
+
+impl Edge {
+    /// As [`Edge::respond`], on the website port.
+    pub(super) async fn respond_as_website(
+        &self,
+        request: Request<Incoming>,
+        domains: &SiteDomains,
+        peer: SocketAddr,
+        tls_version: Option<&'static str>,
+        seat: Arc<Seat>,
+    ) -> (HttpResponse, bool, Option<Visit>) {
+        let (begun, read_whole) = (time::now(), request.body().is_end_stream());
+        let (head, _unread) = request.into_parts();
+        let id = format!("{:016X}", runtime::entropy::u64());
+        let source = proxies::source(&self.trusted_proxies, peer.ip(), self.tls.is_some(), &head.headers);
+        let asked = read_address(&head, domains, source);
+        let mut response = match (&asked, self.health.as_ref().zip(Question::at(head.uri.path()))) {
+            (Ok(asked), _) => PageRequest { edge: self, head: &head, id: &id, peer, tls_version, source, seat }.answer(asked).await,
+            (Err(_), Some((health, question))) => return (health::response(health.answer(question).await), read_whole, None),
+            (Err(error), None) => error.clone().into_page(),
+        };
+        finish(&mut response, &head.method, &[]);
+        response.headers_mut().insert("x-amz-request-id", HeaderValue::from_str(&id).expect("hex digits"));
+        if !read_whole {
+            response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
+        }
+        let status = response.status();
+        self.figures.count(OPERATION, status, time::since(begun));
+        tracing::debug!(%peer, request_id = id, operation = OPERATION, status = status.as_u16(), "request");
+        if status.is_server_error() {
+            self.reports.note(Kind::Failed, format!("a website request from {peer} was answered {}, request id {id}", status.as_u16()));
+        }
+        let visit = self.recorder.clone().zip(asked.ok()).map(|(recorder, asked)| {
+            let mut visit = Visit::begin(recorder, &head, source.address, begun);
+            visit.answered_as_website(S3Path::object(&asked.bucket, &asked.key), &response);
+            visit
+        });
+        (response, read_whole, visit)
+    }
+}
+
+fn read_address(head: &request::Parts, domains: &SiteDomains, source: Source) -> Result<Address, PageError> {
+    let mut hosts = head.headers.get_all(header::HOST).iter();
+    let host = hosts.next().filter(|_| hosts.next().is_none()).and_then(|host| host_name(host.to_str().ok()?)).unwrap_or_default();
+    let Some(bucket) = domains.bucket(&host).map(str::to_owned) else {
+        return Err(s3_error!(NoSuchBucket, "The host names no bucket. Ask for BUCKET.DOMAIN, such as BUCKET.localhost.").into());
+    };
+    let key = head.uri.path().strip_prefix('/').and_then(|path| percent_decode_str(path).decode_utf8().ok());
+    let Some(key) = key.filter(|key| key.len() <= KEY_BYTES_MAX) else {
+        return Err(s3_error!(InvalidURI, "The path must be UTF-8 of at most {KEY_BYTES_MAX} bytes.").into());
+    };
+    let query = head.uri.query().map(|query| format!("?{query}")).unwrap_or_default();
+    Ok(Address { protocol: if source.is_secure { "https" } else { "http" }, host, bucket, key: key.into_owned(), query })
+}
+
+impl PageRequest<'_> {
+    async fn answer(&self, asked: &Address) -> HttpResponse {
+        let Some(placement) = &self.edge.cors else { return PageError::from(error::no_such_bucket()).into_page() };
+        let cross_origin = CrossOrigin::at(self.head, S3Path::object(&asked.bucket, &asked.key), placement, &self.edge.dispatch.screen);
+        let answered = match self.fetch_website(placement, &asked.bucket).await {
+            Err(error) => return error.into_page(),
+            Ok(_) if cross_origin.is_preflight() => return cross_origin.preflight().await,
+            Ok(_) if !matches!(self.head.method, Method::GET | Method::HEAD) => {
+                Err(s3_error!(MethodNotAllowed, "A website can only be read. Send S3 requests to the S3 port.").into())
+            }
+            Ok(Website::Moved(to)) => Ok(redirect(to.apply(asked, &asked.key))),
+            Ok(Website::Hosted(site)) => self.page(asked, &site).await,
+        };
+        let mut response = answered.unwrap_or_else(PageError::into_page);
+        cross_origin.complete(&mut response).await;
+        response
+    }
+
+    async fn fetch_website(&self, placement: &placement::Client, bucket: &str) -> Result<Website, PageError> {
+        let view = self.edge.dispatch.screen.fetch(placement, bucket, true).await?;
+        if view.outdated {
+            return Err(s3_error!(ServiceUnavailable).into());
+        }
+        let stored = view.access.website.as_ref().ok_or_else(error::no_such_website)?;
+        Ok(Website::decode(stored)?)
+    }
+
+    async fn page(&self, asked: &Address, site: &Site) -> Result<HttpResponse, PageError> {
+        if let Some(to) = site.route(asked, None) {
+            return Ok(redirect(to));
+        }
+        let Address { bucket, key, query, .. } = asked;
+        let is_folder = key.is_empty() || key.ends_with('/');
+        let index = if is_folder { site.index.as_str() } else { "" };
+        let mut read = self.read(&self.head.method, bucket, &format!("{key}{index}"), OF_THE_PAGE).await;
+        if let Some(location) = read.headers().get(object_redirect::HEADER) {
+            return Ok(redirect((StatusCode::MOVED_PERMANENTLY, String::from_utf8_lossy(location.as_bytes()).into_owned())));
+        }
+        if read.status() < StatusCode::BAD_REQUEST {
+            return Ok(read);
+        }
+        if is_missing(&read) && !is_folder {
+            let index = self.read(&Method::HEAD, bucket, &format!("{key}/{}", site.index), &[]).await;
+            if index.status().is_success() {
+                return Ok(redirect((StatusCode::FOUND, format!("/{}/{query}", path_of(key)))));
+            }
+            // A cache would keep a 404 that is not true.
+            if index.status().is_server_error() {
+                read = index;
+            }
+        }
+        let error = PageError::of(&read);
+        if let Some(to) = site.route(asked, Some(error.status)) {
+            return Ok(redirect(to));
+        }
+        if let Some(error_key) = site.error_key.as_ref().filter(|_| is_missing(&read)) {
+            let document = self.read(&self.head.method, bucket, error_key, &[]).await;
+            return if document.status().is_success() { Ok(error.with_document(document)) } else { Err(error) };
+        }
+        let mut page = error.into_page();
+        page.headers_mut().extend(read.headers_mut().remove(header::CONTENT_RANGE).map(|length| (header::CONTENT_RANGE, length)));
+        Ok(page)
+    }
+
+    /// What the S3 port would answer the visitor, without credentials, for the current version of `key`.
+    async fn read(&self, method: &Method, bucket: &str, key: &str, headers: &[&'static str]) -> HttpResponse {
+        // An IP address is never a virtual host.
+        let request = Request::builder().method(method).uri(format!("/{bucket}/{}", path_of(key))).header(header::HOST, "0.0.0.0");
+        let (mut head, ()) = request.body(()).expect("a bucket's name, and an escaped key of bounded length").into_parts();
+        for name in OF_THE_VISITOR.iter().chain(headers) {
+            for value in self.head.headers.get_all(*name) {
+                head.headers.append(*name, value.clone());
+            }
+        }
+        let admitted = match self.edge.gate.admit(&mut head, time::wall_ms()) {
+            Ok(admitted) => admitted,
+            Err(refusal) => return refusal.into_response(),
+        };
+        let facts = self.edge.facts(self.id, self.peer, self.tls_version, self.source, admitted, self.seat.clone(), Arc::default());
+        Box::pin(self.edge.call(head, Body::empty(), facts, None)).await
+    }
+}
+
+/// Without the right to list the bucket, a missing key gets 403.
+fn is_missing(read: &HttpResponse) -> bool {
+    matches!(read.status(), StatusCode::FORBIDDEN | StatusCode::NOT_FOUND)
+}

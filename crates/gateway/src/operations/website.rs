@@ -1,0 +1,56 @@
+//! PutBucketWebsite, GetBucketWebsite, DeleteBucketWebsite, and the redirect of a new object.
+
+use super::{Operations, soon};
+use crate::website::configuration::Website;
+use crate::website::object_redirect;
+use crate::{details, error};
+use placement::AccessPart;
+use protocol::record::Headers;
+use s3s::dto::*;
+use s3s::{S3Request, S3Response, S3Result};
+
+impl Operations {
+    pub(super) async fn put_bucket_website(&self, req: S3Request<PutBucketWebsiteInput>) -> S3Result<S3Response<PutBucketWebsiteOutput>> {
+        self.set_website(&req.input.bucket, Some(Website::encode(req.input.website_configuration)?)).await?;
+        Ok(S3Response::new(PutBucketWebsiteOutput::default()))
+    }
+
+    pub(super) async fn delete_bucket_website(
+        &self,
+        req: S3Request<DeleteBucketWebsiteInput>,
+    ) -> S3Result<S3Response<DeleteBucketWebsiteOutput>> {
+        self.set_website(&req.input.bucket, None).await?;
+        Ok(S3Response::new(DeleteBucketWebsiteOutput::default()))
+    }
+
+    pub(super) async fn get_bucket_website(&self, req: S3Request<GetBucketWebsiteInput>) -> S3Result<S3Response<GetBucketWebsiteOutput>> {
+        match &self.present_access(&req.input.bucket, soon()).await?.access.website {
+            Some(stored) => Ok(S3Response::new(Website::decode(stored)?.into_document())),
+            None => Err(details::with(error::no_such_website(), &[("BucketName", &req.input.bucket)])),
+        }
+    }
+
+    async fn set_website(&self, name: &str, stored: Option<Vec<u8>>) -> S3Result<()> {
+        let view = self.present_access(name, soon()).await?;
+        // So deleting what was never set also succeeds beside nodes of an older release.
+        if view.access.website == stored {
+            return Ok(());
+        }
+        self.require_website_level().await?;
+        self.set_access(&view, AccessPart::Website(stored)).await
+    }
+
+    /// `content` with the redirect that the request asks for. As in S3, a copy never inherits that of its source.
+    pub(super) async fn with_redirect(&self, mut content: Headers, location: Option<String>) -> S3Result<Headers> {
+        object_redirect::set(&mut content, location.filter(|location| !location.is_empty()))?;
+        if object_redirect::get(&content).is_some() {
+            // An older gateway would show it as metadata.
+            self.require_website_level().await?;
+        }
+        Ok(content)
+    }
+
+    async fn require_website_level(&self) -> S3Result<()> {
+        self.cluster.placement.require_level_of(placement::level::LEVEL_4, soon()).await.map_err(error::of_level)
+    }
+}
