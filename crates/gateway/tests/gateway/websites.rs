@@ -131,7 +131,7 @@ async fn hosts_and_paths_select_the_page(site: &Site) {
 }
 
 async fn ranges_conditions_and_cors_apply(site: &Site) {
-    let rule = "<CORSRule><AllowedMethod>GET</AllowedMethod><AllowedOrigin>*</AllowedOrigin></CORSRule>";
+    let rule = "<CORSRule><AllowedMethod>GET</AllowedMethod><AllowedMethod>HEAD</AllowedMethod><AllowedOrigin>*</AllowedOrigin></CORSRule>";
     site.send(setting("PUT", "cors").source(format!("<CORSConfiguration>{rule}</CORSConfiguration>"))).await;
     for (request, status, name, value) in [
         (Request::new("HEAD", "/"), 200, "content-length", "10"),
@@ -140,7 +140,7 @@ async fn ranges_conditions_and_cors_apply(site: &Site) {
         (get("/").header("if-none-match", "*"), 304, "cache-control", "max-age=60"),
         (get("/missing"), 404, "cache-control", ""),
         (get("/missing").header("range", "bytes=1-2").header("if-none-match", "*"), 404, "content-length", "5"),
-        (Request::new("OPTIONS", "/").header("access-control-request-method", "GET"), 200, "access-control-allow-methods", "GET"),
+        (Request::new("OPTIONS", "/").header("access-control-request-method", "GET"), 200, "access-control-allow-methods", "GET, HEAD"),
     ] {
         let reply = site.visitor.send(&request.header("origin", "https://page.test")).await.unwrap();
         assert_eq!((reply.status, reply.header(name), reply.header("access-control-allow-origin")), (status, value, "*"));
