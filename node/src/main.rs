@@ -2,7 +2,7 @@
 
 mod cli;
 
-use clap::{Parser, Subcommand};
+use clap::{CommandFactory, Parser, Subcommand};
 use std::path::PathBuf;
 use std::process::ExitCode;
 
@@ -76,6 +76,19 @@ enum Command {
         #[command(subcommand)]
         command: cli::key::Key,
     },
+    /// Ask one node whether it can serve objects. Exits with 0 only if it can; `status` judges the whole cluster
+    Health(cli::health::Flags),
+    /// Print the completion script for a shell
+    Completions {
+        /// The shell that will read the script
+        shell: clap_complete::Shell,
+    },
+    /// Write the man pages of all commands
+    Manual {
+        /// An existing folder, such as /usr/local/share/man/man1
+        #[arg(value_name = "DIR")]
+        folder: PathBuf,
+    },
     /// Print a new random secret, for the cluster's `secret_file` or `store_secret_file`
     Secret,
     /// Show the health of a cluster or of `keepstone up`, and what to do about problems. Exits with 0 only if all is well
@@ -135,6 +148,9 @@ async fn dispatch(command: Command) -> Result<(), cli::Failure> {
         Command::Oidc { command } => cli::oidc::run(command).await,
         Command::Identity { command } => cli::identity::run(command).await,
         Command::Key { command } => cli::key::run(command).await,
+        Command::Health(flags) => cli::health::run(flags).await,
+        Command::Completions { shell } => cli::reference::completions(Cli::command(), shell),
+        Command::Manual { folder } => cli::reference::manual(Cli::command(), &folder),
         Command::Secret => cli::secret::run(),
         Command::Status { config, data, json } => cli::status::run(config.as_deref(), &data, json).await,
         Command::Settings { config } => cli::settings::run(&config).await,

@@ -17,6 +17,7 @@ mod identities;
 mod keys;
 mod kill;
 mod new_drives;
+mod packaging;
 mod ports;
 mod recover;
 mod released;

@@ -1,0 +1,36 @@
+//! What packages and images need of the binary.
+
+use crate::server::{ACCESS_KEY, SECRET_KEY, Up, keepstone};
+use std::process::Command;
+use tempfile::TempDir;
+
+fn printed(command: &mut Command) -> String {
+    let output = command.output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    String::from_utf8(output.stdout).unwrap()
+}
+
+#[test]
+fn subcommands_have_man_pages_and_complete_in_bash() {
+    let folder = TempDir::new().unwrap();
+    printed(keepstone().arg("manual").arg(folder.path()));
+    assert!(folder.path().join("keepstone-drive-replace.1").exists());
+    let script = folder.path().join("completions");
+    std::fs::write(&script, printed(keepstone().args(["completions", "bash"]))).unwrap();
+    let complete = r#"source "$0"; COMP_WORDS=(keepstone drive repl); COMP_CWORD=2; _keepstone keepstone repl drive; echo $COMPREPLY"#;
+    assert_eq!(printed(Command::new("bash").args(["-c", complete]).arg(script)), "replace\n");
+}
+
+#[test]
+fn a_container_logs_no_secret_key_and_is_healthy_only_while_it_serves() {
+    let data = TempDir::new().unwrap();
+    let flags = ["--access-key", ACCESS_KEY, "--secret-key", SECRET_KEY];
+    let up = Up::try_start_with(data.path(), &flags, &[("KEEPSTONE_HIDE_SECRET_KEY", "1")]).unwrap();
+    assert!(!up.printed.contains(SECRET_KEY));
+    runtime::process::block_on(async { up.client().create_bucket("bucket").await.unwrap() });
+    let address = up.address.to_string();
+    assert_eq!(printed(keepstone().args(["health", &address])), "ready\n");
+    assert_eq!(printed(keepstone().args(["health", "--live", &up.metrics().to_string()])), "live\n");
+    up.kill();
+    assert_eq!(keepstone().args(["health", &address]).output().unwrap().status.code(), Some(1));
+}
