@@ -84,6 +84,7 @@ fn places(operation: Operation) -> Option<&'static [(&'static str, &'static [&'s
         ],
         Operation::PutObjectRetention => &[("", &["Retention"]), ("Retention", &["Mode", "RetainUntilDate"])],
         Operation::PutObjectLegalHold => &[("", &["LegalHold"]), ("LegalHold", &["Status"])],
+        Operation::SelectObjectContent => SELECT_PLACES,
         _ => return places_of_settings(operation),
     })
 }
@@ -148,10 +149,35 @@ fn places_of_settings(operation: Operation) -> Option<&'static [(&'static str, &
     })
 }
 
+const SELECT_ROOT: &str = "SelectObjectContentRequest";
+const SELECT_PLACES: &[(&str, &[&str])] = &[
+    ("", &[SELECT_ROOT]),
+    (SELECT_ROOT, &["Expression", "ExpressionType", "InputSerialization", "OutputSerialization", "RequestProgress", "ScanRange"]),
+    ("InputSerialization", &["CompressionType", "CSV", "JSON", "Parquet"]),
+    ("OutputSerialization", &["CSV", "JSON"]),
+    (
+        "CSV",
+        &[
+            "AllowQuotedRecordDelimiter",
+            "Comments",
+            "FieldDelimiter",
+            "FileHeaderInfo",
+            "QuoteCharacter",
+            "QuoteEscapeCharacter",
+            "QuoteFields",
+            "RecordDelimiter",
+        ],
+    ),
+    ("JSON", &["Type", "RecordDelimiter"]),
+    ("RequestProgress", &["Enabled"]),
+    ("ScanRange", &["Start", "End"]),
+];
+
 /// Elements whose text is a whole number.
-const NUMBERS: [&str; 10] = [
+const NUMBERS: [&str; 12] = [
     "Days",
     "DaysAfterInitiation",
+    "End",
     "MaxAgeSeconds",
     "NewerNoncurrentVersions",
     "NoncurrentDays",
@@ -159,13 +185,14 @@ const NUMBERS: [&str; 10] = [
     "ObjectSizeLessThan",
     "PartNumber",
     "Size",
+    "Start",
     "Years",
 ];
 
 /// Elements whose text is a boolean, a date or one of a few words. As with numbers, white space around it is only layout.
 const TOKENS: &str = "AllowedMethod BlockPublicAcls BlockPublicPolicy BucketKeyEnabled Date EncryptionType Event ExpiredObjectDeleteMarker \
     IgnorePublicAcls LocationConstraint MfaDelete Mode Name ObjectLockEnabled ObjectOwnership PartitionDateSource Payer Permission Quiet \
-    RestrictPublicBuckets RetainUntilDate SSEAlgorithm Status";
+    RestrictPublicBuckets RetainUntilDate SSEAlgorithm Status AllowQuotedRecordDelimiter Enabled";
 
 /// Attributes of XML itself that may stand anywhere, beside namespaces. S3 reads only `xsi:type`, of a `Grantee`.
 const ATTRIBUTES: [&str; 5] = ["xml:lang", "xml:space", "xsi:type", "xsi:schemaLocation", "xsi:noNamespaceSchemaLocation"];
@@ -208,6 +235,8 @@ pub(crate) fn restate(document: &[u8], operation: Operation) -> S3Result<Bytes> 
         match reader.read_event().map_err(|_| malformed())? {
             Event::Start(start) if path.len() < DEPTH_MAX => {
                 let name = utf8(start.local_name().as_ref())?;
+                // The examples of AWS's reference and minio-js use this name.
+                let name = if name == "SelectRequest" { SELECT_ROOT.to_owned() } else { name };
                 let parent = path.last().map_or("", String::as_str);
                 check_place(operation, parent, &name)?;
                 check_blank(parent, &said)?;

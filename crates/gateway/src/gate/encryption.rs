@@ -17,6 +17,7 @@ pub(super) fn permitted<'a>(operation: Operation) -> impl Iterator<Item = &'a Pe
         CopyObject => &[STORE, OWN, NEW, SOURCE],
         UploadPartCopy => &[STORE, OWN, SOURCE],
         GetObject | HeadObject | GetObjectAttributes | UploadPart | CompleteMultipartUpload | ListParts => &[STORE, OWN],
+        SelectObjectContent => &[STORE, OWN],
         _ => &[],
     };
     groups.iter().copied().flatten()

@@ -118,6 +118,7 @@ named! {
     ListTagsForResource,
     TagResource,
     UntagResource,
+    SelectObjectContent,
     PutBucketWebsite,
 }
 
@@ -145,7 +146,7 @@ pub struct Row {
     pub operation: Operation,
     pub method: &'static str,
     pub level: Level,
-    /// Parameters that must be there; the row with the most wins. `list-type` must be 2.
+    /// Parameters that must be there; the row with the most wins. `list-type` and `select-type` must be 2.
     pub selectors: &'static [&'static str],
     /// Whether the header `x-amz-copy-source` selects this row.
     pub copies: bool,
@@ -185,7 +186,7 @@ const fn subresource(operation: Operation, method: &'static str, selectors: &'st
 }
 
 /// Every operation of S3 itself that is served.
-pub static TABLE: [Row; 84] = [
+pub static TABLE: [Row; 85] = [
     Row {
         parameters: &[("prefix", Rule::Any), ("max-buckets", Rule::Any), ("continuation-token", Rule::Any), ("bucket-region", Rule::Any)],
         ..row(Operation::ListBuckets, "GET", Level::Service)
@@ -320,6 +321,12 @@ pub static TABLE: [Row; 84] = [
         headers: &[OBJECT_ATTRIBUTES, ("x-amz-max-parts", Rule::Any), ("x-amz-part-number-marker", Rule::Any)],
         ..row(Operation::GetObjectAttributes, "GET", Level::Object)
     },
+    Row {
+        selectors: &["select", "select-type"],
+        content: Content::Xml,
+        headers: DIGESTS,
+        ..row(Operation::SelectObjectContent, "POST", Level::Object)
+    },
     subresource(Operation::GetBucketAcl, "GET", &["acl"]),
     Row { content: Content::Xml, headers: ACL_HEADERS, ..subresource(Operation::PutBucketAcl, "PUT", &["acl"]) },
     Row { selectors: &["acl"], parameters: &[VERSION], ..row(Operation::GetObjectAcl, "GET", Level::Object) },
@@ -442,7 +449,7 @@ impl Row {
 
     fn matches(&self, method: &Method, level: Level, query: &Query, copies: bool) -> bool {
         let selected = |name: &&str| match query.get(name) {
-            Some(value) => *name != "list-type" || value == "2",
+            Some(value) => !matches!(*name, "list-type" | "select-type") || value == "2",
             None => false,
         };
         self.method == method.as_str() && self.level == level && self.selectors.iter().all(selected) && (copies || !self.copies)
@@ -529,7 +536,7 @@ mod tests {
             (Method::POST, Level::Bucket, "", MethodNotAllowed),
             (Method::POST, Level::Bucket, "metadataTable", NotImplemented),
             (Method::POST, Level::Object, "restore", NotImplemented),
-            (Method::POST, Level::Object, "select&select-type=2", NotImplemented),
+            (Method::POST, Level::Object, "select&select-type=1", NotImplemented),
             (Method::PATCH, Level::Object, "", MethodNotAllowed),
             (Method::OPTIONS, Level::Bucket, "", MethodNotAllowed),
             (Method::CONNECT, Level::Service, "", MethodNotAllowed),

@@ -18,6 +18,7 @@ mod notification;
 mod object;
 pub(crate) mod part_checksums;
 mod policy;
+mod select;
 mod tagging;
 mod terms;
 mod unset;
@@ -83,6 +84,7 @@ pub struct Store {
     buckets: Buckets,
     lifecycles: LifecycleCache,
     repeats: Repeats,
+    queries: select::Queries,
     store_key: StoreKey,
     write: WritePath,
     read: Arc<ReadPath>,
@@ -107,6 +109,7 @@ impl Operations {
             buckets,
             lifecycles: LifecycleCache::default(),
             repeats: Repeats::default(),
+            queries: select::Queries::new(settings.bytes_max),
             store_key,
             write,
             read,
@@ -451,6 +454,7 @@ operations! {
     get_object(GetObjectInput) -> GetObjectOutput;
     head_object(HeadObjectInput) -> HeadObjectOutput;
     get_object_attributes(GetObjectAttributesInput) -> GetObjectAttributesOutput;
+    select_object_content(SelectObjectContentInput) -> SelectObjectContentOutput;
     delete_object(DeleteObjectInput) -> DeleteObjectOutput;
     delete_objects(DeleteObjectsInput) -> DeleteObjectsOutput;
     put_object_tagging(PutObjectTaggingInput) -> PutObjectTaggingOutput;

@@ -37,7 +37,7 @@ impl Need {
 
 fn is_of_a_version(operation: Operation) -> bool {
     use Operation::*;
-    matches!(operation, GetObject | HeadObject | GetObjectAttributes | GetObjectAcl | PutObjectAcl)
+    matches!(operation, GetObject | HeadObject | SelectObjectContent | GetObjectAttributes | GetObjectAcl | PutObjectAcl)
         || matches!(operation, GetObjectTagging | PutObjectTagging | DeleteObjectTagging)
         || matches!(operation, GetObjectRetention | PutObjectRetention | GetObjectLegalHold | PutObjectLegalHold)
 }
@@ -56,7 +56,7 @@ fn of_operation(operation: Operation, names_version: bool) -> Vec<Action> {
         PutObject | CopyObject | CreateMultipartUpload | UploadPart | UploadPartCopy | CompleteMultipartUpload => A::PutObject,
         AbortMultipartUpload => A::AbortMultipartUpload,
         ListParts => A::ListMultipartUploadParts,
-        GetObject | HeadObject => either(A::GetObject, A::GetObjectVersion),
+        GetObject | HeadObject | SelectObjectContent => either(A::GetObject, A::GetObjectVersion),
         GetObjectAttributes => {
             return vec![either(A::GetObject, A::GetObjectVersion), either(A::GetObjectAttributes, A::GetObjectVersionAttributes)];
         }

@@ -6,6 +6,9 @@ use runtime::io::{AsyncReadExt, AsyncWriteExt};
 use runtime::net::TcpStream;
 use runtime::process::block_on;
 
+const QUERY: &str = "<SelectRequest><Expression>SELECT * FROM S3Object</Expression><ExpressionType>SQL</ExpressionType>\
+    <InputSerialization><CSV/></InputSerialization><OutputSerialization><CSV/></OutputSerialization></SelectRequest>";
+
 /// A request of this row. Those that are judged only after their document is read have a valid one.
 fn request_of(row: &Row, bucket: &str, key: &str, upload_id: &str) -> Request {
     let mut request = match row.level {
@@ -21,6 +24,7 @@ fn request_of(row: &Row, bucket: &str, key: &str, upload_id: &str) -> Request {
         Operation::PutObjectTagging => tagging(&request.path, "red"),
         Operation::PutObjectAcl => request.header("x-amz-acl", "public-read"),
         Operation::GetObjectAttributes => request.header("x-amz-object-attributes", "ETag"),
+        Operation::SelectObjectContent => request.source(QUERY),
         _ if row.copies => request.header("x-amz-copy-source", format!("{bucket}/key")),
         _ => request,
     }
@@ -54,6 +58,19 @@ fn no_operation_serves_a_caller_without_rights() {
             assert!(!ann.gets(ask(&format!("GET /{bucket}/key")), 200, "the bytes").await.contains("tagging-count"));
             ann.may(ask(&format!("GET {upload}"))).await;
         }
+    });
+}
+
+#[test]
+fn a_query_has_the_rights_of_a_get() {
+    block_on(async {
+        let site = Site::start().await;
+        site.bucket("queried", "ObjectWriter").await;
+        let query = || ask("POST /queried/key?select&select-type=2").source(QUERY);
+        site.ann.gets(query(), 200, "the bytes\n").await;
+        site.nobody.may_not(query()).await;
+        site.ann.may(ask("PUT /queried/key?acl").header("x-amz-acl", "public-read")).await;
+        site.nobody.gets(query(), 200, "the bytes\n").await;
     });
 }
 

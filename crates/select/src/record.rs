@@ -1,0 +1,90 @@
+//! One record of the input, borrowed from its reader.
+
+use crate::error::{Error, Result, fail, shown};
+use crate::json::{self, Member};
+use crate::query::Step;
+use crate::value::Value;
+use bumpalo::Bump;
+use std::ops::Range;
+
+#[derive(Clone, Copy)]
+pub enum Record<'a> {
+    /// `fields` are ranges of `text`. `positions` has the index of the field for each column of the query.
+    Csv { text: &'a str, fields: &'a [Range<usize>], positions: &'a [usize], names: &'a [String] },
+    /// A valid value, and its members if it is an object or an array.
+    Json { text: &'a str, members: &'a [Member] },
+    /// The path of `FROM` found nothing.
+    Missing,
+}
+
+/// What a reader made of the start of its input: the bytes that it took, and the record among them. `None`: it needs more input.
+pub type Reading<'a> = Option<(usize, Option<Record<'a>>)>;
+
+impl<'a> Record<'a> {
+    /// The query's column with this index and path, and the steps of work that it stands for.
+    #[inline]
+    pub fn column(&self, column: usize, path: &[Step], arena: &'a Bump) -> Result<(Value<'a>, usize)> {
+        match *self {
+            Record::Csv { text, fields, positions, .. } => {
+                Ok(fields.get(positions[column]).map_or((Value::Missing, 0), |field| (Value::Text(&text[field.clone()]), field.len())))
+            }
+            Record::Json { text, members } => follow(text, members, path, arena),
+            Record::Missing => Ok((Value::Missing, 0)),
+        }
+    }
+
+    /// Visit what `*` stands for: each field, with its name if it has one.
+    pub fn each_field(&self, arena: &'a Bump, mut visit: impl FnMut(Option<&str>, Value<'_>) -> Result<()>) -> Result<()> {
+        match *self {
+            Record::Csv { text, fields, names, .. } => (0..fields.len().max(names.len())).try_for_each(|index| {
+                let name = names.get(index).map(String::as_str).filter(|name| !name.is_empty());
+                visit(name, fields.get(index).map_or(Value::Missing, |field| Value::Text(&text[field.clone()])))
+            }),
+            Record::Json { text, members } if text.starts_with('{') => {
+                members.iter().try_for_each(|member| visit(Some(member.key(text, arena)), json::decode(&text[member.value.clone()], arena)))
+            }
+            Record::Json { text, .. } => visit(None, json::decode(text, arena)),
+            Record::Missing => Ok(()),
+        }
+    }
+}
+
+fn follow<'a>(mut text: &'a str, members: &[Member], path: &[Step], arena: &'a Bump) -> Result<(Value<'a>, usize)> {
+    let mut steps = members.len() + text.len() / 16;
+    for (depth, step) in path.iter().enumerate() {
+        let found =
+            if depth == 0 { find(text, members.iter().cloned(), step, arena) } else { find(text, json::members(text), step, arena) };
+        let Some(found) = found? else { return Ok((Value::Missing, steps)) };
+        text = &text[found.value];
+        steps += text.len();
+    }
+    Ok((json::decode(text, arena), steps))
+}
+
+fn find(text: &str, mut members: impl Iterator<Item = Member>, step: &Step, arena: &Bump) -> Result<Option<Member>> {
+    Ok(match step {
+        Step::Index(index) if text.starts_with('[') => members.nth(*index),
+        Step::Member(name) if text.starts_with('{') => only(members.filter(|member| name.matches(member.key(text, arena))), &name.text)?,
+        _ => None,
+    })
+}
+
+/// The one field that `name` matches, if any.
+pub fn only<T>(mut matches: impl Iterator<Item = T>, name: &str) -> Result<Option<T>> {
+    let first = matches.next();
+    if first.is_some() && matches.next().is_some() { Err(ambiguous(name)) } else { Ok(first) }
+}
+
+pub fn ambiguous(name: &str) -> Error {
+    Error::new("AmbiguousFieldName", format!("Several fields match {}. A name in double quotes must also match in case.", shown(name)))
+}
+
+#[inline]
+pub fn utf8(bytes: &[u8]) -> Result<&str> {
+    let Ok(text) = std::str::from_utf8(bytes) else { fail!(InvalidTextEncoding, "The text is not UTF-8. Save the file as UTF-8.") };
+    Ok(text)
+}
+
+pub fn not_one_line() -> Error {
+    Error::new("UnsupportedScanRangeInput", "A record has several lines, so ranges cannot find its start. Query without ScanRange.")
+}
