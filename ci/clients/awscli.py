@@ -117,6 +117,17 @@ def versions():
     api("delete-bucket", *of)
 
 
+def select() -> None:
+    with open("people.csv", "w") as file:
+        file.write("name,age\nAnn,100\nBob,4\n")
+    sql = "SELECT * FROM s3object s WHERE s.age > 30"
+    where = "--bucket", BUCKET, "--key", "people.csv"
+    api("put-object", *where, "--body", "people.csv")
+    formats = "--input-serialization", '{"CSV": {"FileHeaderInfo": "USE"}}', "--output-serialization", '{"CSV": {}}'
+    api("select-object-content", *where, "--expression", sql, "--expression-type", "SQL", *formats, "selected.csv")
+    must(bytes_of("selected.csv") == b"Ann,100\n", "other rows")
+
+
 def delete():
     api("delete-object", "--bucket", BUCKET, "--key", key_of(MIDDLE))
     keys = [row["Key"] for row in api("list-objects-v2", "--bucket", BUCKET)["Contents"]]
@@ -136,6 +147,7 @@ step(f"multipart {size_name(LARGEST)}", multipart, LARGEST)
 step("list", listing)
 for file in (MIDDLE, LARGE):
     step(f"copy {size_name(file)}", copy, file)
+step("select", select)
 step("presign", presign)
 step("sync", sync)
 step("versions", versions)

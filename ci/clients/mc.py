@@ -106,6 +106,16 @@ def versions() -> None:
     run_and_compare(MIDDLE, MC, "cat", path_of(MIDDLE))
 
 
+def select() -> None:
+    with open("people.csv", "w") as file:
+        file.write("name,age\nAnn,100\nBob,4\n")
+    sql = "SELECT * FROM s3object s WHERE s.age > 30"
+    mc("cp", "people.csv", BUCKET)
+    for flags, expected in ((), "Ann,100"), (("--json-output", "rd=\\n"), '{"name":"Ann","age":"100"}'):
+        got = run(MC, "sql", *flags, "--query", sql, f"{BUCKET}/people.csv")
+        must(got.strip() == expected, got)
+
+
 def delete() -> None:
     mc("rb", "--force", BUCKET)
     must(not mc("ls", "keepstone"), "the bucket is still there")
@@ -125,6 +135,7 @@ if step("create", create):
     step("sync", mirror)
     step("tags", tags)
     step("lifecycle", lifecycle)
+    step("select", select)
     step("presign", presign)
     step("policy", policy)
     step("versions", versions)

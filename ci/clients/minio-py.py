@@ -8,6 +8,7 @@ from minio import Minio
 from minio.commonconfig import CopySource
 from minio.datatypes import PostPolicy
 from minio.deleteobjects import DeleteObject
+from minio.select import CSVInputSerialization, CSVOutputSerialization, SelectRequest
 from minio.sse import SseCustomerKey, SseS3
 
 from report import CERTIFICATE, ENDPOINT, FILES, HOST, LARGE, MIDDLE, bytes_of, compare, fetch, must, size_name, step
@@ -54,6 +55,16 @@ def form():
     get("form/a", LARGE)
 
 
+def select() -> None:
+    with open("people.csv", "w") as file:
+        file.write("name,age\nAnn,100\nBob,4\n")
+    sql = "SELECT * FROM s3object s WHERE s.age > 30"
+    put("people.csv", "people.csv")
+    request = SelectRequest(sql, CSVInputSerialization(file_header_info="USE"), CSVOutputSerialization(), request_progress=True)
+    with client.select_object_content(BUCKET, "people.csv", request) as result:
+        must(b"".join(result.stream()) == b"Ann,100\n", "other rows")
+
+
 def delete():
     errors = list(client.remove_objects(BUCKET, map(DeleteObject, names())))
     must(not errors, errors)
@@ -67,6 +78,7 @@ for file in FILES:
         step(f"get {size_name(file)}", get, key(file), file)
 step("list", lambda: must(names() == sorted(map(key, FILES)), "other names"))
 step("copy", copy)
+step("select", select)
 step("presign", lambda: must(fetch(client.presigned_get_object(BUCKET, key(MIDDLE))) == bytes_of(MIDDLE), "wrong bytes"))
 step("encryption", encryption)
 step("form", form)

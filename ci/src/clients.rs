@@ -14,11 +14,12 @@ use crate::workspace;
 /// What a server may have resident, whatever is asked of it.
 const RESIDENT_BYTES_MAX: u64 = 400 << 20;
 /// The first is no client, but the lines that `keepstone up` prints for two of them.
-const CLIENTS: [&str; 20] = [
+const CLIENTS: [&str; 21] = [
     "snippets",
     "awscli",
     "boto3",
     "boto3-access",
+    "boto3-select",
     "s3cmd",
     "rclone",
     "pyarrow",
@@ -188,6 +189,7 @@ fn install(client: &str, folder: &Path) -> Result<PathBuf, String> {
         "chromium" | "nginx" => debian("openssl").and_then(|_| debian(client)).map(drop)?,
         "website" => ["openssl", "chromium", "nginx"].into_iter().try_for_each(|program| debian(program).map(drop))?,
         "minio-js" | "aws-js" => node_modules(folder)?,
+        "boto3-select" => return python_environment(folder.join("venv-select"), &["boto3", "duckdb"]),
         // It pins botocore, which would hold back awscli and boto3.
         "s3fs" => return python_environment(folder.join("venv-s3fs"), &["s3fs"]),
         _ => {}

@@ -10,6 +10,7 @@ mod limits;
 mod report;
 mod rounds;
 mod seaweedfs;
+mod select;
 mod servers;
 mod upkeep;
 mod variants;
@@ -36,7 +37,8 @@ Usage: cargo ci bench [OPTIONS]
   --no-garage       leave Garage out even if it is installed
   --no-seaweedfs    the same for SeaweedFS
   --only NAME       requests: PUT, GET and LIST; beside: PUT and GET while a drive is rebuilt, and while all are scrubbed;
-                    rebuild: a lost drive; deletes: until space is given back. Can be repeated (default: all)
+                    rebuild: a lost drive; deletes: until space is given back;
+                    select: queries over 1 GiB of CSV, beside MinIO if it is installed. Can be repeated (default: all)
   --data DIR        where the servers keep their data (default: below the output folder)
 ";
 
@@ -116,7 +118,7 @@ fn parse(arguments: Vec<String>) -> Result<Option<Options>, String> {
             "--bytes-max" => options.plan.bytes_max = number(value()?)? << 20,
             "--only" => {
                 let name = value()?;
-                if name != REQUESTS && !upkeep::NAMES.contains(&name.as_str()) {
+                if name != REQUESTS && name != select::NAME && !upkeep::NAMES.contains(&name.as_str()) {
                     return Err(format!("no cells \"{name}\""));
                 }
                 options.only.push(name);
@@ -145,6 +147,7 @@ fn parse(arguments: Vec<String>) -> Result<Option<Options>, String> {
 
 async fn run(options: Options) -> Result<(), String> {
     let contenders = if options.wants(REQUESTS) { contenders(&options) } else { Vec::new() };
+    let minio = options.wants(select::NAME).then(|| select::find_minio(options.is_isolated)).flatten();
     // A folder of our own, because it is removed at the end.
     let data = options.data.as_ref().unwrap_or(&options.out).join("keepstone-bench-data");
     let fail = |error: std::io::Error| format!("{}: {error}", data.display());
@@ -160,6 +163,9 @@ async fn run(options: Options) -> Result<(), String> {
     for name in upkeep::NAMES.into_iter().filter(|name| options.wants(name)) {
         upkeep.extend(upkeep::run(name, &options.keepstone, &data.join(name), &options.plan, &limits).await?);
         let _ = std::fs::remove_dir_all(data.join(name));
+    }
+    if options.wants(select::NAME) {
+        upkeep.extend(select::run(&options.keepstone, minio, &data.join(select::NAME), &options.plan).await?);
     }
     let table = report::table(&limits, &results, &upkeep);
     println!("{table}");

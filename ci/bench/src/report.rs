@@ -42,7 +42,7 @@ pub fn table(limits: &Limits, results: &[Results], upkeep: &[Upkeep]) -> String 
         cells_table(&mut text, limits, results);
     }
     if !upkeep.is_empty() {
-        text.push_str("\n## Upkeep\n\n");
+        text.push_str("\n## Upkeep and queries\n\n");
         upkeep.iter().for_each(|upkeep| _ = writeln!(text, "- {upkeep}"));
     }
     text.push_str("\nBodies are incompressible and never repeated; client and server share the processors; payloads are unsigned.\n");

@@ -38,7 +38,7 @@ pub struct Upkeep {
 }
 
 impl Upkeep {
-    fn new(name: impl Into<String>, figures: Vec<(&'static str, f64)>) -> Upkeep {
+    pub fn new(name: impl Into<String>, figures: Vec<(&'static str, f64)>) -> Upkeep {
         let upkeep = Upkeep { name: name.into(), figures };
         eprintln!("  {upkeep}");
         upkeep
