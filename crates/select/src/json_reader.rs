@@ -6,7 +6,7 @@
 use crate::error::{Error, Result, fail, shown};
 use crate::json::{self, Entry, Member, Stop};
 use crate::limits::DEPTH_MAX;
-use crate::query::Step;
+use crate::query::{Query, Step};
 use crate::record::{Reading, Record, ambiguous, not_one_line, utf8};
 use bumpalo::Bump;
 
@@ -14,6 +14,8 @@ pub struct JsonReader {
     path: Vec<Step>,
     /// The elements of a root array are the records.
     splits_arrays: bool,
+    /// The query names fields of root values. In an array it would silently find none.
+    refuses_arrays: bool,
     /// Each root value must lie on one line.
     is_ranged: bool,
     open: Vec<Container>,
@@ -28,8 +30,11 @@ struct Container {
 }
 
 impl JsonReader {
-    pub fn new(path: Vec<Step>, is_document: bool, is_ranged: bool) -> JsonReader {
-        JsonReader { splits_arrays: is_document && path.is_empty(), path, is_ranged, open: Vec::new(), members: Vec::new() }
+    pub fn new(query: &Query, is_document: bool, is_ranged: bool) -> JsonReader {
+        let path = query.source.clone();
+        let names_fields = query.columns.iter().any(|column| matches!(column.first(), Some(Step::Member(_))));
+        let (splits_arrays, refuses_arrays) = (path.is_empty() && is_document, path.is_empty() && !is_document && names_fields);
+        JsonReader { splits_arrays, refuses_arrays, path, is_ranged, open: Vec::new(), members: Vec::new() }
     }
 
     pub fn is_within_a_value(&self) -> bool {
@@ -65,6 +70,9 @@ impl JsonReader {
             },
         };
         let value = &input[start..];
+        if self.refuses_arrays && value[0] == b'[' {
+            fail!(JSONParsingError, "The line is an array, but the query names fields. Use Type DOCUMENT, or FROM S3Object[*][*].");
+        }
         let is_record = is_on_path && depth >= self.path.len() && !(self.splits_arrays && depth == 0 && value[0] == b'[');
         let enters = !is_record && matches!(value[0], b'{' | b'[') && depth < DEPTH_MAX;
         self.members.clear();

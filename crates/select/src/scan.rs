@@ -89,7 +89,7 @@ impl Scan {
                 if syntax.has_lines() { 1 } else { syntax.record_delimiter.len() as u64 },
                 Reader::Csv(Box::new(CsvReader::new(syntax, header, comment, &query, is_ranged)?)),
             ),
-            json => (1, Reader::Json(JsonReader::new(query.source.clone(), matches!(json, InputFormat::JsonDocument), is_ranged))),
+            json => (1, Reader::Json(JsonReader::new(&query, matches!(json, InputFormat::JsonDocument), is_ranged))),
         };
         let results = Results {
             sql_bytes: request.sql.len(),

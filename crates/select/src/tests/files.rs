@@ -29,6 +29,7 @@ fn a_broken_file_names_row_and_cause() {
         assert_fails(run(&csv("SELECT a FROM S3Object", Header::Use), file), words);
     }
     assert_fails(run(&json(ALL), "{}\n\n{\"a\":1,}"), "line 3");
+    assert_fails(run(&json("SELECT a FROM S3Object"), r#"[{"a":1}]"#), "Type DOCUMENT");
     for sql in [ALL, "SELECT * FROM S3Object[*].a"] {
         assert_fails(run(&json(sql), "[".repeat(5000)), "levels deep");
     }
