@@ -139,6 +139,7 @@ impl Command {
                 VERSION_2
             }
             Command::ReopenVolume { .. } | Command::VolumeReopened { .. } => VERSION_3,
+            Command::SetBucketAccess { part: AccessPart::Website(_), .. } => VERSION_6,
             Command::EnterSecondLevel
             | Command::ConfirmPermissions
             | Command::Edit(_)
@@ -271,6 +272,8 @@ pub enum Reply {
     DirectoryRows(Vec<Option<StoredRow>>),
     BucketAccess(Box<(Bucket, BucketAccess, ClusterStanding)>),
     Recoveries(ConfirmedRecoveries),
+    /// Takes the place of `BucketAccess` for a bucket that has a [website](BucketAccess::website).
+    BucketWithWebsite(Box<(Bucket, BucketAccess, ClusterStanding)>, Vec<u8>),
 }
 
 /// The volumes that may still change by writing, and how many there are of each kind.

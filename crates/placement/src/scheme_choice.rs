@@ -130,7 +130,7 @@ pub(crate) fn missing(map: &ClusterMap, needed: usize, usable: usize, unusable: 
     let rest = if more > 0 { format!(", and {more} more") } else { String::new() };
     let names = names.join(", ");
     match full {
-        true => format!("{STORE_FULL}: it {head}; free space or add drives: {names}{rest}"),
+        true => format!("{STORE_FULL}: it {head}; delete objects or enlarge the file systems: {names}{rest}"),
         false => format!("{head}: bring back {names}{rest}"),
     }
 }
@@ -249,7 +249,10 @@ mod tests {
         };
         let mut unusable = BTreeMap::from([(map.nodes[0].drives[2].id, Exclusion::Full("54 MiB free".into()))]);
         let told = missing(&unusable);
-        assert_eq!(told, "the store is full: it needs 6 drives, 5 of 6 are usable; free space or add drives: /n1/d2 (54 MiB free)");
+        assert_eq!(
+            told,
+            "the store is full: it needs 6 drives, 5 of 6 are usable; delete objects or enlarge the file systems: /n1/d2 (54 MiB free)"
+        );
         assert!(says_full(&told));
         // With one gone besides, space alone would not do.
         unusable.extend(without(&map, 0, &[4]));

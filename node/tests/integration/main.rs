@@ -19,6 +19,7 @@ mod keys;
 mod kill;
 mod losses;
 mod new_drives;
+mod packaging;
 mod ports;
 mod recover;
 mod released;

@@ -118,6 +118,8 @@ named! {
     ListTagsForResource,
     TagResource,
     UntagResource,
+    SelectObjectContent,
+    PutBucketWebsite,
 }
 
 /// What a path names.
@@ -144,7 +146,7 @@ pub struct Row {
     pub operation: Operation,
     pub method: &'static str,
     pub level: Level,
-    /// Parameters that must be there; the row with the most wins. `list-type` must be 2.
+    /// Parameters that must be there; the row with the most wins. `list-type` and `select-type` must be 2.
     pub selectors: &'static [&'static str],
     /// Whether the header `x-amz-copy-source` selects this row.
     pub copies: bool,
@@ -184,7 +186,7 @@ const fn subresource(operation: Operation, method: &'static str, selectors: &'st
 }
 
 /// Every operation of S3 itself that is served.
-pub static TABLE: [Row; 83] = [
+pub static TABLE: [Row; 85] = [
     Row {
         parameters: &[("prefix", Rule::Any), ("max-buckets", Rule::Any), ("continuation-token", Rule::Any), ("bucket-region", Rule::Any)],
         ..row(Operation::ListBuckets, "GET", Level::Service)
@@ -283,7 +285,7 @@ pub static TABLE: [Row; 83] = [
     Row { selectors: &["tagging"], parameters: &[VERSION], ..row(Operation::DeleteObjectTagging, "DELETE", Level::Object) },
     Row {
         selectors: &["uploads"],
-        headers: &[ACL, STORAGE_CLASS, TAGGING, LOCK[0], LOCK[1], LOCK[2], CHECKSUM_ALGORITHM, CHECKSUM_TYPE],
+        headers: &[ACL, STORAGE_CLASS, TAGGING, REDIRECT, LOCK[0], LOCK[1], LOCK[2], CHECKSUM_ALGORITHM, CHECKSUM_TYPE],
         metadata: true,
         ..row(Operation::CreateMultipartUpload, "POST", Level::Object)
     },
@@ -319,6 +321,12 @@ pub static TABLE: [Row; 83] = [
         headers: &[OBJECT_ATTRIBUTES, ("x-amz-max-parts", Rule::Any), ("x-amz-part-number-marker", Rule::Any)],
         ..row(Operation::GetObjectAttributes, "GET", Level::Object)
     },
+    Row {
+        selectors: &["select", "select-type"],
+        content: Content::Xml,
+        headers: DIGESTS,
+        ..row(Operation::SelectObjectContent, "POST", Level::Object)
+    },
     subresource(Operation::GetBucketAcl, "GET", &["acl"]),
     Row { content: Content::Xml, headers: ACL_HEADERS, ..subresource(Operation::PutBucketAcl, "PUT", &["acl"]) },
     Row { selectors: &["acl"], parameters: &[VERSION], ..row(Operation::GetObjectAcl, "GET", Level::Object) },
@@ -337,6 +345,7 @@ pub static TABLE: [Row; 83] = [
     Row { content: Content::Xml, headers: DIGESTS, ..subresource(Operation::PutBucketCors, "PUT", &["cors"]) },
     subresource(Operation::DeleteBucketCors, "DELETE", &["cors"]),
     subresource(Operation::GetBucketWebsite, "GET", &["website"]),
+    Row { content: Content::Xml, headers: DIGESTS, ..subresource(Operation::PutBucketWebsite, "PUT", &["website"]) },
     subresource(Operation::DeleteBucketWebsite, "DELETE", &["website"]),
     subresource(Operation::GetBucketReplication, "GET", &["replication"]),
     subresource(Operation::DeleteBucketReplication, "DELETE", &["replication"]),
@@ -440,7 +449,7 @@ impl Row {
 
     fn matches(&self, method: &Method, level: Level, query: &Query, copies: bool) -> bool {
         let selected = |name: &&str| match query.get(name) {
-            Some(value) => *name != "list-type" || value == "2",
+            Some(value) => !matches!(*name, "list-type" | "select-type") || value == "2",
             None => false,
         };
         self.method == method.as_str() && self.level == level && self.selectors.iter().all(selected) && (copies || !self.copies)
@@ -527,7 +536,7 @@ mod tests {
             (Method::POST, Level::Bucket, "", MethodNotAllowed),
             (Method::POST, Level::Bucket, "metadataTable", NotImplemented),
             (Method::POST, Level::Object, "restore", NotImplemented),
-            (Method::POST, Level::Object, "select&select-type=2", NotImplemented),
+            (Method::POST, Level::Object, "select&select-type=1", NotImplemented),
             (Method::PATCH, Level::Object, "", MethodNotAllowed),
             (Method::OPTIONS, Level::Bucket, "", MethodNotAllowed),
             (Method::CONNECT, Level::Service, "", MethodNotAllowed),

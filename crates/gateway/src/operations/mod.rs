@@ -18,11 +18,13 @@ mod notification;
 mod object;
 pub(crate) mod part_checksums;
 mod policy;
+mod select;
 mod tagging;
 mod terms;
 mod unset;
 mod versioning;
 mod versions;
+mod website;
 
 pub(crate) use versions::{Order, interleave};
 
@@ -82,6 +84,7 @@ pub struct Store {
     buckets: Buckets,
     lifecycles: LifecycleCache,
     repeats: Repeats,
+    queries: select::Queries,
     store_key: StoreKey,
     write: WritePath,
     read: Arc<ReadPath>,
@@ -106,6 +109,7 @@ impl Operations {
             buckets,
             lifecycles: LifecycleCache::default(),
             repeats: Repeats::default(),
+            queries: select::Queries::new(settings.bytes_max),
             store_key,
             write,
             read,
@@ -450,6 +454,7 @@ operations! {
     get_object(GetObjectInput) -> GetObjectOutput;
     head_object(HeadObjectInput) -> HeadObjectOutput;
     get_object_attributes(GetObjectAttributesInput) -> GetObjectAttributesOutput;
+    select_object_content(SelectObjectContentInput) -> SelectObjectContentOutput;
     delete_object(DeleteObjectInput) -> DeleteObjectOutput;
     delete_objects(DeleteObjectsInput) -> DeleteObjectsOutput;
     put_object_tagging(PutObjectTaggingInput) -> PutObjectTaggingOutput;
@@ -478,6 +483,7 @@ operations! {
     put_bucket_cors(PutBucketCorsInput) -> PutBucketCorsOutput;
     delete_bucket_cors(DeleteBucketCorsInput) -> DeleteBucketCorsOutput;
     get_bucket_website(GetBucketWebsiteInput) -> GetBucketWebsiteOutput;
+    put_bucket_website(PutBucketWebsiteInput) -> PutBucketWebsiteOutput;
     delete_bucket_website(DeleteBucketWebsiteInput) -> DeleteBucketWebsiteOutput;
     get_bucket_replication(GetBucketReplicationInput) -> GetBucketReplicationOutput;
     delete_bucket_replication(DeleteBucketReplicationInput) -> DeleteBucketReplicationOutput;
