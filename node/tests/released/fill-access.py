@@ -244,8 +244,21 @@ def additions() -> None:
     expect("owner", "GET", "/added/form", contains=["posted"], reply_headers={"x-amz-missing-meta": "1"})
 
 
+def website() -> None:
+    """A website, a page, and an object that redirects."""
+    s3.create_bucket(Bucket="site")
+    rule = {"Condition": {"KeyPrefixEquals": "old/"}, "Redirect": {"ReplaceKeyPrefixWith": "new/"}}
+    site = {"IndexDocument": {"Suffix": "index.html"}, "ErrorDocument": {"Key": "404.html"}, "RoutingRules": [rule]}
+    s3.put_bucket_website(Bucket="site", WebsiteConfiguration=site)
+    setting("/site", "website", ">index.html<", ">404.html<", ">old/<", ">new/<")
+    s3.put_object(Bucket="site", Key="index.html", Body=b"<p>" * 10_000 + b"end")
+    expect("owner", "GET", "/site/index.html", contains=["<p>end"])
+    s3.put_object(Bucket="site", Key="moved", WebsiteRedirectLocation="/index.html")
+    expect("owner", "GET", "/site/moved", reply_headers={"x-amz-website-redirect-location": "/index.html"})
+
+
 s3 = client()
-PARTS = {fill.__name__: fill for fill in (permissions, locks, encryption, events, namesakes, provider, additions)}
+PARTS = {fill.__name__: fill for fill in (permissions, locks, encryption, events, namesakes, provider, additions, website)}
 for part in sys.argv[3:] or PARTS:
     PARTS[part]()
 with open(sys.argv[1], "w") as out:
