@@ -305,6 +305,8 @@ impl Drive {
         let _creating = self.creating.lock().expect("nothing panics under this lock");
         match former {
             Some(former) => former.hand_over_to(&file, suffix, given_up)?,
+            // Another attempt has installed it since the caller looked.
+            None if matches!(self.slots().get(&at), Some(SlotState::Open(_))) => return Err(Refusal::Busy),
             None if matches!(self.slots().get(&at), Some(SlotState::Newer(_))) => {
                 return Err(Refusal::Invalid { detail: format!("{} is of a newer program: {NEWER}", file_name(at)) });
             }

@@ -67,9 +67,14 @@ impl SlotFile {
             return Err(Refusal::Invalid { detail: format!("{blob:?} is in the file that would be replaced, and not in the new one") });
         }
         other.copy_tombstones_of(self)?;
-        other.take_name(suffix)?;
+        self.disk.rename(&format!("{}.{suffix}", self.name), &self.name)?;
         self.state().is_replaced = true;
-        Ok(())
+        blocking_waypoint("drive-slot-renamed");
+        self.disk.sync_dir("slots").map_err(|error| {
+            // A restart may find either file, so neither can take a write.
+            self.disk.close(&format!("replacing {} failed: {error}", self.name));
+            Refusal::of_closing(error)
+        })
     }
 
     /// A blob that is here and neither in `other` nor among `given_up`.

@@ -302,6 +302,10 @@ impl Disk for MemoryDisk {
 
     fn sync_dir(&self, folder: &str) -> Result<()> {
         let mut inner = self.inner();
+        if inner.no_files {
+            let reason = "too many open files".to_string();
+            return Err(Error::Io { drive: "memory".to_string(), name: folder.to_string(), offset: 0, reason });
+        }
         inner.change()?;
         inner.syncs += 1;
         inner.durable_names.retain(|name, _| folder_of(name) != folder);

@@ -89,3 +89,17 @@ fn a_late_rewrite_replaces_no_reopened_slot_and_a_replaced_file_takes_no_write()
         assert_eq!(old.append(blob(1), Epoch(3), copy_header(1, SHARD), SHARD.into()).await, Err(Refusal::Busy));
     });
 }
+
+#[test]
+fn a_replaced_file_takes_no_write_if_its_folder_could_not_be_synced() {
+    runtime::process::block_on(async {
+        let disk = MemoryDisk::new();
+        let drive = Arc::new(Drive::open(disk.disk()).unwrap());
+        drive.create_slot(AT, Epoch(1), SCHEME).await.unwrap();
+        let (old, filling) = (drive.slot(AT).unwrap(), drive.begin_filling(AT, Epoch(2), SCHEME).await.unwrap());
+        disk.refuse_files(true);
+        assert!(filling.finish([].into()).await.is_err());
+        disk.refuse_files(false);
+        assert!(old.append(blob(1), Epoch(1), copy_header(1, SHARD), SHARD.into()).await.is_err());
+    });
+}
