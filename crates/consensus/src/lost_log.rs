@@ -25,6 +25,8 @@ const WAIT: Duration = Duration::from_secs(10);
 pub(crate) async fn fetch_members(client: &crate::Client, groups: Vec<GroupId>, drive: DriveId) -> Result<BTreeSet<Key>, String> {
     let mut here = BTreeSet::new();
     for group in groups {
+        // A leader answers an idle `Release` from memory. An empty command is committed, and changes nothing.
+        client.propose(group, None, bytes::Bytes::new(), now() + WAIT).await.map_err(|error| error.to_string())?;
         let answer = client.change(group, Change::Release, now() + WAIT).await.map_err(|error| error.to_string())?;
         let members = answer.map_err(|refusal| refusal.to_string())?;
         here.extend(members.all().filter(|place| place.drive == drive).map(|place| Key { group, replica: place.replica }));
