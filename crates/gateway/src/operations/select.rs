@@ -34,17 +34,29 @@ const HEARTBEAT: Duration = Duration::from_secs(1);
 /// What the queries of a gateway share.
 pub(super) struct Queries {
     admitted: Arc<Semaphore>,
+    /// Anonymous callers share one place, so that slow readers of a public object cannot take all.
+    anonymous: Arc<Semaphore>,
     threads: Arc<Semaphore>,
 }
 
 impl Queries {
     /// `bytes_max` is the gateway's memory for bodies.
     pub fn new(bytes_max: usize) -> Queries {
-        Queries { admitted: Semaphore::new((bytes_max / MEMORY_PER_QUERY).clamp(2, 64)).into(), threads: Semaphore::new(THREADS).into() }
+        Queries {
+            admitted: Semaphore::new((bytes_max / MEMORY_PER_QUERY).clamp(2, 64)).into(),
+            anonymous: Semaphore::new(1).into(),
+            threads: Semaphore::new(THREADS).into(),
+        }
     }
 
-    async fn admit(&self) -> S3Result<OwnedSemaphorePermit> {
-        let admitted = time::timeout(ADMISSION_WAIT, self.admitted.clone().acquire_owned()).await;
+    async fn admit(&self, is_anonymous: bool) -> S3Result<Vec<OwnedSemaphorePermit>> {
+        let mut places = if is_anonymous { vec![Queries::take(&self.anonymous).await?] } else { Vec::new() };
+        places.push(Queries::take(&self.admitted).await?);
+        Ok(places)
+    }
+
+    async fn take(places: &Arc<Semaphore>) -> S3Result<OwnedSemaphorePermit> {
+        let admitted = time::timeout(ADMISSION_WAIT, places.clone().acquire_owned()).await;
         Ok(admitted.map_err(|_| s3_error!(SlowDown, "This node runs as many queries as it can. Try again."))?.expect("it is never closed"))
     }
 
@@ -70,7 +82,7 @@ impl Operations {
         let request = request::translate(&req.input.request, record.bytes)?;
         let shows_progress = req.input.request.request_progress.as_ref().is_some_and(|progress| progress.enabled == Some(true));
         let ranged = request.range.is_some().then(|| (etag(&record.etag), record.bytes));
-        let _admitted = self.queries.admit().await?;
+        let _admitted = self.queries.admit(self.permit.account().is_none()).await?;
         let (scan, busy) = self.queries.compute(move || Scan::new(request)).await?;
         let get = req.map_input(|input| GetObjectInput { bucket: input.bucket, key: input.key, ..GetObjectInput::default() });
         let mut object = ObjectReader { operations: self.under(self.permit.clone()), get, ranged, body: None, unread: 0..0 };
@@ -102,7 +114,7 @@ struct RunningQuery {
     state: State,
     output: Bytes,
     busy: Duration,
-    _admitted: OwnedSemaphorePermit,
+    _admitted: Vec<OwnedSemaphorePermit>,
 }
 
 impl RunningQuery {

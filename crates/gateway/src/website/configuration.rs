@@ -173,6 +173,8 @@ impl Redirect {
 
     /// Status and location for a request. `rest` is its key behind the rule's prefix.
     pub fn apply(&self, asked: &Address, rest: &str) -> (StatusCode, String) {
+        // A browser would resolve `..`, and leave the configured path.
+        let path_of = |key: &str| if key.split('/').any(|part| part == "..") { path_of(key).replace('/', "%2F") } else { path_of(key) };
         // Replacements are parts of a URL, not of a key: sites use `#!/` and `search?q=` in them.
         let path = match (&self.new_key, &self.new_prefix) {
             (Some(key), _) => key.clone(),

@@ -202,6 +202,7 @@ async fn rules_redirect(site: &Site) {
         ("/", "200 index.html"),
         ("/missing", "302 http://app.test/#!/missing"),
         ("/docs/one", "301 https://bucket.sites.test/two"),
+        ("/docs/..%2Fother", "301 /..%2Fother"),
         ("/docs/a%3Fb", "301 /a%3Fb"),
         ("/docs//other.test", "301 /%2Fother.test"),
     ];
