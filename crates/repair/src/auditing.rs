@@ -79,7 +79,7 @@ impl Auditor {
                     Vec::new()
                 });
                 if volumes.is_empty() {
-                    self.rest(self.round.min(LOOK_MAX), &mut noted, &mut limit, &losses).await;
+                    self.rest(self.round.min(LOOK_MAX), &mut noted, &limit, &losses).await;
                     continue;
                 }
                 limit.0.retain(|id, _| noted.contains_key(id) || volumes.binary_search(id).is_ok());
@@ -88,7 +88,7 @@ impl Auditor {
                 volumes.rotate_left(usize::try_from(first).expect("less than a length"));
                 let (until, pause) = (now() + self.round, self.round / u32::try_from(volumes.len()).unwrap_or(u32::MAX));
                 for id in volumes {
-                    self.rest(pause.min(PAUSE_MAX), &mut noted, &mut limit, &losses).await;
+                    self.rest(pause.min(PAUSE_MAX), &mut noted, &limit, &losses).await;
                     if losses.held_orphans() > 0 {
                         // Look again: the references may be back.
                         noted.remove(&id);
@@ -105,7 +105,7 @@ impl Auditor {
                         Err(error) => tracing::debug!(volume = %id, error, "a volume is audited another time"),
                     }
                 }
-                self.rest(until.saturating_duration_since(now()), &mut noted, &mut limit, &losses).await;
+                self.rest(until.saturating_duration_since(now()), &mut noted, &limit, &losses).await;
             }
         })
     }
@@ -123,7 +123,7 @@ impl Auditor {
     }
 
     /// Wait for `time`, and meanwhile delete the candidates that become due.
-    async fn rest(&self, time: Duration, noted: &mut BTreeMap<VolumeId, OrphanCandidates>, limit: &mut BulkLimit, losses: &Losses) {
+    async fn rest(&self, time: Duration, noted: &mut BTreeMap<VolumeId, OrphanCandidates>, limit: &BulkLimit, losses: &Losses) {
         let until = now() + time;
         loop {
             let is_bulk = limit.exceeded(0).is_some();
@@ -138,8 +138,6 @@ impl Auditor {
                     if tries > 1 {
                         noted.insert(id, OrphanCandidates { since: now(), tries: tries - 1, blobs });
                     }
-                } else if is_bulk {
-                    limit.forgive(id);
                 }
             }
             let left = until.saturating_duration_since(now());

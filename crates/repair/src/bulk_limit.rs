@@ -40,11 +40,6 @@ impl BulkLimit {
         let homes: BTreeSet<_> = self.0.values().flat_map(|tally| &tally.homes).collect();
         (homes.len() > HOMES_MAX && orphans.saturating_sub(permitted) > (blobs / ONE_IN).max(HOMES_MAX as u64)).then_some(orphans)
     }
-
-    /// The orphans of `volume` were deleted with an operator's consent.
-    pub fn forgive(&mut self, volume: VolumeId) {
-        self.0.entry(volume).and_modify(|tally| *tally = VolumeTally { blobs: tally.blobs, ..VolumeTally::default() });
-    }
 }
 
 #[cfg(test)]

@@ -60,6 +60,9 @@ impl Inventory {
                 sleep(since(begun) * REST).await;
             }
         }
+        if losses.held_orphans() > 0 {
+            return Err("too many blobs are unreferenced: see `keepstone group confirm`".into());
+        }
         check_trusted(&self.placement, &self.walks, &partitions).await?;
         for volume in volumes.values() {
             self.placement.write_off(volume, soon()).await?;

@@ -43,6 +43,7 @@ impl ScrubNote {
     pub async fn write(self, disk: &Arc<dyn Disk>) -> disk::Result<()> {
         let opened = disk.clone();
         let written = disk::run(disk, move || {
+            opened.verify()?;
             let file = opened.open(NAME, Open::OrNew)?;
             let is_new = file.is_empty()?;
             file.write_at(0, self.encode().as_bytes())?;

@@ -45,6 +45,21 @@ impl Inventory {
     /// Gives each finding to `found` as soon as it is certain. Shards are read only in slots with known damage, so rot that neither a read
     /// nor a scrub has met is not found.
     pub async fn list_losses(&self, mut found: impl FnMut(LossFinding)) {
+        let silent = match self.silent_drives().await {
+            Ok(silent) => silent,
+            Err(error) => return found(LossFinding::Unchecked(format!("the drives: {error}"))),
+        };
+        // Any of them may have a stray slot with the missing shards.
+        let mut found = |mut finding: LossFinding| {
+            if let LossFinding::Object(object) = &mut finding
+                && object.lost_bytes > 0
+                && !silent.is_empty()
+            {
+                object.away_bytes += std::mem::take(&mut object.lost_bytes);
+                object.drives.extend(&silent);
+            }
+            found(finding);
+        };
         let Inventory { placement, storage, walks, partitions } = self.clone();
         let prover = Prover { placement, storage, walks, partitions, round: Duration::ZERO, losses: Arc::default() };
         for partition in &self.partitions {
@@ -55,6 +70,21 @@ impl Inventory {
                 found(LossFinding::Unchecked(format!("partition {partition}: {error}")));
             }
         }
+    }
+
+    /// The drives that do not answer, and were not declared lost.
+    async fn silent_drives(&self) -> Result<Vec<DriveId>, placement::Error> {
+        let (map, lost) = (self.placement.map(soon()).await?, self.placement.lost_drives(soon()).await?);
+        let mut calls = Vec::new();
+        for node in &map.nodes {
+            for drive in &node.drives {
+                let place = protocol::SlotPlace { node: node.id, drive: drive.id };
+                if !lost.contains(&drive.id) {
+                    calls.push(async move { self.storage.slots(place, None, soon()).await.is_err().then_some(place.drive) });
+                }
+            }
+        }
+        Ok(futures::future::join_all(calls).await.into_iter().flatten().collect())
     }
 }
 
