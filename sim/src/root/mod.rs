@@ -182,7 +182,7 @@ impl RootModel {
                 Some(Ok(Reply::Writer(WriterId(self.writer))))
             }
             (Command::MarkTime { clocks }, _) => Some(self.mark(clocks)),
-            (Command::EnterSecondLevel | Command::EnterThirdLevel, _) => {
+            (Command::EnterSecondLevel | Command::EnterThirdLevel | Command::EnterFourthLevel, _) => {
                 self.is_at_second_level |= said.is_ok();
                 None
             }

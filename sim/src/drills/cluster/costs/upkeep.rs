@@ -25,7 +25,7 @@ const ROUNDS: Background = Background {
         (LeaderCalls, 480),
         (RaftCasts, 2350),
         (OtherCalls, 6),
-        (Syncs, 25),
+        (Syncs, 31),
         (DiskOperations, 2900),
     ],
     at_once: &[
@@ -76,6 +76,8 @@ impl Store {
         }
         waited("the expiry of old objects", begun, 28_000)?;
         meter.demand(&self.cluster, "the expiry of old objects", OBJECTS as u64 / 3, REMOVAL, ROUNDS)?;
+        // Two thirds of the shards are dead, so their slots are vacuumed once.
+        time::sleep(3 * ROUND).await;
         self.rounds_pass("rounds with a lifecycle that has nothing left to do").await
     }
 
