@@ -392,7 +392,7 @@ fn table_as_markdown() -> String {
             Level::Object => "/bucket/key",
         };
         let selectors: Vec<String> =
-            row.selectors.iter().map(|name| if *name == "list-type" { "list-type=2".to_owned() } else { (*name).to_owned() }).collect();
+            row.selectors.iter().map(|name| if name.ends_with("-type") { format!("{name}=2") } else { (*name).to_owned() }).collect();
         let selectors = if selectors.is_empty() { String::new() } else { format!("?{}", selectors.join("&")) };
         let copies = if row.copies { " with `x-amz-copy-source`" } else { "" };
         let v2 = if row.presigned_v2 { " (V2)" } else { "" };
