@@ -68,7 +68,9 @@ impl Host {
     ) -> (Host, Vec<(DriveId, Error)>) {
         let node = rpc.node();
         let founding: BTreeMap<GroupId, GroupSpec> = groups.into_iter().map(|spec| (spec.group, spec)).collect();
-        let replicas = founding.values().flat_map(|spec| &spec.voters).filter(|voter| voter.node == node).count();
+        let founded_here = founding.values().flat_map(|spec| &spec.voters).filter(|voter| voter.node == node).count();
+        // A node that joined has no founding replica. On three nodes it gets up to two of each group's five.
+        let replicas = if founded_here == 0 { 2 * founding.len() } else { founded_here };
         let (settings, drive_count) = (settings.shared_by(replicas, drives.len()), drives.len());
         let shared = Arc::new(Switchboard::new(rpc, founding, settings, Box::new(machine)));
         let host = Host { shared, drivers: Mutex::default() };
@@ -146,11 +148,20 @@ impl Host {
     /// Hand leadership of `group` to the voter with most of the log, if a replica of this node leads it. Says whether it
     /// was begun; Raft gives up silently if the successor does not answer.
     pub fn transfer_leadership(&self, group: GroupId) -> bool {
+        self.transfer(group, None)
+    }
+
+    /// As [`transfer_leadership`](Self::transfer_leadership), to the voter `to`. Nothing happens if that voter lags.
+    pub fn transfer_leadership_to(&self, group: GroupId, to: ReplicaId) -> bool {
+        self.transfer(group, Some(to))
+    }
+
+    fn transfer(&self, group: GroupId, to: Option<ReplicaId>) -> bool {
         let leading = {
             let status = self.shared.statuses();
             status.iter().find(|(key, (status, leads))| *leads && key.group == group && status.trouble.is_none()).map(|(key, _)| *key)
         };
-        leading.is_some_and(|key| self.shared.offer(key, Input::Transfer { key }).is_ok())
+        leading.is_some_and(|key| self.shared.offer(key, Input::Transfer { key, to }).is_ok())
     }
 
     /// Replicas of this node that cannot be healed and must be replaced, except those known to have left their groups. If there are more

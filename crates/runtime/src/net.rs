@@ -5,9 +5,48 @@ use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use crate::io::{AsyncRead, AsyncWrite, ReadBuf};
 use crate::side;
+use crate::time::timeout;
+
+/// The longest wait for a name server.
+const RESOLVE_WAIT: Duration = Duration::from_secs(6);
+/// The most addresses of one name that are tried.
+const ADDRESSES_MAX: usize = 4;
+
+/// Checks that `address` is `HOST:PORT` or `IP:PORT`, and could be dialled. No name is resolved.
+pub fn check_address(address: &str) -> Result<(), String> {
+    let is_sound = match address.parse::<SocketAddr>() {
+        Ok(literal) => literal.port() != 0 && !literal.ip().is_unspecified(),
+        Err(_) => host_and_port(address).is_some(),
+    };
+    if is_sound {
+        Ok(())
+    } else {
+        Err(format!("{address:?} cannot be dialled: write HOST:PORT, such as node1.example.com:7100 or 10.0.0.1:7100"))
+    }
+}
+
+/// The parts of `HOST:PORT`. `None` for anything else, also for an IP address.
+pub fn host_and_port(address: &str) -> Option<(&str, u16)> {
+    let (host, port) = address.rsplit_once(':')?;
+    let is_number = |text: &str| text.bytes().all(|byte| byte.is_ascii_digit());
+    let is_label =
+        |label: &str| (1..=63).contains(&label.len()) && label.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte));
+    let name = host.strip_suffix('.').unwrap_or(host);
+    let is_name = name.len() <= 253 && name.split('.').all(is_label) && !name.split('.').all(is_number);
+    port.parse().ok().filter(|number| is_name && is_number(port) && *number != 0).map(|port| (host, port))
+}
+
+async fn resolve(address: &str) -> io::Result<Vec<SocketAddr>> {
+    if let Ok(literal) = address.parse() {
+        return Ok(vec![literal]);
+    }
+    let (host, port) = host_and_port(address).ok_or_else(|| io::Error::other("not HOST:PORT"))?;
+    timeout(RESOLVE_WAIT, side::hosts::resolve(host, port)).await.map_err(|_| io::ErrorKind::TimedOut)?
+}
 
 /// A listening socket.
 pub struct TcpListener(side::TcpListener);
@@ -37,6 +76,20 @@ impl TcpStream {
     /// Connect to `address`. Bounded by the caller's timeout.
     pub async fn connect(address: SocketAddr) -> io::Result<TcpStream> {
         Ok(TcpStream(side::TcpStream::connect(address).await?))
+    }
+
+    /// Resolves `HOST:PORT` or `IP:PORT` now, and gives each of its first four addresses `wait` to answer. Silence is `TimedOut`.
+    pub async fn dial(address: &str, wait: Duration) -> io::Result<TcpStream> {
+        let mut failure = io::Error::other("the name has no address");
+        for resolved in resolve(address).await?.into_iter().take(ADDRESSES_MAX) {
+            match timeout(wait, TcpStream::connect(resolved)).await {
+                Ok(Ok(stream)) => return Ok(stream),
+                Ok(Err(_)) if failure.kind() == io::ErrorKind::TimedOut => {}
+                Ok(Err(error)) => failure = error,
+                Err(_) => failure = io::ErrorKind::TimedOut.into(),
+            }
+        }
+        Err(failure)
     }
 }
 

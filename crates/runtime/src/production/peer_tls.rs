@@ -32,6 +32,7 @@ const READ_BUFFER_BYTES: usize = 32 << 10;
 
 /// The keys of one end, one for each cluster secret.
 pub(crate) struct PeerTls {
+    keys: Arc<Keys>,
     acceptor: TlsAcceptor,
     connectors: Vec<(ServerName<'static>, TlsConnector)>,
 }
@@ -49,7 +50,11 @@ impl PeerTls {
             config.resumption = Resumption::disabled();
             (ServerName::try_from(name.clone()).expect("letters and digits"), TlsConnector::from(Arc::new(config)))
         };
-        PeerTls { acceptor: TlsAcceptor::from(Arc::new(config)), connectors: keys.named.iter().map(connector).collect() }
+        PeerTls {
+            keys: keys.clone(),
+            acceptor: TlsAcceptor::from(Arc::new(config)),
+            connectors: keys.named.iter().map(connector).collect(),
+        }
     }
 
     /// The dialling side, with the key at `index`. Returns the stream and its exporter value. `InvalidData`: the peer refused that key, or
@@ -70,11 +75,38 @@ impl PeerTls {
         let binding = stream.get_ref().1.export_keying_material([0; 32], EXPORTER_LABEL, None).map_err(io::Error::other)?;
         Ok((Box::new(stream), binding))
     }
+
+    /// The first key, as a SubjectPublicKeyInfo.
+    pub fn public_key(&self) -> Vec<u8> {
+        self.keys.accepted[0].clone()
+    }
+
+    /// The listening side of [`connect_pinned`]. The peer proves nothing.
+    pub async fn accept_anonymous(&self, stream: impl Duplex + 'static) -> io::Result<Box<dyn Duplex>> {
+        let builder = ServerConfig::builder_with_provider(provider()).with_protocol_versions(&[&TLS13]).expect("ring has TLS 1.3");
+        let mut config = builder.with_no_client_auth().with_cert_resolver(self.keys.clone());
+        config.send_tls13_tickets = 0;
+        Ok(Box::new(TlsAcceptor::from(Arc::new(config)).accept(stream).await?))
+    }
+}
+
+/// Dials without a key of its own, and accepts only a peer that has `public_key`.
+pub(crate) async fn connect_pinned(stream: impl Duplex + 'static, public_key: &[u8]) -> io::Result<Box<dyn Duplex>> {
+    let pinned = Arc::new(Keys { accepted: vec![public_key.to_vec()], ..Keys::new(&[]) });
+    let builder = ClientConfig::builder_with_provider(provider()).with_protocol_versions(&[&TLS13]).expect("ring has TLS 1.3");
+    let config = builder.dangerous().with_custom_certificate_verifier(pinned).with_no_client_auth();
+    let name = ServerName::try_from(server_name(public_key)).expect("letters and digits");
+    Ok(Box::new(TlsConnector::from(Arc::new(config)).connect(name, stream).await?))
+}
+
+fn server_name(public_key: &[u8]) -> String {
+    format!("{:032x}.keepstone", u128::from_be_bytes(Sha256::digest(public_key)[..16].try_into().expect("16 bytes")))
 }
 
 /// The keys that this end shows and accepts, each under the server name by which a dialling end asks for it.
 struct Keys {
     named: Vec<(String, Arc<CertifiedKey>)>,
+    accepted: Vec<Vec<u8>>,
     algorithms: WebPkiSupportedAlgorithms,
 }
 
@@ -87,14 +119,15 @@ impl Keys {
             let encoded = PrivateKeyDer::Pkcs8([&PKCS8_PREFIX[..], seed].concat().into());
             let key = provider.key_provider.load_private_key(encoded).expect("any 32 bytes are an Ed25519 key");
             let public = key.public_key().expect("ring knows the public key").to_vec();
-            let digest = u128::from_be_bytes(Sha256::digest(&public)[..16].try_into().expect("16 bytes"));
-            (format!("{digest:032x}.keepstone"), Arc::new(CertifiedKey::new(vec![public.into()], key)))
+            (server_name(&public), Arc::new(CertifiedKey::new(vec![public.into()], key)))
         });
-        Keys { named: named.collect(), algorithms: provider.signature_verification_algorithms }
+        let named: Vec<_> = named.collect();
+        let accepted = named.iter().map(|(_, key)| key.cert[0].to_vec()).collect();
+        Keys { named, accepted, algorithms: provider.signature_verification_algorithms }
     }
 
     fn check(&self, shown: &CertificateDer<'_>) -> Result<(), Error> {
-        if self.named.iter().any(|(_, key)| key.cert[0] == *shown) { Ok(()) } else { Err(CertificateError::UnknownIssuer.into()) }
+        if self.accepted.iter().any(|key| key[..] == shown[..]) { Ok(()) } else { Err(CertificateError::UnknownIssuer.into()) }
     }
 
     fn verify(&self, message: &[u8], shown: &CertificateDer<'_>, signed: &DigitallySignedStruct) -> Verified {

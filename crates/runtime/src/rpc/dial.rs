@@ -5,7 +5,7 @@
 //! - A silent peer costs one timeout, however many secrets there are.
 
 use protocol::NodeId;
-use std::net::SocketAddr;
+use std::io::ErrorKind;
 use std::time::Duration;
 
 use super::Class;
@@ -23,7 +23,7 @@ pub(crate) struct Dial<'a> {
     pub own: &'a Identity,
     pub to: NodeId,
     pub class: Class,
-    pub address: SocketAddr,
+    pub address: &'a str,
 }
 
 impl Dial<'_> {
@@ -41,7 +41,10 @@ impl Dial<'_> {
     }
 
     async fn attempt(&self, trust: &Trust, index: usize, plain: bool) -> Result<(Box<dyn Duplex>, Session), Error> {
-        let socket = step("answer", TcpStream::connect(self.address)).await??;
+        let socket = TcpStream::dial(self.address, STEP_WAIT).await.map_err(|error| match error.kind() {
+            ErrorKind::TimedOut => Error::Silent { awaited: "answer", wait: STEP_WAIT },
+            _ => Error::Io(error),
+        })?;
         let (mut stream, binding): (Box<dyn Duplex>, _) = if plain {
             (Box::new(socket), None)
         } else {

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use super::frame::Seal;
 use super::trust::{Admission, Identity, Trust, prove};
-use super::{Class, Secret};
+use super::{Class, OPERATOR_ID_MIN, Secret};
 use crate::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt, Duplex};
 use crate::side::peer_tls::FIRST_BYTE;
 
@@ -22,6 +22,9 @@ use crate::side::peer_tls::FIRST_BYTE;
 pub const ANNOUNCED_LEVEL: u8 = 4;
 /// Where a hello and an answer have it.
 const LEVEL_AT: usize = 6;
+/// Where they say that their nonce begins with the founding mark. Older releases send 0, and take the mark for random bytes.
+const MARKED_AT: usize = 7;
+const MARK_BYTES: usize = 16;
 const MAGIC: [u8; 4] = *b"KSHK";
 const HELLO_BYTES: usize = 72;
 const ANSWER_BYTES: usize = 40;
@@ -83,15 +86,26 @@ pub(crate) enum Verdict {
     Node = 3,
     Secret = 4,
     Twin = 5,
+    Removed = 6,
+    Mark = 7,
     Unclear = 255,
 }
 
 impl Verdict {
     fn from_byte(byte: u8) -> Verdict {
-        [Verdict::Welcome, Verdict::Version, Verdict::Cluster, Verdict::Node, Verdict::Secret, Verdict::Twin]
-            .into_iter()
-            .find(|verdict| *verdict as u8 == byte)
-            .unwrap_or(Verdict::Unclear)
+        [
+            Verdict::Welcome,
+            Verdict::Version,
+            Verdict::Cluster,
+            Verdict::Node,
+            Verdict::Secret,
+            Verdict::Twin,
+            Verdict::Removed,
+            Verdict::Mark,
+        ]
+        .into_iter()
+        .find(|verdict| *verdict as u8 == byte)
+        .unwrap_or(Verdict::Unclear)
     }
 }
 
@@ -104,6 +118,8 @@ impl std::fmt::Display for Verdict {
             Verdict::Node => "another node listens at this address: check the configured addresses",
             Verdict::Secret => "another cluster secret",
             Verdict::Twin => "both ends claim the same node id",
+            Verdict::Removed => "the node was removed from the cluster",
+            Verdict::Mark => "another founding mark, or none yet: one end may have been founded again with this cluster's id",
             Verdict::Unclear => "for a reason that this build does not know",
         })
     }
@@ -128,6 +144,8 @@ pub(crate) async fn dial(
     if level < own.trust().level_min {
         return Err(Error::Level);
     }
+    let mark = decode_mark(&transcript[HELLO_BYTES..]);
+    check_member(&own.trust(), peer, mark).map_err(Error::Refused)?;
     transcript.extend(binding.iter().flatten());
 
     send(stream, &prove(secret, b"keepstone rpc 1 dialling", &transcript).finalize().into_bytes()).await?;
@@ -137,18 +155,20 @@ pub(crate) async fn dial(
     prove(secret, b"keepstone rpc 1 listening", &transcript).verify_slice(&answer[8..]).map_err(|_| Error::Secret)?;
 
     let (to_listener, to_dialler) = keys(secret, &transcript);
-    let admission = Admission { secret: secret.clone(), plain: binding.is_none(), level };
+    let admission = Admission { secret: secret.clone(), plain: binding.is_none(), level, peer, mark };
     Ok(Session { peer, class, admission, send: to_listener, receive: to_dialler })
 }
 
-/// The listening side: TLS if the first byte asks for it, and then the handshake. Calls `greeted` after a valid hello.
+/// The listening side: TLS if the `first` byte, which the caller has read, asks for it, and then the handshake.
+/// Calls `greeted` after a valid hello.
 pub(crate) async fn accept(
     mut socket: impl Duplex + 'static,
+    first: u8,
     own: &Identity,
     greeted: impl FnOnce(),
 ) -> Result<(Box<dyn Duplex>, Session), Error> {
     let mut hello = [0; HELLO_BYTES];
-    socket.read_exact(&mut hello[..1]).await?;
+    hello[0] = first;
     let trust = own.trust();
     let (mut stream, binding): (Box<dyn Duplex>, _) = if hello[0] == FIRST_BYTE {
         let (mut stream, binding) = trust.tls.accept(socket).await.map_err(Error::of_tls)?;
@@ -172,7 +192,8 @@ async fn answer_hello(
     greeted: impl FnOnce(),
 ) -> Result<Session, Error> {
     let version = version(binding);
-    let judged = decode_hello(hello, version, own)?;
+    let mark = decode_mark(hello);
+    let judged = decode_hello(hello, version, own)?.and_then(|(peer, class)| check_member(trust, peer, mark).map(|()| (peer, class)));
     let level = hello[LEVEL_AT];
     if (binding.is_none() && !trust.plain) || level < trust.level_min {
         send(stream, &encode_answer(version, Verdict::Version, &[0; 32])).await?;
@@ -180,7 +201,8 @@ async fn answer_hello(
     }
     let mut nonce = [0; NONCE_BYTES];
     crate::entropy::fill(&mut nonce);
-    let challenge = encode_answer(version, judged.err().unwrap_or(Verdict::Welcome), &nonce);
+    let mut challenge = encode_answer(version, judged.err().unwrap_or(Verdict::Welcome), &nonce);
+    encode_mark(&mut challenge, trust.mark);
     send(stream, &challenge).await?;
     let (peer, class) = judged.map_err(Error::Refused)?;
     greeted();
@@ -198,7 +220,7 @@ async fn answer_hello(
     send(stream, &encode_answer(version, Verdict::Welcome, &own_proof)).await?;
 
     let (to_listener, to_dialler) = keys(secret, &transcript);
-    let admission = Admission { secret: secret.clone(), plain: binding.is_none(), level };
+    let admission = Admission { secret: secret.clone(), plain: binding.is_none(), level, peer, mark };
     Ok(Session { peer, class, admission, send: to_dialler, receive: to_listener })
 }
 
@@ -220,6 +242,31 @@ fn encode_hello(target: &mut [u8], version: u8, own: &Identity, peer: NodeId, cl
     target[24..32].copy_from_slice(&own.node.0.to_le_bytes());
     target[32..40].copy_from_slice(&peer.0.to_le_bytes());
     crate::entropy::fill(&mut target[40..HELLO_BYTES]);
+    encode_mark(target, own.trust().mark);
+}
+
+/// `message` is a hello or a challenge. Both end with their nonce.
+fn encode_mark(message: &mut [u8], mark: Option<u128>) {
+    if let Some(mark) = mark {
+        let nonce_at = message.len() - NONCE_BYTES;
+        message[MARKED_AT] = 1;
+        message[nonce_at..][..MARK_BYTES].copy_from_slice(&mark.to_le_bytes());
+    }
+}
+
+fn decode_mark(message: &[u8]) -> Option<u128> {
+    let bytes = message[message.len() - NONCE_BYTES..][..MARK_BYTES].try_into().expect("16 bytes");
+    (message[MARKED_AT] == 1).then_some(u128::from_le_bytes(bytes))
+}
+
+fn check_member(trust: &Trust, peer: NodeId, mark: Option<u128>) -> Result<(), Verdict> {
+    if trust.contradicts(mark) || (mark.is_none() && trust.mark_required && peer.0 < OPERATOR_ID_MIN) {
+        Err(Verdict::Mark)
+    } else if trust.expelled.contains(&peer) {
+        Err(Verdict::Removed)
+    } else {
+        Ok(())
+    }
 }
 
 /// The node and connection class in a hello, or the reason to refuse it.

@@ -15,12 +15,13 @@ use std::time::Duration;
 
 use super::frame::{self, Frame, Header, Kind};
 use super::handshake::{self, Session};
+use super::invited;
 use super::life::Liveness;
 use super::services::{Answer, CAST_DEADLINE, Outcome, Services};
 use super::strangers::{HandshakePermit, Strangers};
 use super::trust::Identity;
 use super::{Class, Method, Request};
-use crate::io::{AsyncWriteExt, BufReader, Duplex, split};
+use crate::io::{AsyncReadExt, AsyncWriteExt, BufReader, Duplex, split};
 use crate::net::{TcpListener, TcpStream};
 use crate::sync::{Notify, OwnedSemaphorePermit, Semaphore, Sender, channel};
 use crate::task::TaskSet;
@@ -58,7 +59,15 @@ pub(crate) struct Listener {
     connections: TaskSet,
     strangers: Arc<Strangers>,
     peers: Mutex<Peers>,
+    invited: Semaphore,
     quiet: LogLimiter,
+}
+
+/// What a new connection turns out to be.
+enum Arrival {
+    Peer(Box<Session>),
+    /// A machine that wants to join, with its only request.
+    Invited(bytes::Bytes),
 }
 
 /// The connections of each peer, oldest first.
@@ -75,6 +84,7 @@ impl Listener {
             connections: TaskSet::new(STRANGERS_MAX + CONNECTIONS_MAX),
             strangers: Strangers::new(STRANGERS_MAX),
             peers: Mutex::default(),
+            invited: Semaphore::new(invited::CALLS_MAX),
             quiet: LogLimiter::default(),
         }
     }
@@ -106,14 +116,32 @@ impl Listener {
         }
     }
 
+    async fn greet(&self, mut socket: TcpStream, place: &HandshakePermit) -> Result<(Box<dyn Duplex>, Arrival), handshake::Error> {
+        let first = socket.read_u8().await?;
+        if first == invited::FIRST_BYTE {
+            let (stream, request) = invited::accept(socket, &self.own).await?;
+            return Ok((stream, Arrival::Invited(request)));
+        }
+        let (stream, session) = handshake::accept(socket, first, &self.own, || place.greeted()).await?;
+        Ok((stream, Arrival::Peer(Box::new(session))))
+    }
+
     async fn welcome(&self, socket: TcpStream, address: SocketAddr, place: HandshakePermit) {
-        let greeting = timeout(HANDSHAKE_WAIT, handshake::accept(socket, &self.own, || place.greeted()));
+        let greeting = timeout(HANDSHAKE_WAIT, self.greet(socket, &place));
         let outcome = crate::select! {
             outcome = greeting => outcome,
             reason = place.asked() => return self.quiet.log(|| format!("{address}: refused: {reason}")),
         };
         let (stream, session) = match outcome {
-            Ok(Ok(accepted)) => accepted,
+            Ok(Ok((stream, Arrival::Peer(session)))) => (stream, *session),
+            Ok(Ok((stream, Arrival::Invited(request)))) => {
+                if let Ok(_permit) = self.invited.try_acquire()
+                    && let Err(error) = invited::answer(stream, request, &self.services).await
+                {
+                    self.quiet.log(|| format!("{address}: a request to join got no answer: {error}"));
+                }
+                return;
+            }
             Ok(Err(error)) => return self.quiet.log(|| format!("{address}: refused: {error}")),
             Err(_) => return self.quiet.log(|| format!("{address}: refused: no handshake within {HANDSHAKE_WAIT:?}")),
         };

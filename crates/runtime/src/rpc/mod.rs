@@ -9,6 +9,7 @@ mod dial;
 mod frame;
 mod handshake;
 mod incoming;
+mod invited;
 mod life;
 mod outgoing;
 mod services;
@@ -18,6 +19,7 @@ mod trust;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 pub use handshake::ANNOUNCED_LEVEL;
+pub use invited::{JOIN, call_invited};
 use protocol::{ClusterId, NodeId};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -30,7 +32,11 @@ use self::trust::Identity;
 use crate::net::TcpListener;
 use crate::time::Instant;
 
-/// Number of a request's method. The high byte is the service: 1 storage, 2 consensus, 3 placement, 4 bootstrap, 5 reports.
+/// Ids of nodes are below this, those of operators' commands are not.
+pub const OPERATOR_ID_MIN: u64 = 1 << 40;
+
+/// Number of a request's method. The high byte is the service: 1 storage, 2 consensus, 3 placement, 4 bootstrap, 5 reports,
+/// 6 joining, 7 the map note.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Method(pub u16);
 
@@ -149,12 +155,23 @@ impl Rpc {
     /// Not yet listening: services need a client before they can exist. Calls to other nodes work at once.
     pub fn new(settings: Settings) -> Rpc {
         let Settings { node, cluster, secret, listen, peers } = settings;
-        let own = Arc::new(Identity::new(node, cluster, secret));
-        let services = Arc::new(Services::new(node));
-        let inner = Inner { own, listen, services, peers: Mutex::default(), address: Mutex::default() };
+        let peers = peers.into_iter().map(|(peer, address)| (peer, address.to_string())).collect();
+        Rpc::of(Identity::new(node, cluster, secret), listen, peers)
+    }
+
+    /// A new end under a random operator's id, with the secrets and peers that this one has now. Through it a node that its peers refuse
+    /// can find out why.
+    pub fn as_operator(&self) -> Rpc {
+        let id = NodeId(OPERATOR_ID_MIN + crate::entropy::u64() % OPERATOR_ID_MIN);
+        Rpc::of(self.inner.own.renamed(id), self.inner.listen, self.peer_addresses())
+    }
+
+    fn of(own: Identity, listen: SocketAddr, peers: BTreeMap<NodeId, String>) -> Rpc {
+        let services = Arc::new(Services::new(own.node));
+        let inner = Inner { own: Arc::new(own), listen, services, peers: Mutex::default(), address: Mutex::default() };
         let rpc = Rpc { inner: Arc::new(inner) };
         for (peer, address) in peers {
-            rpc.introduce(peer, address);
+            rpc.introduce_at(peer, &address);
         }
         rpc
     }
@@ -197,7 +214,12 @@ impl Rpc {
 
     /// `peer` is reached at `address` from now on. The own node needs no introduction.
     pub fn introduce(&self, peer: NodeId, address: SocketAddr) {
-        if peer == self.node() {
+        self.introduce_at(peer, &address.to_string());
+    }
+
+    /// As [`Rpc::introduce`], with `HOST:PORT` or `IP:PORT`. A name is resolved at each dial. An expelled node stays unknown.
+    pub fn introduce_at(&self, peer: NodeId, address: &str) {
+        if peer == self.node() || self.inner.own.trust().expelled.contains(&peer) {
             return;
         }
         let new = || {
@@ -207,6 +229,34 @@ impl Rpc {
         let known = self.peers().entry(peer).or_insert_with(new).clone();
         known.control.set_address(address);
         known.bulk.set_address(address);
+    }
+
+    /// Forgets a node that was removed, closes its connections and refuses new ones, for as long as this `Rpc` lives.
+    pub fn expel(&self, peer: NodeId) {
+        self.inner.own.expel(peer);
+        let forgotten = self.peers().remove(&peer);
+        drop(forgotten);
+    }
+
+    /// Shows this founding mark from now on, and refuses peers that show another. Once it was `required`, nodes that show none get no new
+    /// connection in either direction. Operators need none.
+    pub fn set_mark(&self, mark: u128, required: bool) {
+        self.inner.own.set_mark(mark, required);
+    }
+
+    /// The mark of [`Rpc::set_mark`].
+    pub fn founding_mark(&self) -> Option<u128> {
+        self.inner.own.trust().mark
+    }
+
+    /// The public TLS key that belongs to the first cluster secret. [`call_invited`] pins it.
+    pub fn public_key(&self) -> Vec<u8> {
+        self.inner.own.trust().tls.public_key()
+    }
+
+    /// Where each known peer is dialled.
+    pub fn peer_addresses(&self) -> BTreeMap<NodeId, String> {
+        self.peers().iter().map(|(id, peer)| (*id, peer.control.address())).collect()
     }
 
     /// The other nodes of which an address is known, whether they can be reached or not.

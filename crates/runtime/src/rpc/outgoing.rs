@@ -11,7 +11,6 @@
 use bytes::Bytes;
 use protocol::NodeId;
 use protocol::limits::REQUESTS_PER_CONNECTION_MAX;
-use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::Duration;
@@ -56,7 +55,7 @@ pub(crate) struct Link {
 }
 
 struct State {
-    address: SocketAddr,
+    address: String,
     current: Option<(Arc<Connection>, Task<()>)>,
     /// Former connections, which end when their last call has.
     draining: Vec<(Arc<Connection>, Task<()>)>,
@@ -117,23 +116,27 @@ impl Drop for QueuedBytes {
 
 impl Link {
     /// The control link and the bulk link to one peer.
-    pub fn pair(own: &Arc<Identity>, to: NodeId, address: SocketAddr) -> (Arc<Link>, Arc<Link>) {
+    pub fn pair(own: &Arc<Identity>, to: NodeId, address: &str) -> (Arc<Link>, Arc<Link>) {
         let link = |class, bulk| {
-            let state = Mutex::new(State { address, current: None, draining: Vec::new(), failed: None });
+            let state = Mutex::new(State { address: address.to_owned(), current: None, draining: Vec::new(), failed: None });
             Arc::new(Link { own: own.clone(), to, class, bulk, state })
         };
         let bulk = link(Class::Bulk, None);
         (link(Class::Control, Some(bulk.clone())), bulk)
     }
 
+    pub fn address(&self) -> String {
+        self.state().address.clone()
+    }
+
     /// The peer is at `address` from now on.
-    pub fn set_address(&self, address: SocketAddr) {
+    pub fn set_address(&self, address: &str) {
         let replaced = {
             let mut state = self.state();
             if state.address == address {
                 return;
             }
-            state.address = address;
+            address.clone_into(&mut state.address);
             state.failed = None;
             state.current.take()
         };
@@ -246,7 +249,7 @@ impl Link {
                     own: self.own.clone(),
                     to: self.to,
                     class: self.class,
-                    address: state.address,
+                    address: state.address.clone(),
                     connection: connection.clone(),
                 };
                 let task = crate::task::spawn(driver.drive(queued));
@@ -273,7 +276,7 @@ struct Driver {
     own: Arc<Identity>,
     to: NodeId,
     class: Class,
-    address: SocketAddr,
+    address: String,
     connection: Arc<Connection>,
 }
 
@@ -287,7 +290,7 @@ struct ConnectionEnd {
 
 impl Driver {
     async fn drive(self, queued: Receiver<OutboundMessage>) {
-        let dial = Dial { own: &self.own, to: self.to, class: self.class, address: self.address };
+        let dial = Dial { own: &self.own, to: self.to, class: self.class, address: &self.address };
         let ended = match dial.connect().await {
             Ok((stream, session)) => {
                 self.connection.established.store(true, Ordering::Relaxed);

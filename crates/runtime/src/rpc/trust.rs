@@ -1,10 +1,13 @@
-//! Whom one end of the connections trusts: the cluster secrets and levels that it accepts, and whether it still speaks handshake version 1.
+//! Whom one end of the connections trusts: the cluster secrets, levels, nodes and founding mark that it accepts, and whether it still
+//! speaks handshake version 1.
 //!
-//! Invariant: a connection ends as soon as it could not be made again.
+//! Invariant: a connection ends as soon as it could not be made again. But one without a mark stays when a mark becomes required: its
+//! peer was there before the cluster grew.
 
 use hmac::{Hmac, KeyInit, Mac};
 use protocol::{ClusterId, NodeId};
 use sha2::Sha256;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::Secret;
@@ -29,6 +32,19 @@ pub(crate) struct Trust {
     pub plain: bool,
     /// A peer must announce at least this level.
     pub level_min: u8,
+    /// The founding mark, once it is known.
+    pub mark: Option<u128>,
+    /// Nodes must show the mark.
+    pub mark_required: bool,
+    /// Nodes that were removed from the cluster.
+    pub expelled: Arc<BTreeSet<NodeId>>,
+}
+
+impl Trust {
+    /// Whether both ends have a mark, and not the same.
+    pub fn contradicts(&self, shown: Option<u128>) -> bool {
+        self.mark.zip(shown).is_some_and(|(own, shown)| own != shown)
+    }
 }
 
 /// What a connection was admitted on.
@@ -38,12 +54,30 @@ pub(crate) struct Admission {
     pub plain: bool,
     /// The level that the peer announced.
     pub level: u8,
+    pub peer: NodeId,
+    /// The founding mark that the peer showed.
+    pub mark: Option<u128>,
 }
 
 impl Identity {
     pub fn new(node: NodeId, cluster: ClusterId, secret: Secret) -> Identity {
         let secrets = vec![secret];
-        Identity { node, cluster, trust: watch::channel(Trust { tls: tls(cluster, &secrets), secrets, plain: true, level_min: 0 }).0 }
+        let tls = tls(cluster, &secrets);
+        let trust = Trust { tls, secrets, plain: true, level_min: 0, mark: None, mark_required: false, expelled: Arc::default() };
+        Identity { node, cluster, trust: watch::channel(trust).0 }
+    }
+
+    /// Another end that trusts what this one does now.
+    pub fn renamed(&self, node: NodeId) -> Identity {
+        Identity { node, cluster: self.cluster, trust: watch::channel(self.trust()).0 }
+    }
+
+    pub fn set_mark(&self, mark: u128, required: bool) {
+        self.trust.send_modify(|trust| (trust.mark, trust.mark_required) = (Some(mark), trust.mark_required || required));
+    }
+
+    pub fn expel(&self, node: NodeId) {
+        self.trust.send_if_modified(|trust| Arc::make_mut(&mut trust.expelled).insert(node));
     }
 
     pub fn trust(&self) -> Trust {
@@ -73,9 +107,10 @@ impl Identity {
     pub async fn revoked(&self, admission: Admission) -> String {
         let mut trust = self.trust.subscribe();
         let is_older = |trust: &Trust| (admission.plain && !trust.plain) || admission.level < trust.level_min;
+        let is_foreign = |trust: &Trust| trust.expelled.contains(&admission.peer) || trust.contradicts(admission.mark);
         // The sender lives as long as `self`.
-        let _ = trust.wait_for(|trust| is_older(trust) || !trust.secrets.contains(&admission.secret)).await;
-        "its cluster secret or its release is no longer accepted".to_string()
+        let _ = trust.wait_for(|trust| is_older(trust) || is_foreign(trust) || !trust.secrets.contains(&admission.secret)).await;
+        "its cluster secret, its release or its node is no longer accepted".to_string()
     }
 }
 

@@ -343,3 +343,60 @@ async fn a_change_of_the_secret_fails_no_call_and_shuts_out_the_former_one() {
     server.rpc.set_secrets(&secrets(&["other", "new"]));
     call(&client, 2, ECHO, vec![], 9000).await.unwrap();
 }
+
+async fn ping(from: &Rpc, to: u64) -> Result<(), String> {
+    let called = from.call(NodeId(to), Class::Control, ECHO, 0, Bytes::new(), Vec::new(), now() + Duration::from_secs(10)).await;
+    called.map(drop).map_err(|error| error.to_string())
+}
+
+#[tokio::test]
+async fn a_peer_is_dialled_by_its_name() {
+    let (server, client) = (server(1, "secret").await, Rpc::new(settings(2, "secret")));
+    client.introduce_at(NodeId(1), &format!("localhost:{}", server.address.port()));
+    assert_eq!(ping(&client, 1).await, Ok(()));
+    for sound in ["a:1", "pod-0.zone_a.svc.:7100", "[::1]:1"] {
+        assert_eq!(runtime::net::check_address(sound), Ok(()));
+    }
+    for wrong in ["", "a", ":1", "a:0", "a:+1", "a b:1", "0.0.0.0:1", "127.0.0.1:0", "1.2.3:1", "http://a:1"] {
+        assert!(runtime::net::check_address(wrong).is_err(), "{wrong}");
+    }
+}
+
+#[tokio::test]
+async fn different_founding_marks_never_talk_and_a_required_one_must_be_shown() {
+    let (shown, required) = (Some((1, false)), Some((1, true)));
+    for (one, other, talk) in [(shown, None, true), (required, shown, true), (required, None, false), (shown, Some((2, false)), false)] {
+        for (listening, dialling) in [(one, other), (other, one)] {
+            let server = server(1, "secret").await;
+            let client = client(2, "secret", 1, server.address);
+            for (rpc, mark) in [(&server.rpc, listening), (&client, dialling)] {
+                mark.into_iter().for_each(|(mark, required)| rpc.set_mark(mark, required));
+            }
+            assert_eq!(ping(&client, 1).await.is_ok(), talk, "{listening:?} {dialling:?}");
+            assert_eq!(ping(&client.as_operator(), 1).await.is_ok(), talk || dialling.is_none());
+        }
+    }
+}
+
+#[tokio::test]
+async fn an_expelled_node_loses_its_connections_and_is_told_why() {
+    let server = server(1, "secret").await;
+    let connected = client(2, "secret", 1, server.address);
+    assert_eq!(ping(&connected, 1).await, Ok(()));
+    server.rpc.expel(NodeId(2));
+    assert!(ping(&connected, 1).await.is_err());
+    assert!(ping(&client(2, "secret", 1, server.address), 1).await.is_err_and(|error| error.contains("removed")));
+    server.rpc.introduce(NodeId(2), server.address);
+    assert_eq!(server.rpc.known_peers(), []);
+}
+
+#[tokio::test]
+async fn an_invited_machine_sends_a_small_request_and_only_to_the_pinned_key() {
+    let server = server(1, "secret").await;
+    server.rpc.register(6, echo(server.finished.clone(), Arc::default()));
+    let (address, key) = (server.address.to_string(), server.rpc.public_key());
+    assert!(runtime::rpc::call_invited(&address, &Rpc::new(settings(1, "other")).public_key(), b"join").await.is_err());
+    assert!(runtime::rpc::call_invited(&address, &key, &[0; 4097]).await.is_err());
+    assert_eq!(server.finished.load(Ordering::SeqCst), 0);
+    assert_eq!(runtime::rpc::call_invited(&address, &key, b"join").await.expect("a reply"), "0 0 0");
+}
