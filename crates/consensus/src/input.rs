@@ -5,7 +5,7 @@ use crate::log::Key;
 use crate::members::{Change, Members};
 use crate::replica::{Query, Waiter};
 use crate::wire::{FetchRequest, Note, TailRequest};
-use protocol::NodeId;
+use protocol::{NodeId, ReplicaId};
 use raft::eraftpb::Message;
 use runtime::rpc::Reply;
 use runtime::sync::oneshot;
@@ -50,9 +50,10 @@ pub(crate) enum Input {
         members: Members,
         waiter: Waiter,
     },
-    /// Hand leadership to the voter with the longest log.
+    /// Hand leadership to the voter `to`, or else to the one with the longest log.
     Transfer {
         key: Key,
+        to: Option<ReplicaId>,
     },
     /// Another replica asks for entries that it lost.
     Fetch {

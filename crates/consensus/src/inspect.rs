@@ -34,6 +34,11 @@ pub fn decode_command(data: &[u8]) -> Option<(Option<Session>, &[u8])> {
     Some((session, command))
 }
 
+/// The replicas that have a manifest on the drive, whether or not they run. Fails if the drive cannot be listed.
+pub fn stored_replicas(disk: &dyn Disk) -> Result<Vec<(GroupId, ReplicaId)>, runtime::disk::Error> {
+    Ok(manifest::list(disk)?.into_iter().map(|key| (key.group, key.replica)).collect())
+}
+
 /// Take an entry apart that is a change of members.
 pub fn decode_change(data: &[u8]) -> Option<Change> {
     Change::decode(data)

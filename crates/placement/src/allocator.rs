@@ -16,6 +16,9 @@ const POINTS_MAX: u64 = 6400;
 /// it is more than enough to find a rack for each slot.
 const LOOK_AHEAD: usize = 4096;
 
+/// How unwelcome one more slot is on a drive.
+pub type Cost<'a> = &'a dyn Fn(DriveId) -> u64;
+
 /// The rings of one cluster map.
 pub struct Allocator {
     /// By zone name.
@@ -55,30 +58,38 @@ impl Allocator {
 
     /// `count` drives none of which is in `excluded`; `number` (of the volume) decides among the many right answers.
     pub fn choose(&self, count: usize, number: u64, excluded: &BTreeSet<DriveId>) -> Result<Vec<SlotPlace>, Shortage> {
-        let room: Vec<usize> = self.rings.iter().map(|ring| ring.usable(excluded)).collect();
+        self.choose_by(count, number, excluded, &|_| 0)
+    }
+
+    /// As [`choose`](Self::choose), but where the spread leaves a choice, a drive of lower `cost` goes before the order of the ring.
+    pub fn choose_by(&self, count: usize, number: u64, excluded: &BTreeSet<DriveId>, cost: Cost<'_>) -> Result<Vec<SlotPlace>, Shortage> {
+        let costs: Vec<Vec<u64>> = self.rings.iter().map(|ring| ring.costs(excluded, cost)).collect();
+        let room: Vec<usize> = costs.iter().map(Vec::len).collect();
         let usable = room.iter().sum();
         if count > usable {
             return Err(Shortage { needed: count, usable });
         }
         let at = mix(number);
-        let zones = self.zones_of_slots(count, at, &room);
+        let zones = self.zones_of_slots(count, at, &room, &costs);
         let mut chosen: Vec<_> = self
             .rings
             .iter()
             .enumerate()
-            .map(|(zone, ring)| ring.choose(zones.iter().filter(|&&z| z == zone).count(), at, excluded).into_iter())
+            .map(|(zone, ring)| ring.choose(zones.iter().filter(|&&z| z == zone).count(), at, excluded, cost).into_iter())
             .collect();
         Ok(zones.iter().map(|&zone| chosen[zone].next().expect("a zone is given no more slots than it has usable drives")).collect())
     }
 
-    /// For each slot its zone: always one with the fewest slots that has a drive left; among equals by weight.
-    fn zones_of_slots(&self, count: usize, at: u64, room: &[usize]) -> Vec<usize> {
+    /// For each slot its zone: always one with the fewest slots that has a drive left; among equals by cost, then by weight.
+    fn zones_of_slots(&self, count: usize, at: u64, room: &[usize], costs: &[Vec<u64>]) -> Vec<usize> {
         let mut taken = vec![0; room.len()];
         let mut zones = Vec::with_capacity(count);
         for slot in 0..count as u64 {
             let open = |zone: &usize| taken[*zone] < room[*zone];
             let fewest = (0..room.len()).filter(open).map(|zone| taken[zone]).min().expect("there are drives for every slot");
-            let equal: Vec<usize> = (0..room.len()).filter(|zone| open(zone) && taken[*zone] == fewest).collect();
+            let mut equal: Vec<usize> = (0..room.len()).filter(|zone| open(zone) && taken[*zone] == fewest).collect();
+            let cheapest = equal.iter().map(|&zone| costs[zone][taken[zone]]).min();
+            equal.retain(|&zone| Some(costs[zone][taken[zone]]) <= cheapest);
             let total: u64 = equal.iter().map(|&zone| self.rings[zone].points.len() as u64).sum();
             let mut draw = mix(at ^ mix(slot)) % total;
             let zone = equal.into_iter().find(|&zone| {
@@ -131,12 +142,15 @@ impl Ring {
         self.points[start..].iter().chain(&self.points[..start]).map(|(_, drive)| *drive)
     }
 
-    fn usable(&self, excluded: &BTreeSet<DriveId>) -> usize {
-        self.seats.keys().filter(|drive| !excluded.contains(drive)).count()
+    /// The costs of the usable drives, in rising order.
+    fn costs(&self, excluded: &BTreeSet<DriveId>, cost: Cost<'_>) -> Vec<u64> {
+        let mut costs: Vec<u64> = self.seats.keys().filter(|drive| !excluded.contains(drive)).map(|drive| cost(*drive)).collect();
+        costs.sort_unstable();
+        costs
     }
 
     /// `count` drives in ring order from `at`, but a rack with fewer slots before one with more, then nodes likewise.
-    fn choose(&self, count: usize, at: u64, excluded: &BTreeSet<DriveId>) -> Vec<SlotPlace> {
+    fn choose(&self, count: usize, at: u64, excluded: &BTreeSet<DriveId>, cost: Cost<'_>) -> Vec<SlotPlace> {
         let mut seen = BTreeSet::new();
         let usable = self.from(at).filter(|drive| !excluded.contains(drive) && seen.insert(*drive));
         let mut candidates: Vec<DriveId> = if count == 0 { Vec::new() } else { usable.take(LOOK_AHEAD).collect() };
@@ -145,7 +159,7 @@ impl Ring {
         for _ in 0..count {
             let load = |drive: &DriveId| {
                 let seat = &self.seats[drive];
-                (racks.get(&seat.rack).copied().unwrap_or(0), nodes.get(&seat.node).copied().unwrap_or(0))
+                (racks.get(&seat.rack).copied().unwrap_or(0), nodes.get(&seat.node).copied().unwrap_or(0), cost(*drive))
             };
             // The first among equals: `min_by_key` keeps ring order.
             let best = (0..candidates.len()).min_by_key(|&index| load(&candidates[index]));

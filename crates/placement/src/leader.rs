@@ -3,11 +3,12 @@
 //! Every request is safe to retry: a duplicate does no more than a second request would.
 
 use crate::changes::ChangeBatch;
+use crate::movement::Movement;
 use crate::rows::{NewDrive, Work};
 use crate::{Error, Health};
 use bytes::Bytes;
 use protocol::layout::SlotAddress;
-use protocol::{DriveId, Epoch, NodeId, ROOT, Scheme, SlotIndex, SlotPlace, Volume, VolumeId, wire};
+use protocol::{DriveId, Epoch, GroupId, NodeId, ROOT, Scheme, SlotIndex, SlotPlace, Volume, VolumeId, wire};
 use runtime::rpc::{Class, Method, Rpc};
 use runtime::time::{Backoff, Instant, now, sleep};
 use serde::{Deserialize, Serialize};
@@ -24,6 +25,15 @@ pub(crate) const ASK: Method = Method(0x0302);
 pub(crate) const WATCH: Method = Method(0x0303);
 /// Asks any node for the highest level that it knows. Older releases answer that they have no such method.
 pub(crate) const KNOWN_LEVEL: Method = Method(0x0304);
+/// Asks a root voter which nodes it has heard lately.
+pub(crate) const HEARD: Method = Method(0x0310);
+/// Asks any node which groups it leads.
+pub(crate) const LED: Method = Method(0x0311);
+/// A group and a replica id: asks the group's leader to hand over to that voter.
+pub(crate) const HAND_OVER: Method = Method(0x0312);
+/// The service of a node's keeper. Its one method answers with an [`Inventory`](crate::movement::Inventory).
+pub(crate) const INVENTORY_SERVICE: u8 = 8;
+pub(crate) const INVENTORY: Method = Method(0x0801);
 
 /// The longest that a watcher is kept without news.
 pub(crate) const HOLD: Duration = Duration::from_secs(10);
@@ -105,6 +115,12 @@ pub(crate) enum LeaderRequest {
     },
     /// Volumes whose rebuild is blocked.
     Waits,
+    /// How far drains and balance are.
+    Movement,
+    /// How long no root voter has heard a node.
+    Silence {
+        node: NodeId,
+    },
 }
 
 /// A stray slot with shards of referenced blobs that the layout cannot supply.
@@ -172,6 +188,10 @@ pub(crate) enum LeaderReply {
     /// Volumes, and for what each waits.
     Waits(Vec<(VolumeId, String)>),
     KnownLevel(u32),
+    Movement(Movement),
+    Silence(Duration),
+    Heard(Vec<NodeId>),
+    Led(Vec<GroupId>),
 }
 
 /// Why a request was refused.

@@ -35,6 +35,8 @@ struct NodeHealth {
     incarnation: u64,
     /// Time led since its last heartbeat.
     silence: Duration,
+    /// The part of that silence during which another root voter heard it.
+    vouched: Duration,
     /// A gateway could not reach it, and it was not heard since.
     unreachable: bool,
     /// By its last heartbeat; empty before the first.
@@ -84,10 +86,45 @@ impl Liveness {
             self.nodes.entry(node.id).or_default();
         }
         for seen in self.nodes.values_mut() {
-            seen.silence = Duration::ZERO;
+            (seen.silence, seen.vouched) = Default::default();
             seen.unreachable = false;
             seen.closed.clear();
         }
+    }
+
+    /// Forget the nodes and drives that have left `map`, and count the silence of new nodes from now.
+    pub fn follow(&mut self, map: &ClusterMap) {
+        let mut former = std::mem::take(&mut self.nodes);
+        for node in &map.nodes {
+            let mut seen = former.remove(&node.id).unwrap_or_default();
+            seen.drives.retain(|id, health| health.closed.is_none() || node.drives.iter().any(|drive| drive.id == *id));
+            self.nodes.insert(node.id, seen);
+        }
+    }
+
+    /// Another root voter has just heard these nodes. They stay suspected, and their drives do not count as gone.
+    pub fn vouch_for(&mut self, nodes: &[NodeId]) {
+        for node in nodes {
+            self.nodes
+                .entry(*node)
+                .and_modify(|seen| seen.vouched = if seen.silence >= SUSPECT_AFTER { seen.silence } else { seen.vouched });
+        }
+    }
+
+    /// Whether any node is suspected for its silence.
+    pub fn has_silent_nodes(&self) -> bool {
+        self.nodes.values().any(|seen| seen.silence >= SUSPECT_AFTER)
+    }
+
+    /// For how long this process led while no root voter heard the node.
+    pub fn unheard(&self, node: NodeId) -> Duration {
+        self.nodes.get(&node).map_or(Duration::ZERO, |seen| seen.silence.saturating_sub(seen.vouched))
+    }
+
+    /// The free and total bytes of a drive at its last heartbeat; both 0 before the first.
+    pub fn space(&self, node: NodeId, drive: DriveId) -> (u64, u64) {
+        let health = self.nodes.get(&node).and_then(|seen| seen.drives.get(&drive));
+        health.map_or((0, 0), |health| (health.free_bytes, health.total_bytes))
     }
 
     /// This process led and ran for `elapsed`, of which at most [`TICK_MAX`] counts.
@@ -253,7 +290,9 @@ impl Liveness {
             for drive in node.drives.iter().filter(|drive| drive.state == DriveState::In && !lost.contains(&drive.id)) {
                 total += 1;
                 *zones.entry(&node.zone).or_default() += 1;
-                away.extend(self.away_for(node.id, drive.id).map(|since| (since, node, drive.id)));
+                let closed = self.nodes.get(&node.id).and_then(|seen| seen.closed.get(&drive.id).copied());
+                let unheard = Some(self.unheard(node.id)).filter(|unheard| *unheard >= SUSPECT_AFTER);
+                away.extend(unheard.max(closed).map(|since| (since, node, drive.id)));
             }
         }
         // The outage of a drive that has been away for `since` includes all drives that failed before it was out.
@@ -508,6 +547,21 @@ mod tests {
         assert_eq!(minutes(50, &[2, 5], &[]), 4);
         liveness.begin_term(&map);
         assert!(liveness.out(&map, &BTreeSet::new(), after).is_empty(), "a new leader has seen nothing of it");
+    }
+
+    #[test]
+    fn a_node_that_another_voter_hears_is_suspected_and_keeps_its_slots() {
+        let (map, after) = (map(1, 1, 2), RebuildDelays::from(Duration::from_secs(600)));
+        let mut liveness = Liveness::default();
+        liveness.follow(&map);
+        led(&mut liveness, 599);
+        liveness.vouch_for(&[NodeId(1)]);
+        led(&mut liveness, 599);
+        assert_eq!((liveness.unusable(&map).len(), liveness.out(&map, &BTreeSet::new(), after).len()), (2, 0));
+        led(&mut liveness, 1);
+        assert_eq!(liveness.out(&map, &BTreeSet::new(), after).len(), 2);
+        liveness.follow(&ClusterMap { nodes: Vec::new(), ..map });
+        assert!(liveness.suspected().is_empty(), "it was removed");
     }
 
     #[test]

@@ -4,12 +4,17 @@
 //! then nodes as evenly as the usable drives allow.
 
 use crate::allocator::mix;
+use crate::domains::{Domains, drives};
 use crate::durability::Domain;
 use crate::replicas::{DriveLocation, Load, locations};
 use crate::rows::Plan;
 use crate::scheme_choice::promise;
 use protocol::{ClusterMap, DriveId, DriveState, Scheme, SlotIndex, SlotPlace, Volume};
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
+
+/// A drive with less than this percentage of the cluster's fill is worth waiting for: balance would bring the slot there later.
+const UNDERFILLED: u64 = 80;
 
 /// The number of slots beyond the parity count, summed over failure domains. The domains are the widest whose loss the scheme survives on
 /// the whole map. Above zero the volume is [at risk](Volume::at_risk).
@@ -50,9 +55,24 @@ pub struct Targets {
     pub busy: BTreeSet<DriveId>,
     /// The number of moves in progress onto each drive.
     pub coming: BTreeMap<DriveId, usize>,
+    /// Drives that are being emptied, and still serve.
+    pub shedding: BTreeSet<DriveId>,
+    /// The fill of drives, in percent of the cluster's. Others count as average.
+    pub fills: BTreeMap<DriveId, u64>,
 }
 
 impl Targets {
+    fn fill(&self, drive: DriveId) -> u64 {
+        self.fills.get(&drive).copied().unwrap_or(100)
+    }
+
+    /// The slots of `volume`, from the one that is best rid of: on a drive that is being emptied, then by fill.
+    fn by_burden(&self, volume: &Volume) -> impl Iterator<Item = usize> + use<> {
+        let mut slots: Vec<(usize, DriveId)> = drives(&volume.slots).enumerate().collect();
+        slots.sort_by_key(|(_, drive)| Reverse((self.shedding.contains(drive), self.fill(*drive))));
+        slots.into_iter().map(|(slot, _)| slot)
+    }
+
     /// Whether a slot of `volume` may come to a drive, now or later.
     fn take(&self, volume: &Volume, drive: DriveId) -> bool {
         !self.barred.contains(&drive) && !self.gone.contains(&drive) && volume.slots.iter().all(|slot| slot.drive != drive)
@@ -66,9 +86,26 @@ pub fn next_move(map: &ClusterMap, volume: &Volume, targets: &Targets) -> NextMo
         plan(slot)
     } else {
         let before = if volume.at_risk { excess(map, volume.scheme, &volume.slots) } else { 0 };
-        (0..volume.slots.len()).filter(|_| before > 0).filter_map(plan).find(|(_, left)| *left < before)
+        targets.by_burden(volume).filter(|_| before > 0).filter_map(plan).find(|(_, left)| *left < before)
     };
     when_free(chosen, targets)
+}
+
+/// The next move of a slot off a drive that is being emptied. Unlike a rebuild it can wait, so it never adds to the [`excess`].
+pub fn drain_move(map: &ClusterMap, volume: &Volume, targets: &Targets) -> NextMove {
+    let before = excess(map, volume.scheme, &volume.slots);
+    let shed = targets.by_burden(volume).filter(|slot| targets.shedding.contains(&volume.slots[*slot].drive));
+    when_free(shed.filter_map(|slot| best_move(map, volume, slot, targets)).find(|(_, left)| *left <= before), targets)
+}
+
+/// The next move that makes the zones, else the racks, else the nodes of a volume more even, and leaves it not at risk.
+pub fn spread_move(map: &ClusterMap, domains: &Domains, volume: &Volume, targets: &Targets) -> NextMove {
+    let gains = |(Plan::Move { slot, to, .. }, left): &(Plan, usize)| {
+        let from = volume.slots[usize::from(slot.0)].drive;
+        let crowding = |drive| domains.crowding(drive, drives(&volume.slots).filter(|other| *other != from));
+        *left == 0 && crowding(to.drive) < crowding(from)
+    };
+    when_free(targets.by_burden(volume).filter_map(|slot| best_move(map, volume, slot, targets)).find(gains), targets)
 }
 
 /// The next move of a volume that needs the stray slots `copies`. One slot moves back to the drive that still has its file, even if zones
@@ -90,10 +127,12 @@ fn best_move(map: &ClusterMap, volume: &Volume, slot: usize, targets: &Targets) 
     let mut load = Load::default();
     locations(map).filter(|(location, _)| stays(location.drive)).for_each(|(location, _)| load.add(location));
     let taking = locations(map).filter(|(location, state)| *state == DriveState::In && targets.take(volume, location.drive));
+    let can_wait = targets.shedding.contains(&volume.slots[slot].drive) && !gone.contains(&volume.slots[slot].drive);
     let best = taking.map(|(location, _)| location).min_by_key(|location| {
         let [zone, rack, node, _] = load.of(location);
         let is_busy = busy.contains(&location.drive);
-        (zone, rack, node, is_busy, coming.get(&location.drive).copied().unwrap_or(0), mix(volume.id.0 ^ mix(location.drive.0)))
+        let (fill, coming) = (targets.fill(location.drive), coming.get(&location.drive).copied().unwrap_or(0));
+        (zone, rack, node, can_wait && fill >= UNDERFILLED, is_busy, coming, fill, mix(volume.id.0 ^ mix(location.drive.0)))
     })?;
     let slot = SlotIndex(u8::try_from(slot).expect("a volume has at most 32 slots"));
     Some(moved(map, volume, slot, SlotPlace { node: best.node, drive: best.drive }))
@@ -136,7 +175,7 @@ mod tests {
     /// The move, if there is one.
     fn chosen(volume: &Volume, gone: &BTreeSet<DriveId>, barred: &BTreeSet<DriveId>, coming: &BTreeMap<DriveId, usize>) -> NextMove {
         let (gone, barred, coming) = (gone.clone(), barred.clone(), coming.clone());
-        next_move(&map(3, 2, 2), volume, &Targets { gone, barred, busy: BTreeSet::new(), coming })
+        next_move(&map(3, 2, 2), volume, &Targets { gone, barred, coming, ..Targets::default() })
     }
 
     #[test]
@@ -199,5 +238,43 @@ mod tests {
             left.push(excess(&map, narrow.scheme, &narrow.slots));
         }
         assert_eq!((left, narrow.at_risk), (vec![2, 1, 0], false));
+    }
+
+    #[test]
+    fn a_drain_waits_for_an_empty_drive_and_never_puts_a_volume_at_risk() {
+        let volume = volume(vec![place(1, 0), place(2, 0), place(3, 0), place(4, 0), place(5, 0), place(6, 0)], false);
+        let next = |barred: &[SlotPlace], busy: &[SlotPlace]| {
+            let (shedding, fills) = (gone(&[place(5, 0)]), [(place(5, 2).drive, 0)].into());
+            drain_move(&map(3, 2, 3), &volume, &Targets { shedding, fills, barred: gone(barred), busy: gone(busy), ..Targets::default() })
+        };
+        assert_eq!(next(&[], &[]), NextMove::Move(Plan::Move { slot: SlotIndex(4), to: place(5, 2), at_risk: false }));
+        assert_eq!(next(&[], &[place(5, 2)]), NextMove::Wait);
+        assert_eq!(next(&[place(5, 1), place(5, 2), place(6, 1), place(6, 2)], &[]), NextMove::Nothing);
+    }
+
+    #[test]
+    fn any_layout_becomes_as_even_as_a_new_one_and_the_census_judges_it_alike() {
+        use crate::domains::{Spread, SpreadLimits};
+        fn property(zones: u8, nodes: u8, has_spare: bool, salt: u64) {
+            let map = map(u64::from(zones % 4) + 1, u64::from(nodes % 3) + 1, 6);
+            let mut all: Vec<SlotPlace> = locations(&map).map(|(at, _)| SlotPlace { node: at.node, drive: at.drive }).collect();
+            all.sort_by_key(|place| mix(salt ^ place.drive.0) % 4 * place.node.0);
+            let scheme = if has_spare { "rs(3,3)" } else { "rs(4,2)" }.parse().unwrap();
+            let mut volume = Volume { scheme, ..volume(all[..6].to_vec(), excess(&map, scheme, &all[..6]) > 0) };
+            let (domains, limits, targets) = (Domains::of(&map), SpreadLimits::new(&map, scheme), Targets::default());
+            for _ in 0..12 {
+                let spread = limits.judge(&domains, &volume.slots);
+                assert_eq!(spread == Spread::AtRisk, volume.at_risk);
+                let next = match spread {
+                    Spread::Even => return,
+                    Spread::Uneven => spread_move(&map, &domains, &volume, &targets),
+                    Spread::AtRisk => next_move(&map, &volume, &targets),
+                };
+                let NextMove::Move(Plan::Move { slot, to, at_risk }) = next else { panic!("{volume:?} stays") };
+                (volume.slots[usize::from(slot.0)], volume.at_risk) = (to, at_risk);
+            }
+            panic!("{volume:?} moves without end");
+        }
+        quickcheck::QuickCheck::new().tests(300).quickcheck(property as fn(u8, u8, bool, u64));
     }
 }

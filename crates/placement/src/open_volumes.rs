@@ -12,12 +12,16 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// Volumes that are kept open for each scheme at least, so that writers spread over drives.
 pub const OPEN_MIN: usize = 4;
-/// Most usable volumes of a scheme, whichever drives the writers avoid.
+/// More are kept open until drives have this many open slots on average, up to a limit.
+const OPEN_SLOTS_A_DRIVE: usize = 2;
+const OPEN_WANTED_MAX: usize = 512;
+/// Most usable volumes of a scheme, whichever drives the writers avoid; or twice those that are kept open, if that is more.
 pub const OPEN_MAX: usize = 64;
-/// While fewer than [`OPEN_MIN`] are open, every n-th answer is a Building volume: its first builder may have given up.
+/// While too few are open, every n-th answer is a Building volume: its first builder may have given up.
 const BUILD_ALONG_EVERY: usize = 16;
-/// Most volumes that one answer hands out.
+/// Most volumes that one answer hands out: while [`OPEN_MIN`] are kept open, and in any case.
 pub const HANDED_MAX: usize = 4;
+const HANDED_WIDE_MAX: usize = 32;
 
 /// Heartbeats needed to tell a full slot from a full drive. The first may have been sent before the refusal.
 const DOUBT_HEARTBEATS: u8 = 2;
@@ -50,6 +54,10 @@ pub struct OpenVolumes {
     /// Answers that were given while too few were open and some were being built.
     short: usize,
     stand_ins: StandIns,
+    /// The drives that writes are spread over, with their free bytes.
+    free_bytes: BTreeMap<DriveId, u64>,
+    /// See [`idle_drives`](Self::idle_drives).
+    idle: BTreeSet<DriveId>,
 }
 
 /// What to do for a writer that asks for a volume.
@@ -161,6 +169,23 @@ impl OpenVolumes {
         }
     }
 
+    /// Queue a seal for every volume with a slot on a drive that is being emptied, also in its first build.
+    pub fn vacate(&mut self, drives: &BTreeSet<DriveId>) {
+        for volume in self.volumes.values().filter(|volume| volume.slots.iter().any(|slot| drives.contains(&slot.drive))) {
+            self.to_seal.entry(volume.id).or_insert_with(|| (volume.epoch, "one of its drives is being emptied".to_owned()));
+        }
+    }
+
+    /// From now on keep an open slot on each of these drives, and more on those with more free bytes. Until then [`OPEN_MIN`] volumes serve.
+    pub fn spread_over(&mut self, free_bytes: BTreeMap<DriveId, u64>) {
+        self.free_bytes = free_bytes;
+    }
+
+    /// The drives without an open slot, if the last decision wanted another volume only for their sake.
+    pub fn idle_drives(&self) -> &BTreeSet<DriveId> {
+        &self.idle
+    }
+
     /// Some of the seals to propose; each stays queued until its volume is known to be sealed.
     pub fn seals(&self, max: usize) -> Vec<(VolumeId, Epoch, String)> {
         self.to_seal.iter().take(max).map(|(volume, (epoch, why))| (*volume, *epoch, why.clone())).collect()
@@ -193,7 +218,18 @@ impl OpenVolumes {
         let open: Vec<&Volume> = welcome.iter().copied().filter(|volume| volume.state == VolumeState::Open).collect();
         let building: Vec<&Volume> = welcome.iter().copied().filter(|volume| volume.state == VolumeState::Building).collect();
 
-        if open.len() < OPEN_MIN && !building.is_empty() {
+        let mut open_slots: BTreeMap<DriveId, u64> =
+            self.free_bytes.keys().filter(|id| !unusable.contains_key(id)).map(|id| (*id, 0)).collect();
+        healthy.iter().flat_map(|volume| &volume.slots).for_each(|slot| _ = open_slots.entry(slot.drive).and_modify(|count| *count += 1));
+        let kept = (open_slots.len() * OPEN_SLOTS_A_DRIVE).div_ceil(choice.scheme.total()).clamp(OPEN_MIN, OPEN_WANTED_MAX);
+        // A writer that avoids drives gets only the few volumes that it needs.
+        let (open_max, spreads) = (OPEN_MAX.max(2 * kept), avoid.is_empty() && !open_slots.is_empty());
+        let may_add = spreads && welcome.len() >= kept && healthy.len() < open_max;
+        self.idle = open_slots.iter().filter(|(_, count)| may_add && **count == 0).map(|(drive, _)| *drive).collect();
+        let wanted = if spreads { kept.max(welcome.len() + usize::from(!self.idle.is_empty())) } else { OPEN_MIN };
+        let handed_max = wanted.clamp(HANDED_MAX, HANDED_WIDE_MAX);
+
+        if open.len() < wanted && !building.is_empty() {
             self.short = self.short.wrapping_add(1);
             if self.short.is_multiple_of(BUILD_ALONG_EVERY) {
                 runtime::probe!("placement: a volume that is being built was handed out to be built along");
@@ -201,20 +237,21 @@ impl OpenVolumes {
                 return Ok((Decision::Hand(vec![volume]), Vec::new()));
             }
         }
-        if open.len() >= OPEN_MIN || (!open.is_empty() && welcome.len() >= OPEN_MIN) {
+        if !open.is_empty() && welcome.len() >= wanted {
             let start = self.turn % open.len();
-            let handed = open[start..].iter().chain(&open[..start]).take(HANDED_MAX).map(|volume| (*volume).clone()).collect();
-            self.turn = self.turn.wrapping_add(1);
+            let handed = open[start..].iter().chain(&open[..start]).take(handed_max).map(|volume| (*volume).clone()).collect();
+            self.turn = self.turn.wrapping_add(if open.len() > HANDED_WIDE_MAX { handed_max } else { 1 });
             return Ok((Decision::Hand(handed), Vec::new()));
         }
-        if welcome.len() >= OPEN_MIN || healthy.len() >= OPEN_MAX {
+        if welcome.len() >= wanted || healthy.len() >= open_max {
             // Enough volumes are being built, or too many exist: help to build one, or use an open one.
             let any = building.first().copied().or(open.first().copied());
             return any.map(|volume| (Decision::Hand(vec![volume.clone()]), Vec::new())).ok_or(Error::Busy);
         }
         let drives: BTreeSet<_> = excluded.keys().copied().collect();
-        match allocator.choose(choice.scheme.total(), self.created + 1, &drives) {
-            Ok(slots) => Ok((Decision::Create { choice, slots }, open.into_iter().cloned().collect())),
+        let cost = |drive| open_slots.get(&drive).map_or(0, |count| (count << 48) / ((self.free_bytes[&drive] >> 30) + 1));
+        match allocator.choose_by(choice.scheme.total(), self.created + 1, &drives, &cost) {
+            Ok(slots) => Ok((Decision::Create { choice, slots }, open.into_iter().take(handed_max).cloned().collect())),
             // The scheme was chosen for as many drives as there are.
             Err(shortage) => Err(Error::Unavailable(format!("{} drives of {} needed", shortage.usable, shortage.needed))),
         }
@@ -276,6 +313,22 @@ mod tests {
         assert_eq!(ids, [1, 2, 3, 4, 1, 2, 3, 4, 1, 2, 3, 4]);
         let Ok(Decision::Hand(handed)) = bench.decide(&BTreeMap::new(), &[]) else { panic!() };
         assert_eq!(handed.len(), HANDED_MAX);
+    }
+
+    #[test]
+    fn writes_reach_every_drive_and_a_new_one_with_the_next_volume() {
+        for (zones, nodes, each) in [(1, 1, 7), (3, 1, 3), (4, 1, 2), (3, 4, 12), (7, 2, 1)] {
+            let mut bench = Bench::new(zones, nodes, each);
+            let all: Vec<DriveId> = bench.bootstrap.map.nodes.iter().flat_map(|node| &node.drives).map(|drive| drive.id).collect();
+            bench.volumes.spread_over(all.iter().zip(1..).map(|(drive, nth)| (*drive, nth << 36)).collect());
+            let unmounted = BTreeMap::from([(all[0], Exclusion::Drive("not mounted".into()))]);
+            let used: BTreeSet<DriveId> =
+                (0..99).flat_map(|_| bench.write(&unmounted, &[]).unwrap().slots).map(|slot| slot.drive).collect();
+            assert_eq!(Vec::from_iter(used), all[1..]);
+            assert!(bench.write(&BTreeMap::new(), &[]).unwrap().slots.iter().any(|slot| slot.drive == all[0]));
+            (0..99).for_each(|_| _ = bench.write(&BTreeMap::new(), &[]));
+            assert!(bench.volumes.open() as usize <= OPEN_MIN.max(all.len().div_ceil(3)) + 1);
+        }
     }
 
     #[test]

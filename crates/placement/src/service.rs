@@ -4,10 +4,14 @@
 //! Always holds: all state here is soft, and may be wrong or lost at any time. A decision takes effect only as a command, which the state
 //! machine checks again. So two nodes that both believe they lead do no harm.
 
+mod census;
+mod following;
 mod healing;
 mod last_copies;
+mod moving;
 mod pushing;
 mod raising;
+mod regrouping;
 mod reopening;
 mod replacing;
 mod requests;
@@ -20,17 +24,17 @@ use crate::leader::{Refusal, SERVICE, WATCH, error_of};
 use crate::liveness::{CLOSED_MAX, Liveness, SpentReplicas, TICK_MAX};
 use crate::open_volumes::OpenVolumes;
 use crate::rebuild_delays::RebuildDelays;
-use crate::root::drives::current_map;
+use crate::replicas::locations;
 use crate::root::time::agree;
-use crate::rows::NewDrive;
 use crate::scheme_choice::Exclusion;
 use crate::stand_in::StandIns;
-use crate::{Allocator, Bootstrap, Error};
+use crate::{Bootstrap, Error, LiveMap, Membership};
 use bytes::Bytes;
 use consensus::Host;
+use following::StoredCluster;
 use healing::{RebuildState, heal};
 use last_copies::LastCopies;
-use protocol::{ClusterMap, DriveId, Epoch, GroupId, NodeId, ROOT, ReplicaId, SlotIndex, VolumeId, VolumeState, wire};
+use protocol::{ClusterMap, DriveId, DriveState, Epoch, GroupId, NodeId, ROOT, ReplicaId, SlotIndex, VolumeId, VolumeState, wire};
 use reopening::ReopenState;
 use replacing::replace_lost;
 use requests::{encoded, refuse};
@@ -67,6 +71,7 @@ pub struct Service {
 
 /// What the tasks of the service share. It exists on every node, and acts only while the node leads the root group.
 pub(crate) struct RootLeader {
+    rpc: Rpc,
     host: Arc<Host>,
     pub groups: consensus::Client,
     /// As this node was configured; the stored one, once read, is the truth.
@@ -76,6 +81,8 @@ pub(crate) struct RootLeader {
     state: Mutex<State>,
     /// Held while a volume is created, so that concurrent writers do not create one each.
     entering: runtime::sync::Mutex<()>,
+    /// Held while the map is read.
+    following: runtime::sync::Mutex<()>,
     /// There is something to seal.
     wake: Notify,
     /// How long a drive may be away before its slots are rebuilt elsewhere.
@@ -88,6 +95,11 @@ pub(crate) struct State {
     /// The term of our leadership to which the soft state belongs.
     term: Option<u64>,
     founded: Option<Arc<StoredCluster>>,
+    /// The term in which the map was last read.
+    followed_in: Option<u64>,
+    /// When each node's last heartbeat came. A follower keeps this too, and has no map to check the nodes against.
+    heard: BTreeMap<NodeId, Instant>,
+    moving: moving::MoveState,
     pub liveness: Liveness,
     pub volumes: OpenVolumes,
     refreshed: Option<Instant>,
@@ -108,6 +120,12 @@ impl State {
         let mut unusable = self.liveness.unusable(map);
         let lost = self.lost.iter().map(|drive| (*drive, Exclusion::Drive("it was declared lost: put a new one in its place".into())));
         unusable.extend(lost);
+        let out = locations(map).filter(|(_, state)| *state == DriveState::Out);
+        for drive in out.filter_map(|(at, _)| self.founded.as_ref()?.live.drives.get(&at.drive)) {
+            let why =
+                if drive.state == Membership::In { format!("it holds only {}", drive.holds) } else { format!("it is {}", drive.state) };
+            unusable.entry(drive.id).or_insert(Exclusion::Drive(why));
+        }
         unusable
     }
 
@@ -118,8 +136,8 @@ impl State {
     }
 
     /// Drives whose slots must move: those declared lost, and those away for `after`.
-    fn gone(&self, map: &ClusterMap, after: RebuildDelays) -> BTreeSet<DriveId> {
-        self.liveness.out(map, &self.lost, after).into_iter().chain(self.lost.iter().copied()).collect()
+    fn gone(&self, cluster: &StoredCluster, after: RebuildDelays) -> BTreeSet<DriveId> {
+        self.liveness.out(&cluster.in_service, &self.lost, after).into_iter().chain(self.lost.iter().copied()).collect()
     }
 
     /// A slot refused for lack of space. If its drive is full, the volume is withheld from writers until there is space. Sealing it would
@@ -138,24 +156,6 @@ impl State {
             // A drive may have filled up since it was heard of: the next heartbeats tell.
             self.volumes.doubt(volume, epoch, place, format!("slot {slot}: {FULL}"));
         }
-    }
-}
-
-/// The stored cluster and what follows from it.
-struct StoredCluster {
-    /// With the drives that it has by now.
-    bootstrap: Bootstrap,
-    allocator: Allocator,
-    /// The bootstrap map, and the drives added since.
-    founding: ClusterMap,
-    new_drives: Vec<NewDrive>,
-}
-
-impl StoredCluster {
-    fn new(bootstrap: Bootstrap, new_drives: Vec<NewDrive>) -> StoredCluster {
-        let founding = bootstrap.map;
-        let map = current_map(&founding, &new_drives);
-        StoredCluster { allocator: Allocator::new(&map), bootstrap: Bootstrap { map, ..bootstrap }, founding, new_drives }
     }
 }
 
@@ -178,12 +178,14 @@ impl Service {
         stand_ins: StandIns,
     ) -> Service {
         let root_leader = Arc::new(RootLeader {
+            rpc: rpc.clone(),
             groups: host.client(),
             host,
             configured: bootstrap,
             changes: changes.clone(),
             state: Mutex::default(),
             entering: runtime::sync::Mutex::new(()),
+            following: runtime::sync::Mutex::new(()),
             wake: Notify::new(),
             rebuild_after,
             stand_ins,
@@ -209,6 +211,9 @@ impl Service {
             runtime::task::spawn(work(root_leader.clone())),
             runtime::task::spawn(replace_lost(root_leader.clone())),
             runtime::task::spawn(heal(root_leader.clone())),
+            runtime::task::spawn(census::count(root_leader.clone())),
+            runtime::task::spawn(regrouping::regroup(root_leader.clone())),
+            runtime::task::spawn(following::watch_silent_nodes(root_leader.clone())),
             runtime::task::spawn(raising::raise_level(root_leader.clone(), rpc)),
         ];
         Service { _root_leader: root_leader, _work: work }
@@ -268,9 +273,10 @@ impl RootLeader {
             let closed = state.liveness.closed();
             state.volumes.close_drives(&closed, true);
             if let Some(founded) = state.founded.clone() {
-                let gone = state.gone(&founded.bootstrap.map, self.rebuild_after);
+                let gone = state.gone(&founded, self.rebuild_after);
                 let gone: Vec<_> = gone.into_iter().map(|drive| (drive, "it is lost or has been away for too long".to_owned())).collect();
                 state.volumes.close_drives(&gone, false);
+                state.volumes.vacate(&founded.shedding);
             }
             state.volumes.seals(SEALS_AT_ONCE)
         };
@@ -350,6 +356,7 @@ impl RootLeader {
                 let map = founded.as_ref().map_or(&self.configured.map, |founded| &founded.bootstrap.map);
                 state.liveness.begin_term(map);
                 state.volumes = OpenVolumes::new(self.stand_ins);
+                state.moving = moving::MoveState::default();
                 state.healing = RebuildState::default();
                 state.reopening = ReopenState::default();
                 state.last_copies = LastCopies::default();
@@ -372,12 +379,14 @@ impl RootLeader {
     }
 
     async fn prepare_within(&self, age_max: Duration, deadline: Instant) -> Result<(), Error> {
-        let (founded, refreshed) = {
+        let (founded, is_followed, refreshed) = {
             let state = self.state();
-            (state.founded.is_some(), state.refreshed)
+            (state.founded.is_some(), state.followed_in == state.term, state.refreshed)
         };
         if !founded {
             self.found(deadline).await?;
+        } else if !is_followed {
+            self.read_drives(deadline).await?;
         }
         if refreshed.is_some_and(|at| now().saturating_duration_since(at) < age_max) {
             return Ok(());
@@ -421,28 +430,16 @@ impl RootLeader {
             let differences = differences.join("; ");
             self.complain(|| tracing::error!(%differences, "the configuration differs from the stored cluster; the stored values apply"));
         }
-        self.state().founded = Some(Arc::new(StoredCluster::new(stored, Vec::new())));
+        let live = LiveMap::founded(&stored, &[], &[]);
+        self.state().founded.get_or_insert_with(|| Arc::new(StoredCluster::new(stored, live)));
         self.read_drives(deadline).await
-    }
-
-    /// Read the lost drives and their replacements.
-    pub async fn read_drives(&self, deadline: Instant) -> Result<(), Error> {
-        let (_, Reply::Drives(lost)) = self.read(Query::LostDrives, deadline).await? else { return Err(unexpected(&Reply::Done)) };
-        let (_, Reply::NewDrives(new)) = self.read(Query::NewDrives, deadline).await? else { return Err(unexpected(&Reply::Done)) };
-        let mut state = self.state();
-        state.lost = lost.into_iter().collect();
-        if let Some(founded) = state.founded.clone().filter(|founded| founded.new_drives != new) {
-            let bootstrap = Bootstrap { map: founded.founding.clone(), ..founded.bootstrap.clone() };
-            state.founded = Some(Arc::new(StoredCluster::new(bootstrap, new)));
-        }
-        Ok(())
     }
 
     /// Call `choose` with the soft state, the current map, and the drives whose slots must move.
     pub fn with_gone<T>(&self, choose: impl FnOnce(&mut State, &ClusterMap, &BTreeSet<DriveId>) -> T) -> Result<T, Error> {
         let mut state = self.state();
         let founded = state.founded.clone().ok_or_else(|| Error::Unavailable("the cluster is not founded yet".into()))?;
-        let gone = state.gone(&founded.bootstrap.map, self.rebuild_after);
+        let gone = state.gone(&founded, self.rebuild_after);
         Ok(choose(&mut state, &founded.bootstrap.map, &gone))
     }
 
@@ -456,7 +453,7 @@ impl RootLeader {
         let state = self.state();
         let Some(founded) = &state.founded else { return BTreeSet::new() };
         let after = if self.rebuild_after.drive < CLOSED_MAX { CLOSED_MAX.into() } else { self.rebuild_after };
-        state.liveness.out(&founded.bootstrap.map, &state.lost, after)
+        state.liveness.out(&founded.in_service, &state.lost, after)
     }
 
     /// Recovered groups: the highest recovery number, and the node that reported it.
@@ -484,7 +481,7 @@ impl RootLeader {
     pub fn with_unusable<T>(&self, choose: impl FnOnce(&ClusterMap, &BTreeSet<DriveId>) -> T) -> Result<T, Error> {
         let state = self.state();
         let founded = state.founded.as_ref().ok_or_else(|| Error::Unavailable("the cluster is not founded yet".into()))?;
-        let map = &founded.bootstrap.map;
+        let map = &founded.for_replicas;
         let unusable = state.unusable(map).into_keys().chain(state.liveness.spent().drives()).collect();
         Ok(choose(map, &unusable))
     }

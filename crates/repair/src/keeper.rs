@@ -5,6 +5,8 @@
 
 mod comparing;
 mod fill;
+mod following;
+mod holders;
 mod last_copies;
 mod proving;
 mod shard;
@@ -59,6 +61,7 @@ pub struct Keeper {
     losses: Arc<Losses>,
     /// Stray slots that hold last copies.
     needed: Mutex<NeededStrays>,
+    followed: Mutex<following::FollowedMap>,
 }
 
 impl Keeper {
@@ -85,6 +88,7 @@ impl Keeper {
             damaged: Mutex::default(),
             losses: Arc::default(),
             needed: Mutex::default(),
+            followed: Mutex::default(),
         })
     }
 

@@ -11,7 +11,7 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 /// Starts a cluster whose file has these `settings`, with the bucket `small`. Also returns what `bootstrap` printed.
-fn three_machines(folder: &Path, drives: u16, settings: &str) -> (Zones, String) {
+pub fn three_machines(folder: &Path, drives: u16, settings: &str) -> (Zones, String) {
     let zones = Zones::new(folder);
     fs::create_dir(&zones.data).unwrap();
     let write = |name: &str, text: &str| {

@@ -17,8 +17,8 @@ const COUNT_EVERY: Duration = Duration::from_secs(5);
 /// Fewer counts in a third say nothing.
 const COUNTS_MIN: usize = 10;
 
-/// Writers need so many volumes without a node that is down. They serve again in its later outages.
-const MADE_FOR_A_NODE_MAX: usize = 4;
+/// Writers need at least so many volumes without a node that is down. They serve again in its later outages.
+const OPEN_MIN: usize = 4;
 
 /// What is counted, and by how much it may differ beside half of what there was: a few of something come and go.
 const KINDS: [(&str, u64); 7] = [
@@ -62,8 +62,10 @@ impl Growth {
         match self.outage {
             None => self.outage = cluster.machines.iter().position(|machine| machine.is_dead()).map(|node| (node, volumes())),
             Some((node, before)) if !cluster.machines[node].is_dead() => {
+                let drives: usize = cluster.bootstrap.map.nodes.iter().map(|node| node.drives.len()).sum();
+                let kept_open = OPEN_MIN.max((2 * drives).div_ceil(cluster.bootstrap.scheme.total()));
                 let made = self.made_for_outages.entry(node).or_default();
-                *made = (*made + volumes().saturating_sub(before)).min(MADE_FOR_A_NODE_MAX);
+                *made = (*made + volumes().saturating_sub(before)).min(kept_open);
                 self.outage = None;
             }
             Some(_) => {}
@@ -78,7 +80,9 @@ impl Growth {
             return;
         }
         self.next = Some(now + COUNT_EVERY);
-        self.counts.push(count(cluster, drives, logs, self.made_for_outages.values().sum()));
+        // A new drive may need a new volume in order to take writes.
+        let made_for_drives = node::inspect::lost_drives(logs.root().rows()).len();
+        self.counts.push(count(cluster, drives, logs, self.made_for_outages.values().sum::<usize>() + made_for_drives));
     }
 
     /// What there is more of in the last third than in the first.

@@ -101,9 +101,9 @@ impl Driver {
                 }
                 0
             }
-            Input::Transfer { key } => {
+            Input::Transfer { key, to } => {
                 if let Some(replica) = self.replicas.get_mut(&key).filter(|replica| replica.leads())
-                    && let Some(successor) = replica.successor()
+                    && let Some(successor) = to.map_or_else(|| replica.successor(), |to| replica.can_succeed(to).then_some(to.0))
                 {
                     replica.raw.transfer_leader(successor);
                     self.dirty.insert(key);

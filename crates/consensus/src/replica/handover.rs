@@ -9,6 +9,8 @@ use std::time::Duration;
 pub(super) const SLOW_DRIVE: Duration = Duration::from_millis(500);
 /// The least time between two handovers because of the drive: the successor's drive may be no better.
 pub(super) const HANDOVER_PAUSE: Duration = Duration::from_secs(10);
+/// How far a chosen successor may lag behind the commit index.
+const LAG_ENTRIES_MAX: u64 = 64;
 
 #[derive(Default)]
 pub(super) struct Handover {
@@ -72,6 +74,14 @@ impl Replica {
         let matched = |id: Option<u64>| Some(self.raw.raft.prs().get(id?)?.matched);
         let better = self.successor().filter(|id| matched(Some(*id)) > matched(self.raw.raft.lead_transferee));
         better.inspect(|id| self.raw.transfer_leader(*id)).is_some()
+    }
+
+    /// Whether `to` is a voter that can take over at once. The group takes no command while a successor catches up.
+    pub(crate) fn can_succeed(&self, to: ReplicaId) -> bool {
+        let is_close = |progress: &raft::Progress| {
+            progress.state == raft::ProgressState::Replicate && progress.matched + LAG_ENTRIES_MAX >= self.raw.raft.raft_log.committed
+        };
+        self.members.is_voter(to) && self.raw.raft.prs().get(to.0).is_some_and(is_close)
     }
 
     /// The best next leader: the active voter with the longest log.

@@ -4,6 +4,8 @@
 //! Due volumes are derived from the volume rows, page by page, and queued only in memory. A volume that cannot be rebuilt blocks no other:
 //! it is retried with exponential backoff.
 
+mod priority;
+
 use super::{RootLeader, State};
 use crate::Error;
 use crate::commands::{Command, Query, Reply, unexpected};
@@ -12,6 +14,7 @@ use crate::move_choice::{NextMove, Targets, next_move};
 use crate::root::volumes::PAGE_MAX;
 use crate::rows::{NewDrive, Plan, Work};
 use crate::scheme_choice::Exclusion;
+use futures::TryFutureExt;
 use protocol::limits::{HEARTBEAT, SUSPECT_AFTER};
 use protocol::{ClusterMap, DriveId, Epoch, NodeId, SlotIndex, SlotPlace, Volume, VolumeId, VolumeState};
 use runtime::time::{Backoff, Instant, now, sleep};
@@ -83,6 +86,8 @@ pub struct RebuildState {
     /// When a volume was last sealed because of a damaged slot.
     sealed: Option<Instant>,
     survey: Survey,
+    /// When a due volume last had a target, free or busy.
+    progressed: Option<Instant>,
 }
 
 #[derive(Clone, Copy)]
@@ -168,7 +173,7 @@ pub(crate) async fn heal(root_leader: Arc<RootLeader>) {
         if root_leader.term().is_none() {
             continue;
         }
-        if let Err(error) = root_leader.look_after_volumes().await {
+        if let Err(error) = root_leader.look_after_volumes().and_then(|()| root_leader.begin_lesser_moves()).await {
             tracing::debug!(%error, "the root's leader cannot look after volumes yet");
         }
     }
@@ -176,8 +181,6 @@ pub(crate) async fn heal(root_leader: Arc<RootLeader>) {
 
 impl RootLeader {
     async fn look_after_volumes(&self) -> Result<(), Error> {
-        // Also says whether the cluster is bootstrapped.
-        self.with_gone(|_, _, _| ())?;
         self.read_drives(now() + STEP).await?;
         let works = match self.read(Query::Works, now() + STEP).await? {
             (_, Reply::Works(works)) => works,
@@ -206,6 +209,7 @@ impl RootLeader {
         self.mend_damaged(|first| first == WorkKind::InPlace).await?;
         self.bring_slots_back(|first| first != WorkKind::Move).await?;
         self.survey().await?;
+        self.abandon_lesser_works().await?;
         self.begin_moves().await?;
         self.bring_slots_back(|first| first == WorkKind::Move).await?;
         self.mend_damaged(|first| first != WorkKind::InPlace).await
@@ -263,6 +267,7 @@ impl RootLeader {
                 if next != NextMove::Wait {
                     state.healing.survey.due.retain(|(_, due)| *due != id);
                 }
+                state.healing.note_choice(next);
                 if next == NextMove::Nothing && volume.slots.iter().any(|slot| gone.contains(&slot.drive)) {
                     state.healing.note_wait(id, NO_DRIVE);
                 }
@@ -285,9 +290,12 @@ impl RootLeader {
     /// Begin in-place rebuilds of damaged slots. Unsealed volumes are sealed first, one at a time. `chosen` selects volumes by the kind
     /// of work that goes first on them.
     async fn mend_damaged(&self, chosen: fn(WorkKind) -> bool) -> Result<(), Error> {
+        // A drain rebuilds its damaged slots elsewhere.
+        let shedding = self.cluster()?.shedding.clone();
         let damaged: Vec<_> = {
             let healing = &self.state().healing;
             let all = healing.damaged.iter().flat_map(|(node, slots)| slots.iter().map(|slot| (*node, *slot)));
+            let all = all.filter(|(_, (drive, ..))| !shedding.contains(drive));
             let is_due = |volume: VolumeId| chosen(healing.goes_first(volume)) && healing.is_free(volume);
             all.filter(|(node, (drive, volume, _))| is_due(*volume) && healing.takes(*node, *drive)).take(CHOSEN_MAX).collect()
         };
@@ -324,6 +332,7 @@ impl RootLeader {
     pub async fn begin_work(&self, volume: &Volume, plan: Plan) -> Result<bool, Error> {
         match self.propose(Command::BeginWork { volume: volume.id, epoch: volume.epoch, plan }, now() + STEP).await {
             Ok((_, Reply::Work(work))) => {
+                self.state().moving.note_begun(volume, plan);
                 let healing = &mut self.state().healing;
                 healing.works.get_or_insert_default().push(work);
                 healing.waits.remove(&volume.id);
@@ -381,6 +390,7 @@ impl RootLeader {
             (_, Reply::Volume(volume)) => {
                 runtime::probe!("placement: a slot came to another drive");
                 tracing::info!(volume = %volume.id, epoch = %volume.epoch, "a slot was rebuilt");
+                self.state().moving.note_filled(volume.id);
                 let healing = &mut self.state().healing;
                 healing.works.iter_mut().for_each(|works| works.retain(|work| work.volume != volume.id));
                 healing.pauses.remove(&volume.id);
@@ -412,7 +422,7 @@ impl RootLeader {
         let patience = if by_its_node { HEARTBEAT * 5 } else { TARGET_PATIENCE };
         let is_gone = self.with_gone(|state, map, _| {
             let Some((node, _)) = map.drive(drive) else { return true };
-            state.lost.contains(&drive) || state.liveness.is_closed(node.id, drive) || state.liveness.silence(node.id) >= patience
+            state.lost.contains(&drive) || state.liveness.is_closed(node.id, drive) || state.liveness.unheard(node.id) >= patience
         })?;
         if !is_gone {
             return Err(Error::Unavailable(format!("drive {drive} is in use, or was a moment ago: nothing replaces a drive that serves")));
@@ -438,6 +448,9 @@ impl State {
     pub fn targets(&self, map: &ClusterMap, gone: &BTreeSet<DriveId>) -> Targets {
         let (unusable, healing) = (self.unusable(map), &self.healing);
         let mut targets = Targets { gone: gone.clone(), coming: healing.coming(), ..Targets::default() };
+        if let Some(cluster) = &self.founded {
+            (targets.shedding, targets.fills) = (cluster.shedding.clone(), self.moving.fills(cluster));
+        }
         for (node, drive) in map.nodes.iter().flat_map(|node| node.drives.iter().map(|drive| (node.id, drive.id))) {
             // No slot waits for a drive that refuses, or is nearly full: it may be so for good.
             let takes_none = self.liveness.lacks_room(node, drive) || healing.is_without_keeper(node, SUSPECT_AFTER);
@@ -476,8 +489,7 @@ impl RebuildState {
 
     /// Whether a slot of the volume's layout was reported damaged.
     pub fn is_damaged(&self, volume: &Volume) -> bool {
-        let is_its = |drive: DriveId, slot: SlotIndex| volume.slots.get(usize::from(slot.0)).is_some_and(|place| place.drive == drive);
-        self.damaged.values().flatten().any(|(drive, damaged, slot)| *damaged == volume.id && is_its(*drive, *slot))
+        self.damaged_drives(volume).next().is_some()
     }
 
     /// Whether work on a volume may begin now.

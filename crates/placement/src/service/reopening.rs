@@ -206,6 +206,11 @@ impl RootLeader {
             if reopening.is_able(node) {
                 candidates = reopening.candidates(choice.scheme, |drive| takes(drive) && !avoid.contains(&drive), now());
                 candidates.retain(|volume| !volumes.has(*volume));
+                if !volumes.idle_drives().is_empty() {
+                    let on_idle = volumes.idle_drives().iter().filter_map(|drive| reopening.room.get(drive)).flatten();
+                    let on_idle: BTreeSet<VolumeId> = on_idle.map(|slot| slot.at.volume).collect();
+                    candidates.retain(|volume| on_idle.contains(volume));
+                }
                 candidates.truncate(LOOKED_AT_MAX);
             }
             // The writer's own node may be among those that have not reported yet.

@@ -206,7 +206,8 @@ impl RootLeader {
         let is_thorough = spread.is_none();
         let mut why = ReplacementReasons { lost, spent, out_of_reach, refounded, misplaced: spread.unwrap_or_default() };
         let is_calm = why.lost.is_empty() && why.spent.is_empty() && why.out_of_reach.is_empty() && why.refounded.is_empty();
-        if settled && !is_thorough && is_calm && why.misplaced.is_empty() {
+        let has_news = std::mem::take(&mut self.state().moving.has_new_replacement);
+        if settled && !has_news && !is_thorough && is_calm && why.misplaced.is_empty() {
             return Ok((Vec::new(), Arc::default(), Arc::new(why)));
         }
         let groups = self.groups_of_root().await?;
@@ -380,7 +381,7 @@ impl RootLeader {
         }
     }
 
-    async fn groups_of_root(&self) -> Result<Vec<Group>, Error> {
+    pub(super) async fn groups_of_root(&self) -> Result<Vec<Group>, Error> {
         let mut groups: Vec<Group> = Vec::new();
         loop {
             let from = groups.last().map_or(ROOT, |last| GroupId(last.group.0 + 1));

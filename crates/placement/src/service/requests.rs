@@ -2,15 +2,16 @@
 //!
 //! Always holds: every node accepts heartbeats, but only the root leader answers requests. It creates or reopens one volume at a time.
 
+use super::following::VOUCH_EVERY;
 use super::{FULL, RootLeader, State};
 use crate::commands::{Command, Reply, unexpected};
-use crate::leader::{ASK, HEARTBEAT, KNOWN_LEVEL, LeaderReply, LeaderRequest, Refusal};
+use crate::leader::{ASK, HAND_OVER, HEARD, HEARTBEAT, KNOWN_LEVEL, LED, LeaderReply, LeaderRequest, Refusal};
 use crate::open_volumes::Decision;
 use crate::{Error, Health, Heartbeat};
 use bytes::Bytes;
 use protocol::{DriveId, NodeId, Volume, wire};
 use runtime::rpc::{Reply as RpcReply, Request};
-use runtime::time::{Instant, now, timeout_at};
+use runtime::time::{Instant, now, since, timeout_at};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -24,6 +25,20 @@ impl RootLeader {
         let answer = match request.method {
             HEARTBEAT => self.heartbeat(&request),
             KNOWN_LEVEL => Ok(LeaderReply::KnownLevel(crate::level::LEVEL)),
+            HEARD => {
+                let heard = &mut self.state().heard;
+                heard.retain(|_, at| since(*at) < VOUCH_EVERY);
+                Ok(LeaderReply::Heard(heard.keys().copied().collect()))
+            }
+            LED => {
+                let leading = self.host.status().into_iter().filter(|one| one.leader == Some(one.replica));
+                Ok(LeaderReply::Led(leading.map(|one| one.group).collect()))
+            }
+            HAND_OVER => match wire::decode(&request.meta) {
+                Ok((group, to)) if self.host.transfer_leadership_to(group, to) => Ok(LeaderReply::Done),
+                Ok(_) => Err(Refusal::NotLeader { hint: None }),
+                Err(error) => Err(Refusal::Failed(Error::Malformed(error.to_string()))),
+            },
             ASK => match wire::decode::<LeaderRequest>(&request.meta) {
                 Ok(ask) => self.answer(ask, request.from, request.deadline).await,
                 Err(error) => Err(Refusal::Failed(Error::Malformed(error.to_string()))),
@@ -42,8 +57,11 @@ impl RootLeader {
         }
         let mut state = self.state();
         let founded = state.founded.clone();
-        let map = founded.as_ref().map_or(&self.configured.map, |founded| &founded.bootstrap.map);
+        let map = founded.as_ref().map_or(&self.configured.map, |founded| &founded.in_service);
         let node = heartbeat.node;
+        if state.heard.insert(node, now()).is_none() {
+            state.heard.retain(|_, at| since(*at) < VOUCH_EVERY);
+        }
         let changed = state.liveness.heard(map, heartbeat);
         let State { liveness, volumes, .. } = &mut *state;
         if volumes.heard(node, |drive| liveness.is_full(node, drive)) || changed {
@@ -85,6 +103,8 @@ impl RootLeader {
             LeaderRequest::NotFilled { volume, attempt, refusal } => {
                 self.not_filled(volume, attempt, &refusal, deadline).await.map(|()| LeaderReply::Done)
             }
+            LeaderRequest::Movement => self.movement(deadline).await.map(LeaderReply::Movement),
+            LeaderRequest::Silence { node } => Ok(LeaderReply::Silence(self.state().liveness.unheard(node))),
             LeaderRequest::LeftOn { drive } => Ok(LeaderReply::Left(self.state().healing.left_on(drive))),
             LeaderRequest::ReplaceDrive { drive, by_its_node } => {
                 self.replace_drive(drive, by_its_node, deadline).await.map(LeaderReply::NewDrive)
@@ -139,6 +159,9 @@ impl RootLeader {
         let founded = state.founded.clone().ok_or_else(|| Error::Unavailable("the cluster is not founded yet".into()))?;
         let unusable = state.unusable(&founded.bootstrap.map);
         let reopens = state.reopening.is_able(from);
+        let taking = founded.live.drives.values().filter(|drive| founded.is_seeded() && drive.takes_shards() && drive.weight > 0);
+        let free_bytes = taking.map(|drive| (drive.id, state.liveness.space(drive.node, drive.id).0)).collect();
+        state.volumes.spread_over(free_bytes);
         state.volumes.decide(&founded.bootstrap, &founded.allocator, &unusable, avoid, reopens)
     }
 

@@ -11,6 +11,7 @@
 //! Both rules also hold for open volumes, because a blob is referenced only after all slots have it.
 
 use super::Keeper;
+use super::holders::Holders;
 use futures::future::join_all;
 use placement::Error;
 use protocol::layout::SlotAddress;
@@ -35,6 +36,8 @@ const NEVER_MADE: Duration = Duration::from_secs(3600);
 const LOOK_MAX: Duration = Duration::from_secs(600);
 /// The longest interval between two checks of a stray slot.
 const STRAY_LOOK: Duration = Duration::from_secs(60);
+/// On a drive that is being emptied: the longest interval between two checks of a slot, and how long a stray slot stays.
+const SHEDDING_LOOK: Duration = Duration::from_secs(4);
 /// First and longest backoff after an incomplete comparison.
 const PAUSE_MIN: Duration = Duration::from_secs(10);
 const PAUSE_MAX: Duration = Duration::from_secs(600);
@@ -65,6 +68,14 @@ enum SlotFinding {
     Unknown,
 }
 
+fn why_kept(seen: &Result<SlotFinding, String>) -> Option<&str> {
+    match seen {
+        Ok(SlotFinding::Unknown) => Some("the cluster does not know its volume"),
+        Ok(SlotFinding::Needed(_)) => Some("objects cannot be read without it"),
+        seen => seen.as_ref().err().map(String::as_str),
+    }
+}
+
 /// When each slot of a drive is checked next.
 #[derive(Default)]
 struct DriveSchedule {
@@ -91,6 +102,12 @@ impl DriveSchedule {
         all.retain(|(at, _)| self.slots.get(at).is_none_or(|next| next.due <= now()));
         all.truncate(runtime::shrinkable("comparison-turn", TURN, 16));
         all
+    }
+
+    /// No slot returns to a drive that is being emptied, and an operator waits for its files to go. Repeated failures still back off.
+    fn hasten(&mut self, schedule: ComparisonSchedule) -> ComparisonSchedule {
+        self.slots.values_mut().for_each(|next| next.due = next.due.min(now() + SHEDDING_LOOK * next.failures.clamp(1, 8)));
+        ComparisonSchedule { strays_stay: SHEDDING_LOOK, ..schedule }
     }
 
     fn is_to_be_compared(&self, at: SlotAddress) -> bool {
@@ -142,7 +159,8 @@ impl Keeper {
         let mut under_way: BTreeMap<DriveId, (Weak<Drive>, Task<()>)> = BTreeMap::new();
         loop {
             let open = self.server.open_drives();
-            under_way.retain(|id, _| open.iter().any(|(open, _)| open == id));
+            let is_doubted = std::mem::take(&mut self.followed().is_doubted);
+            under_way.retain(|id, _| !is_doubted && open.iter().any(|(open, _)| open == id));
             for (id, drive) in open {
                 let is_known = under_way.get(&id).is_some_and(|(known, _)| known.ptr_eq(&Arc::downgrade(&drive)));
                 if !is_known {
@@ -164,6 +182,8 @@ impl Keeper {
                 walked = self.note_absent_slots(&drive, here, after).await;
             }
             self.look_for_absent(&drive, here, &mut never_made).await;
+            let is_shedding = self.followed().shedding.contains(&here.drive);
+            let schedule = if is_shedding { looked.hasten(schedule) } else { schedule };
             for (at, slot) in looked.due(&drive) {
                 if drive.disk().closed().is_some() {
                     return;
@@ -185,6 +205,7 @@ impl Keeper {
                     Ok(SlotFinding::Stray) => {}
                     Ok(_) => self.note_needed(here.drive, at, None),
                 }
+                self.followed().kept.extend(why_kept(&seen).filter(|_| is_shedding).map(|why| (here.drive, (at, why.to_owned()))));
                 looked.note(at, &seen, schedule);
                 self.rest(since(begun)).await;
             }
@@ -389,7 +410,12 @@ impl Keeper {
         loop {
             let (held, next) = self.held(volume, &layout, stray, after).await?;
             let partial = held.into_iter().filter(|(_, holders)| holders.slots() < layout.len()).map(|(blob, _)| blob).collect();
-            let named = self.named_now(partial).await?;
+            let mut named = self.named_now(partial).await?;
+            if !named.is_empty() && volume.state == VolumeState::Open {
+                // They may have been in flight when the lists were made. Under steady writes some always are.
+                let (again, _) = self.held(volume, &layout, None, after).await?;
+                named.retain(|blob| again.get(blob).is_none_or(|holders| holders.slots() < layout.len()));
+            }
             if let Some(first) = named.first() {
                 return Err(format!("{} blobs lack shards in its volume, for example {first:?}", named.len()));
             }
@@ -438,31 +464,6 @@ impl Keeper {
     pub(crate) async fn named_now(&self, blobs: Vec<BlobId>) -> Result<Vec<BlobId>, String> {
         let named = self.named(blobs.into_iter()).await.map_err(|trouble| format!("{trouble:?}"))?;
         Ok(named.into_iter().collect())
-    }
-}
-
-/// The slots that hold a blob: one bit for each slot of the layout, and the top bit for a stray slot.
-#[derive(Clone, Copy, Default)]
-pub(crate) struct Holders(u64);
-
-impl Holders {
-    const STRAY: Holders = Holders(1 << 63);
-
-    fn of(slot: SlotIndex) -> Holders {
-        Holders(1 << slot.0)
-    }
-
-    /// How many of the layout.
-    pub fn slots(self) -> usize {
-        (self.0 & !Holders::STRAY.0).count_ones() as usize
-    }
-
-    pub fn has(self, slot: SlotIndex) -> bool {
-        self.0 & Holders::of(slot).0 != 0
-    }
-
-    pub fn has_stray(self) -> bool {
-        self.0 & Holders::STRAY.0 != 0
     }
 }
 

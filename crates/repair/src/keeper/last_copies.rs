@@ -3,7 +3,8 @@
 //!
 //! The root leader moves such slots back. Until then, every rebuild in the volume also uses them as sources.
 
-use super::comparing::{Holders, indices};
+use super::comparing::indices;
+use super::holders::Holders;
 use super::{ANSWER_WAIT, ASK_EVERY, Keeper};
 use placement::LastCopy;
 use protocol::layout::SlotAddress;

@@ -118,7 +118,7 @@ fn unit_of(method: u16) -> Unit {
         0x0201 => RaftCasts,
         0x0202 => Commands,
         0x0203 => Queries,
-        0x0300..=0x03ff => LeaderCalls,
+        0x0300..=0x03ff | 0x0801 => LeaderCalls,
         _ => OtherCalls,
     }
 }

@@ -1,0 +1,316 @@
+//! The root leader's count of what lies where. It asks all nodes for the sizes of their slots, and walks over all volumes. On the way it
+//! corrects `at_risk` flags, and finds the slots to move for spreading, drains and balance. [`moving`](super::moving) begins those moves.
+//!
+//! Always holds: a change of the map counts as walked only when every volume, and every work on one, has the flag that this map demands.
+
+use super::following::StoredCluster;
+use super::healing::STEP;
+use super::moving::{Census, DriveCount, MoveReason};
+use super::{RootLeader, State, WORK};
+use crate::allocator::mix;
+use crate::commands::{Command, Query, Reply, unexpected};
+use crate::domains::{Spread, SpreadLimits, drives};
+use crate::leader::INVENTORY;
+use crate::move_choice::{NextMove, Targets};
+use crate::movement::{DriveFiles, Inventory};
+use crate::root::volumes::PAGE_MAX;
+use crate::shard_balance::{self, DriveFill, Layouts, SAMPLE_MAX};
+use crate::{Error, MapEdit, Plan, Work};
+use bytes::Bytes;
+use futures::{StreamExt, stream};
+use protocol::{DriveId, NodeId, Scheme, SlotPlace, Volume, VolumeId, wire};
+use runtime::rpc::Class;
+use runtime::time::{now, since, sleep};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// How often the leader checks whether a census is due.
+const LOOK: Duration = Duration::from_secs(1);
+/// The least pause after a census: while slots move or drives drain, and otherwise.
+const BUSY_PAUSE: Duration = Duration::from_secs(3);
+const IDLE_PAUSE: Duration = Duration::from_secs(60);
+/// In a large cluster the pause is this many times as long as the census took: while busy, and otherwise.
+const BUSY_REST: u32 = 2;
+const IDLE_REST: u32 = 50;
+/// Nodes that are asked at a time.
+pub(super) const NODES_AT_ONCE: usize = 32;
+/// Most volumes that one census queues for spreading and drains.
+const DUE_MAX: usize = 1024;
+/// Drives that differ by less are even. An operator who has added a drive expects it to fill in a small store too.
+const IGNORED_BYTES: u64 = 256 << 20;
+const IGNORED_BYTES_RESHAPED: u64 = 64 << 10;
+
+/// Take a census whenever one is due, while leading.
+pub(super) async fn count(root_leader: Arc<RootLeader>) {
+    loop {
+        sleep(LOOK).await;
+        let (Some(term), Ok(cluster)) = (root_leader.lead(), root_leader.cluster()) else { continue };
+        if !cluster.is_seeded() || !root_leader.state().is_census_due(&cluster) {
+            continue;
+        }
+        match root_leader.take_census(&cluster).await {
+            Ok(census) if root_leader.lead() == Some(term) => root_leader.state().moving.census = census,
+            Ok(_) => {}
+            Err(error) => {
+                tracing::debug!(%error, "the root leader cannot count the slots yet");
+                sleep(BUSY_PAUSE).await;
+            }
+        }
+    }
+}
+
+/// A census that is being taken.
+struct Walk<'a> {
+    cluster: &'a StoredCluster,
+    census: Census,
+    works: BTreeMap<VolumeId, Work>,
+    limits: BTreeMap<Scheme, SpreadLimits>,
+    /// For each drive, the movable volumes with the lowest of some random numbers.
+    samples: BTreeMap<DriveId, BTreeMap<u64, Arc<Volume>>>,
+    salt: u64,
+    /// Some flag is still wrong.
+    is_doubtful: bool,
+}
+
+impl RootLeader {
+    async fn take_census(&self, cluster: &StoredCluster) -> Result<Census, Error> {
+        // A volume whose drives were chosen under the previous map is stored before the walk begins.
+        drop(self.entering.lock().await);
+        let census = self.fetch_inventories(cluster).await;
+        let (salt, Reply::Works(works)) = self.read(Query::Works, now() + STEP).await? else { return Err(unexpected(&Reply::Done)) };
+        let works = works.into_iter().map(|work| (work.volume, work)).collect();
+        let mut walk = Walk { cluster, census, works, limits: BTreeMap::new(), samples: BTreeMap::new(), salt, is_doubtful: false };
+        let (begun, head) = (now(), &cluster.live.head);
+        self.walk_volumes(&mut walk).await?;
+        if head.walked < head.reshaped && !walk.is_doubtful {
+            self.propose(Command::EditMap { version: None, edit: MapEdit::Walked { reshaped: head.reshaped } }, now() + STEP).await?;
+        }
+        let targets = self.with_gone(|state, map, gone| state.targets(map, gone))?;
+        let fills = walk.fills(&self.state(), &targets);
+        let is_unsettled = walk.is_doubtful || walk.census.obstacle.is_some();
+        let mut census = walk.plan_balance(fills);
+        let is_unsettled = is_unsettled || census.is_plan_deferred;
+        let is_draining = cluster.shedding.iter().any(|drive| census.drives.get(drive).is_some_and(|count| count.slots > 0))
+            || cluster.live.drives.values().any(|drive| drive.state == crate::Membership::Draining);
+        let soon = now() + BUSY_PAUSE.max(since(begun) * BUSY_REST);
+        let late = now() + IDLE_PAUSE.max(since(begun) * IDLE_REST);
+        census.next = Some((soon, if is_unsettled && cluster.is_reshaped() || is_draining { soon } else { late }));
+        Ok(census)
+    }
+
+    /// A census that has only what the nodes know.
+    async fn fetch_inventories(&self, cluster: &StoredCluster) -> Census {
+        let mut census = Census { version: cluster.live.head.version, filled: self.state().moving.filled, ..Census::default() };
+        let silent = self.state().liveness.suspected();
+        let nodes = cluster.in_service.nodes.iter().filter(|node| !node.drives.is_empty() && !silent.contains_key(&node.id));
+        let calls: Vec<_> = nodes.map(|node| self.fetch_inventory(node.id)).collect();
+        let mut answers = stream::iter(calls).buffered(NODES_AT_ONCE);
+        while let Some((node, inventory)) = answers.next().await {
+            census.take_inventory(cluster, node, inventory);
+        }
+        census
+    }
+
+    /// Empty if the node does not answer.
+    async fn fetch_inventory(&self, node: NodeId) -> (NodeId, Inventory) {
+        let received = self.rpc.call(node, Class::Control, INVENTORY, 0, Bytes::new(), Vec::new(), now() + WORK * 2).await;
+        (node, received.ok().and_then(|received| wire::decode(&received.meta).ok()).unwrap_or_default())
+    }
+
+    async fn walk_volumes(&self, walk: &mut Walk<'_>) -> Result<(), Error> {
+        let mut after = VolumeId(0);
+        loop {
+            let query = Query::Volumes { after, max: PAGE_MAX };
+            let (_, Reply::Volumes(page)) = self.read(query, now() + STEP).await? else { return Err(unexpected(&Reply::Done)) };
+            if self.term().is_none() || self.cluster()?.live.head.reshaped != walk.cluster.live.head.reshaped {
+                return Err(Error::StaleAttempt);
+            }
+            let Some(last) = page.last() else { return Ok(()) };
+            after = last.id;
+            let targets = self.with_gone(|state, map, gone| state.targets(map, gone))?;
+            let head = &walk.cluster.live.head;
+            for mut volume in page {
+                // It may have been created from the former map, just after the class changed.
+                if head.walked < head.reshaped && volume.scheme != head.class.scheme {
+                    volume = self.seal_for_work(&volume).await?.ok_or(Error::StaleAttempt)?;
+                }
+                if let Some(at_risk) = walk.correction(&volume) {
+                    match self.mark_risk(&volume, at_risk).await? {
+                        Some(marked) => volume = marked,
+                        None => walk.is_doubtful = true,
+                    }
+                }
+                walk.take(volume, &self.state(), &targets);
+            }
+        }
+    }
+
+    /// `None` if the volume has changed since it was read.
+    async fn mark_risk(&self, volume: &Volume, at_risk: bool) -> Result<Option<Volume>, Error> {
+        let Some(sealed) = self.seal_for_work(volume).await? else { return Ok(None) };
+        match self.propose(Command::MarkRisk { volume: sealed.id, epoch: sealed.epoch, at_risk }, now() + STEP).await {
+            Ok((_, Reply::Volume(marked))) => {
+                self.look_again();
+                self.state().healing.queue(&marked);
+                Ok(Some(marked).filter(|marked| marked.at_risk == at_risk))
+            }
+            Ok((_, other)) => Err(unexpected(&other)),
+            Err(Error::Refused(_) | Error::StaleAttempt) => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+}
+
+impl Census {
+    pub(super) fn take_inventory(&mut self, cluster: &StoredCluster, node: NodeId, inventory: Inventory) {
+        self.keeps_strays |= inventory.keeps_strays;
+        for listed in inventory.drives {
+            if cluster.live.drives.get(&listed.drive).is_none_or(|drive| drive.node != node) {
+                continue;
+            }
+            // The slots of a volume are alike, except that an unnoticed stray slot may hold deleted shards.
+            for (volume, bytes) in listed.shard_bytes {
+                let known = self.slot_bytes.entry(volume).or_default();
+                *known = bytes.max(*known);
+            }
+            let files = Some(DriveFiles { slots: listed.slot_files, replicas: listed.replicas.len() as u64 });
+            let (replicas, kept, is_loaded) = (listed.replicas, listed.kept, !listed.is_loading);
+            self.drives.insert(listed.drive, DriveCount { files, replicas, kept, is_loaded, ..DriveCount::default() });
+        }
+    }
+}
+
+impl Walk<'_> {
+    fn spread(&mut self, scheme: Scheme, slots: &[SlotPlace]) -> Spread {
+        let limits = self.limits.entry(scheme).or_insert_with(|| SpreadLimits::new(&self.cluster.bootstrap.map, scheme));
+        limits.judge(&self.cluster.domains, slots)
+    }
+
+    /// The layout and the flag that the volume will have after its work, if it has any.
+    fn planned(&self, volume: &Volume) -> Option<(Vec<SlotPlace>, bool)> {
+        let Plan::Move { slot, to, at_risk } = self.works.get(&volume.id).filter(|work| work.epoch == volume.epoch)?.plan;
+        let mut slots = volume.slots.clone();
+        *slots.get_mut(usize::from(slot.0))? = to;
+        Some((slots, at_risk))
+    }
+
+    /// The flag to give the volume, if its own is wrong. Every walk raises flags, because a command of a former leader may apply late.
+    fn correction(&mut self, volume: &Volume) -> Option<bool> {
+        let head = &self.cluster.live.head;
+        let is_wrong = |flag: bool, spread: Spread| if spread == Spread::AtRisk { !flag } else { flag && head.walked < head.reshaped };
+        let needs_mark = self.cluster.is_reshaped() && is_wrong(volume.at_risk, self.spread(volume.scheme, &volume.slots));
+        let Some((slots, at_risk)) = self.planned(volume) else { return needs_mark.then_some(!volume.at_risk) };
+        self.is_doubtful |= needs_mark || is_wrong(at_risk, self.spread(volume.scheme, &slots));
+        None
+    }
+
+    /// Count the volume, and queue or sample it if it may move.
+    fn take(&mut self, volume: Volume, state: &State, targets: &Targets) {
+        let (cluster, bytes) = (self.cluster, self.census.slot_bytes.get(&volume.id).copied().unwrap_or(0));
+        let planned = self.planned(&volume).map(|(slots, _)| slots);
+        for (drive, next) in drives(&volume.slots).zip(drives(planned.as_ref().unwrap_or(&volume.slots))) {
+            let count = self.census.drives.entry(drive).or_default();
+            (count.slots, count.shard_bytes) = (count.slots + 1, count.shard_bytes + bytes);
+            self.census.drives.entry(next).or_default().planned_bytes += bytes;
+        }
+        let shed: Vec<DriveId> = drives(&volume.slots).filter(|drive| cluster.shedding.contains(drive)).collect();
+        let is_uneven = cluster.is_reshaped() && self.spread(volume.scheme, &volume.slots) == Spread::Uneven;
+        let mut obstacle = state.obstacle_to_moving(&volume, targets);
+        if (is_uneven || !shed.is_empty()) && obstacle.is_none() && self.census.due.len() < DUE_MAX {
+            let reason = if shed.is_empty() { MoveReason::Spread } else { MoveReason::Drain };
+            match reason.next_move(cluster, &volume, targets) {
+                NextMove::Nothing if planned.is_none() => obstacle = Some(no_drive(volume.scheme)),
+                _ => self.census.due.push((volume.id, reason)),
+            }
+        }
+        if let Some(why) = obstacle {
+            shed.into_iter().for_each(|drive| self.census.drives.entry(drive).or_default().block(&why));
+        } else if planned.is_none() && bytes > 0 && !volume.at_risk {
+            let volume = Arc::new(volume);
+            for drive in drives(&volume.slots) {
+                let sample = self.samples.entry(drive).or_default();
+                sample.insert(mix(volume.id.0 ^ mix(self.salt ^ drive.0)), volume.clone());
+                if sample.len() > SAMPLE_MAX {
+                    sample.pop_last();
+                }
+            }
+        }
+    }
+
+    /// The drives that take part in the balance, by media. A balance leaves a tenth of each free.
+    fn fills(&mut self, state: &State, targets: &Targets) -> Vec<Vec<DriveFill>> {
+        let mut by_media: BTreeMap<&str, Vec<DriveFill>> = BTreeMap::new();
+        for drive in self.cluster.live.drives.values().filter(|drive| drive.takes_shards() && !targets.gone.contains(&drive.id)) {
+            let Some(count) = self.census.drives.get(&drive.id).filter(|count| count.is_loaded && drive.bytes > 0) else {
+                self.census.obstacle = Some(format!("{drive} has not reported its slots"));
+                return Vec::new();
+            };
+            let (free, total) = state.liveness.space(drive.node, drive.id);
+            let room_bytes = free.saturating_sub(total / 10 + count.planned_bytes.saturating_sub(count.shard_bytes));
+            by_media.entry(&drive.media).or_default().push(DriveFill {
+                place: SlotPlace { node: drive.node, drive: drive.id },
+                shard_bytes: count.planned_bytes,
+                size: drive.bytes.saturating_mul(drive.weight.into()).max(1),
+                room_bytes: if targets.barred.contains(&drive.id) { 0 } else { room_bytes },
+                sample: self.samples.get(&drive.id).into_iter().flatten().map(|(_, volume)| volume.id).collect(),
+            });
+        }
+        by_media.into_values().collect()
+    }
+
+    fn plan_balance(self, fills: Vec<Vec<DriveFill>>) -> Census {
+        let Walk { cluster, mut census, samples, .. } = self;
+        census.due.sort_by_key(|(_, reason)| *reason == MoveReason::Drain);
+        // Volumes that are moving are in no sample. A plan without them would take slots from the wrong drives.
+        if census.drives.values().any(|count| count.planned_bytes != count.shard_bytes) || !census.due.is_empty() {
+            census.is_plan_deferred = true;
+            return census;
+        }
+        let sampled = samples.into_values().flat_map(BTreeMap::into_values);
+        let mut layouts: Layouts = sampled.map(|volume| (volume.id, (census.slot_bytes[&volume.id], volume.slots.clone()))).collect();
+        let ignored_bytes = if cluster.is_reshaped() { IGNORED_BYTES_RESHAPED } else { IGNORED_BYTES };
+        let moves = fills.into_iter().flat_map(|fills| shard_balance::plan(&cluster.domains, fills, &mut layouts, ignored_bytes));
+        census.due.extend(moves.map(|step| (step.volume, MoveReason::Balance(step))));
+        census
+    }
+}
+
+fn no_drive(scheme: Scheme) -> String {
+    format!(
+        "no drive can take a slot of a volume of {scheme}: it needs 5% free space and no slot of that volume, and must keep the volume as \
+         safe as it is. Bring a drive back, make room, or add one"
+    )
+}
+
+#[cfg(all(test, not(madsim)))]
+mod tests {
+    use super::*;
+    use crate::LiveMap;
+    use crate::root::testing::{bootstrap, sealed_volume};
+    use protocol::SlotIndex;
+
+    #[test]
+    fn a_volume_from_before_the_zones_is_marked_and_a_work_with_an_old_flag_holds_the_walk() {
+        let founding = bootstrap(3, 1, 7);
+        let mut live = LiveMap::founded(&founding, &[], &[]);
+        live.head.reshaped = 1;
+        let old = sealed_volume(1, std::array::from_fn(|slot| founding.map.nodes[0].drives[slot].id.0));
+        let cluster = &StoredCluster::new(founding, live);
+        let walk = |volume: &Volume, works: &[Work]| {
+            let (works, (census, limits, samples)) = (works.iter().map(|work| (work.volume, *work)).collect(), Default::default());
+            let mut walk = Walk { cluster, census, works, limits, samples, salt: 0, is_doubtful: false };
+            (walk.correction(volume), walk.is_doubtful)
+        };
+        let marked = Volume { at_risk: true, ..old.clone() };
+        let work = |at_risk| Work {
+            volume: old.id,
+            epoch: old.epoch,
+            attempt: 1,
+            plan: Plan::Move { slot: SlotIndex(0), to: old.slots[0], at_risk },
+        };
+        assert_eq!([walk(&old, &[]), walk(&marked, &[])], [(Some(true), false), (None, false)]);
+        assert_eq!([walk(&old, &[work(true)]), walk(&marked, &[work(false)])], [(None, true); 2]);
+        assert_eq!(walk(&marked, &[work(true)]), (None, false));
+    }
+}

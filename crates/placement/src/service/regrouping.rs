@@ -1,0 +1,180 @@
+//! Moves healthy voters after the map has changed, and evens out voters and leaders. This only records replacements:
+//! [`replacing`](super::replacing) carries them out.
+//!
+//! Always holds: a group with a voter that is away, or with a replacement under way, is left to repair.
+
+use super::census::NODES_AT_ONCE;
+use super::following::StoredCluster;
+use super::healing::STEP;
+use super::{RootLeader, WORK};
+use crate::commands::Command;
+use crate::leader::{HAND_OVER, LED, LeaderReply};
+use crate::replicas::misplaced;
+use crate::voter_balance::{VoterMove, VoterTargets, next_leader};
+use crate::{Error, Group};
+use consensus::ReplicaPlace;
+use futures::{StreamExt, stream};
+use protocol::{DriveId, GroupId, NodeId, ROOT, wire};
+use runtime::time::{Instant, now, since, sleep};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The interval between passes while voters move, and otherwise.
+const LOOK: Duration = Duration::from_secs(2);
+const IDLE_LOOK: Duration = Duration::from_secs(60);
+/// No voter of a healthy group moves while this many groups replace one. That leaves a place for repair.
+const REPLACING_MAX: usize = 3;
+/// In a cluster that only outages have made uneven, voters and leaders stay until all has been well for this long.
+const CALM: Duration = Duration::from_secs(300);
+/// The least time between two handovers of one group. A leader that leaves a slow drive is not sent back at once.
+const HANDOVER_PAUSE: Duration = Duration::from_secs(3600);
+
+/// What the task remembers within a term.
+struct Regrouping {
+    term: Option<u64>,
+    /// The map version of the last pass that found nothing to move, and its time.
+    settled: Option<(u64, Instant)>,
+    /// When something last stood in the way of balance.
+    disturbed: Instant,
+    handed_over: BTreeMap<GroupId, Instant>,
+}
+
+/// Move voters and leaders, while leading.
+pub(super) async fn regroup(root_leader: Arc<RootLeader>) {
+    let fresh = |term| Regrouping { term, settled: None, disturbed: now(), handed_over: BTreeMap::new() };
+    let mut memory = fresh(None);
+    loop {
+        sleep(LOOK).await;
+        let term = root_leader.lead();
+        if term != memory.term {
+            memory = fresh(term);
+        }
+        let is_ready = term.is_some() && root_leader.state().followed_in == term;
+        if is_ready && let Err(error) = root_leader.look_after_voters(&mut memory).await {
+            tracing::debug!(%error, "the root leader cannot move voters yet");
+        }
+    }
+}
+
+impl RootLeader {
+    async fn look_after_voters(&self, memory: &mut Regrouping) -> Result<(), Error> {
+        let cluster = self.cluster()?;
+        let is_disturbed = self.with_gone(|state, _, gone| state.obstacle_to_balance(&cluster, gone).is_some())?;
+        if is_disturbed {
+            memory.disturbed = now();
+        }
+        let (version, shedding) = (cluster.live.head.version, cluster.live.shedding_replicas());
+        let is_wanted = cluster.is_reshaped() || !shedding.is_empty() || since(memory.disturbed) >= CALM;
+        if !cluster.is_seeded() || !is_wanted || memory.settled.is_some_and(|(seen, at)| seen == version && since(at) < IDLE_LOOK) {
+            return Ok(());
+        }
+        let groups = self.groups_of_root().await?;
+        let all = groups.iter().flat_map(|row| row.voters.iter().copied().chain(row.replacing.map(|one| one.enters))).collect();
+        let barred = self.with_unusable(|_, unusable| unusable.clone())?;
+        let mut targets = VoterTargets { map: &cluster.for_replicas, domains: &cluster.domains, barred, all };
+        let is_moving = self.move_voters(&groups, &shedding, &mut targets).await?;
+        self.remove_former_replicas(&cluster, &shedding).await;
+        if is_moving || is_disturbed && !cluster.live.head.balance_paused {
+            return Ok(());
+        }
+        let healthy: Vec<Group> = groups.into_iter().filter(|row| !is_disturbed && self.is_healthy(row, None)).collect();
+        if let Some(step) = targets.even_out(&healthy) {
+            return self.begin_voter_move(step, "its node or drive has more voters than others").await;
+        }
+        memory.settled = self.state().moving.stuck_voters.is_empty().then(|| (version, now()));
+        self.move_a_leader(healthy, &targets.barred, &mut memory.handed_over).await;
+        Ok(())
+    }
+
+    /// Move voters off `shedding` drives and out of crowded domains. True while any group replaces a voter.
+    async fn move_voters(&self, groups: &[Group], shedding: &BTreeSet<DriveId>, targets: &mut VoterTargets<'_>) -> Result<bool, Error> {
+        let mut replacing = groups.iter().filter(|row| row.replacing.is_some()).count();
+        let (mut stuck, mut are_leaving) = (BTreeMap::new(), false);
+        // The root group goes last: changing it may move its leadership, which ends all work here.
+        for row in groups.iter().rev() {
+            let shed: Vec<&ReplicaPlace> = row.voters.iter().filter(|voter| shedding.contains(&voter.drive)).collect();
+            let able = shed.iter().filter(|voter| self.is_healthy(row, Some(voter.drive)));
+            let mut step = able.clone().find_map(|voter| targets.evict(row, voter));
+            are_leaving |= step.is_some() && replacing < REPLACING_MAX;
+            if step.is_none() && row.replacing.is_none() {
+                let why = if able.count() == 0 { "it must be repaired first" } else { "no usable drive keeps it as safe as it is" };
+                stuck.extend(shed.iter().map(|voter| (voter.drive, format!("a voter of group {} cannot leave: {why}", row.group))));
+            }
+            if row.is_short() || row.replacing.is_some() {
+                self.state().moving.has_new_replacement = true;
+            }
+            if replacing >= if row.group == ROOT { 1 } else { REPLACING_MAX } {
+                continue;
+            }
+            if shed.is_empty() && self.is_healthy(row, None) {
+                let leaves = misplaced(targets.map, &row.voters, &[], &targets.barred);
+                step = row.voters.iter().find(|voter| Some(voter.replica) == leaves).and_then(|voter| targets.evict(row, voter));
+            }
+            if let Some(step) = step {
+                self.begin_voter_move(step, if shed.is_empty() { "its group is badly spread" } else { "its drive is being emptied" })
+                    .await?;
+                targets.all.push(ReplicaPlace { replica: step.leaves, node: step.node, drive: step.drive });
+                replacing += 1;
+            }
+        }
+        let moving = &mut self.state().moving;
+        (moving.stuck_voters, moving.are_voters_leaving) = (stuck, are_leaving);
+        Ok(replacing > 0)
+    }
+
+    /// Whether the group needs no repair, apart from a voter on the drive `except`.
+    fn is_healthy(&self, row: &Group, except: Option<DriveId>) -> bool {
+        let state = self.state();
+        let spent = state.liveness.spent();
+        let runs = |voter: &ReplicaPlace| {
+            !state.lost.contains(&voter.drive) && !spent.has(row.group, voter) && state.liveness.away_for(voter.node, voter.drive).is_none()
+        };
+        let is_settled = row.replacing.is_none() && !row.doubtful && !row.is_short();
+        is_settled && row.voters.iter().all(|voter| runs(voter) || Some(voter.drive) == except && row.voters.len() > 2)
+    }
+
+    async fn begin_voter_move(&self, step: VoterMove, reason: &str) -> Result<(), Error> {
+        let VoterMove { group, leaves, node, drive } = step;
+        self.propose(Command::BeginReplace { group, leaves: Some(leaves), node, drive }, now() + STEP).await?;
+        tracing::info!(%group, %leaves, %node, %drive, reason, "moving a replica");
+        self.state().moving.has_new_replacement = true;
+        Ok(())
+    }
+
+    /// A replica that was down or stopped when it left its group may never learn of that, and its files would hold up the drain.
+    async fn remove_former_replicas(&self, cluster: &StoredCluster, shedding: &BTreeSet<DriveId>) {
+        for drive in shedding {
+            let listed = self.state().moving.census.drives.get_mut(drive).map(|count| std::mem::take(&mut count.replicas));
+            for (group, replica) in listed.unwrap_or_default() {
+                let Some(members) = self.groups.known(group).ok().filter(|members| members.is_gone(replica)) else { continue };
+                let place = ReplicaPlace { replica, node: cluster.live.drives[drive].node, drive: *drive };
+                if let Err(error) = self.groups.remove_replica(group, place, &members, now() + WORK).await {
+                    tracing::debug!(%group, %replica, %error, "a former replica stays for now");
+                    break;
+                }
+            }
+        }
+    }
+
+    /// Hand over one of `groups`, at most once a minute.
+    async fn move_a_leader(&self, mut groups: Vec<Group>, barred: &BTreeSet<DriveId>, handed_over: &mut BTreeMap<GroupId, Instant>) {
+        handed_over.retain(|_, at| since(*at) < HANDOVER_PAUSE);
+        if handed_over.values().any(|at| since(*at) < IDLE_LOOK) {
+            return;
+        }
+        let nodes: BTreeSet<NodeId> = groups.iter().flat_map(|row| &row.voters).map(|voter| voter.node).collect();
+        let calls: Vec<_> = nodes.iter().map(|node| self.ask_node(*node, LED, Vec::new())).collect();
+        let answers: Vec<_> = stream::iter(calls).buffered(NODES_AT_ONCE).collect().await;
+        let mut leaders = BTreeMap::new();
+        for (node, answer) in nodes.into_iter().zip(answers) {
+            let Some(LeaderReply::Led(led)) = answer else { return };
+            leaders.extend(led.into_iter().map(|group| (group, node)));
+        }
+        groups.retain(|row| !handed_over.contains_key(&row.group));
+        let Some((group, to)) = next_leader(&groups, &leaders, barred) else { return };
+        tracing::info!(%group, from = %leaders[&group], to = %to.node, "moving a leader to a node that leads fewer groups");
+        handed_over.insert(group, now());
+        self.ask_node(leaders[&group], HAND_OVER, wire::encode(&(group, to.replica))).await;
+    }
+}
