@@ -20,17 +20,20 @@ struct Cli {
 #[derive(Subcommand)]
 enum Command {
     Up(Box<cli::up::Up>),
-    /// Format this node's drives for a NEW cluster. Run it once, before the cluster's first start
+    Init(Box<cli::init::Init>),
+    /// Format this node's drives for a NEW cluster with hand-written files. Run it once, before the cluster's first start
     Bootstrap {
         /// The node's configuration file
         #[arg(long, value_name = "FILE")]
         config: PathBuf,
     },
-    /// Replace a failed drive
+    /// Add, replace and take out drives
     Drive {
         #[command(subcommand)]
-        command: cli::drive::Drive,
+        command: DriveCommand,
     },
+    #[command(flatten)]
+    Change(cli::reshape::ClusterChange),
     /// Show, repair and recover the metadata groups
     Group {
         #[command(subcommand)]
@@ -111,21 +114,38 @@ enum Command {
 }
 
 #[derive(Subcommand)]
+enum DriveCommand {
+    Add(cli::drive_add::Add),
+    #[command(flatten)]
+    Replace(cli::drive::Drive),
+    #[command(flatten)]
+    Change(cli::reshape::DriveChange),
+}
+
+#[derive(Subcommand)]
 enum NodeCommand {
+    Invite(cli::join::Invite),
+    Join(Box<cli::join::Join>),
+    #[command(flatten)]
+    Change(cli::reshape::NodeChange),
     /// Ask whether reads and writes go on without these nodes. Exits with 0 only if they do
     OkToStop(cli::ok_to_stop::Flags),
 }
 
 fn main() -> ExitCode {
-    let Cli { command, log } = Cli::parse();
+    let Cli { command, log } = cli::default_config::parse();
     cli::process::run(&log, dispatch(command))
 }
 
 async fn dispatch(command: Command) -> Result<(), cli::Failure> {
     match command {
         Command::Up(up) => cli::up::run(*up).await,
+        Command::Init(init) => cli::init::run(&init),
         Command::Bootstrap { config } => cli::bootstrap::run(&config).await,
-        Command::Drive { command } => Ok(cli::drive::run(command).await?),
+        Command::Drive { command: DriveCommand::Add(add) } => add.run().await,
+        Command::Drive { command: DriveCommand::Replace(command) } => Ok(cli::drive::run(command).await?),
+        Command::Drive { command: DriveCommand::Change(change) } => change.run().await,
+        Command::Change(change) => change.run().await,
         Command::Group { command } => cli::group::run(command).await,
         Command::Account { command } => cli::account::run(command).await,
         Command::User { command } => cli::user::run(command).await,
@@ -139,6 +159,9 @@ async fn dispatch(command: Command) -> Result<(), cli::Failure> {
         Command::Status { config, data, json } => cli::status::run(config.as_deref(), &data, json).await,
         Command::Settings { config } => cli::settings::run(&config).await,
         Command::Node { command: Some(NodeCommand::OkToStop(flags)), .. } => cli::ok_to_stop::run(flags).await,
+        Command::Node { command: Some(NodeCommand::Invite(invite)), .. } => invite.run().await,
+        Command::Node { command: Some(NodeCommand::Join(join)), .. } => join.run().await,
+        Command::Node { command: Some(NodeCommand::Change(change)), .. } => change.run().await,
         Command::Node { command: None, config, status_file } => cli::node::run(&config.expect("clap requires it"), status_file).await,
     }
 }

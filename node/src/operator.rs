@@ -5,6 +5,7 @@
 
 mod accounts;
 mod confirmation;
+mod contact;
 mod error;
 mod groups;
 mod identities;
@@ -12,10 +13,13 @@ mod keys;
 mod policies;
 mod providers;
 mod question;
+mod removal;
+mod reshaping;
 mod roles;
 mod targets;
 mod users;
 
+pub use crate::discovery::connect_rpc;
 pub use accounts::{AccountChange, KeyRights, ListedAccount};
 pub use confirmation::{BucketPermissions, UnconfirmedPermissions};
 pub use error::Error;
@@ -24,24 +28,24 @@ pub use identities::{IdentityList, IssuedKeys, RequestedOwner};
 pub use keys::{KeyRing, RetirementWalk};
 pub use providers::{ListedProvider, ProviderKeys};
 pub use question::{AccessAnswer, AccessQuestion, SigningIdentity};
+pub use removal::{Remainder, Removal};
+pub use reshaping::{Hardware, MapChange};
 pub use roles::ListedRole;
 pub use targets::ListedTarget;
 pub use users::ListedUser;
 
-use crate::founding::{self, FoundingAnswer, FoundingState};
+use crate::discovery::Contacts;
 use crate::overview::{ClusterView, Overview};
 use crate::secrets::Secrets;
 use crate::settings::Bootstrap;
 use gateway::secret_keys::SecretKeys;
 use placement::Bucket;
-use protocol::{ClusterMap, GroupId, NodeId};
-use runtime::rpc::{self, Rpc};
+use protocol::{ClusterMap, GroupId};
+use runtime::rpc::Rpc;
+use runtime::task::Task;
 use runtime::time::{Instant, now};
-use std::net::SocketAddr;
 use std::time::Duration;
 
-/// Ids of nodes are below this, those of operators are not.
-const IDS: u64 = 1 << 40;
 /// Buckets that are fetched at a time.
 const BUCKET_PAGE: u32 = 500;
 
@@ -53,20 +57,8 @@ pub struct Operator {
     secret_keys: SecretKeys,
     founded: Bootstrap,
     view: ClusterView,
-}
-
-/// An RPC endpoint from which an operator's command calls the nodes of `map`.
-pub fn connect_rpc(map: &ClusterMap, secrets: &Secrets) -> Rpc {
-    let rpc = Rpc::new(rpc::Settings {
-        node: NodeId(IDS + runtime::entropy::u64() % IDS),
-        cluster: map.cluster,
-        secret: secrets.cluster.clone(),
-        // It is never listened to.
-        listen: SocketAddr::from(([0, 0, 0, 0], 0)),
-        peers: map.nodes.iter().map(|node| (node.id, node.address)).collect(),
-    });
-    secrets.apply(&rpc);
-    rpc
+    /// Learns of nodes that join or move.
+    _following: Option<Task<()>>,
 }
 
 /// The former name of [`connect_rpc`].
@@ -75,29 +67,21 @@ pub use connect_rpc as line;
 impl Operator {
     /// Connects with the bootstrap record that a node returns by `deadline`, or else with `configured`.
     pub async fn find(configured: &Bootstrap, secrets: Secrets, deadline: Instant) -> Operator {
-        let nodes: Vec<NodeId> = configured.map.nodes.iter().map(|node| node.id).collect();
-        let heard = founding::ask(&connect_rpc(&configured.map, &secrets), &nodes, deadline).await;
-        let founded = heard.into_values().find_map(|heard| match heard {
-            FoundingAnswer::Said(FoundingState::Founded(founding)) => Some(founding),
-            _ => None,
-        });
-        let Some(mut founded) = founded else { return Operator::new(configured, secrets) };
-        for node in &mut founded.map.nodes {
-            node.address = configured.map.node(node.id).map_or(node.address, |listed| listed.address);
-        }
-        Operator::new(&founded, secrets)
+        Operator::find_at(Contacts::of(configured, secrets), deadline).await
     }
 
-    /// Connects to the cluster that `bootstrap` describes.
+    /// Connects to the nodes that `bootstrap` lists, and no others. For a cluster that may have grown, use [`Operator::at`].
     pub fn new(bootstrap: &Bootstrap, secrets: Secrets) -> Operator {
-        let map = bootstrap.map.clone();
+        Operator::over(connect_rpc(&bootstrap.map, &secrets), bootstrap, bootstrap.map.clone(), &secrets)
+    }
+
+    fn over(rpc: Rpc, bootstrap: &Bootstrap, map: ClusterMap, secrets: &Secrets) -> Operator {
         let secret_keys = SecretKeys::new(&secrets.store, map.cluster);
-        let rpc = connect_rpc(&map, &secrets);
         let groups = consensus::Client::new(rpc.clone(), crate::raft_groups::groups(bootstrap));
         let placement = placement::Client::new(rpc.clone(), groups.clone());
         let partitions = bootstrap.partitions.clone();
         let view = ClusterView { map: map.clone(), partitions, rpc, placement: placement.clone(), groups: groups.clone() };
-        Operator { map, groups, placement, secret_keys, founded: bootstrap.clone(), view }
+        Operator { map, groups, placement, secret_keys, founded: bootstrap.clone(), view, _following: None }
     }
 
     /// The bootstrap record, or the cluster file's values if no node answered.

@@ -3,6 +3,7 @@
 //! Always holds: the cluster is well only if no problem is listed, and each problem comes with advice. A part that does not answer is a
 //! problem too, and hides no other.
 
+mod growth;
 mod json;
 mod metrics;
 mod spares;
@@ -12,6 +13,7 @@ mod trouble;
 
 pub(crate) use metrics::Labels;
 pub use stopping::StopMargin;
+pub use text::{lasting, size};
 
 use crate::raft_groups::presumed;
 use crate::report::{self, LostObject, Report, ReportAnswer, StoppedReplica};
@@ -21,7 +23,7 @@ use placement::directory::ClusterStanding;
 use placement::level::{LEVEL, Obstacle};
 use placement::root::volumes::FIRST;
 use placement::scheme_choice::Exclusion;
-use placement::{Error, Health, current_map};
+use placement::{Error, Health};
 use protocol::{ClusterMap, DriveId, DriveState, GroupId, NodeId, ReplicaId, Scheme, SlotIndex, Volume, VolumeId, VolumeState};
 use runtime::rpc::Rpc;
 use runtime::time::{Instant, now};
@@ -37,7 +39,7 @@ const DELETED_MAX: u32 = 256;
 /// The clients that an operator's command or a node needs to build an overview.
 #[derive(Clone)]
 pub struct ClusterView {
-    /// The map at bootstrap.
+    /// The map to go by until the root group has answered.
     pub map: ClusterMap,
     pub partitions: Vec<GroupId>,
     pub rpc: Rpc,
@@ -89,6 +91,7 @@ struct Root {
     /// The voters of some group are being replaced, or may differ from those in the root group.
     voters_move: bool,
     layout: Layout,
+    growth: growth::Growth,
 }
 
 /// Deleted objects whose space is not reclaimed yet.
@@ -115,11 +118,10 @@ struct Availability {
 impl ClusterView {
     /// Builds an overview. It may overrun `deadline` by a few seconds.
     pub async fn overview(&self, deadline: Instant) -> Overview {
-        let ids: Vec<NodeId> = self.map.nodes.iter().map(|node| node.id).collect();
-        let nodes = report::ask(&self.rpc, &ids, deadline).await;
-        let (mut map, root) = match self.root(&nodes, deadline).await {
+        let mut nodes = self.ask_nodes(deadline).await;
+        let (mut map, root) = match self.root(&mut nodes, deadline).await {
             Ok((map, root)) => (map, Ok(root)),
-            Err(error) => (self.map.clone(), Err(error.to_string())),
+            Err(error) => (self.last_map(), Err(error.to_string())),
         };
         map.nodes.iter_mut().for_each(|node| node.drives.retain(|drive| drive.state == DriveState::In));
         // Only the root group knows where the partitions are. They get their own time limit, even if it used up the deadline.
@@ -132,22 +134,43 @@ impl ClusterView {
 
     /// A warning if some volumes or groups survive no further loss. They are counted as for an overview.
     pub(crate) async fn spare_warning(&self, deadline: Instant) -> Result<Option<String>, Error> {
-        let ids: Vec<NodeId> = self.map.nodes.iter().map(|node| node.id).collect();
-        let nodes = report::ask(&self.rpc, &ids, deadline).await;
-        let (_, root) = self.root(&nodes, deadline).await?;
+        let mut nodes = self.ask_nodes(deadline).await;
+        let (_, root) = self.root(&mut nodes, deadline).await?;
         Ok(spares::warning(&root.volumes, &root.groups, root.uncounted))
     }
 
-    async fn root(&self, nodes: &BTreeMap<NodeId, ReportAnswer>, deadline: Instant) -> Result<(ClusterMap, Root), Error> {
+    fn last_map(&self) -> ClusterMap {
+        self.placement.known_map().map_or_else(|| self.map.clone(), |live| self.in_service(&live))
+    }
+
+    /// A founder may have its address only in the cluster file.
+    fn in_service(&self, live: &placement::LiveMap) -> ClusterMap {
+        let mut map = live.in_service();
+        for node in map.nodes.iter_mut().filter(|node| live.nodes[&node.id].address.is_none()) {
+            node.address = self.map.node(node.id).map_or(node.address, |known| known.address);
+        }
+        map
+    }
+
+    async fn ask_nodes(&self, deadline: Instant) -> BTreeMap<NodeId, ReportAnswer> {
+        report::ask(&self.rpc, &self.last_map().nodes.iter().map(|node| node.id).collect::<Vec<_>>(), deadline).await
+    }
+
+    async fn root(&self, nodes: &mut BTreeMap<NodeId, ReportAnswer>, deadline: Instant) -> Result<(ClusterMap, Root), Error> {
         let mut health = self.placement.health(deadline).await?;
-        let new = self.placement.new_drives(deadline).await?;
-        let mut map = current_map(&self.map, &new);
+        let live = self.placement.live_map_now(deadline).await?;
+        let mut map = self.in_service(&live);
+        nodes.retain(|node, _| map.node(*node).is_some());
+        let joined: Vec<NodeId> = live.members().map(|node| node.id).filter(|node| !nodes.contains_key(node)).collect();
+        nodes.extend(report::ask(&self.rpc, &joined, deadline).await);
         let lost = self.placement.lost_drives(deadline).await?;
-        let class = self.placement.founding(deadline).await?.scheme;
+        let growth = growth::Growth::new(&live, self.placement.founding(deadline).await?.scheme, nodes);
         let present = Availability::new(&map, nodes, &health, &lost);
-        let layout = present.layout(&map, class, nodes, &lost);
+        let layout = present.layout(&map, live.head.class.scheme, nodes, &lost).writing_to(live.for_shards());
         let is_silent = |node: NodeId| !matches!(nodes.get(&node), Some(ReportAnswer::Said(..)));
-        let is_given_up = |node: &protocol::Node| is_silent(node.id) && node.drives.iter().all(|drive| lost.contains(&drive.id));
+        let is_given_up = |node: &protocol::Node| {
+            is_silent(node.id) && !node.drives.is_empty() && node.drives.iter().all(|drive| lost.contains(&drive.id))
+        };
         map.nodes.retain(|node| !is_given_up(node));
         let groups = self.placement.groups(deadline).await?;
         // Groups may have moved off all of their original nodes.
@@ -156,7 +179,9 @@ impl ClusterView {
         health.closed_drives.retain(|(drive, _)| !lost.contains(drive));
         let away = health.closed_drives.iter().map(|(drive, _)| *drive);
         let mut leaving = BTreeMap::new();
-        for drive in lost.iter().copied().chain(away) {
+        for drive in
+            lost.iter().copied().filter(|drive| live.drives.get(drive).is_none_or(|drive| !live.nodes[&drive.node].removed)).chain(away)
+        {
             let replicas = groups.iter().filter(|group| group.voters.iter().any(|voter| voter.drive == drive)).count();
             let volumes = self.placement.left_on(drive, deadline).await?;
             if volumes != Some(0) || replicas > 0 {
@@ -182,6 +207,7 @@ impl ClusterView {
             uncounted: false,
             voters_move: groups.iter().any(|group| group.replacing.is_some() || group.doubtful),
             layout,
+            growth,
         };
         groups.iter().for_each(|group| root.add_group(group.group, &group.voters, &present));
         root.uncounted = !self.count_volumes(&present, &mut root, deadline).await?;
@@ -349,7 +375,9 @@ impl Root {
         let there: Vec<DriveId> = sound.map(|(drive, ..)| drive).filter(|drive| present.drives.contains(drive)).collect();
         self.damaged += slots().filter(|slot| present.damaged.contains(slot)).count() as u64;
         self.volumes.add(there.len(), volume.scheme.data(), volume.slots.len());
-        self.layout.volumes.add(there.iter().copied(), volume.scheme.data());
+        if !self.growth.is_emptied(volume) {
+            self.layout.volumes.add(there.iter().copied(), volume.scheme.data());
+        }
         there.len()
     }
 

@@ -98,6 +98,8 @@ fn kinds(map: &ClusterMap) -> impl Iterator<Item = Domain> {
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) struct Layout {
     map: ClusterMap,
+    /// As `map`, but only the drives that take new slots are In.
+    targets: ClusterMap,
     pub class: Scheme,
     /// The strictest setting of any node, because any may come to lead. `None` if a node's release has no narrower schemes.
     stand_ins: Option<StandIns>,
@@ -108,7 +110,11 @@ pub(crate) struct Layout {
 
 impl Layout {
     pub fn new(map: ClusterMap, class: Scheme, stand_ins: Option<StandIns>, unusable: BTreeMap<DriveId, Exclusion>) -> Layout {
-        Layout { map, class, stand_ins, unusable, volumes: Quorums::default(), groups: Quorums::default() }
+        Layout { targets: map.clone(), map, class, stand_ins, unusable, volumes: Quorums::default(), groups: Quorums::default() }
+    }
+
+    pub fn writing_to(self, targets: ClusterMap) -> Layout {
+        Layout { targets, ..self }
     }
 
     /// The scheme that new volumes get without the drives `gone`, or why there is none.
@@ -116,15 +122,15 @@ impl Layout {
         let mut unusable = self.unusable.clone();
         unusable.extend(gone.iter().map(|drive| (*drive, Exclusion::Drive("stopped".to_owned()))));
         let choice = match self.stand_ins {
-            Some(stand_ins) => stand_ins.choose(&self.map, self.class, &unusable),
-            None => choose_scheme(&self.map, self.class, &unusable),
+            Some(stand_ins) => stand_ins.choose(&self.targets, self.class, &unusable),
+            None => choose_scheme(&self.targets, self.class, &unusable),
         };
         Ok(choice?.scheme)
     }
 
     pub fn tolerance(&self) -> Tolerance {
-        let promised = durability(&self.map, self.class).losses;
-        let usable = domains(&self.map, Domain::Drive).values().flatten().filter(|drive| !self.unusable.contains_key(drive)).count();
+        let promised = durability(&self.targets, self.class).losses;
+        let usable = domains(&self.targets, Domain::Drive).values().flatten().filter(|drive| !self.unusable.contains_key(drive)).count();
         // The count spares a large cluster one choice for each domain.
         let writes_without = |gone: &BTreeSet<DriveId>| usable >= gone.len() + self.class.total() || self.scheme_without(gone).is_ok();
         let all = kinds(&self.map).map(|kind| (kind, domains(&self.map, kind)));
@@ -138,6 +144,6 @@ impl Layout {
     pub fn holds_a_quorum(&self, map: &ClusterMap) -> Option<String> {
         let possible = durability(map, self.class).metadata.losses;
         let kind = kinds(map).find(|kind| domains(map, *kind).len() > 1).filter(|widest| possible.of(*widest) > 0)?;
-        self.groups.depends_on(&domains(map, kind)).map(str::to_owned)
+        self.groups.depends_on(&domains(&self.map, kind)).map(str::to_owned)
     }
 }

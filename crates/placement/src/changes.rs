@@ -9,9 +9,10 @@
 
 use crate::Bucket;
 use crate::commands::Command;
+use crate::live_map::MapEdit;
 use crate::root::groups;
 use crate::root::identities;
-use crate::root::{buckets, counters, volumes};
+use crate::root::{buckets, counters, map_rows, volumes};
 use crate::rows::{Group, Identity};
 use consensus::{Members, Rows, RowsMut, StateMachine};
 use protocol::{DriveId, Volume, VolumeId, wire};
@@ -57,6 +58,8 @@ pub enum Change {
     Directory,
     /// The level rose, or permissions were confirmed.
     Standing,
+    /// The map changed, and any volume may have been sealed with that. Sent only at level 4.
+    MapAndVolumes,
 }
 
 /// One answer to a watcher.
@@ -276,6 +279,10 @@ fn changed(rows: &RowsMut<'_>, command: &[u8]) -> Option<Change> {
     match wire::decode::<Command>(command).ok()? {
         // The map has another drive then.
         Command::Bootstrap(_) | Command::ReplaceDrive { .. } => Some(Change::Bootstrap),
+        Command::EditMap { edit: MapEdit::SetNode { .. } | MapEdit::SetClass { .. }, .. } => Some(Change::MapAndVolumes),
+        Command::SeedMap { .. } | Command::EditMap { .. } | Command::JoinNode { .. } => Some(Change::Bootstrap),
+        Command::IndexVolumes => map_rows::head(rows)?.indexed.then_some(Change::Bootstrap),
+        Command::Invite { .. } => None,
         // Bucket tags and lifecycle rules are never pushed. A lifecycle's attempt is, as part of the bucket row.
         Command::OpenWriter | Command::MarkTime { .. } | Command::SetBucketTags { .. } | Command::ChangeBucketTags { .. } => None,
         Command::BeginCreateBucket { name, .. }
@@ -297,6 +304,7 @@ fn changed(rows: &RowsMut<'_>, command: &[u8]) -> Option<Change> {
         Command::CreateVolume { .. } => volume(VolumeId(counters(rows).volume)),
         Command::VolumeBuilt { volume: id }
         | Command::SealVolume { volume: id, .. }
+        | Command::MarkRisk { volume: id, .. }
         | Command::FinishWork { volume: id, .. }
         | Command::AbandonWork { volume: id, .. }
         | Command::ReopenVolume { volume: id, .. }
@@ -523,7 +531,7 @@ mod tests {
                 for (_, change) in news.changes.expect("it saw every one") {
                     let (key, value) = match change {
                         Change::Bootstrap => unreachable!("it is founded"),
-                        Change::Directory | Change::Standing => unreachable!("it stays at level 1"),
+                        Change::Directory | Change::Standing | Change::MapAndVolumes => unreachable!("it stays at level 1"),
                         Change::Bucket { name, bucket } => {
                             (format!("bucket/{name}").into_bytes(), bucket.map(|bucket| wire::encode(&bucket)))
                         }

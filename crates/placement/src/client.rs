@@ -12,7 +12,9 @@ mod groups;
 mod healing;
 mod identities;
 mod levels;
+mod maps;
 mod mirror;
+mod movement;
 mod owners;
 mod roles;
 mod roster;
@@ -77,6 +79,7 @@ struct Inner {
     loads: identities::Loads,
     loading: runtime::sync::Mutex<mirror::Loading>,
     level: AtomicU32,
+    maps: runtime::sync::watch::Sender<Option<Arc<crate::LiveMap>>>,
     reports: Sender<LeaderRequest>,
     _reporter: Task<()>,
 }
@@ -90,7 +93,8 @@ impl Client {
         let sessions = Sessions::default();
         let (caches, loads) = (Mutex::new(Caches::new()), identities::Loads::default());
         let (loading, level) = (runtime::sync::Mutex::default(), AtomicU32::new(1));
-        Client { inner: Arc::new(Inner { groups, leader, sessions, caches, loads, loading, level, reports, _reporter }), bound: None }
+        let (maps, _) = runtime::sync::watch::channel(None);
+        Client { inner: Arc::new(Inner { groups, leader, sessions, caches, loads, loading, level, maps, reports, _reporter }), bound: None }
     }
 
     /// A writer id for this start of a gateway. Retries until `deadline`; an id whose reply is lost is burned.
@@ -132,18 +136,14 @@ impl Client {
         })
     }
 
-    /// The cluster map, at most a few seconds old.
+    /// The cluster map [for shards](crate::LiveMap::for_shards), at most a few seconds old.
     pub async fn map(&self, deadline: Instant) -> Result<Arc<ClusterMap>, Error> {
         let stale = match self.caches().map() {
             CacheLookup::Fresh(map) => return Ok(map),
             CacheLookup::Stale(map) => Some(map),
             CacheLookup::Absent => None,
         };
-        let fetched = self.current_map(patience(stale.is_some(), deadline)).await.map(|(revision, map)| {
-            let map = Arc::new(map);
-            self.caches().keep_map(map.clone(), revision);
-            map
-        });
+        let fetched = self.fetch_map(patience(stale.is_some(), deadline)).await.map(|(_, map)| map);
         let map = or_stale(fetched, stale)?;
         self.caches().touch_map();
         Ok(map)

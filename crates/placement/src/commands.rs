@@ -5,6 +5,7 @@
 
 use crate::bucket_access::{AccessPart, BucketAccess};
 use crate::directory::{ClusterStanding, StoredRow, Writes};
+use crate::live_map::{Invitation, LiveMap, MapEdit, Newcomer};
 use crate::rows::{Group, Identity, NewDrive, Plan, SALT_BYTES, Tags, Work};
 use crate::{Bootstrap, Bucket, BucketLifecycle, Error};
 use access::AccountId;
@@ -124,6 +125,18 @@ pub enum Command {
     ChangeBucketTags { name: String, id: BucketId, added: Tags, removed: Vec<String> },
     /// Enter level 4, for good. It includes the levels below.
     EnterFourthLevel,
+    /// Store the map that follows from the bootstrap, with a founding mark. Accepted once; repeating it changes nothing.
+    SeedMap { mark: u128 },
+    /// Index the next page of the volumes that are older than the map.
+    IndexVolumes,
+    /// Change the map. `StaleAttempt` if `version` is given and the map has another.
+    EditMap { version: Option<u64>, edit: MapEdit },
+    /// Store an invitation under the hash of its secret.
+    Invite { hash: [u8; 32], invitation: Invitation },
+    /// Enter a node into the map. `now_ms` is the proposer's clock.
+    JoinNode { invitation: Option<[u8; 32]>, newcomer: Newcomer, now_ms: u64 },
+    /// Correct the flag of a volume that is sealed at `epoch` and not worked on, under the next epoch.
+    MarkRisk { volume: VolumeId, epoch: Epoch, at_risk: bool },
 }
 
 impl Command {
@@ -144,6 +157,8 @@ impl Command {
             | Command::InBucket { .. } => VERSION_4,
             Command::EnterThirdLevel | Command::ChangeBucketTags { .. } => VERSION_5,
             Command::EnterFourthLevel => VERSION_6,
+            Command::SeedMap { .. } | Command::IndexVolumes | Command::EditMap { .. } => VERSION_6,
+            Command::Invite { .. } | Command::JoinNode { .. } | Command::MarkRisk { .. } => VERSION_6,
             _ => 1,
         }
     }
@@ -227,6 +242,20 @@ pub enum Query {
     BucketAccess {
         name: String,
     },
+    /// The live map.
+    Map,
+    /// Its version; 0 until it is stored.
+    MapVersion,
+    /// Volumes with a slot on `drive` and ids after `after`, at most `max`, in order.
+    VolumesOn {
+        drive: DriveId,
+        after: VolumeId,
+        max: u32,
+    },
+    /// An invitation that has not expired.
+    Invitation {
+        hash: [u8; 32],
+    },
 }
 
 /// The result of a successful command or query.
@@ -262,6 +291,9 @@ pub enum Reply {
     DirectoryIndex(ClusterStanding, Option<Vec<(String, u64)>>),
     DirectoryRows(Vec<Option<StoredRow>>),
     BucketAccess(Box<(Bucket, BucketAccess, ClusterStanding)>),
+    Map(Box<LiveMap>),
+    MapVersion(u64),
+    Invitation(Option<Invitation>),
 }
 
 /// The volumes that may still change by writing, and how many there are of each kind.

@@ -7,7 +7,10 @@ pub mod buckets;
 pub mod drives;
 pub mod groups;
 pub mod identities;
+mod invitations;
 pub mod map;
+mod map_edits;
+pub(crate) mod map_rows;
 pub(crate) mod owners;
 mod tables;
 pub mod time;
@@ -94,6 +97,8 @@ impl StateMachine for Root {
         rows.put(COUNTERS, &wire::encode(&counters));
         groups::doubt(rows);
         drives::skip(rows);
+        map_rows::skip(rows);
+        invitations::end_all(rows);
         // A lost command may have withdrawn a right. Also below level 2: the command that raised the level may be among the lost.
         tables::set_standing(rows, |standing| standing.unconfirmed = true);
     }
@@ -117,6 +122,10 @@ impl StateMachine for Root {
             Ok(Query::Works) => Ok(works::query(rows)),
             Ok(Query::VolumeAndWork { volume }) => works::query_volume(rows, volume),
             Ok(Query::NewDrives) => Ok(drives::query(rows)),
+            Ok(Query::Map) => map_edits::query(rows),
+            Ok(Query::MapVersion) => Ok(Reply::MapVersion(map_rows::query_head(rows).map_or(0, |head| head.version))),
+            Ok(Query::VolumesOn { drive, after, max }) => volumes::index::query(rows, drive, after, max),
+            Ok(Query::Invitation { hash }) => Ok(invitations::query(rows, &hash)),
             Ok(Query::Standing) => Ok(Reply::Standing(tables::query_standing(rows))),
             Ok(Query::DirectoryIndex { known }) => Ok(tables::query_index(rows, known)),
             Ok(Query::DirectoryRows { keys }) => Ok(tables::query_rows(rows, &keys)),
@@ -163,6 +172,12 @@ fn apply_command(rows: &mut RowsMut<'_>, counters: &mut Counters, command: Comma
         Command::FinishWork { volume, attempt } => works::finish(rows, counters, volume, attempt),
         Command::AbandonWork { volume, attempt, seen } => works::abandon(rows, volume, attempt, seen),
         Command::ReplaceDrive { drive } => drives::replace(rows, drive),
+        Command::SeedMap { mark } => map_edits::seed(rows, counters, mark),
+        Command::IndexVolumes => map_edits::index_volumes(rows),
+        Command::EditMap { version, edit } => map_edits::edit(rows, counters, version, &edit),
+        Command::Invite { hash, invitation } => invitations::invite(rows, &hash, &invitation),
+        Command::JoinNode { invitation, newcomer, now_ms } => invitations::join(rows, invitation, newcomer, now_ms),
+        Command::MarkRisk { volume, epoch, at_risk } => volumes::mark_risk(rows, counters, volume, epoch, at_risk),
         Command::ReopenVolume { volume, epoch } => volumes::reopen(rows, counters, volume, epoch),
         Command::VolumeReopened { volume, epoch } => volumes::open(rows, volume, epoch),
         Command::EnterSecondLevel => Ok(owners::enter_second_level(rows, counters)),

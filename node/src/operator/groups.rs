@@ -43,7 +43,8 @@ impl Operator {
         });
         let views = futures::future::join_all(views).await;
         let groups = rows.into_iter().zip(views).map(|(row, view)| GroupStatus { row, view: view.ok() }).collect();
-        Ok(ClusterStatus { map: self.map.clone(), groups, lost })
+        let map = self.placement.live_map(deadline).await.map_or_else(|_| self.map.clone(), |live| live.in_service());
+        Ok(ClusterStatus { map, groups, lost })
     }
 
     /// Declares a drive permanently lost, so that its replicas are replaced. Returns once that is durable.

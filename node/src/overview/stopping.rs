@@ -83,7 +83,10 @@ impl Overview {
             (has_unread, "another node has slots that it has not opened, and writes may need them: see `keepstone status`"),
             (root.uncounted, "the volumes could not all be counted in time: ask again"),
             (!self.silent.is_empty(), "a metadata group does not answer: see `keepstone status`"),
-            (root.rebuilding > 0, "slots are being rebuilt or moved: wait until that has ended"),
+            (
+                root.rebuilding > 0,
+                "slots are being rebuilt or moved: wait until that has ended. `keepstone balance pause` stops optional moves",
+            ),
             (root.voters_move, "the voters of a metadata group are changing: wait until that has ended"),
         ];
         unknowns.into_iter().filter(|(applies, _)| *applies).map(|(_, reason)| reason.to_owned()).collect()

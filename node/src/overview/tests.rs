@@ -58,6 +58,7 @@ fn well(nodes: u64) -> Overview {
         waits: BTreeMap::new(),
         uncounted: false,
         voters_move: false,
+        growth: Default::default(),
         layout: Availability::new(&map, &nodes, &health, &[]).layout(&map, "rs(4,2)".parse().unwrap(), &nodes, &[]),
         health,
     };

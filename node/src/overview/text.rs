@@ -130,7 +130,7 @@ impl Overview {
 }
 
 /// `1.5 GiB`
-pub(super) fn size(bytes: u64) -> String {
+pub fn size(bytes: u64) -> String {
     const UNITS: [&str; 6] = ["KiB", "MiB", "GiB", "TiB", "PiB", "EiB"];
     let mut value = bytes as f64;
     let mut unit = "bytes";
@@ -144,7 +144,7 @@ pub(super) fn size(bytes: u64) -> String {
 }
 
 /// `12 minutes`
-pub(super) fn lasting(time: Duration) -> String {
+pub fn lasting(time: Duration) -> String {
     let seconds = time.as_secs();
     match seconds {
         0..120 => count(seconds.max(1), "second"),

@@ -56,7 +56,9 @@ impl Overview {
                     format!("{name} has lost its Raft log, so its metadata replicas are out of service. If no other drive takes them, swap it and run `keepstone drive replace FOLDER`")
                 });
                 lines.extend(some(logless.collect(), "such drive"));
-            } else if let Some(domain) = root.layout.holds_a_quorum(&self.map).filter(|_| root.short == 0) {
+            } else if let Some(domain) =
+                root.layout.holds_a_quorum(root.growth.for_replicas.as_ref().unwrap_or(&self.map)).filter(|_| root.short == 0)
+            {
                 lines.push(format!(
                     "a metadata group would have no majority without {domain}: keep it online until the voters have spread out; see `keepstone group status`"
                 ));
@@ -116,6 +118,7 @@ impl Overview {
                     "{volumes} may not survive the loss of a zone or node: the data is spread again once enough drives are available"
                 ));
             }
+            lines.extend(root.growth.troubles.iter().cloned());
             if root.short > 0 {
                 lines.push(format!("too few voters in {}: see `keepstone group status`", count(root.short as u64, "metadata group")));
             }

@@ -7,6 +7,7 @@
 
 mod accounts;
 mod bucket_settings;
+mod deploy;
 mod edited;
 mod events;
 mod few_files;
@@ -14,8 +15,11 @@ mod files;
 mod first_minutes;
 mod full;
 mod identities;
+mod joining;
 mod keys;
 mod kill;
+mod machines;
+mod moves;
 mod new_drives;
 mod ports;
 mod recover;
@@ -26,6 +30,7 @@ mod s3;
 mod secret_change;
 mod secrets;
 mod server;
+mod shrinking;
 mod slow_slots;
 mod small_clusters;
 mod three_zones;

@@ -4,7 +4,7 @@ use super::{Ids, Outcome, ask, refused, shows, spread};
 use consensus::rows::MemoryRows;
 use consensus::{Members, ReplicaPlace};
 use placement::commands::{Command, Query, Reply};
-use placement::{Bootstrap, Error, Group, NewDrive, Replacement};
+use placement::{Bootstrap, Error, Group, Holds, LiveMap, MapDrive, Membership, NewDrive, Replacement};
 use protocol::{Drive, DriveId, DriveState, GroupId, NodeId, ROOT, ReplicaId};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,6 +19,9 @@ pub struct GroupRows {
     lost: BTreeSet<DriveId>,
     pub new: BTreeMap<DriveId, NewDrive>,
     ordinals: u16,
+    /// The drives of the stored map, and the next ordinal of each node. They are learnt from the replies to its edits.
+    drives: BTreeMap<DriveId, MapDrive>,
+    next: BTreeMap<NodeId, u16>,
 }
 
 impl GroupRows {
@@ -39,9 +42,27 @@ impl GroupRows {
         Ok(groups)
     }
 
+    /// The map was edited. No drive may vanish or return, and none may be removed under a replica.
+    pub fn follow(&mut self, map: &LiveMap) -> Result<(), String> {
+        for (id, was) in &self.drives {
+            let is_used = || self.rows.values().any(|row| row.drives().any(|drive| drive == *id));
+            match (was.state == Membership::Removed, map.drives.get(id).map(|drive| drive.state == Membership::Removed)) {
+                (_, None) | (true, Some(false)) => return Err(format!("{was} has vanished from the map, or is back in it")),
+                (false, Some(true)) if is_used() => return Err(format!("{was} is removed with a replica on it")),
+                _ => {}
+            }
+        }
+        self.drives.clone_from(&map.drives);
+        self.next = map.nodes.values().map(|node| (node.id, node.next_ordinal)).collect();
+        self.lost.extend(map.lost());
+        self.rows.values_mut().for_each(|row| row.wanted = row.wanted.max(map.head.voters));
+        Ok(())
+    }
+
     /// Lost commands may have given out ids, and exchanged voters.
     pub fn recovered(&mut self) {
         self.ordinals += 1024;
+        self.next.values_mut().for_each(|next| *next = next.saturating_add(1024));
         for row in self.rows.values_mut() {
             row.last.0 += 1 << 16;
             row.doubtful = true;
@@ -63,11 +84,13 @@ impl GroupRows {
         Some(match *command {
             Command::LoseDrive { drive } => self.find(founded, drive).ok_or_else(refused).map(|_| {
                 self.lost.insert(drive);
+                self.drives.entry(drive).and_modify(|row| row.lost = true);
                 Reply::Done
             }),
             Command::ReplaceDrive { drive } => self.replace_drive(founded, drive),
             Command::BeginReplace { group, leaves, node, drive } => {
-                let fits = !self.lost.contains(&drive) && self.find(founded, drive).is_some_and(|(on, _)| on == node);
+                let takes = self.drives.get(&drive).is_none_or(|row| row.state == Membership::In && row.holds != Holds::Shards);
+                let fits = takes && !self.lost.contains(&drive) && self.find(founded, drive).is_some_and(|(on, _)| on == node);
                 self.change(group, |row| begin(row, leaves, (node, drive), fits, || ids.next_attempt(said)))
             }
             Command::FinishReplace { group, attempt } => self.change(group, |row| end(row, attempt, true)),
@@ -89,6 +112,10 @@ impl GroupRows {
     }
 
     fn find(&self, founded: &Bootstrap, id: DriveId) -> Option<(NodeId, Drive)> {
+        if let Some(row) = self.drives.get(&id) {
+            let drive = Drive { id, state: DriveState::In, weight: row.weight, label: row.label.clone() };
+            return (row.lost || row.state != Membership::Removed).then_some((row.node, drive));
+        }
         let first = founded.map.nodes.iter().flat_map(|node| node.drives.iter().map(|drive| (node.id, drive)));
         let mut all = first.chain(self.new.values().map(|new| (new.node, &new.drive)));
         all.find(|(_, drive)| drive.id == id).map(|(node, drive)| (node, drive.clone()))
@@ -99,7 +126,13 @@ impl GroupRows {
             return Ok(Reply::NewDrive(known.clone()));
         }
         let (node, former) = self.find(founded, replaces).filter(|_| self.lost.contains(&replaces)).ok_or_else(refused)?;
-        let id = DriveId::at_bootstrap(node, FIRST_ORDINAL.checked_add(self.ordinals).ok_or_else(refused)?);
+        let ordinal = FIRST_ORDINAL.checked_add(self.ordinals).ok_or_else(refused)?.max(self.next.get(&node).copied().unwrap_or(0));
+        let id = DriveId::at_bootstrap(node, ordinal);
+        if let Some(old) = self.drives.get(&replaces).cloned() {
+            self.next.insert(node, ordinal.checked_add(1).filter(|_| old.state != Membership::Removed).ok_or_else(refused)?);
+            self.drives.insert(id, MapDrive { id, uuid: None, lost: false, ..old.clone() });
+            self.drives.insert(replaces, MapDrive { state: Membership::Removed, ..old });
+        }
         self.ordinals += 1;
         let new = NewDrive { node, drive: Drive { id, state: DriveState::In, ..former }, replaces };
         self.new.insert(id, new.clone());

@@ -159,7 +159,7 @@ impl RootModel {
         shown.map_err(|wrong| format!("after {}, {wrong}", what()))
     }
 
-    /// The reply that is due; `None` for commands about volumes, identities and accounts.
+    /// The reply that is due; `None` for commands about the map, volumes, identities and accounts.
     fn predict(&mut self, command: &Command, said: &Outcome, rows: &MemoryRows) -> Result<Option<Outcome>, String> {
         Ok(match (command, &self.founded) {
             (Command::Bootstrap(wanted), Some(stored)) => Some(if wanted == stored { Ok(Reply::Done) } else { Err(refused()) }),
@@ -174,8 +174,15 @@ impl RootModel {
                 Some(Ok(Reply::Writer(WriterId(self.writer))))
             }
             (Command::MarkTime { clocks }, _) => Some(self.mark(clocks)),
-            (Command::EnterSecondLevel | Command::EnterThirdLevel, _) => {
+            (Command::EnterSecondLevel | Command::EnterThirdLevel | Command::EnterFourthLevel, _) => {
                 self.is_at_second_level |= said.is_ok();
+                None
+            }
+            (Command::SeedMap { .. } | Command::EditMap { .. } | Command::JoinNode { .. }, _) => {
+                if let Ok(Reply::Map(map)) = said {
+                    self.groups.follow(map)?;
+                    shows(rows, &Query::Map, said)?;
+                }
                 None
             }
             (_, None) => said.is_ok().then(|| buckets::name_in(command)).flatten().map(|_| Err(Error::Unavailable(String::new()))),

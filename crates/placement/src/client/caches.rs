@@ -116,6 +116,11 @@ impl Caches {
                 self.views.raise_floor(revision);
                 self.forget_bucket(name);
             }
+            Change::MapAndVolumes => {
+                self.map.doubt(revision);
+                self.volumes.doubt(revision);
+                self.handed.volumes.clear();
+            }
             Change::Directory => self.directory.all_changed(revision),
             Change::Standing => {
                 self.views.all_changed(revision);
@@ -152,6 +157,10 @@ impl Caches {
     pub fn keep_map(&mut self, map: Arc<ClusterMap>, revision: u64) {
         let covered = self.is_covered(revision);
         self.map.put((), map, now(), revision, covered);
+    }
+
+    pub fn doubt_map(&mut self) {
+        self.map.doubt_one(&());
     }
 
     /// Reset the age of the cached map, so that not every caller waits for an unreachable root.

@@ -4,11 +4,10 @@ use super::Client;
 use crate::Error;
 use crate::commands::{Query, Reply, unexpected};
 use crate::leader::{DriveRoom, FillFailure, LastCopy, LeaderReply, LeaderRequest};
-use crate::root::drives::current_map;
 use crate::root::volumes::{FIRST, PAGE_MAX};
 use crate::rows::{NewDrive, Work};
 use protocol::layout::SlotAddress;
-use protocol::{ClusterMap, DriveId, NodeId, SlotIndex, SlotPlace, Volume, VolumeId, VolumeState};
+use protocol::{DriveId, NodeId, SlotIndex, SlotPlace, Volume, VolumeId, VolumeState};
 use runtime::time::Instant;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -165,12 +164,5 @@ impl Client {
             Err(Error::Malformed(_)) => Ok(Vec::new()),
             Err(error) => Err(error),
         }
-    }
-
-    /// The map with all replacement drives, and a lower bound on its revision.
-    pub(super) async fn current_map(&self, deadline: Instant) -> Result<(u64, ClusterMap), Error> {
-        let (revision, founding) = self.founded(deadline).await?;
-        let new = self.new_drives(deadline).await?;
-        Ok((revision, current_map(&founding.map, &new)))
     }
 }

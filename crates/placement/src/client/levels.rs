@@ -52,7 +52,7 @@ impl Client {
     }
 
     async fn obstacle_to(&self, level: u32, deadline: Instant) -> Result<Option<Obstacle>, Error> {
-        let cluster = self.founding(deadline).await?;
+        let cluster = crate::Bootstrap { map: self.live_map(deadline).await?.for_shards(), ..self.founding(deadline).await? };
         Ok(obstacle(self.inner.leader.rpc(), &self.inner.groups, &cluster, level, &[], deadline).await)
     }
 

@@ -56,6 +56,9 @@ async fn watch(inner: Arc<Inner>) {
                 if let Err(error) = client.directory(now() + LOAD).await {
                     tracing::debug!(%error, "the directory was not loaded");
                 }
+                if let Err(error) = client.map(now() + LOAD).await {
+                    tracing::debug!(%error, "the map was not loaded");
+                }
                 inner.meet_groups(news).await;
             }
             Err(error) => {

@@ -3,8 +3,9 @@
 //! Always holds: a drive id is never reused and never collides with a bootstrap id. A lost drive gets one replacement, however often that
 //! is requested. The bootstrap row never changes, so what nodes derive from it stays valid.
 
-use super::{Verdict, decode_row, map, numbered};
+use super::{Verdict, decode_row, map, map_rows, numbered};
 use crate::commands::{Reply, VERSION_2};
+use crate::live_map::{MapDrive, Membership};
 use crate::rows::NewDrive;
 use crate::{Bootstrap, Error};
 use consensus::{Rows, RowsMut};
@@ -16,9 +17,9 @@ const PREFIX_END: &[u8] = b"drive0";
 const LOST: &[u8] = b"lost/";
 const LOST_END: &[u8] = b"lost0";
 
-/// The first ordinal of a replacement drive. Bootstrap drives count from 0, in the order of the node's configuration.
-pub const FIRST_ORDINAL: u16 = 1 << 15;
-/// Most of them that a cluster ever has.
+pub use crate::live_map::FIRST_ORDINAL;
+
+/// Most replacement drives that a cluster ever has.
 pub const NEW_DRIVES_MAX: usize = 16_384;
 /// How many ordinals were given out, over all nodes.
 const GIVEN: &[u8] = b"drives-given";
@@ -27,12 +28,14 @@ const SKIPPED: u16 = 1024;
 
 /// Add a drive in place of `lost`, which must have been declared lost. Repeating it returns the same drive.
 pub(super) fn replace(rows: &mut RowsMut<'_>, lost: DriveId) -> Result<Verdict, Error> {
-    let founding = map::stored(rows)?.map;
+    map::stored(rows)?;
     let all = all(|from, to, visit| rows.scan(from, to, visit));
     if let Some(known) = all.iter().find(|new| new.replaces == lost) {
         return Ok(Verdict::Unchanged(Reply::NewDrive(known.clone())));
     }
-    let Some((node, former)) = find(&founding, &all, lost) else { return Err(Error::Refused(format!("drive {lost} is not known"))) };
+    let Some((node, former)) = known(rows, lost, MapDrive::takes_shards) else {
+        return Err(Error::Refused(format!("drive {lost} is not known")));
+    };
     if !is_lost(rows, lost) {
         return Err(Error::Refused(format!("drive {lost} ({}) was not declared lost", former.label)));
     }
@@ -40,11 +43,27 @@ pub(super) fn replace(rows: &mut RowsMut<'_>, lost: DriveId) -> Result<Verdict, 
     let Some(ordinal) = FIRST_ORDINAL.checked_add(given).filter(|_| all.len() < NEW_DRIVES_MAX) else {
         return Err(Error::Refused(format!("{} drives were replaced, which is the limit", all.len())));
     };
+    let in_map = map_rows::update(rows, |map| {
+        let row = map.member(node)?;
+        row.next_ordinal = row.next_ordinal.max(ordinal);
+        let (id, old) = (map.next_drive(node)?, map.drive(lost)?);
+        if old.state == Membership::Removed {
+            return Err(format!("{old} was removed: use `keepstone drive add`"));
+        }
+        let new = MapDrive { id, uuid: None, lost: false, ..old.clone() };
+        old.state = Membership::Removed;
+        map.insert_drive(new).map(|()| id)
+    })?;
     rows.put(GIVEN, &wire::encode(&(given + 1)));
-    let drive = Drive { id: DriveId::at_bootstrap(node, ordinal), state: DriveState::In, ..former.clone() };
+    let drive = Drive { id: in_map.unwrap_or(DriveId::at_bootstrap(node, ordinal)), state: DriveState::In, ..former };
     let new = NewDrive { node, drive, replaces: lost };
     rows.put(&numbered(PREFIX, new.drive.id.0), &wire::encode(&new));
     Ok(Verdict::Changed(Reply::NewDrive(new)))
+}
+
+/// The lowest ordinal that no replacement has.
+pub(super) fn next_ordinal(rows: &RowsMut<'_>) -> u16 {
+    FIRST_ORDINAL.saturating_add(decode_row(rows.get(GIVEN)).unwrap_or(0))
 }
 
 /// Skip ordinals after a recovery of the root group.
@@ -73,9 +92,13 @@ pub fn current_map(founding: &ClusterMap, new: &[NewDrive]) -> ClusterMap {
     map
 }
 
-/// The node and the label of a drive that the cluster has or had.
-pub(super) fn known(rows: &RowsMut<'_>, founding: &ClusterMap, drive: DriveId) -> Option<(NodeId, Drive)> {
-    match founding.drive(drive) {
+/// The node and the label of a drive that the cluster has or had. A drive of the stored map is In if it `takes`.
+pub(super) fn known(rows: &RowsMut<'_>, drive: DriveId, takes: fn(&MapDrive) -> bool) -> Option<(NodeId, Drive)> {
+    if let Some(row) = map_rows::drive(rows, drive) {
+        let state = if takes(&row) { DriveState::In } else { DriveState::Out };
+        return Some((row.node, Drive { id: drive, state, weight: row.weight, label: row.label }));
+    }
+    match decode_row::<Bootstrap>(rows.get(map::BOOTSTRAP))?.map.drive(drive) {
         Some((node, drive)) => Some((node.id, drive.clone())),
         None => decode_row::<NewDrive>(rows.get(&numbered(PREFIX, drive.0))).map(|new| (new.node, new.drive)),
     }
@@ -83,8 +106,9 @@ pub(super) fn known(rows: &RowsMut<'_>, founding: &ClusterMap, drive: DriveId) -
 
 /// Check that a drive can take a slot.
 pub(super) fn check_takes(rows: &RowsMut<'_>, place: SlotPlace) -> Result<(), String> {
-    let Some(bootstrap) = decode_row::<Bootstrap>(rows.get(map::BOOTSTRAP)) else { return Err("the cluster is not founded yet".into()) };
-    let Some((node, drive)) = known(rows, &bootstrap.map, place.drive) else { return Err(format!("drive {} is not known", place.drive)) };
+    let Some((node, drive)) = known(rows, place.drive, MapDrive::takes_shards) else {
+        return Err(format!("drive {} is not known", place.drive));
+    };
     if node != place.node {
         return Err(format!("drive {} is on node {node}, not {}", place.drive, place.node));
     }
@@ -98,26 +122,38 @@ pub(super) fn check_takes(rows: &RowsMut<'_>, place: SlotPlace) -> Result<(), St
 
 /// The drive will not come back with what it held: its replicas are to be replaced, and it is given none.
 pub(super) fn lose_drive(rows: &mut RowsMut<'_>, drive: DriveId) -> Result<Verdict, Error> {
-    if known(rows, &map::stored(rows)?.map, drive).is_none() {
+    map::stored(rows)?;
+    if known(rows, drive, MapDrive::takes_shards).is_none() {
         return Err(Error::Refused(format!("drive {drive} is not known")));
     }
-    let key = numbered(LOST, drive.0);
-    if rows.get(&key).is_some() {
+    if is_lost(rows, drive) {
         return Ok(Verdict::Unchanged(Reply::Done));
     }
-    rows.put(&key, &[]);
+    if map_rows::drive(rows, drive).is_some_and(|row| row.state == Membership::Removed) {
+        return Err(Error::Refused(format!("drive {drive} was removed: use `keepstone drive add`")));
+    }
+    map_rows::update(rows, |map| map.drive(drive).map(|row| row.lost = true))?;
+    note_lost(rows, drive);
     Ok(Verdict::Changed(Reply::Done))
+}
+
+pub(super) fn note_lost(rows: &mut RowsMut<'_>, drive: DriveId) {
+    rows.put(&numbered(LOST, drive.0), &[]);
 }
 
 /// All drives that are lost.
 pub(super) fn query_lost(rows: &Rows<'_>) -> Reply {
+    Reply::Drives(all_lost(&|from, to, visit| rows.scan(from, to, visit)))
+}
+
+pub(super) fn all_lost(scan: map_rows::Scan) -> Vec<DriveId> {
     let mut drives = Vec::new();
-    rows.scan(LOST, LOST_END, &mut |key, _| {
+    scan(LOST, LOST_END, &mut |key, _| {
         let number = key[LOST.len()..].try_into().expect("keys end in a number of 8 bytes");
         drives.push(DriveId(u64::from_be_bytes(number)));
         drives.len() < map::DRIVES_MAX + NEW_DRIVES_MAX
     });
-    Reply::Drives(drives)
+    drives
 }
 
 /// Whether the drive was declared lost.
@@ -125,12 +161,7 @@ pub(super) fn is_lost(rows: &RowsMut<'_>, drive: DriveId) -> bool {
     rows.get(&numbered(LOST, drive.0)).is_some()
 }
 
-fn find<'a>(founding: &'a ClusterMap, new: &'a [NewDrive], drive: DriveId) -> Option<(NodeId, &'a Drive)> {
-    let founded = founding.drive(drive).map(|(node, drive)| (node.id, drive));
-    founded.or_else(|| new.iter().find(|new| new.drive.id == drive).map(|new| (new.node, &new.drive)))
-}
-
-fn all(scan: impl FnOnce(&[u8], &[u8], &mut dyn FnMut(&[u8], &[u8]) -> bool)) -> Vec<NewDrive> {
+pub(super) fn all(scan: impl FnOnce(&[u8], &[u8], &mut dyn FnMut(&[u8], &[u8]) -> bool)) -> Vec<NewDrive> {
     let mut all = Vec::new();
     scan(PREFIX, PREFIX_END, &mut |_, value| {
         all.push(wire::decode::<NewDrive>(value).expect("rows of the root group are written by this state machine"));

@@ -12,7 +12,7 @@
 use super::{Counters, Verdict, decode_row, drives, map, numbered};
 use crate::commands::Reply;
 use crate::rows::{Group, Replacement};
-use crate::{Bootstrap, Error, place_replicas};
+use crate::{Bootstrap, Error, MapDrive, place_replicas};
 use consensus::members::ID_STEP_MAX;
 use consensus::{Members, ReplicaPlace, Rows, RowsMut};
 use protocol::{DriveId, DriveState, GroupId, NodeId, ROOT, ReplicaId, wire};
@@ -140,16 +140,25 @@ pub(super) fn former_told(rows: &mut RowsMut<'_>, group: GroupId, replica: Repli
 
 /// The root group was recovered. Lost commands may have used replica ids and exchanged voters.
 pub(super) fn doubt(rows: &mut RowsMut<'_>) {
+    for mut row in all(rows) {
+        row.last.0 += SKIPPED_IDS;
+        row.doubtful = true;
+        store(rows, &row);
+    }
+}
+
+/// Every group is to have at least so many voters.
+pub(super) fn want(rows: &mut RowsMut<'_>, wanted: u8) {
+    all(rows).into_iter().filter(|row| row.wanted < wanted).for_each(|row| store(rows, &Group { wanted, ..row }));
+}
+
+pub(super) fn all(rows: &RowsMut<'_>) -> Vec<Group> {
     let mut groups = Vec::new();
     rows.scan(PREFIX, PREFIX_END, &mut |_, value| {
         groups.push(wire::decode::<Group>(value).expect("rows of the root group are written by this state machine"));
         true
     });
-    for mut row in groups {
-        row.last.0 += SKIPPED_IDS;
-        row.doubtful = true;
-        store(rows, &row);
-    }
+    groups
 }
 
 /// Groups with ids from `from` on, at most `max` and [`PAGE_MAX`].
@@ -165,8 +174,8 @@ pub(super) fn query_page(rows: &Rows<'_>, from: GroupId, max: u32) -> Reply {
 
 /// The leader chose from its soft state. Check the choice against the rows.
 fn check(rows: &RowsMut<'_>, row: &Group, node: NodeId, drive: DriveId) -> Result<(), String> {
-    let bootstrap = map::stored(rows).map_err(|error| error.to_string())?;
-    let Some((on, known)) = drives::known(rows, &bootstrap.map, drive) else { return Err(format!("drive {drive} is not known")) };
+    map::stored(rows).map_err(|error| error.to_string())?;
+    let Some((on, known)) = drives::known(rows, drive, MapDrive::takes_replicas) else { return Err(format!("drive {drive} is not known")) };
     if on != node {
         return Err(format!("drive {drive} is on node {on}, not {node}"));
     }

@@ -86,7 +86,7 @@ impl Bootstrap {
             }
         }
         for node in wanted.nodes.iter().filter(|node| stored.node(node.id).is_none()) {
-            found.push(format!("node {} is new in the configuration; nodes cannot join yet", node.id));
+            found.push(format!("node {} is new in the configuration", node.id));
         }
         if self.partitions != configured.partitions {
             found.push(format!("{} partitions are stored, {} configured", self.partitions.len(), configured.partitions.len()));

@@ -6,6 +6,7 @@
 //! - A volume has as many slots as its scheme, on distinct drives that were known and In at its creation.
 //! - It takes blobs only after every slot was reported durable and open at its epoch.
 
+pub(super) mod index;
 pub mod works;
 
 use super::{Counters, Verdict, decode_row, drives, map, numbered};
@@ -106,6 +107,41 @@ pub(super) fn seal(rows: &mut RowsMut<'_>, counters: &mut Counters, id: VolumeId
     Ok(Verdict::Changed(Reply::Volume(volume)))
 }
 
+/// Seal the unsealed volumes that `is_due` selects.
+pub(super) fn seal_all(rows: &mut RowsMut<'_>, counters: &mut Counters, is_due: impl Fn(&Volume) -> bool) {
+    let mut ids = Vec::new();
+    rows.scan(UNSEALED, UNSEALED_END, &mut |key, _| {
+        ids.push(index::volume_in(key));
+        true
+    });
+    for id in ids {
+        if let Some(volume) = find_mut(rows, id).filter(&is_due) {
+            seal(rows, counters, id, volume.epoch).expect("the volume exists");
+        }
+    }
+}
+
+/// Correct the flag of a sealed volume. The epoch rises, because caches order layouts by it.
+pub(super) fn mark_risk(
+    rows: &mut RowsMut<'_>,
+    counters: &mut Counters,
+    id: VolumeId,
+    epoch: Epoch,
+    at_risk: bool,
+) -> Result<Verdict, Error> {
+    let volume = find_mut(rows, id).ok_or(Error::NoSuchVolume)?;
+    if volume.at_risk == at_risk {
+        return Ok(Verdict::Unchanged(Reply::Volume(volume)));
+    }
+    if volume.state != VolumeState::Sealed || volume.epoch != epoch || works::is_worked_on(rows, id) {
+        return Err(Error::Refused(format!("volume {id} is worked on, or not sealed at epoch {epoch}")));
+    }
+    counters.volumes_at_risk = counters.volumes_at_risk + u64::from(at_risk) - u64::from(volume.at_risk);
+    let volume = Volume { epoch: Epoch(epoch.0 + 1), at_risk, ..volume };
+    store(rows, &volume);
+    Ok(Verdict::Changed(Reply::Volume(volume)))
+}
+
 pub(super) fn query(rows: &Rows<'_>, id: VolumeId) -> Result<Reply, Error> {
     decode_row(rows.get(&numbered(PREFIX, id.0))).map(Reply::Volume).ok_or(Error::NoSuchVolume)
 }
@@ -168,6 +204,7 @@ pub(crate) fn find_mut(rows: &RowsMut<'_>, id: VolumeId) -> Option<Volume> {
 }
 
 pub(super) fn store(rows: &mut RowsMut<'_>, volume: &Volume) {
+    index::follow(rows, volume);
     rows.put(&numbered(PREFIX, volume.id.0), &wire::encode(volume));
 }
 

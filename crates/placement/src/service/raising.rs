@@ -4,6 +4,7 @@ use super::{RootLeader, WORK};
 use crate::Error;
 use crate::commands::{Command, Query, Reply, unexpected};
 use crate::level::{AWAY, LEVEL, LEVEL_2, LEVEL_3, obstacle};
+use futures::TryFutureExt;
 use runtime::rpc::Rpc;
 use runtime::time::{now, sleep};
 use std::sync::Arc;
@@ -20,7 +21,7 @@ pub(super) async fn raise_level(root_leader: Arc<RootLeader>, rpc: Rpc) {
         sleep(pause).await;
         pause = (pause + pause / 16).min(PAUSE_MAX);
         let Some(term) = root_leader.term().filter(|term| Some(*term) != reached_in) else { continue };
-        match root_leader.try_to_raise(&rpc).await {
+        match root_leader.try_to_raise(&rpc).and_then(|()| root_leader.seed_map(&rpc)).await {
             Ok(()) => reached_in = Some(term),
             Err(error) => tracing::debug!(%error, "the cluster's level is not raised yet"),
         }
@@ -28,6 +29,21 @@ pub(super) async fn raise_level(root_leader: Arc<RootLeader>, rpc: Rpc) {
 }
 
 impl RootLeader {
+    /// Store the map, and index the volumes that are older.
+    async fn seed_map(&self, rpc: &Rpc) -> Result<(), Error> {
+        // A recovered root group may have forgotten the mark that the nodes have.
+        let drawn = || u128::from(runtime::entropy::u64()) << 64 | u128::from(runtime::entropy::u64());
+        loop {
+            let command = match self.read(Query::Map, now() + WORK).await? {
+                (_, Reply::Map(map)) if map.head.indexed => return Ok(()),
+                (_, Reply::Map(map)) if map.head.mark.is_some() => Command::IndexVolumes,
+                (_, Reply::Map(_)) => Command::SeedMap { mark: rpc.founding_mark().unwrap_or_else(drawn) },
+                (_, other) => return Err(unexpected(&other)),
+            };
+            self.propose(command, now() + WORK).await?;
+        }
+    }
+
     async fn try_to_raise(&self, rpc: &Rpc) -> Result<(), Error> {
         let present = match self.read(Query::Standing, now() + WORK).await? {
             (_, Reply::Standing(standing)) if standing.level >= LEVEL => return Ok(()),

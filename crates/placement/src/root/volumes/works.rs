@@ -5,10 +5,10 @@
 
 use crate::Error;
 use crate::commands::Reply;
-use crate::root::{Counters, Verdict, decode_row, drives, numbered, volumes};
+use crate::root::{Counters, Verdict, decode_row, drives, map_rows, numbered, volumes};
 use crate::rows::{Plan, Work};
 use consensus::{Rows, RowsMut};
-use protocol::{Epoch, SlotPlace, Volume, VolumeId, VolumeState, wire};
+use protocol::{DriveId, Epoch, SlotPlace, Volume, VolumeId, VolumeState, wire};
 
 /// Most works at a time: bounds what a leader holds and what one query returns.
 pub const WORKS_MAX: usize = 1024;
@@ -91,7 +91,22 @@ fn check(rows: &RowsMut<'_>, volume: &Volume, plan: &Plan) -> Result<(), String>
     if volume.slots.iter().enumerate().any(is_elsewhere) {
         return Err(format!("volume {} has a slot on drive {} already", volume.id, to.drive));
     }
+    // A rebuild in place adds no slot to a drive that is being emptied.
+    if volume.slots[usize::from(slot.0)] == *to && map_rows::drive(rows, to.drive).is_some_and(|drive| !drive.lost) {
+        return Ok(());
+    }
     drives::check_takes(rows, *to)
+}
+
+/// A volume with a slot that is being filled on `drive`.
+pub(crate) fn first_onto(rows: &RowsMut<'_>, drive: DriveId) -> Option<VolumeId> {
+    let mut found = None;
+    rows.scan(PREFIX, PREFIX_END, &mut |_, value| {
+        let work: Work = wire::decode(value).expect("rows of the root group are written by this state machine");
+        found = matches!(work.plan, Plan::Move { to, .. } if to.drive == drive).then_some(work.volume);
+        found.is_none()
+    });
+    found
 }
 
 /// Whether there is work on a volume.

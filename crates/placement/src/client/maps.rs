@@ -1,0 +1,136 @@
+//! Client calls for the [live map](crate::live_map).
+
+use super::{Client, pause};
+use crate::Error;
+use crate::commands::{Command, LEVEL_4, Query, Reply, applied_somehow, unexpected};
+use crate::live_map::{Invitation, LiveMap, MapEdit, Newcomer};
+use crate::root::volumes::PAGE_MAX;
+use protocol::{ClusterMap, DriveId, NodeId, Volume, VolumeId};
+use runtime::sync::watch;
+use runtime::time::Instant;
+use std::sync::Arc;
+
+impl Client {
+    /// The map, at most a few seconds old. While the root is unreachable, the last one that was seen.
+    pub async fn live_map(&self, deadline: Instant) -> Result<Arc<LiveMap>, Error> {
+        self.map(deadline).await?;
+        Ok(self.known_map().expect("a map is published before it is cached"))
+    }
+
+    /// The last map that was seen. Never asks the root.
+    pub fn known_map(&self) -> Option<Arc<LiveMap>> {
+        self.inner.maps.borrow().clone()
+    }
+
+    /// The map as the root has it now, linearizably. Waits until the cluster is bootstrapped.
+    pub async fn live_map_now(&self, deadline: Instant) -> Result<Arc<LiveMap>, Error> {
+        self.fetch_map(deadline).await.map(|(live, _)| live)
+    }
+
+    /// Each newer map that this client sees. [`watch`](Self::watch) makes it see them promptly.
+    pub fn map_updates(&self) -> watch::Receiver<Option<Arc<LiveMap>>> {
+        self.inner.maps.subscribe()
+    }
+
+    /// The map, once it can be edited. Fails as [`require_level_of`](Self::require_level_of) does.
+    pub async fn seeded_map(&self, deadline: Instant) -> Result<Arc<LiveMap>, Error> {
+        self.require_level_of(LEVEL_4, deadline).await?;
+        loop {
+            let map = self.live_map_now(deadline).await?;
+            if map.head.mark.is_some() {
+                return Ok(map);
+            }
+            pause(deadline, Error::Unavailable("the cluster level is being raised: try again shortly".into())).await?;
+        }
+    }
+
+    /// Change the map and return it. [`Error::StaleAttempt`] if `version` is given and the map has another.
+    pub async fn edit_map(&self, version: Option<u64>, edit: MapEdit, deadline: Instant) -> Result<Arc<LiveMap>, Error> {
+        self.map_command(Command::EditMap { version, edit }, deadline).await
+    }
+
+    /// Store an invitation under the hash of its secret.
+    pub async fn invite(&self, hash: [u8; 32], invitation: Invitation, deadline: Instant) -> Result<(), Error> {
+        self.require_level_of(LEVEL_4, deadline).await?;
+        self.command(Command::Invite { hash, invitation }, deadline).await.map(drop)
+    }
+
+    /// The invitation, also if it is used up. `None` if it is unknown, or has expired by cluster time.
+    pub async fn invitation(&self, hash: [u8; 32], deadline: Instant) -> Result<Option<Invitation>, Error> {
+        match self.query(Query::Invitation { hash }, deadline).await? {
+            (_, Reply::Invitation(invitation)) => Ok(invitation),
+            (_, other) => Err(unexpected(&other)),
+        }
+    }
+
+    /// Enter a node; the same nonce gives the same id. Without `invitation` the caller vouches for it. `now_ms` is the caller's clock.
+    pub async fn join_node(
+        &self,
+        invitation: Option<[u8; 32]>,
+        newcomer: Newcomer,
+        now_ms: u64,
+        deadline: Instant,
+    ) -> Result<(NodeId, Arc<LiveMap>), Error> {
+        let nonce = newcomer.nonce;
+        let map = self.map_command(Command::JoinNode { invitation, newcomer, now_ms }, deadline).await?;
+        Ok((map.node_by_nonce(nonce).ok_or_else(|| Error::Unknown("the map lacks the node that joined".into()))?.id, map))
+    }
+
+    /// A page of the volumes with a slot on `drive` and ids after `after`; empty at the end. [`Error::Unavailable`] until all are indexed.
+    pub async fn volumes_on(&self, drive: DriveId, after: VolumeId, deadline: Instant) -> Result<Vec<Volume>, Error> {
+        match self.query(Query::VolumesOn { drive, after, max: PAGE_MAX }, deadline).await? {
+            (_, Reply::Volumes(volumes)) => Ok(volumes),
+            (_, other) => Err(unexpected(&other)),
+        }
+    }
+
+    async fn map_command(&self, command: Command, deadline: Instant) -> Result<Arc<LiveMap>, Error> {
+        self.require_level_of(LEVEL_4, deadline).await?;
+        match self.command(command, deadline).await? {
+            (_, Reply::Map(map)) => {
+                // Not cached: a repeated command may be answered with an old reply.
+                self.caches().doubt_map();
+                Ok(self.publish(*map))
+            }
+            (_, other) => Err(applied_somehow(&other)),
+        }
+    }
+
+    pub(super) async fn fetch_map(&self, deadline: Instant) -> Result<(Arc<LiveMap>, Arc<ClusterMap>), Error> {
+        let (revision, live) = loop {
+            match self.query(Query::Map, deadline).await {
+                Ok((revision, Reply::Map(map))) => break (revision, *map),
+                Ok((_, other)) => return Err(unexpected(&other)),
+                // An older release answered, so no map was stored. The query after this one has the earliest revision.
+                Err(Error::Malformed(_)) => {
+                    let (revision, founding) = self.founded(deadline).await?;
+                    break (revision, LiveMap::founded(&founding, &self.new_drives(deadline).await?, &self.lost_drives(deadline).await?));
+                }
+                Err(error @ Error::Unavailable(_)) => pause(deadline, error).await?,
+                Err(error) => return Err(error),
+            }
+        };
+        let mut map = live.for_shards();
+        if live.members().any(|node| node.address.is_none()) {
+            let founders = self.founding(deadline).await?.map;
+            for node in map.nodes.iter_mut().filter(|node| live.nodes[&node.id].address.is_none()) {
+                node.address = founders.node(node.id).map_or(node.address, |founder| founder.address);
+            }
+        }
+        let (live, map) = (self.publish(live), Arc::new(map));
+        self.caches().keep_map(map.clone(), revision);
+        Ok((live, map))
+    }
+
+    fn publish(&self, map: LiveMap) -> Arc<LiveMap> {
+        let map = Arc::new(map);
+        self.inner.maps.send_if_modified(|known| {
+            let is_newer = known.as_ref().is_none_or(|known| known.head.version <= map.head.version && *known != map);
+            if is_newer {
+                *known = Some(map.clone());
+            }
+            is_newer
+        });
+        map
+    }
+}

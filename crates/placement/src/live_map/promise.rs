@@ -1,0 +1,119 @@
+//! What a map survives, and whether that is what its class promises. Pure.
+
+use super::{LiveMap, Membership};
+use crate::durability::{Domain, Shape, default_scheme};
+use protocol::{ClusterMap, Scheme};
+use std::collections::BTreeSet;
+
+/// The sizes of groups, the largest first.
+pub(super) const VOTERS: [u8; 3] = [5, 3, 1];
+
+/// The widest domain whose loss a well spread volume of `scheme` survives on `map`.
+pub fn survived_by(map: &ClusterMap, scheme: Scheme) -> Option<Domain> {
+    widest(&shape(map), scheme.total(), scheme.parity())
+}
+
+/// A promise as `--survives` takes it.
+pub fn survives_word(survives: Option<Domain>) -> String {
+    survives.map_or("nothing".into(), |domain| domain.to_string())
+}
+
+impl LiveMap {
+    /// The widest domain whose loss new volumes and all groups survive, once they are spread.
+    pub fn survives(&self) -> Option<Domain> {
+        survived_by(&self.for_shards(), self.head.class.scheme).min(self.survived_by_voters(self.head.voters))
+    }
+
+    fn survived_by_voters(&self, voters: u8) -> Option<Domain> {
+        widest(&shape(&self.for_replicas()), voters.into(), usize::from(voters) / 2)
+    }
+
+    /// The group size that survives the most, and among those the largest. Groups never shrink.
+    pub(super) fn best_voters(&self) -> u8 {
+        let fitting = usize::from(self.head.voters)..=shape(&self.for_replicas()).drives();
+        let sizes = VOTERS.into_iter().filter(|voters| fitting.contains(&usize::from(*voters)));
+        sizes.max_by_key(|voters| (self.survived_by_voters(*voters), *voters)).unwrap_or(self.head.voters)
+    }
+
+    /// Check that volumes and groups fit on the drives and survive what the class promises. The error has the arithmetic.
+    pub fn check_promise(&self) -> Result<(), String> {
+        let (scheme, voters) = (self.head.class.scheme, usize::from(self.head.voters));
+        let volume = (self.for_shards(), format!("a volume of {scheme}"), "shards", scheme.total(), scheme.parity());
+        let group = (self.for_replicas(), "a metadata group".to_owned(), "voters", voters, voters / 2);
+        for (map, whole, parts, total, spare) in [volume, group] {
+            let shape = shape(&map);
+            let Some(worst) = shape.worst(total) else {
+                let drives = if total == 1 { "drive" } else { "drives" };
+                return Err(format!("{whole} needs {total} {drives} for its {parts}, and would have {}", shape.drives()));
+            };
+            if let Some(domain) = self.head.class.survives.filter(|domain| worst.most(*domain) > spare) {
+                let most = worst.most(domain);
+                return Err(format!("{whole} would have {most} of its {total} {parts} in one {domain}, and survives the loss of {spare}"));
+            }
+        }
+        Ok(())
+    }
+
+    /// A kind of domain of which this map has more than `before`, although it does not survive the loss of one. Each further one is
+    /// another way to lose everything.
+    pub(super) fn added_risk(&self, before: &LiveMap) -> Option<Domain> {
+        let count = |map: &LiveMap, kind| shape(&map.project(|drive| drive.state == Membership::In)).domains(kind).len();
+        let survived = self.survives();
+        [Domain::Zone, Domain::Node].into_iter().find(|kind| survived < Some(*kind) && count(self, *kind) > count(before, *kind))
+    }
+
+    /// This map with its Waiting drives In, and with the groups as large as suits that.
+    pub(super) fn with_all_admitted(&self) -> LiveMap {
+        let mut map = self.clone();
+        let waiting = map.drives.values_mut().filter(|drive| drive.state == Membership::Waiting && !drive.lost);
+        waiting.for_each(|drive| drive.state = Membership::In);
+        map.head.voters = map.best_voters();
+        map
+    }
+
+    /// The `class set` command for the most that these drives can survive, the Waiting ones included. It keeps the scheme if that is as
+    /// good as another. `None` if no such command would be accepted.
+    pub fn class_command(&self) -> Option<String> {
+        let mut best = self.with_all_admitted();
+        let (shards, present) = (best.for_shards(), self.head.class.scheme);
+        let by_voters = best.survived_by_voters(best.head.voters);
+        let fitting = [default_scheme(&shards).0, present].into_iter().filter(|scheme| scheme.total() <= shape(&shards).drives());
+        let scheme = fitting.max_by_key(|scheme| survived_by(&shards, *scheme).min(by_voters))?;
+        best.head.class.scheme = scheme;
+        best.head.class.survives = best.survives();
+        best.check_promise().ok()?;
+        let scheme = if scheme == present { String::new() } else { format!(" --scheme '{scheme}'") };
+        let risk = if best.added_risk(self).is_some() { " --best-effort" } else { "" };
+        Some(format!("keepstone class set STANDARD --survives {}{scheme}{risk}", survives_word(best.head.class.survives)))
+    }
+
+    /// Why drives are Waiting, and what takes them in. `None` if none is.
+    pub fn waiting_advice(&self) -> Option<String> {
+        let waiting = match self.in_state(Membership::Waiting).len() {
+            0 => return None,
+            1 => "1 drive is waiting and holds nothing".to_owned(),
+            count => format!("{count} drives are waiting and hold nothing"),
+        };
+        let mut all = self.with_all_admitted();
+        all.head.class.survives = all.added_risk(self).max(self.head.class.survives);
+        Some(match (self.class_command(), all.check_promise()) {
+            (Some(command), Err(why)) if command.ends_with("--best-effort") => {
+                format!("{waiting}: {why}. Add machines or drives, or accept the risk with `{command}`")
+            }
+            (Some(command), _) => format!("{waiting}: to use all drives, run `{command}`"),
+            (None, _) => format!("{waiting}: add machines or drives"),
+        })
+    }
+}
+
+fn shape(map: &ClusterMap) -> Shape {
+    Shape::of(map, &BTreeSet::new())
+}
+
+/// The widest domain that holds at most `spare` of `total` parts. Racks count only if one has several nodes.
+fn widest(shape: &Shape, total: usize, spare: usize) -> Option<Domain> {
+    let worst = shape.worst(total)?;
+    let has_racks = shape.domains(Domain::Rack).len() < shape.domains(Domain::Node).len();
+    let kinds = [Domain::Zone, Domain::Rack, Domain::Node, Domain::Drive];
+    kinds.into_iter().find(|kind| (*kind != Domain::Rack || has_racks) && worst.most(*kind) <= spare)
+}

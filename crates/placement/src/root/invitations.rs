@@ -1,0 +1,75 @@
+//! Invitations, and the nodes that join with them.
+//!
+//! Always holds: one nonce is one node, and takes one use. A repeated join needs an unexpired invitation too: its answer has the secrets.
+
+use super::{Verdict, decode_row, map_rows, time};
+use crate::Error;
+use crate::commands::Reply;
+use crate::live_map::{Invitation, Newcomer, check_name};
+use consensus::{Rows, RowsMut};
+use protocol::wire;
+
+const PREFIX: &[u8] = b"invite/";
+const PREFIX_END: &[u8] = b"invite0";
+/// Most invitations that have not expired.
+const INVITATIONS_MAX: usize = 1024;
+
+/// Store an invitation, and drop those that have expired.
+pub(super) fn invite(rows: &mut RowsMut<'_>, hash: &[u8; 32], invitation: &Invitation) -> Result<Verdict, Error> {
+    map_rows::head(rows).ok_or_else(map_rows::not_seeded)?;
+    invitation.zone.as_deref().map(|zone| check_name("zone", zone)).transpose().map_err(Error::Refused)?;
+    if rows.get(&key(hash)).is_some() {
+        return Ok(Verdict::Unchanged(Reply::Done));
+    }
+    let now_ms = time::now_ms(rows.get(time::row()));
+    let (expired, valid): (Vec<_>, Vec<_>) = all(rows).into_iter().partition(|(_, known)| known.expires_ms <= now_ms);
+    if valid.len() >= INVITATIONS_MAX {
+        return Err(Error::Refused(format!("{INVITATIONS_MAX} invitations exist, which is the limit: wait until some expire")));
+    }
+    expired.iter().for_each(|(key, _)| rows.remove(key));
+    rows.put(&key(hash), &wire::encode(invitation));
+    Ok(Verdict::Changed(Reply::Done))
+}
+
+/// Enter a node. Cluster time lags after an outage, so the proposer's `now_ms` counts too.
+pub(super) fn join(rows: &mut RowsMut<'_>, hash: Option<[u8; 32]>, newcomer: Newcomer, now_ms: u64) -> Result<Verdict, Error> {
+    let (before, zone) = (map_rows::stored(rows)?, newcomer.zone.clone());
+    let after = before.joined(newcomer).map_err(Error::Refused)?;
+    if let Some(key) = hash.as_ref().map(key) {
+        let refused = |why: &str| Error::Refused(format!("the invitation {why}: make another with `keepstone node invite`"));
+        let now_ms = now_ms.max(time::now_ms(rows.get(time::row())));
+        let valid = decode_row::<Invitation>(rows.get(&key)).filter(|invitation| now_ms < invitation.expires_ms);
+        let mut invitation = valid.ok_or_else(|| refused("is unknown or has expired"))?;
+        if let Some(only) = invitation.zone.as_ref().filter(|only| **only != zone) {
+            return Err(refused(&format!("is for zone {only}")));
+        }
+        if after != before {
+            invitation.uses = invitation.uses.checked_sub(1).ok_or_else(|| refused("is used up"))?;
+            rows.put(&key, &wire::encode(&invitation));
+        }
+    }
+    Ok(map_rows::store(rows, &before, after))
+}
+
+/// End all invitations after a recovery of the root group: lost commands may have used them.
+pub(super) fn end_all(rows: &mut RowsMut<'_>) {
+    all(rows).iter().for_each(|(key, _)| rows.remove(key));
+}
+
+pub(super) fn query(rows: &Rows<'_>, hash: &[u8; 32]) -> Reply {
+    let now_ms = time::now_ms(rows.get(time::row()));
+    Reply::Invitation(decode_row::<Invitation>(rows.get(&key(hash))).filter(|invitation| now_ms < invitation.expires_ms))
+}
+
+fn all(rows: &RowsMut<'_>) -> Vec<(Vec<u8>, Invitation)> {
+    let mut all = Vec::new();
+    rows.scan(PREFIX, PREFIX_END, &mut |key, value| {
+        all.push((key.to_vec(), wire::decode(value).expect("rows of the root group are written by this state machine")));
+        true
+    });
+    all
+}
+
+fn key(hash: &[u8; 32]) -> Vec<u8> {
+    [PREFIX, hash].concat()
+}

@@ -1,0 +1,190 @@
+//! `drain` and `remove`, for a drive, a node or a zone. The cluster does the work, so they can be interrupted and repeated.
+
+use crate::cli::Failure;
+use crate::cli::store_flags::StoreFlags;
+use clap::Args;
+use node::operator::{Error, Hardware, Remainder, Removal};
+use node::overview::{lasting, size};
+use placement::MapDrive;
+use runtime::time::{Instant, now, since, sleep};
+use serde_json::{Value, json};
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+/// The longest that one step may take. Checks walk over volumes.
+const STEP_WAIT: Duration = Duration::from_secs(60);
+/// The pause between two looks grows from the first to the second.
+const PAUSE_MIN: Duration = Duration::from_secs(1);
+const PAUSE_MAX: Duration = Duration::from_secs(30);
+
+// The flags of every command that changes the map.
+#[derive(Args)]
+pub struct ChangeFlags {
+    #[command(flatten)]
+    pub store: StoreFlags,
+    /// Check and say what would happen, but change nothing
+    #[arg(long)]
+    pub dry_run: bool,
+    /// Print the result as JSON
+    #[arg(long)]
+    json: bool,
+}
+
+#[derive(Args)]
+pub struct DrainFlags {
+    /// Stop draining, and use the drives again
+    #[arg(long)]
+    cancel: bool,
+    /// Return once the drain has begun
+    #[arg(long, conflicts_with = "wait")]
+    no_wait: bool,
+    /// Stop waiting after this time; the drain continues
+    #[arg(long, value_name = "SECONDS", default_value_t = 604_800)]
+    wait: u32,
+    #[command(flatten)]
+    change: ChangeFlags,
+}
+
+#[derive(Args)]
+pub struct RemoveFlags {
+    /// It is gone for good, or cannot be emptied: rebuild its data from the other drives. This cannot be undone
+    #[arg(long)]
+    lost: bool,
+    /// Go on although some objects cannot be rebuilt
+    #[arg(long, requires = "lost")]
+    accept_data_loss: bool,
+    /// Stop waiting after this time
+    #[arg(long, value_name = "SECONDS", default_value_t = 86_400)]
+    wait: u32,
+    #[command(flatten)]
+    change: ChangeFlags,
+}
+
+/// The deadline of one step.
+pub fn step_end() -> Instant {
+    now() + STEP_WAIT
+}
+
+impl ChangeFlags {
+    /// Prints a result, as `text` or as the object `value`.
+    pub fn print(&self, text: &str, mut value: Value) {
+        value["dry_run"] = self.dry_run.into();
+        match (self.json, self.dry_run) {
+            (true, _) => println!("{value}"),
+            (false, true) => println!("dry run, nothing was changed. Otherwise: {text}"),
+            (false, false) => println!("{text}"),
+        }
+    }
+}
+
+impl DrainFlags {
+    pub async fn run(self, hardware: Hardware) -> Result<(), Failure> {
+        let (flags, operator) = (&self.change, self.change.store.connect()?);
+        let change = operator.drain(&hardware, self.cancel, flags.dry_run, step_end()).await?;
+        let (state, text) = if self.cancel {
+            ("in", format!("{hardware} is not draining"))
+        } else if flags.dry_run || self.no_wait {
+            ("draining", format!("{hardware} is draining, which adds {} to what has to move", size(change.moving_bytes)))
+        } else {
+            eprintln!("{hardware} is draining. The drain goes on if you interrupt this command");
+            let mut progress = DrainProgress::new(&hardware, self.wait);
+            loop {
+                match operator.remainder(&hardware, step_end()).await {
+                    Ok(left) if left.is_drained() => break,
+                    other => progress.show(other).await?,
+                }
+            }
+            ("drained", format!("{hardware} is drained. Keep it running, and run `{}`", hardware.command("remove")))
+        };
+        flags.print(&text, json!({ "state": state, "changed": change.before != change.after, "moving_bytes": change.moving_bytes }));
+        Ok(())
+    }
+}
+
+impl RemoveFlags {
+    pub async fn run(self, hardware: Hardware) -> Result<(), Failure> {
+        let (flags, operator) = (&self.change, self.change.store.connect()?);
+        // A cluster that does not answer at all is not waited for.
+        operator.placement().seeded_map(crate::cli::soon()).await?;
+        let not_removed = |left: Option<&Remainder>| json!({ "removed": false, "safe_to_wipe": false, "left": left });
+        if self.lost {
+            operator.give_up(&hardware, self.accept_data_loss, flags.dry_run, step_end()).await?;
+        }
+        if self.lost && flags.dry_run {
+            flags.print(&format!("{hardware} is declared lost, and removed once its data is rebuilt"), not_removed(None));
+            return Ok(());
+        }
+        let mut progress = DrainProgress::new(&hardware, self.wait);
+        let (text, value) = loop {
+            match operator.remove(&hardware, self.accept_data_loss, flags.dry_run, step_end()).await {
+                Ok(Removal::Done(_)) if flags.dry_run => break (format!("{hardware} is removed at once"), not_removed(None)),
+                Ok(Removal::Done(drives)) => break removed(&hardware, &drives),
+                Ok(Removal::Pending(left)) if flags.dry_run => break (format!("the command waits: {left}"), not_removed(Some(&left))),
+                Ok(Removal::Pending(left)) => progress.show(Ok(left)).await?,
+                Err(error) => progress.show(Err(error)).await?,
+            }
+        };
+        flags.print(&text, value);
+        Ok(())
+    }
+}
+
+fn removed(hardware: &Hardware, drives: &[MapDrive]) -> (String, Value) {
+    let line = |drive: &MapDrive| match drive.lost {
+        true => format!("\n{drive} was declared lost, and may hold last copies: keep its disk until `keepstone status` finds no problem"),
+        false => format!("\n{drive} is safe to wipe"),
+    };
+    let listed: Vec<Value> = drives.iter().map(|drive| json!({ "drive": drive.id, "safe_to_wipe": !drive.lost })).collect();
+    let value = json!({ "removed": true, "safe_to_wipe": drives.iter().all(|drive| !drive.lost), "drives": listed });
+    (format!("{hardware} is removed{}", drives.iter().map(line).collect::<String>()), value)
+}
+
+/// Prints what is left whenever that changes.
+struct DrainProgress<'a> {
+    hardware: &'a Hardware,
+    begun: Instant,
+    wait: Duration,
+    /// The most slots that were seen.
+    slots: u64,
+    last: String,
+    reasons: BTreeSet<String>,
+}
+
+impl DrainProgress<'_> {
+    fn new(hardware: &Hardware, wait_s: u32) -> DrainProgress<'_> {
+        let wait = Duration::from_secs(wait_s.into());
+        DrainProgress { hardware, begun: now(), wait, slots: 0, last: String::new(), reasons: BTreeSet::new() }
+    }
+
+    /// Prints, and pauses. Fails once the time is up, or on an error that will not pass.
+    async fn show(&mut self, left: Result<Remainder, Error>) -> Result<(), Failure> {
+        use placement::Error::{Busy, Unavailable, Unknown};
+        let (line, estimate, reasons) = match left {
+            Ok(left) => (left.to_string(), self.estimate(left.slots), self.reasons(left)),
+            Err(Error::Store(error @ (Busy | Unavailable(_) | Unknown(_)))) => (format!("no answer: {error}"), None, BTreeSet::new()),
+            Err(error) => return Err(error.into()),
+        };
+        if line != self.last {
+            eprintln!("{line}{}", estimate.map_or(String::new(), |time| format!("; about {} left", lasting(time))));
+        }
+        reasons.difference(&self.reasons).for_each(|reason| eprintln!("  {reason}"));
+        (self.last, self.reasons) = (line, reasons);
+        if since(self.begun) >= self.wait {
+            return Err(format!("{} is not empty yet, so do not wipe it. The work goes on: repeat this command", self.hardware).into());
+        }
+        sleep((since(self.begun) / 60).clamp(PAUSE_MIN, PAUSE_MAX)).await;
+        Ok(())
+    }
+
+    fn estimate(&mut self, slots: u64) -> Option<Duration> {
+        self.slots = self.slots.max(slots);
+        (slots > 0 && slots < self.slots).then(|| since(self.begun).mul_f64(slots as f64 / (self.slots - slots) as f64))
+    }
+
+    fn reasons(&self, mut left: Remainder) -> BTreeSet<String> {
+        if !left.silent.is_empty() || (left.is_drained() && left.files > 0) {
+            left.blocked.insert(format!("if this does not end, `{} --lost` gives up what is left", self.hardware.command("remove")));
+        }
+        left.blocked
+    }
+}

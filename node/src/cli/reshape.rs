@@ -1,0 +1,255 @@
+//! The commands that show and change the cluster's map, except those that add to it.
+
+use crate::cli::drain::{ChangeFlags, DrainFlags, RemoveFlags, step_end};
+use crate::cli::store_flags::StoreFlags;
+use crate::cli::{Failure, soon};
+use clap::{ArgGroup, Subcommand};
+use node::operator::Hardware;
+use node::overview::size;
+use placement::durability::Domain;
+use placement::live_map::survives_word;
+use placement::{Holds, LiveMap, MapDrive, MapEdit, MapNode, StorageClass};
+use protocol::{DriveId, NodeId, Scheme};
+use serde_json::{Value, json};
+
+#[derive(Subcommand)]
+pub enum DriveChange {
+    /// Move all data and metadata off a drive, and wait for that
+    Drain {
+        /// The drive's number, as `node list` shows it
+        drive: u64,
+        #[command(flatten)]
+        flags: DrainFlags,
+    },
+    /// Take a drained or lost drive out of the cluster, and say whether it is safe to wipe
+    Remove {
+        /// The drive's number, as `node list` shows it
+        drive: u64,
+        #[command(flatten)]
+        flags: RemoveFlags,
+    },
+    /// Change what drives are used for. What they are no longer to hold moves away
+    #[command(group(ArgGroup::new("values").required(true).multiple(true)))]
+    Set {
+        /// The drives' numbers, as `node list` shows them
+        #[arg(value_name = "DRIVE", required = true)]
+        drives: Vec<u64>,
+        /// shards, metadata or both
+        #[arg(long, group = "values")]
+        holds: Option<Holds>,
+        /// A label such as hdd or ssd. Drives with the same label are filled evenly
+        #[arg(long, group = "values")]
+        media: Option<String>,
+        #[command(flatten)]
+        flags: ChangeFlags,
+    },
+}
+
+#[derive(Subcommand)]
+pub enum NodeChange {
+    /// List the nodes with their zones, addresses and drives
+    List {
+        #[command(flatten)]
+        store: StoreFlags,
+        /// Print JSON
+        #[arg(long)]
+        json: bool,
+    },
+    /// Move all data and metadata off a node, and wait for that
+    Drain {
+        /// The node's id
+        node: u64,
+        #[command(flatten)]
+        flags: DrainFlags,
+    },
+    /// Take a drained or lost node out of the cluster, and say whether it is safe to wipe
+    Remove {
+        /// The node's id
+        node: u64,
+        #[command(flatten)]
+        flags: RemoveFlags,
+    },
+    /// Give a node another address, or correct its zone or rack
+    #[command(group(ArgGroup::new("values").required(true).multiple(true)))]
+    Set {
+        /// The node's id
+        node: u64,
+        /// Where other nodes reach it. Stop the node first
+        #[arg(long, value_name = "HOST:PORT", group = "values")]
+        address: Option<String>,
+        /// Its availability zone
+        #[arg(long, group = "values")]
+        zone: Option<String>,
+        /// Its rack within the zone
+        #[arg(long, group = "values")]
+        rack: Option<String>,
+        #[command(flatten)]
+        flags: ChangeFlags,
+    },
+}
+
+#[derive(Subcommand)]
+pub enum ClusterChange {
+    /// Drain and remove whole zones
+    #[command(subcommand)]
+    Zone(ZoneChange),
+    /// Set which losses stored objects are to survive
+    #[command(subcommand)]
+    Class(ClassChange),
+    /// Pause or resume the moves that even out the drives
+    #[command(subcommand)]
+    Balance(BalanceChange),
+}
+
+#[derive(Subcommand)]
+pub enum ZoneChange {
+    /// Move all data and metadata out of a zone, and wait for that
+    Drain {
+        /// The zone's name
+        zone: String,
+        #[command(flatten)]
+        flags: DrainFlags,
+    },
+    /// Take the nodes of a drained or lost zone out of the cluster, and say whether they are safe to wipe
+    Remove {
+        /// The zone's name
+        zone: String,
+        #[command(flatten)]
+        flags: RemoveFlags,
+    },
+}
+
+#[derive(Subcommand)]
+pub enum ClassChange {
+    /// Set what a class survives, and take waiting drives into use. Data and metadata then spread over them
+    Set {
+        /// The storage class
+        #[arg(value_parser = ["STANDARD"])]
+        class: String,
+        /// Data and metadata are to survive the loss of any one of these
+        #[arg(long, value_parser = ["zone", "rack", "node", "drive", "nothing"])]
+        survives: String,
+        /// The scheme of new objects, such as 'rs(4,2)'. Stored objects keep theirs
+        #[arg(long)]
+        scheme: Option<Scheme>,
+        /// Use further machines or zones even if the loss of one would lose data
+        #[arg(long)]
+        best_effort: bool,
+        #[command(flatten)]
+        flags: ChangeFlags,
+    },
+}
+
+#[derive(Subcommand)]
+pub enum BalanceChange {
+    /// Start no more optional moves. Repair, spreading and drains go on
+    Pause(ChangeFlags),
+    /// Even out the drives again
+    Resume(ChangeFlags),
+}
+
+impl DriveChange {
+    pub async fn run(self) -> Result<(), Failure> {
+        match self {
+            DriveChange::Drain { drive, flags } => flags.run(Hardware::Drive(DriveId(drive))).await,
+            DriveChange::Remove { drive, flags } => flags.run(Hardware::Drive(DriveId(drive))).await,
+            DriveChange::Set { drives, holds, media, flags } => {
+                let ids: Vec<DriveId> = drives.into_iter().map(DriveId).collect();
+                let show = |map: &LiveMap| {
+                    let (lines, values): (Vec<_>, Vec<_>) = ids.iter().map(|id| show_drive(&map.drives[id])).unzip();
+                    (lines.join("\n"), json!({ "drives": values }))
+                };
+                change(&flags, MapEdit::SetDrives { drives: ids.clone(), holds, media }, show).await
+            }
+        }
+    }
+}
+
+impl NodeChange {
+    pub async fn run(self) -> Result<(), Failure> {
+        match self {
+            NodeChange::List { store, json } => list(&store, json).await,
+            NodeChange::Drain { node, flags } => flags.run(Hardware::Node(NodeId(node))).await,
+            NodeChange::Remove { node, flags } => flags.run(Hardware::Node(NodeId(node))).await,
+            NodeChange::Set { node, address, zone, rack, flags } => {
+                let node = NodeId(node);
+                change(&flags, MapEdit::SetNode { node, address, zone, rack }, |map| show_node(map, &map.nodes[&node])).await
+            }
+        }
+    }
+}
+
+impl ClusterChange {
+    pub async fn run(self) -> Result<(), Failure> {
+        match self {
+            ClusterChange::Zone(ZoneChange::Drain { zone, flags }) => flags.run(Hardware::Zone(zone)).await,
+            ClusterChange::Zone(ZoneChange::Remove { zone, flags }) => flags.run(Hardware::Zone(zone)).await,
+            ClusterChange::Class(class) => set_class(class).await,
+            ClusterChange::Balance(BalanceChange::Pause(flags)) => change(&flags, MapEdit::PauseBalance(true), show_balance).await,
+            ClusterChange::Balance(BalanceChange::Resume(flags)) => change(&flags, MapEdit::PauseBalance(false), show_balance).await,
+        }
+    }
+}
+
+async fn change(flags: &ChangeFlags, edit: MapEdit, show: impl FnOnce(&LiveMap) -> (String, Value)) -> Result<(), Failure> {
+    let change = flags.store.connect()?.change_map(&edit, flags.dry_run, step_end()).await?;
+    let (text, mut value) = show(&change.after);
+    value["changed"] = (change.before != change.after).into();
+    flags.print(&text, value);
+    Ok(())
+}
+
+async fn set_class(ClassChange::Set { class, survives: word, scheme, best_effort, flags }: ClassChange) -> Result<(), Failure> {
+    let operator = flags.store.connect()?;
+    let survives = [Domain::Zone, Domain::Rack, Domain::Node, Domain::Drive].into_iter().find(|domain| domain.to_string() == word);
+    let scheme = scheme.unwrap_or(operator.placement().seeded_map(soon()).await?.head.class.scheme);
+    let edit = MapEdit::SetClass { class: StorageClass { scheme, survives }, best_effort };
+    let change = operator.change_map(&edit, flags.dry_run, step_end()).await?;
+    let weak: Vec<String> = operator.weak_schemes(&change.after, step_end()).await?.iter().map(Scheme::to_string).collect();
+    let (mut text, mut value) = show_class(&change.after);
+    text += "\n`keepstone status` shows when stored data and metadata have spread";
+    if !weak.is_empty() {
+        let weak = weak.join(" or ");
+        text +=
+            &format!("\nObjects that are stored as {weak} keep that scheme, and do NOT survive the loss of a {word}: upload them again");
+    }
+    (value["class"], value["weak_schemes"], value["changed"]) = (class.into(), weak.into(), (change.before != change.after).into());
+    flags.print(&text, value);
+    Ok(())
+}
+
+async fn list(store: &StoreFlags, json: bool) -> Result<(), Failure> {
+    let map = store.connect()?.placement().live_map_now(soon()).await?;
+    let (mut lines, nodes): (Vec<_>, Vec<_>) = map.members().map(|node| show_node(&map, node)).unzip();
+    let (class_line, class) = show_class(&map);
+    lines.extend([class_line, show_balance(&map).0].into_iter().chain(map.waiting_advice()));
+    let value = json!({ "version": map.head.version, "nodes": nodes, "class": class, "balance_paused": map.head.balance_paused });
+    println!("{}", if json { value.to_string() } else { lines.join("\n") });
+    Ok(())
+}
+
+fn show_node(map: &LiveMap, MapNode { id, zone, rack, address, .. }: &MapNode) -> (String, Value) {
+    let (lines, drives): (Vec<_>, Vec<_>) = map.drives_of(*id).map(show_drive).unzip();
+    let lines = if lines.is_empty() { "no drives".to_owned() } else { lines.join("\n  ") };
+    let text = format!("node {id}: zone {zone}, rack {rack}, {}\n  {lines}", address.as_deref().unwrap_or("address as configured"));
+    (text, json!({ "node": id, "zone": zone, "rack": rack, "address": address, "drives": drives }))
+}
+
+fn show_drive(MapDrive { id, label, bytes, media, holds, state, lost, .. }: &MapDrive) -> (String, Value) {
+    let (state, holds) = (if *lost { "lost".to_owned() } else { state.to_string() }, holds.to_string());
+    let kind = format!("{} {media}", if *bytes > 0 { size(*bytes) } else { "size unknown".to_owned() });
+    let text = format!("drive {id}: {state}, {}, holds {holds}, {label}", kind.trim_end());
+    (text, json!({ "drive": id, "state": state, "bytes": bytes, "media": media, "holds": holds, "folder": label }))
+}
+
+fn show_class(map: &LiveMap) -> (String, Value) {
+    let (StorageClass { scheme, survives }, voters) = (map.head.class, map.head.voters);
+    let loss = survives.map_or("no loss".to_owned(), |domain| format!("the loss of any one {domain}"));
+    let text = format!("STANDARD is to survive {loss}; scheme of new objects: {scheme}; voters in each metadata group: {voters}");
+    (text, json!({ "scheme": scheme.to_string(), "survives": survives_word(survives), "voters": voters }))
+}
+
+fn show_balance(map: &LiveMap) -> (String, Value) {
+    let paused = map.head.balance_paused;
+    (format!("balancing is {}", if paused { "paused" } else { "on" }), json!({ "balance_paused": paused }))
+}

@@ -1,0 +1,289 @@
+//! Changes of the cluster's map: drains, the places of nodes, the use of drives, and the class.
+//!
+//! Always holds: an edit is applied only to the version of the map that it was checked against. The root group checks the promise of the
+//! class. The checks here add what it does not know or cannot walk: free space, the schemes of stored volumes, and which nodes run.
+
+use super::{Error, Operator};
+use crate::discovery::is_loopback;
+use crate::look_alikes;
+use crate::overview::size;
+use crate::report::{self, ReportAnswer};
+use placement::durability::Domain;
+use placement::live_map::{survived_by, survives_word};
+use placement::movement::{DriveLoad, Movement};
+use placement::{LiveMap, MapDrive, MapEdit, Membership};
+use protocol::{DriveId, NodeId, Scheme, Volume, VolumeId};
+use runtime::time::{Instant, now, sleep};
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+const LOOK_EVERY: Duration = Duration::from_millis(250);
+/// A node gets another address only after this much silence.
+const SILENCE_MIN: Duration = Duration::from_secs(5);
+
+/// What is drained or removed.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Hardware {
+    Drive(DriveId),
+    Node(NodeId),
+    Zone(String),
+}
+
+/// The map before and after an edit. They are equal if it was made before.
+pub struct MapChange {
+    pub before: Arc<LiveMap>,
+    pub after: Arc<LiveMap>,
+    /// Shard bytes on the drives that stop taking shards.
+    pub moving_bytes: u64,
+}
+
+impl Hardware {
+    /// Its whole nodes and its drives, also removed ones. [`Error::NotFound`] if the map never had it.
+    pub fn parts(&self, map: &LiveMap) -> Result<(Vec<NodeId>, Vec<DriveId>), Error> {
+        let named = map.nodes.values().filter(|node| *self == Hardware::Node(node.id) || *self == Hardware::Zone(node.zone.clone()));
+        let nodes: Vec<NodeId> = named.map(|node| node.id).collect();
+        let its = map.drives.values().filter(|drive| *self == Hardware::Drive(drive.id) || nodes.contains(&drive.node));
+        let drives: Vec<DriveId> = its.map(|drive| drive.id).collect();
+        if nodes.is_empty() && drives.is_empty() {
+            return Err(Error::NotFound(format!("the cluster has no {self}: see `keepstone node list`")));
+        }
+        Ok((nodes, drives))
+    }
+
+    /// The command line that does `verb` to it.
+    pub fn command(&self, verb: &str) -> String {
+        format!("keepstone {}", self.to_string().replacen(' ', &format!(" {verb} "), 1))
+    }
+}
+
+impl fmt::Display for Hardware {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Hardware::Drive(drive) => write!(f, "drive {drive}"),
+            Hardware::Node(node) => write!(f, "node {node}"),
+            Hardware::Zone(zone) => write!(f, "zone {zone}"),
+        }
+    }
+}
+
+impl Operator {
+    /// Checks `edit`, and applies it unless this is a `dry_run`. Repeating it changes nothing. [`Error::Invalid`] says why it is refused.
+    /// Removals go through [`Operator::remove`].
+    pub async fn change_map(&self, edit: &MapEdit, dry_run: bool, deadline: Instant) -> Result<MapChange, Error> {
+        if matches!(edit, MapEdit::Remove { .. }) {
+            return Err(Error::Invalid("a removal needs the checks of `Operator::remove`".into()));
+        }
+        loop {
+            let before = self.placement.seeded_map(deadline).await?;
+            let after = Arc::new(before.edited(edit).map_err(refused)?);
+            check_names(&before, &after).map_err(refused)?;
+            for node in before.members().filter(|node| after.nodes.get(&node.id).is_some_and(|new| new.address != node.address)) {
+                self.check_stopped(node.id, deadline).await?;
+            }
+            let moving_bytes = self.check_stored_volumes(&before, &after, deadline).await?;
+            if dry_run || after == before {
+                return Ok(MapChange { before, after, moving_bytes });
+            }
+            match self.placement.edit_map(Some(before.head.version), edit.clone(), deadline).await {
+                Err(placement::Error::StaleAttempt) => sleep(LOOK_EVERY).await,
+                applied => return Ok(MapChange { before, after: applied?, moving_bytes }),
+            }
+        }
+    }
+
+    /// Begins or cancels the drain of `hardware`, as [`Operator::change_map`] does. [`Operator::remainder`] shows the progress.
+    pub async fn drain(&self, hardware: &Hardware, cancel: bool, dry_run: bool, deadline: Instant) -> Result<MapChange, Error> {
+        let map = self.placement.seeded_map(deadline).await?;
+        let (_, drives) = hardware.parts(&map)?;
+        if cancel
+            && !drives.is_empty()
+            && drives.iter().map(|id| &map.drives[id]).all(|drive| drive.lost || drive.state == Membership::Removed)
+        {
+            return Err(refused(format!("{hardware} was removed or declared lost, which is final")));
+        }
+        self.change_map(&MapEdit::Drain { drives, cancel }, dry_run, deadline).await
+    }
+
+    /// The schemes of stored volumes that cannot be spread so that they keep the promise of `map`.
+    pub async fn weak_schemes(&self, map: &LiveMap, deadline: Instant) -> Result<BTreeSet<Scheme>, Error> {
+        let (mut schemes, mut after) = (BTreeSet::new(), VolumeId(0));
+        while let page @ [.., last] = &self.placement.volumes(after, deadline).await?[..] {
+            schemes.extend(page.iter().map(|volume| volume.scheme));
+            after = last.id;
+        }
+        let shards = map.for_shards();
+        schemes.retain(|scheme| survived_by(&shards, *scheme) < map.head.class.survives);
+        Ok(schemes)
+    }
+
+    /// Two processes with one node's drives would both vote and acknowledge.
+    async fn check_stopped(&self, node: NodeId, deadline: Instant) -> Result<(), Error> {
+        let until = deadline.min(now() + 3 * SILENCE_MIN);
+        while now() < until {
+            let answers = report::ask(&self.view.rpc, &[node], until.min(now() + SILENCE_MIN)).await;
+            if answers.values().any(|answer| !matches!(answer, ReportAnswer::Silent(_))) {
+                break;
+            }
+            if self.placement.silence(node, deadline).await? >= SILENCE_MIN {
+                return Ok(());
+            }
+            sleep(LOOK_EVERY).await;
+        }
+        Err(refused(format!("node {node} still runs. Stop it, set the address, and then start it at the new one")))
+    }
+
+    /// Checks that what must leave drives fits on the others, and returns its size.
+    async fn check_stored_volumes(&self, before: &LiveMap, after: &LiveMap, deadline: Instant) -> Result<u64, Error> {
+        let stopping = before.drives.values().filter(|drive| drive.takes_shards() && !after.drives[&drive.id].takes_shards());
+        let stopping: Vec<DriveId> = stopping.map(|drive| drive.id).collect();
+        if stopping.is_empty() {
+            return Ok(0);
+        }
+        // A lost drive counts in the map, as it may be replaced. It cannot take anything over.
+        let mut rest = after.clone();
+        rest.drives.retain(|_, drive| !drive.lost);
+        rest.check_promise().map_err(|why| refused(format!("without the lost drives, {why}. First run `keepstone drive replace`")))?;
+        let mut schemes = BTreeSet::new();
+        self.visit_volumes(&stopping, |volume| _ = schemes.insert(volume.scheme), deadline).await?;
+        schemes.into_iter().try_for_each(|scheme| check_scheme(before, &rest, scheme)).map_err(refused)?;
+        let loads = self.counted_movement(deadline).await?.drives;
+        check_room(after, &loads).map_err(refused)?;
+        Ok(loads.iter().filter(|load| stopping.contains(&load.drive)).map(|load| load.shard_bytes).sum())
+    }
+
+    /// Visits each volume once for each of `drives` on which it has a slot.
+    pub(super) async fn visit_volumes(&self, drives: &[DriveId], mut visit: impl FnMut(&Volume), deadline: Instant) -> Result<(), Error> {
+        for drive in drives {
+            let mut after = VolumeId(0);
+            while let page @ [.., last] = &self.placement.volumes_on(*drive, after, deadline).await?[..] {
+                page.iter().for_each(&mut visit);
+                after = last.id;
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) async fn counted_movement(&self, deadline: Instant) -> Result<Movement, Error> {
+        while now() < deadline {
+            match self.placement.movement(deadline).await? {
+                movement if movement.counted => return Ok(movement),
+                _ => sleep(LOOK_EVERY).await,
+            }
+        }
+        Err(placement::Error::Unavailable("the root leader is still counting what the drives hold: try again".into()).into())
+    }
+}
+
+pub(super) fn refused(why: String) -> Error {
+    Error::Invalid(format!("nothing was changed: {why}"))
+}
+
+const ADD: &str = "First add drives with `keepstone drive add`, or a machine with `keepstone node invite`";
+
+/// Catches typing errors that would invent a failure domain, or cut a node off.
+fn check_names(before: &LiveMap, after: &LiveMap) -> Result<(), String> {
+    let fault = |map: &LiveMap| {
+        let kinds: BTreeSet<bool> = map.members().filter_map(|node| node.address.as_deref()).map(is_loopback).collect();
+        let mixed =
+            (kinds.len() > 1).then(|| "only some nodes would have a loopback address: use addresses that all machines reach".into());
+        look_alikes::warning(&map.in_service()).or(mixed)
+    };
+    fault(after).filter(|_| fault(before).is_none()).map_or(Ok(()), Err)
+}
+
+/// A stored volume keeps its scheme, which may be wider than that of the class.
+fn check_scheme(before: &LiveMap, after: &LiveMap, scheme: Scheme) -> Result<(), String> {
+    let left = after.drives.values().filter(|drive| drive.takes_shards()).count();
+    if left < scheme.total() {
+        return Err(format!("stored volumes of {scheme} need {} drives, and would have {left}. {ADD}", scheme.total()));
+    }
+    let kept = survived_by(&before.for_shards(), scheme).min(after.head.class.survives);
+    if survived_by(&after.for_shards(), scheme) < kept {
+        return Err(format!("stored volumes of {scheme} would no longer survive the loss of a {}. {ADD}", survives_word(kept)));
+    }
+    Ok(())
+}
+
+/// Checks that the shards of all drives that take none fit on the others, which keep a tenth free.
+fn check_room(map: &LiveMap, loads: &[DriveLoad]) -> Result<(), String> {
+    let domain = |drive: &MapDrive| match (map.head.class.survives, &map.nodes[&drive.node]) {
+        (Some(Domain::Zone), node) => format!("zone {}", node.zone),
+        (Some(Domain::Rack), node) => format!("rack {} of zone {}", node.rack, node.zone),
+        (_, node) => format!("node {}", node.id),
+    };
+    // For each domain, what it can hold at most.
+    let (mut capacities, mut stored): (BTreeMap<String, u64>, u64) = Default::default();
+    let (mut moving, mut room) = (0, 0);
+    for (load, drive) in loads.iter().filter_map(|load| Some((load, map.drives.get(&load.drive)?))) {
+        stored += load.shard_bytes;
+        if drive.lost || !drive.takes_shards() {
+            moving += load.shard_bytes;
+            continue;
+        }
+        // Folders on one file system report the same free space.
+        let sharers = (load.total_bytes + drive.bytes / 2).checked_div(drive.bytes).unwrap_or(1).max(1);
+        let free = load.free_bytes.saturating_sub(load.total_bytes / 10) / sharers;
+        room += free;
+        *capacities.entry(domain(drive)).or_default() += load.shard_bytes + free;
+    }
+    if moving > room {
+        return Err(format!("{} must move, and the other drives have room for {} with 10% left free. {ADD}", size(moving), size(room)));
+    }
+    // No domain may hold more of a volume than its parity, so room in one does not make up for another.
+    let scheme = map.head.class.scheme;
+    let most = stored.div_ceil(scheme.total() as u64) * scheme.parity() as u64;
+    let lacking = stored.saturating_sub(capacities.values().map(|capacity| most.min(*capacity)).sum());
+    match capacities.iter().min_by_key(|(_, capacity)| **capacity) {
+        Some((name, capacity)) if moving > 0 && lacking > 0 && map.head.class.survives > Some(Domain::Drive) => Err(format!(
+            "{name} would have to hold {}, and can hold {} with 10% left free. {ADD}",
+            size(capacity + lacking),
+            size(*capacity)
+        )),
+        _ => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use protocol::{ClusterId, ClusterMap, Drive, DriveState, Node};
+
+    /// Four machines with one drive each, two of them in one zone, before and after the first begins to drain.
+    fn maps() -> (LiveMap, LiveMap) {
+        let node = |id: u64| {
+            let drives = vec![Drive { id: DriveId(id), state: DriveState::In, weight: 100, label: String::new() }];
+            Node { id: NodeId(id), zone: (id % 3).to_string(), rack: id.to_string(), address: ([127, 0, 0, 1], 1).into(), drives }
+        };
+        let (map, scheme) =
+            (ClusterMap { cluster: ClusterId(1), version: 1, nodes: (1..=4).map(node).collect() }, "rs(2,1)".parse().unwrap());
+        let map = LiveMap::founded(
+            &placement::Bootstrap { map, partitions: Vec::new(), scheme, best_effort: true, region: String::new() },
+            &[],
+            &[],
+        );
+        (map.clone(), map.edited(&MapEdit::Drain { drives: vec![DriveId(1)], cancel: false }).unwrap())
+    }
+
+    #[test]
+    fn a_drain_needs_room_in_the_zone_where_the_shards_must_stay() {
+        let check = |free: [u64; 4]| {
+            let load = |((id, shard_bytes), free_bytes)| {
+                let (drive, blocked) = (DriveId(id), Vec::new());
+                DriveLoad { drive, slots: 1, shard_bytes, free_bytes, total_bytes: 1000, voters: 0, blocked, files: None }
+            };
+            check_room(&maps().1, &(1..).zip([100, 200, 200, 100]).zip(free).map(load).collect::<Vec<_>>())
+        };
+        assert_eq!(check([0, 0, 0, 200]), Ok(()));
+        assert!(check([800, 100, 100, 199]).unwrap_err().contains("room for 99 bytes"));
+        assert!(check([800, 800, 800, 199]).unwrap_err().contains("zone 1 would have to hold 200 bytes"));
+    }
+
+    #[test]
+    fn a_drain_needs_drives_for_stored_volumes_that_are_wider_than_the_class() {
+        let (before, after) = maps();
+        assert!(check_scheme(&before, &after, "rs(2,2)".parse().unwrap()).unwrap_err().contains("need 4 drives"));
+        assert_eq!(check_scheme(&before, &after, "replicas(1)".parse().unwrap()), Ok(()));
+    }
+}
