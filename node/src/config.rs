@@ -2,8 +2,10 @@
 //!
 //! There are two files. The cluster file is the same on every node. The node file points to it.
 
+use protocol::NodeId;
 use runtime::text::is_blank;
-use serde::{Deserialize, Deserializer};
+use serde::{Deserialize, Deserializer, Serialize};
+use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
@@ -22,10 +24,14 @@ pub enum Error {
 pub struct NodeFile {
     /// Path of the cluster's file, relative to this file.
     pub cluster_file: PathBuf,
-    /// Which `[[node]]` of the cluster's file this process is.
+    /// This node's id: that of a `[[node]]` of the cluster's file, or the one that it got when it joined.
     pub node: u64,
     /// Folders of this node's drives, in the order of the cluster's file; relative to this file.
     pub drives: Vec<PathBuf>,
+    /// The folder for what the node remembers outside its drives, relative to this file.
+    pub state: Option<PathBuf>,
+    #[serde(default)]
+    pub rpc: RpcSection,
     pub s3: S3,
     #[serde(default)]
     pub metadata: Metadata,
@@ -33,6 +39,21 @@ pub struct NodeFile {
     pub repair: Repair,
     #[serde(default)]
     pub metrics: Metrics,
+}
+
+/// The `[rpc]` section. Its tables give `HOST:PORT` by node id.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct RpcSection {
+    /// Parsed by [`listen_address`]. By default it follows from the node's address.
+    #[serde(deserialize_with = "some_listen")]
+    pub listen: Option<SocketAddr>,
+    /// Where nodes are dialled while the map is unknown, or has no address for them.
+    #[serde(deserialize_with = "addresses")]
+    pub seeds: BTreeMap<NodeId, String>,
+    /// Where nodes are dialled whatever the map says.
+    #[serde(deserialize_with = "addresses")]
+    pub peers: BTreeMap<NodeId, String>,
 }
 
 /// The `[metrics]` section.
@@ -63,7 +84,7 @@ pub fn metrics_at(text: &str) -> Result<MetricsAddress, String> {
 }
 
 /// The `[repair]` section. Set it alike on every node: the leader of a group uses its own values.
-#[derive(Clone, PartialEq, Eq, Debug, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Repair {
     /// Minutes before the shards of a closed drive or a silent node are rebuilt elsewhere.
@@ -173,14 +194,15 @@ pub struct ClusterNode {
     pub zone: String,
     /// Defaults to a rack of its own.
     pub rack: Option<String>,
-    /// Where the node's RPC port listens and is reached.
+    /// Where the node's RPC port is reached. A host name appears here as `0.0.0.0`; [`host_names`] has it.
+    #[serde(deserialize_with = "node_address")]
     pub address: SocketAddr,
     /// Number of its drives.
     pub drives: u16,
 }
 
 /// The keys of the identity in a node's credentials file.
-#[derive(Clone, PartialEq, Eq, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Credentials {
     pub access_key: String,
@@ -249,6 +271,42 @@ pub fn network(text: &str) -> Result<gateway::Network, String> {
 
 fn listen<'de, D: Deserializer<'de>>(deserializer: D) -> Result<SocketAddr, D::Error> {
     listen_address(&String::deserialize(deserializer)?).map_err(serde::de::Error::custom)
+}
+
+fn some_listen<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<SocketAddr>, D::Error> {
+    listen(deserializer).map(Some)
+}
+
+/// Parses an address that other nodes dial: `HOST:PORT` or `IP:PORT`.
+pub fn dial_address(text: &str) -> Result<String, String> {
+    runtime::net::check_address(text).map(|()| text.to_owned())
+}
+
+/// The addresses in the `text` of a valid cluster file that are host names.
+pub fn host_names(text: &str) -> BTreeMap<NodeId, String> {
+    let named = |node: &toml::Value| {
+        let address = node.get("address")?.as_str().filter(|address| runtime::net::host_and_port(address).is_some())?;
+        Some((NodeId(node.get("id")?.as_integer()?.try_into().ok()?), address.to_owned()))
+    };
+    let file: toml::Table = text.parse().unwrap_or_default();
+    // Of two nodes with one id, the first counts.
+    file.get("node").and_then(toml::Value::as_array).into_iter().flatten().rev().filter_map(named).collect()
+}
+
+fn node_address<'de, D: Deserializer<'de>>(deserializer: D) -> Result<SocketAddr, D::Error> {
+    let text = String::deserialize(deserializer)?;
+    let named = runtime::net::host_and_port(&text).map(|(_, port)| SocketAddr::from((Ipv4Addr::UNSPECIFIED, port)));
+    named.or(text.parse().ok()).ok_or_else(|| serde::de::Error::custom("write HOST:PORT, such as node1.example.com:7100 or 10.0.0.1:7100"))
+}
+
+fn addresses<'de, D: Deserializer<'de>>(deserializer: D) -> Result<BTreeMap<NodeId, String>, D::Error> {
+    let entry =
+        |(id, address): (String, String)| Ok((NodeId(id.parse().map_err(|_| format!("{id:?} is no node id"))?), dial_address(&address)?));
+    BTreeMap::<String, String>::deserialize(deserializer)?
+        .into_iter()
+        .map(entry)
+        .collect::<Result<_, String>>()
+        .map_err(serde::de::Error::custom)
 }
 
 fn metrics_listen<'de, D: Deserializer<'de>>(deserializer: D) -> Result<MetricsAddress, D::Error> {

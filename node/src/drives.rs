@@ -1,5 +1,5 @@
 //! The drives of a node: which are mounted, which are refused, and when folders may be formatted. Folders may be listed in any order. The
-//! bootstrap record decides which drives exist; the configuration does not.
+//! map decides which drives exist; the configuration does not.
 //!
 //! Always holds: [`bootstrap`] formats only while no drive of the node has had replicas or a bootstrap record. A refused drive is reported
 //! with its reason, and the node runs with the others.
@@ -15,6 +15,9 @@ use std::sync::{Arc, Mutex, MutexGuard, Weak};
 
 /// Written durably after a drive's first replicas exist; before it, missing replicas may be created.
 const REPLICAS_CREATED: &str = "replicas-created";
+
+/// Why a drive that has left the cluster is closed.
+pub(crate) const REMOVED: &str = "it was removed from the cluster";
 
 /// A drive that is not used, and why.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -221,11 +224,32 @@ impl DriveTable {
         state.places.iter().enumerate().filter(|(_, disk)| is_empty(disk)).map(|(place, _)| place).collect()
     }
 
-    /// Adds a replacement drive.
+    /// The node has at least `count` folders from now on.
+    pub(crate) fn extend_places(&self, count: usize) {
+        let places = &mut self.state().places;
+        places.resize(count.max(places.len()), None);
+    }
+
+    /// Closes and forgets a drive that has left the cluster, so that its disk can be unmounted.
+    pub(crate) fn release(&self, drive: DriveId) {
+        let released = self.state().disks.remove(&drive);
+        self.state().refused.remove(&drive);
+        if let Some(disk) = released {
+            disk.close(REMOVED);
+        }
+    }
+
+    /// The open drives with their disks.
+    pub(crate) fn open(&self) -> Vec<(DriveId, Arc<dyn Disk>)> {
+        self.state().disks.iter().filter(|(_, disk)| disk.closed().is_none()).map(|(drive, disk)| (*drive, disk.clone())).collect()
+    }
+
+    /// Adds a new drive.
     pub fn put(&self, place: usize, drive: DriveId, disk: Arc<dyn Disk>, without_replicas: bool) {
         let space = space(&disk);
         let mut state = self.state();
         state.spaces.insert(drive, space);
+        state.refused.remove(&drive);
         state.places[place] = Some(Arc::downgrade(&disk));
         state.disks.insert(drive, disk);
         if without_replicas {
@@ -298,8 +322,7 @@ pub fn judge_by(founding: &Bootstrap, node: NodeId, mounted: &mut Vec<MountedDri
     let unknown =
         mounted.extract_if(.., |drive| !is_known(drive.identity.drive)).map(|drive| (drive.identity.drive, drive.disk.label().to_owned()));
     let count = known.drives.len();
-    let reason =
-        format!("the cluster was founded with {count} drives on this node, and others cannot be added yet: take it out of the node's file");
+    let reason = format!("it is none of the {count} drives of this node: to add it, run `keepstone drive add FOLDER`");
     let unknown: Vec<RefusedDrive> = unknown.map(|(drive, label)| RefusedDrive { drive, label, reason: reason.clone() }).collect();
     for refused in refused.iter_mut().filter(|refused| !is_known(refused.drive)) {
         refused.reason = reason.clone();

@@ -96,7 +96,14 @@ pub fn step(node: NodeId, own: &FoundingState, heard: &BTreeMap<NodeId, Founding
 /// The error for a node that the running cluster does not know.
 pub fn stranger(node: NodeId) -> String {
     format!(
-        "the cluster was bootstrapped without node {node}, and nodes cannot join yet: take it out of the cluster's file, and do not start it"
+        "the cluster was bootstrapped without node {node}. To add this machine, run `keepstone node invite` on a node, and `keepstone node join` here"
+    )
+}
+
+/// The message of a node that was removed.
+pub fn removed(node: NodeId) -> String {
+    format!(
+        "node {node} was removed from the cluster. This machine can return only as a new node: with empty folders, new files and `keepstone node join`"
     )
 }
 

@@ -7,23 +7,29 @@ use crc_fast::{CrcAlgorithm, checksum};
 use placement::Bootstrap;
 use protocol::{DriveId, ROOT, wire};
 use runtime::disk::{self, Disk, Open};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 use std::sync::Arc;
 
 const NOTE: &str = drive::NOTES[0];
-const UNFINISHED: &str = drive::NOTES[1];
 /// More than the largest map takes.
 const BYTES_MAX: u64 = 4 << 20;
 
 /// Reads the record. A damaged one is logged and counts as absent: the other drives and the root group have copies.
 pub fn read(disk: &Arc<dyn Disk>) -> disk::Result<Option<Bootstrap>> {
-    let file = match disk.open(NOTE, Open::Existing) {
+    read_named(disk, NOTE)
+}
+
+/// Reads another note of this form.
+pub fn read_named<T: DeserializeOwned>(disk: &Arc<dyn Disk>, name: &str) -> disk::Result<Option<T>> {
+    let file = match disk.open(name, Open::Existing) {
         Ok(file) => file,
         Err(disk::Error::NotFound { .. }) => return Ok(None),
         Err(error) => return Err(error),
     };
     let bytes = file.len()?;
     let damaged = |reason: String| {
-        tracing::warn!(drive = disk.label(), reason, "the bootstrap record is damaged; it will be rewritten");
+        tracing::warn!(drive = disk.label(), reason, "the file `{name}` is damaged; it will be rewritten");
         Ok(None)
     };
     if !(5..=BYTES_MAX).contains(&bytes) {
@@ -31,29 +37,32 @@ pub fn read(disk: &Arc<dyn Disk>) -> disk::Result<Option<Bootstrap>> {
     }
     let mut content = vec![0; bytes as usize];
     match file.read_at(0, &mut content) {
-        Ok(()) => {}
-        Err(error @ disk::Error::Io { .. }) => return damaged(error.to_string()),
-        Err(error) => return Err(error),
+        Ok(()) => decode(&content).map(Some).or_else(damaged),
+        Err(error @ disk::Error::Io { .. }) => damaged(error.to_string()),
+        Err(error) => Err(error),
     }
-    let (sum, encoded) = content.split_at(4);
-    if sum != sum_of(encoded) {
-        return damaged("it fails its checksum".to_owned());
-    }
-    match wire::decode(encoded) {
-        Ok(founding) => Ok(Some(founding)),
-        Err(error) => damaged(error.to_string()),
-    }
+}
+
+/// The value in the bytes of a note, or what is wrong with them.
+pub fn decode<T: DeserializeOwned>(content: &[u8]) -> Result<T, String> {
+    let (_, encoded) = content.split_at_checked(4).filter(|(sum, encoded)| **sum == sum_of(encoded)).ok_or("it fails its checksum")?;
+    wire::decode(encoded).map_err(|error| error.to_string())
 }
 
 /// Writes the record durably.
 pub fn keep(disk: &Arc<dyn Disk>, founding: &Bootstrap) -> disk::Result<()> {
-    let encoded = wire::encode(founding);
-    let file = disk.open(UNFINISHED, Open::OrNew)?;
+    keep_named(disk, NOTE, founding)
+}
+
+/// Writes another note of this form.
+pub fn keep_named(disk: &Arc<dyn Disk>, name: &str, value: &impl Serialize) -> disk::Result<()> {
+    let (encoded, unfinished) = (wire::encode(value), format!("{name}.new"));
+    let file = disk.open(&unfinished, Open::OrNew)?;
     file.set_len(0)?;
     file.write_at(0, &sum_of(&encoded))?;
     file.write_at(4, &encoded)?;
     file.sync()?;
-    disk.rename(UNFINISHED, NOTE)?;
+    disk.rename(&unfinished, name)?;
     disk.sync_dir("")
 }
 

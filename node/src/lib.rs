@@ -1,13 +1,19 @@
 #![doc = include_str!("../README.md")]
 
+pub mod addition;
 pub mod config;
+pub mod discovery;
 pub mod drives;
+pub mod file_edits;
 mod fingerprint;
 pub mod founding;
 mod founding_note;
 pub mod inspect;
+pub mod joining;
 mod level_note;
 mod look_alikes;
+mod map_follower;
+pub mod map_note;
 mod metrics;
 pub mod node;
 pub mod operator;

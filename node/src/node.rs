@@ -1,20 +1,26 @@
 //! A node: every role on its drives. Two callers start one: the `keepstone` binary and the simulator.
 
+mod recollection;
+
 use crate::drives::{self, DriveFolder, DriveTable, MountedDrive, RefusedDrive};
 use crate::fingerprint::FingerprintCheck;
 use crate::founding::{self, FoundingState};
+use crate::joining::Admissions;
+use crate::map_follower::MapFollower;
+use crate::map_note::MapNote;
 use crate::metrics::{self, ListenerState};
 use crate::overview::ClusterView;
 use crate::plural::count;
-use crate::replacement::{self, DriveReplacer};
+use crate::replacement::DriveReplacer;
 use crate::report::Reporter;
 use crate::secrets::Secrets;
 use crate::serving::{HeldBytes, Local, Readiness, S3Endpoint, WRITER_TRY, serve_s3};
-use crate::settings::{Bootstrap, ListenPolicy, Settings};
+use crate::settings::{Bootstrap, ListenPolicy, LocalSettings, Settings};
 use crate::spare_watch::SpareWatch;
-use crate::{founding_note, level_note, look_alikes, operator, raft_groups};
+use crate::{discovery, file_edits, level_note, look_alikes, raft_groups};
 use placement::Heartbeat;
-use protocol::{ClusterMap, DriveId, GroupId, NodeId, ROOT, Volume, VolumeId};
+use protocol::{DriveId, GroupId, NodeId, ROOT, Volume, VolumeId};
+use recollection::Recollection;
 use runtime::disk::Disk;
 use runtime::rpc::{self, Rpc};
 use runtime::sync::watch;
@@ -29,8 +35,6 @@ use std::time::Duration;
 const VERIFY_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a stop waits for access logs to reach a drive.
 const SPOOL_WAIT: Duration = Duration::from_secs(5);
-/// Attempts to replace all drives of a new machine.
-const RENEWALS: usize = 60;
 
 /// A running node; ends when dropped.
 pub struct Node {
@@ -43,6 +47,8 @@ pub struct Node {
     ready: Readiness,
     reporter: Arc<Reporter>,
     metrics: watch::Receiver<ListenerState>,
+    follower: Arc<MapFollower>,
+    admissions: Arc<Admissions>,
     _service: placement::Service,
     tasks: Vec<Task<()>>,
 }
@@ -74,17 +80,17 @@ impl Node {
     /// Mounts `drives`, recovers and runs. Returns before the node is part of a quorum; [`ready`](Self::ready) waits for S3. In a new
     /// cluster, this waits until all nodes have taken part in the bootstrap.
     pub async fn start(settings: Settings, drives: Vec<DriveFolder>) -> Result<Node, Error> {
-        let given = drives.len();
-        renew(&settings, &drives).await;
+        Node::start_with(settings, drives, LocalSettings::default()).await
+    }
+
+    /// As [`start`](Self::start), for a node that has joined, uses host names, or may get more folders.
+    pub async fn start_with(settings: Settings, drives: Vec<DriveFolder>, mut local: LocalSettings) -> Result<Node, Error> {
+        local.addresses = local.addresses.or_from(&settings.configured.map);
         let places = drives.iter().map(|disk| disk.as_ref().ok().map(Arc::downgrade)).collect();
-        let (mut mounted, mut refused) = mount(&settings, drives).await.map_err(Error::DuplicateDrive)?;
-        if mounted.is_empty() {
-            return Err(Error::NoDrives(refused));
-        }
-        let standing = standing(&settings, &mounted, given).await?;
-        let rpc = Rpc::new(rpc_settings(&settings, standing.founding())?);
-        settings.secrets.apply(&rpc);
-        let level = level_note::read(&mounted).await;
+        let Recollection { mut mounted, mut refused, standing, note } = recollection::recollect(&settings, &local, drives).await?;
+        local.addresses = local.addresses.or_from(&standing.founding().map);
+        let rpc = open_rpc(&settings, &local, standing.founding(), note.as_ref())?;
+        let level = level_note::read(&mounted).await.max(if note.is_some() { placement::level::LEVEL_4 } else { 1 });
         placement::level::refuse_older(&rpc, level);
         let mut tasks = Vec::new();
         let listens_early = !matches!(standing, FoundingState::Founded(_));
@@ -93,25 +99,23 @@ impl Node {
             tasks.extend(listen(&rpc, settings.listens).await?);
         }
         let founded = founding::settle(&rpc, standing, &mut mounted, &refused).await.map_err(Error::Founding)?;
-        drives::judge_by(&founded, settings.node, &mut mounted, &mut refused);
-        if mounted.is_empty() {
+        recollection::judge(&founded, note.as_ref(), settings.node, &mut mounted, &mut refused);
+        if mounted.is_empty() && note.is_none() {
             return Err(Error::NoDrives(refused));
         }
         for fault in &settings.faults {
             tracing::warn!(%fault, "ignoring an invalid part of the configuration");
         }
-        let differences = founded.differences(&settings.configured);
+        let differences = file_edits::advice(&founded, note.as_ref().map(|note| &note.map), &settings.configured);
         for difference in &differences {
-            tracing::warn!(difference, "ignoring a setting that cannot change after bootstrap");
+            tracing::warn!(difference, "ignoring an edit of the cluster file");
         }
         let not_in_force = settings.faults.iter().map(ToString::to_string).chain(differences).collect();
-        let map = &founded.map;
+        let map = &note.as_ref().map_or_else(|| founded.map.clone(), |note| note.map.in_service());
         if let Some(warning) = look_alikes::warning(map) {
             tracing::warn!("{warning}");
         }
-        for (node, address) in addresses(map, &settings.configured) {
-            rpc.introduce(node, address);
-        }
+        introduce(&rpc, &local, &founded, note.as_ref());
 
         let groups = raft_groups::groups(&founded);
         let host_drives = mounted.iter().map(host_drive).collect();
@@ -152,6 +156,18 @@ impl Node {
         let drive_table = DriveTable::new(places, &mounted, &refused, &without_replicas);
         tasks.push(placement.heartbeat(pulse(settings.node, drive_table.clone(), host.clone())));
         tasks.push(placement.watch());
+        let follower = Arc::new(MapFollower {
+            founding: founded.clone(),
+            local,
+            rpc: rpc.clone(),
+            placement: placement.clone(),
+            groups: host.client(),
+            drive_table: drive_table.clone(),
+            identities: mounted.iter().map(|drive| drive.identity).collect(),
+            note: watch::channel(note.map(Arc::new)).0,
+            written: watch::channel(0).0,
+        });
+        tasks.push(task::spawn(follower.clone().run()));
 
         let (sender, ready) = watch::channel(None);
         let (walks, every) = (metadata::Walks::new(host.client()), settings.lifecycle_every);
@@ -181,13 +197,16 @@ impl Node {
         tasks.push(collector.run(led(&host, &founded.partitions), refounded(&host)));
         let pace = repair::ComparisonSchedule { round: settings.scrub_within, strays_stay: settings.rebuild_after.drive };
         tasks.push(keeper.run(pace));
+        tasks.push(keeper.follow_map(consensus::inspect::stored_replicas));
         let rounds = Arc::<storage::Rounds>::default();
         tasks.push(storage::scrub(storage.clone(), settings.scrub_within, rounds.clone()));
         let reporter = Reporter::new(drive_table.clone(), &host, &storage, &keeper, rounds, not_in_force);
         reporter.note_stand_ins(settings.stand_ins);
         tasks.push(reporter.run(&rpc));
+        let faults = settings.faults.iter().map(ToString::to_string).collect();
+        tasks.push(task::spawn(report_edits(follower.clone(), reporter.clone(), settings.configured.clone(), faults)));
         let view = ClusterView {
-            map: founded.map.clone(),
+            map: map.clone(),
             partitions: founded.partitions.clone(),
             rpc: rpc.clone(),
             placement: placement.clone(),
@@ -198,7 +217,8 @@ impl Node {
         tasks.push(telling);
         let root = led(&host, &[ROOT]);
         let (led, leads_root) = (Box::new(led(&host, &founded.partitions)), Box::new(move || !root().is_empty()));
-        let local = Local { pace: storage.pace().clone(), drive_table: drive_table.clone(), led, leads_root, expiries };
+        let state = follower.local.state.clone();
+        let local = Local { pace: storage.pace().clone(), drive_table: drive_table.clone(), state, led, leads_root, expiries };
         let replacer = DriveReplacer {
             node: settings.node,
             founding: founded.clone(),
@@ -208,17 +228,39 @@ impl Node {
             storage: storage.clone(),
             host: host.clone(),
             rpc: rpc.clone(),
+            follower: follower.clone(),
             spares: SpareWatch::new(view),
         };
         tasks.push(task::spawn(replacer.run()));
         let secret_keys = gateway::secret_keys::SecretKeys::new(&settings.secrets.store, map.cluster);
+        let joined = founded.map.node(settings.node).is_none().then(|| follower.clone());
         tasks.push(task::spawn(confirm(placement.clone(), founded, mounted)));
         let held = gateway::encryption::keys::StoreKey::new(&secret_keys).fingerprint();
+        let admissions = Admissions::start(follower.clone(), &settings, held);
         let check =
             FingerprintCheck { placement: placement.clone(), reporter: reporter.clone(), held, is_shared: settings.secrets.is_undivided() };
         let serving = serve_s3(settings.gateway, placement, groups, clients.1.clone(), secret_keys, local, sender);
-        tasks.push(task::spawn(check.before(serving)));
-        Ok(Node { host, storage, clients, rpc, refused, without_replicas, ready, reporter, metrics, _service: service, tasks })
+        tasks.push(task::spawn(async move {
+            if let Some(follower) = joined {
+                follower.until_listed().await;
+            }
+            check.before(serving).await;
+        }));
+        Ok(Node {
+            host,
+            storage,
+            clients,
+            rpc,
+            refused,
+            without_replicas,
+            ready,
+            reporter,
+            metrics,
+            follower,
+            admissions,
+            _service: service,
+            tasks,
+        })
     }
 
     /// Waits until S3 is served, and returns its address. The metrics address is known by then too.
@@ -239,6 +281,20 @@ impl Node {
     /// Accepts these cluster secrets from now on, and closes connections under any other. The store secret stays as it was.
     pub fn trust(&self, secrets: &Secrets) {
         secrets.apply(&self.rpc);
+        self.admissions.secrets.send_modify(|known| *known = Secrets { store: known.store.clone(), ..secrets.clone() });
+    }
+
+    /// The map as this node knows it; `None` until the cluster stores one.
+    pub fn map_note(&self) -> Option<Arc<MapNote>> {
+        self.follower.note()
+    }
+
+    /// Waits until this node has been removed from the cluster and has noted that. Returns what to tell the operator.
+    pub async fn removed(&self) -> String {
+        let node = self.rpc.node();
+        let is_noted = |written: &u64| self.map_note().is_some_and(|note| note.is_removed(node) && note.map.head.version <= *written);
+        let _ = self.follower.written.subscribe().wait_for(is_noted).await;
+        founding::removed(node)
     }
 
     /// The node's current report.
@@ -313,10 +369,11 @@ impl Node {
         {
             tracing::warn!("the last lines of access logs are lost: their drive does not answer");
         }
-        let Node { host, tasks, storage, _service, .. } = self;
+        let Node { host, tasks, storage, _service, follower, .. } = self;
         drop(tasks);
         drop(_service);
         host.shut_down().await;
+        follower.leave().await;
         drop(storage);
     }
 }
@@ -329,44 +386,34 @@ fn fed(
     move |group| if group == ROOT { changes.fed_by(machine(group)) } else { machine(group) }
 }
 
-/// The node's bootstrap state, from what its drives hold.
-async fn standing(settings: &Settings, mounted: &[MountedDrive], given: usize) -> Result<FoundingState, Error> {
-    let has_run = mounted.iter().any(|drive| drive.has_had_replicas);
-    if let Some(noted) = mounted.iter().find_map(|drive| drive.founding.clone()) {
-        return Ok(if has_run { FoundingState::Founded(noted) } else { FoundingState::Noting(noted) });
-    }
-    if has_run {
-        for drive in mounted {
-            let (disk, id) = (drive.disk.clone(), drive.identity.drive);
-            if let Some(stored) = runtime::disk::run(&drive.disk, move || founding_note::stored(&disk, id)).await {
-                return Ok(FoundingState::Founded(stored));
-            }
-        }
-        return Ok(FoundingState::Unsure(settings.configured.clone()));
-    }
-    let configured = &settings.configured;
-    let listed = configured.map.node(settings.node).ok_or(Error::NotListed(settings.node))?.drives.len();
-    if listed != given {
-        return Err(Error::Drives { node: settings.node, listed, given });
-    }
-    if let Some(fault) = settings.faults.first() {
-        return Err(Error::Founding(fault.to_string()));
-    }
-    look_alikes::check(&configured.map).and_then(|()| configured.check()).map_err(Error::Founding)?;
-    Ok(FoundingState::New(configured.clone()))
+/// The node's endpoint, with the peers of `note`, or else of the bootstrap record.
+fn open_rpc(settings: &Settings, local: &LocalSettings, founding: &Bootstrap, note: Option<&MapNote>) -> Result<Rpc, Error> {
+    let (node, cluster, secret) = (settings.node, founding.map.cluster, settings.secrets.cluster.clone());
+    let address = local.addresses.address(node, note);
+    let listen = local.listen.or_else(|| discovery::default_listen(address.as_ref()?)).ok_or(Error::NotListed(node))?;
+    let rpc = Rpc::new(rpc::Settings { node, cluster, secret, listen, peers: BTreeMap::new() });
+    settings.secrets.apply(&rpc);
+    introduce(&rpc, local, founding, note);
+    Ok(rpc)
 }
 
-/// The address of each node: from the cluster file, or from the bootstrap record if the file omits the node.
-fn addresses(founded: &ClusterMap, configured: &Bootstrap) -> BTreeMap<NodeId, SocketAddr> {
-    let address = |node: &protocol::Node| configured.map.node(node.id).map_or(node.address, |listed| listed.address);
-    founded.nodes.iter().map(|node| (node.id, address(node))).collect()
+fn introduce(rpc: &Rpc, local: &LocalSettings, founding: &Bootstrap, note: Option<&MapNote>) {
+    let mut addresses = local.addresses.clone().or_from(&founding.map);
+    if founding.map.node(rpc.node()).is_some() {
+        // An edited cluster file makes no peers.
+        addresses.hints.retain(|node, _| founding.map.node(*node).is_some());
+    }
+    addresses.apply(rpc, note);
 }
 
-fn rpc_settings(settings: &Settings, founding: &Bootstrap) -> Result<rpc::Settings, Error> {
-    let mut peers = addresses(&founding.map, &settings.configured);
-    let listed = settings.configured.map.node(settings.node).map(|node| node.address);
-    let listen = peers.remove(&settings.node).or(listed).ok_or(Error::NotListed(settings.node))?;
-    Ok(rpc::Settings { node: settings.node, cluster: founding.map.cluster, secret: settings.secrets.cluster.clone(), listen, peers })
+/// Keeps the report's list of ignored settings current: a command may bring the map into line with the file.
+async fn report_edits(follower: Arc<MapFollower>, reporter: Arc<Reporter>, configured: Bootstrap, faults: Vec<String>) {
+    let mut notes = follower.note.subscribe();
+    loop {
+        let edits = file_edits::advice(&follower.founding, notes.borrow_and_update().as_ref().map(|note| &note.map), &configured);
+        reporter.note_not_in_force([faults.clone(), edits].concat());
+        notes.changed().await.expect("the follower is held here");
+    }
 }
 
 async fn listen(rpc: &Rpc, listens: ListenPolicy) -> Result<Option<Task<()>>, Error> {
@@ -386,44 +433,6 @@ async fn listen(rpc: &Rpc, listens: ListenPolicy) -> Result<Option<Task<()>>, Er
 fn host_drive(drive: &MountedDrive) -> consensus::HostDrive {
     let bootstrap = if drive.first_start { consensus::Bootstrap::First } else { consensus::Bootstrap::Again };
     consensus::HostDrive { drive: drive.identity.drive, disk: drive.disk.clone(), bootstrap }
-}
-
-/// Replaces all drives before startup, if every folder holds a replacement request. The other nodes must have a quorum of the root group. A
-/// node that still has some drives starts with those, and replaces the others while it runs.
-async fn renew(settings: &Settings, drives: &[DriveFolder]) {
-    let asked = replacement::requests(drives).await;
-    if asked.is_empty() || asked.len() < drives.len() {
-        return;
-    }
-    let configured = &settings.configured;
-    let rpc = operator::connect_rpc(&configured.map, &settings.secrets);
-    let others: Vec<NodeId> = configured.map.nodes.iter().map(|node| node.id).filter(|node| *node != settings.node).collect();
-    for _ in 0..RENEWALS {
-        let heard = founding::ask(&rpc, &others, time::now() + WRITER_TRY).await;
-        let founded = heard.into_values().find_map(|heard| match heard {
-            founding::FoundingAnswer::Said(FoundingState::Founded(founding)) => Some(founding),
-            _ => None,
-        });
-        if let Some(founded) = founded {
-            let groups = consensus::Client::new(rpc.clone(), raft_groups::groups(&founded));
-            let placement = placement::Client::new(rpc.clone(), groups);
-            let (asked, taken) = (replacement::requests(drives).await, replacement::formatted(drives).await);
-            replacement::replace(settings.node, &founded, &placement, &taken, asked).await;
-        }
-        if replacement::requests(drives).await.is_empty() {
-            return;
-        }
-        time::sleep(VERIFY_INTERVAL).await;
-    }
-    tracing::error!("cannot replace this node's drives yet: no other node answers, or the root group does not agree");
-}
-
-async fn mount(settings: &Settings, drives: Vec<DriveFolder>) -> Result<(Vec<MountedDrive>, Vec<RefusedDrive>), drives::DuplicateDrive> {
-    let Some(first) = drives.iter().flatten().next().cloned() else {
-        return Ok((Vec::new(), drives.into_iter().filter_map(Result::err).collect()));
-    };
-    let (cluster, node) = (settings.configured.map.cluster, settings.node);
-    runtime::disk::run(&first, move || drives::mount(cluster, node, drives)).await
 }
 
 fn note_refused(refused: &mut Vec<RefusedDrive>, mounted: &[MountedDrive], drive: DriveId, reason: &str) {
@@ -467,7 +476,7 @@ async fn watch_drives(mut disks: Vec<Arc<dyn Disk>>) {
     loop {
         time::sleep(VERIFY_INTERVAL).await;
         let mut open = Vec::with_capacity(disks.len());
-        for disk in disks {
+        for disk in disks.into_iter().filter(|disk| disk.closed().is_none_or(|reason| reason != drives::REMOVED)) {
             let check = disk.clone();
             match runtime::disk::run(&disk, move || check.verify()).await {
                 Ok(()) => open.push(disk),

@@ -1,6 +1,6 @@
 //! Replaces lost drives. The operator requests this with the file `new-drive` in an empty drive folder.
 //!
-//! 1. A running node checks its folders without an open drive every second. A starting node with a request in every folder first
+//! 1. A running node checks its folders without an open drive every second. A starting node with requests and no drive first
 //!    fetches the bootstrap record from the other nodes, with up to 60 attempts.
 //! 2. The node picks the drive to replace: the one named, the only one missing, or any if there are requests for all missing drives.
 //! 3. The root group declares that drive lost and issues a new drive id.
@@ -10,14 +10,16 @@
 //! Always holds: no folder is formatted without a request or while it holds data, and no working drive is replaced. The new drive has its
 //! own id, so the old one can never be mistaken for it. Every step can be interrupted and repeated.
 
+use crate::addition::{self, AdditionRequest};
 use crate::drives::{DriveFolder, DriveTable, OpenFolder, mark_replicas_created};
 use crate::founding_note;
+use crate::map_follower::MapFollower;
 use crate::report::{self, ReportAnswer};
 use crate::spare_watch::SpareWatch;
 use crate::text_notes::{REPLACES, read, replaced_by, write};
 use drive::{Inspection, REQUEST};
-use placement::{Bootstrap, NewDrive, current_map};
-use protocol::{DriveId, DriveState, NodeId};
+use placement::{Bootstrap, NewDrive};
+use protocol::{DriveId, NodeId};
 use runtime::disk::{self, Disk};
 use runtime::rpc::Rpc;
 use runtime::time::{now, sleep, timeout};
@@ -55,7 +57,7 @@ enum ReplacementFailure {
     Refused(String),
 }
 
-/// Replaces drives while the node runs.
+/// Replaces and adds drives while the node runs.
 pub(crate) struct DriveReplacer {
     pub node: NodeId,
     pub founding: Bootstrap,
@@ -65,6 +67,7 @@ pub(crate) struct DriveReplacer {
     pub storage: Arc<storage::Server>,
     pub host: Arc<consensus::Host>,
     pub rpc: Rpc,
+    pub follower: Arc<MapFollower>,
     pub spares: SpareWatch,
 }
 
@@ -80,18 +83,39 @@ impl DriveReplacer {
             sleep(LOOK).await;
             self.say_what_is_left().await;
             let mut asked = Vec::new();
+            self.drive_table.extend_places(self.follower.local.folder_count.as_ref().map_or(0, |count| count()));
             for place in self.drive_table.empty_places() {
                 let Ok(disk) = (self.open)(place) else { continue };
                 if let Some(request) = request(place, &disk).await {
                     asked.push((disk, request));
+                } else if let Some(request) = addition::requested(&disk).await {
+                    self.add(place, &disk, &request).await;
                 }
             }
             let taken = self.drive_table.drives();
             for (place, disk, new) in replace(self.node, &self.founding, &self.placement, &taken, asked).await {
                 if let Err(error) = self.take_in(place, &disk, new).await {
                     tracing::error!(drive = disk.label(), error, "a new drive cannot be used yet: restart this node");
+                    continue;
                 }
+                runtime::probe!("node: a new drive took the place of a lost one");
+                tracing::warn!(drive = disk.label(), id = %new, "a new drive replaced a lost one; the rebuild begins");
             }
+        }
+    }
+
+    async fn add(&self, place: usize, disk: &Arc<dyn Disk>, request: &AdditionRequest) {
+        match addition::add(&self.follower, place, disk, request).await {
+            Ok(new) => match self.take_in(place, disk, new).await {
+                Ok(()) => tracing::info!(drive = disk.label(), id = %new, "a drive was added"),
+                Err(error) => tracing::error!(drive = disk.label(), error, "a new drive cannot be used yet: restart this node"),
+            },
+            Err(placement::Error::Refused(why)) => {
+                tracing::error!(drive = disk.label(), why, "the drive was not added");
+                let told = disk.clone();
+                let _ = disk::run(disk, move || write(&told, REQUEST, &format!("{REFUSED}{why}\n"))).await;
+            }
+            Err(why) => tracing::warn!(drive = disk.label(), %why, "the drive is not added yet"),
         }
     }
 
@@ -106,8 +130,6 @@ impl DriveReplacer {
             disk::run(disk, move || mark_replicas_created(&marked)).await.map_err(|error| error.to_string())?;
         }
         self.drive_table.put(place, new, disk.clone(), without_replicas.is_err());
-        runtime::probe!("node: a new drive took the place of a lost one");
-        tracing::warn!(drive = disk.label(), id = %new, "a new drive replaced a lost one; the rebuild begins");
         without_replicas
     }
 
@@ -149,7 +171,7 @@ impl DriveReplacer {
 
     /// The text of [`LEFT`] after the rebuild, if objects are lost or a node is still searching for lost ones.
     async fn lost(&self) -> Option<String> {
-        let nodes: Vec<NodeId> = self.founding.map.nodes.iter().map(|node| node.id).collect();
+        let nodes: Vec<NodeId> = self.rpc.known_peers().into_iter().chain([self.node]).collect();
         let heard = report::ask(&self.rpc, &nodes, now() + ANSWER_WAIT).await;
         let reports = || {
             heard.values().filter_map(|heard| match heard {
@@ -177,15 +199,18 @@ pub(crate) async fn replace(
     if asked.is_empty() {
         return ready;
     }
-    let known = placement.new_drives(now() + ANSWER_WAIT).await;
-    let Ok(known) = known.inspect_err(|why| tracing::warn!(%why, "drive replacement postponed")) else { return ready };
-    let mut missing = missing(node, founding, &known, taken);
-    // Where all that are missing are replaced it does not matter which folder gets which.
+    let known = futures::future::try_join(placement.new_drives(now() + ANSWER_WAIT), placement.live_map_now(now() + ANSWER_WAIT)).await;
+    let Ok((known, map)) = known.inspect_err(|why| tracing::warn!(%why, "drive replacement postponed")) else { return ready };
+    let mut missing: Vec<_> =
+        map.drives_of(node).filter(|drive| !taken.contains(&drive.id)).map(|drive| (drive.id, drive.label.clone())).collect();
+    // Where all that are missing are replaced, any folder can take any. But an added drive's role belongs to its folder.
     let is_clear = asked.len() >= missing.len();
     for (disk, Request { place, replaces }) in asked {
         let found = match replaces {
             Some(drive) => missing.iter().position(|(missing, _)| *missing == drive),
-            None if is_clear || missing.len() == 1 => (!missing.is_empty()).then_some(0),
+            None if is_clear || missing.len() == 1 => {
+                missing.iter().position(|(_, label)| label == disk.label()).or((!missing.is_empty()).then_some(0))
+            }
             None => None,
         };
         let outcome = match found {
@@ -241,17 +266,9 @@ async fn make(
     made.await.map(|()| id).map_err(ReplacementFailure::Refused)
 }
 
-/// The node's missing drives, with their labels.
-fn missing(node: NodeId, founding: &Bootstrap, known: &[NewDrive], taken: &BTreeSet<DriveId>) -> Vec<(DriveId, String)> {
-    let map = current_map(&founding.map, known);
-    let drives = map.node(node).map_or(Vec::new(), |node| node.drives.clone());
-    let missing = drives.into_iter().filter(|drive| drive.state == DriveState::In && !taken.contains(&drive.id));
-    missing.map(|drive| (drive.id, drive.label)).collect()
-}
-
 fn unclear(said: Option<DriveId>, missing: &[(DriveId, String)]) -> String {
     if missing.is_empty() {
-        return "this node has all of its drives: nothing is to be replaced".to_owned();
+        return "this node has all of its drives: nothing is to be replaced. `keepstone drive add` adds one".to_owned();
     }
     let mut text = match said {
         Some(drive) => format!("drive {drive} is not missing here. Missing are:"),

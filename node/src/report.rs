@@ -150,7 +150,7 @@ pub struct Reporter {
     storage: Weak<storage::Server>,
     keeper: Weak<repair::Keeper>,
     rounds: Arc<storage::Rounds>,
-    not_in_force: Vec<String>,
+    not_in_force: Mutex<Vec<String>>,
     wrong_store_secret: Mutex<Option<String>>,
     stand_ins: OnceLock<StandIns>,
     since: Instant,
@@ -174,12 +174,16 @@ impl Reporter {
             storage,
             keeper,
             rounds,
-            not_in_force,
+            not_in_force: Mutex::new(not_in_force),
             wrong_store_secret: Mutex::default(),
             stand_ins: OnceLock::new(),
             since: time::now(),
             rebuilt: Mutex::default(),
         })
+    }
+
+    pub(crate) fn note_not_in_force(&self, ignored: Vec<String>) {
+        *self.not_in_force.lock().expect("nothing panics under this lock") = ignored;
     }
 
     /// Serves reports and samples the rebuild rate until the task is dropped.
@@ -232,7 +236,7 @@ impl Reporter {
             found_damaged,
             wrong_store_secret: self.wrong_store_secret.lock().expect("nothing panics under this lock").clone(),
             stand_ins: self.stand_ins.get().copied(),
-            not_in_force: self.not_in_force.clone(),
+            not_in_force: self.not_in_force.lock().expect("nothing panics under this lock").clone(),
             lost: keeper.as_ref().map(|keeper| lost(keeper.losses())).unwrap_or_default(),
             seeks_lost: keeper.is_some_and(|keeper| keeper.losses().is_seeking()),
         }

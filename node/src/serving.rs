@@ -30,6 +30,8 @@ pub(crate) struct Local {
     pub pace: Arc<storage::Pace>,
     /// Access logs are spooled there.
     pub drive_table: Arc<DriveTable>,
+    /// The state folder. It takes the spool if no drive does.
+    pub state: Option<Arc<dyn runtime::disk::Disk>>,
     /// The partitions that the node leads. It delivers their events.
     pub led: Box<dyn Fn() -> Vec<protocol::GroupId> + Send + Sync>,
     /// Whether the node leads the root group. It then refreshes the keys of OIDC providers.
@@ -69,7 +71,7 @@ pub(crate) async fn serve_s3(
     groups: consensus::Client,
     storage: storage::Client,
     secret_keys: gateway::secret_keys::SecretKeys,
-    Local { pace, drive_table, led, leads_root, expiries }: Local,
+    Local { pace, drive_table, state, led, leads_root, expiries }: Local,
     ready: watch::Sender<Option<Result<S3Endpoint, String>>>,
 ) {
     let writer = loop {
@@ -100,7 +102,8 @@ pub(crate) async fn serve_s3(
                 let kind = if changed { storage::Kind::Changed } else { storage::Kind::Asked };
                 pace.note(kind, time::now().checked_sub(took).unwrap_or_else(time::now));
             });
-            let spool = Arc::new(gateway.spool(move || drive_table.disks()));
+            let disks = move || drive_table.disks().into_iter().chain(state.clone()).collect();
+            let spool = Arc::new(gateway.spool(disks));
             ready.send_replace(Some(Ok(S3Endpoint {
                 address: gateway.address(),
                 memory: gateway.memory().clone(),

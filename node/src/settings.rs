@@ -1,11 +1,14 @@
 //! Validated settings. Values are checked against each other before anything starts.
 
 use crate::config::{ClusterFile, MetricsAddress, Repair};
+use crate::discovery::AddressBook;
 use crate::drives::OpenFolder;
 use crate::secrets::Secrets;
 use consensus::StateMachine;
 use protocol::{ClusterId, ClusterMap, Drive, DriveId, DriveState, GroupId, Node, NodeId, Scheme};
+use runtime::disk::Disk;
 use std::collections::BTreeSet;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -77,6 +80,23 @@ pub struct Settings {
     pub open_folder: OpenFolder,
     /// Makes the state machine of a group: [`machine`](crate::raft_groups::machine), except in upgrade tests.
     pub machine: fn(GroupId) -> Arc<dyn StateMachine>,
+}
+
+/// What else a node knows of its machine. The default suits a founder with IP addresses and fixed folders.
+#[derive(Clone, Default)]
+pub struct LocalSettings {
+    /// The state folder, which is no drive. A node that has no drive yet needs it for the note `map`.
+    pub state: Option<Arc<dyn Disk>>,
+    /// They take precedence over the addresses in [`Settings::configured`].
+    pub addresses: AddressBook,
+    /// Where the RPC port listens. By default that [follows from the node's address](crate::discovery::default_listen).
+    pub listen: Option<SocketAddr>,
+    /// The zone that the node moves to, unless another node has joined.
+    pub zone: Option<String>,
+    /// How many folders [`Settings::open_folder`] can open by now. It is called every second, and never falls.
+    pub folder_count: Option<Arc<dyn Fn() -> usize + Send + Sync>>,
+    /// The file system of the drive with this label. Drives on the same one share its size. It may block.
+    pub device_of: Option<fn(&str) -> Option<u64>>,
 }
 
 /// Settings contradict each other or a limit.
@@ -182,7 +202,11 @@ pub fn configured(file: &ClusterFile) -> Result<(Bootstrap, Vec<Error>), Error> 
         } else if node.id == 0 || node.id >= 1 << 40 {
             Some(Error::Node(node.id))
         } else {
-            nodes.iter().find(|other| other.address == node.address).map(|other| Error::AddressTwice(other.id.0, node.id))
+            // All host names have the unspecified address here.
+            nodes
+                .iter()
+                .find(|other| other.address == node.address && !node.address.ip().is_unspecified())
+                .map(|other| Error::AddressTwice(other.id.0, node.id))
         };
         if let Some(fault) = fault {
             faults.push(fault);

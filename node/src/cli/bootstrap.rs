@@ -1,7 +1,7 @@
 //! `keepstone bootstrap`: formats a node's drives for a new cluster.
 
 use crate::cli::{Failure, files, startup};
-use node::operator::connect_rpc;
+use node::discovery::Contacts;
 use node::plural::count;
 use node::tolerance::Tolerance;
 use node::{drives, founding, settings};
@@ -17,14 +17,17 @@ pub async fn run(config: &Path) -> Result<(), Failure> {
                 .into(),
         );
     }
+    let (contacts, _) = config.contacts()?;
+    config.folders().permit_founding(contacts.configured.map.cluster)?;
     let bootstrap = settings::bootstrap(&config.cluster)?;
-    founding::permit(&connect_rpc(&bootstrap.map, &config.secrets), NodeId(config.file.node), &bootstrap).await?;
+    founding::permit(&Contacts { note: None, ..contacts }.connect(), NodeId(config.file.node), &bootstrap).await?;
     for drive in &config.drives {
         files::create_folder(drive)?;
     }
     let node = NodeId(config.file.node);
     let slots = startup::open_folders(node, &config.drives);
     drives::bootstrap(bootstrap.map.cluster, node, &slots)?;
+    config.folders().clear_state()?;
     let verb = if config.drives.len() == 1 { "belongs" } else { "belong" };
     println!("{} of node {node} {verb} to cluster {}", count(config.drives.len() as u64, "drive"), bootstrap.map.cluster);
     println!("with {}, {}", bootstrap.scheme, Tolerance::at_bootstrap(&bootstrap, config.cluster.stand_ins));

@@ -59,11 +59,11 @@ pub async fn run(command: Drive) -> Result<(), String> {
 }
 
 /// The text of a file; `None` only if it does not exist.
-fn read_note(path: &Path) -> Result<Option<String>, String> {
+pub fn read_note(path: &Path) -> Result<Option<String>, String> {
     match fs::read_to_string(path) {
         Ok(text) => Ok(Some(text)),
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
-        Err(error) => Err(format!("{}. The state of the replacement is unknown: see `keepstone status`", told(path, &error))),
+        Err(error) => Err(format!("{}. The state of the request is unknown: see `keepstone status`", told(path, &error))),
     }
 }
 
@@ -78,7 +78,7 @@ fn left_to_rebuild(folder: &Path, device: u64) -> Result<Option<String>, String>
     Ok(left)
 }
 
-fn has_superblock(folder: &Path) -> bool {
+pub fn has_superblock(folder: &Path) -> bool {
     folder.join("superblock-a").exists() || folder.join("superblock-b").exists()
 }
 
@@ -138,14 +138,16 @@ impl Progress {
 }
 
 /// Checks that the folder is empty, and is not a mount point without its disk.
-fn check(folder: &Path) -> Result<(), String> {
+pub fn check(folder: &Path) -> Result<(), String> {
     let entries = fs::read_dir(folder).map_err(|error| told(folder, &error))?;
     for entry in entries {
         let name = entry.map_err(|error| told(folder, &error))?.file_name();
         let is_note = drive::NOTES.iter().any(|note| name == *note);
         if name != LOST_AND_FOUND && name != drive::REQUEST && name != "lock" && !is_note {
             let (folder, name) = (folder.display(), name.to_string_lossy());
-            return Err(format!("{folder} is not empty (`{name}`): swap the disk, or move its contents away if that drive is lost"));
+            return Err(format!(
+                "{folder} is not empty (`{name}`): use an empty disk, or move its contents away if they are no longer needed"
+            ));
         }
     }
     let device = |path: &Path| fs::metadata(path).map(|found| found.dev()).ok();

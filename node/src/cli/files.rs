@@ -17,6 +17,9 @@ use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+/// The name of a node file that `init` or `node join` writes into a folder, and its place by default.
+pub const NODE_FILE: &str = "node.toml";
+pub const STANDARD_NODE_FILE: &str = "/etc/keepstone/node.toml";
 /// Most bytes of a certificate chain or a key.
 const PEM_BYTES_MAX: usize = 256 << 10;
 /// Most bytes of any file, blanks included.
@@ -167,6 +170,9 @@ pub struct NodeConfig {
     /// Why a node cannot run with these credentials. Other commands do not use them.
     pub credentials_fault: Option<Error>,
     pub drives: Vec<PathBuf>,
+    pub state: PathBuf,
+    /// The addresses in the cluster file that are no IP addresses.
+    pub host_names: BTreeMap<protocol::NodeId, String>,
     /// The files of certificate chain and key. Only a node that runs reads them.
     pub tls: Option<(PathBuf, PathBuf)>,
 }
@@ -175,7 +181,10 @@ pub struct NodeConfig {
 pub fn read_node_config(path: &Path) -> Result<NodeConfig, Error> {
     let file: NodeFile = read_toml(path)?;
     let cluster_path = beside(path, &file.cluster_file);
-    let cluster: ClusterFile = read_toml(&cluster_path)?;
+    let cluster_text = read(&cluster_path)?;
+    let cluster: ClusterFile = config::parse(&cluster_path, &cluster_text)?;
+    let host_names = config::host_names(&cluster_text);
+    let state = file.state.as_ref().map_or_else(|| default_state(path), |state| beside(path, state));
     let secret_files = SecretFiles::of(&cluster_path, &cluster);
     let secrets = secret_files.read()?;
     let (credentials, credentials_fault) = read_credentials(&beside(path, &file.s3.credentials_file))?;
@@ -188,7 +197,38 @@ pub fn read_node_config(path: &Path) -> Result<NodeConfig, Error> {
             return Err(Error::Content { path: path.to_path_buf(), reason });
         }
     };
-    Ok(NodeConfig { file, cluster, secrets, secret_files, credentials, credentials_fault, drives, tls })
+    Ok(NodeConfig { file, cluster, secrets, secret_files, credentials, credentials_fault, drives, state, host_names, tls })
+}
+
+/// The node file that `KEEPSTONE_CONFIG` names.
+pub fn named_by_environment() -> Option<PathBuf> {
+    std::env::var_os("KEEPSTONE_CONFIG").filter(|file| !file.is_empty()).map(PathBuf::from)
+}
+
+/// The state folder of a node whose file names none.
+pub fn default_state(node_file: &Path) -> PathBuf {
+    let is_standard = std::path::absolute(node_file).is_ok_and(|path| path == Path::new(STANDARD_NODE_FILE));
+    if is_standard { "/var/lib/keepstone".into() } else { node_file.with_extension("state") }
+}
+
+/// Renames a file within its folder, durably.
+pub fn rename(from: &Path, to: &Path) -> Result<(), Error> {
+    fs::rename(from, to).and_then(|()| sync_name(to)).map_err(|error| Error::Write { path: to.to_path_buf(), reason: error.to_string() })
+}
+
+/// Writes a small file in place, durably. It leaves no draft, which would make an empty drive folder look used.
+pub fn write_synced(path: &Path, content: &str) -> Result<(), Error> {
+    write_over(path, content)?;
+    let synced = File::open(path).and_then(|file| file.sync_all()).and_then(|()| sync_name(path));
+    synced.map_err(|error| Error::Write { path: path.to_path_buf(), reason: error.to_string() })
+}
+
+/// The text of a credentials file with random keys.
+pub fn new_credentials() -> String {
+    let (mut access, mut secret) = ([0; 10], [0; 20]);
+    runtime::entropy::fill(&mut access);
+    runtime::entropy::fill(&mut secret);
+    format!("access_key = \"{}\"\nsecret_key = \"{}\"\n", hex::encode_upper(access), hex::encode(secret))
 }
 
 /// `relative` as seen from the folder of `file`.
@@ -201,7 +241,8 @@ pub fn write_secret(path: &Path, content: &str) -> Result<(), Error> {
     write_durably(path, content, 0o600)
 }
 
-fn write_durably(path: &Path, content: &str, mode: u32) -> Result<(), Error> {
+/// Write a file with this mode, durably and as a whole.
+pub fn write_durably(path: &Path, content: &str, mode: u32) -> Result<(), Error> {
     let failed = |error: std::io::Error| Error::Write { path: path.to_path_buf(), reason: error.to_string() };
     let draft = path.with_extension("draft");
     let mut file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&draft).map_err(failed)?;

@@ -95,8 +95,8 @@ async fn replace_drive(config: &Path, drive: DriveId, wait: Duration) -> Result<
 
 async fn operator(config: &Path) -> Result<Operator, Failure> {
     let config = files::read_node_config(config)?;
-    let (configured, _) = settings::configured(&config.cluster)?;
-    Ok(Operator::find(&configured, config.secrets, now() + FIND_WAIT).await)
+    let (contacts, _) = config.contacts()?;
+    Ok(Operator::find_at(contacts, now() + FIND_WAIT).await)
 }
 
 fn inspect_groups(paths: &[PathBuf]) -> Result<(), Failure> {

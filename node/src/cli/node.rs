@@ -5,7 +5,8 @@ use crate::cli::files::{self, NodeConfig};
 use crate::cli::running::{run_until, shut_down};
 use crate::cli::secret_watch::SecretWatch;
 use crate::cli::{Failure, startup};
-use node::settings::{self, Bootstrap, Settings};
+use node::discovery::Contacts;
+use node::settings::{self, Bootstrap, LocalSettings, Settings};
 use protocol::NodeId;
 use runtime::process::stop_requested;
 use std::path::{Path, PathBuf};
@@ -17,7 +18,7 @@ pub async fn run(config: &Path, status_file: Option<PathBuf>) -> Result<(), Fail
     if let Some(fault) = config.credentials_fault {
         return Err(fault.into());
     }
-    let (cluster, faults) = settings::configured(&config.cluster)?;
+    let (Contacts { configured: cluster, addresses, .. }, faults) = config.contacts()?;
     let node = NodeId(config.file.node);
     let configured = cluster.region.clone();
     let certificate = config.tls.as_ref().map(|(chain, key)| CertificateFiles::open(chain, key)).transpose()?;
@@ -26,13 +27,14 @@ pub async fn run(config: &Path, status_file: Option<PathBuf>) -> Result<(), Fail
     }
     let scheme = if certificate.is_some() { "https" } else { "http" };
     let settings = node_settings(&config, cluster, faults, certificate.as_ref())?;
-    let slots = startup::open_folders(node, &config.drives);
+    let slots = startup::open_folders(node, &config.folders().drives());
+    let local = LocalSettings { listen: config.file.rpc.listen, ..config.folders().local_settings(addresses) };
     // One listener for all phases: a signal between two listeners would be lost.
     let mut stop = std::pin::pin!(stop_requested());
     // A new cluster waits here for all of its nodes.
     let running = runtime::select! {
         stopped = &mut stop => return Ok(stopped?),
-        started = node::Node::start(settings, slots) => started?,
+        started = node::Node::start_with(settings, slots, local) => started?,
     };
     let tell_metrics = |address| println!("node {node} serves metrics at http://{address}/metrics");
     let told = running.metrics_address();
@@ -41,6 +43,7 @@ pub async fn run(config: &Path, status_file: Option<PathBuf>) -> Result<(), Fail
     let mut secrets = SecretWatch { cluster_file: config.secret_files.cluster_file.clone(), in_use: config.secrets.clone() };
     let waiting = async {
         let endpoint = running.ready().await.map_err(|error| format!("{error}; see `[s3]` in the node's configuration file"))?;
+        config.folders().until_added().await;
         println!("node {node} serves S3 at {scheme}://{endpoint}");
         running.metrics_address().filter(|_| told.is_none()).into_iter().for_each(tell_metrics);
         if let Some(founded) = running.region().filter(|founded| *founded != configured) {
@@ -50,6 +53,7 @@ pub async fn run(config: &Path, status_file: Option<PathBuf>) -> Result<(), Fail
     };
     runtime::select! {
         stopped = &mut stop => { stopped?; return shut_down(running).await; }
+        why = running.removed() => return Err(why.into()),
         served = waiting => served?,
         () = secrets.run(&running) => {}
     }
@@ -87,7 +91,7 @@ fn node_settings(
         scrub_within: Duration::from_secs(86_400 * u64::from(config.file.repair.scrub_days.max(1))),
         collect_after: settings::collect_after(&config.file.repair)?,
         audit_after: settings::AUDIT_AFTER,
-        open_folder: startup::folders(node, &config.drives),
+        open_folder: config.folders().opener(),
         machine: node::raft_groups::machine,
     })
 }

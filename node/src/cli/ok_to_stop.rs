@@ -2,7 +2,6 @@
 
 use crate::cli::{FIND_WAIT, Failure, files, soon};
 use node::operator::Operator;
-use node::settings;
 use protocol::NodeId;
 use runtime::time::now;
 use serde_json::json;
@@ -24,8 +23,8 @@ pub struct Flags {
 /// Prints the answer, and fails unless it is yes.
 pub async fn run(flags: Flags) -> Result<(), Failure> {
     let config = files::read_node_config(&flags.config)?;
-    let (configured, _) = settings::configured(&config.cluster)?;
-    let overview = Operator::find(&configured, config.secrets, now() + FIND_WAIT).await.overview(soon()).await;
+    let (contacts, _) = config.contacts()?;
+    let overview = Operator::find_at(contacts, now() + FIND_WAIT).await.overview(soon()).await;
     let answer = overview.ok_to_stop(&flags.nodes.into_iter().map(NodeId).collect::<Vec<_>>());
     let text = match (&answer, flags.json) {
         (Ok(left), false) => format!("ok to stop: {left}"),

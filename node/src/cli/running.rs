@@ -6,7 +6,7 @@ use crate::cli::{Failure, files};
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// Follows the given files until `stop` completes, then shuts the node down.
+/// Follows the given files until `stop` completes or the node is removed, then shuts the node down.
 pub async fn run_until(
     stop: impl Future<Output = std::io::Result<()>>,
     node: node::Node,
@@ -40,6 +40,7 @@ pub async fn run_until(
     };
     runtime::select! {
         stopped = stop => stopped?,
+        why = node.removed() => eprintln!("keepstone: {why}"),
         () = status => {}
         () = reloading => {}
         () = following => {}

@@ -1,8 +1,8 @@
 //! `keepstone status`: the health of a cluster, or of a `keepstone up`.
 
 use crate::cli::{FIND_WAIT, Failure, files, soon, up};
+use node::file_edits;
 use node::operator::Operator;
-use node::settings;
 use protocol::NodeId;
 use runtime::time::now;
 use std::path::Path;
@@ -10,17 +10,16 @@ use std::path::Path;
 /// Prints the overview, and fails unless all is well.
 pub async fn run(config: Option<&Path>, data: &Path, json: bool) -> Result<(), Failure> {
     let overview = match config {
-        None => {
-            let (running, secrets) = up::running_on(data)?;
-            Operator::find(&running, secrets, now() + FIND_WAIT).await.overview(soon()).await
-        }
+        None => Operator::find_at(up::contacts(data)?, now() + FIND_WAIT).await.overview(soon()).await,
         Some(config) => {
             let config = files::read_node_config(config)?;
-            let (configured, faults) = settings::configured(&config.cluster)?;
-            let operator = Operator::find(&configured, config.secrets, now() + FIND_WAIT).await;
+            let (contacts, faults) = config.contacts()?;
+            let (configured, noted) = (contacts.configured.clone(), contacts.note.clone().map(|note| note.map));
+            let operator = Operator::find_at(contacts, now() + FIND_WAIT).await;
             let mut overview = operator.overview(soon()).await;
             // The file may have been edited since its node began.
-            let differences = operator.founded().differences(&configured);
+            let live = operator.placement().known_map();
+            let differences = file_edits::advice(operator.founded(), live.as_deref().or(noted.as_ref()), &configured);
             overview.add_not_in_force(NodeId(config.file.node), faults.iter().map(ToString::to_string).chain(differences).collect());
             overview
         }

@@ -1,11 +1,11 @@
 //! The flags by which a command finds a running store: a cluster, or a `keepstone up`.
 
+use crate::cli::node_folders::NodeFolders;
 use crate::cli::{Failure, files, soon, up};
 use access::AccountId;
 use clap::Args;
 use node::config::Credentials;
 use node::operator::Operator;
-use node::settings;
 use std::path::PathBuf;
 
 #[derive(Args)]
@@ -19,14 +19,22 @@ pub struct StoreFlags {
 }
 
 impl StoreFlags {
-    /// Reads the store's addresses and secret. Nothing is sent yet.
+    /// Reads the store's addresses and secret. It waits for no answer.
     pub fn connect(&self) -> Result<Operator, Failure> {
-        let Some(config) = &self.config else {
-            let (running, secrets) = up::running_on(&self.data)?;
-            return Ok(Operator::new(&running, secrets));
-        };
-        let config = files::read_node_config(config)?;
-        Ok(Operator::new(&settings::configured(&config.cluster)?.0, config.secrets))
+        let Some(config) = &self.config else { return Ok(Operator::at(up::contacts(&self.data)?)) };
+        let (contacts, _) = files::read_node_config(config)?.contacts()?;
+        if contacts.note.is_none() && contacts.configured.map.nodes.is_empty() {
+            return Err(
+                "this machine has no readable copy of the cluster's map: run the command on a node that has started, as its user".into()
+            );
+        }
+        Ok(Operator::at(contacts))
+    }
+
+    /// The folders of the node that the flags name.
+    pub fn folders(&self) -> Result<NodeFolders, Failure> {
+        let Some(config) = &self.config else { return Ok(up::node_folders(&self.data)) };
+        Ok(files::read_node_config(config)?.folders())
     }
 
     /// Connects, and looks up an account by name or number. `None` means the first account.

@@ -5,17 +5,20 @@ mod key_flags;
 mod tls_flags;
 
 use crate::cli::certificate::CertificateFiles;
+use crate::cli::node_folders::NodeFolders;
 use crate::cli::running::run_until;
-use crate::cli::startup::{folders, gateway_settings, open_folders};
+use crate::cli::startup::{gateway_settings, open_folders};
 use crate::cli::{Failure, files};
 use banner::{Endpoint, banner};
 use clap::Args;
 use key_flags::KeyFlags;
 use node::Node;
 use node::config::{Credentials, MetricsAddress};
+use node::discovery::{AddressBook, Contacts};
 use node::drives;
+use node::map_note::MapNote;
 use node::secrets::Secrets;
-use node::settings::{self, ListenPolicy, Settings};
+use node::settings::{self, ListenPolicy, LocalSettings, Settings};
 use protocol::{ClusterId, ClusterMap, Drive, DriveId, DriveState, GroupId, NodeId, Scheme};
 use runtime::process::stop_requested;
 use runtime::rpc::Secret;
@@ -60,6 +63,15 @@ pub struct Up {
     /// Region that clients must sign for. It cannot change after the first start. Default: us-east-1
     #[arg(long)]
     region: Option<String>,
+    /// Where other machines reach this one, so that they can join. It is remembered once one has
+    #[arg(long, value_name = "HOST:PORT", value_parser = node::config::dial_address)]
+    rpc: Option<String>,
+    /// Where to listen for them. Default: the IP address of --rpc, or all interfaces for a host name
+    #[arg(long, value_name = "ADDRESS:PORT", value_parser = node::config::listen_address)]
+    rpc_listen: Option<SocketAddr>,
+    /// This machine's availability zone. After another machine has joined, `keepstone node set` changes it
+    #[arg(long, value_name = "NAME", value_parser = crate::cli::setup::name)]
+    zone: Option<String>,
     /// Refuse presigned URLs of signature version 2 (boto3, awscli v1 and s3cmd make them by default)
     #[arg(long)]
     no_presigned_v2: bool,
@@ -103,6 +115,8 @@ pub enum Error {
     Credentials(String),
     #[error("{0}")]
     Region(String),
+    #[error("{0}")]
+    Grown(String),
     #[error("no `keepstone up` runs on {data}: {why}. Use --data for another folder, or --config for a cluster")]
     NotRunning { data: PathBuf, why: &'static str },
 }
@@ -142,6 +156,18 @@ pub fn running_on(data: &Path) -> Result<(placement::Bootstrap, Secrets), Error>
     }
     let address = address.parse().map_err(|_| not_running("its address file is invalid"))?;
     Ok((bootstrap(cluster, address, &folders_of(data), &identity.region), secrets))
+}
+
+/// As [`running_on`], with the nodes that have joined.
+pub fn contacts(data: &Path) -> Result<Contacts, Error> {
+    let (configured, secrets) = running_on(data)?;
+    let addresses = AddressBook { overrides: [(THIS, configured.map.nodes[0].address.to_string())].into(), ..AddressBook::default() };
+    Ok(Contacts { note: node_folders(data).read_note(configured.map.cluster), configured, secrets, addresses })
+}
+
+/// The folders of the `keepstone up` on `data`.
+pub fn node_folders(data: &Path) -> NodeFolders {
+    NodeFolders { node: THIS, state: data.join("state"), listed: folders_of(data) }
 }
 
 /// Records in `data` how `keepstone status` reaches this process.
@@ -212,16 +238,25 @@ impl Up {
         let identity_file = IdentityFile { path: self.data.join("cluster.toml"), in_use: (cluster, secrets.clone()) };
         let paths = folders_of(&self.data);
         let bootstrap = bootstrap(cluster, ANY_PORT, &paths, &identity.region);
-        let first_start = paths.iter().all(|path| !files::exists(path)) || is_unused(&paths);
+        let folders = node_folders(&self.data);
+        let note = folders.read_note(cluster);
+        // Data may lie on added drives, or on other nodes that are to refill these folders.
+        let is_replaced =
+            note.as_ref().is_some_and(MapNote::has_grown) && paths.iter().any(|path| files::exists(&path.join(drive::REQUEST)));
+        let is_drained = note.as_ref().is_some_and(|note| note.map.drives_of(THIS).next().is_none());
+        let first_start = !is_replaced && !is_drained && folders.drives() == paths && is_unused(&paths);
         if first_start {
+            folders.permit_founding(cluster).map_err(Error::Grown)?;
+            folders.clear_state()?;
             for path in &paths {
                 files::create_folder(path)?;
             }
         }
-        let slots = open_folders(THIS, &paths);
+        let slots = open_folders(THIS, &folders.drives());
         if first_start && drives::is_first_start(&slots) {
             drives::bootstrap(cluster, THIS, &slots)?;
         }
+        let (local, listens) = self.local_settings(&folders, note.as_ref());
         let mut gateway = gateway_settings(self.listen, &identity.region, &credentials, self.domains, !self.no_presigned_v2);
         gateway.trusted_proxies = self.trusted_proxies;
         gateway.connections_max = self.connections_max;
@@ -231,8 +266,7 @@ impl Up {
             secrets,
             configured: bootstrap.clone(),
             faults: Vec::new(),
-            // To `keepstone status`.
-            listens: ListenPolicy::IfPossible,
+            listens,
             gateway,
             metrics: self.metrics.unwrap_or_default(),
             consensus: Default::default(),
@@ -242,10 +276,10 @@ impl Up {
             scrub_within: self.scrub_within.map_or(settings::SCRUB_WITHIN, |seconds| Duration::from_secs(seconds.max(1))),
             collect_after: settings::COLLECT_AFTER,
             audit_after: settings::AUDIT_AFTER,
-            open_folder: folders(THIS, &paths),
+            open_folder: folders.opener(),
             machine: node::raft_groups::machine,
         };
-        let node = Node::start(settings, slots).await?;
+        let node = Node::start_with(settings, slots, local).await?;
         // Before S3 is served: with too many folders missing it never is, and `keepstone status` says which.
         if let Some(address) = node.rpc_address()
             && let Err(error) = leave_address(&self.data, address)
@@ -263,6 +297,18 @@ impl Up {
         let shown = Credentials { secret_key: placeholder.or(in_journal).unwrap_or(credentials.secret_key), ..credentials };
         let banner = banner(&self.data, &endpoint, &shown, &bootstrap, &node);
         Ok(RunningCluster { node, banner, certificate, identity: identity_file })
+    }
+
+    fn local_settings(&self, folders: &NodeFolders, note: Option<&MapNote>) -> (LocalSettings, ListenPolicy) {
+        let stored = note.and_then(|note| note.map.nodes.get(&THIS)?.address.as_ref());
+        if let Some((given, stored)) = self.rpc.as_ref().zip(stored).filter(|(given, stored)| given != stored) {
+            tracing::warn!("other nodes still dial {stored}; to change that, run `keepstone node set {THIS} --address {given}`");
+        }
+        let addresses =
+            AddressBook { overrides: self.rpc.iter().map(|address| (THIS, address.clone())).collect(), ..AddressBook::default() };
+        // Without other machines, only commands need the port.
+        let listens = if self.rpc.is_some() || stored.is_some() { ListenPolicy::Always } else { ListenPolicy::IfPossible };
+        (LocalSettings { listen: self.rpc_listen, zone: self.zone.clone(), ..folders.local_settings(addresses) }, listens)
     }
 
     /// Read or make the cluster's identity.

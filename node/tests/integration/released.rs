@@ -158,3 +158,25 @@ fn every_key_of_the_configuration_is_still_taken() {
         node::settings::bootstrap(&cluster).unwrap();
     }
 }
+
+#[test]
+fn a_machine_joins_what_one_process_stored() {
+    let release = releases("want.json").into_iter().find(|release| release.ends_with("c25eb23")).unwrap();
+    let mut machines = crate::machines::Machines::new();
+    archive::unpack(&release.join("one-process-killed.tar.zst"), &machines.path("a1", ""));
+    let up = format!("keepstone up --data /data --access-key {} --secret-key {}", crate::server::ACCESS_KEY, crate::server::SECRET_KEY);
+    machines.serve("a1", &up);
+    machines.refuses("a1", "keepstone node invite --data /data", "--rpc");
+    machines.stop("a1", "KILL");
+    machines.serve("a1", &format!("{up} --rpc a1.example.com:7100 --zone a"));
+    machines.run("a1", "keepstone node invite --data /data --zone b > invitation");
+    machines.serve("b1", "keepstone node join --token-file invitation --address b1.example.com:7100 /disks/1");
+    machines.stop("a1", "KILL");
+    machines.serve("a1", &up);
+    assert!(machines.run("b1", "keepstone group status").contains("zone a"));
+    nothing_wrong(&release, &block_on(ExpectedContent::read(&release.join("want.json")).check(&machines.client("b1"))));
+    machines.stop("a1", "KILL");
+    machines.run("a1", "rm -r /data/drive-*");
+    machines.start("a1", &up);
+    machines.logs("a1", "is not founded again");
+}

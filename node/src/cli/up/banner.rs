@@ -17,7 +17,10 @@ pub struct Endpoint<'a> {
 /// The whole text, for the store in the folder `data`.
 pub fn banner(data: &Path, endpoint: &Endpoint<'_>, credentials: &Credentials, bootstrap: &placement::Bootstrap, node: &Node) -> String {
     let (access, secret, region, data) = (&credentials.access_key, &credentials.secret_key, &bootstrap.region, data.display());
-    let protection = placement::describe(&bootstrap.map, bootstrap.scheme, true);
+    let protection = match node.map_note().filter(|note| note.has_grown() || note.map.head.class.scheme != bootstrap.scheme) {
+        Some(_) => "see `keepstone status`".to_owned(),
+        None => placement::describe(&bootstrap.map, bootstrap.scheme, true),
+    };
     let Endpoint { scheme, address, self_signed } = endpoint;
     let mut text = format!(
         "Keepstone serves S3 at  {scheme}://{address}\n\

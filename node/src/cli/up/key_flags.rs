@@ -69,10 +69,7 @@ fn read(path: &Path) -> Result<Credentials, files::Error> {
 
 fn read_or_make(path: &Path) -> Result<Credentials, files::Error> {
     if !files::exists(path) {
-        let (mut access, mut secret) = ([0; 10], [0; 20]);
-        runtime::entropy::fill(&mut access);
-        runtime::entropy::fill(&mut secret);
-        files::write_secret(path, &format!("access_key = \"{}\"\nsecret_key = \"{}\"\n", hex::encode_upper(access), hex::encode(secret)))?;
+        files::write_secret(path, &files::new_credentials())?;
     }
     read(path)
 }

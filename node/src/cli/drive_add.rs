@@ -1,0 +1,137 @@
+//! `keepstone drive add`: writes a request into an empty folder, lists the folder for the node, and waits until the node has added it.
+
+use crate::cli::node_folders::{NodeFolders, check_owner, name_apart, resolved};
+use crate::cli::store_flags::StoreFlags;
+use crate::cli::{Failure, files, setup, soon};
+use node::addition::AdditionRequest;
+use node::replacement::REFUSED;
+use placement::{Holds, LiveMap, MapDrive};
+use runtime::time::{now, since, sleep, wall_ms};
+use serde_json::json;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+/// How often the folder is looked at.
+const LOOK: Duration = Duration::from_millis(200);
+
+/// Add an empty folder as a further drive of this machine's node. Data then moves to it by itself
+///
+/// Run it as the node's user, while the node runs. The node remembers the folder. The command can be interrupted and repeated
+#[derive(clap::Args)]
+pub struct Add {
+    /// An empty folder on a disk of its own
+    #[arg(value_name = "FOLDER")]
+    folder: PathBuf,
+    #[command(flatten)]
+    drive: DriveFlags,
+    /// Stop waiting for the node after this time; the request stays valid for a day
+    #[arg(long, value_name = "SECONDS", default_value_t = 60)]
+    wait: u64,
+    /// Check and say what would be done, and change nothing
+    #[arg(long)]
+    dry_run: bool,
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    store: StoreFlags,
+}
+
+#[derive(clap::Args)]
+pub struct DriveFlags {
+    /// A label such as `hdd` or `ssd`. Drives are balanced against those with the same label
+    #[arg(long, value_name = "LABEL", value_parser = setup::name)]
+    media: Option<String>,
+    /// What the drive is used for: `shards`, `metadata` or `both`
+    #[arg(long, value_name = "WHAT", default_value = "both")]
+    holds: Holds,
+    /// Use the drive even if data would then be lost with any one of several machines or zones
+    #[arg(long)]
+    best_effort: bool,
+}
+
+impl DriveFlags {
+    /// A request under a new uuid, or under that of an `earlier` one, which may be in the map already.
+    pub fn request(&self, earlier: Option<AdditionRequest>) -> AdditionRequest {
+        let uuid = earlier.map_or_else(node::joining::new_nonce, |earlier| earlier.uuid);
+        AdditionRequest {
+            uuid,
+            asked_ms: wall_ms(),
+            media: self.media.clone().unwrap_or_default(),
+            holds: self.holds,
+            best_effort: self.best_effort,
+        }
+    }
+}
+
+impl Add {
+    pub async fn run(self) -> Result<(), Failure> {
+        let (folders, operator) = (self.store.folders()?, self.store.connect()?);
+        let known = folders.find(&self.folder);
+        let folder = known.clone().map_or_else(|| name_apart(&self.folder, &folders.drives(), &[&folders.state]), Ok)?;
+        let is_drive = known.is_some() && crate::cli::drive::has_superblock(&folder);
+        if !is_drive {
+            crate::cli::drive::check(&folder)?;
+        }
+        operator.placement().seeded_map(soon()).await?;
+        let map = operator.placement().live_map_now(soon()).await?;
+        if is_drive {
+            let drive = map.drives_of(folders.node).find(|drive| resolved(drive.label.as_ref()) == resolved(&folder));
+            let used = || format!("{} holds a drive already. If that was removed, empty the folder first", folder.display());
+            self.report(&map, drive.ok_or_else(used)?, "was added before", false);
+            return Ok(());
+        }
+        let path = folder.join(drive::REQUEST);
+        let request = self.drive.request(files::read_line(&path).ok().and_then(|text| AdditionRequest::decode(&text)));
+        // The node measures the size.
+        let mut map = map.edited(&request.edit(folders.node, folder.display().to_string(), 0))?;
+        if !files::exists(&folders.state) {
+            let state = folders.state.display();
+            return Err(format!(
+                "the state folder {state} is missing: set `state` in the node's file to a writable folder, and restart it"
+            )
+            .into());
+        }
+        if !self.dry_run {
+            files::write_synced(&path, &request.encode())?;
+            check_owner(&path, &folders.state)?;
+            if known.is_none() {
+                folders.remember(&folder)?;
+            }
+            self.wait_for(&path, &folders).await?;
+            map = LiveMap::clone(&*operator.placement().live_map_now(soon()).await?);
+        }
+        let drive = map.drive_by_uuid(request.uuid).ok_or("the request is gone, but no drive was added. Is the disk still mounted?")?;
+        self.report(&map, drive, if self.dry_run { "would be added" } else { "was added" }, !self.dry_run);
+        Ok(())
+    }
+
+    async fn wait_for(&self, request: &Path, folders: &NodeFolders) -> Result<(), String> {
+        let begun = now();
+        while let Some(text) = crate::cli::drive::read_note(request)? {
+            if let Some(why) = text.strip_prefix(REFUSED) {
+                return Err(why.trim().to_owned());
+            }
+            if since(begun).as_secs() >= self.wait {
+                let (node, request) = (folders.node, request.display());
+                return Err(format!(
+                    "node {node} has not added the drive yet: start it within a day, or see its log. To cancel, delete {request}"
+                ));
+            }
+            sleep(LOOK).await;
+        }
+        Ok(())
+    }
+
+    fn report(&self, map: &LiveMap, drive: &MapDrive, what: &str, changed: bool) {
+        let (state, holds, waiting) = (drive.state.to_string(), drive.holds.to_string(), map.waiting_advice());
+        if self.json {
+            let MapDrive { id, node, media, .. } = drive;
+            let drive = json!({ "id": id, "node": node, "state": state, "holds": holds, "media": media });
+            println!("{}", json!({ "changed": changed, "drive": drive, "waiting": waiting }));
+        } else {
+            println!("{drive} {what} (state: {state}, holds: {holds})");
+            waiting.into_iter().for_each(|advice| println!("{advice}"));
+        }
+    }
+}

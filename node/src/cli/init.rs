@@ -1,0 +1,118 @@
+//! `keepstone init`: makes the secrets, files and drives of a new cluster's first machine.
+
+use crate::cli::setup::{self, CLUSTER_FILE, CLUSTER_SECRET, CREDENTIALS, STORE_SECRET, SetupFlags, quoted};
+use crate::cli::{Failure, files, startup};
+use node::config::{self, ClusterFile, Repair};
+use node::plural::count;
+use node::tolerance::Tolerance;
+use node::{drives, settings};
+use placement::Bootstrap;
+use placement::stand_in::StandIns;
+use protocol::{ClusterId, ClusterMap, GroupId, Scheme};
+use serde_json::json;
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+const COMMAND: &str = "init";
+
+/// Set up the first machine of a NEW cluster: make its secrets and files, and format its drives
+///
+/// Then start it with `keepstone node`. Further machines use `keepstone node join`. Repeating the command changes nothing
+#[derive(clap::Args)]
+pub struct Init {
+    /// Empty folders, each on a disk of its own
+    #[arg(value_name = "FOLDER", required = true)]
+    folders: Vec<PathBuf>,
+    /// This machine's availability zone
+    #[arg(long, default_value = "a", value_name = "NAME", value_parser = setup::name)]
+    zone: String,
+    /// `rs(k,m)` or `replicas(n)`. Default: rs(4,2) from six drives on, rs(2,2) from four, else a copy on each
+    #[arg(long)]
+    scheme: Option<Scheme>,
+    /// Region that clients must sign for. It cannot change
+    #[arg(long, default_value_t = config::default_region())]
+    region: String,
+    /// Metadata partitions. Their number cannot change
+    #[arg(long, default_value_t = 4, value_name = "NUMBER")]
+    partitions: u16,
+    #[command(flatten)]
+    setup: SetupFlags,
+}
+
+pub fn run(init: &Init) -> Result<(), Failure> {
+    let setup = &init.setup;
+    if setup.report_if_done(&init.folders)? {
+        return Ok(());
+    }
+    let folders = setup.check(COMMAND, &init.folders)?;
+    let cluster_file = setup.beside(CLUSTER_FILE);
+    // An interrupted run may have formatted drives under its id.
+    let id = if files::exists(&cluster_file) {
+        settings::cluster_id(&files::read_toml::<ClusterFile>(&cluster_file)?.id)?
+    } else {
+        setup::check_empty(&folders)?;
+        ClusterId(node::joining::new_nonce())
+    };
+    let (text, bootstrap) = init.cluster(id, false).or_else(|_| init.cluster(id, true))?;
+    if !setup.dry_run {
+        let _locked = setup.begin(COMMAND, &folders)?;
+        files::write_durably(&cluster_file, &text, 0o644)?;
+        drives::bootstrap(id, folders.node, &startup::open_folders(folders.node, &folders.listed))?;
+        for name in [CLUSTER_SECRET, STORE_SECRET] {
+            files::write_secret(&setup.beside(name), &format!("{}\n", files::new_cluster_secret()))?;
+        }
+        files::write_secret(&setup.beside(CREDENTIALS), &files::new_credentials())?;
+        setup.finish(COMMAND, &folders, &Repair::default(), &BTreeMap::new())?;
+    }
+    if let Some((one, other)) = folders.on_one_file_system() {
+        eprintln!("keepstone: {} and {} share a file system, so one failed disk takes both", one.display(), other.display());
+    }
+    init.report(&bootstrap);
+    Ok(())
+}
+
+impl Init {
+    /// The cluster file, and what a node will read from it.
+    fn cluster(&self, cluster: ClusterId, best_effort: bool) -> Result<(String, Bootstrap), Failure> {
+        let drives = self.folders.len();
+        let scheme = self.scheme.unwrap_or(match u8::try_from(drives) {
+            Ok(n @ ..=3) => Scheme::Replicas { n },
+            Ok(4 | 5) => Scheme::ReedSolomon { k: 2, m: 2 },
+            _ => Scheme::ReedSolomon { k: 4, m: 2 },
+        });
+        let (map, partitions) =
+            (ClusterMap { cluster, version: 1, nodes: Vec::new() }, (1..=self.partitions.into()).map(GroupId).collect());
+        let rack = self.setup.rack.as_ref().map_or(String::new(), |rack| format!("rack = {}\n", quoted(rack)));
+        let node = format!(
+            "\n[[node]]\nid = 1\nzone = {}\n{rack}address = {}\ndrives = {drives}",
+            quoted(&self.zone),
+            quoted(&self.setup.address)
+        );
+        let text =
+            setup::cluster_text(&Bootstrap { map, partitions, scheme, best_effort, region: self.region.clone() }, StandIns::Any, &node);
+        let bootstrap = settings::bootstrap(&config::parse(CLUSTER_FILE.as_ref(), &text)?)?;
+        Ok((text, bootstrap))
+    }
+
+    fn report(&self, bootstrap: &Bootstrap) {
+        let (setup, scheme, cluster) = (&self.setup, bootstrap.scheme, bootstrap.map.cluster.to_string());
+        let tolerance = Tolerance::at_bootstrap(bootstrap, StandIns::Any);
+        let protection = format!("with {scheme} on {}, {tolerance}", count(self.folders.len() as u64, "drive"));
+        let text = if setup.dry_run {
+            format!("{protection}\nnothing was changed; without --dry-run, {} is written", setup.node_file().display())
+        } else {
+            format!(
+                "this machine is node 1 of the new cluster {cluster}\n{protection}\nthe S3 keys are in {}\n\
+                 keep a copy of {} on another machine: encrypted objects and identities need it\nstart the node with: {}",
+                setup.beside(CREDENTIALS).display(),
+                setup.beside(STORE_SECRET).display(),
+                setup.start_command()
+            )
+        };
+        let [reads, writes] = [tolerance.reads, tolerance.writes].map(|domain| domain.map(|domain| domain.to_string()));
+        let (changed, scheme) = (!setup.dry_run, scheme.to_string());
+        let cluster = changed.then_some(cluster);
+        let survives = json!({ "reads": reads, "writes": writes });
+        setup.report(&text, &json!({ "changed": changed, "cluster": cluster, "node": 1, "scheme": scheme, "survives": survives }));
+    }
+}

@@ -1,0 +1,161 @@
+//! `keepstone node invite` and `keepstone node join`.
+
+use crate::cli::drive_add::DriveFlags;
+use crate::cli::node_folders::NodeFolders;
+use crate::cli::setup::{self, CLUSTER_FILE, CLUSTER_SECRET, CREDENTIALS, STORE_SECRET, SetupFlags};
+use crate::cli::store_flags::StoreFlags;
+use crate::cli::{Failure, files};
+use clap::value_parser;
+use node::joining::{self, Applicant, Token, Welcome};
+use node::plural::count;
+use placement::LiveMap;
+use runtime::rpc::Secret;
+use runtime::time::now;
+use serde_json::json;
+use std::io::Read;
+use std::path::PathBuf;
+use std::time::Duration;
+
+const COMMAND: &str = "join";
+const TOKEN_BYTES_MAX: usize = 8 << 10;
+/// A new cluster needs some seconds until it stores its map.
+const INVITE_WAIT: Duration = Duration::from_secs(30);
+
+/// Print an invitation, with which a machine can join. Until it expires, it is worth all secrets of the cluster
+#[derive(clap::Args)]
+pub struct Invite {
+    /// The zone of the machine, new or existing. Default: `node join` says it
+    #[arg(long, value_name = "NAME", value_parser = setup::name)]
+    zone: Option<String>,
+    /// How many machines may join with it
+    #[arg(long, default_value_t = 1, value_name = "NUMBER", value_parser = value_parser!(u32).range(1..=1000))]
+    uses: u32,
+    /// How long it is valid; at most a week
+    #[arg(long, default_value_t = 60, value_name = "NUMBER", value_parser = value_parser!(u64).range(1..=7 * 1440))]
+    minutes: u64,
+    /// Check that the cluster can take a machine, and make no invitation
+    #[arg(long)]
+    dry_run: bool,
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    store: StoreFlags,
+}
+
+/// Make this machine a node of the cluster that invited it, and serve
+///
+/// The command can be interrupted and repeated. Once the node file exists, it reads no invitation and only serves
+#[derive(clap::Args)]
+pub struct Join {
+    /// Empty folders, each on a disk of its own. Without any, the node is a gateway
+    #[arg(value_name = "FOLDER")]
+    folders: Vec<PathBuf>,
+    /// The file with the invitation, or `-` for standard input
+    #[arg(long, value_name = "FILE")]
+    token_file: PathBuf,
+    /// This machine's availability zone. Default: that of the invitation, or the cluster's only one
+    #[arg(long, value_name = "NAME", value_parser = setup::name)]
+    zone: Option<String>,
+    /// Exit once the files are written. Start `keepstone node` within a day: it adds the drives
+    #[arg(long)]
+    no_serve: bool,
+    /// Stop trying to reach the cluster after this time
+    #[arg(long, default_value_t = 60, value_name = "SECONDS", value_parser = value_parser!(u64).range(1..=86_400))]
+    wait: u64,
+    #[command(flatten)]
+    drives: DriveFlags,
+    #[command(flatten)]
+    setup: SetupFlags,
+}
+
+impl Invite {
+    pub async fn run(self) -> Result<(), Failure> {
+        let Invite { zone, uses, minutes, dry_run, json, store } = self;
+        let (operator, deadline) = (store.connect()?, now() + INVITE_WAIT);
+        let (token, addresses) = if dry_run {
+            (None, operator.addresses_to_join(deadline).await?)
+        } else {
+            let token = operator.invite(zone.clone(), uses, Duration::from_secs(60 * minutes), deadline).await?;
+            (Some(token.encode()), token.addresses)
+        };
+        match token {
+            _ if json => println!("{}", json!({ "token": token, "zone": zone, "uses": uses, "minutes": minutes, "addresses": addresses })),
+            None => println!("no invitation was made; one would lead to {}", addresses.join(", ")),
+            Some(token) => {
+                println!("{token}");
+                eprintln!("Keep this secret. It admits {} within {}. There, run:", count(uses.into(), "machine"), count(minutes, "minute"));
+                eprintln!("  keepstone node join --token-file FILE --address HOST:7100 FOLDER...");
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Join {
+    pub async fn run(self) -> Result<(), Failure> {
+        if !self.setup.report_if_done(&self.folders)? {
+            self.enter().await?;
+        }
+        if self.no_serve || self.setup.dry_run { Ok(()) } else { crate::cli::node::run(&self.setup.node_file(), None).await }
+    }
+
+    async fn enter(&self) -> Result<(), Failure> {
+        let setup = &self.setup;
+        let folders = setup.check(COMMAND, &self.folders)?;
+        setup::check_empty(&folders)?;
+        let token = self.read_token()?;
+        let listen = setup.rpc_listen.or_else(|| node::discovery::default_listen(&setup.address)).expect("the address was checked");
+        let applicant = Applicant { address: setup.address.clone(), listen, zone: self.zone.clone(), rack: setup.rack.clone() };
+        let (cluster, drives) = (token.cluster.to_string(), count(self.folders.len() as u64, "drive"));
+        let deadline = now() + Duration::from_secs(self.wait);
+        if setup.dry_run {
+            let zone = joining::check(&token, &applicant, deadline).await?;
+            let text = format!("nothing was changed; this machine would join cluster {cluster} in zone {zone}, with {drives}");
+            setup.report(&text, &json!({ "changed": false, "cluster": cluster, "zone": zone }));
+            return Ok(());
+        }
+        let state = setup.begin(COMMAND, &folders)?;
+        // Before the invitation is spent: a folder may be unwritable, or in use.
+        let disks = folders.listed.iter().map(|folder| runtime::disk::open_folder(folder)).collect::<Result<Vec<_>, _>>()?;
+        let welcome = joining::join(&token, &applicant, &state, deadline).await?;
+        let (node, mut map): (_, LiveMap) = (welcome.node, welcome.note.map.clone());
+        for disk in &disks {
+            let request = self.drives.request(None);
+            map = map.edited(&request.edit(node, disk.label().to_owned(), disk.space()?.total))?;
+            node::addition::request(disk, &request)?;
+        }
+        self.write_files(&welcome, &NodeFolders { node, ..folders })?;
+        let (zone, waiting) = (map.nodes.get(&node).map_or("", |row| &row.zone), map.waiting_advice());
+        let joined = format!("this machine is node {node} of cluster {cluster}, in zone {zone}, with {drives}");
+        let lines = [Some(joined), waiting.clone(), self.no_serve.then(|| format!("start the node with: {}", setup.start_command()))];
+        let text = lines.into_iter().flatten().collect::<Vec<_>>().join("\n");
+        setup.report(&text, &json!({ "changed": true, "cluster": cluster, "node": node, "zone": zone, "waiting": waiting }));
+        Ok(())
+    }
+
+    fn read_token(&self) -> Result<Token, Failure> {
+        let mut text = String::new();
+        match self.token_file.to_str() {
+            Some("-") => _ = std::io::stdin().take(TOKEN_BYTES_MAX as u64).read_to_string(&mut text)?,
+            // An error about the file would print it.
+            Some(name) if Token::decode(name).is_ok() => return Err("--token-file takes a file or `-`, not the invitation itself".into()),
+            _ => text = files::read_lines(&self.token_file, TOKEN_BYTES_MAX)?,
+        }
+        Ok(Token::decode(&text)?)
+    }
+
+    fn write_files(&self, welcome: &Welcome, folders: &NodeFolders) -> Result<(), Failure> {
+        let (setup, secrets) = (&self.setup, welcome.secrets());
+        let line = |secret: &Secret| format!("{}\n", hex::encode(&secret.0));
+        files::write_secret(
+            &setup.beside(CLUSTER_SECRET),
+            &[&secrets.cluster].into_iter().chain(&secrets.second).map(line).collect::<String>(),
+        )?;
+        files::write_secret(&setup.beside(STORE_SECRET), &line(&secrets.store))?;
+        files::write_secret(&setup.beside(CREDENTIALS), &toml::to_string(&welcome.credentials)?)?;
+        let text = setup::cluster_text(&welcome.note.founding, welcome.stand_ins, "# `keepstone node list` shows the nodes.\nnode = []");
+        files::write_durably(&setup.beside(CLUSTER_FILE), &text, 0o644)?;
+        setup.finish(COMMAND, folders, &welcome.repair, &welcome.seeds)
+    }
+}

@@ -1,0 +1,180 @@
+//! The folders of a node: its drives, and the state folder. That holds the note `map`, the nonce of a join, and the list of added drives.
+//!
+//! Always holds: the list only grows, so a folder keeps its position while the node runs.
+
+use crate::cli::files::{self, Error, NodeConfig};
+use crate::cli::startup;
+use node::addition::AdditionRequest;
+use node::discovery::{AddressBook, Contacts};
+use node::drives::{OpenFolder, RefusedDrive};
+use node::map_note::{self, MapNote};
+use node::settings::{self, LocalSettings};
+use protocol::{ClusterId, DriveId, NodeId};
+use runtime::disk::Disk;
+use runtime::time::{now, since, sleep};
+use std::fs::{self, File, OpenOptions};
+use std::io::{self, Write};
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The folders of `drive add`, one absolute path on each line.
+const ADDED: &str = "added-drives";
+
+#[derive(Clone)]
+pub struct NodeFolders {
+    pub node: NodeId,
+    pub state: PathBuf,
+    /// The drives in the node file.
+    pub listed: Vec<PathBuf>,
+}
+
+impl NodeConfig {
+    pub fn folders(&self) -> NodeFolders {
+        NodeFolders { node: NodeId(self.file.node), state: self.state.clone(), listed: self.drives.clone() }
+    }
+
+    /// How to reach the cluster, and the invalid parts of the cluster file.
+    pub fn contacts(&self) -> Result<(Contacts, Vec<settings::Error>), settings::Error> {
+        let (configured, mut faults) = settings::configured(&self.cluster)?;
+        let rpc = &self.file.rpc;
+        faults.retain(|fault| *fault != settings::Error::NoNodes || rpc.seeds.is_empty());
+        let hints = rpc.seeds.clone().into_iter().chain(self.host_names.clone()).collect();
+        let addresses = AddressBook { hints, overrides: rpc.peers.clone() }.or_from(&configured.map);
+        let note = self.folders().read_note(configured.map.cluster);
+        Ok((Contacts { configured, secrets: self.secrets.clone(), addresses, note }, faults))
+    }
+}
+
+impl NodeFolders {
+    /// Those of the node file, and then the added ones.
+    pub fn drives(&self) -> Vec<PathBuf> {
+        let mut drives = self.listed.clone();
+        let added = fs::read_to_string(self.state.join(ADDED)).unwrap_or_default();
+        for path in added.lines().map(PathBuf::from).filter(|path| path.is_absolute()) {
+            if !drives.iter().any(|drive| std::path::absolute(drive).is_ok_and(|drive| drive == path)) {
+                drives.push(path);
+            }
+        }
+        drives
+    }
+
+    /// The name under which the node knows `folder`, if it does.
+    pub fn find(&self, folder: &Path) -> Option<PathBuf> {
+        self.drives().into_iter().find(|drive| resolved(drive) == resolved(folder))
+    }
+
+    /// Two listed folders that share a file system.
+    pub fn on_one_file_system(&self) -> Option<(&PathBuf, &PathBuf)> {
+        let mut seen = std::collections::BTreeMap::new();
+        self.listed.iter().find_map(|folder| Some((seen.insert(fs::metadata(folder).ok()?.dev(), folder)?, folder)))
+    }
+
+    /// Adds an absolute path without line breaks to the list, durably.
+    pub fn remember(&self, folder: &Path) -> Result<(), Error> {
+        let path = self.state.join(ADDED);
+        let append = || {
+            let mut file = OpenOptions::new().append(true).create(true).open(&path)?;
+            // The first line break ends a line that a crash has cut.
+            file.write_all(format!("\n{}\n", folder.display()).as_bytes())?;
+            file.sync_all()?;
+            File::open(&self.state)?.sync_all()
+        };
+        append().map_err(|error| Error::Write { path: path.clone(), reason: error.to_string() })
+    }
+
+    /// Waits up to a minute while the node adds the folders of a join. The operator's next command may count on them.
+    pub async fn until_added(&self) {
+        let is_asked =
+            |folder: &PathBuf| fs::read_to_string(folder.join(drive::REQUEST)).is_ok_and(|text| AdditionRequest::decode(&text).is_some());
+        let begun = now();
+        while since(begun) < Duration::from_secs(60) && self.listed.iter().any(is_asked) {
+            sleep(Duration::from_millis(100)).await;
+        }
+    }
+
+    /// The note of `cluster`. Drives are read only if the state folder has none, because one of them may hang.
+    pub fn read_note(&self, cluster: ClusterId) -> Option<MapNote> {
+        let read = |folder: &PathBuf| {
+            MapNote::decode(&fs::read(folder.join(map_note::NOTE)).ok()?).filter(|note| note.map.head.cluster == cluster)
+        };
+        read(&self.state).or_else(|| self.drives().iter().find_map(read))
+    }
+
+    /// Fails if `cluster` has grown, and must not be founded again.
+    pub fn permit_founding(&self, cluster: ClusterId) -> Result<(), String> {
+        self.read_note(cluster).map_or(Ok(()), |note| note.permit_founding()).map_err(|why| format!("nothing was formatted: {why}"))
+    }
+
+    /// Forgets a former node of this machine.
+    pub fn clear_state(&self) -> Result<(), Error> {
+        for path in [ADDED, map_note::NOTE, node::joining::NONCE_NOTE].map(|name| self.state.join(name)) {
+            match fs::remove_file(&path).and_then(|()| File::open(&self.state)?.sync_all()) {
+                Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(Error::Write { path, reason: error.to_string() }),
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+
+    /// Creates the state folder if need be, and locks it.
+    pub fn open_state(&self) -> Result<Arc<dyn Disk>, String> {
+        files::create_folder(&self.state).map_err(|error| error.to_string())?;
+        runtime::disk::open_folder(&self.state).map_err(|error| error.to_string())
+    }
+
+    /// A node runs without its state folder: the files of an earlier release may lie in a read-only place.
+    pub fn local_settings(&self, addresses: AddressBook) -> LocalSettings {
+        let warn = |error: &String| tracing::warn!(error, "no state folder: set `state` in the node's file before you add nodes or drives");
+        let folders = self.clone();
+        LocalSettings {
+            state: self.open_state().inspect_err(warn).ok(),
+            addresses,
+            folder_count: Some(Arc::new(move || folders.drives().len())),
+            device_of: Some(|label| Some(fs::metadata(label).ok()?.dev())),
+            ..LocalSettings::default()
+        }
+    }
+
+    /// Opens a folder only while it holds a request. Any other may be in the middle of being wiped or unmounted.
+    pub fn opener(&self) -> OpenFolder {
+        let folders = self.clone();
+        Arc::new(move |place| {
+            let drives = folders.drives();
+            if drives.get(place).is_some_and(|folder| files::exists(&folder.join(drive::REQUEST))) {
+                return startup::folders(folders.node, &drives)(place);
+            }
+            Err(RefusedDrive { drive: DriveId(0), label: format!("folder {}", place + 1), reason: "it holds no request".to_owned() })
+        })
+    }
+}
+
+/// `path` from the root, without links if it exists.
+pub fn resolved(path: &Path) -> PathBuf {
+    fs::canonicalize(path).or_else(|_| std::path::absolute(path)).unwrap_or_else(|_| path.to_owned())
+}
+
+/// The absolute name of a new drive's folder. Fails if it is, holds or lies in one of `drives`, or holds one of `others`.
+pub fn name_apart(folder: &Path, drives: &[PathBuf], others: &[&Path]) -> Result<PathBuf, String> {
+    let own = resolved(folder);
+    let around = drives.iter().map(PathBuf::as_path).find(|drive| own.starts_with(resolved(drive)));
+    let within = drives.iter().map(PathBuf::as_path).chain(others.iter().copied()).find(|path| resolved(path).starts_with(&own));
+    if let Some(other) = around.or(within) {
+        return Err(format!("{} overlaps with {}: a drive needs a folder of its own", folder.display(), other.display()));
+    }
+    let name = std::path::absolute(folder).ok().filter(|path| path.to_str().is_some_and(|text| !text.contains(char::is_control)));
+    Ok(name.ok_or_else(|| format!("{folder:?}: the name of a drive's folder must be printable text"))?.components().collect())
+}
+
+/// Fails if the node, which owns its state folder, could not open a file that this process has made.
+pub fn check_owner(made: &Path, state: &Path) -> Result<(), String> {
+    let owner = |path: &Path| fs::metadata(path).map(|found| found.uid()).ok();
+    match owner(&state.join("lock")) {
+        Some(user) if user != 0 && owner(made) != Some(user) => {
+            let _ = fs::remove_file(made);
+            Err(format!("the node runs as user {user}: run this command as that user, who must own the folder"))
+        }
+        _ => Ok(()),
+    }
+}

@@ -1,0 +1,219 @@
+//! What `init` and `node join` share: their flags, their checks, and the files that they write.
+//!
+//! Always holds: the node file appears last, so a machine that has one is set up. Until then a marker says that the files beside it are
+//! this command's. Without the marker no file is overwritten: it may hold the only copy of a store secret.
+
+use crate::cli::node_folders::{NodeFolders, name_apart};
+use crate::cli::{Failure, drive, files};
+use node::config::{self, MetricsAddress, Repair};
+use placement::Bootstrap;
+use placement::stand_in::StandIns;
+use protocol::NodeId;
+use runtime::disk::Disk;
+use std::collections::BTreeMap;
+use std::fmt::Display;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+pub const CLUSTER_FILE: &str = "cluster.toml";
+pub const CLUSTER_SECRET: &str = "cluster.secret";
+pub const STORE_SECRET: &str = "store.secret";
+pub const CREDENTIALS: &str = "credentials.toml";
+const FOLDERS_MAX: usize = 64;
+
+#[derive(clap::Args)]
+pub struct SetupFlags {
+    /// Where other nodes reach this one. A host name is resolved at each connection
+    #[arg(long, value_name = "HOST:PORT", value_parser = config::dial_address)]
+    pub address: String,
+    /// Where the node listens for them. Default: the IP address of --address, or all interfaces for a host name
+    #[arg(long, value_name = "ADDRESS:PORT", value_parser = config::listen_address)]
+    pub rpc_listen: Option<SocketAddr>,
+    /// The rack within the zone. Default: one of its own
+    #[arg(long, value_name = "NAME", value_parser = name)]
+    pub rack: Option<String>,
+    /// Address of the S3 endpoint. A port alone listens on localhost; `:PORT` listens on all interfaces
+    #[arg(long, default_value = ":9000", value_name = "ADDRESS:PORT", value_parser = config::listen_address)]
+    listen: SocketAddr,
+    /// Address for Prometheus metrics, or `off`. Default: 127.0.0.1:9180, if it is free
+    #[arg(long, value_name = "ADDRESS:PORT", value_parser = config::metrics_at)]
+    metrics: Option<MetricsAddress>,
+    /// The node file to write; the other files go beside it. Default: $KEEPSTONE_CONFIG, or /etc/keepstone/node.toml
+    #[arg(long, value_name = "FILE", conflicts_with = "data")]
+    config: Option<PathBuf>,
+    /// Short for --config DIR/node.toml
+    #[arg(long, value_name = "DIR")]
+    data: Option<PathBuf>,
+    /// The folder that the running node writes to, besides its drives. Default: /var/lib/keepstone for the standard node file, else beside it
+    #[arg(long, value_name = "DIR")]
+    state: Option<PathBuf>,
+    /// Check and say what would be done, and change nothing
+    #[arg(long)]
+    pub dry_run: bool,
+    /// Print JSON
+    #[arg(long)]
+    pub json: bool,
+}
+
+/// Parses the name of a zone, a rack or a kind of media.
+pub fn name(text: &str) -> Result<String, String> {
+    placement::live_map::check_name("zone, rack or kind of media", text).map(|()| text.to_owned())
+}
+
+impl SetupFlags {
+    pub fn node_file(&self) -> PathBuf {
+        let given = self.data.as_ref().map(|data| data.join(files::NODE_FILE)).or(self.config.clone());
+        given.or_else(files::named_by_environment).unwrap_or_else(|| files::STANDARD_NODE_FILE.into())
+    }
+
+    /// The file of this name beside the node file.
+    pub fn beside(&self, name: &str) -> PathBuf {
+        self.node_file().with_file_name(name)
+    }
+
+    /// `command` is `init` or `join`: neither may finish the other's work.
+    fn marker(&self, command: &str) -> PathBuf {
+        self.node_file().with_extension(format!("unfinished-{command}"))
+    }
+
+    /// Whether an earlier `command` was interrupted.
+    pub fn is_resumed(&self, command: &str) -> bool {
+        files::exists(&self.marker(command))
+    }
+
+    /// Whether this machine is set up already, which it then says. Fails if that was with other folders.
+    pub fn report_if_done(&self, folders: &[PathBuf]) -> Result<bool, Failure> {
+        let path = self.node_file();
+        if !files::exists(&path) {
+            return Ok(false);
+        }
+        let config = files::read_node_config(&path)?;
+        let (node, cluster) = (config.file.node, &config.cluster.id);
+        let done = format!("{} exists: this machine is node {node} of cluster {cluster}. Nothing was changed", path.display());
+        if let Some(new) = folders.iter().find(|folder| config.folders().find(folder).is_none()) {
+            return Err(format!("{done}. To add a drive, run `keepstone drive add {}`", new.display()).into());
+        }
+        self.report(&done, &serde_json::json!({ "changed": false, "cluster": cluster, "node": node }));
+        Ok(true)
+    }
+
+    pub fn report(&self, text: &str, json: &serde_json::Value) {
+        println!("{}", if self.json { json as &dyn Display } else { &text });
+    }
+
+    /// Checks, without changing anything, that no file is in the way and that the folders are distinct. Their node id is a founder's.
+    pub fn check(&self, command: &str, folders: &[PathBuf]) -> Result<NodeFolders, Failure> {
+        let mut written = [CLUSTER_FILE, CLUSTER_SECRET, STORE_SECRET, CREDENTIALS].into_iter().map(|name| self.beside(name));
+        if let Some(file) = written.find(|file| *file == self.node_file() || (files::exists(file) && !self.is_resumed(command))) {
+            let advice = "It may belong to another store: move it away, or choose another folder with --data";
+            return Err(format!("{} is in the way, so nothing was changed. {advice}", file.display()).into());
+        }
+        if folders.len() > FOLDERS_MAX {
+            return Err(format!("{} folders were given; a node starts with at most {FOLDERS_MAX}", folders.len()).into());
+        }
+        let state = std::path::absolute(self.state.clone().unwrap_or_else(|| files::default_state(&self.node_file())))?;
+        let mut listed = Vec::new();
+        for folder in folders {
+            listed.push(name_apart(folder, &listed, &[&state, &self.node_file()])?);
+        }
+        Ok(NodeFolders { node: NodeId(1), state, listed })
+    }
+
+    /// Creates the folders and the marker. The returned state folder is locked, which keeps out a second command.
+    pub fn begin(&self, command: &str, folders: &NodeFolders) -> Result<Arc<dyn Disk>, Failure> {
+        files::create_folder(&std::path::absolute(self.node_file())?.with_file_name(""))?;
+        let state = folders.open_state()?;
+        if files::exists(&self.node_file()) {
+            return Err("another command has just set this machine up".into());
+        }
+        folders.listed.iter().try_for_each(|folder| files::create_folder(folder))?;
+        if !self.is_resumed(command) {
+            folders.clear_state()?;
+            files::write_synced(&self.marker(command), "")?;
+        }
+        Ok(state)
+    }
+
+    /// Writes the node file in the place of the marker.
+    pub fn finish(&self, command: &str, folders: &NodeFolders, repair: &Repair, seeds: &BTreeMap<NodeId, String>) -> Result<(), Failure> {
+        let drives = folders.listed.iter().map(|folder| quoted(folder.display())).collect::<Vec<_>>().join(", ");
+        let rpc_listen = self.rpc_listen.map_or("# listen = \":7100\"".to_owned(), |listen| format!("listen = \"{listen}\""));
+        let metrics = match self.metrics.unwrap_or_default() {
+            MetricsAddress::Usual => format!("# listen = \"{}\"", config::METRICS),
+            MetricsAddress::Address(address) => format!("listen = \"{address}\""),
+            MetricsAddress::Nowhere => "listen = \"off\"".to_owned(),
+        };
+        let state = self.state.as_ref().map_or(String::new(), |_| format!("state = {}\n", quoted(folders.state.display())));
+        let seeds: String = seeds.iter().map(|(node, address)| format!("seeds.{node} = {}\n", quoted(address))).collect();
+        let (node, listen, repair) = (folders.node, self.listen, toml::to_string(repair)?);
+        let text = format!(
+            r#"# This machine's settings. Restart the node after a change.
+cluster_file = "{CLUSTER_FILE}"
+node = {node}
+# `keepstone drive add FOLDER` adds a drive without a change here.
+drives = [{drives}]
+{state}
+[s3]
+listen = "{listen}"
+credentials_file = "{CREDENTIALS}"
+# Without these two, S3 is plain HTTP.
+# tls_certificate = "s3.crt"
+# tls_key = "s3.key"
+
+[metrics]
+{metrics}
+
+[repair]
+# Keep these alike on all nodes.
+{repair}
+[rpc]
+# By default the node listens at its address, or on all interfaces if that is a host name.
+{rpc_listen}
+{seeds}"#
+        );
+        files::write_synced(&self.marker(command), &text)?;
+        Ok(files::rename(&self.marker(command), &self.node_file())?)
+    }
+
+    /// The command that starts the node.
+    pub fn start_command(&self) -> String {
+        let usual = files::named_by_environment().unwrap_or_else(|| files::STANDARD_NODE_FILE.into());
+        let file = self.node_file();
+        if file == usual { "keepstone node".to_owned() } else { format!("keepstone node --config {}", file.display()) }
+    }
+}
+
+/// Fails if one of the folders holds anything, or is a mount point without its disk.
+pub fn check_empty(folders: &NodeFolders) -> Result<(), String> {
+    folders.listed.iter().filter(|folder| files::exists(folder)).try_for_each(|folder| drive::check(folder))
+}
+
+/// The text of a cluster file, which ends with `nodes`. Those of `cluster` are not written.
+pub fn cluster_text(cluster: &Bootstrap, stand_ins: StandIns, nodes: &str) -> String {
+    let Bootstrap { map, partitions, scheme, best_effort, region } = cluster;
+    let (id, partitions, region) = (map.cluster, partitions.len(), quoted(region));
+    let stand_ins = toml::Value::try_from(stand_ins).expect("it is a name");
+    format!(
+        r#"id = "{id}"
+secret_file = "{CLUSTER_SECRET}"
+# Keep a copy of this secret elsewhere. Encrypted objects and identities need it.
+store_secret_file = "{STORE_SECRET}"
+encryption = "require"
+# "full-parity" refuses writes during an outage rather than store them with less parity.
+stand_ins = {stand_ins}
+
+# The rest says how the cluster was founded. Commands change the cluster, and edits do not.
+scheme = "{scheme}"
+best_effort = {best_effort}
+partitions = {partitions}
+region = {region}
+{nodes}
+"#
+    )
+}
+
+/// `text` as a TOML string.
+pub fn quoted(text: impl Display) -> String {
+    toml::Value::String(text.to_string()).to_string()
+}

@@ -1,0 +1,138 @@
+//! Where nodes are dialled, and how a node or a command learns the map from any node, without a quorum (RPC service 7).
+
+use crate::map_note::MapNote;
+use crate::secrets::Secrets;
+use futures::future::join_all;
+use placement::Bootstrap;
+use protocol::{ClusterMap, NodeId, wire};
+use runtime::rpc::{self, Class, Method, OPERATOR_ID_MIN, Rpc};
+use runtime::time::Instant;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::net::{Ipv4Addr, SocketAddr};
+
+pub(crate) const SERVICE: u8 = 7;
+/// The meta is the version that the caller has. The reply's body is a [`NoteReply`].
+const FETCH_NOTE: Method = Method(0x0701);
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct NoteReply {
+    /// Only if it is newer than the caller's.
+    pub note: Option<MapNote>,
+    /// Where other machines reach the answering node, if they can.
+    pub address: Option<String>,
+}
+
+/// The addresses in a machine's files, as `HOST:PORT`.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct AddressBook {
+    /// They apply where the map has none.
+    pub hints: BTreeMap<NodeId, String>,
+    /// They apply whatever the map says.
+    pub overrides: BTreeMap<NodeId, String>,
+}
+
+impl AddressBook {
+    /// Adds the addresses of `map` as hints, for nodes that have none yet.
+    #[must_use]
+    pub fn or_from(mut self, map: &ClusterMap) -> AddressBook {
+        for node in &map.nodes {
+            self.hints.entry(node.id).or_insert_with(|| node.address.to_string());
+        }
+        self
+    }
+
+    pub(crate) fn address(&self, node: NodeId, note: Option<&MapNote>) -> Option<String> {
+        let mapped = note.and_then(|note| note.map.nodes.get(&node)?.address.as_ref());
+        let founded = || Some(note?.founding.map.node(node)?.address.to_string());
+        self.overrides.get(&node).or(mapped).or(self.hints.get(&node)).cloned().or_else(founded)
+    }
+
+    /// Gives `rpc` the peers and the founding mark of `note`. Without a note, it gets all addresses of the book.
+    pub(crate) fn apply(&self, rpc: &Rpc, note: Option<&MapNote>) {
+        let listed: Vec<NodeId> =
+            note.map_or_else(|| self.hints.keys().copied().collect(), |note| note.map.nodes.keys().copied().collect());
+        for node in listed.into_iter().chain(self.overrides.keys().copied()) {
+            if note.is_some_and(|note| note.is_removed(node)) {
+                rpc.expel(node);
+            } else if let Some(address) = self.address(node, note) {
+                rpc.introduce_at(node, &address);
+            }
+        }
+        if let Some(note) = note
+            && let Some(mark) = note.map.head.mark
+        {
+            rpc.set_mark(mark, note.has_grown());
+        }
+    }
+}
+
+/// What a machine's files say about how to reach its cluster.
+#[derive(Clone)]
+pub struct Contacts {
+    /// The cluster file. That of a joined node lists no nodes.
+    pub configured: Bootstrap,
+    pub secrets: Secrets,
+    pub addresses: AddressBook,
+    pub note: Option<MapNote>,
+}
+
+impl Contacts {
+    /// Those of a cluster file alone.
+    pub fn of(configured: &Bootstrap, secrets: Secrets) -> Contacts {
+        Contacts { configured: configured.clone(), secrets, addresses: AddressBook::default().or_from(&configured.map), note: None }
+    }
+
+    /// An RPC endpoint under an operator's id. Nothing is sent yet.
+    pub fn connect(&self) -> Rpc {
+        let rpc = connect_rpc(&self.configured.map, &self.secrets);
+        self.addresses.apply(&rpc, self.note.as_ref());
+        rpc
+    }
+
+    /// Takes the newest note that a node returns by `deadline`.
+    pub async fn refresh(&mut self, deadline: Instant) {
+        let rpc = self.connect();
+        self.note = fetch_newer(&rpc, &rpc.known_peers(), self.note.as_ref(), deadline).await.or(self.note.take());
+    }
+}
+
+/// An RPC endpoint from which an operator's command calls the nodes of `map`.
+pub fn connect_rpc(map: &ClusterMap, secrets: &Secrets) -> Rpc {
+    let rpc = Rpc::new(rpc::Settings {
+        node: NodeId(OPERATOR_ID_MIN + runtime::entropy::u64() % OPERATOR_ID_MIN),
+        cluster: map.cluster,
+        secret: secrets.cluster.clone(),
+        // It is never listened to.
+        listen: SocketAddr::from(([0, 0, 0, 0], 0)),
+        peers: map.nodes.iter().map(|node| (node.id, node.address)).collect(),
+    });
+    secrets.apply(&rpc);
+    rpc
+}
+
+/// The replies of those `nodes` that answer by `deadline`.
+pub(crate) async fn ask(rpc: &Rpc, nodes: &[NodeId], version: u64, deadline: Instant) -> Vec<NoteReply> {
+    let ask = async |node: NodeId| {
+        let received = rpc.call(node, Class::Control, FETCH_NOTE, 0, wire::encode(&version).into(), Vec::new(), deadline).await.ok()?;
+        wire::decode::<NoteReply>(&received.body).ok()
+    };
+    join_all(nodes.iter().map(|node| ask(*node))).await.into_iter().flatten().collect()
+}
+
+/// The newest note of `nodes`, if it is newer than `known`.
+pub(crate) async fn fetch_newer(rpc: &Rpc, nodes: &[NodeId], known: Option<&MapNote>, deadline: Instant) -> Option<MapNote> {
+    let replies = ask(rpc, nodes, known.map_or(0, |note| note.map.head.version), deadline).await;
+    MapNote::newest(replies.into_iter().filter_map(|reply| reply.note))
+}
+
+/// Whether only its own machine can reach `address`.
+pub fn is_loopback(address: &str) -> bool {
+    address.parse::<SocketAddr>().map_or(address.to_ascii_lowercase().starts_with("localhost:"), |literal| literal.ip().is_loopback())
+}
+
+/// Where a node that is dialled at `address` listens by default: there, or on all IPv4 interfaces if it is a host name.
+pub fn default_listen(address: &str) -> Option<SocketAddr> {
+    let ip = if is_loopback(address) { Ipv4Addr::LOCALHOST } else { Ipv4Addr::UNSPECIFIED };
+    address.parse().ok().or_else(|| Some(SocketAddr::from((ip, runtime::net::host_and_port(address)?.1))))
+}

@@ -1,0 +1,258 @@
+//! Keeps a running node in step with the live map: its peers, its notes, its drives, and its own rows.
+//!
+//! Always holds:
+//! - A note is replaced only by a newer one that has this node's rows. Rows that the root group lacks are first put back.
+//! - A node takes no founding mark from a peer whose map knows its drives under other uuids.
+
+use crate::discovery::{self, AddressBook, NoteReply};
+use crate::drives::DriveTable;
+use crate::map_note::MapNote;
+use crate::settings::LocalSettings;
+use futures::FutureExt;
+use futures::future::join_all;
+use placement::{Bootstrap, DriveFacts, LiveMap, MapEdit, Membership};
+use protocol::{DriveId, NodeId, ROOT, wire};
+use runtime::disk::Disk;
+use runtime::rpc::{Reply, Request, Rpc};
+use runtime::sync::watch;
+use runtime::time::{now, sleep, timeout};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Between two looks at this node's drives and rows.
+const LOOK: Duration = Duration::from_secs(1);
+/// Between two questions to peers. Their notes lead to a root group that moved while this node was cut off.
+const ASK_EVERY: Duration = Duration::from_secs(5);
+const PEERS_ASKED: usize = 2;
+/// The longest wait for a peer, a drive or the root group.
+const WAIT: Duration = Duration::from_secs(3);
+
+/// A node's one view of the map.
+pub(crate) struct MapFollower {
+    pub founding: Bootstrap,
+    pub local: LocalSettings,
+    pub rpc: Rpc,
+    pub placement: placement::Client,
+    pub groups: consensus::Client,
+    pub drive_table: Arc<DriveTable>,
+    /// The drives that were mounted at the start.
+    pub identities: Vec<drive::Identity>,
+    /// `None` until the cluster stores a map.
+    pub note: watch::Sender<Option<Arc<MapNote>>>,
+    /// The version that was last written to the drives and the state folder, as far as they took it.
+    pub written: watch::Sender<u64>,
+}
+
+impl MapFollower {
+    /// Never returns.
+    pub async fn run(self: Arc<Self>) {
+        serve_note(&self.rpc, self.local.addresses.clone(), self.note.subscribe());
+        futures::join!(self.follow_root(), self.follow_peers(), self.keep_notes(), self.keep_rows());
+    }
+
+    pub fn note(&self) -> Option<Arc<MapNote>> {
+        self.note.borrow().clone()
+    }
+
+    /// Where other machines reach this node, if they can.
+    pub fn own_address(&self) -> Option<String> {
+        own_address(self.rpc.node(), &self.local.addresses, self.note().as_deref())
+    }
+
+    /// Takes `map` if it is newer than the note. False if it lacks rows of this node that could not be put back.
+    pub async fn adopt(&self, map: &LiveMap) -> bool {
+        let known = self.note();
+        if map.head.mark.is_none() || known.as_ref().is_some_and(|known| known.map.head.version >= map.head.version) {
+            return true;
+        }
+        let mut note = MapNote { founding: self.founding.clone(), map: map.clone() };
+        self.local.addresses.apply(&self.rpc, Some(&note));
+        if let Some(edit) = known.and_then(|known| known.readmission(self.rpc.node(), map)) {
+            match self.placement.edit_map(None, edit, now() + WAIT).await {
+                Ok(map) => note.map = LiveMap::clone(&map),
+                Err(error) => {
+                    tracing::warn!(%error, "the root group does not know this node or one of its drives; trying to enter again");
+                    return false;
+                }
+            }
+        }
+        if self.note.send_if_modified(|known| replace_older(known, note)) {
+            self.local.addresses.apply(&self.rpc, self.note().as_deref());
+        }
+        true
+    }
+
+    /// Waits until the root group lists this node. Garbage collection waits only for the reads of listed nodes.
+    pub async fn until_listed(&self) {
+        loop {
+            if let Ok(map) = self.placement.live_map_now(now() + WAIT).await {
+                if map.nodes.contains_key(&self.rpc.node()) {
+                    return;
+                }
+                self.adopt(&map).await;
+            }
+            sleep(LOOK).await;
+        }
+    }
+
+    /// Takes a gateway that has stopped serving out of the map. Its next start puts it back.
+    pub async fn leave(&self) {
+        let node = self.rpc.node();
+        let is_gateway = |note: Arc<MapNote>| !note.is_removed(node) && note.map.drives.values().all(|drive| drive.node != node);
+        if self.note().is_some_and(is_gateway)
+            && let Err(error) = self.placement.edit_map(None, MapEdit::Leave { node }, now() + WAIT).await
+        {
+            tracing::warn!(%error, "this gateway stays in the map; if it stops for good, run `keepstone node remove {node}`");
+        }
+    }
+
+    async fn follow_root(&self) {
+        let mut updates = self.placement.map_updates();
+        loop {
+            let latest = updates.borrow_and_update().clone();
+            match latest {
+                Some(map) if !self.adopt(&map).await => sleep(LOOK).await,
+                _ => updates.changed().await.expect("the client that feeds it is held here"),
+            }
+        }
+    }
+
+    async fn follow_peers(&self) {
+        let mut next = 0;
+        loop {
+            if self.note().is_some_and(|note| note.has_grown()) && self.placement.known_map().is_none() {
+                // The founding voters may all have left. This asks every node.
+                let _ = self.groups.members(ROOT, now() + WAIT).await;
+            }
+            sleep(ASK_EVERY).await;
+            let peers = self.rpc.known_peers();
+            next = (next + PEERS_ASKED) % peers.len().max(1);
+            let asked: Vec<NodeId> = peers.iter().cycle().skip(next).take(PEERS_ASKED.min(peers.len())).copied().collect();
+            // Peers refuse a node that was removed, or that has no mark yet.
+            let rpc = if asked.iter().all(|peer| self.rpc.is_reachable(*peer)) { self.rpc.clone() } else { self.rpc.as_operator() };
+            if let Some(note) = discovery::fetch_newer(&rpc, &asked, self.note().as_deref(), now() + WAIT).await
+                && note.founding.is_same_as(&self.founding)
+                && !note.disowns(&self.identities)
+            {
+                self.adopt(&note.map).await;
+            }
+        }
+    }
+
+    /// Writes each new note, and lets go of the drives that it lists as emptied and removed.
+    async fn keep_notes(&self) {
+        let mut notes = self.note.subscribe();
+        // The state folder has no id.
+        let mut versions: BTreeMap<Option<DriveId>, u64> = BTreeMap::new();
+        loop {
+            let note = notes.borrow_and_update().clone();
+            if let Some(note) = note {
+                let version = note.map.head.version;
+                let drives = self.drive_table.open().into_iter().map(|(drive, disk)| (Some(drive), disk));
+                let all = drives.chain(self.local.state.clone().map(|state| (None, state)));
+                let due: Vec<_> = all.filter(|(id, _)| versions.get(id) != Some(&version)).collect();
+                // A drive that hangs has the write in its queue, and gets no second one.
+                let outcomes = join_all(due.iter().map(|(_, disk)| timeout(WAIT, note.keep(disk)))).await;
+                for ((id, _), outcome) in due.into_iter().zip(outcomes) {
+                    match outcome {
+                        Ok(Err(error)) => tracing::debug!(%error, "cannot write the note `map` yet"),
+                        _ => _ = versions.insert(id, version),
+                    }
+                }
+                let removed = note.map.drives.values().filter(|drive| drive.state == Membership::Removed && !drive.lost);
+                removed.filter(|drive| drive.node == self.rpc.node()).for_each(|drive| self.drive_table.release(drive.id));
+                self.written.send_replace(version);
+            }
+            let _ = timeout(LOOK, notes.changed()).await;
+        }
+    }
+
+    /// Tells the root group this node's zone, address and drives, whenever the open drives change or the cluster first grows.
+    async fn keep_rows(&self) {
+        let (mut notes, mut told) = (self.note.subscribe(), None);
+        loop {
+            let note = notes.borrow_and_update().clone();
+            if let Some(note) = note {
+                // A recovery of the root group may undo an announcement.
+                let unsized_drives = note.map.drives_of(self.rpc.node()).filter(|drive| drive.bytes == 0).count();
+                let state = Some((self.drive_table.drives(), note.has_grown(), unsized_drives));
+                if told != state {
+                    match self.announce(&note, note.has_grown()).await {
+                        Ok(()) => told = state,
+                        Err(error @ placement::Error::Refused(_)) => {
+                            tracing::warn!(%error, "the root group does not take this node's zone, address or drives");
+                            told = state;
+                        }
+                        Err(error) => tracing::debug!(%error, "this node's rows are not updated yet"),
+                    }
+                }
+            }
+            let _ = timeout(LOOK, notes.changed()).await;
+        }
+    }
+
+    /// A founder's address enters the map only `with_address`: until a node joins, the cluster files decide it.
+    pub async fn announce(&self, note: &MapNote, with_address: bool) -> Result<(), placement::Error> {
+        let node = self.rpc.node();
+        let Some(row) = note.map.nodes.get(&node).filter(|row| !row.removed) else { return Ok(()) };
+        if let Some(zone) = self.local.zone.clone().filter(|zone| *zone != row.zone) {
+            if note.has_grown() {
+                tracing::warn!("this node stays in zone {}; to change that, run `keepstone node set {node} --zone {zone}`", row.zone);
+            } else {
+                self.placement.edit_map(None, MapEdit::SetNode { node, address: None, zone: Some(zone), rack: None }, now() + WAIT).await?;
+            }
+        }
+        let mut drives = Vec::new();
+        for (drive, disk) in self.drive_table.open() {
+            let Some(row) = note.map.drives.get(&drive).filter(|row| row.state != Membership::Removed) else { continue };
+            let uuid = self.identities.iter().find(|identity| identity.drive == drive).map(|identity| identity.uuid);
+            let bytes = self.share_of(&disk).await.unwrap_or(row.bytes);
+            if bytes != row.bytes || (row.uuid.is_none() && uuid.is_some()) {
+                drives.push(DriveFacts { drive, uuid, label: row.label.clone(), bytes });
+            }
+        }
+        let address = self.own_address().filter(|_| with_address && row.address.is_none());
+        if address.is_some() || !drives.is_empty() {
+            self.placement.edit_map(None, MapEdit::Announce { node, address, drives }, now() + WAIT).await?;
+        }
+        Ok(())
+    }
+
+    /// The bytes of the file system of `disk`, divided among this node's drives on it. `None` if it does not answer.
+    pub async fn share_of(&self, disk: &Arc<dyn Disk>) -> Option<u64> {
+        let (bytes, device) = self.file_system(disk).await?;
+        let others: Vec<_> = self.drive_table.disks().into_iter().filter(|other| device.is_some() && !Arc::ptr_eq(other, disk)).collect();
+        let found = join_all(others.iter().map(|other| self.file_system(other))).await;
+        Some(bytes / (1 + found.into_iter().flatten().filter(|(_, other)| *other == device).count() as u64))
+    }
+
+    async fn file_system(&self, disk: &Arc<dyn Disk>) -> Option<(u64, Option<u64>)> {
+        let (asked, device_of) = (disk.clone(), self.local.device_of);
+        let ask = move || Some((asked.space().ok()?.total, device_of.and_then(|device_of| device_of(asked.label()))));
+        timeout(WAIT, runtime::disk::run(disk, ask)).await.ok()?
+    }
+}
+
+fn replace_older(known: &mut Option<Arc<MapNote>>, note: MapNote) -> bool {
+    let is_newer = known.as_ref().is_none_or(|known| known.map.head.version < note.map.head.version);
+    if is_newer {
+        *known = Some(Arc::new(note));
+    }
+    is_newer
+}
+
+fn own_address(node: NodeId, addresses: &AddressBook, note: Option<&MapNote>) -> Option<String> {
+    addresses.address(node, note).filter(|address| runtime::net::check_address(address).is_ok())
+}
+
+fn serve_note(rpc: &Rpc, addresses: AddressBook, notes: watch::Receiver<Option<Arc<MapNote>>>) {
+    let node = rpc.node();
+    let serve = move |request: Request| {
+        let (known, note) = (wire::decode::<u64>(&request.meta).unwrap_or(u64::MAX), notes.borrow().clone());
+        let address = own_address(node, &addresses, note.as_deref());
+        let note = note.as_deref().filter(|note| note.map.head.version > known).cloned();
+        std::future::ready(Reply { body: vec![wire::encode(&NoteReply { note, address }).into()], ..Reply::default() }).boxed()
+    };
+    rpc.register(discovery::SERVICE, Arc::new(serve));
+}

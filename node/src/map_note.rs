@@ -1,0 +1,82 @@
+//! The note `map`: a node's copy of the live map, on each drive and in its state folder. By it the node finds its peers at a start, also
+//! after all founders have left. It has the form of the note `founding`.
+
+use crate::founding_note;
+use drive::Identity;
+use placement::{Bootstrap, LiveMap, MapDrive, MapEdit};
+use protocol::NodeId;
+use runtime::disk::{self, Disk};
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
+
+/// The name of the file.
+pub const NOTE: &str = "map";
+
+/// The cluster as it was founded, and as a node last saw it.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct MapNote {
+    pub founding: Bootstrap,
+    pub map: LiveMap,
+}
+
+impl MapNote {
+    /// `None` if these bytes of the file are damaged.
+    pub fn decode(content: &[u8]) -> Option<MapNote> {
+        founding_note::decode(content).ok()
+    }
+
+    /// `None` if the note is missing or unreadable.
+    pub(crate) async fn read(disk: &Arc<dyn Disk>) -> Option<MapNote> {
+        let noted = disk.clone();
+        disk::run(disk, move || founding_note::read_named(&noted, NOTE).ok()?).await
+    }
+
+    /// Writes the note durably, unless it is there already.
+    pub(crate) async fn keep(&self, disk: &Arc<dyn Disk>) -> disk::Result<()> {
+        if MapNote::read(disk).await.as_ref() == Some(self) {
+            return Ok(());
+        }
+        let (noted, note) = (disk.clone(), self.clone());
+        disk::run(disk, move || founding_note::keep_named(&noted, NOTE, &note)).await
+    }
+
+    /// The one with the highest version.
+    pub fn newest(notes: impl IntoIterator<Item = MapNote>) -> Option<MapNote> {
+        notes.into_iter().max_by_key(|note| note.map.head.version)
+    }
+
+    /// Whether a node has joined. The founders' files then no longer describe the whole cluster.
+    pub fn has_grown(&self) -> bool {
+        self.map.nodes.values().any(|node| node.nonce.is_some())
+    }
+
+    /// Fails if the cluster has grown: a second bootstrap would serve an empty store under the id and secret of the real one.
+    pub fn permit_founding(&self) -> Result<(), String> {
+        if !self.has_grown() {
+            return Ok(());
+        }
+        Err(format!(
+            "other nodes have joined cluster {}, so it is not founded again, and this node's drives are missing. Bring them back, or mount \
+             them. If they are gone for good, run `keepstone drive replace FOLDER` for each emptied folder, and start the node",
+            self.map.head.cluster
+        ))
+    }
+
+    /// Whether one of these drives has a founding drive's id but another uuid: a second bootstrap made it.
+    pub(crate) fn disowns(&self, drives: &[Identity]) -> bool {
+        let known = |drive: &Identity| self.map.drives.get(&drive.drive)?.uuid;
+        drives.iter().any(|drive| !drive.drive.is_replacement() && known(drive).is_some_and(|uuid| uuid != drive.uuid))
+    }
+
+    pub(crate) fn is_removed(&self, node: NodeId) -> bool {
+        self.map.nodes.get(&node).is_some_and(|node| node.removed)
+    }
+
+    /// The edit that restores the rows of `node`, if `newer` lacks any. A recovered root group may, and so does one that a gateway left.
+    pub(crate) fn readmission(&self, node: NodeId, newer: &LiveMap) -> Option<MapEdit> {
+        let row = self.map.nodes.get(&node).filter(|row| !row.removed)?;
+        let drives: Vec<MapDrive> = self.map.drives_of(node).filter(|drive| !newer.drives.contains_key(&drive.id)).cloned().collect();
+        let is_needed = newer.nodes.get(&node).is_none_or(|known| !known.removed && !drives.is_empty());
+        is_needed.then(|| MapEdit::Readmit { node: row.clone(), drives })
+    }
+}

@@ -1,0 +1,182 @@
+//! What a starting node finds out about its cluster before it listens: from its drives, its state folder and its peers.
+//!
+//! Always holds: drives from a second bootstrap never run in, or beside, a cluster that this node knows to have grown.
+
+use super::Error;
+use crate::discovery::Contacts;
+use crate::drives::{self, DriveFolder, MountedDrive, RefusedDrive};
+use crate::founding::{self, FoundingState};
+use crate::map_note::MapNote;
+use crate::serving::WRITER_TRY;
+use crate::settings::{Bootstrap, LocalSettings, Settings};
+use crate::{addition, founding_note, look_alikes, raft_groups, replacement};
+use placement::{LiveMap, MapDrive, Membership};
+use protocol::{DriveId, NodeId};
+use runtime::time;
+use std::time::Duration;
+
+/// Attempts to replace all drives of a new machine, and the pause after each.
+const RENEWALS: usize = 60;
+const RENEWAL_PAUSE: Duration = Duration::from_secs(1);
+/// The longest wait for the peers' notes.
+const PEERS_WAIT: Duration = Duration::from_secs(1);
+
+pub(super) struct Recollection {
+    pub mounted: Vec<MountedDrive>,
+    /// Without the folders that wait to be added.
+    pub refused: Vec<RefusedDrive>,
+    pub standing: FoundingState,
+    pub note: Option<MapNote>,
+}
+
+/// Mounts `drives`. Fails if the node must not run.
+pub(super) async fn recollect(settings: &Settings, local: &LocalSettings, drives: Vec<DriveFolder>) -> Result<Recollection, Error> {
+    let (node, given, cluster) = (settings.node, drives.len(), settings.configured.map.cluster);
+    let mut contacts = Contacts { addresses: local.addresses.clone(), ..Contacts::of(&settings.configured, settings.secrets.clone()) };
+    if let Some(state) = &local.state {
+        contacts.note = MapNote::read(state).await.filter(|note| note.map.head.cluster == cluster);
+    }
+    renew(node, &mut contacts, &drives).await;
+    let mut pending = Vec::new();
+    for disk in drives.iter().flatten() {
+        pending.extend(addition::requested(disk).await.map(|_| disk.label().to_owned()));
+    }
+    let (mounted, mut refused) = mount(settings, drives).await.map_err(Error::DuplicateDrive)?;
+    refused.retain(|drive| !pending.contains(&drive.label));
+    let standing = if mounted.is_empty() { None } else { Some(standing(settings, &mounted, given).await?) };
+    let is_new = matches!(standing, Some(FoundingState::New(_) | FoundingState::Noting(_)));
+    let identities: Vec<_> = mounted.iter().map(|drive| drive.identity).collect();
+    let mut notes = Vec::from_iter(contacts.note.take());
+    for drive in &mounted {
+        notes.extend(MapNote::read(&drive.disk).await);
+    }
+    for foreign in notes.extract_if(.., |note| is_new || note.disowns(&identities)) {
+        foreign.permit_founding().map_err(Error::Founding)?;
+    }
+    let mut note = MapNote::newest(notes);
+    // The node may have been moved or removed while it was stopped.
+    if !is_new && (local.state.is_some() || note.as_ref().is_some_and(MapNote::has_grown)) {
+        contacts.note.clone_from(&note);
+        contacts.refresh(time::now() + PEERS_WAIT).await;
+        let is_ours =
+            |newer: &MapNote| standing.as_ref().is_none_or(|own| own.founding().is_same_as(&newer.founding)) && !newer.disowns(&identities);
+        let is_complete = |newer: &MapNote| note.as_ref().is_none_or(|own| own.readmission(node, &newer.map).is_none());
+        note = contacts.note.filter(is_ours).filter(is_complete).or(note);
+    }
+    if note.as_ref().is_some_and(|note| note.is_removed(node)) {
+        return Err(Error::Founding(founding::removed(node)));
+    }
+    let needs_no_drive = |map: &LiveMap| map.nodes.contains_key(&node) && (!pending.is_empty() || map.drives_of(node).next().is_none());
+    let standing = match (standing, &note) {
+        (Some(standing), _) => standing,
+        (None, Some(note)) if needs_no_drive(&note.map) => FoundingState::Founded(note.founding.clone()),
+        (None, _) if refused.is_empty() => {
+            let advice =
+                "Check `drives` and `state` in its file, and that other nodes run. If its data is gone, delete its files and join again";
+            return Err(Error::Founding(format!("node {node} has no drive here, and no map that lists it without drives. {advice}")));
+        }
+        (None, _) => return Err(Error::NoDrives(refused)),
+    };
+    Ok(Recollection { mounted, refused, standing, note })
+}
+
+/// Drops the drives that were emptied and removed, and reports each drive of `node` that no folder holds.
+pub(super) fn judge(
+    founded: &Bootstrap,
+    note: Option<&MapNote>,
+    node: NodeId,
+    mounted: &mut Vec<MountedDrive>,
+    refused: &mut Vec<RefusedDrive>,
+) {
+    let is_emptied = |drive: &MapDrive| drive.node == node && drive.state == Membership::Removed && !drive.lost;
+    let founded_with = founded.map.node(node).map(|node| node.drives.len());
+    let has_changed = |map: &&LiveMap| founded_with != Some(map.drives_of(node).count()) || map.drives.values().any(is_emptied);
+    let Some(map) = note.map(|note| &note.map).filter(has_changed) else { return drives::judge_by(founded, node, mounted, refused) };
+    // A drive that the note lacks may be newer than the note.
+    let stays = |id: DriveId| map.drives.get(&id).map_or(id.is_replacement(), |drive| !is_emptied(drive));
+    mounted.retain(|drive| stays(drive.identity.drive));
+    let mut folders = std::mem::take(refused);
+    for drive in map.drives_of(node).filter(|drive| mounted.iter().all(|mounted| mounted.identity.drive != drive.id)) {
+        let folder = folders.extract_if(.., |folder| folder.drive == drive.id || folder.label == drive.label).next();
+        let unlisted = || (drive.label.clone(), "no folder holds it: mount its disk, or list its folder in the node's file".to_owned());
+        let renamed = |folder: RefusedDrive| {
+            (folder.label, folder.reason.replace(&format!("drive {} ", folder.drive), &format!("drive {} ", drive.id)))
+        };
+        let (label, reason) = folder.map_or_else(unlisted, renamed);
+        refused.push(RefusedDrive { drive: drive.id, label, reason });
+    }
+    for RefusedDrive { label, .. } in folders {
+        tracing::warn!("{label} holds no drive of this node, and is not used; `keepstone drive add {label}` would add it");
+    }
+}
+
+/// Replaces all drives before startup, if some folders hold a replacement request and none holds a drive. The other nodes must have a quorum
+/// of the root group. A node that still has some drives starts with those, and replaces the others while it runs.
+async fn renew(node: NodeId, contacts: &mut Contacts, drives: &[DriveFolder]) {
+    if replacement::requests(drives).await.is_empty() || !replacement::formatted(drives).await.is_empty() {
+        return;
+    }
+    for _ in 0..RENEWALS {
+        contacts.refresh(time::now() + PEERS_WAIT).await;
+        let rpc = contacts.connect();
+        let others: Vec<NodeId> = rpc.known_peers().into_iter().filter(|other| *other != node).collect();
+        let heard = founding::ask(&rpc, &others, time::now() + WRITER_TRY).await;
+        let founded = heard.into_values().find_map(|heard| match heard {
+            founding::FoundingAnswer::Said(FoundingState::Founded(founding)) => Some(founding),
+            _ => None,
+        });
+        if let Some(founded) = founded {
+            let groups = consensus::Client::new(rpc.clone(), raft_groups::groups(&founded));
+            let placement = placement::Client::new(rpc.clone(), groups);
+            let (asked, taken) = (replacement::requests(drives).await, replacement::formatted(drives).await);
+            replacement::replace(node, &founded, &placement, &taken, asked).await;
+        }
+        if replacement::requests(drives).await.is_empty() {
+            return;
+        }
+        time::sleep(RENEWAL_PAUSE).await;
+    }
+    tracing::error!("cannot replace this node's drives yet: no other node answers, or the root group does not agree");
+}
+
+/// The node's bootstrap state, from what its drives hold.
+async fn standing(settings: &Settings, mounted: &[MountedDrive], given: usize) -> Result<FoundingState, Error> {
+    let has_run = mounted.iter().any(|drive| drive.has_had_replicas || drive.identity.drive.is_replacement());
+    if let Some(noted) = mounted.iter().find_map(|drive| drive.founding.clone()) {
+        return Ok(if has_run { FoundingState::Founded(noted) } else { FoundingState::Noting(noted) });
+    }
+    if has_run {
+        for drive in mounted {
+            let (disk, id) = (drive.disk.clone(), drive.identity.drive);
+            if let Some(stored) = runtime::disk::run(&drive.disk, move || founding_note::stored(&disk, id)).await {
+                return Ok(FoundingState::Founded(stored));
+            }
+        }
+        return Ok(FoundingState::Unsure(settings.configured.clone()));
+    }
+    let configured = &settings.configured;
+    let listed = configured.map.node(settings.node).ok_or(Error::NotListed(settings.node))?.drives.len();
+    if listed != given {
+        return Err(Error::Drives { node: settings.node, listed, given });
+    }
+    if let Some(fault) = settings.faults.first() {
+        return Err(Error::Founding(fault.to_string()));
+    }
+    look_alikes::check(&configured.map).and_then(|()| configured.check()).map_err(Error::Founding)?;
+    Ok(FoundingState::New(configured.clone()))
+}
+
+async fn mount(settings: &Settings, drives: Vec<DriveFolder>) -> Result<(Vec<MountedDrive>, Vec<RefusedDrive>), drives::DuplicateDrive> {
+    let Some(first) = drives.iter().flatten().next().cloned() else {
+        return Ok((Vec::new(), drives.into_iter().filter_map(Result::err).collect()));
+    };
+    let (cluster, node) = (settings.configured.map.cluster, settings.node);
+    let (mounted, refused) = runtime::disk::run(&first, move || drives::mount(cluster, node, drives)).await?;
+    for drive in mounted.iter().filter(|drive| drive.identity.drive.is_replacement() && !drive.has_had_replicas) {
+        let disk = drive.disk.clone();
+        if let Err(error) = runtime::disk::run(&drive.disk, move || addition::finish(&disk)).await {
+            drive.disk.close(&error.to_string());
+        }
+    }
+    Ok((mounted, refused))
+}

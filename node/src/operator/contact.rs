@@ -1,0 +1,83 @@
+//! How an operator finds a cluster whose nodes change, and invites more.
+
+use super::Operator;
+use crate::discovery::{self, Contacts};
+use crate::founding::{self, FoundingAnswer, FoundingState};
+use crate::joining::Token;
+use crate::map_note::MapNote;
+use placement::{Error, Invitation};
+use protocol::ROOT;
+use runtime::rpc::Rpc;
+use runtime::time::{Instant, now, sleep, wall_ms};
+use std::time::Duration;
+
+/// The longest wait for the nodes' notes, and the pause before they are asked again.
+const NOTES_WAIT: Duration = Duration::from_secs(2);
+/// Addresses in a token.
+const ADDRESSES_MAX: usize = 8;
+
+impl Operator {
+    /// Connects by what `contacts` knows, and follows the nodes' addresses in a task of its own.
+    pub fn at(contacts: Contacts) -> Operator {
+        let (rpc, note) = (contacts.connect(), contacts.note.as_ref());
+        let founded = note.map_or(&contacts.configured, |note| &note.founding);
+        let mut map = note.map_or_else(|| founded.map.clone(), |note| note.map.in_service());
+        for node in &mut map.nodes {
+            node.address = contacts.addresses.address(node.id, note).and_then(|address| address.parse().ok()).unwrap_or(node.address);
+        }
+        let operator = Operator::over(rpc.clone(), founded, map, &contacts.secrets);
+        Operator { _following: Some(runtime::task::spawn(follow(rpc, operator.groups.clone(), contacts))), ..operator }
+    }
+
+    /// As [`Operator::at`], with the map and the bootstrap record that nodes return by `deadline`.
+    pub async fn find_at(mut contacts: Contacts, deadline: Instant) -> Operator {
+        let rpc = contacts.connect();
+        let nodes = rpc.known_peers();
+        // Nodes below level 4 have no note.
+        let (newer, heard) =
+            futures::join!(discovery::fetch_newer(&rpc, &nodes, contacts.note.as_ref(), deadline), founding::ask(&rpc, &nodes, deadline));
+        contacts.note = newer.or(contacts.note);
+        let founded = heard.into_values().find_map(|heard| match heard {
+            FoundingAnswer::Said(FoundingState::Founded(founding)) => Some(founding),
+            _ => None,
+        });
+        Operator::at(Contacts { configured: founded.unwrap_or(contacts.configured), ..contacts })
+    }
+
+    /// The addresses that an invitation would name. Fails if the cluster cannot take a node.
+    pub async fn addresses_to_join(&self, deadline: Instant) -> Result<Vec<String>, Error> {
+        self.placement.seeded_map(deadline).await?;
+        let replies = discovery::ask(&self.view.rpc, &self.view.rpc.known_peers(), u64::MAX, deadline.min(now() + NOTES_WAIT)).await;
+        if replies.is_empty() {
+            return Err(Error::Unavailable("no node told its address in time".to_owned()));
+        }
+        let addresses: Vec<String> = replies.into_iter().filter_map(|reply| reply.address).take(ADDRESSES_MAX).collect();
+        if addresses.is_empty() {
+            let advice = "Restart `keepstone up` with `--rpc HOST:7100 --zone NAME`, or correct `address` in the cluster file";
+            return Err(Error::Refused(format!("no node has an address that another machine could dial. {advice}")));
+        }
+        Ok(addresses)
+    }
+
+    /// Lets `uses` machines join within `lifetime`, in `zone` or in any. The root group stores only a hash of the token.
+    pub async fn invite(&self, zone: Option<String>, uses: u32, lifetime: Duration, deadline: Instant) -> Result<Token, Error> {
+        let (token, hash) = Token::draw(self.founded.map.cluster, self.addresses_to_join(deadline).await?, self.view.rpc.public_key());
+        let expires_ms = wall_ms().saturating_add(lifetime.as_millis().try_into().unwrap_or(u64::MAX));
+        self.placement.invite(hash, Invitation { zone, expires_ms, uses }, deadline).await?;
+        Ok(token)
+    }
+}
+
+async fn follow(rpc: Rpc, groups: consensus::Client, mut contacts: Contacts) {
+    loop {
+        if let Some(newer) = discovery::fetch_newer(&rpc, &rpc.known_peers(), contacts.note.as_ref(), now() + NOTES_WAIT).await {
+            contacts.addresses.apply(&rpc, Some(&newer));
+            contacts.note = Some(newer);
+        }
+        if contacts.note.as_ref().is_some_and(MapNote::has_grown) {
+            // The founding voters may all have left. This asks every node.
+            let _ = groups.members(ROOT, now() + NOTES_WAIT).await;
+        }
+        sleep(NOTES_WAIT).await;
+    }
+}

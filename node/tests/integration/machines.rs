@@ -1,0 +1,130 @@
+//! Machines on which an operator types the manual's commands. Each has its own disks, files and loopback ports. They share a working
+//! folder, which carries invitations.
+
+use crate::ports;
+use jepsen_like::s3::{Client, Credentials};
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+use std::time::{Duration, Instant};
+
+const NAMES: [&str; 5] = ["a1", "b1", "c1", "a2", "g1"];
+
+/// All servers are killed when it is dropped.
+pub struct Machines {
+    root: tempfile::TempDir,
+    first_port: u16,
+    servers: BTreeMap<String, Child>,
+}
+
+impl Machines {
+    pub fn new() -> Machines {
+        let machines = Machines { root: tempfile::tempdir().unwrap(), first_port: ports::reserve(), servers: BTreeMap::new() };
+        NAMES.iter().for_each(|name| (1..=4).for_each(|disk| fs::create_dir_all(machines.path(name, &format!("disks/{disk}"))).unwrap()));
+        machines
+    }
+
+    pub fn path(&self, machine: &str, path: &str) -> PathBuf {
+        self.root.path().join(machine).join(path)
+    }
+
+    /// The RPC port. S3 has the next one.
+    fn port(&self, machine: &str) -> u16 {
+        self.first_port + 2 * NAMES.iter().zip(0..).find(|(name, _)| **name == machine).unwrap().1
+    }
+
+    /// `line` with the machine's paths, and with local ports for all hosts.
+    fn command(&self, machine: &str, line: &str) -> Command {
+        let rooted = line.replace(" /", &format!(" {}", self.path(machine, "").display()));
+        let local =
+            |line: String, name: &&str| line.replace(&format!("{name}.example.com:7100"), &format!("localhost:{}", self.port(name)));
+        let mut line = NAMES.iter().fold(rooted, local);
+        assert!(!line.contains("example.com"), "{line}");
+        if ["keepstone init", "keepstone node join", "keepstone up"].iter().any(|command| line.starts_with(command)) {
+            line += &format!(" --listen {} --metrics off", self.port(machine) + 1);
+        }
+        let binaries = Path::new(env!("CARGO_BIN_EXE_keepstone")).parent().unwrap();
+        let mut command = Command::new("sh");
+        command.arg("-c").arg(format!("exec {line}")).current_dir(self.root.path()).stdin(Stdio::null());
+        command.env("PATH", format!("{}:/usr/bin:/bin", binaries.display()));
+        command.env("KEEPSTONE_CONFIG", self.path(machine, "etc/keepstone/node.toml"));
+        command
+    }
+
+    /// What a command prints, as an error if it fails.
+    pub fn attempt(&self, machine: &str, line: &str) -> Result<String, String> {
+        let output = self.command(machine, line).output().unwrap();
+        let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+        if output.status.success() { Ok(text) } else { Err(text) }
+    }
+
+    pub fn run(&self, machine: &str, line: &str) -> String {
+        self.attempt(machine, line).unwrap_or_else(|text| panic!("{machine}: {line}\n{text}"))
+    }
+
+    pub fn refuses(&self, machine: &str, line: &str, reason: &str) {
+        let outcome = self.attempt(machine, line);
+        assert!(outcome.as_ref().is_err_and(|text| text.contains(reason)), "{machine}: {line}\n{outcome:?}");
+    }
+
+    /// Repeats a command until it succeeds and prints `wanted`.
+    pub fn until(&self, machine: &str, line: &str, wanted: &str) {
+        eventually(|| self.attempt(machine, line).and_then(|text| if text.contains(wanted) { Ok(()) } else { Err(text) }));
+    }
+
+    pub fn start(&mut self, machine: &str, line: &str) {
+        let log = File::create(self.path(machine, "log")).unwrap();
+        let server = self.command(machine, line).stdout(log.try_clone().unwrap()).stderr(log).spawn().unwrap();
+        assert!(self.servers.insert(machine.to_owned(), server).is_none());
+    }
+
+    /// Waits until the machine's server has printed `wanted`.
+    pub fn logs(&mut self, machine: &str, wanted: &str) {
+        eventually(|| {
+            let ended = self.servers.get_mut(machine).unwrap().try_wait().unwrap();
+            let log = fs::read_to_string(self.path(machine, "log")).unwrap();
+            assert!(ended.is_none() || log.contains(wanted), "{machine} has ended");
+            if log.contains(wanted) { Ok(()) } else { Err(format!("{machine} does not say {wanted:?}")) }
+        });
+    }
+
+    pub fn serve(&mut self, machine: &str, line: &str) {
+        self.start(machine, line);
+        self.logs(machine, "serves S3");
+    }
+
+    /// Sends `signal` to the machine's server, and waits for its end.
+    pub fn stop(&mut self, machine: &str, signal: &str) {
+        let mut server = self.servers.remove(machine).unwrap();
+        if server.try_wait().unwrap().is_none() {
+            Command::new("kill").args(["-s", signal, &server.id().to_string()]).status().unwrap();
+        }
+        server.wait().unwrap();
+    }
+
+    /// A client with the keys in the machine's own file.
+    pub fn client(&self, machine: &str) -> Client {
+        let text = fs::read_to_string(self.path(machine, "etc/keepstone/credentials.toml")).unwrap();
+        let keys: node::config::Credentials = toml::from_str(&text).unwrap();
+        Client::new(([127, 0, 0, 1], self.port(machine) + 1).into(), Credentials::new(keys.access_key, keys.secret_key), "us-east-1")
+    }
+}
+
+impl Drop for Machines {
+    fn drop(&mut self) {
+        for (machine, mut server) in std::mem::take(&mut self.servers) {
+            let _ = (server.kill(), server.wait());
+            eprintln!("log of {machine}:\n{}", fs::read_to_string(self.path(&machine, "log")).unwrap_or_default());
+        }
+    }
+}
+
+/// Panics with the last error if `check` does not pass within three minutes.
+pub fn eventually(mut check: impl FnMut() -> Result<(), String>) {
+    let end = Instant::now() + Duration::from_secs(180);
+    while let Err(why) = check() {
+        assert!(Instant::now() < end, "{why}");
+        std::thread::sleep(Duration::from_millis(500));
+    }
+}
