@@ -230,7 +230,7 @@ impl DriveTable {
         places.resize(count.max(places.len()), None);
     }
 
-    /// Closes and forgets a drive that has left the cluster, so that its disk can be unmounted.
+    /// Closes and forgets a drive that has left the cluster.
     pub(crate) fn release(&self, drive: DriveId) {
         let released = self.state().disks.remove(&drive);
         self.state().refused.remove(&drive);

@@ -5,19 +5,19 @@
 //! - A node takes no founding mark from a peer whose map knows its drives under other uuids.
 
 use crate::discovery::{self, AddressBook, NoteReply};
-use crate::drives::DriveTable;
+use crate::drives::{DriveTable, REMOVED};
 use crate::map_note::MapNote;
 use crate::settings::LocalSettings;
 use futures::FutureExt;
 use futures::future::join_all;
-use placement::{Bootstrap, DriveFacts, LiveMap, MapEdit, Membership};
+use placement::{Bootstrap, DriveFacts, LiveMap, MapDrive, MapEdit, Membership};
 use protocol::{DriveId, NodeId, ROOT, wire};
 use runtime::disk::Disk;
 use runtime::rpc::{Reply, Request, Rpc};
 use runtime::sync::watch;
 use runtime::time::{now, sleep, timeout};
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 /// Between two looks at this node's drives and rows.
@@ -35,6 +35,8 @@ pub(crate) struct MapFollower {
     pub rpc: Rpc,
     pub placement: placement::Client,
     pub groups: consensus::Client,
+    pub host: Weak<consensus::Host>,
+    pub storage: Weak<storage::Server>,
     pub drive_table: Arc<DriveTable>,
     /// The drives that were mounted at the start.
     pub identities: Vec<drive::Identity>,
@@ -161,10 +163,19 @@ impl MapFollower {
                     }
                 }
                 let removed = note.map.drives.values().filter(|drive| drive.state == Membership::Removed && !drive.lost);
-                removed.filter(|drive| drive.node == self.rpc.node()).for_each(|drive| self.drive_table.release(drive.id));
+                removed.filter(|drive| drive.node == self.rpc.node()).for_each(|drive| self.release(drive));
                 self.written.send_replace(version);
             }
             let _ = timeout(LOOK, notes.changed()).await;
+        }
+    }
+
+    /// Closes all files of a drive, so that its disk can be unmounted. It can be repeated.
+    fn release(&self, drive: &MapDrive) {
+        self.drive_table.release(drive.id);
+        if let Some((host, storage)) = self.host.upgrade().zip(self.storage.upgrade()) {
+            host.release_drive(drive.id);
+            storage.refuse_drive(drive.id, drive.label.clone(), REMOVED.to_owned());
         }
     }
 

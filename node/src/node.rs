@@ -17,16 +17,16 @@ use crate::secrets::Secrets;
 use crate::serving::{HeldBytes, Local, Readiness, S3Endpoint, WRITER_TRY, serve_s3};
 use crate::settings::{Bootstrap, ListenPolicy, LocalSettings, Settings};
 use crate::spare_watch::SpareWatch;
-use crate::{discovery, file_edits, level_note, look_alikes, raft_groups};
+use crate::{file_edits, level_note, look_alikes, raft_groups};
 use placement::Heartbeat;
 use protocol::{DriveId, GroupId, NodeId, ROOT, Volume, VolumeId};
-use recollection::Recollection;
+use recollection::{Recollection, introduce, open_rpc, recollect};
 use runtime::disk::Disk;
-use runtime::rpc::{self, Rpc};
+use runtime::rpc::Rpc;
 use runtime::sync::watch;
 use runtime::task::{self, Task};
 use runtime::time::{self, Instant};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -87,7 +87,7 @@ impl Node {
     pub async fn start_with(settings: Settings, drives: Vec<DriveFolder>, mut local: LocalSettings) -> Result<Node, Error> {
         local.addresses = local.addresses.or_from(&settings.configured.map);
         let places = drives.iter().map(|disk| disk.as_ref().ok().map(Arc::downgrade)).collect();
-        let Recollection { mut mounted, mut refused, standing, note } = recollection::recollect(&settings, &local, drives).await?;
+        let Recollection { mut mounted, mut refused, pending, standing, note } = recollect(&settings, &local, drives).await?;
         local.addresses = local.addresses.or_from(&standing.founding().map);
         let rpc = open_rpc(&settings, &local, standing.founding(), note.as_ref())?;
         let level = level_note::read(&mounted).await.max(if note.is_some() { placement::level::LEVEL_4 } else { 1 });
@@ -100,6 +100,7 @@ impl Node {
         }
         let founded = founding::settle(&rpc, standing, &mut mounted, &refused).await.map_err(Error::Founding)?;
         recollection::judge(&founded, note.as_ref(), settings.node, &mut mounted, &mut refused);
+        refused.retain(|drive| !pending.contains(&drive.label));
         if mounted.is_empty() && note.is_none() {
             return Err(Error::NoDrives(refused));
         }
@@ -163,6 +164,8 @@ impl Node {
             placement: placement.clone(),
             groups: host.client(),
             drive_table: drive_table.clone(),
+            host: Arc::downgrade(&host),
+            storage: Arc::downgrade(&storage),
             identities: mounted.iter().map(|drive| drive.identity).collect(),
             note: watch::channel(note.map(Arc::new)).0,
             written: watch::channel(0).0,
@@ -384,26 +387,6 @@ fn fed(
     changes: placement::Changes,
 ) -> impl Fn(GroupId) -> Arc<dyn consensus::StateMachine> {
     move |group| if group == ROOT { changes.fed_by(machine(group)) } else { machine(group) }
-}
-
-/// The node's endpoint, with the peers of `note`, or else of the bootstrap record.
-fn open_rpc(settings: &Settings, local: &LocalSettings, founding: &Bootstrap, note: Option<&MapNote>) -> Result<Rpc, Error> {
-    let (node, cluster, secret) = (settings.node, founding.map.cluster, settings.secrets.cluster.clone());
-    let address = local.addresses.address(node, note);
-    let listen = local.listen.or_else(|| discovery::default_listen(address.as_ref()?)).ok_or(Error::NotListed(node))?;
-    let rpc = Rpc::new(rpc::Settings { node, cluster, secret, listen, peers: BTreeMap::new() });
-    settings.secrets.apply(&rpc);
-    introduce(&rpc, local, founding, note);
-    Ok(rpc)
-}
-
-fn introduce(rpc: &Rpc, local: &LocalSettings, founding: &Bootstrap, note: Option<&MapNote>) {
-    let mut addresses = local.addresses.clone().or_from(&founding.map);
-    if founding.map.node(rpc.node()).is_some() {
-        // An edited cluster file makes no peers.
-        addresses.hints.retain(|node, _| founding.map.node(*node).is_some());
-    }
-    addresses.apply(rpc, note);
 }
 
 /// Keeps the report's list of ignored settings current: a command may bring the map into line with the file.

@@ -110,6 +110,12 @@ impl Host {
         Ok(())
     }
 
+    /// End the driver of a drive that has left the cluster, and so close its files.
+    pub fn release_drive(&self, drive: DriveId) {
+        self.drivers.lock().expect("no holder panics").retain(|(id, ..)| *id != drive);
+        self.shared.driver_ended(drive, false);
+    }
+
     /// The replicas that the bootstrap of the cluster put on `drive`.
     fn founders_on(&self, drive: DriveId) -> BTreeSet<Key> {
         let founders = self.shared.founding.values().flat_map(|spec| {

@@ -3,7 +3,7 @@
 //! Always holds: drives from a second bootstrap never run in, or beside, a cluster that this node knows to have grown.
 
 use super::Error;
-use crate::discovery::Contacts;
+use crate::discovery::{self, Contacts};
 use crate::drives::{self, DriveFolder, MountedDrive, RefusedDrive};
 use crate::founding::{self, FoundingState};
 use crate::map_note::MapNote;
@@ -12,7 +12,9 @@ use crate::settings::{Bootstrap, LocalSettings, Settings};
 use crate::{addition, founding_note, look_alikes, raft_groups, replacement};
 use placement::{LiveMap, MapDrive, Membership};
 use protocol::{DriveId, NodeId};
+use runtime::rpc::{self, Rpc};
 use runtime::time;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// Attempts to replace all drives of a new machine, and the pause after each.
@@ -25,6 +27,8 @@ pub(super) struct Recollection {
     pub mounted: Vec<MountedDrive>,
     /// Without the folders that wait to be added.
     pub refused: Vec<RefusedDrive>,
+    /// The labels of those. The map may have their drives already.
+    pub pending: Vec<String>,
     pub standing: FoundingState,
     pub note: Option<MapNote>,
 }
@@ -77,7 +81,7 @@ pub(super) async fn recollect(settings: &Settings, local: &LocalSettings, drives
         }
         (None, _) => return Err(Error::NoDrives(refused)),
     };
-    Ok(Recollection { mounted, refused, standing, note })
+    Ok(Recollection { mounted, refused, pending, standing, note })
 }
 
 /// Drops the drives that were emptied and removed, and reports each drive of `node` that no folder holds.
@@ -108,6 +112,26 @@ pub(super) fn judge(
     for RefusedDrive { label, .. } in folders {
         tracing::warn!("{label} holds no drive of this node, and is not used; `keepstone drive add {label}` would add it");
     }
+}
+
+/// The node's endpoint, with the peers of `note`, or else of the bootstrap record.
+pub(super) fn open_rpc(settings: &Settings, local: &LocalSettings, founding: &Bootstrap, note: Option<&MapNote>) -> Result<Rpc, Error> {
+    let (node, cluster, secret) = (settings.node, founding.map.cluster, settings.secrets.cluster.clone());
+    let address = local.addresses.address(node, note);
+    let listen = local.listen.or_else(|| discovery::default_listen(address.as_ref()?)).ok_or(Error::NotListed(node))?;
+    let rpc = Rpc::new(rpc::Settings { node, cluster, secret, listen, peers: BTreeMap::new() });
+    settings.secrets.apply(&rpc);
+    introduce(&rpc, local, founding, note);
+    Ok(rpc)
+}
+
+pub(super) fn introduce(rpc: &Rpc, local: &LocalSettings, founding: &Bootstrap, note: Option<&MapNote>) {
+    let mut addresses = local.addresses.clone().or_from(&founding.map);
+    if founding.map.node(rpc.node()).is_some() {
+        // An edited cluster file makes no peers.
+        addresses.hints.retain(|node, _| founding.map.node(*node).is_some());
+    }
+    addresses.apply(rpc, note);
 }
 
 /// Replaces all drives before startup, if some folders hold a replacement request and none holds a drive. The other nodes must have a quorum

@@ -69,6 +69,8 @@ impl Operator {
 }
 
 async fn follow(rpc: Rpc, groups: consensus::Client, mut contacts: Contacts) {
+    // Most commands end sooner, and need not dial every node.
+    sleep(NOTES_WAIT / 4).await;
     loop {
         if let Some(newer) = discovery::fetch_newer(&rpc, &rpc.known_peers(), contacts.note.as_ref(), now() + NOTES_WAIT).await {
             contacts.addresses.apply(&rpc, Some(&newer));

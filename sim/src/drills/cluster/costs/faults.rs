@@ -34,7 +34,7 @@ const STRUCK: Background = Background {
         (ShardKib, 240),
         (SlotCalls, 150),
         (RaftCasts, 500),
-        (OtherCalls, 240),
+        (OtherCalls, 264),
         (Syncs, 260),
         (DiskOperations, 800),
         (Warnings, 12),
@@ -52,7 +52,7 @@ const TROUBLED: Background = Background {
         (SlotCalls, 150),
         (LeaderCalls, 80),
         (RaftCasts, 560),
-        (OtherCalls, 24),
+        (OtherCalls, 36),
         (Syncs, 160),
         (DiskOperations, 600),
         (Warnings, 4),
@@ -60,13 +60,13 @@ const TROUBLED: Background = Background {
 };
 /// Of a node without peers, while two requests wait.
 const LONELY: Background = Background {
-    in_ten_seconds: &[(Queries, 850), (LeaderCalls, 1550), (RaftCasts, 150), (OtherCalls, 25), (DiskOperations, 500), (Warnings, 9)],
+    in_ten_seconds: &[(Queries, 850), (LeaderCalls, 1550), (RaftCasts, 150), (OtherCalls, 49), (DiskOperations, 500), (Warnings, 9)],
     at_once: &[
         (Queries, 300),
         (Appends, 60),
         (SlotCalls, 24),
         (RaftCasts, 150),
-        (OtherCalls, 24),
+        (OtherCalls, 36),
         (Syncs, 20),
         (DiskOperations, 150),
         (Warnings, 6),

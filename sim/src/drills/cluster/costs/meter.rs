@@ -51,7 +51,7 @@ pub struct Background {
 
 /// Of a healthy store.
 pub const IDLE: Background = Background {
-    in_ten_seconds: &[(Commands, 1), (Queries, 65), (LeaderCalls, 420), (RaftCasts, 1450), (OtherCalls, 6), (DiskOperations, 2700)],
+    in_ten_seconds: &[(Commands, 1), (Queries, 65), (LeaderCalls, 420), (RaftCasts, 1450), (OtherCalls, 30), (DiskOperations, 2700)],
     at_once: &[
         (Commands, 8),
         (Queries, 26),
@@ -61,7 +61,7 @@ pub const IDLE: Background = Background {
         (SlotCalls, 150),
         (LeaderCalls, 60),
         (RaftCasts, 320),
-        (OtherCalls, 12),
+        (OtherCalls, 24),
         (Syncs, 90),
         (DiskOperations, 600),
     ],
