@@ -8,6 +8,7 @@ use node::operator::Hardware;
 use node::overview::size;
 use placement::durability::Domain;
 use placement::live_map::survives_word;
+use placement::movement::DriveLoad;
 use placement::{Holds, LiveMap, MapDrive, MapEdit, MapNode, StorageClass};
 use protocol::{DriveId, NodeId, Scheme};
 use serde_json::{Value, json};
@@ -156,7 +157,7 @@ impl DriveChange {
             DriveChange::Set { drives, holds, media, flags } => {
                 let ids: Vec<DriveId> = drives.into_iter().map(DriveId).collect();
                 let show = |map: &LiveMap| {
-                    let (lines, values): (Vec<_>, Vec<_>) = ids.iter().map(|id| show_drive(&map.drives[id])).unzip();
+                    let (lines, values): (Vec<_>, Vec<_>) = ids.iter().map(|id| show_drive(&map.drives[id], &[])).unzip();
                     (lines.join("\n"), json!({ "drives": values }))
                 };
                 change(&flags, MapEdit::SetDrives { drives: ids.clone(), holds, media }, show).await
@@ -173,7 +174,7 @@ impl NodeChange {
             NodeChange::Remove { node, flags } => flags.run(Hardware::Node(NodeId(node))).await,
             NodeChange::Set { node, address, zone, rack, flags } => {
                 let node = NodeId(node);
-                change(&flags, MapEdit::SetNode { node, address, zone, rack }, |map| show_node(map, &map.nodes[&node])).await
+                change(&flags, MapEdit::SetNode { node, address, zone, rack }, |map| show_node(map, &map.nodes[&node], &[])).await
             }
         }
     }
@@ -219,27 +220,34 @@ async fn set_class(ClassChange::Set { class, survives: word, scheme, best_effort
 }
 
 async fn list(store: &StoreFlags, json: bool) -> Result<(), Failure> {
-    let map = store.connect()?.placement().live_map_now(soon()).await?;
-    let (mut lines, nodes): (Vec<_>, Vec<_>) = map.members().map(|node| show_node(&map, node)).unzip();
+    let operator = store.connect()?;
+    let map = operator.placement().live_map_now(soon()).await?;
+    // A leader that is new, or of an older release, has no count.
+    let movement = operator.placement().movement(soon()).await.ok().filter(|movement| movement.counted);
+    let (balance, loads) = movement.map_or(("not counted yet".to_owned(), Vec::new()), |count| (count.balance.to_string(), count.drives));
+    let (mut lines, nodes): (Vec<_>, Vec<_>) = map.members().map(|node| show_node(&map, node, &loads)).unzip();
     let (class_line, class) = show_class(&map);
-    lines.extend([class_line, show_balance(&map).0].into_iter().chain(map.waiting_advice()));
-    let value = json!({ "version": map.head.version, "nodes": nodes, "class": class, "balance_paused": map.head.balance_paused });
+    lines.extend([class_line, format!("balance: {balance}")].into_iter().chain(map.waiting_advice()));
+    let paused = map.head.balance_paused;
+    let value = json!({ "version": map.head.version, "nodes": nodes, "class": class, "balance": balance, "balance_paused": paused });
     println!("{}", if json { value.to_string() } else { lines.join("\n") });
     Ok(())
 }
 
-fn show_node(map: &LiveMap, MapNode { id, zone, rack, address, .. }: &MapNode) -> (String, Value) {
-    let (lines, drives): (Vec<_>, Vec<_>) = map.drives_of(*id).map(show_drive).unzip();
+fn show_node(map: &LiveMap, MapNode { id, zone, rack, address, .. }: &MapNode, loads: &[DriveLoad]) -> (String, Value) {
+    let (lines, drives): (Vec<_>, Vec<_>) = map.drives_of(*id).map(|drive| show_drive(drive, loads)).unzip();
     let lines = if lines.is_empty() { "no drives".to_owned() } else { lines.join("\n  ") };
     let text = format!("node {id}: zone {zone}, rack {rack}, {}\n  {lines}", address.as_deref().unwrap_or("address as configured"));
     (text, json!({ "node": id, "zone": zone, "rack": rack, "address": address, "drives": drives }))
 }
 
-fn show_drive(MapDrive { id, label, bytes, media, holds, state, lost, .. }: &MapDrive) -> (String, Value) {
+fn show_drive(MapDrive { id, label, bytes, media, holds, state, lost, .. }: &MapDrive, loads: &[DriveLoad]) -> (String, Value) {
     let (state, holds) = (if *lost { "lost".to_owned() } else { state.to_string() }, holds.to_string());
     let kind = format!("{} {media}", if *bytes > 0 { size(*bytes) } else { "size unknown".to_owned() });
-    let text = format!("drive {id}: {state}, {}, holds {holds}, {label}", kind.trim_end());
-    (text, json!({ "drive": id, "state": state, "bytes": bytes, "media": media, "holds": holds, "folder": label }))
+    let used = loads.iter().find(|load| load.drive == *id).map(|load| load.shard_bytes);
+    let shards = used.map_or(String::new(), |bytes| format!("{} of shards, ", size(bytes)));
+    let text = format!("drive {id}: {state}, {}, holds {holds}, {shards}{label}", kind.trim_end());
+    (text, json!({ "drive": id, "state": state, "bytes": bytes, "shard_bytes": used, "media": media, "holds": holds, "folder": label }))
 }
 
 fn show_class(map: &LiveMap) -> (String, Value) {

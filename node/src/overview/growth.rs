@@ -14,7 +14,7 @@ pub(super) struct Growth {
     /// The drives that take replicas; `None` if all do.
     pub for_replicas: Option<ClusterMap>,
     /// The scheme of new volumes, if it is not that of the bootstrap.
-    new_scheme: Option<Scheme>,
+    pub new_scheme: Option<Scheme>,
     /// For each sound drive, the schemes in which it has shards.
     schemes: BTreeMap<DriveId, BTreeSet<String>>,
 }

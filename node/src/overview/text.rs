@@ -97,7 +97,8 @@ impl Overview {
             let less = scheme.parse::<Scheme>().ok().map(|scheme| scheme.parity()).filter(|parity| *parity < class.parity());
             let less =
                 less.map(|parity| format!(", which survives the loss of {} instead of {}", count(parity as u64, "drive"), class.parity()));
-            writeln!(f, "notice: {} on the drives were written during outages as {scheme}{}", size(bytes), less.unwrap_or_default())?;
+            let when = if root.growth.new_scheme.is_some() { "earlier" } else { "during outages" };
+            writeln!(f, "notice: {} on the drives were written {when} as {scheme}{}", size(bytes), less.unwrap_or_default())?;
         }
         Ok(())
     }
