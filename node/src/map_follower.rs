@@ -187,7 +187,7 @@ impl MapFollower {
             if let Some(note) = note {
                 // A recovery of the root group may undo an announcement.
                 let unsized_drives = note.map.drives_of(self.rpc.node()).filter(|drive| drive.bytes == 0).count();
-                let state = Some((self.drive_table.drives(), note.has_grown(), unsized_drives));
+                let state = Some((self.drive_table.drives(), note.has_grown(), note.map.head.reshaped > 0, unsized_drives));
                 if told != state {
                     match self.announce(&note, note.has_grown()).await {
                         Ok(()) => told = state,
@@ -219,8 +219,10 @@ impl MapFollower {
             let Some(row) = note.map.drives.get(&drive).filter(|row| row.state != Membership::Removed) else { continue };
             let uuid = self.identities.iter().find(|identity| identity.drive == drive).map(|identity| identity.uuid);
             let bytes = self.share_of(&disk).await.unwrap_or(row.bytes);
-            if bytes != row.bytes || (row.uuid.is_none() && uuid.is_some()) {
-                drives.push(DriveFacts { drive, uuid, label: row.label.clone(), bytes });
+            // Once drives come and go, a position in the file no longer tells the operator which folder to wipe.
+            let label = if note.map.head.reshaped > 0 { disk.label().to_owned() } else { row.label.clone() };
+            if bytes != row.bytes || label != row.label || (row.uuid.is_none() && uuid.is_some()) {
+                drives.push(DriveFacts { drive, uuid, label, bytes });
             }
         }
         let address = self.own_address().filter(|_| with_address && row.address.is_none());

@@ -102,6 +102,11 @@ impl<K: Ord + Clone, V: Clone> Cache<K, V> {
         self.entries.get_mut(key).into_iter().for_each(Entry::doubt);
     }
 
+    /// All values, however old.
+    pub fn values(&self) -> impl Iterator<Item = &V> {
+        self.entries.values().map(|entry| &entry.value)
+    }
+
     /// What is covered.
     pub fn covered(&self) -> impl Iterator<Item = &V> {
         self.entries.values().filter(|entry| entry.covered).map(|entry| &entry.value)

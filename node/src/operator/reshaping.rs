@@ -20,6 +20,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 const LOOK_EVERY: Duration = Duration::from_millis(250);
+/// By then the root leader, and the gateways that hear it, have left the volumes that a change of the class sealed.
+const CLASS_IN_FORCE: Duration = Duration::from_secs(3);
 /// A node gets another address only after this much silence.
 const SILENCE_MIN: Duration = Duration::from_secs(5);
 
@@ -88,7 +90,13 @@ impl Operator {
             }
             match self.placement.edit_map(Some(before.head.version), edit.clone(), deadline).await {
                 Err(placement::Error::StaleAttempt) => sleep(LOOK_EVERY).await,
-                applied => return Ok(MapChange { before, after: applied?, moving_bytes }),
+                Err(error) => return Err(error.into()),
+                Ok(after) => {
+                    if after.head.class != before.head.class {
+                        sleep(CLASS_IN_FORCE).await;
+                    }
+                    return Ok(MapChange { before, after, moving_bytes });
+                }
             }
         }
     }

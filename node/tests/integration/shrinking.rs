@@ -51,7 +51,7 @@ mod slow {
         machines.stop("a1", "KILL");
         machines.serve("a1", "keepstone node");
         says(&machines, "keepstone drive drain 65536 --wait 180", "is drained");
-        says(&machines, "keepstone drive remove 65536 --wait 180", "is safe to wipe");
+        says(&machines, "keepstone drive remove 65536 --wait 180", "disks/1 on node 1) is safe to wipe");
         says(&machines, "keepstone drive remove 65536 --json", r#""safe_to_wipe":true"#);
         machines.stop("a1", "KILL");
         machines.run("a1", "rm -r /disks/1");

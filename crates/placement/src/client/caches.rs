@@ -247,6 +247,11 @@ impl Caches {
         }
     }
 
+    /// The cached volumes that are not known to be sealed.
+    pub fn unsealed(&self) -> Vec<VolumeId> {
+        self.volumes.values().filter(|volume| volume.state != VolumeState::Sealed).map(|volume| volume.id).collect()
+    }
+
     pub fn touch_volume(&mut self, volume: VolumeId) {
         self.volumes.touch(&volume, now());
     }

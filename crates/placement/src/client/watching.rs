@@ -52,6 +52,9 @@ async fn watch(inner: Arc<Inner>) {
                 let (revision, told) = (news.revision, news.changes.as_ref().map(Vec::len));
                 tracing::debug!(?since, revision, ?told, "received changes of the root group");
                 inner.caches().hear(&news, asked, now());
+                if news.changes.iter().flatten().any(|(_, change)| *change == Change::MapAndVolumes) {
+                    learn_seals(&client).await;
+                }
                 // Not left to the next request: the node must learn the level, and have the directory should the root become unreachable.
                 if let Err(error) = client.directory(now() + LOAD).await {
                     tracing::debug!(%error, "the directory was not loaded");
@@ -66,6 +69,16 @@ async fn watch(inner: Arc<Inner>) {
                 inner.caches().unheard();
                 sleep(backoff.next_pause()).await;
             }
+        }
+    }
+}
+
+/// A writer keeps its volume until the cache has a later state of it, and slots take shards until they are fenced.
+async fn learn_seals(client: &Client) {
+    let (unsealed, deadline) = (client.caches().unsealed(), now() + LOAD);
+    for volume in unsealed {
+        if let Err(error) = client.fetch_volume(volume, deadline).await {
+            tracing::debug!(%volume, %error, "a volume that may have been sealed was not loaded");
         }
     }
 }
