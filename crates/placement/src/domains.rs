@@ -61,6 +61,8 @@ pub enum Spread {
 
 /// The most slots of a scheme that one domain of each kind may hold.
 pub struct SpreadLimits {
+    /// The widest domain whose loss the scheme can survive.
+    pub promised: Option<Domain>,
     safe: [usize; 3],
     even: [usize; 3],
 }
@@ -69,6 +71,7 @@ impl SpreadLimits {
     pub fn new(map: &ClusterMap, scheme: Scheme) -> SpreadLimits {
         let (promised, worst) = (promise(map, scheme), Shape::of(map, &BTreeSet::new()).worst(scheme.total()));
         SpreadLimits {
+            promised,
             safe: LEVELS.map(|level| if Some(level) == promised { scheme.parity() } else { usize::MAX }),
             even: LEVELS.map(|level| worst.as_ref().map_or(usize::MAX, |worst| worst.most(level))),
         }

@@ -215,7 +215,10 @@ impl Walk<'_> {
             self.census.drives.entry(next).or_default().planned_bytes += bytes;
         }
         let shed: Vec<DriveId> = drives(&volume.slots).filter(|drive| cluster.shedding.contains(drive)).collect();
-        let is_uneven = cluster.is_reshaped() && self.spread(volume.scheme, &volume.slots) == Spread::Uneven;
+        let spread = self.spread(volume.scheme, &volume.slots);
+        // A volume of a former, weaker scheme stays together. Each further machine that it reached could take its data along.
+        let may_scatter = self.limits[&volume.scheme].promised >= cluster.live.head.class.survives;
+        let is_uneven = may_scatter && cluster.is_reshaped() && spread == Spread::Uneven;
         let mut obstacle = state.obstacle_to_moving(&volume, targets);
         if (is_uneven || !shed.is_empty()) && obstacle.is_none() && self.census.due.len() < DUE_MAX {
             let reason = if shed.is_empty() { MoveReason::Spread } else { MoveReason::Drain };
@@ -226,7 +229,7 @@ impl Walk<'_> {
         }
         if let Some(why) = obstacle {
             shed.into_iter().for_each(|drive| self.census.drives.entry(drive).or_default().block(&why));
-        } else if planned.is_none() && bytes > 0 && !volume.at_risk {
+        } else if may_scatter && planned.is_none() && bytes > 0 && !volume.at_risk {
             let volume = Arc::new(volume);
             for drive in drives(&volume.slots) {
                 let sample = self.samples.entry(drive).or_default();
@@ -283,7 +286,7 @@ fn no_drive(scheme: Scheme) -> String {
     )
 }
 
-#[cfg(all(test, not(madsim)))]
+#[cfg(test)]
 mod tests {
     use super::*;
     use crate::LiveMap;
@@ -312,5 +315,22 @@ mod tests {
         assert_eq!([walk(&old, &[]), walk(&marked, &[])], [(Some(true), false), (None, false)]);
         assert_eq!([walk(&old, &[work(true)]), walk(&marked, &[work(false)])], [(None, true); 2]);
         assert_eq!(walk(&marked, &[work(true)]), (None, false));
+    }
+
+    #[test]
+    fn a_volume_that_cannot_keep_the_promise_is_neither_spread_nor_balanced() {
+        let founding = bootstrap(3, 1, 6);
+        let mut live = LiveMap::founded(&founding, &[], &[]);
+        live.head.reshaped = 1;
+        let old = sealed_volume(1, std::array::from_fn(|slot| founding.map.nodes[slot / 3].drives[slot].id.0));
+        let cluster = &StoredCluster::new(founding, live);
+        let moves = ["rs(3,3)", "rs(5,1)"].map(|scheme| {
+            let (census, works, limits, samples) = Default::default();
+            let mut walk = Walk { cluster, census, works, limits, samples, salt: 0, is_doubtful: false };
+            walk.census.slot_bytes.insert(old.id, 1);
+            walk.take(Volume { scheme: scheme.parse().unwrap(), ..old.clone() }, &State::default(), &Targets::default());
+            (walk.census.due.len(), walk.samples.len())
+        });
+        assert_eq!(moves, [(1, 6), (0, 0)]);
     }
 }

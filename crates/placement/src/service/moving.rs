@@ -352,11 +352,10 @@ impl RootLeader {
     }
 }
 
-#[cfg(all(test, not(madsim)))]
+#[cfg(test)]
 mod tests {
     use super::*;
     use crate::LiveMap;
-    use crate::movement::Inventory;
     use crate::root::testing::{bootstrap, sealed_volume};
     use protocol::{NodeId, SlotIndex, SlotPlace};
     use std::sync::Arc;
@@ -413,7 +412,9 @@ mod tests {
     }
 
     #[test]
+    #[cfg(not(madsim))]
     fn balance_waits_for_a_pause_a_recovery_a_drain_and_a_rebuild() {
+        use crate::movement::Inventory;
         let next = |is_paused, keeps_strays, due: &[MoveReason], is_rebuilding| {
             let (mut state, cluster) = leading(&[], is_paused);
             state.moving.census.take_inventory(&cluster, NodeId(1), Inventory { keeps_strays, drives: Vec::new() });

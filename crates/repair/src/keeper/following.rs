@@ -83,7 +83,7 @@ impl Keeper {
         let replicas = timeout(LIST_WAIT, listing).await.ok()?.ok()?;
         let (usage, slots) = (drive.usage(), drive.read_slots());
         let kept = self.followed().kept.get(&id).filter(|(at, _)| slots.iter().any(|(other, _)| other == at)).cloned();
-        let kept = kept.map(|(at, why)| format!("the file of slot {at} stays: {why}"));
+        let kept = kept.map(|(at, why)| format!("the file of {at} stays: {why}"));
         let placed = slots.into_iter().filter_map(|(_, slot)| slot).filter(|slot| !slot.is_stray());
         let shard_bytes = placed.map(|slot| (slot.address().volume, slot.usage().1)).collect();
         Some(DriveInventory { drive: id, slot_files: usage.slots, is_loading: usage.unread > 0, shard_bytes, replicas, kept })
