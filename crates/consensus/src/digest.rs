@@ -40,6 +40,11 @@ impl States {
         self.0.lock().expect("no holder panics").insert(key, shown);
     }
 
+    /// Let go of the disk of `drive`.
+    pub fn forget(&self, drive: DriveId) {
+        self.0.lock().expect("no holder panics").retain(|_, registered| registered.drive != drive);
+    }
+
     /// Read all rows of every replica that runs here: work for idle times.
     pub async fn digests(&self) -> Vec<RowsDigest> {
         let states = self.0.lock().expect("no holder panics").clone();

@@ -114,6 +114,7 @@ impl Host {
     pub fn release_drive(&self, drive: DriveId) {
         self.drivers.lock().expect("no holder panics").retain(|(id, ..)| *id != drive);
         self.shared.driver_ended(drive, false);
+        self.shared.states.forget(drive);
     }
 
     /// The replicas that the bootstrap of the cluster put on `drive`.

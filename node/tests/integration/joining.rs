@@ -116,7 +116,10 @@ mod slow {
         let first = 2 << 16 | 0x8000;
         machines.run("b1", &format!("keepstone drive drain {first}"));
         machines.run("b1", &format!("keepstone drive remove {first}"));
-        crate::server::wait_until_unlocked(&machines.path("b1", "disks/1"));
+        // The scrub lets go last: it looks only every ten seconds.
+        crate::machines::eventually(|| {
+            runtime::disk::open_folder(&machines.path("b1", "disks/1")).map(drop).map_err(|why| why.to_string())
+        });
         machines.stop("b1", "KILL");
         machines.run("b1", "rm -r /disks/1");
         machines.serve("b1", "keepstone node");
