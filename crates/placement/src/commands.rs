@@ -5,6 +5,7 @@
 
 use crate::bucket_access::{AccessPart, BucketAccess};
 use crate::directory::{ClusterStanding, StoredRow, Writes};
+use crate::live_map::{Invitation, LiveMap, MapEdit, Newcomer};
 use crate::recoveries::{ConfirmedRecoveries, RecoveryNumbers};
 use crate::rows::{Group, Identity, NewDrive, Plan, SALT_BYTES, Tags, Work};
 use crate::{Bootstrap, Bucket, BucketLifecycle, Error};
@@ -25,6 +26,8 @@ pub const VERSION_4: u32 = 4;
 pub const VERSION_5: u32 = 5;
 /// From this version on the cluster can enter level 4.
 pub const VERSION_6: u32 = 6;
+/// From this version on the cluster can enter level 5.
+pub const VERSION_7: u32 = 7;
 
 /// The level of accounts, permissions, encryption and locks.
 pub const LEVEL_2: u32 = 2;
@@ -32,6 +35,8 @@ pub const LEVEL_2: u32 = 2;
 pub const LEVEL_3: u32 = 3;
 /// The level of websites and of confirmed recoveries.
 pub const LEVEL_4: u32 = 4;
+/// The level of the live map.
+pub const LEVEL_5: u32 = 5;
 /// The former names of the versions.
 pub use self::{VERSION_2 as SECOND, VERSION_3 as THIRD, VERSION_4 as FOURTH};
 
@@ -129,6 +134,20 @@ pub enum Command {
     ConfirmRecoveries { numbers: RecoveryNumbers, orphans: u64 },
     /// Enter a forgotten volume, or a forgotten epoch of a known one, as its slot files show it. The volume is sealed then.
     AdoptVolume(Volume),
+    /// Enter level 5, for good. It includes the levels below.
+    EnterFifthLevel,
+    /// Store the map that follows from the bootstrap, with a founding mark. Accepted once; repeating it changes nothing.
+    SeedMap { mark: u128 },
+    /// Index the next page of the volumes that are older than the map.
+    IndexVolumes,
+    /// Change the map. `StaleAttempt` if `version` is given and the map has another.
+    EditMap { version: Option<u64>, edit: MapEdit },
+    /// Store an invitation under the hash of its secret.
+    Invite { hash: [u8; 32], invitation: Invitation },
+    /// Enter a node into the map. `now_ms` is the proposer's clock.
+    JoinNode { invitation: Option<[u8; 32]>, newcomer: Newcomer, now_ms: u64 },
+    /// Correct the flag of a volume that is sealed at `epoch` and not worked on, under the next epoch.
+    MarkRisk { volume: VolumeId, epoch: Epoch, at_risk: bool },
 }
 
 impl Command {
@@ -151,6 +170,9 @@ impl Command {
             Command::EnterThirdLevel | Command::ChangeBucketTags { .. } => VERSION_5,
             Command::EnterFourthLevel => VERSION_6,
             Command::ConfirmRecoveries { .. } | Command::AdoptVolume(_) => VERSION_6,
+            Command::EnterFifthLevel => VERSION_7,
+            Command::SeedMap { .. } | Command::IndexVolumes | Command::EditMap { .. } => VERSION_7,
+            Command::Invite { .. } | Command::JoinNode { .. } | Command::MarkRisk { .. } => VERSION_7,
             _ => 1,
         }
     }
@@ -236,6 +258,20 @@ pub enum Query {
     },
     /// The group recoveries that were confirmed.
     Recoveries,
+    /// The live map.
+    Map,
+    /// Its version; 0 until it is stored.
+    MapVersion,
+    /// Volumes with a slot on `drive` and ids after `after`, at most `max`, in order.
+    VolumesOn {
+        drive: DriveId,
+        after: VolumeId,
+        max: u32,
+    },
+    /// An invitation that has not expired.
+    Invitation {
+        hash: [u8; 32],
+    },
 }
 
 /// The result of a successful command or query.
@@ -274,6 +310,9 @@ pub enum Reply {
     Recoveries(ConfirmedRecoveries),
     /// Takes the place of `BucketAccess` for a bucket that has a [website](BucketAccess::website).
     BucketWithWebsite(Box<(Bucket, BucketAccess, ClusterStanding)>, Vec<u8>),
+    Map(Box<LiveMap>),
+    MapVersion(u64),
+    Invitation(Option<Invitation>),
 }
 
 /// The volumes that may still change by writing, and how many there are of each kind.

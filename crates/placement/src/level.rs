@@ -1,5 +1,4 @@
-//! The cluster's level: what every node is known to enforce. Level 2 has accounts, permissions, encryption and locks. Level 3 has
-//! users without keys, and tells a user or role from a former one of its name.
+//! The cluster's level: what every node is known to enforce. `docs/operating/operate.md` lists what each level adds.
 //!
 //! Before code stores or sends what a release of level 2 would misread, it awaits
 //! [`placement.require_level_of(LEVEL_3, deadline)`](crate::Client::require_level_of). The gateway maps the error with `error::of_level`,
@@ -9,7 +8,7 @@
 //! its commands. From then on nodes refuse older releases, whose gateways would grant what the level denies.
 
 use crate::Bootstrap;
-use crate::commands::{VERSION_4, VERSION_5, VERSION_6};
+use crate::commands::{VERSION_4, VERSION_5, VERSION_6, VERSION_7};
 use crate::leader::{KNOWN_LEVEL, LeaderReply, Refusal};
 use bytes::Bytes;
 use futures::future::join_all;
@@ -18,7 +17,7 @@ use runtime::rpc::{ANNOUNCED_LEVEL, Class, Rpc};
 use runtime::time::{Instant, now};
 use std::time::Duration;
 
-pub use crate::commands::{LEVEL_2, LEVEL_3, LEVEL_4};
+pub use crate::commands::{LEVEL_2, LEVEL_3, LEVEL_4, LEVEL_5};
 
 /// The highest level that this build knows.
 pub const LEVEL: u32 = ANNOUNCED_LEVEL as u32;
@@ -86,7 +85,8 @@ async fn of_group(groups: &consensus::Client, group: GroupId, level: u32, until:
     let of_root = match level {
         ..=LEVEL_2 => VERSION_4,
         LEVEL_3 => VERSION_5,
-        _ => VERSION_6,
+        LEVEL_4 => VERSION_6,
+        _ => VERSION_7,
     };
     let needed = if group == ROOT { of_root } else { PARTITION_VERSION };
     let is_raised = groups.known(group).is_ok_and(|members| members.machine >= needed)

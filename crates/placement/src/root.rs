@@ -7,7 +7,10 @@ pub mod buckets;
 pub mod drives;
 pub mod groups;
 pub mod identities;
+mod invitations;
 pub mod map;
+mod map_edits;
+pub(crate) mod map_rows;
 pub(crate) mod owners;
 mod recoveries;
 mod tables;
@@ -15,7 +18,7 @@ pub mod time;
 pub mod volumes;
 pub mod writers;
 
-use crate::commands::{Answer, Command, Query, Reply, VERSION_6};
+use crate::commands::{Answer, Command, LEVEL_4, LEVEL_5, Query, Reply, VERSION_7};
 use crate::{Bootstrap, BucketAccess, Error};
 use buckets::{access_row, settings};
 use bytes::Bytes;
@@ -63,7 +66,7 @@ pub(crate) enum Verdict {
 
 impl StateMachine for Root {
     fn version(&self) -> u32 {
-        VERSION_6
+        VERSION_7
     }
 
     fn apply(&self, rows: &mut RowsMut<'_>, command: &[u8]) -> Vec<u8> {
@@ -95,6 +98,8 @@ impl StateMachine for Root {
         rows.put(COUNTERS, &wire::encode(&counters));
         groups::doubt(rows);
         drives::skip(rows);
+        map_rows::skip(rows);
+        invitations::end_all(rows);
         // A lost command may have withdrawn a right. Also below level 2: the command that raised the level may be among the lost.
         tables::set_standing(rows, |standing| standing.unconfirmed = true);
     }
@@ -123,6 +128,10 @@ impl StateMachine for Root {
             Ok(Query::Works) => Ok(works::query(rows)),
             Ok(Query::VolumeAndWork { volume }) => works::query_volume(rows, volume),
             Ok(Query::NewDrives) => Ok(drives::query(rows)),
+            Ok(Query::Map) => map_edits::query(rows),
+            Ok(Query::MapVersion) => Ok(Reply::MapVersion(map_rows::query_head(rows).map_or(0, |head| head.version))),
+            Ok(Query::VolumesOn { drive, after, max }) => volumes::index::query(rows, drive, after, max),
+            Ok(Query::Invitation { hash }) => Ok(invitations::query(rows, &hash)),
             Ok(Query::Standing) => Ok(Reply::Standing(tables::query_standing(rows))),
             Ok(Query::DirectoryIndex { known }) => Ok(tables::query_index(rows, known)),
             Ok(Query::DirectoryRows { keys }) => Ok(tables::query_rows(rows, &keys)),
@@ -171,11 +180,18 @@ fn apply_command(rows: &mut RowsMut<'_>, counters: &mut Counters, command: Comma
         Command::FinishWork { volume, attempt } => works::finish(rows, counters, volume, attempt),
         Command::AbandonWork { volume, attempt, seen } => works::abandon(rows, volume, attempt, seen),
         Command::ReplaceDrive { drive } => drives::replace(rows, drive),
+        Command::SeedMap { mark } => map_edits::seed(rows, counters, mark),
+        Command::IndexVolumes => map_edits::index_volumes(rows),
+        Command::EditMap { version, edit } => map_edits::edit(rows, counters, version, &edit),
+        Command::Invite { hash, invitation } => invitations::invite(rows, &hash, &invitation),
+        Command::JoinNode { invitation, newcomer, now_ms } => invitations::join(rows, invitation, newcomer, now_ms),
+        Command::MarkRisk { volume, epoch, at_risk } => volumes::mark_risk(rows, counters, volume, epoch, at_risk),
         Command::ReopenVolume { volume, epoch } => volumes::reopen(rows, counters, volume, epoch),
         Command::VolumeReopened { volume, epoch } => volumes::open(rows, volume, epoch),
         Command::EnterSecondLevel => Ok(owners::enter_second_level(rows, counters)),
         Command::EnterThirdLevel => Ok(owners::enter_third_level(rows, counters)),
-        Command::EnterFourthLevel => Ok(owners::enter_fourth_level(rows, counters)),
+        Command::EnterFourthLevel => Ok(owners::enter_later_level(rows, counters, LEVEL_4)),
+        Command::EnterFifthLevel => Ok(owners::enter_later_level(rows, counters, LEVEL_5)),
         Command::ConfirmPermissions => owners::confirm(rows),
         Command::Edit(writes) => owners::edit(rows, counters, writes),
         Command::IssueKey { access_key, name, salt, writes } => owners::issue_key(rows, counters, access_key, name, salt, writes),

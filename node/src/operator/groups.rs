@@ -53,7 +53,8 @@ impl Operator {
         });
         let views = futures::future::join_all(views).await;
         let groups = rows.into_iter().zip(views).map(|(row, view)| GroupStatus { row, view: view.ok() }).collect();
-        let nodes: Vec<_> = self.map.nodes.iter().map(|node| node.id).collect();
+        let map = self.placement.live_map(deadline).await.map_or_else(|_| self.map.clone(), |live| live.in_service());
+        let nodes: Vec<_> = map.nodes.iter().map(|node| node.id).collect();
         let mut hosts = ReplicaHosts::default();
         for answer in report::ask(&self.view.rpc, &nodes, deadline).await.into_values() {
             let ReportAnswer::Said(report, _) = answer else { continue };
@@ -61,7 +62,7 @@ impl Operator {
             hosts.has_log.extend(open.map(|drive| (DriveId(drive.drive), !drive.without_replicas)));
             hosts.stopped.extend(report.stopped_replicas.into_iter().map(|stopped| (stopped.id(), stopped.reason)));
         }
-        Ok(ClusterStatus { map: self.map.clone(), groups, lost, hosts })
+        Ok(ClusterStatus { map, groups, lost, hosts })
     }
 
     /// Declares a drive permanently lost, so that its replicas are replaced. Returns once that is durable.

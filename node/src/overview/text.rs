@@ -98,7 +98,8 @@ impl Overview {
             let less = scheme.parse::<Scheme>().ok().map(|scheme| scheme.parity()).filter(|parity| *parity < class.parity());
             let less =
                 less.map(|parity| format!(", which survives the loss of {} instead of {}", count(parity as u64, "drive"), class.parity()));
-            writeln!(f, "notice: {} on the drives were written during outages as {scheme}{}", size(bytes), less.unwrap_or_default())?;
+            let when = if root.growth.new_scheme.is_some() { "earlier" } else { "during outages" };
+            writeln!(f, "notice: {} on the drives were written {when} as {scheme}{}", size(bytes), less.unwrap_or_default())?;
         }
         Ok(())
     }
@@ -171,7 +172,7 @@ pub fn size(bytes: u64) -> String {
 }
 
 /// `12 minutes`
-pub(super) fn lasting(time: Duration) -> String {
+pub fn lasting(time: Duration) -> String {
     let seconds = time.as_secs();
     match seconds {
         0..120 => count(seconds.max(1), "second"),

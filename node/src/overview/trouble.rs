@@ -59,7 +59,9 @@ impl Overview {
             }
             if root.groups.lacking > 0 {
                 lines.push(root.groups.describe("metadata group", "replica"));
-            } else if let Some(domain) = root.layout.holds_a_quorum(&self.map).filter(|_| root.short == 0) {
+            } else if let Some(domain) =
+                root.layout.holds_a_quorum(root.growth.for_replicas.as_ref().unwrap_or(&self.map)).filter(|_| root.short == 0)
+            {
                 lines.push(format!(
                     "a metadata group would have no majority without {domain}: keep it online until the voters have spread out; see `keepstone group status`"
                 ));
@@ -120,6 +122,7 @@ impl Overview {
                     "{volumes} may not survive the loss of a zone or node: the data is spread again once enough drives are available"
                 ));
             }
+            lines.extend(root.growth.troubles.iter().cloned());
             if root.short > 0 {
                 lines.push(format!("too few voters in {}: see `keepstone group status`", count(root.short as u64, "metadata group")));
             }

@@ -7,6 +7,7 @@
 
 mod accounts;
 mod bucket_settings;
+mod deploy;
 mod drive_health;
 mod edited;
 mod events;
@@ -15,9 +16,12 @@ mod files;
 mod first_minutes;
 mod full;
 mod identities;
+mod joining;
 mod keys;
 mod kill;
 mod losses;
+mod machines;
+mod moves;
 mod new_drives;
 mod packaging;
 mod ports;
@@ -29,6 +33,7 @@ mod s3;
 mod secret_change;
 mod secrets;
 mod server;
+mod shrinking;
 mod slow_slots;
 mod small_clusters;
 mod space;

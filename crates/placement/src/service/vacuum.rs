@@ -73,7 +73,10 @@ impl State {
         let on_node: Vec<SlotPlace> = self.healing.works.iter().flatten().map(target).filter(|place| place.node == to.node).collect();
         let is_idle = !on_node.contains(&to) && on_node.len() < RUNNING_ON_NODE_MAX && self.vacuum.running.len() < RUNNING_MAX;
         let fits = slot.needed_bytes <= self.liveness.room_for_rewriting(to.node, to.drive);
-        is_idle && fits && self.healing.is_free(slot.at.volume) && self.healing.takes(to.node, to.drive)
+        // A drain frees the whole file.
+        let is_put_off =
+            self.founded.as_ref().is_some_and(|cluster| cluster.live.head.balance_paused || cluster.shedding.contains(&to.drive));
+        !is_put_off && is_idle && fits && self.healing.is_free(slot.at.volume) && self.healing.takes(to.node, to.drive)
     }
 
     /// The attempt of a work on this slot that is not known as a vacuum. An earlier leader may have begun it.

@@ -22,8 +22,9 @@ pub(crate) fn adopt(rows: &mut RowsMut<'_>, counters: &mut Counters, found: Volu
             known
         }
         None => {
-            let map = map::stored(rows)?.map;
-            let known = found.slots.iter().filter(|slot| drives::known(rows, &map, slot.drive).is_some_and(|(node, _)| node == slot.node));
+            map::stored(rows)?;
+            let known =
+                found.slots.iter().filter(|slot| drives::known(rows, slot.drive, |_| true).is_some_and(|(node, _)| node == slot.node));
             let distinct = known.map(|slot| slot.drive).collect::<BTreeSet<_>>().len();
             if distinct != found.slots.len() || distinct != found.scheme.total() {
                 return Err(Error::Refused(format!("the slots of volume {id} are not on distinct known drives")));

@@ -56,7 +56,7 @@ pub const IDLE: Background = Background {
         (Queries, 65),
         (LeaderCalls, 420),
         (RaftCasts, 1450),
-        (OtherCalls, 6),
+        (OtherCalls, 30),
         (Syncs, 6),
         (DiskOperations, 2700),
     ],
@@ -69,7 +69,7 @@ pub const IDLE: Background = Background {
         (SlotCalls, 150),
         (LeaderCalls, 60),
         (RaftCasts, 320),
-        (OtherCalls, 12),
+        (OtherCalls, 24),
         (Syncs, 90),
         (DiskOperations, 600),
     ],
@@ -126,7 +126,7 @@ fn unit_of(method: u16) -> Unit {
         0x0201 => RaftCasts,
         0x0202 => Commands,
         0x0203 => Queries,
-        0x0300..=0x03ff => LeaderCalls,
+        0x0300..=0x03ff | 0x0801 => LeaderCalls,
         _ => OtherCalls,
     }
 }
