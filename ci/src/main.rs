@@ -11,6 +11,7 @@ mod invariant_bugs;
 mod invariants;
 mod links;
 mod markdown;
+mod package;
 mod parallel;
 mod planted;
 mod server;
@@ -52,6 +53,8 @@ Commands:
               --max-size SIZE  like 512MiB or 5GiB
               --only CLIENT    just this client (may be repeated)
               --binary FILE    another keepstone than the release build of this checkout
+  package   the Debian package, in target/package
+              --binary FILE    another keepstone than the release build of this checkout
   help      this
 
 Exit code: 0 all passed, 1 something failed, 2 wrong usage.
@@ -69,13 +72,14 @@ fn main() -> ExitCode {
         "judge" => chaos::judge(rest),
         "bench" => bench::run(rest),
         "help" | "--help" | "-h" => Ok(help()),
-        "test" | "edges" | "clients" | "coverage" | "planted" | "invariant-bugs" if workspace::wants_help(rest) => Ok(help()),
+        "test" | "edges" | "clients" | "coverage" | "package" | "planted" | "invariant-bugs" if workspace::wants_help(rest) => Ok(help()),
         "test" => test::run(rest),
         "edges" => edges::run(rest),
         "planted" => planted::run(rest),
         "invariant-bugs" => invariant_bugs::run(rest),
         "coverage" => coverage::run(rest),
         "clients" => clients::run(rest),
+        "package" => package::run(rest),
         other => Err(format!("no command \"{other}\"; `cargo ci help` lists them")),
     };
     outcome.unwrap_or_else(|reason| {

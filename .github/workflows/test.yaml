@@ -1,0 +1,49 @@
+name: test
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+  schedule:
+    - cron: "17 2 * * *"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+concurrency:
+  group: ${{ github.event_name }}-${{ github.ref }}
+  cancel-in-progress: ${{ github.event_name == 'pull_request' }}
+
+jobs:
+  test:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 360
+    env:
+      CARGO_INCREMENTAL: "0"
+      FULL: ${{ github.event_name == 'schedule' || github.event_name == 'workflow_dispatch' }}
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - run: rustup toolchain install
+      - uses: actions/cache@v4
+        with:
+          key: cargo-${{ hashFiles('Cargo.lock', 'rust-toolchain.toml') }}
+          path: |
+            ~/.cargo/bin/cargo-deny
+            ~/.cargo/registry
+            target/debug
+            target/simulation
+      - run: command -v cargo-deny || cargo install --locked cargo-deny
+      - if: env.FULL == 'false'
+        run: cargo ci test
+      - if: env.FULL == 'true'
+        run: cargo ci test --full
+      - if: env.FULL == 'true'
+        run: cargo ci package
+      - if: failure()
+        uses: actions/upload-artifact@v4
+        with:
+          name: logs
+          path: target/ci/*.log
