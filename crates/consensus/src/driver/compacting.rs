@@ -6,7 +6,7 @@
 use super::{Driver, FinishedJob};
 use crate::log::Key;
 use crate::replica::Replica;
-use crate::replica::compaction::{FREE_BYTES_MIN, SMALL_BYTES_MAX, SizeHistory, is_worth_compacting};
+use crate::replica::compaction::{FREE_BYTES_MIN, SMALL_BYTES_MAX, SizeHistory, StateSize, is_worth_compacting};
 use crate::state::{Error, Meta, State, catching};
 use protocol::limits::takes_slots;
 use runtime::disk::{self, Disk};
@@ -14,8 +14,9 @@ use runtime::time::{self, Instant};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-/// The shortest pause between two looks at a state. It is also this many times as long as the last look took.
+/// The pause between two looks at a state.
 const LOOK_EVERY: Duration = Duration::from_secs(10);
+/// A state rests this many times as long as a look took.
 const PAUSE_FACTOR: u32 = 50;
 /// The leader of a large state gives its followers this long to compact theirs. Then it hands over to one of them.
 const FOLLOWERS_FIRST: Duration = Duration::from_secs(120);
@@ -27,16 +28,20 @@ const READER_PAUSE: Duration = Duration::from_millis(10);
 pub(super) enum CompactionStep {
     /// `used` is the bytes in use, if a compaction is due.
     Measured { history: SizeHistory, used: Option<u64>, begun: Instant },
-    /// `None` if a reader prevented it.
-    Compacted(Option<Meta>),
+    /// With the bytes that the file takes now. `None` if a reader prevented it.
+    Compacted(Option<(Meta, u64)>),
 }
 
-fn measure(state: &State, disk: &dyn Disk, mut history: SizeHistory, begun: Instant) -> Result<CompactionStep, Error> {
+fn measure(state: &State, disk: &dyn Disk, mut history: SizeHistory, begun: Instant, has_rested: bool) -> Result<CompactionStep, Error> {
     let (allocated, mut used) = (state.allocated_bytes()?, None);
     if allocated > FREE_BYTES_MIN {
         // By half the free space, so that it comes back before writes are refused.
         let is_short = disk.space().is_ok_and(|space| !takes_slots(space.free / 2, space.total));
-        if history.note(state.row_count()?, state.meta().applied, is_short) {
+        if history.note(
+            StateSize { rows: state.row_count()?, allocated_bytes: allocated, applied: state.meta().applied },
+            is_short,
+            has_rested,
+        ) {
             used = Some(state.used_bytes()?).filter(|used| is_worth_compacting(allocated, *used, is_short));
         }
     }
@@ -46,9 +51,9 @@ fn measure(state: &State, disk: &dyn Disk, mut history: SizeHistory, begun: Inst
 async fn compact(state: Arc<State>, disk: Arc<dyn Disk>) -> Result<CompactionStep, Error> {
     for _ in 0..READER_TRIES {
         let state = state.clone();
-        if let Some(meta) = disk::run(&disk, move || catching(|| state.compact())).await? {
+        if let (Some(meta), allocated) = disk::run(&disk, move || catching(|| Ok((state.compact()?, state.allocated_bytes()?)))).await? {
             runtime::probe!("consensus-state-compacted");
-            return Ok(CompactionStep::Compacted(Some(meta)));
+            return Ok(CompactionStep::Compacted(Some((meta, allocated))));
         }
         time::sleep(READER_PAUSE).await;
     }
@@ -71,10 +76,10 @@ impl Driver {
             replica.hand_over();
         }
         let (key, state, history, disk) = (replica.key, replica.state.clone(), replica.compaction.history, self.disk.clone());
-        let origin = Arc::downgrade(&state);
+        let (origin, has_rested) = (Arc::downgrade(&state), replica.compaction.rested_at <= Some(now));
         self.running.long += 1;
         self.jobs.push(Box::pin(async move {
-            let result = disk::run(&disk.clone(), move || catching(|| measure(&state, &*disk, history, now))).await;
+            let result = disk::run(&disk.clone(), move || catching(|| measure(&state, &*disk, history, now, has_rested))).await;
             FinishedJob::Compaction { key, origin, result }
         }));
     }
@@ -102,12 +107,17 @@ impl Driver {
         let next = &mut replica.compaction;
         match result {
             Ok(CompactionStep::Measured { history, used, begun }) => {
-                next.look_at = Some(time::now() + LOOK_EVERY.max(time::since(begun) * PAUSE_FACTOR));
+                next.look_at = Some(time::now() + LOOK_EVERY);
+                // A look during the rest must not prolong it: on a slow drive it would never end.
+                if next.rested_at <= Some(begun) {
+                    next.rested_at = Some(time::now() + time::since(begun) * PAUSE_FACTOR);
+                }
                 let since = next.due.map_or(begun, |(_, since)| since);
                 (next.history, next.due) = (history, used.map(|used| (used, since)).or(next.due));
             }
-            Ok(CompactionStep::Compacted(Some(meta))) => {
+            Ok(CompactionStep::Compacted(Some((meta, allocated)))) => {
                 next.is_running = false;
+                next.history.note_compacted(allocated);
                 self.checkpointed(key, Ok(meta));
             }
             Ok(CompactionStep::Compacted(None)) => (replica.job, next.is_running, next.history) = (false, false, SizeHistory::default()),

@@ -13,33 +13,60 @@ pub(crate) const SMALL_BYTES_MAX: u64 = 64 << 20;
 const SMALL_ROWS_MAX: u64 = SMALL_BYTES_MAX / 128;
 /// The peak that is assumed at a start, so that a state which was emptied before it is measured.
 const FIRST_PEAK_ROWS: u64 = 10_000;
+/// A state that applied at most so many entries between two looks is quiet.
+const QUIET_ENTRIES_MAX: u64 = 50;
 
 /// What decides when the state is next compacted.
 #[derive(Default)]
 pub(crate) struct NextCompaction {
     pub look_at: Option<Instant>,
+    pub rested_at: Option<Instant>,
     pub history: SizeHistory,
     /// The bytes in use, and since when a compaction is due, if one is.
     pub due: Option<(u64, Instant)>,
     pub is_running: bool,
 }
 
+/// What a look at a state learns without reading its rows.
+#[derive(Clone, Copy)]
+pub(crate) struct StateSize {
+    pub rows: u64,
+    pub allocated_bytes: u64,
+    pub applied: u64,
+}
+
 /// What happened to a state since it was last measured.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct SizeHistory {
     peak_rows: Option<u64>,
+    /// The applied index at the last look.
+    applied: u64,
+    /// The least that the file has taken.
+    least_bytes: u64,
     /// The applied index at the last measurement on a drive that was short of space.
     measured: Option<u64>,
 }
 
 impl SizeHistory {
-    /// Note the present state. True if it is to be measured now.
-    pub fn note(&mut self, rows: u64, applied: u64, is_drive_short: bool) -> bool {
-        let peak = self.peak_rows.unwrap_or(FIRST_PEAK_ROWS).max(rows);
+    /// Note the present size. True if the state is to be measured now.
+    ///
+    /// Until it `has_rested` from the last measurement, only deletions are a reason: they have cost more than measuring what is left.
+    pub fn note(&mut self, StateSize { rows, allocated_bytes, applied }: StateSize, is_drive_short: bool, has_rested: bool) -> bool {
+        let (peak, least) = (self.peak_rows.unwrap_or(FIRST_PEAK_ROWS).max(rows), self.least_bytes.min(allocated_bytes));
         let has_shrunk = rows * 4 < peak * 3 && rows <= SMALL_ROWS_MAX;
-        let is_due = if is_drive_short { self.measured.replace(applied) != Some(applied) } else { has_shrunk };
-        self.peak_rows = Some(if is_due { rows } else { peak });
+        // Rows may have come and gone between two looks. A busy state would use the free pages again at once.
+        let has_grown = allocated_bytes - least >= FREE_BYTES_MIN.max(least / 3) && rows <= SMALL_ROWS_MAX;
+        let is_quiet = applied.saturating_sub(self.applied) <= QUIET_ENTRIES_MAX;
+        let is_pressed = has_rested && is_drive_short && self.measured.replace(applied) != Some(applied);
+        let is_due = has_shrunk || is_pressed || (has_rested && has_grown && is_quiet);
+        (self.peak_rows, self.least_bytes) = if is_due { (Some(rows), allocated_bytes) } else { (Some(peak), least) };
+        self.applied = applied;
         is_due
+    }
+
+    /// Note the size of the file after a compaction.
+    pub fn note_compacted(&mut self, allocated_bytes: u64) {
+        self.least_bytes = allocated_bytes;
     }
 }
 
@@ -52,11 +79,27 @@ pub(crate) fn is_worth_compacting(allocated: u64, used: u64, is_drive_short: boo
 mod tests {
     use super::*;
 
+    fn size(rows: u64, mebibytes: u64, applied: u64) -> StateSize {
+        StateSize { rows, allocated_bytes: mebibytes << 20, applied }
+    }
+
     #[test]
     fn a_state_is_measured_when_it_has_shrunk_or_has_changed_on_a_drive_that_is_short_of_space() {
         let mut history = SizeHistory::default();
-        assert_eq!([5, 5, 1000, 800, 700, 700].map(|rows| history.note(rows, 1, false)), [true, false, false, false, true, false]);
-        assert_eq!([1, 1, 2].map(|applied| history.note(700, applied, true)), [true, false, true]);
+        assert_eq!(
+            [5, 5, 1000, 800, 700, 700].map(|rows| history.note(size(rows, 0, 1), false, false)),
+            [true, false, false, false, true, false]
+        );
+        assert_eq!([1, 1, 2].map(|applied| history.note(size(700, 0, applied), true, true)), [true, false, true]);
+        assert_eq!([700, 5].map(|rows| history.note(size(rows, 0, 3), true, false)), [false, true], "only deletions end its rest");
+    }
+
+    #[test]
+    fn a_state_that_was_filled_and_emptied_between_two_looks_is_measured_once_it_is_quiet() {
+        let mut history = SizeHistory::default();
+        assert!(history.note(size(5, 40, 1), false, true));
+        history.note_compacted(1 << 20);
+        assert_eq!([5000, 5001, 5002].map(|applied| history.note(size(5, 40, applied), false, true)), [false, true, false]);
     }
 
     #[test]
