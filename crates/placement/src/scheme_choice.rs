@@ -130,7 +130,7 @@ pub(crate) fn missing(map: &ClusterMap, needed: usize, usable: usize, unusable: 
     let rest = if more > 0 { format!(", and {more} more") } else { String::new() };
     let names = names.join(", ");
     match full {
-        true => format!("{STORE_FULL}: it {head}; delete objects or enlarge the file systems: {names}{rest}"),
+        true => format!("{STORE_FULL}: it {head}; delete objects, or add drives with `keepstone drive add`: {names}{rest}"),
         false => format!("{head}: bring back {names}{rest}"),
     }
 }
@@ -251,7 +251,7 @@ mod tests {
         let told = missing(&unusable);
         assert_eq!(
             told,
-            "the store is full: it needs 6 drives, 5 of 6 are usable; delete objects or enlarge the file systems: /n1/d2 (54 MiB free)"
+            "the store is full: it needs 6 drives, 5 of 6 are usable; delete objects, or add drives with `keepstone drive add`: /n1/d2 (54 MiB free)"
         );
         assert!(says_full(&told));
         // With one gone besides, space alone would not do.

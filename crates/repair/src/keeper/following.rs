@@ -44,7 +44,7 @@ impl Keeper {
         // Weak: the registry outlives the keeper, and must not keep its drives open.
         let (weak, keeper) = (Arc::downgrade(self), self.clone());
         self.placement.serve_inventory(move || match weak.upgrade() {
-            Some(keeper) => async move { keeper.inventory(list_replicas).await }.boxed(),
+            Some(keeper) => async move { keeper.list_files(list_replicas).await }.boxed(),
             None => async { Inventory::default() }.boxed(),
         });
         spawn(async move {
@@ -71,7 +71,7 @@ impl Keeper {
         self.followed.lock().expect("nothing panics under this lock")
     }
 
-    async fn inventory(&self, list_replicas: ListReplicas) -> Inventory {
+    async fn list_files(&self, list_replicas: ListReplicas) -> Inventory {
         let each = self.server.open_drives().into_iter().map(|(id, drive)| self.inventory_of(id, drive, list_replicas));
         let drives = join_all(each).await.into_iter().flatten().collect();
         Inventory { drives, keeps_strays: crate::references::check_trusted(&self.placement, &self.walks, &self.partitions).await.is_err() }
