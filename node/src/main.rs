@@ -137,6 +137,8 @@ enum Command {
 
 #[derive(Subcommand)]
 enum DriveCommand {
+    /// Show each drive's state, fill, metadata, latency, errors and last scrub
+    List(cli::drive_list::Flags),
     Add(cli::drive_add::Add),
     #[command(flatten)]
     Replace(cli::drive::Drive),
@@ -164,6 +166,7 @@ async fn dispatch(command: Command) -> Result<(), cli::Failure> {
         Command::Up(up) => cli::up::run(*up).await,
         Command::Init(init) => cli::init::run(&init),
         Command::Bootstrap { config } => cli::bootstrap::run(&config).await,
+        Command::Drive { command: DriveCommand::List(flags) } => cli::drive_list::run(flags).await,
         Command::Drive { command: DriveCommand::Add(add) } => add.run().await,
         Command::Drive { command: DriveCommand::Replace(command) } => Ok(cli::drive::run(command).await?),
         Command::Drive { command: DriveCommand::Change(change) } => change.run().await,

@@ -1,7 +1,6 @@
 //! `keepstone drive replace`: writes a replacement request into an empty folder, and reports progress. The node does the rest. So the
 //! command needs no port, and works whether the node runs now or starts later.
 
-use crate::cli::drive_list;
 use clap::Subcommand;
 use node::replacement::{LEFT, LOST, REFUSED, print};
 use protocol::DriveId;
@@ -20,8 +19,6 @@ const LOST_AND_FOUND: &str = "lost+found";
 
 #[derive(Subcommand)]
 pub enum Drive {
-    /// Show each drive's state, fill, metadata, latency, errors and last scrub
-    List(drive_list::Flags),
     /// Replace a permanently lost drive with an empty folder, and wait until its data is rebuilt
     ///
     /// Swap the disk or empty the folder first. The node may be running or stopped. For `keepstone up` the folder is DIR/drive-N. The old
@@ -49,7 +46,6 @@ struct Progress {
 
 pub async fn run(command: Drive) -> Result<(), String> {
     match command {
-        Drive::List(flags) => drive_list::run(flags).await.map_err(|error| error.to_string()),
         Drive::Replace { folder, drive, wait } => replace(folder, drive, wait).await,
     }
 }
