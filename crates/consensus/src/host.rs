@@ -28,6 +28,8 @@ const SHUT_DOWN_WAIT: Duration = Duration::from_secs(10);
 
 /// All replicas of this node, running. Dropping it ends them at once, as a crash would.
 pub struct Host {
+    /// One drive's share of the page cache.
+    drive_cache_bytes: usize,
     shared: Arc<Switchboard>,
     drivers: Mutex<Vec<RunningDriver>>,
 }
@@ -71,9 +73,10 @@ impl Host {
         let founded_here = founding.values().flat_map(|spec| &spec.voters).filter(|voter| voter.node == node).count();
         // A node that joined has no founding replica. On three nodes it gets up to two of each group's five.
         let replicas = if founded_here == 0 { 2 * founding.len() } else { founded_here };
+        let cache_bytes = settings.cache_bytes;
         let (settings, drive_count) = (settings.shared_by(replicas, drives.len()), drives.len());
-        let shared = Arc::new(Switchboard::new(rpc, founding, settings, Box::new(machine)));
-        let host = Host { shared, drivers: Mutex::default() };
+        let shared = Arc::new(Switchboard::new(rpc, founding, settings, cache_bytes, Box::new(machine)));
+        let host = Host { shared, drivers: Mutex::default(), drive_cache_bytes: cache_bytes / drive_count.max(1) };
         let (mut opened, mut failed, mut twice) = (Vec::new(), Vec::new(), BTreeSet::new());
         for given in drives {
             let drive = given.drive;
@@ -168,7 +171,8 @@ impl Host {
         let HostDrive { drive, disk, bootstrap } = given;
         let (settings, founding) = (self.shared.settings.clone(), self.shared.founding.clone());
         let known = founding.keys().map(|group| (*group, (self.shared.machine)(*group).version())).collect();
-        let opening = DriveOpener { disk: disk.clone(), drive, bootstrap, settings, founding, founders, known };
+        let opening =
+            DriveOpener { disk: disk.clone(), drive, bootstrap, settings, founding, founders, known, cache_bytes: self.drive_cache_bytes };
         disk::run(&disk, move || opening.open()).await
     }
 

@@ -29,6 +29,8 @@ pub(crate) struct DriveOpener {
     pub drive: DriveId,
     pub bootstrap: Bootstrap,
     pub settings: Settings,
+    /// The page cache of all its replicas, if they are more than at the bootstrap.
+    pub cache_bytes: usize,
     pub founding: BTreeMap<GroupId, GroupSpec>,
     /// The replicas that the bootstrap put on this drive.
     pub founders: BTreeSet<Key>,
@@ -91,6 +93,10 @@ impl DriveOpener {
         }
         if !gone.is_empty() {
             self.disk.sync_dir(FOLDER)?;
+        }
+        let count = keys.iter().filter(|key| !gone.contains(key)).count();
+        if count > self.founders.len() {
+            self.settings = self.settings.with_caches_in(self.cache_bytes, count);
         }
         for key in keys.into_iter().filter(|key| !gone.contains(key)) {
             let one = recovered.remove(&key).unwrap_or_default();

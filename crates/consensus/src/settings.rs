@@ -75,6 +75,11 @@ impl Settings {
         }
     }
 
+    /// Lower a replica's page cache, if need be, so that `replicas` of them fit in `bytes`.
+    pub(crate) fn with_caches_in(self, bytes: usize, replicas: usize) -> Settings {
+        Settings { cache_bytes: self.cache_bytes.min(bytes / replicas.max(1)).max(CACHE_BYTES_MIN), ..self }
+    }
+
     /// Divide the node's memory among `replicas` and `drives`.
     pub fn shared_by(self, replicas: usize, drives: usize) -> Settings {
         let entries_bytes = self.entries_bytes.max(NODE_BYTES_MIN);

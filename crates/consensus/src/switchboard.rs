@@ -40,6 +40,8 @@ pub(crate) struct Switchboard {
     /// The groups as they were bootstrapped.
     pub founding: BTreeMap<GroupId, GroupSpec>,
     pub settings: Settings,
+    /// The page cache of all replicas.
+    cache_bytes: usize,
     pub offers: Offers,
     /// Memory for entries.
     pub budget: Arc<Budget>,
@@ -59,7 +61,13 @@ pub(crate) struct Switchboard {
 
 impl Switchboard {
     /// A switchboard without drives.
-    pub(crate) fn new(rpc: Rpc, founding: BTreeMap<GroupId, GroupSpec>, settings: Settings, machine: Box<MachineOf>) -> Switchboard {
+    pub(crate) fn new(
+        rpc: Rpc,
+        founding: BTreeMap<GroupId, GroupSpec>,
+        settings: Settings,
+        cache_bytes: usize,
+        machine: Box<MachineOf>,
+    ) -> Switchboard {
         Switchboard {
             node: rpc.node(),
             rpc,
@@ -67,6 +75,7 @@ impl Switchboard {
             founding,
             budget: Budget::new(settings.entries_bytes),
             settings,
+            cache_bytes,
             offers: Offers::default(),
             machine,
             drivers: RwLock::default(),
@@ -76,6 +85,11 @@ impl Switchboard {
             failed: Mutex::default(),
             states: States::default(),
         }
+    }
+
+    /// The settings for a state that is opened now. The node may have got more replicas since its start; open states keep their caches.
+    pub(crate) fn state_settings(&self) -> Settings {
+        self.settings.clone().with_caches_in(self.cache_bytes, self.routes.lock().expect("no holder panics").len())
     }
 
     /// Create the inbox of `drive`. Its share of the memory is that of one drive among all, counting `drives_min` at least.

@@ -234,7 +234,7 @@ impl Driver {
         self.running.fetches += 1;
         let (fetched, in_use) = ReservedDisk::for_fetched(self.reserve.clone());
         let target = Target { disk: fetched, key, file, machine: (self.shared.machine)(key.group) };
-        let (rpc, settings, disk) = (self.shared.rpc.clone(), self.shared.settings.clone(), self.disk.clone());
+        let (rpc, settings, disk) = (self.shared.rpc.clone(), self.shared.state_settings(), self.disk.clone());
         let manifest = Manifest { drive: self.drive, key, file };
         self.jobs.push(Box::pin(async move {
             let fetched = snapshot::fetch(rpc, source, offer, target, settings).await;
@@ -259,7 +259,7 @@ impl Driver {
         stopped.healing.busy = true;
         stopped.retry.later();
         let name = state_name(key, stopped.file);
-        let (disk, settings) = (self.disk.clone(), self.shared.settings.clone());
+        let (disk, settings) = (self.disk.clone(), self.shared.state_settings());
         let known = (self.shared.machine)(key.group).version();
         self.jobs.push(Box::pin(async move {
             let run = disk.clone();

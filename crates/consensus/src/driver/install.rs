@@ -65,7 +65,7 @@ impl Driver {
         let source = Source { node: from, replica: ReplicaId(message.from) };
         let (disk, in_use) = ReservedDisk::for_fetched(self.reserve.clone());
         let target = Target { disk, key, file, machine: replica.machine.clone() };
-        let (rpc, settings) = (self.shared.rpc.clone(), self.shared.settings.clone());
+        let (rpc, settings) = (self.shared.rpc.clone(), self.shared.state_settings());
         self.jobs.push(Box::pin(async move {
             let result = snapshot::fetch(rpc, source, offer, target, settings).await;
             FinishedJob::Fetched { key, message: Box::new(message), file, in_use, result }

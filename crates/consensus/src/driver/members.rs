@@ -140,7 +140,7 @@ impl Driver {
     fn make(&mut self, key: Key) {
         let (disk, drive) = (self.disk.clone(), self.drive);
         let members = Members::founding(&self.shared.founding[&key.group]);
-        let Settings { cache_bytes, mark_interval, .. } = self.shared.settings;
+        let Settings { cache_bytes, mark_interval, .. } = self.shared.state_settings();
         self.jobs.push(Box::pin(async move {
             let run = disk.clone();
             let make = move || {
