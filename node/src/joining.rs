@@ -169,3 +169,34 @@ pub fn new_nonce() -> u128 {
     runtime::entropy::fill(&mut bytes);
     u128::from_le_bytes(bytes)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The messages embed parts of the node file, where a new key would change them.
+    #[test]
+    fn the_bytes_of_the_messages_stay_as_they_are() {
+        let applicant = Applicant { address: "h:1".into(), listen: ([127, 0, 0, 1], 2).into(), zone: Some("b".into()), rack: None };
+        let request = JoinRequest { secret: [7; 32], nonce: 9, applicant, dry_run: true };
+        assert_eq!(wire::encode(&request), [&[1][..], &[7; 32], b"\x09\x03h:1\0\x7f\0\0\x01\x02\x01\x01b\0\x01"].concat());
+
+        let (reply, note) = (|reply: &Result<JoinReply, JoinFailure>| wire::encode(reply), crate::map_note::tests::note());
+        assert_eq!(reply(&Ok(JoinReply::WouldJoin { zone: "b".into() })), [1, 0, 1, 1, b'b']);
+        assert_eq!(reply(&Err(JoinFailure::Passing("p".into()))), [1, 1, 0, 1, b'p']);
+        assert_eq!(reply(&Err(JoinFailure::Refused("r".into()))), [1, 1, 1, 1, b'r']);
+        let welcome = Welcome {
+            node: NodeId(2),
+            note: note.clone(),
+            seeds: [(NodeId(1), "s".into())].into(),
+            credentials: Credentials { access_key: "a".into(), secret_key: "k".into() },
+            repair: Repair { after_minutes: 3, zone_after_minutes: Some(4), reclaim_after_seconds: 5, scrub_days: 6 },
+            stand_ins: StandIns::FullParity,
+            cluster_secret: vec![7],
+            second_secret: Some(vec![8]),
+            store_secret: vec![9],
+        };
+        let rest = [1, 1, 1, b's', 1, b'a', 1, b'k', 3, 1, 4, 5, 6, 1, 1, 7, 1, 1, 8, 1, 9];
+        assert_eq!(reply(&Ok(JoinReply::Joined(Box::new(welcome)))), [&[1, 0, 0, 2][..], &wire::encode(&note)[1..], &rest].concat());
+    }
+}

@@ -115,7 +115,7 @@ enum Command {
         #[arg(long)]
         json: bool,
     },
-    /// Print the cluster-wide settings that were fixed at bootstrap
+    /// Print the cluster-wide settings that are in force
     Settings {
         /// The configuration file of any node of the cluster
         #[arg(long, value_name = "FILE")]

@@ -27,6 +27,8 @@ const ASK_EVERY: Duration = Duration::from_secs(5);
 const PEERS_ASKED: usize = 2;
 /// The longest wait for a peer, a drive or the root group.
 const WAIT: Duration = Duration::from_secs(3);
+/// After this time a new node serves without the drives that it could not add.
+const ADDITION_WAIT: Duration = Duration::from_secs(30);
 
 /// A node's one view of the map.
 pub(crate) struct MapFollower {
@@ -95,6 +97,15 @@ impl MapFollower {
                 self.adopt(&map).await;
             }
             sleep(LOOK).await;
+        }
+    }
+
+    /// Waits a while for the drives in `folders`. The operator's next command may count on the drives of a node that is ready.
+    pub async fn until_added(&self, folders: &[String]) {
+        let is_open = |folder: &String| self.drive_table.open().iter().any(|(_, disk)| disk.label() == folder);
+        let end = now() + ADDITION_WAIT;
+        while now() < end && !folders.iter().all(is_open) {
+            sleep(LOOK / 10).await;
         }
     }
 

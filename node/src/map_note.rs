@@ -50,14 +50,16 @@ impl MapNote {
         self.map.nodes.values().any(|node| node.nonce.is_some())
     }
 
-    /// Fails if the cluster has grown: a second bootstrap would serve an empty store under the id and secret of the real one.
+    /// Fails if the cluster has got nodes or drives: a second bootstrap would serve an empty store under the id and secret of the real one.
     pub fn permit_founding(&self) -> Result<(), String> {
-        if !self.has_grown() {
+        // After a drain all data may lie on added drives, while the first folders are rightly empty.
+        let has_added_drives = self.map.head.reshaped > 0 && self.map.drives.keys().any(|drive| drive.is_replacement());
+        if !self.has_grown() && !has_added_drives {
             return Ok(());
         }
         Err(format!(
-            "other nodes have joined cluster {}, so it is not founded again, and this node's drives are missing. Bring them back, or mount \
-             them. If they are gone for good, run `keepstone drive replace FOLDER` for each emptied folder, and start the node",
+            "nodes or drives were added to cluster {}, so it is not founded again. If this node's drives are missing, bring them back, or \
+             mount them. If they are gone for good, run `keepstone drive replace FOLDER` for each emptied folder, and start the node",
             self.map.head.cluster
         ))
     }
@@ -78,5 +80,38 @@ impl MapNote {
         let drives: Vec<MapDrive> = self.map.drives_of(node).filter(|drive| !newer.drives.contains_key(&drive.id)).cloned().collect();
         let is_needed = newer.nodes.get(&node).is_none_or(|known| !known.removed && !drives.is_empty());
         is_needed.then(|| MapEdit::Readmit { node: row.clone(), drives })
+    }
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use super::*;
+    use protocol::{ClusterId, ClusterMap, Drive, DriveId, DriveState, Node, Scheme, wire};
+
+    /// Of one node with one drive, in the folder `d`.
+    pub fn note() -> MapNote {
+        let drives = vec![Drive { id: DriveId(65_536), state: DriveState::In, weight: 100, label: "d".into() }];
+        let node = Node { id: NodeId(1), zone: "a".into(), rack: "r".into(), address: ([127, 0, 0, 1], 1).into(), drives };
+        let (map, scheme) = (ClusterMap { cluster: ClusterId(5), version: 1, nodes: vec![node] }, Scheme::Replicas { n: 1 });
+        let founding = Bootstrap { map, partitions: Vec::new(), scheme, best_effort: true, region: "r".into() };
+        MapNote { map: LiveMap::founded(&founding, &[], &[]), founding }
+    }
+
+    /// The bytes of each part are tested where it is stored alone.
+    #[test]
+    fn the_bytes_of_the_note_stay_as_documented() {
+        let MapNote { founding, map } = note();
+        let (head, node, drive) =
+            (wire::encode(&map.head), wire::encode(&map.nodes[&NodeId(1)]), wire::encode(&map.drives[&DriveId(65_536)]));
+        let parts = [&wire::encode(&founding)[..], &head[1..], &[1, 1], &node[1..], &[1, 0x80, 0x80, 4], &drive[1..]].concat();
+        assert_eq!(wire::encode(&note()), parts);
+    }
+
+    #[test]
+    fn a_single_node_with_an_added_drive_is_not_founded_again() {
+        let (label, media, holds) = Default::default();
+        let add = MapEdit::AddDrive { node: NodeId(1), uuid: 1, label, bytes: 1, media, holds, best_effort: false };
+        assert_eq!(note().permit_founding(), Ok(()));
+        assert!(MapNote { map: note().map.edited(&add).unwrap(), ..note() }.permit_founding().is_err());
     }
 }

@@ -251,6 +251,7 @@ impl Node {
         tasks.push(task::spawn(async move {
             if let Some(follower) = joined {
                 follower.until_listed().await;
+                follower.until_added(&pending).await;
             }
             check.before(serving).await;
         }));

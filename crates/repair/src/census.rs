@@ -5,9 +5,9 @@
 use crate::inventory::{Inventory, soon};
 use futures::future::join_all;
 use placement::Error;
-use protocol::{DriveId, ROOT, SlotPlace, Volume, VolumeId, VolumeState};
+use protocol::{DriveId, DriveState, ROOT, SlotPlace, Volume, VolumeId, VolumeState};
 use runtime::task::{Task, spawn};
-use runtime::time::{Backoff, sleep};
+use runtime::time::{Backoff, sleep, timeout};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -29,9 +29,13 @@ impl Inventory {
     /// Takes a census now and then while this node leads a root group that was recovered, until the task is dropped.
     pub fn adopt_volumes(self, leads_root: impl Fn() -> bool + Send + Sync + 'static) -> Task<()> {
         spawn(async move {
-            let mut pauses = PAUSES;
+            let (mut pauses, mut maps) = (PAUSES, self.placement.map_updates());
             loop {
-                sleep(pauses.next_pause()).await;
+                // A forgotten node that enters again brings volumes along.
+                if timeout(pauses.next_pause(), maps.changed()).await.is_ok() {
+                    pauses.reset();
+                    sleep(pauses.next_pause()).await;
+                }
                 if !leads_root() || !self.walks.recoveries(&[]).contains_key(&ROOT) {
                     pauses.reset();
                 } else if let Err(error) = self.census().await {
@@ -56,8 +60,9 @@ impl Inventory {
                 Err(_) => census.silent.push(place.drive),
             }
         }
-        // Missing slots are most likely on drives that are away.
-        places.sort_by_key(|place| (!census.silent.contains(&place.drive), !lost.contains(&place.drive)));
+        // Missing slots are most likely on drives that are away, and least likely on those that take none.
+        let takes_none = |drive| map.drive(drive).is_some_and(|(_, drive)| drive.state == DriveState::Out);
+        places.sort_by_cached_key(|place| (!census.silent.contains(&place.drive), !lost.contains(&place.drive), takes_none(place.drive)));
         // Read after the files, so that only what was forgotten is behind them.
         let known = self.fetch_volumes().await?;
         for (id, files) in files {

@@ -16,6 +16,8 @@ const STEP_WAIT: Duration = Duration::from_secs(60);
 /// The pause between two looks grows from the first to the second.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(30);
+/// Old files usually go within seconds. `--lost` cannot be undone, so it is not offered before this time.
+const FILES_WAIT: Duration = Duration::from_secs(60);
 
 // The flags of every command that changes the map.
 #[derive(Args)]
@@ -118,7 +120,10 @@ impl RemoveFlags {
         let (text, value) = loop {
             match operator.remove(&hardware, self.accept_data_loss, flags.dry_run, step_end()).await {
                 Ok(Removal::Done(_)) if flags.dry_run => break (format!("{hardware} is removed at once"), not_removed(None)),
-                Ok(Removal::Done(drives)) => break removed(&hardware, &drives),
+                Ok(Removal::Done(drives)) => {
+                    let map = operator.placement().known_map().expect("the removal has read it");
+                    break removed(&hardware, &drives, hardware.reused_as(&map));
+                }
                 Ok(Removal::Pending(left)) if flags.dry_run => break (format!("the command waits: {left}"), not_removed(Some(&left))),
                 Ok(Removal::Pending(left)) => progress.show(Ok(left)).await?,
                 Err(error) => progress.show(Err(error)).await?,
@@ -129,14 +134,17 @@ impl RemoveFlags {
     }
 }
 
-fn removed(hardware: &Hardware, drives: &[MapDrive]) -> (String, Value) {
+fn removed(hardware: &Hardware, drives: &[MapDrive], reused_as: Option<&MapDrive>) -> (String, Value) {
     let line = |drive: &MapDrive| match drive.lost {
         true => format!("\n{drive} was declared lost, and may hold last copies: keep its disk until `keepstone status` finds no problem"),
+        false if reused_as.is_some() => String::new(),
         false => format!("\n{drive} is safe to wipe"),
     };
-    let listed: Vec<Value> = drives.iter().map(|drive| json!({ "drive": drive.id, "safe_to_wipe": !drive.lost })).collect();
-    let value = json!({ "removed": true, "safe_to_wipe": drives.iter().all(|drive| !drive.lost), "drives": listed });
-    (format!("{hardware} is removed{}", drives.iter().map(line).collect::<String>()), value)
+    let is_safe = |drive: &MapDrive| !drive.lost && reused_as.is_none();
+    let listed: Vec<Value> = drives.iter().map(|drive| json!({ "drive": drive.id, "safe_to_wipe": is_safe(drive) })).collect();
+    let value = json!({ "removed": true, "safe_to_wipe": reused_as.is_none() && drives.iter().all(is_safe), "drives": listed });
+    let warning = reused_as.map(|new| format!("\nDO NOT WIPE: {new} is now in its place"));
+    (format!("{hardware} is removed{}", drives.iter().map(line).chain(warning).collect::<String>()), value)
 }
 
 /// Prints what is left whenever that changes.
@@ -182,7 +190,8 @@ impl DrainProgress<'_> {
     }
 
     fn reasons(&self, mut left: Remainder) -> BTreeSet<String> {
-        if !left.silent.is_empty() || (left.is_drained() && left.files > 0) {
+        let is_overdue = since(self.begun) >= self.wait.min(FILES_WAIT);
+        if !left.silent.is_empty() || (left.is_drained() && left.files > 0 && is_overdue) {
             left.blocked.insert(format!("if this does not end, `{} --lost` gives up what is left", self.hardware.command("remove")));
         }
         left.blocked

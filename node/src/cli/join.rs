@@ -139,7 +139,7 @@ impl Join {
         match self.token_file.to_str() {
             Some("-") => _ = std::io::stdin().take(TOKEN_BYTES_MAX as u64).read_to_string(&mut text)?,
             // An error about the file would print it.
-            Some(name) if Token::decode(name).is_ok() => return Err("--token-file takes a file or `-`, not the invitation itself".into()),
+            Some(name) if Token::appears_in(name) => return Err("--token-file takes a file or `-`, not the invitation itself".into()),
             _ => text = files::read_lines(&self.token_file, TOKEN_BYTES_MAX)?,
         }
         Ok(Token::decode(&text)?)

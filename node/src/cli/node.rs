@@ -43,7 +43,6 @@ pub async fn run(config: &Path, status_file: Option<PathBuf>) -> Result<(), Fail
     let mut secrets = SecretWatch { cluster_file: config.secret_files.cluster_file.clone(), in_use: config.secrets.clone() };
     let waiting = async {
         let endpoint = running.ready().await.map_err(|error| format!("{error}; see `[s3]` in the node's configuration file"))?;
-        config.folders().until_added().await;
         if let Some(website) = &config.file.website {
             let address = running.serve_websites(website).await.map_err(|error| format!("{error}; see `[website]` in the node's file"))?;
             println!("node {node} serves websites at {scheme}://{address}");

@@ -4,20 +4,17 @@
 
 use crate::cli::files::{self, Error, NodeConfig};
 use crate::cli::startup;
-use node::addition::AdditionRequest;
 use node::discovery::{AddressBook, Contacts};
 use node::drives::{OpenFolder, RefusedDrive};
 use node::map_note::{self, MapNote};
 use node::settings::{self, LocalSettings};
 use protocol::{ClusterId, DriveId, NodeId};
 use runtime::disk::Disk;
-use runtime::time::{now, since, sleep};
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
 
 /// The folders of `drive add`, one absolute path on each line.
 const ADDED: &str = "added-drives";
@@ -82,16 +79,6 @@ impl NodeFolders {
             File::open(&self.state)?.sync_all()
         };
         append().map_err(|error| Error::Write { path: path.clone(), reason: error.to_string() })
-    }
-
-    /// Waits up to a minute while the node adds the folders of a join. The operator's next command may count on them.
-    pub async fn until_added(&self) {
-        let is_asked =
-            |folder: &PathBuf| fs::read_to_string(folder.join(drive::REQUEST)).is_ok_and(|text| AdditionRequest::decode(&text).is_some());
-        let begun = now();
-        while since(begun) < Duration::from_secs(60) && self.listed.iter().any(is_asked) {
-            sleep(Duration::from_millis(100)).await;
-        }
     }
 
     /// The note of `cluster`. Drives are read only if the state folder has none, because one of them may hang.

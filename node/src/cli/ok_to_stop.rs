@@ -1,20 +1,17 @@
 //! `keepstone node ok-to-stop`: whether reads and writes go on without some nodes.
 
-use crate::cli::{FIND_WAIT, Failure, files, soon};
-use node::operator::Operator;
+use crate::cli::store_flags::StoreFlags;
+use crate::cli::{Failure, soon};
 use protocol::NodeId;
-use runtime::time::now;
 use serde_json::json;
-use std::path::PathBuf;
 
 #[derive(clap::Args)]
 pub struct Flags {
     /// The ids of the nodes that would be stopped together
     #[arg(value_name = "NODE", required = true)]
     nodes: Vec<u64>,
-    /// The configuration file of any node of the cluster
-    #[arg(long, value_name = "FILE")]
-    config: PathBuf,
+    #[command(flatten)]
+    store: StoreFlags,
     /// Print JSON
     #[arg(long)]
     json: bool,
@@ -22,9 +19,7 @@ pub struct Flags {
 
 /// Prints the answer, and fails unless it is yes.
 pub async fn run(flags: Flags) -> Result<(), Failure> {
-    let config = files::read_node_config(&flags.config)?;
-    let (contacts, _) = config.contacts()?;
-    let overview = Operator::find_at(contacts, now() + FIND_WAIT).await.overview(soon()).await;
+    let overview = flags.store.find_to_watch().await?.overview(soon()).await;
     let answer = overview.ok_to_stop(&flags.nodes.into_iter().map(NodeId).collect::<Vec<_>>());
     let text = match (&answer, flags.json) {
         (Ok(left), false) => format!("ok to stop: {left}"),

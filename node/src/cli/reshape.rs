@@ -224,12 +224,14 @@ async fn list(store: &StoreFlags, json: bool) -> Result<(), Failure> {
     let map = operator.placement().live_map_now(soon()).await?;
     // A leader that is new, or of an older release, has no count.
     let movement = operator.placement().movement(soon()).await.ok().filter(|movement| movement.counted);
+    let moved_bytes = movement.as_ref().map(|movement| movement.moved_bytes);
     let (balance, loads) = movement.map_or(("not counted yet".to_owned(), Vec::new()), |count| (count.balance.to_string(), count.drives));
     let (mut lines, nodes): (Vec<_>, Vec<_>) = map.members().map(|node| show_node(&map, node, &loads)).unzip();
     let (class_line, class) = show_class(&map);
     lines.extend([class_line, format!("balance: {balance}")].into_iter().chain(map.waiting_advice()));
     let paused = map.head.balance_paused;
-    let value = json!({ "version": map.head.version, "nodes": nodes, "class": class, "balance": balance, "balance_paused": paused });
+    let mut value = json!({ "version": map.head.version, "nodes": nodes, "class": class, "balance": balance, "balance_paused": paused });
+    value["moved_bytes"] = moved_bytes.into();
     println!("{}", if json { value.to_string() } else { lines.join("\n") });
     Ok(())
 }

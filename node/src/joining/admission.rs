@@ -74,7 +74,8 @@ impl Admissions {
 
     async fn admit(&self, request: JoinRequest, deadline: Instant) -> Result<JoinReply, JoinFailure> {
         let JoinRequest { secret, nonce, applicant, dry_run } = request;
-        let (follower, placement, hash) = (&self.follower, &self.follower.placement, token::hash(&secret));
+        let (follower, placement) = (&self.follower, &self.follower.placement);
+        let hash = token::invitation_hash(&secret, &follower.rpc.public_key());
         let unanswered = |_| Passing("the root group does not answer".to_owned());
         let spent = || Refused("the invitation has expired or is used up. Make another with `keepstone node invite`".to_owned());
         let invitation = placement.invitation(hash, deadline).await.map_err(unanswered)?;

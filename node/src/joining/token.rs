@@ -24,7 +24,15 @@ impl Token {
     pub(crate) fn draw(cluster: ClusterId, addresses: Vec<String>, public_key: Vec<u8>) -> (Token, [u8; 32]) {
         let mut secret = [0; 32];
         runtime::entropy::fill(&mut secret);
-        (Token { cluster, addresses, public_key, secret }, hash(&secret))
+        let stored_as = invitation_hash(&secret, &public_key);
+        (Token { cluster, addresses, public_key, secret }, stored_as)
+    }
+
+    /// Whether `text` holds a token or a part of one, and so must not be printed.
+    pub fn appears_in(text: &str) -> bool {
+        let is_base64 = |byte: &u8| byte.is_ascii_alphanumeric() || b"-_".contains(byte);
+        // Longer than the secret alone. A file may be named `keepstone-invitation-b1`.
+        text.split(PREFIX).skip(1).any(|rest| rest.bytes().take_while(is_base64).count() > 43)
     }
 
     /// One line of text.
@@ -44,7 +52,12 @@ impl Token {
     }
 }
 
-pub(super) fn hash(bytes: &[u8]) -> [u8; 32] {
+/// It covers the cluster's key, so that an invitation from before a change of the cluster secret cannot fetch the new one.
+pub(super) fn invitation_hash(secret: &[u8; 32], public_key: &[u8]) -> [u8; 32] {
+    hash(&[&secret[..], public_key].concat())
+}
+
+fn hash(bytes: &[u8]) -> [u8; 32] {
     Sha256::digest(bytes).into()
 }
 
@@ -57,6 +70,7 @@ mod tests {
         let token = Token { cluster: ClusterId(5), addresses: vec!["a:1".into()], public_key: vec![9], secret: [7; 32] };
         assert_eq!(wire::encode(&token), [&[1, 5, 1, 3, b'a', b':', b'1', 1, 9][..], &[7; 32]].concat());
         let text = token.encode();
+        assert!(Token::appears_in(&format!("'{}", &text[..text.len() - 1])) && !Token::appears_in("/run/keepstone-invitation-b1"));
         for (head, tail) in (0..text.len()).map(|at| text.split_at(at)) {
             assert_eq!(Token::decode(&format!(" {head}\r\n{tail}\n")).unwrap().encode(), text);
             assert!(Token::decode(head).is_err());

@@ -8,6 +8,11 @@ use runtime::time::Instant;
 impl Operator {
     /// What [lists lost objects](Inventory::list_losses) and [reviews recoveries](Inventory::review). Fails without the root group.
     pub async fn inventory(&self, deadline: Instant) -> Result<Inventory, placement::Error> {
+        // This machine's copy of the map may lack nodes, whose drives would count as away.
+        let (map, known) = (self.placement.live_map_now(deadline).await?, self.view.rpc.known_peers());
+        for node in map.members().filter(|node| !known.contains(&node.id)) {
+            node.address.iter().for_each(|address| self.view.rpc.introduce_at(node.id, address));
+        }
         // Groups may have moved off all of their original nodes.
         self.placement.groups(deadline).await?.iter().for_each(|row| self.groups.learn(row.group, &presumed(row)));
         Ok(Inventory {

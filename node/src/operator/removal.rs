@@ -1,7 +1,8 @@
 //! Takes drained or lost drives and nodes out of the cluster.
 //!
 //! Always holds: a drive is safe to wipe only if the root group names it nowhere, and its own node found no slot or replica file on it while
-//! it took nothing. A stray file may be a last copy. A drive that was declared lost is never called safe.
+//! it took nothing. A stray file may be a last copy. A drive that was declared lost is never called safe, nor is a folder or
+//! machine that is in use again.
 
 use super::reshaping::{Hardware, refused};
 use super::{Error, Operator};
@@ -9,7 +10,7 @@ use crate::overview::size;
 use crate::plural::count;
 use placement::movement::DriveLoad;
 use placement::{LiveMap, MapDrive, MapEdit, Membership};
-use protocol::{DriveId, Volume};
+use protocol::{DriveId, NodeId, ROOT, Volume};
 use runtime::time::Instant;
 use std::collections::BTreeSet;
 use std::fmt;
@@ -34,7 +35,7 @@ pub struct Remainder {
 pub enum Removal {
     /// Nothing was changed. Ask again later.
     Pending(Remainder),
-    /// These drives are out of the cluster. Those that are not `lost` are safe to wipe.
+    /// These drives are out of the cluster. Those that are not `lost` are safe to wipe, unless [they are reused](Hardware::reused_as).
     Done(Vec<MapDrive>),
 }
 
@@ -74,6 +75,19 @@ impl fmt::Display for Remainder {
     }
 }
 
+impl Hardware {
+    /// A drive in service that now lies in its folder or, for a node or zone, at one of its addresses. Wiping would destroy that drive.
+    pub fn reused_as<'a>(&self, map: &'a LiveMap) -> Option<&'a MapDrive> {
+        let (nodes, drives) = self.parts(map).ok()?;
+        let address = |node: NodeId| map.nodes.get(&node)?.address.as_ref();
+        let is_beside = |new: &MapDrive, node: NodeId| new.node == node || address(node).is_some_and(|own| Some(own) == address(new.node));
+        let has_folder =
+            |new: &MapDrive| drives.iter().map(|id| &map.drives[id]).any(|old| old.label == new.label && is_beside(new, old.node));
+        let mut others = map.drives.values().filter(|drive| drive.state != Membership::Removed && !drives.contains(&drive.id));
+        others.find(|new| has_folder(new) || nodes.iter().any(|node| is_beside(new, *node)))
+    }
+}
+
 impl Operator {
     /// What is left on `hardware`. [`Error::Invalid`] if one of its drives is neither draining, waiting nor lost.
     pub async fn remainder(&self, hardware: &Hardware, deadline: Instant) -> Result<Remainder, Error> {
@@ -87,6 +101,12 @@ impl Operator {
         let (nodes, drives) = hardware.parts(&map)?;
         let mut left = self.remainder_in(&map, hardware, accept_loss, deadline).await?;
         let done = Removal::Done(drives.iter().map(|id| map.drives[id].clone()).collect());
+        // A removed node cannot bring back the drives that the root group forgot.
+        let ends_a_node = nodes.iter().any(|node| !map.nodes[node].removed && !map.drives_of(*node).any(|drive| drive.lost));
+        if ends_a_node && self.placement.unconfirmed_recoveries(deadline).await?.contains(&ROOT) {
+            let why = format!("the root group was recovered, and may have forgotten drives of {hardware}");
+            return Err(refused(format!("{why}. Start all nodes that still exist, and run `keepstone group confirm`")));
+        }
         let edit = MapEdit::Remove { drives, nodes };
         if map.edited(&edit).map_err(refused)? == *map || (left.is_empty() && dry_run) {
             return Ok(done);
@@ -167,6 +187,22 @@ fn needs(volume: &Volume, gone: &BTreeSet<DriveId>) -> bool {
 mod tests {
     use super::*;
     use placement::movement::DriveFiles;
+
+    #[test]
+    fn a_folder_or_an_address_that_is_in_use_again_is_named() {
+        let mut map = crate::map_note::tests::note().map;
+        map.drives.values_mut().for_each(|drive| drive.state = Membership::Removed);
+        map.nodes.values_mut().for_each(|node| node.address = Some("h:1".into()));
+        let reused = |node, address: &str, label: &str| {
+            let (mut map, node, first) = (map.clone(), NodeId(node), DriveId(65_536));
+            map.nodes.insert(node, placement::MapNode { id: node, address: Some(address.into()), ..map.nodes[&NodeId(1)].clone() });
+            let new = MapDrive { id: DriveId(9), node, label: label.into(), state: Membership::In, ..map.drives[&first].clone() };
+            map.drives.insert(new.id, new);
+            [Hardware::Drive(first), Hardware::Node(NodeId(1))].map(|hardware| hardware.reused_as(&map).is_some())
+        };
+        assert_eq!([reused(1, "h:1", "d")[0], reused(1, "h:1", "e")[0]], [true, false]);
+        assert_eq!([reused(2, "h:1", "d"), reused(2, "h:1", "e"), reused(2, "i:1", "d")], [[true, true], [false, true], [false, false]]);
+    }
 
     #[test]
     fn a_drive_that_nothing_names_is_empty_only_by_its_own_word() {

@@ -55,8 +55,8 @@ impl Overview {
     /// The most bytes of large objects that the drives in use still take. `None` without the root group.
     pub(super) fn available_bytes(&self) -> Option<u64> {
         let root = self.root.as_ref().ok()?;
-        let is_usable =
-            |drive: &&DriveReport| drive.closed.is_none() && !is_full(drive) && !root.declared_lost.contains(&DriveId(drive.drive));
+        let takes_shards = |drive| !root.declared_lost.contains(&drive) && !root.growth.without_shards.contains_key(&drive);
+        let is_usable = |drive: &&DriveReport| drive.closed.is_none() && !is_full(drive) && takes_shards(DriveId(drive.drive));
         let of_node = |report: &Report| -> Vec<u64> {
             let usable = || report.drives.iter().filter(is_usable);
             let sharing = |drive: &DriveReport| usable().filter(|other| drive.device.is_some() && other.device == drive.device).count();

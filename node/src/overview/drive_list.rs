@@ -4,11 +4,12 @@ use super::Overview;
 use super::trouble::is_full;
 use crate::drives::HANGS;
 use crate::report::{DriveReport, ReportAnswer};
+use placement::Membership;
 use protocol::{DriveId, Node, NodeId};
 use serde::Serialize;
 use storage::ScrubStatus;
 
-/// The worst that is known of a drive, the worst first.
+/// The worst that is known of a drive.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "lowercase")]
 #[non_exhaustive]
@@ -30,6 +31,10 @@ pub enum DriveCondition {
     /// It takes no new volumes.
     Full,
     Ok,
+    /// It is sound, and what it holds moves away.
+    Draining,
+    /// It is sound, and unused because using it would make the cluster less safe.
+    Waiting,
 }
 
 /// One row of `keepstone drive list`, and its JSON. A figure is `None` if the node does not report it.
@@ -60,7 +65,7 @@ impl Overview {
     pub fn drives(&self) -> Vec<ListedDrive> {
         let of_node = |node: &Node| -> Vec<ListedDrive> {
             let ids: Vec<DriveId> = match self.nodes.get(&node.id) {
-                // Without the root group, the map lacks all changes since the bootstrap.
+                // Without the root group, the map may lack the last changes.
                 Some(ReportAnswer::Said(report, _)) if self.root.is_err() => report.drives.iter().map(|one| DriveId(one.drive)).collect(),
                 _ => node.drives.iter().map(|drive| drive.id).collect(),
             };
@@ -108,7 +113,11 @@ impl Overview {
             None if drive.may_hide_damage() || drive.without_replicas || has_damaged_slots => DriveCondition::Damaged,
             None if drive.unread > 0 => DriveCondition::Starting,
             None if is_full(drive) => DriveCondition::Full,
-            None => DriveCondition::Ok,
+            None => match root.and_then(|root| root.growth.without_shards.get(&id)) {
+                Some(Membership::Draining) => DriveCondition::Draining,
+                Some(Membership::Waiting) => DriveCondition::Waiting,
+                _ => DriveCondition::Ok,
+            },
         }
     }
 }

@@ -11,6 +11,8 @@ use std::collections::{BTreeMap, BTreeSet};
 #[derive(Clone, PartialEq, Debug, Default)]
 pub(super) struct Growth {
     pub troubles: Vec<String>,
+    /// The drives that take no new shards, and their states.
+    pub without_shards: BTreeMap<DriveId, Membership>,
     /// The drives that take replicas; `None` if all do.
     pub for_replicas: Option<ClusterMap>,
     /// The scheme of new volumes, if it is not that of the bootstrap.
@@ -26,8 +28,14 @@ impl Growth {
             _ => &[],
         });
         let mut troubles: Vec<String> = map.waiting_advice().into_iter().collect();
+        troubles.extend(
+            map.members()
+                .filter(|node| node.unfenced.is_some())
+                .map(|node| format!("node {} has a new address, and has not checked its volumes since: start it there, and wait", node.id)),
+        );
+        let without_shards = map.drives.values().filter(|drive| !drive.takes_shards()).map(|drive| (drive.id, drive.state)).collect();
         if map.head.reshaped == 0 {
-            return Growth { troubles, ..Growth::default() };
+            return Growth { troubles, without_shards, ..Growth::default() };
         }
         troubles.extend(map.check_promise().err().map(|why| format!("STANDARD cannot keep its promise: {why}. Add machines or drives")));
         troubles.extend(weak_schemes(map, reported.clone()));
@@ -45,6 +53,7 @@ impl Growth {
         let sound = reported.filter(|drive| drive.closed.is_none() && drive.unread == 0 && drive.damage == 0);
         Growth {
             troubles,
+            without_shards,
             for_replicas: Some(map.for_replicas()),
             new_scheme: Some(map.head.class.scheme).filter(|scheme| *scheme != founded),
             schemes: sound.map(|drive| (DriveId(drive.drive), used(drive))).collect(),

@@ -332,3 +332,19 @@ fn the_last_node_of_an_older_release_may_stop() {
     assert!(without(&mixed, &[1]).contains("new objects are stored as"), "{}", without(&mixed, &[1]));
     assert!(without(&mixed, &[2]).contains("older release; reads go on"), "{}", without(&mixed, &[2]));
 }
+
+#[test]
+fn drives_that_take_no_shards_add_no_room_and_a_moved_node_is_not_well_before_its_check() {
+    use placement::{Bootstrap, Holds, LiveMap, Membership};
+    let (mut overview, scheme) = (well(6), "rs(4,2)".parse().unwrap());
+    let founding = Bootstrap { map: map(6), partitions: Vec::new(), scheme, best_effort: true, region: String::new() };
+    let (mut live, room) = (LiveMap::founded(&founding, &[], &[]), overview.available_bytes().unwrap());
+    live.nodes.get_mut(&NodeId(1)).unwrap().unfenced = Some(2);
+    live.drives.get_mut(&DriveId(10)).unwrap().state = Membership::Draining;
+    live.drives.get_mut(&DriveId(30)).unwrap().state = Membership::Waiting;
+    live.drives.get_mut(&DriveId(50)).unwrap().holds = Holds::Metadata;
+    root(&mut overview).growth = growth::Growth::new(&live, scheme, &overview.nodes);
+    assert!(overview.available_bytes().unwrap().abs_diff(room / 12 * 9) < 100);
+    assert_eq!([0, 4, 8].map(|at| overview.drives()[at].state), [DriveCondition::Draining, DriveCondition::Waiting, DriveCondition::Ok]);
+    assert!(overview.troubles().iter().any(|line| line.starts_with("node 1 has a new address")));
+}

@@ -60,6 +60,25 @@ mod slow {
     }
 
     #[test]
+    fn an_invitation_ends_with_the_cluster_secret_whichever_key_it_names() {
+        use node::joining::Token;
+        use protocol::wire;
+        let mut machines = founded();
+        let file = machines.path("a1", "../invitation");
+        let read = || wire::encode(&Token::decode(&std::fs::read_to_string(&file).unwrap()).unwrap());
+        let old = read();
+        machines.stop("a1", "TERM");
+        machines.run("a1", "keepstone secret > /etc/keepstone/cluster.secret");
+        machines.serve("a1", "keepstone node");
+        machines.run("a1", INVITE);
+        machines.run("b1", &join("b1", "--dry-run"));
+        let secret_at = old.len() - 32;
+        let mixed: Token = wire::decode(&[&read()[..secret_at], &old[secret_at..]].concat()).unwrap();
+        std::fs::write(&file, mixed.encode()).unwrap();
+        machines.refuses("b1", &join("b1", "--dry-run"), "has expired");
+    }
+
+    #[test]
     fn a_founder_that_lost_its_drives_does_not_found_again_and_is_not_believed_if_it_does() {
         let mut machines = founded();
         machines.serve("g1", &join("g1", ""));
@@ -151,5 +170,6 @@ mod slow {
         assert!(!machines.run("c1", &join("c1", "--no-serve")).contains("is node 2 "));
         machines.serve("b1", "keepstone node");
         assert!(machines.run("b1", "keepstone drive add /disks/1").contains(&format!("drive {} ", 2 << 16 | 0x8000)));
+        machines.refuses("a1", "keepstone node remove 2 --dry-run", "keepstone group confirm");
     }
 }

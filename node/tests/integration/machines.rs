@@ -20,7 +20,7 @@ pub struct Machines {
 
 impl Machines {
     pub fn new() -> Machines {
-        let machines = Machines { root: tempfile::tempdir().unwrap(), first_port: ports::reserve(), servers: BTreeMap::new() };
+        let machines = Machines { root: roomy_folder(), first_port: ports::reserve(), servers: BTreeMap::new() };
         NAMES.iter().for_each(|name| (1..=4).for_each(|disk| fs::create_dir_all(machines.path(name, &format!("disks/{disk}"))).unwrap()));
         machines
     }
@@ -30,7 +30,7 @@ impl Machines {
     }
 
     /// The RPC port. S3 has the next one.
-    fn port(&self, machine: &str) -> u16 {
+    pub fn port(&self, machine: &str) -> u16 {
         self.first_port + 2 * NAMES.iter().zip(0..).find(|(name, _)| **name == machine).unwrap().1
     }
 
@@ -118,6 +118,16 @@ impl Drop for Machines {
             eprintln!("log of {machine}:\n{}", fs::read_to_string(self.path(&machine, "log")).unwrap_or_default());
         }
     }
+}
+
+/// A temporary folder on a file system with room to spare: drains and the balance leave a tenth of theirs free.
+pub fn roomy_folder() -> tempfile::TempDir {
+    let has_room = |parent: &PathBuf| {
+        let space = tempfile::tempdir_in(parent).ok().and_then(|probe| runtime::disk::open_folder(probe.path()).ok()?.space().ok());
+        space.is_some_and(|space| space.free > space.total / 10 + (2 << 30))
+    };
+    let parent = [std::env::temp_dir(), "/dev/shm".into()].into_iter().find(has_room);
+    tempfile::tempdir_in(parent.expect("set TMPDIR to a file system with 10% and 2 GiB free")).unwrap()
 }
 
 /// Panics with the last error if `check` does not pass within three minutes.

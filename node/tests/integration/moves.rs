@@ -38,7 +38,7 @@ mod slow {
 
     #[test]
     fn an_added_drive_gets_voters_and_slots_of_open_volumes() {
-        let folder = tempfile::tempdir().unwrap();
+        let folder = crate::machines::roomy_folder();
         let zones = filled(folder.path());
         let added = zones.drive(1, 2);
         fs::create_dir(&added).unwrap();

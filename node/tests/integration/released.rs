@@ -5,6 +5,7 @@ pub mod archive;
 mod help;
 mod rights;
 mod status;
+mod upgrade;
 pub mod want;
 
 use crate::accounts::becomes;
@@ -173,6 +174,7 @@ fn a_machine_joins_what_one_process_stored() {
     machines.serve("b1", "keepstone node join --token-file invitation --address b1.example.com:7100 /disks/1");
     machines.stop("a1", "KILL");
     machines.serve("a1", &up);
+    machines.refuses("a1", "keepstone node ok-to-stop 1 --data /data", "NOT OK TO STOP");
     assert!(machines.run("b1", "keepstone group status").contains("zone a"));
     nothing_wrong(&release, &block_on(ExpectedContent::read(&release.join("want.json")).check(&machines.client("b1"))));
     machines.stop("a1", "KILL");

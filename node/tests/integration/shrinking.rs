@@ -55,9 +55,34 @@ mod slow {
         says(&machines, "keepstone drive remove 65536 --json", r#""safe_to_wipe":true"#);
         machines.stop("a1", "KILL");
         machines.run("a1", "rm -r /disks/1");
+        machines.refuses("a1", "keepstone bootstrap", "is not founded again");
         machines.serve("a1", "keepstone node");
         machines.until("a1", "keepstone status", "all is well");
         read(&machines, "old");
+        machines.run("a1", "mkdir -p /disks/1");
+        machines.run("a1", "keepstone drive add /disks/1");
+        says(&machines, "keepstone drive remove 65536 --json", r#""safe_to_wipe":false"#);
+    }
+
+    #[test]
+    fn a_file_that_stays_for_good_is_named_and_its_drive_is_never_called_safe() {
+        let mut machines = founded();
+        machines.run("a1", "keepstone balance pause");
+        machines.run("a1", "keepstone drive add /disks/2");
+        machines.stop("a1", "TERM");
+        let slot = std::fs::read_dir(machines.path("a1", "disks/1/slots")).unwrap().next().unwrap().unwrap();
+        let name = slot.file_name().into_string().unwrap();
+        let (volume, rest) = name.split_once('-').unwrap();
+        let unknown = machines.path("a1", &format!("disks/2/slots/{:0width$}-{rest}", 999, width = volume.len()));
+        std::fs::copy(slot.path(), &unknown).unwrap();
+        machines.serve("a1", "keepstone node");
+        machines.run("a1", "keepstone drive drain 98304 --wait 180");
+        crate::machines::eventually(|| {
+            let told = machines.attempt("a1", "keepstone drive remove 98304 --wait 0").unwrap_err();
+            if told.contains("does not know its volume") && told.contains("--lost") { Ok(()) } else { Err(told) }
+        });
+        says(&machines, "keepstone drive remove 98304 --lost --wait 180", "may hold last copies");
+        assert!(unknown.exists());
     }
 
     #[test]
@@ -66,11 +91,12 @@ mod slow {
         join(&mut machines, "b1", "b");
         machines.refuses("a1", "keepstone status", "1 drive is waiting");
         join(&mut machines, "c1", "c");
-        machines.refuses("a1", "keepstone class set STANDARD --survives zone", "--scheme 'rs(2,1)'");
+        machines.refuses("a1", "keepstone class set STANDARD --survives zone", "--scheme 'replicas(3)'");
         says(&machines, "keepstone class set STANDARD --survives zone --scheme 'rs(2,1)'", "stored as replicas(1) keep that scheme");
         machines.refuses("a1", "keepstone status", "upload them again");
         put(&machines, "old");
         machines.until("a1", "keepstone status", "survive the loss of any one zone");
+        says(&machines, "keepstone settings", "rs(2,1)");
         machines.refuses("a1", "keepstone node set 3 --address g1.example.com:7100", "still runs");
         machines.refuses("a1", "keepstone node set 3 --zone b", "2 of its 3 shards in one zone");
         machines.refuses("a1", "keepstone node set 3 --zone B", "look alike");

@@ -77,7 +77,12 @@ impl LiveMap {
         let mut best = self.with_all_admitted();
         let (shards, present) = (best.for_shards(), self.head.class.scheme);
         let by_voters = best.survived_by_voters(best.head.voters);
-        let fitting = [default_scheme(&shards).0, present].into_iter().filter(|scheme| scheme.total() <= shape(&shards).drives());
+        let advised = match default_scheme(&shards).0 {
+            // The same three drives keep a spare this way.
+            Scheme::ReedSolomon { k: 2, m: 1 } => Scheme::Replicas { n: 3 },
+            scheme => scheme,
+        };
+        let fitting = [advised, present].into_iter().filter(|scheme| scheme.total() <= shape(&shards).drives());
         let scheme = fitting.max_by_key(|scheme| survived_by(&shards, *scheme).min(by_voters))?;
         best.head.class.scheme = scheme;
         best.head.class.survives = best.survives();

@@ -88,7 +88,7 @@ impl RootLeader {
         }
         let targets = self.with_gone(|state, map, gone| state.targets(map, gone))?;
         let fills = walk.fills(&self.state(), &targets);
-        let is_unsettled = walk.is_doubtful || walk.census.obstacle.is_some();
+        let is_unsettled = walk.is_doubtful || walk.census.obstacle.is_some() || walk.census.keeps_strays;
         let mut census = walk.plan_balance(fills);
         let is_unsettled = is_unsettled || census.is_plan_deferred;
         let is_draining = cluster.shedding.iter().any(|drive| census.drives.get(drive).is_some_and(|count| count.slots > 0))

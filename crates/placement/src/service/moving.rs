@@ -191,7 +191,7 @@ impl State {
         }
         let mut used = cluster.live.drives.values().filter(|drive| drive.state == Membership::In && !gone.contains(&drive.id));
         let why = if census.keeps_strays {
-            "a group was recovered, so moved slots would not be freed. Run `keepstone group confirm`".to_owned()
+            "a group was recovered or does not answer, so moved slots would not be freed. See `keepstone status`".to_owned()
         } else if let Some(drive) = used.find(|drive| self.liveness.away_for(drive.node, drive.id).is_some()) {
             format!("{drive} is away")
         } else if census.version != head.version || head.walked < head.reshaped {

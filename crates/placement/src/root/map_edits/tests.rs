@@ -109,7 +109,7 @@ fn a_second_machine_waits_and_with_a_third_the_advice_leads_to_three_zones() {
         model.refuses(class(scheme, Domain::Zone), "in one zone");
         model.add_machine(2, "c", drives);
         let advice = model.live().waiting_advice().unwrap();
-        assert!(advice.contains("--survives zone") && advice.contains("--scheme") == (drives == 1), "{advice}");
+        assert!(advice.contains("--survives zone") && advice.contains("--scheme 'replicas(3)'") == (drives == 1), "{advice}");
         model.must(class(advice.split('\'').nth(1).unwrap_or(scheme), Domain::Zone));
         let map = model.live();
         assert_eq!((map.waiting_advice(), map.survives(), map.head.reshaped), (None, Some(Domain::Zone), map.head.version));
@@ -150,6 +150,9 @@ fn a_drive_is_removed_only_when_nothing_names_it_and_nothing_can() {
     [back, remove(added), remove(added), drain(added, true)].into_iter().for_each(|command| _ = model.must(command));
     model.refuses(create(added), "is out");
     model.refuses(Command::LoseDrive { drive: added }, "was removed");
+    let Ok(Reply::Volume(mut found)) = model.query(Query::Volume { volume }).result else { panic!() };
+    (found.id, found.slots[0].drive) = (VolumeId(9), added);
+    model.refuses(Command::AdoptVolume(found), "known drives");
 }
 
 #[test]

@@ -5,7 +5,8 @@
 use super::{UNSEALED, find_mut, store, works};
 use crate::Error;
 use crate::commands::Reply;
-use crate::root::{Counters, Verdict, drives, map, numbered};
+use crate::live_map::Membership;
+use crate::root::{Counters, Verdict, drives, map, map_rows, numbered};
 use consensus::RowsMut;
 use protocol::{Epoch, Volume, VolumeState};
 use std::collections::BTreeSet;
@@ -25,7 +26,9 @@ pub(crate) fn adopt(rows: &mut RowsMut<'_>, counters: &mut Counters, found: Volu
             map::stored(rows)?;
             let known =
                 found.slots.iter().filter(|slot| drives::known(rows, slot.drive, |_| true).is_some_and(|(node, _)| node == slot.node));
-            let distinct = known.map(|slot| slot.drive).collect::<BTreeSet<_>>().len();
+            // The census may be older than a removal, after which the drive is wiped.
+            let is_emptied = |drive| map_rows::drive(rows, drive).is_some_and(|row| row.state == Membership::Removed && !row.lost);
+            let distinct = known.map(|slot| slot.drive).filter(|drive| !is_emptied(*drive)).collect::<BTreeSet<_>>().len();
             if distinct != found.slots.len() || distinct != found.scheme.total() {
                 return Err(Error::Refused(format!("the slots of volume {id} are not on distinct known drives")));
             }

@@ -1,0 +1,150 @@
+//! Upgrades from a release of level 2 or later, and growth afterwards.
+
+mod slow {
+    use crate::machines::{Machines, eventually};
+    use crate::released::rights::ExpectedRights;
+    use crate::released::want::ExpectedContent;
+    use crate::released::{archive, nothing_wrong, optional, releases};
+    use crate::server::{ACCESS_KEY, SECRET_KEY};
+    use jepsen_like::s3::{Client, Content, Credentials, Error, Request, Tamper};
+    use runtime::process::block_on;
+    use std::io::Write;
+    use std::os::unix::fs::PermissionsExt;
+    use std::sync::{Arc, Mutex, Weak};
+    use std::time::Duration;
+
+    /// Names the binary to upgrade from.
+    const BINARY_VARIABLE: &str = "KEEPSTONE_RELEASED";
+    const FOUNDERS: [&str; 3] = ["a1", "b1", "c1"];
+    const CONFIG: &str = "--config /etc/keepstone/node.toml";
+    const BUCKET: &str = "ledger";
+    const SURVIVES_A_ZONE: &str = "survive the loss of any one zone";
+
+    #[derive(Default)]
+    struct Ledger {
+        acknowledged: Vec<u64>,
+        /// Answers that a client would not retry.
+        refusals: Vec<String>,
+    }
+
+    fn content(number: u64) -> Content {
+        Content::new(number, if number.is_multiple_of(4) { 2000 } else { 60_000 })
+    }
+
+    /// Gets temporary credentials from `issuer`, and with them stores an encrypted object through `gateway`.
+    async fn put(issuer: &Client, gateway: &Client, number: u64) -> Result<(), Error> {
+        let call = Request::new("POST", "/").query("Action", "GetSessionToken");
+        let (_, answer) = issuer.call_whole(&call.tamper(Tamper { service: Some("sts".into()), ..Tamper::default() })).await?;
+        let answer = String::from_utf8_lossy(&answer);
+        let text = |element: &str| answer.split_once(element).unwrap().1.split_once('<').unwrap().0;
+        let holder = gateway.with_credentials(Credentials::new(text("<AccessKeyId>"), text("<SecretAccessKey>")));
+        let holder = holder.with_header("x-amz-security-token", text("<SessionToken>"));
+        holder.with_header("x-amz-server-side-encryption", "AES256").put(BUCKET, &number.to_string(), content(number)).await.map(drop)
+    }
+
+    /// Writes through each pair of nodes in turn, until the ledger is dropped.
+    async fn write(clients: [Client; 3], ledger: Weak<Mutex<Ledger>>) {
+        for number in 1.. {
+            let outcome = put(&clients[number as usize / 3 % 3], &clients[number as usize % 3], number).await;
+            let Some(ledger) = ledger.upgrade() else { return };
+            match outcome {
+                Ok(()) => ledger.lock().unwrap().acknowledged.push(number),
+                Err(error) if error.status().is_none_or(|status| status == 503) => eprintln!("write {number}: {error}"),
+                Err(error) => ledger.lock().unwrap().refusals.push(error.to_string()),
+            }
+            runtime::time::sleep(Duration::from_millis(100)).await;
+        }
+    }
+
+    /// Waits for a new write through each of so many pairs.
+    fn await_pairs(ledger: &Mutex<Ledger>, pairs: usize) {
+        let before = ledger.lock().unwrap().acknowledged.len();
+        eventually(|| {
+            let Ledger { acknowledged, refusals } = &*ledger.lock().unwrap();
+            assert!(refusals.is_empty(), "{refusals:?}");
+            let served = (0..9).filter(|pair| acknowledged[before..].iter().any(|number| number % 9 == *pair)).count();
+            if served >= pairs { Ok(()) } else { Err(format!("{served} of {pairs} pairs of nodes take writes")) }
+        });
+    }
+
+    /// Three zones, from the files that were written by hand before `init` existed.
+    fn found(binary: &str) -> Machines {
+        let mut machines = Machines::new();
+        let secret = machines.run("a1", "keepstone secret");
+        let mut cluster = format!("id = '{}'\nsecret_file = 'secret'\nscheme = 'rs(3,3)'\npartitions = 2\n", "5e".repeat(16));
+        for (name, id) in FOUNDERS.iter().zip(1..) {
+            cluster += &format!("[[node]]\nid = {id}\nzone = '{name}'\naddress = '127.0.0.1:{}'\ndrives = 3\n", machines.port(name));
+        }
+        let keys = format!("access_key = '{ACCESS_KEY}'\nsecret_key = '{SECRET_KEY}'\n");
+        for (name, id) in FOUNDERS.iter().zip(1..) {
+            let (drives, port) = ([1, 2, 3].map(|disk| machines.path(name, &format!("disks/{disk}"))), machines.port(name) + 1);
+            let ports = format!("[s3]\nlisten = '127.0.0.1:{port}'\ncredentials_file = 'credentials.toml'\n[metrics]\nlisten = 'off'");
+            let node = format!("cluster_file = 'cluster.toml'\nnode = {id}\ndrives = {drives:?}\n{ports}");
+            machines.run(name, "mkdir -p /etc/keepstone");
+            for (file, text) in [("secret", &secret), ("cluster.toml", &cluster), ("credentials.toml", &keys), ("node.toml", &node)] {
+                let path = machines.path(name, "etc/keepstone").join(file);
+                std::fs::write(&path, text).unwrap();
+                std::fs::set_permissions(&path, PermissionsExt::from_mode(0o600)).unwrap();
+            }
+            machines.run(name, &format!("{binary} bootstrap {CONFIG}"));
+            machines.start(name, &format!("{binary} node {CONFIG}"));
+        }
+        FOUNDERS.iter().for_each(|name| machines.logs(name, "serves S3"));
+        machines
+    }
+
+    fn join(machines: &mut Machines, name: &str, zone: &str) {
+        let flags = format!("--token-file invitation --zone {zone} --address {name}.example.com:7100");
+        machines.serve(name, &format!("keepstone node join {flags} /disks/1 /disks/2"));
+    }
+
+    #[test]
+    fn sessions_and_encrypted_writes_work_throughout_a_rolling_upgrade_and_a_join() {
+        let Ok(old) = std::env::var(BINARY_VARIABLE) else {
+            return writeln!(std::io::stderr(), "SKIPPED TEST rolling upgrade: {BINARY_VARIABLE} names no earlier binary").unwrap();
+        };
+        let (mut machines, ledger) = (found(&old), Arc::<Mutex<Ledger>>::default());
+        let (clients, written) = (FOUNDERS.map(|name| machines.client(name)), Arc::downgrade(&ledger));
+        block_on(clients[0].create_bucket(BUCKET)).unwrap();
+        clients.iter().for_each(|client| eventually(|| block_on(put(client, client, 0)).map_err(|error| error.to_string())));
+        std::thread::spawn(move || block_on(write(clients, written)));
+        for (name, id) in FOUNDERS.iter().zip(1..) {
+            await_pairs(&ledger, 9);
+            machines.until(name, &format!("{old} status {CONFIG}"), "all is well");
+            machines.until(name, "keepstone status", "all is well");
+            machines.refuses(name, "keepstone node invite", "older release");
+            machines.until(name, &format!("keepstone node ok-to-stop {id}"), "ok to stop");
+            machines.stop(name, "TERM");
+            await_pairs(&ledger, 4);
+            machines.serve(name, "keepstone node");
+        }
+        machines.until("a1", "keepstone node invite > invitation", "Keep this secret");
+        join(&mut machines, "a2", "a1");
+        await_pairs(&ledger, 9);
+        machines.until("a2", "keepstone status", SURVIVES_A_ZONE);
+        machines.stop("b1", "KILL");
+        await_pairs(&ledger, 4);
+        let (client, acknowledged) = (machines.client("a2"), ledger.lock().unwrap().acknowledged.clone());
+        eprintln!("{} writes were acknowledged", acknowledged.len());
+        for number in acknowledged {
+            block_on(async { client.get_stream(BUCKET, &number.to_string()).await.unwrap().verify(content(number)).await.unwrap() });
+        }
+    }
+
+    #[test]
+    fn what_one_process_stored_spreads_over_three_zones_and_is_read_without_that_process() {
+        let release = releases("want.json").into_iter().find(|release| release.ends_with("c25eb23")).unwrap();
+        let mut machines = Machines::new();
+        archive::unpack(&release.join("one-process-killed.tar.zst"), &machines.path("a1", ""));
+        let keys = format!("--access-key {ACCESS_KEY} --secret-key {SECRET_KEY}");
+        machines.serve("a1", &format!("keepstone up --data /data {keys} --rpc a1.example.com:7100 --zone a"));
+        machines.run("a1", "keepstone node invite --data /data --uses 2 > invitation");
+        join(&mut machines, "b1", "b");
+        join(&mut machines, "c1", "c");
+        machines.run("b1", "keepstone class set STANDARD --survives zone");
+        machines.until("b1", "keepstone status", SURVIVES_A_ZONE);
+        machines.stop("a1", "TERM");
+        nothing_wrong(&release, &block_on(ExpectedContent::read(&release.join("want.json")).check(&machines.client("b1"))));
+        serde_json::from_str::<ExpectedRights>(&optional(&release, "access.json").unwrap()).unwrap().assert_kept(&machines.client("c1"));
+    }
+}
