@@ -1,4 +1,6 @@
-//! Measures rebuild, scrub and garbage collection, and their effect on clients.
+//! Measures rebuild, scrub, balance and garbage collection, and their effect on clients.
+
+mod balance;
 
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -29,7 +31,7 @@ const SCRUB_BYTES_PER_S: u64 = 13 << 20;
 const GIVEN_BACK_WAIT: Duration = Duration::from_secs(600);
 
 /// Names of the cells that can be chosen, besides those of requests.
-pub const NAMES: [&str; 3] = ["beside", "rebuild", "deletes"];
+pub const NAMES: [&str; 4] = ["beside", "rebuild", "balance", "deletes"];
 
 /// One measurement: its name, and figures with their units.
 pub struct Upkeep {
@@ -57,6 +59,7 @@ pub async fn run(name: &str, binary: &Path, folder: &Path, plan: &Plan, limits: 
     match name {
         "beside" => beside(binary, folder, plan).await,
         "rebuild" => rebuild(binary, folder, plan, limits).await,
+        "balance" => balance::run(binary, folder, plan).await,
         _ => deletes(binary, folder, plan).await,
     }
 }
