@@ -185,3 +185,31 @@ fn every_scenario_in_the_repository_parses() {
         }
     }
 }
+
+fn with_changes(commands: &[&str]) -> Result<Scenario, Error> {
+    Scenario::parse("x", &format!("{}\n[[change]]\ndo = {commands:?}\n", good().trim_end()))
+}
+
+#[test]
+fn hardware_that_a_change_brings_in_founds_nothing() {
+    let changes = ["join zone 3", "add node 5 drive 2", "add node 2 drive 2", "drain node 1", "remove node 1", "join node 1 as a gateway"];
+    let roster = with_changes(&changes).unwrap().roster;
+    assert_eq!((roster.founders, roster.first_drives, roster.last_drives), (vec![0, 1, 2, 3], vec![2, 1, 2, 2, 1, 2], 10));
+}
+
+#[test]
+fn changes_that_cannot_be_made_are_refused_with_their_line() {
+    for (changes, reason) in [
+        (&["join node 0"][..], "is none of"),
+        (&["join node 7"], "has no node 7"),
+        (&["join node 6", "join zone 3"], "node 6 is already in"),
+        (&["join zone 2", "join zone 3"], "6 in all"),
+        (&["remove node 1"], "drain it first"),
+        (&["drain node 1", "remove node 1"], "in the end"),
+        (&["set node 1 zone 2"], "in the end"),
+    ] {
+        let error = with_changes(changes).unwrap_err().to_string();
+        assert!(error.contains(reason) && error.contains(&format!("line {}:", TABLE + 1)), "{error}");
+    }
+    assert!(refused("one node", "node 7").contains("has no node 7"));
+}

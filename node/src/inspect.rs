@@ -15,6 +15,14 @@ pub fn volume(root: &MemoryRows, volume: VolumeId) -> Option<Volume> {
     }
 }
 
+/// The map in these rows of the root group; `None` before the bootstrap.
+pub fn live_map(root: &MemoryRows) -> Option<placement::LiveMap> {
+    match ask(root, &Query::Map)? {
+        Reply::Map(map) => Some(*map),
+        _ => None,
+    }
+}
+
 /// The drives that these rows of the root group call lost.
 pub fn lost_drives(root: &MemoryRows) -> Vec<DriveId> {
     match ask(root, &Query::LostDrives) {

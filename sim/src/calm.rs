@@ -61,10 +61,10 @@ pub async fn work(
     let extra = EXTRAS[random.random_range(0..EXTRAS.len())];
     let mut found = judge.caches_are_current().await;
     let rotting = late::begin(judge, plan).await;
-    let operator = (!plan.knobs.identities && random.random()).then(|| cluster.operator());
+    let has_operator = !plan.knobs.identities && random.random();
     let ended = {
-        let own = own.clone();
-        asking.spawn(async move { if let Some(operator) = operator { identities::in_the_calm(operator, &own).await } else { Vec::new() } })
+        let (cluster, own) = (cluster.clone(), own.clone());
+        asking.spawn(async move { if has_operator { identities::in_the_calm(cluster.operator(), &own).await } else { Vec::new() } })
     };
     calm = asking
         .spawn(async move {
@@ -94,7 +94,8 @@ pub async fn work(
         Extra::FarAway => {}
         Extra::CutOff => {
             // The gateway that is cut off misses these changes.
-            let changing = asking.spawn(identities::work(cluster.operator(), Arc::default(), time::now() + CHANGES_MISSED));
+            let (cluster, until) = (cluster.clone(), time::now() + CHANGES_MISSED);
+            let changing = asking.spawn(async move { identities::work(cluster.operator(), Arc::default(), until).await });
             found.extend(looking.cut_off(&mut random).await);
             changing.await;
         }
@@ -108,10 +109,11 @@ pub async fn work(
     let mut random = stream_for(plan.seed, "calm strike", 0, 0);
     let zone = random.random_range(0..plan.shape.zones);
     // Slots that came to other drives meanwhile may leave too few elsewhere without a zone.
-    let away = if may_lose_a_zone(plan, deeds) && random.random() && !is_without { plan.shape.zone(zone) } else { Vec::new() };
+    let is_spread = may_lose_a_zone(plan, deeds) && !judge.needs_a_zone_after_changes();
+    let away = if is_spread && random.random() && !is_without { plan.shape.zone(zone) } else { Vec::new() };
     let when = if away.is_empty() { "After all power was lost".to_owned() } else { format!("With zone {zone} away") };
     if away.is_empty() {
-        cluster.machines.iter().for_each(|machine| machine.cut_power(&mut random));
+        (0..cluster.machines.len()).for_each(|node| cluster.cut_power(node, &mut random));
         cluster.machines.iter().for_each(Machine::restart);
     } else {
         away.iter().for_each(|node| cluster.machines[*node].kill_silently());

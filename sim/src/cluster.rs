@@ -1,11 +1,19 @@
 //! A simulated cluster: machines with drives that run the production node.
 
+mod addresses;
+mod membership;
+
+pub use addresses::{Outsider, Site};
+
 use crate::canary::{Canary, LyingDisk};
 use crate::next;
 use crate::plan::{DriveAddress, Knobs, Plan, Shape};
 use jepsen_like::s3::{Client, Credentials};
+use jepsen_like::scenario::Scenario;
+use membership::NodeFiles;
 use node::config::{ClusterFile, ClusterNode};
 use node::drives::{self, DriveFolder, OpenFolder, RefusedDrive};
+use node::map_note::MapNote;
 use node::operator::Operator;
 use node::secrets::Secrets;
 use node::{Node, settings};
@@ -18,7 +26,7 @@ use runtime::rpc::{Rpc, Secret};
 use runtime::side::{Machine, SimDrive, stream_for};
 use runtime::sync::Notify;
 use std::collections::BTreeMap;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::Duration;
 
@@ -38,8 +46,14 @@ pub struct Cluster {
     pub machines: Vec<Machine>,
     /// What it was founded as.
     pub bootstrap: settings::Bootstrap,
+    /// Its scenario changes the map.
+    pub has_changes: bool,
+    /// The newest map that an operator has seen.
+    last_note: Mutex<Option<MapNote>>,
+    shape: Shape,
+    drive_bytes: u64,
     site: Site,
-    /// The file that says so.
+    /// The file of the founders.
     file: ClusterFile,
     /// By machine.
     seats: Vec<Arc<Mutex<MachineState>>>,
@@ -48,6 +62,7 @@ pub struct Cluster {
 /// What the simulator and the lives of one machine share.
 #[derive(Default)]
 struct MachineState {
+    files: NodeFiles,
     /// The node that runs at present.
     running: Weak<Node>,
     /// How often a node began to start on it.
@@ -91,27 +106,36 @@ type Work = dyn Fn(&[(DriveId, Arc<dyn Disk>)], &settings::ConsensusSettings) + 
 impl Cluster {
     /// Format the drives and start every machine.
     pub fn start(plan: &Plan) -> Cluster {
-        Cluster::start_at(Site::Run, plan.seed, &plan.shape, &plan.knobs)
+        let scenario = plan.scenario().expect("checked when the plan was drawn or read");
+        Cluster::found(Site::Run, plan.seed, &plan.shape, &plan.knobs, Some(&scenario))
     }
 
     /// The same for a cluster without a plan.
     pub fn start_at(site: Site, seed: u64, shape: &Shape, knobs: &Knobs) -> Cluster {
-        let file = file(site, shape, knobs);
+        Cluster::found(site, seed, shape, knobs, None)
+    }
+
+    fn found(site: Site, seed: u64, shape: &Shape, knobs: &Knobs, scenario: Option<&Scenario>) -> Cluster {
+        let (file, has_changes) = (file(site, shape, knobs, scenario), scenario.is_some_and(|scenario| !scenario.changes.is_empty()));
         let bootstrap = settings::bootstrap(&file).expect("a scenario's cluster is sound");
         let mut machines = Vec::new();
         let mut seats = Vec::new();
-        for (index, node) in bootstrap.map.nodes.iter().enumerate() {
-            let drives: Vec<SimDrive> = node.drives.iter().map(|drive| SimDrive::new(&drive.label, knobs.drive_bytes)).collect();
+        for index in 0..shape.nodes() {
+            let id = NodeId(index as u64 + 1);
+            let drives: Vec<SimDrive> = shape.drives_of(index).map(|place| SimDrive::new(&place.to_string(), knobs.drive_bytes)).collect();
             for drive in &drives {
                 drive.set_habits(knobs.drives, stream_for(seed, &format!("habits of {}", drive.label()), 0, 0));
             }
-            let slots: Vec<DriveFolder> = drives.iter().map(|drive| Ok(drive.mount())).collect();
-            drives::bootstrap(bootstrap.map.cluster, node.id, &slots).expect("new drives are empty");
-            drop(slots);
-            let seat: Arc<Mutex<MachineState>> = Arc::default();
+            let founds_with = bootstrap.map.node(id).map(|node| node.drives.len());
+            if let Some(count) = founds_with {
+                let slots: Vec<DriveFolder> = drives[..count].iter().map(|drive| Ok(drive.mount())).collect();
+                drives::bootstrap(bootstrap.map.cluster, id, &slots).expect("new drives are empty");
+            }
+            let files = NodeFiles::new(index, founds_with.map(|_| id), founds_with.unwrap_or(0), has_changes);
+            let seat = Arc::new(Mutex::new(MachineState { files, ..MachineState::default() }));
             seats.push(seat.clone());
             let settings = settings::Settings {
-                node: node.id,
+                node: id,
                 secrets: secrets(),
                 configured: bootstrap.clone(),
                 faults: Vec::new(),
@@ -128,12 +152,24 @@ impl Cluster {
                 open_folder: folders(&seat, &drives),
                 machine: node::inspect::machine,
             };
-            let name = format!("{}-{}", site.machines(), node.id);
+            let name = format!("{}-{id}", site.machines());
             let mounted = drives.clone();
-            let machine = Machine::start(&name, node.address.ip(), drives, move || live(settings.clone(), mounted.clone(), seat.clone()));
+            let machine = Machine::start(&name, site.address(index, RPC_PORT).ip(), drives, move || {
+                live(settings.clone(), mounted.clone(), seat.clone())
+            });
             machines.push(machine);
         }
-        Cluster { machines, bootstrap, site, file, seats }
+        Cluster {
+            machines,
+            bootstrap,
+            has_changes,
+            last_note: Mutex::default(),
+            shape: *shape,
+            drive_bytes: knobs.drive_bytes,
+            site,
+            file,
+            seats,
+        }
     }
 
     /// The node that runs on a machine, if it has started.
@@ -194,14 +230,14 @@ impl Cluster {
         self.seats.iter().enumerate().flat_map(of_node).collect()
     }
 
-    /// An operator of the cluster as bootstrapped. Call it on the operator's machine.
+    /// An operator of the cluster. Call it on the operator's machine.
     pub fn operator(&self) -> Operator {
-        Operator::new(&self.bootstrap, secrets())
+        if self.has_changes { Operator::at(self.contacts()) } else { Operator::new(&self.bootstrap, secrets()) }
     }
 
     /// A line to its nodes, as of an operator; to be called as above.
     pub fn line(&self) -> Rpc {
-        node::operator::connect_rpc(&self.bootstrap.map, &secrets())
+        if self.has_changes { self.contacts().connect() } else { node::operator::connect_rpc(&self.bootstrap.map, &secrets()) }
     }
 
     /// What makes a line and a client of the groups, on the machine that calls it.
@@ -240,6 +276,7 @@ fn folders(seat: &Arc<Mutex<MachineState>>, drives: &[SimDrive]) -> OpenFolder {
 
 /// One life of a machine: the node runs until it is told to end. One that finds no drive ends by itself, as production's does.
 async fn live(mut settings: settings::Settings, drives: Vec<SimDrive>, seat: Arc<Mutex<MachineState>>) {
+    let local = membership::enter(&seat, &mut settings).await;
     let (id, stop) = (settings.node, Arc::new(Notify::new()));
     let errand = lock(&seat).errand.clone();
     if let Some(OfflineTask { drive, work }) = errand {
@@ -259,7 +296,7 @@ async fn live(mut settings: settings::Settings, drives: Vec<SimDrive>, seat: Arc
             None if Canary::LyingDrive.is_on() && id == NodeId(1) => Ok(Arc::new(LyingDisk(drive.mount())) as Arc<dyn Disk>),
             None => Ok(drive.mount()),
         };
-        let mut slots: Vec<DriveFolder> = drives.iter().enumerate().map(mount).collect();
+        let mut slots: Vec<DriveFolder> = drives.iter().take(seat.files.folders).enumerate().map(mount).collect();
         if let Some(edited) = &seat.edited {
             settings.configured = edited.configured.clone();
             if edited.drives_reversed {
@@ -270,14 +307,18 @@ async fn live(mut settings: settings::Settings, drives: Vec<SimDrive>, seat: Arc
         slots
     };
     let note = |refused: &[RefusedDrive]| {
-        let ordinal = |drive: DriveId| drives::ids(id).take(drives.len()).position(|id| id == drive);
+        let ordinal = |refused: &RefusedDrive| {
+            let founded = drives::ids(id).take(drives.len()).position(|id| id == refused.drive);
+            founded.or_else(|| drives.iter().position(|drive| drive.label() == refused.label))
+        };
+        let wiped = lock(&seat).files.former_drives.clone();
         // Power that fails while the node starts takes its drives first: that life does not count as a refusal.
         let dark = |reason: &str| reason.contains("power was lost") || reason.contains("its process has ended");
-        let refused = refused.iter().filter(|refused| !dark(&refused.reason));
-        lock(&seat).refused.extend(refused.filter_map(|refused| Some((ordinal(refused.drive)?, refused.reason.clone()))));
+        let refused = refused.iter().filter(|refused| !dark(&refused.reason) && !wiped.contains(&refused.drive));
+        lock(&seat).refused.extend(refused.filter_map(|refused| Some((ordinal(refused)?, refused.reason.clone()))));
     };
     lock(&seat).starts += 1;
-    match Node::start(settings, slots).await {
+    match Node::start_with(settings, slots, local).await {
         Ok(node) => {
             note(node.refused());
             note(node.without_replicas());
@@ -294,6 +335,7 @@ async fn live(mut settings: settings::Settings, drives: Vec<SimDrive>, seat: Arc
                 .for_each(|refused| tracing::error!(drive = refused.label, reason = refused.reason, "a node ends, as it has no drive"));
             note(&refused);
         }
+        Err(node::node::Error::Founding(why)) if why == node::founding::removed(id) => {}
         Err(error) => panic!("node {id} does not start: {error}"),
     }
 }
@@ -306,75 +348,13 @@ fn secrets() -> Secrets {
     Secrets::undivided(Secret(Arc::from(&b"the secret of a simulated cluster"[..])), node::config::Encryption::Require)
 }
 
-/// The clusters of one simulation. Each has names and addresses of its own.
-#[derive(Clone, Copy)]
-pub enum Site {
-    Run,
-    Drill,
-    CostDrill,
-    StepDrill,
-    FlakyDrill,
-    MovesDrill,
-    CacheDrill,
-    GatewayDrill,
+/// The name of a zone in the map.
+pub fn zone_name(zone: usize) -> String {
+    format!("zone-{zone}")
 }
 
-impl Site {
-    fn address(self, index: usize, port: u16) -> SocketAddr {
-        SocketAddr::new(IpAddr::V4(Ipv4Addr::new(10, 1, self as u8, index as u8 + 1)), port)
-    }
-
-    /// What the names of its machines begin with.
-    fn machines(self) -> &'static str {
-        match self {
-            Site::Run => "node",
-            Site::Drill => "store-drill-node",
-            Site::CostDrill => "cost-drill-node",
-            Site::StepDrill => "step-drill-node",
-            Site::FlakyDrill => "flaky-drill-node",
-            Site::MovesDrill => "moves-drill-node",
-            Site::CacheDrill => "cache-drill-node",
-            Site::GatewayDrill => "gateway-drill-node",
-        }
-    }
-}
-
-/// The machines that run no node. All are listed here, so that no two share an address.
-#[derive(Clone, Copy)]
-pub enum Outsider {
-    Clients,
-    Operator,
-    Receiver,
-    Drill,
-    Caller,
-    Callee,
-    Proposer,
-    Observer,
-    Changer,
-    GroupDrill,
-    StoreDrill,
-    CostDrill,
-    StepDrill,
-    FlakyDrill,
-    MovesDrill,
-    CacheDrill,
-    CacheObserver,
-    DriveDrill,
-    HostDrill,
-    LeaderDrill,
-    RepairDrill,
-    GatewayDrill,
-    RowsDrill,
-}
-
-impl Outsider {
-    pub fn address(self) -> IpAddr {
-        IpAddr::V4(Ipv4Addr::new(10, 2, 0, self as u8 + 1))
-    }
-}
-
-fn file(site: Site, shape: &Shape, knobs: &Knobs) -> ClusterFile {
-    let nodes = shape.zones * shape.nodes_per_zone;
+fn file(site: Site, shape: &Shape, knobs: &Knobs, scenario: Option<&Scenario>) -> ClusterFile {
+    let roster = scenario.filter(|scenario| !scenario.changes.is_empty()).map(|scenario| &scenario.roster);
     ClusterFile {
         id: "5eed5eed5eed5eed5eed5eed5eed5eed".to_string(),
         secret_file: "unused".into(),
@@ -385,13 +365,14 @@ fn file(site: Site, shape: &Shape, knobs: &Knobs) -> ClusterFile {
         best_effort: true,
         partitions: knobs.partitions,
         region: REGION.to_string(),
-        node: (0..nodes)
+        node: (0..shape.nodes())
+            .filter(|index| roster.is_none_or(|roster| roster.founders.contains(index)))
             .map(|index| ClusterNode {
                 id: NodeId(index as u64 + 1).0,
-                zone: format!("zone-{}", index / shape.nodes_per_zone),
-                rack: None,
+                zone: zone_name(shape.zone_of(index)),
+                rack: scenario.and_then(|scenario| scenario.cluster.rack_of(index)),
                 address: site.address(index, RPC_PORT),
-                drives: shape.drives_per_node as u16,
+                drives: roster.map_or(shape.drives_per_node, |roster| roster.first_drives[index]) as u16,
             })
             .collect(),
     }

@@ -91,6 +91,9 @@ impl Guard {
         let (is_early, is_late) = (random.random_bool(EARLY_SHARE), random.random_bool(LATE_SHARE));
         let beginning = if !plan.knobs.runs(Phase::Guarded) || may_lose || counts_what_is_kept || plan.knobs.drive_bytes < DRIVE_BYTES {
             Beginning::Never
+        } else if scenario.changes.iter().any(|change| change.kind.hardware().is_some()) {
+            // It needs every gateway, and counts on their spools.
+            if is_its_scenario || is_early || is_late { Beginning::InTheCalm } else { Beginning::Never }
         } else if is_its_scenario || (is_early && !is_timed && scenario.until() <= EARLY_UNTIL_MAX) {
             Beginning::BeforeFaults
         } else if is_early || is_late {

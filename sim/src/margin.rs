@@ -15,7 +15,7 @@ pub struct SimulatedWorld(pub Arc<Cluster>);
 
 impl World for SimulatedWorld {
     fn clients(&self) -> Vec<Client> {
-        (0..self.0.machines.len()).map(|index| self.0.client(index)).collect()
+        self.0.members().map(|index| self.0.client(index)).collect()
     }
 
     async fn is_well(&self) -> Result<(), String> {
@@ -31,7 +31,7 @@ impl World for SimulatedWorld {
     }
 
     async fn may_stop(&self, nodes: &[usize]) -> Result<(), String> {
-        let ids: Vec<NodeId> = nodes.iter().map(|node| NodeId(*node as u64 + 1)).collect();
+        let ids: Vec<NodeId> = nodes.iter().filter_map(|node| self.0.id(*node)).collect();
         self.0.operator().overview(time::now() + ANSWER).await.ok_to_stop(&ids).map(drop).map_err(|reasons| reasons.join("; "))
     }
 

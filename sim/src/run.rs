@@ -8,7 +8,7 @@ use crate::companions::{Companions, Stage};
 use crate::confirmation::Confirmation;
 use crate::first_buckets::create_buckets;
 use crate::guarded::Guard;
-use crate::judge::Judge;
+use crate::judge::{Judge, take_panics};
 use crate::margin::SimulatedWorld;
 use crate::nemesis::{self, FaultLog};
 use crate::plan::{DriveAddress, Phase, Plan};
@@ -65,6 +65,7 @@ pub async fn run(plan: Plan, watch: Watch) -> Report {
     }
     let clients_machine = Machine::start("clients", Outsider::Clients.address(), Vec::new(), std::future::pending::<()>);
     let clients: Vec<Client> = (0..cluster.machines.len()).map(|index| cluster.client(index)).collect();
+    let founders: Vec<Client> = cluster.members().map(|index| clients[index].clone()).collect();
 
     let judge = Arc::new(Judge::new(&scenario, cluster.clone()));
     let hearing = judge.clone();
@@ -76,7 +77,7 @@ pub async fn run(plan: Plan, watch: Watch) -> Report {
             time::sleep(WATCH_INTERVAL).await;
         }
     });
-    let creating = create_buckets(clients[0].clone(), workload::buckets(&scenario), began + START_MAX);
+    let creating = create_buckets(founders[0].clone(), workload::buckets(&scenario), began + START_MAX);
     if let Err(reason) = clients_machine.spawn(creating).await {
         let text = format!("a cluster without faults does not serve within {} s: {reason}", START_MAX.as_secs());
         report.violations.push(Violation::new("serves-at-start", text));
@@ -86,7 +87,7 @@ pub async fn run(plan: Plan, watch: Watch) -> Report {
         return report;
     }
 
-    let stage = Stage { cluster: &cluster, judge: &judge, machine: &clients_machine, clients: &clients };
+    let stage = Stage { cluster: &cluster, judge: &judge, machine: &clients_machine, clients: &founders };
     let companions = Companions::begin(stage, &plan, &scenario, &mut report.violations).await;
     let guard = clients_machine.spawn(Guard::new(&cluster, &judge, &plan, &scenario).before_faults()).await;
     let confirmation = match plan.faults.iter().any(|planned| planned.fault == Fault::GroupsRecovered) {
@@ -113,6 +114,11 @@ pub async fn run(plan: Plan, watch: Watch) -> Report {
     let guarding = clients_machine.spawn(guard.under_faults());
     let mut callers = if plan.knobs.runs(Phase::Callers) { Callers::start(&cluster, &judge, &plan) } else { Callers::default() };
     let deeds = nemesis::carry_out(&cluster, &judge, &clients_machine, &plan, time::now()).await;
+    if let Some(failed) = deeds.failed_change.clone() {
+        // The later phases need every machine to be a node.
+        report.violations.extend(take_panics().into_iter().chain([failed]));
+        return Report { deeds, took: time::now().duration_since(began), ..report };
+    }
     if let Some(margin) = margin {
         report.violations.extend(clients_machine.spawn(async move { margin?.run().await }).await.err());
     }
@@ -134,6 +140,7 @@ pub async fn run(plan: Plan, watch: Watch) -> Report {
     if plan.knobs.runs(Phase::Repair) {
         judge.is_whole_again(healed, &plan).await;
         judge.losses_are_told(healed).await;
+        report.violations.extend(judge.spreads_and_evens_out(healed).await);
     }
     let read_back = clients_machine.spawn(async move { work.read_all(SETTLE_MAX).await }).await;
     let guard = guarding.await;
@@ -155,9 +162,7 @@ pub async fn run(plan: Plan, watch: Watch) -> Report {
     drop(judging);
     let history = recorder.history();
     watch.finish(&plan, &scenario.claim, &deeds.deeds, &history);
-    let ids = |places: &BTreeSet<DriveAddress>| {
-        places.iter().map(|place| cluster.bootstrap.map.nodes[place.node].drives[place.drive].id).collect()
-    };
+    let ids = |places: &BTreeSet<DriveAddress>| judge.drives_at(places);
     judge.explain(&ids(&deeds.damaged), &ids(&deeds.rotten_states), &ids(&deeds.exchanged));
     report.violations.extend(judge.end(&history, &read_back, &deeds.sealed).await);
     if plan.knobs.runs(Phase::Tidiness) {

@@ -112,11 +112,11 @@ impl StatusRoute<'_> {
 
     /// What `keepstone status` and the metrics of all nodes say.
     async fn look(&self) -> BTreeMap<&'static str, Facts> {
-        let (operator, watchers) = (self.cluster.operator(), (0..self.cluster.machines.len()).map(|index| self.cluster.watcher(index)));
+        let (cluster, watchers) = (self.cluster.clone(), (0..self.cluster.machines.len()).map(|index| self.cluster.watcher(index)));
         let watchers: Vec<Client> = watchers.collect();
         self.machine
             .spawn(async move {
-                let status = operator.overview(time::now() + ANSWER).await.json();
+                let status = cluster.operator().overview(time::now() + ANSWER).await.json();
                 let mut metrics = Facts::new();
                 for watcher in watchers {
                     metrics.extend(of_metrics(&page(&watcher).await.unwrap_or_default()));

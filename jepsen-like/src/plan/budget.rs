@@ -30,7 +30,7 @@
 //! away counts for those that are.
 
 use super::{Aim, DriveAddress, Moment, PlannedFault, Shape};
-use crate::scenario::Fault;
+use crate::scenario::{Fault, Scenario};
 use rand::Rng;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -127,6 +127,7 @@ fn gives_all_back(fault: Fault) -> bool {
 /// Decides which faults a plan may have, in the order of their times.
 pub struct Budget {
     shape: Shape,
+    damage_max: usize,
     /// Outages need not leave anything in reach.
     in_haste: bool,
     /// Faults of which it is known when they strike.
@@ -160,6 +161,7 @@ impl Budget {
     pub fn new(shape: Shape, in_haste: bool) -> Budget {
         Budget {
             shape,
+            damage_max: damage_max(&shape),
             in_haste,
             timed: BTreeSet::new(),
             damaged: BTreeSet::new(),
@@ -169,6 +171,14 @@ impl Budget {
             unknown: 0,
             outages: Vec::new(),
         }
+    }
+
+    /// The budget of a scenario. Damage must spare the weakest of its schemes, and its groups as they were founded.
+    pub fn of(scenario: &Scenario, in_haste: bool) -> Budget {
+        let budget = Budget::new(Shape::of(scenario), in_haste).mending(scenario.expect.mended_within);
+        let parities = scenario.schemes().map(|scheme| scheme.parity());
+        let damage_max = parities.fold(budget.damage_max, usize::min).min(voters(scenario.roster.founding_drives()) / 2);
+        Budget { damage_max, ..budget }
     }
 
     /// What was on drives that are replaced is whole elsewhere in this time.
@@ -247,7 +257,7 @@ impl Budget {
 
     fn may_damage(&self, more: &BTreeSet<DriveAddress>, unknown: usize, fault: &PlannedFault) -> bool {
         let damaged: BTreeSet<DriveAddress> = self.damaged.union(more).copied().collect();
-        if damaged.union(&self.stateless).count() + self.unknown + unknown > damage_max(&self.shape) {
+        if damaged.union(&self.stateless).count() + self.unknown + unknown > self.damage_max {
             return false;
         }
         if cost(fault.fault) == Cost::State {

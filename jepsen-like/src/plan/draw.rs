@@ -8,7 +8,7 @@
 use super::again;
 use super::budget::Budget;
 use super::{Aim, DriveAddress, Error, Moment, PlannedFault, Shape};
-use crate::scenario::{self, Fault, Nemesis, Scenario, Side, Strikes, Target, Unit, When};
+use crate::scenario::{self, Fault, Hardware, Nemesis, Scenario, Side, Strikes, Target, Unit, When};
 use rand::Rng;
 use rand::seq::SliceRandom;
 use rand_chacha::ChaCha12Rng;
@@ -53,7 +53,7 @@ pub fn faults(scenario: &Scenario, shape: &Shape, seed: u64) -> Result<Vec<Plann
     }
     drawn.sort_by_key(|fault| (fault.from(), fault.number));
     let in_haste = stream_for(seed, "plan haste", 0, 0).random();
-    let mut budget = Budget::new(*shape, in_haste).mending(scenario.expect.mended_within);
+    let mut budget = Budget::of(scenario, in_haste);
     let mut admitted = BTreeSet::new();
     let mut faults: Vec<PlannedFault> = Vec::new();
     for fault in drawn {
@@ -161,6 +161,10 @@ fn strike(nemesis: &Nemesis, shape: &Shape, number: u64, when: Moment, random: &
 fn aim(fault: Fault, target: Target, shape: &Shape, random: &mut ChaCha12Rng) -> Result<Aim, Error> {
     let nodes: Vec<usize> = (0..shape.nodes()).collect();
     let zones: Vec<usize> = (0..shape.zones).collect();
+    let whole = |nodes: Vec<usize>| match fault.strikes() {
+        Strikes::Drives => Aim::Drives(nodes.into_iter().flat_map(|node| shape.drives_of(node)).collect()),
+        _ => Aim::Nodes(nodes),
+    };
     Ok(match (fault.strikes(), target) {
         (Strikes::Drives, Target::Some(count, Unit::Drive)) => Aim::Drives(drives(fault, count as usize, shape, random)),
         (Strikes::Drives, Target::All(Unit::Drive)) => Aim::Drives(shape.drives()),
@@ -174,6 +178,9 @@ fn aim(fault: Fault, target: Target, shape: &Shape, random: &mut ChaCha12Rng) ->
             groups.shuffle(random);
             Aim::Groups(groups)
         }
+        (_, Target::Named(Hardware::Drive { node, drive })) => Aim::Drives(vec![DriveAddress { node, drive }]),
+        (_, Target::Named(Hardware::Node(node))) => whole(vec![node]),
+        (_, Target::Named(Hardware::Zone(zone))) => whole(shape.zone(zone)),
         (_, Target::RootLeader) => Aim::RootLeader,
         (_, Target::PartitionLeader) => Aim::PartitionLeader,
         (_, Target::NodeThere) => Aim::NodeThere,

@@ -1,5 +1,6 @@
 //! [`Cluster`] and [`Knobs`]: what a scenario runs on.
 
+use std::num::NonZeroUsize;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
@@ -36,6 +37,7 @@ pub struct Cluster {
     pub zones: usize,
     pub nodes_per_zone: usize,
     pub drives_per_node: usize,
+    pub nodes_per_rack: usize,
     pub scheme: Scheme,
 }
 
@@ -43,6 +45,12 @@ impl Cluster {
     /// All nodes.
     pub fn nodes(&self) -> usize {
         self.zones * self.nodes_per_zone
+    }
+
+    /// The name of a machine's rack; `None` if each machine has its own.
+    pub fn rack_of(&self, node: usize) -> Option<String> {
+        let (zone, rack) = (node / self.nodes_per_zone, node % self.nodes_per_zone / self.nodes_per_rack);
+        (self.nodes_per_rack > 1).then(|| format!("rack-{zone}-{rack}"))
     }
 }
 
@@ -102,6 +110,7 @@ pub(super) struct ClusterTable {
     zones: Spanned<usize>,
     nodes_per_zone: Spanned<usize>,
     drives_per_node: Spanned<usize>,
+    nodes_per_rack: Option<NonZeroUsize>,
     #[serde(deserialize_with = "spanned_scheme")]
     scheme: Spanned<Scheme>,
 }
@@ -137,6 +146,7 @@ impl From<ClusterTable> for Cluster {
             zones: table.zones.into_inner(),
             nodes_per_zone: table.nodes_per_zone.into_inner(),
             drives_per_node: table.drives_per_node.into_inner(),
+            nodes_per_rack: table.nodes_per_rack.map_or(1, NonZeroUsize::get),
             scheme: table.scheme.into_inner(),
         }
     }

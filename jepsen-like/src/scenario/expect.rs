@@ -47,6 +47,10 @@ pub struct Expect {
     pub mended_within: Option<Duration>,
     /// `margin = "as status says"`: see [`crate::margin`].
     pub margin_as_said: bool,
+    /// `spread = "as promised within 120s of the last fault"`: all volumes and groups survive the loss that the class promises.
+    pub spread_within: Option<Duration>,
+    /// `balance = "even within 300s of the last fault"`: no move of a slot or voter would make the drives much more even.
+    pub balance_within: Option<Duration>,
 }
 
 /// What must be left of acknowledged versions.
@@ -75,10 +79,12 @@ pub enum Redundancy {
 struct BackWithin(Duration);
 struct GoneWithin(Duration);
 struct ToldWithin(Duration);
+struct SpreadWithin(Duration);
+struct EvenWithin(Duration);
 struct AtMost(usize);
 struct AtMostFor(Duration);
 struct Within(Duration);
-from_text!(Redundancy, BackWithin, GoneWithin, ToldWithin, AtMost, AtMostFor, Within);
+from_text!(Redundancy, BackWithin, GoneWithin, ToldWithin, SpreadWithin, EvenWithin, AtMost, AtMostFor, Within);
 
 /// `WHAT within 10s of the last fault`.
 fn within(text: &str, what: &str) -> Option<Duration> {
@@ -114,6 +120,20 @@ impl FromText for ToldWithin {
     const FORM: &'static str = "\"told within 120s of the last fault\"";
     fn from_text(text: &str) -> Option<ToldWithin> {
         within(text, "told").map(ToldWithin)
+    }
+}
+
+impl FromText for SpreadWithin {
+    const FORM: &'static str = "\"as promised within 120s of the last fault\"";
+    fn from_text(text: &str) -> Option<SpreadWithin> {
+        within(text, "as promised").map(SpreadWithin)
+    }
+}
+
+impl FromText for EvenWithin {
+    const FORM: &'static str = "\"even within 120s of the last fault\"";
+    fn from_text(text: &str) -> Option<EvenWithin> {
+        within(text, "even").map(EvenWithin)
     }
 }
 
@@ -177,6 +197,8 @@ pub(super) struct ExpectTable {
     growth: Option<Nothing>,
     mended: Option<Within>,
     margin: Option<AsSaid>,
+    spread: Option<SpreadWithin>,
+    balance: Option<EvenWithin>,
 }
 
 impl ExpectTable {
@@ -211,6 +233,8 @@ impl From<ExpectTable> for Expect {
             slots_max: table.slots.map(|AtMost(count)| count),
             none_sealed: table.sealed.is_some(),
             margin_as_said: table.margin.is_some(),
+            spread_within: table.spread.map(|SpreadWithin(time)| time),
+            balance_within: table.balance.map(|EvenWithin(time)| time),
             nothing_grows: table.growth.is_some(),
             mended_within: table.mended.map(|Within(time)| time),
         }

@@ -5,27 +5,35 @@
 //! what it names, or real processes if they are named, cannot receive. There is no seed in a file: a run draws
 //! everything from its own.
 
+mod change;
 mod cluster;
 mod expect;
 mod fault;
+mod hardware;
 mod nemesis;
+mod roster;
 mod target;
 mod text;
 mod work;
 
+pub use change::{Change, ChangeKind};
 pub use cluster::{Cluster, Knobs, Protection, RunsOn, Sweep};
 pub use expect::{Acknowledged, Expect, Redundancy};
 pub use fault::{Budget, Fault, Side, Strikes};
+pub use hardware::Hardware;
 pub use nemesis::{Nemesis, When};
+pub use roster::Roster;
 pub use target::{Target, Unit};
 pub use text::Rate;
 pub use work::{Workload, WorkloadKind};
 
 use std::time::Duration;
 
+use protocol::Scheme;
 use serde::Deserialize;
 use toml::Spanned;
 
+use change::ChangeTable;
 use cluster::{ClusterTable, KnobsTable};
 use expect::ExpectTable;
 use nemesis::NemesisTable;
@@ -44,6 +52,8 @@ pub struct Scenario {
     pub knobs: Knobs,
     pub workloads: Vec<Workload>,
     pub nemeses: Vec<Nemesis>,
+    pub changes: Vec<Change>,
+    pub roster: Roster,
     pub expect: Expect,
 }
 
@@ -61,17 +71,29 @@ impl Scenario {
         if let Some((at, reason)) = file.unsound() {
             return Err(fail(at, &reason));
         }
+        let (cluster, refuse) = (Cluster::from(file.cluster), |(at, reason): (usize, String)| fail(at, &reason));
+        let changes: Vec<_> = file.change.iter().flat_map(ChangeTable::changes).collect::<Result<_, _>>().map_err(refuse)?;
+        let changes_hardware = changes.iter().any(|(_, change)| change.kind.hardware().is_some());
+        file.nemesis.iter().try_for_each(|nemesis| nemesis.check_hardware(&cluster, changes_hardware)).map_err(refuse)?;
         Ok(Scenario {
+            roster: Roster::of(&cluster, &changes).map_err(refuse)?,
+            changes: changes.into_iter().map(|(_, change)| change).collect(),
             claim,
             invariants: file.invariants.into_iter().map(Spanned::into_inner).collect(),
             runs_on: file.runs_on.into_inner(),
             sweep: file.sweep,
-            cluster: file.cluster.into(),
+            cluster,
             knobs: file.knobs.into(),
             workloads: file.workload.into_iter().map(Workload::from).collect(),
             nemeses: file.nemesis.into_iter().map(Nemesis::from).collect(),
             expect: file.expect.into(),
         })
+    }
+
+    /// The scheme of the founders, and those that changes set.
+    pub fn schemes(&self) -> impl Iterator<Item = Scheme> {
+        let set = |change: &Change| if let ChangeKind::SetClass { scheme, .. } = change.kind { Some(scheme) } else { None };
+        std::iter::once(self.cluster.scheme).chain(self.changes.iter().filter_map(set))
     }
 
     /// When the last workload ends.
@@ -110,6 +132,8 @@ struct File {
     workload: Vec<WorkloadTable>,
     #[serde(default)]
     nemesis: Vec<NemesisTable>,
+    #[serde(default)]
+    change: Vec<ChangeTable>,
     #[serde(default)]
     expect: ExpectTable,
 }

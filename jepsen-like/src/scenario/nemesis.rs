@@ -6,10 +6,14 @@ use std::time::Duration;
 use serde::Deserialize;
 use toml::Spanned;
 
-use super::RunsOn;
 use super::fault::{Budget, Fault, Side, Strikes};
 use super::target::Target;
 use super::text::{CountRange, Rate, Time, TimeRange};
+use super::{Cluster, RunsOn};
+
+/// Faults that take the cluster file for the list of nodes and drives.
+const OF_FOUNDERS: [Fault; 5] =
+    [Fault::ConfigurationEdited, Fault::GroupsRecovered, Fault::OldDriveCopy, Fault::DriveMountedTwice, Fault::DrivesSwapped];
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct Nemesis {
@@ -78,6 +82,17 @@ impl NemesisTable {
     /// Where its fault stands.
     pub fn at(&self) -> usize {
         self.fault.span().start
+    }
+
+    /// The error says where and why it cannot strike `cluster`.
+    pub fn check_hardware(&self, cluster: &Cluster, changes_hardware: bool) -> Result<(), (usize, String)> {
+        match (self.fault.get_ref(), self.target.get_ref()) {
+            (fault, _) if changes_hardware && OF_FOUNDERS.contains(fault) => {
+                Err((self.at(), format!("{}: cannot be combined with changes of nodes or drives", fault.name())))
+            }
+            (_, Target::Named(hardware)) => hardware.check(cluster).map_err(|why| (self.target.span().start, why)),
+            _ => Ok(()),
+        }
     }
 
     /// Where and why it makes no sense.

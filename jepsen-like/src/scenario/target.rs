@@ -5,6 +5,7 @@ use std::fmt;
 use serde::{Serialize, Serializer};
 
 use super::fault::{Fault, Strikes};
+use super::hardware::Hardware;
 use super::text::{FromText, from_text};
 
 /// What a fault strikes. In JSON it is the text of the files.
@@ -32,6 +33,8 @@ pub enum Target {
     Clients,
     /// One volume, drawn among those with shards.
     Volume,
+    /// This one in every seed. A fault of drives strikes all its drives.
+    Named(Hardware),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -61,11 +64,14 @@ impl Target {
         use Target::{
             All, Clients, DrivesThatHoldLogs, DrivesThatHoldShards, MajorityOfNodes, NodeThere, PartitionLeader, RootLeader, TheSame,
         };
-        let there = matches!(self, NodeThere | TheSame);
+        let there = matches!(self, NodeThere | TheSame | Target::Named(Hardware::Zone(_) | Hardware::Node(_)));
         let leader = matches!(self, RootLeader | PartitionLeader);
         let of_nodes = there || matches!(self, Target::Some(_, Unit::Node | Unit::Zone) | All(Unit::Node | Unit::Zone) | MajorityOfNodes);
-        let of_drives =
-            there || matches!(self, Target::Some(_, Unit::Drive) | All(Unit::Drive) | DrivesThatHoldShards | DrivesThatHoldLogs);
+        let of_drives = there
+            || matches!(
+                self,
+                Target::Some(_, Unit::Drive) | All(Unit::Drive) | DrivesThatHoldShards | DrivesThatHoldLogs | Target::Named(_)
+            );
         match fault.strikes() {
             Strikes::Nodes if !of_nodes && !leader => Some("it strikes nodes or zones"),
             Strikes::Links if !of_nodes && !leader && self != Clients => Some("it strikes nodes, zones or the clients"),
@@ -75,6 +81,7 @@ impl Target {
             Strikes::Partitions if self != All(Unit::Partition) => Some("it strikes all partitions"),
             Strikes::Volumes if self != Target::Volume => Some("it strikes a volume"),
             _ if fault == Fault::DrivesSwapped && !matches!(self, Target::Some(2, Unit::Drive)) => Some("it swaps 2 drives"),
+            _ if fault == Fault::DriveMountedTwice && matches!(self, Target::Named(_)) => Some("it draws its drives"),
             _ => None,
         }
     }
@@ -88,6 +95,9 @@ impl FromText for Target {
     fn from_text(text: &str) -> Option<Target> {
         if let Some((_, target)) = NAMED.iter().find(|(name, _)| *name == text) {
             return Some(*target);
+        }
+        if let Some(hardware) = Hardware::from_words(&text.split(' ').collect::<Vec<_>>()) {
+            return Some(Target::Named(hardware));
         }
         let (count, unit) = text.split_once(' ')?;
         let unit = match unit {
@@ -124,6 +134,7 @@ impl fmt::Display for Target {
             Target::Some(1, unit) => write!(f, "one {unit}"),
             Target::Some(count, unit) => write!(f, "{count} {unit}s"),
             Target::All(unit) => write!(f, "all {unit}s"),
+            Target::Named(hardware) => hardware.fmt(f),
             named => {
                 let name = NAMED.iter().find(|(_, target)| target == named).map(|(name, _)| *name);
                 f.write_str(name.expect("every other target is named"))
@@ -144,7 +155,8 @@ mod tests {
 
     #[test]
     fn targets_come_back_as_they_were_written() {
-        let counted = ["one node", "2 drives", "3 zones", "all nodes", "all drives", "all zones", "all partitions"];
+        let counted =
+            ["one node", "2 drives", "3 zones", "all nodes", "all drives", "all zones", "all partitions", "zone 2", "node 4 drive 1"];
         for text in counted.into_iter().chain(NAMED.iter().map(|(name, _)| *name)) {
             let target = Target::from_text(text).unwrap();
             assert_eq!(target.to_string(), text);

@@ -49,13 +49,13 @@ pub async fn work(
 ) -> Vec<Violation> {
     let connect = || {
         let cluster = cluster.clone();
-        own.spawn(async move { cluster.operator().placement().clone() })
+        own.spawn(async move { cluster.operator() })
     };
-    let watch = |observer: &placement::Client| {
-        let observer = observer.clone();
+    let watch = |observer: &Operator| {
+        let observer = observer.placement().clone();
         own.spawn(async move { observer.watch().await })
     };
-    let look = |observer: &placement::Client, lookup: &Lookup| own.spawn(look_up(observer.clone(), lookup.clone()));
+    let look = |observer: &Operator, lookup: &Lookup| own.spawn(look_up(observer.placement().clone(), lookup.clone()));
     let mut observer = connect().await;
     let (operator, client) = (cluster.operator(), cluster.client(random.random_range(0..cluster.machines.len())).with_timeout(CALL));
     let mut watching = Some(watch(&observer));
@@ -85,7 +85,7 @@ pub async fn work(
         }
         let mut racing: Vec<_> = lookups.iter().filter(|_| trouble == 2).map(|lookup| look(&observer, lookup)).collect();
         if matches!(trouble, 4 | 5) {
-            racing.extend(lookups.iter().map(|lookup| own.spawn(held_up(look_up(observer.clone(), lookup.clone())))));
+            racing.extend(lookups.iter().map(|lookup| own.spawn(held_up(look_up(observer.placement().clone(), lookup.clone())))));
         }
         change(&operator, &client, &key, round, &mut random).await;
         let is_last = round == ROUNDS_MAX || healed.get().is_some();
@@ -108,7 +108,7 @@ pub async fn work(
         while !open.is_empty() {
             time::sleep(PAUSE).await;
             let said = futures::future::join_all(open.iter().map(|lookup| look(&observer, lookup))).await;
-            let due: Vec<String> = judge.with_root(|root| open.iter().map(|lookup| truth(&cluster, root, lookup)).collect());
+            let due: Vec<String> = judge.with_root(|root| open.iter().map(|lookup| truth(root, lookup)).collect());
             let wrong: Vec<_> =
                 open.into_iter().zip(said.into_iter().zip(due)).filter(|(_, (said, due))| said.as_ref() != Ok(due)).collect();
             if healed.get().is_some_and(|healed| time::now() >= begun.max(*healed) + AGREES_WITHIN) {
@@ -184,13 +184,10 @@ async fn look_up(observer: placement::Client, lookup: Lookup) -> Result<String, 
 }
 
 /// What [`look_up`] must return.
-fn truth(cluster: &Cluster, root: &MemoryRows, lookup: &Lookup) -> String {
+fn truth(root: &MemoryRows, lookup: &Lookup) -> String {
     let identity = |key: &str| inspect::identities(root).into_iter().find(|identity| identity.access_key == key);
     match lookup {
-        Lookup::Map => {
-            let new = if let Ok(Reply::NewDrives(new)) = crate::root::ask(root, &Query::NewDrives) { new } else { Vec::new() };
-            format!("{:?}", placement::current_map(&cluster.bootstrap.map, &new))
-        }
+        Lookup::Map => inspect::live_map(root).map(|map| format!("{:?}", map.for_shards())).unwrap_or_default(),
         Lookup::Volume(volume) => format!("{:?}", inspect::volume(root, *volume)),
         Lookup::Bucket(name) => format!("{:?}", inspect::bucket(root, name).filter(|bucket| bucket.state != BucketState::Creating)),
         Lookup::View(name) => match crate::root::ask(root, &Query::BucketAccess { name: name.clone() }) {

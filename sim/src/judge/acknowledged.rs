@@ -161,7 +161,7 @@ fn layout(volume: &Volume, drives: &Drives) -> Vec<String> {
         .iter()
         .filter_map(|slot| drives.get(slot.drive).map(|place| (slot.drive, place.machine, place.zone.as_str())))
         .collect();
-    let all: Vec<(usize, &str)> = drives.iter().map(|(_, place)| (place.machine, place.zone.as_str())).collect();
+    let all: Vec<(usize, &str)> = drives.promising().map(|(_, place)| (place.machine, place.zone.as_str())).collect();
     spread(volume, &places, &all)
 }
 

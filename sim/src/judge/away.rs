@@ -21,7 +21,12 @@ impl Judge {
         let [planned] = &plan.faults[..] else { return Vec::new() };
         let is_soon = Duration::from_millis(plan.knobs.rebuild_after_ms) < REPLACED_AFTER;
         let has_room = plan.shape.nodes() >= NODES_MIN && plan.shape.drives_per_node > 1 && plan.knobs.drive_bytes >= DRIVE_BYTES;
-        if !matches!(planned.fault, Fault::Kill | Fault::KillSilently) || planned.lasts() <= REPLACED_WITHIN || !is_soon || !has_room {
+        if !matches!(planned.fault, Fault::Kill | Fault::KillSilently)
+            || planned.lasts() <= REPLACED_WITHIN
+            || !is_soon
+            || !has_room
+            || self.cluster.has_changes
+        {
             return Vec::new();
         }
         let dead = || (0..plan.shape.nodes()).filter(|node| self.cluster.machines[*node].is_dead()).collect::<Vec<_>>();

@@ -16,9 +16,8 @@ impl Judge {
         let mut facts = Facts::new();
         let machines = &self.cluster.machines;
         facts.insert("the number of nodes that are away".into(), machines.iter().filter(|machine| machine.is_dead()).count().to_string());
-        for (index, listed) in self.cluster.bootstrap.map.nodes.iter().enumerate() {
-            let id = listed.id;
-            facts.insert(format!("node {id}"), format!("in {}, answers: {}", listed.zone, !machines[index].is_dead()));
+        for (index, id) in (0..machines.len()).filter_map(|index| Some((index, self.cluster.id(index)?))) {
+            facts.insert(format!("node {id}"), format!("in {}, answers: {}", self.cluster.zone_of(index), !machines[index].is_dead()));
             let Some(node) = self.cluster.node(index) else { continue };
             let status = node.host().status();
             // Whether it leads, whether it knows the leader, and the term.

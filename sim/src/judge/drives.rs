@@ -2,8 +2,10 @@
 //! to them.
 
 use crate::cluster::Cluster;
+use crate::plan::DriveAddress;
 use crate::violation::Violation;
-use protocol::DriveId;
+use placement::{LiveMap, Membership};
+use protocol::{DriveId, NodeId};
 use runtime::disk::Disk;
 use runtime::side::{FaultMark, SimDrive};
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,7 +20,28 @@ pub struct DriveLocation {
     durable: Arc<dyn Disk>,
     /// Index of its machine.
     pub machine: usize,
+    pub node: NodeId,
+    /// As the map has them.
     pub zone: String,
+    rack: String,
+    /// It takes shards, and the root leader has checked all volumes against a map that says so.
+    is_promising: bool,
+    /// It was emptied and removed. Only old log entries name it.
+    is_removed: bool,
+}
+
+impl DriveLocation {
+    fn new(drive: &SimDrive, machine: usize, node: NodeId, zone: &str, rack: &str) -> DriveLocation {
+        let (zone, rack) = (zone.to_owned(), rack.to_owned());
+        DriveLocation { drive: drive.clone(), durable: drive.durable(), machine, node, zone, rack, is_promising: true, is_removed: false }
+    }
+
+    /// The same place, with all that it held gone for good.
+    fn emptied(&self, reason: &str) -> DriveLocation {
+        let drive = SimDrive::new(self.drive.label(), 0);
+        drive.fail_for_good(reason);
+        DriveLocation { durable: drive.durable(), drive, ..self.clone() }
+    }
 }
 
 /// All drives of a cluster.
@@ -28,10 +51,10 @@ impl Drives {
     /// The drives as the cluster was founded: position, not content.
     pub fn of(cluster: &Cluster) -> Drives {
         let mut places = BTreeMap::new();
-        for (machine, node) in cluster.bootstrap.map.nodes.iter().enumerate() {
+        for node in &cluster.bootstrap.map.nodes {
+            let machine = cluster.machine_of(node.id).expect("each founder has a machine");
             for (drive, listed) in cluster.machines[machine].drives().iter().zip(&node.drives) {
-                places
-                    .insert(listed.id, DriveLocation { drive: drive.clone(), durable: drive.durable(), machine, zone: node.zone.clone() });
+                places.insert(listed.id, DriveLocation::new(drive, machine, node.id, &node.zone, &node.rack));
             }
         }
         Drives(places)
@@ -43,12 +66,53 @@ impl Drives {
         let mut places = self.0.clone();
         for (former, id) in new.iter().filter(|(_, id)| !self.0.contains_key(id)) {
             let Some(place) = places.get(former).cloned() else { continue };
-            let grave = SimDrive::new(place.drive.label(), 0);
-            grave.fail_for_good("replaced");
-            places.insert(*former, DriveLocation { durable: grave.durable(), drive: grave, ..place.clone() });
+            places.insert(*former, place.emptied("replaced"));
             places.insert(*id, place);
         }
         (places.len() > self.0.len()).then_some(Drives(places))
+    }
+
+    /// With the additions, removals and zones of `map`. An added drive is found by its label.
+    pub fn following(&self, map: &LiveMap, cluster: &Cluster) -> Drives {
+        let (mut places, is_walked) = (self.0.clone(), map.head.walked >= map.head.reshaped);
+        let has_moved = places.values().any(|place| map.nodes[&place.node].zone != place.zone);
+        for row in map.drives.values() {
+            let node = &map.nodes[&row.node];
+            let place = places.entry(row.id).or_insert_with(|| {
+                let machine = cluster.machine_of(node.id).expect("only a node that has started adds drives");
+                let drive = cluster.machines[machine].drives().iter().find(|drive| drive.label() == row.label);
+                let drive = drive.expect("a node adds its own folders");
+                DriveLocation { is_promising: false, ..DriveLocation::new(drive, machine, node.id, &node.zone, &node.rack) }
+            });
+            place.zone.clone_from(&node.zone);
+            place.is_promising = row.takes_shards() && (is_walked || (place.is_promising && !has_moved));
+            if row.state == Membership::Removed && !row.lost && !place.is_removed {
+                *place = DriveLocation { is_removed: true, ..place.emptied("removed") };
+            }
+        }
+        Drives(places)
+    }
+
+    /// The drives over which a volume must be spread, unless it is marked as at risk.
+    pub fn promising(&self) -> impl Iterator<Item = (DriveId, &DriveLocation)> {
+        self.iter().filter(|(_, place)| place.is_promising)
+    }
+
+    /// How many of `others` are in the zone, in the rack and on the machine of a drive.
+    pub fn neighbours(&self, id: DriveId, others: &[DriveId]) -> [usize; 3] {
+        let own = &self.0[&id];
+        let near = others.iter().map(|other| &self.0[other]).filter(|other| other.zone == own.zone);
+        [
+            near.clone().count(),
+            near.clone().filter(|other| other.rack == own.rack).count(),
+            near.filter(|other| other.node == own.node).count(),
+        ]
+    }
+
+    /// Whether one of `members` can move without making zones, racks or machines less even.
+    pub fn keeps_spread(&self, members: &[DriveId], from: DriveId, to: DriveId) -> bool {
+        let others: Vec<DriveId> = members.iter().copied().filter(|member| *member != from).collect();
+        !members.contains(&to) && self.neighbours(to, &others).into_iter().zip(self.neighbours(from, &others)).all(|(to, from)| to <= from)
     }
 
     /// What would be there if power failed now.
@@ -60,17 +124,18 @@ impl Drives {
         self.0.get(&id)
     }
 
-    /// The drive with this ordinal of a machine.
-    pub fn at(&self, machine: usize, ordinal: usize) -> Option<DriveId> {
-        self.iter().filter(|(_, place)| place.machine == machine).map(|(id, _)| id).nth(ordinal)
+    /// All drives that ever stood in a place, the oldest first.
+    pub fn at(&self, address: DriveAddress) -> impl Iterator<Item = DriveId> {
+        self.0.iter().filter(move |(_, place)| place.drive.label() == address.to_string()).map(|(id, _)| *id)
     }
 
     pub fn label(&self, id: DriveId) -> String {
         self.0.get(&id).map_or_else(|| format!("drive {id}"), |place| place.drive.label().to_string())
     }
 
+    /// All but those that were emptied and removed.
     pub fn iter(&self) -> impl Iterator<Item = (DriveId, &DriveLocation)> {
-        self.0.iter().map(|(id, place)| (*id, place))
+        self.0.iter().filter(|(_, place)| !place.is_removed).map(|(id, place)| (*id, place))
     }
 }
 

@@ -106,7 +106,9 @@ fn truth(cluster: &Cluster, drives: &Drives, harm: &Harm, logs: &Logs) -> Truth 
     let nodes: Vec<Arc<Node>> = (0..cluster.machines.len()).filter_map(|index| cluster.node(index)).collect();
     let present = LiveState::of(&nodes, drives, harm);
     let lost: BTreeSet<DriveId> = inspect::lost_drives(root).into_iter().collect();
-    let away: Vec<u64> = (0..).zip(&cluster.machines).filter(|(_, machine)| machine.is_dead()).map(|(index, _)| index + 1).collect();
+    let dead = cluster.members().filter(|index| cluster.machines[*index].is_dead());
+    let mut away: Vec<u64> = dead.filter_map(|index| Some(cluster.id(index)?.0)).collect();
+    away.sort_unstable();
     let failed = harm.outs().filter(|drive| harm.out(*drive) == Some(OutageCause::Drive));
     let closed: BTreeSet<DriveId> = failed.chain(present.refused.iter().copied()).filter(|drive| !lost.contains(drive)).collect();
     let closed: Vec<u64> = closed.into_iter().map(|drive| drive.0).collect();

@@ -36,6 +36,7 @@ mod refoundings;
 mod refusals;
 mod replicas;
 mod replies;
+mod reshaping;
 mod root_log;
 mod rows;
 mod rules;
@@ -59,7 +60,7 @@ pub use root_log::{PROPOSER, ProposalName};
 pub use witness::AcceptedCommand;
 
 use crate::cluster::Cluster;
-use crate::plan::Plan;
+use crate::plan::{DriveAddress, Plan};
 use crate::violation::Violation;
 use claims::Claims;
 use consensus::ReplicaStatus;
@@ -102,6 +103,8 @@ pub struct Judge {
 struct State {
     logs: Logs,
     slots: Slots,
+    /// The map, in a scenario that changes it.
+    map: Option<placement::LiveMap>,
     found: Vec<Violation>,
     /// Of what was acknowledged, by the drive that should have held it.
     missing: Vec<acknowledged::MissingItem>,
@@ -125,6 +128,13 @@ struct State {
     too_old: BTreeSet<ReplicaId>,
 }
 
+impl State {
+    /// Whether an operator has changed drives, zones or the class.
+    fn is_reshaped(&self) -> bool {
+        self.map.as_ref().is_some_and(|map| map.head.reshaped > 0)
+    }
+}
+
 impl Judge {
     /// Begin to watch `cluster`.
     pub fn new(scenario: &Scenario, cluster: Arc<Cluster>) -> Judge {
@@ -133,6 +143,7 @@ impl Judge {
         let state = Mutex::new(State {
             logs,
             slots: Slots::default(),
+            map: None,
             found: Vec::new(),
             missing: Vec::new(),
             claims: Claims::default(),
@@ -171,8 +182,8 @@ impl Judge {
         let misplaced = state.choices.judge(chosen, &self.cluster, &self.drives(), &harm, &status);
         state.found.extend(misplaced);
         state.damage.note(&self.cluster);
-        let State { growth, logs, found, works, .. } = &mut *state;
-        works.note(logs);
+        let State { growth, logs, found, works, map, .. } = &mut *state;
+        works.note(logs, map.as_ref(), &self.drives());
         found.extend(growth.watch(&self.scenario, &self.cluster, &self.drives(), logs));
         if let Some(most) = self.scenario.expect.unreadable_max.filter(|_| state.unreadable.is_due()) {
             let State { logs, slots, unreadable, found, .. } = &mut *state;
@@ -234,6 +245,12 @@ impl Judge {
     /// Faults may cost acknowledged versions, if the ledger says so.
     fn beyond_budget(&self) -> bool {
         self.scenario.expect.acknowledged == Some(Acknowledged::LostAsTheLedgerSays)
+    }
+
+    /// The drives that were founded or added in these places, without their replacements.
+    pub fn drives_at(&self, places: &BTreeSet<DriveAddress>) -> BTreeSet<DriveId> {
+        let (new, drives) = (node::inspect::new_drives(self.advanced().logs.root().rows()), self.drives());
+        places.iter().flat_map(|place| drives.at(*place)).filter(|id| new.iter().all(|(_, new)| new != id)).collect()
     }
 
     /// What the nemesis did that nothing shows any more: it struck `damaged`, states of replicas rotted on `rotten_states`, and other drives
@@ -387,6 +404,7 @@ impl Judge {
                 heal,
                 anew: logs.founded_anew().clone(),
                 full: self.scenario.expect.voters_full || voters_full,
+                is_reshaped: state.is_reshaped(),
             }
         };
         let mut found = replicas::compare(&self.cluster, &self.drives(), &touched, placed).await;
@@ -447,10 +465,18 @@ impl Judge {
             *known = (*known).max(replica.committed);
         }
         let mut guard = self.state.lock().expect("nothing panics under this lock");
-        let State { logs, slots, claims, volumes, time, found, missing, too_old, .. } = &mut *guard;
+        let State { logs, slots, claims, volumes, time, found, missing, too_old, map, .. } = &mut *guard;
+        let applied = logs.root().applied();
         found.extend(logs.advance(&self.drives(), &committed, time.seen_ms()));
         if let Some(more) = self.drives().with(&node::inspect::new_drives(logs.root().rows())) {
             *self.drives.lock().expect("nothing panics under this lock") = Arc::new(more);
+        }
+        if self.cluster.has_changes
+            && logs.root().applied() != applied
+            && let Some(newer) = node::inspect::live_map(logs.root().rows())
+        {
+            let followed = self.drives().following(map.insert(newer), &self.cluster);
+            *self.drives.lock().expect("nothing panics under this lock") = Arc::new(followed);
         }
         claims.note(side::elapsed_ns(), &status);
         claims.judge(&status, logs);

@@ -32,7 +32,7 @@ pub fn expected(scenario: &Scenario, plan: &Plan) -> Option<Duration> {
     }
     let of = |faults: &'static [Fault]| plan.faults.iter().filter(move |planned| faults.contains(&planned.fault));
     let taken: usize = of(&TAKE).map(|planned| if let Aim::Drives(places) = &planned.aim { places.len() } else { 1 }).sum();
-    let spare = plan.shape.drives().len() - plan.shape.scheme.total();
+    let spare = scenario.roster.last_drives.saturating_sub(scenario.schemes().map(|scheme| scheme.total()).max()?);
     let is_rebuilt = taken == 0 || (taken <= spare && plan.knobs.rebuild_after_ms <= SOON_MS);
     let is_read = of(&ROT).next().is_none() || plan.knobs.scrub_within_ms <= SOON_MS;
     let is_within = plan.faults.iter().all(|planned| !planned.beyond) && scenario.knobs.drive_bytes.is_none();
@@ -41,7 +41,7 @@ pub fn expected(scenario: &Scenario, plan: &Plan) -> Option<Duration> {
 
 /// Whether each group must come to have all its voters again, although the drives of `unfit` take none.
 pub fn has_room_for_voters(scenario: &Scenario, unfit: &BTreeSet<DriveId>) -> bool {
-    let drives = scenario.cluster.nodes() * scenario.cluster.drives_per_node;
+    let drives = scenario.roster.last_drives;
     let is_judged =
         scenario.expect.redundancy != Redundancy::NotJudged && !scenario.beyond_budget() && scenario.knobs.drive_bytes.is_none();
     is_judged && drives.saturating_sub(unfit.len()) >= budget::voters(drives)

@@ -29,6 +29,8 @@ pub(super) struct GroupPlacement {
     pub anew: BTreeMap<GroupId, RecoveredGroup>,
     /// Each group must have its full number of voters, and all must run.
     pub full: bool,
+    /// Changes of the map are a reason to move any voter.
+    pub is_reshaped: bool,
 }
 
 impl GroupPlacement {
@@ -39,7 +41,7 @@ impl GroupPlacement {
             members.is_none_or(|members| members.has_vote(replica))
         };
         let founders = self.founded.iter().flat_map(|spec| spec.voters.iter().map(|voter| (spec.group, voter)));
-        let gone = founders.filter(|(group, voter)| self.heal.contains(&voter.drive) && !stays(*group, voter.replica));
+        let gone = founders.filter(|(group, voter)| !self.is_reshaped && self.heal.contains(&voter.drive) && !stays(*group, voter.replica));
         let text = |(group, voter): (GroupId, &ReplicaPlace)| {
             format!("replica {} of group {group} was replaced, and only its state had rotted", voter.replica)
         };
@@ -192,7 +194,7 @@ type GatheredReplicas = (BTreeMap<u64, Vec<Replica>>, Vec<Violation>, Vec<Violat
 
 fn gather(cluster: &Cluster, drives: &Drives, touched: &BTreeSet<DriveId>, placed: &GroupPlacement) -> GatheredReplicas {
     let harm = Harm::now(drives, cluster);
-    let refused: BTreeSet<DriveId> = cluster.refused().into_keys().filter_map(|place| drives.at(place.node, place.drive)).collect();
+    let refused: BTreeSet<DriveId> = cluster.refused().into_keys().filter_map(|place| drives.at(place).next()).collect();
     let explained = |drive: DriveId| touched.contains(&drive) || harm.out(drive).is_some();
     let mut groups: BTreeMap<u64, Vec<Replica>> = BTreeMap::new();
     let (mut unsettled, mut found) = (Vec::new(), Vec::new());

@@ -58,7 +58,7 @@ impl Judge {
         if !plan.faults.iter().any(|planned| matches!(planned.fault, Fault::DriveFull | Fault::GroupsRecovered)) {
             found.extend(ends("no-files-left-behind", time::now() + FILES_GO_WITHIN, || self.needless_files(deeds)).await);
         }
-        if spares_drives(plan) && side::elapsed_ns() < NONE_REPLACED_NS {
+        if spares_drives(plan) && side::elapsed_ns() < NONE_REPLACED_NS && !self.advanced().is_reshaped() {
             let state = self.advanced();
             let founded = node::inspect::groups(&self.cluster.bootstrap);
             let changed = founded.iter().filter(|spec| spec.voters.iter().all(|voter| voter.replica < state.logs.members(spec.group).last));
@@ -156,7 +156,7 @@ impl Judge {
 }
 
 /// The replica whose state, tail or manifest has this name.
-fn replica_of(name: &str) -> Option<(GroupId, ReplicaId)> {
+pub(super) fn replica_of(name: &str) -> Option<(GroupId, ReplicaId)> {
     let (group, rest) = name.strip_prefix('g')?.split_once("-r")?;
     Some((GroupId(group.parse().ok()?), ReplicaId(rest.split(['-', '.']).next()?.parse().ok()?)))
 }

@@ -64,8 +64,7 @@ pub fn is_of_clocks(fault: Fault) -> bool {
 
 /// For each voter of `root` what the wall clock of its machine shows, and the latest that it ever showed.
 fn clocks<'a>(cluster: &'a Cluster, root: &'a Members) -> impl Iterator<Item = (u64, u64)> + 'a {
-    let machine =
-        |node: NodeId| cluster.bootstrap.map.nodes.iter().position(|one| one.id == node).expect("voters live on nodes of the map");
+    let machine = |node: NodeId| cluster.machine_of(node).expect("voters live on nodes of the map");
     root.voters.iter().map(move |voter| cluster.machines[machine(voter.node)].wall_ms())
 }
 

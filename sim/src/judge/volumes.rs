@@ -124,12 +124,13 @@ pub fn sealed(root: &MemoryRows) -> Vec<Violation> {
 
 /// A volume that would not survive a zone, where an even spread would, must be marked as at risk: only then do its slots move.
 fn unmarked_risk(volume: &Volume, drives: &Drives) -> Option<Violation> {
-    let mut zones: BTreeMap<&str, usize> = drives.iter().map(|(_, place)| (place.zone.as_str(), 0)).collect();
+    let mut zones: BTreeMap<&str, usize> = drives.promising().map(|(_, place)| (place.zone.as_str(), 0)).collect();
+    let usable_zones = zones.len().max(1);
     for slot in &volume.slots {
         *zones.entry(&drives.get(slot.drive)?.zone).or_default() += 1;
     }
     let parity = volume.scheme.parity();
-    let is_promised = !volume.at_risk && volume.slots.len().div_ceil(zones.len()) <= parity;
+    let is_promised = !volume.at_risk && volume.slots.len().div_ceil(usable_zones) <= parity;
     let (zone, slots) = zones.into_iter().find(|(_, slots)| is_promised && *slots > parity)?;
     let text = format!("volume {} of {} has {slots} slots in zone {zone}, and is not marked as at risk", volume.id, volume.scheme);
     Some(Violation::new("risk-is-marked", text))

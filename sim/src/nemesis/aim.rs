@@ -3,7 +3,7 @@
 use super::World;
 use crate::plan::{Aim, DriveAddress, PlannedFault, node_names, sides};
 use jepsen_like::scenario::Strikes;
-use protocol::{DriveId, GroupId, NodeId, ROOT, VolumeId};
+use protocol::{DriveId, GroupId, ROOT, VolumeId};
 use rand::Rng;
 use rand_chacha::ChaCha12Rng;
 use runtime::side::{ReachedWaypoint, SimDrive};
@@ -145,8 +145,7 @@ impl World {
 
     /// Where a drive of a node is.
     pub(super) fn place(&self, node: usize, drive: DriveId) -> Option<DriveAddress> {
-        let ids = ::node::drives::ids(NodeId(node as u64 + 1));
-        ids.take(self.shape.drives_per_node).position(|id| id == drive).map(|drive| DriveAddress { node, drive })
+        self.shape.drives_of(node).find(|place| self.id(*place) == drive)
     }
 }
 

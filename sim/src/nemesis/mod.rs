@@ -6,6 +6,7 @@
 //! A strike that finds nothing to strike (no leader, no shard, a waypoint that is not reached) does nothing and says so.
 
 mod aim;
+mod changes;
 mod clock;
 mod drive;
 mod lost;
@@ -21,6 +22,7 @@ mod stray;
 use crate::cluster::Cluster;
 use crate::judge::Judge;
 use crate::plan::{DriveAddress, Moment, Plan, PlannedFault, Shape};
+use crate::violation::Violation;
 use aim::FaultTarget;
 use jepsen_like::scenario::{Fault, Strikes};
 use jepsen_like::timeline::{FaultEvent, Stage};
@@ -49,6 +51,8 @@ pub struct FaultLog {
     pub exchanged: BTreeSet<DriveAddress>,
     /// New drives that their nodes did not take, and why.
     pub refused_new: Vec<String>,
+    /// The change of the scenario that could not be made.
+    pub failed_change: Option<Violation>,
     /// What fenced slots said that they hold.
     pub sealed: Vec<node::SealedVolume>,
 }
@@ -74,8 +78,8 @@ struct World {
     done: Mutex<FaultLog>,
 }
 
-/// Let the plan's faults strike, each healed after its time, counted from `start`; returns when all are healed and what is
-/// not running was started again, as an operator would.
+/// Let the plan's faults strike, each healed after its time, counted from `start`; returns when all are healed, all changes are
+/// made, and what is not running was started again, as an operator would.
 pub async fn carry_out(cluster: &Arc<Cluster>, judge: &Arc<Judge>, clients: &Machine, plan: &Plan, start: Instant) -> FaultLog {
     let world = Arc::new(World {
         cluster: cluster.clone(),
@@ -93,6 +97,9 @@ pub async fn carry_out(cluster: &Arc<Cluster>, judge: &Arc<Judge>, clients: &Mac
         side::starve(machine, Some(Starvation { one_in: STARVED_ONE_IN, longest, random }));
     }
     let strikes: Vec<_> = plan.faults.iter().map(|planned| task::spawn(strike(world.clone(), planned.clone()))).collect();
+    let faults_end = start + plan.faults.iter().map(PlannedFault::until).max().unwrap_or_default();
+    let scenario = plan.scenario().expect("checked when the plan was drawn or read");
+    let failed_change = changes::make(world.clone(), scenario, plan.seed, faults_end).await;
     for fault in strikes {
         fault.await;
     }
@@ -100,7 +107,7 @@ pub async fn carry_out(cluster: &Arc<Cluster>, judge: &Arc<Judge>, clients: &Mac
         side::starve(world.machine(node), None);
         world.revive(node);
     }
-    world.done.lock().expect("nothing panics under this lock").clone()
+    FaultLog { failed_change, ..world.done.lock().expect("nothing panics under this lock").clone() }
 }
 
 /// One fault, from its time to its healing. Those that follow it hear of its end.
@@ -222,7 +229,8 @@ impl World {
     }
 
     fn id(&self, place: DriveAddress) -> DriveId {
-        ::node::drives::ids(NodeId(place.node as u64 + 1)).nth(place.drive).expect("a node has few drives")
+        let founded = ::node::drives::ids(NodeId(place.node as u64 + 1)).nth(place.drive).expect("a node has few drives");
+        if self.cluster.has_changes { replaced::id_of(self.drive(place)).unwrap_or(founded) } else { founded }
     }
 
     fn note(&self, planned: &PlannedFault, stage: Stage, what: String) {

@@ -127,7 +127,7 @@ impl World {
             Death::Kill | Death::Silent if machine.is_dead() => {}
             Death::Kill => machine.kill(),
             Death::Silent => machine.kill_silently(),
-            Death::Power(random) => machine.cut_power(random),
+            Death::Power(random) => self.cluster.cut_power(node, random),
         }
     }
 

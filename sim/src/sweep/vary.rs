@@ -81,7 +81,7 @@ fn varied(plan: Plan, lenders: &[String], seed: u64) -> Result<Plan, String> {
         strike_together(&mut plan.faults, &mut stream("together"));
     }
     plan.faults.sort_by_key(|fault| (fault.from(), fault.number));
-    let mut budget = Budget::new(plan.shape, stream("haste").random()).mending(scenario.expect.mended_within);
+    let mut budget = Budget::of(&scenario, stream("haste").random());
     let mut admitted = BTreeSet::new();
     for fault in std::mem::take(&mut plan.faults) {
         // What follows a fault that is not there would wait for it for ever.
@@ -178,7 +178,10 @@ fn is_plain(scenario: &Scenario) -> bool {
         latency: None,
         ..scenario.knobs.clone()
     };
-    but_sizes == Fixed::default() && !scenario.beyond_budget() && !scenario.nemeses.iter().any(|nemesis| ARRANGED.contains(&nemesis.fault))
+    but_sizes == Fixed::default()
+        && scenario.changes.is_empty()
+        && !scenario.beyond_budget()
+        && !scenario.nemeses.iter().any(|nemesis| ARRANGED.contains(&nemesis.fault))
 }
 
 /// Let one of the faults strike just after another one.

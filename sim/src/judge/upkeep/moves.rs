@@ -35,8 +35,7 @@ impl Judge {
     /// Ends when the last move has begun, or none can.
     pub(super) async fn make_uneven(&self, id: Option<VolumeId>, random: &mut ChaCha12Rng) {
         let Some(id) = id else { return };
-        let nodes = &self.cluster.bootstrap.map.nodes;
-        let (zone, deadline) = (&nodes[random.random_range(0..nodes.len())].zone, now() + STEP);
+        let (zone, deadline) = (&self.cluster.zone_of(random.random_range(0..self.cluster.machines.len())), now() + STEP);
         let mut begun = 0;
         while begun < MOVES && now() < deadline {
             sleep(LOOK).await;
@@ -62,7 +61,7 @@ impl Judge {
         let (slot, _) = (0..).zip(&volume.slots).filter(|(_, place)| is_inside(place.drive)).choose(random)?;
         let is_free = |drive: DriveId| harm.out(drive).is_none() && volume.slots.iter().all(|place| place.drive != drive);
         let (drive, location) = drives.iter().filter(|(drive, _)| is_free(*drive) && !is_inside(*drive)).choose(random)?;
-        let to = SlotPlace { node: self.cluster.bootstrap.map.nodes[location.machine].id, drive };
+        let to = SlotPlace { node: location.node, drive };
         let mut moved = volume.clone();
         moved.slots[usize::from(slot)] = to;
         Some(Plan::Move { slot: SlotIndex(slot), to, at_risk: is_uneven(&moved, &drives)? })

@@ -1,0 +1,144 @@
+//! Machines that join and leave. [`NodeFiles`] stands for what `keepstone init` and `keepstone node join` write beside the drives.
+
+use super::{Cluster, MachineState, RPC_PORT, lock, secrets, zone_name};
+use crate::plan::{DRIVE_BYTES, DriveAddress};
+use node::discovery::{AddressBook, Contacts};
+use node::joining::{self, Applicant, Token};
+use node::map_note::MapNote;
+use node::settings::{LocalSettings, Settings};
+use protocol::{DriveId, NodeId};
+use rand_chacha::ChaCha12Rng;
+use runtime::side::SimDrive;
+use runtime::time::{now, sleep};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+/// One run of `node join`, and the pause before the next.
+const JOIN_WAIT: Duration = Duration::from_secs(10);
+const PAUSE: Duration = Duration::from_millis(200);
+
+#[derive(Default)]
+pub(super) struct NodeFiles {
+    /// `None` while the machine is no node.
+    pub node: Option<NodeId>,
+    /// How many of its drives the node file lists.
+    pub folders: usize,
+    /// The state folder. Only scenarios with changes have one, so the others test nodes that lack it.
+    state: Option<SimDrive>,
+    /// Empty for a founder.
+    seeds: BTreeMap<NodeId, String>,
+    invitation: Option<(Token, Applicant)>,
+    join_failure: Option<String>,
+    /// The ids that the machine and its drives had before they were wiped.
+    former_nodes: BTreeSet<NodeId>,
+    pub former_drives: BTreeSet<DriveId>,
+}
+
+impl NodeFiles {
+    pub fn new(index: usize, node: Option<NodeId>, folders: usize, has_state: bool) -> NodeFiles {
+        let state = has_state.then(|| SimDrive::new(&format!("node {} state", index + 1), DRIVE_BYTES));
+        NodeFiles { node, folders, state, ..NodeFiles::default() }
+    }
+}
+
+impl Cluster {
+    /// The id of the node on a machine; `None` before it joins and after it is wiped.
+    pub fn id(&self, index: usize) -> Option<NodeId> {
+        lock(&self.seats[index]).files.node
+    }
+
+    /// The machines that are nodes now.
+    pub fn members(&self) -> impl Iterator<Item = usize> {
+        (0..self.machines.len()).filter(|index| self.id(*index).is_some())
+    }
+
+    /// The machine that has or had this id.
+    pub fn machine_of(&self, node: NodeId) -> Option<usize> {
+        self.seats.iter().map(|seat| lock(seat)).position(|seat| seat.files.node == Some(node) || seat.files.former_nodes.contains(&node))
+    }
+
+    /// The zone in which a machine stands.
+    pub fn zone_of(&self, index: usize) -> String {
+        zone_name(self.shape.zone_of(index))
+    }
+
+    /// The RPC address of a machine, `offset` ports above its first.
+    pub fn rpc_address(&self, index: usize, offset: u16) -> String {
+        self.site.address(index, RPC_PORT + offset).to_string()
+    }
+
+    /// The machine runs `node join` from now on, in each life, until that succeeds.
+    pub fn hand_invitation(&self, index: usize, token: Token, rack: Option<String>) {
+        let listen = self.site.address(index, RPC_PORT);
+        lock(&self.seats[index]).files.invitation = Some((token, Applicant { address: listen.to_string(), listen, zone: None, rack }));
+    }
+
+    /// Why the last `node join` of a machine failed, if it did.
+    pub fn join_failure(&self, index: usize) -> Option<String> {
+        lock(&self.seats[index]).files.join_failure.clone()
+    }
+
+    /// Lists a folder in its node's file, with those before it.
+    pub fn list_folder(&self, place: DriveAddress) {
+        let files = &mut lock(&self.seats[place.node]).files;
+        files.folders = files.folders.max(place.drive + 1);
+    }
+
+    /// Empties the drive `id`.
+    pub fn wipe_drive(&self, place: DriveAddress, id: DriveId) {
+        let drive = &self.machines[place.node].drives()[place.drive];
+        drive.bring_back(&SimDrive::new(drive.label(), self.drive_bytes));
+        lock(&self.seats[place.node]).files.former_drives.insert(id);
+    }
+
+    /// Deletes the files and the state folder of a stopped machine.
+    pub fn wipe_files(&self, index: usize) {
+        let files = &mut lock(&self.seats[index]).files;
+        let former_nodes = files.former_nodes.iter().copied().chain(files.node).collect();
+        *files = NodeFiles { former_nodes, ..NodeFiles::new(index, None, 0, true) };
+    }
+
+    /// Cuts the power of a machine, its state folder included.
+    pub fn cut_power(&self, index: usize, random: &mut ChaCha12Rng) {
+        let state = lock(&self.seats[index]).files.state.clone();
+        state.iter().for_each(|state| state.cut_power(random));
+        self.machines[index].cut_power(random);
+    }
+
+    /// What a command finds in the files of the best informed node.
+    pub(super) fn contacts(&self) -> Contacts {
+        let notes = self.members().filter_map(|index| self.node(index)?.map_note()).map(Arc::unwrap_or_clone);
+        let mut last = self.last_note.lock().expect("nothing panics under this lock");
+        *last = MapNote::newest(notes.chain(last.take()));
+        Contacts { note: last.clone(), ..Contacts::of(&self.bootstrap, secrets()) }
+    }
+}
+
+/// Waits until the machine is a node, which it may have to join for. Then reads its files into the settings.
+pub(super) async fn enter(seat: &Arc<Mutex<MachineState>>, settings: &mut Settings) -> LocalSettings {
+    let state = lock(seat).files.state.clone();
+    let Some(state) = state.map(|state| state.mount()) else { return LocalSettings::default() };
+    while lock(seat).files.node.is_none() {
+        let invitation = lock(seat).files.invitation.clone();
+        let outcome = match invitation {
+            Some((token, applicant)) => joining::join(&token, &applicant, &state, now() + JOIN_WAIT).await,
+            None => Err("it has no invitation".to_owned()),
+        };
+        // A process that dies here has joined, and has no files that say so.
+        sleep(PAUSE).await;
+        let files = &mut lock(seat).files;
+        files.join_failure = outcome.map(|welcome| (files.node, files.seeds) = (Some(welcome.node), welcome.seeds)).err();
+    }
+    let (files, listed) = (&lock(seat).files, seat.clone());
+    settings.node = files.node.expect("waited for");
+    if !files.seeds.is_empty() {
+        settings.configured.map.nodes.clear();
+    }
+    LocalSettings {
+        state: Some(state),
+        addresses: AddressBook { hints: files.seeds.clone(), ..AddressBook::default() },
+        folder_count: Some(Arc::new(move || lock(&listed).files.folders)),
+        ..LocalSettings::default()
+    }
+}

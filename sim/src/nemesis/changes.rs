@@ -1,0 +1,209 @@
+//! Makes a scenario's changes beside its faults, with the code of the operator's commands. Commands are interrupted and repeated.
+
+use super::World;
+use super::replaced::{answer, id_of};
+use crate::cluster::{Outsider, zone_name};
+use crate::plan::DriveAddress;
+use crate::violation::Violation;
+use ::node::addition::{self, AdditionRequest};
+use ::node::operator::{self, Operator, Removal};
+use jepsen_like::scenario::{ChangeKind, Hardware, Scenario};
+use placement::durability::Domain;
+use placement::{Holds, MapEdit, StorageClass};
+use protocol::NodeId;
+use rand::Rng;
+use rand_chacha::ChaCha12Rng;
+use runtime::side::{Machine, stream_for};
+use runtime::time::{Instant, now, sleep, sleep_until, timeout};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The time for one change, from its beginning or from the last fault, whichever is later.
+const ENDS_WITHIN: Duration = Duration::from_secs(300);
+/// One run of a command, and the pause before the next.
+const COMMAND_WAIT: Duration = Duration::from_secs(20);
+const PAUSE: Duration = Duration::from_secs(1);
+/// When a command is interrupted, if it is.
+const INTERRUPTED_MS: std::ops::Range<u64> = 0..100;
+const INVITATION_LASTS: Duration = Duration::from_secs(86_400);
+
+struct Administrator {
+    world: Arc<World>,
+    scenario: Scenario,
+    machine: Machine,
+    random: ChaCha12Rng,
+    /// Of the present change.
+    deadline: Instant,
+    addresses_set: u16,
+}
+
+/// Returns when all changes are made, or with the first that fails. No fault lasts beyond `faults_end`.
+pub(super) async fn make(world: Arc<World>, scenario: Scenario, seed: u64, faults_end: Instant) -> Option<Violation> {
+    let changes = Some(scenario.changes.clone()).filter(|changes| !changes.is_empty())?;
+    let machine = Machine::start("administrator", Outsider::Administrator.address(), Vec::new(), std::future::pending::<()>);
+    let (start, random) = (world.start, stream_for(seed, "changes", 0, 0));
+    let mut administrator = Administrator { world, scenario, machine, random, deadline: start, addresses_set: 0 };
+    for change in changes {
+        sleep_until(start + change.at).await;
+        runtime::probe::note_event("change", change.text.as_bytes());
+        administrator.deadline = now().max(faults_end) + ENDS_WITHIN;
+        if let Err(why) = administrator.make(change.kind).await {
+            return Some(Violation::new("change-ends", format!("`{}` does not end within {ENDS_WITHIN:?}: {why}", change.text)));
+        }
+        tracing::info!(change = change.text, "a change was made");
+    }
+    None
+}
+
+impl Administrator {
+    async fn make(&mut self, kind: ChangeKind) -> Result<(), String> {
+        match kind {
+            ChangeKind::Join { machines, as_gateway } => self.join(machines, as_gateway).await,
+            ChangeKind::AddDrive { node, drive } => {
+                let place = DriveAddress { node, drive };
+                let request = self.request_drive(place).await?;
+                self.await_drive(place, &request).await
+            }
+            ChangeKind::Drain { hardware, cancel } => {
+                let drain = |operator: Operator, named, end| async move { operator.drain(&named, cancel, false, end).await };
+                self.command(self.named(hardware), drain).await.map(drop)
+            }
+            ChangeKind::Remove(hardware) => self.remove(hardware).await,
+            ChangeKind::SetZone { node, zone } => {
+                self.edit(MapEdit::SetNode { node: self.id(node), address: None, zone: Some(zone_name(zone)), rack: None }).await
+            }
+            ChangeKind::SetAddress { node } => {
+                self.addresses_set += 1;
+                let address = Some(self.world.cluster.rpc_address(node, self.addresses_set));
+                self.world.kill(node);
+                let outcome = self.edit(MapEdit::SetNode { node: self.id(node), address, zone: None, rack: None }).await;
+                self.world.bring_up(node);
+                outcome
+            }
+            ChangeKind::SetClass { scheme, survives } => {
+                let survives =
+                    [Domain::Zone, Domain::Rack, Domain::Node, Domain::Drive].into_iter().find(|one| one.to_string() == survives);
+                self.edit(MapEdit::SetClass { class: StorageClass { scheme, survives }, best_effort: false }).await
+            }
+            ChangeKind::PauseBalance(paused) => self.edit(MapEdit::PauseBalance(paused)).await,
+        }
+    }
+
+    async fn join(&mut self, machines: Hardware, as_gateway: bool) -> Result<(), String> {
+        let (cluster, nodes) = (self.world.cluster.clone(), machines.nodes(&self.scenario.cluster));
+        // With no use to spare, a repeated join that took a second id would fail.
+        let uses = nodes.len() as u32;
+        let invite = |operator: Operator, zone, end| async move { Ok(operator.invite(Some(zone), uses, INVITATION_LASTS, end).await?) };
+        let token = self.command(cluster.zone_of(nodes.start), invite).await?;
+        let mut requests = Vec::new();
+        for node in nodes.clone() {
+            for drive in 0..if as_gateway { 0 } else { self.scenario.roster.first_drives[node] } {
+                let place = DriveAddress { node, drive };
+                requests.push((place, self.request_drive(place).await?));
+            }
+            cluster.hand_invitation(node, token.clone(), self.scenario.cluster.rack_of(node));
+        }
+        while let Some(node) = nodes.clone().find(|node| cluster.node(*node).is_none()) {
+            self.pause(format!("node {}: {}", node + 1, cluster.join_failure(node).unwrap_or("it does not start".into()))).await?;
+        }
+        for (place, request) in requests {
+            self.await_drive(place, &request).await?;
+        }
+        Ok(())
+    }
+
+    async fn request_drive(&mut self, place: DriveAddress) -> Result<AdditionRequest, String> {
+        let (uuid, asked_ms) = (self.random.random(), self.world.machine(place.node).wall_ms().0);
+        let request = AdditionRequest { uuid, asked_ms, media: String::new(), holds: Holds::Both, best_effort: false };
+        while let Err(error) = addition::request(&self.world.drive(place).mount_again(), &request) {
+            self.pause(error.to_string()).await?;
+        }
+        self.world.cluster.list_folder(place);
+        Ok(request)
+    }
+
+    async fn await_drive(&self, place: DriveAddress, request: &AdditionRequest) -> Result<(), String> {
+        loop {
+            let drive = self.world.drive(place);
+            let status = self.world.cluster.node(place.node).map(|node| node.storage().status()).unwrap_or_default();
+            if status.iter().any(|status| Some(status.drive) == id_of(drive) && status.closed.is_none()) {
+                return Ok(());
+            }
+            let refusal = answer(drive).filter(|text| *text != request.encode());
+            self.pause(format!("{place} is not in use: {}", refusal.as_deref().unwrap_or("its node gives no reason"))).await?;
+        }
+    }
+
+    async fn remove(&mut self, hardware: Hardware) -> Result<(), String> {
+        let (world, named) = (self.world.clone(), self.named(hardware));
+        let remove = |operator: Operator, named, end| async move { operator.remove(&named, false, false, end).await };
+        let removed = loop {
+            match self.command(named.clone(), remove).await? {
+                Removal::Done(drives) => break drives,
+                Removal::Pending(left) => self.pause(format!("{left}; {:?}", left.blocked)).await?,
+            }
+        };
+        for (node, drive) in hardware.drives(&self.scenario.cluster) {
+            let place = DriveAddress { node, drive };
+            let Some(row) = removed.iter().find(|row| row.id == world.id(place)) else { continue };
+            if !row.lost {
+                world.judge.called_safe_to_wipe(row.id, world.drive(place));
+            }
+            world.cluster.wipe_drive(place, row.id);
+        }
+        for node in hardware.nodes(&self.scenario.cluster).filter(|_| !matches!(hardware, Hardware::Drive { .. })) {
+            world.kill(node);
+            world.cluster.wipe_files(node);
+            world.bring_up(node);
+        }
+        Ok(())
+    }
+
+    async fn edit(&mut self, edit: MapEdit) -> Result<(), String> {
+        self.command(edit, |operator, edit, end| async move { operator.change_map(&edit, false, end).await }).await.map(drop)
+    }
+
+    /// Runs a command with `argument`, each time on a new connection, until it succeeds.
+    async fn command<A, T, F>(&mut self, argument: A, run: impl Fn(Operator, A, Instant) -> F) -> Result<T, String>
+    where
+        A: Clone,
+        T: Send + 'static,
+        F: Future<Output = Result<T, operator::Error>> + Send + 'static,
+    {
+        loop {
+            let cluster = self.world.cluster.clone();
+            let (operator, end) = self.machine.spawn(async move { (cluster.operator(), now() + COMMAND_WAIT) }).await;
+            let is_interrupted = self.random.random_ratio(1, 4);
+            let patience = if is_interrupted { Duration::from_millis(self.random.random_range(INTERRUPTED_MS)) } else { 2 * COMMAND_WAIT };
+            match timeout(patience, self.machine.spawn(run(operator, argument.clone(), end))).await {
+                Ok(Ok(outcome)) => return Ok(outcome),
+                Ok(Err(error)) => self.pause(error.to_string()).await?,
+                Err(_) if is_interrupted => {}
+                Err(_) => return Err("the command ignores its deadline".to_owned()),
+            }
+        }
+    }
+
+    /// Waits before the next attempt, or fails with `why` if the time is over.
+    async fn pause(&self, why: String) -> Result<(), String> {
+        if now() >= self.deadline {
+            return Err(why);
+        }
+        tracing::debug!(why, "a change waits");
+        sleep(PAUSE).await;
+        (0..self.world.shape.nodes()).for_each(|node| self.world.revive(node));
+        Ok(())
+    }
+
+    fn id(&self, node: usize) -> NodeId {
+        self.world.cluster.id(node).expect("a scenario changes only machines that have joined")
+    }
+
+    fn named(&self, hardware: Hardware) -> operator::Hardware {
+        match hardware {
+            Hardware::Zone(zone) => operator::Hardware::Zone(zone_name(zone)),
+            Hardware::Node(node) => operator::Hardware::Node(self.id(node)),
+            Hardware::Drive { node, drive } => operator::Hardware::Drive(self.world.id(DriveAddress { node, drive })),
+        }
+    }
+}
