@@ -205,7 +205,8 @@ impl Campaign<'_> {
         let logs = self.arguments.out.clone().unwrap_or_else(|| scenarios::root().join("target/chaos")).join(&name);
         std::fs::create_dir_all(&logs).map_err(at(&logs))?;
         let (binary, scratch, log_filter) = (self.binary.clone(), self.scratch.join(name), self.arguments.log.clone());
-        Ok(Setup { binary, scratch, logs, log_filter, shape: plan.shape, knobs: plan.knobs.clone(), seed: plan.seed })
+        let founders = crate::cluster::Founder::all_of(&plan.scenario()?);
+        Ok(Setup { binary, scratch, logs, log_filter, shape: plan.shape, founders, knobs: plan.knobs.clone(), seed: plan.seed })
     }
 
     fn keep(&self, outcome: &Outcome, folder: &Path, plan: &Path) -> Result<()> {

@@ -2,10 +2,12 @@
 //!
 //! Nodes and drives are counted from 0 here, and from 1 in files and messages. All methods block, and threads may share a cluster.
 
-mod files;
+pub mod files;
 mod margin;
+mod members;
 mod process;
 
+pub use members::Member;
 pub use process::ProcessOutput;
 
 use crate::clock::{self, Clocks};
@@ -22,6 +24,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus};
+use std::sync::Mutex;
 use std::time::Duration;
 
 /// A command that should end at once is killed after this time.
@@ -37,16 +40,27 @@ pub struct Setup {
     pub logs: PathBuf,
     /// The nodes' `--log`.
     pub log_filter: String,
+    /// All hardware, also that which joins later.
     pub shape: Shape,
+    pub founders: Vec<Founder>,
     pub knobs: Knobs,
     /// Draws what drives and links do.
     pub seed: u64,
+}
+
+/// A machine of the cluster file.
+pub struct Founder {
+    pub node: usize,
+    /// It begins with so many of its drives.
+    pub drives: usize,
+    pub rack: Option<String>,
 }
 
 /// Dropping it kills the nodes, and then removes their drives and network.
 pub struct Cluster {
     processes: Vec<Process>,
     drives: BTreeMap<DriveAddress, Drive>,
+    members: Mutex<BTreeMap<usize, Member>>,
     pub network: Network,
     pub clocks: Clocks,
     pub setup: Setup,
@@ -59,13 +73,14 @@ impl Cluster {
         let mut cluster = Cluster {
             processes: (0..nodes).map(|node| Process::new(setup.logs.join(format!("node-{}.log", node + 1)))).collect::<Result<_>>()?,
             drives: BTreeMap::new(),
+            members: Mutex::new(setup.founders.iter().map(|founder| (founder.node, founder.member())).collect()),
             network: Network::new(nodes, setup.seed)?,
             clocks: Clocks::new(&setup.scratch.join("clocks"), nodes)?,
             setup,
         };
         let Setup { shape, seed, .. } = cluster.setup;
         for node in cluster.nodes() {
-            files::write(&cluster.folder(node), node, &shape, &cluster.setup.knobs, secret)?;
+            files::write(&cluster.folder(node), node, &cluster.setup, secret)?;
             for place in shape.drives_of(node) {
                 let seed = stream_for(seed, &place.to_string(), 0, 0).random();
                 cluster.drives.insert(place, Drive::mount(&cluster.drive_folder(place), cluster.setup.knobs.drive_bytes, seed)?);
@@ -74,11 +89,11 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// A [new](Cluster::new) cluster with every node bootstrapped. None runs yet.
+    /// A [new](Cluster::new) cluster with every founder bootstrapped. None runs yet.
     pub fn bootstrap(setup: Setup) -> Result<Cluster> {
         let secret = process::run(Command::new(&setup.binary).arg("secret"), COMMAND_MAX)?.output;
         let cluster = Cluster::new(setup, &secret)?;
-        for node in cluster.nodes() {
+        for &Founder { node, .. } in &cluster.setup.founders {
             let printed = cluster.run(node, &["bootstrap", "--config", files::NODE_FILE], COMMAND_MAX)?;
             if !printed.succeeded {
                 return Err(format!("node {} cannot be bootstrapped: {}", node + 1, printed.errors).into());
@@ -153,13 +168,17 @@ impl Cluster {
         Ok(serde_json::from_str(&printed.output).unwrap_or_else(|_| printed.errors.into()))
     }
 
-    /// Start a node, unless it runs. Does not wait for it to serve.
+    /// Start a node, unless it runs or is no member. Does not wait for it to serve.
     pub fn start(&self, node: usize) -> Result<()> {
         self.start_binary(node, &self.setup.binary)
     }
 
     /// The same with another release, for this start only.
     pub fn start_binary(&self, node: usize, binary: &Path) -> Result<()> {
+        let members = self.members();
+        if !members.contains_key(&node) {
+            return Ok(());
+        }
         self.processes[node].start(self.command(node, binary).args(["node", "--config", files::NODE_FILE, "--log", &self.setup.log_filter]))
     }
 

@@ -61,6 +61,8 @@ fn expectations(expect: &Expect) -> Option<String> {
         redundancy: _,
         voters_full: _,
         margin_as_said: _,
+        spread_within: _,
+        balance_within: _,
         // The rest.
         outages_max,
         unreadable_max,

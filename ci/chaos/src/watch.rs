@@ -88,7 +88,8 @@ impl Watch<'_> {
     }
 
     fn ask(&self, node: usize) {
-        match fetch(self.cluster.metrics_address(node)).ok().and_then(|page| parse(&page)) {
+        let is_gateway = self.cluster.members().get(&node).is_some_and(|member| member.drives.is_empty());
+        match fetch(self.cluster.metrics_address(node)).ok().and_then(|page| parse(&page).or(is_gateway.then(Sight::default))) {
             Some(sight) => self.sights().insert(node, sight),
             None => self.sights().remove(&node),
         };

@@ -1,9 +1,9 @@
 //! The configuration files of one node, as an operator would write them.
 
+use super::{Founder, Setup};
 use crate::error::{Result, at};
 use crate::knobs::Knobs;
 use crate::network::End;
-use jepsen_like::plan::Shape;
 use std::fs::File;
 use std::io::Write;
 use std::os::unix::fs::OpenOptionsExt;
@@ -11,7 +11,7 @@ use std::path::Path;
 
 pub const NODE_FILE: &str = "node.toml";
 // Ports and keys can be fixed: nothing outside the run's namespaces reaches a node.
-const RPC_PORT: u16 = 7100;
+pub const RPC_PORT: u16 = 7100;
 pub const S3_PORT: u16 = 9000;
 pub const METRICS_PORT: u16 = 9180;
 pub const REGION: &str = "us-east-1";
@@ -24,14 +24,20 @@ pub fn drive_name(drive: usize) -> String {
     format!("drive-{}", drive + 1)
 }
 
-/// Create `folder` with all files that `node` needs.
-pub fn write(folder: &Path, node: usize, shape: &Shape, knobs: &Knobs, secret: &str) -> Result<()> {
+/// The name of the zone at this position.
+pub fn zone_name(zone: usize) -> String {
+    format!("zone-{zone}")
+}
+
+/// Create `folder`. If `node` is a founder, write all files that it needs.
+pub fn write(folder: &Path, node: usize, setup: &Setup, secret: &str) -> Result<()> {
     std::fs::create_dir_all(folder).map_err(at(folder))?;
+    let Some(founder) = setup.founders.iter().find(|founder| founder.node == node) else { return Ok(()) };
     for (name, text) in [
         ("cluster.secret", secret.to_owned()),
         ("credentials.toml", format!("access_key = \"{ACCESS_KEY}\"\nsecret_key = \"{SECRET_KEY}\"\n")),
-        ("cluster.toml", cluster_file(shape, knobs)),
-        (NODE_FILE, node_file(node, shape, knobs)),
+        ("cluster.toml", cluster_file(setup)),
+        (NODE_FILE, node_file(founder, &setup.knobs)),
     ] {
         let path = folder.join(name);
         let file = File::options().write(true).create_new(true).mode(0o600).open(&path);
@@ -40,21 +46,22 @@ pub fn write(folder: &Path, node: usize, shape: &Shape, knobs: &Knobs, secret: &
     Ok(())
 }
 
-fn cluster_file(shape: &Shape, knobs: &Knobs) -> String {
+fn cluster_file(Setup { shape, founders, knobs, .. }: &Setup) -> String {
     let mut text = format!(
         "id = \"{CLUSTER_ID}\"\nsecret_file = \"cluster.secret\"\nscheme = \"{}\"\nbest_effort = true\npartitions = {}\n",
         shape.scheme, knobs.partitions
     );
-    for node in 0..shape.nodes() {
-        let (id, zone, address, drives) = (node + 1, shape.zone_of(node), End::Node(node).address(), shape.drives_per_node);
-        text += &format!("\n[[node]]\nid = {id}\nzone = \"zone-{zone}\"\naddress = \"{address}:{RPC_PORT}\"\ndrives = {drives}\n");
+    for Founder { node, drives, rack } in founders {
+        let (id, zone, address) = (node + 1, zone_name(shape.zone_of(*node)), End::Node(*node).address());
+        text += &format!("\n[[node]]\nid = {id}\nzone = \"{zone}\"\naddress = \"{address}:{RPC_PORT}\"\ndrives = {drives}\n");
+        text.extend(rack.iter().map(|rack| format!("rack = \"{rack}\"\n")));
     }
     text
 }
 
-fn node_file(node: usize, shape: &Shape, knobs: &Knobs) -> String {
+fn node_file(&Founder { node, drives, .. }: &Founder, knobs: &Knobs) -> String {
     let (id, address) = (node + 1, End::Node(node).address());
-    let drives: Vec<String> = (0..shape.drives_per_node).map(drive_name).collect();
+    let drives: Vec<String> = (0..drives).map(drive_name).collect();
     format!(
         "cluster_file = \"cluster.toml\"\nnode = {id}\ndrives = {drives:?}\n\n\
          [s3]\nlisten = \"{address}:{S3_PORT}\"\ncredentials_file = \"credentials.toml\"\nbytes_max = {}\n\n\

@@ -7,7 +7,7 @@ use jepsen_like::s3::Client;
 
 impl World for &Cluster {
     fn clients(&self) -> Vec<Client> {
-        Cluster::clients(self)
+        Cluster::clients(self).into_iter().enumerate().filter_map(|(node, client)| self.node_id(node).map(|_| client)).collect()
     }
 
     async fn is_well(&self) -> Result<(), String> {
@@ -16,7 +16,7 @@ impl World for &Cluster {
     }
 
     async fn may_stop(&self, nodes: &[usize]) -> Result<(), String> {
-        let ids: Vec<String> = nodes.iter().map(|node| (node + 1).to_string()).collect();
+        let ids: Vec<String> = nodes.iter().filter_map(|node| Some(self.node_id(*node)?.to_string())).collect();
         let mut arguments = vec!["node", "ok-to-stop", "--config", files::NODE_FILE];
         arguments.extend(ids.iter().map(String::as_str));
         let printed = self.run(0, &arguments, COMMAND_MAX).map_err(|error| error.to_string())?;

@@ -70,6 +70,11 @@ impl Process {
         self.state().own_ends.clone()
     }
 
+    /// Drops the own ends after the first `kept`, except crashes.
+    pub fn forget_exits(&self, kept: usize) {
+        self.state().own_ends.extract_if(kept.., |status| matches!(status.code(), Some(0 | 1))).for_each(drop);
+    }
+
     pub fn mark_log(&self, text: &str) {
         // One write, so that it splits no line of the node. No verdict depends on it.
         let _ = (&self.log).write_all(format!("chaos: {text}\n").as_bytes());

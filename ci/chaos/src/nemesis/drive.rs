@@ -98,9 +98,9 @@ fn for_a_while(strike: &Strike, condition: Condition) -> Result<()> {
     // What the watch knows is older than the healing.
     sleep(LOOK);
     let deadline = Instant::now() + BY_ITSELF;
-    for node in &strike.target.nodes {
+    for node in strike.target.nodes.iter().filter(|node| strike.cluster.node_id(**node).is_some()) {
         let serves = || {
-            let mut own = places.iter().filter(|place| place.node == *node);
+            let mut own = places.iter().filter(|place| place.node == *node && strike.cluster.drive_id(**place).is_some());
             nemesis.watch.sight(*node).is_some_and(|sight| !sight.in_trouble && own.all(|place| sight.open.contains(&place.drive)))
         };
         nemesis.holds.revive(*node)?;
@@ -145,7 +145,7 @@ fn replace(strike: &Strike, place: DriveAddress, random: &mut ChaCha12Rng) -> Re
 }
 
 fn declare_lost(strike: &Strike, place: DriveAddress) -> Result<()> {
-    let number = ((place.node + 1) << 16) + place.drive;
+    let number = strike.cluster.drive_id(place).ok_or("the drive is not in use")?;
     command(strike, place.node, &["group", "replace", "--config", "node.toml", "--drive", &number.to_string()], "drive-given-up")
 }
 

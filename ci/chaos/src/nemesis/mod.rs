@@ -3,6 +3,7 @@
 //! As in simulation, faults that overlap compose, and one that finds nothing to strike says so.
 
 mod aim;
+mod changes;
 mod drive;
 mod holds;
 mod network;
@@ -17,7 +18,7 @@ use aim::Target;
 use holds::Holds;
 use jepsen_like::plan::budget::{self, Cost};
 use jepsen_like::plan::{DriveAddress, Moment, PlannedFault};
-use jepsen_like::scenario::{Fault, Strikes};
+use jepsen_like::scenario::{Fault, Scenario, Strikes};
 use jepsen_like::timeline::{FaultEvent, Stage};
 use jepsen_like::violation::Violation;
 use rand_chacha::ChaCha12Rng;
@@ -72,8 +73,9 @@ struct Strike<'a> {
     target: &'a Target,
 }
 
-/// Let `faults` strike, with times counted from `start`. Returns when all are healed and all nodes were started again.
-pub fn carry_out(cluster: &Cluster, watch: &Watch, faults: &[PlannedFault], start: Instant) -> Result<FaultLog> {
+/// Let `faults` strike beside the scenario's changes, with times counted from `start`. Returns when all faults are healed, all changes are
+/// made, and all nodes were started again.
+pub fn carry_out(cluster: &Cluster, watch: &Watch, scenario: &Scenario, faults: &[PlannedFault], start: Instant) -> Result<FaultLog> {
     let over = faults.iter().map(|planned| (planned.number, OnceLock::new())).collect();
     let nemesis = Nemesis { cluster, watch, start, holds: Holds::new(cluster), over, replacing: Mutex::default(), log: Mutex::default() };
     let one = |planned: &PlannedFault| -> Result<()> {
@@ -83,6 +85,7 @@ pub fn carry_out(cluster: &Cluster, watch: &Watch, faults: &[PlannedFault], star
     };
     thread::scope(|scope| {
         let threads: Vec<_> = faults.iter().map(|planned| scope.spawn(|| one(planned))).collect();
+        changes::make(&nemesis, scenario);
         threads.into_iter().try_for_each(|thread| thread.join().map_err(|_| "a fault's thread panicked")?)
     })?;
     cluster.nodes().try_for_each(|node| cluster.start(node))?;

@@ -58,6 +58,7 @@ impl Machines {
             logs: logs.to_owned(),
             log_filter: "info".to_owned(),
             shape: Shape { zones: MACHINES, nodes_per_zone: 1, drives_per_node: 0, scheme: "rs(4,2)".parse().expect("a scheme") },
+            founders: (0..MACHINES).map(|node| crate::cluster::Founder { node, drives: 0, rack: None }).collect(),
             knobs: Knobs::default(),
             seed: 0,
         };

@@ -104,7 +104,11 @@ impl Run<'_> {
         let untils: Vec<Duration> = scenario.workloads.iter().map(|workload| workload.until).collect();
         let (steps, clients) = (paced(plan, scenario.until()), work.clone());
         let working = task::spawn(async move { clients.run(steps, &untils).await });
-        let faults = nemesis::carry_out(cluster, watch, &plan.faults, self.start)?;
+        let faults = nemesis::carry_out(cluster, watch, scenario, &plan.faults, self.start)?;
+        // The checks below need every machine as a node.
+        if cluster.members().len() < cluster.nodes().len() {
+            return Ok(faults);
+        }
         if let Some(margin) = margin {
             findings.violations.extend(margin.run().await.err());
         }
@@ -114,6 +118,7 @@ impl Run<'_> {
         let within = scenario.expect.service_within.unwrap_or_default() + GRACE;
         findings.violations.extend(service::after("the last fault", cluster, &faults.damaged, within).await);
         nodes::whole_again(cluster, plan, scenario, GRACE, findings)?;
+        nodes::settled(cluster, scenario, GRACE, findings)?;
         let calm = calm::ask(cluster, plan, &faults.damaged, findings).await?;
 
         self.mark("all nodes lose power");

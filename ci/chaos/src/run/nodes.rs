@@ -1,7 +1,7 @@
 //! Checks of what nodes show an operator: their status, their metrics, their logs and how they end.
 
 use super::findings::Findings;
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, files};
 use crate::error::{Result, at};
 use crate::knobs::Plan;
 use crate::wait;
@@ -42,6 +42,30 @@ pub fn whole_again(cluster: &Cluster, plan: &Plan, scenario: &Scenario, grace: D
     Ok(())
 }
 
+/// Wait until `status` is well and `node list` calls the balance even, if the scenario expects that.
+pub fn settled(cluster: &Cluster, scenario: &Scenario, grace: Duration, findings: &mut Findings) -> Result<()> {
+    let begun = Instant::now();
+    for (check, within, command, key, wanted) in [
+        ("spread-as-promised", scenario.expect.spread_within, &["status"][..], "well", json!(true)),
+        ("balance-evens-out", scenario.expect.balance_within, &["node", "list"], "balance", json!("even")),
+    ] {
+        let Some(within) = within else { continue };
+        loop {
+            let printed = cluster.run(0, &[command, &["--json", "--config", files::NODE_FILE]].concat(), grace)?;
+            let said: Value = serde_json::from_str(&printed.output).unwrap_or_else(|_| printed.errors.into());
+            if said[key] == wanted {
+                break;
+            }
+            if begun.elapsed() >= within + grace {
+                findings.violations.push(Violation::new(check, format!("the time is over: {}", said.get("troubles").unwrap_or(&said))));
+                break;
+            }
+            std::thread::sleep(LOOK);
+        }
+    }
+    Ok(())
+}
+
 /// What is missing by this status. Its `well` would not do: a clock that has jumped makes that false for good.
 fn lack(status: &Value) -> Option<String> {
     let whole = [
@@ -59,6 +83,7 @@ fn lack(status: &Value) -> Option<String> {
 /// Just after a start, each node must use all its drives that are not `damaged`.
 pub fn refused_drives(cluster: &Cluster, watch: &Watch, damaged: &BTreeSet<DriveAddress>, within: Duration) -> Vec<Violation> {
     let mut unused = cluster.setup.shape.drives();
+    unused.retain(|place| cluster.drive_id(*place).is_some());
     wait::until(within, LOOK, || {
         unused.retain(|place| !damaged.contains(place) && watch.sight(place.node).is_none_or(|sight| !sight.open.contains(&place.drive)));
         unused.is_empty()

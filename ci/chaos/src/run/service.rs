@@ -41,7 +41,8 @@ pub async fn after(event: &str, cluster: &Cluster, damaged: &BTreeSet<DriveAddre
 /// The nodes that do not serve in time, each with its last failure.
 async fn failing(cluster: &Cluster, buckets: &[String], within: Duration) -> Vec<(usize, String)> {
     let deadline = time::now() + within;
-    let tries = cluster.clients().into_iter().enumerate().map(|(node, client)| async move {
+    let members = cluster.clients().into_iter().enumerate().filter(|(node, _)| cluster.node_id(*node).is_some());
+    let tries = members.map(|(node, client)| async move {
         loop {
             let error = put_and_get(node, &client, buckets).await.err()?;
             if !cluster.is_running(node) {

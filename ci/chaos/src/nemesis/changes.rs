@@ -1,0 +1,155 @@
+//! Makes a scenario's changes with the real commands, beside its faults. A command that fails is repeated.
+
+use super::Nemesis;
+use crate::cluster::Cluster;
+use crate::cluster::files::{METRICS_PORT, NODE_FILE, RPC_PORT, S3_PORT, drive_name, zone_name};
+use crate::drives::Image;
+use crate::error::Result;
+use crate::network::End;
+use crate::wait;
+use jepsen_like::plan::DriveAddress;
+use jepsen_like::scenario::{ChangeKind, Hardware, Scenario};
+use jepsen_like::violation::Violation;
+use serde_json::Value;
+use std::time::{Duration, Instant};
+
+/// The time for one change, over all attempts.
+const ENDS_WITHIN: Duration = Duration::from_secs(480);
+/// A command is killed after this time, and the next attempt follows after the pause.
+const COMMAND_MAX: Duration = Duration::from_secs(60);
+const PAUSE: Duration = Duration::from_secs(1);
+
+/// One change that is being made.
+struct Administrator<'a> {
+    nemesis: &'a Nemesis<'a>,
+    cluster: &'a Cluster,
+    scenario: &'a Scenario,
+    deadline: Instant,
+}
+
+/// Returns when all changes are made. The first that fails is a violation, and the last.
+pub fn make(nemesis: &Nemesis, scenario: &Scenario) {
+    let cluster = nemesis.cluster;
+    for (change, number) in scenario.changes.iter().zip(1..) {
+        wait::for_moment(nemesis.start + change.at);
+        let mark = |stage| cluster.mark_logs(&format!("at {:.3} s: `{}` {stage}", nemesis.start.elapsed().as_secs_f64(), change.text));
+        mark("begins");
+        let administrator = Administrator { nemesis, cluster, scenario, deadline: Instant::now() + ENDS_WITHIN };
+        if let Err(why) = administrator.make(change.kind, number) {
+            return nemesis.log().violations.push(Violation::new("change-ends", format!("`{}`: {why}", change.text)));
+        }
+        mark("is done");
+    }
+}
+
+impl Administrator<'_> {
+    fn make(&self, kind: ChangeKind, number: u16) -> Result<()> {
+        let anywhere = |line: String| self.command(|_| true, &line).map(drop);
+        match kind {
+            ChangeKind::Join { machines, as_gateway } => self.join(machines, as_gateway),
+            ChangeKind::AddDrive { node, drive } => self.add(DriveAddress { node, drive }),
+            ChangeKind::Drain { hardware, cancel } => {
+                anywhere(self.line("drain", hardware)? + if cancel { " --cancel" } else { " --no-wait" })
+            }
+            ChangeKind::Remove(hardware) => self.remove(hardware),
+            ChangeKind::SetZone { node, zone } => {
+                anywhere(format!("{} --zone {}", self.line("set", Hardware::Node(node))?, zone_name(zone)))
+            }
+            ChangeKind::SetAddress { node } => {
+                let line =
+                    format!("{} --address {}:{}", self.line("set", Hardware::Node(node))?, End::Node(node).address(), RPC_PORT + number);
+                self.nemesis.holds.killed(&[node], || anywhere(line))
+            }
+            ChangeKind::SetClass { scheme, survives } => anywhere(format!("class set STANDARD --scheme {scheme} --survives {survives}")),
+            ChangeKind::PauseBalance(paused) => anywhere(format!("balance {}", if paused { "pause" } else { "resume" })),
+        }
+    }
+
+    fn join(&self, machines: Hardware, as_gateway: bool) -> Result<()> {
+        let (cluster, nodes) = (self.cluster, machines.nodes(&self.scenario.cluster));
+        let drives = |node: usize| 0..if as_gateway { 0 } else { self.scenario.roster.first_drives[node] };
+        // With no use to spare, a repeated join that took a second id would fail.
+        let zone = zone_name(cluster.setup.shape.zone_of(nodes.start));
+        let invitation = self.command(|_| true, &format!("node invite --zone {zone} --uses {}", nodes.len()))?;
+        for node in nodes.clone() {
+            std::fs::write(cluster.folder(node).join("invitation"), invitation["token"].as_str().ok_or("no token was printed")?)?;
+            let ip = End::Node(node).address();
+            let mut line = format!("node join --no-serve --token-file invitation --address {ip}:{RPC_PORT}");
+            line += &format!(" --listen {ip}:{S3_PORT} --metrics {ip}:{METRICS_PORT}");
+            line.extend(self.scenario.cluster.rack_of(node).map(|rack| format!(" --rack {rack}")));
+            line.extend(drives(node).map(|drive| format!(" {}", drive_name(drive))));
+            cluster.enter(node, self.command_on(&[node], &line)?["node"].as_u64().ok_or("no node id was printed")?)?;
+            self.nemesis.holds.revive(node)?;
+        }
+        for place in nodes.flat_map(|node| drives(node).map(move |drive| DriveAddress { node, drive })) {
+            while self.nemesis.watch.sight(place.node).is_none_or(|sight| !sight.open.contains(&place.drive)) {
+                self.pause(format!("{place} is not in use"))?;
+            }
+            // It only prints the id.
+            self.add(place)?;
+        }
+        Ok(())
+    }
+
+    fn add(&self, DriveAddress { node, drive }: DriveAddress) -> Result<()> {
+        let added = self.command_on(&[node], &format!("drive add {}", drive_name(drive)))?;
+        let id = added["drive"]["id"].as_u64().ok_or("no drive id was printed")?;
+        self.cluster.members().entry(node).and_modify(|member| _ = member.drives.insert(drive, id));
+        Ok(())
+    }
+
+    fn remove(&self, hardware: Hardware) -> Result<()> {
+        let (cluster, shape) = (self.cluster, &self.scenario.cluster);
+        let leaving = if matches!(hardware, Hardware::Drive { .. }) { 0..0 } else { hardware.nodes(shape) };
+        let own_ends: Vec<usize> = leaving.clone().map(|node| cluster.own_ends(node).len()).collect();
+        let removed = self.command(|node| !leaving.contains(node), &self.line("remove", hardware)?)?;
+        if removed["safe_to_wipe"] != true {
+            return Err(format!("it is not called safe to wipe: {removed}").into());
+        }
+        for (node, drive) in hardware.drives(shape) {
+            cluster.drive(DriveAddress { node, drive }).replace(Image::default());
+            cluster.members().entry(node).and_modify(|member| _ = member.drives.remove(&drive));
+        }
+        leaving.zip(own_ends).try_for_each(|(node, own_ends)| cluster.leave(node, own_ends))
+    }
+
+    /// The command that does `verb` to `hardware`.
+    fn line(&self, verb: &str, hardware: Hardware) -> Result<String> {
+        let line = match hardware {
+            Hardware::Zone(zone) => Some(format!("zone {verb} {}", zone_name(zone))),
+            Hardware::Node(node) => self.cluster.node_id(node).map(|id| format!("node {verb} {id}")),
+            Hardware::Drive { node, drive } => self.cluster.drive_id(DriveAddress { node, drive }).map(|id| format!("drive {verb} {id}")),
+        };
+        Ok(line.ok_or("it is not in the cluster")?)
+    }
+
+    /// As [`Self::command_on`], on the members that `is_fit` selects.
+    fn command(&self, is_fit: impl Fn(&usize) -> bool, line: &str) -> Result<Value> {
+        let machines: Vec<usize> = self.cluster.members().keys().copied().filter(is_fit).collect();
+        self.command_on(&machines, line)
+    }
+
+    /// Runs `line` on each of `machines` in turn until it succeeds, and returns its JSON.
+    fn command_on(&self, machines: &[usize], line: &str) -> Result<Value> {
+        let arguments: Vec<&str> = line.split(' ').chain(["--json", "--config", NODE_FILE]).collect();
+        for node in machines.iter().cycle() {
+            let printed = self.cluster.run(*node, &arguments, COMMAND_MAX)?;
+            if printed.succeeded {
+                return Ok(serde_json::from_str(&printed.output).map_err(|error| format!("keepstone {line} printed no JSON: {error}"))?);
+            }
+            let why = format!("keepstone {line}: {}", printed.errors.replace('\n', "; "));
+            self.cluster.mark_logs(&why);
+            self.pause(why)?;
+        }
+        Err("no machine is left to run the command".into())
+    }
+
+    /// Waits before the next attempt, or fails with `why` if the time is over.
+    fn pause(&self, why: String) -> Result<()> {
+        if Instant::now() >= self.deadline {
+            return Err(format!("it does not end within {ENDS_WITHIN:?}: {why}").into());
+        }
+        std::thread::sleep(PAUSE);
+        self.cluster.nodes().try_for_each(|node| self.nemesis.holds.revive(node))
+    }
+}
