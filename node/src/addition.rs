@@ -103,9 +103,16 @@ pub(crate) async fn add(follower: &MapFollower, place: usize, disk: &Arc<dyn Dis
         founding_note::keep_named(&formatted, crate::map_note::NOTE, &note)?;
         Ok(finish(&formatted)?)
     });
-    let unusable =
-        |error| Error::Refused(format!("{error}. It is in the map as drive {id}: empty it, and run `keepstone drive replace {label}`"));
-    made.await.map(|()| id).map_err(unusable)
+    match made.await {
+        Ok(()) => Ok(id),
+        // A refusal would overwrite the request, and leave a drive in the map that no folder holds.
+        Err(error @ drive::Error::Disk(disk::Error::Full { .. })) if requested(disk).await.is_some() => {
+            Err(Error::Unavailable(error.to_string()))
+        }
+        Err(error) => {
+            Err(Error::Refused(format!("{error}. It is in the map as drive {id}: empty it, and run `keepstone drive replace {label}`")))
+        }
+    }
 }
 
 #[cfg(test)]
