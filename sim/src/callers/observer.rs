@@ -108,7 +108,7 @@ pub async fn work(
         while !open.is_empty() {
             time::sleep(PAUSE).await;
             let said = futures::future::join_all(open.iter().map(|lookup| look(&observer, lookup))).await;
-            let due: Vec<String> = judge.with_root(|root| open.iter().map(|lookup| truth(root, lookup)).collect());
+            let due: Vec<String> = judge.with_root(|root| open.iter().map(|lookup| truth(&cluster, root, lookup)).collect());
             let wrong: Vec<_> =
                 open.into_iter().zip(said.into_iter().zip(due)).filter(|(_, (said, due))| said.as_ref() != Ok(due)).collect();
             if healed.get().is_some_and(|healed| time::now() >= begun.max(*healed) + AGREES_WITHIN) {
@@ -184,10 +184,16 @@ async fn look_up(observer: placement::Client, lookup: Lookup) -> Result<String, 
 }
 
 /// What [`look_up`] must return.
-fn truth(root: &MemoryRows, lookup: &Lookup) -> String {
+fn truth(cluster: &Cluster, root: &MemoryRows, lookup: &Lookup) -> String {
     let identity = |key: &str| inspect::identities(root).into_iter().find(|identity| identity.access_key == key);
     match lookup {
-        Lookup::Map => inspect::live_map(root).map(|map| format!("{:?}", map.for_shards())).unwrap_or_default(),
+        Lookup::Map => {
+            let Some(mut map) = inspect::live_map(root) else { return String::new() };
+            for node in map.nodes.values_mut().filter(|node| node.address.is_none()) {
+                node.address = cluster.bootstrap.map.node(node.id).map(|founder| founder.address.to_string());
+            }
+            format!("{:?}", map.for_shards())
+        }
         Lookup::Volume(volume) => format!("{:?}", inspect::volume(root, *volume)),
         Lookup::Bucket(name) => format!("{:?}", inspect::bucket(root, name).filter(|bucket| bucket.state != BucketState::Creating)),
         Lookup::View(name) => match crate::root::ask(root, &Query::BucketAccess { name: name.clone() }) {
