@@ -1,5 +1,6 @@
 //! A node: every role on its drives. Two callers start one: the `keepstone` binary and the simulator.
 
+mod departure;
 mod recollection;
 
 use crate::drives::{self, DriveFolder, DriveTable, MountedDrive, RefusedDrive};
@@ -305,14 +306,6 @@ impl Node {
     /// The map as this node knows it; `None` until the cluster stores one.
     pub fn map_note(&self) -> Option<Arc<MapNote>> {
         self.follower.note()
-    }
-
-    /// Waits until this node has been removed from the cluster and has noted that. Returns what to tell the operator.
-    pub async fn removed(&self) -> String {
-        let node = self.rpc.node();
-        let is_noted = |written: &u64| self.map_note().is_some_and(|note| note.is_removed(node) && note.map.head.version <= *written);
-        let _ = self.follower.written.subscribe().wait_for(is_noted).await;
-        founding::removed(node)
     }
 
     /// The node's current report.

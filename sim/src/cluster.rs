@@ -324,7 +324,10 @@ async fn live(mut settings: settings::Settings, drives: Vec<SimDrive>, seat: Arc
             note(node.without_replicas());
             let node = Arc::new(node);
             lock(&seat).running = Arc::downgrade(&node);
-            stop.notified().await;
+            runtime::select! {
+                () = stop.notified() => {}
+                why = node.moved() => return tracing::error!(why, "a node ends"),
+            }
             if let Some(node) = Arc::into_inner(node) {
                 node.shut_down().await;
             }

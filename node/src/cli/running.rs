@@ -41,6 +41,7 @@ pub async fn run_until(
     runtime::select! {
         stopped = stop => stopped?,
         why = node.removed() => eprintln!("keepstone: {why}"),
+        why = node.moved() => return Err(why.into()),
         () = status => {}
         () = reloading => {}
         () = following => {}

@@ -76,9 +76,13 @@ impl Administrator {
                 self.addresses_set += 1;
                 let address = Some(self.world.cluster.rpc_address(node, self.addresses_set));
                 self.world.kill(node);
-                let outcome = self.edit(MapEdit::SetNode { node: self.id(node), address, zone: None, rack: None }).await;
+                let outcome = self.edit(MapEdit::SetNode { node: self.id(node), address: address.clone(), zone: None, rack: None }).await;
                 self.world.bring_up(node);
-                outcome
+                outcome?;
+                while self.world.cluster.node(node).and_then(|node| node.rpc_address()).map(|bound| bound.to_string()) != address {
+                    self.pause("it does not listen at its new address".to_owned()).await?;
+                }
+                Ok(())
             }
             ChangeKind::SetClass { scheme, survives } => {
                 let survives =

@@ -1,0 +1,39 @@
+//! The changes of the map after which a running node must stop.
+
+use super::Node;
+use crate::map_note::MapNote;
+use crate::{discovery, founding};
+
+impl Node {
+    /// Waits until this node has been removed from the cluster and has noted that. Returns what to tell the operator.
+    pub async fn removed(&self) -> String {
+        let node = self.rpc.node();
+        self.noted(|note| note.is_removed(node).then(|| founding::removed(node))).await
+    }
+
+    /// Waits until this node has noted a new address of its own, at which it does not listen. Returns what to tell the operator.
+    ///
+    /// The caller must then end the node: its heartbeats would pass for health, although no peer reaches it. Its next start listens there.
+    pub async fn moved(&self) -> String {
+        let (node, local, listens_at) = (self.rpc.node(), &self.follower.local, self.rpc.listens_at());
+        let advice = |note: &MapNote| {
+            let is_from_map = local.listen.is_none() && !local.addresses.overrides.contains_key(&node);
+            let address = note.map.nodes.get(&node)?.address.as_ref().filter(|_| is_from_map)?;
+            let differs = discovery::default_listen(address)? != listens_at;
+            differs.then(|| format!("node {node} has the new address {address}, but listens on {listens_at}: start it again"))
+        };
+        self.noted(advice).await
+    }
+
+    /// Waits for a note that is on the drives, and of which `tell` has something to say.
+    async fn noted(&self, tell: impl Fn(&MapNote) -> Option<String>) -> String {
+        let mut written = self.follower.written.subscribe();
+        loop {
+            let version = *written.borrow_and_update();
+            if let Some(text) = self.map_note().filter(|note| note.map.head.version <= version).and_then(|note| tell(&note)) {
+                return text;
+            }
+            written.changed().await.expect("the follower is held here");
+        }
+    }
+}
