@@ -101,7 +101,7 @@ fn of_rule(rule: LifecycleRule, make_id: &impl Fn() -> String) -> S3Result<Rule>
     if filter.is_of_objects() && matches!(expiration, Some(Expiration::Markers(_))) {
         return Err(s3_error!(InvalidRequest, "ExpiredObjectDeleteMarker cannot be specified with tags or sizes of objects."));
     }
-    Ok(Rule { id, enabled, filter, bare_prefix, expiration, noncurrent, abort_days })
+    Ok(Rule { id, enabled, filter, bare_prefix, expiration, noncurrent, abort_days, transitions: Vec::new() })
 }
 
 /// One condition, none, or all of those under `And`.

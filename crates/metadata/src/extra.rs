@@ -4,15 +4,16 @@
 
 use access::{AccountId, Acl};
 use protocol::encryption::{Envelope, Salt};
-use protocol::{Record, Revision};
-use serde::{Deserialize, Serialize};
+use protocol::{ClassName, Record, Revision};
+use serde::{Deserialize, Serialize, Serializer};
 
 use crate::lock::{Lock, Time};
 
 /// Extra facts of a version, an upload or a part. The default takes no byte: private to the bucket's owner, plain and unlocked.
 ///
 /// They are encoded before the value that they belong to. A field of this type is therefore `#[serde(skip)]`.
-#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Default, Deserialize)]
+#[serde(from = "StoredExtra")]
 pub struct Extra {
     /// Owner and grants of a version or upload.
     pub acl: Acl,
@@ -24,13 +25,68 @@ pub struct Extra {
     pub initiator: Option<Box<Initiator>>,
     /// Only of a part, and exactly if its upload is encrypted.
     pub salt: Option<Salt>,
+    /// Of a version or upload; parts have that of their owner. After a transition the blobs follow later.
+    pub class: ClassName,
+    /// Only of a restored version of an archive class: the cluster time, in milliseconds since 1970, from which the restore may be ended.
+    pub restored_until_ms: Option<u64>,
+}
+
+/// The encoding of [`Extra`].
+#[derive(Deserialize)]
+struct StoredExtra(Acl, Option<Box<Envelope>>, Lock, Option<Box<Initiator>>, ExtraTail);
+
+/// Older releases read this as an optional salt. So they read the facts of a STANDARD version, and refuse any other.
+#[derive(Serialize, Deserialize)]
+enum ExtraTail {
+    Empty,
+    Salt(Salt),
+    WithClass(Option<Salt>, ClassName, Option<u64>),
+}
+
+impl Serialize for Extra {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let Extra { acl, encryption, lock, initiator, salt, class, restored_until_ms } = self;
+        let tail = match *salt {
+            salt if self.has_class() => ExtraTail::WithClass(salt, *class, *restored_until_ms),
+            Some(salt) => ExtraTail::Salt(salt),
+            None => ExtraTail::Empty,
+        };
+        (acl, encryption, lock, initiator, tail).serialize(serializer)
+    }
+}
+
+impl From<StoredExtra> for Extra {
+    fn from(StoredExtra(acl, encryption, lock, initiator, tail): StoredExtra) -> Extra {
+        let (salt, class, restored_until_ms) = match tail {
+            ExtraTail::Empty => (None, ClassName::Standard, None),
+            ExtraTail::Salt(salt) => (Some(salt), ClassName::Standard, None),
+            ExtraTail::WithClass(salt, class, restored_until_ms) => (salt, class, restored_until_ms),
+        };
+        Extra { acl, encryption, lock, initiator, salt, class, restored_until_ms }
+    }
 }
 
 impl Extra {
-    /// What a listing shows: owner and initiator. The rest may be large.
+    /// Whether clients may not read the version until they restore it.
+    pub fn needs_restore(&self) -> bool {
+        self.class.is_archive() && self.restored_until_ms.is_none()
+    }
+
+    /// Whether it has facts that came with storage classes.
+    pub(crate) fn has_class(&self) -> bool {
+        self.class != ClassName::Standard || self.restored_until_ms.is_some()
+    }
+
+    /// What a listing shows: owner, initiator, class and restore. The rest may be large.
     pub(crate) fn listed(self) -> Extra {
         let initiator = self.initiator.map(|initiator| Box::new(Initiator { headers: Vec::new(), ..*initiator }));
-        Extra { acl: Acl { owner: self.acl.owner, grants: None }, initiator, ..Extra::default() }
+        Extra {
+            acl: Acl { owner: self.acl.owner, grants: None },
+            initiator,
+            class: self.class,
+            restored_until_ms: self.restored_until_ms,
+            ..Extra::default()
+        }
     }
 }
 

@@ -1,5 +1,6 @@
 #![doc = include_str!("../README.md")]
 
+pub mod class;
 pub mod cluster;
 pub mod encryption;
 pub mod ids;
@@ -9,6 +10,7 @@ pub mod limits;
 pub mod record;
 pub mod wire;
 
+pub use class::ClassName;
 pub use cluster::{ClusterMap, Drive, DriveState, Node, Zone};
 pub use ids::*;
 pub use layout::{Scheme, SlotPlace, Volume, VolumeState};

@@ -1,13 +1,17 @@
-//! The lifecycle of a bucket: which versions and uploads its rules select, and when they expire. The root group stores it. Each partition
-//! applies its own copy.
+//! The lifecycle of a bucket: which versions and uploads its rules select, and when they expire or change their class. The root group
+//! stores it. Each partition applies its own copy.
 
 use serde::{Deserialize, Serialize};
 
 use crate::limits::{LIFECYCLE_BYTES_MAX, LIFECYCLE_RULES_MAX};
-use crate::wire;
+use crate::{ClassName, wire};
 
 /// A day, in milliseconds.
 pub const DAY_MS: u64 = 24 * 3600 * 1000;
+/// Smaller objects take no transition, unless the rule has a condition on size (S3's default).
+pub const TRANSITION_BYTES_MIN: u64 = 128 << 10;
+/// Id of a rule without actions that lifts [`TRANSITION_BYTES_MIN`] for archive classes. Every release can read this form.
+pub const VARIES_ID: &str = "keepstone:transition-default-minimum-object-size=varies_by_storage_class";
 
 /// The rules of a bucket. Without any, nothing expires.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -19,6 +23,7 @@ pub struct Lifecycle {
 
 /// One rule. A version expires if any rule expires it.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(from = "StoredRule", into = "StoredRule")]
 pub struct Rule {
     pub id: String,
     /// A disabled rule does nothing.
@@ -30,6 +35,60 @@ pub struct Rule {
     pub noncurrent: Option<NoncurrentExpiration>,
     /// Uploads are aborted this many days after they began.
     pub abort_days: Option<u32>,
+    /// In the order of the document. They need level 5.
+    pub transitions: Vec<Transition>,
+}
+
+/// A change of class. Of those that are due, the coldest wins. None leads to a warmer class.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Transition {
+    pub class: ClassName,
+    pub due: TransitionTime,
+}
+
+/// Which versions a transition applies to, and when.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum TransitionTime {
+    /// Current versions, as [`Expiration::Days`]. May be 0.
+    Days(u32),
+    /// Current versions, as [`Expiration::At`].
+    At(u64),
+    /// Noncurrent versions, as [`NoncurrentExpiration`]. `days` may be 0.
+    Noncurrent { days: u32, newer: u32 },
+}
+
+/// The encoding of a [`Rule`].
+#[derive(Serialize, Deserialize)]
+struct StoredRule(String, bool, Filter, RuleForm, Option<Expiration>, Option<NoncurrentExpiration>, Option<u32>);
+
+/// Older releases read this as the boolean `bare_prefix`. So they read a rule without transitions, and refuse any other.
+#[derive(Serialize, Deserialize)]
+enum RuleForm {
+    Filter,
+    BarePrefix,
+    WithTransitions { bare_prefix: bool, first: Transition, rest: Vec<Transition> },
+}
+
+impl From<Rule> for StoredRule {
+    fn from(Rule { id, enabled, filter, bare_prefix, expiration, noncurrent, abort_days, transitions }: Rule) -> StoredRule {
+        let form = match transitions.split_first() {
+            Some((first, rest)) => RuleForm::WithTransitions { bare_prefix, first: *first, rest: rest.to_vec() },
+            None if bare_prefix => RuleForm::BarePrefix,
+            None => RuleForm::Filter,
+        };
+        StoredRule(id, enabled, filter, form, expiration, noncurrent, abort_days)
+    }
+}
+
+impl From<StoredRule> for Rule {
+    fn from(StoredRule(id, enabled, filter, form, expiration, noncurrent, abort_days): StoredRule) -> Rule {
+        let (bare_prefix, transitions) = match form {
+            RuleForm::Filter => (false, Vec::new()),
+            RuleForm::BarePrefix => (true, Vec::new()),
+            RuleForm::WithTransitions { bare_prefix, first, rest } => (bare_prefix, [vec![first], rest].concat()),
+        };
+        Rule { id, enabled, filter, bare_prefix, expiration, noncurrent, abort_days, transitions }
+    }
 }
 
 /// The conditions of a rule. All must hold.
@@ -78,6 +137,11 @@ impl Filter {
 }
 
 impl Lifecycle {
+    /// Whether any rule, even a disabled one, has a transition.
+    pub fn has_transitions(&self) -> bool {
+        self.rules.iter().any(|rule| !rule.transitions.is_empty())
+    }
+
     /// Why it is invalid, if it is.
     pub fn unsound(&self) -> Option<&'static str> {
         if self.rules.len() > LIFECYCLE_RULES_MAX {
