@@ -31,6 +31,7 @@ pub mod settings;
 pub mod status;
 pub mod target;
 pub mod up;
+pub mod uploads;
 pub mod user;
 
 mod allocator;

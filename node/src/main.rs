@@ -44,6 +44,8 @@ enum Command {
         #[command(subcommand)]
         command: cli::objects::ObjectsCommand,
     },
+    /// Show or set when unfinished multipart uploads are aborted
+    Uploads(cli::uploads::Flags),
     /// Create, list, change and remove accounts, which own buckets and users
     Account {
         #[command(subcommand)]
@@ -170,6 +172,7 @@ async fn dispatch(command: Command) -> Result<(), cli::Failure> {
         Command::Change(change) => change.run().await,
         Command::Group { command } => cli::group::run(command).await,
         Command::Objects { command } => cli::objects::run(command).await,
+        Command::Uploads(flags) => cli::uploads::run(flags).await,
         Command::Account { command } => cli::account::run(command).await,
         Command::User { command } => cli::user::run(command).await,
         Command::Target { command } => cli::target::run(command).await,

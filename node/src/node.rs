@@ -93,6 +93,7 @@ impl Node {
         let level = level_note::read(&mounted).await.max(if note.is_some() { placement::level::LEVEL_5 } else { 1 });
         placement::level::refuse_older(&rpc, level);
         let mut tasks = Vec::new();
+        let is_new_cluster = matches!(standing, FoundingState::New(_));
         let listens_early = !matches!(standing, FoundingState::Founded(_));
         if listens_early {
             // The others ask this node as well. Once there are replicas, it listens only when they can be served.
@@ -179,6 +180,7 @@ impl Node {
         let (walks, every) = (metadata::Walks::new(host.client()), settings.lifecycle_every);
         let (walker, expiries) = repair::carry_out_and_report_lifecycles(placement.clone(), walks, every, led(&host, &founded.partitions));
         tasks.push(walker);
+        tasks.extend(is_new_cluster.then(|| task::spawn(placement.clone().seed_upload_expiry())));
 
         let groups = host.client();
         let clients = (placement.clone(), storage::Client::new(rpc.clone()));

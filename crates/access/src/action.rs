@@ -51,11 +51,12 @@ actions! {
         GetObjectRetention PutObjectRetention GetObjectLegalHold PutObjectLegalHold BypassGovernanceRetention;
     "sts:" Role: AssumeRole AssumeRoleWithWebIdentity;
     "s3:" Bucket: TagResource UntagResource ListTagsForResource;
+    "s3:" Object: RestoreObject;
 }
 
 /// Actions of AWS that no request here asks for. Policies written for AWS may name them; any other name is a mistake.
 pub(crate) const NEVER_ASKED: &str = "
-    s3:RestoreObject s3:GetObjectTorrent s3:GetObjectVersionTorrent s3:GetObjectVersionForReplication s3:ReplicateObject
+    s3:GetObjectTorrent s3:GetObjectVersionTorrent s3:GetObjectVersionForReplication s3:ReplicateObject
     s3:ReplicateDelete s3:ReplicateTags s3:InitiateReplication s3:PauseReplication s3:ObjectOwnerOverrideToBucketOwner
     s3:GetAccountPublicAccessBlock s3:PutAccountPublicAccessBlock
     s3:CreateAccessPoint s3:DeleteAccessPoint s3:GetAccessPoint s3:ListAccessPoints s3:ListMultiRegionAccessPoints
@@ -105,10 +106,11 @@ impl ActionSet {
         ActionSet(!self.0)
     }
 
-    /// The actions that decide whether a statement is valid. Those of S3 Control do not: earlier releases accept any resource and
+    /// The actions that decide whether a statement is valid. Those added later do not: earlier releases accept any resource and
     /// condition with them, and all releases must agree on whether a stored policy can be read.
     pub(crate) fn validated(self) -> impl Iterator<Item = Action> {
-        let is_of_control = |action| matches!(action, Action::TagResource | Action::UntagResource | Action::ListTagsForResource);
-        Action::ALL.iter().copied().filter(move |action| self.contains(*action) && !is_of_control(*action))
+        let is_later =
+            |action| matches!(action, Action::TagResource | Action::UntagResource | Action::ListTagsForResource | Action::RestoreObject);
+        Action::ALL.iter().copied().filter(move |action| self.contains(*action) && !is_later(*action))
     }
 }

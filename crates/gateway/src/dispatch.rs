@@ -101,6 +101,10 @@ impl Dispatch {
         {
             *response.body_mut() = Body::from(blocked.added_to(&document));
         }
+        // s3s drops the status that an operation sets.
+        if let Some(status) = response.extensions_mut().remove::<http::StatusCode>() {
+            *response.status_mut() = status;
+        }
         if let Some(order) = response.extensions_mut().remove::<Order>()
             && let Some(document) = response.body().bytes()
         {

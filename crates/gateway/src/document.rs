@@ -59,7 +59,6 @@ fn places(operation: Operation) -> Option<&'static [(&'static str, &'static [&'s
             ("Expiration", &["Days", "Date", "ExpiredObjectDeleteMarker"]),
             ("NoncurrentVersionExpiration", &["NoncurrentDays", "NewerNoncurrentVersions"]),
             ("AbortIncompleteMultipartUpload", &["DaysAfterInitiation"]),
-            // What they hold is refused with them.
             ("Transition", &["Days", "Date", "StorageClass"]),
             ("NoncurrentVersionTransition", &["NoncurrentDays", "NewerNoncurrentVersions", "StorageClass"]),
         ],
@@ -84,6 +83,11 @@ fn places(operation: Operation) -> Option<&'static [(&'static str, &'static [&'s
         ],
         Operation::PutObjectRetention => &[("", &["Retention"]), ("Retention", &["Mode", "RetainUntilDate"])],
         Operation::PutObjectLegalHold => &[("", &["LegalHold"]), ("LegalHold", &["Status"])],
+        Operation::RestoreObject => &[
+            ("", &["RestoreRequest"]),
+            ("RestoreRequest", &["Days", "GlacierJobParameters", "Tier", "Description"]),
+            ("GlacierJobParameters", &["Tier"]),
+        ],
         Operation::SelectObjectContent => SELECT_PLACES,
         _ => return places_of_settings(operation),
     })
@@ -192,7 +196,7 @@ const NUMBERS: [&str; 12] = [
 /// Elements whose text is a boolean, a date or one of a few words. As with numbers, white space around it is only layout.
 const TOKENS: &str = "AllowedMethod BlockPublicAcls BlockPublicPolicy BucketKeyEnabled Date EncryptionType Event ExpiredObjectDeleteMarker \
     IgnorePublicAcls LocationConstraint MfaDelete Mode Name ObjectLockEnabled ObjectOwnership PartitionDateSource Payer Permission Quiet \
-    RestrictPublicBuckets RetainUntilDate SSEAlgorithm Status AllowQuotedRecordDelimiter Enabled";
+    RestrictPublicBuckets RetainUntilDate SSEAlgorithm Status AllowQuotedRecordDelimiter Enabled StorageClass Tier";
 
 /// Attributes of XML itself that may stand anywhere, beside namespaces. S3 reads only `xsi:type`, of a `Grantee`.
 const ATTRIBUTES: [&str; 5] = ["xml:lang", "xml:space", "xsi:type", "xsi:schemaLocation", "xsi:noNamespaceSchemaLocation"];
@@ -202,6 +206,7 @@ fn is_lacking(parent: &str, name: &str) -> bool {
     matches!(
         (parent, name),
         ("Part", "ChecksumMD5" | "ChecksumSHA512" | "ChecksumXXHASH3" | "ChecksumXXHASH64" | "ChecksumXXHASH128")
+            | ("RestoreRequest", "Type" | "SelectParameters" | "OutputLocation")
             | ("LoggingEnabled", "TargetGrants")
             | ("Retention", "EventHold" | "EventHoldDuration")
             | ("DefaultRetention", "DefaultEventHold")

@@ -66,6 +66,7 @@ pub fn of_metadata(error: metadata::Error) -> S3Error {
         MustEncrypt => {
             s3_error!(ServiceUnavailable, "The bucket's default encryption has just changed; nothing was stored. Please try again.")
         }
+        NotArchived => s3_error!(InvalidObjectState, "Restore is not allowed for the object's current storage class"),
         OlderRelease => s3_error!(NotImplemented, "This request cannot be served while a node of the cluster runs an older release."),
     }
 }

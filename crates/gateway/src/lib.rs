@@ -5,6 +5,7 @@ mod auth;
 mod blobs;
 mod body;
 mod buckets;
+mod class;
 mod conditions;
 mod connection;
 mod control;

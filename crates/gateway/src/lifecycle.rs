@@ -1,13 +1,15 @@
 //! Lifecycle documents: parsed, validated by S3's rules, and returned as they were sent.
 
+mod transitions;
+
 use crate::details::{in_rule, malformed};
 use crate::tags;
 use protocol::Lifecycle;
-use protocol::lifecycle::{Expiration, Filter, NoncurrentExpiration, Rule};
+use protocol::lifecycle::{Expiration, Filter, NoncurrentExpiration, Rule, VARIES_ID};
 use protocol::limits::{KEY_BYTES_MAX, LIFECYCLE_RULES_MAX};
 use s3s::dto::{
     AbortIncompleteMultipartUpload, ExpirationStatus, LifecycleExpiration, LifecycleRule, LifecycleRuleAndOperator, LifecycleRuleFilter,
-    NoncurrentVersionExpiration, Tag, TransitionDefaultMinimumObjectSize,
+    NoncurrentVersionExpiration, Tag, Timestamp, TransitionDefaultMinimumObjectSize,
 };
 use s3s::{S3Result, s3_error};
 use std::collections::BTreeSet;
@@ -18,11 +20,7 @@ const ID_UNITS_MAX: usize = 255;
 const NEWER_MAX: i32 = 100;
 const MIDNIGHT_MS: u64 = 24 * 3600 * 1000;
 
-/// Id of the rule that stores a non-default minimum size for transitions. There are no transitions, so the value is only returned to
-/// clients. It is stored as a rule without effect so that every release can read it.
-const VARIES_ID: &str = "keepstone:transition-default-minimum-object-size=varies_by_storage_class";
-
-/// Keep the minimum with the rules.
+/// Keep the minimum size for transitions with the rules.
 pub fn keep_minimum(lifecycle: &mut Lifecycle, minimum: Option<&TransitionDefaultMinimumObjectSize>) {
     if minimum.is_some_and(|minimum| minimum.as_str() == TransitionDefaultMinimumObjectSize::VARIES_BY_STORAGE_CLASS) {
         lifecycle.rules.push(Rule { id: VARIES_ID.into(), ..Rule::default() });
@@ -67,9 +65,6 @@ pub fn of_document(rules: Vec<LifecycleRule>, day_ms: u64, make_id: impl Fn() ->
 }
 
 fn of_rule(rule: LifecycleRule, make_id: &impl Fn() -> String) -> S3Result<Rule> {
-    if rule.transitions.is_some() || rule.noncurrent_version_transitions.is_some() {
-        return Err(s3_error!(NotImplemented, "Transitions are not implemented: there is no storage class but STANDARD."));
-    }
     let id = rule.id.filter(|id| !id.is_empty()).unwrap_or_else(make_id);
     if id.encode_utf16().count() > ID_UNITS_MAX {
         return Err(s3_error!(InvalidArgument, "ID length should not exceed allowed limit of {ID_UNITS_MAX}"));
@@ -92,7 +87,9 @@ fn of_rule(rule: LifecycleRule, make_id: &impl Fn() -> String) -> S3Result<Rule>
     let abort = rule.abort_incomplete_multipart_upload;
     let abort_days =
         abort.map(|abort| days(abort.days_after_initiation, "'DaysAfterInitiation' for AbortIncompleteMultipartUpload")).transpose()?;
-    if expiration.is_none() && noncurrent.is_none() && abort_days.is_none() {
+    let transitions = transitions::of_document(rule.transitions, rule.noncurrent_version_transitions)?;
+    transitions::check_order(&transitions, expiration, noncurrent)?;
+    if expiration.is_none() && transitions.is_empty() && noncurrent.is_none() && abort_days.is_none() {
         return Err(s3_error!(InvalidRequest, "At least one action needs to be specified in a rule."));
     }
     if filter.is_of_objects() && abort_days.is_some() {
@@ -101,7 +98,7 @@ fn of_rule(rule: LifecycleRule, make_id: &impl Fn() -> String) -> S3Result<Rule>
     if filter.is_of_objects() && matches!(expiration, Some(Expiration::Markers(_))) {
         return Err(s3_error!(InvalidRequest, "ExpiredObjectDeleteMarker cannot be specified with tags or sizes of objects."));
     }
-    Ok(Rule { id, enabled, filter, bare_prefix, expiration, noncurrent, abort_days, transitions: Vec::new() })
+    Ok(Rule { id, enabled, filter, bare_prefix, expiration, noncurrent, abort_days, transitions })
 }
 
 /// One condition, none, or all of those under `And`.
@@ -139,22 +136,28 @@ fn of_conditions(prefix: Option<String>, tags: Vec<Tag>, larger_than: Option<i64
 fn of_expiration(expiration: LifecycleExpiration) -> S3Result<Expiration> {
     match (expiration.days, expiration.date, expiration.expired_object_delete_marker) {
         (Some(count), None, None | Some(false)) => Ok(Expiration::Days(days(Some(count), "'Days' for Expiration")?)),
-        (None, Some(date), None | Some(false)) => {
-            let nanoseconds = time::OffsetDateTime::from(date).unix_timestamp_nanos();
-            let at = u64::try_from(nanoseconds / 1_000_000).ok().filter(|ms| ms % MIDNIGHT_MS == 0 && nanoseconds % 1_000_000 == 0);
-            at.map(Expiration::At).ok_or_else(|| s3_error!(InvalidArgument, "'Date' must be at midnight GMT"))
-        }
+        (None, Some(date), None | Some(false)) => midnight_ms(date).map(Expiration::At),
         (None, None, Some(markers)) => Ok(Expiration::Markers(markers)),
         _ => Err(malformed("Expiration needs exactly one of Days, Date and ExpiredObjectDeleteMarker")),
     }
 }
 
+fn midnight_ms(date: Timestamp) -> S3Result<u64> {
+    let nanoseconds = time::OffsetDateTime::from(date).unix_timestamp_nanos();
+    let at = u64::try_from(nanoseconds / 1_000_000).ok().filter(|ms| ms % MIDNIGHT_MS == 0 && nanoseconds % 1_000_000 == 0);
+    at.ok_or_else(|| s3_error!(InvalidArgument, "'Date' must be at midnight GMT"))
+}
+
+fn newer_versions(count: Option<i32>) -> S3Result<u32> {
+    match count {
+        None => Ok(0),
+        Some(newer @ 1..=NEWER_MAX) => Ok(newer.unsigned_abs()),
+        Some(_) => Err(s3_error!(InvalidArgument, "'NewerNoncurrentVersions' must be between 1 and {NEWER_MAX}")),
+    }
+}
+
 fn of_noncurrent(noncurrent: NoncurrentVersionExpiration) -> S3Result<NoncurrentExpiration> {
-    let newer = match noncurrent.newer_noncurrent_versions {
-        None => 0,
-        Some(newer @ 1..=NEWER_MAX) => u32::try_from(newer).expect("positive"),
-        Some(_) => return Err(s3_error!(InvalidArgument, "'NewerNoncurrentVersions' must be between 1 and {NEWER_MAX}")),
-    };
+    let newer = newer_versions(noncurrent.newer_noncurrent_versions)?;
     Ok(NoncurrentExpiration { days: days(noncurrent.noncurrent_days, "'NoncurrentDays' for NoncurrentVersionExpiration")?, newer })
 }
 
@@ -173,7 +176,7 @@ pub fn to_document(lifecycle: Lifecycle) -> Vec<LifecycleRule> {
 
 fn to_rule(rule: Rule) -> LifecycleRule {
     let (filter, prefix) = if rule.bare_prefix { (None, rule.filter.prefix) } else { (Some(to_filter(rule.filter)), None) };
-    let signed = |days: u32| i32::try_from(days).unwrap_or(i32::MAX);
+    let (transitions, noncurrent_version_transitions) = transitions::to_document(&rule.transitions);
     LifecycleRule {
         abort_incomplete_multipart_upload: rule
             .abort_days
@@ -189,11 +192,15 @@ fn to_rule(rule: Rule) -> LifecycleRule {
             newer_noncurrent_versions: (noncurrent.newer > 0).then(|| signed(noncurrent.newer)),
             noncurrent_days: Some(signed(noncurrent.days)),
         }),
-        noncurrent_version_transitions: None,
+        noncurrent_version_transitions,
         prefix,
         status: ExpirationStatus::from_static(if rule.enabled { ExpirationStatus::ENABLED } else { ExpirationStatus::DISABLED }),
-        transitions: None,
+        transitions,
     }
+}
+
+fn signed(count: u32) -> i32 {
+    i32::try_from(count).unwrap_or(i32::MAX)
 }
 
 fn to_filter(filter: Filter) -> LifecycleRuleFilter {
@@ -248,7 +255,6 @@ mod tests {
         assert_eq!(changed(|rule| rule.prefix = Some("p".into())), "MalformedXML");
         assert_eq!(changed(|rule| rule.expiration = None), "InvalidRequest");
         assert_eq!(changed(|rule| rule.filter.as_mut().unwrap().prefix = Some("p".repeat(1025))), "InvalidRequest");
-        assert_eq!(changed(|rule| rule.transitions = Some(vec![])), "NotImplemented");
         for (days, expected) in [(0, "InvalidArgument"), (-1, "InvalidArgument"), (i32::MAX, "no error")] {
             assert_eq!(changed(|rule| rule.expiration.as_mut().unwrap().days = Some(days)), expected, "{days}");
             let noncurrent = NoncurrentVersionExpiration { noncurrent_days: Some(days), newer_noncurrent_versions: None };
@@ -338,7 +344,16 @@ mod tests {
             let noncurrent = bool::arbitrary(g).then(|| NoncurrentExpiration { days: some(g), newer: some(g) - 1 });
             let abort_days = (!filter.is_of_objects() && bool::arbitrary(g)).then(|| some(g));
             let id = format!("{}", u16::arbitrary(g));
-            ValidRule(Rule { id, enabled: bool::arbitrary(g), filter, bare_prefix, expiration: Some(expiration), noncurrent, abort_days })
+            ValidRule(Rule {
+                id,
+                enabled: bool::arbitrary(g),
+                filter,
+                bare_prefix,
+                expiration: Some(expiration),
+                noncurrent,
+                abort_days,
+                ..Rule::default()
+            })
         }
     }
 

@@ -15,6 +15,8 @@ use crate::{
 pub(crate) const VERSION_2: u32 = 2;
 /// Command version 3. It adds [`Terms`], rows with extra facts, and the commands after [`Command::DiscardUploads`].
 pub(crate) const VERSION_3: u32 = 3;
+/// Command version 4. It adds storage classes, transitions, and the commands after [`Command::Rewrap`].
+pub(crate) const VERSION_4: u32 = 4;
 
 /// Everything that changes a partition. The comments name the reply.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -81,12 +83,21 @@ pub enum Command {
     RemoveEvents { target: String, through: Revision },
     /// Exchange envelopes for ones under another generation of their master key. How many were exchanged: `u32`
     Rewrap { changes: Vec<crate::Rewrap> },
+    /// [`Command::Expire`] that also makes the transitions that are due. A locked version takes none to a class in `weaker`.
+    LifecycleStep { bucket: BucketId, from: Cursor, at: Vec<u8>, now_ms: u64, weaker: Vec<protocol::ClassName> },
+    /// Make an archived version readable until this cluster time. With whether it was readable before: `(TaggedVersion, bool)`
+    Restore { bucket: BucketId, key: String, version: Option<VersionId>, until_ms: u64 },
+    /// End those of these restores and uploads that are overdue. The uploads: `Vec<(BucketId, ExpiredItem)>`
+    EndOverdue { found: Vec<Vec<u8>>, cutoff: crate::Cutoff },
 }
 
 impl Command {
     /// The first command version that knows it in the form `encoded`.
     pub(crate) fn version(&self, encoded: &[u8]) -> u32 {
         match self {
+            Command::LifecycleStep { .. } | Command::Restore { .. } | Command::EndOverdue { .. } => VERSION_4,
+            Command::SetLifecycle { lifecycle, .. } if lifecycle.has_transitions() => VERSION_4,
+            _ if prefixed::split::<Terms>(encoded).is_ok_and(|(terms, _)| terms.extra.has_class()) => VERSION_4,
             _ if prefixed::has_prefix(encoded) => VERSION_3,
             Command::SetProtection { .. } | Command::SetAcl { .. } | Command::SetLock { .. } => VERSION_3,
             Command::SetEventRules { .. } | Command::RemoveEvents { .. } | Command::Rewrap { .. } => VERSION_3,
@@ -145,6 +156,10 @@ pub enum Query {
     FormerEnvelopes { current: protocol::encryption::MasterKey, from: Vec<u8> },
     /// The number of the last group recovery, and the last writer that had blobs here then. `Option<(u64, WriterId)>`
     RecoveryMark,
+    /// [`Query::Ahead`] for a [`Command::LifecycleStep`].
+    LifecycleAhead { bucket: BucketId, at: Vec<u8>, now_ms: u64, weaker: Vec<protocol::ClassName> },
+    /// The restores and uploads that are overdue, from the row `from` on. [`crate::OverduePage`]
+    Overdue { from: Vec<u8>, cutoff: crate::Cutoff },
 }
 
 /// What a partition answers to commands and queries alike.

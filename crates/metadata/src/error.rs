@@ -76,6 +76,8 @@ pub enum Error {
     /// Send the command again with [`crate::Terms::origin`].
     #[error("the command needs its origin")]
     NeedsOrigin,
+    #[error("only a version of an archive class can be restored")]
+    NotArchived,
 }
 
 /// The reply of every release to a command that it does not know.

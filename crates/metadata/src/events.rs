@@ -73,23 +73,27 @@ pub(crate) fn noting<T>(
     Ok(done)
 }
 
-/// Queue the events of what a lifecycle removed at `now_ms` of cluster time.
-pub(crate) fn note_expired(rows: &mut RowsMut<'_>, bucket: BucketId, gone: &[ExpiredItem], now_ms: u64) -> Result<(), Error> {
-    let Some(rules) = rules_of(rows, bucket)? else { return Ok(()) };
+/// Queue the event of what a lifecycle has just done, at `now_ms` of cluster time.
+pub(crate) fn note_expired(
+    rows: &mut RowsMut<'_>,
+    rules: &EventRules,
+    bucket: BucketId,
+    item: &ExpiredItem,
+    now_ms: u64,
+) -> Result<(), Error> {
+    let (kind, version) = match item.what {
+        ExpiryTarget::Current(_) if item.marker.is_some() => (EventKind::ExpiredBehindMarker, item.marker),
+        ExpiryTarget::Current(_) => (EventKind::Expired, None),
+        ExpiryTarget::Version(_, id) => (EventKind::Expired, Some(id)),
+        ExpiryTarget::Transition(_, id, class) => (EventKind::Transitioned(class), Some(id)),
+        ExpiryTarget::Upload(_) => return Ok(()),
+    };
     let origin = Origin { time_ms: now_ms, ..Origin::default() };
-    for item in gone {
-        let (kind, version) = match item.what {
-            ExpiryTarget::Current(_) if item.marker.is_some() => (EventKind::ExpiredBehindMarker, item.marker),
-            ExpiryTarget::Current(_) => (EventKind::Expired, None),
-            ExpiryTarget::Version(_, id) => (EventKind::Expired, Some(id)),
-            ExpiryTarget::Upload(_) => continue,
-        };
-        note(rows, &rules, &origin, &Change { bucket, key: &item.key, kind, version, revision: item.revision })?;
-    }
-    Ok(())
+    note(rows, rules, &origin, &Change { bucket, key: &item.key, kind, version, revision: item.revision })
 }
 
-fn rules_of(rows: &RowsMut<'_>, bucket: BucketId) -> Result<Option<EventRules>, Error> {
+/// The bucket's rules, if it has any.
+pub(crate) fn rules_of(rows: &RowsMut<'_>, bucket: BucketId) -> Result<Option<EventRules>, Error> {
     if rows.version() < VERSION_3 { Ok(None) } else { rows.row(&keys::event_rules(bucket)) }
 }
 

@@ -15,11 +15,15 @@ pub(crate) fn check(rows: &impl Read, terms: &Terms, command: &Command) -> Resul
     if !makes_a_row && terms.extra != Extra::default() {
         return Err(malformed("this command takes no extra facts"));
     }
+    if terms.extra.restored_until_ms.is_some() {
+        return Err(malformed("a new row is not restored"));
+    }
     let Some(guard) = &terms.guard else { return Ok(()) };
     let (bucket, key, version) = match command {
         Command::Put { bucket, key, .. } | Command::CompleteUpload { bucket, key, .. } => (*bucket, key, None),
         Command::Delete { bucket, key, version, .. }
         | Command::SetTags { bucket, key, version, .. }
+        | Command::Restore { bucket, key, version, .. }
         | Command::SetAcl { bucket, key, version, .. }
         | Command::SetLock { bucket, key, version, .. } => (*bucket, key, *version),
         _ => return Err(malformed("this command takes no guard")),

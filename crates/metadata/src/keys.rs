@@ -41,6 +41,8 @@ pub const UNNAMED: u8 = b's';
 pub const AGES: u8 = b't';
 /// Uploads under way, by key and id.
 pub const UPLOADS: u8 = b'u';
+/// Restored versions, keyed as in [`OBJECTS`], with the end of each restore.
+pub const RESTORES: u8 = b'v';
 /// Floors of writers.
 pub const FLOORS: u8 = b'w';
 /// Every blob that a row of this partition references.
@@ -88,6 +90,19 @@ pub fn object(bucket: BucketId, key: &str, revision: Revision) -> Vec<u8> {
     row.extend(END);
     row.extend((!revision.0).to_be_bytes());
     row
+}
+
+/// The restore of a version.
+pub fn restore(bucket: BucketId, key: &str, revision: Revision) -> Vec<u8> {
+    let mut row = object(bucket, key, revision);
+    row[0] = RESTORES;
+    row
+}
+
+/// The key and revision in a row of objects or restores.
+pub fn version_of(row: &[u8]) -> Option<(String, Revision)> {
+    let (key, inverted) = split(row)?;
+    Some((key, Revision(!u64::from_be_bytes(inverted.try_into().ok()?))))
 }
 
 /// All versions of an object, newest first.

@@ -18,11 +18,13 @@ mod listing;
 mod lock;
 mod merge;
 mod object;
+mod overdue;
 pub mod partition;
 mod prefixed;
 mod protection;
 mod recovery;
 mod replies;
+mod restore;
 mod rewrap;
 pub mod rows;
 mod session;
@@ -38,6 +40,7 @@ pub use error::Error;
 pub use extra::{Extra, Guard, Initiator, Terms};
 pub use lifecycle::Walks;
 pub use lock::{BucketLock, DefaultRetention, Lock, LockChange, LockMode, Period, Retention, Time};
+pub use overdue::{Cutoff, OverduePage};
 pub use partition::Partition;
 pub use rewrap::{EnvelopePage, FormerEnvelope, Rewrap};
 
@@ -107,7 +110,7 @@ pub struct Upload {
     /// Checksum that CreateMultipartUpload asked for, and whether of the full object.
     pub checksum: Option<(ChecksumKind, bool)>,
     pub created_ms: u64,
-    /// Its initiator, and the facts of the version that it becomes. In a listing only owner and initiator.
+    /// Its initiator, and the facts of the version that it becomes. In a listing only owner, initiator and class.
     #[serde(skip)]
     pub extra: Extra,
 }
@@ -165,7 +168,7 @@ pub enum ListedVersion {
         etag: String,
         modified_ms: u64,
         checksum: Option<(ChecksumKind, bool)>,
-        /// Only its owner.
+        /// Only its owner, class and restore.
         #[serde(skip)]
         extra: Extra,
     },
@@ -195,7 +198,7 @@ pub enum ListEntry {
         etag: String,
         modified_ms: u64,
         checksum: Option<(ChecksumKind, bool)>,
-        /// Only its owner.
+        /// Only its owner, class and restore.
         #[serde(skip)]
         extra: Extra,
     },
@@ -327,7 +330,7 @@ pub struct ExpiryStep {
     pub cursor: Cursor,
 }
 
-/// One thing that expired.
+/// One thing that expired, or changed its class.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct ExpiredItem {
     pub key: String,
@@ -346,6 +349,8 @@ pub enum ExpiryTarget {
     /// A version that is not current, or a marker that hides nothing.
     Version(Revision, VersionId),
     Upload(UploadId),
+    /// A version that stays, and gets this class.
+    Transition(Revision, VersionId, protocol::ClassName),
 }
 
 /// Place of an entry in a partition's garbage queue: the revision of the command that queued it, and its ordinal

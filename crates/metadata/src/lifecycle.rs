@@ -1,11 +1,11 @@
-//! Bucket lifecycles: the commands that expire versions and uploads.
+//! Bucket lifecycles: the commands that expire versions and uploads, and change the class of versions.
 //!
 //! Always holds: **Expiry is decided in the command.** The step that removes something decides by this partition's lifecycle row, the
 //! version's present state, and cluster time. The walker only says where to look, and no clock of a gateway or walker counts. Once every
 //! partition has a new lifecycle, or none, the old one expires nothing.
 //!
 //! A step acts as Delete and Abort would. The current object of a versioned bucket gets a delete marker, and a version is removed by its
-//! id. Walks pass over locked versions.
+//! id. Locked versions stay. A version that does not expire takes the coldest transition that is due.
 //!
 //! Each step states the cursor that it starts from. So only one of two concurrent steps applies, and a late step changes nothing. Looking
 //! ahead is a query: only rows that are due cost a command.
@@ -17,13 +17,14 @@ mod walk;
 pub use client::Walks;
 
 use consensus::RowsMut;
-use protocol::{BucketId, Lifecycle};
+use protocol::{BucketId, ClassName, Lifecycle};
 use runtime::probe;
 
 use crate::error::{malformed, stale};
-use crate::rows::{BucketState, LifecycleRow, Read, decode, unreadable, write};
+use crate::rows::{BucketState, LifecycleRow, Read, decode, next_revision, unreadable, write};
 use crate::{
-    Cursor, Deletion, Error, ExpiredItem, ExpiryStep, ExpiryTarget, Lookahead, Terms, Time, ages, bucket, keys, object, upload, versions,
+    Cursor, Deletion, Error, ExpiredItem, ExpiryStep, ExpiryTarget, Lookahead, Terms, Time, ages, bucket, events, keys, object, upload,
+    versions,
 };
 use rules::Judge;
 use walk::{Bounds, walk};
@@ -60,8 +61,16 @@ pub(crate) fn forget(rows: &mut RowsMut<'_>, bucket: BucketId) {
     }
 }
 
-/// Remove what is due at `now_ms` of cluster time among the rows from `at` on, in the walk that is at `from`.
-pub(crate) fn expire(rows: &mut RowsMut<'_>, bucket: BucketId, from: &Cursor, at: &[u8], now_ms: u64) -> Result<ExpiryStep, Error> {
+/// Remove what is due at `now_ms` of cluster time among the rows from `at` on, in the walk that is at `from`. Transitions are made
+/// only if the caller knows `weaker`: the classes that promise less than STANDARD.
+pub(crate) fn expire(
+    rows: &mut RowsMut<'_>,
+    bucket: BucketId,
+    from: &Cursor,
+    at: &[u8],
+    now_ms: u64,
+    weaker: Option<&[ClassName]>,
+) -> Result<ExpiryStep, Error> {
     match bucket::find(rows, bucket)?.map(|row| row.state) {
         None | Some(BucketState::Removed) => return Err(Error::NotOpen),
         Some(BucketState::Closed) => return Err(Error::Closed),
@@ -73,9 +82,10 @@ pub(crate) fn expire(rows: &mut RowsMut<'_>, bucket: BucketId, from: &Cursor, at
         probe!("lifecycle-step-came-late");
         return stale();
     }
-    let found = walk(rows, bucket, &Judge::new(&row.lifecycle, &ages, now_ms), at, &STEP)?;
+    let found = walk(rows, bucket, &Judge::new(&row.lifecycle, &ages, now_ms, weaker), at, &STEP)?;
 
     let terms = Terms { time: Some(Time::of_cluster(now_ms)), ..Terms::default() };
+    let event_rules = events::rules_of(rows, bucket)?;
     let mut gone = Vec::with_capacity(found.doomed.len());
     // The oldest of a key first: a null marker takes the name of a null version, which must be gone by then.
     for (key, what) in found.doomed.into_iter().rev() {
@@ -102,8 +112,18 @@ pub(crate) fn expire(rows: &mut RowsMut<'_>, bucket: BucketId, from: &Cursor, at
                 upload::abort(rows, bucket, &key, id)?;
                 None
             }
+            ExpiryTarget::Transition(revision, _, class) => {
+                probe!("lifecycle-changed-a-class");
+                next_revision(rows)?;
+                versions::set_class(rows, bucket, &key, revision, class)?;
+                None
+            }
         };
-        gone.push(ExpiredItem { key, what, revision: rows.counters()?.revision, marker });
+        let item = ExpiredItem { key, what, revision: rows.counters()?.revision, marker };
+        if let Some(rules) = &event_rules {
+            events::note_expired(rows, rules, bucket, &item, now_ms)?;
+        }
+        gone.push(item);
     }
     row.cursor =
         if found.end { Cursor { walk: row.cursor.walk + 1, at: Vec::new(), ..row.cursor } } else { Cursor { at: found.at, ..row.cursor } };
@@ -113,9 +133,9 @@ pub(crate) fn expire(rows: &mut RowsMut<'_>, bucket: BucketId, from: &Cursor, at
 }
 
 /// What is due at `now_ms` from the row `at` on: the first of it, or how far nothing is.
-pub(crate) fn ahead(rows: &impl Read, bucket: BucketId, at: &[u8], now_ms: u64) -> Result<Lookahead, Error> {
+pub(crate) fn ahead(rows: &impl Read, bucket: BucketId, at: &[u8], now_ms: u64, weaker: Option<&[ClassName]>) -> Result<Lookahead, Error> {
     let Some(row) = rows.row::<LifecycleRow>(&keys::lifecycle(bucket))? else { return stale() };
-    let found = walk(rows, bucket, &Judge::new(&row.lifecycle, &ages::of(rows)?, now_ms), at, &LOOK)?;
+    let found = walk(rows, bucket, &Judge::new(&row.lifecycle, &ages::of(rows)?, now_ms, weaker), at, &LOOK)?;
     Ok(Lookahead { at: found.at, due: !found.doomed.is_empty(), end: found.end, read: found.read })
 }
 

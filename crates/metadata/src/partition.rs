@@ -16,13 +16,13 @@ use protocol::wire;
 use serde::Serialize;
 
 use crate::answers::{self, WithExtra};
-use crate::commands::{self, Command, Query, Reply, VERSION_3};
+use crate::commands::{self, Command, Query, Reply, VERSION_4};
 use crate::error::{UNKNOWN_COMMAND, malformed};
 use crate::events::{self, EventKind};
 use crate::rows::{Read, skip_revisions};
 use crate::{
-    Completion, Deletion, Error, Part, Upload, ages, amend, blob, bucket, garbage, guard, lifecycle, listing, object, protection, recovery,
-    rewrap, stored, tags, upload, versions,
+    Completion, Deletion, Error, Part, Upload, ages, amend, blob, bucket, garbage, guard, lifecycle, listing, object, overdue, protection,
+    recovery, restore, rewrap, stored, tags, upload, versions,
 };
 
 /// One partition. Its whole state is in its rows.
@@ -31,7 +31,7 @@ pub struct Partition;
 
 impl StateMachine for Partition {
     fn version(&self) -> u32 {
-        VERSION_3
+        VERSION_4
     }
 
     fn apply(&self, rows: &mut RowsMut<'_>, encoded: &[u8]) -> Vec<u8> {
@@ -121,8 +121,19 @@ impl StateMachine for Partition {
                 applied(rows, result)
             }
             Command::Expire { bucket, from, at, now_ms } => {
-                let result = lifecycle::expire(rows, bucket, &from, &at, now_ms);
-                let result = result.and_then(|step| events::note_expired(rows, bucket, &step.gone, now_ms).map(|()| step));
+                let result = lifecycle::expire(rows, bucket, &from, &at, now_ms, None);
+                applied(rows, result)
+            }
+            Command::LifecycleStep { bucket, from, at, now_ms, weaker } => {
+                let result = lifecycle::expire(rows, bucket, &from, &at, now_ms, Some(&weaker));
+                applied(rows, result)
+            }
+            Command::Restore { bucket, key, version, until_ms } => {
+                let result = restore::begin(rows, (bucket, &key, origin.as_deref()), version, until_ms);
+                applied(rows, result)
+            }
+            Command::EndOverdue { found, cutoff } => {
+                let result = overdue::end(rows, &found, cutoff);
                 applied(rows, result)
             }
             Command::DiscardUploads { bucket, attempt, max } => {
@@ -194,7 +205,11 @@ impl StateMachine for Partition {
                 answered(rows, readable.and_then(|_| versions::place(rows, bucket, &key, version)))
             }
             Query::Lifecycles { after } => answered(rows, lifecycle::list(rows, after)),
-            Query::Ahead { bucket, at, now_ms } => answered(rows, lifecycle::ahead(rows, bucket, &at, now_ms)),
+            Query::Ahead { bucket, at, now_ms } => answered(rows, lifecycle::ahead(rows, bucket, &at, now_ms, None)),
+            Query::LifecycleAhead { bucket, at, now_ms, weaker } => {
+                answered(rows, lifecycle::ahead(rows, bucket, &at, now_ms, Some(&weaker)))
+            }
+            Query::Overdue { from, cutoff } => answered(rows, overdue::list(rows, &from, cutoff)),
             Query::Stored { from, blobs_max } => answered(rows, stored::list(rows, &from, blobs_max)),
             Query::RecoveryMark => answered(rows, recovery::mark(rows)),
             Query::Backlog => answered(rows, events::queue::backlog(rows)),

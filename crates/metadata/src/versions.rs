@@ -8,7 +8,7 @@
 //!   That row may stay when the version becomes the newest again, but never points to a missing version.
 
 use consensus::RowsMut;
-use protocol::{Body, BucketId, Home, Revision, Version, VersionId, Versioning};
+use protocol::{Body, BucketId, ClassName, Home, Revision, Version, VersionId, Versioning};
 use runtime::probe;
 
 use crate::commands::VERSION_2;
@@ -106,6 +106,10 @@ pub(crate) fn remove(rows: &mut RowsMut<'_>, bucket: BucketId, key: &str, row: &
         rows.remove(&keys::null(bucket, key));
     }
     let Version::Object(record) = version else { return };
+    let restore = keys::restore(bucket, key, record.revision);
+    if rows.get(&restore).is_some() {
+        rows.remove(&restore);
+    }
     row.objects = row.objects.saturating_sub(1);
     row.bytes = row.bytes.saturating_sub(record.bytes);
     let condemned = match record.body {
@@ -115,6 +119,14 @@ pub(crate) fn remove(rows: &mut RowsMut<'_>, bucket: BucketId, key: &str, row: &
         Body::Parts { upload, .. } => GarbageContent::Upload(upload),
     };
     garbage::queue(rows, revision, garbage::REPLACED, Home::of(bucket, key), condemned);
+}
+
+/// Give the version at `revision`, which exists, another class. Its blobs stay where they are until the mover comes.
+pub(crate) fn set_class(rows: &mut RowsMut<'_>, bucket: BucketId, key: &str, revision: Revision, class: ClassName) -> Result<(), Error> {
+    let row = keys::object(bucket, key, revision);
+    let (extra, version) = rows.row_with::<Version>(&row)?.expect("the command has just read it");
+    write_with(rows, &row, &Extra { class, ..extra }, &version);
+    Ok(())
 }
 
 /// The null version, when `newest` is the newest one.

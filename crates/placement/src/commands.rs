@@ -171,6 +171,7 @@ impl Command {
             Command::EnterFourthLevel => VERSION_6,
             Command::ConfirmRecoveries { .. } | Command::AdoptVolume(_) => VERSION_6,
             Command::EnterFifthLevel => VERSION_7,
+            Command::BeginSetLifecycle { lifecycle: Some(lifecycle), .. } if lifecycle.has_transitions() => VERSION_7,
             Command::SeedMap { .. } | Command::IndexVolumes | Command::EditMap { .. } => VERSION_7,
             Command::Invite { .. } | Command::JoinNode { .. } | Command::MarkRisk { .. } => VERSION_7,
             _ => 1,

@@ -31,6 +31,7 @@ pub mod scheme_choice;
 pub mod service;
 mod shard_balance;
 pub mod stand_in;
+mod upload_expiry;
 mod voter_balance;
 
 pub use accounts::{Account, Holder};
@@ -52,6 +53,7 @@ pub use root::Root;
 pub use root::drives::current_map;
 pub use rows::{Bootstrap, Bucket, BucketLifecycle, BucketState, Group, Identity, NewDrive, Plan, Replacement, SALT_BYTES, Tags, Work};
 pub use service::Service;
+pub use upload_expiry::UploadExpiry;
 
 /// The former name of [`liveness`].
 pub use liveness as watch;

@@ -200,7 +200,8 @@ fn apply_command(rows: &mut RowsMut<'_>, counters: &mut Counters, command: Comma
         Command::FinishSpreading { name, attempt } => access_row::finish_spreading(rows, &name, attempt),
         Command::InBucket { id, command } => {
             let malformed = || Error::Malformed("this command names no bucket".into());
-            let command: Command = wire::decode(&command).map_err(|_| malformed())?;
+            // An older replica cannot decode a later command, and all must answer alike.
+            let command = wire::decode::<Command>(&command).ok().filter(|inner| inner.since() <= rows.version()).ok_or_else(malformed)?;
             buckets::of_incarnation(rows, command.named_bucket().ok_or_else(malformed)?, id)?;
             apply_command(rows, counters, command)
         }

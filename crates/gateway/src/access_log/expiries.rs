@@ -1,11 +1,11 @@
-//! Queues a line for each object, version and upload that a lifecycle has expired.
+//! Queues a line for each object, version and upload that a lifecycle has expired or transitioned.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use access::CanonicalId;
 use metadata::{ExpiredItem, ExpiryTarget};
-use protocol::BucketId;
+use protocol::{BucketId, ClassName};
 use runtime::sync;
 use runtime::time;
 
@@ -64,6 +64,7 @@ fn line(bucket: BucketId, item: ExpiredItem) -> Line {
         ExpiryTarget::Current(_) => ("S3.EXPIRE.OBJECT", None),
         ExpiryTarget::Version(_, id) => ("S3.EXPIRE.OBJECT", Some(id)),
         ExpiryTarget::Upload(_) => ("S3.DELETE.UPLOAD", None),
+        ExpiryTarget::Transition(_, id, class) => (transition_to(class), Some(id)),
     };
     Line {
         requester: REQUESTER.to_owned(),
@@ -72,5 +73,16 @@ fn line(bucket: BucketId, item: ExpiredItem) -> Line {
         key: item.key,
         version: id.map(|id| version::shown(bucket, id)).unwrap_or_default(),
         ..Line::default()
+    }
+}
+
+fn transition_to(class: ClassName) -> &'static str {
+    match class {
+        ClassName::StandardIa => "S3.TRANSITION_SIA.OBJECT",
+        ClassName::IntelligentTiering => "S3.TRANSITION_INT.OBJECT",
+        ClassName::OnezoneIa => "S3.TRANSITION_ZIA.OBJECT",
+        ClassName::GlacierIr => "S3.TRANSITION_GIR.OBJECT",
+        ClassName::DeepArchive => "S3.TRANSITION_GDA.OBJECT",
+        ClassName::Glacier | ClassName::Standard | ClassName::ReducedRedundancy => "S3.TRANSITION.OBJECT",
     }
 }

@@ -16,7 +16,7 @@ const ID_BYTES_MAX: usize = 255;
 /// Of all rules of a bucket, as they are stored.
 const STORED_BYTES_MAX: usize = 64 << 10;
 /// Families of S3's events for features that do not exist here.
-const ABSENT: [&str; 5] = ["ObjectRestore", "Replication", "ReducedRedundancyLostObject", "LifecycleTransition", "IntelligentTiering"];
+const ABSENT: [&str; 3] = ["Replication", "ReducedRedundancyLostObject", "IntelligentTiering"];
 
 /// The rules in a bucket's access row.
 pub(crate) fn stored(access: &BucketAccess) -> S3Result<EventRules> {

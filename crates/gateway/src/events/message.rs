@@ -27,11 +27,11 @@ pub(crate) fn of_event(event: &Event, region: &str, owner: &str) -> String {
         object["versionId"] = json!(version::shown(event.bucket, id));
     }
     let event_version = match event.kind {
-        Put | Posted | Copied | Completed | Deleted | DeletedBehindMarker => "2.1",
-        Expired | ExpiredBehindMarker | TagsPut | TagsDeleted | AclPut => "2.3",
+        Put | Posted | Copied | Completed | Deleted | DeletedBehindMarker | RestoreBegun | Restored { .. } => "2.1",
+        Expired | ExpiredBehindMarker | TagsPut | TagsDeleted | AclPut | Transitioned(_) | RestoreEnded => "2.3",
     };
     let requester = if origin.requester.is_empty() { SERVICE } else { &origin.requester };
-    let record = json!({
+    let mut record = json!({
         "eventVersion": event_version,
         "eventSource": "aws:s3",
         "awsRegion": region,
@@ -47,6 +47,16 @@ pub(crate) fn of_event(event: &Event, region: &str, owner: &str) -> String {
             "object": object,
         },
     });
+    match event.kind {
+        Transitioned(class) => {
+            record["lifecycleEventData"] = json!({ "transitionEventData": { "destinationStorageClass": class.as_str() } })
+        }
+        Restored { class, until_ms } => {
+            let restore = json!({ "lifecycleRestorationExpiryTime": shown_time(until_ms), "lifecycleRestoreStorageClass": class.as_str() });
+            record["glacierEventData"] = json!({ "restoreEventData": restore });
+        }
+        _ => {}
+    }
     json!({ "Records": [record] }).to_string()
 }
 

@@ -382,6 +382,7 @@ fn check_headers(row: &Row, headers: &HeaderMap, restated: &mut Restatement) -> 
             Some(Spelling::Of(known)) => restated.header(name, Some(HeaderValue::from_static(known))),
             // It asks for nothing, and s3s does not see it.
             None if value.is_empty() => {}
+            None if text == crate::class::HEADER => return Err(Refusal::new(S3ErrorCode::InvalidStorageClass, crate::class::unknown())),
             None => return Err(Refusal::header_not_implemented(text)),
         }
     }

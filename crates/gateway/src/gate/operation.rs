@@ -120,6 +120,7 @@ named! {
     UntagResource,
     SelectObjectContent,
     PutBucketWebsite,
+    RestoreObject,
 }
 
 /// What a path names.
@@ -186,7 +187,7 @@ const fn subresource(operation: Operation, method: &'static str, selectors: &'st
 }
 
 /// Every operation of S3 itself that is served.
-pub static TABLE: [Row; 85] = [
+pub static TABLE: [Row; 86] = [
     Row {
         parameters: &[("prefix", Rule::Any), ("max-buckets", Rule::Any), ("continuation-token", Rule::Any), ("bucket-region", Rule::Any)],
         ..row(Operation::ListBuckets, "GET", Level::Service)
@@ -326,6 +327,13 @@ pub static TABLE: [Row; 85] = [
         content: Content::Xml,
         headers: DIGESTS,
         ..row(Operation::SelectObjectContent, "POST", Level::Object)
+    },
+    Row {
+        selectors: &["restore"],
+        parameters: &[VERSION],
+        content: Content::Xml,
+        headers: DIGESTS,
+        ..row(Operation::RestoreObject, "POST", Level::Object)
     },
     subresource(Operation::GetBucketAcl, "GET", &["acl"]),
     Row { content: Content::Xml, headers: ACL_HEADERS, ..subresource(Operation::PutBucketAcl, "PUT", &["acl"]) },
@@ -535,7 +543,7 @@ mod tests {
             (Method::POST, Level::Service, "", MethodNotAllowed),
             (Method::POST, Level::Bucket, "", MethodNotAllowed),
             (Method::POST, Level::Bucket, "metadataTable", NotImplemented),
-            (Method::POST, Level::Object, "restore", NotImplemented),
+            (Method::PUT, Level::Object, "renameObject", NotImplemented),
             (Method::POST, Level::Object, "select&select-type=1", NotImplemented),
             (Method::PATCH, Level::Object, "", MethodNotAllowed),
             (Method::OPTIONS, Level::Bucket, "", MethodNotAllowed),

@@ -51,6 +51,10 @@ pub const ELSEWHERE: &[PermittedField] = &[PRIVATE, STORAGE_CLASS, CHECKSUM_MODE
 /// Checksum algorithms, as their headers spell them.
 pub const ALGORITHMS: &[&str] = &["CRC32", "CRC32C", "CRC64NVME", "SHA1", "SHA256"];
 
+/// Storage classes, as their header spells them.
+pub const CLASSES: &[&str] =
+    &["STANDARD", "REDUCED_REDUNDANCY", "STANDARD_IA", "INTELLIGENT_TIERING", "ONEZONE_IA", "GLACIER_IR", "GLACIER", "DEEP_ARCHIVE"];
+
 pub(super) const READ_CONDITIONS: &[&str] = &["if-match", "if-none-match", "if-modified-since", "if-unmodified-since"];
 pub(super) const WRITE_CONDITIONS: &[&str] = &["if-match", "if-none-match"];
 
@@ -64,7 +68,7 @@ pub const GRANTS: &[PermittedField] = &[
     ("x-amz-grant-write-acp", Rule::Any),
     ("x-amz-grant-full-control", Rule::Any),
 ];
-pub(super) const STORAGE_CLASS: PermittedField = ("x-amz-storage-class", Rule::Values(&["STANDARD"]));
+pub(super) const STORAGE_CLASS: PermittedField = ("x-amz-storage-class", Rule::Values(CLASSES));
 pub(super) const TAGGING: PermittedField = ("x-amz-tagging", Rule::Any);
 pub(super) const REDIRECT: PermittedField = ("x-amz-website-redirect-location", Rule::Any);
 pub(super) const CHECKSUM_ALGORITHM: PermittedField = ("x-amz-checksum-algorithm", Rule::Values(ALGORITHMS));
@@ -75,7 +79,6 @@ pub(super) const DECODED_LENGTH: PermittedField = ("x-amz-decoded-content-length
 pub(super) const ENCODING_TYPE: PermittedField = ("encoding-type", Rule::Values(&["url"]));
 /// A list, which some SDKs send as several lines.
 pub(super) const OBJECT_ATTRIBUTES: PermittedField = ("x-amz-object-attributes", Rule::Any);
-/// Nothing is archived, so no object has such an attribute.
 pub(super) const ATTRIBUTES: &[PermittedField] = &[("x-amz-optional-object-attributes", Rule::Values(&["RestoreStatus"]))];
 /// The lock of a new version.
 pub(super) const LOCK: [PermittedField; 3] = [
@@ -84,7 +87,6 @@ pub(super) const LOCK: [PermittedField; 3] = [
     ("x-amz-object-lock-legal-hold", Rule::Any),
 ];
 pub(super) const BYPASS: PermittedField = ("x-amz-bypass-governance-retention", Rule::Values(&["true", "false"]));
-/// Stored and returned, but without effect: no rule moves objects to another class.
 const TRANSITION_MINIMUM: PermittedField =
     ("x-amz-transition-default-minimum-object-size", Rule::Values(&["all_storage_classes_128K", "varies_by_storage_class"]));
 

@@ -53,7 +53,7 @@ impl Operations {
                 e_tag: asked.contains(&"ETag").then(|| etag(&record.etag)),
                 checksum: record.checksum.filter(|_| asked.contains(&"Checksum")).map(without_count),
                 object_parts,
-                storage_class: asked.contains(&"StorageClass").then(|| StorageClass::from_static(StorageClass::STANDARD)),
+                storage_class: asked.contains(&"StorageClass").then(|| StorageClass::from_static(found.extra.class.as_str())),
                 object_size: asked.contains(&"ObjectSize").then(|| signed(record.bytes)),
                 last_modified: Some(timestamp(record.modified_ms)),
                 version_id: found.version,

@@ -47,7 +47,7 @@ impl Operations {
             Some(other) => return Err(invalid_argument("x-amz-tagging-directive", other, "Unknown tagging directive.")),
         };
         let conditions = conditions::of_write(&headers)?;
-        let (source, ResolvedVersion { record, version: copied, .. }) =
+        let (source, ResolvedVersion { record, extra, version: copied, .. }) =
             self.copy_source(source_bucket, source_key, source_version, new_tags.is_none(), &headers).await?;
         if record.bytes > PUT_BYTES_MAX {
             return Err(s3_error!(
@@ -63,6 +63,7 @@ impl Operations {
         if !replace
             && !changes_encryption
             && input.storage_class.is_none()
+            && extra.class == terms.extra.class
             && input.website_redirect_location.is_none()
             && source_version.is_none()
             && source_bucket == input.bucket.as_str()
@@ -209,6 +210,7 @@ impl Operations {
             }
             _ => error,
         })?;
+        crate::class::check_readable(&current.extra)?;
         let object_key = self.source_key(ObjectName { bucket, key }, headers, &current.extra)?;
         let record = &current.record;
         if with_tags && !record.tags.is_empty() {

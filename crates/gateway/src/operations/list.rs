@@ -225,7 +225,10 @@ impl Operations {
         let marker = input.marker.unwrap_or_default();
         let begin = Some(marker.clone()).filter(|marker| !marker.is_empty()).map(Continuation::of_marker);
         let listing = Listing { bucket: &input.bucket, prefix: &prefix, delimiter: delimiter.as_deref() };
-        let page = self.page(listing, begin, max, escape, true).await?;
+        let mut page = self.page(listing, begin, max, escape, true).await?;
+        if input.optional_object_attributes.is_none() {
+            page.contents.iter_mut().for_each(|entry| entry.restore_status = None);
+        }
         // Without a delimiter the last key, if there is one, is the marker, and S3 does not repeat it.
         let told = delimiter.is_some() || page.contents.is_empty();
         let next = page.next.as_ref().filter(|_| told).map(|next| next.marker(&prefix, delimiter.as_deref()));
@@ -256,7 +259,10 @@ impl Operations {
             None => input.start_after.clone().filter(|start| !start.is_empty()).map(Continuation::Entry),
         };
         let listing = Listing { bucket: &input.bucket, prefix: &prefix, delimiter: delimiter.as_deref() };
-        let page = self.page(listing, begin, max, escape, input.fetch_owner == Some(true)).await?;
+        let mut page = self.page(listing, begin, max, escape, input.fetch_owner == Some(true)).await?;
+        if input.optional_object_attributes.is_none() {
+            page.contents.iter_mut().for_each(|entry| entry.restore_status = None);
+        }
         Ok(S3Response::new(ListObjectsV2Output {
             name: Some(input.bucket),
             prefix: Some(shown(&prefix, escape)),
@@ -318,8 +324,8 @@ fn show(page: ListPage, escape: bool, owner: impl Fn(&Acl) -> Option<Owner>) -> 
                 checksum_algorithm: checksum.map(|(kind, _)| vec![ChecksumAlgorithm::from_static(digest::name(kind))]),
                 checksum_type: checksum.map(|(_, composite)| digest::checksum_type(composite)),
                 owner: owner(&extra.acl),
-                storage_class: Some(ObjectStorageClass::from_static(ObjectStorageClass::STANDARD)),
-                ..Object::default()
+                storage_class: Some(ObjectStorageClass::from_static(extra.class.as_str())),
+                restore_status: super::class::restore_status(&extra),
             }),
         }
     }

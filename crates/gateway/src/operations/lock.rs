@@ -118,7 +118,8 @@ impl Operations {
             // The partition would refuse it too, but only after the whole body was received.
             self.check_lock_enabled(bucket).await?;
         }
-        Ok(Terms { extra: Extra { lock, acl: self.acl_of_new(bucket, headers).await?, ..Extra::default() }, ..Terms::default() })
+        let class = self.class_of_new(bucket, headers).await?;
+        Ok(Terms { extra: Extra { lock, class, acl: self.acl_of_new(bucket, headers).await?, ..Extra::default() }, ..Terms::default() })
     }
 
     /// The terms of a request that may ask to bypass Governance retention.

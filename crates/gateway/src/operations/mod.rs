@@ -5,6 +5,7 @@ mod attributes;
 mod bucket;
 mod bucket_encryption;
 mod bucket_tagging;
+mod class;
 mod copy;
 mod cors;
 mod encryption;
@@ -455,6 +456,7 @@ operations! {
     head_object(HeadObjectInput) -> HeadObjectOutput;
     get_object_attributes(GetObjectAttributesInput) -> GetObjectAttributesOutput;
     select_object_content(SelectObjectContentInput) -> SelectObjectContentOutput;
+    restore_object(RestoreObjectInput) -> RestoreObjectOutput;
     delete_object(DeleteObjectInput) -> DeleteObjectOutput;
     delete_objects(DeleteObjectsInput) -> DeleteObjectsOutput;
     put_object_tagging(PutObjectTaggingInput) -> PutObjectTaggingOutput;

@@ -339,7 +339,7 @@ impl Operations {
             parts: Some(parts),
             owner: Some(owners.of_object(&view, &upload.extra.acl)),
             initiator: Some(owners.initiator(&view, upload.extra.initiator.as_deref())),
-            storage_class: Some(StorageClass::from_static(StorageClass::STANDARD)),
+            storage_class: Some(StorageClass::from_static(upload.extra.class.as_str())),
             checksum_algorithm: upload.checksum.map(|(kind, _)| ChecksumAlgorithm::from_static(digest::name(kind))),
             checksum_type: upload.checksum.map(|(_, full)| digest::checksum_type(!full)),
             ..ListPartsOutput::default()
@@ -383,7 +383,7 @@ impl Operations {
                 initiated: Some(timestamp(upload.created_ms)),
                 owner: Some(owners.of_object(&view, &upload.extra.acl)),
                 initiator: Some(owners.initiator(&view, upload.extra.initiator.as_deref())),
-                storage_class: Some(StorageClass::from_static(StorageClass::STANDARD)),
+                storage_class: Some(StorageClass::from_static(upload.extra.class.as_str())),
                 checksum_algorithm: upload.checksum.map(|(kind, _)| ChecksumAlgorithm::from_static(digest::name(kind))),
                 checksum_type: upload.checksum.map(|(_, full)| digest::checksum_type(!full)),
             })

@@ -151,12 +151,13 @@ impl Operations {
         let mut failed: Option<(Revision, read::Error)> = None;
         loop {
             let current = self.read_record(&input.bucket, &input.key, named).await?;
+            crate::class::check_readable(&current.extra)?;
             let object_key = self.object_key(ObjectName { bucket: &input.bucket, key: &input.key }, &headers, &current.extra)?;
             let told = self.told_encryption(&current.extra, &headers);
             let asked = RequestedRange::of(&current, &headers, input.range, input.part_number)?;
             let restricted = self.restricted_headers(&current, &input.key, named.is_some());
             let checksum = self.checksum_of_read(&current, &input.key, &asked, input.checksum_mode.as_ref()).await?;
-            let ResolvedVersion { bucket, record, seen, version, .. } = current;
+            let ResolvedVersion { bucket, record, extra, seen, version, .. } = current;
             // Not a byte was sent: if the version was replaced meanwhile, the new one is read.
             match failed {
                 Some((revision, error)) if revision == record.revision => return Err(error::of_read(error)),
@@ -182,6 +183,7 @@ impl Operations {
             headers.extend(revision::headers(seen));
             headers.extend(told);
             headers.extend(restricted);
+            headers.extend(super::class::headers(&extra));
             return Ok(S3Response::with_headers(output, headers));
         }
     }
@@ -195,7 +197,7 @@ impl Operations {
         let asked = RequestedRange::of(&current, &headers, input.range, input.part_number)?;
         let restricted = self.restricted_headers(&current, &input.key, named.is_some());
         let checksum = self.checksum_of_read(&current, &input.key, &asked, input.checksum_mode.as_ref()).await?;
-        let ResolvedVersion { record, seen, version, .. } = current;
+        let ResolvedVersion { record, extra, seen, version, .. } = current;
         let mut output = HeadObjectOutput::default();
         if named.is_none() {
             output.expiration = self.expiration(&input.bucket, &input.key, &record).await;
@@ -211,6 +213,7 @@ impl Operations {
         headers.extend(revision::headers(seen));
         headers.extend(told);
         headers.extend(restricted);
+        headers.extend(super::class::headers(&extra));
         output.expires = input.response_expires;
         Ok(S3Response::with_headers(output, headers))
     }

@@ -53,7 +53,10 @@ impl Operations {
         let owners = self.owners().await?;
         let page = if nothing { VersionPage::default() } else { page };
         let order = Order(page.entries.iter().filter_map(is_marker).collect());
-        let page = Page::of(page, view.bucket.id, escape, |acl| Some(owners.of_object(&view, acl)));
+        let mut page = Page::of(page, view.bucket.id, escape, |acl| Some(owners.of_object(&view, acl)));
+        if input.optional_object_attributes.is_none() {
+            page.versions.iter_mut().for_each(|entry| entry.restore_status = None);
+        }
         let mut response = S3Response::new(ListObjectVersionsOutput {
             name: Some(input.bucket),
             prefix: Some(shown(&prefix, escape)),
@@ -160,8 +163,8 @@ impl Page {
                         checksum_algorithm: checksum.map(|(kind, _)| vec![ChecksumAlgorithm::from_static(digest::name(kind))]),
                         checksum_type: checksum.map(|(_, composite)| digest::checksum_type(composite)),
                         owner: owner(&extra.acl),
-                        storage_class: Some(ObjectVersionStorageClass::from_static(ObjectVersionStorageClass::STANDARD)),
-                        ..ObjectVersion::default()
+                        storage_class: Some(ObjectVersionStorageClass::from_static(extra.class.as_str())),
+                        restore_status: super::class::restore_status(&extra),
                     });
                 }
             }

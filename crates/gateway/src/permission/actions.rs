@@ -38,7 +38,7 @@ impl Need {
 fn is_of_a_version(operation: Operation) -> bool {
     use Operation::*;
     matches!(operation, GetObject | HeadObject | SelectObjectContent | GetObjectAttributes | GetObjectAcl | PutObjectAcl)
-        || matches!(operation, GetObjectTagging | PutObjectTagging | DeleteObjectTagging)
+        || matches!(operation, GetObjectTagging | PutObjectTagging | DeleteObjectTagging | RestoreObject)
         || matches!(operation, GetObjectRetention | PutObjectRetention | GetObjectLegalHold | PutObjectLegalHold)
 }
 
@@ -71,6 +71,7 @@ fn of_operation(operation: Operation, names_version: bool) -> Vec<Action> {
         PutObjectRetention => A::PutObjectRetention,
         GetObjectLegalHold => A::GetObjectLegalHold,
         PutObjectLegalHold => A::PutObjectLegalHold,
+        RestoreObject => A::RestoreObject,
 
         GetBucketLocation => A::GetBucketLocation,
         GetBucketVersioning => A::GetBucketVersioning,

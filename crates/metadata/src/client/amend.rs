@@ -5,6 +5,7 @@
 
 use protocol::VersionId;
 use runtime::time::Instant;
+use serde::de::DeserializeOwned;
 
 use super::{Client, CommandOutcome, partition_of};
 use crate::commands::Command;
@@ -47,7 +48,20 @@ impl Client {
         self.amend(bucket, key, &Command::SetLock { bucket: bucket.id, key: key.to_string(), version, change }, deadline).await
     }
 
-    async fn amend(&self, bucket: &BucketRef, key: &str, command: &Command, deadline: Instant) -> CommandOutcome<TaggedVersion> {
+    /// Make a version readable until `until_ms` of cluster time. Also returns whether it was restored before.
+    /// [`crate::Error::NotArchived`] unless it has an archive class.
+    pub async fn restore(
+        &self,
+        bucket: &BucketRef,
+        key: &str,
+        version: Option<VersionId>,
+        until_ms: u64,
+        deadline: Instant,
+    ) -> CommandOutcome<(TaggedVersion, bool)> {
+        self.amend(bucket, key, &Command::Restore { bucket: bucket.id, key: key.to_string(), version, until_ms }, deadline).await
+    }
+
+    async fn amend<T: DeserializeOwned>(&self, bucket: &BucketRef, key: &str, command: &Command, deadline: Instant) -> CommandOutcome<T> {
         match partition_of(bucket, key) {
             Ok(group) => self.command_seen(group, command, deadline.into()).await,
             Err(error) => CommandOutcome::without_answer(error),

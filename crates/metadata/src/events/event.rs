@@ -1,8 +1,9 @@
 //! One event, as it waits in a partition.
 
+use std::mem::discriminant;
 use std::net::IpAddr;
 
-use protocol::{BucketId, Revision, VersionId};
+use protocol::{BucketId, ClassName, Revision, VersionId};
 use serde::{Deserialize, Serialize};
 
 /// What happened to an object. Stored: new kinds go at the end.
@@ -19,9 +20,18 @@ pub enum EventKind {
     TagsPut,
     TagsDeleted,
     AclPut,
+    /// A lifecycle gave it this class.
+    Transitioned(ClassName),
+    RestoreBegun,
+    /// It can be read until this cluster time, in milliseconds since 1970.
+    Restored {
+        class: ClassName,
+        until_ms: u64,
+    },
+    RestoreEnded,
 }
 
-const NAMES: [(EventKind, &str); 11] = [
+const NAMES: [(EventKind, &str); 15] = [
     (EventKind::Put, "ObjectCreated:Put"),
     (EventKind::Posted, "ObjectCreated:Post"),
     (EventKind::Copied, "ObjectCreated:Copy"),
@@ -33,17 +43,21 @@ const NAMES: [(EventKind, &str); 11] = [
     (EventKind::TagsPut, "ObjectTagging:Put"),
     (EventKind::TagsDeleted, "ObjectTagging:Delete"),
     (EventKind::AclPut, "ObjectAcl:Put"),
+    (EventKind::Transitioned(ClassName::Glacier), "LifecycleTransition"),
+    (EventKind::RestoreBegun, "ObjectRestore:Post"),
+    (EventKind::Restored { class: ClassName::Glacier, until_ms: 0 }, "ObjectRestore:Completed"),
+    (EventKind::RestoreEnded, "ObjectRestore:Delete"),
 ];
 
 impl EventKind {
-    /// Every kind.
+    /// One kind of each name.
     pub fn all() -> impl Iterator<Item = EventKind> {
         NAMES.into_iter().map(|(kind, _)| kind)
     }
 
     /// S3's name, without `s3:`.
     pub fn name(self) -> &'static str {
-        NAMES.into_iter().find(|(kind, _)| *kind == self).expect("every kind has a name").1
+        NAMES.into_iter().find(|(kind, _)| discriminant(kind) == discriminant(&self)).expect("every kind has a name").1
     }
 
     /// Whether `pattern` is this kind's name, or that of its family, as in `s3:ObjectCreated:*`.

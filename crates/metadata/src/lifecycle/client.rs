@@ -5,7 +5,7 @@
 
 use bytes::Bytes;
 use protocol::encryption::MasterKey;
-use protocol::{BlobId, BucketId, GroupId, ROOT, Revision, VersionId, WriterId, wire};
+use protocol::{BlobId, BucketId, ClassName, GroupId, ROOT, Revision, VersionId, WriterId, wire};
 use runtime::time::Instant;
 use serde::de::DeserializeOwned;
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,13 +13,18 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use crate::commands::{Command, Query};
 use crate::replies::{answer_of, reading_of};
-use crate::{Cursor, EnvelopePage, Error, ExpiryStep, Garbage, GarbageId, Lookahead, Rewrap, StoredPage, StoredPosition};
+use crate::{
+    Cursor, Cutoff, EnvelopePage, Error, ExpiredItem, ExpiryStep, Garbage, GarbageId, Lookahead, OverduePage, Rewrap, StoredPage,
+    StoredPosition,
+};
 
 /// Walks over partitions for the lifecycles of their buckets; cheap to clone.
 #[derive(Clone)]
 pub struct Walks {
     groups: consensus::Client,
     seen: Arc<Mutex<PartitionSurvey>>,
+    /// See [`Walks::with_transitions`].
+    weaker: Option<Vec<ClassName>>,
 }
 
 /// What partitions said of themselves.
@@ -33,7 +38,13 @@ struct PartitionSurvey {
 
 impl Walks {
     pub fn new(groups: consensus::Client) -> Walks {
-        Walks { groups, seen: Arc::default() }
+        Walks { groups, seen: Arc::default(), weaker: None }
+    }
+
+    /// The same client, whose [`ahead`](Self::ahead) and [`expire`](Self::expire) include transitions. Locked versions take none to the
+    /// classes in `weaker`. Needs level 5.
+    pub fn with_transitions(&self, weaker: Vec<ClassName>) -> Walks {
+        Walks { weaker: Some(weaker), ..self.clone() }
     }
 
     /// A page of the buckets after `after` that have a lifecycle, with their cursors; empty at the end. Also returns the partition's last
@@ -62,7 +73,11 @@ impl Walks {
         now_ms: u64,
         deadline: Instant,
     ) -> Result<Lookahead, Error> {
-        Ok(self.ask(partition, &Query::Ahead { bucket, at, now_ms }, deadline).await?.0)
+        let query = match self.weaker.clone() {
+            Some(weaker) => Query::LifecycleAhead { bucket, at, now_ms, weaker },
+            None => Query::Ahead { bucket, at, now_ms },
+        };
+        Ok(self.ask(partition, &query, deadline).await?.0)
     }
 
     /// Remove what is due at `now_ms` of cluster time from the row `at` on, some hundreds of rows at most.
@@ -76,7 +91,27 @@ impl Walks {
         now_ms: u64,
         deadline: Instant,
     ) -> Result<ExpiryStep, Error> {
-        self.command(partition, &Command::Expire { bucket, from, at, now_ms }, deadline).await
+        let command = match self.weaker.clone() {
+            Some(weaker) => Command::LifecycleStep { bucket, from, at, now_ms, weaker },
+            None => Command::Expire { bucket, from, at, now_ms },
+        };
+        self.command(partition, &command, deadline).await
+    }
+
+    /// A page of the restores and uploads that are overdue. An empty `from` begins the search. Needs level 5.
+    pub async fn overdue(&self, partition: GroupId, from: Vec<u8>, cutoff: Cutoff, deadline: Instant) -> Result<OverduePage, Error> {
+        Ok(self.ask(partition, &Query::Overdue { from, cutoff }, deadline).await?.0)
+    }
+
+    /// End what is still overdue of one such page. Returns the uploads that were aborted.
+    pub async fn end_overdue(
+        &self,
+        partition: GroupId,
+        found: Vec<Vec<u8>>,
+        cutoff: Cutoff,
+        deadline: Instant,
+    ) -> Result<Vec<(BucketId, ExpiredItem)>, Error> {
+        self.command(partition, &Command::EndOverdue { found, cutoff }, deadline).await
     }
 
     /// Which of `asked` (at most 10,000) a partition references now.

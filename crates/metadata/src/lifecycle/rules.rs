@@ -1,9 +1,9 @@
-//! Which versions and uploads are due to expire under a lifecycle at a given cluster time. Pure.
+//! Which versions and uploads are due to expire or change their class under a lifecycle at a given cluster time. Pure.
 //!
 //! Always holds: what is due stays due as time passes, unless its state changes. A row without an age expires only by a date.
 
-use protocol::lifecycle::{Expiration, Filter, Rule};
-use protocol::{Lifecycle, Revision};
+use protocol::lifecycle::{Expiration, Filter, Rule, TRANSITION_BYTES_MIN, Transition, TransitionTime, VARIES_ID};
+use protocol::{ClassName, Lifecycle, Revision};
 
 use crate::rows::Ages;
 use crate::{Lock, Time};
@@ -35,6 +35,10 @@ pub(crate) enum VersionRank {
 pub(crate) struct Judge<'a> {
     rules: Vec<TimedRule<'a>>,
     now_ms: u64,
+    /// The classes that promise less than STANDARD. `None`: unknown, so no transition is due.
+    weaker: Option<&'a [ClassName]>,
+    /// Archive classes take objects of any size.
+    archives_small: bool,
 }
 
 /// A rule, and the last revisions that are old enough for it.
@@ -43,6 +47,7 @@ struct TimedRule<'a> {
     expiration: Option<Revision>,
     noncurrent: Option<Revision>,
     upload: Option<Revision>,
+    transitions: Vec<(Transition, Option<Revision>)>,
 }
 
 /// Every revision is old enough.
@@ -50,11 +55,15 @@ const ALL: Revision = Revision(u64::MAX);
 
 impl<'a> Judge<'a> {
     /// When cluster time is `now_ms`.
-    pub fn new(lifecycle: &'a Lifecycle, ages: &Ages, now_ms: u64) -> Judge<'a> {
+    pub fn new(lifecycle: &'a Lifecycle, ages: &Ages, now_ms: u64, weaker: Option<&'a [ClassName]>) -> Judge<'a> {
         // Days end at midnight: what was made at t goes at the first midnight that is no earlier than t and so many days.
         let days_ago = |days: u32| {
             let midnight_ms = now_ms - now_ms % lifecycle.day_ms.max(1);
             midnight_ms.checked_sub(u64::from(days).checked_mul(lifecycle.day_ms)?).and_then(|made_ms| ages.made_by(made_ms))
+        };
+        let last_due = |due| match due {
+            TransitionTime::Days(days) | TransitionTime::Noncurrent { days, .. } => days_ago(days),
+            TransitionTime::At(time_ms) => (time_ms <= now_ms).then_some(ALL),
         };
         let timed = |rule: &'a Rule| TimedRule {
             rule,
@@ -65,8 +74,10 @@ impl<'a> Judge<'a> {
             },
             noncurrent: rule.noncurrent.and_then(|noncurrent| days_ago(noncurrent.days)),
             upload: rule.abort_days.and_then(days_ago),
+            transitions: rule.transitions.iter().map(|transition| (*transition, last_due(transition.due))).collect(),
         };
-        Judge { rules: lifecycle.rules.iter().filter(|rule| rule.enabled).map(timed).collect(), now_ms }
+        let archives_small = lifecycle.rules.iter().any(|rule| rule.id == VARIES_ID);
+        Judge { rules: lifecycle.rules.iter().filter(|rule| rule.enabled).map(timed).collect(), now_ms, weaker, archives_small }
     }
 
     /// Whether this lock keeps its version, whatever the rules say.
@@ -79,6 +90,17 @@ impl<'a> Judge<'a> {
         self.rules.iter().any(|timed| timed.dooms(seen))
     }
 
+    /// The class that a version of class `present` is due for. Permission to set rules must not be a way to weaken a locked version.
+    pub fn next_class(&self, seen: &VersionFacts<'_>, present: ClassName, lock: Lock) -> Option<ClassName> {
+        let (weaker, (bytes, _)) = (self.weaker?, seen.object?);
+        let due = self.rules.iter().flat_map(|timed| {
+            let Filter { larger_than, smaller_than, .. } = timed.rule.filter;
+            let is_large_enough = bytes >= TRANSITION_BYTES_MIN || larger_than.or(smaller_than).is_some();
+            timed.due_classes(seen).filter(move |class| is_large_enough || (self.archives_small && class.is_archive()))
+        });
+        due.filter(|class| *class > present && !(weaker.contains(class) && self.is_kept_by(lock))).max()
+    }
+
     /// Whether some rule dooms an upload that was begun at this revision.
     pub fn dooms_upload(&self, key: &str, begun: Revision) -> bool {
         self.rules.iter().any(|timed| timed.upload >= Some(begun) && !timed.rule.filter.is_of_objects() && has_prefix(timed.rule, key))
@@ -86,6 +108,19 @@ impl<'a> Judge<'a> {
 }
 
 impl TimedRule<'_> {
+    fn due_classes(&self, seen: &VersionFacts<'_>) -> impl Iterator<Item = ClassName> {
+        self.transitions.iter().filter_map(move |(transition, last)| {
+            let is_due = match (transition.due, seen.standing) {
+                (TransitionTime::Days(_) | TransitionTime::At(_), VersionRank::Current { .. }) => *last >= Some(seen.revision),
+                (TransitionTime::Noncurrent { newer: kept, .. }, VersionRank::Noncurrent { since, newer }) => {
+                    *last >= Some(since) && kept <= newer
+                }
+                _ => false,
+            };
+            (is_due && has_prefix(self.rule, seen.key) && chooses(&self.rule.filter, seen.object)).then_some(transition.class)
+        })
+    }
+
     fn dooms(&self, seen: &VersionFacts<'_>) -> bool {
         let due = match (seen.standing, seen.object) {
             (VersionRank::Current { .. }, Some(_)) => self.expiration >= Some(seen.revision),

@@ -7,7 +7,7 @@ use protocol::{BucketId, Revision, VersionId};
 use super::rules::{Judge, NEWER_MAX, VersionFacts, VersionRank};
 use crate::error::malformed;
 use crate::rows::{Read, UploadRow, VersionHead, decode, decode_head, extra_of, unreadable};
-use crate::{Error, ExpiryTarget, keys};
+use crate::{Error, ExpiryTarget, Extra, keys};
 
 /// Rows of a key that are looked at to say how many newer objects a version has, where a walk begins at it.
 const ABOVE_ROWS_MAX: u32 = 1024;
@@ -121,15 +121,18 @@ impl<R: Read> Walk<'_, R> {
             VersionHead::Object(head) => (Some((head.bytes, head.tags.as_slice())), head.null),
             VersionHead::Marker(marker) => (None, marker.null),
         };
-        let doomed = self.judge.dooms(&VersionFacts { key: &key, revision, object, standing });
+        let seen = VersionFacts { key: &key, revision, object, standing };
+        let Extra { class, lock, .. } = extra_of(row, value)?;
+        let id = if null { VersionId::Null } else { VersionId::Numbered(revision) };
         let objects = above.as_ref().map_or(0, |above| above.objects.saturating_add(u32::from(is_object)));
         let what = match standing {
             VersionRank::Current { .. } if is_object => ExpiryTarget::Current(revision),
-            _ => ExpiryTarget::Version(revision, if null { VersionId::Null } else { VersionId::Numbered(revision) }),
+            _ => ExpiryTarget::Version(revision, id),
         };
         // A current object is only hidden behind a marker, which no lock forbids.
-        let doomed = doomed && (matches!(what, ExpiryTarget::Current(_)) || !self.judge.is_kept_by(extra_of(row, value)?.lock));
-        let found = doomed.then(|| (key.clone(), what));
+        let doomed = self.judge.dooms(&seen) && (matches!(what, ExpiryTarget::Current(_)) || !self.judge.is_kept_by(lock));
+        let transition = || Some(ExpiryTarget::Transition(revision, id, self.judge.next_class(&seen, class, lock)?));
+        let found = doomed.then_some(what).or_else(transition).map(|what| (key.clone(), what));
         self.above = Some(NewerVersions { key, since: revision, objects });
         Ok(found)
     }
@@ -166,6 +169,5 @@ fn above(rows: &impl Read, bucket: BucketId, key: &str, row: &[u8]) -> Result<Op
 
 /// Key and revision of a version's row.
 fn named(row: &[u8]) -> Result<(String, Revision), Error> {
-    let found = keys::split(row).and_then(|(key, inverted)| Some((key, Revision(!u64::from_be_bytes(inverted.try_into().ok()?)))));
-    found.ok_or_else(|| unreadable(row, "its key is no key"))
+    keys::version_of(row).ok_or_else(|| unreadable(row, "its key is no key"))
 }

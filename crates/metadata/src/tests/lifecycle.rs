@@ -35,7 +35,7 @@ impl Machine {
         machine
     }
 
-    fn set_lifecycle(&mut self, attempt: u64, rules: Vec<Rule>) -> Result<(), Error> {
+    pub fn set_lifecycle(&mut self, attempt: u64, rules: Vec<Rule>) -> Result<(), Error> {
         self.apply(&Command::SetLifecycle { bucket: BUCKET, attempt, lifecycle: Lifecycle { day_ms: DAY, rules } })
     }
 
@@ -49,7 +49,7 @@ impl Machine {
         self.apply::<()>(&Command::MarkAge { revision, now_ms }).unwrap();
     }
 
-    fn cursor(&self) -> Option<Cursor> {
+    pub fn cursor(&self) -> Option<Cursor> {
         self.ask::<Vec<(BucketId, Cursor)>>(&Query::Lifecycles { after: None }).unwrap().pop().map(|(_, cursor)| cursor)
     }
 
@@ -74,6 +74,7 @@ impl Machine {
                     ExpiryTarget::Current(_) => "current".to_string(),
                     ExpiryTarget::Version(Revision(revision), _) => revision.to_string(),
                     ExpiryTarget::Upload(UploadId(id)) => format!("upload {id}"),
+                    ExpiryTarget::Transition(..) => panic!("these rules have none"),
                 };
                 format!("{} {what}", gone.key)
             }));
@@ -519,6 +520,7 @@ fn agrees(rules: Vec<AnyRule>, ops: Vec<Op>) -> bool {
                     ExpiryTarget::Current(_) => format!("{} current", gone.key),
                     ExpiryTarget::Version(Revision(revision), _) => format!("{} {revision}", gone.key),
                     ExpiryTarget::Upload(UploadId(id)) => format!("{} upload {id}", gone.key),
+                    ExpiryTarget::Transition(..) => panic!("these rules have none"),
                 };
                 if !expired.gone.iter().all(|gone| doomed.contains(&what(gone))) {
                     return false;

@@ -1,0 +1,87 @@
+//! The class of a new version, RestoreObject, and what reads and listings show of both.
+//!
+//! Always holds: the version's row alone says whether it is restored. No gateway compares the end with its own clock, so all agree.
+
+use super::{Operations, http_date, soon, timestamp};
+use crate::details::{invalid_argument, malformed};
+use crate::{class, error, version};
+use http::{HeaderMap, HeaderValue, StatusCode};
+use metadata::client::CommandOutcome;
+use metadata::{BucketRef, Client, Extra, Terms};
+use placement::level::LEVEL_5;
+use protocol::ClassName;
+use s3s::dto::{RestoreObjectInput, RestoreObjectOutput, RestoreRequest, RestoreStatus, Tier};
+use s3s::{S3Request, S3Response, S3Result};
+use std::sync::atomic::{AtomicBool, Ordering};
+
+const DAYS_MAX: u64 = 36_500;
+
+impl Operations {
+    /// The class that a request asks for its new version or upload.
+    pub(super) async fn class_of_new(&self, bucket: &str, headers: &HeaderMap) -> S3Result<ClassName> {
+        let named = headers.get(class::HEADER).filter(|name| !name.is_empty());
+        let class = named.map_or(Ok(ClassName::Standard), |name| class::parse(name.to_str().unwrap_or_default()))?;
+        if class != ClassName::Standard {
+            self.require_classes(bucket).await?;
+        }
+        Ok(class)
+    }
+
+    /// 501 while a node runs a release without classes. A caller that the bucket refuses learns nothing of the nodes.
+    pub(super) async fn require_classes(&self, bucket: &str) -> S3Result<()> {
+        self.bucket_access(bucket, soon()).await?;
+        self.cluster.placement.require_level_of(LEVEL_5, soon()).await.map_err(error::of_level)
+    }
+
+    pub(super) async fn restore_object(&self, req: S3Request<RestoreObjectInput>) -> S3Result<S3Response<RestoreObjectOutput>> {
+        let input = req.input;
+        let named = version::named(input.version_id.as_deref())?;
+        let days = days_of(input.restore_request.unwrap_or_default())?;
+        self.require_classes(&input.bucket).await?;
+        // Cluster time lags after an outage, which would shorten the restore.
+        let now_ms = self.cluster.placement.cluster_time_ms(soon()).await.map_err(error::of_placement)?.max(runtime::time::wall_ms());
+        let until_ms = (now_ms + days * self.day_ms).next_multiple_of(self.day_ms);
+        let (key, was_restored) = (input.key.as_str(), &AtomicBool::new(false));
+        let restore = |metadata: Client, bucket: BucketRef, version, deadline| async move {
+            let CommandOutcome { result, revision } = metadata.restore(&bucket, key, version, until_ms, deadline).await;
+            was_restored.store(matches!(result, Ok((_, true))), Ordering::Relaxed);
+            CommandOutcome { result: result.map(|(changed, _)| changed), revision }
+        };
+        let (id, mut headers) = self.change_version(&input.bucket, key, named, Terms::default(), restore).await?;
+        headers.extend(version::headers(false, id.as_deref()));
+        let mut response = S3Response::with_headers(RestoreObjectOutput::default(), headers);
+        if !was_restored.load(Ordering::Relaxed) {
+            response.extensions.insert(StatusCode::ACCEPTED);
+        }
+        Ok(response)
+    }
+}
+
+/// A tier names the longest wait. Every restore is ready at once, which meets all of them.
+fn days_of(request: RestoreRequest) -> S3Result<u64> {
+    let mut tiers = request.glacier_job_parameters.map(|job| job.tier).into_iter().chain(request.tier);
+    if !tiers.all(|tier| [Tier::EXPEDITED, Tier::STANDARD, Tier::BULK].contains(&tier.as_str())) {
+        return Err(malformed("Tier must be Expedited, Standard or Bulk"));
+    }
+    let days = request.days.ok_or_else(|| malformed("a RestoreRequest needs Days"))?;
+    let valid = u64::try_from(days).ok().filter(|days| (1..=DAYS_MAX).contains(days));
+    valid.ok_or_else(|| invalid_argument("Days", &days.to_string(), format!("A restore lasts 1 to {DAYS_MAX} days.")))
+}
+
+/// What GET and HEAD show. As in S3, they do not name STANDARD.
+pub(super) fn headers(extra: &Extra) -> HeaderMap {
+    let mut headers = HeaderMap::new();
+    if extra.class != ClassName::Standard {
+        headers.insert(class::HEADER, HeaderValue::from_static(extra.class.as_str()));
+    }
+    if let Some(end) = extra.restored_until_ms.and_then(http_date) {
+        let text = format!("ongoing-request=\"false\", expiry-date=\"{}\"", end.to_str().unwrap_or_default());
+        headers.insert("x-amz-restore", HeaderValue::try_from(text).expect("a date fits a header"));
+    }
+    headers
+}
+
+/// What a listing shows of a restore, if the client asks for it.
+pub(super) fn restore_status(extra: &Extra) -> Option<RestoreStatus> {
+    Some(RestoreStatus { is_restore_in_progress: Some(false), restore_expiry_date: Some(timestamp(extra.restored_until_ms?)) })
+}

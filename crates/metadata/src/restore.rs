@@ -1,0 +1,41 @@
+//! Restores of archived versions. A restore copies no bytes: it lets gateways serve the version until a command ends it.
+//!
+//! Always holds: a version has a row in [`keys::RESTORES`] exactly if its extra facts name a restore, and both have the same end.
+
+use consensus::RowsMut;
+use protocol::{BucketId, ClassName, Revision, Version, VersionId};
+
+use crate::events::{self, EventKind, Origin};
+use crate::rows::{Read, next_revision, unreadable, write, write_with};
+use crate::{Error, Extra, TaggedVersion, amend, keys};
+
+/// Restore the key's current version, or the one that is named, or give its restore a new end. Also returns whether it had one.
+pub(crate) fn begin(
+    rows: &mut RowsMut<'_>,
+    (bucket, key, origin): (BucketId, &str, Option<&Origin>),
+    id: Option<VersionId>,
+    until_ms: u64,
+) -> Result<(TaggedVersion, bool), Error> {
+    let (mut place, mut class, mut was_restored) = (Revision(0), ClassName::Standard, false);
+    let set = |rows: &mut RowsMut<'_>| {
+        amend::version(rows, bucket, key, id, |record, extra| {
+            (place, class, was_restored) = (record.revision, extra.class, extra.restored_until_ms.replace(until_ms).is_some());
+            if class.is_archive() { Ok(()) } else { Err(Error::NotArchived) }
+        })
+    };
+    let changed = events::noting(rows, (bucket, key, origin), set, |_| (EventKind::RestoreBegun, id))?;
+    write(rows, &keys::restore(bucket, key, place), &until_ms);
+    // Each event needs a revision of its own.
+    let revision = events::noting(rows, (bucket, key, origin), next_revision, |_| (EventKind::Restored { class, until_ms }, id))?;
+    Ok((TaggedVersion { revision, ..changed }, was_restored))
+}
+
+/// End the restore of the version at `place`, at `now_ms` of cluster time.
+pub(crate) fn end(rows: &mut RowsMut<'_>, bucket: BucketId, key: &str, place: Revision, now_ms: u64) -> Result<(), Error> {
+    let row = keys::object(bucket, key, place);
+    let (extra, version) = rows.row_with::<Version>(&row)?.ok_or_else(|| unreadable(&row, "a restored version is missing"))?;
+    write_with(rows, &row, &Extra { restored_until_ms: None, ..extra }, &version);
+    rows.remove(&keys::restore(bucket, key, place));
+    let origin = Origin { time_ms: now_ms, ..Origin::default() };
+    events::noting(rows, (bucket, key, Some(&origin)), next_revision, |_| (EventKind::RestoreEnded, Some(version.id()))).map(drop)
+}
