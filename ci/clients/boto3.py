@@ -270,6 +270,13 @@ def lifecycle():
             "Filter": {"And": {"Prefix": "a", "Tags": [{"Key": "k", "Value": "v"}], "ObjectSizeGreaterThan": 5}},
             "NoncurrentVersionExpiration": {"NoncurrentDays": 3, "NewerNoncurrentVersions": 2},
         },
+        {
+            "ID": "archive",
+            "Status": "Enabled",
+            "Filter": {"Prefix": "old/"},
+            "Transitions": [{"Days": 30, "StorageClass": "STANDARD_IA"}, {"Days": 90, "StorageClass": "GLACIER"}],
+            "NoncurrentVersionTransitions": [{"NoncurrentDays": 7, "NewerNoncurrentVersions": 2, "StorageClass": "DEEP_ARCHIVE"}],
+        },
         {"ID": "uploads", "Status": "Enabled", "Filter": {"Prefix": ""}, "AbortIncompleteMultipartUpload": {"DaysAfterInitiation": 7}},
         {"ID": "markers", "Status": "Enabled", "Filter": {"Prefix": "m"}, "Expiration": {"ExpiredObjectDeleteMarker": True}},
     ]
@@ -282,7 +289,7 @@ def lifecycle():
     wrong = (
         ([one, one], "InvalidArgument"),
         ([{**one, "Expiration": {"Days": 0}}], "InvalidArgument"),
-        ([{**one, "Transitions": [{"Days": 1, "StorageClass": "GLACIER"}]}], "NotImplemented"),
+        ([{**one, "Transitions": [{"Days": 1, "StorageClass": "COLD"}]}], "InvalidStorageClass"),
         ([{"ID": "x", "Status": "Enabled", "Filter": {"Prefix": ""}}], "InvalidRequest"),
     )
     for bad, code in wrong:
@@ -292,6 +299,19 @@ def lifecycle():
     s3.delete_bucket_lifecycle(Bucket=bucket)
     must(code_of(s3.get_bucket_lifecycle_configuration, Bucket=bucket) == "NoSuchLifecycleConfiguration", "a lifecycle stays")
     s3.delete_bucket(Bucket=bucket)
+
+
+def archive(file: str) -> None:
+    named = {"Bucket": BUCKET, "Key": "archived"}
+    s3.upload_file(file, **named, ExtraArgs={"StorageClass": "GLACIER"})
+    must(s3.head_object(**named)["StorageClass"] == "GLACIER", "another class")
+    must(code_of(s3.get_object, **named) == "InvalidObjectState", "served without a restore")
+    statuses = [s3.restore_object(**named, RestoreRequest={"Days": days})["ResponseMetadata"]["HTTPStatusCode"] for days in (1, 2)]
+    must(statuses == [202, 200], f"two restores gave {statuses}")
+    [listed] = s3.list_objects_v2(Bucket=BUCKET, Prefix="archived", OptionalObjectAttributes=["RestoreStatus"])["Contents"]
+    must(listed["RestoreStatus"]["IsRestoreInProgress"] is False, f"{listed}")
+    compare(file, s3.get_object(**named)["Body"])
+    s3.delete_object(**named)
 
 
 step("create", create)
@@ -317,4 +337,5 @@ step("versions", versions)
 step("tags", tags)
 step("bucket tags", bucket_tags)
 step("lifecycle", lifecycle)
+step("archive and restore", archive, LARGE)
 step("delete", delete)

@@ -56,6 +56,14 @@ resource "aws_s3_bucket_lifecycle_configuration" "records" {
     filter {
       prefix = "logs/"
     }
+    transition {
+      days          = 0
+      storage_class = "INTELLIGENT_TIERING"
+    }
+    transition {
+      days          = 10
+      storage_class = "GLACIER"
+    }
     expiration {
       days = 30
     }
@@ -78,6 +86,10 @@ resource "aws_s3_bucket_lifecycle_configuration" "records" {
     id     = "leftovers"
     status = "Enabled"
     filter {}
+    noncurrent_version_transition {
+      noncurrent_days = 1
+      storage_class   = "GLACIER_IR"
+    }
     noncurrent_version_expiration {
       noncurrent_days = 7
     }

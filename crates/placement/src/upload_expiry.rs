@@ -61,3 +61,11 @@ impl Client {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn the_bytes_of_the_row_stay_as_documented() {
+        assert_eq!(protocol::wire::encode(&super::UploadExpiry { after_ms: Some(300) }), [1, 1, 0xac, 2]);
+    }
+}

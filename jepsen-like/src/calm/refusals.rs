@@ -111,12 +111,7 @@ fn not_there(object: &Object) -> Vec<Case> {
         (put(own("PUT").header("x-amz-expected-bucket-owner", "123456789012")), 403, "AccessDenied"),
         (put(own("PUT").header("x-amz-object-lock-legal-hold", "ON")), 400, "InvalidRequest"),
     ];
-    let refused = [
-        ("x-amz-server-side-encryption", "aws:kms:dsse"),
-        ("x-amz-write-offset-bytes", "1"),
-        ("x-amz-storage-class", "GLACIER"),
-        ("x-amz-checksum-sha512", "AAAA"),
-    ];
+    let refused = [("x-amz-server-side-encryption", "aws:kms:dsse"), ("x-amz-write-offset-bytes", "1"), ("x-amz-checksum-sha512", "AAAA")];
     cases.extend(refused.map(|(name, value)| (put(own("PUT").header(name, value)), 501, "NotImplemented")));
     cases
 }
@@ -141,7 +136,7 @@ fn documents(bucket: &str) -> Vec<Case> {
     let days = |days: u32| format!("<Expiration><Days>{days}</Days></Expiration>");
     let abort = "<AbortIncompleteMultipartUpload><DaysAfterInitiation>1</DaysAfterInitiation></AbortIncompleteMultipartUpload>";
     let noon = "<Expiration><Date>2050-01-01T12:00:00Z</Date></Expiration>";
-    let moved = "<Transition><Days>30</Days><StorageClass>GLACIER</StorageClass></Transition>";
+    let moved = "<Transition><Days>30</Days><StorageClass>COLD</StorageClass></Transition>";
     vec![
         (delete(stays).header("x-amz-checksum-crc32", "AAAAAA=="), 400, "BadDigest"),
         (delete(stays).header("content-md5", "AAAAAAAAAAAAAAAAAAAAAA=="), 400, "BadDigest"),
@@ -159,7 +154,7 @@ fn documents(bucket: &str) -> Vec<Case> {
         (rules(&(rule("r", all, &days(1)) + &rule("r", all, &days(2)))), 400, "InvalidArgument"),
         (rules(&rule("r", all, "")), 400, "InvalidRequest"),
         (rules(&rule("r", tagged, abort)), 400, "InvalidRequest"),
-        (rules(&rule("r", all, moved)), 501, "NotImplemented"),
+        (rules(&rule("r", all, moved)), 400, "InvalidStorageClass"),
     ]
 }
 

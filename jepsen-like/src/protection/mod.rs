@@ -1,8 +1,9 @@
-//! Workloads for what protects objects: permissions, locks and encryption. Each has its own buckets and its own model, and judges every
-//! answer as it comes. Their requests are not in the history.
+//! Workloads for what protects objects: permissions, locks, encryption and storage classes. Each has its own buckets and its own model,
+//! and judges every answer as it comes. Their requests are not in the history.
 //!
 //! Always holds: a 5xx or a lost answer proves nothing, and its request may take effect at any later time.
 
+mod classes;
 mod customer_key;
 mod encryption;
 pub mod guarded;
@@ -28,6 +29,7 @@ enum Model {
     Permission(permission::Buckets),
     Lock(lock::Versions),
     Encryption(encryption::Objects),
+    Classes(classes::ClassedVersions),
 }
 
 impl Workload {
@@ -36,6 +38,7 @@ impl Workload {
         let model = match kind {
             Protection::Permission => Model::Permission(permission::Buckets::begin(&trial).await?),
             Protection::Lock => Model::Lock(lock::Versions::begin(&trial).await?),
+            Protection::Classes => Model::Classes(classes::ClassedVersions::begin(&trial).await?),
             Protection::Encryption => Model::Encryption(encryption::Objects::begin(&trial).await?),
         };
         Ok(Workload { trial, model })
@@ -46,6 +49,7 @@ impl Workload {
         match &mut self.model {
             Model::Permission(buckets) => buckets.work(&self.trial, until).await,
             Model::Lock(versions) => versions.work(&self.trial, until).await,
+            Model::Classes(versions) => versions.work(&self.trial, until).await,
             Model::Encryption(objects) => objects.work(&self.trial, until).await,
         }
     }
@@ -55,6 +59,7 @@ impl Workload {
         let ended = match &mut self.model {
             Model::Permission(buckets) => buckets.end(&self.trial).await,
             Model::Lock(versions) => versions.end(&self.trial).await,
+            Model::Classes(versions) => versions.end(&self.trial).await,
             Model::Encryption(objects) => objects.end(&self.trial).await,
         };
         if let Err(error) = ended {

@@ -94,6 +94,8 @@ pub enum Protection {
     Permission,
     Lock,
     Encryption,
+    /// It needs the knob `day`, of at most 20 s.
+    Classes,
 }
 
 #[derive(Deserialize)]

@@ -106,7 +106,7 @@ fn a_lifecycle_is_shown_as_it_was_set_until_it_is_taken_away() {
             (rule(""), "InvalidRequest"),
             (rule("<Expiration><Days>0</Days></Expiration>"), "InvalidArgument"),
             (rule("<Expiration><Date>2030-01-01T00:00:01.000Z</Date></Expiration>"), "InvalidArgument"),
-            (rule("<Transition><Days>1</Days><StorageClass>GLACIER</StorageClass></Transition>"), "NotImplemented"),
+            (rule("<Transition><Days>1</Days><StorageClass>COLD</StorageClass></Transition>"), "InvalidStorageClass"),
             (rule("<Expiration><Days>1</Days><Whenever/></Expiration>"), "MalformedXML"),
             (format!("{}{}", rule(days), rule(days)), "InvalidArgument"),
             (rule(days).replace("<Filter/>", ""), "MalformedXML"),

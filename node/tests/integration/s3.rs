@@ -384,9 +384,7 @@ fn headers_and_metadata_are_kept_and_unknown_ones_refused() {
         let answered =
             client.call_whole(&Request::object("GET", "bucket", "k").query("response-content-type", "text/other")).await.unwrap();
         assert_eq!(answered.0["content-type"], "text/other");
-        for (name, value) in
-            [("x-amz-server-side-encryption", "aws:kms:dsse"), ("x-amz-storage-class", "GLACIER"), ("x-amz-write-offset-bytes", "1")]
-        {
+        for (name, value) in [("x-amz-server-side-encryption", "aws:kms:dsse"), ("x-amz-write-offset-bytes", "1")] {
             let refused = Request::object("PUT", "bucket", "refused").source(Content::new(1, 10)).header(name, value);
             assert_eq!(status(client.call_whole(&refused).await), 501, "{name}: {value}");
         }

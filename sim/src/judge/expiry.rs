@@ -1,11 +1,11 @@
-//! [`Expiry`] checks that lifecycles remove only what matches a rule and is old enough by cluster time. It replays a partition's commands
-//! without the product's state machine.
+//! [`Expiry`] checks that lifecycles remove or transition only what matches a rule and is old enough by cluster time.
+//! It replays a partition's commands without the product's state machine.
 
 use super::replies::accepted;
 use crate::violation::Violation;
 use metadata::commands::Command;
 use metadata::{AppliedWrite, CompletedUpload, ExpiredItem, ExpiryStep, ExpiryTarget, TaggedVersion};
-use protocol::lifecycle::{Expiration, Filter, Rule};
+use protocol::lifecycle::{Expiration, Filter, Rule, TransitionTime};
 use protocol::{BucketId, Lifecycle, Record, Revision, UploadId, VersionId};
 use std::collections::BTreeMap;
 use std::fmt;
@@ -87,7 +87,8 @@ impl Expiry {
                 self.lifecycles.insert(*bucket, lifecycle.clone());
             }
             Command::MarkAge { now_ms, .. } if accepted::<()>(reply).is_some() => self.readings.push(*now_ms),
-            Command::Expire { bucket, now_ms, .. } => {
+            Command::EndOverdue { cutoff, .. } => self.readings.push(cutoff.now_ms),
+            Command::Expire { bucket, now_ms, .. } | Command::LifecycleStep { bucket, now_ms, .. } => {
                 if let Some(ExpiryStep { gone, .. }) = accepted(reply) {
                     self.readings.push(*now_ms);
                     let wrong = gone.iter().filter_map(|gone| Some((gone, self.unfounded(*bucket, gone, *now_ms)?)));
@@ -135,6 +136,7 @@ impl Expiry {
             (ExpiryTarget::Current(_), None) => self.remove(bucket, &gone.key, VersionId::Null),
             (ExpiryTarget::Version(_, id), _) => self.remove(bucket, &gone.key, id),
             (ExpiryTarget::Upload(id), _) => drop(self.uploads.remove(&(bucket, id))),
+            (ExpiryTarget::Transition(..), _) => {}
         }
     }
 
@@ -180,6 +182,19 @@ impl Expiry {
                     format!("no rule takes {one} that is not current for at most {since}, and has {objects} newer ones that are not")
                 })
             }
+            ExpiryTarget::Transition(revision, _, class) => {
+                let mut from_it = versions.iter().skip_while(|one| one.revision != revision);
+                let Some(one) = from_it.next() else { return Some("it is not there".to_owned()) };
+                let next = from_it.next();
+                let is_due = |time| match (time, next) {
+                    (TransitionTime::Days(days), None) => due(one.made_ms, days),
+                    (TransitionTime::At(time_ms), None) => time_ms <= now_ms,
+                    (TransitionTime::Noncurrent { days, .. }, Some(next)) => due(next.made_ms, days),
+                    _ => false,
+                };
+                let leads_there = |rule: &Rule| rule.transitions.iter().any(|step| step.class == class && is_due(step.due));
+                (!any(one.object.as_ref(), &leads_there)).then(|| format!("no rule gives {class} to {}", said(one)))
+            }
             ExpiryTarget::Upload(id) => match self.uploads.get(&(bucket, id)) {
                 Some(begun_ms) if any(None, &|rule| rule.abort_days.is_some_and(|days| due(*begun_ms, days))) => None,
                 Some(begun_ms) => Some(format!("no rule takes one that was begun at most {} before", ago(now_ms, *begun_ms))),
@@ -205,6 +220,7 @@ fn named(what: ExpiryTarget) -> String {
     match what {
         ExpiryTarget::Current(revision) => format!("the current object (revision {revision})"),
         ExpiryTarget::Version(_, id) => format!("version {id}"),
+        ExpiryTarget::Transition(_, id, _) => format!("the class of version {id}"),
         ExpiryTarget::Upload(id) => format!("upload {:032x}", id.0),
     }
 }

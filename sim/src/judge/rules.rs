@@ -164,7 +164,9 @@ impl Rules {
                     }
                 }
             }
-            Command::Expire { bucket, .. } if let Some(ExpiryStep { gone, .. }) = accepted(reply) => {
+            Command::Expire { bucket, .. } | Command::LifecycleStep { bucket, .. }
+                if let Some(ExpiryStep { gone, .. }) = accepted(reply) =>
+            {
                 for ExpiredItem { key, what, revision, marker } in gone {
                     self.revision = self.revision.max(Some(revision));
                     let standing = self.write(*bucket, &key, &mut fence);
@@ -172,7 +174,7 @@ impl Rules {
                         (ExpiryTarget::Current(_), Some(_)) => standing.made(&key, revision, marker, &mut fence),
                         (ExpiryTarget::Current(_), None) => drop(standing.versions.remove(&(key, VersionId::Null))),
                         (ExpiryTarget::Version(_, id), _) => drop(standing.versions.remove(&(key, id))),
-                        (ExpiryTarget::Upload(_), _) => {}
+                        (ExpiryTarget::Upload(_) | ExpiryTarget::Transition(..), _) => {}
                     }
                 }
             }

@@ -21,7 +21,7 @@ pub fn judge(command: &Command, reply: &[u8], rows: &MemoryRows) -> Vec<Violatio
         Command::Delete { bucket, key, version: None, modified_ms, .. } => {
             made().filter(|write| write.marker).filter_map(|write| wrong(rows, *bucket, key, write.revision, *modified_ms)).collect()
         }
-        Command::Expire { bucket, now_ms, .. } => {
+        Command::Expire { bucket, now_ms, .. } | Command::LifecycleStep { bucket, now_ms, .. } => {
             let hidden = accepted::<ExpiryStep>(reply).into_iter().flat_map(|step| step.gone).filter(|gone| gone.marker.is_some());
             hidden.filter_map(|gone| wrong(rows, *bucket, &gone.key, gone.revision, *now_ms)).collect()
         }

@@ -104,7 +104,7 @@ async fn rare(asker: &mut Asker, home: &Tenant) {
         (preflight(2).header("access-control-request-headers", "no name"), FORBIDDEN, ""),
         (on_host, OK, origin),
         (put(), OK, origin),
-        (put().header("x-amz-storage-class", "GLACIER"), UNSUPPORTED, origin),
+        (put().header("x-amz-write-offset-bytes", "1"), UNSUPPORTED, origin),
         (home.object("DELETE", "other").header("origin", origin), DONE, ""),
     ];
     for (request, outcome, allowed) in cases {

@@ -96,7 +96,7 @@ fn options(home: &Tenant) -> Vec<(Request, Outcome)> {
         ("tagging", &reserved, (400, "InvalidTag")),
         ("x-amz-meta-a", &much, (400, "MetadataTooLarge")),
         ("x-amz-storage-class", "standard", DONE),
-        ("x-amz-storage-class", "GLACIER", UNSUPPORTED),
+        ("x-amz-storage-class", "COLD", (400, "InvalidStorageClass")),
         ("x-amz-website-redirect-location", "other", INVALID),
         ("x-amz-copy-source", "a/b", DONE),
         ("x-amz-trailer", "x-amz-checksum-crc32", DONE),

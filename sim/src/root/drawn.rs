@@ -177,6 +177,7 @@ fn lifecycle(random: &mut ChaCha12Rng) -> Option<Lifecycle> {
         expiration: None,
         noncurrent: None,
         abort_days: Some(random.random_range(1..100)),
+        transitions: Vec::new(),
     };
     let lifecycle = Lifecycle { day_ms: one(random, &[1000, 1000, 2000, 0]), rules: vec![rule; random.random_range(0..3)] };
     random.random_ratio(3, 4).then_some(lifecycle)

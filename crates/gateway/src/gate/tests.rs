@@ -159,8 +159,6 @@ fn what_is_not_built_is_refused_by_name() {
         ("PUT", "/bucket/key?versionId=1", vec![length], "versionId"),
         ("GET", "/bucket/key?torrent", vec![], "torrent"),
         ("GET", "/?x-id=ListDirectoryBuckets", vec![], "x-id"),
-        ("POST", "/bucket/key?restore", vec![length], "restore"),
-        ("PUT", "/bucket/key", vec![length, ("x-amz-storage-class", "GLACIER")], "x-amz-storage-class"),
         ("PUT", "/bucket/key", vec![length, ("x-amz-object-lock-event-hold", "ON")], "x-amz-object-lock-event-hold"),
         ("PUT", "/bucket/key", vec![length, ("x-amz-checksum-sha512", "x")], "x-amz-checksum-sha512"),
         ("PUT", "/bucket/key", vec![length, ("x-amz-checksum-xxhash128", "x")], "x-amz-checksum-xxhash128"),
@@ -297,7 +295,7 @@ fn headers_in_a_presigned_query_are_headers() {
     let signed = PRESIGNED.replace("SignedHeaders=host", "SignedHeaders=host%3Bx-amz-checksum-crc32");
     let (_, headers) = admit_presigned("PUT", &format!("/b-1/k?{signed}&{early}"), Some("1")).unwrap();
     assert_eq!(headers["x-amz-checksum-crc32"], "AAAAAA==");
-    for extra in ["x-amz-storage-class=GLACIER", "x-amz-write-offset-bytes=1", "x-amz-%00=a"] {
+    for extra in ["x-amz-write-offset-bytes=1", "x-amz-%00=a"] {
         assert_eq!(admit_presigned("PUT", &format!("/b-1/k?{PRESIGNED}&{extra}"), Some("1")).unwrap_err(), NotImplemented, "{extra}");
     }
 }
@@ -413,11 +411,12 @@ fn table_as_markdown() -> String {
             headers.join(", ")
         ));
     }
-    // The page defines these three abbreviations above the table.
+    // The page defines these abbreviations above the table.
     let checksums =
         "`x-amz-checksum-crc32`, `x-amz-checksum-crc32c`, `x-amz-checksum-crc64nvme`, `x-amz-checksum-sha1`, `x-amz-checksum-sha256`";
     let digests = "`x-amz-decoded-content-length`, `x-amz-trailer`, `x-amz-sdk-checksum-algorithm` (*algorithm*), *checksum headers*";
     text.replace("CRC32, CRC32C, CRC64NVME, SHA1, SHA256", "*algorithm*")
+        .replace(&protocol::ClassName::ALL.map(protocol::ClassName::as_str).join(", "), "*class*")
         .replace(checksums, "*checksum headers*")
         .replace(digests, "*body digests*")
 }

@@ -169,3 +169,14 @@ async fn success_is_told_as_asked(client: &Client) {
         }
     }
 }
+
+#[test]
+fn a_form_chooses_the_storage_class() {
+    block_on(async {
+        let (client, _server) = served().await;
+        let form = |class| Form::signed(&[("key", "key"), ("x-amz-storage-class", class)], &[]).post(b"hello");
+        expect(&client, form("COLD"), 400, ">InvalidStorageClass<").await;
+        expect(&client, form("ONEZONE_IA"), 204, "").await;
+        expect(&client, Request::bucket("GET", "bucket"), 200, "<StorageClass>ONEZONE_IA<").await;
+    });
+}

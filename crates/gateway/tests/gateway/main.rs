@@ -4,6 +4,7 @@
 
 mod abandoned;
 mod attributes;
+mod classes;
 mod cluster;
 mod cors;
 mod edge;

@@ -1,6 +1,7 @@
 //! Tests of the state machine over rows in memory.
 
 mod claims;
+mod classes;
 mod events;
 mod extra;
 mod golden;

@@ -47,7 +47,7 @@ fn parameters(place: &Place) -> Vec<Case> {
         unsupported(put().query("versionId", "null")),
         unsupported(put().query("partNumber", "1")),
         unsupported(put().query("uploadId", "1")),
-        unsupported(place.object("POST", KEY).query("restore", "")),
+        refused(place.object("POST", KEY).query("restore", ""), 400, "MalformedXML"),
         good(get().query("x-id", "GetObject")),
         good(get().query("x-id", "CopyObject").query("X-Amz-Unknown", "1")),
         bad_argument(get().query("versionId", "null").query("versionId", "null")).text("ArgumentName", "versionId"),

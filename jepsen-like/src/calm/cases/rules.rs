@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::super::ask::Calm;
 use super::super::buckets::leaves;
-use super::case::{Case, Place, bad_argument, bad_document, bad_request, good, refused, unsupported};
+use super::case::{Case, Place, bad_argument, bad_document, bad_request, good, refused};
 use crate::s3::{Element, Payload, Request};
 
 const MINIMUM: &str = "x-amz-transition-default-minimum-object-size";
@@ -130,7 +130,9 @@ fn unsound(place: &Place) -> Vec<Case> {
         bad_request(many(130, &within("Prefix", &"p".repeat(1024)))),
         bad_request(doing(DAYS).payload(Payload::Unsigned)),
         refused(selecting(&all_of(&[TAG, TAG])), 400, "InvalidTag"),
-        unsupported(doing(&format!("{DAYS}<NoncurrentVersionTransition><NoncurrentDays>1</NoncurrentDays></NoncurrentVersionTransition>"))),
+        bad_document(doing(&format!(
+            "{DAYS}<NoncurrentVersionTransition><NoncurrentDays>1</NoncurrentDays></NoncurrentVersionTransition>"
+        ))),
         bad_document(filtering("<Suffix>.log</Suffix>")),
     ]
 }

@@ -154,7 +154,7 @@ fn links(place: &Place) -> Vec<Case> {
         malformed(reworded(get(), |target, _| *target = target.replace("X-Amz-Signature=", "own="))),
         malformed(reworded(get(), |target, _| *target = target.replace("aws4_request", "aws5_request"))),
         malformed(reworded(get(), |target, _| *target = target.replace("X-Amz-Date=", "X-Amz-Date=0"))),
-        unsupported(put("linked").query("x-amz-storage-class", "GLACIER")),
+        refused(put("linked").query("x-amz-storage-class", "COLD"), 400, "InvalidStorageClass"),
         refused(with_unsigned(put("linked"), "x-amz-tagging", "a=1"), 403, "AccessDenied"),
         refused(with_unsigned(place.object("PUT", "linked").auth(LINK), "x-amz-copy-source", "/a/b"), 403, "AccessDenied"),
         mismatch(tampered(put("linked"), |tamper| tamper.unsigned_query = "&x-amz-meta-a=1".to_owned())),

@@ -126,7 +126,7 @@ impl Guarded {
             (untested(good.replace(ACCOUNT, "000000000002")), INVALID_ARGUMENT),
             (untested(good.replace(":sqs:", ":sns:")), INVALID_ARGUMENT),
             (untested(good.replace("ObjectAcl:Put", "ObjectAcl:Get")), INVALID_ARGUMENT),
-            (untested(good.replace("ObjectAcl:Put", "ObjectRestore:*")), NOT_IMPLEMENTED),
+            (untested(good.replace("ObjectAcl:Put", "Replication:*")), NOT_IMPLEMENTED),
             (untested(good.replace("<Id>all", &format!("<Id>{}", "a".repeat(256)))), INVALID_ARGUMENT),
             (untested(filtered(&["prefix", "Prefix"])), INVALID_ARGUMENT),
             (untested(filtered(&["infix"])), INVALID_ARGUMENT),

@@ -65,7 +65,7 @@ fn links_may_have_parameters_of_one_s_own() {
         // Of an empty body, as an SDK puts it there that knows no other yet.
         let early = link().query("x-amz-checksum-crc32", "AAAAAA==").query("x-amz-sdk-checksum-algorithm", "CRC32");
         assert_eq!(site.served(early).await.len(), 1);
-        assert_eq!(site.refusal(link().query("x-amz-storage-class", "GLACIER")).await, "501 NotImplemented");
+        assert_eq!(site.refusal(link().query("x-amz-storage-class", "COLD")).await, "400 InvalidStorageClass");
         let unsigned = Tamper { unsigned_query: "&x-user=jo".into(), ..Tamper::default() };
         assert_eq!(site.refusal(link().tamper(unsigned)).await, "403 SignatureDoesNotMatch");
         // Repeated ones are signed in the order of their values.

@@ -308,6 +308,23 @@ mod tests {
     }
 
     #[test]
+    fn beside_an_older_replica_transitions_are_refused_as_that_replica_refuses_them() {
+        use protocol::lifecycle::{Transition, TransitionTime};
+        let mut model = Model::founded(1, 1, 6);
+        create(&mut model, "a");
+        let mut lifecycle = lifecycle(9);
+        lifecycle.rules[0].transitions.push(Transition { class: protocol::ClassName::Glacier, due: TransitionTime::Days(1) });
+        let plain = Command::BeginSetLifecycle { name: "a".into(), lifecycle: Some(lifecycle) };
+        let wrapped = Command::InBucket { id: BucketId(1), command: wire::encode(&plain) };
+        for (command, why) in [(wrapped, "this command names no bucket"), (plain, "the root group cannot read this command")] {
+            model.0.set_version(6);
+            assert_eq!(model.apply(command.clone()).result, Err(Error::Malformed(why.into())));
+            model.0.set_version(7);
+            model.apply(command).result.unwrap();
+        }
+    }
+
+    #[test]
     fn the_bytes_of_the_rows_stay_as_documented() {
         assert_eq!(key(TAGS, "ab"), b"bucket-tags/ab");
         assert_eq!(wire::encode(&tags(&[("k", "v")])), [1, 1, 1, b'k', 1, b'v']);

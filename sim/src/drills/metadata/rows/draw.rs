@@ -6,7 +6,7 @@ use metadata::{Etags, Extra, Lock, LockMode, Preconditions, Retention, Time};
 use protocol::encryption::{Envelope, Fingerprint, Form, MasterKey, WrappedKey};
 use protocol::lifecycle::DAY_MS;
 use protocol::record::{Headers, run};
-use protocol::{BlobId, BlobRef, Body, Checksum, ChecksumKind, VolumeId, WriterId};
+use protocol::{BlobId, BlobRef, Body, Checksum, ChecksumKind, ClassName, VolumeId, WriterId};
 use rand::Rng;
 use rand::seq::IndexedRandom;
 use rand_chacha::ChaCha12Rng;
@@ -132,7 +132,8 @@ impl Draw {
         let chance = if may_lock { 0.3 } else { 0.01 };
         let lock = Lock { retention: self.maybe(chance, Draw::retention), hold: self.maybe(chance, |draw| draw.chance(0.5)) };
         let encryption = self.maybe(if must_encrypt { 0.9 } else { 0.4 }, Draw::envelope).map(Box::new);
-        Extra { acl: self.maybe(0.4, Draw::acl).unwrap_or_default(), encryption, lock, ..Extra::default() }
+        let class = self.maybe(0.5, |draw| draw.one(&ClassName::ALL)).unwrap_or_default();
+        Extra { acl: self.maybe(0.4, Draw::acl).unwrap_or_default(), encryption, lock, class, ..Extra::default() }
     }
 
     pub fn origin(&mut self) -> Origin {

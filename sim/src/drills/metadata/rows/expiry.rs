@@ -19,7 +19,7 @@ struct Row {
 }
 
 /// Markers and uploads have neither tags nor a size.
-fn selects(filter: &Filter, key: &str, object: Option<&Record>) -> bool {
+pub fn selects(filter: &Filter, key: &str, object: Option<&Record>) -> bool {
     key.starts_with(filter.prefix.as_deref().unwrap_or_default())
         && filter.tags.iter().all(|tag| object.is_some_and(|object| object.tags.contains(tag)))
         && filter.larger_than.is_none_or(|bytes| object.is_some_and(|object| object.bytes > bytes))
@@ -42,7 +42,7 @@ impl Model {
     }
 
     /// Whether so many days, and the rest of the last one, have passed since the first mark that covers `revision`.
-    fn is_old(&self, group: GroupId, revision: Revision, days: u32) -> bool {
+    pub fn is_old(&self, group: GroupId, revision: Revision, days: u32) -> bool {
         let mark = self.marks.get(&group).into_iter().flatten().find(|(marked, _)| *marked >= revision);
         mark.is_some_and(|(_, made_ms)| (made_ms + u64::from(days) * DAY_MS).next_multiple_of(DAY_MS) <= self.draw.now_ms)
     }
@@ -58,9 +58,7 @@ impl Model {
         if nth == 0 {
             return is_over && (stored.record().is_some() || versions.len() == 1);
         }
-        let lock = stored.extra.lock;
-        let is_locked = lock.hold == Some(true) || lock.retention.is_some_and(|retention| now_ms < retention.until_ms);
-        !is_locked
+        !stored.is_locked(now_ms)
             && rule.noncurrent.is_some_and(|noncurrent| {
                 let newer = versions[1..nth].iter().filter_map(StoredVersion::record).take(noncurrent.newer as usize).count();
                 newer == noncurrent.newer as usize && self.is_old(group, versions[nth - 1].version.revision(), noncurrent.days)
@@ -80,6 +78,10 @@ impl Model {
                     ExpiryTarget::Version(revision, stored.version.id())
                 };
                 let is_due = rules().any(|rule| selects(&rule.filter, key, object) && self.is_due(group, rule, versions, nth));
+                let (what, is_due) = match self.next_class(group, key, versions, nth) {
+                    Some(class) if !is_due => (ExpiryTarget::Transition(revision, stored.version.id(), class), true),
+                    _ => (what, is_due),
+                };
                 rows.push(Row { at: keys::object(bucket.at.id, key, revision), key: key.clone(), what, is_due });
             }
         }
@@ -167,6 +169,13 @@ impl Model {
             ExpiryTarget::Current(_) => Some(VersionId::Null),
             ExpiryTarget::Version(_, id) => Some(id),
             ExpiryTarget::Upload(id) => self.bucket.uploads.remove(&(key.clone(), id)).and(None),
+            ExpiryTarget::Transition(place, _, class) => {
+                let stored = self.bucket.version_at(key, place)?;
+                stored.extra.class = class;
+                let version = stored.version.clone();
+                self.note(key, EventKind::Transitioned(class), *revision, &version, Some(&origin));
+                None
+            }
         };
         if let Some(id) = removed {
             let stored = self.bucket.find(key, Some(id)).cloned().ok_or_else(|| format!("version {id} of {key:?} expires twice"))?;

@@ -41,11 +41,17 @@ impl Line {
     }
 }
 
-/// A listing shows only owner and initiator.
+/// A listing shows only owner, initiator, class and restore.
 fn listed(extra: &Extra) -> Extra {
     let initiator =
         extra.initiator.as_ref().map(|one| Box::new(Initiator { account: one.account, arn: one.arn.clone(), headers: Vec::new() }));
-    Extra { acl: Acl { owner: extra.acl.owner, grants: None }, initiator, ..Extra::default() }
+    Extra {
+        acl: Acl { owner: extra.acl.owner, grants: None },
+        initiator,
+        class: extra.class,
+        restored_until_ms: extra.restored_until_ms,
+        ..Extra::default()
+    }
 }
 
 fn line_of(listing: Listing, key: &str, stored: &StoredVersion, latest: bool) -> Option<Line> {

@@ -11,6 +11,7 @@
 
 mod bounds;
 mod calls;
+mod classes;
 mod draw;
 mod edges;
 mod expiry;
@@ -62,7 +63,9 @@ async fn step(model: &mut Model, number: usize) -> Verdict {
     match model.draw.below(100) {
         0..19 => model.put(&key).await?,
         19..30 => model.delete(&key).await?,
-        30..42 => model.amend(&key).await?,
+        30..38 => model.amend(&key).await?,
+        38..41 => model.restore(&key).await?,
+        41 => model.end_overdue(group).await?,
         42..47 => model.begin(&key).await?,
         47..59 => model.put_part().await?,
         59..65 => model.end_upload().await?,
@@ -110,6 +113,7 @@ async fn crowd(model: &mut Model) -> Verdict {
         model.mark(group).await?;
         (0..20).for_each(|_| model.draw.pass_time());
         model.expire(group).await?;
+        model.end_overdue(group).await?;
     }
     model.list_all().await
 }

@@ -9,10 +9,13 @@ use metadata::events::EventKind::{self, *};
 use metadata::events::{Event, EventRule, EventRules, KeyEnd, Origin};
 use metadata::{BucketRef, Client, Error, Etags, Extra, Guard, Part, Period, Preconditions, Protection, Retention, Terms, Upload, Walks};
 use protocol::lifecycle::DAY_MS;
-use protocol::{BlobId, BucketId, GroupId, Home, Lifecycle, Record, Revision, UploadId, Version, VersionId, Versioning, key_hash};
+use protocol::{
+    BlobId, BucketId, ClassName, GroupId, Home, Lifecycle, Record, Revision, UploadId, Version, VersionId, Versioning, key_hash,
+};
 use runtime::side;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
+use std::mem::discriminant;
 
 /// The limits that are small in half of the runs.
 const LIMITS: [&str; 9] = [
@@ -27,8 +30,11 @@ const LIMITS: [&str; 9] = [
     "part-bytes",
 ];
 
+/// The classes that promise less than STANDARD.
+pub const WEAKER: [ClassName; 2] = [ClassName::OnezoneIa, ClassName::DeepArchive];
+
 /// What a rule may name, and the kinds that S3 means by it.
-pub const EVENT_NAMES: [(&str, &[EventKind]); 17] = [
+pub const EVENT_NAMES: [(&str, &[EventKind]); 20] = [
     ("s3:ObjectCreated:*", &[Put, Posted, Copied, Completed]),
     ("s3:ObjectRemoved:*", &[Deleted, DeletedBehindMarker]),
     ("s3:LifecycleExpiration:*", &[Expired, ExpiredBehindMarker]),
@@ -44,6 +50,9 @@ pub const EVENT_NAMES: [(&str, &[EventKind]); 17] = [
     ("s3:LifecycleExpiration:DeleteMarkerCreated", &[ExpiredBehindMarker]),
     ("s3:ObjectTagging:Put", &[TagsPut]),
     ("s3:ObjectTagging:Delete", &[TagsDeleted]),
+    ("s3:LifecycleTransition", &[Transitioned(ClassName::Glacier)]),
+    ("s3:ObjectRestore:*", &[RestoreBegun, Restored { class: ClassName::Glacier, until_ms: 0 }, RestoreEnded]),
+    ("s3:ObjectRestore:Delete", &[RestoreEnded]),
     ("ObjectCreated:Put", &[]),
     ("s3:Object:*", &[]),
 ];
@@ -119,8 +128,9 @@ pub fn judge<T: Debug>(what: &str, result: Result<T, Error>, refusals: &[Error])
 
 pub fn matches(rule: &EventRule, kind: EventKind, key: &str) -> bool {
     let holds = |end: &Option<KeyEnd>, test: &dyn Fn(&str) -> bool| end.as_ref().is_none_or(|end| test(&end.plain));
-    EVENT_NAMES.iter().any(|(name, kinds)| kinds.contains(&kind) && rule.events.iter().any(|event| event == name))
-        && holds(&rule.prefix, &|prefix| key.starts_with(prefix))
+    EVENT_NAMES.iter().any(|(name, kinds)| {
+        kinds.iter().any(|one| discriminant(one) == discriminant(&kind)) && rule.events.iter().any(|event| event == name)
+    }) && holds(&rule.prefix, &|prefix| key.starts_with(prefix))
         && holds(&rule.suffix, &|suffix| key.ends_with(suffix))
 }
 
@@ -136,7 +146,7 @@ impl Model {
         for opened in [&bucket, &other] {
             must("opening a bucket", client.open_bucket(&opened.at, 1, soon()).await)?;
         }
-        let (walks, (marks, events, homes)) = (client.walks(), Default::default());
+        let (walks, (marks, events, homes)) = (client.walks().with_transitions(WEAKER.to_vec()), Default::default());
         Ok(Model { draw, host, client, walks, small_limits, bucket, other, marks, events, homes })
     }
 
@@ -251,6 +261,12 @@ impl Bucket {
         self.keys.get(key)?.iter().find(|stored| id.is_none_or(|id| stored.version.id() == id))
     }
 
+    /// The version at `revision`, which must exist.
+    pub fn version_at(&mut self, key: &str, revision: Revision) -> Result<&mut StoredVersion, String> {
+        let mut versions = self.keys.get_mut(key).into_iter().flatten();
+        versions.find(|stored| stored.version.revision() == revision).ok_or_else(|| format!("{key:?} has no revision {revision}"))
+    }
+
     pub fn current(&self, key: &str) -> Option<&Record> {
         self.find(key, None)?.record()
     }
@@ -301,6 +317,10 @@ impl StoredVersion {
             Version::Object(record) => Some(record),
             Version::Marker(_) => None,
         }
+    }
+
+    pub fn is_locked(&self, now_ms: u64) -> bool {
+        self.extra.lock.hold == Some(true) || self.extra.lock.retention.is_some_and(|retention| now_ms < retention.until_ms)
     }
 
     fn modified_ms(&self) -> u64 {

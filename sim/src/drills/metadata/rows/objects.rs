@@ -25,7 +25,8 @@ impl Model {
         if let Some(origin) = &mut terms.origin {
             origin.kind = self.draw.one(&[None, None, Some(EventKind::Copied), Some(EventKind::Posted)]);
         }
-        let (bytes, modified_ms, draw) = (self.draw.one(&[0, 9, 10, 11, 65_520, 65_521]), self.clock(key), &mut self.draw);
+        let (bytes, modified_ms, draw) =
+            (self.draw.one(&[0, 9, 10, 11, 65_520, 65_521, 131_071, 131_072]), self.clock(key), &mut self.draw);
         let record = Record {
             revision: Revision(7),
             null: draw.chance(0.5),
@@ -69,7 +70,7 @@ impl Model {
     }
 
     /// None, or an id that the key may have. A null version has no number.
-    fn version_id(&mut self, key: &str) -> Option<VersionId> {
+    pub fn version_id(&mut self, key: &str) -> Option<VersionId> {
         let stored = self.bucket.keys.get(key).into_iter().flatten().map(|stored| VersionId::Numbered(stored.version.revision()));
         let ids: Vec<VersionId> = stored.chain([VersionId::Null]).collect();
         self.draw.maybe(0.55, |draw| draw.one(&ids)).filter(|_| self.bucket.is_versioned())

@@ -42,6 +42,7 @@ fn lifecycle_rule(draw: &mut Draw) -> Rule {
         expiration: draw.maybe(0.6, |draw| draw.one(&expirations)),
         noncurrent: draw.maybe(0.6, |draw| NoncurrentExpiration { days: days(draw), newer: draw.one(&[0, 0, 1, 2, 3]) }),
         abort_days: draw.maybe(0.5, days),
+        transitions: (0..draw.below(3)).map(|_| super::classes::transition(draw)).collect(),
         ..Rule::default()
     }
 }
