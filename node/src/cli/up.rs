@@ -88,6 +88,10 @@ pub struct Up {
     /// Write this node's status to FILE as JSON every second
     #[arg(long, value_name = "FILE")]
     status_file: Option<PathBuf>,
+    /// Pause between two lifecycle walks. A short one lets you try out rules
+    #[arg(long, value_name = "SECONDS", default_value_t = settings::LIFECYCLE_EVERY.as_secs())]
+    #[arg(value_parser = clap::value_parser!(u64).range(1..=86_400))]
+    lifecycle_every: u64,
     /// Scrub every shard within this time, to measure the effect on clients
     #[arg(long, value_name = "SECONDS", hide = true)]
     scrub_within: Option<u64>,
@@ -277,7 +281,7 @@ impl Up {
             gateway,
             metrics: self.metrics.unwrap_or_default(),
             consensus: Default::default(),
-            lifecycle_every: settings::LIFECYCLE_EVERY,
+            lifecycle_every: Duration::from_secs(self.lifecycle_every),
             rebuild_after: settings::REBUILD_AFTER.into(),
             stand_ins: Default::default(),
             scrub_within: self.scrub_within.map_or(settings::SCRUB_WITHIN, |seconds| Duration::from_secs(seconds.max(1))),

@@ -39,6 +39,7 @@ mod small_clusters;
 mod space;
 mod three_zones;
 mod tls;
+mod transitions;
 mod versions;
 mod watched;
 mod webhook;

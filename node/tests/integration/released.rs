@@ -55,6 +55,7 @@ fn what_one_killed_process_stored_is_read_back_and_added_to() {
         });
         if let Some(text) = optional(&release, "access.json") {
             until(|| status_of(&data, &[]), |said| said.stdout.contains(&format!("\nlevel {}\n", placement::level::LEVEL)));
+            assert!(crate::events::done(&data, &["uploads"]).contains("are kept"), "an upgrade must not abort uploads");
             let rights = serde_json::from_str::<ExpectedRights>(&text).unwrap();
             rights.assert_kept(&up.client());
             if release.ends_with("c25eb23") {

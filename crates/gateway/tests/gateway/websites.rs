@@ -109,6 +109,8 @@ async fn only_public_objects_are_served(site: &Site) {
     site.expect(&[("/", "200 index.html"), ("/missing", "403 error"), ("/private/", "403 error"), ("/private", "403 error")]).await;
     site.expect_own_page(get("/").header("referer", "elsewhere"), 403, "AccessDenied").await;
     site.allow(&["s3:*"]).await;
+    site.send(object("PUT", "archived").header("x-amz-storage-class", "GLACIER").source("old")).await;
+    site.expect(&[("/archived", "403 error")]).await;
     site.expect(&[("/missing", "404 error"), ("/missing/", "404 error"), ("/private", "404 error")]).await;
     site.expect_own_page(Request::new("DELETE", "/index.html"), 405, "MethodNotAllowed").await;
     for name in ["acl", "list-type", "versionId", "response-content-type"] {

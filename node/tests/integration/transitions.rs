@@ -1,0 +1,103 @@
+//! What the lifecycle walk does with classes, restores and unfinished uploads, on real drives.
+
+mod slow {
+    use crate::events::{done, notify, object, ok, records, rule};
+    use crate::machines::eventually;
+    use crate::server::{ACCESS_KEY, SECRET_KEY, Up, folders};
+    use crate::webhook::Webhook;
+    use jepsen_like::s3::{Client, Credentials, Request};
+    use node::operator::Operator;
+    use placement::UploadExpiry;
+    use runtime::process::block_on;
+    use runtime::time::{now, sleep, timeout};
+    use std::fs;
+    use std::path::Path;
+    use std::time::Duration;
+
+    const ARCHIVE: &str = "<LifecycleConfiguration><Rule><Status>Enabled</Status><Prefix>old</Prefix>\
+        <Transition><Date>2020-01-01T00:00:00Z</Date><StorageClass>GLACIER</StorageClass></Transition></Rule></LifecycleConfiguration>";
+
+    fn restore(key: &str) -> Request {
+        object("POST", key).query("restore", "").source("<RestoreRequest><Days>1</Days></RestoreRequest>")
+    }
+
+    fn body(key: &str) -> String {
+        key.repeat(30_000)
+    }
+
+    /// Whether a slot file has a piece of the key's body.
+    fn holds(drive: &Path, key: &str) -> bool {
+        let mut slots = fs::read_dir(drive.join("slots")).into_iter().flatten().filter_map(|entry| fs::read(entry.ok()?.path()).ok());
+        slots.any(|bytes| String::from_utf8_lossy(&bytes).contains(&key.repeat(4)))
+    }
+
+    #[test]
+    fn the_bytes_of_a_transition_move_to_the_drives_of_its_class() {
+        let folder = tempfile::tempdir().unwrap();
+        let (data, cold) = (folder.path().join("data"), ["a", "b", "c"].map(|name| folder.path().join(name)));
+        let (up, webhook) = (Up::try_start_with(&data, &["--lifecycle-every", "1"], &[]).unwrap(), Webhook::start(200));
+        let send = |request| block_on(ok(&up.client(), request));
+        let put = |key| object("PUT", key).source(body(key));
+        done(&data, &["target", "add", "hook", &webhook.url]);
+        send(Request::bucket("PUT", "bucket"));
+        send(notify(&rule("hook", &["LifecycleTransition", "ObjectRestore:*"], "old")).header("x-amz-skip-destination-validation", "true"));
+        send(put("old-report"));
+        send(put("new-report"));
+        for drive in &cold {
+            fs::create_dir(drive).unwrap();
+            done(&data, &["drive", "add", drive.to_str().unwrap(), "--media", "hdd", "--holds", "shards"]);
+        }
+        done(&data, &["class", "set", "GLACIER", "replicas(3)", "--media", "hdd"]);
+        send(put("archived").header("x-amz-storage-class", "GLACIER"));
+        // Whether any warm drive has it, and how many cold ones.
+        let place = |key| (folders(&data).iter().any(|drive| holds(drive, key)), cold.iter().filter(|drive| holds(drive, key)).count());
+        assert_eq!(["old-report", "archived"].map(place), [(true, 0), (false, 3)]);
+
+        send(Request::bucket("PUT", "bucket").query("lifecycle", "").source(ARCHIVE));
+        let until = |is_so: &dyn Fn() -> bool| eventually(|| is_so().then_some(()).ok_or(format!("{:?}", place("old-report"))));
+        until(&|| place("old-report").1 == 3);
+        until(&|| !place("old-report").0);
+        assert_eq!(place("new-report"), (true, 0));
+        assert_eq!(block_on(up.client().get("bucket", "old-report")).unwrap_err().code(), Some("InvalidObjectState"));
+        send(restore("old-report"));
+        assert!(send(object("GET", "old-report")) == body("old-report"));
+        let events = records(&webhook, 3);
+        assert_eq!(events[0]["lifecycleEventData"]["transitionEventData"]["destinationStorageClass"], "GLACIER");
+        assert_eq!(events[1]["eventName"], "ObjectRestore:Post");
+        assert_eq!(events[2]["glacierEventData"]["restoreEventData"]["lifecycleRestoreStorageClass"], "GLACIER");
+        assert!(done(&data, &["uploads"]).contains("aborted 7 days"), "the default of a new cluster");
+    }
+
+    #[test]
+    fn restores_and_old_uploads_end_in_a_bucket_without_rules() {
+        let (folder, mut settings) = (tempfile::tempdir().unwrap(), crate::slow_slots::settings());
+        (settings.gateway.day_ms, settings.lifecycle_every) = (1000, Duration::from_secs(1));
+        settings.configured.map.nodes[0].address.set_port(crate::ports::reserve());
+        settings.listens = node::settings::ListenPolicy::Always;
+        folders(folder.path()).iter().for_each(|drive| fs::create_dir(drive).unwrap());
+        block_on(async {
+            let drives: Vec<_> = folders(folder.path()).iter().map(|drive| Ok(runtime::disk::open_folder(drive).unwrap())).collect();
+            node::drives::bootstrap(settings.configured.map.cluster, settings.node, &drives).unwrap();
+            let node = node::Node::start(settings.clone(), drives).await.unwrap();
+            let client = Client::new(node.ready().await.unwrap(), Credentials::new(ACCESS_KEY, SECRET_KEY), "us-east-1");
+            client.create_bucket("bucket").await.unwrap();
+            client.create_upload("bucket", "abandoned").await.unwrap();
+            ok(&client, object("PUT", "key").header("x-amz-storage-class", "DEEP_ARCHIVE").source("x")).await;
+            ok(&client, restore("key")).await;
+            let has_upload = async || ok(&client, Request::bucket("GET", "bucket").query("uploads", "")).await.contains("<Upload>");
+            let ended = async {
+                while client.get("bucket", "key").await.err().is_none_or(|error| error.code() != Some("InvalidObjectState")) {
+                    sleep(Duration::from_secs(1)).await;
+                }
+                assert!(has_upload().await, "it is not seven days old");
+                let (operator, deadline) = (Operator::new(&settings.configured, settings.secrets), now() + Duration::from_secs(30));
+                operator.placement().set_upload_expiry(UploadExpiry { after_ms: Some(1000) }, deadline).await.unwrap();
+                while has_upload().await {
+                    sleep(Duration::from_secs(1)).await;
+                }
+            };
+            timeout(Duration::from_secs(240), ended).await.unwrap();
+            node.shut_down().await;
+        });
+    }
+}
