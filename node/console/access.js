@@ -1,0 +1,41 @@
+// The Access screen: its tabs for operators, and what a user sees of its own key.
+
+import { accounts, users } from "./accounts.js";
+import { login } from "./api.js";
+import { policyBadges } from "./directory.js";
+import { element, small } from "./dom.js";
+import { keys } from "./keys.js";
+import { policies, roles } from "./policies.js";
+import { policyTest } from "./policy_test.js";
+import { address, parameter } from "./route.js";
+import { card, facts, heading, tab } from "./widgets.js";
+
+const TABS = /** @type {const} */ ([
+  { name: "keys", title: "Keys", draw: keys },
+  { name: "users", title: "Users", draw: users },
+  { name: "accounts", title: "Accounts", draw: accounts },
+  { name: "roles", title: "Roles", draw: roles },
+  { name: "policies", title: "Policies", draw: policies },
+  { name: "test", title: "Test", draw: policyTest },
+]);
+
+export function access() {
+  if (login.session?.scope === "user") return [heading("Access"), ownKey(login.session)];
+  const shown = TABS.find(({ name }) => name === parameter("tab")) ?? TABS[0];
+  const links = TABS.map(({ name, title }) => tab(title, address("access", { tab: name }), name === shown.name));
+  return [heading("Access"), element("nav", "tabs", links), shown.draw()];
+}
+
+/** @param {import("./answers.js").Session} session */
+function ownKey(session) {
+  const known = facts({
+    "Access key": session.name,
+    "Other keys": session.keys?.filter((key) => key !== session.name).join(", "),
+    Account: session.account_name,
+    User: session.user ?? "The account's root",
+    Policies: session.user && policyBadges(session.policies ?? []),
+    "S3 endpoint": session.s3_url,
+    Region: session.region,
+  });
+  return card("Your key", known, small("An operator changes keys and policies, and can tell you why a request was denied."));
+}

@@ -1,0 +1,73 @@
+// Accounts and their users.
+
+import { call, path } from "./api.js";
+import { policyChoice } from "./choices.js";
+import { ask } from "./dialogs.js";
+import { actions, directory, policyBadges, removeButton } from "./directory.js";
+import { div, element, small } from "./dom.js";
+import { count } from "./format.js";
+import { addKey, createKey } from "./keys.js";
+import { bytesUsed, editQuota, objectsUsed } from "./quota.js";
+import { redraw } from "./route.js";
+import { addButton, button, field, figure, input } from "./widgets.js";
+
+export function accounts() {
+  const effect = "Its users and quota go with it. An account that has buckets, keys or roles is not removed.";
+  return directory({
+    route: "accounts",
+    advice: "An account owns buckets and users.",
+    create: addButton("Create account", createAccount),
+    titles: ["Account", "Size", "Objects", "Keys", ""],
+    row: (one) => [
+      div("row", element("strong", {}, one.name), small(one.account)),
+      bytesUsed(one),
+      objectsUsed(one),
+      figure(count(one.keys, "key")),
+      actions(
+        button("Set quota", () => editQuota(one, path`accounts/${one.account}/quota`), "quiet"),
+        removeButton(`account ${one.name}`, effect, () => path`accounts/${one.account}`),
+      ),
+    ],
+  });
+}
+
+function createAccount() {
+  const name = input({ required: true });
+  const content = field("Name", name, "An account owns buckets and users. Other accounts reach them only by a grant.");
+  ask({ title: "Create account", content, verb: "Create", submit: () => call("POST", "accounts", { name: name.value }), done: redraw });
+}
+
+export function users() {
+  const effect = "It loses its policies, and what buckets grant it. A user that has a key is not removed.";
+  return directory({
+    route: "users",
+    advice: "A user is created with its first key.",
+    create: addButton("Create user", createKey),
+    titles: ["User", "Account", "Policies", "Keys", ""],
+    row: (user, account) => [
+      element("strong", {}, user.name),
+      account,
+      policyBadges(user.policies),
+      figure(count(user.keys.length, "key")),
+      actions(
+        button("Policies", () => editPolicies(user), "quiet"),
+        button("Add key", () => addKey(user), "quiet"),
+        removeButton(`user ${user.name}`, effect, () => path`accounts/${user.account}/users/${user.name}`),
+      ),
+    ],
+  });
+}
+
+/** @param {import("./answers.js").User} user */
+async function editPolicies({ account, name, policies }) {
+  const choice = await policyChoice(policies);
+  const route = (/** @type {string} */ policy) => path`accounts/${account}/users/${name}/policies/${policy}`;
+  async function submit() {
+    const chosen = choice.chosen();
+    // A mistyped name changes nothing. Attaching comes first, so that a Deny is never gone before its successor holds.
+    for (const policy of chosen) await call("GET", path`policies/${policy}`);
+    for (const policy of chosen.filter((policy) => !policies.includes(policy))) await call("PUT", route(policy));
+    for (const policy of policies.filter((policy) => !chosen.includes(policy))) await call("DELETE", route(policy));
+  }
+  ask({ title: `Policies of ${name}`, content: choice, verb: "Save", submit, done: redraw });
+}

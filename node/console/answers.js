@@ -1,0 +1,46 @@
+// The answers of the admin API, as far as the console reads them. docs/openapi.json has all fields.
+
+/** @template T @typedef {T | null | undefined} Maybe */
+/** @template T @typedef {{items: T[], next: Maybe<string>}} Page */
+
+/**
+ * @typedef {{scope: "view" | "admin" | "user", name: string, expires_ms: Maybe<number>, s3_url: Maybe<string>, region: string,
+ *   account_name: Maybe<string>, user: Maybe<string>, policies: Maybe<string[]>, keys: Maybe<string[]>}} Session
+ *
+ * @typedef {{node: number, zone: string, answers: boolean, version: Maybe<string>, running_s: Maybe<number>}} ClusterNode
+ * @typedef {{counted: boolean, pending_bytes: number, seconds_left: Maybe<number>, waiting: string[]}} Reencoding
+ * @typedef {{well: boolean, troubles: string[], warnings: string[], metadata_answers: boolean, zones: string[], nodes: ClusterNode[],
+ *   volumes: Maybe<{by_spare: Record<string, number>, unreadable: number, all_counted: boolean}>,
+ *   groups: Maybe<{by_spare: Record<string, number>, without_majority: number}>,
+ *   reads_survive: Maybe<string>, writes_survive: Maybe<string>, write_scheme: Maybe<string>,
+ *   stored_bytes: number, metadata_bytes: number, available_bytes: Maybe<number>, objects_lost: number,
+ *   objects: Maybe<{count: number, bytes: number, all_counted: boolean}>, drives_closed: {drive: number, reason: string}[],
+ *   slots_being_rebuilt: Maybe<number>, slots_to_be_rebuilt: Maybe<number>, rebuilt_in_s: Maybe<number>,
+ *   reencoding: Maybe<Reencoding>}} Status
+ *
+ * @typedef {{running: boolean, read_bytes: number, total_bytes: number, obstacle: Maybe<string>, ended_ms: Maybe<number>}} Scrub
+ * @typedef {{drive: number, node: number, folder: Maybe<string>, state: string, membership: Maybe<string>, scrub: Maybe<Scrub>,
+ *   total_bytes: Maybe<number>, free_bytes: Maybe<number>, stored_bytes: Maybe<number>, metadata_bytes: Maybe<number>,
+ *   read_us: Maybe<number>, sync_us: Maybe<number>, errors: Maybe<number>}} Drive
+ * @typedef {{drive: number, slots: number, voters: number, shard_bytes: number, blocked: string[]}} DriveLoad
+ * @typedef {{drives: Drive[], movement: Maybe<{counted: boolean, drives: DriveLoad[], moves: number}>}} Hardware
+ *
+ * @typedef {{time_ms: number, requests_per_s: number, errors_per_s: number, received_bytes_per_s: number, sent_bytes_per_s: number,
+ *   p50_ms: Maybe<number>, p99_ms: Maybe<number>}} Sample
+ * @typedef {{step_ms: number, silent_nodes: number[], samples: Sample[]}} Traffic
+ *
+ * @typedef {{bytes: number, objects: number, noncurrent_bytes: Maybe<number>, part_bytes: Maybe<number>}} Usage
+ * @typedef {{bytes: Maybe<number>, objects: Maybe<number>, buckets: Maybe<number>}} Quota
+ * @typedef {{name: string, account: string, account_name: Maybe<string>, created_ms: number, public: Maybe<boolean>,
+ *   versioning: Maybe<string>, usage: Maybe<Usage>, quota: Maybe<Quota>}} Bucket
+ * @typedef {{account: string, name: string, keys: number, usage: Maybe<Usage>, quota: Maybe<Quota>}} Account
+ * @typedef {{account: string, name: string, policies: string[], keys: string[]}} User
+ * @typedef {{access_key: string, name: string, enabled: boolean, account: Maybe<string>, user: Maybe<string>, policies: string[]}} Identity
+ * @typedef {{arn: string, account: string, name: string, trust: string, policies: string[], duration_s_max: number,
+ *   warning: Maybe<string>}} Role
+ *
+ * @typedef {{session: Session, status: Status, hardware: Hardware, traffic: Traffic}} Answers
+ * @typedef {{buckets: Bucket, accounts: Account, users: User, identities: Identity, roles: Role, policies: {name: string}}} Lists
+ */
+
+export {};

@@ -1,0 +1,89 @@
+// The admin API and the session. Always holds: the token lies in this tab's storage, and leaves only as a header to this origin.
+
+/** @import { Answers, Lists, Page, Session } from "./answers.js" */
+import { redraw } from "./route.js";
+import * as xml from "./xml.js";
+
+/** Several clusters may be behind one proxy. */
+const TOKEN = `keepstone-token:${location.pathname}`;
+const TIMEOUT_MS = 60_000;
+export const PAGE_ITEMS = 100;
+
+/** The caller, once the server has named it, and why the last token was dropped. @type {{session?: Session, ended?: string}} */
+export const login = {};
+export const isAdmin = () => login.session?.scope === "admin";
+export const isUser = () => login.session?.scope === "user";
+export const token = () => sessionStorage.getItem(TOKEN);
+
+/** @param {string | null} value @param {string} [ended] */
+export function setToken(value, ended) {
+  if (value) sessionStorage.setItem(TOKEN, value);
+  else sessionStorage.removeItem(TOKEN);
+  Object.assign(login, { session: undefined, ended });
+}
+
+/** A request that failed. Its status is 0 if no answer came. */
+export class Refusal extends Error {
+  /** @param {number} status @param {string} body The admin API's JSON, S3's XML, or a proxy's page. */
+  constructor(status, body = "") {
+    super(status ? `The server answered with status ${status}.` : "The node does not answer. Check that it runs, or open another node's console.");
+    this.status = status;
+    if (status === 403) this.message = "Access denied.";
+    if (status === 413) this.message = "A proxy refuses requests of this size. Raise its limit.";
+    if (body.startsWith("{")) this.message = JSON.parse(body).message ?? this.message;
+    else if (body.includes("<Error>")) this.message = xml.text(xml.parse(body), "Message") || xml.text(xml.parse(body), "Code");
+  }
+}
+
+/** For `catch`: gives null for refusals with these statuses. @param {number[]} statuses */
+export const tolerate = (...statuses) => (/** @type {unknown} */ error) => {
+  if (error instanceof Refusal && statuses.includes(error.status)) return null;
+  throw error;
+};
+
+/** Throws a `Refusal` unless the answer is a success. @param {string} url Relative. @param {RequestInit} request */
+export async function send(url, request) {
+  const sent = token();
+  const headers = new Headers(request.headers);
+  if (sent) headers.set("authorization", `Bearer ${sent}`);
+  const response = await fetch(url, { signal: AbortSignal.timeout(TIMEOUT_MS), ...request, headers }).catch(() => null);
+  if (response?.ok) return response;
+  const refusal = new Refusal(response?.status ?? 0, await response?.text());
+  if (refusal.status === 401 && sent && sent === token()) {
+    setToken(null, refusal.message);
+    redraw();
+  }
+  throw refusal;
+}
+
+/** Encodes the names in a path. @param {TemplateStringsArray} parts @param {string[]} names */
+export function path(parts, ...names) {
+  // A browser resolves such a segment, so the request would reach another resource.
+  if (names.some((name) => /^\.{0,2}$/.test(name))) throw new Error("A browser cannot address this name. Use the command line.");
+  return String.raw(parts, ...names.map(encodeURIComponent));
+}
+
+/** @param {"GET" | "POST" | "PUT" | "PATCH" | "DELETE"} method @param {string} route @param {object} [body] */
+export async function call(method, route, body) {
+  const content = body && { headers: { "content-type": "application/json" }, body: JSON.stringify(body) };
+  return (await send(`admin/v1/${route}`, { method, ...content })).json();
+}
+
+/** @template {keyof Answers} Route @param {Route} route @returns {Promise<Answers[Route]>} */
+export const get = (route) => call("GET", route);
+
+/** @template {keyof Lists} Route @param {Route} route @returns {Promise<Page<Lists[Route]>>} */
+export function list(route, after = "", prefix = "", limit = PAGE_ITEMS) {
+  return call("GET", `${route}?${new URLSearchParams({ after, prefix, limit: `${limit}` })}`);
+}
+
+/** @template {keyof Lists} Route @param {Route} route */
+export async function listAll(route) {
+  let page = await list(route, "", "", 1000);
+  const { items } = page;
+  while (page.next) {
+    page = await list(route, page.next, "", 1000);
+    items.push(...page.items);
+  }
+  return items;
+}

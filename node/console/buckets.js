@@ -1,0 +1,67 @@
+// The Buckets screen: the list, and the frame around one bucket.
+
+/** @import { Bucket } from "./answers.js" */
+import { isAdmin, isUser, list, tolerate } from "./api.js";
+import { bucketSettings, bucketUsage } from "./bucket_settings.js";
+import { accountChoice } from "./choices.js";
+import { ask } from "./dialogs.js";
+import { div, element } from "./dom.js";
+import { icon } from "./icons.js";
+import { paged } from "./loading.js";
+import { objects } from "./objects.js";
+import { bytesUsed, objectsUsed } from "./quota.js";
+import { address, parameter } from "./route.js";
+import * as s3 from "./s3.js";
+import { addButton, badge, button, empty, field, heading, input, searchBox, tab, table } from "./widgets.js";
+
+export function buckets() {
+  if (parameter("bucket")) return oneBucket(parameter("bucket"));
+  const search = searchBox("Find buckets by prefix", () => listing.restart());
+  const listing = paged(async (after) => {
+    const page = await list("buckets", after, search.value).catch(tolerate(403));
+    if (page?.items.length) return { content: table(["Name", "Account", "Size", "Objects", "Settings"], page.items.map(row)), next: page.next };
+    const advice = isUser() ? "A bucket that your key cannot list may still open by its name." : "A bucket holds objects. Create one to upload files.";
+    return { content: empty("bucket", search.value ? "No bucket matches" : "No buckets", advice), next: page?.next };
+  });
+  const create = (isAdmin() || isUser()) && addButton("Create bucket", createBucket);
+  return [heading("Buckets", isUser() && button("Open by name", openByName), create), div("row", search), listing];
+}
+
+/** @param {Bucket} bucket */
+function row(bucket) {
+  const name = element("a", { className: "name", href: address("buckets", { bucket: bucket.name }) }, icon("bucket"), bucket.name);
+  const access = bucket.public ? badge("warn", "Public") : bucket.public === false && badge("plain", "Private");
+  const settings = div("row", access, bucket.versioning === "enabled" && badge("accent", "Versioned"));
+  return [name, bucket.account_name ?? bucket.account, bytesUsed(bucket), objectsUsed(bucket), settings];
+}
+
+/** @param {string} bucket */
+function oneBucket(bucket) {
+  if (!isAdmin() && !isUser()) return [heading(bucket), bucketUsage(bucket)];
+  const inSettings = parameter("tab") === "settings";
+  const tabs = [tab("Objects", address("buckets", { bucket }), !inSettings), tab("Settings", address("buckets", { bucket, tab: "settings" }), inSettings)];
+  return [heading(bucket), element("nav", "tabs", tabs), inSettings ? bucketSettings(bucket) : objects(bucket, parameter("prefix"))];
+}
+
+async function createBucket() {
+  const name = input({ required: true });
+  const account = isAdmin() && (await accountChoice());
+  ask({
+    title: "Create bucket",
+    content: [field("Name", name, "3 to 63 lowercase letters, digits, dots and hyphens. A new bucket is private."), account && field("Account", account)],
+    verb: "Create",
+    submit: () => s3.request("PUT", name.value, {}, { headers: account ? { "x-keepstone-account": account.value } : {} }),
+    done: () => location.assign(address("buckets", { bucket: name.value })),
+  });
+}
+
+function openByName() {
+  const [name, folder] = [input({ required: true }), input()];
+  ask({
+    title: "Open a bucket",
+    content: [field("Name", name), field("Folder", folder, "Needed if your key may list only a part of the bucket.")],
+    verb: "Open",
+    submit: async () => address("buckets", { bucket: name.value, prefix: folder.value.replace(/[^/]$/, "$&/") }),
+    done: (target) => location.assign(target),
+  });
+}

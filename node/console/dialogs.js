@@ -1,0 +1,95 @@
+// Modal dialogs, forms and short confirmations.
+
+/** @import { Content } from "./dom.js" */
+import { div, element, fill, paragraph } from "./dom.js";
+import { reason } from "./format.js";
+import { button, field, iconButton, input, notice, prose } from "./widgets.js";
+
+/** It leaves the document when it closes. @param {Content} title @param {Content} content */
+export function openDialog(title, content, className = "") {
+  const opener = document.activeElement?.id;
+  const name = element("h2", {}, title);
+  const dialog = element("dialog", { className, ariaLabel: name.textContent });
+  const close = iconButton("close", "Close", () => dialog.close());
+  dialog.append(div("stack", element("header", "spread", name, close), content));
+  dialog.onclose = () => {
+    dialog.remove();
+    if (opener) document.getElementById(opener)?.focus();
+  };
+  document.body.append(dialog);
+  dialog.showModal();
+  /** @type {HTMLElement | null} */ (dialog.querySelector("input, select, textarea"))?.focus();
+  return dialog;
+}
+
+/**
+ * A form that keeps its input and shows the reason if `submit` fails.
+ * @param {Content} content @param {Content} buttons @param {() => Promise<unknown>} submit
+ */
+export function form(content, buttons, submit) {
+  const failure = div("stack");
+  const made = element("form", "stack", content, failure, buttons);
+  made.onsubmit = async (event) => {
+    event.preventDefault();
+    const pressed = event.submitter ?? made;
+    if (pressed.ariaBusy) return;
+    pressed.ariaBusy = "true";
+    fill(failure);
+    try {
+      await submit();
+    } catch (error) {
+      if (!made.isConnected) throw error;
+      fill(failure, notice("bad", paragraph(prose(reason(error)))));
+    } finally {
+      pressed.ariaBusy = null;
+    }
+  };
+  return made;
+}
+
+/**
+ * Asks before a change. `submit` gets a signal that fires when the dialog closes. `done` runs after it has succeeded.
+ * @template Result
+ * @param {{title: Content, content: Content, verb: string, danger?: boolean,
+ *   submit: (closed: AbortSignal) => Promise<Result>, done: (result: Result) => unknown}} question
+ */
+export function ask({ title, content, verb, danger, submit, done }) {
+  const closed = new AbortController();
+  const cancel = button("Cancel", () => dialog.close());
+  const buttons = element("footer", "row", cancel, element("button", danger ? "danger" : "primary", verb));
+  async function confirm() {
+    const result = await submit(closed.signal);
+    dialog.close();
+    done(result);
+  }
+  const dialog = openDialog(title, form(content, buttons, confirm));
+  dialog.addEventListener("close", () => closed.abort());
+}
+
+/** A field that blocks its form until `word` is typed. @param {string} word */
+export function typedConfirmation(word) {
+  const typed = input({ required: true });
+  typed.oninput = () => typed.setCustomValidity(typed.value === word ? "" : `Type ${word}`);
+  return field(`Type “${word}” to confirm`, typed);
+}
+
+/** @param {string} text */
+export function toast(text) {
+  document.querySelector(".toast")?.remove();
+  const shown = element("div", { className: "toast", role: "status", popover: "manual" }, text);
+  document.body.append(shown);
+  shown.showPopover();
+  setTimeout(() => shown.remove(), 3000);
+}
+
+/** @param {string} label @param {string} value */
+export function copyable(label, value) {
+  const box = input({ value, readOnly: true });
+  async function copy() {
+    box.select();
+    // Browsers offer the clipboard only over HTTPS and on loopback.
+    await navigator.clipboard?.writeText(value);
+    toast(navigator.clipboard ? "Copied" : "Selected: copy it with the keyboard");
+  }
+  return div("copyable", field(label, box), button("Copy", copy));
+}

@@ -1,0 +1,94 @@
+// The Hardware screen: zones hold nodes, and nodes hold drives.
+
+/** @import { ClusterNode, Drive, Maybe, Status } from "./answers.js" */
+import { activity } from "./activity.js";
+import { call, get, isAdmin } from "./api.js";
+import { ask, openDialog, toast } from "./dialogs.js";
+import { div, element, paragraph, small } from "./dom.js";
+import { capitalized, count, date, duration, number, size } from "./format.js";
+import { icon } from "./icons.js";
+import { polled } from "./loading.js";
+import { verdict } from "./overview.js";
+import { redraw } from "./route.js";
+import { badge, bar, button, card, facts, heading, prose } from "./widgets.js";
+
+export function hardware() {
+  const drawActivity = activity();
+  const picture = polled(async () => {
+    const [status, hardware] = await Promise.all([get("status"), get("hardware")]);
+    const zones = status.zones.map((zone) => {
+      const nodes = status.nodes.filter((node) => node.zone === zone).map((node) => machine(node, hardware.drives));
+      return card(`Zone ${zone}`, div("columns", nodes));
+    });
+    return [drawActivity(status, hardware), div("columns", zones), !status.well && verdict(status)];
+  });
+  return [heading("Hardware", isAdmin() && button("Scrub all drives", () => scrub())), picture];
+}
+
+/** @param {ClusterNode} node @param {Drive[]} drives */
+function machine(node, drives) {
+  const own = drives.filter((drive) => drive.node === node.node);
+  const state = node.answers ? small(node.version && `v${node.version} · up ${duration(node.running_s ?? 0)}`) : badge("bad", "No answer");
+  const title = div("spread", element("h3", "row", icon("node"), `Node ${node.node}`), state);
+  return div("node stack", title, own.length ? div("drives", own.map(tile)) : small("No drives"));
+}
+
+/** @param {Drive} drive @returns {[import("./widgets.js").Tone, string]} */
+function condition({ state, membership, scrub }) {
+  if (state !== "ok") return [["damaged", "starting", "full"].includes(state) ? "warn" : "bad", capitalized(state)];
+  if (membership && membership !== "in") return ["warn", capitalized(membership)];
+  return ["good", scrub?.running ? "Scrubbing" : "Healthy"];
+}
+
+/** @param {Drive} drive */
+function tile(drive) {
+  const [tone, state] = condition(drive);
+  const content = [
+    div("spread", icon("drive"), badge(tone, state)),
+    `Drive ${drive.drive}`,
+    small(drive.folder?.split("/").at(-1) ?? "–"),
+    bar("Space used", drive.total_bytes ? 1 - (drive.free_bytes ?? 0) / drive.total_bytes : 0),
+    small(drive.total_bytes ? `${size(drive.free_bytes)} free` : "No figures"),
+  ];
+  const region = async () => details(drive.drive, (await get("hardware")).drives, await get("status"));
+  return Object.assign(button(content, () => openDialog(`Drive ${drive.drive}`, polled(region)), `drive ${tone}`), { id: `drive-${drive.drive}` });
+}
+
+/** @param {number} id @param {Drive[]} drives @param {Status} status */
+function details(id, drives, status) {
+  const drive = drives.find(({ drive }) => drive === id);
+  if (!drive) return paragraph("This drive was replaced or removed.");
+  const latency = (/** @type {Maybe<number>} */ us) => typeof us === "number" && `${number(us / 1000)} ms`;
+  const known = facts({
+    State: badge(...condition(drive)),
+    Reason: status.drives_closed.find((closed) => closed.drive === id)?.reason,
+    Folder: drive.folder,
+    Size: size(drive.total_bytes),
+    Free: size(drive.free_bytes),
+    Shards: size(drive.stored_bytes),
+    Metadata: size(drive.metadata_bytes),
+    "Read latency": latency(drive.read_us),
+    "Sync latency": latency(drive.sync_us),
+    Errors: drive.errors?.toString(),
+    "Last scrub": drive.scrub?.ended_ms ? date(drive.scrub.ended_ms) : "None known",
+  });
+  const cancel = () => call("POST", "drains", { drive: id, cancel: true }).then(redraw);
+  const draining = drive.membership === "draining" ? button("Cancel drain", cancel) : button("Drain", () => drain(id));
+  return [known, isAdmin() && div("row", button("Scrub", () => scrub(id)), draining)];
+}
+
+/** @param {number} [drive] */
+async function scrub(drive) {
+  /** @type {{drives: {drive: number, error: Maybe<string>}[]}} */
+  const { drives } = await call("POST", "scrubs", { drive });
+  const failed = drives.find(({ error }) => error);
+  if (failed) throw new Error(`Drive ${failed.drive} is not being scrubbed: ${failed.error}`);
+  toast(`Scrub started on ${count(drives.length, "drive")}`);
+}
+
+/** @param {number} drive */
+async function drain(drive) {
+  const { moving_bytes } = await call("POST", "drains", { drive, dry_run: true });
+  const effect = `About ${size(moving_bytes)} move to other drives. Keep the drive in place until \`keepstone drive remove\` says it is safe to wipe.`;
+  ask({ title: `Drain drive ${drive}?`, content: paragraph(prose(effect)), verb: "Start drain", submit: () => call("POST", "drains", { drive }), done: redraw });
+}

@@ -1,0 +1,97 @@
+// A bucket's lifecycle rules. Always holds: a change sends the other rules back as the server has them.
+
+import { tolerate } from "./api.js";
+import { ask } from "./dialogs.js";
+import { div, fill, literal, paragraph } from "./dom.js";
+import { count, size } from "./format.js";
+import { redraw } from "./route.js";
+import * as s3 from "./s3.js";
+import { badge, button, field, iconButton, input, notice, select, table } from "./widgets.js";
+import { all, tag, text } from "./xml.js";
+
+const SIZE_HEADER = "x-amz-transition-default-minimum-object-size";
+const CLASSES = ["STANDARD_IA", "INTELLIGENT_TIERING", "ONEZONE_IA", "GLACIER_IR", "GLACIER", "DEEP_ARCHIVE"];
+/** By their XML names. @type {Record<string, {label: string, days: string}>} */
+const ACTIONS = {
+  NoncurrentVersionExpiration: { label: "Delete old versions", days: "NoncurrentDays" },
+  AbortIncompleteMultipartUpload: { label: "Abort unfinished uploads", days: "DaysAfterInitiation" },
+  Expiration: { label: "Delete objects", days: "Days" },
+  Transition: { label: "Move objects", days: "Days" },
+  NoncurrentVersionTransition: { label: "Move old versions", days: "NoncurrentDays" },
+};
+
+/** @param {string} bucket */
+export async function lifecycle(bucket) {
+  const rows = all(await s3.setting(bucket, { lifecycle: "" }), "Rule").map((rule) => [
+    div("row", literal(text(rule, "ID")), text(rule, "Status") !== "Enabled" && badge("plain", "Disabled")),
+    literal(scope(rule)),
+    effects(rule),
+    div("actions", iconButton("remove", "Remove rule", () => removeRule(bucket, rule))),
+  ]);
+  const summary = rows.length ? "Rules apply to existing and new objects." : "No rules: objects stay until they are deleted.";
+  return [rows.length > 0 && table(["Rule", "Applies to", "Effect", ""], rows), div("spread", summary, button("Add rule", () => addRule(bucket)))];
+}
+
+/** @param {Element} rule */
+function scope(rule) {
+  const conditions = [
+    text(rule, "Prefix") && `keys that begin with “${text(rule, "Prefix")}”`,
+    ...all(rule, "Tag").map((pair) => `tag ${text(pair, "Key")}=${text(pair, "Value")}`),
+    ...all(rule, "ObjectSizeGreaterThan").map((bound) => `over ${size(Number(bound.textContent))}`),
+    ...all(rule, "ObjectSizeLessThan").map((bound) => `under ${size(Number(bound.textContent))}`),
+  ];
+  return conditions.filter(Boolean).join(", ") || "the whole bucket";
+}
+
+/** @param {Element} rule */
+function effects(rule) {
+  const described = [...rule.children].flatMap((action) => {
+    const kind = ACTIONS[action.localName];
+    if (!kind) return [];
+    const [days, day, target, kept] = [kind.days, "Date", "StorageClass", "NewerNoncurrentVersions"].map((name) => text(action, name));
+    if (!days && !day) return text(action, "ExpiredObjectDeleteMarker") === "true" ? "Remove expired delete markers" : [];
+    const when = day ? `from ${day.slice(0, 10)}` : `after ${count(Number(days), "day")}`;
+    return [kind.label, target && `to ${target}`, when, kept && `except the newest ${kept}`].filter(Boolean).join(" ");
+  });
+  return described.join("; ");
+}
+
+/** @param {string} bucket @param {(rules: Element[]) => Element[]} edit */
+async function change(bucket, edit) {
+  const stored = await s3.request("GET", bucket, { lifecycle: "" }).catch(tolerate(404));
+  const rules = edit(all(stored && (await s3.result(stored)), "Rule"));
+  if (rules.length === 0) return s3.request("DELETE", bucket, { lifecycle: "" });
+  const least = stored?.headers.get(SIZE_HEADER);
+  return s3.request("PUT", bucket, { lifecycle: "" }, s3.checksummed(tag("LifecycleConfiguration", ...rules), least ? { [SIZE_HEADER]: least } : {}));
+}
+
+/** @param {string} bucket */
+function addRule(bucket) {
+  const [name, prefix] = [input({ required: true }), input({ placeholder: "The whole bucket" })];
+  const action = select(Object.entries(ACTIONS).map(([name, { label }]) => [name, label]));
+  const [days, target] = [input({ type: "number", min: "0", value: "30", required: true }), select(CLASSES)];
+  const [targetField, summary] = [div("stack"), div("stack")];
+  const moves = () => action.value.endsWith("Transition");
+  function rule() {
+    const effect = tag(action.value, tag(ACTIONS[action.value]?.days ?? "", days.value), moves() ? tag("StorageClass", target.value) : "");
+    return tag("Rule", tag("ID", name.value), tag("Filter", tag("Prefix", prefix.value)), tag("Status", "Enabled"), effect);
+  }
+  const describe = () => fill(summary, notice("warn", `${effects(rule())}, for ${scope(rule())}. This includes what is already that old.`));
+  const content = div("stack", field("Name", name), field("Prefix", prefix), field("Action", action), targetField, field("After days", days), summary);
+  action.onchange = () => fill(targetField, moves() && field("Storage class", target, "GLACIER and DEEP_ARCHIVE need a restore before each read."));
+  content.oninput = describe;
+  describe();
+  ask({ title: "Add lifecycle rule", content, verb: "Add", submit: () => change(bucket, (rules) => [...rules, rule()]), done: redraw });
+}
+
+/** @param {string} bucket @param {Element} rule */
+function removeRule(bucket, rule) {
+  ask({
+    title: "Remove this rule?",
+    content: paragraph(`${effects(rule)}, for ${scope(rule)}.`),
+    verb: "Remove",
+    danger: true,
+    submit: () => change(bucket, (rules) => rules.filter((other) => text(other, "ID") !== text(rule, "ID"))),
+    done: redraw,
+  });
+}

@@ -1,0 +1,26 @@
+// Downloads and shared links. Always holds: no URL carries the session's token.
+
+/** @import { Target } from "./s3.js" */
+import { call } from "./api.js";
+import { ask, copyable, openDialog } from "./dialogs.js";
+import { element, literal, paragraph, small } from "./dom.js";
+import { date } from "./format.js";
+import { field, select } from "./widgets.js";
+
+/** The browser streams it to disk. @param {string} bucket @param {Target} target */
+export async function download(bucket, { key, versionId }) {
+  const { url } = await call("POST", "tickets", { bucket, key, version: versionId });
+  element("a", { href: url, download: "" }).click();
+}
+
+/** @param {string} bucket @param {Target} target */
+export function share(bucket, { key, versionId }) {
+  const lifetime = select([["3600", "1 hour"], ["86400", "1 day"], ["604800", "7 days"]]);
+  ask({
+    title: "Share",
+    content: [paragraph("Everyone with the link can download “", literal(key), "”."), field("Valid for", lifetime)],
+    verb: "Create link",
+    submit: () => call("POST", "shares", { bucket, key, version: versionId, expires_s: Number(lifetime.value) }),
+    done: ({ url, expires_ms }) => openDialog("Shared link", [copyable("Link", url), small(`It expires on ${date(expires_ms)}.`)]),
+  });
+}

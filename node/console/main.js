@@ -1,0 +1,79 @@
+// The entry point: finds out who is signed in, and draws the frame with the screen that the address names.
+
+/** @import { Session } from "./answers.js" */
+import { access } from "./access.js";
+import { get, isUser, login, setToken, token } from "./api.js";
+import { buckets } from "./buckets.js";
+import { openDialog } from "./dialogs.js";
+import { div, element, fill, paragraph, small } from "./dom.js";
+import { reason } from "./format.js";
+import { hardware } from "./hardware.js";
+import { icon } from "./icons.js";
+import { overview } from "./overview.js";
+import { address, parameter, redraw } from "./route.js";
+import { signIn } from "./sign_in.js";
+import { cancelUploads, uploadPanel } from "./uploads.js";
+import { brand, button, iconButton, notice, prose, tab } from "./widgets.js";
+
+const SCREENS = /** @type {const} */ ([
+  { name: "overview", title: "Overview", icon: "overview", draw: overview, forUsers: false },
+  { name: "hardware", title: "Hardware", icon: "node", draw: hardware, forUsers: false },
+  { name: "buckets", title: "Buckets", icon: "bucket", draw: buckets, forUsers: true },
+  { name: "access", title: "Access", icon: "key", draw: access, forUsers: true },
+]);
+const THEME = "keepstone-theme";
+
+async function draw() {
+  if (parameter("token")) {
+    setToken(parameter("token"));
+    history.replaceState(null, "", location.pathname);
+  }
+  // No upload goes on under another caller's token.
+  if (!login.session) void cancelUploads();
+  if (!token()) return fill(document.body, signIn());
+  try {
+    login.session ??= await get("session");
+    drawFrame(login.session);
+  } catch (error) {
+    const choices = div("row", button("Try again", redraw), button("Sign out", signOut));
+    if (token()) fill(document.body, element("main", "login stack", brand(), notice("bad", paragraph(prose(reason(error))), choices)));
+  }
+}
+
+/** @param {Session} session */
+function drawFrame(session) {
+  const screens = SCREENS.filter((screen) => screen.forUsers || !isUser());
+  const shown = screens.find((screen) => screen.name === parameter("screen")) ?? screens[0];
+  const links = screens.map((screen) => tab([icon(screen.icon), screen.title], address(screen.name), screen === shown));
+  const standing = { admin: "Administrator", view: "View only", user: session.account_name }[session.scope];
+  const name = isUser() ? (session.user ?? "root") : session.name;
+  const caller = div("", element("strong", { title: name }, name), small(standing));
+  const footer = element("footer", {}, caller, iconButton("theme", "Switch theme", switchTheme), iconButton("leave", "Sign out", signOut));
+  const main = element("main", { className: "stack", tabIndex: -1 }, shown?.draw());
+  fill(document.body, div("frame", element("header", "sidebar", brand(), element("nav", {}, links), footer), main), uploadPanel);
+  document.title = `${parameter("bucket") || shown?.title} · Keepstone`;
+  main.focus({ preventScroll: true });
+}
+
+async function signOut() {
+  await cancelUploads();
+  setToken(null);
+  history.replaceState(null, "", location.pathname);
+  redraw();
+}
+
+function switchTheme() {
+  const { dataset } = document.documentElement;
+  const isDark = dataset.theme ? dataset.theme === "dark" : matchMedia("(prefers-color-scheme: dark)").matches;
+  dataset.theme = isDark ? "light" : "dark";
+  localStorage.setItem(THEME, dataset.theme);
+}
+
+document.documentElement.dataset.theme = localStorage.getItem(THEME) ?? "";
+addEventListener("hashchange", draw);
+addEventListener("unhandledrejection", (event) => {
+  if (token()) openDialog("The action failed", notice("bad", paragraph(prose(reason(event.reason)))));
+});
+// The browser would leave the page for a file that is dropped beside the target.
+for (const name of ["dragover", "drop"]) addEventListener(name, (event) => event.preventDefault());
+await draw();

@@ -1,0 +1,70 @@
+// The Overview screen. Always holds: what the cluster does not know shows as unknown, never as well or as zero.
+
+/** @import { Status, Traffic } from "./answers.js" */
+/** @import { Content } from "./dom.js" */
+import { get } from "./api.js";
+import { div, element, paragraph, small } from "./dom.js";
+import { capitalized, count, number, size } from "./format.js";
+import { polled } from "./loading.js";
+import { plot } from "./plot.js";
+import { bar, heading, notice, prose } from "./widgets.js";
+
+const NO_QUORUM = "The metadata does not answer";
+
+export function overview() {
+  const health = polled(async () => {
+    const status = await get("status");
+    const warnings = status.warnings.map((warning) => notice("warn", paragraph(prose(capitalized(warning)))));
+    return [verdict(status), ...warnings, div("figures", margin(status), ...space(status), nodes(status))];
+  });
+  return [heading("Overview"), health, polled(async () => plots(await get("traffic")))];
+}
+
+/** @param {Status} status */
+export function verdict(status) {
+  const loss = (/** @type {Status["reads_survive"]} */ domain) => (domain ? `the loss of any one ${domain}` : "no further loss");
+  const [reads, writes] = [loss(status.reads_survive), loss(status.writes_survive)];
+  const survives = reads === writes ? `Reads and writes survive ${reads}.` : `Reads survive ${reads}. Writes survive ${writes}.`;
+  if (status.well) return notice("good", element("h2", {}, "All is well"), paragraph(survives));
+  const title = status.slots_being_rebuilt ? "Needs attention: repair is in progress" : "Needs attention";
+  const troubles = status.troubles.map((trouble) => element("li", {}, prose(capitalized(trouble))));
+  return notice("bad", element("h2", {}, title), element("ul", {}, troubles));
+}
+
+/** @param {string} title @param {string} value @param {Content[]} notes */
+function tile(title, value, ...notes) {
+  return element("section", { className: "card tight", ariaLabel: title }, small(title), element("strong", {}, value), ...notes);
+}
+
+/** The weakest volume or metadata group decides. @param {Status} status */
+function margin({ volumes, groups, objects_lost, write_scheme }) {
+  const title = "Can lose now";
+  if (!volumes || !groups) return tile(title, "Unknown", small(NO_QUORUM));
+  if (volumes.unreadable || groups.without_majority || objects_lost) return tile(title, "Nothing", small("Some data cannot be read"));
+  if (!volumes.all_counted) return tile(title, "Unknown", small("Not all volumes were counted in time"));
+  const spare = Math.min(...Object.keys({ ...volumes.by_spare, ...groups.by_spare }).map(Number));
+  return tile(title, count(spare, "drive"), small(write_scheme ? `New objects use ${write_scheme}` : "New objects are refused"));
+}
+
+/** @param {Status} status */
+function space({ objects, available_bytes, stored_bytes, metadata_bytes }) {
+  const least = objects?.all_counted === false ? "≥ " : "";
+  const stored = objects ? `${least}${count(objects.count, "object")}, ${size(stored_bytes + metadata_bytes)} on drives` : NO_QUORUM;
+  const used = objects && bar("Space used", objects.bytes / (objects.bytes + (available_bytes ?? 0)));
+  const room = typeof available_bytes === "number" ? "For objects, after parity" : NO_QUORUM;
+  return [tile("Stored", least + size(objects?.bytes), small(stored)), tile("Available", size(available_bytes), small(room), used)];
+}
+
+/** @param {Status} status */
+function nodes({ nodes, zones }) {
+  return tile("Nodes up", `${nodes.filter((node) => node.answers).length} of ${nodes.length}`, small(`In ${count(zones.length, "zone")}`));
+}
+
+/** @param {Traffic} traffic */
+function plots(traffic) {
+  const requests = plot("Requests", traffic, (rate) => `${number(rate)}/s`, [["All", "requests_per_s", "accent"], ["Errors", "errors_per_s", "bad"]]);
+  const bytes = plot("Traffic", traffic, (rate) => `${size(rate)}/s`, [["In", "received_bytes_per_s", "accent"], ["Out", "sent_bytes_per_s", "good"]]);
+  const latency = plot("Latency", traffic, (ms) => `${number(ms)} ms`, [["Median", "p50_ms", "accent"], ["p99", "p99_ms", "warn"]]);
+  const silent = traffic.silent_nodes.length;
+  return [div("columns", requests, bytes, latency), silent > 0 && small(`The plots leave out ${count(silent, "node")} that did not answer.`)];
+}

@@ -1,0 +1,107 @@
+// Sends one file. Always holds: the file is never read into memory, and it replaces an object only if `replace` is set.
+
+import { Refusal, token, tolerate } from "./api.js";
+import * as s3 from "./s3.js";
+import * as xml from "./xml.js";
+
+const PART_BYTES = 16 << 20;
+const PARTS_MAX = 10_000;
+const PARTS_AT_ONCE = 2;
+/** The pauses between the attempts add up to a minute, which outlasts a node's restart. */
+const ATTEMPTS_MAX = 7;
+const STALL_MS_MAX = 120_000;
+
+/** @typedef {{bucket: string, key: string, file: File, replace: boolean, sentBytes: number}} Transfer */
+
+/** Throws a `Refusal` with status 412 if the key exists. @param {Transfer} transfer @param {AbortSignal} signal */
+export async function sendFile(transfer, signal) {
+  const { bucket, key, file, replace } = transfer;
+  const head = () => s3.request("HEAD", bucket, { key }).catch(tolerate(400, 403, 404));
+  if (!replace && (await retried(head, signal))) throw new Refusal(412);
+  /** @type {Record<string, string>} */
+  const condition = replace ? {} : { "if-none-match": "*" };
+  const headers = { "content-type": file.type || "application/octet-stream" };
+  if (file.size <= PART_BYTES) {
+    await retried(() => put(transfer, { key }, file, { ...headers, ...condition }, signal), signal);
+    return;
+  }
+  const begun = await retried(() => s3.request("POST", bucket, { key, uploads: "" }, { headers }).then(s3.result), signal);
+  const upload = { key, uploadId: xml.text(begun, "UploadId") };
+  const failed = new AbortController();
+  try {
+    const parts = await sendParts(transfer, upload, AbortSignal.any([signal, failed.signal]));
+    const body = xml.serialize(xml.tag("CompleteMultipartUpload", ...parts));
+    await retried(() => s3.request("POST", bucket, upload, { body, headers: condition }).then(s3.result), signal);
+  } catch (error) {
+    failed.abort();
+    // The first failure is the one to report.
+    await s3.request("DELETE", bucket, upload).catch(() => null);
+    throw error;
+  }
+}
+
+/** @param {Transfer} transfer @param {s3.Query} upload @param {AbortSignal} signal */
+async function sendParts(transfer, upload, signal) {
+  const { file } = transfer;
+  const partBytes = PART_BYTES * Math.ceil(file.size / PART_BYTES / PARTS_MAX);
+  /** @type {Element[]} */
+  const parts = [];
+  let next = 0;
+  async function work() {
+    while (next * partBytes < file.size) {
+      const index = next++;
+      const [partNumber, body] = [`${index + 1}`, file.slice(index * partBytes, (index + 1) * partBytes)];
+      const etag = await retried(() => put(transfer, { ...upload, partNumber }, body, {}, signal), signal);
+      parts[index] = xml.tag("Part", xml.tag("PartNumber", partNumber), xml.tag("ETag", etag));
+    }
+  }
+  await Promise.all(Array.from({ length: PARTS_AT_ONCE }, work));
+  return parts;
+}
+
+/** @template Result @param {() => Promise<Result>} attempt @param {AbortSignal} signal */
+async function retried(attempt, signal) {
+  for (let attempts = 1; ; attempts++) {
+    signal.throwIfAborted();
+    try {
+      return await attempt();
+    } catch (error) {
+      const mayPass = error instanceof Refusal && [0, 429, 500, 502, 503, 504].includes(error.status);
+      if (!mayPass || signal.aborted || attempts === ATTEMPTS_MAX) throw error;
+    }
+    await new Promise((resume) => {
+      setTimeout(resume, 500 * 2 ** attempts);
+      signal.addEventListener("abort", resume);
+    });
+  }
+}
+
+/**
+ * Returns the ETag. It uses XMLHttpRequest because `fetch` reports no progress of a request body.
+ * @param {Transfer} transfer @param {s3.Query} query @param {Blob} body @param {Record<string, string>} headers @param {AbortSignal} signal
+ */
+async function put(transfer, query, body, headers, signal) {
+  const request = new XMLHttpRequest();
+  const abort = () => request.abort();
+  let [counted, stall] = [0, window.setTimeout(abort, STALL_MS_MAX)];
+  request.open("PUT", s3.url(transfer.bucket, query));
+  for (const [name, value] of Object.entries({ ...headers, authorization: `Bearer ${token()}` })) request.setRequestHeader(name, value);
+  request.upload.onprogress = ({ loaded }) => {
+    transfer.sentBytes += loaded - counted;
+    counted = loaded;
+    clearTimeout(stall);
+    stall = window.setTimeout(abort, STALL_MS_MAX);
+  };
+  signal.addEventListener("abort", abort);
+  await new Promise((ended) => {
+    request.onloadend = ended;
+    request.send(body);
+  });
+  clearTimeout(stall);
+  signal.removeEventListener("abort", abort);
+  if (request.status === 200) return request.getResponseHeader("etag") ?? "";
+  transfer.sentBytes -= counted;
+  // A file that was changed or removed fails like a lost connection. Reading it throws the real reason.
+  await body.slice(0, 1).arrayBuffer();
+  throw new Refusal(request.status, request.responseText);
+}
