@@ -1,9 +1,10 @@
-//! Walks over partitions to carry out bucket lifecycles.
+//! Walks over partitions to carry out bucket lifecycles, and to end restores and abandoned uploads.
 //!
 //! Always holds: the partition decides what expires, in the command that removes it. A walk only says where to look and supplies cluster
 //! time. This node's clock sets how often it walks, never what expires.
 
-use metadata::{Cursor, Error, ExpiredItem, Walks};
+use metadata::{Cursor, Cutoff, Error, ExpiredItem, Walks};
+use placement::level::LEVEL_5;
 use protocol::{BucketId, GroupId, Revision};
 use runtime::probe;
 use runtime::sync;
@@ -84,9 +85,14 @@ impl Walker {
             }
         }
         for (partition, _) in seen.into_iter().filter(|_| now_ms > 0) {
+            if self.placement.level() >= LEVEL_5
+                && let Err(error) = self.end_overdue(partition, now_ms).await
+            {
+                tracing::debug!(%partition, %error, "a search for overdue restores and uploads ended early");
+            }
             match self.walk(partition, now_ms).await {
                 Ok(0) => {}
-                Ok(removed) => tracing::info!(%partition, removed, "lifecycles removed versions and uploads"),
+                Ok(removed) => tracing::info!(%partition, removed, "lifecycles removed or transitioned versions and uploads"),
                 // Another node walks there, or will.
                 Err(error) => tracing::debug!(%partition, %error, "a walk over a partition ended early"),
             }
@@ -149,8 +155,8 @@ impl Walker {
     ) -> Result<(), Error> {
         let mut at = cursor.at.clone();
         loop {
-            let begun = now();
-            let ahead = self.walks.ahead(partition, bucket, at, now_ms, soon()).await?;
+            let (walks, begun) = (self.for_step().await?, now());
+            let ahead = walks.ahead(partition, bucket, at, now_ms, soon()).await?;
             rest(begun).await;
             if !ahead.due && !ahead.end {
                 at = ahead.at;
@@ -160,17 +166,14 @@ impl Walker {
                 // Nothing is due from the first row to the last, so no command is needed.
                 return Ok(());
             }
-            // A recovery may have brought back a withdrawn rule, or lost a lock or the completion of an upload.
-            if self.placement.are_confirmed(self.walks.recoveries(&[partition]), soon()).await != Ok(true) {
+            if !self.is_trusted(partition).await {
                 return Ok(());
             }
             let (begun, walk) = (now(), cursor.walk);
-            let expired = self.walks.expire(partition, bucket, cursor, ahead.at, now_ms, soon()).await?;
+            let expired = walks.expire(partition, bucket, cursor, ahead.at, now_ms, soon()).await?;
             rest(begun).await;
             *removed += expired.gone.len();
-            if !expired.gone.is_empty() && timeout(REPORT_WAIT, self.reports.send((bucket, expired.gone))).await.is_err() {
-                tracing::warn!(%partition, "expiries are in no access log: the gateway does not take them");
-            }
+            self.report(partition, bucket, expired.gone).await;
             if expired.cursor.walk != walk {
                 return Ok(());
             }
@@ -178,6 +181,51 @@ impl Walker {
             cursor = expired.cursor;
         }
     }
+
+    /// The client for the next step. A walk may take hours, and a class may be weakened meanwhile.
+    async fn for_step(&self) -> Result<Walks, Error> {
+        if self.placement.level() < LEVEL_5 {
+            return Ok(self.walks.clone());
+        }
+        Ok(self.walks.with_transitions(self.placement.live_map(soon()).await.map_err(unavailable)?.weaker_classes()))
+    }
+
+    /// End the restores and uploads of a partition that are overdue.
+    async fn end_overdue(&self, partition: GroupId, now_ms: u64) -> Result<(), Error> {
+        let mut next = Some(Vec::new());
+        while let Some(from) = next {
+            // Read for each page, so that an operator can stop it.
+            let upload_ms_max = self.placement.upload_expiry(soon()).await.map_err(unavailable)?.after_ms;
+            let (cutoff, begun) = (Cutoff { now_ms, upload_ms_max }, now());
+            let page = self.walks.overdue(partition, from, cutoff, soon()).await?;
+            if !page.rows.is_empty() && self.is_trusted(partition).await {
+                let aborted = self.walks.end_overdue(partition, page.rows, cutoff, soon()).await?;
+                for of_bucket in aborted.chunk_by(|one, other| one.0 == other.0) {
+                    let (bucket, count) = (of_bucket[0].0, of_bucket.len());
+                    tracing::info!(%partition, %bucket, count, "aborted unfinished uploads: see `keepstone uploads`");
+                    self.report(partition, bucket, of_bucket.iter().map(|(_, item)| item.clone()).collect()).await;
+                }
+            }
+            rest(begun).await;
+            next = page.next;
+        }
+        Ok(())
+    }
+
+    /// A recovery may have brought back a withdrawn rule, or lost a lock or the completion of an upload.
+    async fn is_trusted(&self, partition: GroupId) -> bool {
+        self.placement.are_confirmed(self.walks.recoveries(&[partition]), soon()).await == Ok(true)
+    }
+
+    async fn report(&self, partition: GroupId, bucket: BucketId, items: Vec<ExpiredItem>) {
+        if !items.is_empty() && timeout(REPORT_WAIT, self.reports.send((bucket, items))).await.is_err() {
+            tracing::warn!(%partition, "expiries are in no access log: the gateway does not take them");
+        }
+    }
+}
+
+fn unavailable(error: placement::Error) -> Error {
+    Error::Unavailable(error.to_string())
 }
 
 fn soon() -> Instant {
