@@ -36,6 +36,7 @@ pub mod user;
 
 mod allocator;
 mod certificate;
+pub mod class;
 pub mod default_config;
 mod drain;
 mod files;

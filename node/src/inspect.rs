@@ -70,16 +70,21 @@ pub fn unfinished_buckets(root: &MemoryRows) -> Vec<String> {
 
 /// The volumes that these rows of the root group call open.
 pub fn open_volumes(root: &MemoryRows) -> Vec<Volume> {
-    let Some(Reply::Unsealed(unsealed)) = ask(root, &Query::Unsealed) else { return Vec::new() };
-    unsealed.volumes.into_iter().filter(|volume| volume.state == VolumeState::Open).collect()
+    unsealed(root).0.into_iter().filter(|volume| volume.state == VolumeState::Open).collect()
 }
 
 /// What the index of unsealed volumes names, and how many volumes are counted as sealed, and at risk.
 pub fn unsealed(root: &MemoryRows) -> (Vec<Volume>, u64, u64) {
     match ask(root, &Query::Unsealed) {
-        Some(Reply::Unsealed(unsealed)) => (unsealed.volumes, unsealed.sealed, unsealed.at_risk),
+        Some(Reply::Unsealed(unsealed) | Reply::UnsealedWithClasses(unsealed, _)) => (unsealed.volumes, unsealed.sealed, unsealed.at_risk),
         _ => (Vec::new(), 0, 0),
     }
+}
+
+/// The retired volumes in these rows of the root group, up to one page.
+pub fn retired_volumes(root: &MemoryRows) -> Vec<VolumeId> {
+    let Some(Reply::VolumeUses(page)) = ask(root, &Query::VolumeUses { after: VolumeId(0), max: u32::MAX }) else { return Vec::new() };
+    page.uses.into_iter().filter(|(_, used)| used.retired.is_some()).map(|(id, _)| id).collect()
 }
 
 /// The volumes in these rows of the root group, up to one page.

@@ -200,6 +200,7 @@ impl Node {
         };
         tasks.push(auditor.run_and_report(keeper.losses().clone()));
         tasks.push(keeper.inventory().adopt_volumes(leads_root(&host)));
+        tasks.push(keeper.inventory().remove_volumes(keeper.losses().clone(), leads_root(&host)));
         tasks.push(keeper.inventory().write_off_volumes(keeper.losses().clone(), leads_root(&host)));
         tasks.push(crate::lost_logs::renew(host.clone(), drive_table.clone(), keeper.inventory(), &mounted, &without_replicas));
         tasks.push(keeper.prove_records(settings.scrub_within, led(&host, &founded.partitions)));

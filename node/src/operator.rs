@@ -4,6 +4,7 @@
 //! Every gateway applies a change of identities or permissions within [`placement::IDENTITY_AGE_MAX`].
 
 mod accounts;
+mod classes;
 mod confirmation;
 mod contact;
 mod error;
@@ -23,6 +24,7 @@ mod users;
 
 pub use crate::discovery::connect_rpc;
 pub use accounts::{AccountChange, KeyRights, ListedAccount};
+pub use classes::{ClassChange, ClassRequest, ListedClass};
 pub use confirmation::{BucketPermissions, UnconfirmedPermissions};
 pub use error::Error;
 pub use groups::{ClusterStatus, GroupStatus};

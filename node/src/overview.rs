@@ -4,6 +4,7 @@
 //! problem too, and hides no other.
 
 mod capacity;
+mod classes;
 mod drive_list;
 mod growth;
 mod json;
@@ -13,6 +14,7 @@ mod stopping;
 mod text;
 mod trouble;
 
+pub use classes::reencoding_line;
 pub use drive_list::{DriveCondition, ListedDrive};
 pub(crate) use metrics::Labels;
 pub use stopping::StopMargin;
@@ -105,6 +107,7 @@ struct Root {
     voters_move: bool,
     layout: Layout,
     growth: growth::Growth,
+    classes: classes::ClassSurvey,
 }
 
 /// Deleted objects whose space is not reclaimed yet.
@@ -178,9 +181,9 @@ impl ClusterView {
         let joined: Vec<NodeId> = live.members().map(|node| node.id).filter(|node| !nodes.contains_key(node)).collect();
         nodes.extend(report::ask(&self.rpc, &joined, deadline).await);
         let lost = self.placement.lost_drives(deadline).await?;
-        let growth = growth::Growth::new(&live, self.placement.founding(deadline).await?.scheme, nodes);
+        let growth = growth::Growth::new(&live);
         let present = Availability::new(&map, nodes, &health, &lost);
-        let layout = present.layout(&map, live.head.class.scheme, nodes, &lost).writing_to(live.for_shards());
+        let layout = present.layout(&map, live.head.class.scheme, nodes, &lost).writing_to(&live);
         let is_silent = |node: NodeId| !matches!(nodes.get(&node), Some(ReportAnswer::Said(..)));
         let is_given_up = |node: &protocol::Node| {
             is_silent(node.id) && !node.drives.is_empty() && node.drives.iter().all(|drive| lost.contains(&drive.id))
@@ -226,6 +229,7 @@ impl ClusterView {
             voters_move: groups.iter().any(|group| group.replacing.is_some() || group.doubtful),
             layout,
             growth,
+            classes: classes::ClassSurvey::fetch(&self.placement, &live, deadline).await?,
         };
         groups.iter().for_each(|group| root.add_group(group.group, &group.voters, &present));
         root.uncounted = !self.count_volumes(&present, &mut root, deadline).await?;
@@ -357,13 +361,14 @@ impl Overview {
         (numbers.values().sum(), some)
     }
 
-    /// Shard bytes in schemes other than that of the class, by the scheme's name.
+    /// Shard bytes in stand-in schemes that are not being re-encoded yet, by the scheme's name.
     fn stand_in_bytes(&self, root: &Root) -> BTreeMap<&str, u64> {
         let (mut sums, class) = (BTreeMap::new(), root.layout.class.to_string());
         let stored = self.reports().flat_map(|(_, report, _)| &report.drives).flat_map(|drive| &drive.shard_bytes_by_scheme);
         for (scheme, bytes) in stored.filter(|(scheme, bytes)| **scheme != class && **bytes > 0) {
             *sums.entry(scheme.as_str()).or_default() += bytes;
         }
+        sums.retain(|scheme, _| !scheme.parse().is_ok_and(|scheme| root.classes.accounts_for(scheme)));
         sums
     }
 
@@ -401,8 +406,8 @@ impl Root {
         let sound = slots().filter(|slot| !present.damaged.contains(slot) && !present.unopenable.contains(slot));
         let there: Vec<DriveId> = sound.map(|(drive, ..)| drive).filter(|drive| present.drives.contains(drive)).collect();
         slots().filter(|slot| present.damaged.contains(slot)).for_each(|(drive, ..)| *self.damaged.entry(drive).or_default() += 1);
-        self.volumes.add(there.len(), volume.scheme.data(), volume.slots.len());
-        if !self.growth.is_emptied(volume) {
+        if self.classes.add(volume) {
+            self.volumes.add(there.len(), volume.scheme.data(), volume.slots.len());
             self.layout.volumes.add(there.iter().copied(), volume.scheme.data());
         }
         there.len()

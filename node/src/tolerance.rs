@@ -4,8 +4,8 @@ use placement::durability::Domain;
 use placement::replicas::place_replicas;
 use placement::scheme_choice::{Exclusion, choose_scheme};
 use placement::stand_in::StandIns;
-use placement::{Bootstrap, Error, durability};
-use protocol::{ClusterMap, DriveId, DriveState, ROOT, Scheme};
+use placement::{Bootstrap, Error, LiveMap, durability};
+use protocol::{ClassName, ClusterMap, DriveId, DriveState, ROOT, Scheme};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
@@ -98,9 +98,13 @@ fn kinds(map: &ClusterMap) -> impl Iterator<Item = Domain> {
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) struct Layout {
     map: ClusterMap,
-    /// As `map`, but only the drives that take new slots are In.
+    /// As `map`, but only the drives that take new slots of STANDARD are In.
     targets: ClusterMap,
     pub class: Scheme,
+    /// The drives whose media STANDARD does not use.
+    pub other_media: BTreeSet<DriveId>,
+    /// The other classes that have volumes of their own, each with its targets.
+    others: Vec<(ClassName, Scheme, ClusterMap)>,
     /// The strictest setting of any node, because any may come to lead. `None` if a node's release has no narrower schemes.
     pub stand_ins: Option<StandIns>,
     unusable: BTreeMap<DriveId, Exclusion>,
@@ -110,20 +114,33 @@ pub(crate) struct Layout {
 
 impl Layout {
     pub fn new(map: ClusterMap, class: Scheme, stand_ins: Option<StandIns>, unusable: BTreeMap<DriveId, Exclusion>) -> Layout {
-        Layout { targets: map.clone(), map, class, stand_ins, unusable, volumes: Quorums::default(), groups: Quorums::default() }
+        let (other_media, others, volumes, groups) = Default::default();
+        Layout { targets: map.clone(), map, class, other_media, others, stand_ins, unusable, volumes, groups }
     }
 
-    pub fn writing_to(self, targets: ClusterMap) -> Layout {
-        Layout { targets, ..self }
+    pub fn writing_to(self, live: &LiveMap) -> Layout {
+        let standard = live.class(ClassName::Standard);
+        let other_media = live.drives.values().filter(|drive| !standard.matches(drive)).map(|drive| drive.id).collect();
+        let others = live.head.classes.iter().map(|(name, class)| (*name, class.scheme, live.for_class(*name))).collect();
+        Layout { targets: live.for_class(ClassName::Standard), other_media, others, ..self }
+    }
+
+    /// The classes other than STANDARD that take no writes without the drives `gone`, and why.
+    pub fn unwritable_classes(&self, gone: &BTreeSet<DriveId>) -> Vec<(ClassName, Error)> {
+        self.others.iter().filter_map(|(name, scheme, targets)| Some((*name, self.choose(targets, *scheme, gone).err()?))).collect()
     }
 
     /// The scheme that new volumes get without the drives `gone`, or why there is none.
     pub fn scheme_without(&self, gone: &BTreeSet<DriveId>) -> Result<Scheme, Error> {
+        self.choose(&self.targets, self.class, gone)
+    }
+
+    fn choose(&self, targets: &ClusterMap, class: Scheme, gone: &BTreeSet<DriveId>) -> Result<Scheme, Error> {
         let mut unusable = self.unusable.clone();
         unusable.extend(gone.iter().map(|drive| (*drive, Exclusion::Drive("stopped".to_owned()))));
         let choice = match self.stand_ins {
-            Some(stand_ins) => stand_ins.choose(&self.targets, self.class, &unusable),
-            None => choose_scheme(&self.targets, self.class, &unusable),
+            Some(stand_ins) => stand_ins.choose(targets, class, &unusable),
+            None => choose_scheme(targets, class, &unusable),
         };
         Ok(choice?.scheme)
     }

@@ -60,6 +60,8 @@ pub enum Change {
     Standing,
     /// The map changed, and any volume may have been sealed with that. Sent only at level 5.
     MapAndVolumes,
+    /// Sent only at level 5.
+    VolumeRemoved(VolumeId),
 }
 
 /// One answer to a watcher.
@@ -283,7 +285,9 @@ fn changed(rows: &RowsMut<'_>, command: &[u8]) -> Option<Change> {
     match wire::decode::<Command>(command).ok()? {
         // The map has another drive then.
         Command::Bootstrap(_) | Command::ReplaceDrive { .. } => Some(Change::Bootstrap),
-        Command::EditMap { edit: MapEdit::SetNode { .. } | MapEdit::SetClass { .. }, .. } => Some(Change::MapAndVolumes),
+        Command::EditMap { edit: MapEdit::SetNode { .. } | MapEdit::SetClass { .. } | MapEdit::DefineClass { .. }, .. } => {
+            Some(Change::MapAndVolumes)
+        }
         Command::SeedMap { .. } | Command::EditMap { .. } | Command::JoinNode { .. } => Some(Change::Bootstrap),
         Command::IndexVolumes => map_rows::head(rows)?.indexed.then_some(Change::Bootstrap),
         Command::Invite { .. } => None,
@@ -305,7 +309,9 @@ fn changed(rows: &RowsMut<'_>, command: &[u8]) -> Option<Change> {
             Some(Change::Bucket { name, bucket })
         }
         // Its id is the last one that was given out.
-        Command::CreateVolume { .. } => volume(VolumeId(counters(rows).volume)),
+        Command::CreateVolume { .. } | Command::CreateClassVolume { .. } => volume(VolumeId(counters(rows).volume)),
+        Command::RemoveVolume { volume, .. } => Some(Change::VolumeRemoved(volume)),
+        Command::RetireVolumes { .. } => None,
         Command::VolumeBuilt { volume: id }
         | Command::SealVolume { volume: id, .. }
         | Command::MarkRisk { volume: id, .. }
@@ -538,7 +544,9 @@ mod tests {
                 for (_, change) in news.changes.expect("it saw every one") {
                     let (key, value) = match change {
                         Change::Bootstrap => unreachable!("it is founded"),
-                        Change::Directory | Change::Standing | Change::MapAndVolumes => unreachable!("it stays at level 1"),
+                        Change::Directory | Change::Standing | Change::MapAndVolumes | Change::VolumeRemoved(_) => {
+                            unreachable!("it stays at level 1")
+                        }
                         Change::Bucket { name, bucket } => {
                             (format!("bucket/{name}").into_bytes(), bucket.map(|bucket| wire::encode(&bucket)))
                         }

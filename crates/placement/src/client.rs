@@ -17,6 +17,7 @@ mod mirror;
 mod movement;
 mod owners;
 mod recoveries;
+mod relocation;
 mod roles;
 mod roster;
 mod session;

@@ -7,12 +7,14 @@ use crate::bucket_access::{AccessPart, BucketAccess};
 use crate::directory::{ClusterStanding, StoredRow, Writes};
 use crate::live_map::{Invitation, LiveMap, MapEdit, Newcomer};
 use crate::recoveries::{ConfirmedRecoveries, RecoveryNumbers};
+use crate::relocation::{Retirement, UsePage};
 use crate::rows::{Group, Identity, NewDrive, Plan, SALT_BYTES, Tags, Work};
 use crate::{Bootstrap, Bucket, BucketLifecycle, Error};
 use access::AccountId;
 use consensus::Members;
 use protocol::{
-    BucketId, DriveId, Epoch, GroupId, Lifecycle, NodeId, ReplicaId, Scheme, SlotPlace, Versioning, Volume, VolumeId, WriterId, wire,
+    BucketId, ClassName, DriveId, Epoch, GroupId, Lifecycle, NodeId, ReplicaId, Scheme, SlotPlace, Versioning, Volume, VolumeId, WriterId,
+    wire,
 };
 use serde::{Deserialize, Serialize};
 
@@ -148,6 +150,13 @@ pub enum Command {
     JoinNode { invitation: Option<[u8; 32]>, newcomer: Newcomer, now_ms: u64 },
     /// Correct the flag of a volume that is sealed at `epoch` and not worked on, under the next epoch.
     MarkRisk { volume: VolumeId, epoch: Epoch, at_risk: bool },
+    /// `CreateVolume` for a class that has volumes of its own.
+    CreateClassVolume { class: ClassName, scheme: Scheme, slots: Vec<SlotPlace>, at_risk: bool },
+    /// Begin, change or end the retirement of volumes that are sealed at these epochs. `StaleAttempt` if one is not, or if the map has
+    /// another [`redefined`](crate::MapHead::redefined).
+    RetireVolumes { redefined: u64, volumes: Vec<(VolumeId, Epoch, Option<Retirement>)> },
+    /// Remove a retired volume that is at `epoch` and not worked on, for good. The proposer has proved that nothing needs it.
+    RemoveVolume { volume: VolumeId, epoch: Epoch },
 }
 
 impl Command {
@@ -174,6 +183,7 @@ impl Command {
             Command::BeginSetLifecycle { lifecycle: Some(lifecycle), .. } if lifecycle.has_transitions() => VERSION_7,
             Command::SeedMap { .. } | Command::IndexVolumes | Command::EditMap { .. } => VERSION_7,
             Command::Invite { .. } | Command::JoinNode { .. } | Command::MarkRisk { .. } => VERSION_7,
+            Command::CreateClassVolume { .. } | Command::RetireVolumes { .. } | Command::RemoveVolume { .. } => VERSION_7,
             _ => 1,
         }
     }
@@ -273,6 +283,15 @@ pub enum Query {
     Invitation {
         hash: [u8; 32],
     },
+    /// The uses of volumes with ids after `after`, without the default ones; at most `max`.
+    VolumeUses {
+        after: VolumeId,
+        max: u32,
+    },
+    /// The ranges of removed volumes that end after `after`, at most 1000.
+    RemovedVolumes {
+        after: VolumeId,
+    },
 }
 
 /// The result of a successful command or query.
@@ -314,6 +333,11 @@ pub enum Reply {
     Map(Box<LiveMap>),
     MapVersion(u64),
     Invitation(Option<Invitation>),
+    /// Takes the place of `Unsealed` if some of the volumes are not of STANDARD.
+    UnsealedWithClasses(UnsealedVolumes, Vec<(VolumeId, ClassName)>),
+    VolumeUses(UsePage),
+    /// The first and the last id of each range.
+    RemovedVolumes(Vec<(VolumeId, VolumeId)>),
 }
 
 /// The volumes that may still change by writing, and how many there are of each kind.

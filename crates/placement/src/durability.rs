@@ -30,7 +30,7 @@ impl fmt::Display for Domain {
 }
 
 /// How many whole domains of each kind may be lost, whichever they are.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, serde::Serialize)]
 pub struct ToleratedLosses {
     pub drives: usize,
     pub nodes: usize,
@@ -156,6 +156,14 @@ pub fn default_scheme(map: &ClusterMap) -> (Scheme, bool) {
             (scheme.unwrap_or(Scheme::Replicas { n: 1 }), true)
         }
     }
+}
+
+/// The modelled nines of an object's yearly survival, if 2% of drives fail in a year, independently, and a rebuild takes a day.
+pub fn nines(scheme: Scheme) -> u32 {
+    const FAILURES_A_YEAR: f64 = 0.02;
+    // One of its drives fails, and within a day as many of the others as it has parity.
+    let others = (1..=scheme.parity()).map(|nth| (scheme.total() - nth) as f64 / nth as f64 * FAILURES_A_YEAR / 365.0);
+    (-(scheme.total() as f64 * FAILURES_A_YEAR * others.product::<f64>()).log10()) as u32
 }
 
 /// Order by bytes stored per byte.

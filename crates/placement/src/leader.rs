@@ -4,11 +4,12 @@
 
 use crate::changes::ChangeBatch;
 use crate::movement::Movement;
+use crate::relocation::{MoverPermit, MoverReport, Reencoding};
 use crate::rows::{NewDrive, Work};
 use crate::{Error, Health};
 use bytes::Bytes;
 use protocol::layout::SlotAddress;
-use protocol::{DriveId, Epoch, GroupId, NodeId, ROOT, Scheme, SlotIndex, SlotPlace, Volume, VolumeId, wire};
+use protocol::{ClassName, DriveId, Epoch, GroupId, NodeId, ROOT, Scheme, SlotIndex, SlotPlace, Volume, VolumeId, wire};
 use runtime::rpc::{Class, Method, Rpc};
 use runtime::time::{Backoff, Instant, now, sleep};
 use serde::{Deserialize, Serialize};
@@ -138,6 +139,17 @@ pub(crate) enum LeaderRequest {
     Silence {
         node: NodeId,
     },
+    /// `Volumes` for another class than STANDARD.
+    VolumesOf {
+        class: ClassName,
+        avoid: Vec<DriveId>,
+    },
+    /// How far the sender's movers are.
+    Movers {
+        reports: Vec<MoverReport>,
+    },
+    /// How far all movers are.
+    Reencoding,
 }
 
 /// A slot whose file is worth rewriting without its deleted shards. Ordered by the cost of that.
@@ -220,6 +232,8 @@ pub(crate) enum LeaderReply {
     Silence(Duration),
     Heard(Vec<NodeId>),
     Led(Vec<GroupId>),
+    MoverPermit(MoverPermit),
+    Reencoding(Reencoding),
 }
 
 /// Why a request was refused.

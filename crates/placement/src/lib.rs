@@ -23,6 +23,7 @@ pub mod movement;
 pub mod open_volumes;
 mod rebuild_delays;
 pub mod recoveries;
+pub mod relocation;
 pub mod replicas;
 pub mod roles;
 pub mod root;
@@ -46,7 +47,9 @@ pub use error::Error;
 pub use heartbeat::{DriveHealth, Health, Heartbeat, REFOUNDED_MAX, TO_BE_REPLACED_MAX};
 pub use key_ring::RingKey;
 pub use leader::{DriveRoom, FillFailure, LastCopy, NO_ROOM, RoomySlot, WastefulSlot};
-pub use live_map::{DriveFacts, Holds, Invitation, LiveMap, MapDrive, MapEdit, MapHead, MapNode, Membership, Newcomer, StorageClass};
+pub use live_map::{
+    ClassDefinition, DriveFacts, Holds, Invitation, LiveMap, MapDrive, MapEdit, MapHead, MapNode, Membership, Newcomer, StorageClass,
+};
 pub use rebuild_delays::RebuildDelays;
 pub use replicas::{place_replicas, replacement};
 pub use root::Root;

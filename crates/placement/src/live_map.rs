@@ -3,17 +3,19 @@
 //! Always holds: every change raises the version, and no id is given out twice. The order of fields and variants is a disk format
 //! (`docs/internals/formats/placement.md`).
 
+mod classes;
 mod edit;
 mod promise;
 
 use crate::durability::Domain;
 use crate::rows::{Bootstrap, NewDrive};
-use protocol::{ClusterId, ClusterMap, Drive, DriveId, DriveState, Node, NodeId, Scheme};
+use protocol::{ClassName, ClusterId, ClusterMap, Drive, DriveId, DriveState, Node, NodeId, Scheme};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::net::SocketAddr;
 
+pub use classes::ClassDefinition;
 pub use edit::{DriveFacts, Invitation, MapEdit, Newcomer, check_address, check_name};
 pub use promise::{survived_by, survives_word};
 
@@ -44,7 +46,7 @@ pub struct MapHead {
     pub voters: u8,
     /// Optional moves wait. Repair, spreading and draining go on.
     pub balance_paused: bool,
-    /// The version at which the failure domains or the class last changed.
+    /// The version at which the failure domains or a class last changed.
     pub reshaped: u64,
     /// The last `reshaped` against which all volumes were checked. While it is lower, their `at_risk` flags may be wrong.
     pub walked: u64,
@@ -52,6 +54,12 @@ pub struct MapHead {
     pub indexed: bool,
     /// The greatest node id that was given out.
     pub last_node: NodeId,
+    /// The [media](ClassDefinition::media) of STANDARD.
+    pub media: String,
+    /// The other classes that have volumes of their own.
+    pub classes: BTreeMap<ClassName, ClassDefinition>,
+    /// The version at which a class last changed its scheme, or gained or lost volumes of its own.
+    pub redefined: u64,
 }
 
 /// How new objects are stored.
@@ -154,6 +162,9 @@ impl LiveMap {
             walked: 0,
             indexed: false,
             last_node: founders.iter().map(|node| node.id).max().unwrap_or(NodeId(0)),
+            media: String::new(),
+            classes: BTreeMap::new(),
+            redefined: 0,
         };
         let drives = first.chain(new.iter().map(|new| (new.node, &new.drive))).map(drive).collect();
         let mut map = LiveMap { head, nodes: founders.iter().map(node).collect(), drives };

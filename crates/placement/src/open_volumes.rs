@@ -7,7 +7,7 @@ use crate::root::volumes::FIRST;
 use crate::scheme_choice::{Exclusion, SchemeChoice};
 use crate::stand_in::StandIns;
 use crate::{Allocator, Bootstrap, Error};
-use protocol::{DriveId, Epoch, NodeId, SlotIndex, SlotPlace, Volume, VolumeId, VolumeState};
+use protocol::{ClassName, DriveId, Epoch, NodeId, SlotIndex, SlotPlace, Volume, VolumeId, VolumeState};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Volumes that are kept open for each scheme at least, so that writers spread over drives.
@@ -39,6 +39,8 @@ struct SpaceRefusal {
 #[derive(Default)]
 pub struct OpenVolumes {
     volumes: BTreeMap<VolumeId, Volume>,
+    /// Those that are not here are of STANDARD.
+    classes: BTreeMap<VolumeId, ClassName>,
     /// The newest revision of the state that is reflected here.
     revision: u64,
     /// Volumes ever created: places the next one on the ring.
@@ -77,10 +79,16 @@ impl OpenVolumes {
 
     /// Take over what a query returned, unless something newer is known.
     pub fn refresh(&mut self, revision: u64, unsealed: UnsealedVolumes) {
+        self.refresh_with_classes(revision, unsealed, Vec::new());
+    }
+
+    /// As [`refresh`](Self::refresh), with the classes of the volumes that are not of STANDARD.
+    pub fn refresh_with_classes(&mut self, revision: u64, unsealed: UnsealedVolumes, classes: Vec<(VolumeId, ClassName)>) {
         if revision < self.revision {
             return;
         }
         self.revision = revision;
+        self.classes = classes.into_iter().collect();
         self.created = self.created.max(unsealed.created);
         (self.sealed, self.at_risk) = (unsealed.sealed, unsealed.at_risk);
         self.volumes = unsealed.volumes.into_iter().map(|volume| (volume.id, volume)).collect();
@@ -88,7 +96,25 @@ impl OpenVolumes {
         self.doubted.retain(|volume, _| self.volumes.contains_key(volume));
     }
 
-    /// Take over the answer to a command about one volume.
+    /// Take over a volume of `class` that was created or reopened.
+    pub fn enter(&mut self, revision: u64, volume: Volume, class: ClassName) {
+        self.classes.insert(volume.id, class);
+        self.learn(revision, volume);
+    }
+
+    /// Take over a later state of a volume. An unsealed one that is not here waits for the next refresh, which brings its class.
+    pub fn update(&mut self, revision: u64, volume: Volume) {
+        if volume.state == VolumeState::Sealed || self.has(volume.id) {
+            self.learn(revision, volume);
+        }
+    }
+
+    /// The class of an unsealed volume.
+    pub fn class_of(&self, id: VolumeId) -> ClassName {
+        self.classes.get(&id).copied().unwrap_or_default()
+    }
+
+    /// Take over the answer to a command about one volume. One that is not here counts as of STANDARD.
     pub fn learn(&mut self, revision: u64, volume: Volume) {
         self.revision = self.revision.max(revision);
         self.created = self.created.max(volume.id.0);
@@ -207,13 +233,27 @@ impl OpenVolumes {
         avoid: &BTreeSet<DriveId>,
         reopens: bool,
     ) -> Result<(Decision, Vec<Volume>), Error> {
+        self.decide_for(ClassName::Standard, bootstrap, allocator, unusable, avoid, reopens)
+    }
+
+    /// As [`decide`](Self::decide), among the volumes of `class`. `bootstrap` has the scheme and the drives of that class.
+    pub fn decide_for(
+        &mut self,
+        class: ClassName,
+        bootstrap: &Bootstrap,
+        allocator: &Allocator,
+        unusable: &BTreeMap<DriveId, Exclusion>,
+        avoid: &BTreeSet<DriveId>,
+        reopens: bool,
+    ) -> Result<(Decision, Vec<Volume>), Error> {
         let mut excluded = unusable.clone();
         for drive in avoid {
             excluded.entry(*drive).or_insert(Exclusion::Avoided);
         }
         let choice = self.stand_ins.choose(&bootstrap.map, bootstrap.scheme, &excluded)?;
         // A volume at risk serves only while nothing better can be made.
-        let fits = |volume: &&Volume| volume.scheme == choice.scheme && (choice.at_risk || !volume.at_risk);
+        let fits =
+            |volume: &&Volume| self.class_of(volume.id) == class && volume.scheme == choice.scheme && (choice.at_risk || !volume.at_risk);
         let standing = |volume: &&Volume| !self.to_seal.contains_key(&volume.id) && !self.doubted.contains_key(&volume.id);
         let healthy = |volume: &&Volume| volume.slots.iter().all(|slot| !unusable.contains_key(&slot.drive));
         let welcome = |volume: &&Volume| volume.slots.iter().all(|slot| !avoid.contains(&slot.drive));

@@ -26,7 +26,7 @@ use consensus::{Rows, RowsMut, StateMachine};
 use protocol::wire;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use volumes::works;
+use volumes::{uses, works};
 
 /// The root group's state machine. Its whole state is in its rows.
 #[derive(Default)]
@@ -125,6 +125,8 @@ impl StateMachine for Root {
             Ok(Query::Identities) => Ok(identities::query(rows)),
             Ok(Query::UnfinishedBuckets { after }) => Ok(buckets::query_unfinished(rows, &after)),
             Ok(Query::Volumes { after, max }) => Ok(volumes::query_page(rows, after, max)),
+            Ok(Query::VolumeUses { after, max }) => Ok(uses::query(rows, &counters, after, max)),
+            Ok(Query::RemovedVolumes { after }) => Ok(uses::query_removed(rows, after)),
             Ok(Query::Works) => Ok(works::query(rows)),
             Ok(Query::VolumeAndWork { volume }) => works::query_volume(rows, volume),
             Ok(Query::NewDrives) => Ok(drives::query(rows)),
@@ -153,6 +155,9 @@ fn apply_command(rows: &mut RowsMut<'_>, counters: &mut Counters, command: Comma
         Command::BeginDeleteBucket { name } => buckets::begin_delete(rows, counters, &name),
         Command::FinishDeleteBucket { name, attempt, removed } => buckets::finish_delete(rows, counters, &name, attempt, removed),
         Command::CreateVolume { scheme, slots, at_risk } => volumes::create(rows, counters, scheme, slots, at_risk),
+        Command::CreateClassVolume { class, scheme, slots, at_risk } => uses::create(rows, counters, class, scheme, slots, at_risk),
+        Command::RetireVolumes { redefined, volumes } => uses::retire(rows, counters, redefined, &volumes),
+        Command::RemoveVolume { volume, epoch } => uses::remove(rows, counters, volume, epoch),
         Command::VolumeBuilt { volume } => volumes::open(rows, volume, volumes::FIRST),
         Command::SealVolume { volume, epoch } => volumes::seal(rows, counters, volume, epoch),
         Command::BeginSetVersioning { name, versioning } => buckets::begin_set_versioning(rows, counters, &name, versioning),

@@ -5,11 +5,13 @@
 //! machine checks again. So two nodes that both believe they lead do no harm.
 
 mod census;
+mod class_drives;
 mod following;
 mod healing;
 mod idle_stand_ins;
 mod inheriting;
 mod last_copies;
+mod movers;
 mod moving;
 mod pushing;
 mod raising;
@@ -18,6 +20,7 @@ mod regrouping;
 mod reopening;
 mod replacing;
 mod requests;
+mod retiring;
 #[cfg(test)]
 mod tests;
 mod vacuum;
@@ -117,6 +120,8 @@ pub(crate) struct State {
     pub reopening: ReopenState,
     pub last_copies: LastCopies,
     vacuum: vacuum::VacuumState,
+    movers: movers::MoverState,
+    retiring: retiring::RetireState,
     idle_stand_ins: idle_stand_ins::IdleStandIns,
 }
 
@@ -293,7 +298,7 @@ impl RootLeader {
                 Ok((revision, Reply::Volume(sealed))) => {
                     runtime::probe!("placement: a volume was sealed");
                     tracing::warn!(%volume, epoch = %sealed.epoch, %why, "sealed a volume");
-                    self.state().volumes.learn(revision, sealed);
+                    self.state().volumes.update(revision, sealed);
                     true
                 }
                 Ok((_, other)) => {
@@ -366,7 +371,7 @@ impl RootLeader {
                 state.healing = RebuildState::default();
                 state.reopening = ReopenState::default();
                 state.last_copies = LastCopies::default();
-                (state.vacuum, state.idle_stand_ins) = Default::default();
+                (state.vacuum, state.idle_stand_ins, state.movers, state.retiring) = Default::default();
                 state.refreshed = None;
                 (state.complained, state.time_held) = (false, false);
             }
@@ -399,18 +404,18 @@ impl RootLeader {
             return Ok(());
         }
         let asked = now();
-        match self.read(Query::Unsealed, deadline).await {
-            Ok((revision, Reply::Unsealed(unsealed))) => {
-                let mut state = self.state();
-                state.volumes.refresh(revision, unsealed);
-                state.refreshed = Some(asked);
-                Ok(())
-            }
-            Ok((_, other)) => Err(unexpected(&other)),
+        let (revision, unsealed, classes) = match self.read(Query::Unsealed, deadline).await {
+            Ok((revision, Reply::Unsealed(unsealed))) => (revision, unsealed, Vec::new()),
+            Ok((revision, Reply::UnsealedWithClasses(unsealed, classes))) => (revision, unsealed, classes),
+            Ok((_, other)) => return Err(unexpected(&other)),
             // A list that was once fetched in this term is better than nothing.
-            Err(_) if refreshed.is_some() => Ok(()),
-            Err(error) => Err(error),
-        }
+            Err(_) if refreshed.is_some() => return Ok(()),
+            Err(error) => return Err(error),
+        };
+        let mut state = self.state();
+        state.volumes.refresh_with_classes(revision, unsealed, classes);
+        state.refreshed = Some(asked);
+        Ok(())
     }
 
     /// Read the stored cluster, or bootstrap it if there is none.

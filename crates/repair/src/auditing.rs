@@ -74,6 +74,7 @@ impl Auditor {
         spawn(async move {
             let (mut noted, mut limit) = (BTreeMap::new(), BulkLimit::default());
             loop {
+                let retirements = self.last_retirement().await;
                 let mut volumes = self.sealed_volumes().await.unwrap_or_else(|error| {
                     tracing::debug!(error, "volumes are audited another time");
                     Vec::new()
@@ -105,9 +106,20 @@ impl Auditor {
                         Err(error) => tracing::debug!(volume = %id, error, "a volume is audited another time"),
                     }
                 }
-                self.rest(until.saturating_duration_since(now()), &mut noted, &limit, &losses).await;
+                // An orphan keeps a retired volume from being removed, so the next round need not wait.
+                while now() < until && self.last_retirement().await <= retirements {
+                    self.rest(until.saturating_duration_since(now()).min(PAUSE_MAX), &mut noted, &limit, &losses).await;
+                }
             }
         })
+    }
+
+    /// Rises when volumes are retired. `None` while none is known to be.
+    async fn last_retirement(&self) -> Option<u64> {
+        if self.placement.level() < placement::level::LEVEL_5 {
+            return None;
+        }
+        self.placement.relocation(soon()).await.ok().filter(|uses| uses.has_retired()).map(|uses| uses.generation)
     }
 
     /// Sealed volumes that have a slot on this node.

@@ -66,6 +66,7 @@ impl Inventory {
             let found = match known.get(&id) {
                 Some(known) if known.epoch >= epoch => continue,
                 Some(known) => Some(Volume { epoch, ..known.clone() }),
+                None if self.placement.is_removed(id, soon()).await => continue,
                 None => layout(files, &places),
             };
             if let Some(found) = found {

@@ -164,7 +164,10 @@ impl Collector {
                     led.pauses.remove(&volume);
                     buried.insert(volume);
                 }
-                Err(_) if self.is_forgotten(volume).await => _ = buried.insert(volume),
+                Err(_) if self.placement.is_removed(volume, soon()).await || self.is_forgotten(volume).await => {
+                    led.pauses.remove(&volume);
+                    buried.insert(volume);
+                }
                 Err(reason) => {
                     tracing::debug!(%volume, reason, "deleted shards stay for now");
                     led.note_failure(volume);

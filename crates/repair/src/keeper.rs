@@ -9,6 +9,7 @@ mod following;
 mod holders;
 mod last_copies;
 mod proving;
+mod removed_slots;
 mod shard;
 mod vacuum;
 
@@ -104,6 +105,7 @@ impl Keeper {
             let _comparing = spawn(keeper.clone().compare_slots(schedule));
             let _telling = spawn(keeper.clone().tell_room());
             let _waste = spawn(keeper.clone().tell_waste());
+            let _removed = spawn(keeper.clone().delete_removed_slots());
             let _needed = spawn(keeper.clone().tell_last_copies());
             loop {
                 let damaged = keeper.damaged();

@@ -9,6 +9,7 @@ mod inventory;
 mod keeper;
 mod losses;
 mod references;
+mod removal;
 mod review;
 mod seal;
 mod sources;

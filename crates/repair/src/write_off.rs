@@ -20,7 +20,7 @@ const REST: u32 = 4;
 /// Approximate blobs per page.
 const BLOBS: u32 = 4096;
 
-type Failure = Box<dyn std::error::Error + Send + Sync>;
+pub(crate) type Failure = Box<dyn std::error::Error + Send + Sync>;
 
 impl Inventory {
     /// Looks for volumes beyond repair while this node leads the root group, until the task is dropped. Has `losses` seek their objects.
@@ -48,6 +48,15 @@ impl Inventory {
         if !sought.is_subset(&before) {
             losses.seek();
         }
+        self.retain_unreferenced(&mut volumes, losses).await?;
+        for volume in volumes.values() {
+            self.placement.write_off(volume, soon()).await?;
+        }
+        Ok(())
+    }
+
+    /// Drops from `volumes` those that a record or an upload references. Fails if references may have been lost.
+    pub(crate) async fn retain_unreferenced<T>(&self, volumes: &mut BTreeMap<VolumeId, T>, losses: &Losses) -> Result<(), Failure> {
         // Twice, because an upload that completes during a walk moves behind its cursor.
         let partitions = self.placement.founding(soon()).await?.partitions;
         for partition in partitions.repeat(2) {
@@ -63,11 +72,7 @@ impl Inventory {
         if losses.held_orphans() > 0 {
             return Err("too many blobs are unreferenced: see `keepstone group confirm`".into());
         }
-        check_trusted(&self.placement, &self.walks, &partitions).await?;
-        for volume in volumes.values() {
-            self.placement.write_off(volume, soon()).await?;
-        }
-        Ok(())
+        Ok(check_trusted(&self.placement, &self.walks, &partitions).await?)
     }
 
     async fn beyond_repair(&self) -> Result<BTreeMap<VolumeId, Volume>, placement::Error> {

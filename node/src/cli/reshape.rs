@@ -1,16 +1,16 @@
 //! The commands that show and change the cluster's map, except those that add to it.
 
+use crate::cli::class::ClassCommand;
 use crate::cli::drain::{ChangeFlags, DrainFlags, RemoveFlags, step_end};
 use crate::cli::store_flags::StoreFlags;
 use crate::cli::{Failure, soon};
 use clap::{ArgGroup, Subcommand};
 use node::operator::Hardware;
 use node::overview::size;
-use placement::durability::Domain;
 use placement::live_map::survives_word;
 use placement::movement::DriveLoad;
 use placement::{Holds, LiveMap, MapDrive, MapEdit, MapNode, StorageClass};
-use protocol::{DriveId, NodeId, Scheme};
+use protocol::{DriveId, NodeId};
 use serde_json::{Value, json};
 
 #[derive(Subcommand)]
@@ -38,7 +38,7 @@ pub enum DriveChange {
         /// shards, metadata or both
         #[arg(long, group = "values")]
         holds: Option<Holds>,
-        /// A label such as hdd or ssd. Drives with the same label are filled evenly
+        /// A label such as hdd or ssd. Drives with the same label are filled evenly, and a class can be limited to them
         #[arg(long, group = "values")]
         media: Option<String>,
         #[command(flatten)]
@@ -94,9 +94,9 @@ pub enum ClusterChange {
     /// Drain and remove whole zones
     #[command(subcommand)]
     Zone(ZoneChange),
-    /// Set which losses stored objects are to survive
+    /// List the storage classes, or change how one is stored
     #[command(subcommand)]
-    Class(ClassChange),
+    Class(ClassCommand),
     /// Pause or resume the moves that even out the drives
     #[command(subcommand)]
     Balance(BalanceChange),
@@ -117,27 +117,6 @@ pub enum ZoneChange {
         zone: String,
         #[command(flatten)]
         flags: RemoveFlags,
-    },
-}
-
-#[derive(Subcommand)]
-pub enum ClassChange {
-    /// Set what a class survives, and take waiting drives into use. Data and metadata then spread over them
-    Set {
-        /// The storage class
-        #[arg(value_parser = ["STANDARD"])]
-        class: String,
-        /// Data and metadata are to survive the loss of any one of these
-        #[arg(long, value_parser = ["zone", "rack", "node", "drive", "nothing"])]
-        survives: String,
-        /// The scheme of new objects, such as 'rs(4,2)'. Stored objects keep theirs
-        #[arg(long)]
-        scheme: Option<Scheme>,
-        /// Use further machines or zones even if the loss of one would lose data
-        #[arg(long)]
-        best_effort: bool,
-        #[command(flatten)]
-        flags: ChangeFlags,
     },
 }
 
@@ -185,7 +164,7 @@ impl ClusterChange {
         match self {
             ClusterChange::Zone(ZoneChange::Drain { zone, flags }) => flags.run(Hardware::Zone(zone)).await,
             ClusterChange::Zone(ZoneChange::Remove { zone, flags }) => flags.run(Hardware::Zone(zone)).await,
-            ClusterChange::Class(class) => set_class(class).await,
+            ClusterChange::Class(class) => class.run().await,
             ClusterChange::Balance(BalanceChange::Pause(flags)) => change(&flags, MapEdit::PauseBalance(true), show_balance).await,
             ClusterChange::Balance(BalanceChange::Resume(flags)) => change(&flags, MapEdit::PauseBalance(false), show_balance).await,
         }
@@ -196,25 +175,6 @@ async fn change(flags: &ChangeFlags, edit: MapEdit, show: impl FnOnce(&LiveMap) 
     let change = flags.store.connect()?.change_map(&edit, flags.dry_run, step_end()).await?;
     let (text, mut value) = show(&change.after);
     value["changed"] = (change.before != change.after).into();
-    flags.print(&text, value);
-    Ok(())
-}
-
-async fn set_class(ClassChange::Set { class, survives: word, scheme, best_effort, flags }: ClassChange) -> Result<(), Failure> {
-    let operator = flags.store.connect()?;
-    let survives = [Domain::Zone, Domain::Rack, Domain::Node, Domain::Drive].into_iter().find(|domain| domain.to_string() == word);
-    let scheme = scheme.unwrap_or(operator.placement().seeded_map(soon()).await?.head.class.scheme);
-    let edit = MapEdit::SetClass { class: StorageClass { scheme, survives }, best_effort };
-    let change = operator.change_map(&edit, flags.dry_run, step_end()).await?;
-    let weak: Vec<String> = operator.weak_schemes(&change.after, step_end()).await?.iter().map(Scheme::to_string).collect();
-    let (mut text, mut value) = show_class(&change.after);
-    text += "\n`keepstone status` shows when stored data and metadata have spread";
-    if !weak.is_empty() {
-        let weak = weak.join(" or ");
-        text +=
-            &format!("\nObjects that are stored as {weak} keep that scheme, and do NOT survive the loss of a {word}: upload them again");
-    }
-    (value["class"], value["weak_schemes"], value["changed"]) = (class.into(), weak.into(), (change.before != change.after).into());
     flags.print(&text, value);
     Ok(())
 }

@@ -11,7 +11,7 @@ use crate::report::{self, ReportAnswer};
 use placement::durability::Domain;
 use placement::live_map::{survived_by, survives_word};
 use placement::movement::{DriveLoad, Movement};
-use placement::{LiveMap, MapDrive, MapEdit, Membership};
+use placement::{ClassDefinition, LiveMap, MapDrive, MapEdit, Membership};
 use protocol::{DriveId, NodeId, Scheme, Volume, VolumeId};
 use runtime::time::{Instant, now, sleep};
 use std::collections::{BTreeMap, BTreeSet};
@@ -77,8 +77,19 @@ impl Operator {
         if matches!(edit, MapEdit::Remove { .. }) {
             return Err(Error::Invalid("a removal needs the checks of `Operator::remove`".into()));
         }
+        self.change_map_by(|_| Ok(edit.clone()), dry_run, deadline).await
+    }
+
+    /// As [`Operator::change_map`], for an edit that depends on the map.
+    pub(super) async fn change_map_by(
+        &self,
+        edit_of: impl Fn(&LiveMap) -> Result<MapEdit, Error>,
+        dry_run: bool,
+        deadline: Instant,
+    ) -> Result<MapChange, Error> {
         loop {
             let before = self.placement.seeded_map(deadline).await?;
+            let edit = &edit_of(&before)?;
             let after = Arc::new(before.edited(edit).map_err(refused)?);
             check_names(&before, &after).map_err(refused)?;
             for node in before.members().filter(|node| after.nodes.get(&node.id).is_some_and(|new| new.address != node.address)) {
@@ -92,7 +103,7 @@ impl Operator {
                 Err(placement::Error::StaleAttempt) => sleep(LOOK_EVERY).await,
                 Err(error) => return Err(error.into()),
                 Ok(after) => {
-                    if after.head.class != before.head.class {
+                    if !after.defined_classes().eq(before.defined_classes()) {
                         sleep(CLASS_IN_FORCE).await;
                     }
                     return Ok(MapChange { before, after, moving_bytes });
@@ -112,18 +123,6 @@ impl Operator {
             return Err(refused(format!("{hardware} was removed or declared lost, which is final")));
         }
         self.change_map(&MapEdit::Drain { drives, cancel }, dry_run, deadline).await
-    }
-
-    /// The schemes of stored volumes that cannot be spread so that they keep the promise of `map`.
-    pub async fn weak_schemes(&self, map: &LiveMap, deadline: Instant) -> Result<BTreeSet<Scheme>, Error> {
-        let (mut schemes, mut after) = (BTreeSet::new(), VolumeId(0));
-        while let page @ [.., last] = &self.placement.volumes(after, deadline).await?[..] {
-            schemes.extend(page.iter().map(|volume| volume.scheme));
-            after = last.id;
-        }
-        let shards = map.for_shards();
-        schemes.retain(|scheme| survived_by(&shards, *scheme) < map.head.class.survives);
-        Ok(schemes)
     }
 
     /// Two processes with one node's drives would both vote and acknowledge.
@@ -157,7 +156,7 @@ impl Operator {
         self.visit_volumes(&stopping, |volume| _ = schemes.insert(volume.scheme), deadline).await?;
         schemes.into_iter().try_for_each(|scheme| check_scheme(before, &rest, scheme)).map_err(refused)?;
         let loads = self.counted_movement(deadline).await?.drives;
-        check_room(after, &loads).map_err(refused)?;
+        after.defined_classes().try_for_each(|(_, class)| check_room(after, &class, &loads)).map_err(refused)?;
         Ok(loads.iter().filter(|load| stopping.contains(&load.drive)).map(|load| load.shard_bytes).sum())
     }
 
@@ -201,11 +200,14 @@ fn check_names(before: &LiveMap, after: &LiveMap) -> Result<(), String> {
     fault(after).filter(|_| fault(before).is_none()).map_or(Ok(()), Err)
 }
 
-/// A stored volume keeps its scheme, which may be wider than that of the class.
+/// A volume that is not removed yet may be wider than its class.
 fn check_scheme(before: &LiveMap, after: &LiveMap, scheme: Scheme) -> Result<(), String> {
     let left = after.drives.values().filter(|drive| drive.takes_shards()).count();
     if left < scheme.total() {
-        return Err(format!("stored volumes of {scheme} need {} drives, and would have {left}. {ADD}", scheme.total()));
+        return Err(format!(
+            "stored volumes of {scheme} need {} drives, and would have {left}. {ADD}, or wait until they are re-encoded and removed",
+            scheme.total()
+        ));
     }
     let kept = survived_by(&before.for_shards(), scheme).min(after.head.class.survives);
     if survived_by(&after.for_shards(), scheme) < kept {
@@ -214,9 +216,9 @@ fn check_scheme(before: &LiveMap, after: &LiveMap, scheme: Scheme) -> Result<(),
     Ok(())
 }
 
-/// Checks that the shards of all drives that take none fit on the others, which keep a tenth free.
-fn check_room(map: &LiveMap, loads: &[DriveLoad]) -> Result<(), String> {
-    let domain = |drive: &MapDrive| match (map.head.class.survives, &map.nodes[&drive.node]) {
+/// Checks that the shards of all drives that take none fit on the others, which keep a tenth free. Only the media of `class` count.
+fn check_room(map: &LiveMap, class: &ClassDefinition, loads: &[DriveLoad]) -> Result<(), String> {
+    let domain = |drive: &MapDrive| match (class.survives, &map.nodes[&drive.node]) {
         (Some(Domain::Zone), node) => format!("zone {}", node.zone),
         (Some(Domain::Rack), node) => format!("rack {} of zone {}", node.rack, node.zone),
         (_, node) => format!("node {}", node.id),
@@ -224,7 +226,7 @@ fn check_room(map: &LiveMap, loads: &[DriveLoad]) -> Result<(), String> {
     // For each domain, what it can hold at most.
     let (mut capacities, mut stored): (BTreeMap<String, u64>, u64) = Default::default();
     let (mut moving, mut room) = (0, 0);
-    for (load, drive) in loads.iter().filter_map(|load| Some((load, map.drives.get(&load.drive)?))) {
+    for (load, drive) in loads.iter().filter_map(|load| Some((load, map.drives.get(&load.drive).filter(|drive| class.matches(drive))?))) {
         stored += load.shard_bytes;
         if drive.lost || !drive.takes_shards() {
             moving += load.shard_bytes;
@@ -240,11 +242,11 @@ fn check_room(map: &LiveMap, loads: &[DriveLoad]) -> Result<(), String> {
         return Err(format!("{} must move, and the other drives have room for {} with 10% left free. {ADD}", size(moving), size(room)));
     }
     // No domain may hold more of a volume than its parity, so room in one does not make up for another.
-    let scheme = map.head.class.scheme;
+    let scheme = class.scheme;
     let most = stored.div_ceil(scheme.total() as u64) * scheme.parity() as u64;
     let lacking = stored.saturating_sub(capacities.values().map(|capacity| most.min(*capacity)).sum());
     match capacities.iter().min_by_key(|(_, capacity)| **capacity) {
-        Some((name, capacity)) if moving > 0 && lacking > 0 && map.head.class.survives > Some(Domain::Drive) => Err(format!(
+        Some((name, capacity)) if moving > 0 && lacking > 0 && class.survives > Some(Domain::Drive) => Err(format!(
             "{name} would have to hold {}, and can hold {} with 10% left free. {ADD}",
             size(capacity + lacking),
             size(*capacity)
@@ -281,7 +283,11 @@ mod tests {
                 let (drive, blocked) = (DriveId(id), Vec::new());
                 DriveLoad { drive, slots: 1, shard_bytes, free_bytes, total_bytes: 1000, voters: 0, blocked, files: None }
             };
-            check_room(&maps().1, &(1..).zip([100, 200, 200, 100]).zip(free).map(load).collect::<Vec<_>>())
+            check_room(
+                &maps().1,
+                &maps().1.class(Default::default()),
+                &(1..).zip([100, 200, 200, 100]).zip(free).map(load).collect::<Vec<_>>(),
+            )
         };
         assert_eq!(check([0, 0, 0, 200]), Ok(()));
         assert!(check([800, 100, 100, 199]).unwrap_err().contains("room for 99 bytes"));

@@ -58,7 +58,7 @@ impl Overview {
         let is_usable =
             |drive: &&DriveReport| drive.closed.is_none() && !is_full(drive) && !root.declared_lost.contains(&DriveId(drive.drive));
         let of_node = |report: &Report| -> Vec<u64> {
-            let usable = || report.drives.iter().filter(is_usable);
+            let usable = || report.drives.iter().filter(is_usable).filter(|drive| !root.layout.other_media.contains(&DriveId(drive.drive)));
             let sharing = |drive: &DriveReport| usable().filter(|other| drive.device.is_some() && other.device == drive.device).count();
             usable().map(|drive| room_for_shards(drive.free_bytes, drive.total_bytes) / sharing(drive).max(1) as u64).collect()
         };

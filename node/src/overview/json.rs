@@ -47,6 +47,8 @@ impl Overview {
             "writes_survive": tolerance.and_then(|tolerance| tolerance.writes).map(|domain| domain.to_string()),
             "write_scheme": root.and_then(|root| root.write_scheme().ok()).map(|scheme| scheme.to_string()),
             "stand_in_bytes": root.map(|root| self.stand_in_bytes(root)),
+            "reencoding": root.and_then(|root| root.classes.reencoding.as_ref()),
+            "suggested_scheme": root.and_then(|root| root.classes.suggested).map(|scheme| scheme.to_string()),
             "clocks_disagree": root.map(|root| root.health.cluster_time_held),
             "stored_bytes": drives().map(|drive| drive.shard_bytes).sum::<u64>(),
             "metadata_bytes": self.metadata_bytes(),

@@ -37,6 +37,17 @@ impl Overview {
             ("cluster_slots_to_be_rebuilt", "Slots that are not whole elsewhere yet", one(root.slots_left() as f64)),
             ("cluster_clocks_disagree", "1 if nothing expires, as the clocks disagree", one(f64::from(root.health.cluster_time_held))),
         ]);
+        let left = root.classes.reencoding.clone().unwrap_or_default();
+        gauges.extend([
+            ("cluster_reencoding_bytes", "Object bytes that are to move to volumes of their class", one(left.pending_bytes as f64)),
+            ("cluster_reencoding_urgent_bytes", "Those of them that are less safe than their class", one(left.urgent_bytes as f64)),
+            (
+                "cluster_reencoding_seconds",
+                "The estimated time for that; 0 while nothing moves",
+                one(left.seconds_left.unwrap_or(0) as f64),
+            ),
+            ("cluster_volumes_retired", "Volumes of a former or stand-in scheme that are to be removed", one(left.retired_volumes as f64)),
+        ]);
         gauges
     }
 }

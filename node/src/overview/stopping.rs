@@ -62,6 +62,7 @@ impl Overview {
         // Only a node that stays can lead, and choose the scheme.
         let mut layout = root.layout.clone();
         layout.stand_ins = strictest(self.nodes.iter().filter(|(node, _)| !nodes.contains(node)).map(|(_, heard)| heard));
+        reasons.extend(layout.unwritable_classes(&stopped).iter().map(|(class, why)| format!("writes to {class} could be refused: {why}")));
         match layout.scheme_without(&stopped) {
             Ok(scheme) if reasons.is_empty() => {
                 return Ok(StopMargin { spare_drives: drives.map(i64::unsigned_abs), spare_voters: voters.unsigned_abs(), scheme });

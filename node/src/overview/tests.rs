@@ -61,6 +61,7 @@ fn well(nodes: u64) -> Overview {
         uncounted: false,
         voters_move: false,
         growth: Default::default(),
+        classes: Default::default(),
         layout: Availability::new(&map, &nodes, &health, &[]).layout(&map, "rs(4,2)".parse().unwrap(), &nodes, &[]),
         health,
     };

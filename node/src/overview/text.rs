@@ -36,6 +36,7 @@ impl fmt::Display for Overview {
             }
             writeln!(f, "{}", root.layout.tolerance())?;
             self.stand_ins(root, f)?;
+            root.classes.notices(root.layout.class).try_for_each(|line| writeln!(f, "{line}"))?;
         }
         self.capacity(f)?;
         self.bytes(f)?;
@@ -98,8 +99,7 @@ impl Overview {
             let less = scheme.parse::<Scheme>().ok().map(|scheme| scheme.parity()).filter(|parity| *parity < class.parity());
             let less =
                 less.map(|parity| format!(", which survives the loss of {} instead of {}", count(parity as u64, "drive"), class.parity()));
-            let when = if root.growth.new_scheme.is_some() { "earlier" } else { "during outages" };
-            writeln!(f, "notice: {} on the drives were written {when} as {scheme}{}", size(bytes), less.unwrap_or_default())?;
+            writeln!(f, "notice: {} on the drives were written during outages as {scheme}{}", size(bytes), less.unwrap_or_default())?;
         }
         Ok(())
     }

@@ -123,6 +123,13 @@ impl Overview {
                 ));
             }
             lines.extend(root.growth.troubles.iter().cloned());
+            lines.extend(root.classes.trouble());
+            lines.extend(
+                root.layout
+                    .unwritable_classes(&Default::default())
+                    .iter()
+                    .map(|(class, why)| format!("writes to {class} are refused: {why}")),
+            );
             if root.short > 0 {
                 lines.push(format!("too few voters in {}: see `keepstone group status`", count(root.short as u64, "metadata group")));
             }

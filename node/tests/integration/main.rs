@@ -26,6 +26,7 @@ mod new_drives;
 mod packaging;
 mod ports;
 mod recover;
+mod reencoding;
 mod released;
 mod replace;
 mod roles;

@@ -67,9 +67,7 @@ mod slow {
         machines.refuses("a1", "keepstone status", "1 drive is waiting");
         join(&mut machines, "c1", "c");
         machines.refuses("a1", "keepstone class set STANDARD --survives zone", "--scheme 'rs(2,1)'");
-        says(&machines, "keepstone class set STANDARD --survives zone --scheme 'rs(2,1)'", "stored as replicas(1) keep that scheme");
-        machines.refuses("a1", "keepstone status", "upload them again");
-        put(&machines, "old");
+        says(&machines, "keepstone class set STANDARD --survives zone --scheme 'rs(2,1)' --wait 180", "all stored objects have the scheme");
         machines.until("a1", "keepstone status", "survive the loss of any one zone");
         machines.refuses("a1", "keepstone node set 3 --address g1.example.com:7100", "still runs");
         machines.refuses("a1", "keepstone node set 3 --zone b", "2 of its 3 shards in one zone");

@@ -81,11 +81,13 @@ fn reads_and_writes_go_on_without_any_machine_that_is_ok_to_stop() {
                 }
             });
             assert!(!until_it_says(&zones, &["node", "ok-to-stop", &next.to_string()], "would have no majority").success);
+            if node == 1 {
+                until_it_says(&zones, &["status"], &format!("during outages as {stand_in}, which survives the loss of {parity}"));
+            }
             zones.start(node);
             zones.serves(node);
         }
-        let status = until_it_says(&zones, &["status"], "all is well\n").stdout;
-        assert!(status.contains(&format!("during outages as {stand_in}, which survives the loss of {parity}")), "{status}");
+        until_it_says(&zones, &["status"], "all is well\n");
     }
 }
 

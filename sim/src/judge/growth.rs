@@ -82,7 +82,9 @@ impl Growth {
         self.next = Some(now + COUNT_EVERY);
         // A new drive may need a new volume in order to take writes.
         let made_for_drives = node::inspect::lost_drives(logs.root().rows()).len();
-        self.counts.push(count(cluster, drives, logs, self.made_for_outages.values().sum::<usize>() + made_for_drives));
+        // A retired volume with an orphan stays until the audit, which comes later than most runs end.
+        let retired = node::inspect::retired_volumes(logs.root().rows()).len();
+        self.counts.push(count(cluster, drives, logs, self.made_for_outages.values().sum::<usize>() + made_for_drives + retired));
     }
 
     /// What there is more of in the last third than in the first.

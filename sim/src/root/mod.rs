@@ -228,6 +228,7 @@ fn since(command: &Command) -> u32 {
         | Command::InBucket { .. } => 4,
         Command::EnterThirdLevel => 5,
         Command::EnterFourthLevel => 6,
+        Command::CreateClassVolume { .. } | Command::RetireVolumes { .. } | Command::RemoveVolume { .. } => 7,
         Command::EnterFifthLevel => 7,
         _ => 1,
     }

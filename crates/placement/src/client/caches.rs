@@ -8,6 +8,7 @@ use super::roster::Roster;
 use super::{AGE_MAX, BUCKETS_MAX, PATIENCE, REPORT_EVERY, REPORTS_MAX, VOLUMES_MAX};
 use crate::cache::{Cache, CacheLookup};
 use crate::changes::{Change, ChangeBatch};
+use crate::relocation::{Relocation, RemovedVolumes};
 use crate::root::volumes::FIRST;
 use crate::rows::Identity;
 use crate::{Bucket, BucketState, BucketView, Directory};
@@ -34,6 +35,8 @@ pub(super) struct Caches {
     pub views: DatedCache<BucketView>,
     pub directory: DatedCache<Arc<Directory>>,
     pub handed: OfferedVolumes,
+    pub relocation: Arc<Relocation>,
+    pub removed: Arc<RemovedVolumes>,
     /// What was reported lately, with its epoch and reason left out.
     reported: Cache<(Option<NodeId>, Option<VolumeId>), ()>,
     /// All changes up to this revision are known here; `None` before the first news.
@@ -61,6 +64,8 @@ impl Caches {
             views: DatedCache::new(),
             directory: DatedCache::new(),
             handed: OfferedVolumes::default(),
+            relocation: Arc::default(),
+            removed: Arc::default(),
             reported: Cache::new(REPORTS_MAX * 4, REPORT_EVERY),
             revision: None,
             heard: None,
@@ -132,6 +137,7 @@ impl Caches {
                 }
                 self.volumes.renew(&volume.id, Arc::new(volume.clone()), now, revision);
             }
+            Change::VolumeRemoved(volume) => self.doubt_volume(*volume),
             Change::Identity { access_key, identity } => {
                 self.directory.all_changed(revision);
                 self.roster.iter_mut().for_each(|roster| roster.take(revision, access_key, identity.as_ref()));

@@ -83,7 +83,7 @@ impl Client {
     /// volume is past its first build. Reopening never creates slots.
     pub async fn built_up_to(&self, drive: DriveId, has: impl Fn(SlotAddress) -> bool, deadline: Instant) -> Result<VolumeId, Error> {
         let unsealed = match self.query(Query::Unsealed, deadline).await? {
-            (_, Reply::Unsealed(unsealed)) => unsealed,
+            (_, Reply::Unsealed(unsealed) | Reply::UnsealedWithClasses(unsealed, _)) => unsealed,
             (_, other) => return Err(unexpected(&other)),
         };
         let building = unsealed.volumes.iter().filter(|volume| volume.state == VolumeState::Building && volume.epoch == FIRST);

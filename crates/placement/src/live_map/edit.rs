@@ -1,10 +1,10 @@
 //! The changes of the map. Pure, so a dry run gives the verdict that the root group would give.
 //!
-//! Always holds: an edit that is repeated changes nothing. None breaks the promise of the class, and none spreads data over more machines
+//! Always holds: an edit that is repeated changes nothing. None breaks the promise of a class, and none spreads data over more machines
 //! or zones without surviving the loss of one, unless it says `best_effort`.
 
-use super::{FIRST_ORDINAL, Holds, LiveMap, MapDrive, MapNode, Membership, StorageClass, WEIGHT, survives_word};
-use protocol::{DriveId, NodeId, Scheme};
+use super::{ClassDefinition, FIRST_ORDINAL, Holds, LiveMap, MapDrive, MapNode, Membership, StorageClass, WEIGHT, survives_word};
+use protocol::{ClassName, DriveId, NodeId, Scheme};
 use serde::{Deserialize, Serialize};
 
 pub use runtime::net::check_address;
@@ -49,6 +49,8 @@ pub enum MapEdit {
     PauseBalance(bool),
     /// All volumes were checked against the map with this [`reshaped`](super::MapHead::reshaped).
     Walked { reshaped: u64 },
+    /// Define a class, or with `None` make it share the volumes of STANDARD. For STANDARD itself it includes `SetClass`.
+    DefineClass { name: ClassName, definition: Option<ClassDefinition>, best_effort: bool },
 }
 
 /// What a node finds out about one of its drives.
@@ -96,13 +98,18 @@ impl LiveMap {
     pub fn edited(&self, edit: &MapEdit) -> Result<LiveMap, String> {
         let mut map = self.clone();
         map.apply(edit.clone())?;
-        let is_reshaped = map.head.class != self.head.class || !map.domains().eq(self.domains());
+        let is_reshaped = !map.defined_classes().eq(self.defined_classes()) || !map.domains().eq(self.domains());
         // Readmitting states a fact. A map that already breaks its promise must be able to grow out of that.
         let only_adds = matches!(edit, MapEdit::AddDrive { .. } | MapEdit::Drain { cancel: true, .. });
         let is_exempt = matches!(edit, MapEdit::Readmit { .. }) || (only_adds && self.check_promise().is_err());
         if is_reshaped && !is_exempt {
             map.check_promise().map_err(|why| match (edit, self.class_command(), map.class_command()) {
-                (MapEdit::SetClass { .. }, Some(command), _) => format!("{why}. Add machines or drives, or run `{command}`"),
+                (MapEdit::DefineClass { name, .. }, ..) if *name != ClassName::Standard || map.head.media != self.head.media => {
+                    format!("{why}. Add drives, label them with `keepstone drive set --media`, or choose another scheme or `--survives`")
+                }
+                (MapEdit::SetClass { .. } | MapEdit::DefineClass { .. }, Some(command), _) => {
+                    format!("{why}. Add machines or drives, or run `{command}`")
+                }
                 (_, _, Some(command)) => format!("{why}. First add machines or drives, or change the promise with `{command}`"),
                 _ => format!("{why}. First add drives with `keepstone drive add`, or a machine with `keepstone node invite`"),
             })?;
@@ -110,6 +117,10 @@ impl LiveMap {
         map.head.version += u64::from(map != *self);
         if is_reshaped {
             map.head.reshaped = map.head.version;
+        }
+        let scheme = |(name, class): (ClassName, ClassDefinition)| (name, class.scheme);
+        if !map.defined_classes().map(scheme).eq(self.defined_classes().map(scheme)) {
+            map.head.redefined = map.head.version;
         }
         Ok(map)
     }
@@ -181,6 +192,7 @@ impl LiveMap {
             }
             MapEdit::Remove { drives, nodes } => self.remove(&drives, &nodes)?,
             MapEdit::SetClass { class, best_effort } => self.set_class(class, best_effort)?,
+            MapEdit::DefineClass { name, definition, best_effort } => self.define_class(name, definition, best_effort)?,
             MapEdit::PauseBalance(paused) => self.head.balance_paused = paused,
             MapEdit::Walked { reshaped } if reshaped <= self.head.reshaped => self.head.walked = self.head.walked.max(reshaped),
             MapEdit::Walked { reshaped } => return Err(format!("the map was not changed at version {reshaped}")),
@@ -261,6 +273,23 @@ impl LiveMap {
                 return Err(format!("{drive} is not removed"));
             }
             self.nodes.get_mut(id).ok_or_else(|| format!("node {id} is not known"))?.removed = true;
+        }
+        Ok(())
+    }
+
+    fn define_class(&mut self, name: ClassName, definition: Option<ClassDefinition>, best_effort: bool) -> Result<(), String> {
+        if let Some(ClassDefinition { scheme, media, .. }) = &definition {
+            scheme.to_string().parse::<Scheme>().map_err(|error| error.to_string())?;
+            check_media(media)?;
+        }
+        match (name, definition) {
+            (ClassName::Standard, None) => return Err("STANDARD always has a scheme of its own".into()),
+            (ClassName::Standard, Some(ClassDefinition { scheme, survives, media })) => {
+                self.head.media = media;
+                self.set_class(StorageClass { scheme, survives }, best_effort)?;
+            }
+            (_, None) => _ = self.head.classes.remove(&name),
+            (_, Some(definition)) => _ = self.head.classes.insert(name, definition),
         }
         Ok(())
     }

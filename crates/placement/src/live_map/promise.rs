@@ -1,8 +1,8 @@
-//! What a map survives, and whether that is what its class promises. Pure.
+//! What a map survives, and whether that is what its classes promise. Pure.
 
-use super::{LiveMap, Membership};
+use super::{ClassDefinition, LiveMap, MapDrive, Membership};
 use crate::durability::{Domain, Shape, default_scheme};
-use protocol::{ClusterMap, Scheme};
+use protocol::{ClassName, ClusterMap, Scheme};
 use std::collections::BTreeSet;
 
 /// The sizes of groups, the largest first.
@@ -21,7 +21,7 @@ pub fn survives_word(survives: Option<Domain>) -> String {
 impl LiveMap {
     /// The widest domain whose loss new volumes and all groups survive, once they are spread.
     pub fn survives(&self) -> Option<Domain> {
-        survived_by(&self.for_shards(), self.head.class.scheme).min(self.survived_by_voters(self.head.voters))
+        self.survived_by_class(ClassName::Standard).min(self.survived_by_voters(self.head.voters))
     }
 
     fn survived_by_voters(&self, voters: u8) -> Option<Domain> {
@@ -35,10 +35,16 @@ impl LiveMap {
         sizes.max_by_key(|voters| (self.survived_by_voters(*voters), *voters)).unwrap_or(self.head.voters)
     }
 
-    /// Check that volumes and groups fit on the drives and survive what the class promises. The error has the arithmetic.
+    /// Check that volumes and groups fit on the drives and survive what each class promises. The error has the arithmetic.
     pub fn check_promise(&self) -> Result<(), String> {
-        let (scheme, voters) = (self.head.class.scheme, usize::from(self.head.voters));
-        let volume = (self.for_shards(), format!("a volume of {scheme}"), "shards", scheme.total(), scheme.parity());
+        self.defined_classes().try_for_each(|(name, class)| self.check_class(name, &class))
+    }
+
+    fn check_class(&self, name: ClassName, class: &ClassDefinition) -> Result<(), String> {
+        let (scheme, voters) = (class.scheme, usize::from(self.head.voters));
+        let kind = if name == ClassName::Standard { String::new() } else { format!(" for {name}") };
+        let media = if class.media.is_empty() { String::new() } else { format!(" on media `{}`", class.media) };
+        let volume = (self.for_class(name), format!("a volume of {scheme}{kind}{media}"), "shards", scheme.total(), scheme.parity());
         let group = (self.for_replicas(), "a metadata group".to_owned(), "voters", voters, voters / 2);
         for (map, whole, parts, total, spare) in [volume, group] {
             let shape = shape(&map);
@@ -46,7 +52,7 @@ impl LiveMap {
                 let drives = if total == 1 { "drive" } else { "drives" };
                 return Err(format!("{whole} needs {total} {drives} for its {parts}, and would have {}", shape.drives()));
             };
-            if let Some(domain) = self.head.class.survives.filter(|domain| worst.most(*domain) > spare) {
+            if let Some(domain) = class.survives.filter(|domain| worst.most(*domain) > spare) {
                 let most = worst.most(domain);
                 return Err(format!("{whole} would have {most} of its {total} {parts} in one {domain}, and survives the loss of {spare}"));
             }
@@ -57,9 +63,15 @@ impl LiveMap {
     /// A kind of domain of which this map has more than `before`, although it does not survive the loss of one. Each further one is
     /// another way to lose everything.
     pub(super) fn added_risk(&self, before: &LiveMap) -> Option<Domain> {
-        let count = |map: &LiveMap, kind| shape(&map.project(|drive| drive.state == Membership::In)).domains(kind).len();
-        let survived = self.survives();
-        [Domain::Zone, Domain::Node].into_iter().find(|kind| survived < Some(*kind) && count(self, *kind) > count(before, *kind))
+        let by_voters = self.survived_by_voters(self.head.voters);
+        self.defined_classes().find_map(|(name, class)| {
+            // Metadata counts with STANDARD, whichever drives hold it.
+            let is_used =
+                |drive: &MapDrive| drive.takes_shards() && class.matches(drive) || name == ClassName::Standard && drive.takes_replicas();
+            let count = |map: &LiveMap, kind| shape(&map.project(is_used)).domains(kind).len();
+            let survived = self.survived_by_class(name).min(by_voters);
+            [Domain::Zone, Domain::Node].into_iter().find(|kind| survived < Some(*kind) && count(self, *kind) > count(before, *kind))
+        })
     }
 
     /// This map with its Waiting drives In, and with the groups as large as suits that.
@@ -75,7 +87,7 @@ impl LiveMap {
     /// good as another. `None` if no such command would be accepted.
     pub fn class_command(&self) -> Option<String> {
         let mut best = self.with_all_admitted();
-        let (shards, present) = (best.for_shards(), self.head.class.scheme);
+        let (shards, present) = (best.for_class(ClassName::Standard), self.head.class.scheme);
         let by_voters = best.survived_by_voters(best.head.voters);
         let fitting = [default_scheme(&shards).0, present].into_iter().filter(|scheme| scheme.total() <= shape(&shards).drives());
         let scheme = fitting.max_by_key(|scheme| survived_by(&shards, *scheme).min(by_voters))?;
@@ -83,8 +95,9 @@ impl LiveMap {
         best.head.class.survives = best.survives();
         best.check_promise().ok()?;
         let scheme = if scheme == present { String::new() } else { format!(" --scheme '{scheme}'") };
+        let weaken = if best.weakening(self, ClassName::Standard).is_some() { " --weaken" } else { "" };
         let risk = if best.added_risk(self).is_some() { " --best-effort" } else { "" };
-        Some(format!("keepstone class set STANDARD --survives {}{scheme}{risk}", survives_word(best.head.class.survives)))
+        Some(format!("keepstone class set STANDARD --survives {}{scheme}{weaken}{risk}", survives_word(best.head.class.survives)))
     }
 
     /// Why drives are Waiting, and what takes them in. `None` if none is.

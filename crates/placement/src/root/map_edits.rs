@@ -4,7 +4,7 @@
 //! command can name it again.
 
 use super::map_rows::{Scan, head, load, not_seeded, query_head, store, stored, update};
-use super::volumes::{self, index, works};
+use super::volumes::{self, index, uses, works};
 use super::{Counters, SKIPPED, Verdict, decode_row, drives, groups, map, tables};
 use crate::Error;
 use crate::commands::{LEVEL_5, Reply};
@@ -55,7 +55,8 @@ pub(super) fn edit(rows: &mut RowsMut<'_>, counters: &mut Counters, version: Opt
             volumes::seal_all(rows, counters, |volume| volume.slots.iter().any(|slot| slot.node == *node));
         }
         // Objects that are written from now on must get what the class promises.
-        MapEdit::SetClass { .. } => {
+        MapEdit::SetClass { .. } | MapEdit::DefineClass { .. } => {
+            uses::raise_generation(rows, counters);
             volumes::seal_all(rows, counters, |_| true);
             groups::want(rows, after.head.voters);
         }

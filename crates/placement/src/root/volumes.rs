@@ -8,6 +8,7 @@
 
 pub(super) mod adoption;
 pub(super) mod index;
+pub(super) mod uses;
 pub mod works;
 
 use super::{Counters, Verdict, decode_row, drives, map, numbered};
@@ -85,6 +86,9 @@ pub(super) fn reopen(rows: &mut RowsMut<'_>, counters: &mut Counters, id: Volume
     }
     if works::is_worked_on(rows, id) {
         return Err(Error::Refused(format!("volume {id} is worked on")));
+    }
+    if uses::of(rows, id).retired.is_some() {
+        return Err(Error::Refused(format!("volume {id} is retired")));
     }
     volume.slots.iter().try_for_each(|slot| drives::check_takes(rows, *slot)).map_err(Error::Refused)?;
     check_room(rows)?;
@@ -164,9 +168,11 @@ pub(super) fn query_unsealed(rows: &Rows<'_>, counters: &Counters) -> Reply {
         keys.push([PREFIX, &key[UNSEALED.len()..]].concat());
         keys.len() < UNSEALED_MAX
     });
-    let volumes = keys.iter().map(|key| decode_row(rows.get(key)).expect("an index row stands for a volume row")).collect();
+    let volumes: Vec<Volume> = keys.iter().map(|key| decode_row(rows.get(key)).expect("an index row stands for a volume row")).collect();
     let (sealed, at_risk) = (counters.volumes_sealed, counters.volumes_at_risk);
-    Reply::Unsealed(UnsealedVolumes { volumes, created: counters.volume, sealed, at_risk })
+    let classes: Vec<_> = volumes.iter().filter_map(|volume| Some((volume.id, uses::query_class(rows, volume.id)?))).collect();
+    let unsealed = UnsealedVolumes { volumes, created: counters.volume, sealed, at_risk };
+    if classes.is_empty() { Reply::Unsealed(unsealed) } else { Reply::UnsealedWithClasses(unsealed, classes) }
 }
 
 /// Check that one more volume may be unsealed.

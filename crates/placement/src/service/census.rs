@@ -1,5 +1,6 @@
 //! The root leader's count of what lies where. It asks all nodes for the sizes of their slots, and walks over all volumes. On the way it
-//! corrects `at_risk` flags, and finds the slots to move for spreading, drains and balance. [`moving`](super::moving) begins those moves.
+//! retires volumes, corrects `at_risk` flags, and finds the slots to move for spreading, drains and balance.
+//! [`moving`](super::moving) begins those moves.
 //!
 //! Always holds: a change of the map counts as walked only when every volume, and every work on one, has the flag that this map demands.
 
@@ -13,12 +14,13 @@ use crate::domains::{Spread, SpreadLimits, drives};
 use crate::leader::INVENTORY;
 use crate::move_choice::{NextMove, Targets};
 use crate::movement::{DriveFiles, Inventory};
+use crate::relocation::VolumeUse;
 use crate::root::volumes::PAGE_MAX;
 use crate::shard_balance::{self, DriveFill, Layouts, SAMPLE_MAX};
 use crate::{Error, MapEdit, Plan, Work};
 use bytes::Bytes;
 use futures::{StreamExt, stream};
-use protocol::{DriveId, NodeId, Scheme, SlotPlace, Volume, VolumeId, wire};
+use protocol::{ClassName, DriveId, NodeId, Scheme, SlotPlace, Volume, VolumeId, wire};
 use runtime::rpc::Class;
 use runtime::time::{now, since, sleep};
 use std::collections::BTreeMap;
@@ -65,11 +67,13 @@ struct Walk<'a> {
     cluster: &'a StoredCluster,
     census: Census,
     works: BTreeMap<VolumeId, Work>,
-    limits: BTreeMap<Scheme, SpreadLimits>,
+    limits: BTreeMap<(ClassName, Scheme), SpreadLimits>,
+    /// Of the page that is being walked.
+    uses: BTreeMap<VolumeId, VolumeUse>,
     /// For each drive, the movable volumes with the lowest of some random numbers.
     samples: BTreeMap<DriveId, BTreeMap<u64, Arc<Volume>>>,
     salt: u64,
-    /// Some flag is still wrong.
+    /// Some flag or retirement is still wrong.
     is_doubtful: bool,
 }
 
@@ -80,7 +84,16 @@ impl RootLeader {
         let census = self.fetch_inventories(cluster).await;
         let (salt, Reply::Works(works)) = self.read(Query::Works, now() + STEP).await? else { return Err(unexpected(&Reply::Done)) };
         let works = works.into_iter().map(|work| (work.volume, work)).collect();
-        let mut walk = Walk { cluster, census, works, limits: BTreeMap::new(), samples: BTreeMap::new(), salt, is_doubtful: false };
+        let mut walk = Walk {
+            cluster,
+            census,
+            works,
+            limits: BTreeMap::new(),
+            uses: BTreeMap::new(),
+            samples: BTreeMap::new(),
+            salt,
+            is_doubtful: false,
+        };
         let (begun, head) = (now(), &cluster.live.head);
         self.walk_volumes(&mut walk).await?;
         if head.walked < head.reshaped && !walk.is_doubtful {
@@ -122,19 +135,16 @@ impl RootLeader {
         let mut after = VolumeId(0);
         loop {
             let query = Query::Volumes { after, max: PAGE_MAX };
-            let (_, Reply::Volumes(page)) = self.read(query, now() + STEP).await? else { return Err(unexpected(&Reply::Done)) };
+            let (_, Reply::Volumes(mut page)) = self.read(query, now() + STEP).await? else { return Err(unexpected(&Reply::Done)) };
             if self.term().is_none() || self.cluster()?.live.head.reshaped != walk.cluster.live.head.reshaped {
                 return Err(Error::StaleAttempt);
             }
             let Some(last) = page.last() else { return Ok(()) };
+            walk.uses = self.read_uses(after, PAGE_MAX, now() + STEP).await?.uses;
             after = last.id;
+            walk.is_doubtful |= !self.retire_volumes(walk.cluster, &walk.census, &mut page, &mut walk.uses).await?;
             let targets = self.with_gone(|state, map, gone| state.targets(map, gone))?;
-            let head = &walk.cluster.live.head;
             for mut volume in page {
-                // It may have been created from the former map, just after the class changed.
-                if head.walked < head.reshaped && volume.scheme != head.class.scheme {
-                    volume = self.seal_for_work(&volume).await?.ok_or(Error::StaleAttempt)?;
-                }
                 if let Some(at_risk) = walk.correction(&volume) {
                     match self.mark_risk(&volume, at_risk).await? {
                         Some(marked) => volume = marked,
@@ -156,7 +166,7 @@ impl RootLeader {
                 Ok(Some(marked).filter(|marked| marked.at_risk == at_risk))
             }
             Ok((_, other)) => Err(unexpected(&other)),
-            Err(Error::Refused(_) | Error::StaleAttempt) => Ok(None),
+            Err(Error::Refused(_) | Error::StaleAttempt | Error::NoSuchVolume) => Ok(None),
             Err(error) => Err(error),
         }
     }
@@ -182,8 +192,14 @@ impl Census {
 }
 
 impl Walk<'_> {
-    fn spread(&mut self, scheme: Scheme, slots: &[SlotPlace]) -> Spread {
-        let limits = self.limits.entry(scheme).or_insert_with(|| SpreadLimits::new(&self.cluster.bootstrap.map, scheme));
+    fn use_of(&self, volume: &Volume) -> VolumeUse {
+        self.uses.get(&volume.id).copied().unwrap_or_default()
+    }
+
+    fn spread(&mut self, volume: &Volume, slots: &[SlotPlace]) -> Spread {
+        let (class, scheme) = (self.use_of(volume).class, volume.scheme);
+        let limits =
+            self.limits.entry((class, scheme)).or_insert_with(|| SpreadLimits::new(&self.cluster.class(class).bootstrap.map, scheme));
         limits.judge(&self.cluster.domains, slots)
     }
 
@@ -199,9 +215,9 @@ impl Walk<'_> {
     fn correction(&mut self, volume: &Volume) -> Option<bool> {
         let head = &self.cluster.live.head;
         let is_wrong = |flag: bool, spread: Spread| if spread == Spread::AtRisk { !flag } else { flag && head.walked < head.reshaped };
-        let needs_mark = self.cluster.is_reshaped() && is_wrong(volume.at_risk, self.spread(volume.scheme, &volume.slots));
+        let needs_mark = self.cluster.is_reshaped() && is_wrong(volume.at_risk, self.spread(volume, &volume.slots));
         let Some((slots, at_risk)) = self.planned(volume) else { return needs_mark.then_some(!volume.at_risk) };
-        self.is_doubtful |= needs_mark || is_wrong(at_risk, self.spread(volume.scheme, &slots));
+        self.is_doubtful |= needs_mark || is_wrong(at_risk, self.spread(volume, &slots));
         None
     }
 
@@ -214,15 +230,18 @@ impl Walk<'_> {
             (count.slots, count.shard_bytes) = (count.slots + 1, count.shard_bytes + bytes);
             self.census.drives.entry(next).or_default().planned_bytes += bytes;
         }
-        let shed: Vec<DriveId> = drives(&volume.slots).filter(|drive| cluster.shedding.contains(drive)).collect();
-        let spread = self.spread(volume.scheme, &volume.slots);
+        let used = self.use_of(&volume);
+        let targets = &*cluster.class(used.class).targets(targets, &volume, used);
+        let shed: Vec<DriveId> = drives(&volume.slots).filter(|drive| targets.shedding.contains(drive)).collect();
+        let spread = self.spread(&volume, &volume.slots);
         // A volume of a former, weaker scheme stays together. Each further machine that it reached could take its data along.
-        let may_scatter = self.limits[&volume.scheme].promised >= cluster.live.head.class.survives;
+        let may_scatter =
+            used.retired.is_none() && self.limits[&(used.class, volume.scheme)].promised >= cluster.class(used.class).survives;
         let is_uneven = may_scatter && cluster.is_reshaped() && spread == Spread::Uneven;
         let mut obstacle = state.obstacle_to_moving(&volume, targets);
         if (is_uneven || !shed.is_empty()) && obstacle.is_none() && self.census.due.len() < DUE_MAX {
             let reason = if shed.is_empty() { MoveReason::Spread } else { MoveReason::Drain };
-            match reason.next_move(cluster, &volume, targets) {
+            match reason.next_move(cluster, used.class, &volume, targets) {
                 NextMove::Nothing if planned.is_none() => obstacle = Some(no_drive(volume.scheme)),
                 _ => self.census.due.push((volume.id, reason)),
             }
@@ -281,8 +300,8 @@ impl Walk<'_> {
 
 fn no_drive(scheme: Scheme) -> String {
     format!(
-        "no drive can take a slot of a volume of {scheme}: it needs 5% free space and no slot of that volume, and must keep the volume as \
-         safe as it is. Bring a drive back, make room, or add one"
+        "no drive can take a slot of a volume of {scheme}: it needs the media of its class, 5% free space and no slot of that volume, \
+         and must keep the volume as safe as it is. Bring a drive back, make room, or add one"
     )
 }
 
@@ -302,7 +321,7 @@ mod tests {
         let cluster = &StoredCluster::new(founding, live);
         let walk = |volume: &Volume, works: &[Work]| {
             let (works, (census, limits, samples)) = (works.iter().map(|work| (work.volume, *work)).collect(), Default::default());
-            let mut walk = Walk { cluster, census, works, limits, samples, salt: 0, is_doubtful: false };
+            let mut walk = Walk { cluster, census, works, limits, uses: BTreeMap::new(), samples, salt: 0, is_doubtful: false };
             (walk.correction(volume), walk.is_doubtful)
         };
         let marked = Volume { at_risk: true, ..old.clone() };
@@ -326,7 +345,7 @@ mod tests {
         let cluster = &StoredCluster::new(founding, live);
         let moves = ["rs(3,3)", "rs(5,1)"].map(|scheme| {
             let (census, works, limits, samples) = Default::default();
-            let mut walk = Walk { cluster, census, works, limits, samples, salt: 0, is_doubtful: false };
+            let mut walk = Walk { cluster, census, works, limits, uses: BTreeMap::new(), samples, salt: 0, is_doubtful: false };
             walk.census.slot_bytes.insert(old.id, 1);
             walk.take(Volume { scheme: scheme.parse().unwrap(), ..old.clone() }, &State::default(), &Targets::default());
             (walk.census.due.len(), walk.samples.len())

@@ -1,15 +1,16 @@
 //! The root leader's copy of the map, and the nodes that fall silent in it.
 
+use super::class_drives::ClassDrives;
 use super::{RootLeader, WORK};
 use crate::commands::{Command, Query, Reply, unexpected};
 use crate::domains::Domains;
 use crate::leader::{HEARD, LeaderReply, Refusal};
-use crate::{Allocator, Bootstrap, Error, LiveMap, MapEdit, NewDrive};
+use crate::{Bootstrap, Error, LiveMap, MapEdit, NewDrive};
 use futures::future::join_all;
-use protocol::{ClusterMap, DriveId, NodeId, ROOT, wire};
+use protocol::{ClassName, ClusterMap, DriveId, NodeId, ROOT, wire};
 use runtime::rpc::{Class, Method};
 use runtime::time::{Instant, now, sleep, timeout_at};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -22,7 +23,8 @@ const GATEWAY_SILENCE_MAX: Duration = Duration::from_secs(86_400);
 pub(super) struct StoredCluster {
     /// With the present scheme, and the map in which the drives that take slots are In.
     pub bootstrap: Bootstrap,
-    pub allocator: Allocator,
+    /// The classes that have volumes of their own.
+    pub classes: BTreeMap<ClassName, ClassDrives>,
     pub live: LiveMap,
     /// The map in which the drives that take replicas are In.
     pub for_replicas: ClusterMap,
@@ -40,7 +42,7 @@ impl StoredCluster {
     pub fn new(founding: Bootstrap, live: LiveMap) -> StoredCluster {
         let map = live.for_shards();
         StoredCluster {
-            allocator: Allocator::new(&map),
+            classes: live.defined_classes().map(|(name, _)| (name, ClassDrives::new(&founding, &live, name))).collect(),
             domains: Domains::of(&map),
             bootstrap: Bootstrap { map, scheme: live.head.class.scheme, ..founding.clone() },
             for_replicas: live.for_replicas(),
@@ -50,6 +52,10 @@ impl StoredCluster {
             live,
             founding,
         }
+    }
+
+    pub fn class(&self, name: ClassName) -> &ClassDrives {
+        &self.classes[&self.live.stored_as(name)]
     }
 
     /// Whether the root group stores the map. All nodes then know the requests that came with it.

@@ -10,7 +10,7 @@ use super::{RootLeader, State};
 use crate::Error;
 use crate::commands::{Command, Query, Reply, unexpected};
 use crate::leader::FillFailure;
-use crate::move_choice::{NextMove, Targets, next_move};
+use crate::move_choice::{NextMove, Targets};
 use crate::root::volumes::PAGE_MAX;
 use crate::rows::{NewDrive, Plan, Work};
 use crate::scheme_choice::Exclusion;
@@ -206,6 +206,7 @@ impl RootLeader {
         }
         self.state().end_late_reopenings();
         self.state().seal_idle_stand_ins(self.stand_ins);
+        self.state().watch_outages(self.stand_ins);
         self.end_hindering_vacuums().await?;
         // Last copies go first, because objects are unreadable until then. Where work keeps failing, the kinds take turns at going first:
         // any of them may be the one that can succeed.
@@ -262,13 +263,14 @@ impl RootLeader {
     /// Begin work on due volumes, fewest spare slots first, as far as their targets have capacity.
     async fn begin_moves(&self) -> Result<(), Error> {
         let due = self.state().healing.due();
+        let cluster = self.cluster()?;
         for id in due {
-            let volume = match self.read(Query::Volume { volume: id }, now() + STEP).await? {
-                (_, Reply::Volume(volume)) => volume,
-                (_, other) => return Err(unexpected(&other)),
+            let Some((volume, used)) = self.read_volume(id).await? else {
+                self.state().healing.survey.due.retain(|(_, due)| *due != id);
+                continue;
             };
             let next = self.with_gone(|state, map, gone| {
-                let next = next_move(map, &volume, &state.targets_for(&volume, map, gone));
+                let next = cluster.class(used.class).next_repair(map, &volume, &state.targets_for(&volume, map, gone));
                 if next != NextMove::Wait {
                     state.healing.survey.due.retain(|(_, due)| *due != id);
                 }

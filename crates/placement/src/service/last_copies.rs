@@ -4,9 +4,8 @@
 //! Nodes report such files every few seconds. The reports are soft state of the root leader.
 
 use super::RootLeader;
-use super::healing::{CHOSEN_MAX, STEP, WorkKind};
+use super::healing::{CHOSEN_MAX, WorkKind};
 use crate::Error;
-use crate::commands::{Query, Reply, unexpected};
 use crate::leader::LastCopy;
 use crate::move_choice::{NextMove, way_back};
 use crate::rows::Plan;
@@ -78,22 +77,19 @@ impl RootLeader {
             let healing = &state.healing;
             state.last_copies.turn(|volume| healing.is_free(volume) && chosen(healing.goes_first(volume)))
         };
+        let cluster = self.cluster()?;
         for id in volumes {
-            let volume = match self.read(Query::Volume { volume: id }, now() + STEP).await {
-                Ok((_, Reply::Volume(volume))) => volume,
-                Ok((_, other)) => return Err(unexpected(&other)),
-                Err(Error::NoSuchVolume) => continue,
-                Err(error) => return Err(error),
-            };
+            let Some((volume, used)) = self.read_volume(id).await? else { continue };
+            let own = &cluster.class(used.class).bootstrap.map;
             let next = self.with_gone(|state, map, gone| {
                 let (copies, targets) = (state.last_copies.needed(&volume), state.targets(map, gone));
                 // A drive keeps a file with a shard that the move could not read. That file can still be a source for another drive.
                 let mut others = targets.clone();
                 others.barred.extend(state.healing.refused_by(id));
-                match way_back(map, &volume, &copies, &others) {
-                    NextMove::Nothing => way_back(map, &volume, &copies, &targets),
-                    next => next,
-                }
+                let mut tries = [(own, &others), (own, &targets), (map, &targets)]
+                    .into_iter()
+                    .map(|(map, targets)| way_back(map, &volume, &copies, targets));
+                tries.find(|next| *next != NextMove::Nothing).unwrap_or(NextMove::Nothing)
             })?;
             let NextMove::Move(plan) = next else { continue };
             if volume.state != VolumeState::Sealed {

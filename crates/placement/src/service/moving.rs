@@ -6,13 +6,13 @@
 use super::following::StoredCluster;
 use super::healing::{CHOSEN_MAX, STEP};
 use super::{RootLeader, State};
-use crate::commands::{Command, Query, Reply, unexpected};
+use crate::commands::{Command, Reply, unexpected};
 use crate::domains::drives;
 use crate::move_choice::{NextMove, Targets, drain_move, spread_move};
 use crate::movement::{BalanceState, DriveFiles, DriveLoad, Movement};
 use crate::shard_balance::BalanceMove;
 use crate::{Error, Group, MapDrive, Membership, Plan, Work};
-use protocol::{DriveId, Epoch, GroupId, ReplicaId, Volume, VolumeId, VolumeState};
+use protocol::{ClassName, DriveId, Epoch, GroupId, ReplicaId, Volume, VolumeId, VolumeState};
 use runtime::time::{Instant, now};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -31,10 +31,11 @@ pub(super) enum MoveReason {
 }
 
 impl MoveReason {
-    pub fn next_move(self, cluster: &StoredCluster, volume: &Volume, targets: &Targets) -> NextMove {
+    pub fn next_move(self, cluster: &StoredCluster, class: ClassName, volume: &Volume, targets: &Targets) -> NextMove {
+        let map = &cluster.class(class).bootstrap.map;
         let BalanceMove { slot, from, to, .. } = match self {
-            MoveReason::Spread => return spread_move(&cluster.bootstrap.map, &cluster.domains, volume, targets),
-            MoveReason::Drain => return drain_move(&cluster.bootstrap.map, volume, targets),
+            MoveReason::Spread => return spread_move(map, &cluster.domains, volume, targets),
+            MoveReason::Drain => return drain_move(map, volume, targets),
             MoveReason::Balance(step) => step,
         };
         // The plan may be minutes old, and an earlier step of it may have failed.
@@ -257,7 +258,8 @@ impl RootLeader {
             if !is_suspect && !targets.barred.contains(&to.drive) {
                 continue;
             }
-            let volume = self.read_volume(work.volume).await?;
+            let Some((volume, used)) = self.read_volume(work.volume).await? else { continue };
+            let targets = cluster.class(used.class).targets(&targets, &volume, used);
             if volume.epoch == work.epoch && self.state().gives_way(&cluster, &volume, &work, &targets) {
                 self.propose(Command::AbandonWork { volume: volume.id, attempt: work.attempt, seen: Epoch(0) }, now() + STEP).await?;
                 tracing::info!(volume = %volume.id, "abandoned a move that is in the way of repair or no longer wanted");
@@ -274,14 +276,18 @@ impl RootLeader {
         }
         let (cluster, mut has_sealed) = (self.cluster()?, false);
         for (id, reason) in self.with_gone(|state, map, gone| state.next_moves(&cluster, &state.lesser_targets(map, gone)))? {
-            let volume = self.read_volume(id).await?;
+            let Some((volume, used)) = self.read_volume(id).await? else {
+                self.state().moving.census.due.retain(|(due, _)| *due != id);
+                continue;
+            };
             let is_open = volume.state != VolumeState::Sealed;
             let next = self.with_gone(|state, map, gone| {
                 let targets = state.lesser_targets(map, gone);
+                let targets = cluster.class(used.class).targets(&targets, &volume, used);
                 let next = match state.obstacle_to_moving(&volume, &targets) {
                     Some(_) => NextMove::Nothing,
                     None if is_open && has_sealed => NextMove::Wait,
-                    None => reason.next_move(&cluster, &volume, &targets),
+                    None => reason.next_move(&cluster, used.class, &volume, &targets),
                 };
                 // A volume may have more slots to drain or to spread.
                 if next == NextMove::Nothing || reason.is_balance() && next != NextMove::Wait {
@@ -316,16 +322,9 @@ impl RootLeader {
         self.state().reopening.set_aside(volume.id, now(), KEPT_SEALED);
         match self.propose(Command::SealVolume { volume: volume.id, epoch: volume.epoch }, now() + STEP).await? {
             (revision, Reply::Volume(sealed)) => {
-                self.state().volumes.learn(revision, sealed.clone());
+                self.state().volumes.update(revision, sealed.clone());
                 Ok(Some(sealed).filter(|sealed| sealed.state == VolumeState::Sealed && sealed.slots == volume.slots))
             }
-            (_, other) => Err(unexpected(&other)),
-        }
-    }
-
-    async fn read_volume(&self, volume: VolumeId) -> Result<Volume, Error> {
-        match self.read(Query::Volume { volume }, now() + STEP).await? {
-            (_, Reply::Volume(volume)) => Ok(volume),
             (_, other) => Err(unexpected(&other)),
         }
     }

@@ -6,9 +6,10 @@
 use super::{DRIVE_AWAY, RootLeader, State};
 use crate::commands::{Command, Query, Reply, unexpected};
 use crate::leader::{DriveRoom, RoomySlot};
+use crate::relocation::VolumeUse;
 use crate::scheme_choice::SchemeChoice;
 use crate::{Error, Work};
-use protocol::{DriveId, Epoch, NodeId, Scheme, SlotIndex, Volume, VolumeId, VolumeState};
+use protocol::{ClassName, DriveId, Epoch, NodeId, Scheme, SlotIndex, Volume, VolumeId, VolumeState};
 use runtime::time::{Instant, now};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -49,6 +50,8 @@ pub struct ReopenState {
     unknown_until: Option<Instant>,
     /// Volumes whose slots are being reopened, and since when that is noticed.
     under_way: BTreeMap<VolumeId, Instant>,
+    /// What candidates turned out to be for. Otherwise those of other classes would hide the rest.
+    uses: BTreeMap<VolumeId, VolumeUse>,
 }
 
 impl ReopenState {
@@ -78,6 +81,13 @@ impl ReopenState {
         let wait = WAIT_MIN.saturating_mul(1 << (*failures).min(16)).min(COUNTS);
         *failures += 1;
         self.set_aside(volume, now, wait);
+    }
+
+    pub fn note_use(&mut self, volume: VolumeId, used: VolumeUse) {
+        if self.uses.len() >= REMEMBERED_MAX {
+            self.uses.pop_first();
+        }
+        self.uses.insert(volume, used);
     }
 
     pub fn note_reopened(&mut self, volume: VolumeId, now: Instant) {
@@ -188,12 +198,15 @@ impl RootLeader {
     /// Begin to reopen a sealed volume for a writer at `node`, if one fits. [`Error::Busy`] while room reports are awaited.
     pub async fn reopen(
         &self,
+        class: ClassName,
         choice: SchemeChoice,
         avoid: &BTreeSet<DriveId>,
         node: NodeId,
         deadline: Instant,
     ) -> Result<Option<Volume>, Error> {
-        let (candidates, barred) = self.with_gone(|state, map, gone| {
+        let (cluster, wanted) = (self.cluster()?, VolumeUse { class, retired: None });
+        let map = &cluster.class(class).bootstrap.map;
+        let (candidates, barred) = self.with_gone(|state, _, gone| {
             let State { volumes, reopening, .. } = &mut *state;
             if volumes.sealed == 0 || reopening.unknown_until.is_some_and(|until| now() < until) {
                 return Ok((Vec::new(), BTreeSet::new()));
@@ -205,7 +218,7 @@ impl RootLeader {
             let mut candidates = Vec::new();
             if reopening.is_able(node) {
                 candidates = reopening.candidates(choice.scheme, |drive| takes(drive) && !avoid.contains(&drive), now());
-                candidates.retain(|volume| !volumes.has(*volume));
+                candidates.retain(|volume| !volumes.has(*volume) && reopening.uses.get(volume).is_none_or(|used| *used == wanted));
                 if !volumes.idle_drives().is_empty() {
                     let on_idle = volumes.idle_drives().iter().filter_map(|drive| reopening.room.get(drive)).flatten();
                     let on_idle: BTreeSet<VolumeId> = on_idle.map(|slot| slot.at.volume).collect();
@@ -231,6 +244,11 @@ impl RootLeader {
                 }
                 Err(error) => return Err(error),
             };
+            let used = self.read_use(id, deadline).await?;
+            self.state().reopening.note_use(id, used);
+            if used != wanted {
+                continue;
+            }
             let can = self.state().can_reopen(&volume, work.as_ref(), choice, &barred);
             if !can {
                 self.state().reopening.set_aside(id, now(), ASIDE);
@@ -241,7 +259,7 @@ impl RootLeader {
                     runtime::probe!("placement: a sealed volume is reopened");
                     tracing::info!(%id, epoch = %volume.epoch, scheme = %volume.scheme, "reopening a sealed volume");
                     let mut state = self.state();
-                    state.volumes.learn(revision, volume.clone());
+                    state.volumes.enter(revision, volume.clone(), class);
                     state.reopening.note_reopened(id, now());
                     return Ok(Some(volume));
                 }

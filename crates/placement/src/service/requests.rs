@@ -9,7 +9,7 @@ use crate::leader::{ASK, HAND_OVER, HEARD, HEARTBEAT, KNOWN_LEVEL, LED, LeaderRe
 use crate::open_volumes::Decision;
 use crate::{Error, Health, Heartbeat};
 use bytes::Bytes;
-use protocol::{DriveId, NodeId, Volume, wire};
+use protocol::{ClassName, DriveId, NodeId, Volume, wire};
 use runtime::rpc::{Reply as RpcReply, Request};
 use runtime::time::{Instant, now, since, timeout_at};
 use std::collections::BTreeSet;
@@ -73,7 +73,10 @@ impl RootLeader {
     async fn answer(&self, ask: LeaderRequest, from: NodeId, deadline: Instant) -> Result<LeaderReply, Refusal> {
         self.refuse_unless_leading()?;
         match ask {
-            LeaderRequest::Volumes { avoid } => self.volumes(&avoid, from, deadline).await.map(LeaderReply::Volumes),
+            LeaderRequest::Volumes { avoid } => self.volumes(ClassName::Standard, &avoid, from, deadline).await.map(LeaderReply::Volumes),
+            LeaderRequest::VolumesOf { class, avoid } => self.volumes(class, &avoid, from, deadline).await.map(LeaderReply::Volumes),
+            LeaderRequest::Movers { reports } => self.hear_of_movers(reports, deadline).await.map(LeaderReply::MoverPermit),
+            LeaderRequest::Reencoding => self.reencoding(deadline).await.map(LeaderReply::Reencoding),
             LeaderRequest::Built { volume } => self.opened(Command::VolumeBuilt { volume }, deadline).await.map(LeaderReply::Volume),
             LeaderRequest::Reopened { volume, epoch } => {
                 self.opened(Command::VolumeReopened { volume, epoch }, deadline).await.map(LeaderReply::Volume)
@@ -122,31 +125,36 @@ impl RootLeader {
     }
 
     /// Volumes for a writer at `from`: open ones, or one to build or reopen.
-    async fn volumes(&self, avoid: &[DriveId], from: NodeId, deadline: Instant) -> Result<Vec<Volume>, Error> {
+    async fn volumes(&self, class: ClassName, avoid: &[DriveId], from: NodeId, deadline: Instant) -> Result<Vec<Volume>, Error> {
         self.prepare(deadline).await?;
+        let class = self.cluster()?.live.stored_as(class);
         let avoid: BTreeSet<DriveId> = avoid.iter().take(crate::root::map::DRIVES_MAX).copied().collect();
         self.state().liveness.avoided(&avoid);
-        if let (Decision::Hand(volumes), _) = self.decide(&avoid, from)? {
+        if let (Decision::Hand(volumes), _) = self.decide(class, &avoid, from)? {
             return Ok(volumes);
         }
         let _turn = timeout_at(deadline, self.entering.lock()).await.map_err(|_| Error::Busy)?;
         // Another request may have created a volume while this one waited.
-        let (choice, slots, meanwhile) = match self.decide(&avoid, from)? {
+        let (choice, slots, meanwhile) = match self.decide(class, &avoid, from)? {
             (Decision::Hand(volumes), _) => return Ok(volumes),
             (Decision::Create { choice, slots }, meanwhile) => (choice, slots, meanwhile),
         };
         let limit = if meanwhile.is_empty() { deadline } else { deadline.min(now() + WIDEN) };
-        match self.reopen(choice, &avoid, from, limit).await {
+        match self.reopen(class, choice, &avoid, from, limit).await {
             Ok(Some(volume)) => return Ok(vec![volume]),
             Ok(None) => {}
             Err(_) if !meanwhile.is_empty() => return Ok(meanwhile),
             Err(error) => return Err(error),
         }
-        let command = Command::CreateVolume { scheme: choice.scheme, slots, at_risk: choice.at_risk };
+        let (scheme, at_risk) = (choice.scheme, choice.at_risk);
+        let command = match class {
+            ClassName::Standard => Command::CreateVolume { scheme, slots, at_risk },
+            _ => Command::CreateClassVolume { class, scheme, slots, at_risk },
+        };
         match self.propose(command, limit).await {
             Ok((revision, Reply::Volume(volume))) => {
-                tracing::info!(volume = %volume.id, scheme = %volume.scheme, at_risk = volume.at_risk, "created a volume");
-                self.state().volumes.learn(revision, volume.clone());
+                tracing::info!(volume = %volume.id, %class, %scheme, at_risk, "created a volume");
+                self.state().volumes.enter(revision, volume.clone(), class);
                 Ok(vec![volume])
             }
             Ok((_, other)) => Err(unexpected(&other)),
@@ -163,22 +171,23 @@ impl RootLeader {
     }
 
     /// The decision, and the open volumes that would do if nothing can be created now.
-    fn decide(&self, avoid: &BTreeSet<DriveId>, from: NodeId) -> Result<(Decision, Vec<Volume>), Error> {
+    fn decide(&self, class: ClassName, avoid: &BTreeSet<DriveId>, from: NodeId) -> Result<(Decision, Vec<Volume>), Error> {
         let mut state = self.state();
         let founded = state.founded.clone().ok_or_else(|| Error::Unavailable("the cluster is not founded yet".into()))?;
-        let unusable = state.unusable(&founded.bootstrap.map);
+        let drives = founded.class(class);
+        let unusable = state.unusable(&drives.bootstrap.map);
         let reopens = state.reopening.is_able(from);
         let taking = founded.live.drives.values().filter(|drive| founded.is_seeded() && drive.takes_shards() && drive.weight > 0);
         let free_bytes = taking.map(|drive| (drive.id, state.liveness.space(drive.node, drive.id).0)).collect();
         state.volumes.spread_over(free_bytes);
-        state.volumes.decide(&founded.bootstrap, &founded.allocator, &unusable, avoid, reopens)
+        state.volumes.decide_for(class, &drives.bootstrap, &drives.allocator, &unusable, avoid, reopens)
     }
 
     /// Enter that a volume takes blobs from now on.
     async fn opened(&self, command: Command, deadline: Instant) -> Result<Volume, Error> {
         match self.propose(command, deadline).await? {
             (revision, Reply::Volume(volume)) => {
-                self.state().volumes.learn(revision, volume.clone());
+                self.state().volumes.update(revision, volume.clone());
                 Ok(volume)
             }
             (_, other) => Err(unexpected(&other)),

@@ -64,13 +64,13 @@ enum SlotFinding {
     /// A stray slot that holds last copies, as of this epoch.
     Needed(Epoch),
     Gone,
-    /// The root group does not know its volume. Its file stays for people to look at.
+    /// The root group does not have its volume. Unless that was removed, its file stays for people to look at.
     Unknown,
 }
 
 fn why_kept(seen: &Result<SlotFinding, String>) -> Option<&str> {
     match seen {
-        Ok(SlotFinding::Unknown) => Some("the cluster does not know its volume"),
+        Ok(SlotFinding::Unknown) => Some("its volume was removed, or is unknown to the cluster"),
         Ok(SlotFinding::Needed(_)) => Some("objects cannot be read without it"),
         seen => seen.as_ref().err().map(String::as_str),
     }
@@ -279,6 +279,7 @@ impl Keeper {
         let (volume, work) = match known {
             Some(volume) => ((*volume).clone(), None),
             None => match self.placement.volume_and_work(at.volume, soon()).await {
+                Err(Error::NoSuchVolume) if self.placement.is_removed(at.volume, soon()).await => return Ok(SlotFinding::Unknown),
                 Err(Error::NoSuchVolume) => {
                     tracing::warn!(drive = drive.disk().label(), slot = %at, "a slot belongs to a volume unknown to the cluster; its file is kept");
                     return Ok(SlotFinding::Unknown);

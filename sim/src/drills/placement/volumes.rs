@@ -6,6 +6,7 @@ use consensus::StateMachine;
 use consensus::rows::MemoryRows;
 use node::inspect;
 use placement::commands::{Answer, Command, Query, Reply};
+use placement::relocation::Retirement;
 use placement::{Bootstrap, Plan, Root, Work};
 use protocol::{DriveId, Epoch, Generation, GroupId, Scheme, SlotIndex, SlotPlace, Volume, VolumeId, VolumeState, wire};
 use rand::Rng;
@@ -24,6 +25,8 @@ struct VolumeModel {
     lost: BTreeSet<DriveId>,
     volumes: BTreeMap<VolumeId, Volume>,
     works: BTreeMap<VolumeId, Work>,
+    retired: BTreeSet<VolumeId>,
+    removed: BTreeSet<VolumeId>,
     /// The last attempt that was given out.
     attempt: u64,
 }
@@ -35,6 +38,9 @@ pub fn run(random: &mut ChaCha12Rng) -> Verdict {
     rows.set_version(Root.version());
     let founding = Bootstrap { map, partitions: vec![GroupId(1)], scheme: SCHEME, best_effort: true, region: "us-east-1".to_owned() };
     apply(&mut rows, &Command::Bootstrap(founding)).ok_or("the cluster is not founded")?;
+    for command in [Command::EnterFifthLevel, Command::SeedMap { mark: 1 }] {
+        apply(&mut rows, &command).ok_or("the map is not stored")?;
+    }
     let mut command = model.draw(random);
     for _ in 0..COMMANDS {
         let reply = apply(&mut rows, &command);
@@ -66,12 +72,16 @@ fn about(right: u64, random: &mut ChaCha12Rng) -> u64 {
 }
 
 impl VolumeModel {
+    fn next_id(&self) -> u64 {
+        (self.volumes.len() + self.removed.len()) as u64 + 1
+    }
+
     fn draw(&self, random: &mut ChaCha12Rng) -> Command {
-        let volume = VolumeId(random.random_range(1..=self.volumes.len() as u64 + 1));
+        let volume = VolumeId(random.random_range(1..=self.next_id()));
         let (known, work) = (self.volumes.get(&volume), self.works.get(&volume));
         let epoch = Epoch(about(known.map_or(1, |known| known.epoch.0), random));
         let attempt = about(work.map_or(self.attempt, |work| work.attempt), random);
-        match random.random_range(0..20) {
+        match random.random_range(0..23) {
             0..3 if self.volumes.len() < VOLUMES_MAX => {
                 let slots = (0..about(SCHEME.total() as u64, random)).map(|_| self.place(random)).collect();
                 Command::CreateVolume { scheme: SCHEME, slots, at_risk: random.random() }
@@ -90,6 +100,11 @@ impl VolumeModel {
                 Command::BeginWork { volume, epoch, plan: Plan::Move { slot, to, at_risk: random.random() } }
             }
             16..19 => Command::FinishWork { volume, attempt },
+            19 | 20 => Command::RetireVolumes {
+                redefined: 0,
+                volumes: vec![(volume, epoch, random.random_bool(0.6).then_some(Retirement::Outdated))],
+            },
+            21 => Command::RemoveVolume { volume, epoch },
             _ => Command::AbandonWork { volume, attempt, seen: Epoch(random.random_range(0..epoch.0 + 3)) },
         }
     }
@@ -115,6 +130,23 @@ impl VolumeModel {
             Command::LoseDrive { drive } => {
                 self.lost.insert(drive);
                 same("whether it is accepted", reply.is_some(), true)
+            }
+            Command::RetireVolumes { ref volumes, .. } => {
+                let (volume, epoch, why) = volumes[0];
+                let fits = self.volumes.get(&volume).is_some_and(|known| known.state == VolumeState::Sealed && known.epoch == epoch);
+                if fits {
+                    self.retired.remove(&volume);
+                    self.retired.extend(why.map(|_| volume));
+                }
+                same("whether it is accepted", reply.is_some(), fits)
+            }
+            Command::RemoveVolume { volume, epoch } => {
+                let is_idle = self.volumes.get(&volume).is_some_and(|known| known.epoch == epoch) && !self.works.contains_key(&volume);
+                if is_idle && self.retired.remove(&volume) {
+                    self.volumes.remove(&volume);
+                    self.removed.insert(volume);
+                }
+                same("whether it is accepted", reply.is_some(), self.removed.contains(&volume))
             }
             Command::BeginWork { volume, epoch, plan } => {
                 let fits = |known: &Volume| known.state == VolumeState::Sealed && known.epoch == epoch && self.is_sound(known, plan);
@@ -149,7 +181,7 @@ impl VolumeModel {
         match *command {
             Command::CreateVolume { scheme, ref slots, at_risk } => {
                 let drives: BTreeSet<DriveId> = slots.iter().filter(|slot| self.takes(slot)).map(|slot| slot.drive).collect();
-                let (id, state) = (VolumeId(self.volumes.len() as u64 + 1), VolumeState::Building);
+                let (id, state) = (VolumeId(self.next_id()), VolumeState::Building);
                 let volume = Volume { id, scheme, epoch: Epoch(1), generation: Generation(0), state, slots: slots.clone(), at_risk };
                 (drives.len() == scheme.total() && slots.len() == scheme.total()).then_some(volume)
             }
@@ -165,7 +197,8 @@ impl VolumeModel {
                     return Some(known);
                 }
                 let is_idle = known.state == VolumeState::Sealed && known.epoch == epoch && !self.works.contains_key(&volume);
-                (is_idle && known.slots.iter().all(|slot| self.takes(slot))).then(|| next(known, VolumeState::Building))
+                (is_idle && !self.retired.contains(&volume) && known.slots.iter().all(|slot| self.takes(slot)))
+                    .then(|| next(known, VolumeState::Building))
             }
             Command::FinishWork { volume, attempt } => {
                 let mut known = find(volume)?;
@@ -192,6 +225,7 @@ impl VolumeModel {
         let unsealed: Vec<Volume> = all().filter(|volume| volume.state != VolumeState::Sealed).collect();
         let (sealed, at_risk) = (self.volumes.len() - unsealed.len(), all().filter(|volume| volume.at_risk).count());
         same("the unsealed volumes and the counts", inspect::unsealed(rows), (unsealed, sealed as u64, at_risk as u64))?;
+        same("the retired volumes", inspect::retired_volumes(rows), self.retired.iter().copied().collect())?;
         same("the works", ask(rows, &Query::Works), Some(Reply::Works(self.works.values().copied().collect())))?;
         let (volume, max) = (VolumeId(random.random_range(0..=self.volumes.len() as u64)), random.random_range(1..4));
         let page = all().filter(|known| known.id > volume).take(max as usize).collect();

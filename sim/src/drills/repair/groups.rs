@@ -6,6 +6,7 @@ use crate::drills::methods::{COMMAND, QUERY};
 use metadata::commands as partition;
 use metadata::{Cursor, ExpiryStep, Garbage, Lookahead, StoredPage};
 use placement::commands::{self as root, Reply as RootReply, UnsealedVolumes};
+use placement::relocation::{Retirement, UsePage, UseSummary, VolumeUse};
 use placement::{Bootstrap, Bucket, BucketState, DriveRoom, Error, FillFailure, LastCopy, Plan, Work};
 use protocol::{
     BlobId, BucketId, ClusterId, ClusterMap, DriveId, GroupId, NodeId, ROOT, ReplicaId, Revision, Scheme, SlotIndex, Versioning, VolumeId,
@@ -143,13 +144,14 @@ async fn query_root(script: &Script, query: root::Query) -> Result<RootReply, Er
     script.admits(call, ROOT.0).await.then_some(()).ok_or(Error::Busy)?;
     let state = script.state();
     let (all, one) = (state.volumes.values().cloned(), |id| state.volumes.get(&id).cloned().ok_or(Error::NoSuchVolume));
+    let last_id = state.volumes.keys().chain(&state.removed).max().map_or(0, |last| last.0);
     Ok(match query {
         Query::Volume { volume } => RootReply::Volume(one(volume)?),
         Query::VolumeAndWork { volume } => RootReply::VolumeAndWork(one(volume)?, state.work_on(volume)),
         Query::Volumes { after, max } => RootReply::Volumes(all.filter(|volume| volume.id > after).take(max as usize).collect()),
         Query::Unsealed => RootReply::Unsealed(UnsealedVolumes {
             volumes: all.filter(|volume| volume.state != VolumeState::Sealed).collect(),
-            created: state.volumes.keys().last().map_or(0, |last| last.0),
+            created: last_id,
             ..UnsealedVolumes::default()
         }),
         Query::Bootstrap => RootReply::Bootstrap(Some(Bootstrap {
@@ -163,6 +165,19 @@ async fn query_root(script: &Script, query: root::Query) -> Result<RootReply, Er
         Query::NewDrives => RootReply::NewDrives(Vec::new()),
         Query::Recoveries => RootReply::Recoveries(state.confirmed.clone()),
         Query::Time => RootReply::Time { now_ms: state.time_ms },
+        // Like an older root group, it leaves the map to be derived.
+        Query::Map => return Err(Error::Malformed("no such query".to_owned())),
+        Query::VolumeUses { after, .. } => {
+            let retired = VolumeUse { retired: Some(Retirement::Outdated), ..VolumeUse::default() };
+            RootReply::VolumeUses(UsePage {
+                summary: UseSummary { changed: state.removed.len() as u64, ..UseSummary::default() },
+                created: last_id,
+                uses: state.retired.iter().filter(|id| **id > after).map(|id| (*id, retired)).collect(),
+            })
+        }
+        Query::RemovedVolumes { after } => {
+            RootReply::RemovedVolumes(state.removed.iter().filter(|id| **id > after).map(|id| (*id, *id)).collect())
+        }
         Query::Buckets { after, .. } => {
             RootReply::Buckets((1..=BUCKETS).map(bucket).filter(|bucket| bucket.name > after).take(BUCKET_PAGE).collect())
         }
@@ -187,6 +202,13 @@ fn bucket(id: u64) -> Bucket {
 async fn command_root(script: &Script, command: root::Command) -> Result<RootReply, Error> {
     let (volume, epoch) = match command {
         root::Command::SealVolume { volume, epoch } => (volume, epoch),
+        root::Command::RemoveVolume { volume, .. } => {
+            let mut state = script.state();
+            state.volumes.remove(&volume);
+            state.retired.remove(&volume);
+            state.removed.push(volume);
+            return Ok(RootReply::Done);
+        }
         root::Command::OpenWriter => return Ok(RootReply::Writer(WriterId(runtime::entropy::u64()))),
         other => panic!("repair sends no {other:?}"),
     };

@@ -7,6 +7,7 @@
 //! - Lost objects: count, names and drives, each part of the proof, and races with deletions and moves.
 //! - Collection and audit: no tombstone comes early or for a referenced blob. No entry leaves the queue before all slots have its
 //!   tombstones.
+//! - Retired volumes: each condition for removing one, and for deleting its files.
 //! - Lifecycles: no mark makes a row older, while cluster time runs, stands or catches up.
 //! - Crowds of works, damaged slots, garbage and orphans: memory and reports stay bounded, and each gets its turn.
 
@@ -21,6 +22,7 @@ mod gaps;
 mod groups;
 mod proofs;
 mod recoveries;
+mod removals;
 mod script;
 mod slots;
 mod strays;
@@ -79,10 +81,11 @@ enum Case {
     UnconfirmedFill,
     UnconfirmedExpiry,
     BulkAudit,
+    Removal,
 }
 
 /// Each case, and how often a run goes through it.
-const CASES: [(Case, usize); 29] = [
+const CASES: [(Case, usize); 30] = [
     (Case::Fill, 8),
     (Case::Quorum, 6),
     (Case::Lists, 8),
@@ -112,6 +115,7 @@ const CASES: [(Case, usize); 29] = [
     (Case::UnconfirmedFill, 1),
     (Case::UnconfirmedExpiry, 1),
     (Case::BulkAudit, 1),
+    (Case::Removal, 1),
 ];
 
 /// These come once more, each alone: only then does a warning in the log tell something about them.
@@ -174,6 +178,7 @@ async fn go_through(case: Case, mut bench: Bench) -> Verdict {
         Case::Crowd => bench.meets_a_crowd().await,
         Case::UnconfirmedFill => bench.keeps_what_a_recovery_forgot().await,
         Case::UnconfirmedExpiry => bench.expires_once_confirmed().await,
+        Case::Removal => bench.removes_a_volume().await,
         Case::BulkAudit => bench.audits_in_bulk_once_confirmed().await,
     };
     let story = format!("{case:?} of slot {} under {} ({})", bench.slot, bench.scheme, bench.story.join(", "));

@@ -67,6 +67,8 @@ pub struct State {
     // The root group and its leader.
     pub volumes: BTreeMap<VolumeId, Volume>,
     pub works: Vec<Work>,
+    pub retired: BTreeSet<VolumeId>,
+    pub removed: Vec<VolumeId>,
     pub confirmed: placement::recoveries::ConfirmedRecoveries,
     pub partitions: Vec<GroupId>,
     pub lost: Vec<DriveId>,

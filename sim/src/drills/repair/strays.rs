@@ -39,7 +39,7 @@ enum Obstacle {
 }
 
 impl Bench {
-    fn has_stray(&self) -> bool {
+    pub fn has_stray(&self) -> bool {
         let name = drive::file_name(self.address(self.slot));
         self.platter(HOME).files().iter().any(|file| file.name == name)
     }

@@ -1,5 +1,7 @@
 //! The fences of the map, tried on the state machine.
 
+mod classes;
+
 use super::*;
 use crate::commands::{Command, Query, VERSION_7};
 use crate::durability::Domain;
@@ -214,7 +216,7 @@ fn a_new_address_seals_the_volumes_of_the_node_and_a_new_flag_raises_the_epoch()
 fn the_bytes_of_the_rows_stay_as_documented() {
     let mut model = seeded(1, 6, "rs(4,2)");
     let (node, map) = (model.add_machine(1, "b", 1), model.live());
-    assert_eq!(wire::encode(&map.head), [1, 7, 4, 1, 9, 0, 4, 2, 1, 0, 5, 0, 0, 0, 1, 2]);
+    assert_eq!(wire::encode(&map.head), [1, 7, 4, 1, 9, 0, 4, 2, 1, 0, 5, 0, 0, 0, 1, 2, 0, 0, 0]);
     assert_eq!(wire::encode(&map.nodes[&node]), *b"\x01\x02\x01b\x01r\x01\x03h:1\x01\x01\x81\x80\x02\0\0");
     assert_eq!(wire::encode(map.drive_by_uuid(100).unwrap()), [1, 0x80, 0x80, 10, 2, 1, 100, 1, b'd', 1, 100, 0, 0, 0, 0]);
     assert_eq!(wire::encode(&Invitation { zone: None, expires_ms: 10, uses: 2 }), [1, 0, 10, 2]);

@@ -2,7 +2,7 @@
 //!
 //! Always holds: the layout of a known volume never changes here, and its epoch only rises.
 
-use super::{UNSEALED, find_mut, store, works};
+use super::{UNSEALED, find_mut, store, uses, works};
 use crate::Error;
 use crate::commands::Reply;
 use crate::root::{Counters, Verdict, drives, map, numbered};
@@ -21,6 +21,7 @@ pub(crate) fn adopt(rows: &mut RowsMut<'_>, counters: &mut Counters, found: Volu
             rows.remove(&numbered(UNSEALED, id.0));
             known
         }
+        None if uses::is_removed(rows, id) => return Ok(Verdict::Unchanged(Reply::Done)),
         None => {
             map::stored(rows)?;
             let known =

@@ -24,6 +24,11 @@ pub(super) fn follow(rows: &mut RowsMut<'_>, volume: &Volume) {
     volume.slots.iter().filter(|slot| !former.contains(slot)).for_each(|slot| rows.put(&key(slot.drive, volume.id.0), &[]));
 }
 
+/// Call when `volume` is removed.
+pub(super) fn forget(rows: &mut RowsMut<'_>, volume: &Volume) {
+    volume.slots.iter().for_each(|slot| rows.remove(&key(slot.drive, volume.id.0)));
+}
+
 /// Index the next page of volumes. True if it was the last.
 pub(crate) fn fill_page(rows: &mut RowsMut<'_>) -> bool {
     let after: u64 = decode_row(rows.get(FILLED)).unwrap_or(0);

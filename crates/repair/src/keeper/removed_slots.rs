@@ -1,0 +1,70 @@
+//! Deletes the slot files of removed volumes, also on a drive that returns much later.
+//!
+//! Always holds: a file goes only if the root group lists its volume as removed, and no partition references a blob in it.
+
+use super::Keeper;
+use crate::inventory::soon;
+use crate::references::check_trusted;
+use crate::write_off::Failure;
+use futures::future::join_all;
+use placement::relocation::RemovedVolumes;
+use protocol::DriveId;
+use runtime::probe;
+use runtime::time::{sleep, timeout};
+use std::sync::Arc;
+use std::time::Duration;
+use storage::{Drive, Slot};
+
+/// The pause between two passes, and the longest pass: a drive may hang for ever.
+const PAUSE: Duration = Duration::from_secs(10);
+const PASS_MAX: Duration = Duration::from_secs(600);
+
+impl Keeper {
+    pub(super) async fn delete_removed_slots(self: Arc<Keeper>) {
+        loop {
+            sleep(PAUSE).await;
+            // A root group of an older release removes nothing.
+            let Ok(removed) = self.placement.removed_volumes(soon()).await else { continue };
+            let each = self.server.open_drives().into_iter().map(|(id, drive)| self.delete_on(id, drive, &removed));
+            for error in timeout(PASS_MAX, join_all(each)).await.into_iter().flatten().filter_map(Result::err) {
+                tracing::debug!(%error, "files of removed volumes stay for now");
+            }
+        }
+    }
+
+    async fn delete_on(&self, id: DriveId, drive: Arc<Drive>, removed: &RemovedVolumes) -> Result<(), Failure> {
+        let mut slots = drive.read_slots();
+        slots.retain(|(at, _)| removed.contains(at.volume));
+        if slots.is_empty() {
+            return Ok(());
+        }
+        let has = |at| !matches!(drive.slot(at), Err(storage::Refusal::NotFound));
+        let horizon = self.placement.built_up_to(id, has, soon()).await?;
+        for (at, slot) in slots {
+            slot.iter().for_each(|slot| slot.note_stray(true));
+            if at.volume > horizon || self.may_be_needed(slot.as_deref()).await? {
+                continue;
+            }
+            check_trusted(&self.placement, &self.walks, &self.partitions).await?;
+            probe::tell("repair-removes-a-stray", &[at.volume.0]);
+            drive.remove_slot(at, slot, horizon).await.map_err(|error| error.to_string())?;
+            self.note_needed(id, at, None);
+            tracing::info!(drive = drive.disk().label(), slot = %at, "deleted a slot of a removed volume");
+        }
+        Ok(())
+    }
+
+    /// A stray slot keeps deleted shards, and a recovered partition may reference them again.
+    async fn may_be_needed(&self, slot: Option<&Slot>) -> Result<bool, String> {
+        let Some(slot) = slot else { return Ok(false) };
+        let mut after = None;
+        loop {
+            let page = slot.ids(after).await.map_err(|error| error.to_string())?;
+            let Some(last) = page.last() else { return Ok(false) };
+            after = Some(*last);
+            if self.losses.held_orphans() > 0 || !self.named_now(page).await?.is_empty() {
+                return Ok(true);
+            }
+        }
+    }
+}

@@ -1,0 +1,81 @@
+//! Fences retired volumes, and removes them once they are empty.
+//!
+//! Always holds: a volume is removed only after two proofs, in this order.
+//!
+//! 1. All its slots are fenced, intact and without a living shard, or were never made. A blob whose commit is still on its way has living
+//!    shards, and only the collector and the audit end that.
+//! 2. No record or upload references it. Slots may be empty because they were rebuilt without a blob whose drives are away.
+
+use crate::inventory::{Inventory, slots, soon};
+use crate::losses::Losses;
+use crate::write_off::Failure;
+use futures::future::join_all;
+use protocol::{BlobId, Epoch, Volume, VolumeId, WriterId};
+use runtime::probe;
+use runtime::task::{Task, spawn};
+use runtime::time::{now, since, sleep};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The pause after a pass is this many times as long as the pass, and no shorter than `PAUSE_MIN`.
+const REST: u32 = 4;
+const PAUSE_MIN: Duration = Duration::from_secs(5);
+/// The longest wait for a slot.
+const SLOT_WAIT: Duration = Duration::from_secs(2);
+
+impl Inventory {
+    /// Removes the retired volumes that are empty while this node leads the root group, until the task is dropped.
+    pub fn remove_volumes(self, losses: Arc<Losses>, leads_root: impl Fn() -> bool + Send + Sync + 'static) -> Task<()> {
+        spawn(async move {
+            loop {
+                let begun = now();
+                if leads_root()
+                    && let Err(error) = self.remove_empty(&losses).await
+                {
+                    tracing::debug!(%error, "retired volumes are looked at another time");
+                }
+                sleep(PAUSE_MIN.max(since(begun) * REST)).await;
+            }
+        })
+    }
+
+    async fn remove_empty(&self, losses: &Losses) -> Result<(), Failure> {
+        let mut empty: BTreeMap<VolumeId, Epoch> = BTreeMap::new();
+        for id in self.placement.relocation(soon()).await?.retired() {
+            // Its retirement may have ended since. Fencing an open volume at its own epoch would stop its writers.
+            let (volume, work) = self.placement.volume_and_work(id, soon()).await?;
+            if volume.state == protocol::VolumeState::Sealed && work.is_none() && self.fence_and_find_empty(&volume).await {
+                empty.insert(id, volume.epoch);
+            }
+        }
+        if empty.is_empty() {
+            return Ok(());
+        }
+        self.retain_unreferenced(&mut empty, losses).await?;
+        for (id, epoch) in empty {
+            match self.placement.remove_volume(id, epoch, soon()).await {
+                Ok(()) => {
+                    probe!("repair: an empty volume was removed");
+                    tracing::info!(volume = %id, "removed an empty volume");
+                }
+                Err(placement::Error::Refused(why)) => tracing::debug!(volume = %id, why, "an empty volume stays for now"),
+                Err(error) => return Err(error.into()),
+            }
+        }
+        Ok(())
+    }
+
+    /// The fence also stops a gateway that has not heard of the retirement.
+    async fn fence_and_find_empty(&self, volume: &Volume) -> bool {
+        // No page comes after the last blob that there can be.
+        let last = BlobId { writer: WriterId(u64::MAX), counter: u64::MAX };
+        let each = slots(volume).map(|(at, place)| async move {
+            match self.storage.fence_page(place, at, volume.epoch, Some(last), now() + SLOT_WAIT).await {
+                Ok(_) => self.storage.digest(place, at, now() + SLOT_WAIT).await.is_ok_and(|digest| digest.intact && digest.shards == 0),
+                Err(error) => error == storage::Error::NotFound,
+            }
+        });
+        join_all(each).await.into_iter().all(|is_empty| is_empty)
+    }
+}

@@ -1,0 +1,173 @@
+//! `keepstone class`: lists the storage classes, and defines one. The cluster re-encodes, so `set` can be interrupted and repeated.
+
+use crate::cli::drain::{ChangeFlags, step_end};
+use crate::cli::store_flags::StoreFlags;
+use crate::cli::{Failure, soon};
+use clap::{ArgGroup, Args, Subcommand};
+use node::operator::{ClassChange, ClassRequest, Error, ListedClass, Operator};
+use node::overview::{reencoding_line, size};
+use placement::durability::Domain;
+use protocol::{ClassName, Scheme};
+use runtime::time::{now, since, sleep};
+use serde_json::json;
+use std::time::Duration;
+
+/// The pause between two looks grows from the first to the second.
+const PAUSE_MIN: Duration = Duration::from_secs(1);
+const PAUSE_MAX: Duration = Duration::from_secs(30);
+const DOMAINS: [Domain; 4] = [Domain::Zone, Domain::Rack, Domain::Node, Domain::Drive];
+
+#[derive(Subcommand)]
+pub enum ClassCommand {
+    /// Show each class's scheme, its cost, and the losses that it survives
+    List {
+        #[command(flatten)]
+        store: StoreFlags,
+        /// Print JSON
+        #[arg(long)]
+        json: bool,
+    },
+    /// Set a class's scheme, drives or promise, and wait until its objects are re-encoded. STANDARD also takes waiting drives into use
+    Set(SetFlags),
+}
+
+#[derive(Args)]
+#[command(group(ArgGroup::new("values").multiple(true)))]
+pub struct SetFlags {
+    /// One of S3's names, such as STANDARD, STANDARD_IA or GLACIER
+    class: ClassName,
+    /// Such as 'rs(8,4)' or 'replicas(3)'
+    #[arg(group = "values")]
+    scheme: Option<Scheme>,
+    /// The same as SCHEME
+    #[arg(long = "scheme", value_name = "SCHEME", group = "values", conflicts_with = "scheme")]
+    scheme_flag: Option<Scheme>,
+    /// Data and metadata are to survive the loss of any one of these
+    #[arg(long, group = "values", value_parser = ["zone", "rack", "node", "drive", "nothing"])]
+    survives: Option<String>,
+    /// Use only the drives with this label (see `drive set`), or with '' all drives
+    #[arg(long, group = "values")]
+    media: Option<String>,
+    /// Store it as STANDARD again
+    #[arg(long, value_name = "CLASS", value_parser = ["STANDARD"], conflicts_with = "values")]
+    like: Option<String>,
+    /// Accept that its objects become less safe
+    #[arg(long)]
+    weaken: bool,
+    /// Use further machines or zones even if the loss of one would lose data
+    #[arg(long)]
+    best_effort: bool,
+    /// Return once new objects are stored this way
+    #[arg(long, conflicts_with = "wait")]
+    no_wait: bool,
+    /// Stop waiting after this time; re-encoding continues
+    #[arg(long, value_name = "SECONDS", default_value_t = 604_800)]
+    wait: u32,
+    #[command(flatten)]
+    change: ChangeFlags,
+}
+
+impl ClassCommand {
+    pub async fn run(self) -> Result<(), Failure> {
+        match self {
+            ClassCommand::Set(flags) => flags.run().await,
+            ClassCommand::List { store, json } => {
+                let classes = connect(&store).await?.classes(step_end()).await?;
+                println!("{}", if json { json!({ "classes": classes }).to_string() } else { list(&classes) });
+                Ok(())
+            }
+        }
+    }
+}
+
+/// A cluster that does not answer at all is not waited for.
+async fn connect(store: &StoreFlags) -> Result<Operator, Failure> {
+    let operator = store.connect()?;
+    operator.placement().seeded_map(soon()).await?;
+    Ok(operator)
+}
+
+impl SetFlags {
+    async fn run(self) -> Result<(), Failure> {
+        let SetFlags { class, scheme, scheme_flag, survives, media, like, weaken, best_effort, no_wait, wait, change: flags } = self;
+        let survives = survives.map(|word| DOMAINS.into_iter().find(|domain| domain.to_string() == word));
+        let moves_slots = survives.is_some() || media.is_some();
+        let request =
+            ClassRequest { class, scheme: scheme.or(scheme_flag), survives, media, like_standard: like.is_some(), weaken, best_effort };
+        let operator = connect(&flags.store).await?;
+        let change = operator.set_class(&request, flags.dry_run, step_end()).await?;
+        let (mut lines, mut value, waits) = (vec![describe(&change.class)], json!(change), !no_wait && !flags.dry_run);
+        if waits {
+            eprintln!("{}", amount(&change));
+            follow(&operator, Duration::from_secs(wait.into())).await?;
+        }
+        lines.push(if waits { "all stored objects have the scheme of their class".to_owned() } else { amount(&change) });
+        if moves_slots && !flags.dry_run {
+            lines.push(
+                "data and metadata spread over the drives in the background: see `keepstone status` and `keepstone node list`".into(),
+            );
+        }
+        value["reencoded"] = waits.into();
+        flags.print(&lines.join("\n"), value);
+        Ok(())
+    }
+}
+
+/// Prints what is left whenever that changes, until nothing is.
+async fn follow(operator: &Operator, wait: Duration) -> Result<(), Failure> {
+    use placement::Error::{Busy, Unavailable, Unknown};
+    let (begun, mut last) = (now(), String::new());
+    loop {
+        let line = match operator.reencoding(soon()).await {
+            Ok(progress) if progress.is_done() => return Ok(()),
+            Ok(progress) => reencoding_line(&progress),
+            Err(Error::Store(error @ (Busy | Unavailable(_) | Unknown(_)))) => format!("no answer: {error}"),
+            Err(error) => return Err(error.into()),
+        };
+        if line != last {
+            eprintln!("{line}");
+            last = line;
+        }
+        if since(begun) >= wait {
+            return Err("the class is set, but not all objects are re-encoded yet. The work goes on: see `keepstone status`".into());
+        }
+        sleep((since(begun) / 60).clamp(PAUSE_MIN, PAUSE_MAX)).await;
+    }
+}
+
+fn amount(change: &ClassChange) -> String {
+    match change.moving_bytes.zip(change.added_bytes) {
+        None => format!("the objects of {} move out of the volumes of STANDARD", change.class.class),
+        Some((0, _)) => "its volumes hold nothing in another scheme".to_owned(),
+        Some((bytes, 0)) => format!("about {} to re-encode, which will take the same space", size(bytes)),
+        Some((bytes, added)) => {
+            let (bytes, space) = (size(bytes), size(added.unsigned_abs()));
+            format!("about {bytes} to re-encode, which will take {space} {} on the drives", if added > 0 { "more" } else { "less" })
+        }
+    }
+}
+
+fn describe(ListedClass { class, like, scheme, media, survives, cost, losses, nines, .. }: &ListedClass) -> String {
+    if let Some(other) = like {
+        return format!("{class}: like {other}");
+    }
+    let kinds = DOMAINS.into_iter().filter(|kind| losses.of(*kind) > 0 && (*kind != Domain::Rack || losses.racks != losses.nodes));
+    let lost: Vec<String> =
+        kinds.map(|kind| format!("{} {kind}{}", losses.of(kind), if losses.of(kind) == 1 { "" } else { "s" })).collect();
+    let lost = if lost.is_empty() { "no loss".to_owned() } else { format!("the loss of any {}", lost.join(" or ")) };
+    let drives = media.as_deref().unwrap_or("all");
+    format!(
+        "{class}: {scheme} on {drives} drives, {cost:.2} bytes per byte\n  shards survive {lost}; promise: {survives}; modelled nines: {nines}"
+    )
+}
+
+fn list(classes: &[ListedClass]) -> String {
+    let (own, shared): (Vec<_>, Vec<_>) = classes.iter().partition(|class| class.like.is_none());
+    let mut lines: Vec<String> = own.iter().map(|class| format!("{}; holds {}", describe(class), size(class.stored_bytes))).collect();
+    if !shared.is_empty() {
+        let names: Vec<&str> = shared.iter().map(|class| class.class).collect();
+        lines.push(format!("like STANDARD, until `keepstone class set` defines them: {}", names.join(", ")));
+    }
+    lines.push("the nines are for one object and year, if 2% of drives fail a year, independently, and a rebuild takes a day".into());
+    lines.join("\n")
+}
