@@ -5,6 +5,7 @@ mod blank;
 mod chaos;
 mod circles;
 mod clients;
+mod console;
 mod coverage;
 mod edges;
 mod invariant_bugs;
@@ -53,6 +54,11 @@ Commands:
               --max-size SIZE  like 512MiB or 5GiB
               --only CLIENT    just this client (may be repeated)
               --binary FILE    another keepstone than the release build of this checkout
+  console   each task of the console in headless Chromium; screenshots go to target/console
+              --binary FILE    another keepstone than the release build of this checkout
+              --upload-mib N   the size of the large upload (default: 40)
+              --keys N         the keys of the bucket that is paged through (default: 250)
+              --lint           instead: formatting, lints and types of its scripts
   package   the Debian package, in target/package
               --binary FILE    another keepstone than the release build of this checkout
   help      this
@@ -72,13 +78,16 @@ fn main() -> ExitCode {
         "judge" => chaos::judge(rest),
         "bench" => bench::run(rest),
         "help" | "--help" | "-h" => Ok(help()),
-        "test" | "edges" | "clients" | "coverage" | "package" | "planted" | "invariant-bugs" if workspace::wants_help(rest) => Ok(help()),
+        "test" | "edges" | "clients" | "console" | "coverage" | "package" | "planted" | "invariant-bugs" if workspace::wants_help(rest) => {
+            Ok(help())
+        }
         "test" => test::run(rest),
         "edges" => edges::run(rest),
         "planted" => planted::run(rest),
         "invariant-bugs" => invariant_bugs::run(rest),
         "coverage" => coverage::run(rest),
         "clients" => clients::run(rest),
+        "console" => console::run(rest),
         "package" => package::run(rest),
         other => Err(format!("no command \"{other}\"; `cargo ci help` lists them")),
     };

@@ -25,7 +25,9 @@ impl Tree {
             let entry = entry.map_err(unreadable)?;
             let path = format!("{prefix}{}", entry.file_name().to_string_lossy());
             if entry.path().is_dir() {
-                if FOLDERS.contains(&path.as_str()) || (!prefix.is_empty() && entry.file_name() != "target") {
+                if FOLDERS.contains(&path.as_str())
+                    || (!prefix.is_empty() && !path.ends_with("/target") && !path.ends_with("/node_modules"))
+                {
                     self.read_folder(&entry.path(), &format!("{path}/"))?;
                 }
             } else if TEXTS.iter().any(|ending| path.ends_with(ending)) {

@@ -17,7 +17,8 @@ export function activity() {
   const starts = new Map();
   /** @param {string} title @param {Work} work */
   function tile(title, work) {
-    const state = typeof work === "string" ? badge("plain", work) : work.obstacles.length ? badge("warn", "Waiting") : badge("accent", "Active");
+    const state =
+      typeof work === "string" ? badge("plain", work) : work.obstacles.length ? badge("warn", "Waiting") : badge("accent", "Active");
     const made = element("section", { className: "card tight", ariaLabel: title }, div("spread", element("h3", {}, title), state));
     if (typeof work === "string" || work.left > (starts.get(title)?.left ?? 0)) starts.delete(title);
     if (typeof work === "string") return made;
@@ -30,13 +31,24 @@ export function activity() {
     return made;
   }
   return (/** @type {Status} */ status, /** @type {Hardware} */ hardware) =>
-    div("figures", tile("Repair", repair(status)), tile("Scrub", scrub(hardware)), tile("Drain", drain(hardware)), tile("Re-encoding", reencoding(status)));
+    div(
+      "figures",
+      tile("Repair", repair(status)),
+      tile("Scrub", scrub(hardware)),
+      tile("Drain", drain(hardware)),
+      tile("Re-encoding", reencoding(status)),
+    );
 }
 
 /** @param {Status} status @returns {Work} */
 function repair({ slots_to_be_rebuilt: left, slots_being_rebuilt, rebuilt_in_s }) {
   if (!left) return left === 0 ? "Idle" : "Unknown";
-  return { text: `${count(left, "slot")} to rebuild`, left, seconds: rebuilt_in_s, obstacles: slots_being_rebuilt ? [] : ["No rebuild runs now"] };
+  return {
+    text: `${count(left, "slot")} to rebuild`,
+    left,
+    seconds: rebuilt_in_s,
+    obstacles: slots_being_rebuilt ? [] : ["No rebuild runs now"],
+  };
 }
 
 /** @param {Hardware} hardware @returns {Work} */
@@ -45,7 +57,12 @@ function scrub({ drives }) {
   if (running.length === 0) return "Idle";
   const left = sum(running.map((scrub) => Math.max(scrub.total_bytes - scrub.read_bytes, 0)));
   const total = sum(running.map((scrub) => scrub.total_bytes));
-  return { text: `${size(left)} to read on ${count(running.length, "drive")}`, left, total, obstacles: running.flatMap((scrub) => scrub.obstacle ?? []) };
+  return {
+    text: `${size(left)} to read on ${count(running.length, "drive")}`,
+    left,
+    total,
+    obstacles: running.flatMap((scrub) => scrub.obstacle ?? []),
+  };
 }
 
 /** @param {Hardware} hardware @returns {Work} */
@@ -57,7 +74,11 @@ function drain({ drives, movement }) {
   const left = sum(loads.map((load) => load.shard_bytes));
   const text = `${size(left)} and ${count(sum(loads.map((load) => load.voters)), "replica")} to move off ${count(draining.size, "drive")}`;
   const isEmpty = loads.every((load) => load.slots + load.voters === 0);
-  return { text, left, obstacles: isEmpty ? ["Run `keepstone drive remove` before you pull a drive"] : loads.flatMap((load) => load.blocked) };
+  return {
+    text,
+    left,
+    obstacles: isEmpty ? ["Run `keepstone drive remove` before you pull a drive"] : loads.flatMap((load) => load.blocked),
+  };
 }
 
 /** @param {Status} status @returns {Work} */

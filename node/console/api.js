@@ -26,7 +26,11 @@ export function setToken(value, ended) {
 export class Refusal extends Error {
   /** @param {number} status @param {string} body The admin API's JSON, S3's XML, or a proxy's page. */
   constructor(status, body = "") {
-    super(status ? `The server answered with status ${status}.` : "The node does not answer. Check that it runs, or open another node's console.");
+    super(
+      status
+        ? `The server answered with status ${status}.`
+        : "The node does not answer. Check that it runs, or open another node's console.",
+    );
     this.status = status;
     if (status === 403) this.message = "Access denied.";
     if (status === 413) this.message = "A proxy refuses requests of this size. Raise its limit.";
@@ -36,10 +40,12 @@ export class Refusal extends Error {
 }
 
 /** For `catch`: gives null for refusals with these statuses. @param {number[]} statuses */
-export const tolerate = (...statuses) => (/** @type {unknown} */ error) => {
-  if (error instanceof Refusal && statuses.includes(error.status)) return null;
-  throw error;
-};
+export const tolerate =
+  (...statuses) =>
+  (/** @type {unknown} */ error) => {
+    if (error instanceof Refusal && statuses.includes(error.status)) return null;
+    throw error;
+  };
 
 /** Throws a `Refusal` unless the answer is a success. @param {string} url Relative. @param {RequestInit} request */
 export async function send(url, request) {

@@ -16,7 +16,8 @@ const POLICY_BLOCKS = ["BlockPublicPolicy", "RestrictPublicBuckets"];
 const fetchPolicy = async (bucket) => (await s3.request("GET", bucket, { policy: "" }).catch(tolerate(404)))?.text() ?? "";
 
 /** An empty text removes the policy. @param {string} bucket @param {string} body */
-const putPolicy = (bucket, body) => (body ? s3.request("PUT", bucket, { policy: "" }, { body }) : s3.request("DELETE", bucket, { policy: "" }));
+const putPolicy = (bucket, body) =>
+  body ? s3.request("PUT", bucket, { policy: "" }, { body }) : s3.request("DELETE", bucket, { policy: "" });
 
 /** @param {string} bucket */
 export async function bucketPolicy(bucket) {
@@ -40,7 +41,9 @@ export async function publicAccess(bucket) {
     ? "All public access is blocked, whether a policy or an ACL grants it. Shared links work until they expire."
     : "Everyone who reaches the S3 endpoint can download every object without a key. Other public statements of the policy apply too.";
   const submit = () => (isPublic ? makePrivate(bucket) : makePublic(bucket));
-  const change = button(verb, () => ask({ title: `${verb}: ${bucket}`, content: paragraph(effect), verb, danger: !isPublic, submit, done: redraw }));
+  const change = button(verb, () =>
+    ask({ title: `${verb}: ${bucket}`, content: paragraph(effect), verb, danger: !isPublic, submit, done: redraw }),
+  );
   const summary = isPublic ? "The bucket grants access to everyone." : "The bucket grants nothing to the public.";
   return [paragraph(summary), div("spread", isPublic ? badge("warn", "Public") : badge("plain", "Private"), change)];
 }
@@ -58,7 +61,9 @@ async function makePublic(bucket) {
   const inForce = (/** @type {string[]} */ names) => names.filter((name) => xml.text(blocks, name) === "true");
   if (blocks) await block(bucket, inForce(ACL_BLOCKS));
   try {
-    await setOwnStatements(bucket, [{ Sid: PUBLIC_SID, Effect: "Allow", Principal: "*", Action: "s3:GetObject", Resource: `arn:aws:s3:::${bucket}/*` }]);
+    await setOwnStatements(bucket, [
+      { Sid: PUBLIC_SID, Effect: "Allow", Principal: "*", Action: "s3:GetObject", Resource: `arn:aws:s3:::${bucket}/*` },
+    ]);
   } catch (error) {
     if (blocks) await block(bucket, inForce([...ACL_BLOCKS, ...POLICY_BLOCKS]));
     throw error;

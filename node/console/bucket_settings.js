@@ -17,13 +17,24 @@ import * as xml from "./xml.js";
 /** @param {string} bucket */
 export function bucketSettings(bucket) {
   /** @param {string} title @param {(bucket: string) => Promise<import("./dom.js").Content>} draw */
-  const part = (title, draw) => card(title, loaded(() => draw(bucket)));
+  const part = (title, draw) =>
+    card(
+      title,
+      loaded(() => draw(bucket)),
+    );
   return div(
     "stack",
     div("columns", bucketUsage(bucket), div("stack", part("Public access", publicAccess), part("Versioning", versioning))),
     part("Lifecycle", lifecycle),
     part("Policy", bucketPolicy),
-    card("Delete", div("spread", "Only an empty bucket can be deleted.", button("Delete bucket", () => remove(bucket), "danger"))),
+    card(
+      "Delete",
+      div(
+        "spread",
+        "Only an empty bucket can be deleted.",
+        button("Delete bucket", () => remove(bucket), "danger"),
+      ),
+    ),
   );
 }
 
@@ -40,7 +51,14 @@ export function bucketUsage(name) {
       Account: bucket.account_name ?? bucket.account,
       Created: date(bucket.created_ms),
     });
-    return [known, isAdmin() && div("row", button("Set quota", () => editQuota(bucket, path`buckets/${name}/quota`)))];
+    return [
+      known,
+      isAdmin() &&
+        div(
+          "row",
+          button("Set quota", () => editQuota(bucket, path`buckets/${name}/quota`)),
+        ),
+    ];
   });
   return card("Usage", region);
 }
@@ -56,14 +74,20 @@ async function versioning(bucket) {
   const wanted = xml.tag("VersioningConfiguration", xml.tag("Status", isOn ? "Suspended" : "Enabled"));
   const submit = () => s3.request("PUT", bucket, { versioning: "" }, s3.checksummed(wanted));
   const change = button(verb, () => ask({ title: `${verb} versioning?`, content: paragraph(effect), verb, submit, done: redraw }));
-  return [paragraph("Keeps overwritten and deleted objects as old versions."), div("spread", badge(isOn ? "accent" : "plain", state), change)];
+  return [
+    paragraph("Keeps overwritten and deleted objects as old versions."),
+    div("spread", badge(isOn ? "accent" : "plain", state), change),
+  ];
 }
 
 /** @param {string} bucket */
 function remove(bucket) {
   ask({
     title: `Delete ${bucket}?`,
-    content: [paragraph("Its policy, rules, quota and unfinished uploads go with it. Any account can then take the name."), typedConfirmation(bucket)],
+    content: [
+      paragraph("Its policy, rules, quota and unfinished uploads go with it. Any account can then take the name."),
+      typedConfirmation(bucket),
+    ],
     verb: "Delete",
     danger: true,
     submit: () => s3.request("DELETE", bucket),

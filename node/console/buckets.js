@@ -19,8 +19,11 @@ export function buckets() {
   const search = searchBox("Find buckets by prefix", () => listing.restart());
   const listing = paged(async (after) => {
     const page = await list("buckets", after, search.value).catch(tolerate(403));
-    if (page?.items.length) return { content: table(["Name", "Account", "Size", "Objects", "Settings"], page.items.map(row)), next: page.next };
-    const advice = isUser() ? "A bucket that your key cannot list may still open by its name." : "A bucket holds objects. Create one to upload files.";
+    if (page?.items.length)
+      return { content: table(["Name", "Account", "Size", "Objects", "Settings"], page.items.map(row)), next: page.next };
+    const advice = isUser()
+      ? "A bucket that your key cannot list may still open by its name."
+      : "A bucket holds objects. Create one to upload files.";
     return { content: empty("bucket", search.value ? "No bucket matches" : "No buckets", advice), next: page?.next };
   });
   const create = (isAdmin() || isUser()) && addButton("Create bucket", createBucket);
@@ -39,7 +42,10 @@ function row(bucket) {
 function oneBucket(bucket) {
   if (!isAdmin() && !isUser()) return [heading(bucket), bucketUsage(bucket)];
   const inSettings = parameter("tab") === "settings";
-  const tabs = [tab("Objects", address("buckets", { bucket }), !inSettings), tab("Settings", address("buckets", { bucket, tab: "settings" }), inSettings)];
+  const tabs = [
+    tab("Objects", address("buckets", { bucket }), !inSettings),
+    tab("Settings", address("buckets", { bucket, tab: "settings" }), inSettings),
+  ];
   return [heading(bucket), element("nav", "tabs", tabs), inSettings ? bucketSettings(bucket) : objects(bucket, parameter("prefix"))];
 }
 
@@ -48,7 +54,10 @@ async function createBucket() {
   const account = isAdmin() && (await accountChoice());
   ask({
     title: "Create bucket",
-    content: [field("Name", name, "3 to 63 lowercase letters, digits, dots and hyphens. A new bucket is private."), account && field("Account", account)],
+    content: [
+      field("Name", name, "3 to 63 lowercase letters, digits, dots and hyphens. A new bucket is private."),
+      account && field("Account", account),
+    ],
     verb: "Create",
     submit: () => s3.request("PUT", name.value, {}, { headers: account ? { "x-keepstone-account": account.value } : {} }),
     done: () => location.assign(address("buckets", { bucket: name.value })),

@@ -17,7 +17,17 @@ export async function policyChoice(chosen) {
   const names = [...READY_MADE_POLICIES, ...(await listAll("policies")).map(({ name }) => name)];
   const box = input({ value: chosen.join(" ") });
   box.setAttribute("list", "policies");
-  const made = field("Policies", box, "Separated by spaces: `read-only`, `read-write`, `full`, `bucket:NAME`, `bucket:NAME:read-only`, or a stored policy.");
-  made.append(element("datalist", { id: "policies" }, names.map((name) => new Option(name))));
+  const made = field(
+    "Policies",
+    box,
+    "Separated by spaces: `read-only`, `read-write`, `full`, `bucket:NAME`, `bucket:NAME:read-only`, or a stored policy.",
+  );
+  made.append(
+    element(
+      "datalist",
+      { id: "policies" },
+      names.map((name) => new Option(name)),
+    ),
+  );
   return Object.assign(made, { chosen: () => box.value.split(" ").filter(Boolean) });
 }

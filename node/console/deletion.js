@@ -24,7 +24,9 @@ export async function askToDelete({ bucket, versions, reload }, chosen) {
   const content = [
     paragraph(`${size(sum(targets.map(({ bytes }) => bytes)))} in ${bucket}:`),
     element("ul", {}, names, targets.length > NAMED_MAX && element("li", {}, `and ${number(targets.length - NAMED_MAX)} more`)),
-    isPermanent ? notice("warn", "This cannot be undone.") : paragraph("The bucket keeps versions. You can undelete under “Show versions”."),
+    isPermanent
+      ? notice("warn", "This cannot be undone.")
+      : paragraph("The bucket keeps versions. You can undelete under “Show versions”."),
     versions && targets.some(({ latest }) => latest) && paragraph("Where an older version remains, it becomes the current one."),
     isPermanent && targets.length > 1 && typedConfirmation("delete"),
     progress,
@@ -43,7 +45,14 @@ export async function askToDelete({ bucket, versions, reload }, chosen) {
       await reload();
     }
   }
-  ask({ title: `Delete ${what}?`, content, verb: "Delete", danger: true, submit, done: () => toast(`Deleted ${number(deleted)} of ${what}`) });
+  ask({
+    title: `Delete ${what}?`,
+    content,
+    verb: "Delete",
+    danger: true,
+    submit,
+    done: () => toast(`Deleted ${number(deleted)} of ${what}`),
+  });
 }
 
 /** Replaces folders by what they hold. @param {string} bucket @param {Entry[]} chosen @param {boolean} versions */
@@ -54,7 +63,8 @@ async function expand(bucket, chosen, versions) {
     do {
       const page = await s3.list(bucket, { prefix: key, cursor, versions, limit: 1000 });
       targets.push(...page.entries);
-      if (targets.length > TARGETS_MAX) throw new Error(`Nothing was deleted. For more than ${count(TARGETS_MAX, "object")}, add a lifecycle rule.`);
+      if (targets.length > TARGETS_MAX)
+        throw new Error(`Nothing was deleted. For more than ${count(TARGETS_MAX, "object")}, add a lifecycle rule.`);
       cursor = page.next;
     } while (cursor);
   }

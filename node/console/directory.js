@@ -40,5 +40,7 @@ export const policyBadges = (names) => div("row", names.length ? names.map((name
 /** @param {string} what @param {string} effect @param {() => string} route */
 export function removeButton(what, effect, route) {
   const submit = () => call("DELETE", route());
-  return iconButton("remove", "Remove", () => ask({ title: `Remove ${what}?`, content: paragraph(effect), verb: "Remove", danger: true, submit, done: redraw }));
+  return iconButton("remove", "Remove", () =>
+    ask({ title: `Remove ${what}?`, content: paragraph(effect), verb: "Remove", danger: true, submit, done: redraw }),
+  );
 }

@@ -28,7 +28,11 @@ export const small = (...content) => element("small", {}, ...content);
 
 /** A user's text, with its spaces kept and its control characters made visible. @param {string} text */
 export function literal(text) {
-  return element("bdi", {}, text.replace(/[\p{Cc}\p{Bidi_Control}]/gu, (hidden) => `\\u{${hidden.charCodeAt(0).toString(16)}}`));
+  return element(
+    "bdi",
+    {},
+    text.replace(/[\p{Cc}\p{Bidi_Control}]/gu, (hidden) => `\\u{${hidden.charCodeAt(0).toString(16)}}`),
+  );
 }
 
 /** @param {string} tag @param {Record<string, string>} attributes @param {Content[]} content */

@@ -51,7 +51,10 @@ function tile(drive) {
     small(drive.total_bytes ? `${size(drive.free_bytes)} free` : "No figures"),
   ];
   const region = async () => details(drive.drive, (await get("hardware")).drives, await get("status"));
-  return Object.assign(button(content, () => openDialog(`Drive ${drive.drive}`, polled(region)), `drive ${tone}`), { id: `drive-${drive.drive}` });
+  return Object.assign(
+    button(content, () => openDialog(`Drive ${drive.drive}`, polled(region)), `drive ${tone}`),
+    { id: `drive-${drive.drive}` },
+  );
 }
 
 /** @param {number} id @param {Drive[]} drives @param {Status} status */
@@ -74,7 +77,15 @@ function details(id, drives, status) {
   });
   const cancel = () => call("POST", "drains", { drive: id, cancel: true }).then(redraw);
   const draining = drive.membership === "draining" ? button("Cancel drain", cancel) : button("Drain", () => drain(id));
-  return [known, isAdmin() && div("row", button("Scrub", () => scrub(id)), draining)];
+  return [
+    known,
+    isAdmin() &&
+      div(
+        "row",
+        button("Scrub", () => scrub(id)),
+        draining,
+      ),
+  ];
 }
 
 /** @param {number} [drive] */
@@ -90,5 +101,11 @@ async function scrub(drive) {
 async function drain(drive) {
   const { moving_bytes } = await call("POST", "drains", { drive, dry_run: true });
   const effect = `About ${size(moving_bytes)} move to other drives. Keep the drive in place until \`keepstone drive remove\` says it is safe to wipe.`;
-  ask({ title: `Drain drive ${drive}?`, content: paragraph(prose(effect)), verb: "Start drain", submit: () => call("POST", "drains", { drive }), done: redraw });
+  ask({
+    title: `Drain drive ${drive}?`,
+    content: paragraph(prose(effect)),
+    verb: "Start drain",
+    submit: () => call("POST", "drains", { drive }),
+    done: redraw,
+  });
 }

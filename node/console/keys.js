@@ -32,8 +32,15 @@ function keyActions({ access_key, enabled }) {
     button(verb, () => ask({ title: `${verb} key ${access_key}?`, content: paragraph(effect), verb, danger: true, submit, done }), "quiet");
   const toggle = () => call("PATCH", route, { enabled: !enabled });
   return actions(
-    enabled ? asking("Disable", "Its requests are refused until you enable it again.", toggle, redraw) : button("Enable", () => toggle().then(redraw), "quiet"),
-    asking("Rotate", "You get a new secret key. The old one stops working, with its shared links.", () => call("POST", `${route}/rotate`), showSecret),
+    enabled
+      ? asking("Disable", "Its requests are refused until you enable it again.", toggle, redraw)
+      : button("Enable", () => toggle().then(redraw), "quiet"),
+    asking(
+      "Rotate",
+      "You get a new secret key. The old one stops working, with its shared links.",
+      () => call("POST", `${route}/rotate`),
+      showSecret,
+    ),
     removeButton(`key ${access_key}`, "It stops working permanently, with its sessions and shared links. Objects stay.", () => route),
   );
 }
@@ -47,7 +54,12 @@ export async function createKey() {
   const owner = () => (root.checked ? { root: true } : { user: user.value, policies: policies.chosen() });
   ask({
     title: "Create key",
-    content: [field("Account", account), checkbox("Root key: may do everything in the account", root), rights, field("Label", label, "Optional.")],
+    content: [
+      field("Account", account),
+      checkbox("Root key: may do everything in the account", root),
+      rights,
+      field("Label", label, "Optional."),
+    ],
     verb: "Create",
     submit: () => call("POST", "identities", { name: label.value || undefined, account: account.value, ...owner() }),
     done: showSecret,

@@ -26,10 +26,20 @@ export async function lifecycle(bucket) {
     div("row", literal(text(rule, "ID")), text(rule, "Status") !== "Enabled" && badge("plain", "Disabled")),
     literal(scope(rule)),
     effects(rule),
-    div("actions", iconButton("remove", "Remove rule", () => removeRule(bucket, rule))),
+    div(
+      "actions",
+      iconButton("remove", "Remove rule", () => removeRule(bucket, rule)),
+    ),
   ]);
   const summary = rows.length ? "Rules apply to existing and new objects." : "No rules: objects stay until they are deleted.";
-  return [rows.length > 0 && table(["Rule", "Applies to", "Effect", ""], rows), div("spread", summary, button("Add rule", () => addRule(bucket)))];
+  return [
+    rows.length > 0 && table(["Rule", "Applies to", "Effect", ""], rows),
+    div(
+      "spread",
+      summary,
+      button("Add rule", () => addRule(bucket)),
+    ),
+  ];
 }
 
 /** @param {Element} rule */
@@ -62,7 +72,12 @@ async function change(bucket, edit) {
   const rules = edit(all(stored && (await s3.result(stored)), "Rule"));
   if (rules.length === 0) return s3.request("DELETE", bucket, { lifecycle: "" });
   const least = stored?.headers.get(SIZE_HEADER);
-  return s3.request("PUT", bucket, { lifecycle: "" }, s3.checksummed(tag("LifecycleConfiguration", ...rules), least ? { [SIZE_HEADER]: least } : {}));
+  return s3.request(
+    "PUT",
+    bucket,
+    { lifecycle: "" },
+    s3.checksummed(tag("LifecycleConfiguration", ...rules), least ? { [SIZE_HEADER]: least } : {}),
+  );
 }
 
 /** @param {string} bucket */
@@ -77,8 +92,17 @@ function addRule(bucket) {
     return tag("Rule", tag("ID", name.value), tag("Filter", tag("Prefix", prefix.value)), tag("Status", "Enabled"), effect);
   }
   const describe = () => fill(summary, notice("warn", `${effects(rule())}, for ${scope(rule())}. This includes what is already that old.`));
-  const content = div("stack", field("Name", name), field("Prefix", prefix), field("Action", action), targetField, field("After days", days), summary);
-  action.onchange = () => fill(targetField, moves() && field("Storage class", target, "GLACIER and DEEP_ARCHIVE need a restore before each read."));
+  const content = div(
+    "stack",
+    field("Name", name),
+    field("Prefix", prefix),
+    field("Action", action),
+    targetField,
+    field("After days", days),
+    summary,
+  );
+  action.onchange = () =>
+    fill(targetField, moves() && field("Storage class", target, "GLACIER and DEEP_ARCHIVE need a restore before each read."));
   content.oninput = describe;
   describe();
   ask({ title: "Add lifecycle rule", content, verb: "Add", submit: () => change(bucket, (rules) => [...rules, rule()]), done: redraw });

@@ -15,7 +15,11 @@ export async function download(bucket, { key, versionId }) {
 
 /** @param {string} bucket @param {Target} target */
 export function share(bucket, { key, versionId }) {
-  const lifetime = select([["3600", "1 hour"], ["86400", "1 day"], ["604800", "7 days"]]);
+  const lifetime = select([
+    ["3600", "1 hour"],
+    ["86400", "1 day"],
+    ["604800", "7 days"],
+  ]);
   ask({
     title: "Share",
     content: [paragraph("Everyone with the link can download “", literal(key), "”."), field("Valid for", lifetime)],

@@ -16,7 +16,9 @@ export function loaded(draw, place = fill) {
   let latest = 0;
   async function reload() {
     const turn = ++latest;
-    const content = await draw().catch((error) => notice("bad", div("spread", paragraph(prose(reason(error))), button("Try again", reload))));
+    const content = await draw().catch((error) =>
+      notice("bad", div("spread", paragraph(prose(reason(error))), button("Try again", reload))),
+    );
     if (turn === latest) place(region, content);
   }
   return Object.assign(region, { reload, ready: reload() });

@@ -27,7 +27,13 @@ export function openObject(bucket, { key, versionId, kind }, changed) {
   }
   const history = paged(async (cursor) => {
     const { entries, next } = await s3.versions(bucket, key, cursor, 20);
-    return { content: table(["Modified", "Size", ""], entries.map((entry) => versionRow(bucket, entry, reload))), next };
+    return {
+      content: table(
+        ["Modified", "Size", ""],
+        entries.map((entry) => versionRow(bucket, entry, reload)),
+      ),
+      next,
+    };
   });
   const parts = kind === "marker" ? [] : [loaded(() => summary(bucket, target, reload)), element("h3", {}, "Tags"), tags(bucket, target)];
   const dialog = openDialog(literal(key), [...parts, element("h3", {}, "Versions"), history], "drawer");
@@ -56,7 +62,15 @@ async function summary(bucket, target, reload) {
     return [div("spread", "An archived object cannot be read.", restore), known];
   }
   const save = button([icon("download"), "Download"], () => download(bucket, target), "primary");
-  return [div("row", save, button([icon("share"), "Share"], () => share(bucket, target))), bytes > 0 && loaded(() => preview(bucket, target, type, bytes)), known];
+  return [
+    div(
+      "row",
+      save,
+      button([icon("share"), "Share"], () => share(bucket, target)),
+    ),
+    bytes > 0 && loaded(() => preview(bucket, target, type, bytes)),
+    known,
+  ];
 }
 
 /** @param {string} bucket @param {Target} target @param {string} type @param {number} bytes */
@@ -67,7 +81,10 @@ async function preview(bucket, target, type, bytes) {
   const none = small("There is no preview of this file.");
   if (isImage) {
     const image = element("img", { className: "preview", alt: "Preview", src: URL.createObjectURL(new Blob([body], { type })) });
-    const shown = await image.decode().then(() => image, () => none);
+    const shown = await image.decode().then(
+      () => image,
+      () => none,
+    );
     URL.revokeObjectURL(image.src);
     return shown;
   }
@@ -88,7 +105,13 @@ function tags(bucket, target) {
   }
   function add() {
     const [name, value] = [input({ required: true }), input()];
-    ask({ title: "Add tag", content: [field("Name", name), field("Value", value)], verb: "Add", submit: () => set(name.value, value.value), done: region.reload });
+    ask({
+      title: "Add tag",
+      content: [field("Name", name), field("Value", value)],
+      verb: "Add",
+      submit: () => set(name.value, value.value),
+      done: region.reload,
+    });
   }
   /** @param {Element} pair @returns {HTMLElement} */
   function chip(pair) {
@@ -110,7 +133,11 @@ function versionRow(bucket, entry, reload) {
     !isMarker && iconButton("download", "Download version", () => download(bucket, entry)),
     iconButton("remove", "Delete version", () => askToDelete({ bucket, versions: true, reload }, [entry])),
   );
-  return [div("row", date(entry.modified), entry.latest && badge("accent", "Current")), figure(isMarker ? "Delete marker" : size(entry.bytes)), actions];
+  return [
+    div("row", date(entry.modified), entry.latest && badge("accent", "Current")),
+    figure(isMarker ? "Delete marker" : size(entry.bytes)),
+    actions,
+  ];
 }
 
 /** @param {string} bucket @param {Entry} entry @param {() => unknown} done */

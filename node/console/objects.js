@@ -29,8 +29,12 @@ export function objects(bucket, prefix) {
     const { entries, next } = await s3.list(bucket, { prefix: prefix + search.value, cursor, delimiter: "/", versions });
     const shown = entries.filter((entry) => entry.key !== prefix || entry.bytes > 0);
     if (shown.length > 0) return { content: entryTable(folder, shown), next };
-    if (search.value) return { content: empty("folder", "No key matches", "The search compares the beginning of names, with their case."), next };
-    return { content: empty("upload", next ? "Nothing on this page" : "Nothing here yet", "Drop files or folders here to upload them."), next };
+    if (search.value)
+      return { content: empty("folder", "No key matches", "The search compares the beginning of names, with their case."), next };
+    return {
+      content: empty("upload", next ? "Nothing on this page" : "Nothing here yet", "Drop files or folders here to upload them."),
+      next,
+    };
   });
   const toggle = input({ checked: versions, onchange: () => location.assign(addressOf({ ...folder, versions: !versions }, prefix)) });
   const actions = div(
@@ -92,19 +96,30 @@ function row(folder, entry, box) {
     ? entry.latest && button("Undelete", () => undelete(bucket, entry.key).then(reload), "quiet")
     : [iconButton("download", "Download", () => download(bucket, entry)), iconButton("share", "Share", () => share(bucket, entry))];
   const open = button([icon("file"), name], () => openObject(bucket, entry, reload), "name");
-  return [div("entry", box, open, state), !isMarker && figure(size(entry.bytes)), figure(date(entry.modified)), div("actions", actions, remove)];
+  return [
+    div("entry", box, open, state),
+    !isMarker && figure(size(entry.bytes)),
+    figure(date(entry.modified)),
+    div("actions", actions, remove),
+  ];
 }
 
 /** @param {Folder} folder @param {boolean} webkitdirectory */
 function pickFiles({ bucket, prefix }, webkitdirectory) {
   const picker = input({ type: "file", multiple: true, webkitdirectory });
-  picker.onchange = () => enqueue(bucket, prefix, [...(picker.files ?? [])].map((file) => ({ name: file.webkitRelativePath || file.name, file })));
+  picker.onchange = () =>
+    enqueue(
+      bucket,
+      prefix,
+      [...(picker.files ?? [])].map((file) => ({ name: file.webkitRelativePath || file.name, file })),
+    );
   picker.click();
 }
 
 /** @param {Folder} folder */
 function createFolder({ bucket, prefix, reload }) {
   const name = input({ required: true });
-  const submit = () => s3.request("PUT", bucket, { key: `${prefix}${name.value.replace(/\/$/, "")}/` }, { headers: { "if-none-match": "*" } });
+  const submit = () =>
+    s3.request("PUT", bucket, { key: `${prefix}${name.value.replace(/\/$/, "")}/` }, { headers: { "if-none-match": "*" } });
   ask({ title: "New folder", content: field("Name", name), verb: "Create", submit, done: reload });
 }

@@ -62,9 +62,21 @@ function nodes({ nodes, zones }) {
 
 /** @param {Traffic} traffic */
 function plots(traffic) {
-  const requests = plot("Requests", traffic, (rate) => `${number(rate)}/s`, [["All", "requests_per_s", "accent"], ["Errors", "errors_per_s", "bad"]]);
-  const bytes = plot("Traffic", traffic, (rate) => `${size(rate)}/s`, [["In", "received_bytes_per_s", "accent"], ["Out", "sent_bytes_per_s", "good"]]);
-  const latency = plot("Latency", traffic, (ms) => `${number(ms)} ms`, [["Median", "p50_ms", "accent"], ["p99", "p99_ms", "warn"]]);
+  const requests = plot("Requests", traffic, (rate) => `${number(rate)}/s`, [
+    ["All", "requests_per_s", "accent"],
+    ["Errors", "errors_per_s", "bad"],
+  ]);
+  const bytes = plot("Traffic", traffic, (rate) => `${size(rate)}/s`, [
+    ["In", "received_bytes_per_s", "accent"],
+    ["Out", "sent_bytes_per_s", "good"],
+  ]);
+  const latency = plot("Latency", traffic, (ms) => `${number(ms)} ms`, [
+    ["Median", "p50_ms", "accent"],
+    ["p99", "p99_ms", "warn"],
+  ]);
   const silent = traffic.silent_nodes.length;
-  return [div("columns", requests, bytes, latency), silent > 0 && small(`The plots leave out ${count(silent, "node")} that did not answer.`)];
+  return [
+    div("columns", requests, bytes, latency),
+    silent > 0 && small(`The plots leave out ${count(silent, "node")} that did not answer.`),
+  ];
 }

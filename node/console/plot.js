@@ -24,18 +24,31 @@ export function plot(title, { samples, step_ms }, format, series) {
     }),
   );
   const [rules, cursor] = [svg("path", { class: "rule", d: "M0 0h100M0 50h100M0 100h100" }), svg("path", { class: "rule" })];
-  const picture = svg("svg", { viewBox: "0 0 100 100", preserveAspectRatio: "none", role: "img", "aria-label": title }, rules, cursor, curves);
+  const picture = svg(
+    "svg",
+    { viewBox: "0 0 100 100", preserveAspectRatio: "none", role: "img", "aria-label": title },
+    rules,
+    cursor,
+    curves,
+  );
   const legend = div("row");
   /** @param {Sample} sample */
   function show(sample) {
     const value = (/** @type {Sample["p50_ms"]} */ value) => (typeof value === "number" ? format(value) : "–");
-    fill(legend, series.map(([label, figure, tone]) => element("small", `legend ${tone}`, `${label} ${value(sample[figure])}`)));
+    fill(
+      legend,
+      series.map(([label, figure, tone]) => element("small", `legend ${tone}`, `${label} ${value(sample[figure])}`)),
+    );
     cursor.setAttribute("d", `M${x(sample)} 0v100`);
   }
   picture.onpointermove = (event) => show(samples.find((sample) => x(sample) >= (100 * event.offsetX) / picture.clientWidth) ?? last);
   picture.onpointerleave = () => show(last);
   show(last);
-  return card(title, div("plot tight", small(format(peak)), picture, div("spread", small(clock(start)), small(clock(last.time_ms)))), legend);
+  return card(
+    title,
+    div("plot tight", small(format(peak)), picture, div("spread", small(clock(start)), small(clock(last.time_ms)))),
+    legend,
+  );
 }
 
 /** The stretches in which `figure` is known. @param {Sample[]} samples @param {keyof Sample} figure */

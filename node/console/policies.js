@@ -18,20 +18,29 @@ export function policies() {
     advice: "Write one where `read-only`, `read-write`, `full` and `bucket:NAME` do not fit.",
     create: addButton("Create policy", () => editPolicy("")),
     titles: ["Policy", ""],
-    row: ({ name }) => [button(name, () => editPolicy(name), "name"), actions(removeButton(`policy ${name}`, effect, () => path`policies/${name}`))],
+    row: ({ name }) => [
+      button(name, () => editPolicy(name), "name"),
+      actions(removeButton(`policy ${name}`, effect, () => path`policies/${name}`)),
+    ],
   });
 }
 
 /** @param {string} stored Its name; empty for a new one. */
 async function editPolicy(stored) {
-  const source = stored ? (await call("GET", path`policies/${stored}`)).document : template({ Action: "s3:GetObject", Resource: "arn:aws:s3:::BUCKET/*" });
+  const source = stored
+    ? (await call("GET", path`policies/${stored}`)).document
+    : template({ Action: "s3:GetObject", Resource: "arn:aws:s3:::BUCKET/*" });
   if (!isAdmin()) return void openDialog(stored, element("pre", {}, source));
   const [name, text] = [input({ required: true, value: stored }), editor(source)];
   async function submit() {
-    if (!stored && (await listAll("policies")).some((other) => other.name === name.value)) throw new Error("A policy has this name. Choose another.");
+    if (!stored && (await listAll("policies")).some((other) => other.name === name.value))
+      throw new Error("A policy has this name. Choose another.");
     await call("PUT", path`policies/${name.value}`, { document: text.value });
   }
-  const content = [!stored && field("Name", name), field("Document", text, "AWS's JSON. It applies to every user and role that has the policy.")];
+  const content = [
+    !stored && field("Name", name),
+    field("Document", text, "AWS's JSON. It applies to every user and role that has the policy."),
+  ];
   ask({ title: stored || "Create policy", content, verb: "Save", submit, done: redraw });
 }
 
@@ -42,10 +51,24 @@ export function roles() {
     create: addButton("Create role", () => editRole()),
     titles: ["Role", "Account", "Policies", ""],
     row: (role, account) => [
-      div("tight", div("row", button(role.name, () => editRole(role), "name"), small(role.arn)), role.warning && notice("warn", role.warning)),
+      div(
+        "tight",
+        div(
+          "row",
+          button(role.name, () => editRole(role), "name"),
+          small(role.arn),
+        ),
+        role.warning && notice("warn", role.warning),
+      ),
       account,
       policyBadges(role.policies),
-      actions(removeButton(`role ${role.name}`, "Its trust policy is deleted, and all its sessions end.", () => path`accounts/${role.account}/roles/${role.name}`)),
+      actions(
+        removeButton(
+          `role ${role.name}`,
+          "Its trust policy is deleted, and all its sessions end.",
+          () => path`accounts/${role.account}/roles/${role.name}`,
+        ),
+      ),
     ],
   });
 }

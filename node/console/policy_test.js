@@ -28,7 +28,15 @@ export function policyTest() {
       bucket_is_missing && small("The bucket does not exist. It was taken to be a new one of the caller's account."),
       depends_on_object && small("No object was read. It was taken to be private, and tagged only as the conditions say."),
     ];
-    fill(answer, notice(allowed ? "good" : "bad", element("h3", {}, allowed ? "Allowed" : "Denied"), paragraph(prose(capitalized(reason))), assumptions));
+    fill(
+      answer,
+      notice(
+        allowed ? "good" : "bad",
+        element("h3", {}, allowed ? "Allowed" : "Denied"),
+        paragraph(prose(capitalized(reason))),
+        assumptions,
+      ),
+    );
   });
   question.oninput = () => fill(answer);
   return card("Why was this denied?", question, answer);

@@ -19,7 +19,9 @@ export function bytesUsed({ usage, quota }) {
 /** @param {Bucket | Account} owner */
 export function objectsUsed({ usage, quota }) {
   if (!usage) return null;
-  return figure(typeof quota?.objects === "number" ? `${number(usage.objects)} of ${count(quota.objects, "object")}` : count(usage.objects, "object"));
+  return figure(
+    typeof quota?.objects === "number" ? `${number(usage.objects)} of ${count(quota.objects, "object")}` : count(usage.objects, "object"),
+  );
 }
 
 /** @param {Bucket | Account} owner @param {string} route */

@@ -10,10 +10,14 @@ import { brand, field, input, notice, prose } from "./widgets.js";
 export function signIn() {
   const accessKey = input({ required: true, autocomplete: "username", autofocus: true });
   const secretKey = input({ required: true, type: "password", autocomplete: "current-password" });
-  const byKey = form([field("Access key", accessKey), field("Secret key", secretKey)], element("button", "primary", "Sign in"), async () => {
-    setToken((await call("POST", "session", { access_key: accessKey.value.trim(), secret_key: secretKey.value })).token);
-    redraw();
-  });
+  const byKey = form(
+    [field("Access key", accessKey), field("Secret key", secretKey)],
+    element("button", "primary", "Sign in"),
+    async () => {
+      setToken((await call("POST", "session", { access_key: accessKey.value.trim(), secret_key: secretKey.value })).token);
+      redraw();
+    },
+  );
   const token = input({ required: true, type: "password" });
   const hint = "Or run `keepstone console` on a node. It prints a link that signs you in.";
   const byToken = form(field("Operator token", token, hint), element("button", {}, "Use token"), async () => {

@@ -91,7 +91,8 @@ function draw() {
   const lines = listed.map(({ key, problem }) => element("li", "tight", literal(key), problem && small(problem)));
   const actions = [
     isBusy && button("Cancel uploads", cancelUploads),
-    existing.length > 0 && button(`Replace ${count(existing.length, "object")}`, () => start(having("exists"), { replace: true }), "danger"),
+    existing.length > 0 &&
+      button(`Replace ${count(existing.length, "object")}`, () => start(having("exists"), { replace: true }), "danger"),
     failed.length > 0 && button(`Retry ${count(failed.length, "file")}`, () => start(having("failed"))),
   ];
   const header = div("spread", element("h3", {}, title), !isBusy && iconButton("close", "Dismiss", cancelUploads));

@@ -60,7 +60,8 @@ export function bar(label, fraction, tone = "") {
 export const heading = (title, ...actions) => div("spread", element("h1", {}, title), div("row", ...actions));
 
 /** @param {string} title @param {Content[]} content */
-export const card = (title, ...content) => element("section", { className: "card stack", ariaLabel: title }, element("h2", {}, title), ...content);
+export const card = (title, ...content) =>
+  element("section", { className: "card stack", ariaLabel: title }, element("h2", {}, title), ...content);
 
 /** @param {IconName} name @param {string} title @param {string} advice */
 export const empty = (name, title, advice) => div("card empty", icon(name), element("h2", {}, title), paragraph(small(prose(advice))));
@@ -84,7 +85,8 @@ export function facts(terms) {
 export const tab = (label, href, isCurrent) => element("a", { href, ariaCurrent: isCurrent ? "page" : null }, label);
 
 /** @param {Partial<HTMLInputElement>} properties */
-export const input = (properties = {}) => element("input", { autocomplete: "off", autocapitalize: "off", spellcheck: false, ...properties });
+export const input = (properties = {}) =>
+  element("input", { autocomplete: "off", autocapitalize: "off", spellcheck: false, ...properties });
 
 /** @param {string} value */
 export const editor = (value, rows = 14) => element("textarea", { value, rows, spellcheck: false });

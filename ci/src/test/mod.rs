@@ -263,8 +263,8 @@ mod tests {
             let steps = choose(steps::all(options.full, options.wall).unwrap(), &options).unwrap();
             steps.iter().map(|step| step.name).collect::<Vec<_>>().join(" ")
         };
-        assert_eq!(chosen(""), "fmt edges licences clippy tests sweep chaos");
-        assert_eq!(chosen("--full"), "fmt edges licences advisories clippy clippy-sim tests tests-sim sweep chaos bugs");
+        assert_eq!(chosen(""), "fmt edges scripts licences clippy tests sweep chaos");
+        assert_eq!(chosen("--full"), "fmt edges scripts licences advisories clippy clippy-sim tests tests-sim sweep chaos console bugs");
         assert_eq!(chosen("--only tests-sim --only fmt"), "fmt tests-sim");
         assert_eq!(chosen("--from clippy-sim --also bugs"), "clippy-sim tests sweep chaos bugs");
     }

@@ -48,12 +48,15 @@ pub fn all(full: bool, wall: Option<u32>) -> Result<Vec<Step>, String> {
     let ci = |arguments: &[&str]| with(Command::new(&this), arguments);
     let cargo = |arguments: &[&str]| with(workspace::cargo(Flavour::Production), arguments);
     let has_deny = || (cargo(&["deny", "--version"]), "cargo-deny is not installed (`cargo install --locked cargo-deny`)");
+    let has_npm = || (with(Command::new("npm"), &["--version"]), "npm is not installed");
     let simulated = |argument| with(workspace::tests(Flavour::Simulation, "test"), &[argument]);
     let mut run_simulated = simulated("--no-fail-fast");
     run_simulated.envs(full.then_some((binaries::FRESH_SEEDS, "1")));
+    let binary = workspace::target(Flavour::Production).join("debug/keepstone");
     Ok(vec![
         Step::new("fmt", "formatting", [cargo(&["fmt", "--all", "--check"])]),
         Step::new("edges", "dependencies between crates, what sources may name, anchors of planted bugs", [ci(&["edges"])]),
+        Step { needs: vec![has_npm()], ..Step::new("scripts", "lints and types of the console's scripts", [ci(&["console", "--lint"])]) },
         Step {
             needs: vec![has_deny()],
             ..Step::new("licences", "licences of the dependencies, against deny.toml", [cargo(&["deny", "check", "licenses"])])
@@ -74,6 +77,12 @@ pub fn all(full: bool, wall: Option<u32>) -> Result<Vec<Step>, String> {
         },
         sweep(full, wall.or(full.then_some(FRESH_SWEEP_SECONDS))),
         processes(full),
+        Step {
+            full_only: true,
+            needs: vec![has_npm(), (with(Command::new("chromium"), &["--version"]), "chromium is not installed")],
+            build: Some(chaos::build(true)),
+            ..Step::new("console", "the console in headless Chromium", [ci(&["console", "--binary", &binary.to_string_lossy()])])
+        },
         Step {
             full_only: true,
             build: Some(ci(&["planted", "build", "--bin", "sim", "--test", "processes"])),

@@ -1,0 +1,70 @@
+// A cluster that grows to three machines with one drive each, swaps a drive, and loses its quorum.
+
+import assert from "node:assert/strict";
+import { appendFileSync, mkdirSync } from "node:fs";
+import { join } from "node:path";
+import { task } from "./browser.js";
+import { BINARY, connect, file, folder, freeAddress, keepstone, start } from "./store.js";
+
+const ON_FIRST = ["--config", "a/node.toml"];
+
+/** @param {string} name */
+function disk(name) {
+  mkdirSync(join(folder, name), { recursive: true });
+  return join(folder, name);
+}
+
+/** @param {string} zone @param {string[]} setup */
+async function machine(zone, ...setup) {
+  const config = join(folder, zone, "node.toml");
+  const ports = ["--address", await freeAddress(), "--listen", await freeAddress(), "--metrics", "off"];
+  await keepstone(...setup, "--zone", zone, "--config", config, ...ports, disk(`${zone}/disk-1`));
+  appendFileSync(config, `\n[admin]\nlisten = "${await freeAddress()}"\n`);
+  return start(BINARY, "node", "--config", config, "--log", "error");
+}
+
+const first = await machine("a", "init", "--partitions", "1");
+const { link, s3 } = await connect(...ON_FIRST);
+await s3("PUT", "kept");
+await s3("PUT", "kept", { key: "one" }, "x".repeat(3 << 20));
+const joining = [
+  "node",
+  "join",
+  "--no-serve",
+  "--token-file",
+  file("invitation", await keepstone("node", "invite", "--uses", "2", ...ON_FIRST)),
+];
+const others = [await machine("b", ...joining), await machine("c", ...joining)];
+
+task("Hardware follows re-encoding and a drain", link, async (tab) => {
+  await tab.follow("Hardware");
+  await tab.see("Waiting", tab.region("Zone c"));
+  await keepstone("class", "set", "STANDARD", "--survives", "zone", "--scheme", "replicas(3)", "--no-wait", ...ON_FIRST);
+  await tab.region("Re-encoding").getByRole("progressbar").waitFor();
+  await tab.screenshots("zones");
+  await tab.see("Idle", tab.region("Re-encoding"));
+  await keepstone("drive", "add", disk("c/disk-2"), "--config", "c/node.toml");
+  await tab.region("Zone c").getByText("disk-1").click();
+  await tab.press("Drain");
+  await tab.confirm("Start drain");
+  await tab.see("Draining", tab.region("Zone c"));
+  await tab.see("keepstone drive remove", tab.region("Drain"));
+  await tab.screenshots("drain");
+});
+
+task("Overview works without a quorum, and shows no old verdict without its node", link, async (tab) => {
+  await tab.see("1 drive", tab.region("Can lose now"));
+  await tab.press("Sign out");
+  for (const other of others) other.kill("SIGKILL");
+  await tab.page.goto(await keepstone("console", ...ON_FIRST));
+  await tab.see("1 of 3", tab.region("Nodes up"));
+  await tab.see("Unknown", tab.region("Can lose now"));
+  await tab.see("Needs attention");
+  await tab.screenshots("no-quorum");
+  await tab.follow("Hardware");
+  await tab.see("No answer", tab.region("Zone b"));
+  await tab.screenshots("no-quorum-hardware");
+  first.kill("SIGKILL");
+  await tab.see("The node does not answer");
+  assert.equal(await tab.page.locator(".good").count(), 0);
+});

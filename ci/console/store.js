@@ -1,0 +1,95 @@
+// The processes under test. Always holds: they listen on loopback only, and end with the test file, as does their folder.
+
+import assert from "node:assert/strict";
+import { execFile, spawn } from "node:child_process";
+import { once } from "node:events";
+import { existsSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { createServer } from "node:net";
+import { tmpdir } from "node:os";
+import { dirname, join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
+import { promisify } from "node:util";
+
+export const BINARY = process.env.CONSOLE_BINARY ?? assert.fail("run `cargo ci console`, or set CONSOLE_BINARY");
+export const WAIT_MS = 90_000;
+export const folder = mkdtempSync(join(tmpdir(), "keepstone-console-"));
+/** The environment could name another store. */
+const options = { cwd: folder, env: { PATH: process.env.PATH } };
+
+/** @type {import("node:child_process").ChildProcess[]} */
+const started = [];
+process.on("SIGTERM", () => process.exit(1));
+process.on("exit", () => {
+  for (const child of started) child.kill("SIGKILL");
+  rmSync(folder, { recursive: true, force: true, maxRetries: 5 });
+});
+
+/** @param {string} name */
+export const findProgram = (name) =>
+  `${process.env.PATH}:/usr/sbin`
+    .split(":")
+    .map((place) => join(place, name))
+    .find(existsSync);
+
+/** @param {string} program @param {string[]} flags */
+export function start(program, ...flags) {
+  const child = spawn(program, flags, { ...options, stdio: ["ignore", "ignore", "inherit"] });
+  started.push(child);
+  child.unref();
+  return child;
+}
+
+/** Runs a command and returns its output. @param {string[]} flags */
+export const keepstone = async (...flags) => (await promisify(execFile)(BINARY, flags, { ...options, timeout: 4 * WAIT_MS })).stdout.trim();
+
+export async function freeAddress() {
+  const server = createServer().listen(0, "127.0.0.1");
+  await once(server, "listening");
+  const { port } = /** @type {import("node:net").AddressInfo} */ (server.address());
+  await once(server.close(), "close");
+  return `127.0.0.1:${port}`;
+}
+
+/** Waits until `check` stops throwing. @template Result @param {() => Promise<Result>} check */
+export async function eventually(check) {
+  for (const deadline = Date.now() + WAIT_MS; ; await sleep(300)) {
+    try {
+      return await check();
+    } catch (error) {
+      if (Date.now() > deadline) throw error;
+    }
+  }
+}
+
+/** Returns its path. @param {string} name @param {string | Buffer} content */
+export function file(name, content) {
+  const path = join(folder, name);
+  mkdirSync(dirname(path), { recursive: true });
+  writeFileSync(path, content);
+  return path;
+}
+
+/** Starts `keepstone up`. */
+export async function up() {
+  const endpoint = await freeAddress();
+  start(BINARY, "up", "--listen", endpoint, "--admin", await freeAddress(), "--metrics", "off", "--log", "error");
+  return { endpoint: `http://${endpoint}`, ...(await connect()) };
+}
+
+/** A link that signs in, and S3 requests beside the browser, to prepare and verify. @param {string[]} flags */
+export async function connect(...flags) {
+  await eventually(() => keepstone("status", ...flags));
+  const link = await keepstone("console", ...flags);
+  const { origin } = new URL(link);
+  const token = await keepstone("token", "create", "operator", "--scope", "admin", ...flags);
+  /** @param {string} method @param {string} bucket @param {Record<string, string>} query @param {string} [body] */
+  async function s3(method, bucket, query = {}, body = undefined, more = {}) {
+    const headers = { authorization: `Bearer ${token}`, ...more };
+    const response = await fetch(`${origin}/s3/${bucket}?${new URLSearchParams(query)}`, { method, headers, body });
+    const text = await response.text();
+    if (response.status === 404 && method === "GET") return null;
+    assert.ok(response.ok, `${method} ${bucket}: ${response.status} ${text}`);
+    return text;
+  }
+  return { link, origin, token, s3 };
+}
