@@ -24,6 +24,8 @@ pub(crate) struct S3Endpoint {
     pub region: String,
     pub spool: Weak<gateway::Spool>,
     pub websites: Weak<gateway::WebsitePort>,
+    pub console: Weak<gateway::admin::ConsoleEntry>,
+    pub tls: Option<runtime::tls::Acceptor>,
 }
 
 /// What a gateway uses of its own node.
@@ -33,7 +35,7 @@ pub(crate) struct Local {
     pub drive_table: Arc<DriveTable>,
     /// The state folder. It takes the spool if no drive does.
     pub state: Option<Arc<dyn runtime::disk::Disk>>,
-    /// The partitions that the node leads. It delivers their events.
+    /// The partitions that the node leads. It delivers their events and moves their blobs.
     pub led: Box<dyn Fn() -> Vec<protocol::GroupId> + Send + Sync>,
     /// Whether the node leads the root group. It then refreshes the keys of OIDC providers.
     pub leads_root: Box<dyn Fn() -> bool + Send + Sync>,
@@ -96,8 +98,10 @@ pub(crate) async fn serve_s3(
     }
     let metadata = metadata::Client::new(groups, writer);
     let cluster = gateway::Cluster { placement, metadata, storage, writer, partitions, secret_keys };
+    let tls = settings.tls.clone();
     match gateway::Gateway::start(settings, cluster).await {
         Ok(gateway) => {
+            let moving = gateway.move_blobs(pace.clone(), &led);
             // Small objects reach no slot, so only the gateway knows their latency.
             gateway.figures().listen(move |changed, took| {
                 let kind = if changed { storage::Kind::Changed } else { storage::Kind::Asked };
@@ -114,10 +118,13 @@ pub(crate) async fn serve_s3(
                 region,
                 spool: Arc::downgrade(&spool),
                 websites: Arc::downgrade(gateway.websites()),
+                console: Arc::downgrade(gateway.console()),
+                tls,
             })));
             // Held for as long as this task runs: until the node is dropped.
             runtime::select! {
-                () = gateway.deliver_events(led) => {}
+                () = gateway.deliver_events(&led) => {}
+                () = moving => {}
                 () = gateway.log_expiries(expiries) => {}
                 () = spool.run() => {}
                 () = gateway.refresh_provider_keys(leads_root) => {}

@@ -72,6 +72,7 @@ impl Confirmation {
         let operator = self.cluster.operator();
         let inventory = operator.inventory(soon()).await?;
         let review = inventory.review().await?;
+        inventory.reattach(true).await?;
         // Another fault of the run may have taken a drive for good, which the operator's command would wait for.
         Ok(operator.placement().confirm_recoveries(review.unconfirmed, review.orphans, soon()).await?)
     }

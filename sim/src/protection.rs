@@ -6,8 +6,9 @@ use crate::violation::Violation;
 use jepsen_like::protection::{Callers, PLAIN_MARK, Trial, Workload};
 use jepsen_like::s3::{Client, Credentials};
 use jepsen_like::scenario::Protection;
-use node::operator::{IssuedKeys, Operator};
+use node::operator::{ClassRequest, IssuedKeys, Operator};
 use placement::Holder;
+use protocol::ClassName;
 use runtime::disk::Open;
 use runtime::time::Instant;
 use std::error::Error;
@@ -23,6 +24,13 @@ pub async fn begin(
     deadline: Instant,
 ) -> Result<Workload, Box<dyn Error + Send + Sync>> {
     operator.placement().require_level(deadline).await?;
+    if kind == Protection::Classes {
+        // So that transitions move bytes: into each of these, and with DEEP_ARCHIVE back to the volumes of STANDARD.
+        for (class, scheme) in [(ClassName::StandardIa, "rs(4,2)"), (ClassName::Glacier, "rs(6,3)")] {
+            let request = ClassRequest { class, scheme: scheme.parse().ok(), ..ClassRequest::default() };
+            operator.set_class(&request, false, deadline).await?;
+        }
+    }
     let callers = callers(&operator, "neighbours", deadline).await?;
     Ok(Workload::begin(kind, Trial::new(clients, callers, seed, move || judge.cluster_time_ms())).await?)
 }

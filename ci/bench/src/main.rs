@@ -37,7 +37,7 @@ Usage: cargo ci bench [OPTIONS]
   --no-garage       leave Garage out even if it is installed
   --no-seaweedfs    the same for SeaweedFS
   --only NAME       requests: PUT, GET and LIST; beside: PUT and GET while a drive is rebuilt, and while all are scrubbed;
-                    rebuild: a lost drive; deletes: until space is given back;
+                    rebuild: a lost drive; deletes: until space is given back; reencode: a change of the scheme;
                     select: queries over 1 GiB of CSV, beside MinIO if it is installed. Can be repeated (default: all)
   --data DIR        where the servers keep their data (default: below the output folder)
 ";

@@ -1,4 +1,4 @@
-//! Measures rebuild, scrub and garbage collection, and their effect on clients.
+//! Measures rebuild, scrub, re-encoding and garbage collection, and their effect on clients.
 
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -29,7 +29,7 @@ const SCRUB_BYTES_PER_S: u64 = 13 << 20;
 const GIVEN_BACK_WAIT: Duration = Duration::from_secs(600);
 
 /// Names of the cells that can be chosen, besides those of requests.
-pub const NAMES: [&str; 3] = ["beside", "rebuild", "deletes"];
+pub const NAMES: [&str; 4] = ["beside", "rebuild", "reencode", "deletes"];
 
 /// One measurement: its name, and figures with their units.
 pub struct Upkeep {
@@ -57,6 +57,7 @@ pub async fn run(name: &str, binary: &Path, folder: &Path, plan: &Plan, limits: 
     match name {
         "beside" => beside(binary, folder, plan).await,
         "rebuild" => rebuild(binary, folder, plan, limits).await,
+        "reencode" => reencode(binary, folder, plan).await,
         _ => deletes(binary, folder, plan).await,
     }
 }
@@ -70,7 +71,7 @@ async fn beside(binary: &Path, folder: &Path, plan: &Plan) -> Result<Vec<Upkeep>
     requests(&server, "warm", PIECE).await?;
     found.push(Times::measure(&server, "alone", 5, || false).await?.told("alone"));
 
-    let mut replacing = Replacing::begin(binary, &server.drives()[0])?;
+    let mut replacing = RunningCommand::replace_drive(binary, &server.drives()[0])?;
     wait_for_writes(&server, &server.drives()[0]).await?;
     let times = Times::measure(&server, "rebuild", PIECES_MAX, || replacing.has_ended()).await?;
     found.push(times.told("while a drive is rebuilt"));
@@ -92,7 +93,7 @@ async fn rebuild(binary: &Path, folder: &Path, plan: &Plan, limits: &Limits) -> 
     let objects = fill(&server, plan.bytes_max).await?;
     let mib = (objects * OBJECT_BYTES / 4) as f64 / f64::from(1 << 20);
     let (cpu, begun) = (server.cpu(), Instant::now());
-    Replacing::begin(binary, &server.drives()[0])?.wait()?;
+    RunningCommand::replace_drive(binary, &server.drives()[0])?.wait()?;
     let (seconds, cpu) = (begun.elapsed().as_secs_f64(), (server.cpu() - cpu).as_secs_f64());
     // Of each shard four others are read, and it is written and read back; all drives are one here.
     let figures = vec![
@@ -102,6 +103,43 @@ async fn rebuild(binary: &Path, folder: &Path, plan: &Plan, limits: &Limits) -> 
         ("s in all", seconds),
     ];
     Ok(vec![Upkeep::new(format!("a drive with {mib:.0} MiB is rebuilt"), figures)])
+}
+
+/// A change of the scheme without clients, for two numbers of small objects and for large ones. Then requests beside the way back.
+async fn reencode(binary: &Path, folder: &Path, plan: &Plan) -> Result<Vec<Upkeep>, String> {
+    let (large, mut found) = ((plan.bytes_max / OBJECT_BYTES).max(256), Vec::new());
+    for (objects, size) in [(large * 8, 16 << 10), (large * 32, 16 << 10), (large, OBJECT_BYTES)] {
+        let server = servers::keepstone(binary, folder).await?;
+        server.client.create_bucket(BUCKET).await.map_err(|error| format!("creating a bucket: {error}"))?;
+        put(&server, "filled", size, Duration::MAX, RequestPacing::AtOnce(16), objects).await?;
+        // The peak of a new process is not that of the uploads.
+        drop(server);
+        let server = servers::keepstone_again(binary, folder, &[]).await?;
+        let (resident, begun) = (server.resident_peak(), Instant::now());
+        RunningCommand::set_scheme(binary, server.data(), "rs(3,3)")?.wait()?;
+        let (seconds, mib) = (begun.elapsed().as_secs_f64(), |bytes: u64| bytes as f64 / f64::from(1 << 20));
+        let figures = vec![
+            ("MiB/s", mib(objects * size) / seconds),
+            ("objects/s", objects as f64 / seconds),
+            ("s in all", seconds),
+            ("MiB resident before", mib(resident)),
+            ("MiB resident at most", mib(server.resident_peak())),
+        ];
+        found.push(Upkeep::new(format!("{objects} objects of {} KiB go from rs(4,2) to rs(3,3)", size >> 10), figures));
+        if size == OBJECT_BYTES {
+            // The baseline is taken after the old copies were reclaimed.
+            runtime::time::sleep(Duration::from_secs(100)).await;
+            found.push(Times::measure(&server, "alone", 5, || false).await?.told("before re-encoding"));
+            let (mut setting, begun) = (RunningCommand::set_scheme(binary, server.data(), "rs(4,2)")?, Instant::now());
+            found.push(Times::measure(&server, "beside", u32::MAX, || setting.has_ended()).await?.told("while all is re-encoded"));
+            setting.wait()?;
+            found.push(Upkeep::new(
+                "re-encoding beside these requests",
+                vec![("MiB/s", mib(objects * size) / begun.elapsed().as_secs_f64())],
+            ));
+        }
+    }
+    Ok(found)
 }
 
 /// Deletions, until the drives have given back what the objects took.
@@ -234,19 +272,27 @@ async fn wait_for_writes(server: &Server, folder: &Path) -> Result<(), String> {
     Ok(())
 }
 
-/// `keepstone drive replace` on a folder that was emptied; ended when dropped.
-struct Replacing {
+/// An operator's command on a folder; ended when dropped.
+struct RunningCommand {
     child: Child,
     folder: PathBuf,
 }
 
-impl Replacing {
-    fn begin(binary: &Path, folder: &Path) -> Result<Replacing, String> {
+impl RunningCommand {
+    fn set_scheme(binary: &Path, data: &Path, scheme: &str) -> Result<RunningCommand, String> {
+        let mut command = Command::new(binary);
+        command.args(["class", "set", "STANDARD", scheme, "--weaken", "--wait=3600", "--data"]).arg(data);
+        let child = command.stdin(Stdio::null()).stdout(Stdio::null()).spawn().map_err(|error| format!("{command:?}: {error}"))?;
+        Ok(RunningCommand { child, folder: data.to_owned() })
+    }
+
+    /// Empties `folder` first.
+    fn replace_drive(binary: &Path, folder: &Path) -> Result<RunningCommand, String> {
         let fail = |error: std::io::Error| format!("{}: {error}", folder.display());
         std::fs::remove_dir_all(folder).map_err(fail)?;
         std::fs::create_dir(folder).map_err(fail)?;
         let child = Command::new(binary).args(["drive", "replace"]).arg(folder).stdin(Stdio::null()).stdout(Stdio::null()).spawn();
-        Ok(Replacing { child: child.map_err(fail)?, folder: folder.to_owned() })
+        Ok(RunningCommand { child: child.map_err(fail)?, folder: folder.to_owned() })
     }
 
     fn has_ended(&mut self) -> bool {
@@ -255,11 +301,11 @@ impl Replacing {
 
     fn wait(&mut self) -> Result<(), String> {
         let status = self.child.wait().map_err(|error| format!("{}: {error}", self.folder.display()))?;
-        if status.success() { Ok(()) } else { Err(format!("{} was not replaced ({status})", self.folder.display())) }
+        if status.success() { Ok(()) } else { Err(format!("the command on {} failed ({status})", self.folder.display())) }
     }
 }
 
-impl Drop for Replacing {
+impl Drop for RunningCommand {
     fn drop(&mut self) {
         let _ = self.child.kill();
         let _ = self.child.wait();

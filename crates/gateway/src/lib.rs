@@ -1,6 +1,7 @@
 #![doc = include_str!("../README.md")]
 
 mod access_log;
+pub mod admin;
 mod auth;
 mod blobs;
 mod body;
@@ -30,10 +31,12 @@ mod lock;
 mod log_limit;
 mod memory;
 mod metrics;
+mod mover;
 pub mod operations;
 mod owners;
 mod permission;
 mod proxies;
+mod quota;
 mod range;
 mod reply;
 mod request;
@@ -41,13 +44,16 @@ mod retries;
 mod revision;
 mod supplement;
 mod tags;
+mod tenants;
 mod text;
+mod trace;
 mod version;
 mod website;
 
 pub use access::Network;
 pub use access_log::Spool;
 pub use auth::{identity, oidc, secret_keys};
+pub use blobs::copier::{Copier, MoveOutcome};
 pub use blobs::reads::Reads;
 pub use health::Health;
 pub use metrics::Figures;
@@ -111,6 +117,7 @@ pub struct Gateway {
     log_lines: Arc<access_log::queue::Queue>,
     log_writer: Operations,
     websites: Arc<WebsitePort>,
+    console: Arc<admin::ConsoleEntry>,
 }
 
 /// The memory that requests hold for bodies.
@@ -146,6 +153,7 @@ impl Gateway {
         let log_lines = Arc::new(access_log::queue::Queue::new(figures.logs.clone()));
         let recorder = access_log::visit::Recorder {
             queue: log_lines.clone(),
+            trace: figures.trace().clone(),
             placement: placement.clone(),
             cluster: cluster.secret_keys.cluster().0.to_be_bytes(),
         };
@@ -154,6 +162,7 @@ impl Gateway {
         let delivery = Arc::new(events::delivery::Delivery { cluster, region: settings.region, figures: figures.events.clone() });
         Ok(Gateway {
             websites: edge.websites().clone(),
+            console: Arc::new(admin::ConsoleEntry(edge.clone())),
             _task: runtime::task::spawn(edge.serve(listener)),
             address,
             memory,
@@ -188,6 +197,11 @@ impl Gateway {
     /// Post the events of the partitions that `led` names, for ever.
     pub async fn deliver_events(&self, led: impl Fn() -> Vec<protocol::GroupId>) {
         self.delivery.clone().run(led).await;
+    }
+
+    /// Move the blobs of the partitions that `led` names to the volumes of their classes, for ever.
+    pub async fn move_blobs(&self, pace: Arc<storage::Pace>, led: impl Fn() -> Vec<protocol::GroupId>) {
+        mover::Mover::new(&self.delivery.cluster, self.log_writer.copier(pace)).run(led).await;
     }
 
     /// Add what lifecycles have expired to the access logs of its buckets, until all senders are dropped.
@@ -228,6 +242,11 @@ impl Gateway {
     /// The port for static websites.
     pub fn websites(&self) -> &Arc<WebsitePort> {
         &self.websites
+    }
+
+    /// The console's way into this gateway.
+    pub fn console(&self) -> &Arc<admin::ConsoleEntry> {
+        &self.console
     }
 
     /// The address that is served.

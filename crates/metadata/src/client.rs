@@ -6,6 +6,7 @@
 mod amend;
 mod events;
 mod uploads;
+mod usage;
 
 use bytes::Bytes;
 use futures::future::join_all;
@@ -332,6 +333,11 @@ impl Client {
             answer
         });
         Ok(join_all(sent).await)
+    }
+
+    /// Exchange blobs for their copies. Retries have the same number, so a refusal proves that it was never applied. Needs level 5.
+    pub async fn rebind(&self, partition: GroupId, rebind: crate::Rebind, deadline: Instant) -> Result<(), Error> {
+        self.command(partition, &Command::Rebind(rebind), deadline).await
     }
 
     /// Send a command under the next number of its partition's session.

@@ -89,6 +89,10 @@ pub enum Command {
     Restore { bucket: BucketId, key: String, version: Option<VersionId>, until_ms: u64 },
     /// End those of these restores and uploads that are overdue. The uploads: `Vec<(BucketId, ExpiredItem)>`
     EndOverdue { found: Vec<Vec<u8>>, cutoff: crate::Cutoff },
+    /// Exchange blobs for their copies. `()`
+    Rebind(crate::Rebind),
+    /// Count up to `rows_max` rows, or 1000, of the buckets from `from` on that are older than usage rows. `()`
+    SeedUsage { from: BucketId, rows_max: u32 },
 }
 
 impl Command {
@@ -96,8 +100,14 @@ impl Command {
     pub(crate) fn version(&self, encoded: &[u8]) -> u32 {
         match self {
             Command::LifecycleStep { .. } | Command::Restore { .. } | Command::EndOverdue { .. } => VERSION_4,
+            Command::Rebind(_) => VERSION_4,
+            Command::SeedUsage { .. } => VERSION_4,
             Command::SetLifecycle { lifecycle, .. } if lifecycle.has_transitions() => VERSION_4,
-            _ if prefixed::split::<Terms>(encoded).is_ok_and(|(terms, _)| terms.extra.has_class()) => VERSION_4,
+            _ if prefixed::split::<Terms>(encoded)
+                .is_ok_and(|(terms, _)| terms.extra.has_class()) =>
+            {
+                VERSION_4
+            }
             _ if prefixed::has_prefix(encoded) => VERSION_3,
             Command::SetProtection { .. } | Command::SetAcl { .. } | Command::SetLock { .. } => VERSION_3,
             Command::SetEventRules { .. } | Command::RemoveEvents { .. } | Command::Rewrap { .. } => VERSION_3,
@@ -160,6 +170,14 @@ pub enum Query {
     LifecycleAhead { bucket: BucketId, at: Vec<u8>, now_ms: u64, weaker: Vec<protocol::ClassName> },
     /// The restores and uploads that are overdue, from the row `from` on. [`crate::OverduePage`]
     Overdue { from: Vec<u8>, cutoff: crate::Cutoff },
+    /// As [`Query::Stored`], for the mover. [`crate::ClassedPage`]
+    Classed { from: StoredPosition, blobs_max: u32 },
+    /// How often a version has changed its class. `u64`
+    Transitions,
+    /// What each of at most 1000 buckets holds. `Vec<UsageCounts>`
+    UsageCounts { buckets: Vec<BucketId> },
+    /// The next bucket that needs [`Command::SeedUsage`], with `true`, or where to look further. `Option<(BucketId, bool)>`
+    UnseededUsage { from: BucketId },
 }
 
 /// What a partition answers to commands and queries alike.

@@ -47,8 +47,14 @@ pub const RESTORES: u8 = b'v';
 pub const FLOORS: u8 = b'w';
 /// Every blob that a row of this partition references.
 pub const BLOBS: u8 = b'x';
+/// Usage rows of buckets.
+pub const USAGE: u8 = b'y';
+/// The bytes of the parts of each unfinished upload that a usage row counts.
+pub const UPLOAD_BYTES: u8 = b'Y';
 /// One row: the last group recovery, and the last writer that the partition knew then.
 pub const RECOVERY: u8 = b'R';
+/// One row: how often a version has changed its class.
+pub const TRANSITIONS: u8 = b'T';
 
 const END: [u8; 2] = [0, 0];
 /// Behind every row of a key, and before every row of the next one.
@@ -62,6 +68,16 @@ pub fn counters() -> Vec<u8> {
 /// The row of a bucket's incarnation.
 pub fn bucket(bucket: BucketId) -> Vec<u8> {
     numbered(BUCKETS, &bucket.0.to_be_bytes())
+}
+
+/// The usage row of a bucket's incarnation.
+pub fn usage(bucket: BucketId) -> Vec<u8> {
+    numbered(USAGE, &bucket.0.to_be_bytes())
+}
+
+/// The bytes of the parts of an unfinished upload.
+pub fn upload_bytes(upload: UploadId) -> Vec<u8> {
+    numbered(UPLOAD_BYTES, &upload.0.to_be_bytes())
 }
 
 /// The protection of a bucket's incarnation.

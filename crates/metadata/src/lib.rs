@@ -22,6 +22,7 @@ mod overdue;
 pub mod partition;
 mod prefixed;
 mod protection;
+mod rebind;
 mod recovery;
 mod replies;
 mod restore;
@@ -33,6 +34,7 @@ mod tags;
 #[cfg(test)]
 mod tests;
 mod upload;
+pub mod usage;
 mod versions;
 
 pub use client::{Client, Wait};
@@ -42,6 +44,7 @@ pub use lifecycle::Walks;
 pub use lock::{BucketLock, DefaultRetention, Lock, LockChange, LockMode, Period, Retention, Time};
 pub use overdue::{Cutoff, OverduePage};
 pub use partition::Partition;
+pub use rebind::Rebind;
 pub use rewrap::{EnvelopePage, FormerEnvelope, Rewrap};
 
 use protocol::record::Headers;
@@ -395,6 +398,13 @@ pub struct StoredPosition {
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct StoredPage {
     pub entries: Vec<StoredEntry>,
+    pub next: Option<StoredPosition>,
+}
+
+/// A [`StoredPage`] with the class of each entry. Its walk meets uploads first, so it misses none that completes meanwhile.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct ClassedPage {
+    pub entries: Vec<(StoredEntry, protocol::ClassName)>,
     pub next: Option<StoredPosition>,
 }
 

@@ -22,7 +22,7 @@ use crate::events::{self, EventKind};
 use crate::rows::{Read, skip_revisions};
 use crate::{
     Completion, Deletion, Error, Part, Upload, ages, amend, blob, bucket, garbage, guard, lifecycle, listing, object, overdue, protection,
-    recovery, restore, rewrap, stored, tags, upload, versions,
+    rebind, recovery, restore, rewrap, stored, tags, upload, usage, versions,
 };
 
 /// One partition. Its whole state is in its rows.
@@ -47,11 +47,19 @@ impl StateMachine for Partition {
         let origin = terms.origin.take();
         match command {
             Command::OpenBucket { bucket, attempt, share } => {
+                let is_new = rows.get(&crate::keys::bucket(bucket)).is_none();
                 let result = bucket::open(rows, bucket, attempt, share);
+                if is_new && result.is_ok() {
+                    usage::begin(rows, bucket);
+                }
                 applied(rows, result)
             }
             Command::CloseBucket { bucket, attempt, share } => {
+                let is_new = rows.get(&crate::keys::bucket(bucket)).is_none();
                 let result = bucket::close(rows, bucket, attempt, share);
+                if is_new && result.is_ok() {
+                    usage::begin(rows, bucket);
+                }
                 applied(rows, result)
             }
             Command::RemoveBucket { bucket, attempt } => {
@@ -59,6 +67,7 @@ impl StateMachine for Partition {
                 if result == Ok(true) {
                     lifecycle::forget(rows, bucket);
                     protection::forget(rows, bucket);
+                    usage::forget(rows, bucket);
                     events::forget_rules(rows, bucket);
                 }
                 applied(rows, result.map(|_| ()))
@@ -144,6 +153,14 @@ impl StateMachine for Partition {
                 let result = protection::set(rows, bucket, attempt, protection);
                 applied(rows, result)
             }
+            Command::Rebind(change) => {
+                let result = rebind::apply(rows, &change);
+                applied(rows, result)
+            }
+            Command::SeedUsage { from, rows_max } => {
+                let result = usage::seed::step(rows, from, rows_max);
+                applied(rows, result)
+            }
             Command::Rewrap { changes } => {
                 let result = rewrap::apply(rows, changes);
                 applied(rows, result)
@@ -211,6 +228,10 @@ impl StateMachine for Partition {
             }
             Query::Overdue { from, cutoff } => answered(rows, overdue::list(rows, &from, cutoff)),
             Query::Stored { from, blobs_max } => answered(rows, stored::list(rows, &from, blobs_max)),
+            Query::Classed { from, blobs_max } => answered(rows, stored::list_classed(rows, &from, blobs_max)),
+            Query::Transitions => answered(rows, rebind::transitions(rows)),
+            Query::UsageCounts { buckets } => answered(rows, usage::of_buckets(rows, &buckets)),
+            Query::UnseededUsage { from } => answered(rows, usage::seed::find(rows, from)),
             Query::RecoveryMark => answered(rows, recovery::mark(rows)),
             Query::Backlog => answered(rows, events::queue::backlog(rows)),
             Query::Events { target } => answered(rows, events::queue::page(rows, &target)),

@@ -1,4 +1,4 @@
-//! Lists a partition's objects and parts with their blobs, for the walk that checks that all of them are readable.
+//! Lists a partition's objects and parts with their blobs, for the mover and for the walk that checks that all are readable.
 //!
 //! Always holds: it lists exactly the blobs that records and active uploads reference.
 //!
@@ -8,8 +8,8 @@
 use protocol::{BlobRef, Body, UploadId, Version};
 
 use crate::listing::WORK_BYTES;
-use crate::rows::{PartRow, Read, UploadRow, decode, unreadable};
-use crate::{Error, StoredEntry, StoredPage, StoredPosition, blobs_of, keys};
+use crate::rows::{PartRow, Read, UploadRow, decode, extra_of, unreadable};
+use crate::{ClassedPage, Error, StoredEntry, StoredPage, StoredPosition, blobs_of, keys};
 
 /// A page ends with the entry that reaches this many blobs.
 const BLOBS_MAX: u32 = 4096;
@@ -25,16 +25,31 @@ enum BlobLocation {
 
 /// The entries from `from` on, until they have `blobs_max` blobs or enough was read.
 pub(crate) fn list(rows: &impl Read, from: &StoredPosition, blobs_max: u32) -> Result<StoredPage, Error> {
+    let ClassedPage { entries, next } = walk(rows, &[keys::OBJECTS, keys::UPLOADS], from, blobs_max)?;
+    Ok(StoredPage { entries: entries.into_iter().map(|(entry, _)| entry).collect(), next })
+}
+
+/// The same with classes, and with uploads before objects.
+pub(crate) fn list_classed(rows: &impl Read, from: &StoredPosition, blobs_max: u32) -> Result<ClassedPage, Error> {
+    if from.row.first() == Some(&keys::OBJECTS) {
+        return walk(rows, &[keys::OBJECTS], from, blobs_max);
+    }
+    let mut page = walk(rows, &[keys::UPLOADS], from, blobs_max)?;
+    page.next.get_or_insert(StoredPosition { row: vec![keys::OBJECTS], part: 0 });
+    Ok(page)
+}
+
+fn walk(rows: &impl Read, families: &[u8], from: &StoredPosition, blobs_max: u32) -> Result<ClassedPage, Error> {
     let (mut entries, mut work) = (Vec::new(), 0);
     let mut room = blobs_max.clamp(1, BLOBS_MAX) as usize;
-    for family in [keys::OBJECTS, keys::UPLOADS] {
+    for &family in families {
         let all = keys::family(family);
         let mut at = if from.row < all.start { StoredPosition { row: all.start, part: 0 } } else { from.clone() };
         while at.row < all.end
             && let Some((row, value)) = rows.first_in(&at.row, &all.end)
         {
             if room == 0 || work >= WORK_BYTES {
-                return Ok(StoredPage { entries, next: Some(at) });
+                return Ok(ClassedPage { entries, next: Some(at) });
             }
             if *row != *at.row {
                 at = StoredPosition { row: row.to_vec(), part: 0 };
@@ -42,10 +57,11 @@ pub(crate) fn list(rows: &impl Read, from: &StoredPosition, blobs_max: u32) -> R
             work += ROW_BYTES + row.len() + value.len();
             let named = keys::bucket_in(&row).zip(keys::split(&row));
             let (bucket, (key, _)) = named.ok_or_else(|| unreadable(&row, "its key is no key"))?;
+            let class = extra_of(&row, &value)?.class;
             let mut enter = |part, blobs: Vec<BlobRef>| {
                 room = room.saturating_sub(blobs.len());
                 if !blobs.is_empty() {
-                    entries.push(StoredEntry { at: StoredPosition { row: row.to_vec(), part }, bucket, key: key.clone(), blobs });
+                    entries.push((StoredEntry { at: StoredPosition { row: row.to_vec(), part }, bucket, key: key.clone(), blobs }, class));
                 }
                 room > 0
             };
@@ -54,14 +70,14 @@ pub(crate) fn list(rows: &impl Read, from: &StoredPosition, blobs_max: u32) -> R
                 BlobLocation::Parts(upload, named) => {
                     if let Some(next) = parts(rows, upload, at.part, named.as_deref(), &mut work, &mut enter)? {
                         at.part = next;
-                        return Ok(StoredPage { entries, next: Some(at) });
+                        return Ok(ClassedPage { entries, next: Some(at) });
                     }
                 }
             }
             at = StoredPosition { row: keys::successor(&row), part: 0 };
         }
     }
-    Ok(StoredPage { entries, next: None })
+    Ok(ClassedPage { entries, next: None })
 }
 
 fn held(family: u8, row: &[u8], value: &[u8]) -> Result<BlobLocation, Error> {

@@ -12,7 +12,8 @@ use protocol::{Body, BucketId, ClassName, Home, Revision, Version, VersionId, Ve
 use runtime::probe;
 
 use crate::commands::VERSION_2;
-use crate::rows::{BucketRow, GarbageContent, Read, decode_with, write, write_with};
+use crate::rows::{BucketRow, GarbageContent, Read, decode_with, extra_of, write, write_with};
+use crate::usage::{self, Sign};
 use crate::{Error, Extra, garbage, keys};
 
 /// A gateway refuses clients whose clock differs from its own by more than this.
@@ -85,7 +86,7 @@ pub(crate) fn add(
     let revision = version.revision();
     if version.is_null() {
         if let Some(old) = null(rows, bucket, key, newest)? {
-            remove(rows, bucket, key, row, old, revision);
+            remove(rows, bucket, key, row, old, revision)?;
         }
     } else if let Some(newest) = newest.filter(Version::is_null) {
         probe!("null-version-covered");
@@ -95,17 +96,28 @@ pub(crate) fn add(
         row.objects += 1;
         row.bytes = row.bytes.saturating_add(record.bytes);
     }
+    usage::count_version(rows, (bucket, key), row, version, extra.class, Sign::Plus)?;
     write_with(rows, &keys::object(bucket, key, revision), extra, version);
     Ok(())
 }
 
 /// Remove exactly this version, for the command of `revision`, and queue its blobs as garbage.
-pub(crate) fn remove(rows: &mut RowsMut<'_>, bucket: BucketId, key: &str, row: &mut BucketRow, version: Version, revision: Revision) {
-    rows.remove(&keys::object(bucket, key, version.revision()));
+pub(crate) fn remove(
+    rows: &mut RowsMut<'_>,
+    bucket: BucketId,
+    key: &str,
+    row: &mut BucketRow,
+    version: Version,
+    revision: Revision,
+) -> Result<(), Error> {
+    let own = keys::object(bucket, key, version.revision());
+    let class = extra_of(&own, &rows.get(&own).expect("the command has just read it"))?.class;
+    rows.remove(&own);
+    usage::count_version(rows, (bucket, key), row, &version, class, Sign::Minus)?;
     if row.versioning != Versioning::Unversioned && version.is_null() {
         rows.remove(&keys::null(bucket, key));
     }
-    let Version::Object(record) = version else { return };
+    let Version::Object(record) = version else { return Ok(()) };
     let restore = keys::restore(bucket, key, record.revision);
     if rows.get(&restore).is_some() {
         rows.remove(&restore);
@@ -113,18 +125,23 @@ pub(crate) fn remove(rows: &mut RowsMut<'_>, bucket: BucketId, key: &str, row: &
     row.objects = row.objects.saturating_sub(1);
     row.bytes = row.bytes.saturating_sub(record.bytes);
     let condemned = match record.body {
-        Body::Inline(_) => return,
-        Body::Blobs(blobs) if blobs.is_empty() => return,
+        Body::Inline(_) => return Ok(()),
+        Body::Blobs(blobs) if blobs.is_empty() => return Ok(()),
         Body::Blobs(blobs) => GarbageContent::Blobs(blobs),
         Body::Parts { upload, .. } => GarbageContent::Upload(upload),
     };
     garbage::queue(rows, revision, garbage::REPLACED, Home::of(bucket, key), condemned);
+    Ok(())
 }
 
 /// Give the version at `revision`, which exists, another class. Its blobs stay where they are until the mover comes.
 pub(crate) fn set_class(rows: &mut RowsMut<'_>, bucket: BucketId, key: &str, revision: Revision, class: ClassName) -> Result<(), Error> {
     let row = keys::object(bucket, key, revision);
     let (extra, version) = rows.row_with::<Version>(&row)?.expect("the command has just read it");
+    crate::rebind::count_transition(rows)?;
+    if let Version::Object(record) = &version {
+        usage::count_transition(rows, bucket, &row, record.bytes, extra.class, class)?;
+    }
     write_with(rows, &row, &Extra { class, ..extra }, &version);
     Ok(())
 }

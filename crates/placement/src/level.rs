@@ -23,8 +23,6 @@ pub use crate::commands::{LEVEL_2, LEVEL_3, LEVEL_4, LEVEL_5};
 pub const LEVEL: u32 = ANNOUNCED_LEVEL as u32;
 /// A node that the root leader has not heard for this long is not waited for.
 pub const AWAY: Duration = Duration::from_secs(3600);
-/// The command version that partitions need for levels 2 and 3.
-const PARTITION_VERSION: u32 = 3;
 /// The longest wait for the nodes, and again for the groups.
 const ASK: Duration = Duration::from_secs(1);
 
@@ -82,13 +80,13 @@ async fn of_node(rpc: &Rpc, node: NodeId, level: u32, until: Instant) -> Option<
 }
 
 async fn of_group(groups: &consensus::Client, group: GroupId, level: u32, until: Instant) -> Option<Obstacle> {
-    let of_root = match level {
-        ..=LEVEL_2 => VERSION_4,
-        LEVEL_3 => VERSION_5,
-        LEVEL_4 => VERSION_6,
-        _ => VERSION_7,
+    let (of_root, of_partitions) = match level {
+        ..=LEVEL_2 => (VERSION_4, 3),
+        LEVEL_3 => (VERSION_5, 3),
+        LEVEL_4 => (VERSION_6, 3),
+        _ => (VERSION_7, 4),
     };
-    let needed = if group == ROOT { of_root } else { PARTITION_VERSION };
+    let needed = if group == ROOT { of_root } else { of_partitions };
     let is_raised = groups.known(group).is_ok_and(|members| members.machine >= needed)
         || groups.members(group, until).await.is_ok_and(|view| view.members.machine >= needed);
     (!is_raised).then_some(Obstacle::Group(group))

@@ -207,6 +207,8 @@ impl Auditor {
         if founding.partitions != self.partitions {
             return Err("this node's list of partitions differs from the cluster's: restart the node".to_owned());
         }
+        // A floor would keep a recovered partition from taking back the copies that it has forgotten.
+        check_trusted(&self.placement, &self.walks, &self.partitions).await?;
         let recoveries = self.walks.recoveries(&self.partitions);
         let mut floors: BTreeMap<WriterId, u64> = BTreeMap::new();
         for (blob, _) in noted {

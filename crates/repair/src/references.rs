@@ -19,3 +19,9 @@ pub(crate) async fn check_trusted(placement: &placement::Client, walks: &Walks, 
         Err(error) => Err(error.to_string()),
     }
 }
+
+/// Whether `partition` was recovered, as far as its answers have shown, and no operator has confirmed that.
+pub(crate) async fn is_unconfirmed(placement: &placement::Client, walks: &Walks, partition: GroupId) -> Result<bool, placement::Error> {
+    let Some(number) = walks.recoveries(&[partition]).remove(&partition) else { return Ok(false) };
+    Ok(!placement.are_confirmed([(partition, number)].into(), now() + WAIT).await?)
+}

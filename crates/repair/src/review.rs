@@ -3,8 +3,8 @@
 use crate::inventory::{Inventory, slots, soon};
 use futures::future::join_all;
 use placement::recoveries::RecoveryNumbers;
-use protocol::layout::ShardAddress;
-use protocol::{BlobId, BucketId, DriveId, GroupId, Volume, VolumeId};
+use protocol::layout::{ShardAddress, SlotAddress};
+use protocol::{BlobId, BucketId, DriveId, GroupId, SlotPlace, Volume, VolumeId};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Most orphan blobs whose bucket and size are read. The others are only counted.
@@ -85,32 +85,9 @@ impl Inventory {
         }
     }
 
-    /// A drive that fails joins `silent`, and is not asked again.
     async fn count_orphans(&self, volume: &Volume, silent: &mut BTreeSet<DriveId>, review: &mut RecoveryReview) -> Result<(), Failure> {
         let mut after = None;
-        loop {
-            let asked: Vec<_> = slots(volume).filter(|(_, place)| !silent.contains(&place.drive)).collect();
-            let pages = join_all(asked.iter().map(|(at, place)| self.storage.ids(*place, *at, after, soon()))).await;
-            // Up to the end of the shortest page all lists are complete.
-            let through = pages.iter().flatten().filter_map(|page| page.last().copied()).min();
-            let mut holders = BTreeMap::new();
-            for ((at, place), page) in asked.into_iter().zip(pages) {
-                match page {
-                    Ok(page) => holders.extend(page.into_iter().filter(|blob| Some(*blob) <= through).map(|blob| (blob, (at, place)))),
-                    Err(storage::Error::NotFound | storage::Error::Corrupt { .. }) => {}
-                    Err(_) => _ = silent.insert(place.drive),
-                }
-            }
-            if through.is_none() {
-                return Ok(());
-            }
-            after = through;
-            for &partition in &self.partitions {
-                let left: Vec<BlobId> = holders.keys().copied().collect();
-                for blobs in left.chunks(ASKED_AT_ONCE) {
-                    self.walks.named(partition, blobs.to_vec(), soon()).await?.iter().for_each(|blob| _ = holders.remove(blob));
-                }
-            }
+        while let Some(holders) = self.fetch_orphans(volume, &mut after, silent).await? {
             for (blob, (at, place)) in holders {
                 review.orphans += 1;
                 if review.orphans <= MEASURED_MAX
@@ -121,5 +98,39 @@ impl Inventory {
                 }
             }
         }
+        Ok(())
+    }
+
+    /// The orphans of the page behind `after`, which it advances, each with a slot that has it. `None` at the end. A drive that fails
+    /// joins `silent`, and is not asked again.
+    pub(crate) async fn fetch_orphans(
+        &self,
+        volume: &Volume,
+        after: &mut Option<BlobId>,
+        silent: &mut BTreeSet<DriveId>,
+    ) -> Result<Option<BTreeMap<BlobId, (SlotAddress, SlotPlace)>>, Failure> {
+        let asked: Vec<_> = slots(volume).filter(|(_, place)| !silent.contains(&place.drive)).collect();
+        let pages = join_all(asked.iter().map(|(at, place)| self.storage.ids(*place, *at, *after, soon()))).await;
+        // Up to the end of the shortest page all lists are complete.
+        let through = pages.iter().flatten().filter_map(|page| page.last().copied()).min();
+        let mut holders = BTreeMap::new();
+        for ((at, place), page) in asked.into_iter().zip(pages) {
+            match page {
+                Ok(page) => holders.extend(page.into_iter().filter(|blob| Some(*blob) <= through).map(|blob| (blob, (at, place)))),
+                Err(storage::Error::NotFound | storage::Error::Corrupt { .. }) => {}
+                Err(_) => _ = silent.insert(place.drive),
+            }
+        }
+        if through.is_none() {
+            return Ok(None);
+        }
+        *after = through;
+        for &partition in &self.partitions {
+            let left: Vec<BlobId> = holders.keys().copied().collect();
+            for blobs in left.chunks(ASKED_AT_ONCE) {
+                self.walks.named(partition, blobs.to_vec(), soon()).await?.iter().for_each(|blob| _ = holders.remove(blob));
+            }
+        }
+        Ok(Some(holders))
     }
 }

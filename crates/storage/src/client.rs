@@ -22,6 +22,8 @@ const LISTED_MAX: usize = (protocol::limits::SLOT_BYTES_MAX / 512) as usize;
 #[derive(Clone)]
 pub struct Client {
     rpc: Rpc,
+    append: Method,
+    read: Method,
 }
 
 /// Blocks of one shard, each verified against its checksum on this node.
@@ -42,7 +44,12 @@ pub struct List {
 
 impl Client {
     pub fn new(rpc: Rpc) -> Client {
-        Client { rpc }
+        Client { rpc, append: messages::APPEND, read: messages::READ }
+    }
+
+    /// A client whose appends and reads no [`Pace`](crate::Pace) takes for those of clients. The caller paces them. Needs level 5.
+    pub fn in_background(&self) -> Client {
+        Client { rpc: self.rpc.clone(), append: messages::BACKGROUND_APPEND, read: messages::BACKGROUND_READ }
     }
 
     /// Create the slot, file and directory durable. Idempotent for the same epoch and scheme.
@@ -70,13 +77,13 @@ impl Client {
         deadline: Instant,
     ) -> Result<(), Error> {
         let message = Append { drive: place.drive, shard, header };
-        let reply = self.call(place.node, Class::Bulk, messages::APPEND, epoch, &message, vec![bytes], deadline).await?;
+        let reply = self.call(place.node, Class::Bulk, self.append, epoch, &message, vec![bytes], deadline).await?;
         messages::decode_reply(&reply.meta)
     }
 
     /// Read blocks `first .. first + count` of a shard, under any epoch. Verified on the drive's node, and again after a network.
     pub async fn read(&self, place: SlotPlace, shard: ShardAddress, first: u32, count: u32, deadline: Instant) -> Result<Blocks, Error> {
-        self.read_by(messages::READ, place, shard, first, count, deadline).await
+        self.read_by(self.read, place, shard, first, count, deadline).await
     }
 
     /// [`Client::read`] for background work. The serving node paces it.

@@ -39,6 +39,9 @@ pub const READ_TO_REPAIR: Method = Method(0x010A);
 pub const HELD: Method = Method(0x010B);
 /// `(DriveId, Option<SlotAddress>)` -> `Vec<SlotSummary>`, at most [`SUMMARIES_MAX`] behind that address, in order.
 pub const SLOTS: Method = Method(0x010F);
+/// As [`APPEND`] and [`READ`], for work that its sender paces. They do not count as requests of clients. From level 5 on.
+pub const BACKGROUND_APPEND: Method = Method(0x0120);
+pub const BACKGROUND_READ: Method = Method(0x0121);
 
 /// Most slots in one answer to [`SLOTS`].
 pub const SUMMARIES_MAX: usize = 500;

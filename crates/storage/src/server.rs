@@ -217,14 +217,14 @@ impl Drives {
         };
         let (meta, body) = match request.method {
             messages::CREATE_SLOT => (encode(&self.create_slot(&request).await), Bytes::new()),
-            messages::APPEND => {
+            messages::APPEND | messages::BACKGROUND_APPEND => {
                 let appended = self.append(&request).await;
-                if appended.is_ok() {
+                if appended.is_ok() && request.method == messages::APPEND {
                     pace.note(Kind::Append, begun);
                 }
                 (encode(&appended), Bytes::new())
             }
-            messages::READ | messages::READ_TO_REPAIR => match self.read_blocks(&request).await {
+            messages::READ | messages::READ_TO_REPAIR | messages::BACKGROUND_READ => match self.read_blocks(&request).await {
                 Ok((reply, body)) => {
                     if request.method == messages::READ {
                         pace.note(Kind::Read, begun);

@@ -13,8 +13,8 @@ use std::collections::{BTreeMap, BTreeSet};
 pub enum ObjectsCommand {
     /// List every version and upload that cannot be read. Exits with 0 only if there is none and all could be checked
     ///
-    /// `lost` means that the drives in use lack too many shards. `away` means that drives which do not answer may still have them: do
-    /// not delete those objects. Run `keepstone scrub` first to find rot that no read has met yet
+    /// `lost` means that the drives in use lack too many shards. `away` means that drives which do not answer may still have them, or
+    /// that `group confirm` may find them: do not delete those objects. Run `keepstone scrub` first to find rot that no read has met yet
     Lost {
         #[command(flatten)]
         store: StoreFlags,

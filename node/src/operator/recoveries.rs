@@ -18,14 +18,19 @@ impl Operator {
         })
     }
 
-    /// Gives up for good what `review` has counted. [`Error::Incomplete`] if it could not check some drive.
+    /// [Reattaches](Inventory::reattach) moved data, then gives up for good the rest of what `review` has counted. `deadline` is extended
+    /// by the time of the first step. [`Error::Incomplete`] if that fails, or some drive could not be checked.
     pub async fn confirm_recoveries(&self, review: &RecoveryReview, deadline: Instant) -> Result<(), Error> {
-        if let Some(drive) = review.silent_drives.first() {
+        let begun = runtime::time::now();
+        let found = self.inventory(deadline).await?.reattach(true).await;
+        let found = found.map_err(|error| Error::Incomplete(format!("nothing was confirmed; repeat the command: {error}")))?;
+        let (orphans, deadline) = (review.orphans.saturating_sub(found.blobs), deadline + runtime::time::since(begun));
+        if let Some(drive) = review.silent_drives.first().or(found.silent_drives.first()) {
             return Err(Error::Incomplete(format!(
                 "nothing was confirmed, as drive {drive} could not be checked: bring it back, replace it with `keepstone drive replace FOLDER`, \
                  or give it up with `keepstone group replace --drive {drive}`"
             )));
         }
-        Ok(self.placement.confirm_recoveries(review.unconfirmed.clone(), review.orphans, deadline).await?)
+        Ok(self.placement.confirm_recoveries(review.unconfirmed.clone(), orphans, deadline).await?)
     }
 }

@@ -6,6 +6,7 @@
 #![allow(clippy::disallowed_methods, clippy::disallowed_types, clippy::unwrap_used, reason = "tests of real processes and files")]
 
 mod accounts;
+mod admin;
 mod bucket_settings;
 mod deploy;
 mod drive_health;
@@ -21,6 +22,7 @@ mod keys;
 mod kill;
 mod losses;
 mod machines;
+mod mover;
 mod moves;
 mod new_drives;
 mod packaging;

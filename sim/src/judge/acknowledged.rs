@@ -8,8 +8,9 @@ use super::witness::{Version, WitnessedWrite};
 use crate::violation::Violation;
 use jepsen_like::history::{Action, Operation, Outcome, Value};
 use node::inspect;
+use placement::commands::{Query, Reply};
 use protocol::layout::SlotAddress;
-use protocol::{BlobRef, DriveId, Home, SlotIndex, Volume};
+use protocol::{BlobRef, DriveId, Home, SlotIndex, Volume, VolumeId};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// What an acknowledgement promised.
@@ -91,14 +92,38 @@ pub fn judge(operation: &Operation, drives: &Drives, logs: &Logs, slots: &mut Sl
         found.push(MissingItem::of_the_record(what));
     }
     if let Some(version) = &written.version {
-        let mut missing = missing_shards(written, version, &operation.key, drives, logs, slots);
         // A late answer, such as that to a repeated Complete, may be for a version that was replaced and collected since.
         let is_living = || logs.living().any(|(of, _, living, _)| of == group && living.revision == written.revision);
+        let mut version = version.clone();
+        version.blobs.retain(|blob| !is_removed(logs, blob.volume) || is_living());
+        let mut missing = missing_shards(written, &version, &operation.key, drives, logs, slots);
         missing.retain(|missing| missing.drive.is_none() || is_living());
         found.extend(missing.into_iter().map(|missing| MissingItem {
             what: Violation { text: format!("{who}, but {}", missing.what.text), ..missing.what },
             ..missing
         }));
+    }
+    found
+}
+
+/// Whether the root group has removed `volume`, rather than never known it.
+fn is_removed(logs: &Logs, volume: VolumeId) -> bool {
+    let ranges = crate::root::ask(logs.root().rows(), &Query::RemovedVolumes { after: VolumeId(0) });
+    matches!(ranges, Ok(Reply::RemovedVolumes(ranges)) if ranges.iter().any(|(first, last)| (*first..=*last).contains(&volume)))
+}
+
+/// What is missing of the copies that versions have just got. A Rebind promises as much as a write.
+pub fn judge_copies(drives: &Drives, logs: &mut Logs, slots: &mut Slots) -> Vec<MissingItem> {
+    let (copies, mut found) = (logs.take_rebound(), Vec::new());
+    if copies.is_empty() {
+        return found;
+    }
+    for (_, key, written, version) in logs.living() {
+        let blobs = version.blobs.iter().filter(|blob| copies.contains(&blob.blob)).copied().collect();
+        for mut missing in missing_shards(written, &Version { blobs, ..version.clone() }, key, drives, logs, slots) {
+            missing.what.text = format!("I2: a Rebind of {key} was committed, but {}", missing.what.text);
+            found.push(missing);
+        }
     }
     found
 }

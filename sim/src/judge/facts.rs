@@ -146,7 +146,7 @@ fn truth(cluster: &Cluster, drives: &Drives, harm: &Harm, logs: &Logs) -> Truth 
     }
     let is_unwell = !away.is_empty() || !closed.is_empty() || volumes.lacking || groups.lacking || is_short || is_uneven || at_risk > 0;
     let is_idle = !present.damaged && lost.is_empty() && inspect::chosen(root).is_empty() && clocks_agree(&cluster.machines);
-    if is_unwell || is_idle {
+    if is_unwell || (is_idle && !super::mover::has_weak_volumes(logs)) {
         facts.insert("whether all is well".to_owned(), (!is_unwell).to_string());
     }
     // What rotted there is counted until a read finds it.

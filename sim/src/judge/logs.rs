@@ -257,6 +257,11 @@ impl Logs {
         self.partitions().find_map(|witness| Some((witness.group, witness.written(key).iter().rev().find(|written| is(written))?)))
     }
 
+    /// The copies that versions got since the last call.
+    pub fn take_rebound(&mut self) -> BTreeSet<BlobId> {
+        self.witnesses.values_mut().flat_map(Witness::take_rebound).collect()
+    }
+
     /// Whether a record has named `blob`.
     pub fn has_home(&self, blob: BlobId) -> bool {
         self.homes.contains_key(&blob)

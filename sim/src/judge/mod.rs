@@ -26,6 +26,7 @@ mod logs;
 mod losses;
 pub mod memory;
 mod moved;
+mod mover;
 mod needless;
 mod orphans;
 mod outages;
@@ -280,7 +281,8 @@ impl Judge {
             let State { logs, slots, .. } = &mut *state;
             Ledger::take(&self.drives(), &Harm::now(&self.drives(), &self.cluster), logs, slots)
         };
-        let found = redundancy::judge(ledger, healed + within).await;
+        let mut found = redundancy::judge(ledger, healed + within).await;
+        found.extend(self.movers_finish(healed).await);
         self.state.lock().expect("nothing panics under this lock").found.extend(found);
         let Some(within) = self.scenario.expect.strays_within else { return };
         let strays = || strays::find(&self.drives(), &Harm::now(&self.drives(), &self.cluster), &self.advanced().logs);
@@ -456,6 +458,7 @@ impl Judge {
         claims.judge(&status, logs);
         let (lacking, moved) = volumes.judge(logs, &self.drives());
         missing.extend(lacking);
+        missing.extend(acknowledged::judge_copies(&self.drives(), logs, slots));
         found.extend(moved);
         let arrived = volumes.take_arrived();
         if !arrived.is_empty() && !self.beyond_budget() {

@@ -78,6 +78,11 @@ impl fmt::Display for State {
     }
 }
 
+/// Bucket and key of the row that `rebind` changes.
+pub fn owner_of(rebind: &metadata::Rebind) -> Option<(BucketId, String)> {
+    Some((metadata::keys::bucket_in(&rebind.at.row)?, metadata::keys::split(&rebind.at.row)?.0))
+}
+
 /// A version id as an answer has it, for people.
 fn named(told: Option<VersionId>) -> String {
     told.map_or_else(|| "no version".to_owned(), |id| format!("version {id}"))
@@ -132,6 +137,10 @@ impl Rules {
             Command::PutPart { bucket, key, part, .. } if accepted::<()>(reply).is_some() => {
                 self.write(*bucket, key, &mut fence);
                 self.name(*bucket, key, &part.body, &mut found);
+            }
+            Command::Rebind(rebind) if let (Some(()), Some((bucket, key))) = (accepted(reply), owner_of(rebind)) => {
+                self.write(bucket, &key, &mut fence);
+                self.name(bucket, &key, &Body::Blobs(rebind.swaps.iter().map(|(_, copy)| *copy).collect()), &mut found);
             }
             Command::CompleteUpload { bucket, key, .. } if let Some(CompletedUpload { record, versioned }) = accepted(reply) => {
                 // A repeated one answers with the record that it made before, whatever became of the key since.

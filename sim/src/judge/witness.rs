@@ -5,7 +5,7 @@
 use super::expiry::Expiry;
 use super::replies::accepted;
 use super::root_log::RootLog;
-use super::rules::Rules;
+use super::rules::{Rules, owner_of};
 use super::stamps;
 use super::works::StandingWork;
 use crate::violation::Violation;
@@ -15,7 +15,7 @@ use consensus::rows::MemoryRows;
 use consensus::{Change, StateMachine};
 use metadata::commands::Command;
 use metadata::rows::{PartRow, decode};
-use metadata::{AppliedWrite, CompletedUpload, keys};
+use metadata::{AppliedWrite, CompletedUpload, Rebind, keys};
 use protocol::lifecycle::Rule;
 use protocol::{BlobId, BlobRef, Body, BucketId, GroupId, Home, Record, Revision};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -70,6 +70,8 @@ pub struct Witness {
     writers: BTreeMap<u64, Writer>,
     written: BTreeMap<String, Vec<WitnessedWrite>>,
     accepted: VecDeque<AcceptedCommand>,
+    /// Copies that versions got since they were last taken.
+    rebound: BTreeSet<BlobId>,
     rules: Rules,
     expiry: Expiry,
     broken: Vec<Violation>,
@@ -93,6 +95,7 @@ impl Witness {
             writers: BTreeMap::new(),
             written: BTreeMap::new(),
             accepted: VecDeque::new(),
+            rebound: BTreeSet::new(),
             rules: Rules::default(),
             expiry: Expiry::default(),
             broken: Vec::new(),
@@ -107,6 +110,11 @@ impl Witness {
     /// Blobs that were named since the last call, and by which homes.
     pub fn take_named(&mut self) -> Vec<(BlobId, Home)> {
         self.rules.take_named()
+    }
+
+    /// The copies that versions got since the last call.
+    pub fn take_rebound(&mut self) -> BTreeSet<BlobId> {
+        std::mem::take(&mut self.rebound)
     }
 
     /// The lifecycle rules that this partition obeys for `bucket`.
@@ -233,10 +241,32 @@ impl Witness {
                 }
                 (bucket, key, record.revision, Some(self.version(&record)))
             }
+            Command::Rebind(rebind) if accepted::<()>(reply).is_some() => return self.follow(&rebind),
             _ => return,
         };
         let applied_at = self.rows.rows_mut().version();
         self.written.entry(key).or_default().push(WitnessedWrite { bucket, index, term, revision, applied_at, version });
+    }
+
+    /// Make the swaps in the version that was witnessed, and compare it with its rows. An upload is witnessed when it completes.
+    fn follow(&mut self, rebind: &Rebind) {
+        let row = &rebind.at.row;
+        let Some((_, key)) = owner_of(rebind).filter(|_| row[0] == keys::OBJECTS) else { return };
+        let record = self.rows.rows().get(row).and_then(|value| decode::<protocol::Version>(row, &value).ok()?.record());
+        let stored = record.map(|record| self.version(&record));
+        let writes = self.written.get_mut(&key).into_iter().flatten();
+        let version = writes.filter(|one| keys::object(one.bucket, &key, one.revision) == *row).find_map(|one| one.version.as_mut());
+        let followed = version.and_then(|version| {
+            for (old, copy) in &rebind.swaps {
+                *version.blobs.iter_mut().find(|held| **held == *old && (old.bytes, old.checksum) == (copy.bytes, copy.checksum))? = *copy;
+            }
+            Some(version.clone())
+        });
+        if followed.is_none() || followed != stored {
+            let text = format!("I1: after a Rebind of {:?}, {key} is {stored:?} instead of {followed:?}", rebind.swaps);
+            self.broken.push(Violation::new("rebind-keeps-the-version", text));
+        }
+        self.rebound.extend(rebind.swaps.iter().map(|(_, copy)| copy.blob));
     }
 
     fn version(&self, record: &Record) -> Version {

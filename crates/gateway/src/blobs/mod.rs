@@ -3,7 +3,9 @@
 //! - [`mod@write`] cuts a body into blobs and stores them in open [`volumes`]. [`orphans`] deletes the blobs of failed writes.
 //! - [`read`] fetches blobs into a [`window`], which [`pieces`] streams to the client. [`reads`] tracks the reads in progress.
 //! - Both paths hedge slow requests by [`latency`], and avoid the drives in [`suspects`].
+//! - [`copier`] uses both to move stored blobs to other volumes.
 
+pub(crate) mod copier;
 pub(crate) mod latency;
 pub(crate) mod orphans;
 pub(crate) mod pieces;

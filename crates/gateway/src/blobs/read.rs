@@ -99,7 +99,7 @@ impl ReadPath {
     }
 
     /// `range` of one blob, as pieces that follow one another.
-    async fn fetch(&self, home: Home, blob: &BlobRef, range: Range<usize>) -> Result<Vec<Bytes>, Error> {
+    pub async fn fetch(&self, home: Home, blob: &BlobRef, range: Range<usize>) -> Result<Vec<Bytes>, Error> {
         self.hedges.earn();
         let deadline = runtime::time::now() + BLOB_WAIT;
         let layout = self.cluster.placement.volume(blob.volume, deadline).await.map_err(Error::Placement)?;

@@ -1,5 +1,5 @@
-//! The few open volumes that this gateway writes to. They come from the root group. The gateway creates the slots of a new volume, and
-//! reopens those of a sealed one.
+//! The few open volumes that this gateway writes one class to. They come from the root group. The gateway creates the slots of a new
+//! volume, and reopens those of a sealed one.
 //!
 //! Always holds: a volume is used only after all its slots were durably created or reopened. A cached layout may be stale, but the slots'
 //! epochs fence it. A volume is dropped once it is known to be sealed.
@@ -9,8 +9,9 @@ use crate::Cluster;
 use erasure::Code;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
+use placement::relocation::Relocation;
 use protocol::layout::SlotAddress;
-use protocol::{DriveId, Epoch, Scheme, SlotIndex, SlotPlace, Volume, VolumeId, VolumeState};
+use protocol::{ClassName, DriveId, Epoch, Scheme, SlotIndex, SlotPlace, Volume, VolumeId, VolumeState};
 use runtime::probe::waypoint;
 use runtime::task::Task;
 use runtime::time::Instant;
@@ -32,14 +33,18 @@ const CHANGE_PAUSE: Duration = Duration::from_millis(250);
 /// Interval between attempts to have another volume open.
 const SPREAD_EVERY: Duration = Duration::from_secs(5);
 
-/// The volumes.
+/// The volumes of one class. The root leader decides whether those are the volumes of STANDARD.
 pub struct Volumes {
+    class: ClassName,
     cluster: Cluster,
     suspects: Arc<Suspects>,
     state: Mutex<State>,
     /// Held while the root is asked: one question at a time.
     asking: runtime::sync::Mutex<()>,
 }
+
+/// Has every class.
+pub type ClassVolumes = std::collections::BTreeMap<ClassName, Arc<Volumes>>;
 
 #[derive(Default)]
 struct State {
@@ -63,6 +68,27 @@ struct OpenVolume {
 pub struct FailedTargets {
     pub drives: Vec<DriveId>,
     pub volumes: Vec<(VolumeId, Epoch)>,
+}
+
+/// Where one blob may go.
+#[derive(Clone, Copy)]
+pub struct Destination<'a> {
+    pub volumes: &'a Arc<Volumes>,
+    /// For the mover: which volumes are targets, and the drives to spare. A client's blob takes what the root leader offers.
+    pub limits: Option<(&'a Relocation, &'a [DriveId])>,
+}
+
+impl Destination<'_> {
+    /// [`Volumes::pick`] within the limits.
+    pub async fn pick(self, mut failed: FailedTargets, deadline: Instant) -> Result<Arc<Volume>, Error> {
+        failed.drives.extend(self.limits.map_or(&[][..], |(_, avoid)| avoid));
+        let volume = self.volumes.pick(&failed, deadline).await?;
+        if self.limits.is_some_and(|(relocation, _)| !relocation.is_target(&volume, self.volumes.class)) {
+            self.volumes.forget(volume.id);
+            return Err(Error::CannotPlace { scheme: volume.scheme, missing: format!("it falls short of {}", self.volumes.class) });
+        }
+        Ok(volume)
+    }
 }
 
 /// Why there is no volume.
@@ -94,8 +120,21 @@ impl From<placement::Error> for Error {
 }
 
 impl Volumes {
-    pub fn new(cluster: Cluster, suspects: Arc<Suspects>) -> Arc<Volumes> {
-        Arc::new(Volumes { cluster, suspects, state: Mutex::default(), asking: runtime::sync::Mutex::new(()) })
+    pub fn of_each_class(cluster: &Cluster, suspects: &Arc<Suspects>) -> ClassVolumes {
+        let of = |class| {
+            let (cluster, suspects) = (cluster.clone(), suspects.clone());
+            (class, Arc::new(Volumes { class, cluster, suspects, state: Mutex::default(), asking: runtime::sync::Mutex::new(()) }))
+        };
+        ClassName::ALL.map(of).into()
+    }
+
+    pub fn class(&self) -> ClassName {
+        self.class
+    }
+
+    /// The client that appends to these volumes.
+    pub fn storage(&self) -> &storage::Client {
+        &self.cluster.storage
     }
 
     /// An open volume with nothing of `failed`, and without suspects if there is one.
@@ -198,7 +237,7 @@ impl Volumes {
         let mut avoid = avoid.to_vec();
         let mut problem = Error::Changing;
         for _ in 0..BUILDS_MAX {
-            let mut volume = self.cluster.placement.volume_for_writing(&avoid, deadline).await?;
+            let mut volume = self.cluster.placement.volume_of_class(self.class, &avoid, deadline).await?;
             if failed.volumes.contains(&(volume.id, volume.epoch)) {
                 volume = self.cluster.placement.refresh_volume(volume.id, deadline).await?;
             }

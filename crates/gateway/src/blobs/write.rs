@@ -9,23 +9,27 @@
 mod blob;
 
 use super::latency::{Budget, Latency};
-use super::orphans::{Commit, OrphanQueue};
+use super::orphans::{Commit, OrphanQueue, WrittenBlobs};
 use super::suspects::Suspects;
-use super::volumes::{self, Volumes};
+use super::volumes::{self, ClassVolumes, Destination};
 use crate::Cluster;
 use crate::body::digest::VerifiedDigests;
 use crate::body::incoming::IncomingBody;
 use crate::memory::admission::{Admission, AdmittedMemory};
 use crate::memory::share::Share;
 use crate::memory::transfers::{Transfer, Upload};
+use crate::tenants::tenant::{Direction, Tenant};
+use crate::tenants::turns::Turn;
+use erasure::Code;
 use futures::future::BoxFuture;
 use protocol::limits::PUT_WAIT;
-use protocol::{BlobRef, Body, Home};
+use protocol::{BlobRef, Body, ClassName, Home};
 use runtime::probe::waypoint;
 use runtime::task::Task;
+use std::collections::BTreeMap;
 use std::pin::pin;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::AtomicU64;
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 /// The part of a PUT's time limit that is reserved for its commit.
@@ -58,7 +62,7 @@ pub enum Memory {
 pub struct WritePath {
     cluster: Cluster,
     admission: Arc<Admission>,
-    volumes: Arc<Volumes>,
+    volumes: ClassVolumes,
     suspects: Arc<Suspects>,
     orphans: OrphanQueue,
     _deleting: Task<()>,
@@ -68,9 +72,8 @@ pub struct WritePath {
     counter: AtomicU64,
     appends: Latency,
     hedges: Budget,
-    /// n and k of the scheme met last, for the size of admissions.
-    total: AtomicUsize,
-    data: AtomicUsize,
+    /// The code met last in each class. The dearest decides the size of admissions.
+    codes: Mutex<BTreeMap<ClassName, Code>>,
 }
 
 /// A body whose bytes are safe, or lie inline and can be committed.
@@ -80,6 +83,8 @@ pub struct StoredBody {
     pub bytes: u64,
     pub digested: VerifiedDigests,
     pub commit: Commit,
+    /// The work for an inline body is its commit.
+    _turn: Option<Turn>,
 }
 
 /// Why a body was not stored.
@@ -151,7 +156,7 @@ impl WritePath {
     pub fn new(
         cluster: Cluster,
         admission: Arc<Admission>,
-        volumes: Arc<Volumes>,
+        volumes: ClassVolumes,
         suspects: Arc<Suspects>,
         blob_bytes: usize,
         inline_bytes_max: usize,
@@ -169,16 +174,23 @@ impl WritePath {
             counter: AtomicU64::new(0),
             appends: Latency::new(Duration::from_millis(50)),
             hedges: Budget::default(),
-            total: AtomicUsize::new(3),
-            data: AtomicUsize::new(2),
+            codes: Mutex::new([(ClassName::Standard, Code { data: 2, parity: 1 })].into()),
         }
     }
 
     /// Memory that one blob of a body of `bytes` needs until it is safe.
     pub fn blob_memory(&self, bytes: u64) -> usize {
         let blob = usize::try_from(bytes).unwrap_or(usize::MAX).min(self.blob_bytes);
-        let (total, data) = (self.total.load(Ordering::Relaxed), self.data.load(Ordering::Relaxed));
-        blob.saturating_mul(total) / data.max(1) + BLOB_OVERHEAD
+        self.codes().values().map(|code| blob.saturating_mul(code.total()) / code.data).fold(0, usize::max) + BLOB_OVERHEAD
+    }
+
+    fn codes(&self) -> MutexGuard<'_, BTreeMap<ClassName, Code>> {
+        self.codes.lock().expect("nothing panics under this lock")
+    }
+
+    /// For the blobs that a caller [places](Self::place) for one command.
+    pub fn begin_blobs(&self) -> Arc<WrittenBlobs> {
+        self.orphans.body()
     }
 
     /// Most bytes of a blob.
@@ -192,29 +204,43 @@ impl WritePath {
     }
 
     /// Make the bytes of `incoming` safe. On success nothing but the commit is left to do.
-    pub async fn store(&self, home: Home, incoming: &mut IncomingBody, memory: Memory) -> Result<StoredBody, Error> {
-        self.store_beyond(self.inline_bytes_max as u64, home, incoming, memory).await
+    pub async fn store(&self, home: Home, class: ClassName, incoming: &mut IncomingBody, memory: Memory) -> Result<StoredBody, Error> {
+        self.store_beyond(self.inline_bytes_max as u64, home, class, incoming, memory).await
     }
 
     /// The same for a part. Parts are never inline, because the partition reads all part rows of an upload at once.
-    pub async fn store_part(&self, home: Home, incoming: &mut IncomingBody, memory: Memory) -> Result<StoredBody, Error> {
-        self.store_beyond(0, home, incoming, memory).await
+    pub async fn store_part(&self, home: Home, class: ClassName, incoming: &mut IncomingBody, memory: Memory) -> Result<StoredBody, Error> {
+        self.store_beyond(0, home, class, incoming, memory).await
     }
 
-    async fn store_beyond(&self, inline_max: u64, home: Home, incoming: &mut IncomingBody, memory: Memory) -> Result<StoredBody, Error> {
+    async fn store_beyond(
+        &self,
+        inline_max: u64,
+        home: Home,
+        class: ClassName,
+        incoming: &mut IncomingBody,
+        memory: Memory,
+    ) -> Result<StoredBody, Error> {
         if incoming.remaining() <= inline_max {
             return self.store_inline(incoming, memory).await;
         }
         let written = self.orphans.body();
+        let to = Destination { volumes: &self.volumes[&class], limits: None };
         let mut pipeline = Pipeline::default();
+        let tenant = incoming.tenant.clone();
+        let admission = self.admission.for_tenant(tenant.clone());
+        let (blob_bytes_max, mut paid_bytes) = (self.paced_blob_bytes(tenant.as_deref(), memory), 0);
         loop {
+            // A blob may turn out shorter than what was paid for.
+            let due_bytes = self.next_size(incoming.remaining_stored().min(blob_bytes_max)).saturating_sub(paid_bytes);
+            pipeline.alongside(pace(tenant.as_deref(), due_bytes, incoming.taken().0 == 0)).await??;
             let mut blob = Vec::new();
             let mut beginning = None;
             if memory == Memory::PerBlob && self.admission.has_beginnings() && self.next_size(incoming.remaining_stored()) > BEGINNING_BYTES
             {
                 let wait = pipeline.admission_wait();
                 let cost = self.blob_memory(BEGINNING_BYTES as u64);
-                let begun = self.admission.begin(cost, runtime::time::now() + wait);
+                let begun = admission.begin(cost, runtime::time::now() + wait);
                 beginning = Some(pipeline.alongside(begun).await?.map_err(|_| Error::Busy)?);
                 let upload = self.upload(memory, Share::Beginnings, cost, incoming);
                 blob.reserve_exact(BEGINNING_BYTES);
@@ -224,7 +250,8 @@ impl WritePath {
                     return Err(error);
                 }
             }
-            let (size, mut admitted) = self.admit(blob.len() as u64 + incoming.remaining_stored(), memory, &mut pipeline).await?;
+            let wanted = blob_bytes_max.min(blob.len() as u64 + incoming.remaining_stored());
+            let (size, mut admitted) = self.admit(&admission, wanted, memory, &mut pipeline).await?;
             let size = incoming.blob_size(blob.len(), size);
             blob.reserve_exact(size - blob.len());
             drop(beginning);
@@ -235,6 +262,7 @@ impl WritePath {
                 return Err(error);
             }
             incoming.end_blob(&mut blob);
+            paid_bytes = (paid_bytes + due_bytes).saturating_sub(blob.len());
             if blob.len() < size {
                 runtime::probe!("blob-ended-early");
                 blob.shrink_to_fit();
@@ -251,9 +279,11 @@ impl WritePath {
                 pipeline.drain().await?;
                 waypoint("gateway-between-blobs").await;
             }
-            let placing = self.place(home, blob.into(), ready + PUT_WAIT - COMMIT_RESERVE, written.clone());
+            let turn = Tenant::turn(tenant.as_deref(), "write", blob.len()).await;
+            let ready = ready + turn.as_ref().map_or(Duration::ZERO, |turn| turn.waited);
+            let placing = self.place(home, to, blob.into(), ready + PUT_WAIT - COMMIT_RESERVE, written.clone());
             pipeline.send(Box::pin(async move {
-                let _held_until_safe = (admitted, upload);
+                let _held_until_safe = (admitted, upload, turn);
                 placing.await
             }));
             if let Some(digested) = digested {
@@ -262,7 +292,7 @@ impl WritePath {
                 let (bytes, stored_bytes) = incoming.taken();
                 assert_eq!(safe_bytes, stored_bytes, "every byte taken from the body went into exactly one durable blob");
                 let commit = Commit { deadline: ready + PUT_WAIT - ANSWER_RESERVE, written };
-                return Ok(StoredBody { body: Body::Blobs(pipeline.safe), bytes, digested, commit });
+                return Ok(StoredBody { body: Body::Blobs(pipeline.safe), bytes, digested, commit, _turn: None });
             }
             runtime::task::yield_now().await;
         }
@@ -272,17 +302,26 @@ impl WritePath {
     async fn store_inline(&self, incoming: &mut IncomingBody, memory: Memory) -> Result<StoredBody, Error> {
         let size = usize::try_from(incoming.remaining_stored()).map_err(|_| Error::Busy)?;
         let bytes_held = if memory == Memory::Copy { self.copy_memory(size) } else { size + BLOB_OVERHEAD };
-        let _admitted = self.wait_for_memory(bytes_held, FIRST_ADMISSION_WAIT).await?;
+        let tenant = incoming.tenant.clone();
+        pace(tenant.as_deref(), size, true).await?;
+        let _admitted = wait_for_memory(&self.admission.for_tenant(tenant.clone()), bytes_held, FIRST_ADMISSION_WAIT).await?;
         let mut whole = Vec::with_capacity(size);
         let upload = self.upload(memory, Share::Small, bytes_held, incoming);
         fill(&upload, incoming, &mut whole, size, &mut Pipeline::default()).await?;
         let (bytes, _) = incoming.taken();
         let digested = incoming.finish().await.map_err(Error::Body)?;
+        let _turn = Tenant::turn(tenant.as_deref(), "commit", 0).await;
         let ready = runtime::time::now();
-        self.volumes.writable(ready + PUT_WAIT - COMMIT_RESERVE).await.map_err(Error::Volumes)?;
+        self.volumes[&ClassName::Standard].writable(ready + PUT_WAIT - COMMIT_RESERVE).await.map_err(Error::Volumes)?;
         let body = Body::Inline(protocol::record::run::Bytes(whole.into()));
         let commit = Commit { deadline: ready + PUT_WAIT - ANSWER_RESERVE, written: self.orphans.body() };
-        Ok(StoredBody { body, bytes, digested, commit })
+        Ok(StoredBody { body, bytes, digested, commit, _turn })
+    }
+
+    /// Under a low rate limit a client's blobs shrink, and so do the pauses between them.
+    fn paced_blob_bytes(&self, tenant: Option<&Tenant>, memory: Memory) -> u64 {
+        let step = tenant.filter(|_| memory == Memory::PerBlob).map_or(usize::MAX, |tenant| tenant.step_bytes(Direction::Write));
+        step.max(self.blob_bytes / 4).max(BLOB_BYTES_LEAST) as u64
     }
 
     /// Bytes of the next blob of a body of which `remaining` are left.
@@ -301,33 +340,45 @@ impl WritePath {
     }
 
     /// The size of the next blob, and its memory. Never waits for memory while the previous blob still holds some.
-    async fn admit(&self, remaining: u64, memory: Memory, pipeline: &mut Pipeline<'_>) -> Result<(usize, AdmittedMemory), Error> {
+    async fn admit(
+        &self,
+        admission: &Admission,
+        remaining: u64,
+        memory: Memory,
+        pipeline: &mut Pipeline<'_>,
+    ) -> Result<(usize, AdmittedMemory), Error> {
         let full = self.next_size(remaining);
         let cost = self.blob_memory(full as u64);
         // The second blob of a body leaves room for the first of another.
         if memory == Memory::PerBlob
             && pipeline.is_sending()
-            && let Some(admitted) = self.admission.try_write(cost, cost)
+            && let Some(admitted) = admission.try_write(cost, cost)
         {
             return Ok((full, admitted));
         }
         let wait = pipeline.admission_wait();
         pipeline.drain().await?;
         if memory == Memory::Copy {
-            let admitted = self.admission.copy(self.copy_memory(full), runtime::time::now() + wait).await;
+            let admitted = admission.copy(self.copy_memory(full), runtime::time::now() + wait).await;
             return Ok((full, admitted.map_err(|_| Error::Busy)?));
         }
-        if let Some(admitted) = self.admission.try_write(cost, 0) {
+        if let Some(admitted) = admission.try_write(cost, 0) {
             return Ok((full, admitted));
         }
         runtime::probe!("blob-shrunk-under-pressure");
         let size = full.min((self.blob_bytes / 4).max(BLOB_BYTES_LEAST));
-        Ok((size, self.wait_for_memory(self.blob_memory(size as u64), wait).await?))
+        Ok((size, wait_for_memory(admission, self.blob_memory(size as u64), wait).await?))
     }
+}
 
-    async fn wait_for_memory(&self, bytes: usize, wait: Duration) -> Result<AdmittedMemory, Error> {
-        self.admission.write(bytes, runtime::time::now() + wait).await.map_err(|_| Error::Busy)
-    }
+async fn wait_for_memory(admission: &Admission, bytes: usize, wait: Duration) -> Result<AdmittedMemory, Error> {
+    admission.write(bytes, runtime::time::now() + wait).await.map_err(|_| Error::Busy)
+}
+
+/// Wait until the tenant's rate limit lets `bytes` in.
+async fn pace(tenant: Option<&Tenant>, bytes: usize, is_first: bool) -> Result<(), Error> {
+    let Some(tenant) = tenant else { return Ok(()) };
+    tenant.pace(Direction::Write, bytes, is_first).await.map_err(|_| Error::Busy)
 }
 
 /// Read until `blob` has `size` bytes or the body ends. If other requests need the memory first, the blob ends early or the upload fails.

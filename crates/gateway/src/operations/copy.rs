@@ -3,6 +3,7 @@
 
 use super::multipart::{check_part_number, upload_id};
 use super::object::{CreatedVersion, WriteTerms};
+use super::quota::Growth;
 use super::{Operations, ResolvedVersion, check_key, content_headers, etag, not_implemented, reference, set_checksums, soon, timestamp};
 use crate::blobs::orphans::Commit;
 use crate::blobs::read::{self, Source};
@@ -87,8 +88,11 @@ impl Operations {
         let bucket = self.bucket(&input.bucket, soon()).await?;
         let bucket = reference(&bucket);
         let home = Home::of(bucket.id, &input.key);
+        self.check_quotas(&input.bucket, &input.key, Growth::Object { bytes: record.bytes }).await?;
         let source_etags = source.object_key.as_ref().map(|key| key.etags.clone()).unwrap_or_default();
-        let stored = self.copy_bytes(home, source, 0..record.bytes, ExpectedDigests::compute(kind), encryption.encryptor, false).await?;
+        let stored = self
+            .copy_bytes((home, terms.extra.class), source, 0..record.bytes, ExpectedDigests::compute(kind), encryption.encryptor, false)
+            .await?;
         // An ETag without a dash follows from the MD5 of the bytes: what was read must be what was once written.
         // So must a checksum of the whole object be the same, if it is of the same kind.
         let (was, is) = (record.checksum.as_ref().filter(|checksum| !checksum.composite), stored.digested.checksum.as_ref());
@@ -152,8 +156,10 @@ impl Operations {
         let home = Home::of(bucket.id, &input.key);
         let (encryption, extra) =
             self.encrypt_part(ObjectName { bucket: &input.bucket, key: &input.key }, &headers, &upload.extra, number)?;
+        self.check_quotas(&input.bucket, &input.key, Growth::Part { upload: id, number, bytes: range.end - range.start }).await?;
         let kind = upload.checksum.map_or(digest::DEFAULT, |(kind, _)| kind);
-        let stored = self.copy_bytes(home, source, range, ExpectedDigests::compute(kind), encryption.encryptor, true).await?;
+        let stored =
+            self.copy_bytes((home, upload.extra.class), source, range, ExpectedDigests::compute(kind), encryption.encryptor, true).await?;
         let VerifiedDigests { etag: tag, checksum, .. } = stored.digested;
         let part = Part {
             number,
@@ -231,7 +237,7 @@ impl Operations {
     /// Read a range of the source and make it safe, for an object or for a part of one.
     async fn copy_bytes(
         &self,
-        home: Home,
+        (home, class): (Home, protocol::ClassName),
         source: Source,
         range: std::ops::Range<u64>,
         expected: ExpectedDigests,
@@ -254,10 +260,11 @@ impl Operations {
             }
         });
         let mut incoming = IncomingBody::of_copy(pieces.try_flatten().boxed(), bytes, expected).encrypted(encryptor);
+        incoming.tenant = self.permit.tenant();
         let stored = if part {
-            self.write.store_part(home, &mut incoming, Memory::Copy).await
+            self.write.store_part(home, class, &mut incoming, Memory::Copy).await
         } else {
-            self.write.store(home, &mut incoming, Memory::Copy).await
+            self.write.store(home, class, &mut incoming, Memory::Copy).await
         };
         stored.map_err(error::of_write)
     }
@@ -272,6 +279,8 @@ impl Operations {
         part: &Part,
         commit: &Commit,
     ) -> S3Result<()> {
+        let _reserved =
+            self.reserve_quotas(name, key, Growth::Part { upload, number: part.number, bytes: part.bytes }, commit.deadline).await?;
         let metadata = &self.cluster.metadata;
         let put = |bucket: BucketRef| async move {
             let put = metadata.put_part(&bucket, key, upload, part.clone(), commit.deadline);

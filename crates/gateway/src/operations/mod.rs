@@ -19,6 +19,7 @@ mod notification;
 mod object;
 pub(crate) mod part_checksums;
 mod policy;
+mod quota;
 mod select;
 mod tagging;
 mod terms;
@@ -40,8 +41,11 @@ use crate::error;
 use crate::lifecycle_cache::LifecycleCache;
 use crate::memory::admission::Admission;
 use crate::permission::Permit;
+use crate::quota::Quotas;
 use crate::retries::Repeats;
 use crate::revision;
+use crate::tenants::tenant::Tenant;
+use crate::tenants::turns::Turn;
 use crate::text::without_aws_chunked;
 use crate::version::{self, RequestedVersion};
 use crate::{Cluster, Settings};
@@ -85,9 +89,10 @@ pub struct Store {
     buckets: Buckets,
     lifecycles: LifecycleCache,
     repeats: Repeats,
+    quotas: Quotas,
     queries: select::Queries,
     store_key: StoreKey,
-    write: WritePath,
+    write: Arc<WritePath>,
     read: Arc<ReadPath>,
 }
 
@@ -95,7 +100,7 @@ impl Operations {
     pub fn new(settings: Settings, cluster: Cluster) -> Operations {
         let admission = Arc::new(Admission::new(settings.bytes_max, WritePath::BEGINNING_MEMORY));
         let suspects = Arc::new(Suspects::default());
-        let volumes = Volumes::new(cluster.clone(), suspects.clone());
+        let volumes = Volumes::of_each_class(&cluster, &suspects);
         let read = ReadPath::new(cluster.clone(), admission.clone(), suspects.clone());
         let inline = settings.inline_bytes_max.min(protocol::limits::COMMAND_BYTES_MAX / 2);
         let write = WritePath::new(cluster.clone(), admission.clone(), volumes, suspects, settings.blob_bytes, inline);
@@ -103,6 +108,7 @@ impl Operations {
         let buckets = Buckets::new(&cluster);
         let Settings { region, day_ms, .. } = settings;
         let store = Store {
+            quotas: Quotas::new(cluster.placement.clone(), cluster.metadata.walks()),
             region,
             day_ms,
             cluster,
@@ -112,7 +118,7 @@ impl Operations {
             repeats: Repeats::default(),
             queries: select::Queries::new(settings.bytes_max),
             store_key,
-            write,
+            write: Arc::new(write),
             read,
         };
         Operations { store: Arc::new(store), permit: Arc::default() }
@@ -135,6 +141,18 @@ impl Operations {
     /// Under the permit that the screen gave a request.
     fn for_call(&self, extensions: &http::Extensions) -> Operations {
         self.under(extensions.get::<Arc<Permit>>().cloned().unwrap_or_else(|| Arc::new(self.permit.renewed())))
+    }
+
+    /// What moves blobs under this gateway's writer id, in the turns that `pace` gives.
+    pub fn copier(&self, pace: Arc<storage::Pace>) -> crate::Copier {
+        crate::Copier::new(&self.cluster, self.write.clone(), self.admission.clone(), self.reads().clone(), pace)
+    }
+
+    /// What a busy tenant holds during an operation. Those that move the bytes of objects take their turns blob by blob instead.
+    async fn turn(&self, name: &'static str) -> Option<Turn> {
+        let moves_bytes =
+            matches!(name, "put_object" | "upload_part" | "copy_object" | "upload_part_copy" | "get_object" | "select_object_content");
+        if moves_bytes { None } else { Tenant::turn(self.permit.tenant().as_deref(), name, 0).await }
     }
 
     /// The bound of the bytes of bodies.
@@ -429,6 +447,7 @@ macro_rules! operations {
             $(
                 async fn $name(&self, req: S3Request<$input>) -> S3Result<S3Response<$output>> {
                     let operations = self.for_call(&req.extensions);
+                    let _turn = operations.turn(stringify!($name)).await;
                     operations.show_upload_to_permit().await?;
                     operations.permit.release(Operations::$name(&operations, req).await)
                 }

@@ -4,6 +4,7 @@
 
 use super::list::{escaping, page_size, possible_prefix, shown};
 use super::part_checksums::{UploadedPart, object_checksum, upload_checksum};
+use super::quota::Growth;
 use super::{Operations, check_key, content_headers, content_length, etag, parts_of, set_checksums, signed, soon, timestamp};
 use crate::blobs::write::Memory;
 use crate::body::digest::{self, ExpectedDigests};
@@ -82,6 +83,7 @@ impl Operations {
             terms.extra.initiator = self.permit.initiator(&self.bucket_access(&input.bucket, soon()).await?);
         }
         let deadline = soon();
+        let _reserved = self.reserve_quotas(&input.bucket, &input.key, Growth::Object { bytes: 0 }, deadline).await?;
         let (metadata, key, content) = (&self.cluster.metadata.with(terms), input.key.as_str(), &content);
         let create = |bucket: BucketRef| async move {
             metadata.create_upload(&bucket, key, content.clone(), tags.clone(), checksum, runtime::time::wall_ms(), deadline).await
@@ -133,10 +135,11 @@ impl Operations {
         let expected = ExpectedDigests::of_request(&headers, input.checksum_algorithm.as_ref(), wanted)?;
         // The object gets a checksum even if the client asked for none.
         let expected = if wanted.is_none() { expected.and_default() } else { expected };
+        self.check_quotas(&input.bucket, &input.key, Growth::Part { upload: id, number, bytes }).await?;
         let home = Home::of(bucket.id, &input.key);
         let mut incoming = IncomingBody::of_client(input.body.take(), bytes, trailing_headers, expected, extensions.get::<RequestFacts>())
             .encrypted(encryption.encryptor);
-        let stored = self.write.store_part(home, &mut incoming, Memory::PerBlob).await.map_err(error::of_write)?;
+        let stored = self.write.store_part(home, upload.extra.class, &mut incoming, Memory::PerBlob).await.map_err(error::of_write)?;
         let part = metadata::Part {
             number,
             bytes: stored.bytes,

@@ -1,6 +1,7 @@
 //! Objects: Put, Get, Head, Delete, DeleteObjects.
 
 use super::multipart::no_part_number;
+use super::quota::Growth;
 use super::{
     Operations, ResolvedVersion, check_key, content_headers, content_length, etag, http_date, not_implemented, parts_of, set_checksums,
     signed, soon, tagging, timestamp,
@@ -13,6 +14,7 @@ use crate::body::digest::{self, ExpectedDigests};
 use crate::body::incoming::IncomingBody;
 use crate::conditions::{self, Conditions, Verdict};
 use crate::encryption::keys::ObjectName;
+use crate::gate::framing::Framing;
 use crate::range;
 use crate::request::RequestFacts;
 use crate::retries::{self, Call};
@@ -85,10 +87,13 @@ impl Operations {
         crate::lock::check_digest(terms.extra.lock, &headers)?;
         let bucket = self.bucket(&input.bucket, soon()).await?;
         let bucket = operations::reference(&bucket);
+        // A form announces only an upper bound.
+        let is_form = self.permit.facts().is_some_and(|facts| matches!(facts.framing, Framing::Form { .. }));
+        self.check_quotas(&input.bucket, &input.key, Growth::Object { bytes: if is_form { 0 } else { bytes } }).await?;
         let home = Home::of(bucket.id, &input.key);
         let mut incoming = IncomingBody::of_client(input.body.take(), bytes, trailing_headers, expected, extensions.get::<RequestFacts>())
             .encrypted(encryption.encryptor);
-        let stored = self.write.store(home, &mut incoming, Memory::PerBlob).await.map_err(error::of_write)?;
+        let stored = self.write.store(home, terms.extra.class, &mut incoming, Memory::PerBlob).await.map_err(error::of_write)?;
         let record = Record {
             revision: Revision(0),
             // The partition decides this, by the versioning of the bucket.
@@ -124,6 +129,7 @@ impl Operations {
         commit: &Commit,
     ) -> S3Result<CreatedVersion> {
         let asked = WriteTerms { terms: self.with_time_for_default(name, asked.terms, commit.deadline).await?, ..asked };
+        let _reserved = self.reserve_quotas(name, key, Growth::Object { bytes: record.bytes }, commit.deadline).await?;
         let (witness, asked) = (&Witness::default(), &asked);
         let send = move |metadata: Client, bucket: BucketRef| async move {
             let (record, conditions) = (record.clone(), asked.conditions.clone());
@@ -150,7 +156,9 @@ impl Operations {
         let named = version::named(input.version_id.as_deref())?;
         let mut failed: Option<(Revision, read::Error)> = None;
         loop {
+            let turn = self.turn("read_record").await;
             let current = self.read_record(&input.bucket, &input.key, named).await?;
+            drop(turn);
             crate::class::check_readable(&current.extra)?;
             let object_key = self.object_key(ObjectName { bucket: &input.bucket, key: &input.key }, &headers, &current.extra)?;
             let told = self.told_encryption(&current.extra, &headers);
@@ -164,7 +172,7 @@ impl Operations {
                 _ => {}
             }
             let source = Source { bucket, key: input.key.clone(), body: record.body.clone(), object_key };
-            let pieces = match Pieces::open(&self.read, source, asked.range.clone(), seat.clone()).await {
+            let pieces = match Pieces::open(&self.read, source, asked.range.clone(), seat.clone(), self.permit.tenant()).await {
                 Ok(pieces) => pieces,
                 Err(error @ (read::Error::Busy | read::Error::Metadata(_))) => return Err(error::of_read(error)),
                 Err(error) => {

@@ -39,6 +39,8 @@ pub struct Cluster {
     pub placement: placement::Client,
     pub metadata: metadata::Client,
     pub server: Arc<storage::Server>,
+    /// What `operations` was made of.
+    pub parts: (Settings, gateway::Cluster),
     folders: Vec<TempDir>,
     /// Ends before the folders go.
     _running: (placement::Service, Vec<Task<()>>),
@@ -52,6 +54,11 @@ pub fn secret_keys() -> SecretKeys {
 impl Cluster {
     /// Six folders, formatted, with all that lives on them; ready when a bucket can be listed.
     pub async fn start() -> Cluster {
+        Cluster::start_with(Arc::new(metadata::Partition)).await
+    }
+
+    /// The same with this state machine in all partitions.
+    pub async fn start_with(partition: Arc<dyn consensus::StateMachine>) -> Cluster {
         let folders: Vec<TempDir> = (0..DRIVES).map(|_| TempDir::new().unwrap()).collect();
         let rpc = Rpc::new(runtime::rpc::Settings {
             node: NODE,
@@ -88,7 +95,7 @@ impl Cluster {
         let changes = placement::Changes::default();
         let fed = changes.clone();
         let (host, failed) = consensus::Host::open_with(settings, rpc.clone(), host_drives, specs.clone(), move |group| {
-            if group == ROOT { fed.fed_by(Arc::new(placement::Root)) } else { Arc::new(metadata::Partition) }
+            if group == ROOT { fed.fed_by(Arc::new(placement::Root)) } else { partition.clone() }
         })
         .await;
         assert!(failed.is_empty(), "{failed:?}");
@@ -143,8 +150,9 @@ impl Cluster {
             day_ms: protocol::lifecycle::DAY_MS,
         };
         let metadata = clients.metadata.clone();
+        let parts = (settings.clone(), clients.clone());
         let operations = Operations::new(settings, clients).on_behalf_of(access::AccountId::FIRST);
-        Cluster { operations, placement: asked, metadata, server, folders, _running: (service, vec![listening, heart]) }
+        Cluster { operations, placement: asked, metadata, server, parts, folders, _running: (service, vec![listening, heart]) }
     }
 
     pub fn folder(&self, ordinal: usize) -> &Path {

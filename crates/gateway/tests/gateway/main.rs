@@ -6,6 +6,7 @@ mod abandoned;
 mod attributes;
 mod classes;
 mod cluster;
+mod copier;
 mod cors;
 mod edge;
 mod encryption;

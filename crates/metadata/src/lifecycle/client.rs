@@ -14,8 +14,8 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use crate::commands::{Command, Query};
 use crate::replies::{answer_of, reading_of};
 use crate::{
-    Cursor, Cutoff, EnvelopePage, Error, ExpiredItem, ExpiryStep, Garbage, GarbageId, Lookahead, OverduePage, Rewrap, StoredPage,
-    StoredPosition,
+    ClassedPage, Cursor, Cutoff, EnvelopePage, Error, ExpiredItem, ExpiryStep, Garbage, GarbageId, Lookahead, OverduePage, Rebind, Rewrap,
+    StoredPage, StoredPosition,
 };
 
 /// Walks over partitions for the lifecycles of their buckets; cheap to clone.
@@ -181,6 +181,21 @@ impl Walks {
         Ok(self.ask(partition, &Query::Stored { from, blobs_max }, deadline).await?.0)
     }
 
+    /// As [`stored`](Self::stored), with classes and with uploads first. Needs level 5.
+    pub async fn classed(&self, partition: GroupId, from: StoredPosition, blobs_max: u32, deadline: Instant) -> Result<ClassedPage, Error> {
+        Ok(self.ask(partition, &Query::Classed { from, blobs_max }, deadline).await?.0)
+    }
+
+    /// How often a version has changed its class, and the partition's last revision. Needs level 5.
+    pub async fn transitions(&self, partition: GroupId, deadline: Instant) -> Result<(u64, Revision), Error> {
+        self.ask(partition, &Query::Transitions, deadline).await
+    }
+
+    /// [`Client::rebind`](crate::Client::rebind) for a caller that never deletes the copies: here a repetition is refused.
+    pub async fn rebind(&self, partition: GroupId, rebind: Rebind, deadline: Instant) -> Result<(), Error> {
+        self.command(partition, &Command::Rebind(rebind), deadline).await
+    }
+
     /// A page of what is under former generations of the key `current`. An empty `from` begins the walk.
     pub async fn former_envelopes(
         &self,
@@ -197,11 +212,16 @@ impl Walks {
         self.command(partition, &Command::Rewrap { changes }, deadline).await
     }
 
-    async fn command<T: DeserializeOwned>(&self, partition: GroupId, command: &Command, deadline: Instant) -> Result<T, Error> {
+    pub(crate) async fn command<T: DeserializeOwned>(&self, partition: GroupId, command: &Command, deadline: Instant) -> Result<T, Error> {
         answer_of(self.groups.propose(partition, None, Bytes::from(wire::encode(command)), deadline).await)?.result
     }
 
-    async fn ask<T: DeserializeOwned>(&self, partition: GroupId, query: &Query, deadline: Instant) -> Result<(T, Revision), Error> {
+    pub(crate) async fn ask<T: DeserializeOwned>(
+        &self,
+        partition: GroupId,
+        query: &Query,
+        deadline: Instant,
+    ) -> Result<(T, Revision), Error> {
         // What is asked from now on is no older than what was answered before.
         let before = self.seen().revisions.get(&partition).copied();
         let (answer, revision) = reading_of(self.groups.read(partition, Bytes::from(wire::encode(query)), deadline).await)?;

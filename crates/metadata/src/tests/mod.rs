@@ -9,8 +9,10 @@ mod lifecycle;
 mod listings;
 mod lock;
 mod model;
+mod rebind;
 mod second;
 mod transcripts;
+mod usage;
 mod versions;
 
 use crate::commands::{Command, Query, Reply};

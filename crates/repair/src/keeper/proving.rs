@@ -208,9 +208,10 @@ impl Prover {
         let mut named = BTreeSet::new();
         for stored in suspects {
             // What was deleted before the slots answered is not missed.
-            if !seen.concerns(&stored) || self.still(partition, &stored.at).await?.as_ref() != Some(&stored) {
+            if !seen.concerns(&stored) {
                 continue;
             }
+            let stored = self.still_referenced(partition, stored).await?;
             named.extend(stored.blobs.iter().map(|named| named.blob));
             let lost: Vec<BlobId> = stored.blobs.iter().map(|named| named.blob).filter(|blob| seen.lost.contains_key(blob)).collect();
             if let Some(first) = lost.first() {
@@ -279,6 +280,13 @@ impl Prover {
         Ok(page.entries.into_iter().next().filter(|stored| stored.at == *at))
     }
 
+    /// `stored` without the blobs that its row has given up since. A Rebind replaces some, and leaves the unreadable ones.
+    async fn still_referenced(&self, partition: GroupId, mut stored: StoredEntry) -> Result<StoredEntry, String> {
+        let present = self.still(partition, &stored.at).await?.map(|present| present.blobs).unwrap_or_default();
+        stored.blobs.retain(|blob| present.contains(blob));
+        Ok(stored)
+    }
+
     /// The name of a bucket; its number if it has none any more.
     async fn bucket(&self, id: BucketId) -> String {
         let mut after = String::new();
@@ -315,6 +323,9 @@ impl Prover {
     }
 
     async fn look_at(&self, id: VolumeId, blobs: &[BlobRef], gone: &[DriveId], care: CheckDepth) -> Result<BlobFindings, String> {
+        if self.was_removed(id).await {
+            return Ok(BlobFindings { lost: blobs.iter().map(|named| (named.blob, BTreeSet::new())).collect(), ..BlobFindings::default() });
+        }
         let volume = match care {
             CheckDepth::Quick => (*self.placement.volume(id, soon()).await.map_err(|error| error.to_string())?).clone(),
             CheckDepth::Exact | CheckDepth::Reading => self.at_rest(id).await?,
@@ -400,6 +411,13 @@ impl Prover {
             }
         }
         Ok(whole.iter().all(|count| *count >= code.data))
+    }
+
+    /// Only a partition that has lost a Rebind still references such a volume.
+    async fn was_removed(&self, id: VolumeId) -> bool {
+        self.placement.level() >= placement::level::LEVEL_5
+            && self.placement.volume(id, soon()).await == Err(placement::Error::NoSuchVolume)
+            && self.placement.removed_volumes(soon()).await.is_ok_and(|removed| removed.contains(id))
     }
 
     /// The volume, if there is no work on it.

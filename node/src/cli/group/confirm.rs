@@ -30,6 +30,10 @@ pub async fn run(Flags { store, apply }: Flags) -> Result<(), Failure> {
         operator.confirm_recoveries(&review, soon()).await?;
         println!("confirmed: deleted objects give their space back within minutes, orphan blobs after the next scrub round");
     } else {
+        let moved = operator.inventory(soon()).await?.reattach(false).await.map_err(|error| error.to_string())?.blobs;
+        if moved > 0 {
+            println!("{} of existing objects had moved: --apply first reattaches them, so keep those objects", count(moved, "blob"));
+        }
         println!("nothing was deleted. Check `keepstone objects lost`, and set lost locks and lifecycle rules again; then add --apply");
     }
     Ok(())
@@ -39,6 +43,7 @@ fn print_review(review: &RecoveryReview, buckets: &BucketNames) {
     review.unconfirmed.keys().for_each(|group| println!("group {group} was recovered, and may have lost acknowledged commands"));
     println!("a confirmation permanently deletes:");
     println!("- {}: the data of failed uploads, and of writes whose metadata is lost", count(review.orphans, "orphan blob"));
+    println!("  (except moved data that an object still needs)");
     for (bucket, (blobs, bytes)) in &review.orphans_by_bucket {
         println!("    {}: {}, {}", buckets.of(*bucket), count(*blobs, "blob"), count(*bytes, "byte"));
     }

@@ -5,7 +5,7 @@
 use super::{Error, WritePath};
 use crate::blobs::orphans::WrittenBlobs;
 use crate::blobs::suspects::SUSPICION;
-use crate::blobs::volumes::{self, FailedTargets, code_of, drive_names, slot_index};
+use crate::blobs::volumes::{self, Destination, FailedTargets, code_of, drive_names, slot_index};
 use bytes::Bytes;
 use erasure::Code;
 use futures::StreamExt;
@@ -31,12 +31,20 @@ const PAUSE: Duration = Duration::from_millis(250);
 
 impl WritePath {
     /// Make one blob safe on all slots of one volume, and enter it in `written`.
-    pub(super) async fn place(&self, home: Home, blob: Bytes, deadline: Instant, written: Arc<WrittenBlobs>) -> Result<BlobRef, Error> {
+    pub async fn place(
+        &self,
+        home: Home,
+        to: Destination<'_>,
+        blob: Bytes,
+        deadline: Instant,
+        written: Arc<WrittenBlobs>,
+    ) -> Result<BlobRef, Error> {
         let bytes = u32::try_from(blob.len()).expect("a blob has at most 32 MiB");
         let checksum = erasure::checksum(&blob);
         self.hedges.earn();
         let mut placing = BlobWrite {
             path: self,
+            to,
             home,
             bytes,
             checksum,
@@ -100,6 +108,7 @@ impl Shards {
 /// One blob on its way to be safe.
 struct BlobWrite<'a> {
     path: &'a WritePath,
+    to: Destination<'a>,
     home: Home,
     bytes: u32,
     checksum: u64,
@@ -213,8 +222,8 @@ impl BlobWrite<'_> {
         }
         failed.drives.extend(&self.likely_full);
         self.picking = true;
-        let (volumes, deadline) = (self.path.volumes.clone(), self.deadline);
-        self.events.push(Box::pin(async move { Event::Picked(volumes.pick(&failed, deadline).await) }));
+        let (to, deadline) = (self.to, self.deadline);
+        self.events.push(Box::pin(async move { Event::Picked(to.pick(failed, deadline).await) }));
     }
 
     fn pause(&self) {
@@ -249,10 +258,9 @@ impl BlobWrite<'_> {
 
     /// Send all shards to the volume, in parallel.
     fn send(&mut self, volume: Arc<Volume>) {
-        let path = self.path;
+        let (path, storage) = (self.path, self.to.volumes.storage());
         let code = code_of(volume.scheme);
-        path.total.store(code.data + code.parity, Ordering::Relaxed);
-        path.data.store(code.data, Ordering::Relaxed);
+        path.codes().insert(self.to.volumes.class(), code);
         self.shards.encode(code);
         let blob = BlobId { writer: path.cluster.writer, counter: path.counter.fetch_add(1, Ordering::Relaxed) + 1 };
         runtime::probe::never_twice("blob", &[blob.writer.0, blob.counter]);
@@ -270,7 +278,7 @@ impl BlobWrite<'_> {
             let (place, bytes, epoch, header) = (*place, bytes.clone(), volume.epoch, header.clone());
             self.events.push(Box::pin(async move {
                 let since = runtime::time::now();
-                let result = path.cluster.storage.append(place, ShardAddress { at, blob }, epoch, header, bytes, deadline).await;
+                let result = storage.append(place, ShardAddress { at, blob }, epoch, header, bytes, deadline).await;
                 Event::Appended { attempt, slot, took: runtime::time::since(since), result }
             }));
         }
@@ -291,7 +299,7 @@ impl BlobWrite<'_> {
         let volume = self.attempts[attempt].volume.clone();
         let place = volume.slots[slot];
         tracing::info!(volume = %volume.id, slot, node = %place.node, drive = %place.drive, %error, "a slot refused a shard");
-        self.path.volumes.blame(&volume, slot, place, error);
+        self.to.volumes.blame(&volume, slot, place, error);
         let layout = (volume.id, volume.epoch);
         if !self.failed.volumes.contains(&layout) {
             self.failed.volumes.push(layout);

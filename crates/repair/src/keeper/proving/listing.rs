@@ -4,6 +4,7 @@
 
 use super::{BLOBS, BlobFindings, CheckDepth, Prover, VOLUMES_AT_ONCE};
 use crate::inventory::{Inventory, soon};
+use crate::references::is_unconfirmed;
 use futures::StreamExt;
 use futures::stream::iter;
 use metadata::{StoredEntry, StoredPosition};
@@ -27,7 +28,7 @@ pub struct UnreadableObject {
     pub upload: Option<UploadId>,
     /// Stored bytes that the drives in use cannot give.
     pub lost_bytes: u64,
-    /// Stored bytes that depend on silent drives, on stray slots, or on a volume that a census may still find.
+    /// Stored bytes that depend on silent drives, on stray slots, or on a volume or copy that `group confirm` may still find.
     pub away_bytes: u64,
     /// Drives that may hold the missing shards, including those declared lost.
     pub drives: BTreeSet<DriveId>,
@@ -99,10 +100,15 @@ impl Prover {
         let mut next = Some(StoredPosition::default());
         while let Some(at) = next {
             let page = self.walks.stored(partition, at, BLOBS, soon()).await?;
-            let seen = self.check_page(&page.entries, found).await?;
+            let mut seen = self.check_page(&page.entries, found).await?;
+            if !seen.lost.is_empty() && is_unconfirmed(&self.placement, &self.walks, partition).await? {
+                // The partition may have forgotten that they moved.
+                seen.away.append(&mut seen.lost);
+            }
             for stored in page.entries {
                 let is_missed = |named: &BlobRef| seen.lost.contains_key(&named.blob) || seen.away.contains_key(&named.blob);
-                if !stored.blobs.iter().any(is_missed) || self.still(partition, &stored.at).await?.as_ref() != Some(&stored) {
+                let stored = if stored.blobs.iter().any(is_missed) { self.still_referenced(partition, stored).await? } else { continue };
+                if !stored.blobs.iter().any(is_missed) {
                     continue;
                 }
                 if let Some((_, object)) = last.take_if(|(row, _)| *row != stored.at.row) {

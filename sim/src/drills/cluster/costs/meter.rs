@@ -53,7 +53,7 @@ pub struct Background {
 pub const IDLE: Background = Background {
     in_ten_seconds: &[
         (Commands, 1),
-        (Queries, 65),
+        (Queries, 69),
         (LeaderCalls, 420),
         (RaftCasts, 1450),
         (OtherCalls, 30),

@@ -5,7 +5,7 @@
 //!   different stripes loses nothing, and is repaired.
 //! - A drive refuses a rebuilt slot or a spool file, or a node has the wrong store secret.
 //! - Clients take all seats or all memory of a gateway. Of many transfers at mixed paces, only the slow ones may be ended.
-//! - A client closes its sending side, and reads late.
+//! - A client closes its sending side, and reads late. Another reads a multipart object slowly while it is re-encoded.
 //! - Listing pages are cut for time among hidden keys, also while partitions answer slowly.
 //! - The root group loses its quorum. Reads go on from caches, without long waits.
 //! - A node lacks the RPC methods for repair and levels, as the first release does, and is upgraded later.
@@ -14,6 +14,7 @@
 mod clients;
 mod listing;
 mod losses;
+mod mover;
 mod older;
 mod root;
 mod secret;
@@ -130,7 +131,10 @@ impl Store {
             Trial::TransfersCrowd => self.transfers_crowd().await,
             Trial::ListingsAreCut => self.listings_are_cut().await,
             Trial::ListingsAreSlow => self.listings_are_slow().await,
-            Trial::ReaderHalfCloses => self.reader_half_closes().await,
+            Trial::ReaderHalfCloses => {
+                self.reader_half_closes().await?;
+                self.read_outlasts_a_move().await
+            }
             Trial::SpoolsFail => self.spools_fail().await,
             Trial::SecretDiffers => self.secret_differs().await,
             Trial::RootIsAway => self.root_is_away().await,

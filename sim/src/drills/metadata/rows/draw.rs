@@ -154,4 +154,10 @@ impl Draw {
         };
         Body::Blobs(pieces.into_iter().filter(|bytes| *bytes > 0).map(blob).collect())
     }
+
+    /// A new blob with the same content.
+    pub fn copy_of(&mut self, old: BlobRef) -> BlobRef {
+        self.blobs += 1;
+        BlobRef { volume: VolumeId(3), blob: BlobId { counter: self.blobs, ..old.blob }, ..old }
+    }
 }

@@ -132,6 +132,7 @@ fn queries(partition: &MemoryPartition, current: MasterKey) -> Vec<Query> {
         Query::Ahead { bucket, at: Vec::new(), now_ms: 1 },
         Query::Ahead { bucket, at: oldest.unwrap_or_default(), now_ms: 9 },
         Query::Stored { from: Default::default(), blobs_max: 99 },
+        Query::Classed { from: Default::default(), blobs_max: 99 },
         Query::Backlog,
         Query::Events { target: "target".to_owned() },
         Query::FormerEnvelopes { current: current.clone(), from: Vec::new() },

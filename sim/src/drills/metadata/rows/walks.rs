@@ -4,9 +4,9 @@ use super::host::soon;
 use super::model::{Model, must};
 use crate::drills::{Verdict, demand, same};
 use metadata::events::{Backlog, QueueSize};
-use metadata::{Rewrap, StoredPosition, blobs_of, keys};
+use metadata::{Error, Rebind, Rewrap, StoredPosition, blobs_of, keys};
 use protocol::encryption::{Envelope, Form, WrappedKey};
-use protocol::{BlobId, BlobRef, BucketId, GroupId, wire};
+use protocol::{BlobId, BlobRef, Body, BucketId, ClassName, GroupId, Home, Version, wire};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// More pages than any walk here needs.
@@ -48,6 +48,45 @@ impl Model {
             from = next;
         }
         Err("a walk over blobs does not end".to_owned())
+    }
+
+    /// The mover's walk meets the same. One blob is exchanged, once and only under its class; later reads show that nothing else changed.
+    pub async fn rebind(&mut self, group: GroupId) -> Verdict {
+        let (mut entries, mut next) = (Vec::new(), Some(StoredPosition::default()));
+        for _ in 0..PAGES_MAX {
+            let Some(from) = next else { break };
+            let page = must("the mover's walk", self.walks.classed(group, from, self.draw.one(&[1, 5, 100]), soon()).await)?;
+            entries.extend(page.entries);
+            next = page.next;
+        }
+        let met = entries.iter().map(|(entry, _)| (entry.blobs[0].blob, (entry.bucket, entry.key.clone(), entry.blobs.clone())));
+        same("what the mover's walk meets", BTreeMap::from_iter(met), self.stored(group))?;
+        if entries.is_empty() {
+            return Ok(());
+        }
+        let (entry, class) = entries.swap_remove(self.draw.below(entries.len()));
+        let old = self.draw.one(&entry.blobs);
+        let (copy, other) = (self.draw.copy_of(old), if class == ClassName::Standard { ClassName::Glacier } else { ClassName::Standard });
+        for (class, expected) in [(other, Err(Error::Changed)), (class, Ok(())), (class, Err(Error::Changed))] {
+            let rebind = Rebind { at: entry.at.clone(), class, swaps: vec![(old, copy)] };
+            same("the answer to a Rebind", self.client.rebind(group, rebind, soon()).await, expected)?;
+        }
+        self.homes.insert(copy.blob, (group, Home::of(entry.bucket, &entry.key)));
+        let swap = |body: &mut Body| {
+            if let Body::Blobs(blobs) = body {
+                blobs.iter_mut().filter(|blob| **blob == old).for_each(|blob| *blob = copy);
+            }
+        };
+        for bucket in [&mut self.bucket, &mut self.other] {
+            bucket.uploads.values_mut().flat_map(|begun| begun.parts.values_mut()).for_each(|part| swap(&mut part.body));
+            for stored in bucket.keys.values_mut().flatten() {
+                stored.parts.iter_mut().for_each(|part| swap(&mut part.body));
+                if let Version::Object(record) = &mut stored.version {
+                    swap(&mut record.body);
+                }
+            }
+        }
+        Ok(())
     }
 
     /// The walk meets exactly the other generations of one key, uploads first. Each is exchanged once.

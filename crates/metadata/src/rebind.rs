@@ -1,0 +1,98 @@
+//! Exchanges blobs of a version or a part for copies in other volumes.
+//!
+//! Always holds:
+//! - The command carries no record. It replaces a reference only if the row still holds it, so it undoes no write.
+//! - Nothing else of the row changes: not its revision, lock or envelope, nor the borders of its blobs. There is no event.
+//! - The old blobs enter the garbage queue under a new revision. So they outlast the reads that began before the exchange.
+
+use consensus::RowsMut;
+use protocol::{BlobRef, Body, ClassName, Home, UploadId, Version};
+use serde::{Deserialize, Serialize};
+
+use crate::error::malformed;
+use crate::rows::{GarbageContent, PartRow, Read, UploadRow, decode, extra_of, next_revision, write, write_with};
+use crate::{Error, StoredPosition, blob, bucket, garbage, keys};
+
+/// Most swaps of one command.
+const SWAPS_MAX: usize = 64;
+
+/// Replaces blobs of one version or part, all or none. Refused with [`Error::Changed`] if the row is gone, has another class, or lacks
+/// an old blob.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Rebind {
+    pub at: StoredPosition,
+    /// The class for which the copies were made.
+    pub class: ClassName,
+    /// 1 to 64 pairs of an old blob and its copy. A copy is durable, and has the same home, length and checksum.
+    pub swaps: Vec<(BlobRef, BlobRef)>,
+}
+
+pub(crate) fn apply(rows: &mut RowsMut<'_>, rebind: &Rebind) -> Result<(), Error> {
+    let Rebind { at, class, swaps } = rebind;
+    let is_copy = |(old, new): &(BlobRef, BlobRef)| (old.bytes, old.checksum) == (new.bytes, new.checksum);
+    if !(1..=SWAPS_MAX).contains(&swaps.len()) || !swaps.iter().all(is_copy) {
+        return Err(malformed("1 to 64 blobs are exchanged for copies of the same length and checksum"));
+    }
+    let (Some(&family @ (keys::OBJECTS | keys::UPLOADS)), Some(bucket), Some((key, _))) =
+        (at.row.first(), keys::bucket_in(&at.row), keys::split(&at.row))
+    else {
+        return Err(malformed("only versions and uploads have blobs"));
+    };
+    bucket::writable(rows, bucket, &key)?;
+    let home = Home::of(bucket, &key);
+    let value = rows.get(&at.row).ok_or(Error::Changed)?;
+    let extra = extra_of(&at.row, &value)?;
+    if extra.class != *class {
+        return Err(Error::Changed);
+    }
+    if family == keys::UPLOADS {
+        return swap_in_part(rows, home, decode::<UploadRow>(&at.row, &value)?.upload.id, rebind);
+    }
+    let mut record = decode::<Version>(&at.row, &value)?.record().ok_or(Error::Changed)?;
+    // A part that Complete left out still has a row, but it belongs to the garbage queue.
+    if let Body::Parts { upload, parts } = &record.body
+        && parts.iter().any(|part| part.number == at.part)
+    {
+        return swap_in_part(rows, home, *upload, rebind);
+    }
+    swap(rows, home, &mut record.body, swaps)?;
+    write_with(rows, &at.row, &extra, &Version::Object(record));
+    Ok(())
+}
+
+fn swap_in_part(rows: &mut RowsMut<'_>, home: Home, upload: UploadId, rebind: &Rebind) -> Result<(), Error> {
+    let key = keys::part(upload, rebind.at.part);
+    let (extra, mut row) = rows.row_with::<PartRow>(&key)?.ok_or(Error::Changed)?;
+    swap(rows, home, &mut row.part.body, &rebind.swaps)?;
+    write_with(rows, &key, &extra, &row);
+    Ok(())
+}
+
+/// On success the caller must store `body`.
+fn swap(rows: &mut RowsMut<'_>, home: Home, body: &mut Body, swaps: &[(BlobRef, BlobRef)]) -> Result<(), Error> {
+    let Body::Blobs(blobs) = body else { return Err(Error::Changed) };
+    let places = swaps.iter().map(|(old, _)| blobs.iter().position(|held| held == old).ok_or(Error::Changed));
+    let places: Vec<usize> = places.collect::<Result<_, _>>()?;
+    if std::collections::BTreeSet::from_iter(&places).len() < places.len() {
+        return Err(malformed("a blob is named twice"));
+    }
+    let (old, new): (Vec<_>, Vec<_>) = swaps.iter().copied().unzip();
+    blob::check_new(rows, &new)?;
+
+    let revision = next_revision(rows)?;
+    places.into_iter().zip(&new).for_each(|(place, copy)| blobs[place] = *copy);
+    blob::name(rows, home, &new);
+    garbage::queue(rows, revision, garbage::REPLACED, home, GarbageContent::Blobs(old));
+    Ok(())
+}
+
+/// How often a version has changed its class. The mover walks again when this rises.
+pub(crate) fn transitions(rows: &impl Read) -> Result<u64, Error> {
+    Ok(rows.row(&[keys::TRANSITIONS])?.unwrap_or_default())
+}
+
+pub(crate) fn count_transition(rows: &mut RowsMut<'_>) -> Result<(), Error> {
+    let count = transitions(rows)? + 1;
+    write(rows, &[keys::TRANSITIONS], &count);
+    Ok(())
+}

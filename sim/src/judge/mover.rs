@@ -1,0 +1,66 @@
+//! Checks that the movers finish: after the last fault, no version stays in a retired volume or in one of another class.
+
+use super::Judge;
+use super::drives::Harm;
+use super::logs::Logs;
+use crate::root::ask;
+use crate::violation::Violation;
+use metadata::keys;
+use metadata::rows::decode_with;
+use placement::commands::{Query, Reply};
+use placement::relocation::{Retirement, VolumeUse};
+use protocol::{Version, VolumeId};
+use runtime::time::{Instant, now, sleep};
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+const LOOK: Duration = Duration::from_secs(2);
+const DONE_WITHIN: Duration = Duration::from_secs(600);
+
+fn uses(logs: &Logs) -> BTreeMap<VolumeId, VolumeUse> {
+    match ask(logs.root().rows(), &Query::VolumeUses { after: VolumeId(0), max: u32::MAX }) {
+        Ok(Reply::VolumeUses(page)) => page.uses,
+        _ => BTreeMap::new(),
+    }
+}
+
+/// Whether a volume is retired for being less safe than its class. `status` is then well only once the movers have reported it empty.
+pub fn has_weak_volumes(logs: &Logs) -> bool {
+    uses(logs).values().any(|used| used.retired == Some(Retirement::Weak))
+}
+
+/// Something that is still to move, unless an operator holds the movers back.
+fn pending(logs: &Logs) -> Option<String> {
+    let Ok(Reply::Map(map)) = ask(logs.root().rows(), &Query::Map) else { return None };
+    if map.head.balance_paused || !logs.founded_anew().is_empty() {
+        return None;
+    }
+    if map.head.walked < map.head.redefined {
+        return Some("the volumes of a changed class are not retired".to_owned());
+    }
+    let uses = uses(logs);
+    logs.living().find_map(|(group, key, written, version)| {
+        let row = keys::object(written.bucket, key, written.revision);
+        let class = decode_with::<Version>(&row, &logs.witness(group).rows().rows().get(&row)?).ok()?.0.class;
+        let mut volumes = version.blobs.iter().map(|blob| (blob.volume, uses.get(&blob.volume).copied().unwrap_or_default()));
+        let (volume, used) = volumes.find(|(_, used)| used.urgency().is_some() || used.class != map.stored_as(class))?;
+        Some(format!("{key} of {class} is still in volume {volume}: {used:?}"))
+    })
+}
+
+impl Judge {
+    /// All faults are healed, the last one at `healed`. It demands nothing while a drive is missing: a scheme may need that drive.
+    pub(super) async fn movers_finish(&self, healed: Instant) -> Option<Violation> {
+        loop {
+            let left = pending(&self.advanced().logs)?;
+            let has_lost = !node::inspect::lost_drives(self.advanced().logs.root().rows()).is_empty();
+            if has_lost || Harm::now(&self.drives(), &self.cluster).outs().next().is_some() {
+                return None;
+            }
+            if now() >= healed + DONE_WITHIN {
+                return Some(Violation::new("movers-finish", left));
+            }
+            sleep(LOOK).await;
+        }
+    }
+}
