@@ -1,6 +1,8 @@
 #![doc = include_str!("../README.md")]
 
 pub mod addition;
+pub mod admin;
+mod admin_rpc;
 pub mod config;
 pub mod discovery;
 mod drive_watch;
@@ -33,6 +35,7 @@ pub mod status;
 pub mod survey;
 mod text_notes;
 pub mod tolerance;
+mod usage;
 
 pub use crate::node::Node;
 pub use crate::serving::HeldBytes;

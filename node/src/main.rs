@@ -51,6 +51,18 @@ enum Command {
         #[command(subcommand)]
         command: cli::account::AccountCommand,
     },
+    /// Show the bytes and objects of accounts, buckets and storage classes
+    Usage(cli::usage::Flags),
+    /// Set, list and remove the most that an account or a bucket may hold
+    Quota {
+        #[command(subcommand)]
+        command: cli::quota::QuotaCommand,
+    },
+    /// Set, list and remove the request rate and bandwidth of an account
+    Limit {
+        #[command(subcommand)]
+        command: cli::limit::LimitCommand,
+    },
     /// List and remove users. `identity create --user` creates them
     User {
         #[command(subcommand)]
@@ -92,6 +104,13 @@ enum Command {
     Scrub(cli::scrub::Flags),
     /// Ask one node whether it can serve objects. Exits with 0 only if it can; `status` judges the whole cluster
     Health(cli::health::Flags),
+    /// Print a link that logs in to this node's web console for an hour. It needs no quorum
+    Console(cli::console::Flags),
+    /// Create, list and remove the tokens of the admin API
+    #[command(subcommand)]
+    Token(cli::token::TokenCommand),
+    /// Show the S3 requests of all nodes as they end, until interrupted
+    Trace(cli::trace::Flags),
     /// Print the completion script for a shell
     Completions {
         /// The shell that will read the script
@@ -157,8 +176,9 @@ enum NodeCommand {
 }
 
 fn main() -> ExitCode {
-    let Cli { command, log } = cli::default_config::parse();
-    cli::process::run(&log, dispatch(command))
+    let (Cli { command, log }, matches) = cli::default_config::parse();
+    let audited = cli::audit::AuditedCommand::of(&Cli::command(), &matches);
+    cli::process::run(&log, cli::audit::run(audited, Box::pin(dispatch(command))))
 }
 
 async fn dispatch(command: Command) -> Result<(), cli::Failure> {
@@ -174,6 +194,9 @@ async fn dispatch(command: Command) -> Result<(), cli::Failure> {
         Command::Objects { command } => cli::objects::run(command).await,
         Command::Uploads(flags) => cli::uploads::run(flags).await,
         Command::Account { command } => cli::account::run(command).await,
+        Command::Usage(flags) => cli::usage::run(flags).await,
+        Command::Quota { command } => cli::quota::run(command).await,
+        Command::Limit { command } => cli::limit::run(command).await,
         Command::User { command } => cli::user::run(command).await,
         Command::Target { command } => cli::target::run(command).await,
         Command::Policy { command } => cli::policy::run(command).await,
@@ -183,6 +206,9 @@ async fn dispatch(command: Command) -> Result<(), cli::Failure> {
         Command::Key { command } => cli::key::run(command).await,
         Command::Scrub(flags) => cli::scrub::run(flags).await,
         Command::Health(flags) => cli::health::run(flags).await,
+        Command::Console(flags) => cli::console::run(flags).await,
+        Command::Token(command) => cli::token::run(command).await,
+        Command::Trace(flags) => cli::trace::run(flags).await,
         Command::Completions { shell } => cli::reference::completions(Cli::command(), shell),
         Command::Manual { folder } => cli::reference::manual(Cli::command(), &folder),
         Command::Secret => cli::secret::run(),

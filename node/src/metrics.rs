@@ -9,6 +9,7 @@ use crate::config::{METRICS, MetricsAddress};
 use crate::overview::{ClusterView, Overview};
 use crate::report::Reporter;
 use crate::serving::Readiness;
+use crate::usage::{AccountUsage, UsageReport, UsageScope};
 use bytes::Bytes;
 use gateway::health::Question;
 use http::{HeaderValue, Method, Request, Response, StatusCode, header};
@@ -45,6 +46,8 @@ const LOOK_EVERY: Duration = Duration::from_secs(10);
 const LOOK_WAIT: Duration = Duration::from_secs(10);
 const LOOK_REST: u32 = 20;
 const LOOK_REST_MAX: Duration = Duration::from_secs(30);
+/// The longest that a scrape waits for the usage of accounts.
+const USAGE_WAIT: Duration = Duration::from_secs(1);
 
 /// Where the metrics come from.
 pub(crate) struct Source {
@@ -56,6 +59,8 @@ pub(crate) struct Source {
     storage: Weak<storage::Server>,
     /// The cluster as it was last seen, and when, while this node leads the root group.
     overview: Mutex<Option<(Instant, Overview)>>,
+    /// What accounts held, and when that was asked.
+    accounts: runtime::sync::Mutex<Option<(Instant, Vec<AccountUsage>)>>,
 }
 
 /// Whether the monitoring port is open.
@@ -166,7 +171,15 @@ impl Source {
         host: &Arc<consensus::Host>,
         storage: &Arc<storage::Server>,
     ) -> Source {
-        Source { reporter, view, ready, host: Arc::downgrade(host), storage: Arc::downgrade(storage), overview: Mutex::default() }
+        Source {
+            reporter,
+            view,
+            ready,
+            host: Arc::downgrade(host),
+            storage: Arc::downgrade(storage),
+            overview: Mutex::default(),
+            accounts: Default::default(),
+        }
     }
 
     async fn respond(&self, method: &Method, path: &str) -> Response<Full<Bytes>> {
@@ -177,7 +190,8 @@ impl Source {
         }
         match (path, Question::at(path)) {
             ("/metrics", _) => {
-                let mut response = Response::new(Full::from(self.page()));
+                let accounts = if self.leads() { self.fetch_accounts().await } else { Vec::new() };
+                let mut response = Response::new(Full::from(self.page(&accounts)));
                 let form = HeaderValue::from_static(prometheus_client::encoding::prometheus_text::CONTENT_TYPE);
                 response.headers_mut().insert(header::CONTENT_TYPE, form);
                 response
@@ -185,6 +199,17 @@ impl Source {
             (_, Some(question)) => status(self.health(question).await),
             _ => status(StatusCode::NOT_FOUND),
         }
+    }
+
+    /// Only a scrape asks the partitions, and at most every [`LOOK_EVERY`]. Empty if the root group does not answer.
+    async fn fetch_accounts(&self) -> Vec<AccountUsage> {
+        let mut last = self.accounts.lock().await;
+        if let Some((_, accounts)) = last.as_ref().filter(|(asked, _)| since(*asked) < LOOK_EVERY) {
+            return accounts.clone();
+        }
+        let (asked, walks) = (now(), metadata::Walks::new(self.view.groups.clone()));
+        let report = UsageReport::fetch(&self.view.placement, &walks, &UsageScope::All, asked + USAGE_WAIT).await;
+        last.insert((asked, report.map(|report| report.accounts).unwrap_or_default())).1.clone()
     }
 
     /// Answers like the S3 port, but also before S3 has started.

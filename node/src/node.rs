@@ -1,5 +1,6 @@
 //! A node: every role on its drives. Two callers start one: the `keepstone` binary and the simulator.
 
+mod admin_port;
 mod recollection;
 
 use crate::drives::{self, DriveFolder, DriveTable, MountedDrive, RefusedDrive};
@@ -180,6 +181,11 @@ impl Node {
         let (walks, every) = (metadata::Walks::new(host.client()), settings.lifecycle_every);
         let (walker, expiries) = repair::carry_out_and_report_lifecycles(placement.clone(), walks, every, led(&host, &founded.partitions));
         tasks.push(walker);
+        tasks.push(task::spawn(repair::seed_usage(
+            placement.clone(),
+            metadata::Walks::new(host.client()),
+            led(&host, &founded.partitions),
+        )));
         tasks.extend(is_new_cluster.then(|| task::spawn(placement.clone().seed_upload_expiry())));
 
         let groups = host.client();

@@ -4,6 +4,7 @@
 //! Every gateway applies a change of identities or permissions within [`placement::IDENTITY_AGE_MAX`].
 
 mod accounts;
+mod activity;
 mod classes;
 mod confirmation;
 mod contact;
@@ -20,9 +21,12 @@ mod reshaping;
 mod roles;
 mod scrubs;
 mod targets;
+mod tenants;
+mod tokens;
 mod users;
 
 pub use crate::discovery::connect_rpc;
+pub use crate::usage::{AccountUsage, BucketUsage, Usage, UsageReport, UsageScope};
 pub use accounts::{AccountChange, KeyRights, ListedAccount};
 pub use classes::{ClassChange, ClassRequest, ListedClass};
 pub use confirmation::{BucketPermissions, UnconfirmedPermissions};
@@ -30,13 +34,16 @@ pub use error::Error;
 pub use groups::{ClusterStatus, GroupStatus};
 pub use identities::{IdentityList, IssuedKeys, RequestedOwner};
 pub use keys::{KeyRing, RetirementWalk};
+pub use placement::tenants::{Quota, RateLimit};
 pub use providers::{ListedProvider, ProviderKeys};
+pub(crate) use question::bucket_facts;
 pub use question::{AccessAnswer, AccessQuestion, SigningIdentity};
 pub use removal::{Remainder, Removal};
 pub use reshaping::{Hardware, MapChange};
 pub use roles::ListedRole;
 pub use scrubs::DriveScrub;
 pub use targets::ListedTarget;
+pub use tenants::QuotaTarget;
 pub use users::ListedUser;
 
 use crate::discovery::Contacts;

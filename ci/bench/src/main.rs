@@ -12,6 +12,7 @@ mod rounds;
 mod seaweedfs;
 mod select;
 mod servers;
+mod tenants;
 mod upkeep;
 mod variants;
 
@@ -38,6 +39,7 @@ Usage: cargo ci bench [OPTIONS]
   --no-seaweedfs    the same for SeaweedFS
   --only NAME       requests: PUT, GET and LIST; beside: PUT and GET while a drive is rebuilt, and while all are scrubbed;
                     rebuild: a lost drive; deletes: until space is given back; reencode: a change of the scheme;
+                    fairness: a quiet account beside a flooding one; usage: `keepstone usage` of 10,000 buckets;
                     select: queries over 1 GiB of CSV, beside MinIO if it is installed. Can be repeated (default: all)
   --data DIR        where the servers keep their data (default: below the output folder)
 ";
@@ -118,7 +120,11 @@ fn parse(arguments: Vec<String>) -> Result<Option<Options>, String> {
             "--bytes-max" => options.plan.bytes_max = number(value()?)? << 20,
             "--only" => {
                 let name = value()?;
-                if name != REQUESTS && name != select::NAME && !upkeep::NAMES.contains(&name.as_str()) {
+                if name != REQUESTS
+                    && name != select::NAME
+                    && !tenants::NAMES.contains(&name.as_str())
+                    && !upkeep::NAMES.contains(&name.as_str())
+                {
                     return Err(format!("no cells \"{name}\""));
                 }
                 options.only.push(name);
@@ -166,6 +172,9 @@ async fn run(options: Options) -> Result<(), String> {
     }
     if options.wants(select::NAME) {
         upkeep.extend(select::run(&options.keepstone, minio, &data.join(select::NAME), &options.plan).await?);
+    }
+    for name in tenants::NAMES.into_iter().filter(|name| options.wants(name)) {
+        upkeep.extend(tenants::run(name, &options.keepstone, &data.join(name), &options.plan).await?);
     }
     let table = report::table(&limits, &results, &upkeep);
     println!("{table}");

@@ -92,7 +92,7 @@ pub fn credentials(command: &mut Command) -> Result<Credentials, String> {
     }
 }
 
-fn client_of(endpoint: SocketAddr, credentials: Credentials) -> Client {
+pub fn client_of(endpoint: SocketAddr, credentials: Credentials) -> Client {
     Client::with_connections(endpoint, credentials, REGION, CONNECTIONS).with_timeout(Duration::from_secs(120))
 }
 

@@ -47,6 +47,7 @@ use crate::permission::Screen;
 use crate::reply::RequestEcho;
 use crate::request::{FormMetadata, RequestFacts};
 use crate::supplement::{BlockedType, Supplement};
+use crate::tenants::Tenants;
 use crate::{control, diagnosis, document, text};
 
 /// s3s, set up.
@@ -64,7 +65,7 @@ struct VerifiedMark;
 struct SecondPass(Arc<Mutex<Option<HttpRequest>>>);
 
 impl Dispatch {
-    pub fn new(operations: impl S3, gate: &Gate) -> Dispatch {
+    pub fn new(operations: impl S3, gate: &Gate, tenants: Tenants) -> Dispatch {
         let mut config = S3Config::default();
         config.xml_max_body_size = XML_BYTES_MAX;
         config.post_object_max_file_size = 0;
@@ -78,7 +79,7 @@ impl Dispatch {
         builder.set_config(Arc::new(StaticConfigProvider::new(Arc::new(config))));
         builder.set_auth(gate.identities.clone());
         builder.set_host(gate.hosts.clone());
-        let screen = Arc::new(Screen::new(gate));
+        let screen = Arc::new(Screen::new(gate, tenants));
         builder.set_access(AccessHook(screen.clone()));
         builder.set_route(RewriteRoute(screen.clone()));
         Dispatch { service: builder.build(), screen }

@@ -5,7 +5,9 @@
 //! - A request that is refused early is never asked for its body.
 //! - A client that is still sending sees the response before the connection ends.
 
+pub(crate) mod admin_port;
 mod answer;
+pub(crate) mod console;
 mod website;
 
 use std::convert::Infallible;
@@ -54,6 +56,7 @@ use crate::log_limit::{Kind, Reports, claimed_key, quoted};
 use crate::metrics::Figures;
 use crate::proxies::{self, Source};
 use crate::request::RequestFacts;
+use crate::tenants::Tenants;
 use crate::website::port::{SiteDomains, WebsitePort};
 use crate::{control, gate};
 use answer::{Answer, finish};
@@ -128,9 +131,9 @@ pub struct Edge {
 
 impl Edge {
     pub fn new(gate: Gate, operations: impl S3, limits: Limits) -> Edge {
-        let dispatch = Dispatch::new(operations, &gate);
         let host_id = BASE64.encode([runtime::entropy::u64(), runtime::entropy::u64()].map(u64::to_be_bytes).concat());
         let (reports, figures) = (Reports::default(), Figures::default());
+        let dispatch = Dispatch::new(operations, &gate, Tenants::new(limits.connections, figures.accounts.clone()));
         Edge {
             sts: Sts::new(gate.identities.clone()),
             gate,
@@ -309,7 +312,7 @@ impl Edge {
         let (authorization, uri) = (head.headers.get(header::AUTHORIZATION).cloned(), head.uri.clone());
 
         let (is_of_sts, is_of_control) = (sts::is_call(&head, &self.gate.hosts), gate::control::is_call(&head));
-        let source = proxies::source(&self.trusted_proxies, peer.ip(), self.tls.is_some(), &head.headers);
+        let source = proxies::source(&self.trusted_proxies, peer.ip(), tls_version.is_some(), &head.headers);
         let mut visit = self.recorder.clone().map(|recorder| Visit::begin(recorder, &head, source.address, begun));
         let is_empty = incoming.is_end_stream();
         let cross_origin =
@@ -434,7 +437,7 @@ impl Edge {
     ) -> RequestFacts {
         let AdmittedRequest { operation, framing, mechanism, path, restated, .. } = admitted;
         let content = operation.row().content;
-        let (request_id, is_tls) = (request_id.to_owned(), self.tls.is_some());
+        let (request_id, is_tls) = (request_id.to_owned(), tls_version.is_some());
         RequestFacts {
             request_id,
             operation,

@@ -1,6 +1,9 @@
 //! Metrics of the S3 front end. Labels come from fixed sets: nothing that a client sends becomes a label.
 
+pub(crate) mod traffic;
+
 use crate::gate::operation::Operation;
+use crate::trace::Trace;
 use http::StatusCode;
 use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::metrics::counter::Counter;
@@ -8,8 +11,10 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::Registry;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
+use traffic::Traffic;
 
 /// Histogram buckets in seconds, from an inline object to the longest wait for the cluster.
 const SECONDS: [f64; 13] = [0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0];
@@ -28,8 +33,12 @@ pub struct Figures {
     received_bytes: Counter,
     sent_bytes: Counter,
     connections: Gauge,
+    errors: Counter,
+    latencies: Arc<[AtomicU64; traffic::BUCKETS]>,
+    trace: Arc<Trace>,
     pub(crate) events: EventFigures,
     pub(crate) logs: LogFigures,
+    pub(crate) accounts: AccountFigures,
 }
 
 /// Of event notifications. [`Figures::register`] describes each.
@@ -40,6 +49,38 @@ pub(crate) struct EventFigures {
     pub delivered: Counter,
     pub failed: Counter,
     pub discarded: Counter,
+}
+
+/// By the number of the caller's account. Anonymous requests count for the bucket's owner.
+#[derive(Clone, Default)]
+pub(crate) struct AccountFigures {
+    requests: AccountFamily,
+    read_bytes: AccountFamily,
+    written_bytes: AccountFamily,
+    refusals: AccountFamily,
+}
+
+type AccountFamily = Family<Vec<(&'static str, String)>, Counter>;
+
+/// The lines of one account in [`AccountFigures`].
+pub(crate) struct AccountCounters {
+    pub requests: Counter,
+    pub read_bytes: Counter,
+    pub written_bytes: Counter,
+    pub over_quota: Counter,
+    pub over_rate: Counter,
+    pub over_share: Counter,
+}
+
+impl AccountFigures {
+    pub fn of(&self, account: access::AccountId) -> AccountCounters {
+        let label = ("account", account.to_string());
+        let line = |family: &AccountFamily| family.get_or_create(&vec![label.clone()]).clone();
+        let [requests, read_bytes, written_bytes] = [&self.requests, &self.read_bytes, &self.written_bytes].map(line);
+        let refusals = |reason: &str| self.refusals.get_or_create(&vec![label.clone(), ("reason", reason.to_owned())]).clone();
+        let [over_quota, over_rate, over_share] = ["quota", "rate", "share"].map(refusals);
+        AccountCounters { requests, read_bytes, written_bytes, over_quota, over_rate, over_share }
+    }
 }
 
 /// Of access logs.
@@ -71,8 +112,12 @@ impl Default for Figures {
             received_bytes: Counter::default(),
             sent_bytes: Counter::default(),
             connections: Gauge::default(),
+            errors: Counter::default(),
+            latencies: Arc::new([const { AtomicU64::new(0) }; _]),
+            trace: Arc::default(),
             events: EventFigures::default(),
             logs: LogFigures::default(),
+            accounts: AccountFigures::default(),
         }
     }
 }
@@ -92,6 +137,22 @@ impl Figures {
     pub(crate) fn count(&self, operation: &'static str, status: StatusCode, took: Duration) {
         self.requests.get_or_create(&ResponseLabels { operation, status: status.as_u16() }).inc();
         self.seconds.get_or_create(&OperationLabels { operation }).observe(took.as_secs_f64());
+        self.latencies[traffic::bucket_of(took)].fetch_add(1, Ordering::Relaxed);
+        if status.is_server_error() && status != StatusCode::NOT_IMPLEMENTED {
+            self.errors.inc();
+        }
+    }
+
+    /// All traffic since the start.
+    pub fn traffic(&self) -> Traffic {
+        let latencies = (0..).zip(self.latencies.iter().map(|count| count.load(Ordering::Relaxed))).filter(|(_, count)| *count > 0);
+        let (received_bytes, sent_bytes) = (self.received_bytes.get(), self.sent_bytes.get());
+        Traffic { errors: self.errors.get(), received_bytes, sent_bytes, latencies: latencies.collect() }
+    }
+
+    /// The latest requests.
+    pub fn trace(&self) -> &Arc<Trace> {
+        &self.trace
     }
 
     /// Call `listener` for each successful request with whether it changed something and how long it took. Only the first listener is kept.
@@ -118,6 +179,14 @@ impl Figures {
         registry.register("s3_received_bytes", "From clients, with heads", self.received_bytes.clone());
         registry.register("s3_sent_bytes", "To clients, with heads", self.sent_bytes.clone());
         registry.register("s3_connections", "Connections of clients", self.connections.clone());
+        registry.register("account_requests", "Requests, by account", self.accounts.requests.clone());
+        registry.register("account_read_bytes", "Of objects that were read, by account", self.accounts.read_bytes.clone());
+        registry.register(
+            "account_written_bytes",
+            "Of objects and parts that were uploaded or copied",
+            self.accounts.written_bytes.clone(),
+        );
+        registry.register("account_refusals", "Requests above a quota, a rate limit or a fair share", self.accounts.refusals.clone());
         registry.register("events_waiting", "Events that wait in the partitions that this node leads", self.events.waiting.clone());
         registry.register(
             "events_dropped",

@@ -161,7 +161,7 @@ impl BucketRow {
 }
 
 /// By the rows themselves, not by the counts.
-fn is_empty(rows: &impl Read, bucket: BucketId) -> bool {
+pub(crate) fn is_empty(rows: &impl Read, bucket: BucketId) -> bool {
     [keys::OBJECTS, keys::UPLOADS].into_iter().all(|family| {
         let range = keys::prefixed(family, bucket, "");
         rows.first_in(&range.start, &range.end).is_none()

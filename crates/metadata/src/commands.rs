@@ -103,11 +103,7 @@ impl Command {
             Command::Rebind(_) => VERSION_4,
             Command::SeedUsage { .. } => VERSION_4,
             Command::SetLifecycle { lifecycle, .. } if lifecycle.has_transitions() => VERSION_4,
-            _ if prefixed::split::<Terms>(encoded)
-                .is_ok_and(|(terms, _)| terms.extra.has_class()) =>
-            {
-                VERSION_4
-            }
+            _ if prefixed::split::<Terms>(encoded).is_ok_and(|(terms, _)| terms.extra.has_class()) => VERSION_4,
             _ if prefixed::has_prefix(encoded) => VERSION_3,
             Command::SetProtection { .. } | Command::SetAcl { .. } | Command::SetLock { .. } => VERSION_3,
             Command::SetEventRules { .. } | Command::RemoveEvents { .. } | Command::Rewrap { .. } => VERSION_3,

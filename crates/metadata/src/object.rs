@@ -79,7 +79,7 @@ pub(crate) fn delete(
     extra.unwrap_or_default().lock.check_removal(terms.time, terms.bypass)?;
     let revision = next_revision(rows)?;
     let marker = object(&old).is_none();
-    versions::remove(rows, bucket, key, &mut row, old, revision);
+    versions::remove(rows, bucket, key, &mut row, old, revision)?;
     bucket::store(rows, bucket, &row);
     Ok(AppliedWrite { revision, replaced: true, version: deletion.version, marker })
 }

@@ -26,7 +26,7 @@ use crate::rows::{
 };
 use crate::{
     CompletedUpload, Completion, Error, Extra, NamedPart, Part, Time, Upload, blob, blobs_of, bucket, garbage, keys, object, protection,
-    tags, versions,
+    tags, usage, versions,
 };
 
 /// Results of completed uploads that a partition keeps; the oldest, by revision, goes first.
@@ -75,7 +75,9 @@ pub(crate) fn put_part(rows: &mut RowsMut<'_>, bucket: BucketId, key: &str, uplo
     let revision = next_revision(rows)?;
     let home = Home::of(bucket, key);
     let part_key = keys::part(upload, part.number);
-    if let Some(old) = rows.row::<PartRow>(&part_key)? {
+    let old = rows.row::<PartRow>(&part_key)?;
+    usage::count_part(rows, bucket, key, upload, old.as_ref().map_or(0, |old| old.part.bytes), part.bytes)?;
+    if let Some(old) = old {
         probe!("part-uploaded-again");
         if let Body::Blobs(blobs) = old.part.body
             && !blobs.is_empty()
@@ -131,6 +133,7 @@ pub(crate) fn complete(
     };
     rows.remove(&keys::upload(bucket, key, upload));
     row.uploads = row.uploads.saturating_sub(1);
+    usage::end_upload(rows, bucket, key, upload)?;
     versions::add(rows, bucket, key, &mut row, newest, &Version::Object(record.clone()), &extra)?;
     bucket::store(rows, bucket, &row);
     if !unnamed.is_empty() {
@@ -187,6 +190,7 @@ fn give_up(rows: &mut RowsMut<'_>, bucket: BucketId, key: &str, upload: UploadId
     let revision = next_revision(rows)?;
     rows.remove(&keys::upload(bucket, key, upload));
     row.uploads = row.uploads.saturating_sub(1);
+    usage::end_upload(rows, bucket, key, upload)?;
     let parts = keys::parts(upload, 0);
     if rows.first(&parts.start, &parts.end).is_some() {
         garbage::queue(rows, revision, garbage::REPLACED, Home::of(bucket, key), GarbageContent::Upload(upload));

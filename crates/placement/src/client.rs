@@ -21,6 +21,7 @@ mod relocation;
 mod roles;
 mod roster;
 mod session;
+mod tenants;
 mod watching;
 
 use crate::cache::CacheLookup;

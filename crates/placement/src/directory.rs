@@ -142,6 +142,15 @@ impl Edit {
         self.rows.insert(key::<R>(name), Some(EncodedRow::of(row)));
     }
 
+    /// For a table in which a missing row means the default: write or remove the row, if that changes it.
+    pub fn put_unless_default<R: Row + Default + PartialEq>(&mut self, directory: &Directory, name: &str, row: &R) {
+        match (*row != R::default()).then_some(row) {
+            wanted if wanted == directory.get::<R>(name).as_deref() => {}
+            Some(row) => self.put(name, row),
+            None => self.remove::<R>(name),
+        }
+    }
+
     /// Remove a row, if it exists.
     pub fn remove<R: Row>(&mut self, name: &str) {
         self.rows.insert(key::<R>(name), None);

@@ -32,6 +32,7 @@ pub mod scheme_choice;
 pub mod service;
 mod shard_balance;
 pub mod stand_in;
+pub mod tenants;
 mod upload_expiry;
 mod voter_balance;
 

@@ -4,6 +4,7 @@ use super::Source;
 use crate::overview::Labels;
 use crate::report::{DriveReport, Report};
 use crate::serving::HeldBytes;
+use crate::usage::AccountUsage;
 use prometheus_client::encoding::{EncodeMetric, MetricEncoder, NoLabelSet, prometheus_text};
 use prometheus_client::metrics::MetricType;
 use prometheus_client::registry::Registry;
@@ -56,8 +57,24 @@ impl Page {
     }
 }
 
+/// A figure that is unknown has no line.
+fn accounts(page: &mut Page, accounts: &[AccountUsage]) {
+    let mut gauges = |name: &str, help: &str, figure: fn(&AccountUsage) -> Option<f64>| {
+        let lines = accounts.iter().filter_map(|it| Some((vec![("account", it.account.clone())], figure(it)?)));
+        page.gauges(name, help, lines.collect());
+    };
+    gauges("account_bytes", "Of all versions and unfinished parts", |it| Some(it.usage.as_ref()?.bytes as f64));
+    gauges("account_objects", "All versions, without delete markers", |it| Some(it.usage.as_ref()?.objects as f64));
+    gauges("account_buckets", "Buckets that the account owns", |it| Some(it.buckets as f64));
+    gauges("account_quota_used_ratio", "Of the account's fullest quota; 0 without one", |it| {
+        let usage = it.usage.as_ref()?;
+        let all = [(usage.bytes, it.quota.bytes), (usage.objects + usage.uploads, it.quota.objects), (it.buckets, it.quota.buckets)];
+        Some(all.into_iter().filter_map(|(used, quota)| Some(used as f64 / quota?.max(1) as f64)).fold(0.0, f64::max))
+    });
+}
+
 impl Source {
-    pub(super) fn page(&self) -> String {
+    pub(super) fn page(&self, usage: &[AccountUsage]) -> String {
         let mut page = Page(Registry::with_prefix("keepstone"));
         let report = self.reporter.report();
         self.process(&mut page, &report);
@@ -67,7 +84,11 @@ impl Source {
         page.counter("scrubbed_bytes", "Verified on drives of this node", report.scrubbed_bytes);
         page.counter("scrub_damaged_shards", "Damaged shards that scrubs met", report.found_damaged);
         page.gauge("damaged_slots", "Slots that are to be made anew, some of each drive at most", report.damaged_slots.len() as f64);
+        let certificate = self.ready.borrow().iter().flatten().find_map(|served| Some(served.tls.as_ref()?.certificate()));
+        let end_s = certificate.map_or(0, |certificate| certificate.valid_ms().end / 1000);
+        page.gauge("certificate_expiry_timestamp_seconds", "When the served TLS certificate ends; 0 if none is served", end_s as f64);
         self.groups(&mut page);
+        accounts(&mut page, usage);
         if let Some(served) = self.ready.borrow().iter().flatten().next() {
             served.figures.register(&mut page.0);
         }

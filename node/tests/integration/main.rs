@@ -40,6 +40,7 @@ mod shrinking;
 mod slow_slots;
 mod small_clusters;
 mod space;
+mod tenants;
 mod three_zones;
 mod tls;
 mod transitions;

@@ -48,6 +48,7 @@ mod tidiness;
 mod time;
 mod unreadable;
 mod upkeep;
+mod usage;
 mod volumes;
 mod witness;
 mod works;

@@ -137,6 +137,7 @@ fn partition(rows: &MemoryRows) -> Vec<String> {
     let ReferencedBlobs { blobs, mut found } = named;
     found.extend(indexed(rows, &blobs));
     found.extend(counts(rows, &counted, newest));
+    found.extend(super::usage::differences(rows));
     each(rows, keys::NULLS, |key, revision: Revision| {
         if nulls.remove(&key[1..]).is_none_or(|(is, _)| is != revision) {
             found.push(format!("a null version of revision {} is named, and is not there", revision.0));

@@ -166,6 +166,11 @@ impl Spool {
                     tracing::warn!(bucket = object.bucket, count, "dropping lines of access logs: their target bucket was deleted");
                     &figures.dropped
                 }
+                // Kept, they would fill the spool that all accounts share.
+                Err(error) if error.code().as_str() == "QuotaExceeded" => {
+                    tracing::warn!(bucket = object.bucket, count, "dropping lines of access logs: their target bucket is at its quota");
+                    &figures.dropped
+                }
                 Err(error) => {
                     tracing::warn!(bucket = object.bucket, code = error.code().as_str(), "cannot store access logs; will retry");
                     return false;

@@ -5,6 +5,7 @@
 use super::read::{Cursor, Error, ReadPath, Source};
 use super::window::Window;
 use crate::connection::seats::Seat;
+use crate::tenants::tenant::Tenant;
 use bytes::Bytes;
 use futures::Stream;
 use runtime::task::Task;
@@ -27,10 +28,17 @@ pub struct Pieces {
 
 impl Pieces {
     /// Stream `range` of the source. Returns once the first piece is fetched. `seat` is that of the client's connection.
-    pub(crate) async fn open(path: &Arc<ReadPath>, source: Source, range: Range<u64>, seat: Option<Arc<Seat>>) -> Result<Pieces, Error> {
+    pub(crate) async fn open(
+        path: &Arc<ReadPath>,
+        source: Source,
+        range: Range<u64>,
+        seat: Option<Arc<Seat>>,
+        tenant: Option<Arc<Tenant>>,
+    ) -> Result<Pieces, Error> {
         let remaining = range.end - range.start;
         let window = Window::open(range.clone(), path.share(remaining), seat);
         let mut cursor = path.cursor(source, range);
+        cursor.tenant = tenant;
         cursor.fill(&window).await?;
         Ok(Pieces { window, cursor: Some(cursor), fetching: None, failure: None, remaining })
     }

@@ -5,6 +5,7 @@ use crate::encryption::cipher::{CHUNK_BYTES, Encryptor, chunks_per_blob};
 use crate::gate::framing::Framing;
 use crate::memory::transfers::Arrival;
 use crate::request::RequestFacts;
+use crate::tenants::tenant::Tenant;
 use bytes::Bytes;
 use futures::stream::{BoxStream, Peekable};
 use futures::{StreamExt, TryStreamExt};
@@ -30,6 +31,8 @@ pub struct IncomingBody {
     /// Bytes that were taken, before any encryption.
     taken: u64,
     encryptor: Option<Encryptor>,
+    /// Whose allowance it spends.
+    pub(crate) tenant: Option<Arc<Tenant>>,
 }
 
 impl IncomingBody {
@@ -58,6 +61,7 @@ impl IncomingBody {
             awaited: bytes,
             arrival,
             counts: facts.is_none(),
+            tenant: facts.and_then(|facts| facts.seat.tenant()),
             taken: 0,
             encryptor: None,
         }
@@ -75,6 +79,7 @@ impl IncomingBody {
             awaited: bytes,
             arrival: Arc::default(),
             counts: false,
+            tenant: None,
             taken: 0,
             encryptor: None,
         }
@@ -116,6 +121,9 @@ impl IncomingBody {
         let room = self.encryptor.as_ref().map_or(size - blob.len(), Encryptor::room);
         let piece = self.next(room).await?;
         self.taken += piece.len() as u64;
+        if let Some(tenant) = &self.tenant {
+            tenant.counters.written_bytes.inc_by(piece.len() as u64);
+        }
         let ends = self.remaining() == 0;
         match &mut self.encryptor {
             Some(encryptor) => encryptor.append(blob, &piece, ends),

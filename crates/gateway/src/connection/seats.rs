@@ -1,9 +1,10 @@
 //! Seats: each connection holds one of a limited number. This file decides which connection is evicted when all are taken.
 //!
 //! Always holds: an authenticated connection keeps its seat while it has an active request. Unauthenticated connections are evicted first,
-//! oldest first. Then come idle ones, longest idle first.
+//! oldest first. Then come idle ones, longest idle first. Last, a connection of the busiest tenant ends after its request.
 
 use crate::body::BodyWatch;
+use crate::tenants::tenant::{QUIET_REQUESTS_MAX, Tenant, TenantRequest};
 use runtime::sync::Notify;
 use runtime::time::{self, Instant};
 use std::collections::VecDeque;
@@ -27,6 +28,7 @@ pub(crate) struct Seat {
     /// Bytes of a response wait for the client.
     writing: AtomicBool,
     stage: Mutex<Stage>,
+    request: Mutex<Option<TenantRequest>>,
     leave: Mutex<Option<Eviction>>,
     asked: Notify,
 }
@@ -61,6 +63,7 @@ impl Seat {
             proved: AtomicBool::new(false),
             writing: AtomicBool::new(false),
             stage: Mutex::new(Stage::Idle(now)),
+            request: Mutex::default(),
             leave: Mutex::default(),
             asked: Notify::new(),
         })
@@ -69,6 +72,16 @@ impl Seat {
     /// A request of this connection was verified.
     pub fn keep(&self) {
         self.proved.store(true, Ordering::Relaxed);
+    }
+
+    /// Count the request under way for a tenant, until its response has ended.
+    pub fn set_request(&self, request: Option<TenantRequest>) {
+        *self.request.lock().expect("nothing panics under this lock") = request;
+    }
+
+    /// The tenant of the request under way, once it is known.
+    pub fn tenant(&self) -> Option<Arc<Tenant>> {
+        self.request.lock().expect("nothing panics under this lock").as_ref().map(|request| request.tenant().clone())
     }
 
     /// Bytes have come.
@@ -149,6 +162,7 @@ impl ActiveRequest {
 
 impl Drop for ActiveRequest {
     fn drop(&mut self) {
+        self.0.set_request(None);
         *self.0.stage() = Stage::Idle(time::now());
     }
 }
@@ -159,11 +173,13 @@ pub(crate) struct Seats {
     /// In the order in which they were taken; those of connections that have ended cannot be upgraded.
     taken: VecDeque<Weak<Seat>>,
     is_shortage_told: bool,
+    /// Whether a shortage is logged with advice for the S3 port.
+    pub is_of_s3: bool,
 }
 
 impl Seats {
     pub fn new(limit: usize) -> Seats {
-        Seats { limit, taken: VecDeque::new(), is_shortage_told: false }
+        Seats { limit, taken: VecDeque::new(), is_shortage_told: false, is_of_s3: true }
     }
 
     /// A place for a connection, one of `connections` by now.
@@ -181,13 +197,14 @@ impl Seats {
 
     /// All seats are taken and one more is needed: evict the most dispensable connection, if any.
     pub fn make_room(&mut self) {
-        if !std::mem::replace(&mut self.is_shortage_told, true) {
+        if self.is_of_s3 && !std::mem::replace(&mut self.is_shortage_told, true) {
             tracing::warn!(
                 limit = self.limit,
                 "the S3 connection limit is reached: idle connections are closed, and new clients wait if none is idle. \
                  Raise `connections_max` under `[s3]`, or `--connections-max` of `keepstone up`"
             );
         }
+        let mut busiest: Option<(usize, usize)> = None;
         let mut longest: Option<(Instant, usize)> = None;
         for (index, seat) in self.taken.iter().enumerate() {
             let Some(seat) = seat.upgrade() else { continue };
@@ -196,6 +213,8 @@ impl Seats {
                 self.taken.remove(index);
                 return seat.ask(Eviction::AtOnce("it was not authenticated, and the connection limit was reached"));
             }
+            busiest =
+                busiest.max(seat.tenant().map(|tenant| (tenant.requests(), index)).filter(|(requests, _)| *requests > QUIET_REQUESTS_MAX));
             if let Some(since) = seat.idle_since()
                 && longest.is_none_or(|(longest, _)| since < longest)
             {
@@ -204,6 +223,8 @@ impl Seats {
         }
         if let Some(seat) = longest.and_then(|(_, index)| self.taken.remove(index)).and_then(|seat| seat.upgrade()) {
             runtime::probe!("idle-connection-gave-way");
+            seat.ask(Eviction::BetweenRequests);
+        } else if let Some(seat) = busiest.and_then(|(_, index)| self.taken.remove(index)?.upgrade()) {
             seat.ask(Eviction::BetweenRequests);
         }
     }
@@ -215,6 +236,21 @@ mod tests {
     use super::*;
     use futures::FutureExt;
     use runtime::process::block_on;
+
+    #[test]
+    fn a_busy_account_gives_up_one_connection_after_its_request() {
+        use crate::tenants::{Payer, Tenants};
+        let (mut seats, tenants) = (Seats::new(10), Tenants::new(100, Default::default()));
+        let requests = [1, 1, 1, 1, 1, 1, 1, 1, 1, 2].map(|account| {
+            let (seat, payer) = (seats.take(10), Payer::Signer(access::AccountId(account)));
+            seat.keep();
+            seat.set_request(tenants.admit(payer, Default::default(), || true).now_or_never().unwrap().ok());
+            (account, seat.begin(Arc::default()))
+        });
+        seats.make_room();
+        let asked = requests.iter().filter_map(|(account, request)| Some((*account, request.0.asked().now_or_never()?)));
+        assert_eq!(Vec::from_iter(asked), [(1, Eviction::BetweenRequests)]);
+    }
 
     #[test]
     fn strangers_go_first_then_the_longest_idle_and_never_who_works() {

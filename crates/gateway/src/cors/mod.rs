@@ -187,7 +187,7 @@ mod tests {
             let placement = placement::Client::new(rpc.clone(), consensus::Client::new(rpc, Vec::new()));
             let identities = Identity::new("key", "secret").into();
             let gate = Gate { identities, region: "us-east-1".into(), hosts: Hosts::default(), presigned_v2: true };
-            let screen = Screen::new(&gate);
+            let screen = Screen::new(&gate, crate::tenants::Tenants::new(1, Default::default()));
             let mut turns = Vec::new();
             while let Ok(turn) = screen.anonymous_turn(&placement, "other", Duration::from_millis(50)).await {
                 turns.push(turn.unwrap());

@@ -7,11 +7,14 @@
 //! - Small requests never queue behind blobs.
 //! - Reads take at most half of the large share, so slow readers cannot starve writers. Copies also take at most half, blob by blob.
 //! - While requests wait, the slowest transfers must release memory.
+//! - A busy tenant has one place in the queue of each share, however many of its requests wait. Beside other tenants it also leaves a
+//!   quarter of each share free, so that they need not wait at all.
 
 use super::share::Share;
 use super::transfers::Transfers;
-use runtime::sync::{OwnedSemaphorePermit, Semaphore};
-use runtime::time::Instant;
+use crate::tenants::tenant::Tenant;
+use runtime::sync::{Notify, OwnedSemaphorePermit, Semaphore};
+use runtime::time::{Instant, timeout_at};
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -27,6 +30,10 @@ const SMALL_SHARE: usize = 8;
 const BEGINNINGS_MIN: usize = 16;
 /// How often a waiting request looks for transfers that could release memory.
 const RELIEF_PAUSE: Duration = Duration::from_millis(50);
+/// A busy tenant leaves each share divided by this to others.
+const HEADROOM_SHARE: usize = 4;
+/// After this long at the head of its line it queues like any other: quiet tenants or slow clients may hold the rest.
+const HEADROOM_WAIT: Duration = Duration::from_millis(250);
 
 impl Share {
     /// Whether memory released from `other` helps a request that waits for this share.
@@ -35,8 +42,22 @@ impl Share {
     }
 }
 
-/// The memory limit and its pools.
+/// The memory limit, as one tenant or the store itself meets it.
 pub struct Admission {
+    pools: Arc<Pools>,
+    tenant: Option<Arc<Tenant>>,
+}
+
+impl std::ops::Deref for Admission {
+    type Target = Pools;
+
+    fn deref(&self) -> &Pools {
+        &self.pools
+    }
+}
+
+/// What all tenants share.
+pub struct Pools {
     beginnings: Option<Pool>,
     small: Pool,
     large: Pool,
@@ -54,14 +75,20 @@ struct Pool {
     /// Units that are waited for.
     wanted: AtomicUsize,
     /// Units in leases. The semaphore cannot tell: it also counts as taken what it has set aside for the first in line.
-    leased: Arc<AtomicUsize>,
+    leased: Arc<LeasedUnits>,
+}
+
+#[derive(Debug, Default)]
+struct LeasedUnits {
+    count: AtomicUsize,
+    released: Notify,
 }
 
 /// Units of one pool, given back on drop.
 #[derive(Debug)]
 struct Lease {
     permit: OwnedSemaphorePermit,
-    leased: Arc<AtomicUsize>,
+    leased: Arc<LeasedUnits>,
 }
 
 impl Lease {
@@ -73,7 +100,8 @@ impl Lease {
 
 impl Drop for Lease {
     fn drop(&mut self) {
-        self.leased.fetch_sub(self.permit.num_permits(), Ordering::Relaxed);
+        self.leased.count.fetch_sub(self.permit.num_permits(), Ordering::Relaxed);
+        self.leased.released.notify_one();
     }
 }
 
@@ -123,14 +151,48 @@ impl Pool {
     }
 
     fn lease(&self, permit: OwnedSemaphorePermit) -> Lease {
-        self.leased.fetch_add(permit.num_permits(), Ordering::Relaxed);
+        self.leased.count.fetch_add(permit.num_permits(), Ordering::Relaxed);
         Lease { permit, leased: self.leased.clone() }
     }
 
     /// Bytes that must be released before all waiting requests fit.
     fn shortage(&self) -> usize {
-        let claimed = self.leased.load(Ordering::Relaxed) + self.wanted.load(Ordering::Relaxed);
+        let claimed = self.leased.count.load(Ordering::Relaxed) + self.wanted.load(Ordering::Relaxed);
         claimed.saturating_sub(self.units as usize).saturating_mul(UNIT)
+    }
+
+    /// Whether a busy tenant that takes `bytes` leaves enough to others.
+    fn has_headroom(&self, busy: &Tenant, bytes: usize) -> bool {
+        let (leased, all) = (self.leased.count.load(Ordering::Relaxed), self.units as usize);
+        leased == 0 || leased + self.units_of(bytes) as usize <= all - all / HEADROOM_SHARE || !busy.has_company()
+    }
+
+    fn try_take_for(&self, busy: Option<&Tenant>, bytes: usize) -> Option<(Lease, u32)> {
+        let has_waiters =
+            |busy: &Tenant| self.wanted.load(Ordering::Relaxed) > 0 && busy.memory_lines[self.share as usize].try_lock().is_err();
+        if busy.is_some_and(|busy| has_waiters(busy) || !self.has_headroom(busy, bytes)) { None } else { self.try_take(bytes) }
+    }
+
+    async fn take_for(
+        &self,
+        busy: Option<&Tenant>,
+        bytes: usize,
+        deadline: Instant,
+        transfers: &Transfers,
+    ) -> Result<(Lease, u32), MemoryExhaustion> {
+        let Some(busy) = busy else { return self.take(bytes, deadline, transfers).await };
+        if let Some(taken) = self.try_take_for(Some(busy), bytes) {
+            return Ok(taken);
+        }
+        let waiting = PoolWaiter::enter(self, self.units_of(bytes));
+        let _first = timeout_at(deadline, busy.memory_lines[self.share as usize].lock()).await.map_err(|_| MemoryExhaustion)?;
+        let until = deadline.min(runtime::time::now() + HEADROOM_WAIT);
+        while !self.has_headroom(busy, bytes) && runtime::time::now() < until {
+            transfers.relieve(self.share, self.shortage());
+            _ = timeout_at(until, self.leased.released.notified()).await;
+        }
+        drop(waiting);
+        self.take(bytes, deadline, transfers).await
     }
 
     async fn take(&self, bytes: usize, deadline: Instant, transfers: &Transfers) -> Result<(Lease, u32), MemoryExhaustion> {
@@ -162,14 +224,24 @@ impl Admission {
         let small = bytes_max / SMALL_SHARE;
         let beginnings = (small >= BEGINNINGS_MIN * beginning).then(|| Pool::of(Share::Beginnings, small));
         let large = bytes_max - small - beginnings.as_ref().map_or(0, |_| small);
-        Admission {
+        let pools = Pools {
             beginnings,
             small: Pool::of(Share::Small, small),
             large: Pool::of(Share::Large, large),
             reads: Pool::of(Share::Reads, large / 2),
             copies: Pool::of(Share::Copies, large / 2),
             transfers: Transfers::default(),
-        }
+        };
+        Admission { pools: Arc::new(pools), tenant: None }
+    }
+
+    /// The same memory, for the requests of `tenant`.
+    pub(crate) fn for_tenant(&self, tenant: Option<Arc<Tenant>>) -> Admission {
+        Admission { pools: self.pools.clone(), tenant }
+    }
+
+    fn busy(&self) -> Option<&Tenant> {
+        self.tenant.as_deref().filter(|tenant| tenant.is_busy())
     }
 
     /// Bytes that are admitted at present.
@@ -200,7 +272,7 @@ impl Admission {
     /// Take `bytes` for the beginning of an upload; waits in line. The holder may then wait for the rest of a blob.
     pub async fn begin(&self, bytes: usize, deadline: Instant) -> Result<AdmittedMemory, MemoryExhaustion> {
         let Some(pool) = &self.beginnings else { return self.write(bytes, deadline).await };
-        let (lease, units) = pool.take(bytes, deadline, &self.transfers).await?;
+        let (lease, units) = pool.take_for(self.busy(), bytes, deadline, &self.transfers).await?;
         Ok(AdmittedMemory { leases: vec![lease], units })
     }
 
@@ -210,13 +282,13 @@ impl Admission {
         if pool.semaphore.available_permits().saturating_mul(UNIT) < bytes.saturating_add(spare) {
             return None;
         }
-        let (lease, units) = pool.try_take(bytes)?;
+        let (lease, units) = pool.try_take_for(self.busy(), bytes)?;
         Some(AdmittedMemory { leases: vec![lease], units })
     }
 
     /// Take `bytes` for a write; waits in line. The caller holds nothing admitted but a beginning.
     pub async fn write(&self, bytes: usize, deadline: Instant) -> Result<AdmittedMemory, MemoryExhaustion> {
-        let (lease, units) = self.pool(bytes).take(bytes, deadline, &self.transfers).await?;
+        let (lease, units) = self.pool(bytes).take_for(self.busy(), bytes, deadline, &self.transfers).await?;
         Ok(AdmittedMemory { leases: vec![lease], units })
     }
 
@@ -232,8 +304,8 @@ impl Admission {
     async fn take_narrowed(&self, narrow: &Pool, bytes: usize, deadline: Instant) -> Result<AdmittedMemory, MemoryExhaustion> {
         // Both counts are cut to the smaller pool, so that they can be given back together.
         let bytes = bytes.min(narrow.units as usize * UNIT);
-        let (narrowed, units) = narrow.take(bytes, deadline, &self.transfers).await?;
-        let (lease, _) = self.large.take(bytes, deadline, &self.transfers).await?;
+        let (narrowed, units) = narrow.take_for(self.busy(), bytes, deadline, &self.transfers).await?;
+        let (lease, _) = self.large.take_for(self.busy(), bytes, deadline, &self.transfers).await?;
         Ok(AdmittedMemory { leases: vec![narrowed, lease], units })
     }
 
@@ -248,19 +320,19 @@ impl Admission {
     /// Take `bytes` of `share` for a read if they are free now.
     pub fn try_read(&self, share: Share, bytes: usize) -> Option<AdmittedMemory> {
         if share == Share::Small {
-            let (lease, units) = self.small.try_take(bytes)?;
+            let (lease, units) = self.small.try_take_for(self.busy(), bytes)?;
             return Some(AdmittedMemory { leases: vec![lease], units });
         }
         let bytes = bytes.min(self.reads.units as usize * UNIT);
-        let (narrow, units) = self.reads.try_take(bytes)?;
-        let (lease, _) = self.large.try_take(bytes)?;
+        let (narrow, units) = self.reads.try_take_for(self.busy(), bytes)?;
+        let (lease, _) = self.large.try_take_for(self.busy(), bytes)?;
         Some(AdmittedMemory { leases: vec![narrow, lease], units })
     }
 
     /// Take `bytes` of `share` for a read; waits in line.
     pub async fn read(&self, share: Share, bytes: usize, deadline: Instant) -> Result<AdmittedMemory, MemoryExhaustion> {
         if share == Share::Small {
-            let (lease, units) = self.small.take(bytes, deadline, &self.transfers).await?;
+            let (lease, units) = self.small.take_for(self.busy(), bytes, deadline, &self.transfers).await?;
             return Ok(AdmittedMemory { leases: vec![lease], units });
         }
         self.take_narrowed(&self.reads, bytes, deadline).await

@@ -50,6 +50,7 @@ impl Operations {
             ..self.access_of_new(owner, &req.headers).await?
         };
         let acl = StatedAcl::of_headers(&req.headers)?.map(|_| settings.acl.clone());
+        let _reserved = self.reserve_bucket(owner, &input.bucket).await?;
         match self.buckets.create(&input.bucket, owner, settings, tags).await {
             // S3's first region answers as if it had just been created: scripts count on it.
             Err(error) if error.code() == &S3ErrorCode::BucketAlreadyOwnedByYou && self.region == FIRST_REGION && !is_tagged => {

@@ -20,6 +20,7 @@ use crate::gate::operation::{Content, Operation};
 use crate::grants::StatedAcl;
 use crate::owners::Owners;
 use crate::request::RequestFacts;
+use crate::tenants::tenant::Tenant;
 
 /// An upload keeps its initiator's id among its headers, under this name, which no header can have.
 const INITIATOR_ID: &str = "aws:userid";
@@ -115,6 +116,11 @@ impl Permit {
     /// `None`: the store acts by itself.
     pub fn facts(&self) -> Option<&RequestFacts> {
         self.client().map(|client| &client.head.facts)
+    }
+
+    /// Whose allowance the request spends. `None`: the store acts by itself.
+    pub fn tenant(&self) -> Option<Arc<Tenant>> {
+        self.facts()?.seat.tenant()
     }
 
     fn client(&self) -> Option<&Client> {

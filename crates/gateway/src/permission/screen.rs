@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use access::Caller;
-use http::{Extensions, HeaderMap, Uri};
+use http::{Extensions, HeaderMap, HeaderValue, Uri, header};
 use placement::BucketView;
 use runtime::sync::{Semaphore, SemaphorePermit};
 use runtime::time;
@@ -19,11 +19,13 @@ use super::values::Head;
 use crate::auth::identity::{Identities, stray_token};
 use crate::auth::sessions;
 use crate::buckets::soon;
+use crate::connection::seats::Seat;
 use crate::error;
 use crate::gate::Gate;
 use crate::gate::operation::{Content, Operation};
 use crate::gate::signing::Mechanism;
 use crate::request::{FormSigner, RequestFacts};
+use crate::tenants::{Excess, Payer, Tenants};
 
 /// Look-ups of uncached buckets that anonymous callers may have under way. Each is a read of the root group.
 const ANONYMOUS_LOOKUPS_MAX: usize = 8;
@@ -34,15 +36,17 @@ const ANONYMOUS_DOCUMENT_BYTES_MAX: usize = 16 << 20;
 pub(crate) struct Screen {
     identities: Identities,
     region: String,
+    tenants: Tenants,
     anonymous_lookups: Semaphore,
     anonymous_documents: Arc<Semaphore>,
 }
 
 impl Screen {
-    pub fn new(gate: &Gate) -> Screen {
+    pub fn new(gate: &Gate, tenants: Tenants) -> Screen {
         Screen {
             identities: gate.identities.clone(),
             region: gate.region.clone(),
+            tenants,
             anonymous_lookups: Semaphore::new(ANONYMOUS_LOOKUPS_MAX),
             anonymous_documents: Arc::new(Semaphore::new(ANONYMOUS_DOCUMENT_BYTES_MAX)),
         }
@@ -68,6 +72,10 @@ impl Screen {
             None if form.is_some() || facts.mechanism == Mechanism::Anonymous => Arc::new(Caller::anonymous()),
             None => return Err(error::access_denied()),
         };
+        let seat = facts.seat.clone();
+        if let Some(account) = caller.account() {
+            self.charge(&seat, Payer::Signer(account)).await?;
+        }
         let (operation, path, is_anonymous) = (facts.operation, facts.path.clone(), caller.account().is_none());
         let head = Head::new(facts, uri, headers, &self.region);
         let overrides = head.query.iter().any(|(name, _)| name.starts_with("response-"));
@@ -83,7 +91,11 @@ impl Screen {
                 if let Some(facts) = permit.facts() {
                     facts.notes.bucket(&view);
                 }
+                let owner = view.owner();
                 permit.screen_bucket(view).await?;
+                if is_anonymous {
+                    self.charge(&seat, Payer::VisitorOf(owner)).await?;
+                }
             }
             _ if is_anonymous => return Err(error::access_denied()),
             (Some(_), None) => {}
@@ -96,6 +108,22 @@ impl Screen {
         }
         extensions.insert(Arc::new(permit));
         Ok(())
+    }
+
+    /// Count the request against its payer's rate limit and share. One that passes the screen several times counts once.
+    async fn charge(&self, seat: &Seat, payer: Payer) -> S3Result<()> {
+        let Some(placement) = self.identities.placement().filter(|_| seat.tenant().is_none()) else { return Ok(()) };
+        let (Payer::Signer(account) | Payer::VisitorOf(account)) = payer;
+        let directory = placement.directory_for_limits().await;
+        let limit = directory.as_ref().map(|directory| directory.rate_limit(account)).unwrap_or_default();
+        let admitted = self.tenants.admit(payer, limit, || directory.is_some_and(|directory| directory.accounts().len() > 1)).await;
+        admitted.map(|request| seat.set_request(Some(request))).map_err(|excess| match excess {
+            Excess::Rate => s3_error!(SlowDown, "The account's rate limit is reached. Please reduce your request rate."),
+            Excess::Connections => crate::revision::with_headers(
+                s3_error!(SlowDown, "The account has more than its share of this node's connections. Please send fewer requests at once."),
+                HeaderMap::from_iter([(header::CONNECTION, HeaderValue::from_static("close"))]),
+            ),
+        })
     }
 
     /// Replace the permit once the document was read. A client can draw that out for hours, and its key or rights may end meanwhile.

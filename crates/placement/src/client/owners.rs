@@ -8,6 +8,7 @@ use crate::commands::{Command, Reply, applied_somehow};
 use crate::directory::{Directory, Edit, Row};
 use crate::roles::Role;
 use crate::rows::{Identity, SALT_BYTES};
+use crate::tenants::{Quota, RateLimit};
 use access::{AccountId, Kind, Policy};
 use runtime::time::Instant;
 
@@ -60,6 +61,8 @@ impl Client {
                 edit.remove_principal::<User>(row);
             }
             edit.remove::<Account>(&id.to_string());
+            edit.put_unless_default(directory, &id.to_string(), &Quota::default());
+            edit.put_unless_default(directory, &id.to_string(), &RateLimit::default());
             Ok(())
         })
         .await

@@ -6,6 +6,7 @@ use crate::blobs::window::{CHUNK_BYTES, Window};
 use crate::encryption::cipher::Decryptor;
 use crate::encryption::keys::ObjectKey;
 use crate::memory::transfers::Transfer;
+use crate::tenants::tenant::{Direction, Tenant};
 use bytes::{Bytes, BytesMut};
 use protocol::encryption::Salt;
 use protocol::{BlobRef, Body, Home};
@@ -34,6 +35,10 @@ pub struct Cursor {
     next_part: usize,
     next_start: u64,
     _reading: ActiveRead,
+    /// Whose allowance [`Cursor::fill`] spends.
+    pub(crate) tenant: Option<Arc<Tenant>>,
+    /// Up to where that has paid. Bytes that are fetched again are free.
+    paid_to: Option<u64>,
 }
 
 /// A blob or an inline body. Positions in it are those of the plain text.
@@ -69,7 +74,19 @@ impl Cursor {
         let home = Home::of(source.bucket.id, &source.key);
         let _reading = path.under_way.begin();
         let (position, end) = (range.start, range.end);
-        let mut cursor = Cursor { path, home, position, end, segments: VecDeque::new(), next_part: 0, next_start: 0, _reading, source };
+        let mut cursor = Cursor {
+            path,
+            home,
+            position,
+            end,
+            segments: VecDeque::new(),
+            next_part: 0,
+            next_start: 0,
+            _reading,
+            source,
+            tenant: None,
+            paid_to: None,
+        };
         if !matches!(cursor.source.body, Body::Parts { .. }) {
             let body = std::mem::replace(&mut cursor.source.body, Body::Blobs(Vec::new()));
             cursor.add(0, body, 0, &Salt::default());
@@ -104,14 +121,16 @@ impl Cursor {
         self.position = window.next();
         // What the client has not taken may be needed again, but nothing before.
         self.forget(window.start());
-        let Some((place, mut range)) = self.place(window.piece_bytes_max()).await? else { return Ok(()) };
+        let step_bytes = self.tenant.as_ref().map_or(usize::MAX, |tenant| tenant.step_bytes(Direction::Read));
+        let Some((place, mut range)) = self.place(window.piece_bytes_max().min(step_bytes)).await? else { return Ok(()) };
         let at = self.position;
+        self.pay(at..at + range.len() as u64).await?;
         let transfers = self.path.admission.transfers();
         match place.stored {
             StoredBytes::Inline(_) => window.push(at, self.fetch(&place, range).await?, None, transfers),
             StoredBytes::Blob(_) => {
                 // Shards and what is made of them are held at once.
-                let admission = &self.path.admission;
+                let admission = self.path.admission.for_tenant(self.tenant.clone());
                 let admitted = match admission.try_read(window.share(), range.len() * 2) {
                     Some(admitted) => admitted,
                     None => {
@@ -120,12 +139,23 @@ impl Cursor {
                         admission.read(window.share(), range.len() * 2, deadline).await.map_err(|_| Error::Busy)?
                     }
                 };
+                let _turn = Tenant::turn(self.tenant.as_deref(), "read", range.len()).await;
                 let pieces = self.fetch(&place, range).await?;
                 // Decrypted pieces have small buffers of their own already.
                 let pieces = if place.decryptor.is_some() { pieces } else { chunks(&pieces) };
                 window.push(at, pieces, Some(admitted), transfers);
             }
         }
+        Ok(())
+    }
+
+    /// Wait until the tenant's rate limit lets `range` of the object out.
+    async fn pay(&mut self, range: Range<u64>) -> Result<(), Error> {
+        let bytes = range.end.saturating_sub(self.paid_to.unwrap_or(range.start));
+        let Some(tenant) = self.tenant.as_ref().filter(|_| bytes > 0) else { return Ok(()) };
+        let is_first = self.paid_to.replace(range.end).is_none();
+        tenant.pace(Direction::Read, usize::try_from(bytes).unwrap_or(usize::MAX), is_first).await.map_err(|_| Error::Busy)?;
+        tenant.counters.read_bytes.inc_by(bytes);
         Ok(())
     }
 

@@ -5,6 +5,7 @@ use super::host::soon;
 use super::model::{Model, StoredVersion, must};
 use crate::drills::{Verdict, demand, same};
 use access::Acl;
+use metadata::usage::{Amount, UsageCounts};
 use metadata::{BucketUsage, Extra, Initiator, ListEntry, ListQuery, ListedVersion, Upload, UploadQuery, VersionQuery};
 use protocol::{Revision, UploadId, Version};
 use std::collections::BTreeMap;
@@ -190,6 +191,24 @@ impl Model {
             let expected = BucketUsage { open: true, removed: false, attempt, versioning, objects, bytes, uploads };
             same("the counts of a bucket", self.client.usage(group, bucket.at.id, soon()).await, Ok(Some(expected)))?;
         }
-        Ok(())
+        let usage = self.walks.usage_of_buckets(std::slice::from_ref(&bucket.at), soon()).await;
+        same("the usage of a bucket", usage, vec![Ok(self.usage())])
+    }
+
+    fn usage(&self) -> UsageCounts {
+        let mut usage = UsageCounts { uploads: self.bucket.uploads.len() as u64, ..UsageCounts::default() };
+        for (newer, stored) in self.bucket.keys.values().flat_map(|versions| versions.iter().enumerate()) {
+            let Some(record) = stored.record() else {
+                usage.breakdown.delete_markers += 1;
+                continue;
+            };
+            let amount = Amount { objects: 1, bytes: record.bytes };
+            usage.versions += amount;
+            usage.breakdown.noncurrent += if newer > 0 { amount } else { Amount::default() };
+            *usage.breakdown.classes.entry(stored.extra.class).or_default() += amount;
+        }
+        usage.breakdown.classes.remove(&protocol::ClassName::Standard);
+        usage.breakdown.part_bytes = self.bucket.uploads.values().flat_map(|begun| begun.parts.values()).map(|part| part.bytes).sum();
+        usage
     }
 }

@@ -1,0 +1,258 @@
+//! Judges writes against the quotas of their bucket and of its owner.
+//!
+//! For each quota, a gateway keeps a [`Ledger`]: the last sum from the partitions, plus what it has committed itself since. A write renews
+//! a sum that has grown old, so nothing is sent without quotas or without writes.
+//!
+//! Always holds:
+//! - While partitions answer, the excess over a quota is at most what *other* gateways commit in 5 s.
+//! - A write is refused only by a sum that is newer than the write. So deleted space can be used at once.
+//! - Without a new sum the last one holds. A write that does not fit it, or that finds none, gets 503.
+
+use crate::buckets::reference;
+use access::AccountId;
+use metadata::usage::Amount;
+use metadata::{BucketRef, Walks};
+use placement::Bucket;
+use placement::tenants::Quota;
+use protocol::BucketId;
+use runtime::sync;
+use runtime::time::{Instant, now, since, sleep_until, timeout_at};
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+
+/// An older sum, or list of buckets, is renewed.
+const AGE_MAX: Duration = Duration::from_secs(2);
+/// The longest wait for a sum, if there is a former one.
+const SUM_WAIT: Duration = Duration::from_secs(1);
+/// After a sum, the next waits for this multiple of its duration. That bounds the load that refused writes cause.
+const REST: u32 = 2;
+/// Sums that a write may ask for. Commits that overlap a sum may count twice.
+const SUMS_MAX: usize = 4;
+/// Unused ledgers are dropped beyond this many: more than there can be quotas.
+const LEDGERS_MAX: usize = 12_000;
+
+/// What a quota covers.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) enum QuotaScope {
+    Bucket(BucketId),
+    Account(AccountId),
+}
+
+/// Why a write may not go on.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Error {
+    /// It would exceed the quota on "bytes", "objects" or "buckets".
+    Exceeded(&'static str),
+    /// The usage cannot be learned in time.
+    Unknown,
+}
+
+type BucketsByOwner = BTreeMap<AccountId, Vec<BucketRef>>;
+
+pub(crate) struct Quotas {
+    placement: placement::Client,
+    walks: Walks,
+    ledgers: Mutex<BTreeMap<QuotaScope, Arc<Ledger>>>,
+    /// With when the root group was asked.
+    owners: sync::Mutex<Option<(Instant, BucketsByOwner)>>,
+}
+
+#[derive(Default)]
+struct Ledger {
+    state: Mutex<State>,
+    /// Held while a sum is fetched, so that concurrent writes share it.
+    summing: sync::Mutex<()>,
+    /// Held while a bucket is created.
+    creating: Arc<sync::Mutex<()>>,
+}
+
+#[derive(Default)]
+struct State {
+    /// With when it was asked for.
+    sum: Option<(Instant, Amount)>,
+    /// Beginning and end of the last attempt to renew it.
+    attempt: Option<(Instant, Instant)>,
+    /// Own commits under way.
+    reserved: Amount,
+    /// Own commits that ended after the sum was asked for. One that failed may yet have been applied, so it counts too.
+    ended: Amount,
+    /// Buckets that were written to, and when: the list of buckets may be older than they are.
+    written: BTreeMap<BucketId, (Instant, BucketRef)>,
+}
+
+/// Room under one quota, held until the commit has ended.
+pub(crate) struct QuotaReservation {
+    ledger: Arc<Ledger>,
+    amount: Amount,
+}
+
+/// A write and one of its quotas.
+#[derive(Clone, Copy)]
+pub(crate) struct QuotaClaim<'a> {
+    pub bucket: &'a Bucket,
+    pub scope: QuotaScope,
+    pub quota: Quota,
+    pub amount: Amount,
+    /// Otherwise the write only asks, before its body, and reserves nothing.
+    pub commits: bool,
+}
+
+impl Quotas {
+    pub fn new(placement: placement::Client, walks: Walks) -> Quotas {
+        Quotas { placement, walks, ledgers: Mutex::default(), owners: sync::Mutex::default() }
+    }
+
+    /// Make room for `claim`. `replaced` is what the write would remove; it is awaited only if the whole write does not fit.
+    pub async fn reserve(
+        &self,
+        mut claim: QuotaClaim<'_>,
+        replaced: impl Future<Output = Option<Amount>>,
+        deadline: Instant,
+    ) -> Result<QuotaReservation, Error> {
+        let (mut came, ledger) = (now(), self.ledger(claim.scope));
+        if ledger.state().note_write(claim.bucket) {
+            self.renew(&ledger, claim, None, deadline).await;
+        }
+        if let Ok(reservation) = ledger.take(claim) {
+            return Ok(reservation);
+        }
+        claim.amount = claim.amount.saturating_sub(replaced.await.ok_or(Error::Unknown)?);
+        for _ in 0..SUMS_MAX {
+            if let Ok(reservation) = ledger.take(claim) {
+                return Ok(reservation);
+            }
+            self.renew(&ledger, claim, Some(came), deadline).await;
+            let (_, sum) = ledger.state().sum.filter(|(asked, _)| *asked >= came).ok_or(Error::Unknown)?;
+            judge(claim.quota, sum, claim.amount)?;
+            came = now();
+        }
+        // It fits the sum, but perhaps not beside the commits under way. Clients repeat a 503.
+        ledger.take(claim).map_err(|_| Error::Unknown)
+    }
+
+    /// Leave to create the bucket `name`, if `owner` then has at most `buckets_max`. A name that is taken gets its usual answer.
+    pub async fn reserve_bucket(
+        &self,
+        owner: AccountId,
+        name: &str,
+        buckets_max: u64,
+        deadline: Instant,
+    ) -> Result<sync::OwnedMutexGuard<()>, Error> {
+        let creating = self.ledger(QuotaScope::Account(owner)).creating.clone();
+        let creating = timeout_at(deadline, creating.lock_owned()).await.map_err(|_| Error::Unknown)?;
+        let all = self.placement.all_buckets(deadline).await.map_err(|_| Error::Unknown)?;
+        let owned = all.iter().filter(|bucket| AccountId::of_bucket_owner(&bucket.owner) == owner).count() as u64;
+        if owned < buckets_max || all.iter().any(|bucket| bucket.name == name) { Ok(creating) } else { Err(Error::Exceeded("buckets")) }
+    }
+
+    /// Try for a sum that is asked for after `after`, or with `None` for one that is not due.
+    async fn renew(&self, ledger: &Ledger, claim: QuotaClaim<'_>, after: Option<Instant>, deadline: Instant) {
+        let Ok(_summing) = timeout_at(deadline, ledger.summing.lock()).await else { return };
+        let attempt = ledger.state().attempt;
+        if let Some((begun, ended)) = attempt {
+            let rested = ended + ((ended - begun) * REST).min(SUM_WAIT);
+            if after.map_or_else(|| !ledger.state().is_due(), |after| begun > after) || rested >= deadline {
+                return;
+            }
+            sleep_until(rested).await;
+        }
+        let (begun, included) = (now(), ledger.state().ended);
+        let deadline = if ledger.state().sum.is_some() { deadline.min(begun + SUM_WAIT) } else { deadline };
+        let sum = self.fetch_sum(ledger, claim, deadline).await;
+        let mut state = ledger.state();
+        state.attempt = Some((begun, now()));
+        if let Some(sum) = sum {
+            (state.sum, state.ended) = (Some((begun, sum)), state.ended.saturating_sub(included));
+        }
+    }
+
+    async fn fetch_sum(&self, ledger: &Ledger, claim: QuotaClaim<'_>, deadline: Instant) -> Option<Amount> {
+        let mut buckets = vec![reference(claim.bucket)];
+        if let QuotaScope::Account(account) = claim.scope {
+            let (listed_at, listed) = self.fetch_owned(account, deadline).await?;
+            let mut state = ledger.state();
+            state.written.retain(|_, (at, _)| *at >= listed_at);
+            buckets.extend(state.written.values().map(|(_, bucket)| bucket.clone()).chain(listed));
+            buckets.sort_by_key(|bucket| bucket.id);
+            buckets.dedup();
+        }
+        let mut sum = Amount::default();
+        for counts in self.walks.usage_of_buckets(&buckets, deadline).await {
+            let counts = counts.ok()?;
+            // Complete always passes, so an upload counts as its object from the start.
+            sum += Amount { objects: counts.versions.objects + counts.uploads, bytes: counts.bytes() };
+        }
+        Some(sum)
+    }
+
+    /// The buckets of an account, and when they were listed. Without the root group no bucket is created, so the last list serves.
+    async fn fetch_owned(&self, account: AccountId, deadline: Instant) -> Option<(Instant, Vec<BucketRef>)> {
+        let mut owners = timeout_at(deadline, self.owners.lock()).await.ok()?;
+        let asked = now();
+        if owners.as_ref().is_none_or(|(at, _)| since(*at) >= AGE_MAX)
+            && let Ok(all) = self.placement.all_buckets(halfway_to(deadline)).await
+        {
+            let (_, by_owner) = owners.insert((asked, BucketsByOwner::new()));
+            all.iter().for_each(|bucket| by_owner.entry(AccountId::of_bucket_owner(&bucket.owner)).or_default().push(reference(bucket)));
+        }
+        owners.as_ref().map(|(at, by_owner)| (*at, by_owner.get(&account).cloned().unwrap_or_default()))
+    }
+
+    fn ledger(&self, scope: QuotaScope) -> Arc<Ledger> {
+        let mut ledgers = self.ledgers.lock().expect("nothing panics under this lock");
+        if ledgers.len() >= LEDGERS_MAX {
+            ledgers.retain(|_, ledger| Arc::strong_count(ledger) > 1);
+        }
+        ledgers.entry(scope).or_default().clone()
+    }
+}
+
+/// A deadline that leaves half of the time to what follows.
+pub(crate) fn halfway_to(deadline: Instant) -> Instant {
+    now() + deadline.saturating_duration_since(now()) / 2
+}
+
+/// What adds nothing passes, even above the quota.
+fn judge(quota: Quota, used: Amount, added: Amount) -> Result<(), Error> {
+    let measures = [("bytes", quota.bytes, used.bytes, added.bytes), ("objects", quota.objects, used.objects, added.objects)];
+    let exceeded = measures.into_iter().find(|&(_, max, used, added)| added > 0 && max.is_some_and(|max| used.saturating_add(added) > max));
+    exceeded.map_or(Ok(()), |(measure, ..)| Err(Error::Exceeded(measure)))
+}
+
+impl Ledger {
+    fn take(self: &Arc<Ledger>, claim: QuotaClaim<'_>) -> Result<QuotaReservation, Error> {
+        let mut state = self.state();
+        let (_, mut used) = state.sum.ok_or(Error::Unknown)?;
+        used += state.ended;
+        used += state.reserved;
+        judge(claim.quota, used, claim.amount)?;
+        let amount = if claim.commits { claim.amount } else { Amount::default() };
+        state.reserved += amount;
+        Ok(QuotaReservation { ledger: self.clone(), amount })
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().expect("nothing panics under this lock")
+    }
+}
+
+impl State {
+    /// Returns whether the sum is due.
+    fn note_write(&mut self, bucket: &Bucket) -> bool {
+        self.written.entry(bucket.id).or_insert_with(|| (now(), reference(bucket)));
+        self.is_due()
+    }
+
+    fn is_due(&self) -> bool {
+        self.attempt.is_none_or(|(_, ended)| since(ended) >= AGE_MAX)
+    }
+}
+
+impl Drop for QuotaReservation {
+    fn drop(&mut self) {
+        let mut state = self.ledger.state();
+        state.reserved = state.reserved.saturating_sub(self.amount);
+        state.ended += self.amount;
+    }
+}

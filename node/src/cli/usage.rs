@@ -1,0 +1,89 @@
+//! `keepstone usage`: what accounts and buckets hold.
+
+use crate::cli::store_flags::StoreFlags;
+use crate::cli::{Failure, soon};
+use clap::Args;
+use metadata::usage::Amount;
+use node::operator::{Usage, UsageReport, UsageScope};
+use node::overview::size;
+use std::collections::BTreeMap;
+
+#[derive(Args)]
+pub struct Flags {
+    #[command(flatten)]
+    store: StoreFlags,
+    /// Only this account and its buckets, by name or number
+    #[arg(long, conflicts_with = "bucket")]
+    account: Option<String>,
+    /// Only this bucket
+    #[arg(long)]
+    bucket: Option<String>,
+    /// Print JSON, with exact bytes
+    #[arg(long)]
+    json: bool,
+}
+
+pub async fn run(Flags { store, account, bucket, json }: Flags) -> Result<(), Failure> {
+    let (operator, id) = store.connect_to_account(account.as_deref()).await?;
+    let scope = bucket.map(UsageScope::Bucket).or(account.map(|_| UsageScope::Account(id))).unwrap_or(UsageScope::All);
+    let report = operator.usage(&scope, soon()).await?;
+    if json {
+        println!("{}", serde_json::to_string(&report)?);
+    } else {
+        print!("{}", text(&report));
+    }
+    if report.buckets.iter().flat_map(|bucket| &bucket.usage).any(|usage| usage.counting) {
+        eprintln!("data from before the upgrade is not all counted yet: old versions, markers, parts and classes may be too low");
+    }
+    match report.silent_partitions.first() {
+        Some(silent) => Err(format!("some figures are unknown, because partition {silent} does not answer: see `keepstone status`").into()),
+        None => Ok(()),
+    }
+}
+
+fn text(report: &UsageReport) -> String {
+    const FIGURES: &str = "SIZE\tOBJECTS\tOLD VERSIONS\tMARKERS\tUNFINISHED\tQUOTA";
+    let names: BTreeMap<&String, &String> = report.accounts.iter().map(|account| (&account.account, &account.name)).collect();
+    let accounts = report
+        .accounts
+        .iter()
+        .map(|it| format!("{}\t{}\t{}\t{}", it.name, it.buckets, figures(it.usage.as_ref()), super::quota::describe(it.quota)));
+    let buckets = report.buckets.iter().map(|it| {
+        let owner = names.get(&it.account).copied().unwrap_or(&it.account);
+        format!("{}\t{owner}\t{}\t{}", it.name, figures(it.usage.as_ref()), super::quota::describe(it.quota))
+    });
+    let mut classes: BTreeMap<&str, Amount> = BTreeMap::new();
+    if report.silent_partitions.is_empty() {
+        for (class, amount) in report.buckets.iter().flat_map(|bucket| &bucket.usage).flat_map(|usage| &usage.classes) {
+            *classes.entry(class).or_default() += *amount;
+        }
+    }
+    let classes = classes.iter().map(|(class, amount)| format!("{class}\t{}\t{}", size(amount.bytes), amount.objects));
+    let tables = [
+        table(format!("ACCOUNT\tBUCKETS\t{FIGURES}"), accounts),
+        table(format!("BUCKET\tACCOUNT\t{FIGURES}"), buckets),
+        table("CLASS\tSIZE\tOBJECTS".to_owned(), classes),
+    ];
+    tables.into_iter().flatten().collect::<Vec<_>>().join("\n")
+}
+
+fn figures(usage: Option<&Usage>) -> String {
+    let Some(usage) = usage else { return ["unknown"; 5].join("\t") };
+    let part = |count: u64, bytes: u64| if count == 0 { "0".to_owned() } else { format!("{count} ({})", size(bytes)) };
+    let (old, unfinished) = (part(usage.noncurrent_objects, usage.noncurrent_bytes), part(usage.uploads, usage.part_bytes));
+    format!("{}\t{}\t{old}\t{}\t{unfinished}", size(usage.bytes), usage.objects, usage.delete_markers)
+}
+
+/// Aligns lines whose cells are separated by tabs. `None` without rows.
+fn table(head: String, rows: impl Iterator<Item = String>) -> Option<String> {
+    let mut widths = vec![0; head.split('\t').count()];
+    let lines: Vec<String> = std::iter::once(head).chain(rows).collect();
+    for line in &lines {
+        widths.iter_mut().zip(line.split('\t')).for_each(|(width, cell)| *width = cell.len().max(*width));
+    }
+    let aligned = |line: &String| {
+        let cells: Vec<String> = line.split('\t').zip(&widths).map(|(cell, width)| format!("{cell:width$}")).collect();
+        format!("{}\n", cells.join("  ").trim_end())
+    };
+    (lines.len() > 1).then(|| lines.iter().map(aligned).collect())
+}

@@ -1,0 +1,116 @@
+//! Usage, quotas and rate limits, as an operator sets them for a running `keepstone up` and as S3 then obeys them.
+
+use crate::accounts::{Commands, becomes};
+use crate::identities::printed;
+use crate::server::Up;
+use crate::watched::get;
+use futures::future::join_all;
+use jepsen_like::s3::{Content, Error, Request};
+use runtime::process::block_on;
+use serde_json::{Value, json};
+use std::time::{Duration, Instant};
+
+#[track_caller]
+fn assert_over_quota<T>(result: Result<T, Error>) {
+    let error = result.map(drop).unwrap_err();
+    assert_eq!((error.status(), error.code()), (Some(403), Some("QuotaExceeded")), "{error}");
+}
+
+fn body(bytes: u64) -> Content {
+    Content::new(1, bytes)
+}
+
+#[test]
+fn every_write_obeys_the_quota_to_the_byte_and_usage_shows_it() {
+    let folder = tempfile::tempdir().unwrap();
+    let data = folder.path().join("data");
+    let (up, commands) = (Up::start(&data), Commands(&data));
+    let usage = || serde_json::from_str::<Value>(&commands.ok("usage --account shop --json")).unwrap()["accounts"][0]["usage"].clone();
+    commands.ok("account create shop");
+    commands.ok("quota set --account shop --bytes 100kB");
+    commands.ok("quota set --account shop --buckets 2");
+    let shop = up.client().with_credentials(printed(&commands.ok("identity create --account shop --root")));
+    block_on(async {
+        shop.create_bucket("one").await.unwrap();
+        shop.put("one", "a", body(40_000)).await.unwrap();
+        shop.create_bucket("two").await.unwrap();
+        assert_over_quota(shop.create_bucket("three").await);
+        let upload = shop.create_upload("two", "b").await.unwrap();
+        shop.upload_part("two", "b", &upload, 1, body(50_000)).await.unwrap();
+        let etag = shop.upload_part("two", "b", &upload, 1, body(60_000)).await.unwrap();
+        assert_eq!(usage()["part_bytes"], 60_000);
+        assert_over_quota(shop.put("one", "c", body(1)).await);
+        assert_over_quota(shop.put("one", "a", body(40_001)).await);
+        assert_over_quota(shop.copy("one", "a", "two", "c").await);
+        assert_over_quota(shop.upload_part("two", "b", &upload, 2, body(1)).await);
+        assert_over_quota(shop.upload_part_copy("two", "b", &upload, 2, ("one", "a"), None).await);
+        shop.put("one", "a", body(40_000)).await.unwrap();
+        shop.complete_upload("two", "b", &upload, &[(1, etag)]).await.unwrap();
+
+        let enabled = "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>";
+        shop.call(&Request::bucket("PUT", "one").query("versioning", "").source(enabled)).await.unwrap();
+        assert_over_quota(shop.put("one", "a", body(1)).await);
+        shop.delete("one", "a").await.unwrap();
+        shop.delete("two", "b").await.unwrap();
+        let put =
+            |key: u32| Request::object("PUT", "two", &key.to_string()).header("x-amz-storage-class", "STANDARD_IA").source(body(20_000));
+        assert_eq!(join_all((0..12).map(|key| shop.put_with(put(key)))).await.iter().flatten().count(), 3);
+    });
+    let classes = json!({"STANDARD": {"objects": 1, "bytes": 40_000}, "STANDARD_IA": {"objects": 3, "bytes": 60_000}});
+    let expected = json!({"bytes": 100_000, "objects": 4, "noncurrent_objects": 1, "noncurrent_bytes": 40_000, "delete_markers": 1,
+        "uploads": 0, "part_bytes": 0, "classes": classes, "counting": false});
+    assert_eq!(usage(), expected);
+    let (_, page) = get(up.metrics(), "/metrics");
+    assert!(page.lines().any(|line| line.starts_with("keepstone_account_bytes{") && line.contains("} 100000")), "{page}");
+    commands.ok("quota set --account shop --bytes none");
+    assert_eq!(commands.ok("quota list"), "account shop: 2 buckets\n");
+    becomes(&shop, &Request::object("PUT", "one", "c").source("x"), 200);
+}
+
+#[test]
+fn the_quota_of_a_bucket_counts_uploads_outlasts_a_kill_and_ends_with_the_bucket() {
+    let folder = tempfile::tempdir().unwrap();
+    let data = folder.path().join("data");
+    let (up, commands) = (Up::start(&data), Commands(&data));
+    commands.fails("quota set --bucket one --objects 1", "no such bucket");
+    commands.fails("quota set --bucket one --bytes lots", "such as 500MB");
+    becomes(&up.client(), &Request::bucket("PUT", "one"), 200);
+    commands.ok("quota set --bucket one --objects 1");
+    block_on(async { up.client().create_upload("one", "a").await.unwrap() });
+    up.kill();
+    let up = Up::start(&data);
+    let client = up.client();
+    block_on(async {
+        assert_over_quota(client.put("one", "b", "").await);
+        assert_over_quota(client.create_upload("one", "b").await);
+        client.delete_bucket("one").await.unwrap();
+        client.create_bucket("one").await.unwrap();
+        client.put("one", "a", "").await.unwrap();
+        client.put("one", "b", "").await.unwrap();
+    });
+}
+
+#[test]
+fn a_rate_limit_paces_and_refuses_only_what_its_account_has_signed() {
+    let folder = tempfile::tempdir().unwrap();
+    let data = folder.path().join("data");
+    let (up, commands) = (Up::start(&data), Commands(&data));
+    commands.ok("account create shop");
+    commands.fails("limit set --account shop --read 100", "at least 1MB");
+    commands.ok("limit set --account shop --requests 2 --read 1MB --write 1MB");
+    let keys = printed(&commands.ok("identity create --account shop --root"));
+    let forger = up.client().with_credentials(jepsen_like::s3::Credentials::new(&keys.access_key, "wrong"));
+    let shop = up.client().with_credentials(keys);
+    block_on(async {
+        for (client, refusal) in [(&forger, Some(403)), (&up.client(), None), (&shop, Some(503))] {
+            let answers = join_all((0..40).map(|_| client.list_buckets())).await;
+            assert_eq!(answers.iter().filter_map(|answer| answer.as_ref().err()?.status()).max(), refusal);
+        }
+        shop.create_bucket("one").await.unwrap();
+        let begun = Instant::now();
+        let put = Request::object("PUT", "one", "a").header("x-amz-server-side-encryption", "AES256").source(body(4_000_000));
+        shop.put_with(put).await.unwrap();
+        shop.get_stream("one", "a").await.unwrap().verify(body(4_000_000)).await.unwrap();
+        assert!(begun.elapsed() >= Duration::from_secs(6), "in each direction, only the first second is free");
+    });
+}
