@@ -41,6 +41,32 @@ pub struct NodeFile {
     pub metrics: Metrics,
     /// Without it the node serves no websites.
     pub website: Option<Website>,
+    #[serde(default)]
+    pub admin: AdminSection,
+}
+
+/// The `[admin]` section: the port of the console and the admin API.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct AdminSection {
+    /// Parsed by [`metrics_at`]. Here the usual address is [`ADMIN`].
+    #[serde(deserialize_with = "metrics_listen")]
+    pub listen: MetricsAddress,
+    /// Serve plain HTTP even beyond loopback.
+    pub plain: bool,
+    /// Where browsers reach the port, for the links that are printed. It may have a path.
+    #[serde(deserialize_with = "some_url")]
+    pub public_url: Option<String>,
+}
+
+/// The default admin address. Only this machine can reach it.
+pub const ADMIN: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 9280);
+
+impl AdminSection {
+    /// Whether the port serves HTTPS.
+    pub fn needs_tls(&self) -> bool {
+        !self.plain && matches!(self.listen, MetricsAddress::Address(address) if !address.ip().to_canonical().is_loopback())
+    }
 }
 
 /// The `[website]` section: the port that serves buckets as static websites.
@@ -159,6 +185,9 @@ pub struct S3 {
     /// Most client connections at once. At the limit, idle ones are closed.
     #[serde(default = "default_connections_max")]
     pub connections_max: usize,
+    /// Where others reach S3, for the links that the console shares. Parsed by [`origin`].
+    #[serde(default, deserialize_with = "some_origin")]
+    pub public_url: Option<String>,
 }
 
 /// The cluster's file: identity, protection, and the nodes of the static bootstrap.
@@ -275,6 +304,27 @@ pub fn domain(text: &str) -> Result<String, String> {
         return Err(format!("{text:?} is not a domain: write one host name in ASCII, such as s3.example.com"));
     }
     Ok(domain.to_owned())
+}
+
+/// Parses `http://HOST[:PORT]` or `https://HOST[:PORT]`, and writes the host as browsers send it.
+pub fn origin(text: &str) -> Result<String, String> {
+    let lower = text.trim_end_matches('/').to_ascii_lowercase();
+    let is_host = |host: &str| !host.contains('@') && host.parse::<http::uri::Authority>().is_ok();
+    match lower.split_once("://") {
+        Some(("http", host)) if is_host(host) => Ok(lower.trim_end_matches(":80").to_owned()),
+        Some(("https", host)) if is_host(host) => Ok(lower.trim_end_matches(":443").to_owned()),
+        _ => Err("expected a scheme and a host, such as https://s3.example.com".to_owned()),
+    }
+}
+
+fn some_origin<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<String>, D::Error> {
+    origin(&String::deserialize(deserializer)?).map(Some).map_err(serde::de::Error::custom)
+}
+
+fn some_url<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<String>, D::Error> {
+    let text = String::deserialize(deserializer)?;
+    let (start, path) = text.split_at(text.match_indices('/').nth(2).map_or(text.len(), |(at, _)| at));
+    Ok(Some(origin(start).map_err(serde::de::Error::custom)? + path.trim_end_matches('/')))
 }
 
 /// Parses an IP address, or a network in CIDR notation.

@@ -10,7 +10,7 @@ use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 
 /// Parses the command line, or exits with clap's message.
-pub fn parse<T: Parser>() -> T {
+pub fn parse<T: Parser>() -> (T, ArgMatches) {
     let data = T::command().ignore_errors(true).try_get_matches().ok().and_then(|matches| given_data(&matches));
     let existing = |file: PathBuf| files::exists(&file).then_some(file);
     let file = match data {
@@ -22,7 +22,8 @@ pub fn parse<T: Parser>() -> T {
         Some(file) => with_default(T::command(), Box::leak(file.into_os_string().into_boxed_os_str())),
         None => T::command(),
     };
-    T::from_arg_matches(&command.get_matches()).unwrap_or_else(|error| error.exit())
+    let matches = command.get_matches();
+    (T::from_arg_matches(&matches).unwrap_or_else(|error| error.exit()), matches)
 }
 
 fn given_data(matches: &ArgMatches) -> Option<PathBuf> {

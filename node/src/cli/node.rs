@@ -1,5 +1,6 @@
 //! `keepstone node`: one node of a cluster.
 
+use crate::cli::admin_flags::NEEDS_TLS;
 use crate::cli::certificate::{self, CertificateFiles};
 use crate::cli::files::{self, NodeConfig};
 use crate::cli::running::{run_until, shut_down};
@@ -27,15 +28,21 @@ pub async fn run(config: &Path, status_file: Option<PathBuf>) -> Result<(), Fail
     }
     let scheme = if certificate.is_some() { "https" } else { "http" };
     let settings = node_settings(&config, cluster, faults, certificate.as_ref())?;
+    let website = config.file.website.as_ref().map(|website| website.listen);
+    let admin = node::admin::Settings::new(&config.file.admin, &settings.gateway, config.file.s3.public_url.clone(), website)
+        .ok_or_else(|| format!("{NEEDS_TLS}. Set `tls_certificate` and `tls_key` under `[s3]`, or `plain = true` under `[admin]`"))?;
     let slots = startup::open_folders(node, &config.folders().drives());
     let local = LocalSettings { listen: config.file.rpc.listen, ..config.folders().local_settings(addresses) };
     // One listener for all phases: a signal between two listeners would be lost.
     let mut stop = std::pin::pin!(stop_requested());
     // A new cluster waits here for all of its nodes.
-    let running = runtime::select! {
+    let mut running = runtime::select! {
         stopped = &mut stop => return Ok(stopped?),
         started = node::Node::start_with(settings, slots, local) => started?,
     };
+    if let Some(url) = running.serve_admin(admin).await.map_err(|error| format!("{error}; see `[admin]` in the node's file"))?.url() {
+        println!("node {node} has its console at {url}; `keepstone console` prints a link that logs in");
+    }
     let tell_metrics = |address| println!("node {node} serves metrics at http://{address}/metrics");
     let told = running.metrics_address();
     told.into_iter().for_each(tell_metrics);

@@ -6,6 +6,7 @@ use std::fmt::Arguments;
 use std::io::{ErrorKind, IsTerminal, Write, stderr, stdout};
 use std::sync::OnceLock;
 
+static CLOSED: OnceLock<()> = OnceLock::new();
 static FAILED: OnceLock<String> = OnceLock::new();
 
 macro_rules! print {
@@ -23,6 +24,9 @@ macro_rules! eprintln {
 pub fn to_stdout(text: Arguments<'_>) {
     // One write, so that all lines are out before a reader can close the pipe.
     let written = stdout().lock().write_all(text.to_string().as_bytes()).and_then(|()| stdout().flush());
+    if written.is_err() {
+        CLOSED.get_or_init(|| ());
+    }
     if let Err(error) = written
         && error.kind() != ErrorKind::BrokenPipe
     {
@@ -33,6 +37,11 @@ pub fn to_stdout(text: Arguments<'_>) {
 pub fn to_stderr(text: Arguments<'_>) {
     // There is nowhere left to complain.
     let _ = stderr().lock().write_all(text.to_string().as_bytes());
+}
+
+/// Whether a write to stdout has failed, so that a command that only prints can end.
+pub fn is_closed() -> bool {
+    CLOSED.get().is_some()
 }
 
 /// Fails if a write failed for another reason than a closed pipe.

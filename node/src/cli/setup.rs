@@ -3,6 +3,7 @@
 //! Always holds: the node file appears last, so a machine that has one is set up. Until then a marker says that the files beside it are
 //! this command's. Without the marker no file is overwritten: it may hold the only copy of a store secret.
 
+use crate::cli::admin_flags::{AdminFlags, NEEDS_TLS};
 use crate::cli::node_folders::{NodeFolders, name_apart};
 use crate::cli::{Failure, drive, files};
 use node::config::{self, MetricsAddress, Repair};
@@ -39,6 +40,8 @@ pub struct SetupFlags {
     /// Address for Prometheus metrics, or `off`. Default: 127.0.0.1:9180, if it is free
     #[arg(long, value_name = "ADDRESS:PORT", value_parser = config::metrics_at)]
     metrics: Option<MetricsAddress>,
+    #[command(flatten)]
+    admin: AdminFlags,
     /// The node file to write; the other files go beside it. Default: $KEEPSTONE_CONFIG, or /etc/keepstone/node.toml
     #[arg(long, value_name = "FILE", conflicts_with = "data")]
     config: Option<PathBuf>,
@@ -109,6 +112,9 @@ impl SetupFlags {
             let advice = "It may belong to another store: move it away, or choose another folder with --data";
             return Err(format!("{} is in the way, so nothing was changed. {advice}", file.display()).into());
         }
+        if self.admin.section().needs_tls() {
+            return Err(format!("{NEEDS_TLS}. Add --admin-plain, or set `[admin] listen` once the node's file names a certificate").into());
+        }
         if folders.len() > FOLDERS_MAX {
             return Err(format!("{} folders were given; a node starts with at most {FOLDERS_MAX}", folders.len()).into());
         }
@@ -146,7 +152,7 @@ impl SetupFlags {
         };
         let state = self.state.as_ref().map_or(String::new(), |_| format!("state = {}\n", quoted(folders.state.display())));
         let seeds: String = seeds.iter().map(|(node, address)| format!("seeds.{node} = {}\n", quoted(address))).collect();
-        let (node, listen, repair) = (folders.node, self.listen, toml::to_string(repair)?);
+        let (node, listen, admin, repair) = (folders.node, self.listen, self.admin.text(), toml::to_string(repair)?);
         let text = format!(
             r#"# This machine's settings. Restart the node after a change.
 cluster_file = "{CLUSTER_FILE}"
@@ -160,6 +166,10 @@ credentials_file = "{CREDENTIALS}"
 # Without these two, S3 is plain HTTP.
 # tls_certificate = "s3.crt"
 # tls_key = "s3.key"
+
+[admin]
+# The console and the admin API. Beyond loopback they need the certificate above, or `plain = true`.
+{admin}
 
 [metrics]
 {metrics}

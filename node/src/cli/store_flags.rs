@@ -5,7 +5,9 @@ use crate::cli::{FIND_WAIT, Failure, files, soon, up};
 use access::AccountId;
 use clap::Args;
 use node::config::Credentials;
+use node::discovery::Contacts;
 use node::operator::Operator;
+use protocol::NodeId;
 use runtime::time::now;
 use std::path::PathBuf;
 
@@ -40,11 +42,14 @@ impl StoreFlags {
 
     /// Connects with the bootstrap record that the nodes have. The operator may lack the store secret, so it must derive no key.
     pub async fn find_to_watch(&self) -> Result<Operator, Failure> {
-        let contacts = match &self.config {
-            None => up::contacts(&self.data)?,
-            Some(config) => files::read_node_config_to_watch(config)?.contacts()?.0,
-        };
-        Ok(Operator::find_at(contacts, now() + FIND_WAIT).await)
+        Ok(Operator::find_at(self.contacts_to_watch()?.1, now() + FIND_WAIT).await)
+    }
+
+    /// The node that the flags name, and how to reach the cluster. The store secret may be missing.
+    pub fn contacts_to_watch(&self) -> Result<(NodeId, Contacts), Failure> {
+        let Some(config) = &self.config else { return Ok((up::node_folders(&self.data).node, up::contacts(&self.data)?)) };
+        let config = files::read_node_config_to_watch(config)?;
+        Ok((NodeId(config.file.node), config.contacts()?.0))
     }
 
     /// Connects, and looks up an account by name or number. `None` means the first account.

@@ -5,13 +5,15 @@ mod key_flags;
 mod tls_flags;
 mod website_flags;
 
+use crate::cli::admin_flags::{AdminFlags, NEEDS_TLS};
 use crate::cli::certificate::CertificateFiles;
 use crate::cli::node_folders::NodeFolders;
 use crate::cli::running::run_until;
 use crate::cli::startup::{gateway_settings, open_folders};
-use crate::cli::{Failure, files};
+use crate::cli::{Failure, audit, files};
 use banner::{Endpoint, banner};
 use clap::Args;
+use gateway::admin::AdminScope;
 use key_flags::KeyFlags;
 use node::Node;
 use node::config::{Credentials, MetricsAddress, Website};
@@ -24,6 +26,7 @@ use protocol::{ClusterId, ClusterMap, Drive, DriveId, DriveState, GroupId, NodeI
 use runtime::process::stop_requested;
 use runtime::rpc::Secret;
 use serde::Deserialize;
+use std::io::IsTerminal;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -58,6 +61,11 @@ pub struct Up {
     keys: KeyFlags,
     #[command(flatten)]
     websites: WebsiteFlags,
+    #[command(flatten)]
+    admin: AdminFlags,
+    /// Where others reach S3, for the links that the console shares. Default: the address of --listen
+    #[arg(long, value_name = "URL", value_parser = node::config::origin)]
+    public_url: Option<String>,
     /// Believe `X-Forwarded-For` and `X-Forwarded-Proto` from these IP addresses or networks. Separate them by commas, or repeat the flag
     #[arg(long, alias = "trusted-proxy", value_name = "NETWORK", value_delimiter = ',', value_parser = node::config::network)]
     trusted_proxies: Vec<gateway::Network>,
@@ -121,6 +129,10 @@ pub enum Error {
     Listen(node::node::Error),
     #[error("{0}; --website takes another address")]
     Website(node::node::Error),
+    #[error("{0}; --admin takes another address")]
+    Admin(node::node::Error),
+    #[error("{NEEDS_TLS}. Add --tls or a certificate, or else --admin-plain")]
+    AdminExposed,
     #[error("{0}")]
     Credentials(String),
     #[error("{0}")]
@@ -272,6 +284,9 @@ impl Up {
         gateway.trusted_proxies = self.trusted_proxies;
         gateway.connections_max = self.connections_max;
         gateway.tls = certificate.as_ref().map(CertificateFiles::acceptor);
+        let website = self.websites.section();
+        let admin = node::admin::Settings::new(&self.admin.section(), &gateway, self.public_url, website.as_ref().map(|one| one.listen));
+        let admin = admin.ok_or(Error::AdminExposed)?;
         let settings = Settings {
             node: THIS,
             secrets,
@@ -290,7 +305,8 @@ impl Up {
             open_folder: folders.opener(),
             machine: node::raft_groups::machine,
         };
-        let node = Node::start_with(settings, slots, local).await?;
+        let mut node = Node::start_with(settings, slots, local).await?;
+        let admin = node.serve_admin(admin).await.map_err(Error::Admin)?;
         // Before S3 is served: with too many folders missing it never is, and `keepstone status` says which.
         if let Some(address) = node.rpc_address()
             && let Err(error) = leave_address(&self.data, address)
@@ -302,7 +318,7 @@ impl Up {
             scheme: if certificate.is_some() { "https" } else { "http" },
             address: node.ready().await.map_err(Error::Listen)?,
             self_signed: certificate.as_ref().filter(|_| self.tls.is_self_signed()).map(CertificateFiles::path),
-            websites: match self.websites.section() {
+            websites: match website {
                 Some(website) => Some(Website { listen: node.serve_websites(&website).await.map_err(Error::Website)?, ..website }),
                 None => None,
             },
@@ -310,8 +326,12 @@ impl Up {
         // Programs read the keys from what is printed; but a journal or a container's log keeps them, and others read it.
         let is_kept = std::env::var_os("KEEPSTONE_HIDE_SECRET_KEY").is_some() || files::prints_to_journal();
         let hidden = is_kept.then(|| "(in credentials.toml of the data folder, or as given)".to_string());
+        let console = match !is_kept && (placeholder.is_none() || std::io::stdout().is_terminal()) {
+            true => admin.link(AdminScope::Admin, &audit::author()),
+            false => admin.url(),
+        };
         let shown = Credentials { secret_key: placeholder.or(hidden).unwrap_or(credentials.secret_key), ..credentials };
-        let banner = banner(&self.data, &endpoint, &shown, &bootstrap, &node);
+        let banner = banner(&self.data, &endpoint, &shown, &bootstrap, &node, console);
         Ok(RunningCluster { node, banner, certificate, identity: identity_file })
     }
 

@@ -66,7 +66,22 @@ impl Operator {
 
     /// Changes the settings of an account and returns it.
     pub async fn change_account(&self, id: AccountId, change: &AccountChange, deadline: Instant) -> Result<Account, placement::Error> {
-        self.placement.change_account(id, |account| change.apply(account), deadline).await
+        self.rename_and_change_account(id, None, change, deadline).await
+    }
+
+    /// Both in one step, so that a refusal changes nothing.
+    pub async fn rename_and_change_account(
+        &self,
+        id: AccountId,
+        name: Option<&str>,
+        change: &AccountChange,
+        deadline: Instant,
+    ) -> Result<Account, placement::Error> {
+        let apply = |account: &mut Account| {
+            account.name = name.unwrap_or(&account.name).to_owned();
+            change.apply(account);
+        };
+        self.placement.change_account(id, apply, deadline).await
     }
 
     /// Removes an account and its users. Refused for the first account, and for one that still owns anything else.

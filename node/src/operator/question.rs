@@ -25,7 +25,7 @@ pub enum SigningIdentity<'a> {
 }
 
 /// The decision on an [`AccessQuestion`], and what it assumed.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, serde::Serialize)]
 pub struct AccessAnswer {
     pub allowed: bool,
     /// The statement, grant or rule that decides, as text for people.
@@ -83,17 +83,7 @@ impl Operator {
             },
             None => None,
         };
-        let bucket = view.as_ref().map(|view| BucketFacts {
-            owner: view.owner(),
-            policy: view.policy.as_deref(),
-            acl: &view.access.acl,
-            ownership: view.access.ownership_in_force(),
-            block: view
-                .access
-                .block
-                .unwrap_or_default()
-                .stricter(directory.account(view.owner()).map(|owner| owner.block).unwrap_or_default()),
-        });
+        let bucket = view.as_ref().map(|view| bucket_facts(view, &directory));
         let AccessQuestion { action, resource, ref given } = *question;
         let private = Acl::default();
         let object = matches!(resource, Resource::Object(..)).then(|| ObjectFacts { acl: &private, tags: given.tags() });
@@ -120,4 +110,11 @@ impl Operator {
             }
         }
     }
+}
+
+/// What a decision needs of a bucket, with its account's public access block.
+pub(crate) fn bucket_facts<'a>(view: &'a placement::BucketView, directory: &Directory) -> BucketFacts<'a> {
+    let (owner, access) = (view.owner(), &view.access);
+    let block = access.block.unwrap_or_default().stricter(directory.account(owner).map(|owner| owner.block).unwrap_or_default());
+    BucketFacts { owner, policy: view.policy.as_deref(), acl: &access.acl, ownership: access.ownership_in_force(), block }
 }

@@ -1,6 +1,6 @@
-//! Follows one request until its answer is sent or its client leaves, and then queues its lines.
+//! Follows one request until its answer is sent or its client leaves, and then queues its lines and traces it.
 //!
-//! Always holds: for a bucket that is not logged, no line is built and the root group is not asked.
+//! Always holds: for a bucket that is not logged, the root group is not asked, and a line is built only for a trace.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -16,15 +16,18 @@ use super::line::Line;
 use super::notes::OtherKey;
 use super::queue::Queue;
 use super::setting::{Log, wall_time};
+use crate::gate::framing::Framing;
 use crate::gate::operation::{Operation, TABLE};
 use crate::gate::signing::Mechanism;
 use crate::gate::target::{Hosts, read_target};
 use crate::request::RequestFacts;
+use crate::trace::{Trace, TracedRequest};
 use crate::website::page::PageError;
 
 /// What the visits of one gateway share.
 pub(crate) struct Recorder {
     pub queue: Arc<Queue>,
+    pub trace: Arc<Trace>,
     pub placement: placement::Client,
     pub cluster: [u8; 16],
 }
@@ -93,6 +96,27 @@ impl Visit {
         }
     }
 
+    fn traced(&self) -> TracedRequest {
+        let Line { source, requester, request_id, key, method, status, error, sent_bytes, .. } = self.line();
+        let operation = self.facts.as_ref().map(|facts| facts.operation.name()).or(self.website_error.as_ref().map(|_| "Website"));
+        // A form announces only the most that its file may have.
+        let announcing = self.facts.as_ref().filter(|facts| !matches!(facts.framing, Framing::Form { .. }));
+        TracedRequest {
+            time_ms: time::wall_ms(),
+            request_id,
+            source,
+            requester,
+            operation: operation.map_or_else(|| format!("{method:.16}"), str::to_owned),
+            bucket: self.path.as_ref().and_then(|path| path.get_bucket_name()).unwrap_or_default().to_owned(),
+            key,
+            status,
+            error,
+            request_bytes: announcing.map_or(0, |facts| facts.framing.length()),
+            sent_bytes,
+            duration_us: time::since(self.begun).as_micros().try_into().unwrap_or(u64::MAX),
+        }
+    }
+
     fn line(&self) -> Line {
         let (method, uri, protocol) = &self.request_line;
         let [referer, user_agent, host] = texts(&self.headers);
@@ -137,6 +161,7 @@ impl Visit {
 
 impl Drop for Visit {
     fn drop(&mut self) {
+        self.recorder.trace.record(|| self.traced());
         let (log, others) = (self.log(), self.facts.as_ref().map(|facts| facts.notes.take_others()).unwrap_or_default());
         if log.is_none() && others.is_empty() {
             return;

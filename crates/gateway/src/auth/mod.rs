@@ -3,6 +3,7 @@
 //! [`identity`] looks up access keys, and [`secret_keys`] derives their secrets. [`sts`] issues the temporary credentials of [`sessions`],
 //! to a caller with an access key or with the token of an [`oidc`] provider.
 
+pub(crate) mod admin_token;
 pub mod identity;
 pub mod oidc;
 pub mod secret_keys;

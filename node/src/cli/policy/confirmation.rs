@@ -1,7 +1,7 @@
 //! `keepstone policy confirm`: prints the permissions of a recovered root group, or puts them in force.
 
 use crate::cli::store_flags::StoreFlags;
-use crate::cli::{ANSWER_WAIT, Failure, account, oidc, role, soon, user};
+use crate::cli::{ANSWER_WAIT, Failure, account, oidc, role, soon, token, user};
 use clap::Args;
 use node::operator::BucketPermissions;
 use serde_json::{Value, json};
@@ -30,6 +30,7 @@ impl Confirmation {
             user::print_all(&user::without_keys(&operator).await?);
             role::print_all(&unconfirmed.roles);
             oidc::print_all(&unconfirmed.providers);
+            token::print_all(&operator.tokens(soon()).await?);
             for bucket in operator.buckets(ANSWER_WAIT).await? {
                 print_bucket(&bucket.name, operator.bucket_permissions(&bucket.name, soon()).await?);
             }

@@ -17,7 +17,14 @@ pub struct Endpoint<'a> {
 }
 
 /// The whole text, for the store in the folder `data`.
-pub fn banner(data: &Path, endpoint: &Endpoint<'_>, credentials: &Credentials, bootstrap: &placement::Bootstrap, node: &Node) -> String {
+pub fn banner(
+    data: &Path,
+    endpoint: &Endpoint<'_>,
+    credentials: &Credentials,
+    bootstrap: &placement::Bootstrap,
+    node: &Node,
+    console: Option<String>,
+) -> String {
     let (access, secret, region, data) = (&credentials.access_key, &credentials.secret_key, &bootstrap.region, data.display());
     let protection = match node.map_note().filter(|note| note.has_grown() || note.map.head.class.scheme != bootstrap.scheme) {
         Some(_) => "see `keepstone status`".to_owned(),
@@ -42,6 +49,10 @@ pub fn banner(data: &Path, endpoint: &Endpoint<'_>, credentials: &Credentials, b
     }
     if let Some(address) = node.metrics_address() {
         let _ = writeln!(text, "  metrics               http://{address}/metrics");
+    }
+    if let Some(link) = console {
+        let _ = writeln!(text, "  console               {link}");
+        let _ = writeln!(text, "                        `keepstone console` prints a new link that logs in for an hour");
     }
     for drive in node.refused() {
         let _ = writeln!(text, "  REFUSED               {}: {}", drive.label, drive.reason);

@@ -11,6 +11,7 @@ use access::{AccountId, Caller, Kind, Policy, Principal, Session};
 use placement::Directory;
 use s3s::{S3Result, s3_error};
 
+use crate::auth::admin_token::AdminToken;
 use crate::auth::oidc::Provider;
 use crate::auth::secret_keys::SecretKeys;
 pub(crate) use token::{AssumedRole, Origin, Parent, SessionGrant, SessionKeys, is_temporary};
@@ -44,6 +45,8 @@ impl Sessions {
                 (Caller::new(Principal::Root { account: AccountId::FIRST }, directory.cluster(), Vec::new()), None)
             }
             Origin::Key(parent) => (Caller::clone(&*directory.caller(&parent.access_key)?), None),
+            Origin::Operator(_, Some(token)) if AdminToken::valid(directory, token).is_none() => return None,
+            Origin::Operator(account, _) => (Caller::new(Principal::Root { account: *account }, directory.cluster(), Vec::new()), None),
             Origin::Role(_, role) => (of_role(role)?, None),
             Origin::Web(web, mark, role) => {
                 let provider = directory.get::<Provider>(&Provider::row_name(role.account, &web.provider))?;
@@ -75,11 +78,11 @@ impl SessionGrant {
         if now_ms / 1000 < self.expires_s { Ok(()) } else { Err(s3_error!(ExpiredToken, "The provided token has expired.")) }
     }
 
-    /// `None`: a provider's token began the session.
+    /// `None`: a provider's token or an operator began the session.
     pub fn parent(&self) -> Option<&Parent> {
         match &self.origin {
             Origin::Key(parent) | Origin::Role(parent, _) => Some(parent),
-            Origin::Web(..) => None,
+            Origin::Web(..) | Origin::Operator(..) => None,
         }
     }
 }

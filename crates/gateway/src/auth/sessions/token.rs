@@ -48,6 +48,8 @@ pub(crate) enum Origin {
     Role(Parent, AssumedRole),
     /// By AssumeRoleWithWebIdentity. The mark is the provider's.
     Web(WebIdentity, SessionMark, AssumedRole),
+    /// By an operator in the console, as the account's root. It ends with the stored token of this row, if there is one.
+    Operator(AccountId, Option<String>),
 }
 
 /// The identity that asked for a session.

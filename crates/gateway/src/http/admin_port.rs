@@ -1,0 +1,120 @@
+//! The connections of the admin port. They are bounded as those of S3 are, but have seats of their own and need no running gateway.
+
+use std::convert::Infallible;
+use std::net::SocketAddr;
+use std::panic::AssertUnwindSafe;
+use std::pin::pin;
+use std::sync::Arc;
+
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use http::Request;
+use http_body_util::BodyExt;
+use hyper::body::Incoming;
+use hyper::server::conn::http1;
+use hyper::service::service_fn;
+use runtime::http::{Io, Timer};
+use runtime::io::Duplex;
+use runtime::net::{TcpListener, TcpStream};
+use runtime::task::{self, Task};
+use runtime::time;
+use runtime::tls::Acceptor;
+use s3s::HttpResponse;
+
+use super::{ACCEPT_PAUSE, BUFFER_BYTES_MAX, Limits, SEAT_PAUSE};
+use crate::body::BodyWatch;
+use crate::connection::handshake;
+use crate::connection::seats::{Eviction, Seat, Seats};
+use crate::connection::socket::Socket;
+use crate::metrics::Figures;
+
+/// Most connections at once. They take at most a sixteenth of the files that may be open.
+const CONNECTIONS_MAX: usize = 256;
+
+/// Answers one request.
+pub type Responder = Arc<dyn Fn(Request<Incoming>, AdminClient) -> BoxFuture<'static, HttpResponse> + Send + Sync>;
+
+/// The connection of a request to the admin port.
+#[derive(Clone)]
+pub struct AdminClient {
+    pub peer: SocketAddr,
+    pub(super) tls_version: Option<&'static str>,
+    pub(super) seat: Arc<Seat>,
+    pub(super) body: Arc<BodyWatch>,
+}
+
+impl AdminClient {
+    /// The request is authenticated, so its connection no longer gives way to strangers.
+    pub fn keep(&self) {
+        self.seat.keep();
+    }
+}
+
+/// Serves connections until dropped; that ends all of them. With `tls` it serves HTTPS only.
+pub async fn serve(listener: TcpListener, tls: Option<Acceptor>, responder: Responder) {
+    let limit = runtime::process::open_files_max().map_or(CONNECTIONS_MAX, |files| (files / 16).clamp(1, CONNECTIONS_MAX));
+    let (mut connections, mut seats) = (Vec::<Task<()>>::new(), Seats::new(limit));
+    seats.is_of_s3 = false;
+    loop {
+        let Ok((stream, peer)) = listener.accept().await else {
+            time::sleep(ACCEPT_PAUSE).await;
+            continue;
+        };
+        loop {
+            connections.retain(|connection| !connection.is_finished());
+            if connections.len() < limit {
+                break;
+            }
+            seats.make_room();
+            time::sleep(SEAT_PAUSE).await;
+        }
+        let served = serve_connection(stream, peer, seats.take(connections.len()), tls.clone(), responder.clone());
+        connections.push(task::spawn(async move {
+            if AssertUnwindSafe(served).catch_unwind().await.is_err() {
+                tracing::error!(%peer, "a request to the admin port panicked; its connection is closed");
+            }
+        }));
+    }
+}
+
+async fn serve_connection(stream: TcpStream, peer: SocketAddr, seat: Arc<Seat>, tls: Option<Acceptor>, responder: Responder) {
+    let limits = Limits::default();
+    let socket = Socket::new(stream, Arc::default(), limits.write_idle, limits.linger, seat.clone(), Figures::default());
+    let (stream, tls_version): (Box<dyn Duplex>, _) = match &tls {
+        None => (Box::new(socket), None),
+        Some(acceptor) => runtime::select! {
+            ended = time::timeout(limits.handshake_wait, handshake::accept(acceptor, socket)) => match ended {
+                Ok(Ok(Some((stream, version)))) => (stream, Some(version)),
+                _ => return,
+            },
+            _ = seat.asked() => return,
+        },
+    };
+    let own_seat = seat.clone();
+    let service = service_fn(move |request| {
+        let client = AdminClient { peer, tls_version, seat: seat.clone(), body: Arc::default() };
+        let under_way = seat.begin(client.body.clone());
+        responder(request, client).map(move |response| {
+            under_way.answering();
+            // The request is under way for as long as its answer lives.
+            let holding = move |error: s3s::StdError| {
+                let _held = &under_way;
+                std::io::Error::other(error)
+            };
+            Ok::<_, Infallible>(response.map(|body| body.map_err(holding).boxed_unsync()))
+        })
+    });
+    let mut builder = http1::Builder::new();
+    builder.timer(Timer).header_read_timeout(limits.head_wait).max_buf_size(BUFFER_BYTES_MAX).auto_date_header(false);
+    let mut connection = pin!(builder.serve_connection(Io::new(stream), service));
+    loop {
+        runtime::select! {
+            // Errors here are the client's.
+            _ = connection.as_mut() => return,
+            leave = own_seat.asked() => match leave {
+                Eviction::AtOnce(_) => return,
+                Eviction::BetweenRequests => connection.as_mut().graceful_shutdown(),
+            },
+        }
+    }
+}

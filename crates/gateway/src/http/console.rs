@@ -1,0 +1,264 @@
+//! The console's way into S3, within the process.
+//!
+//! Always holds: there is no second path to an object. Each request is signed here for its caller, and then passes the gate, the signature
+//! check and the permit like any other, with the client's real address. It always names a bucket, so it cannot reach STS.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use access::{AccountId, Caller, GivenValues};
+use bytes::Bytes;
+use http::{HeaderMap, HeaderValue, Method, Request, header, request};
+use http_body_util::BodyExt;
+use hyper::body::Incoming;
+use percent_encoding::utf8_percent_encode;
+use runtime::time::wall_ms;
+use s3s::{Body, HttpResponse, S3ErrorCode, S3Result, s3_error};
+use serde::{Deserialize, Serialize};
+use subtle::ConstantTimeEq;
+
+use super::Edge;
+use super::admin_port::AdminClient;
+use crate::auth::identity::{Identity, rights_unknown};
+use crate::auth::sessions::{Origin, Parent, SessionGrant, SessionKeys, TOKEN_HEADER};
+use crate::buckets::soon;
+use crate::gate::canonical::{SignedHead, string_to_sign};
+use crate::gate::query::{Query, SIGNED};
+use crate::gate::signing::{ALGORITHM, format_iso, signature_v4};
+use crate::{error, proxies};
+
+const PAYLOAD: &str = "UNSIGNED-PAYLOAD";
+/// The life of credentials that sign one request. They never leave the process.
+const REQUEST_S: u64 = 3600;
+
+/// A gateway, as the admin port uses it.
+pub struct ConsoleEntry(pub(crate) Arc<Edge>);
+
+/// Stands for a key pair that was shown. It holds no secret, so whatever carries it must be authenticated.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct KeyProof(Parent);
+
+/// For whom a request is made. The admin port has authenticated it.
+pub enum ConsoleCaller {
+    User(KeyProof),
+    /// An operator, as the root of `account`. `token` is the row of its stored token, if it has one.
+    Operator {
+        account: AccountId,
+        token: Option<String>,
+    },
+}
+
+/// A bucket, or an object in it.
+pub struct ObjectAddress<'a> {
+    pub bucket: &'a str,
+    pub key: Option<&'a str>,
+    /// S3's query, percent-encoded.
+    pub query: &'a str,
+}
+
+/// What signs one request now.
+struct Signer {
+    identity: Identity,
+    token: Option<String>,
+    date: String,
+    scope: String,
+}
+
+impl KeyProof {
+    pub fn access_key(&self) -> &str {
+        &self.0.access_key
+    }
+}
+
+impl ConsoleEntry {
+    /// `None` unless this is the key pair of an enabled identity. 503 if that is not known.
+    pub async fn log_in(&self, access_key: &str, secret_key: &str) -> S3Result<Option<KeyProof>> {
+        let given = self.keys().fingerprint(secret_key);
+        Ok(self
+            .present(access_key)
+            .await?
+            .filter(|(_, parent)| parent.fingerprint.ct_eq(&given).into())
+            .map(|(_, parent)| KeyProof(parent)))
+    }
+
+    /// The holder of the key; `None` once that is rotated, disabled or removed, or its sessions are ended.
+    pub async fn holder(&self, proof: &KeyProof) -> S3Result<Option<Arc<Caller>>> {
+        let Some(identity) = self.proved(proof).await? else { return Ok(None) };
+        self.0.gate.identities.caller(identity.access_key(), None).await.map(Some)
+    }
+
+    /// The client's address, and the condition keys that follow from its connection.
+    pub fn circumstances(&self, client: &AdminClient, headers: &HeaderMap) -> (IpAddr, GivenValues) {
+        let source = proxies::source(&self.0.trusted_proxies, client.peer.ip(), client.tls_version.is_some(), headers);
+        let text = |name| Some(headers.get(name)?.to_str().ok()?.to_owned());
+        let mut values = GivenValues::default();
+        for (key, value) in [
+            ("aws:SourceIp", Some(source.address.to_string())),
+            ("aws:SecureTransport", Some(source.is_secure.to_string())),
+            ("aws:EpochTime", Some((wall_ms() / 1000).to_string())),
+            ("aws:RequestedRegion", Some(self.0.gate.region.clone())),
+            ("aws:UserAgent", text(header::USER_AGENT)),
+            ("s3:TlsVersion", client.tls_version.map(str::to_owned)),
+        ] {
+            // A value that no policy can read counts as absent.
+            let _ = value.map(|value| values.add(key, &value));
+        }
+        (source.address, values)
+    }
+
+    /// What the S3 port would answer `caller` for the method, headers and body of `request`, sent to `at`.
+    pub async fn respond(
+        &self,
+        caller: &ConsoleCaller,
+        at: &ObjectAddress<'_>,
+        request: Request<Incoming>,
+        client: AdminClient,
+    ) -> S3Result<HttpResponse> {
+        let (mut head, body) = request.into_parts();
+        self.signer(caller, REQUEST_S).await?.sign(&mut head, at)?;
+        let (figures, length) = (self.0.figures.clone(), http_body::Body::size_hint(&body).lower());
+        let answer = self.0.respond(Request::from_parts(head, body), client.peer, client.tls_version, client.seat, client.body);
+        let (response, read_whole, mut visit) = Box::pin(answer).await;
+        if read_whole {
+            figures.received(usize::try_from(length).unwrap_or(0));
+        }
+        let count = move |frame: http_body::Frame<Bytes>| {
+            let bytes = frame.data_ref().map_or(0, Bytes::len);
+            figures.sent(bytes);
+            visit.iter_mut().for_each(|visit| visit.sent_bytes += bytes as u64);
+            frame
+        };
+        Ok(response.map(|body| Body::http_body_unsync(body.map_frame(count))))
+    }
+
+    /// The answer to a HeadObject by `caller`. `headers` are those of its request to the admin port.
+    pub async fn head(
+        &self,
+        caller: &ConsoleCaller,
+        at: &ObjectAddress<'_>,
+        headers: &HeaderMap,
+        client: &AdminClient,
+    ) -> S3Result<HttpResponse> {
+        let (mut head, ()) = Request::new(()).into_parts();
+        head.method = Method::HEAD;
+        head.headers.extend(headers.get(header::USER_AGENT).map(|agent| (header::USER_AGENT, agent.clone())));
+        self.signer(caller, REQUEST_S).await?.sign(&mut head, at)?;
+        let admitted = match self.0.gate.admit(&mut head, wall_ms()) {
+            Ok(admitted) => admitted,
+            Err(refusal) => return Ok(refusal.into_response()),
+        };
+        let source = proxies::source(&self.0.trusted_proxies, client.peer.ip(), client.tls_version.is_some(), headers);
+        let facts = self.0.facts("console", client.peer, client.tls_version, source, admitted, client.seat.clone(), Arc::default());
+        Ok(Box::pin(self.0.call(head, Body::empty(), facts, None)).await)
+    }
+
+    /// The path and query of a presigned GET that `host` accepts for `expires_s` seconds, at most a week.
+    pub async fn presign(&self, caller: &ConsoleCaller, at: &ObjectAddress<'_>, host: &str, expires_s: u64) -> S3Result<String> {
+        if matches!(caller, ConsoleCaller::Operator { .. }) {
+            self.placement().require_level_of(placement::level::LEVEL_5, soon()).await.map_err(error::of_level)?;
+        }
+        let signer = self.signer(caller, expires_s).await?;
+        let (credential, date) = (utf8_percent_encode(&signer.credential(), SIGNED).to_string(), &signer.date);
+        let mut query = format!("X-Amz-Algorithm={ALGORITHM}&X-Amz-Credential={credential}&X-Amz-Date={date}&X-Amz-Expires={expires_s}");
+        query += "&X-Amz-SignedHeaders=host";
+        query.extend(signer.token.iter().map(|token| format!("&X-Amz-Security-Token={token}")));
+        query.extend((!at.query.is_empty()).then(|| format!("&{}", at.query)));
+        let (mut head, ()) = Request::new(()).into_parts();
+        head.uri = ObjectAddress { query: &query, ..*at }.uri()?;
+        head.headers.insert(header::HOST, header_value(host)?);
+        Ok(format!("{}&X-Amz-Signature={}", head.uri, signer.signature(&head, "host")?))
+    }
+
+    async fn signer(&self, caller: &ConsoleCaller, lasts_s: u64) -> S3Result<Signer> {
+        let now_s = wall_ms() / 1000;
+        let (identity, token) = match caller {
+            ConsoleCaller::User(proof) => (self.proved(proof).await?.ok_or_else(error::access_denied)?, None),
+            ConsoleCaller::Operator { account, token } => {
+                let origin = Origin::Operator(*account, token.clone());
+                let issued = self.keys().issue(&SessionGrant { origin, issued_s: now_s, expires_s: now_s + lasts_s, policy: None });
+                (Identity::new(&issued.access_key, &issued.secret_key), Some(issued.token))
+            }
+        };
+        let date = format_iso(now_s * 1000).replace(['-', ':'], "");
+        Ok(Signer { identity, token, scope: format!("{date:.8}/{}/s3/aws4_request", self.0.gate.region), date })
+    }
+
+    async fn proved(&self, proof: &KeyProof) -> S3Result<Option<Identity>> {
+        Ok(self.present(proof.access_key()).await?.filter(|(_, parent)| *parent == proof.0).map(|(identity, _)| identity))
+    }
+
+    /// The enabled, permanent identity with this access key.
+    async fn present(&self, access_key: &str) -> S3Result<Option<(Identity, Parent)>> {
+        let identities = &self.0.gate.identities;
+        let identity = match identities.signer(access_key).await {
+            Ok(_) if identities.is_temporary(access_key) => return Ok(None),
+            Err(error) if *error.code() == S3ErrorCode::InvalidAccessKeyId => return Ok(None),
+            found => found?,
+        };
+        let directory = self.placement().directory(soon()).await.map_err(rights_unknown)?;
+        directory.trusted().map_err(rights_unknown)?;
+        let fingerprint = self.keys().fingerprint(identity.secret_key());
+        Ok(Some((identity, Parent { access_key: access_key.to_owned(), fingerprint, mark: directory.key_mark(access_key) })))
+    }
+
+    fn keys(&self) -> &SessionKeys {
+        &self.0.gate.identities.sessions().expect("a started gateway has a root group").keys
+    }
+
+    fn placement(&self) -> &placement::Client {
+        self.0.gate.identities.placement().expect("a started gateway has a root group")
+    }
+}
+
+impl Signer {
+    fn sign(&self, head: &mut request::Parts, at: &ObjectAddress<'_>) -> S3Result<()> {
+        head.uri = at.uri()?;
+        // CORS rules are for the S3 port.
+        head.headers.remove(header::ORIGIN);
+        head.headers.remove(TOKEN_HEADER);
+        // An IP address is never a virtual host.
+        let own = [("host", "0.0.0.0"), ("x-amz-date", self.date.as_str()), ("x-amz-content-sha256", PAYLOAD)];
+        for (name, value) in own.into_iter().chain(self.token.as_deref().map(|token| (TOKEN_HEADER, token))) {
+            head.headers.insert(name, header_value(value)?);
+        }
+        let names = head.headers.keys().map(|name| name.as_str()).filter(|name| *name == "host" || name.starts_with("x-amz-"));
+        let names = Vec::from_iter(BTreeSet::from_iter(names)).join(";");
+        let (credential, signature) = (self.credential(), self.signature(head, &names)?);
+        let authorization = format!("{ALGORITHM} Credential={credential}, SignedHeaders={names}, Signature={signature}");
+        head.headers.insert(header::AUTHORIZATION, header_value(&authorization)?);
+        Ok(())
+    }
+
+    fn credential(&self) -> String {
+        format!("{}/{}", self.identity.access_key(), self.scope)
+    }
+
+    fn signature(&self, head: &request::Parts, signed_headers: &str) -> S3Result<String> {
+        let query = Query::parse(head.uri.query()).map_err(|refusal| s3_error!(InvalidArgument, "{}", refusal.message))?;
+        let request = SignedHead::of(head).canonical_request(&query, signed_headers, PAYLOAD).expect("no header is named twice");
+        Ok(signature_v4(self.identity.secret_key(), &self.scope, &string_to_sign(&self.date, &self.scope, &request)))
+    }
+}
+
+impl ObjectAddress<'_> {
+    fn uri(&self) -> S3Result<http::Uri> {
+        if !s3s::path::check_bucket_name(self.bucket) {
+            return Err(s3_error!(InvalidBucketName, "Bucket names have 3 to 63 of the characters a-z, 0-9, dot and hyphen."));
+        }
+        let key = match self.key {
+            None => String::new(),
+            // It would address the bucket.
+            Some("") => return Err(s3_error!(InvalidArgument, "A key cannot be empty.")),
+            // Browsers would resolve these in a link, unless the slashes are escaped.
+            Some(key) if key.split('/').any(|part| part == "." || part == "..") => format!("/{}", utf8_percent_encode(key, SIGNED)),
+            Some(key) => format!("/{}", utf8_percent_encode(key, SIGNED)).replace("%2F", "/"),
+        };
+        let mark = if self.query.is_empty() { "" } else { "?" };
+        format!("/{}{key}{mark}{}", self.bucket, self.query).parse().map_err(|_| s3_error!(InvalidURI, "The key or the query is too long."))
+    }
+}
+
+fn header_value(text: &str) -> S3Result<HeaderValue> {
+    HeaderValue::from_str(text).map_err(|_| s3_error!(InvalidArgument, "The access key or the host cannot be written in a header."))
+}

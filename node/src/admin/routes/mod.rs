@@ -1,0 +1,163 @@
+//! The table of routes. Routing, authorization, the check of input, the audit log and the OpenAPI document all come from it.
+
+mod buckets;
+mod classes;
+mod cluster;
+mod identities;
+mod integrations;
+mod permissions;
+mod sessions;
+mod tenants;
+
+use super::call::{Call, Outcome};
+use super::objects;
+use super::schema::Schema::{Described, Flag, List, Object, Page, Secret, Text, Whole};
+use super::schema::{COUNT, Fields, Schema, TEXTS};
+use super::session::Audience;
+use futures::future::BoxFuture;
+use percent_encoding::percent_decode_str;
+use serde_json::{Map, Value};
+
+pub(super) const PREFIX: &str = "/admin/v1";
+
+pub(super) struct Route {
+    pub method: &'static str,
+    /// Below [`PREFIX`]. `{name}` is a parameter.
+    pub path: &'static str,
+    pub audience: Audience,
+    pub summary: &'static str,
+    /// Of the body if the route has one, else of the query.
+    pub input: Fields,
+    pub output: Schema,
+    /// `module::function` of `run`.
+    pub name: &'static str,
+    pub run: fn(&Call) -> BoxFuture<'_, Outcome>,
+}
+
+macro_rules! routes {
+    ($($method:ident $path:literal $audience:ident $summary:literal $module:ident::$function:ident($input:expr) -> $output:expr;)*) => {
+        &[$(Route {
+            method: stringify!($method),
+            path: $path,
+            audience: Audience::$audience,
+            summary: $summary,
+            input: $input,
+            output: $output,
+            name: concat!(stringify!($module), "::", stringify!($function)),
+            run: |call| Box::pin($module::$function(call)),
+        }),*]
+    };
+}
+
+const NONE: Fields = &[];
+const LIMIT: (&str, Schema) = ("limit?", Whole(1, 1000));
+const PAGED: Fields = &[("after?", Text), ("prefix?", Text), LIMIT];
+const DONE: Schema = Object(NONE);
+const KEY_PAIR: Fields = &[("access_key", Text), ("secret_key", Secret)];
+const LINK: Schema = Object(&[("url", Secret), ("expires_ms", COUNT)]);
+const ARN: Schema = Object(&[("arn", Text)]);
+
+pub(super) const ROUTES: &[Route] = routes! {
+    POST "/session" Public "Exchange a key pair for a session of 12 hours"
+        sessions::log_in(KEY_PAIR) -> Object(&[("token", Secret), ("expires_ms", COUNT)]);
+    GET "/session" Any "Describe the caller" sessions::get_session(NONE) -> sessions::SESSION;
+    GET "/tokens" View "List the stored tokens" sessions::list_tokens(PAGED) -> Page(sessions::TOKEN);
+    POST "/tokens" Admin "Create a token, which is shown only once"
+        sessions::create_token(sessions::NEW_TOKEN) -> Object(&[("token", Secret)]);
+    DELETE "/tokens/{token}" Admin "Remove the token of this name" sessions::remove_token(NONE) -> DONE;
+
+    GET "/status" View "The health of the cluster" cluster::get_status(NONE) -> Described("As `keepstone status --json`");
+    GET "/hardware" View "All drives, and what moves between them" cluster::get_hardware(NONE) -> cluster::HARDWARE;
+    GET "/traffic" View "Requests, bytes and latency in the last hour" cluster::get_traffic(NONE) -> cluster::TRAFFIC;
+    GET "/nodes" View "List the nodes" cluster::list_nodes(PAGED) -> Page(cluster::NODE);
+    GET "/groups" View "List the metadata groups" cluster::list_groups(PAGED) -> Page(cluster::GROUP);
+    POST "/scrubs" Admin "Start a full scrub of one drive, or of all"
+        cluster::start_scrubs(&[("drive?", COUNT)]) -> Object(&[("drives", List(&Described("As in `keepstone scrub --json`")))]);
+    POST "/drains" Admin "Begin or cancel the drain of exactly one drive, node or zone"
+        cluster::drain(cluster::DRAIN) -> Object(&[("changed", Flag), ("moving_bytes", COUNT)]);
+    PUT "/balance" Admin "Pause or resume optional moves" cluster::set_balance(&[("paused", Flag)]) -> DONE;
+    GET "/classes" View "List the storage classes" classes::list_classes(PAGED) -> Page(classes::CLASS);
+    PATCH "/classes/{class}" Admin "Define a class, as `keepstone class set` does. Stored objects follow"
+        classes::change_class(classes::CHANGE) -> Object(classes::CLASS);
+
+    GET "/buckets" Any "List the buckets that the caller may see"
+        buckets::list_buckets(&[("account?", Text), ("after?", Text), ("prefix?", Text), LIMIT]) -> Page(buckets::BUCKET);
+    GET "/buckets/{bucket}" Any "Describe a bucket" buckets::get_bucket(NONE) -> Object(buckets::BUCKET);
+    PUT "/buckets/{bucket}/quota" Admin "Replace a bucket's quota" tenants::set_bucket_quota(tenants::BUCKET_QUOTA) -> DONE;
+    POST "/tickets" Objects "A relative URL that downloads one object for 60 seconds"
+        objects::create_ticket(&[("bucket", Text), ("key", Text), ("version?", Text)]) -> LINK;
+    POST "/shares" Objects "A presigned URL of the S3 port"
+        objects::create_share(&[("bucket", Text), ("key", Text), ("version?", Text), ("expires_s", Whole(1, 604_800))]) -> LINK;
+
+    GET "/accounts" View "List the accounts with their usage" tenants::list_accounts(PAGED) -> Page(tenants::ACCOUNT);
+    POST "/accounts" Admin "Create an account" tenants::create_account(tenants::NEW_ACCOUNT) -> Object(&[("account", Text)]);
+    PATCH "/accounts/{account}" Admin "Rename an account, or change its settings" tenants::change_account(tenants::CHANGE) -> DONE;
+    DELETE "/accounts/{account}" Admin "Remove an account that owns nothing but users" tenants::remove_account(NONE) -> DONE;
+    PUT "/accounts/{account}/quota" Admin "Replace an account's quota" tenants::set_account_quota(tenants::QUOTA) -> DONE;
+    PUT "/accounts/{account}/limit" Admin "Replace an account's rate limits" tenants::set_limit(tenants::RATES) -> DONE;
+
+    GET "/users" View "List the users" identities::list_users(PAGED) -> Page(identities::USER);
+    DELETE "/accounts/{account}/users/{user}" Admin "Remove a user that has no key" identities::remove_user(NONE) -> DONE;
+    GET "/identities" View "List the access keys" identities::list_identities(PAGED) -> Page(identities::IDENTITY);
+    POST "/identities" Admin "Create a key pair. Without `policies`, a new user may do everything in its account"
+        identities::create_identity(identities::NEW_IDENTITY) -> Object(KEY_PAIR);
+    PATCH "/identities/{access_key}" Admin "Enable or disable a key" identities::change_identity(&[("enabled", Flag)]) -> DONE;
+    DELETE "/identities/{access_key}" Admin "Remove a key" identities::remove_identity(NONE) -> DONE;
+    POST "/identities/{access_key}/rotate" Admin "Replace the secret key" identities::rotate_identity(NONE) -> Object(KEY_PAIR);
+    POST "/identities/{access_key}/restrict" Admin "Leave a key only these policies"
+        identities::restrict_identity(&[("policies", TEXTS), ("user?", Text)]) -> DONE;
+    DELETE "/identities/{access_key}/sessions" Admin "End a key's sessions" identities::end_identity_sessions(NONE) -> DONE;
+
+    GET "/policies" View "List the stored policies" permissions::list_policies(PAGED) -> Page(&[("name", Text)]);
+    GET "/policies/{policy}" View "A stored or ready-made policy"
+        permissions::get_policy(NONE) -> Object(&[("name", Text), ("document", Text)]);
+    PUT "/policies/{policy}" Admin "Create or replace a policy" permissions::put_policy(&[("document", Text)]) -> DONE;
+    DELETE "/policies/{policy}" Admin "Remove a policy" permissions::remove_policy(NONE) -> DONE;
+    PUT "/accounts/{account}/users/{user}/policies/{policy}" Admin "Attach a policy" permissions::attach_policy(NONE) -> DONE;
+    DELETE "/accounts/{account}/users/{user}/policies/{policy}" Admin "Detach a policy" permissions::detach_policy(NONE) -> DONE;
+    POST "/policy-tests" View "Whether an action would be allowed, and why. Each of `values` is KEY=VALUE"
+        permissions::test_policy(permissions::QUESTION) -> permissions::ANSWER;
+    GET "/roles" View "List the roles" permissions::list_roles(PAGED) -> Page(permissions::ROLE);
+    PUT "/accounts/{account}/roles/{role}" Admin "Create or replace a role" permissions::put_role(permissions::NEW_ROLE) -> ARN;
+    DELETE "/accounts/{account}/roles/{role}" Admin "Remove a role" permissions::remove_role(NONE) -> DONE;
+    DELETE "/accounts/{account}/roles/{role}/sessions" Admin "End a role's sessions" permissions::end_role_sessions(NONE) -> DONE;
+
+    GET "/providers" View "List the OpenID Connect providers"
+        integrations::list_providers(PAGED) -> Page(&[("arn", Text), ("issuer", Text), ("audiences", TEXTS)]);
+    DELETE "/accounts/{account}/providers" Admin "Remove a provider" integrations::remove_provider(&[("issuer", Text)]) -> DONE;
+    GET "/targets" View "List the webhooks" integrations::list_targets(PAGED) -> Page(&[("arn", Text), ("host", Text)]);
+    PUT "/accounts/{account}/targets/{target}" Admin "Create or replace a webhook"
+        integrations::put_target(&[("url", Secret), ("token?", Secret), ("ca_pem?", Text)]) -> ARN;
+    DELETE "/accounts/{account}/targets/{target}" Admin "Remove a webhook and its waiting events" integrations::remove_target(NONE) -> DONE;
+    GET "/keys" View "List the keys of server-side encryption"
+        cluster::list_keys(PAGED) -> Page(&[("name", Text), ("rotations", COUNT), ("since_ms", COUNT)]);
+    PUT "/keys/{key}" Admin "Create an encryption key, unless it exists" cluster::create_key(NONE) -> DONE;
+    POST "/keys/{key}/rotate" Admin "Begin a new generation of an encryption key" cluster::rotate_key(NONE) -> DONE;
+};
+
+impl Route {
+    /// The decoded parameters of `path`, if it is this route's.
+    pub fn parameters(&self, path: &str) -> Option<Map<String, Value>> {
+        let (mut parts, mut parameters) = (path.split('/'), Map::new());
+        for pattern in self.path.split('/') {
+            let part = parts.next()?;
+            match pattern.strip_prefix('{').and_then(|name| name.strip_suffix('}')) {
+                Some(name) if !part.is_empty() => {
+                    _ = parameters.insert(name.to_owned(), percent_decode_str(part).decode_utf8().ok()?.into())
+                }
+                None if part == pattern => {}
+                _ => return None,
+            }
+        }
+        parts.next().is_none().then_some(parameters)
+    }
+
+    pub fn has_body(&self) -> bool {
+        !matches!(self.method, "GET" | "DELETE") && !self.input.is_empty()
+    }
+
+    /// Whether it changes the cluster or hands out access.
+    pub fn is_audited(&self) -> bool {
+        matches!(self.audience, Audience::Admin | Audience::Objects)
+    }
+}

@@ -1,0 +1,86 @@
+//! Routes for logins and tokens.
+
+use crate::admin::call::{Call, Outcome, done};
+use crate::admin::fault::Fault;
+use crate::admin::schema::Schema::{Object, OneOf, Text, Whole};
+use crate::admin::schema::{COUNT, Fields, Schema, TEXTS};
+use crate::admin::session::{Claim, Credential, Rights};
+use crate::admin::state::soon;
+use crate::admin::{audit, objects};
+use placement::accounts::{KeyOwner, User};
+use runtime::time::wall_ms;
+use serde_json::json;
+use std::time::Duration;
+
+const SESSION_MS: u64 = 12 * 3_600_000;
+const SCOPE: (&str, Schema) = ("scope", OneOf(&["view", "admin"]));
+pub const TOKEN: Fields = &[("name", Text), SCOPE, ("created_ms", COUNT), ("expires_ms?", COUNT)];
+pub const NEW_TOKEN: Fields = &[("name", Text), SCOPE, ("expires_s?", Whole(1, 36_500 * 86_400))];
+pub const SESSION: Schema = Object(&[
+    ("scope", OneOf(&["user", "view", "admin"])),
+    ("name", Text),
+    ("expires_ms?", COUNT),
+    ("node", COUNT),
+    ("version", Text),
+    ("region", Text),
+    ("s3_url?", Text),
+    ("account?", Text),
+    ("account_name?", Text),
+    ("user?", Text),
+    ("policies?", TEXTS),
+    ("keys?", TEXTS),
+]);
+
+pub async fn log_in(call: &Call) -> Outcome {
+    let (gateway, logins) = (call.state.gateway()?, &call.state.logins);
+    if !logins.admit(call.source, wall_ms()) {
+        return Err(Fault(http::StatusCode::TOO_MANY_REQUESTS, "too many logins from this address have failed: wait a minute".to_owned()));
+    }
+    let Some(proof) = gateway.log_in(call.text("access_key").trim(), call.text("secret_key").trim()).await? else {
+        // Not the claimed key: it may be a secret in the wrong field.
+        audit::log("unknown", &call.source.to_string(), "login", "failed with 403");
+        return Err(Fault::forbidden("the access key or the secret key is wrong, or the key is disabled"));
+    };
+    logins.forgive(call.source);
+    audit::log(&format!("access key {}", proof.access_key()), &call.source.to_string(), "login", "done");
+    let claim = Claim { credential: Credential::Key(proof), expires_ms: wall_ms() + SESSION_MS, download: None };
+    Ok(json!({ "token": claim.sign(&call.state), "expires_ms": claim.expires_ms }))
+}
+
+pub async fn get_session(call: &Call) -> Outcome {
+    let session = call.session();
+    let mut answer = json!({
+        "scope": session.scope(),
+        "name": session.name,
+        "expires_ms": session.expires_ms,
+        "node": call.state.node,
+        "version": env!("CARGO_PKG_VERSION"),
+        "region": call.operator().founded().region,
+        "s3_url": objects::s3_url(call),
+    });
+    if let Rights::User(caller) = &session.rights {
+        let (directory, account) = (call.operator().placement().directory(soon()).await?, caller.account().expect("a key has an account"));
+        let owner = directory.get::<KeyOwner>(&session.name);
+        let user = owner.as_ref().and_then(|owner| directory.get::<User>(&owner.user_row()?));
+        let others = directory.all::<KeyOwner>().into_iter().filter(|(key, other)| Some(other) == owner.as_ref() && *key != session.name);
+        answer["keys"] = std::iter::once(session.name.clone()).chain(others.map(|(key, _)| key)).collect();
+        answer["account"] = json!(account.to_string());
+        answer["account_name"] = json!(directory.account(account).map(|account| account.name.clone()));
+        answer["user"] = json!(owner.and_then(|owner| owner.user.clone()));
+        answer["policies"] = json!(user.map(|user| user.policies.clone()).unwrap_or_default());
+    }
+    Ok(answer)
+}
+
+pub async fn list_tokens(call: &Call) -> Outcome {
+    call.page(&["name"], call.operator().tokens(soon()).await?.iter().map(|token| json!(token)).collect())
+}
+
+pub async fn create_token(call: &Call) -> Outcome {
+    let (scope, lifetime) = (call.text("scope").parse().map_err(Fault::invalid)?, call.number("expires_s").map(Duration::from_secs));
+    Ok(json!({ "token": call.operator().create_token(call.text("name"), scope, lifetime, soon()).await? }))
+}
+
+pub async fn remove_token(call: &Call) -> Outcome {
+    done(call.operator().remove_token(call.text("token"), soon()).await)
+}

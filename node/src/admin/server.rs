@@ -1,0 +1,147 @@
+//! Sorts the requests of the admin port, and gives every answer its protective headers.
+//!
+//! Always holds: a route runs only after its audience and its input were checked, in this order.
+
+use super::audit::AuditedChange;
+use super::call::{Call, Outcome};
+use super::fault::Fault;
+use super::routes::{PREFIX, ROUTES, Route};
+use super::schema::{self, Fields, Schema};
+use super::session::{Audience, Session};
+use super::state::{ANSWER_WAIT, State};
+use super::{assets, objects, openapi};
+use gateway::admin::{AdminClient, Body, HttpResponse};
+use gateway::gate::query::Query;
+use http::{HeaderValue, Method, Request, StatusCode, header, request};
+use http_body_util::BodyExt;
+use hyper::body::Incoming;
+use serde_json::{Map, Value, json};
+use std::net::IpAddr;
+use std::sync::Arc;
+
+const BODY_BYTES_MAX: usize = 128 << 10;
+/// Only the console's own files set a policy of their own.
+const HEADERS: [(&str, &str); 7] = [
+    ("content-security-policy", "sandbox; default-src 'none'; frame-ancestors 'none'"),
+    ("x-content-type-options", "nosniff"),
+    ("cache-control", "no-store"),
+    ("referrer-policy", "no-referrer"),
+    ("cross-origin-resource-policy", "same-origin"),
+    ("x-frame-options", "DENY"),
+    ("server", "Keepstone"),
+];
+
+pub(super) async fn respond(state: Arc<State>, request: Request<Incoming>, client: AdminClient) -> HttpResponse {
+    let mut response = dispatch(state, request, client).await.unwrap_or_else(|fault| failure(&fault));
+    for (name, value) in HEADERS {
+        response.headers_mut().entry(name).or_insert(HeaderValue::from_static(value));
+    }
+    response
+}
+
+async fn dispatch(state: Arc<State>, request: Request<Incoming>, client: AdminClient) -> Result<HttpResponse, Fault> {
+    let (path, is_read) = (request.uri().path().to_owned(), matches!(*request.method(), Method::GET | Method::HEAD));
+    let source = state.gateway().map_or(client.peer.ip(), |gateway| gateway.circumstances(&client, request.headers()).0);
+    let missing = || Fault::not_found(&format!("no such path: see {PREFIX}/openapi.json. This is the admin port; S3 has another"));
+    if let Some(bucket) = path.strip_prefix("/s3/") {
+        return objects::forward(&state, bucket, request, client, source).await;
+    }
+    let path = match path.strip_prefix(PREFIX) {
+        Some("/openapi.json") if is_read => return Ok(json_response(openapi::document())),
+        Some(path) => path,
+        None if !is_read => return Err(missing()),
+        None if path == "/download" => return objects::download(&state, request, client).await,
+        None => return assets::find(&path).ok_or_else(missing),
+    };
+    let found: Vec<(&Route, Map<String, Value>)> = ROUTES.iter().filter_map(|route| Some((route, route.parameters(path)?))).collect();
+    let allowed = found.iter().map(|(route, _)| route.method).collect::<Vec<_>>().join(", ");
+    let chosen = found.into_iter().find(|(route, _)| request.method() == route.method);
+    match chosen {
+        Some((route, parameters)) => Ok(json_response(call(state, route, parameters, request, client, source).await?.to_string())),
+        None if allowed.is_empty() => Err(missing()),
+        None => {
+            let mut response = failure(&Fault(StatusCode::METHOD_NOT_ALLOWED, format!("this path takes {allowed}")));
+            response.headers_mut().insert(header::ALLOW, HeaderValue::from_str(&allowed).expect("names of methods"));
+            Ok(response)
+        }
+    }
+}
+
+async fn call(
+    state: Arc<State>,
+    route: &Route,
+    parameters: Map<String, Value>,
+    request: Request<Incoming>,
+    client: AdminClient,
+    source: IpAddr,
+) -> Outcome {
+    let (head, body) = request.into_parts();
+    let session = if route.audience == Audience::Public { None } else { Some(Session::of_request(&state, &head.headers).await?) };
+    if let Some(session) = &session {
+        client.keep();
+        session.require(route.audience)?;
+    }
+    let (of_query, of_body): (Fields, Fields) = if route.has_body() { (&[], route.input) } else { (route.input, &[]) };
+    let mut input = checked(of_query, read_query(&head, of_query)?)?;
+    input.extend(checked(of_body, read_body(&head, body).await?)?);
+    let audited = session.as_ref().filter(|_| route.is_audited()).map(|session| {
+        let mut shown = input.clone();
+        shown.retain(|name, _| !matches!(schema::field(route.input, name), Some(Schema::Secret)));
+        AuditedChange::begin(session.author(), source, format!("{} {} {}", route.method, head.uri.path(), Value::Object(shown)))
+    });
+    input.extend(parameters);
+    let outcome = (route.run)(&Call { state, client, source, headers: head.headers, session, input: Value::Object(input) }).await;
+    if let Some(audited) = audited {
+        audited.end(outcome.as_ref().map_or_else(|fault| fault.0, |_| StatusCode::OK));
+    }
+    outcome.inspect(|answer| debug_assert_eq!(route.output.check("the answer", answer, false), Ok(()), "{}", route.path))
+}
+
+fn checked(fields: Fields, value: Value) -> Result<Map<String, Value>, Fault> {
+    Schema::Object(fields).check("the body", &value, true).map_err(|why| Fault::invalid(&why))?;
+    let Value::Object(object) = value else { unreachable!("it was checked") };
+    Ok(object)
+}
+
+fn read_query(head: &request::Parts, fields: Fields) -> Outcome {
+    let query = Query::parse(head.uri.query()).map_err(|refusal| Fault::invalid(&refusal.message))?;
+    let typed = |(name, text): (&str, &str)| match (schema::field(fields, name), text.parse::<u64>()) {
+        (Some(Schema::Whole(..)), Ok(number)) => (name.to_owned(), json!(number)),
+        _ => (name.to_owned(), json!(text)),
+    };
+    Ok(Value::Object(query.iter().map(typed).collect()))
+}
+
+async fn read_body(head: &request::Parts, mut body: Incoming) -> Outcome {
+    let (mut bytes, deadline) = (Vec::new(), runtime::time::now() + ANSWER_WAIT);
+    let cut = || Fault::invalid(&format!("the body did not arrive whole within {} s", ANSWER_WAIT.as_secs()));
+    while let Some(frame) = runtime::time::timeout_at(deadline, body.frame()).await.map_err(|_| cut())? {
+        bytes.extend_from_slice(&frame.map_err(|_| cut())?.into_data().unwrap_or_default());
+        if bytes.len() > BODY_BYTES_MAX {
+            return Err(Fault::invalid(&format!("the body has more than {BODY_BYTES_MAX} bytes")));
+        }
+    }
+    if bytes.is_empty() {
+        return Ok(json!({}));
+    }
+    // A page of another site cannot send this type, so it cannot use up a visitor's logins.
+    if !head.headers.get(header::CONTENT_TYPE).is_some_and(|given| given.as_bytes().to_ascii_lowercase().starts_with(b"application/json")) {
+        return Err(Fault::invalid("a body needs the header `Content-Type: application/json`"));
+    }
+    serde_json::from_slice(&bytes).map_err(|error| Fault::invalid(&format!("the body is not JSON: {error}")))
+}
+
+fn json_response(text: String) -> HttpResponse {
+    let mut response = HttpResponse::new(Body::from(text));
+    response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
+    response
+}
+
+fn failure(fault: &Fault) -> HttpResponse {
+    let mut response = json_response(json!({ "code": fault.code(), "message": format!("{:.2000}", fault.1) }).to_string());
+    *response.status_mut() = fault.0;
+    if fault.0 == StatusCode::UNAUTHORIZED {
+        response.headers_mut().insert(header::WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
+    }
+    response
+}

@@ -1,0 +1,101 @@
+//! What the requests of one admin port share.
+
+use super::fault::Fault;
+use super::logins::Logins;
+use super::settings::Settings;
+use crate::operator::Operator;
+use crate::overview::Overview;
+use crate::secrets::Secrets;
+use crate::serving::{Readiness, S3Endpoint};
+use gateway::admin::{ConsoleEntry, Traffic};
+use protocol::NodeId;
+use runtime::sync::watch;
+use runtime::time::{Instant, now, since, sleep, wall_ms};
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+
+/// The length of one sample of traffic, and of all that are kept.
+pub(super) const STEP_MS: u64 = 10_000;
+const HISTORY_MS: u64 = 3_600_000;
+/// An overview serves all callers for this long.
+const OVERVIEW_AGE_MAX: Duration = Duration::from_secs(1);
+/// The wait for what an answer can do without.
+pub(super) const BRIEF_WAIT: Duration = Duration::from_secs(2);
+pub(super) const ANSWER_WAIT: Duration = Duration::from_secs(10);
+
+pub(super) struct State {
+    pub settings: Settings,
+    pub node: NodeId,
+    /// `None`: the port is off.
+    pub url: Option<String>,
+    pub operator: Operator,
+    pub secrets: watch::Receiver<Secrets>,
+    pub logins: Logins,
+    ready: Readiness,
+    traffic: Mutex<BTreeMap<u64, Traffic>>,
+    overview: runtime::sync::Mutex<Option<(Instant, Arc<Overview>)>>,
+}
+
+/// The deadline of one call to the cluster.
+pub(super) fn soon() -> Instant {
+    now() + ANSWER_WAIT
+}
+
+impl State {
+    pub fn new(
+        settings: Settings,
+        node: NodeId,
+        url: Option<String>,
+        operator: Operator,
+        ready: Readiness,
+        secrets: watch::Receiver<Secrets>,
+    ) -> State {
+        let (logins, traffic, overview) = Default::default();
+        State { settings, node, url, operator, secrets, logins, ready, traffic, overview }
+    }
+
+    /// `None` until S3 is served.
+    pub fn endpoint(&self) -> Option<S3Endpoint> {
+        self.ready.borrow().iter().flatten().next().cloned()
+    }
+
+    /// The gateway, or 503.
+    pub fn gateway(&self) -> Result<Arc<ConsoleEntry>, Fault> {
+        let entry = self.endpoint().and_then(|served| served.console.upgrade());
+        entry.ok_or_else(|| Fault::unavailable("this node does not serve S3 yet: see `keepstone status`"))
+    }
+
+    /// A recent overview. Only one is built at a time.
+    pub async fn overview(&self) -> Arc<Overview> {
+        let mut last = self.overview.lock().await;
+        if let Some((_, overview)) = last.as_ref().filter(|(at, _)| since(*at) < OVERVIEW_AGE_MAX) {
+            return overview.clone();
+        }
+        // Without a quorum, an overview takes all the time that it is given.
+        let has_quorum = self.operator.placement().standing(now() + BRIEF_WAIT).await.is_ok();
+        let mut overview = self.operator.overview(if has_quorum { soon() } else { now() + BRIEF_WAIT }).await;
+        if has_quorum {
+            self.operator.count_objects(&mut overview, now() + BRIEF_WAIT).await;
+        }
+        last.insert((now(), Arc::new(overview))).1.clone()
+    }
+
+    /// This node's traffic in the last hour, by the end of each step.
+    pub fn traffic(&self) -> MutexGuard<'_, BTreeMap<u64, Traffic>> {
+        self.traffic.lock().expect("nothing panics under this lock")
+    }
+
+    /// Takes a sample at each multiple of [`STEP_MS`], so that those of all nodes can be added.
+    pub async fn record_traffic(&self) {
+        let mut before = Traffic::default();
+        loop {
+            sleep(Duration::from_millis(STEP_MS - wall_ms() % STEP_MS)).await;
+            let total = self.endpoint().map(|served| served.figures.traffic()).unwrap_or_default();
+            let (end_ms, mut steps) = ((wall_ms() + STEP_MS / 2) / STEP_MS * STEP_MS, self.traffic());
+            steps.entry(end_ms).or_default().add(&total.since(&before));
+            steps.retain(|at_ms, _| *at_ms <= end_ms && end_ms - at_ms < HISTORY_MS);
+            before = total;
+        }
+    }
+}

@@ -1,0 +1,38 @@
+//! RPC service 9: what commands and admin ports ask of other nodes. Messages are JSON, in the frame's body. An empty answer is a refusal.
+
+use bytes::Bytes;
+use gateway::admin::{AdminScope, TraceFilter};
+use protocol::NodeId;
+use runtime::rpc::{Class, Method, Rpc};
+use runtime::time::Instant;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+pub(crate) const SERVICE: u8 = 9;
+const ASK: Method = Method(0x0901);
+
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum AdminQuestion {
+    /// The answer is a link that logs in, or null if the node has no admin port.
+    Console { scope: AdminScope, author: String },
+    /// The answer is the `Traffic` of each step of the last hour, by the time of its end.
+    Traffic,
+    /// The answer is a `TracePage`.
+    Trace { cursor: Option<u64>, filter: TraceFilter },
+    /// Writes a line of the audit log. The answer is null.
+    Audit { author: String, change: String, outcome: String },
+}
+
+impl AdminQuestion {
+    /// The answer of `node`, or why there is none.
+    pub async fn ask<T: DeserializeOwned>(&self, rpc: &Rpc, node: NodeId, deadline: Instant) -> Result<T, String> {
+        let class = if matches!(self, AdminQuestion::Trace { .. } | AdminQuestion::Traffic) { Class::Bulk } else { Class::Control };
+        let body = vec![Bytes::from(serde_json::to_vec(self).expect("text and numbers"))];
+        match rpc.call(node, class, ASK, 0, Bytes::new(), body, deadline).await {
+            Ok(reply) => serde_json::from_slice(&reply.body).map_err(|_| format!("node {node} is stopping, or runs another release")),
+            Err(error) if error.to_string().contains("has no service") => Err(format!("node {node} is starting, or runs an older release")),
+            Err(error) => Err(error.to_string()),
+        }
+    }
+}

@@ -1,0 +1,101 @@
+//! Has a node log each command that may change the cluster: once as it begins, and once with its outcome.
+//!
+//! Always holds: a new command is logged unless it is exempted here. The log never stops a command: one may be needed to repair the nodes.
+
+use crate::cli::store_flags::StoreFlags;
+use crate::cli::{FIND_WAIT, Failure, files, up};
+use clap::parser::ValueSource;
+use clap::{ArgMatches, Command};
+use node::operator::Operator;
+use runtime::time::now;
+use std::path::{Path, PathBuf};
+
+/// The last words of commands that only read, or that run before or as a node.
+const EXEMPT: &str = "bootstrap completions get health init inspect join list lost manual node ok-to-stop secret settings show status \
+    test trace up usage";
+/// Commands that only read unless they get an argument.
+const READING_WHEN_BARE: [&str; 1] = ["uploads"];
+/// Arguments that say nothing about the change, and those that may hold a secret.
+const IRRELEVANT: [&str; 4] = ["config", "data", "json", "log"];
+const SECRET: [&str; 3] = ["url", "secret", "token"];
+/// Nodes that are tried, the command's own first.
+const NODES_MAX: usize = 3;
+
+/// A command line that is to be logged.
+pub struct AuditedCommand {
+    text: String,
+    store: StoreFlags,
+}
+
+impl AuditedCommand {
+    /// `None` if the command changes nothing.
+    pub fn of(mut command: &Command, mut matches: &ArgMatches) -> Option<AuditedCommand> {
+        let mut words = vec![command.get_name().to_owned()];
+        while let Some((name, inner)) = matches.subcommand() {
+            (command, matches) = (command.find_subcommand(name)?, inner);
+            words.push(name.to_owned());
+        }
+        let (name, arguments) = (command.get_name(), arguments(command, matches));
+        let flag = |id| matches.try_get_one::<bool>(id).ok().flatten().copied();
+        let only_reads = EXEMPT.split(' ').any(|exempt| exempt == name) || (READING_WHEN_BARE.contains(&name) && arguments.is_empty());
+        if only_reads || flag("dry_run") == Some(true) || flag("apply") == Some(false) {
+            return None;
+        }
+        let path = |id| matches.try_get_one::<PathBuf>(id).ok().flatten().cloned();
+        // A command that names no store must not reach the default one.
+        path("config").or(path("data"))?;
+        let store = StoreFlags { config: path("config"), data: path("data").unwrap_or_else(|| up::DATA.into()) };
+        Some(AuditedCommand { text: [words, arguments].concat().join(" "), store })
+    }
+}
+
+fn arguments(command: &Command, matches: &ArgMatches) -> Vec<String> {
+    let mut words = Vec::new();
+    for argument in command.get_arguments() {
+        let id = argument.get_id().as_str();
+        if IRRELEVANT.contains(&id) || matches.value_source(id) != Some(ValueSource::CommandLine) {
+            continue;
+        }
+        let is_secret = SECRET.iter().any(|word| id.contains(word));
+        for value in matches.get_raw(id).into_iter().flatten() {
+            words.extend(argument.get_long().map(|long| format!("--{long}")));
+            if argument.get_action().takes_values() {
+                words.push(if is_secret { "REDACTED".to_owned() } else { value.to_string_lossy().into_owned() });
+            }
+        }
+    }
+    words
+}
+
+/// Runs `work`, and logs it if it is `audited`.
+pub async fn run(audited: Option<AuditedCommand>, work: impl Future<Output = Result<(), Failure>>) -> Result<(), Failure> {
+    // Without its files the command fails too, and says why.
+    let Some((text, Ok((own, contacts)))) = audited.map(|audited| (audited.text, audited.store.contacts_to_watch())) else {
+        return work.await;
+    };
+    let (operator, author) = (Operator::at(contacts), author());
+    let log = async |first, outcome: &str| {
+        for node in [first].into_iter().chain(operator.known_nodes().into_iter().filter(|node| *node != first)).take(NODES_MAX) {
+            if operator.log_change(node, &author, &text, outcome, now() + FIND_WAIT).await.is_ok() {
+                return Some(node);
+            }
+        }
+        None
+    };
+    let (logged_at, result) = futures::join!(log(own, "begun"), work);
+    match (logged_at, &result) {
+        (Some(node), _) => _ = log(node, if result.is_ok() { "done" } else { "failed" }).await,
+        (None, Ok(())) if log(own, "done").await.is_none() => {
+            eprintln!("This command is in no audit log: no node of this release answered.")
+        }
+        (None, _) => {}
+    }
+    result
+}
+
+/// `USER@HOST`, as the environment says. Behind `sudo` it is the user that called it.
+pub fn author() -> String {
+    let user = ["KEEPSTONE_AUTHOR", "SUDO_USER", "USER", "LOGNAME"].into_iter().find_map(|name| std::env::var(name).ok());
+    let host = files::read_line(Path::new("/proc/sys/kernel/hostname")).ok();
+    format!("{}@{}", user.as_deref().unwrap_or("unknown"), host.as_deref().unwrap_or("unknown"))
+}

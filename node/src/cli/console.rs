@@ -1,0 +1,28 @@
+//! `keepstone console`: a link that logs in.
+
+use crate::cli::store_flags::StoreFlags;
+use crate::cli::{Failure, audit, soon};
+use gateway::admin::AdminScope;
+use node::operator::Operator;
+
+#[derive(clap::Args)]
+pub struct Flags {
+    /// `view` reads state and settings. `admin` changes them, and reaches the objects of all accounts
+    #[arg(long, value_name = "view|admin", default_value = "admin")]
+    scope: AdminScope,
+    #[command(flatten)]
+    store: StoreFlags,
+}
+
+pub async fn run(flags: Flags) -> Result<(), Failure> {
+    let (node, contacts) = flags.store.contacts_to_watch()?;
+    let link = Operator::at(contacts).console_link(node, flags.scope, &audit::author(), soon()).await;
+    let link = link.map_err(|why| format!("{why}. Start node {node}, or run this command on another node"))?;
+    let link = link.ok_or_else(|| format!("the admin port of node {node} is off: see `[admin] listen`, or --admin of `keepstone up`"))?;
+    println!("{link}");
+    eprintln!("Open this link in a browser. It logs in with the scope {} for an hour, so keep it private.", flags.scope.name());
+    if let Some((port, _)) = link.strip_prefix("http://127.0.0.1:").and_then(|rest| rest.split_once('/')) {
+        eprintln!("From another machine, first run `ssh -L {port}:127.0.0.1:{port} THIS_HOST` there.");
+    }
+    Ok(())
+}

@@ -1,0 +1,201 @@
+//! The admin port, `keepstone trace` and the audit log. A debug build also checks each answer against its route's schema.
+
+mod port;
+
+use crate::machines::{Machines, eventually};
+use crate::server::{ACCESS_KEY, SECRET_KEY, Up};
+use port::{Port, becomes};
+use serde_json::{Value, json};
+use std::fs;
+
+fn start() -> (Port, (Up, tempfile::TempDir)) {
+    let folder = tempfile::tempdir().unwrap();
+    let up = Up::try_start_with(folder.path(), &["--access-key", ACCESS_KEY, "--secret-key", SECRET_KEY, "--admin", "0"], &[]).unwrap();
+    (Port::of(&up.printed), (up, folder))
+}
+
+fn names(page: &Value) -> Vec<&str> {
+    page["items"].as_array().unwrap().iter().map(|item| item["name"].as_str().unwrap()).collect()
+}
+
+#[test]
+fn the_committed_document_is_that_of_the_routes() {
+    let committed = fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/openapi.json")).unwrap();
+    let parse = |text: &str| serde_json::from_str::<Value>(text).unwrap();
+    assert!(parse(&committed) == parse(&node::admin::openapi()), "save a node's /admin/v1/openapi.json as docs/openapi.json");
+}
+
+#[test]
+fn each_route_refuses_a_missing_or_lesser_token() {
+    let (admin, _up) = start();
+    let view = admin.obtain("POST tokens", json!({ "name": "view", "scope": "view" }));
+    let brief = admin.obtain("POST tokens", json!({ "name": "brief", "scope": "admin", "expires_s": 1 }));
+    let root = admin.with("").obtain("POST session", json!({ "access_key": ACCESS_KEY, "secret_key": SECRET_KEY }));
+    becomes(401, || brief.status("GET /admin/v1/session"));
+    let mut lines = vec!["GET /s3/none".to_owned()];
+    for (path, methods) in admin.with("").get("openapi.json")["paths"].as_object().unwrap() {
+        lines.extend(
+            methods.as_object().unwrap().keys().map(|method| format!("{} {}", method.to_uppercase(), path.replace(['{', '}'], ""))),
+        );
+    }
+    for line in &lines {
+        // Stated apart from the table, so that a wrong row fails.
+        let (for_user, for_view) = match line.replace("/admin/v1/", "").as_str() {
+            "POST session" => continue,
+            "GET session" | "GET buckets" | "GET buckets/bucket" => (true, true),
+            "POST tickets" | "POST shares" | "GET /s3/none" => (true, false),
+            other => (false, other.starts_with("GET") || other == "POST policy-tests"),
+        };
+        for token in ["", "kst_unknown", SECRET_KEY, &brief.token, &admin.token[1..]] {
+            assert_eq!(admin.with(token).status(line), 401, "{line}");
+        }
+        for (caller, may) in [(&root, for_user), (&view, for_view), (&admin, true)] {
+            let (answer, expected) = (caller.send(line, &[], ""), if may { &[200, 400, 404, 409][..] } else { &[403] });
+            assert!(expected.contains(&answer.status), "{line}: {answer:?}");
+        }
+    }
+    // A typing error must not make a key with all rights.
+    for body in [json!({ "policy": ["read-only"] }), json!({ "policies": "read-only" }), json!([])] {
+        assert_eq!(admin.call("POST identities", body).status, 400);
+    }
+    assert_eq!(admin.call("POST identities?policies=read-only", json!({})).status, 400);
+    let wrong = || admin.with("").call("POST session", json!({ "access_key": ACCESS_KEY, "secret_key": "mistyped" })).status;
+    assert_eq!((0..25).map(|_| wrong()).find(|status| *status != 403), Some(429));
+}
+
+#[test]
+fn a_user_sees_only_what_its_key_may_see_and_only_while_the_key_lasts() {
+    let (admin, _up) = start();
+    admin.ok("POST accounts", json!({ "name": "acme" }));
+    assert_eq!(admin.status("PUT /s3/foreign"), 200);
+    for bucket in ["allowed", "hidden"] {
+        assert_eq!(admin.send(&format!("PUT /s3/{bucket}"), &["x-keepstone-account: acme"], "").status, 200);
+    }
+    for bucket in ["allowed", "hidden", "foreign"] {
+        assert_eq!(admin.send(&format!("PUT /s3/{bucket}?key=k"), &[], "bytes").status, 200);
+    }
+    assert_eq!((&admin.get("buckets?limit=2")["next"], names(&admin.get("buckets?after=foreign"))), (&json!("foreign"), vec!["hidden"]));
+    let keys = admin.ok("POST identities", json!({ "account": "acme", "user": "ann", "policies": ["bucket:allowed:read-only"] }));
+    let ann = admin.with("").obtain("POST session", keys.clone());
+    let page = ann.get("buckets?limit=1");
+    assert_eq!((names(&page), &page["next"], &page["items"][0]["usage"]["bytes"]), (vec!["allowed"], &Value::Null, &json!(5)));
+    assert_eq!((ann.status("GET /s3/allowed?key=k"), ann.status("DELETE /s3/allowed?key=k")), (200, 403));
+    for bucket in ["hidden", "foreign"] {
+        assert_eq!(ann.status(&format!("GET /admin/v1/buckets/{bucket}")), 403);
+        assert_eq!(ann.status(&format!("GET /s3/{bucket}?key=k")), 403);
+        assert_eq!(ann.send(&format!("GET /s3/{bucket}"), &["x-keepstone-account: acme"], "").status, 403);
+        assert_eq!(ann.call("POST tickets", json!({ "bucket": bucket, "key": "k" })).status, 403);
+    }
+    assert_eq!(ann.status("GET /s3/?Action=GetSessionToken"), 400);
+
+    let local = json!({ "IpAddress": { "aws:SourceIp": "127.0.0.0/8" } });
+    let statements = json!([
+        { "Effect": "Allow", "Action": "s3:ListAllMyBuckets", "Resource": "*" },
+        { "Effect": "Deny", "Action": "s3:ListBucket", "Resource": "*", "Condition": local },
+    ]);
+    admin.ok("PUT policies/names", json!({ "document": json!({ "Version": "2012-10-17", "Statement": statements }).to_string() }));
+    admin.ok("PUT accounts/acme/users/ann/policies/names", json!({}));
+    becomes(403, || ann.status("GET /s3/allowed"));
+    let page = ann.get("buckets");
+    assert_eq!(names(&page), ["allowed", "hidden"]);
+    assert!(
+        page["items"][0]["usage"].is_null()
+            && ["usage", "quota", "public", "versioning"].iter().all(|fact| page["items"][1][fact].is_null())
+    );
+
+    let key = keys["access_key"].as_str().unwrap();
+    for end in [format!("DELETE identities/{key}/sessions"), format!("POST identities/{key}/rotate")] {
+        let ann = admin.with("").obtain("POST session", keys.clone());
+        let ticket = ann.ok("POST tickets", json!({ "bucket": "allowed", "key": "k" }));
+        admin.ok(&end, json!({}));
+        becomes(401, || ann.status("GET /s3/allowed?key=k"));
+        assert_eq!(ann.follow(&ticket).status, 401);
+    }
+}
+
+#[test]
+fn objects_leave_only_as_attachments_and_links_end_with_their_token() {
+    let (link, _up) = start();
+    let admin = link.obtain("POST tokens", json!({ "name": "ops", "scope": "admin" }));
+    let (key, path, page) = ("a/../<b> +é.html", "/s3/site?key=a/../%3Cb%3E+%2B%C3%A9.html", "<script>1</script>");
+    assert_eq!((admin.status("PUT /s3/site"), admin.status("DELETE /s3/site?key=")), (200, 400));
+    let stored = ["content-type: text/html", "content-disposition: inline", "cache-control: public"];
+    assert_eq!(admin.send(&format!("PUT {path}"), &stored, page).status, 200);
+    let ticket = admin.ok("POST tickets", json!({ "bucket": "site", "key": key }));
+    for answer in [admin.follow(&ticket), admin.send(&format!("GET {path}&response-content-type=text/html"), &[], "")] {
+        assert_eq!(answer.body, page);
+        for header in ["type: application/octet-stream", "disposition: attachment", "security-policy: sandbox"] {
+            assert!(answer.head.contains(&format!("\ncontent-{header}")), "{answer:?}");
+        }
+        assert!(answer.head.contains("nosniff") && answer.head.contains("\ncache-control: no-store"), "{answer:?}");
+    }
+    assert!(admin.with("").send("GET /", &[], "").head.contains("default-src 'self'"));
+    assert_eq!(admin.with(ticket["url"].as_str().unwrap().split_once('=').unwrap().1).status("GET /admin/v1/session"), 401);
+    assert_eq!(admin.status(&format!("GET /download?ticket={}", link.token)), 401);
+    let share = admin.ok("POST shares", json!({ "bucket": "site", "key": key, "expires_s": 600 }));
+    assert_eq!(admin.follow(&share).body, page);
+    link.ok("DELETE tokens/ops", json!({}));
+    becomes(403, || admin.follow(&share).status);
+    assert_eq!((admin.follow(&ticket).status, admin.status("GET /s3/site")), (401, 401));
+}
+
+#[test]
+fn an_exposed_port_needs_tls() {
+    let machines = Machines::new();
+    machines.refuses("a1", "keepstone up --data /up --admin :0", "--admin-plain");
+    machines.refuses("a1", "keepstone init --zone a --address a1.example.com:7100 --admin :0 /disks/1", "--admin-plain");
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn three_machines_are_traced_and_audited_and_one_shows_its_status_alone() {
+        let mut machines = Machines::new();
+        machines.run("a1", "keepstone init --zone a --address a1.example.com:7100 --admin 0 /disks/1");
+        machines.serve("a1", "keepstone node");
+        machines.until("a1", "keepstone node invite --uses 2 > invitation", "");
+        for (name, port) in [("b1", "0"), ("c1", "off")] {
+            let place = format!("--zone {name:.1} --address {name}.example.com:7100");
+            machines.serve(name, &format!("keepstone node join --token-file invitation {place} --admin {port} /disks/1"));
+        }
+        machines.until("a1", "keepstone class set STANDARD --survives zone --scheme 'replicas(3)'", "");
+        machines.until("a1", "keepstone status", "");
+        machines.refuses("c1", "keepstone console", "is off");
+        let token = machines.run("c1", "env KEEPSTONE_AUTHOR=ann keepstone token create ops --scope admin");
+        let (a, b) = (Port::of(&machines.run("a1", "keepstone console")), Port::of(&machines.run("b1", "keepstone console")));
+        let b = b.with(token.lines().next().unwrap());
+        b.ok("POST accounts", json!({ "name": "acme" }));
+        b.ok("PUT accounts/acme/targets/one", json!({ "url": format!("http://{}/hush", a.address), "token": "hush" }));
+        machines.run("b1", &format!("keepstone target add two http://{}/hush", a.address));
+        machines.logs("c1", "audit: author=\"ann@");
+        machines.logs("c1", r#"change="keepstone token create ops --scope admin" outcome="done""#);
+        machines.logs("b1", r#"author="token ops" source="127.0.0.1" change="POST /admin/v1/accounts {\"name\":\"acme\"}" outcome="done""#);
+        let log = fs::read_to_string(machines.path("b1", "log")).unwrap();
+        assert!(log.contains("target add two") && !log.contains("hush") && !log.contains(&b.token), "{log}");
+
+        assert_eq!(b.send("PUT /s3/traced", &["x-keepstone-account: acme"], "").status, 200);
+        machines.start("g1", "keepstone trace --data c1/etc/keepstone --bucket traced --account acme --status 4xx --count 2 --json");
+        (1..=3).for_each(|node| machines.logs("g1", &format!("tracing node {node}")));
+        b.status("GET /s3/traced");
+        b.send("GET /s3/other", &["x-keepstone-account: acme"], "");
+        b.send("GET /s3/traced", &[&format!("x-keepstone-account: {}", access::AccountId::FIRST)], "");
+        for (port, key) in [(&b, "at-b"), (&a, "at-a")] {
+            assert_eq!(port.status(&format!("GET /s3/traced?key={key}")), 404);
+            machines.logs("g1", key);
+        }
+        eventually(|| {
+            let traffic = a.get("traffic");
+            let rates = traffic["samples"].as_array().unwrap().iter().filter(|sample| sample["p99_ms"].is_number());
+            let requests: f64 = rates.map(|sample| sample["requests_per_s"].as_f64().unwrap() * 10.0).sum();
+            if requests > 5.5 && traffic["silent_nodes"] == json!([]) { Ok(()) } else { Err(traffic.to_string()) }
+        });
+
+        ["a1", "b1", "c1"].iter().for_each(|name| machines.stop(name, "KILL"));
+        machines.start("b1", "keepstone node");
+        machines.logs("b1", "waiting for a quorum");
+        let alone = Port::of(&machines.run("b1", "keepstone console --scope view"));
+        assert_eq!(alone.get("status")["metadata_answers"], false);
+        assert_eq!(alone.get("hardware")["drives"].as_array().unwrap().len(), 3);
+    }
+}
