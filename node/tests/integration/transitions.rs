@@ -8,6 +8,7 @@ mod slow {
     use jepsen_like::s3::{Client, Credentials, Request};
     use node::operator::Operator;
     use placement::UploadExpiry;
+    use protocol::{DriveId, NodeId};
     use runtime::process::block_on;
     use runtime::time::{now, sleep, timeout};
     use std::fs;
@@ -35,7 +36,10 @@ mod slow {
     fn the_bytes_of_a_transition_move_to_the_drives_of_its_class() {
         let folder = tempfile::tempdir().unwrap();
         let (data, cold) = (folder.path().join("data"), ["a", "b", "c"].map(|name| folder.path().join(name)));
-        let (up, webhook) = (Up::try_start_with(&data, &["--lifecycle-every", "1"], &[]).unwrap(), Webhook::start(200));
+        let (up, webhook) = (
+            Up::try_start_with(&data, &["--lifecycle-every", "1", "--access-key", ACCESS_KEY, "--secret-key", SECRET_KEY], &[]).unwrap(),
+            Webhook::start(200),
+        );
         let send = |request| block_on(ok(&up.client(), request));
         let put = |key| object("PUT", key).source(body(key));
         done(&data, &["target", "add", "hook", &webhook.url]);
@@ -43,6 +47,11 @@ mod slow {
         send(notify(&rule("hook", &["LifecycleTransition", "ObjectRestore:*"], "old")).header("x-amz-skip-destination-validation", "true"));
         send(put("old-report"));
         send(put("new-report"));
+        // Otherwise STANDARD would use the new drives, too.
+        for ordinal in 0..6 {
+            done(&data, &["drive", "set", &DriveId::at_bootstrap(NodeId(1), ordinal).to_string(), "--media", "ssd"]);
+        }
+        done(&data, &["class", "set", "STANDARD", "--media", "ssd"]);
         for drive in &cold {
             fs::create_dir(drive).unwrap();
             done(&data, &["drive", "add", drive.to_str().unwrap(), "--media", "hdd", "--holds", "shards"]);

@@ -543,7 +543,7 @@ mod tests {
             (Method::POST, Level::Service, "", MethodNotAllowed),
             (Method::POST, Level::Bucket, "", MethodNotAllowed),
             (Method::POST, Level::Bucket, "metadataTable", NotImplemented),
-            (Method::PUT, Level::Object, "renameObject", NotImplemented),
+            (Method::POST, Level::Object, "torrent", NotImplemented),
             (Method::POST, Level::Object, "select&select-type=1", NotImplemented),
             (Method::PATCH, Level::Object, "", MethodNotAllowed),
             (Method::OPTIONS, Level::Bucket, "", MethodNotAllowed),
