@@ -15,7 +15,7 @@ pub(super) fn log(author: &str, source: &str, change: &str, outcome: &str) {
 pub(super) struct AuditedChange {
     author: String,
     source: String,
-    change: String,
+    pub change: String,
     status: Option<http::StatusCode>,
 }
 

@@ -168,6 +168,7 @@ mod slow {
         b.ok("POST accounts", json!({ "name": "acme" }));
         b.ok("PUT accounts/acme/targets/one", json!({ "url": format!("http://{}/hush", a.address), "token": "hush" }));
         machines.run("b1", &format!("keepstone target add two http://{}/hush", a.address));
+        machines.logs("b1", b.ok("POST identities", json!({}))["access_key"].as_str().unwrap());
         machines.logs("c1", "audit: author=\"ann@");
         machines.logs("c1", r#"change="keepstone token create ops --scope admin" outcome="done""#);
         machines.logs("b1", r#"author="token ops" source="127.0.0.1" change="POST /admin/v1/accounts {\"name\":\"acme\"}" outcome="done""#);
