@@ -118,6 +118,9 @@ impl IncomingBody {
 
     /// Adds the next bytes to `blob`, which is to have `size`. Can be cancelled without loss.
     pub async fn append_to(&mut self, blob: &mut Vec<u8>, size: usize) -> S3Result<()> {
+        if let Some(tenant) = self.tenant.as_ref().filter(|tenant| self.pending.is_empty() && tenant.is_busy() && tenant.has_company()) {
+            self.arrival.excuse(tenant.let_others_run()).await;
+        }
         let room = self.encryptor.as_ref().map_or(size - blob.len(), Encryptor::room);
         let piece = self.next(room).await?;
         self.taken += piece.len() as u64;

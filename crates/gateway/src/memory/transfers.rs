@@ -177,6 +177,13 @@ impl Arrival {
         self.lock().progress(bytes);
     }
 
+    /// Await a delay that is not the client's, while an [`Upload`] is being filled.
+    pub async fn excuse(&self, delay: impl Future<Output = ()>) {
+        self.lock().pause();
+        delay.await;
+        self.lock().resume();
+    }
+
     fn lock(&self) -> MutexGuard<'_, Pace> {
         self.0.lock().expect("nothing panics under this lock")
     }

@@ -2,6 +2,9 @@
 //!
 //! A *probe* holds the limit at its minimum, and learns how long each kind of work takes without a queue. Each following *round* compares
 //! its times with those, and scales the limit towards the tolerated slowdown. Probes take about a twentieth of the time.
+//!
+//! A probe that meets a burst learns times that are too long, and would let the queue back in. So the first probes follow each other
+//! quickly, a learned time rises only slowly, and a round that beats it clearly starts a new probe.
 
 use runtime::time::Instant;
 use std::collections::BTreeMap;
@@ -13,10 +16,11 @@ const UNITS_MAX: usize = 1 << 16;
 /// A round ends after this many samples, or after a quarter of them and [`ROUND_TIME`].
 const SAMPLES: usize = 16;
 const ROUND_TIME: Duration = Duration::from_millis(200);
-/// The pause between two probes is this multiple of the first one's duration, within these bounds.
+/// The pause between two probes grows to this multiple of their duration.
 const PROBE_REST: u32 = 20;
-const PROBE_REST_MIN: Duration = Duration::from_secs(1);
 const PROBE_REST_MAX: Duration = Duration::from_secs(60);
+/// The most that the limit rises in a round, and a learned time in a probe.
+const GROWTH_MAX: f64 = 1.25;
 
 /// Work of comparable duration: its name, and the magnitude of its bytes.
 pub(super) type WorkKind = (&'static str, u32);
@@ -32,10 +36,11 @@ pub(super) struct WorkSample {
 
 pub(super) struct ConcurrencyLimit {
     units: f64,
-    /// Mean durations in the last probe that met each kind.
+    /// Mean durations without a queue.
     unloaded: BTreeMap<WorkKind, Duration>,
     /// `None` during a probe.
     next_probe: Option<Instant>,
+    probe_rest: u32,
     round_begun: Instant,
     samples: Vec<WorkSample>,
 }
@@ -43,7 +48,14 @@ pub(super) struct ConcurrencyLimit {
 impl ConcurrencyLimit {
     /// Begins with a probe.
     pub fn new(now: Instant) -> ConcurrencyLimit {
-        ConcurrencyLimit { units: UNITS_MIN as f64, unloaded: BTreeMap::new(), next_probe: None, round_begun: now, samples: Vec::new() }
+        ConcurrencyLimit {
+            units: UNITS_MIN as f64,
+            unloaded: BTreeMap::new(),
+            next_probe: None,
+            probe_rest: 1,
+            round_begun: now,
+            samples: Vec::new(),
+        }
     }
 
     pub fn units(&self) -> usize {
@@ -66,7 +78,9 @@ impl ConcurrencyLimit {
         self.next_probe = match self.next_probe {
             None => {
                 self.end_probe();
-                Some(now + (lasted * PROBE_REST).clamp(PROBE_REST_MIN, PROBE_REST_MAX))
+                let rest = lasted * self.probe_rest;
+                self.probe_rest = PROBE_REST.min(2 * self.probe_rest);
+                Some(now + rest.min(PROBE_REST_MAX))
             }
             Some(next) => (self.end_round(slowdown) && now < next).then_some(next),
         };
@@ -77,15 +91,20 @@ impl ConcurrencyLimit {
     fn end_probe(&mut self) {
         self.samples.sort_by_key(|sample| sample.kind);
         for alike in self.samples.chunk_by(|left, right| left.kind == right.kind) {
-            self.unloaded.insert(alike[0].kind, alike.iter().map(WorkSample::took).sum::<Duration>().div_f64(alike.len() as f64));
+            let mean = alike.iter().map(WorkSample::took).sum::<Duration>().div_f64(alike.len() as f64);
+            self.unloaded.entry(alike[0].kind).and_modify(|known| *known = mean.min(known.mul_f64(GROWTH_MAX))).or_insert(mean);
         }
     }
 
-    /// False if no probe has met such work.
+    /// False if a probe is needed.
     fn end_round(&mut self, slowdown: f64) -> bool {
         let compared = self.samples.iter().filter_map(|sample| Some((*self.unloaded.get(&sample.kind)?, sample.took())));
         let Some((unloaded, took)) = compared.reduce(|sum, next| (sum.0 + next.0, sum.1 + next.1)) else { return false };
-        let growth_max = if self.samples.iter().any(|sample| sample.was_limited) { 1.5 } else { 1.0 };
+        tracing::trace!(units = self.units, ?unloaded, ?took, samples = self.samples.len(), "a round of busy accounts ended");
+        if took.mul_f64(1.5) < unloaded {
+            return false;
+        }
+        let growth_max = if self.samples.iter().any(|sample| sample.was_limited) { GROWTH_MAX } else { 1.0 };
         let factor = (slowdown * unloaded.div_duration_f64(took)).clamp(0.5, growth_max);
         self.units = (self.units * factor).clamp(UNITS_MIN as f64, UNITS_MAX as f64);
         true

@@ -35,6 +35,8 @@ pub(crate) struct Tenant {
     requests: AtomicUsize,
     allowance: Mutex<Allowance>,
     lane: Arc<Lane>,
+    /// See [`Tenant::let_others_run`].
+    yielding: runtime::sync::Mutex<()>,
     /// For each share of memory, the line in which its requests wait while it is busy.
     pub memory_lines: [runtime::sync::Mutex<()>; 5],
     pub counters: AccountCounters,
@@ -52,8 +54,8 @@ pub(crate) struct TenantRequest(Arc<Tenant>);
 
 impl Tenant {
     pub(super) fn new(payer: Payer, scheduler: Arc<Scheduler>, counters: AccountCounters) -> Tenant {
-        let (requests, allowance, lane, memory_lines) = Default::default();
-        Tenant { payer, scheduler, requests, allowance, lane, memory_lines, counters }
+        let (requests, allowance, lane, yielding, memory_lines) = Default::default();
+        Tenant { payer, scheduler, requests, allowance, lane, yielding, memory_lines, counters }
     }
 
     pub(super) fn begin(self: Arc<Tenant>, limit: RateLimit) -> TenantRequest {
@@ -95,6 +97,13 @@ impl Tenant {
         }
         // Boxed, to keep the future of every request small.
         Some(Box::pin(tenant.scheduler.turn(tenant.payer, &tenant.lane, name, bytes)).await)
+    }
+
+    /// Before each piece of a body is read and hashed. One caller passes in each round of the executor, so on busy processors all uploads
+    /// of the tenant together weigh as much as one. No turn can cover this work, because clients set its pace.
+    pub async fn let_others_run(&self) {
+        let _first = self.yielding.lock().await;
+        runtime::task::yield_now().await;
     }
 
     /// Bytes that its limit allows in a quarter of a second.

@@ -16,12 +16,14 @@ use std::time::Duration;
 const ACTIVE: Duration = Duration::from_secs(10);
 /// After this long in line, work goes ahead anyway.
 const WAIT_MAX: Duration = Duration::from_secs(5);
+/// The same for a blob. The memory limit bounds their line.
+const BLOB_WAIT_MAX: Duration = Duration::from_secs(20);
 /// An older turn no longer counts: it waits for something that has failed, and must not hold up the rest.
 const TURN_MAX: Duration = Duration::from_secs(1);
 /// Work counts one unit, and one more for so many bytes, up to [`UNITS_MIN`].
 const UNIT_BYTES: usize = 256 << 10;
 /// The tolerated slowdown beside a quiet tenant, and among busy ones, which care for throughput.
-const SLOWDOWN_BESIDE_QUIET: f64 = 1.5;
+const SLOWDOWN_BESIDE_QUIET: f64 = 1.25;
 const SLOWDOWN_AMONG_BUSY: f64 = 8.0;
 
 /// What all tenants of a gateway share.
@@ -96,16 +98,17 @@ impl Scheduler {
     /// Turns are counted without contention too, so that a first probe waits until the backlog is gone.
     pub async fn turn(self: &Arc<Self>, payer: Payer, lane: &Arc<Lane>, name: &'static str, bytes: usize) -> Turn {
         let (came, units) = (time::now(), (1 + bytes / UNIT_BYTES).min(UNITS_MIN));
+        let deadline = came + if bytes > 0 { BLOB_WAIT_MAX } else { WAIT_MAX };
         self.state().note(payer, true);
         let (_first, mut was_limited) = match self.is_contended().then(|| lane.line.try_lock()) {
-            Some(Err(_)) => (Some(lane.line.lock().await), true),
+            Some(Err(_)) => (time::timeout_at(deadline, lane.line.lock()).await.ok(), true),
             free => (free.and_then(Result::ok), false),
         };
         while let Some(until) = self.units_max().and_then(|units_max| lane.running().full_until(units_max - units))
-            && time::since(came) < WAIT_MAX
+            && time::now() < deadline
         {
             was_limited = true;
-            _ = time::timeout_at(until.min(came + WAIT_MAX), lane.ended.notified()).await;
+            _ = time::timeout_at(until.min(deadline), lane.ended.notified()).await;
         }
         let (begun, kind) = (time::now(), (name, bytes.checked_ilog(4).unwrap_or(0)));
         let number = lane.running().add(begun, units);
