@@ -2,11 +2,9 @@
 
 import assert from "node:assert/strict";
 import { after, test } from "node:test";
-import { fileURLToPath } from "node:url";
 import { chromium } from "playwright-core";
-import { findProgram, WAIT_MS } from "./store.js";
+import { findProgram, RESULTS, WAIT_MS } from "./store.js";
 
-const SCREENSHOTS = fileURLToPath(new URL("../../target/console/", import.meta.url));
 export const MARKUP = `"'><img src=x onerror=alert(1)>`;
 
 const browser = await chromium.launch({
@@ -29,6 +27,8 @@ export function task(claim, link, steps) {
     page.on("dialog", (dialog) => faults.push(`a script opened: ${dialog.type()}`) && dialog.dismiss());
     page.on("pageerror", (error) => faults.push(`${error.stack}`));
     page.on("console", (message) => /Content Security Policy|Trusted/.test(message.text()) && faults.push(message.text()));
+    // Set once: a listener that is added beside the click can come too late.
+    page.on("filechooser", () => {});
     try {
       await page.goto(link);
       await page.getByRole("heading", { level: 1 }).waitFor();
@@ -36,7 +36,7 @@ export function task(claim, link, steps) {
       assert.deepEqual(faults, []);
     } catch (error) {
       console.log(faults, (await page.locator("body").innerText()).slice(-2000));
-      await page.screenshot({ path: `${SCREENSHOTS}failed-${claim.replace(/\W+/g, "-")}.png` });
+      await page.screenshot({ path: `${RESULTS}failed-${claim.replace(/\W+/g, "-")}.png` });
       throw error;
     } finally {
       await page.close();
@@ -120,7 +120,7 @@ export class Tab {
       await this.page.setViewportSize({ width, height: 800 });
       for (const colorScheme of /** @type {const} */ (["dark", "light"])) {
         await this.page.emulateMedia({ colorScheme });
-        await this.page.screenshot({ path: `${SCREENSHOTS}${name}-${width}-${colorScheme}.png` });
+        await this.page.screenshot({ path: `${RESULTS}${name}-${width}-${colorScheme}.png` });
       }
       assert.ok(await this.top.evaluate((top) => top.scrollWidth <= top.clientWidth), `${name} is wider than ${width} pixels`);
     }

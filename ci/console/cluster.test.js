@@ -1,7 +1,7 @@
 // A cluster that grows to three machines with one drive each, swaps a drive, and loses its quorum.
 
 import assert from "node:assert/strict";
-import { appendFileSync, mkdirSync } from "node:fs";
+import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { task } from "./browser.js";
 import { BINARY, connect, file, folder, freeAddress, keepstone, start } from "./store.js";
@@ -19,8 +19,8 @@ async function machine(zone, ...setup) {
   const config = join(folder, zone, "node.toml");
   const ports = ["--address", await freeAddress(), "--listen", await freeAddress(), "--metrics", "off"];
   await keepstone(...setup, "--zone", zone, "--config", config, ...ports, disk(`${zone}/disk-1`));
-  appendFileSync(config, `\n[admin]\nlisten = "${await freeAddress()}"\n`);
-  return start(BINARY, "node", "--config", config, "--log", "error");
+  writeFileSync(config, readFileSync(config, "utf8").replace("[admin]", `[admin]\nlisten = "${await freeAddress()}"`));
+  return start(BINARY, "node", "--config", config);
 }
 
 const first = await machine("a", "init", "--partitions", "1");

@@ -22,6 +22,7 @@ task("a killed drive turns red, and heals", link, async (tab) => {
   const drive = join(folder, "keepstone-data/drive-3");
   renameSync(drive, join(folder, "pulled"));
   await tab.see("drive-3", tab.page.locator(".drive.bad"));
+  await tab.see("to rebuild", tab.region("Repair"));
   await tab.screenshots("drive-dead");
   await tab.page.locator(".drive.bad").click();
   await tab.screenshots("drive");

@@ -5,7 +5,7 @@ import { createHash, randomBytes } from "node:crypto";
 import { appendFileSync, createReadStream, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { MARKUP, task } from "./browser.js";
-import { eventually, file, folder, up, WAIT_MS } from "./store.js";
+import { eventually, file, folder, keepstone, up, WAIT_MS } from "./store.js";
 
 const UPLOAD_MIB = Number(process.env.CONSOLE_UPLOAD_MIB ?? 40);
 const KEYS = Number(process.env.CONSOLE_KEYS ?? 250);
@@ -145,6 +145,18 @@ task("a part that fails is sent again, and a cancelled upload leaves nothing", l
   await tab.press("Cancel uploads");
   await eventually(async () => assert.doesNotMatch(`${await s3("GET", "parts", { uploads: "" })}`, /<Upload>/));
   assert.equal(await s3("GET", "parts", { key: "cancelled" }), null);
+});
+
+task("a session that ends says how many uploads it cuts off", link, async (tab) => {
+  await tab.press("Sign out");
+  await tab.fill({ "Operator token": await keepstone("token", "create", "brief", "--scope", "admin") });
+  await tab.press("Use token");
+  await open(tab, "cut");
+  await tab.page.route(/key=slow/, (route) => route.abort(), { times: 4 });
+  await tab.upload(file("slow", "1"));
+  await tab.see("Uploaded 0 of 1 file");
+  await keepstone("token", "remove", "brief");
+  await tab.see("1 file did not finish uploading");
 });
 
 // These two may outlast the hour of `link`.

@@ -3,16 +3,21 @@
 import assert from "node:assert/strict";
 import { execFile, spawn } from "node:child_process";
 import { once } from "node:events";
-import { existsSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { existsSync, mkdirSync, mkdtempSync, openSync, rmSync, writeFileSync } from "node:fs";
 import { createServer } from "node:net";
 import { tmpdir } from "node:os";
-import { dirname, join } from "node:path";
+import { basename, dirname, join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
+import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 
 export const BINARY = process.env.CONSOLE_BINARY ?? assert.fail("run `cargo ci console`, or set CONSOLE_BINARY");
 export const WAIT_MS = 90_000;
 export const folder = mkdtempSync(join(tmpdir(), "keepstone-console-"));
+/** The folder for screenshots and logs. */
+export const RESULTS = fileURLToPath(new URL("../../target/console/", import.meta.url));
+mkdirSync(RESULTS, { recursive: true });
+const log = openSync(`${RESULTS}${basename(process.argv[1] ?? "", ".test.js")}.log`, "w");
 /** The environment could name another store. */
 const options = { cwd: folder, env: { PATH: process.env.PATH } };
 
@@ -33,7 +38,7 @@ export const findProgram = (name) =>
 
 /** @param {string} program @param {string[]} flags */
 export function start(program, ...flags) {
-  const child = spawn(program, flags, { ...options, stdio: ["ignore", "ignore", "inherit"] });
+  const child = spawn(program, flags, { ...options, stdio: ["ignore", "ignore", log] });
   started.push(child);
   child.unref();
   return child;
@@ -72,7 +77,7 @@ export function file(name, content) {
 /** Starts `keepstone up`. */
 export async function up() {
   const endpoint = await freeAddress();
-  start(BINARY, "up", "--listen", endpoint, "--admin", await freeAddress(), "--metrics", "off", "--log", "error");
+  start(BINARY, "up", "--listen", endpoint, "--admin", await freeAddress(), "--metrics", "off");
   return { endpoint: `http://${endpoint}`, ...(await connect()) };
 }
 

@@ -8,7 +8,7 @@ import { keys } from "./keys.js";
 import { policies, roles } from "./policies.js";
 import { policyTest } from "./policy_test.js";
 import { address, parameter } from "./route.js";
-import { card, facts, heading, tab } from "./widgets.js";
+import { card, facts, heading, prose, tab } from "./widgets.js";
 
 const TABS = /** @type {const} */ ([
   { name: "keys", title: "Keys", draw: keys },
@@ -37,5 +37,9 @@ function ownKey(session) {
     "S3 endpoint": session.s3_url,
     Region: session.region,
   });
-  return card("Your key", known, small("An operator changes keys and policies, and can tell you why a request was denied."));
+  return card(
+    "Your key",
+    known,
+    small(prose("Health, hardware and all keys need an operator's sign-in: run `keepstone console` on a node.")),
+  );
 }

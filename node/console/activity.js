@@ -41,7 +41,8 @@ export function activity() {
 }
 
 /** @param {Status} status @returns {Work} */
-function repair({ slots_to_be_rebuilt: left, slots_being_rebuilt, rebuilt_in_s }) {
+function repair({ slots_to_be_rebuilt: left, slots_being_rebuilt, rebuilt_in_s, not_whole_elsewhere: away }) {
+  if (!left && away?.length) return { text: `${count(away.length, "drive")} to rebuild`, left: 0, obstacles: ["See the advice below"] };
   if (!left) return left === 0 ? "Idle" : "Unknown";
   return {
     text: `${count(left, "slot")} to rebuild`,

@@ -16,7 +16,7 @@
  *   stored_bytes: number, metadata_bytes: number, available_bytes: Maybe<number>, objects_lost: number,
  *   objects: Maybe<{count: number, bytes: number, all_counted: boolean}>, drives_closed: {drive: number, reason: string}[],
  *   slots_being_rebuilt: Maybe<number>, slots_to_be_rebuilt: Maybe<number>, rebuilt_in_s: Maybe<number>,
- *   reencoding: Maybe<Reencoding>}} Status
+ *   not_whole_elsewhere: Maybe<{drive: number}[]>, reencoding: Maybe<Reencoding>}} Status
  *
  * @typedef {{running: boolean, read_bytes: number, total_bytes: number, obstacle: Maybe<string>, ended_ms: Maybe<number>}} Scrub
  * @typedef {{drive: number, node: number, folder: Maybe<string>, state: string, membership: Maybe<string>, scrub: Maybe<Scrub>,
@@ -29,7 +29,8 @@
  *   p50_ms: Maybe<number>, p99_ms: Maybe<number>}} Sample
  * @typedef {{step_ms: number, silent_nodes: number[], samples: Sample[]}} Traffic
  *
- * @typedef {{bytes: number, objects: number, noncurrent_bytes: Maybe<number>, part_bytes: Maybe<number>}} Usage
+ * @typedef {{bytes: number, objects: number, noncurrent_bytes: number, part_bytes: number, counting: boolean,
+ *   classes: Record<string, {bytes: number}>}} Usage
  * @typedef {{bytes: Maybe<number>, objects: Maybe<number>, buckets: Maybe<number>}} Quota
  * @typedef {{name: string, account: string, account_name: Maybe<string>, created_ms: number, public: Maybe<boolean>,
  *   versioning: Maybe<string>, usage: Maybe<Usage>, quota: Maybe<Quota>}} Bucket

@@ -9,7 +9,10 @@ const TOKEN = `keepstone-token:${location.pathname}`;
 const TIMEOUT_MS = 60_000;
 export const PAGE_ITEMS = 100;
 
-/** The caller, once the server has named it, and why the last token was dropped. @type {{session?: Session, ended?: string}} */
+/**
+ * The caller, once the server has named it. Or why the last token was dropped, and how many uploads that cut off.
+ * @type {{session?: Session, ended?: string, filesLeft?: number}}
+ */
 export const login = {};
 export const isAdmin = () => login.session?.scope === "admin";
 export const isUser = () => login.session?.scope === "user";
@@ -19,7 +22,7 @@ export const token = () => sessionStorage.getItem(TOKEN);
 export function setToken(value, ended) {
   if (value) sessionStorage.setItem(TOKEN, value);
   else sessionStorage.removeItem(TOKEN);
-  Object.assign(login, { session: undefined, ended });
+  Object.assign(login, { session: undefined, ended, filesLeft: 0 });
 }
 
 /** A request that failed. Its status is 0 if no answer came. */

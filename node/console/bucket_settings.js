@@ -43,11 +43,15 @@ export function bucketUsage(name) {
   const region = loaded(async () => {
     /** @type {Bucket} */
     const bucket = await call("GET", path`buckets/${name}`);
+    const details = bucket.usage?.counting ? null : bucket.usage;
     const known = facts({
       Size: bytesUsed(bucket),
       Objects: objectsUsed(bucket),
-      "Old versions": size(bucket.usage?.noncurrent_bytes),
-      "Unfinished uploads": size(bucket.usage?.part_bytes),
+      "Old versions": size(details?.noncurrent_bytes),
+      "Unfinished uploads": size(details?.part_bytes),
+      Classes: Object.entries(details?.classes ?? {})
+        .map(([name, { bytes }]) => `${size(bytes)} ${name}`)
+        .join(", "),
       Account: bucket.account_name ?? bucket.account,
       Created: date(bucket.created_ms),
     });

@@ -66,9 +66,11 @@ async function expand(bucket, chosen, versions) {
       if (targets.length > TARGETS_MAX)
         throw new Error(`Nothing was deleted. For more than ${count(TARGETS_MAX, "object")}, add a lifecycle rule.`);
       cursor = page.next;
+      if (cursor) toast(`Counting: ${number(targets.length)}`);
     } while (cursor);
   }
-  return targets;
+  // Current versions go last, so that an interrupted deletion brings no older one back.
+  return targets.sort((a, b) => Number(a.latest) - Number(b.latest));
 }
 
 /** Removes the delete markers above the newest version. @param {string} bucket @param {string} key */

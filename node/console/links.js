@@ -22,7 +22,10 @@ export function share(bucket, { key, versionId }) {
   ]);
   ask({
     title: "Share",
-    content: [paragraph("Everyone with the link can download “", literal(key), "”."), field("Valid for", lifetime)],
+    content: [
+      paragraph("Everyone with the link can download “", literal(key), "”."),
+      field("Valid for", lifetime, "A single link cannot be withdrawn."),
+    ],
     verb: "Create link",
     submit: () => call("POST", "shares", { bucket, key, version: versionId, expires_s: Number(lifetime.value) }),
     done: ({ url, expires_ms }) => openDialog("Shared link", [copyable("Link", url), small(`It expires on ${date(expires_ms)}.`)]),

@@ -4,15 +4,15 @@
 import { access } from "./access.js";
 import { get, isUser, login, setToken, token } from "./api.js";
 import { buckets } from "./buckets.js";
-import { openDialog } from "./dialogs.js";
+import { ask, openDialog } from "./dialogs.js";
 import { div, element, fill, paragraph, small } from "./dom.js";
-import { reason } from "./format.js";
+import { count, reason } from "./format.js";
 import { hardware } from "./hardware.js";
 import { icon } from "./icons.js";
 import { overview } from "./overview.js";
 import { address, parameter, redraw } from "./route.js";
 import { signIn } from "./sign_in.js";
-import { cancelUploads, uploadPanel } from "./uploads.js";
+import { cancelUploads, unfinishedUploads, uploadPanel } from "./uploads.js";
 import { brand, button, iconButton, notice, prose, tab } from "./widgets.js";
 
 const SCREENS = /** @type {const} */ ([
@@ -29,7 +29,10 @@ async function draw() {
     history.replaceState(null, "", location.pathname);
   }
   // No upload goes on under another caller's token.
-  if (!login.session) void cancelUploads();
+  if (!login.session) {
+    login.filesLeft ||= unfinishedUploads();
+    void cancelUploads();
+  }
   if (!token()) return fill(document.body, signIn());
   try {
     login.session ??= await get("session");
@@ -55,8 +58,13 @@ function drawFrame(session) {
   main.focus({ preventScroll: true });
 }
 
-async function signOut() {
-  await cancelUploads();
+function signOut() {
+  if (unfinishedUploads() === 0) return forgetSession();
+  const content = paragraph(`${count(unfinishedUploads(), "file")} will not be uploaded.`);
+  ask({ title: "Sign out?", content, verb: "Sign out", danger: true, submit: cancelUploads, done: forgetSession });
+}
+
+function forgetSession() {
   setToken(null);
   history.replaceState(null, "", location.pathname);
   redraw();
@@ -70,7 +78,10 @@ function switchTheme() {
 }
 
 document.documentElement.dataset.theme = localStorage.getItem(THEME) ?? "";
-addEventListener("hashchange", draw);
+addEventListener("hashchange", async ({ newURL }) => {
+  await draw();
+  if (newURL) scrollTo(0, 0);
+});
 addEventListener("unhandledrejection", (event) => {
   if (token()) openDialog("The action failed", notice("bad", paragraph(prose(reason(event.reason)))));
 });

@@ -50,7 +50,7 @@ async function summary(bucket, target, reload) {
     Type: type,
     Modified: date(headers.get("last-modified") ?? ""),
     Class: storageClass,
-    ETag: headers.get("etag"),
+    ETag: headers.get("etag")?.replaceAll('"', ""),
     Version: headers.get("x-amz-version-id"),
     Encryption: headers.get("x-amz-server-side-encryption"),
     Locked: lockedUntil && `${headers.get("x-amz-object-lock-mode")} until ${date(lockedUntil)}`,

@@ -43,15 +43,20 @@ function margin({ volumes, groups, objects_lost, write_scheme }) {
   if (volumes.unreadable || groups.without_majority || objects_lost) return tile(title, "Nothing", small("Some data cannot be read"));
   if (!volumes.all_counted) return tile(title, "Unknown", small("Not all volumes were counted in time"));
   const spare = Math.min(...Object.keys({ ...volumes.by_spare, ...groups.by_spare }).map(Number));
-  return tile(title, count(spare, "drive"), small(write_scheme ? `New objects use ${write_scheme}` : "New objects are refused"));
+  return tile(
+    title,
+    count(spare, "drive"),
+    small("Without losing data"),
+    small(write_scheme ? `Writes use ${write_scheme}` : "No new volumes"),
+  );
 }
 
 /** @param {Status} status */
-function space({ objects, available_bytes, stored_bytes, metadata_bytes }) {
+function space({ objects, available_bytes }) {
   const least = objects?.all_counted === false ? "≥ " : "";
-  const stored = objects ? `${least}${count(objects.count, "object")}, ${size(stored_bytes + metadata_bytes)} on drives` : NO_QUORUM;
+  const stored = objects ? least + count(objects.count, "object") : NO_QUORUM;
   const used = objects && bar("Space used", objects.bytes / (objects.bytes + (available_bytes ?? 0)));
-  const room = typeof available_bytes === "number" ? "For objects, after parity" : NO_QUORUM;
+  const room = typeof available_bytes === "number" ? "After parity" : NO_QUORUM;
   return [tile("Stored", least + size(objects?.bytes), small(stored)), tile("Available", size(available_bytes), small(room), used)];
 }
 

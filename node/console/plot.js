@@ -20,7 +20,12 @@ export function plot(title, { samples, step_ms }, format, series) {
     runs(samples, figure).map((run) => {
       const points = run.map((sample) => `${x(sample)},${100 - (100 * (sample[figure] ?? 0)) / (peak || 1)}`);
       const line = `M${points.join("L")}h0`;
-      return svg("g", { class: tone }, svg("path", { class: "area", d: `${line}V100H${x(run[0] ?? last)}z` }), svg("path", { d: line }));
+      return svg(
+        "g",
+        { class: tone },
+        svg("path", { class: "area", d: `${line}V100H${x(run[0] ?? last)}z` }),
+        svg("path", { class: run.length > 1 ? "" : "dot", d: line }),
+      );
     }),
   );
   const [rules, cursor] = [svg("path", { class: "rule", d: "M0 0h100M0 50h100M0 100h100" }), svg("path", { class: "rule" })];

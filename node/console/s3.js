@@ -53,8 +53,15 @@ export async function list(bucket, { prefix, cursor, delimiter, versions, limit 
   const next = versions
     ? { "key-marker": decoded(page, "NextKeyMarker"), "version-id-marker": xml.text(page, "NextVersionIdMarker") || undefined }
     : { "continuation-token": xml.text(page, "NextContinuationToken") };
-  const entries = [...xml.all(page, "CommonPrefixes"), ...xml.all(page, "Contents, Version, DeleteMarker")].map(entry);
+  const rows = xml.all(page, "Contents, Version, DeleteMarker").map(entry);
+  const entries = [...xml.all(page, "CommonPrefixes").map(entry), ...rows.sort(byKeyThenNewest)];
   return { entries, next: xml.text(page, "IsTruncated") === "true" ? JSON.stringify(next) : "" };
+}
+
+/** A listing may have its delete markers apart from its versions. @param {Entry} a @param {Entry} b */
+function byKeyThenNewest(a, b) {
+  if (a.key !== b.key) return a.key < b.key ? -1 : 1;
+  return Number(b.latest) - Number(a.latest) || b.modified.localeCompare(a.modified);
 }
 
 /** @param {Element} row @returns {Entry} */
@@ -73,7 +80,6 @@ function entry(row) {
 export async function versions(bucket, key, cursor = "", limit = PAGE_ITEMS) {
   const page = await list(bucket, { prefix: key, versions: true, cursor, limit });
   const entries = page.entries.filter((entry) => entry.key === key);
-  entries.sort((a, b) => Number(b.latest) - Number(a.latest) || b.modified.localeCompare(a.modified));
   return { entries, next: entries.length === page.entries.length ? page.next : "" };
 }
 

@@ -3,7 +3,7 @@
 import { call, login, setToken } from "./api.js";
 import { form } from "./dialogs.js";
 import { div, element, paragraph } from "./dom.js";
-import { capitalized } from "./format.js";
+import { capitalized, count } from "./format.js";
 import { redraw } from "./route.js";
 import { brand, field, input, notice, prose } from "./widgets.js";
 
@@ -24,7 +24,8 @@ export function signIn() {
     setToken(token.value.trim());
     redraw();
   });
-  const ended = login.ended && notice("warn", paragraph(prose(capitalized(login.ended))));
+  const left = login.filesLeft ? element("strong", {}, `${count(login.filesLeft, "file")} did not finish uploading.`) : null;
+  const ended = login.ended && notice("warn", paragraph(prose(capitalized(login.ended))), left);
   document.title = "Sign in · Keepstone";
   return element("main", "login stack", brand(), ended, div("card stack", element("h1", {}, "Sign in"), byKey), div("card", byToken));
 }

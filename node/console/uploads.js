@@ -40,6 +40,8 @@ export function enqueue(bucket, prefix, files) {
   start(added);
 }
 
+export const unfinishedUploads = () => queue.uploads.length - having("done").length;
+
 /** Resolves when the unfinished uploads have been aborted on the server. */
 export async function cancelUploads() {
   const { cancelled, running } = queue;
