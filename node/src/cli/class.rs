@@ -138,7 +138,7 @@ async fn follow(operator: &Operator, wait: Duration) -> Result<(), Failure> {
 fn amount(change: &ClassChange) -> String {
     match change.moving_bytes.zip(change.added_bytes) {
         None => format!("the objects of {} move out of the volumes of STANDARD", change.class.class),
-        Some((0, _)) => "its volumes hold nothing in another scheme".to_owned(),
+        Some((0, _)) => "this adds nothing to re-encode".to_owned(),
         Some((bytes, 0)) => format!("about {} to re-encode, which will take the same space", size(bytes)),
         Some((bytes, added)) => {
             let (bytes, space) = (size(bytes), size(added.unsigned_abs()));

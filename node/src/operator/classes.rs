@@ -81,9 +81,12 @@ impl Operator {
     pub async fn set_class(&self, request: &ClassRequest, dry_run: bool, deadline: Instant) -> Result<ClassChange, Error> {
         self.placement.seeded_map(deadline).await?;
         let (name, stored) = (request.class, self.placement.stored_bytes(deadline).await?);
+        let was_done = self.reencoding(deadline).await?.is_done();
         let MapChange { before, after, .. } = self.change_map_by(|map| request.edit(map), dry_run, deadline).await?;
         let target = (after.stored_as(name), after.class(name).scheme);
-        let moving = stored.iter().filter(|(kind, _)| kind.0 == name && **kind != target);
+        // After an earlier change, the old copies wait to be reclaimed.
+        let is_living = |kind| !was_done || kind == (before.stored_as(name), before.class(name).scheme);
+        let moving = stored.iter().filter(|(kind, _)| kind.0 == name && **kind != target && is_living(**kind));
         let added: f64 = moving.clone().map(|((_, scheme), bytes)| *bytes as f64 * (cost(target.1) - cost(*scheme))).sum();
         let is_counted = before.stored_as(name) == name || target.0 != name;
         Ok(ClassChange {

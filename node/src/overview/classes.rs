@@ -77,6 +77,10 @@ impl ClassSurvey {
 
 /// What is left to re-encode, how long that takes, and what it waits for, as one line.
 pub fn reencoding_line(progress: &Reencoding) -> String {
+    // A mover reports a byte until it has counted again.
+    if progress.pending_bytes < 1024 && progress.waiting.is_empty() {
+        return "re-encoding: counting the objects".to_owned();
+    }
     let left = match (progress.counted, progress.pending_bytes) {
         (false, 0) => "counting the objects".to_owned(),
         (false, bytes) => format!("at least {} left", size(bytes)),

@@ -1,7 +1,6 @@
 //! Stand-ins return to their class, classes get drives of their own, and emptied volumes go. The slot files are the evidence.
 
 mod slow {
-    use crate::machines::eventually;
     use crate::small_clusters::{put_with_retries, three_machines, until_it_says};
     use crate::three_zones::Zones;
     use jepsen_like::s3::Content;
@@ -9,6 +8,7 @@ mod slow {
     use std::collections::BTreeSet;
     use std::fs;
     use std::path::PathBuf;
+    use std::time::{Duration, Instant};
 
     const SETTINGS: &str = "scheme = 'replicas(3)'";
     const OBJECTS: u64 = 6;
@@ -37,7 +37,12 @@ mod slow {
 
     fn until_gone(files: &BTreeSet<PathBuf>) {
         assert!(!files.is_empty());
-        eventually(|| files.iter().find(|file| file.exists()).map_or(Ok(()), |file| Err(format!("{} stays", file.display()))));
+        // The grace period of garbage and two censuses take a minute each.
+        let end = Instant::now() + Duration::from_secs(420);
+        while let Some(file) = files.iter().find(|file| file.exists()) {
+            assert!(Instant::now() < end, "{} stays", file.display());
+            std::thread::sleep(Duration::from_secs(1));
+        }
     }
 
     fn run(zones: &Zones, line: &str, succeeds: bool, wanted: &str) {
@@ -89,6 +94,9 @@ mod slow {
         (1..=3).for_each(|node| zones.start(node));
         (1..=3).for_each(|node| zones.serves(node));
         run(&zones, "class set STANDARD rs(2,1) --wait 180 --json", true, r#""reencoded":true"#);
+        // The old copies are still on the drives, and count no more.
+        run(&zones, "class set STANDARD rs(2,1) --dry-run", true, "nothing to re-encode");
+        until_it_says(&zones, &["status"], "each survives the loss of 1 more drive");
         until_gone(&former);
         assert_eq!(slot_files(&zones, 1, 0), BTreeSet::new());
         read_all(&zones);
