@@ -43,6 +43,7 @@ pub mod user;
 
 mod admin_flags;
 mod allocator;
+mod author;
 mod certificate;
 pub mod class;
 pub mod default_config;

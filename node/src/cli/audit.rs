@@ -3,12 +3,12 @@
 //! Always holds: a new command is logged unless it is exempted here. The log never stops a command: one may be needed to repair the nodes.
 
 use crate::cli::store_flags::StoreFlags;
-use crate::cli::{FIND_WAIT, Failure, files, up};
+use crate::cli::{FIND_WAIT, Failure, author, up};
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Command};
 use node::operator::Operator;
 use runtime::time::now;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 /// The last words of commands that only read, or that run before or as a node.
 const EXEMPT: &str = "bootstrap completions get health init inspect join list lost manual node ok-to-stop secret settings show status \
@@ -73,7 +73,7 @@ pub async fn run(audited: Option<AuditedCommand>, work: impl Future<Output = Res
     let Some((text, Ok((own, contacts)))) = audited.map(|audited| (audited.text, audited.store.contacts_to_watch())) else {
         return work.await;
     };
-    let (operator, author) = (Operator::at(contacts), author());
+    let (operator, author) = (Operator::at(contacts), author::name());
     let log = async |first, outcome: &str| {
         for node in [first].into_iter().chain(operator.known_nodes().into_iter().filter(|node| *node != first)).take(NODES_MAX) {
             if operator.log_change(node, &author, &text, outcome, now() + FIND_WAIT).await.is_ok() {
@@ -91,11 +91,4 @@ pub async fn run(audited: Option<AuditedCommand>, work: impl Future<Output = Res
         (None, _) => {}
     }
     result
-}
-
-/// `USER@HOST`, as the environment says. Behind `sudo` it is the user that called it.
-pub fn author() -> String {
-    let user = ["KEEPSTONE_AUTHOR", "SUDO_USER", "USER", "LOGNAME"].into_iter().find_map(|name| std::env::var(name).ok());
-    let host = files::read_line(Path::new("/proc/sys/kernel/hostname")).ok();
-    format!("{}@{}", user.as_deref().unwrap_or("unknown"), host.as_deref().unwrap_or("unknown"))
 }

@@ -10,7 +10,7 @@ use crate::cli::certificate::CertificateFiles;
 use crate::cli::node_folders::NodeFolders;
 use crate::cli::running::run_until;
 use crate::cli::startup::{gateway_settings, open_folders};
-use crate::cli::{Failure, audit, files};
+use crate::cli::{Failure, author, files};
 use banner::{Endpoint, banner};
 use clap::Args;
 use gateway::admin::AdminScope;
@@ -327,7 +327,7 @@ impl Up {
         let is_kept = std::env::var_os("KEEPSTONE_HIDE_SECRET_KEY").is_some() || files::prints_to_journal();
         let hidden = is_kept.then(|| "(in credentials.toml of the data folder, or as given)".to_string());
         let console = match !is_kept && (placeholder.is_none() || std::io::stdout().is_terminal()) {
-            true => admin.link(AdminScope::Admin, &audit::author()),
+            true => admin.link(AdminScope::Admin, &author::name()),
             false => admin.url(),
         };
         let shown = Credentials { secret_key: placeholder.or(hidden).unwrap_or(credentials.secret_key), ..credentials };
