@@ -1,6 +1,6 @@
 //! What a map survives, and whether that is what its classes promise. Pure.
 
-use super::{ClassDefinition, LiveMap, MapDrive, Membership};
+use super::{LiveMap, MapDrive, Membership};
 use crate::durability::{Domain, Shape, default_scheme};
 use protocol::{ClassName, ClusterMap, Scheme};
 use std::collections::BTreeSet;
@@ -37,10 +37,11 @@ impl LiveMap {
 
     /// Check that volumes and groups fit on the drives and survive what each class promises. The error has the arithmetic.
     pub fn check_promise(&self) -> Result<(), String> {
-        self.defined_classes().try_for_each(|(name, class)| self.check_class(name, &class))
+        self.defined_classes().try_for_each(|(name, _)| self.check_class(name))
     }
 
-    fn check_class(&self, name: ClassName, class: &ClassDefinition) -> Result<(), String> {
+    fn check_class(&self, name: ClassName) -> Result<(), String> {
+        let class = self.class(name);
         let (scheme, voters) = (class.scheme, usize::from(self.head.voters));
         let kind = if name == ClassName::Standard { String::new() } else { format!(" for {name}") };
         let media = if class.media.is_empty() { String::new() } else { format!(" on media `{}`", class.media) };
