@@ -21,7 +21,7 @@ mod slow {
 
     /// Deleted blobs are reclaimed within 45 s.
     fn start(folder: &Path, drives: u16, scheme: &str) -> Zones {
-        let (zones, _) = three_machines(folder, drives, &format!("scheme = '{scheme}'"));
+        let (zones, _) = three_machines(folder, drives, &format!("scheme = '{scheme}'\nbest_effort = true"));
         for node in 1..=3 {
             zones.kill(node);
             let file = zones.data.join(format!("node-{node}.toml"));

@@ -42,9 +42,10 @@ fn with_object() -> (Machine, Rebind) {
 fn only_the_reference_changes_and_the_old_blob_waits_as_new_garbage() {
     let (mut machine, plan) = with_object();
     machine.set_tags("k", None, tags(&[("set", "meanwhile")])).unwrap();
-    let before = machine.get("k").unwrap();
+    let stored = |machine: &Machine| crate::versions::newest(&machine.rows.rows(), BUCKET, "k").unwrap().unwrap().record().unwrap();
+    let before = stored(&machine);
     rebind(&mut machine, &plan).unwrap();
-    assert_eq!(machine.get("k").unwrap(), Record { body: Body::Blobs(vec![copy(blob(1, 10)), blob(2, 10)]), ..before });
+    assert_eq!(stored(&machine), Record { body: Body::Blobs(vec![copy(blob(1, 10)), blob(2, 10)]), ..before });
     assert_eq!((walk(&machine)[0].1, machine.family(keys::BLOBS).len()), (ClassName::StandardIa, 3));
     let queued: Vec<_> = machine.garbage().into_iter().map(|entry| (entry.id.revision, entry.blobs)).collect();
     assert_eq!(queued, [(Revision(3), vec![blob(1, 10)])], "under an earlier revision its grace period might be over");
