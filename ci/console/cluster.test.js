@@ -1,7 +1,7 @@
 // A cluster that grows to three machines with one drive each, swaps a drive, and loses its quorum.
 
 import assert from "node:assert/strict";
-import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
+import { mkdirSync } from "node:fs";
 import { join } from "node:path";
 import { task } from "./browser.js";
 import { BINARY, connect, file, folder, freeAddress, keepstone, start } from "./store.js";
@@ -17,9 +17,8 @@ function disk(name) {
 /** @param {string} zone @param {string[]} setup */
 async function machine(zone, ...setup) {
   const config = join(folder, zone, "node.toml");
-  const ports = ["--address", await freeAddress(), "--listen", await freeAddress(), "--metrics", "off"];
+  const ports = ["--address", await freeAddress(), "--listen", await freeAddress(), "--admin", await freeAddress(), "--metrics", "off"];
   await keepstone(...setup, "--zone", zone, "--config", config, ...ports, disk(`${zone}/disk-1`));
-  writeFileSync(config, readFileSync(config, "utf8").replace("[admin]", `[admin]\nlisten = "${await freeAddress()}"`));
   return start(BINARY, "node", "--config", config);
 }
 
@@ -39,9 +38,13 @@ const others = [await machine("b", ...joining), await machine("c", ...joining)];
 task("Hardware follows re-encoding and a drain", link, async (tab) => {
   await tab.follow("Hardware");
   await tab.see("Waiting", tab.region("Zone c"));
-  await keepstone("class", "set", "STANDARD", "--survives", "zone", "--scheme", "replicas(3)", "--no-wait", ...ON_FIRST);
-  await tab.region("Re-encoding").getByRole("progressbar").waitFor();
+  await keepstone("class", "set", "STANDARD", "--survives", "zone", "--scheme", "replicas(3)", ...ON_FIRST);
+  // The pause holds a change to less parity until the screen has shown it.
+  await keepstone("balance", "pause", ...ON_FIRST);
+  await keepstone("class", "set", "STANDARD", "--scheme", "rs(2,1)", "--no-wait", ...ON_FIRST);
+  await tab.see("3 MiB to re-encode");
   await tab.screenshots("zones");
+  await keepstone("balance", "resume", ...ON_FIRST);
   await tab.see("Idle", tab.region("Re-encoding"));
   await keepstone("drive", "add", disk("c/disk-2"), "--config", "c/node.toml");
   await tab.region("Zone c").getByText("disk-1").click();

@@ -38,3 +38,22 @@ task("a killed drive turns red, and heals", link, async (tab) => {
   await tab.page.locator(".bad").first().waitFor({ state: "detached" });
   assert.ok((await s3("GET", "kept", { key: "one" })) === body);
 });
+
+// Real work on so little data ends between two polls, so these figures are made up.
+task("work in progress shows its time left", link, async (tab) => {
+  const scrub = { running: true, read_bytes: 2 ** 39, total_bytes: 2 ** 40 };
+  const reencoding = { counted: true, pending_bytes: 2 ** 30, seconds_left: 7200, waiting: [] };
+  await tab.page.route(/v1\/(status|hardware)/, async (route) => {
+    const json = await (await route.fetch()).json();
+    scrub.read_bytes += 2 ** 30;
+    if (json.drives) json.drives[0].scrub = scrub;
+    else Object.assign(json, { reencoding, slots_to_be_rebuilt: 40, slots_being_rebuilt: 2, rebuilt_in_s: 600 });
+    await route.fulfill({ json });
+  });
+  await tab.follow("Hardware");
+  await tab.see("About 10 minutes left", tab.region("Repair"));
+  await tab.see("About 2 hours left", tab.region("Re-encoding"));
+  await tab.see(/About .* left/, tab.region("Scrub"));
+  await tab.screenshots("work");
+  await tab.page.unrouteAll({ behavior: "wait" });
+});

@@ -152,10 +152,12 @@ task("a session that ends says how many uploads it cuts off", link, async (tab) 
   await tab.fill({ "Operator token": await keepstone("token", "create", "brief", "--scope", "admin") });
   await tab.press("Use token");
   await open(tab, "cut");
-  await tab.page.route(/key=slow/, (route) => route.abort(), { times: 4 });
+  await tab.page.route(/key=slow/, (route) => route.abort());
   await tab.upload(file("slow", "1"));
   await tab.see("Uploaded 0 of 1 file");
   await keepstone("token", "remove", "brief");
+  // Searches until the node has heard of it.
+  await tab.page.evaluate(() => setInterval(() => document.querySelector("[type=search]")?.dispatchEvent(new Event("input")), 500));
   await tab.see("1 file did not finish uploading");
 });
 

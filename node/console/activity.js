@@ -76,7 +76,7 @@ function drain({ drives, movement }) {
   const text = `${size(left)} and ${count(sum(loads.map((load) => load.voters)), "replica")} to move off ${count(draining.size, "drive")}`;
   const isEmpty = loads.every((load) => load.slots + load.voters === 0);
   return {
-    text,
+    text: isEmpty ? "Nothing is left to move" : text,
     left,
     obstacles: isEmpty ? ["Run `keepstone drive remove` before you pull a drive"] : loads.flatMap((load) => load.blocked),
   };
