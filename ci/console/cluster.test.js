@@ -41,7 +41,7 @@ task("Hardware follows re-encoding and a drain", link, async (tab) => {
   await keepstone("class", "set", "STANDARD", "--survives", "zone", "--scheme", "replicas(3)", ...ON_FIRST);
   // The pause holds a change to less parity until the screen has shown it.
   await keepstone("balance", "pause", ...ON_FIRST);
-  await keepstone("class", "set", "STANDARD", "--scheme", "rs(2,1)", "--no-wait", ...ON_FIRST);
+  await keepstone("class", "set", "STANDARD", "--scheme", "rs(2,1)", "--weaken", "--no-wait", ...ON_FIRST);
   await tab.see("3 MiB to re-encode");
   await tab.screenshots("zones");
   await keepstone("balance", "resume", ...ON_FIRST);
