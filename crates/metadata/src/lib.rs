@@ -42,7 +42,7 @@ pub use error::Error;
 pub use extra::{Extra, Guard, Initiator, Terms};
 pub use lifecycle::Walks;
 pub use lock::{BucketLock, DefaultRetention, Lock, LockChange, LockMode, Period, Retention, Time};
-pub use overdue::{Cutoff, OverduePage};
+pub use overdue::OverduePage;
 pub use partition::Partition;
 pub use rebind::Rebind;
 pub use rewrap::{EnvelopePage, FormerEnvelope, Rewrap};
@@ -342,6 +342,15 @@ pub struct ExpiredItem {
     pub revision: Revision,
     /// The marker that hides it from now on, where versioning was ever set.
     pub marker: Option<VersionId>,
+}
+
+/// What makes a restore or an upload overdue.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Cutoff {
+    /// Cluster time, in milliseconds since 1970.
+    pub now_ms: u64,
+    /// The age at which an upload ends, unless an enabled rule that aborts uploads selects its key. `None`: never.
+    pub upload_ms_max: Option<u64>,
 }
 
 /// What expires.

@@ -10,20 +10,11 @@ use serde::{Deserialize, Serialize};
 
 use crate::error::malformed;
 use crate::rows::{LifecycleRow, Read, UploadRow, decode, unreadable};
-use crate::{Error, ExpiredItem, ExpiryTarget, ages, bucket, keys, restore, upload};
+use crate::{Cutoff, Error, ExpiredItem, ExpiryTarget, ages, bucket, keys, restore, upload};
 
 /// Most rows that one query or command looks at.
 const ROWS_MAX: usize = 256;
 const _: () = assert!(keys::UPLOADS + 1 == keys::RESTORES, "one scan covers both families");
-
-/// What makes a row overdue.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Cutoff {
-    /// Cluster time, in milliseconds since 1970.
-    pub now_ms: u64,
-    /// The age at which an upload ends, unless an enabled rule that aborts uploads selects its key. `None`: never.
-    pub upload_ms_max: Option<u64>,
-}
 
 /// A step of the search for overdue rows.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]

@@ -26,10 +26,10 @@ mod slow {
         key.repeat(30_000)
     }
 
-    /// Whether a slot file has a piece of the key's body.
+    /// Whether a slot file has some pages of the key's body. Punching a hole leaves the partial pages at its edges.
     fn holds(drive: &Path, key: &str) -> bool {
         let mut slots = fs::read_dir(drive.join("slots")).into_iter().flatten().filter_map(|entry| fs::read(entry.ok()?.path()).ok());
-        slots.any(|bytes| String::from_utf8_lossy(&bytes).contains(&key.repeat(4)))
+        slots.any(|bytes| String::from_utf8_lossy(&bytes).contains(&key.repeat(2000)))
     }
 
     #[test]
