@@ -24,10 +24,14 @@ const options = { cwd: folder, env: { PATH: process.env.PATH } };
 /** @type {import("node:child_process").ChildProcess[]} */
 const started = [];
 process.on("SIGTERM", () => process.exit(1));
-process.on("exit", () => {
+process.on("exit", cleanUp);
+// The test runner ends without an exit event if the setup of a file fails.
+process.on("uncaughtExceptionMonitor", cleanUp);
+
+function cleanUp() {
   for (const child of started) child.kill("SIGKILL");
   rmSync(folder, { recursive: true, force: true, maxRetries: 5 });
-});
+}
 
 /** @param {string} name */
 export const findProgram = (name) =>
