@@ -1,5 +1,6 @@
 //! A node: every role on its drives. Two callers start one: the `keepstone` binary and the simulator.
 
+mod admin_port;
 mod departure;
 mod recollection;
 
@@ -94,6 +95,7 @@ impl Node {
         let level = level_note::read(&mounted).await.max(if note.is_some() { placement::level::LEVEL_5 } else { 1 });
         placement::level::refuse_older(&rpc, level);
         let mut tasks = Vec::new();
+        let is_new_cluster = matches!(standing, FoundingState::New(_));
         let listens_early = !matches!(standing, FoundingState::Founded(_));
         if listens_early {
             // The others ask this node as well. Once there are replicas, it listens only when they can be served.
@@ -180,6 +182,12 @@ impl Node {
         let (walks, every) = (metadata::Walks::new(host.client()), settings.lifecycle_every);
         let (walker, expiries) = repair::carry_out_and_report_lifecycles(placement.clone(), walks, every, led(&host, &founded.partitions));
         tasks.push(walker);
+        tasks.push(task::spawn(repair::seed_usage(
+            placement.clone(),
+            metadata::Walks::new(host.client()),
+            led(&host, &founded.partitions),
+        )));
+        tasks.extend(is_new_cluster.then(|| task::spawn(placement.clone().seed_upload_expiry())));
 
         let groups = host.client();
         let clients = (placement.clone(), storage::Client::new(rpc.clone()));
@@ -199,6 +207,7 @@ impl Node {
         };
         tasks.push(auditor.run_and_report(keeper.losses().clone()));
         tasks.push(keeper.inventory().adopt_volumes(leads_root(&host)));
+        tasks.push(keeper.inventory().remove_volumes(keeper.losses().clone(), leads_root(&host)));
         tasks.push(keeper.inventory().write_off_volumes(keeper.losses().clone(), leads_root(&host)));
         tasks.push(crate::lost_logs::renew(host.clone(), drive_table.clone(), keeper.inventory(), &mounted, &without_replicas));
         tasks.push(keeper.prove_records(settings.scrub_within, led(&host, &founded.partitions)));

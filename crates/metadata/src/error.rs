@@ -52,7 +52,7 @@ pub enum Error {
     Unknown(String),
     #[error("busy")]
     Busy,
-    /// The version is not as the command's [`crate::Guard`] says: read it and decide again.
+    /// The version is not as the command's [`crate::Guard`] or [`crate::Rebind`] says: read it and decide again.
     #[error("the version changed after the permission was decided")]
     Changed,
     /// A retention or a legal hold forbids this.
@@ -76,6 +76,8 @@ pub enum Error {
     /// Send the command again with [`crate::Terms::origin`].
     #[error("the command needs its origin")]
     NeedsOrigin,
+    #[error("only a version of an archive class can be restored")]
+    NotArchived,
 }
 
 /// The reply of every release to a command that it does not know.

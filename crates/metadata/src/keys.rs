@@ -41,12 +41,20 @@ pub const UNNAMED: u8 = b's';
 pub const AGES: u8 = b't';
 /// Uploads under way, by key and id.
 pub const UPLOADS: u8 = b'u';
+/// Restored versions, keyed as in [`OBJECTS`], with the end of each restore.
+pub const RESTORES: u8 = b'v';
 /// Floors of writers.
 pub const FLOORS: u8 = b'w';
 /// Every blob that a row of this partition references.
 pub const BLOBS: u8 = b'x';
+/// Usage rows of buckets.
+pub const USAGE: u8 = b'y';
+/// The bytes of the parts of each unfinished upload that a usage row counts.
+pub const UPLOAD_BYTES: u8 = b'Y';
 /// One row: the last group recovery, and the last writer that the partition knew then.
 pub const RECOVERY: u8 = b'R';
+/// One row: how often a version has changed its class.
+pub const TRANSITIONS: u8 = b'T';
 
 const END: [u8; 2] = [0, 0];
 /// Behind every row of a key, and before every row of the next one.
@@ -60,6 +68,16 @@ pub fn counters() -> Vec<u8> {
 /// The row of a bucket's incarnation.
 pub fn bucket(bucket: BucketId) -> Vec<u8> {
     numbered(BUCKETS, &bucket.0.to_be_bytes())
+}
+
+/// The usage row of a bucket's incarnation.
+pub fn usage(bucket: BucketId) -> Vec<u8> {
+    numbered(USAGE, &bucket.0.to_be_bytes())
+}
+
+/// The bytes of the parts of an unfinished upload.
+pub fn upload_bytes(upload: UploadId) -> Vec<u8> {
+    numbered(UPLOAD_BYTES, &upload.0.to_be_bytes())
 }
 
 /// The protection of a bucket's incarnation.
@@ -88,6 +106,19 @@ pub fn object(bucket: BucketId, key: &str, revision: Revision) -> Vec<u8> {
     row.extend(END);
     row.extend((!revision.0).to_be_bytes());
     row
+}
+
+/// The restore of a version.
+pub fn restore(bucket: BucketId, key: &str, revision: Revision) -> Vec<u8> {
+    let mut row = object(bucket, key, revision);
+    row[0] = RESTORES;
+    row
+}
+
+/// The key and revision in a row of objects or restores.
+pub fn version_of(row: &[u8]) -> Option<(String, Revision)> {
+    let (key, inverted) = split(row)?;
+    Some((key, Revision(!u64::from_be_bytes(inverted.try_into().ok()?))))
 }
 
 /// All versions of an object, newest first.

@@ -18,11 +18,14 @@ mod listing;
 mod lock;
 mod merge;
 mod object;
+mod overdue;
 pub mod partition;
 mod prefixed;
 mod protection;
+mod rebind;
 mod recovery;
 mod replies;
+mod restore;
 mod rewrap;
 pub mod rows;
 mod session;
@@ -31,13 +34,16 @@ mod tags;
 #[cfg(test)]
 mod tests;
 mod upload;
+pub mod usage;
 mod versions;
 
 pub use client::{Client, Wait};
+pub use commands::Rebind;
 pub use error::Error;
 pub use extra::{Extra, Guard, Initiator, Terms};
 pub use lifecycle::Walks;
 pub use lock::{BucketLock, DefaultRetention, Lock, LockChange, LockMode, Period, Retention, Time};
+pub use overdue::OverduePage;
 pub use partition::Partition;
 pub use rewrap::{EnvelopePage, FormerEnvelope, Rewrap};
 
@@ -107,7 +113,7 @@ pub struct Upload {
     /// Checksum that CreateMultipartUpload asked for, and whether of the full object.
     pub checksum: Option<(ChecksumKind, bool)>,
     pub created_ms: u64,
-    /// Its initiator, and the facts of the version that it becomes. In a listing only owner and initiator.
+    /// Its initiator, and the facts of the version that it becomes. In a listing only owner, initiator and class.
     #[serde(skip)]
     pub extra: Extra,
 }
@@ -165,7 +171,7 @@ pub enum ListedVersion {
         etag: String,
         modified_ms: u64,
         checksum: Option<(ChecksumKind, bool)>,
-        /// Only its owner.
+        /// Only its owner, class and restore.
         #[serde(skip)]
         extra: Extra,
     },
@@ -195,7 +201,7 @@ pub enum ListEntry {
         etag: String,
         modified_ms: u64,
         checksum: Option<(ChecksumKind, bool)>,
-        /// Only its owner.
+        /// Only its owner, class and restore.
         #[serde(skip)]
         extra: Extra,
     },
@@ -327,7 +333,7 @@ pub struct ExpiryStep {
     pub cursor: Cursor,
 }
 
-/// One thing that expired.
+/// One thing that expired, or changed its class.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct ExpiredItem {
     pub key: String,
@@ -338,6 +344,15 @@ pub struct ExpiredItem {
     pub marker: Option<VersionId>,
 }
 
+/// What makes a restore or an upload overdue.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Cutoff {
+    /// Cluster time, in milliseconds since 1970.
+    pub now_ms: u64,
+    /// The age at which an upload ends, unless an enabled rule that aborts uploads selects its key. `None`: never.
+    pub upload_ms_max: Option<u64>,
+}
+
 /// What expires.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum ExpiryTarget {
@@ -346,6 +361,8 @@ pub enum ExpiryTarget {
     /// A version that is not current, or a marker that hides nothing.
     Version(Revision, VersionId),
     Upload(UploadId),
+    /// A version that stays, and gets this class.
+    Transition(Revision, VersionId, protocol::ClassName),
 }
 
 /// Place of an entry in a partition's garbage queue: the revision of the command that queued it, and its ordinal
@@ -390,6 +407,13 @@ pub struct StoredPosition {
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct StoredPage {
     pub entries: Vec<StoredEntry>,
+    pub next: Option<StoredPosition>,
+}
+
+/// A [`StoredPage`] with the class of each entry. Its walk meets uploads first, so it misses none that completes meanwhile.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct ClassedPage {
+    pub entries: Vec<(StoredEntry, protocol::ClassName)>,
     pub next: Option<StoredPosition>,
 }
 

@@ -16,13 +16,13 @@ use protocol::wire;
 use serde::Serialize;
 
 use crate::answers::{self, WithExtra};
-use crate::commands::{self, Command, Query, Reply, VERSION_3};
+use crate::commands::{self, Command, Query, Reply, VERSION_4};
 use crate::error::{UNKNOWN_COMMAND, malformed};
 use crate::events::{self, EventKind};
 use crate::rows::{Read, skip_revisions};
 use crate::{
-    Completion, Deletion, Error, Part, Upload, ages, amend, blob, bucket, garbage, guard, lifecycle, listing, object, protection, recovery,
-    rewrap, stored, tags, upload, versions,
+    Completion, Deletion, Error, Part, Upload, ages, amend, blob, bucket, garbage, guard, lifecycle, listing, object, overdue, protection,
+    rebind, recovery, restore, rewrap, stored, tags, upload, usage, versions,
 };
 
 /// One partition. Its whole state is in its rows.
@@ -31,7 +31,7 @@ pub struct Partition;
 
 impl StateMachine for Partition {
     fn version(&self) -> u32 {
-        VERSION_3
+        VERSION_4
     }
 
     fn apply(&self, rows: &mut RowsMut<'_>, encoded: &[u8]) -> Vec<u8> {
@@ -47,11 +47,19 @@ impl StateMachine for Partition {
         let origin = terms.origin.take();
         match command {
             Command::OpenBucket { bucket, attempt, share } => {
+                let is_new = rows.get(&crate::keys::bucket(bucket)).is_none();
                 let result = bucket::open(rows, bucket, attempt, share);
+                if is_new && result.is_ok() {
+                    usage::begin(rows, bucket);
+                }
                 applied(rows, result)
             }
             Command::CloseBucket { bucket, attempt, share } => {
+                let is_new = rows.get(&crate::keys::bucket(bucket)).is_none();
                 let result = bucket::close(rows, bucket, attempt, share);
+                if is_new && result.is_ok() {
+                    usage::begin(rows, bucket);
+                }
                 applied(rows, result)
             }
             Command::RemoveBucket { bucket, attempt } => {
@@ -59,6 +67,7 @@ impl StateMachine for Partition {
                 if result == Ok(true) {
                     lifecycle::forget(rows, bucket);
                     protection::forget(rows, bucket);
+                    usage::forget(rows, bucket);
                     events::forget_rules(rows, bucket);
                 }
                 applied(rows, result.map(|_| ()))
@@ -121,8 +130,19 @@ impl StateMachine for Partition {
                 applied(rows, result)
             }
             Command::Expire { bucket, from, at, now_ms } => {
-                let result = lifecycle::expire(rows, bucket, &from, &at, now_ms);
-                let result = result.and_then(|step| events::note_expired(rows, bucket, &step.gone, now_ms).map(|()| step));
+                let result = lifecycle::expire(rows, bucket, &from, &at, now_ms, None);
+                applied(rows, result)
+            }
+            Command::LifecycleStep { bucket, from, at, now_ms, weaker } => {
+                let result = lifecycle::expire(rows, bucket, &from, &at, now_ms, Some(&weaker));
+                applied(rows, result)
+            }
+            Command::Restore { bucket, key, version, until_ms } => {
+                let result = restore::begin(rows, (bucket, &key, origin.as_deref()), version, until_ms);
+                applied(rows, result)
+            }
+            Command::EndOverdue { found, cutoff } => {
+                let result = overdue::end(rows, &found, cutoff);
                 applied(rows, result)
             }
             Command::DiscardUploads { bucket, attempt, max } => {
@@ -131,6 +151,14 @@ impl StateMachine for Partition {
             }
             Command::SetProtection { bucket, attempt, protection } => {
                 let result = protection::set(rows, bucket, attempt, protection);
+                applied(rows, result)
+            }
+            Command::Rebind(change) => {
+                let result = rebind::apply(rows, &change);
+                applied(rows, result)
+            }
+            Command::SeedUsage { from, rows_max } => {
+                let result = usage::seed::step(rows, from, rows_max);
                 applied(rows, result)
             }
             Command::Rewrap { changes } => {
@@ -194,8 +222,16 @@ impl StateMachine for Partition {
                 answered(rows, readable.and_then(|_| versions::place(rows, bucket, &key, version)))
             }
             Query::Lifecycles { after } => answered(rows, lifecycle::list(rows, after)),
-            Query::Ahead { bucket, at, now_ms } => answered(rows, lifecycle::ahead(rows, bucket, &at, now_ms)),
+            Query::Ahead { bucket, at, now_ms } => answered(rows, lifecycle::ahead(rows, bucket, &at, now_ms, None)),
+            Query::LifecycleAhead { bucket, at, now_ms, weaker } => {
+                answered(rows, lifecycle::ahead(rows, bucket, &at, now_ms, Some(&weaker)))
+            }
+            Query::Overdue { from, cutoff } => answered(rows, overdue::list(rows, &from, cutoff)),
             Query::Stored { from, blobs_max } => answered(rows, stored::list(rows, &from, blobs_max)),
+            Query::Classed { from, blobs_max } => answered(rows, stored::list_classed(rows, &from, blobs_max)),
+            Query::Transitions => answered(rows, rebind::transitions(rows)),
+            Query::UsageCounts { buckets } => answered(rows, usage::of_buckets(rows, &buckets)),
+            Query::UnseededUsage { from } => answered(rows, usage::seed::find(rows, from)),
             Query::RecoveryMark => answered(rows, recovery::mark(rows)),
             Query::Backlog => answered(rows, events::queue::backlog(rows)),
             Query::Events { target } => answered(rows, events::queue::page(rows, &target)),

@@ -17,9 +17,11 @@ mod mirror;
 mod movement;
 mod owners;
 mod recoveries;
+mod relocation;
 mod roles;
 mod roster;
 mod session;
+mod tenants;
 mod watching;
 
 use crate::cache::CacheLookup;

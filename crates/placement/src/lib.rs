@@ -23,6 +23,7 @@ pub mod movement;
 pub mod open_volumes;
 mod rebuild_delays;
 pub mod recoveries;
+pub mod relocation;
 pub mod replicas;
 pub mod roles;
 pub mod root;
@@ -31,6 +32,8 @@ pub mod scheme_choice;
 pub mod service;
 mod shard_balance;
 pub mod stand_in;
+pub mod tenants;
+mod upload_expiry;
 mod voter_balance;
 
 pub use accounts::{Account, Holder};
@@ -45,13 +48,16 @@ pub use error::Error;
 pub use heartbeat::{DriveHealth, Health, Heartbeat, REFOUNDED_MAX, TO_BE_REPLACED_MAX};
 pub use key_ring::RingKey;
 pub use leader::{DriveRoom, FillFailure, LastCopy, NO_ROOM, RoomySlot, WastefulSlot};
-pub use live_map::{DriveFacts, Holds, Invitation, LiveMap, MapDrive, MapEdit, MapHead, MapNode, Membership, Newcomer, StorageClass};
+pub use live_map::{
+    ClassDefinition, DriveFacts, Holds, Invitation, LiveMap, MapDrive, MapEdit, MapHead, MapNode, Membership, Newcomer, StorageClass,
+};
 pub use rebuild_delays::RebuildDelays;
 pub use replicas::{place_replicas, replacement};
 pub use root::Root;
 pub use root::drives::current_map;
 pub use rows::{Bootstrap, Bucket, BucketLifecycle, BucketState, Group, Identity, NewDrive, Plan, Replacement, SALT_BYTES, Tags, Work};
 pub use service::Service;
+pub use upload_expiry::UploadExpiry;
 
 /// The former name of [`liveness`].
 pub use liveness as watch;

@@ -6,6 +6,7 @@
 #![allow(clippy::disallowed_methods, clippy::disallowed_types, clippy::unwrap_used, reason = "tests of real processes and files")]
 
 mod accounts;
+mod admin;
 mod bucket_settings;
 mod deploy;
 mod drive_health;
@@ -21,11 +22,13 @@ mod keys;
 mod kill;
 mod losses;
 mod machines;
+mod mover;
 mod moves;
 mod new_drives;
 mod packaging;
 mod ports;
 mod recover;
+mod reencoding;
 mod released;
 mod replace;
 mod roles;
@@ -37,8 +40,10 @@ mod shrinking;
 mod slow_slots;
 mod small_clusters;
 mod space;
+mod tenants;
 mod three_zones;
 mod tls;
+mod transitions;
 mod versions;
 mod watched;
 mod webhook;

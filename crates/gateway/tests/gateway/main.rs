@@ -4,7 +4,9 @@
 
 mod abandoned;
 mod attributes;
+mod classes;
 mod cluster;
+mod copier;
 mod cors;
 mod edge;
 mod encryption;

@@ -1,6 +1,7 @@
 //! Tests of the state machine over rows in memory.
 
 mod claims;
+mod classes;
 mod events;
 mod extra;
 mod golden;
@@ -8,8 +9,10 @@ mod lifecycle;
 mod listings;
 mod lock;
 mod model;
+mod rebind;
 mod second;
 mod transcripts;
+mod usage;
 mod versions;
 
 use crate::commands::{Command, Query, Reply};

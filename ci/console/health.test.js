@@ -1,0 +1,59 @@
+// Overview and Hardware while a drive fails.
+
+import assert from "node:assert/strict";
+import { mkdirSync, renameSync } from "node:fs";
+import { join } from "node:path";
+import { task } from "./browser.js";
+import { folder, keepstone, up } from "./store.js";
+
+const { link, s3 } = await up();
+
+task("a killed drive turns red, and heals", link, async (tab) => {
+  const body = "x".repeat(3 << 20);
+  await s3("PUT", "kept");
+  await s3("PUT", "kept", { key: "one" }, body);
+  await tab.see("2 drives", tab.region("Can lose now"));
+  await tab.see("3 MiB", tab.region("Stored"));
+  await tab.see(/[KM]iB\/s/, tab.region("Traffic"));
+  await tab.screenshots("overview");
+  await tab.follow("Hardware");
+  await tab.press("Scrub all drives");
+  await tab.see("Scrub started on 6 drives");
+  const drive = join(folder, "keepstone-data/drive-3");
+  renameSync(drive, join(folder, "pulled"));
+  await tab.see("drive-3", tab.page.locator(".drive.bad"));
+  await tab.see("to rebuild", tab.region("Repair"));
+  await tab.screenshots("drive-dead");
+  await tab.page.locator(".drive.bad").click();
+  await tab.screenshots("drive");
+  await tab.press("Close");
+  await tab.follow("Overview");
+  await tab.see("1 drive", tab.region("Can lose now"));
+  await tab.see("keepstone drive replace");
+  await tab.screenshots("trouble");
+  await tab.follow("Hardware");
+  mkdirSync(drive);
+  await keepstone("drive", "replace", drive);
+  await tab.page.locator(".drive.good").nth(5).waitFor();
+  await tab.page.locator(".bad").first().waitFor({ state: "detached" });
+  assert.ok((await s3("GET", "kept", { key: "one" })) === body);
+});
+
+// Real work on so little data ends between two polls, so these figures are made up.
+task("work in progress shows its time left", link, async (tab) => {
+  const scrub = { running: true, read_bytes: 2 ** 39, total_bytes: 2 ** 40 };
+  const reencoding = { counted: true, pending_bytes: 2 ** 30, seconds_left: 7200, waiting: [] };
+  await tab.page.route(/v1\/(status|hardware)/, async (route) => {
+    const json = await (await route.fetch()).json();
+    scrub.read_bytes += 2 ** 30;
+    if (json.drives) json.drives[0].scrub = scrub;
+    else Object.assign(json, { reencoding, slots_to_be_rebuilt: 40, slots_being_rebuilt: 2, rebuilt_in_s: 600 });
+    await route.fulfill({ json });
+  });
+  await tab.follow("Hardware");
+  await tab.see("About 10 minutes left", tab.region("Repair"));
+  await tab.see("About 2 hours left", tab.region("Re-encoding"));
+  await tab.see(/About .* left/, tab.region("Scrub"));
+  await tab.screenshots("work");
+  await tab.page.unrouteAll({ behavior: "wait" });
+});
