@@ -1,7 +1,10 @@
 //! Commands, queries and replies of a partition, as they cross the wire: [`protocol::wire`] over these types.
 
 use protocol::record::Headers;
-use protocol::{BlobId, BucketId, Checksum, ChecksumKind, Home, Lifecycle, Record, Revision, UploadId, VersionId, Versioning, WriterId};
+use protocol::{
+    BlobId, BlobRef, BucketId, Checksum, ChecksumKind, ClassName, Home, Lifecycle, Record, Revision, UploadId, VersionId, Versioning,
+    WriterId,
+};
 use serde::{Deserialize, Serialize};
 
 use crate::rows::Share;
@@ -101,7 +104,7 @@ pub enum Command {
 pub struct Rebind {
     pub at: StoredPosition,
     /// The class for which the copies were made.
-    pub class: protocol::ClassName,
+    pub class: ClassName,
     /// 1 to 64 pairs of an old blob and its copy. A copy is durable, and has the same home, length and checksum.
     pub swaps: Vec<(BlobRef, BlobRef)>,
 }

@@ -4,7 +4,7 @@ use super::bench::{Bench, connect, pause, soon, text};
 use crate::drills::cluster::Store;
 use crate::drills::{Verdict, demand, same};
 use gateway::inspect::{Budget, FailedTargets, Latency, Suspects, VolumeError, Volumes};
-use protocol::{Epoch, SlotPlace, Volume, VolumeState};
+use protocol::{ClassName, Epoch, SlotPlace, Volume, VolumeState};
 use rand::Rng;
 use rand::seq::IndexedRandom;
 use rand_chacha::ChaCha12Rng;
@@ -40,7 +40,7 @@ pub async fn slots_are_blamed(mut bench: Bench, store: &Store) -> Verdict {
     use storage::Error::*;
     let clients = connect(store.cluster.root_clients()(), bench.operator.secret_keys().clone()).await?;
     let suspects = Arc::<Suspects>::default();
-    let volumes = Volumes::new(clients.clone(), suspects.clone());
+    let volumes = Volumes::of_each_class(&clients, &suspects)[&ClassName::Standard].clone();
     let pick = async |drives: &[SlotPlace]| {
         let failed = FailedTargets { drives: drives.iter().map(|place| place.drive).collect(), volumes: Vec::new() };
         volumes.pick(&failed, soon()).await
@@ -108,7 +108,9 @@ async fn failed_drives_are_passed_over(bench: &Bench, store: &Store) -> Verdict 
     let is_opening = |method, leg| leg == Leg::Request && [CREATE_SLOT, REOPEN].contains(&method);
     let _busy = side::intercept(&bench.machine, move |method, leg| if is_opening(method, leg) { Fate::Busy } else { Fate::Passes });
     let clients = bench.clients.clone();
-    let picking = async move { Volumes::new(clients, Arc::default()).pick(&FailedTargets::default(), soon()).await };
+    let picking = async move {
+        Volumes::of_each_class(&clients, &Arc::default())[&ClassName::Standard].pick(&FailedTargets::default(), soon()).await
+    };
     // If the root group has an open volume after all, nothing is built and nothing is tested.
     let picked = bench.machine.spawn(picking).await;
     demand(matches!(picked, Ok(_) | Err(VolumeError::CannotPlace { .. })), || format!("builds on busy drives end with {picked:?}"))
