@@ -5,7 +5,7 @@ use crate::identities::printed;
 use crate::server::Up;
 use crate::watched::get;
 use futures::future::join_all;
-use jepsen_like::s3::{Content, Error, Request};
+use jepsen_like::s3::{Auth, Content, Error, Request};
 use runtime::process::block_on;
 use serde_json::{Value, json};
 use std::time::{Duration, Instant};
@@ -88,6 +88,10 @@ fn the_quota_of_a_bucket_counts_uploads_outlasts_a_kill_and_ends_with_the_bucket
         client.put("one", "a", "").await.unwrap();
         client.put("one", "b", "").await.unwrap();
     });
+    commands.ok("quota set --bucket one --objects 2");
+    becomes(&client, &Request::object("POST", "one", "c").query("uploads", ""), 403);
+    // An upload gets no credit for the object under its key.
+    block_on(async { assert_over_quota(client.create_upload("one", "a").await) });
 }
 
 #[test]
@@ -112,5 +116,30 @@ fn a_rate_limit_paces_and_refuses_only_what_its_account_has_signed() {
         shop.put_with(put).await.unwrap();
         shop.get_stream("one", "a").await.unwrap().verify(body(4_000_000)).await.unwrap();
         assert!(begun.elapsed() >= Duration::from_secs(6), "in each direction, only the first second is free");
+    });
+}
+
+#[test]
+fn anonymous_visitors_are_limited_without_spending_the_allowance_of_the_owner() {
+    let folder = tempfile::tempdir().unwrap();
+    let data = folder.path().join("data");
+    let (up, commands) = (Up::start(&data), Commands(&data));
+    commands.ok("account create shop");
+    commands.ok("limit set --account shop --requests 2");
+    let shop = up.client().with_credentials(printed(&commands.ok("identity create --account shop --root")));
+    let policy = json!({"Version": "2012-10-17", "Statement": [
+        {"Effect": "Allow", "Principal": "*", "Action": "s3:ListBucket", "Resource": "arn:aws:s3:::one"},
+    ]});
+    let (signed, anonymous) = (Request::bucket("GET", "one"), Request::bucket("GET", "one").auth(Auth::Anonymous));
+    becomes(&shop, &Request::bucket("PUT", "one"), 200);
+    becomes(&shop, &Request::bucket("DELETE", "one").query("publicAccessBlock", ""), 200);
+    becomes(&shop, &Request::bucket("PUT", "one").query("policy", "").source(policy.to_string()), 200);
+    becomes(&shop, &anonymous, 200);
+    block_on(async {
+        let requests = [&anonymous; 40].into_iter().chain([&signed; 2]);
+        let answers = join_all(requests.map(|request| shop.call_whole(request))).await;
+        let (of_visitors, of_owner) = answers.split_at(40);
+        assert_eq!(of_visitors.iter().filter_map(|answer| answer.as_ref().err()?.status()).max(), Some(503));
+        assert!(of_owner.iter().all(Result::is_ok));
     });
 }

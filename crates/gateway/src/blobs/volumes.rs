@@ -120,6 +120,11 @@ impl From<placement::Error> for Error {
 }
 
 impl Volumes {
+    /// Those of STANDARD.
+    pub fn new(cluster: Cluster, suspects: Arc<Suspects>) -> Arc<Volumes> {
+        Volumes::of_each_class(&cluster, &suspects)[&ClassName::Standard].clone()
+    }
+
     pub fn of_each_class(cluster: &Cluster, suspects: &Arc<Suspects>) -> ClassVolumes {
         let of = |class| {
             let (cluster, suspects) = (cluster.clone(), suspects.clone());

@@ -13,7 +13,8 @@ use s3s::{S3Error, S3ErrorCode, S3Result, s3_error};
 /// What a write adds under a key.
 #[derive(Clone, Copy)]
 pub(super) enum Growth {
-    /// With 0 bytes also a new upload.
+    /// A new upload. It replaces nothing: a key can have any number of them.
+    Upload,
     Object {
         bytes: u64,
     },
@@ -58,6 +59,7 @@ impl Operations {
         };
         let (bucket, owner, deadline) = (&*view.bucket, view.owner(), halfway_to(deadline));
         let amount = match growth {
+            Growth::Upload => Amount { objects: 1, bytes: 0 },
             Growth::Object { bytes } => Amount { objects: 1, bytes },
             Growth::Part { bytes, .. } => Amount { objects: 0, bytes },
         };
@@ -80,6 +82,7 @@ impl Operations {
     async fn fetch_replaced(&self, bucket: &Bucket, key: &str, growth: Growth, deadline: Instant) -> Option<Amount> {
         let (metadata, at) = (&self.cluster.metadata, reference(bucket));
         let replaced = match growth {
+            Growth::Upload => None,
             Growth::Object { .. } if [Some(bucket.versioning), bucket.setting].contains(&Some(Versioning::Enabled)) => None,
             Growth::Object { .. } => {
                 let (found, _) = metadata.get_seen(&at, key, Some(VersionId::Null), deadline).await.ok()?;

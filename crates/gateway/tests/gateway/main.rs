@@ -17,6 +17,7 @@ mod forms;
 mod lock;
 mod operations;
 mod permissions;
+mod quotas;
 mod slow_clients;
 mod stack;
 mod unset;
