@@ -165,11 +165,12 @@ impl Mover {
         }
     }
 
-    /// `None` if it ended early, because other blobs are due than in `generation`.
+    /// `None` if it ended early, because other blobs are due than in `generation`. The count and the urgent walk never do: a flapping
+    /// drive may have stand-ins retired more often than a large partition can be walked.
     async fn round(&self, partition: GroupId, generation: u64) -> Option<()> {
         let (mut pending, mut next) = (BTreeMap::new(), Some(StoredPosition::default()));
         while next.is_some() {
-            for (kind, batch) in self.fetch_due(partition, generation, &mut next).await? {
+            for (kind, batch) in self.fetch_due(partition, &mut next).await {
                 *pending.entry(kind).or_default() += batch.blobs.iter().map(|blob| u64::from(blob.bytes)).sum::<u64>();
             }
         }
@@ -180,33 +181,30 @@ impl Mover {
             let kinds: Vec<MoveKind> = pending.keys().copied().filter(|kind| kind.0 == urgency).collect();
             let mut next = Some(StoredPosition::default());
             while next.is_some() && kinds.iter().any(|kind| self.permit_or_hold(partition, *kind).is_some()) {
-                let mut batches = self.fetch_due(partition, generation, &mut next).await?;
+                if urgency == Urgency::Normal && self.relocation().generation != generation {
+                    return None;
+                }
+                let mut batches = self.fetch_due(partition, &mut next).await;
                 batches.retain(|(kind, _)| kind.0 == urgency);
                 let moves = futures::stream::iter(batches);
-                moves
-                    .for_each_concurrent(COPYING_BLOBS as usize, |(kind, batch)| self.move_batch(partition, generation, kind, batch))
-                    .await;
+                moves.for_each_concurrent(COPYING_BLOBS as usize, |(kind, batch)| self.move_batch(partition, kind, batch)).await;
             }
         }
         Some(())
     }
 
-    /// The due blobs of the page at `next`, which it advances unless the partition is silent. `None` as for a round.
-    async fn fetch_due(
-        &self,
-        partition: GroupId,
-        generation: u64,
-        next: &mut Option<StoredPosition>,
-    ) -> Option<Vec<(MoveKind, StoredEntry)>> {
+    /// The due blobs of the page at `next`, which it advances unless the partition is silent.
+    async fn fetch_due(&self, partition: GroupId, next: &mut Option<StoredPosition>) -> Vec<(MoveKind, StoredEntry)> {
+        let Some(from) = next.clone() else { return Vec::new() };
         let begun = now();
-        let page = self.walks.classed(partition, next.clone()?, runtime::shrinkable("mover-page", PAGE_BLOBS, 5), begun + WAIT).await;
+        let page = self.walks.classed(partition, from, runtime::shrinkable("mover-page", PAGE_BLOBS, 5), begun + WAIT).await;
         sleep(if page.is_ok() { TICK.min(since(begun) * REST) } else { TICK }).await;
-        let relocation = Some(self.relocation()).filter(|relocation| relocation.generation == generation)?;
+        let relocation = self.relocation();
         let page = match page {
             Ok(page) => page,
             Err(error) => {
                 self.progress(partition, |it| it.problem = Some(format!("partition {partition} cannot be read: {error}")));
-                return Some(Vec::new());
+                return Vec::new();
             }
         };
         *next = page.next;
@@ -219,17 +217,18 @@ impl Mover {
                     .extend(due.chunks(BATCH_BLOBS).map(|some| ((urgency, class), StoredEntry { blobs: some.to_vec(), ..entry.clone() })));
             }
         }
-        Some(batches)
+        batches
     }
 
-    async fn move_batch(&self, partition: GroupId, generation: u64, kind: MoveKind, batch: StoredEntry) {
+    async fn move_batch(&self, partition: GroupId, kind: MoveKind, batch: StoredEntry) {
         while kind.0 == Urgency::Normal && self.has_urgent_walk() {
             sleep(TICK).await;
         }
         let bytes = batch.blobs.iter().map(|blob| blob.bytes).fold(COPYING_BYTES / COPYING_BLOBS, u32::max).min(COPYING_BYTES);
         let _copying = self.copying.acquire_many(bytes).await.expect("the semaphore is never closed");
         let relocation = self.relocation();
-        let Some(permit) = self.permit_or_hold(partition, kind).filter(|_| relocation.generation == generation) else { return };
+        let is_due = batch.blobs.iter().all(|blob| relocation.due(blob.volume, kind.1).is_some());
+        let Some(permit) = self.permit_or_hold(partition, kind).filter(|_| is_due) else { return };
         let outcome = self.copier.relocate(partition, &batch, kind.1, &relocation, &permit.avoid).await;
         let has_failed = outcome.problem.is_some();
         self.progress(partition, |it| it.note(kind, outcome));

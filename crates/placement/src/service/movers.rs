@@ -18,8 +18,9 @@ const PERMIT_AGE_MAX: Duration = Duration::from_secs(1);
 /// The rate is that of this last period, or of the time since blobs began to move. Bytes are reported up to `REPORT_LAG` late.
 const RATE_OVER: Duration = Duration::from_secs(60);
 const REPORT_LAG: Duration = Duration::from_secs(2);
-/// Most reasons that an operator is given.
+/// Most reasons that an operator is given, and most drives that one names.
 const WAITING_MAX: usize = 8;
+const NAMED_MAX: usize = 3;
 
 /// The leader's soft state about movers.
 #[derive(Default)]
@@ -78,7 +79,14 @@ impl State {
             } else if !fits(&away) {
                 format!("too few drives of {name} are online for {scheme}. Bring them back, or replace them")
             } else if !fits(&away.into_iter().chain(avoid.iter().map(|drive| (*drive, Exclusion::Avoided))).collect()) {
-                format!("too few drives of {name} have 10% free. Add drives, or wait until deleted data is reclaimed")
+                let definition = cluster.live.class(*name);
+                let own = cluster.live.drives.values().filter(|drive| drive.takes_shards() && !drive.lost && definition.matches(drive));
+                let full: Vec<String> = own.filter(|drive| avoid.contains(&drive.id)).take(NAMED_MAX).map(ToString::to_string).collect();
+                format!(
+                    "too few drives of {name} have 10% of their file system free. Add drives, wait until deleted data is reclaimed, \
+                     or make room, for example on {}",
+                    full.join(", ")
+                )
             } else {
                 continue;
             };
@@ -126,9 +134,9 @@ impl RootLeader {
 #[cfg(not(madsim))]
 mod tests {
     use super::*;
-    use crate::LiveMap;
     use crate::relocation::Urgency;
     use crate::root::testing::bootstrap;
+    use crate::{DriveHealth, Heartbeat, LiveMap};
 
     fn cluster(change: impl FnOnce(&mut LiveMap)) -> StoredCluster {
         let mut live = LiveMap::founded(&bootstrap(1, 1, 6), &[], &[]);
@@ -147,6 +155,22 @@ mod tests {
         };
         assert_eq!([may_move(false, false, 0), may_move(true, false, 0)], [[true, true], [true, false]]);
         assert_eq!([may_move(false, true, 0), may_move(false, false, 1)], [[false, false]; 2]);
+    }
+
+    #[test]
+    fn a_pause_for_space_names_the_full_drive() {
+        let (cluster, mut state) = (cluster(|_| {}), State::default());
+        let full = cluster.live.drives.values().next().unwrap();
+        let health = |&drive: &DriveId| {
+            let free_bytes = if drive == full.id { 9 << 30 } else { 10 << 30 };
+            DriveHealth { drive, closed: None, without_replicas: false, free_bytes, total_bytes: 100 << 30 }
+        };
+        let (node, drives) = (full.node, cluster.live.drives.keys().map(health).collect());
+        let heartbeat = Heartbeat { node, incarnation: 1, drives, clock_ms: 0, to_be_replaced: Vec::new(), refounded: Vec::new() };
+        state.liveness.heard(&cluster.in_service, heartbeat);
+        let permit = state.mover_permit(&cluster, false);
+        let why = permit.obstacle(ClassName::Standard, Urgency::Urgent).unwrap();
+        assert!(why.contains("10%") && why.ends_with(&format!("on {full}")), "{why}");
     }
 
     #[test]

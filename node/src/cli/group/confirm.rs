@@ -26,6 +26,12 @@ pub async fn run(Flags { store, apply }: Flags) -> Result<(), Failure> {
         return Ok(());
     }
     print_review(&review, &BucketNames::fetch(&operator).await?);
+    if review.unconfirmed.contains_key(&protocol::ROOT) {
+        let map = operator.placement().live_map_now(soon()).await?;
+        let classes: Vec<String> = map.defined_classes().map(|(name, class)| format!("{name} {}", class.scheme)).collect();
+        println!("a confirmation re-encodes stored objects to the scheme of their class, even if that is weaker: {}", classes.join(", "));
+        println!("  if the recovery has forgotten a `keepstone class set`, repeat that first, with --no-wait");
+    }
     if apply {
         operator.confirm_recoveries(&review, soon()).await?;
         println!("confirmed: deleted objects give their space back within minutes, orphan blobs after the next scrub round");
