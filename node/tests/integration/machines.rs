@@ -120,7 +120,7 @@ impl Drop for Machines {
     }
 }
 
-/// A temporary folder on a file system with room to spare: drains and the balance leave a tenth of theirs free.
+/// A temporary folder on a file system with room to spare: drains, the balance and the movers leave a tenth of theirs free.
 pub fn roomy_folder() -> tempfile::TempDir {
     let has_room = |parent: &PathBuf| {
         let space = tempfile::tempdir_in(parent).ok().and_then(|probe| runtime::disk::open_folder(probe.path()).ok()?.space().ok());

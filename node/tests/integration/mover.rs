@@ -1,7 +1,7 @@
 //! Stored objects move to other volumes, on three machines: beside clients and across a group recovery.
 
 mod slow {
-    use crate::machines::eventually;
+    use crate::machines::{eventually, roomy_folder};
     use crate::small_clusters::{put_with_retries, three_machines, until_it_says};
     use crate::three_zones::{Zones, said};
     use jepsen_like::s3::{Checksum, Client, Content, Payload, Request, Verifier};
@@ -86,7 +86,7 @@ mod slow {
 
     #[test]
     fn clients_see_nothing_of_a_new_scheme_and_then_it_survives_more() {
-        let folder = tempfile::tempdir().unwrap();
+        let folder = roomy_folder();
         let zones = start(folder.path(), 2, "rs(4,2)");
         let (client, long) = (zones.clients().remove(0).with_timeout(Duration::from_secs(600)), Content::repeating(1, 3 * PART_BYTES));
         block_on(async {
@@ -150,7 +150,7 @@ mod slow {
 
     #[test]
     fn moved_objects_outlive_a_recovery_that_forgot_the_move_and_nothing_moves_until_it_is_confirmed() {
-        let folder = tempfile::tempdir().unwrap();
+        let folder = roomy_folder();
         let zones = start(folder.path(), 1, "replicas(3)");
         let (drive, backup) = (zones.drive(1, 1), folder.path().join("backup"));
         block_on(put(&zones.clients()[0], 0..12));
@@ -182,7 +182,8 @@ mod slow {
         std::thread::sleep(Duration::from_secs(8));
         assert_eq!(status(&zones)["reencoding"]["pending_bytes"], 20 * BYTES);
 
-        assert!(zones.group(1, &["confirm"]).contains("12 blobs of existing objects"));
+        let review = zones.group(1, &["confirm"]);
+        assert!(review.contains("12 blobs of existing objects") && review.contains("even if that is weaker: STANDARD rs(2,1)"), "{review}");
         zones.group(1, &["confirm", "--apply"]);
         read(&zones, 0..20);
         set_scheme(&zones, "rs(2,1)", "--wait=150");

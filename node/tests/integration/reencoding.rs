@@ -1,6 +1,7 @@
 //! Stand-ins return to their class, classes get drives of their own, and emptied volumes go. The slot files are the evidence.
 
 mod slow {
+    use crate::machines::roomy_folder;
     use crate::small_clusters::{put_with_retries, three_machines, until_it_says};
     use crate::three_zones::Zones;
     use jepsen_like::s3::Content;
@@ -54,7 +55,7 @@ mod slow {
 
     #[test]
     fn what_was_written_without_a_machine_gets_full_parity_and_its_volumes_go() {
-        let folder = tempfile::tempdir().unwrap();
+        let folder = roomy_folder();
         let (zones, _) = three_machines(folder.path(), 1, SETTINGS);
         until_it_says(&zones, &["class", "list"], "like STANDARD");
         // Restoring parity is no optional move.
@@ -76,7 +77,7 @@ mod slow {
 
     #[test]
     fn a_class_changes_its_scheme_and_drives_across_a_crash_and_leaves_no_file_behind() {
-        let folder = tempfile::tempdir().unwrap();
+        let folder = roomy_folder();
         let (zones, _) = three_machines(folder.path(), 2, SETTINGS);
         until_it_says(&zones, &["class", "list"], "like STANDARD");
         put_all(&zones);

@@ -79,7 +79,7 @@ mod slow {
         machines.run("a1", "keepstone drive drain 98304 --wait 180");
         crate::machines::eventually(|| {
             let told = machines.attempt("a1", "keepstone drive remove 98304 --wait 0").unwrap_err();
-            if told.contains("does not know its volume") && told.contains("--lost") { Ok(()) } else { Err(told) }
+            if told.contains("unknown to the cluster") && told.contains("--lost") { Ok(()) } else { Err(told) }
         });
         says(&machines, "keepstone drive remove 98304 --lost --wait 180", "may hold last copies");
         assert!(unknown.exists());

@@ -2,7 +2,7 @@
 
 mod slow {
     use crate::events::{done, notify, object, ok, records, rule};
-    use crate::machines::eventually;
+    use crate::machines::{eventually, roomy_folder};
     use crate::server::{ACCESS_KEY, SECRET_KEY, Up, folders};
     use crate::webhook::Webhook;
     use jepsen_like::s3::{Client, Credentials, Request};
@@ -34,7 +34,7 @@ mod slow {
 
     #[test]
     fn the_bytes_of_a_transition_move_to_the_drives_of_its_class() {
-        let folder = tempfile::tempdir().unwrap();
+        let folder = roomy_folder();
         let (data, cold) = (folder.path().join("data"), ["a", "b", "c"].map(|name| folder.path().join(name)));
         let (up, webhook) = (
             Up::try_start_with(&data, &["--lifecycle-every", "1", "--access-key", ACCESS_KEY, "--secret-key", SECRET_KEY], &[]).unwrap(),
