@@ -224,6 +224,11 @@ impl Cluster {
         self.processes[node].own_ends()
     }
 
+    /// Its exits after the first `own_ends` were due to a change of the map. Crashes still count.
+    pub fn forget_exits(&self, node: usize, own_ends: usize) {
+        self.processes[node].forget_exits(own_ends);
+    }
+
     /// The file with all that the node has printed, over all its starts.
     pub fn log(&self, node: usize) -> &Path {
         &self.processes[node].log_path

@@ -11,6 +11,7 @@ use jepsen_like::plan::DriveAddress;
 use jepsen_like::scenario::{ChangeKind, Hardware, Scenario};
 use jepsen_like::violation::Violation;
 use serde_json::Value;
+use std::net::{SocketAddr, TcpStream};
 use std::time::{Duration, Instant};
 
 /// The time for one change, over all attempts.
@@ -55,14 +56,24 @@ impl Administrator<'_> {
             ChangeKind::SetZone { node, zone } => {
                 anywhere(format!("{} --zone {}", self.line("set", Hardware::Node(node))?, zone_name(zone)))
             }
-            ChangeKind::SetAddress { node } => {
-                let line =
-                    format!("{} --address {}:{}", self.line("set", Hardware::Node(node))?, End::Node(node).address(), RPC_PORT + number);
-                self.nemesis.holds.killed(&[node], || anywhere(line))
+            ChangeKind::SetAddress { node } => self.set_address(node, RPC_PORT + number),
+            ChangeKind::SetClass { scheme, survives } => {
+                anywhere(format!("class set STANDARD --scheme {scheme} --survives {survives} --weaken --no-wait"))
             }
-            ChangeKind::SetClass { scheme, survives } => anywhere(format!("class set STANDARD --scheme {scheme} --survives {survives}")),
             ChangeKind::PauseBalance(paused) => anywhere(format!("balance {}", if paused { "pause" } else { "resume" })),
         }
+    }
+
+    /// A node that learns its new address only after it listens exits, and is started again.
+    fn set_address(&self, node: usize, port: u16) -> Result<()> {
+        let (address, own_ends) = (SocketAddr::from((End::Node(node).address(), port)), self.cluster.own_ends(node).len());
+        let line = format!("{} --address {address}", self.line("set", Hardware::Node(node))?);
+        self.nemesis.holds.killed(&[node], || self.command(|_| true, &line).map(drop))?;
+        while let Err(error) = TcpStream::connect_timeout(&address, PAUSE) {
+            self.pause(format!("it does not listen on {address}: {error}"))?;
+        }
+        self.cluster.forget_exits(node, own_ends);
+        Ok(())
     }
 
     fn join(&self, machines: Hardware, as_gateway: bool) -> Result<()> {
