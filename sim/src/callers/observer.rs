@@ -180,7 +180,7 @@ async fn look_up(observer: placement::Client, lookup: Lookup) -> Result<String, 
         Lookup::Identity(key) => observer.identity(&key, deadline).await.map(|identity| format!("{identity:?}")),
         Lookup::Caller(key) => observer.caller(&key, deadline).await.map(|caller| caller.is_some().to_string()),
     };
-    if said == Err(Error::NoSuchBucket) { Ok("None".to_owned()) } else { said }
+    if matches!(said, Err(Error::NoSuchBucket | Error::NoSuchVolume)) { Ok("None".to_owned()) } else { said }
 }
 
 /// What [`look_up`] must return.

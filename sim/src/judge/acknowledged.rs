@@ -8,9 +8,8 @@ use super::witness::{Version, WitnessedWrite};
 use crate::violation::Violation;
 use jepsen_like::history::{Action, Operation, Outcome, Value};
 use node::inspect;
-use placement::commands::{Query, Reply};
 use protocol::layout::SlotAddress;
-use protocol::{BlobRef, DriveId, Home, SlotIndex, Volume, VolumeId};
+use protocol::{BlobRef, DriveId, Home, SlotIndex, Volume};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// What an acknowledgement promised.
@@ -94,8 +93,8 @@ pub fn judge(operation: &Operation, drives: &Drives, logs: &Logs, slots: &mut Sl
     if let Some(version) = &written.version {
         // A late answer, such as that to a repeated Complete, may be for a version that was replaced and collected since.
         let is_living = || logs.living().any(|(of, _, living, _)| of == group && living.revision == written.revision);
-        let mut version = version.clone();
-        version.blobs.retain(|blob| !is_removed(logs, blob.volume) || is_living());
+        let (mut version, removed) = (version.clone(), super::removals::removed(logs.root().rows()));
+        version.blobs.retain(|blob| !removed.contains(&blob.volume) || is_living());
         let mut missing = missing_shards(written, &version, &operation.key, drives, logs, slots);
         missing.retain(|missing| missing.drive.is_none() || is_living());
         found.extend(missing.into_iter().map(|missing| MissingItem {
@@ -104,12 +103,6 @@ pub fn judge(operation: &Operation, drives: &Drives, logs: &Logs, slots: &mut Sl
         }));
     }
     found
-}
-
-/// Whether the root group has removed `volume`, rather than never known it.
-fn is_removed(logs: &Logs, volume: VolumeId) -> bool {
-    let ranges = crate::root::ask(logs.root().rows(), &Query::RemovedVolumes { after: VolumeId(0) });
-    matches!(ranges, Ok(Reply::RemovedVolumes(ranges)) if ranges.iter().any(|(first, last)| (*first..=*last).contains(&volume)))
 }
 
 /// What is missing of the copies that versions have just got. A Rebind promises as much as a write.

@@ -35,6 +35,7 @@ mod queues;
 mod redundancy;
 mod refoundings;
 mod refusals;
+mod removals;
 mod replicas;
 mod replies;
 mod reshaping;
@@ -70,7 +71,7 @@ use consensus::group_recovery::RecoveryDecision;
 use drives::{Drives, Harm};
 use jepsen_like::history::{History, Operation};
 use jepsen_like::s3::Client;
-use jepsen_like::scenario::{Acknowledged, Scenario};
+use jepsen_like::scenario::{Acknowledged, Protection, Scenario};
 use jepsen_like::workload::BucketContents;
 use ledger::Ledger;
 use logs::Logs;
@@ -474,7 +475,7 @@ impl Judge {
         if let Some(more) = self.drives().with(&node::inspect::new_drives(logs.root().rows())) {
             *self.drives.lock().expect("nothing panics under this lock") = Arc::new(more);
         }
-        if self.cluster.has_changes
+        if (self.cluster.has_changes || self.scenario.knobs.protection == Some(Protection::Classes))
             && logs.root().applied() != applied
             && let Some(newer) = node::inspect::live_map(logs.root().rows())
         {

@@ -2,7 +2,7 @@
 
 use super::drives::{DriveLocation, Drives, Harm};
 use super::tidiness::replica_of;
-use super::{Judge, slots};
+use super::{Judge, removals, slots};
 use crate::violation::Violation;
 use node::inspect;
 use placement::durability::Domain;
@@ -25,6 +25,8 @@ struct Placed {
     spare: usize,
     /// What it adds to the load of each: shard bytes, or one voter.
     load: u64,
+    /// A retired volume that holds only garbage. Nothing is lost with it.
+    is_vacated: bool,
 }
 
 impl Judge {
@@ -67,9 +69,10 @@ impl Judge {
     fn lost_with(&self, domain: Domain) -> Option<String> {
         let level = [Domain::Zone, Domain::Rack, Domain::Node].iter().position(|known| *known == domain);
         let (mut all, drives) = (self.placed_volumes().into_iter().chain(self.placed_groups()), self.drives());
-        all.find_map(|Placed { name, drives: members, spare, .. }| {
+        all.find_map(|Placed { name, drives: members, spare, is_vacated, .. }| {
             let most = members.iter().map(|drive| level.map_or(1, |level| drives.neighbours(*drive, &members)[level])).max()?;
-            (most > spare).then(|| format!("{name} has {most} of its {} drives in one {domain}, and can lose {spare}", members.len()))
+            (most > spare && !is_vacated)
+                .then(|| format!("{name} has {most} of its {} drives in one {domain}, and can lose {spare}", members.len()))
         })
     }
 
@@ -84,11 +87,14 @@ impl Judge {
     fn placed_volumes(&self) -> Vec<Placed> {
         let (mut volumes, drives) = (inspect::volumes(self.advanced().logs.root().rows()), self.drives());
         volumes.retain(|volume| volume.state != VolumeState::Building || volume.epoch.0 > 1);
+        let retired = inspect::retired_volumes(self.advanced().logs.root().rows());
+        let referenced = removals::referenced(&self.advanced().logs);
         let placed = volumes.iter().map(|volume| {
             let at = SlotAddress { volume: volume.id, generation: volume.generation, slot: SlotIndex(0) };
             let (_, load) = slots::living_bytes(drives.durable(volume.slots[0].drive).as_ref(), at);
             let drives = volume.slots.iter().map(|slot| slot.drive).collect();
-            Placed { name: format!("volume {}", volume.id), drives, spare: volume.scheme.parity(), load }
+            let is_vacated = retired.contains(&volume.id) && !referenced.contains(&volume.id);
+            Placed { name: format!("volume {}", volume.id), drives, spare: volume.scheme.parity(), load, is_vacated }
         });
         placed.collect()
     }
@@ -97,7 +103,7 @@ impl Judge {
         let state = self.advanced();
         let placed = state.logs.groups().map(|group| {
             let drives: Vec<DriveId> = state.logs.voters(group).collect();
-            Placed { name: format!("group {group}"), spare: (drives.len() - 1) / 2, drives, load: 1 }
+            Placed { name: format!("group {group}"), spare: (drives.len() - 1) / 2, drives, load: 1, is_vacated: false }
         });
         placed.collect()
     }

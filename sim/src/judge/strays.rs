@@ -29,15 +29,17 @@ pub async fn judge(found: impl Fn() -> Vec<String>, deadline: Instant) -> Vec<Vi
     }
 }
 
-/// Slots that lie where their volumes do not have them.
+/// Slots that lie where their volumes do not have them, or whose volumes were removed.
 pub fn find(drives: &Drives, harm: &Harm, logs: &Logs) -> Vec<String> {
-    let mut found = Vec::new();
+    let (mut found, removed) = (Vec::new(), super::removals::removed(logs.root().rows()));
     for (id, _) in drives.iter().filter(|(id, _)| harm.out(*id).is_none()) {
         for at in slots::files(drives.durable(id).as_ref()).unwrap_or_default() {
             let volume = inspect::volume(logs.root().rows(), at.volume);
             let place = volume.and_then(|volume| volume.slots.get(usize::from(at.slot.0)).copied());
             if let Some(place) = place.filter(|place| place.drive != id) {
                 found.push(format!("{} has {at} still, which is on {} by now", drives.label(id), drives.label(place.drive)));
+            } else if removed.contains(&at.volume) {
+                found.push(format!("{} has {at} still, whose volume was removed", drives.label(id)));
             }
         }
     }

@@ -48,7 +48,8 @@ pub fn differences(rows: &MemoryRows) -> Vec<String> {
     found
 }
 
-fn scan<T: DeserializeOwned>(rows: &MemoryRows, range: Range<Vec<u8>>) -> impl Iterator<Item = (Vec<u8>, Extra, T)> {
+/// The rows in `range` that decode, with their keys.
+pub fn scan<T: DeserializeOwned>(rows: &MemoryRows, range: Range<Vec<u8>>) -> impl Iterator<Item = (Vec<u8>, Extra, T)> {
     let mut all = Vec::new();
     rows.rows().scan(&range.start, &range.end, &mut |key, value| {
         all.extend(decode_with(key, value).ok().map(|(extra, row)| (key.to_vec(), extra, row)));

@@ -4,6 +4,7 @@
 use super::acknowledged::MissingItem;
 use super::drives::Drives;
 use super::logs::Logs;
+use super::removals;
 use super::rows;
 use super::slots;
 use crate::violation::Violation;
@@ -14,7 +15,7 @@ use node::inspect;
 use protocol::layout::SlotAddress;
 use protocol::{DriveId, Epoch, ROOT, SlotIndex, SlotPlace, Volume, VolumeId};
 use runtime::disk::{Disk, Entry, Open};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The volumes that were looked at.
 #[derive(Default)]
@@ -25,6 +26,7 @@ pub struct Volumes {
     layouts: BTreeMap<VolumeId, (Epoch, Vec<SlotPlace>)>,
     /// Slots that came to other drives, and are to be looked at there.
     arrived: Vec<(VolumeId, usize)>,
+    removed: BTreeSet<VolumeId>,
     /// Of the root group, as far as they were looked for.
     applied: u64,
     /// Something wrong with them was told: it stays so, and is told once.
@@ -50,6 +52,7 @@ impl Volumes {
             wrong.extend(inspect::volumes(logs.root().rows()).iter().find_map(|volume| unmarked_risk(volume, drives)));
             self.disagrees = !wrong.is_empty();
         }
+        wrong.extend(removals::judge(logs, &mut self.removed));
         (found, wrong)
     }
 
@@ -116,10 +119,12 @@ pub fn ahead(epochs: &[(DriveId, SlotAddress, Epoch)], root: &MemoryRows, drives
     found
 }
 
-/// Volumes that were sealed at some time: each seal raises the epoch.
+/// Volumes that were sealed at some time: each seal raises the epoch, and only sealed volumes are removed.
 pub fn sealed(root: &MemoryRows) -> Vec<Violation> {
     let sealed = inspect::volumes(root).into_iter().filter(|volume| volume.epoch > Epoch(1));
-    sealed.map(|volume| Violation::new("sealed-for-nothing", format!("volume {} is at epoch {}", volume.id, volume.epoch))).collect()
+    let sealed = sealed.map(|volume| format!("volume {} is at epoch {}", volume.id, volume.epoch));
+    let removed = removals::removed(root).into_iter().map(|volume| format!("volume {volume} was removed"));
+    sealed.chain(removed).map(|text| Violation::new("sealed-for-nothing", text)).collect()
 }
 
 /// A volume that would not survive a zone, where an even spread would, must be marked as at risk: only then do its slots move.

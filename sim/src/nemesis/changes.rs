@@ -6,10 +6,10 @@ use crate::cluster::{Outsider, zone_name};
 use crate::plan::DriveAddress;
 use crate::violation::Violation;
 use ::node::addition::{self, AdditionRequest};
-use ::node::operator::{self, Operator, Removal};
+use ::node::operator::{self, ClassRequest, Operator, Removal};
 use jepsen_like::scenario::{ChangeKind, Hardware, Scenario};
 use placement::durability::Domain;
-use placement::{Holds, MapEdit, StorageClass};
+use placement::{Holds, MapEdit};
 use protocol::NodeId;
 use rand::Rng;
 use rand_chacha::ChaCha12Rng;
@@ -87,7 +87,9 @@ impl Administrator {
             ChangeKind::SetClass { scheme, survives } => {
                 let survives =
                     [Domain::Zone, Domain::Rack, Domain::Node, Domain::Drive].into_iter().find(|one| one.to_string() == survives);
-                self.edit(MapEdit::SetClass { class: StorageClass { scheme, survives }, best_effort: false }).await
+                let request = ClassRequest { scheme: Some(scheme), survives: Some(survives), weaken: true, ..ClassRequest::default() };
+                let set = |operator: Operator, request: ClassRequest, end| async move { operator.set_class(&request, false, end).await };
+                self.command(request, set).await.map(drop)
             }
             ChangeKind::PauseBalance(paused) => self.edit(MapEdit::PauseBalance(paused)).await,
         }

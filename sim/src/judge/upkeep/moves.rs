@@ -42,7 +42,8 @@ impl Judge {
             let idle = {
                 let state = self.advanced();
                 let root = state.logs.root().rows();
-                inspect::volume(root, id).filter(|volume| volume.state == VolumeState::Sealed && inspect::work_attempt(root, id).is_none())
+                let Some(volume) = inspect::volume(root, id) else { return };
+                Some(volume).filter(|volume| volume.state == VolumeState::Sealed && inspect::work_attempt(root, id).is_none())
             };
             let (Some(volume), Some(node)) = (idle, self.cluster.node(0)) else { continue };
             let Some(plan) = self.move_out(&volume, zone, random) else { return };
