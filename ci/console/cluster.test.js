@@ -56,7 +56,7 @@ task("Hardware follows re-encoding and a drain", link, async (tab) => {
 });
 
 task("Overview works without a quorum, and shows no old verdict without its node", link, async (tab) => {
-  await tab.see("1 drive", tab.region("Can lose now"));
+  await tab.see("1 folder", tab.region("Can lose now"));
   await tab.press("Sign out");
   for (const other of others) other.kill("SIGKILL");
   await tab.page.goto(await keepstone("console", ...ON_FIRST));

@@ -12,7 +12,7 @@ task("a killed drive turns red, and heals", link, async (tab) => {
   const body = "x".repeat(3 << 20);
   await s3("PUT", "kept");
   await s3("PUT", "kept", { key: "one" }, body);
-  await tab.see("2 drives", tab.region("Can lose now"));
+  await tab.see("2 folders", tab.region("Can lose now"));
   await tab.see("3 MiB", tab.region("Stored"));
   await tab.see(/[KM]iB\/s/, tab.region("Traffic"));
   await tab.screenshots("overview");
@@ -28,7 +28,7 @@ task("a killed drive turns red, and heals", link, async (tab) => {
   await tab.screenshots("drive");
   await tab.press("Close");
   await tab.follow("Overview");
-  await tab.see("1 drive", tab.region("Can lose now"));
+  await tab.see("1 folder", tab.region("Can lose now"));
   await tab.see("keepstone drive replace");
   await tab.screenshots("trouble");
   await tab.follow("Hardware");

@@ -161,6 +161,17 @@ task("a session that ends says how many uploads it cuts off", link, async (tab) 
   await tab.see("1 file did not finish uploading");
 });
 
+task("a link cannot put a tab into a user's session", link, async (tab) => {
+  const headers = { authorization: `Bearer ${token}` };
+  const keys = await (await tab.page.request.post(`${origin}/admin/v1/identities`, { headers, data: {} })).json();
+  const session = await (await tab.page.request.post(`${origin}/admin/v1/session`, { data: keys })).json();
+  assert.ok(session.token);
+  await tab.page.goto(`${origin}/#token=${session.token}`);
+  await tab.page.waitForURL(`${origin}/`);
+  await tab.page.reload();
+  await tab.see("Administrator");
+});
+
 // These two may outlast the hour of `link`.
 task(`a file of ${UPLOAD_MIB} MiB comes back unchanged`, `${origin}/#token=${token}`, async (tab) => {
   await open(tab, "large");

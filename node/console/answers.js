@@ -7,7 +7,8 @@
  * @typedef {{scope: "view" | "admin" | "user", name: string, expires_ms: Maybe<number>, s3_url: Maybe<string>, region: string,
  *   account_name: Maybe<string>, user: Maybe<string>, policies: Maybe<string[]>, keys: Maybe<string[]>}} Session
  *
- * @typedef {{node: number, zone: string, answers: boolean, version: Maybe<string>, running_s: Maybe<number>}} ClusterNode
+ * @typedef {{node: number, zone: string, answers: boolean, version: Maybe<string>, running_s: Maybe<number>,
+ *   drives: Maybe<{file_system: Maybe<number>}[]>}} ClusterNode
  * @typedef {{counted: boolean, pending_bytes: number, seconds_left: Maybe<number>, waiting: string[]}} Reencoding
  * @typedef {{well: boolean, troubles: string[], warnings: string[], metadata_answers: boolean, zones: string[], nodes: ClusterNode[],
  *   volumes: Maybe<{by_spare: Record<string, number>, unreadable: number, all_counted: boolean}>,

@@ -22,10 +22,12 @@ const SCREENS = /** @type {const} */ ([
   { name: "access", title: "Access", icon: "key", draw: access, forUsers: true },
 ]);
 const THEME = "keepstone-theme";
+/** How operators' tokens begin. A link with a user's session would let that user collect the uploads of whoever opens it. */
+const OPERATOR_PREFIXES = ["kst_", btoa('{"credential":{"Link"')];
 
 async function draw() {
   if (parameter("token")) {
-    setToken(parameter("token"));
+    if (OPERATOR_PREFIXES.some((prefix) => parameter("token").startsWith(prefix))) setToken(parameter("token"));
     history.replaceState(null, "", location.pathname);
   }
   // No upload goes on under another caller's token.

@@ -37,16 +37,20 @@ function tile(title, value, ...notes) {
 }
 
 /** The weakest volume or metadata group decides. @param {Status} status */
-function margin({ volumes, groups, objects_lost, write_scheme }) {
+function margin({ volumes, groups, objects_lost, write_scheme, nodes }) {
   const title = "Can lose now";
   if (!volumes || !groups) return tile(title, "Unknown", small(NO_QUORUM));
   if (volumes.unreadable || groups.without_majority || objects_lost) return tile(title, "Nothing", small("Some data cannot be read"));
   if (!volumes.all_counted) return tile(title, "Unknown", small("Not all volumes were counted in time"));
   const spare = Math.min(...Object.keys({ ...volumes.by_spare, ...groups.by_spare }).map(Number));
+  const shareDisk = nodes.some(({ drives }) => {
+    const known = (drives ?? []).flatMap((drive) => drive.file_system ?? []);
+    return new Set(known).size < known.length;
+  });
   return tile(
     title,
-    count(spare, "drive"),
-    small("Without losing data"),
+    count(spare, shareDisk ? "folder" : "drive"),
+    small(shareDisk ? "Folders share a disk: if it fails, all of them are lost" : "Without losing data"),
     small(write_scheme ? `Writes use ${write_scheme}` : "No new volumes"),
   );
 }

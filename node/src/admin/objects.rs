@@ -22,6 +22,7 @@ use std::net::IpAddr;
 const TICKET_MS: u64 = 60_000;
 /// Names the account whose root an operator acts as.
 const ACCOUNT: &str = "x-keepstone-account";
+const COPY_SOURCE: &str = "x-amz-copy-source";
 /// Headers of S3's answer that pass, besides `x-amz-*`, and those that pass under the prefix `x-keepstone-`.
 const PASSED: [&str; 7] = ["accept-ranges", "connection", "content-length", "content-range", "date", "etag", "last-modified"];
 const RENAMED: [&str; 6] = ["cache-control", "content-disposition", "content-encoding", "content-language", "content-type", "expires"];
@@ -45,19 +46,32 @@ pub(super) async fn forward(
     let creates_bucket = request.method() == Method::PUT && given.iter().next().is_none();
     let caller = caller(state, &session, Some(bucket).filter(|_| !creates_bucket), account.as_deref()).await?;
     // Access logs show an operator as the account's root, so only the audit log can name it.
-    let matters = match *request.method() {
-        Method::HEAD => false,
-        Method::GET => at.key.is_some(),
-        Method::PUT => !(at.key.is_some() && given.has("partNumber") && given.has("uploadId")),
-        _ => true,
-    };
-    let audited = (matters && matches!(caller, ConsoleCaller::Operator { .. }))
-        .then(|| AuditedChange::begin(session.author(), source, format!("{} {}", request.method(), request.uri())));
+    let audited = audit_text(request.method(), &at, &given, request.headers())
+        .filter(|_| matches!(caller, ConsoleCaller::Operator { .. }))
+        .map(|change| AuditedChange::begin(session.author(), source, change));
     let answer = state.gateway()?.respond(&caller, &at, request, client).await.map_err(Fault::from);
     if let Some(audited) = audited {
         audited.end(answer.as_ref().map_or_else(|fault| fault.0, HttpResponse::status));
     }
     Ok(as_attachment(answer?, at.key.unwrap_or(bucket)))
+}
+
+/// What the audit log says of a request; `None` for a HEAD, a read of a bucket, and the upload of a part. Objects are named before the
+/// query, because the log cuts long texts.
+fn audit_text(method: &Method, at: &ObjectAddress<'_>, given: &Query, headers: &HeaderMap) -> Option<String> {
+    let is_part = given.iter().count() == 3 && ["key", "partNumber", "uploadId"].into_iter().all(|name| given.has(name));
+    let matters = match *method {
+        Method::HEAD => false,
+        Method::GET => at.key.is_some(),
+        Method::PUT => !is_part || headers.contains_key(COPY_SOURCE),
+        _ => true,
+    };
+    let mut text = format!("{method} /s3/{}", at.bucket);
+    text.extend(at.key.map(|key| format!(" key {key:?}")));
+    text.extend(headers.get_all(COPY_SOURCE).iter().map(|source| format!(" from {source:?}")));
+    let query = Query::without(at.query, |name| name.to_ascii_lowercase().contains("customer-key"));
+    text.extend((!query.is_empty()).then(|| format!(" with {query}")));
+    matters.then_some(text)
 }
 
 /// Answers `/download?ticket=TICKET`.
@@ -165,4 +179,23 @@ fn as_attachment(mut response: HttpResponse, key: &str) -> HttpResponse {
     headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/octet-stream"));
     *response.headers_mut() = headers;
     response
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_audit_log_names_the_source_of_a_copy_and_no_customer_key() {
+        let text = |query: &str, headers: &HeaderMap| {
+            let whole = format!("{query}&key=k");
+            let given = Query::parse(Some(whole.as_str())).unwrap();
+            audit_text(&Method::PUT, &ObjectAddress { bucket: "b", key: Some("k"), query }, &given, headers)
+        };
+        let (part, mut headers) = ("partNumber=1&uploadId=u", HeaderMap::new());
+        assert_eq!(text(part, &headers), None);
+        assert_eq!(text("x-amz-server-side-encryption-customer-key=hush", &headers).unwrap(), r#"PUT /s3/b key "k""#);
+        headers.insert(COPY_SOURCE, HeaderValue::from_static("pay/roll"));
+        assert_eq!(text(part, &headers).unwrap(), r#"PUT /s3/b key "k" from "pay/roll" with partNumber=1&uploadId=u"#);
+    }
 }

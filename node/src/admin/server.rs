@@ -92,8 +92,10 @@ async fn call(
     input.extend(parameters);
     let outcome = (route.run)(&Call { state, client, source, headers: head.headers, session, input: Value::Object(input) }).await;
     if let Some(mut audited) = audited {
-        // After a token has leaked, the keys that it made must be found.
-        audited.change.extend(outcome.iter().filter_map(|answer| Some(format!(" gave {}", answer["access_key"].as_str()?))));
+        // After a token has leaked, the keys that it made must be found, however long its input was.
+        if let Some(access_key) = outcome.as_ref().ok().and_then(|answer| answer["access_key"].as_str()) {
+            audited.change = format!("{:.8000} gave {access_key}", audited.change);
+        }
         audited.end(outcome.as_ref().map_or_else(|fault| fault.0, |_| StatusCode::OK));
     }
     outcome.inspect(|answer| debug_assert_eq!(route.output.check("the answer", answer, false), Ok(()), "{}", route.path))

@@ -62,7 +62,7 @@ impl ClassSurvey {
             0 => "some objects may be".to_owned(),
             bytes => format!("{} of objects are", size(bytes)),
         };
-        Some(format!("{what} less safe than their class until they are re-encoded: keep all drives online, and see `re-encoding` below"))
+        Some(format!("{what} less safe than their class until they are re-encoded: keep all drives online until then"))
     }
 
     pub fn notices(&self, present: Scheme) -> impl Iterator<Item = String> {

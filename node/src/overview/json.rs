@@ -91,6 +91,7 @@ fn drive(drive: &DriveReport) -> Value {
         "drive": drive.drive,
         "label": drive.label,
         "closed": drive.closed,
+        "file_system": drive.device,
         "full": is_full(drive),
         "free_bytes": drive.free_bytes,
         "total_bytes": drive.total_bytes,
