@@ -344,7 +344,7 @@ fn drives_that_take_no_shards_add_no_room_and_a_moved_node_is_not_well_before_it
     live.drives.get_mut(&DriveId(10)).unwrap().state = Membership::Draining;
     live.drives.get_mut(&DriveId(30)).unwrap().state = Membership::Waiting;
     live.drives.get_mut(&DriveId(50)).unwrap().holds = Holds::Metadata;
-    root(&mut overview).growth = growth::Growth::new(&live, scheme, &overview.nodes);
+    root(&mut overview).growth = growth::Growth::new(&live);
     assert!(overview.available_bytes().unwrap().abs_diff(room / 12 * 9) < 100);
     assert_eq!([0, 4, 8].map(|at| overview.drives()[at].state), [DriveCondition::Draining, DriveCondition::Waiting, DriveCondition::Ok]);
     assert!(overview.troubles().iter().any(|line| line.starts_with("node 1 has a new address")));

@@ -104,7 +104,7 @@ mod slow {
         // This seals the volumes, and nothing reopens them.
         run(&zones, "class set GLACIER replicas(3) --wait 180", true, "on hdd drives");
         let last = slot_files(&zones, 2, 0);
-        (0..OBJECTS).for_each(|seed| _ = block_on(zones.clients()[0].delete("small", &seed.to_string())).unwrap());
+        (0..OBJECTS).for_each(|seed| block_on(zones.clients()[0].delete("small", &seed.to_string())).unwrap());
         until_gone(&last);
     }
 }
