@@ -114,7 +114,9 @@ fn truth(cluster: &Cluster, drives: &Drives, harm: &Harm, logs: &Logs) -> Truth 
     let closed: Vec<u64> = closed.into_iter().map(|drive| drive.0).collect();
     let all = inspect::volumes(root);
     let (mut volumes, mut groups) = (Spares::default(), Spares::default());
-    for volume in all.iter().filter(|volume| volume.state != VolumeState::Building || volume.epoch.0 > 1) {
+    let vacated = super::mover::vacated(logs);
+    let built = all.iter().filter(|volume| volume.state != VolumeState::Building || volume.epoch.0 > 1);
+    for volume in built.filter(|volume| !vacated.contains(&volume.id)) {
         let there = volume.slots.iter().filter(|place| present.open.contains(&place.drive)).count();
         volumes.add(there, volume.scheme.data(), volume.slots.len());
     }

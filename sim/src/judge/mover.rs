@@ -11,7 +11,7 @@ use placement::commands::{Query, Reply};
 use placement::relocation::{Retirement, VolumeUse};
 use protocol::{Version, VolumeId};
 use runtime::time::{Instant, now, sleep};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 const LOOK: Duration = Duration::from_secs(2);
@@ -29,12 +29,22 @@ pub fn has_weak_volumes(logs: &Logs) -> bool {
     uses(logs).values().any(|used| used.retired == Some(Retirement::Weak))
 }
 
-/// Something that is still to move, unless an operator holds the movers back.
+/// The retired volumes that `status` leaves out of its margins: the empty ones, and the others once nothing is left to move.
+pub fn vacated(logs: &Logs) -> BTreeSet<VolumeId> {
+    let (uses, referenced) = (uses(logs), super::removals::referenced(logs));
+    let is_done = pending(logs).is_none() && uses.iter().all(|(id, used)| used.urgency().is_none() || !referenced.contains(id));
+    let is_left_out = |used: &VolumeUse| used.retired.is_some_and(|why| is_done || why == Retirement::Empty);
+    uses.iter().filter(|(id, used)| is_left_out(used) && !referenced.contains(*id)).map(|(id, _)| *id).collect()
+}
+
+/// Whether an operator holds the movers back.
+fn is_held(logs: &Logs) -> bool {
+    !logs.founded_anew().is_empty() || node::inspect::live_map(logs.root().rows()).is_some_and(|map| map.head.balance_paused)
+}
+
+/// Something that is still to move.
 fn pending(logs: &Logs) -> Option<String> {
     let Ok(Reply::Map(map)) = ask(logs.root().rows(), &Query::Map) else { return None };
-    if map.head.balance_paused || !logs.founded_anew().is_empty() {
-        return None;
-    }
     if map.head.walked < map.head.redefined {
         return Some("the volumes of a changed class are not retired".to_owned());
     }
@@ -54,7 +64,8 @@ impl Judge {
         loop {
             let left = pending(&self.advanced().logs)?;
             let has_lost = !node::inspect::lost_drives(self.advanced().logs.root().rows()).is_empty();
-            if has_lost || Harm::now(&self.drives(), &self.cluster).outs().next().is_some() {
+            let must_wait = has_lost || is_held(&self.advanced().logs);
+            if must_wait || Harm::now(&self.drives(), &self.cluster).outs().next().is_some() {
                 return None;
             }
             if now() >= healed + DONE_WITHIN {
