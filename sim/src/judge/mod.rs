@@ -435,7 +435,7 @@ impl Judge {
                 found.extend(volumes::ahead(&epochs, state.logs.root().rows(), &self.drives()));
             }
             if self.scenario.expect.none_sealed {
-                found.extend(volumes::sealed(state.logs.root().rows()));
+                found.extend(state.volumes.sealed(state.logs.root().rows()));
             }
             found.extend(rows::judge(&state.logs));
         }
@@ -543,7 +543,9 @@ impl Judge {
         }
         if let ("repair-wants-a-vacuum", [drive, volume]) = (kind, numbers) {
             let mut state = self.state.lock().expect("nothing panics under this lock");
-            state.works.wasteful.insert((DriveId(*drive), protocol::VolumeId(*volume)));
+            let State { works, volumes, logs, .. } = &mut *state;
+            works.wasteful.insert((DriveId(*drive), protocol::VolumeId(*volume)));
+            volumes.note_waste(protocol::VolumeId(*volume), logs.root().rows());
         }
         if let ("repair-fills-a-drive", [drive]) = (kind, numbers) {
             let found = drives::filled_up(DriveId(*drive), &self.drives());

@@ -27,6 +27,8 @@ pub struct Volumes {
     /// Slots that came to other drives, and are to be looked at there.
     arrived: Vec<(VolumeId, usize)>,
     removed: BTreeSet<VolumeId>,
+    /// Those for which a vacuum was wanted before their first seal.
+    vacuumed: BTreeSet<VolumeId>,
     /// Of the root group, as far as they were looked for.
     applied: u64,
     /// Something wrong with them was told: it stays so, and is told once.
@@ -54,6 +56,20 @@ impl Volumes {
         }
         wrong.extend(removals::judge(logs, &mut self.removed));
         (found, wrong)
+    }
+
+    /// A node wants a slot of volume `id` vacuumed, which needs a seal.
+    pub fn note_waste(&mut self, id: VolumeId, root: &MemoryRows) {
+        if inspect::volume(root, id).is_some_and(|volume| volume.epoch == Epoch(1)) {
+            self.vacuumed.insert(id);
+        }
+    }
+
+    /// Volumes that were sealed at some time, except for a vacuum. Each seal raises the epoch, and only sealed volumes are removed.
+    pub fn sealed(&self, root: &MemoryRows) -> Vec<Violation> {
+        let sealed = inspect::volumes(root).into_iter().filter(|volume| volume.epoch > Epoch(1)).map(|volume| volume.id);
+        let needless = sealed.chain(removals::removed(root)).filter(|id| !self.vacuumed.contains(id));
+        needless.map(|id| Violation::new("sealed-for-nothing", format!("volume {id} was sealed"))).collect()
     }
 
     /// Slots that came to other drives since the last call.
@@ -117,14 +133,6 @@ pub fn ahead(epochs: &[(DriveId, SlotAddress, Epoch)], root: &MemoryRows, drives
         }
     }
     found
-}
-
-/// Volumes that were sealed at some time: each seal raises the epoch, and only sealed volumes are removed.
-pub fn sealed(root: &MemoryRows) -> Vec<Violation> {
-    let sealed = inspect::volumes(root).into_iter().filter(|volume| volume.epoch > Epoch(1));
-    let sealed = sealed.map(|volume| format!("volume {} is at epoch {}", volume.id, volume.epoch));
-    let removed = removals::removed(root).into_iter().map(|volume| format!("volume {volume} was removed"));
-    sealed.chain(removed).map(|text| Violation::new("sealed-for-nothing", text)).collect()
 }
 
 /// A volume that would not survive a zone, where an even spread would, must be marked as at risk: only then do its slots move.
