@@ -47,7 +47,7 @@ pub fn replacement(
     best.map(|location| (location.node, location.drive))
 }
 
-/// A voter whose move would even out the zones, or the nodes of its zone. This happens when a zone or node returns after a long absence.
+/// A voter whose move would even out the zones, or the racks or nodes of its zone. This happens when one returns after a long absence.
 /// `None` while any voter's drive is barred, because then all others are needed. [`replacement`] chooses the target.
 pub fn misplaced(map: &ClusterMap, voters: &[ReplicaPlace], all: &[ReplicaPlace], barred: &BTreeSet<DriveId>) -> Option<ReplicaId> {
     let mut own = Load::default();
@@ -65,7 +65,9 @@ pub fn misplaced(map: &ClusterMap, voters: &[ReplicaPlace], all: &[ReplicaPlace]
             return false;
         };
         let ([in_zone, in_rack, in_node, _], [in_other_zone, in_other_rack, in_other_node, _]) = (own.of(location), own.of(&other));
-        in_zone > in_other_zone + 1 || (location.zone == other.zone && (in_rack > in_other_rack + 1 || in_node > in_other_node + 1))
+        // A move that made the racks less even would be undone by the next.
+        let evens_nodes = in_node > in_other_node + 1 && (location.rack == other.rack || in_rack > in_other_rack);
+        in_zone > in_other_zone + 1 || (location.zone == other.zone && (in_rack > in_other_rack + 1 || evens_nodes))
     };
     placed.iter().find(|placed| is_misplaced(placed)).map(|(replica, _)| *replica)
 }
@@ -304,5 +306,14 @@ mod tests {
             misplaced(&map, &voters, &voters, &BTreeSet::new())
         };
         assert_eq!([[1, 2, 3, 4, 5], [1, 2, 7, 4, 5]].map(misplaced_among), [Some(ReplicaId(3)), None]);
+    }
+
+    #[test]
+    fn no_voter_moves_to_and_fro_between_a_small_rack_and_a_large_one() {
+        let mut map = map(1, 5, 2);
+        map.nodes.iter_mut().skip(1).for_each(|node| node.rack = "large".to_owned());
+        let voters = place_replicas(&map, &groups(1)).remove(0).voters;
+        assert_eq!(voters.iter().filter(|voter| voter.node == NodeId(1)).count(), 2);
+        assert_eq!(misplaced(&map, &voters, &voters, &BTreeSet::new()), None);
     }
 }

@@ -109,8 +109,9 @@ fn choices(map: &ClusterMap, voters: &[ReplicaPlace], all: &[ReplicaPlace], barr
             return Err(format!("{said:?} is not the best drive in the place of {leaves:?}"));
         }
         if let (Some(leaves), Some(from), Some((to, _))) = (leaves, from, chosen) {
-            let level = if from.zone == to.zone { 2 } else { 0 };
-            movable.extend((crowd(map, voters, from)[level] >= crowd(map, voters, to)[level] + 2).then_some(leaves.replica));
+            // Within a zone, racks count before nodes. So each move leaves the voters more even, and moves come to an end.
+            let levels = if from.zone == to.zone { 3 } else { 1 };
+            movable.extend((crowd(map, &staying, to)[..levels] < crowd(map, &staying, from)[..levels]).then_some(leaves.replica));
         }
     }
     // While one is away, all others are needed.
