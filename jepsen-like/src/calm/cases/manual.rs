@@ -60,6 +60,7 @@ fn fields(cell: &str) -> Vec<Field> {
         )
         .replace("*checksum headers*", &Checksum::ALL.map(|kind| format!("`{}`", kind.header())).join(", "))
         .replace("*algorithm*", &Checksum::ALL.map(|kind| kind.name()).join(", "))
+        .replace("*class*", &protocol::ClassName::ALL.map(protocol::ClassName::as_str).join(", "))
         .replace("`x-amz-acl`", &format!("`x-amz-acl`, {grants}"));
     let pieces: Vec<&str> = cell.split('`').skip(1).collect();
     let field = |pair: &[&str]| {
