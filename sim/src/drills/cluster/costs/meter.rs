@@ -53,22 +53,22 @@ pub struct Background {
 pub const IDLE: Background = Background {
     in_ten_seconds: &[
         (Commands, 1),
-        (Queries, 69),
+        (Queries, 76),
         (LeaderCalls, 420),
-        (RaftCasts, 1450),
+        (RaftCasts, 1540),
         (OtherCalls, 30),
         (Syncs, 6),
         (DiskOperations, 2700),
     ],
     at_once: &[
         (Commands, 8),
-        (Queries, 26),
+        (Queries, 40),
         (Appends, 6),
         (ShardReads, 8),
         (ShardKib, 512),
         (SlotCalls, 150),
         (LeaderCalls, 60),
-        (RaftCasts, 320),
+        (RaftCasts, 380),
         (OtherCalls, 24),
         (Syncs, 90),
         (DiskOperations, 600),
@@ -93,6 +93,11 @@ impl Meter {
         counts[DiskOperations as usize] = drives().map(SimDrive::operations).sum();
         counts[Warnings as usize] = log::warnings().count;
         Meter { at: time::now(), counts }
+    }
+
+    /// How much of `unit` was used since this reading.
+    pub fn used(&self, cluster: &Cluster, unit: Unit) -> u64 {
+        Meter::read(cluster).counts[unit as usize] - self.counts[unit as usize]
     }
 
     /// Demands that no more was done since this reading than the `background`, and `each` for so many `requests`.

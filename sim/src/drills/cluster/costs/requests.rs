@@ -2,7 +2,7 @@
 
 use super::meter::{IDLE, Meter, Unit, Unit::*, waited};
 use super::{BLOB_BYTES, BUCKET, LATENCY, PATIENCE, STRIPE_BYTES, Store};
-use crate::drills::{Verdict, same};
+use crate::drills::{Verdict, demand, same};
 use crate::protection;
 use jepsen_like::s3::{Auth, Client, Content, Credentials, Error, Request};
 use runtime::time;
@@ -129,9 +129,14 @@ impl Store {
             kind.make(owner, user, number).await?;
         }
         let (meter, begun) = (Meter::read(&self.cluster), time::now());
+        // The allowance for a round of upkeep would hide one more query in each request, so the cheapest request gets none.
+        let mut fewest = u64::MAX;
         for number in WARMING..WARMING + METERED {
+            let before = Meter::read(&self.cluster);
             kind.make(owner, user, number).await?;
+            fewest = fewest.min(before.used(&self.cluster, Queries));
         }
+        demand(fewest <= needs.queries, || format!("each {kind:?} takes {fewest} queries or more, and {} are enough", needs.queries))?;
         waited(&format!("{METERED} times {kind:?}"), begun, METERED * needs.ms())?;
         meter.demand(&self.cluster, &format!("{kind:?}"), METERED, &needs.budget(), IDLE)
     }

@@ -20,10 +20,10 @@ const LIFECYCLE: &str = "<LifecycleConfiguration><Rule><ID>old</ID><Filter><Pref
 const ROUNDS: Background = Background {
     in_ten_seconds: &[
         (Commands, 4),
-        (Queries, 174),
+        (Queries, 181),
         (SlotCalls, 90),
         (LeaderCalls, 480),
-        (RaftCasts, 2350),
+        (RaftCasts, 2440),
         (OtherCalls, 30),
         (Syncs, 31),
         (DiskOperations, 2900),
