@@ -25,7 +25,7 @@ const WRITE_AND_READ: Budget =
     &[(Commands, 1), (Queries, 1), (Appends, 6), (ShardReads, 4), (ShardKib, 40), (RaftCasts, 24), (Syncs, 11), (DiskOperations, 46)];
 /// While a fault is new: elections, retries and hedges, and volumes that are sealed and replaced.
 const STRUCK: Background = Background {
-    in_ten_seconds: &[(Queries, 270), (LeaderCalls, 1300), (RaftCasts, 1540), (DiskOperations, 2700)],
+    in_ten_seconds: &[(Queries, 270), (LeaderCalls, 1300), (RaftCasts, 1540), (OtherCalls, 24), (DiskOperations, 2700)],
     at_once: &[
         (Commands, 240),
         (Queries, 120),
@@ -34,7 +34,7 @@ const STRUCK: Background = Background {
         (ShardKib, 240),
         (SlotCalls, 150),
         (RaftCasts, 500),
-        (OtherCalls, 264),
+        (OtherCalls, 240),
         (Syncs, 260),
         (DiskOperations, 800),
         (Warnings, 12),
