@@ -8,9 +8,9 @@ use super::holders::Holders;
 use super::{ANSWER_WAIT, ASK_EVERY, Keeper};
 use placement::LastCopy;
 use protocol::layout::SlotAddress;
-use protocol::{DriveId, Epoch, SlotIndex, Volume};
+use protocol::{BlobId, DriveId, Epoch, SlotIndex, Volume, VolumeId};
 use runtime::time::{Instant, now, since, sleep};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use storage::Slot;
@@ -19,6 +19,8 @@ use storage::Slot;
 const PATIENCE: Duration = Duration::from_secs(8);
 /// Most slots in one report.
 const TOLD_MAX: usize = 256;
+/// Entries per page of a garbage queue.
+const GARBAGE_PAGE: u32 = 256;
 
 /// This node's stray slots with last copies: when each was first found, and the volume's epoch at the latest check.
 pub(crate) type NeededStrays = BTreeMap<(DriveId, SlotAddress), (Instant, Epoch)>;
@@ -26,6 +28,9 @@ pub(crate) type NeededStrays = BTreeMap<(DriveId, SlotAddress), (Instant, Epoch)
 impl Keeper {
     /// Whether `stray` has a shard that the layout lacks, of a referenced blob with fewer than k shards in the layout. If k slots are
     /// intact and all digests match, lists are compared only if `thorough`.
+    ///
+    /// Queued garbage does not count: the layout has deleted it, and would do so again after each move back. It does count if the layout
+    /// has fewer than k intact slots and the stray slot would add one, because the volume cannot be rebuilt otherwise.
     pub(crate) async fn has_last_copies(&self, volume: &Volume, stray: &Slot, thorough: bool) -> Result<bool, String> {
         let (at, data) = (stray.address(), volume.scheme.data());
         let layout: Vec<SlotIndex> = indices(volume).collect();
@@ -37,12 +42,24 @@ impl Keeper {
         if whole.len() >= data && !thorough && are_alike {
             return Ok(false);
         }
-        let mut after = None;
+        let counts_garbage = whole.len() < data && !whole.contains(&at.slot);
+        let (mut after, mut garbage) = (None, None);
         loop {
             let (held, next) = self.held(volume, &whole, Some(stray), after).await?;
             let is_short = |holders: &Holders| holders.has_stray() && !holders.has(at.slot) && holders.slots() < data;
             let short = held.into_iter().filter(|(_, holders)| is_short(holders)).map(|(blob, _)| blob).collect();
-            if !self.named_now(short).await?.is_empty() {
+            let mut named = self.named_now(short).await?;
+            if !named.is_empty() && !counts_garbage {
+                let queued = match garbage.take() {
+                    Some(queued) => queued,
+                    None => self.fetch_garbage(volume.id).await,
+                };
+                named.retain(|blob| !queued.contains(blob));
+                garbage = Some(queued);
+                // An entry may have left its queue before that was read.
+                named = self.named_now(named).await?;
+            }
+            if !named.is_empty() {
                 return Ok(true);
             }
             if next.is_none() {
@@ -50,6 +67,27 @@ impl Keeper {
             }
             after = next;
         }
+    }
+
+    /// Blobs of `volume` that are certainly garbage, as far as the queues can be read within [`ANSWER_WAIT`]. A queue shows only the next
+    /// step of each entry, but later steps have no tombstones yet.
+    async fn fetch_garbage(&self, volume: VolumeId) -> BTreeSet<BlobId> {
+        let (deadline, mut garbage) = (now() + ANSWER_WAIT, BTreeSet::new());
+        for &partition in &self.partitions {
+            let mut after = None;
+            while now() < deadline
+                && let Ok(entries) = self.walks.garbage(partition, after, GARBAGE_PAGE, deadline).await
+                && let Some(last) = entries.last()
+            {
+                after = Some(last.id);
+                garbage.extend(entries.iter().flat_map(|entry| &entry.blobs).filter(|blob| blob.volume == volume).map(|blob| blob.blob));
+            }
+        }
+        // A command that a group recovery has lost may have locked their objects.
+        if !garbage.is_empty() && crate::references::check_trusted(&self.placement, &self.walks, &self.partitions).await.is_err() {
+            garbage.clear();
+        }
+        garbage
     }
 
     /// Record the result of a check. `None`: the slot holds no last copies.

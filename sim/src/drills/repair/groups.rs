@@ -248,7 +248,8 @@ async fn query_partition(script: &Script, group: GroupId, query: partition::Quer
     match query {
         _ if !is_admitted => refusal(&state, metadata::Error::Busy),
         Query::Named { mut asked } => {
-            let named: BTreeSet<BlobId> = records.flat_map(|entry| &entry.blobs).map(|named| named.blob).collect();
+            let queued = state.queue.iter().filter(|(of, _)| *of == group).flat_map(|(_, step)| &step.blobs);
+            let named: BTreeSet<BlobId> = records.flat_map(|entry| &entry.blobs).chain(queued).map(|named| named.blob).collect();
             asked.retain(|blob| named.contains(blob));
             reply(&state, asked)
         }

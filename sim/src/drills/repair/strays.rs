@@ -4,9 +4,10 @@ use super::bench::{Bench, EPOCH, HOME, NEVER, SPARE, place};
 use super::script::Call;
 use crate::drills::{Verdict, demand};
 use crate::log;
+use metadata::{Garbage, GarbageId};
 use placement::LastCopy;
 use placement::root::volumes::FIRST;
-use protocol::{Epoch, VolumeId, VolumeState};
+use protocol::{BucketId, Epoch, Home, Revision, VolumeId, VolumeState};
 
 /// In seconds.
 const STAY: u64 = 10;
@@ -126,6 +127,32 @@ impl Bench {
         self.within(3 * STAY + 10, "it is removed", |bench| !bench.has_stray()).await
     }
 
+    /// A silent slot keeps blobs in the garbage queue that the others have deleted. They alone are no reason for a report.
+    async fn ignores_queued_garbage(&mut self) -> Verdict {
+        let (layout, own, stray, partition) = (self.layout(), self.own(), (HOME, self.slot), self.some_partition());
+        self.stock_with(2, &[&layout[..], &[stray]].concat()).await;
+        for ordinal in 0..self.pick(&[1, 15]) {
+            let blob = self.put(&[layout[0], stray]).await;
+            let (id, home) = (GarbageId { revision: Revision(1), ordinal }, Home { bucket: BucketId(1), key_hash: 1 });
+            let entry = Garbage { id, home, blobs: vec![self.blob_ref(blob)], through: 0, more: false };
+            self.state().queue.push((partition, entry));
+        }
+        self.silence(layout[0].0);
+        self.keep(NEVER, STAY).await;
+        let is_quiet = |bench: &Bench| bench.has_stray() && bench.state().last_copies.is_empty();
+        self.throughout(STAY + 20, "it stays, and nothing is reported", is_quiet).await?;
+        match self.pick(&["a last copy", "a group recovery", "an unreadable queue", "too few slots"]) {
+            "a last copy" => _ = self.store(&[stray]).await,
+            "a group recovery" => self.recover(partition),
+            "an unreadable queue" => _ = self.state().refused.insert((Call::Other, Some(partition.0))),
+            _ => {
+                self.state().records.clear();
+                self.state().damaged.extend(layout[self.k - 1..].iter().chain([&own]).map(|(drive, _)| *drive));
+            }
+        }
+        self.within(2 * FIRST_REPORTED, "it is reported", |bench| !bench.state().last_copies.is_empty()).await
+    }
+
     /// It is reported exactly while it has a shard that the layout lacks, of a referenced blob with fewer than k shards there.
     pub async fn reports_last_copies(&mut self) -> Verdict {
         #[derive(Clone, Copy, PartialEq, Debug)]
@@ -137,6 +164,9 @@ impl Bench {
             AllSlotsLackIt,
         }
         use Shortage::*;
+        if self.maybe("queued garbage", 4) {
+            return self.ignores_queued_garbage().await;
+        }
         let shortage = self.pick(&[SilentSlots, DamagedSlots, SomeSlotsLackIt, AllSlotsLackIt]);
         let (k, layout, own, stray) = (self.k, self.layout(), self.own(), (HOME, self.slot));
         let count = self.pick(&[1, 15]);
