@@ -66,7 +66,7 @@ mod tests {
     #[test]
     fn the_row_of_a_token_keeps_its_bytes() {
         let token = AdminToken { name: "a".into(), scope: AdminScope::Admin, created_ms: 5, expires_ms: Some(300) };
-        assert_eq!(protocol::wire::encode(&token), [1, b'a', 1, 5, 1, 0xac, 2]);
+        assert_eq!(protocol::wire::encode(&token), [1, 1, b'a', 1, 5, 1, 0xac, 2]);
         assert_eq!(AdminToken::row_name("abc"), "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad");
     }
 }
