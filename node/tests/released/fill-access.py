@@ -257,8 +257,38 @@ def website() -> None:
     expect("owner", "GET", "/site/moved", reply_headers={"x-amz-website-redirect-location": "/index.html"})
 
 
+def classes() -> None:
+    """A re-encoded object, a class with its own scheme, a restore and a transition rule."""
+    body = b"<p>" * 10_000 + b"end"
+    s3.create_bucket(Bucket="tiers")
+    s3.put_object(Bucket="tiers", Key="moved", Body=body)
+    keepstone("class set STANDARD rs(3,3)")
+    keepstone("class set GLACIER rs(2,4)")
+    for key in ("archived", "restored"):
+        s3.put_object(Bucket="tiers", Key=key, Body=body, StorageClass="GLACIER")
+    s3.restore_object(Bucket="tiers", Key="restored", RestoreRequest={"Days": 30_000})
+    rule = {"Status": "Enabled", "Filter": {"Prefix": "logs/"}, "Transitions": [{"Days": 45, "StorageClass": "STANDARD_IA"}]}
+    s3.put_bucket_lifecycle_configuration(Bucket="tiers", LifecycleConfiguration={"Rules": [rule]})
+    expect("owner", "GET", "/tiers/moved", contains=["<p>end"])
+    expect("owner", "GET", "/tiers/archived", 403, contains=["InvalidObjectState"])
+    expect("owner", "GET", "/tiers/restored", contains=["<p>end"], reply_headers={"x-amz-storage-class": "GLACIER"})
+    setting("/tiers", "lifecycle", ">45<", ">STANDARD_IA<")
+
+
+def tenants() -> None:
+    """A quota with room for one more object, a rate limit and an admin token."""
+    s3.create_bucket(Bucket="bounded")
+    s3.put_object(Bucket="bounded", Key="first", Body=b"x")
+    keepstone("quota set --bucket bounded --objects 2")
+    keepstone("account create paced")
+    keepstone("limit set --account paced --requests 500")
+    keepstone("token create monitor --scope view")
+    expect("owner", "PUT", "/bounded/second")
+    expect("owner", "PUT", "/bounded/third", 403, contains=["QuotaExceeded"])
+
+
 s3 = client()
-PARTS = {fill.__name__: fill for fill in (permissions, locks, encryption, events, namesakes, provider, additions, website)}
+PARTS = {fill.__name__: fill for fill in (permissions, locks, encryption, events, namesakes, provider, additions, website, classes, tenants)}
 for part in sys.argv[3:] or PARTS:
     PARTS[part]()
 with open(sys.argv[1], "w") as out:
