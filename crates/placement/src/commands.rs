@@ -30,6 +30,8 @@ pub const VERSION_5: u32 = 5;
 pub const VERSION_6: u32 = 6;
 /// From this version on the cluster can enter level 5.
 pub const VERSION_7: u32 = 7;
+/// From this version on the cluster can enter level 6.
+pub const VERSION_8: u32 = 8;
 
 /// The level of accounts, permissions, encryption and locks.
 pub const LEVEL_2: u32 = 2;
@@ -39,6 +41,8 @@ pub const LEVEL_3: u32 = 3;
 pub const LEVEL_4: u32 = 4;
 /// The level of the live map.
 pub const LEVEL_5: u32 = 5;
+/// The level of backups, replication and imports.
+pub const LEVEL_6: u32 = 6;
 /// The former names of the versions.
 pub use self::{VERSION_2 as SECOND, VERSION_3 as THIRD, VERSION_4 as FOURTH};
 
@@ -157,6 +161,8 @@ pub enum Command {
     RetireVolumes { redefined: u64, volumes: Vec<(VolumeId, Epoch, Option<Retirement>)> },
     /// Remove a retired volume that is at `epoch` and not worked on, for good. The proposer has proved that nothing needs it.
     RemoveVolume { volume: VolumeId, epoch: Epoch },
+    /// Enter level 6, for good. It includes the levels below.
+    EnterSixthLevel,
 }
 
 impl Command {
@@ -184,6 +190,7 @@ impl Command {
             Command::SeedMap { .. } | Command::IndexVolumes | Command::EditMap { .. } => VERSION_7,
             Command::Invite { .. } | Command::JoinNode { .. } | Command::MarkRisk { .. } => VERSION_7,
             Command::CreateClassVolume { .. } | Command::RetireVolumes { .. } | Command::RemoveVolume { .. } => VERSION_7,
+            Command::EnterSixthLevel => VERSION_8,
             _ => 1,
         }
     }

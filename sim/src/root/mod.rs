@@ -182,7 +182,14 @@ impl RootModel {
                 Some(Ok(Reply::Writer(WriterId(self.writer))))
             }
             (Command::MarkTime { clocks }, _) => Some(self.mark(clocks)),
-            (Command::EnterSecondLevel | Command::EnterThirdLevel | Command::EnterFourthLevel | Command::EnterFifthLevel, _) => {
+            (
+                Command::EnterSecondLevel
+                | Command::EnterThirdLevel
+                | Command::EnterFourthLevel
+                | Command::EnterFifthLevel
+                | Command::EnterSixthLevel,
+                _,
+            ) => {
                 self.is_at_second_level |= said.is_ok();
                 None
             }
@@ -230,6 +237,7 @@ fn since(command: &Command) -> u32 {
         Command::EnterFourthLevel => 6,
         Command::CreateClassVolume { .. } | Command::RetireVolumes { .. } | Command::RemoveVolume { .. } => 7,
         Command::EnterFifthLevel => 7,
+        Command::EnterSixthLevel => 8,
         _ => 1,
     }
 }

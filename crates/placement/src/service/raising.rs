@@ -3,8 +3,7 @@
 use super::{RootLeader, WORK};
 use crate::Error;
 use crate::commands::{Command, Query, Reply, unexpected};
-use crate::level::{AWAY, LEVEL, LEVEL_2, LEVEL_3, LEVEL_4, obstacle};
-use futures::TryFutureExt;
+use crate::level::{AWAY, LEVEL, LEVEL_2, LEVEL_3, LEVEL_4, LEVEL_5, obstacle};
 use runtime::rpc::Rpc;
 use runtime::time::{now, sleep};
 use std::sync::Arc;
@@ -21,7 +20,9 @@ pub(super) async fn raise_level(root_leader: Arc<RootLeader>, rpc: Rpc) {
         sleep(pause).await;
         pause = (pause + pause / 16).min(PAUSE_MAX);
         let Some(term) = root_leader.term().filter(|term| Some(*term) != reached_in) else { continue };
-        match root_leader.try_to_raise(&rpc).and_then(|()| root_leader.seed_map(&rpc)).await {
+        let raised = root_leader.try_to_raise(&rpc).await;
+        // A cluster that cannot rise beyond level 5 needs its map too.
+        match raised.and(root_leader.seed_map(&rpc).await) {
             Ok(()) => reached_in = Some(term),
             Err(error) => tracing::debug!(%error, "the cluster's level is not raised yet"),
         }
@@ -31,6 +32,9 @@ pub(super) async fn raise_level(root_leader: Arc<RootLeader>, rpc: Rpc) {
 impl RootLeader {
     /// Store the map, and index the volumes that are older.
     async fn seed_map(&self, rpc: &Rpc) -> Result<(), Error> {
+        if !matches!(self.read(Query::Standing, now() + WORK).await?, (_, Reply::Standing(standing)) if standing.level >= LEVEL_5) {
+            return Ok(());
+        }
         // A recovered root group may have forgotten the mark that the nodes have.
         let drawn = || u128::from(runtime::entropy::u64()) << 64 | u128::from(runtime::entropy::u64());
         loop {
@@ -66,7 +70,8 @@ impl RootLeader {
                 LEVEL_2 => Command::EnterSecondLevel,
                 LEVEL_3 => Command::EnterThirdLevel,
                 LEVEL_4 => Command::EnterFourthLevel,
-                _ => Command::EnterFifthLevel,
+                LEVEL_5 => Command::EnterFifthLevel,
+                _ => Command::EnterSixthLevel,
             };
             self.propose(command, now() + WORK).await?;
             tracing::info!(level, "raised the cluster's level: older releases are refused from now on");
