@@ -20,6 +20,8 @@ pub(crate) const VERSION_2: u32 = 2;
 pub(crate) const VERSION_3: u32 = 3;
 /// Command version 4. It adds storage classes, transitions, and the commands after [`Command::Rewrap`].
 pub(crate) const VERSION_4: u32 = 4;
+/// Command version 5. It adds ranks, replicas, replication tasks, holds, and the commands after [`Command::SeedUsage`].
+pub(crate) const VERSION_5: u32 = 5;
 
 /// Everything that changes a partition. The comments name the reply.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]

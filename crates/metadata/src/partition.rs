@@ -16,7 +16,7 @@ use protocol::wire;
 use serde::Serialize;
 
 use crate::answers::{self, WithExtra};
-use crate::commands::{self, Command, Query, Reply, VERSION_4};
+use crate::commands::{self, Command, Query, Reply, VERSION_5};
 use crate::error::{UNKNOWN_COMMAND, malformed};
 use crate::events::{self, EventKind};
 use crate::rows::{Read, skip_revisions};
@@ -31,7 +31,7 @@ pub struct Partition;
 
 impl StateMachine for Partition {
     fn version(&self) -> u32 {
-        VERSION_4
+        VERSION_5
     }
 
     fn apply(&self, rows: &mut RowsMut<'_>, encoded: &[u8]) -> Vec<u8> {
