@@ -13,22 +13,36 @@ use crate::workspace::{self, Flavour};
 use crate::{circles, invariants, links, planted, sources};
 
 /// crate -> those of ours that it may depend on, outside its tests.
-const TABLE: [(&str, &[&str]); 19] = [
+const TABLE: [(&str, &[&str]); 20] = [
     ("protocol", &[]),
     ("erasure", &[]),
     ("access", &[]),
     ("select", &[]),
     ("runtime", &["protocol"]),
+    ("remote", &["runtime", "protocol"]),
     ("drive", &["runtime", "protocol", "erasure"]),
     ("consensus", &["runtime", "protocol"]),
     ("storage", &["drive", "runtime", "protocol"]),
     ("metadata", &["consensus", "access", "runtime", "protocol"]),
     ("placement", &["consensus", "access", "runtime", "protocol"]),
-    ("gateway", &["placement", "metadata", "storage", "erasure", "access", "select", "runtime", "protocol"]),
+    ("gateway", &["placement", "metadata", "storage", "erasure", "access", "select", "remote", "runtime", "protocol"]),
     ("repair", &["placement", "metadata", "storage", "erasure", "runtime", "protocol"]),
     (
         "keepstone",
-        &["gateway", "repair", "placement", "metadata", "storage", "consensus", "drive", "erasure", "access", "runtime", "protocol"],
+        &[
+            "gateway",
+            "repair",
+            "placement",
+            "metadata",
+            "storage",
+            "consensus",
+            "drive",
+            "erasure",
+            "access",
+            "remote",
+            "runtime",
+            "protocol",
+        ],
     ),
     ("jepsen-like", &["runtime", "protocol"]),
     (
@@ -47,6 +61,7 @@ const TABLE: [(&str, &[&str]); 19] = [
             "placement",
             "storage",
             "gateway",
+            "remote",
         ],
     ),
     ("bench", &["jepsen-like", "runtime"]),

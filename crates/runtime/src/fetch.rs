@@ -1,7 +1,13 @@
 //! Outgoing HTTP/1.1, plain or over TLS, for addresses that the operator has named.
 //!
-//! Always holds: a request is bounded in time and its answer in bytes. No redirect is followed and no proxy is used. No error and no `Debug`
-//! shows the path or the query of an address, because webhooks keep their secrets there.
+//! [`Client`] bounds a request in time and its answer in bytes. [`Pool`] streams bodies of any length.
+//!
+//! Always holds: no redirect is followed and no proxy is used. No error and no `Debug` shows the path or the query of an address, because
+//! webhooks keep their secrets there.
+
+mod pool;
+
+pub use pool::{Pool, RequestBody, ResponseBody, SendError, TrustAnchors};
 
 use std::net::{IpAddr, SocketAddr};
 use std::pin::Pin;
@@ -73,6 +79,21 @@ impl Url {
         self.is_tls == other.is_tls && self.host.eq_ignore_ascii_case(&other.host) && self.port == other.port
     }
 
+    /// Host and port as the `Host` header has them.
+    pub fn authority(&self) -> &str {
+        &self.authority
+    }
+
+    async fn open(&self, anchors: &TrustAnchors) -> io::Result<Box<dyn Duplex>> {
+        let plain: Box<dyn Duplex> = Box::new(self.connect().await?);
+        match anchors {
+            _ if !self.is_tls => Ok(plain),
+            TrustAnchors::System => tls::connect(plain, &self.host, &side::hosts::trusted().await?).await,
+            TrustAnchors::Only(trusted) => tls::connect(plain, &self.host, trusted).await,
+            TrustAnchors::Pinned(pinned) => side::tls::connect(plain, &self.host, pinned, true).await,
+        }
+    }
+
     async fn connect(&self) -> io::Result<TcpStream> {
         let addresses = match self.host.parse() {
             Ok(address) => vec![SocketAddr::new(address, self.port)],
@@ -104,7 +125,7 @@ impl fmt::Debug for Url {
 /// the kept connection turns out to be closed.
 pub struct Client {
     url: Url,
-    trusted: Option<String>,
+    anchors: TrustAnchors,
     kept: Option<Connection>,
 }
 
@@ -116,7 +137,7 @@ struct Connection {
 impl Client {
     /// `trusted` is PEM text with the only certificates to trust. Without it, those in `SSL_CERT_FILE` or the system's are trusted.
     pub fn new(url: Url, trusted: Option<String>) -> Client {
-        Client { url, trusted, kept: None }
+        Client { url, anchors: trusted.map_or(TrustAnchors::System, TrustAnchors::Only), kept: None }
     }
 
     /// The body of the answer to a GET. Fails unless the status is 2xx and all of at most `bytes_max` bytes arrive within `limit`.
@@ -157,20 +178,15 @@ impl Client {
         {
             return Ok((kept, successful(answer)?));
         }
-        let mut connection = Connection::open(&self.url, self.trusted.as_deref()).await?;
+        let mut connection = Connection::open(&self.url, &self.anchors).await?;
         let answer = connection.send(request).await.map_err(io::Error::other)?;
         Ok((connection, successful(answer)?))
     }
 }
 
 impl Connection {
-    async fn open(url: &Url, trusted: Option<&str>) -> io::Result<Connection> {
-        let plain: Box<dyn Duplex> = Box::new(url.connect().await?);
-        let stream = match (url.is_tls, trusted) {
-            (false, _) => plain,
-            (true, Some(trusted)) => tls::connect(plain, &url.host, trusted).await?,
-            (true, None) => tls::connect(plain, &url.host, &side::hosts::trusted().await?).await?,
-        };
+    async fn open(url: &Url, anchors: &TrustAnchors) -> io::Result<Connection> {
+        let stream = url.open(anchors).await?;
         let handshake = Builder::new().max_buf_size(HEAD_BYTES_MAX).handshake(crate::http::Io::new(stream));
         let (sender, driver) = handshake.await.map_err(io::Error::other)?;
         Ok(Connection { sender, _driver: task::spawn(driver) })

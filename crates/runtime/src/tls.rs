@@ -78,5 +78,5 @@ impl Acceptor {
 /// The client's side of a handshake, bounded by the caller's timeout. Fails unless the server's certificate covers `name` and is, or is
 /// signed by, one in the PEM text `trusted`.
 pub async fn connect(stream: Box<dyn Duplex>, name: &str, trusted: &str) -> io::Result<Box<dyn Duplex>> {
-    side::tls::connect(stream, name, trusted).await
+    side::tls::connect(stream, name, trusted, false).await
 }

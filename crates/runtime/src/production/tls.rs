@@ -75,8 +75,8 @@ pub(crate) fn self_signed(names: &[String], valid_ms: Range<u64>, number: u64) -
     Ok((params.self_signed(&key).map_err(io::Error::other)?.pem(), key.serialize_pem()))
 }
 
-pub(crate) async fn connect(stream: Box<dyn Duplex>, name: &str, trusted: &str) -> io::Result<Box<dyn Duplex>> {
-    let trusted = Arc::new(TrustedCertificates::new(certificates(trusted)?, provider())?);
+pub(crate) async fn connect(stream: Box<dyn Duplex>, name: &str, trusted: &str, is_pinned: bool) -> io::Result<Box<dyn Duplex>> {
+    let trusted = Arc::new(TrustedCertificates::new(certificates(trusted)?, is_pinned, provider())?);
     let builder = ClientConfig::builder_with_provider(provider()).with_safe_default_protocol_versions();
     let config = builder.map_err(io::Error::other)?.dangerous().with_custom_certificate_verifier(trusted).with_no_client_auth();
     Ok(Box::new(TlsConnector::from(Arc::new(config)).connect(server_name(name)?, stream).await?))

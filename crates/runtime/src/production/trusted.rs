@@ -20,17 +20,19 @@ type Verified = Result<HandshakeSignatureValid, Error>;
 #[derive(Debug)]
 pub(super) struct TrustedCertificates {
     all: Vec<CertificateDer<'static>>,
+    /// Only the first of `all` is trusted, for any name and at any time.
+    is_pinned: bool,
     chains: Arc<WebPkiServerVerifier>,
 }
 
 impl TrustedCertificates {
-    pub fn new(all: Vec<CertificateDer<'static>>, provider: Arc<CryptoProvider>) -> io::Result<TrustedCertificates> {
+    pub fn new(all: Vec<CertificateDer<'static>>, is_pinned: bool, provider: Arc<CryptoProvider>) -> io::Result<TrustedCertificates> {
         let mut roots = RootCertStore::empty();
         for certificate in &all {
             roots.add(certificate.clone()).map_err(io::Error::other)?;
         }
         let chains = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider).build().map_err(io::Error::other)?;
-        Ok(TrustedCertificates { all, chains })
+        Ok(TrustedCertificates { all, is_pinned, chains })
     }
 }
 
@@ -43,6 +45,10 @@ impl ServerCertVerifier for TrustedCertificates {
         ocsp: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
+        if self.is_pinned {
+            let is_same = self.all.first().is_some_and(|pinned| pinned[..] == shown[..]);
+            return if is_same { Ok(ServerCertVerified::assertion()) } else { Err(CertificateError::UnknownIssuer.into()) };
+        }
         if !self.all.iter().any(|trusted| trusted[..] == shown[..]) {
             return self.chains.verify_server_cert(shown, intermediates, name, ocsp, now);
         }

@@ -52,12 +52,12 @@ pub(crate) fn self_signed(names: &[String], valid_ms: Range<u64>, number: u64) -
     Ok((format!("{number} {} {} {}", valid_ms.start, valid_ms.end, names.join(" ")), number.to_string()))
 }
 
-pub(crate) async fn connect(mut stream: Box<dyn Duplex>, name: &str, trusted: &str) -> io::Result<Box<dyn Duplex>> {
+pub(crate) async fn connect(mut stream: Box<dyn Duplex>, name: &str, trusted: &str, is_pinned: bool) -> io::Result<Box<dyn Duplex>> {
     stream.write_all(&HELLO).await?;
     stream.flush().await?;
     let mut shown = vec![0; usize::from(stream.read_u16().await?)];
     stream.read_exact(&mut shown).await?;
-    match shown == trusted.as_bytes() && trusted.split(' ').skip(3).any(|covered| covered == name) {
+    match shown == trusted.as_bytes() && (is_pinned || trusted.split(' ').skip(3).any(|covered| covered == name)) {
         true => Ok(stream),
         false => Err(invalid("the certificate is not trusted for this name")),
     }

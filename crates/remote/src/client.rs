@@ -1,0 +1,131 @@
+//! Signs and sends requests to one store.
+//!
+//! Always holds: requests go only to the endpoint's origin. A write is repeated only after the store refused it for its region.
+
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use base64::prelude::{BASE64_STANDARD, Engine};
+use http::{HeaderValue, Method};
+use md5::Md5;
+use runtime::fetch::{Pool, RequestBody, SendError, TrustAnchors, Url};
+use runtime::time::{timeout, wall_ms};
+use sha2::{Digest, Sha256};
+
+use crate::credentials::Credentials;
+use crate::endpoint::Endpoint;
+use crate::error::Error;
+use crate::request::{Body, Request};
+use crate::response::{Response, refusal};
+use crate::signature::sign;
+use crate::xml::Element;
+
+const STALL_MAX: Duration = Duration::from_secs(30);
+const ERROR_BYTES_MAX: usize = 64 << 10;
+const BUCKETS_MAX: usize = 1_000_000;
+
+/// A client of one store. Clones share its connections. A request fails after 30 s without progress.
+#[derive(Clone)]
+pub struct Client {
+    pool: Pool,
+    credentials: Arc<Credentials>,
+    region: Arc<Mutex<String>>,
+}
+
+impl Client {
+    /// Sends nothing yet. [`Error::Invalid`] for a bad URL, region or key.
+    pub fn new(endpoint: &Endpoint) -> Result<Client, Error> {
+        Client::trusting(endpoint, endpoint.trusted.clone().map_or(TrustAnchors::System, TrustAnchors::Only))
+    }
+
+    /// Like [`Client::new`], but the store must show exactly the first certificate of `endpoint.trusted`, whatever names that covers.
+    pub fn pinned(endpoint: &Endpoint) -> Result<Client, Error> {
+        Client::trusting(endpoint, TrustAnchors::Pinned(endpoint.trusted.clone().unwrap_or_default()))
+    }
+
+    fn trusting(endpoint: &Endpoint, anchors: TrustAnchors) -> Result<Client, Error> {
+        let origin = Url::parse(&endpoint.url).map_err(|error| Error::Invalid(error.to_string()))?;
+        endpoint.credentials.check().map_err(|reason| Error::Invalid(reason.into()))?;
+        if !is_region(&endpoint.region) {
+            return Err(Error::Invalid("a region has 1 to 64 letters, digits and characters of -._".into()));
+        }
+        let (credentials, region) = (Arc::new(endpoint.credentials.clone()), Arc::new(Mutex::new(endpoint.region.clone())));
+        Ok(Client { pool: Pool::new(origin, anchors, STALL_MAX), credentials, region })
+    }
+
+    /// Whether requests are encrypted on their way.
+    pub fn is_tls(&self) -> bool {
+        self.pool.origin().is_tls()
+    }
+
+    /// The region that requests are signed for: the endpoint's, or the one that the store has named since.
+    pub fn region(&self) -> String {
+        self.region.lock().expect("nothing panics under this lock").clone()
+    }
+
+    /// Signs and sends `request`. [`Error::Refused`] unless the status is 2xx.
+    pub async fn send(&self, request: Request<'_>) -> Result<Response, Error> {
+        let mut head = request.head(self.pool.origin().authority())?;
+        let bytes = match request.body {
+            Body::Streamed(body) => return self.send_once(head, "UNSIGNED-PAYLOAD", body).await,
+            Body::Whole(bytes) => bytes,
+        };
+        if !bytes.is_empty() || head.method() == Method::PUT {
+            let md5 = || HeaderValue::from_str(&BASE64_STANDARD.encode(Md5::digest(&bytes))).expect("Base64 is ASCII");
+            head.headers_mut().entry("content-md5").or_insert_with(md5);
+        }
+        let (payload, region) = (hex::encode(Sha256::digest(&bytes)), self.region());
+        match self.send_once(head.clone(), &payload, bytes.clone().into()).await {
+            Err(Error::Refused { status: 400, .. }) if self.region() != region => self.send_once(head, &payload, bytes.into()).await,
+            other => other,
+        }
+    }
+
+    async fn send_once(&self, mut head: http::Request<()>, payload: &str, body: RequestBody<'_>) -> Result<Response, Error> {
+        sign(&mut head, payload, &self.credentials, &self.region(), wall_ms());
+        let answer = Box::pin(self.pool.send(head, body)).await.map_err(|error| match error {
+            SendError::Source(error) => Error::Source(error.to_string()),
+            SendError::Server(error) => Error::Unreachable(format!("cannot reach {}: {error}", self.pool.origin())),
+        })?;
+        let (head, body) = answer.into_parts();
+        let response = Response { status: head.status.as_u16(), headers: head.headers, body };
+        if head.status.is_success() { Ok(response) } else { Err(self.read_refusal(response).await) }
+    }
+
+    async fn read_refusal(&self, response: Response) -> Error {
+        let (status, region) = (response.status, response.header("x-amz-bucket-region").map(str::to_owned));
+        let document = match timeout(STALL_MAX, response.bytes(ERROR_BYTES_MAX)).await {
+            Ok(Ok(bytes)) => Element::parse(&bytes).unwrap_or_default(),
+            // Without its code, a missing bucket would pass for a missing version.
+            Ok(Err(error)) => return error,
+            Err(_) => return Error::Unreachable(format!("an answer with status {status} did not end")),
+        };
+        if let Some(region) = document.text_of("Region").or(region.as_deref()).filter(|region| status == 400 && is_region(region)) {
+            *self.region.lock().expect("nothing panics under this lock") = region.to_owned();
+        }
+        refusal(status, &document)
+    }
+
+    /// The names of the buckets that the key pair can see, in order.
+    pub async fn list_buckets(&self) -> Result<Vec<String>, Error> {
+        let (mut names, mut request) = (BTreeSet::new(), Request::new(Method::GET, "", ""));
+        loop {
+            let (page, known) = (self.send(request).await?.xml("ListAllMyBucketsResult").await?, names.len());
+            for bucket in page.all("Buckets").flat_map(|buckets| buckets.all("Bucket")) {
+                names.insert(bucket.required("Name")?);
+            }
+            match page.text_of("ContinuationToken") {
+                None | Some("") => return Ok(names.into_iter().collect()),
+                Some(_) if names.len() == known || names.len() > BUCKETS_MAX => {
+                    return Err(Error::Malformed("the list of buckets does not end".into()));
+                }
+                Some(token) => request = Request::new(Method::GET, "", "").query("continuation-token", token),
+            }
+        }
+    }
+}
+
+fn is_region(text: &str) -> bool {
+    (1..=64).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte))
+}

@@ -1,0 +1,27 @@
+#![doc = include_str!("../README.md")]
+
+mod bucket;
+mod client;
+mod credentials;
+mod endpoint;
+mod error;
+mod listing;
+pub mod replica;
+mod request;
+mod response;
+mod signature;
+#[cfg(all(test, not(madsim)))]
+mod tests;
+mod text;
+mod xml;
+
+pub use bucket::{Bucket, Part, Upload, Written};
+pub use client::Client;
+pub use credentials::Credentials;
+pub use endpoint::{Endpoint, Location};
+pub use error::{Error, Fault};
+pub use listing::{Entry, Listing};
+pub use request::{Body, Request};
+pub use response::Response;
+pub use text::{encode, format_time, parse_time};
+pub use xml::{Element, escape};
