@@ -103,6 +103,14 @@ pub fn decide<'a>(caller: &'a Caller, ask: &Ask<'_>, facts: &Facts<'a>) -> Decis
     })
 }
 
+/// As [`decide`], for all versions of all keys that begin with the key in `ask`, whatever their tags. An Allow counts only if it covers them
+/// all, and a Deny if it may cover one. They are taken to be private and the bucket owner's.
+pub fn decide_for_prefix<'a>(caller: &'a Caller, ask: &Ask<'_>, bucket: BucketFacts<'a>) -> Decision<'a> {
+    let mut inquiry = Inquiry::new(caller.requester(), *ask, Some(bucket.owner), &[]);
+    inquiry.is_of_prefix = true;
+    conclude(caller, &inquiry, bucket.policy, || consent_in_bucket(caller, &inquiry, bucket, None))
+}
+
 /// Whether `caller` may assume the role that `ask` names. Its `trust` policy must allow it, even to the role's own account.
 ///
 /// The bearer of an OIDC token is an anonymous caller whose session has a web identity.

@@ -84,6 +84,8 @@ pub(crate) struct Inquiry<'a> {
     pub budget: Budget,
     /// Whether the verdict may be another for another object.
     pub looked_at_object: Cell<bool>,
+    /// The resource stands for all objects whose path begins with its own.
+    pub is_of_prefix: bool,
     resource_account: Option<AccountId>,
     tags: &'a [(String, String)],
     path: OnceCell<String>,
@@ -96,6 +98,7 @@ impl<'a> Inquiry<'a> {
             ask,
             budget: Budget::full(),
             looked_at_object: Cell::new(false),
+            is_of_prefix: false,
             resource_account,
             tags,
             path: OnceCell::new(),
@@ -106,9 +109,12 @@ impl<'a> Inquiry<'a> {
         self.path.get_or_init(|| self.ask.resource.path())
     }
 
-    /// `None` if the work is used up.
+    /// `None` if the work is used up, or the objects of a prefix may differ in it.
     pub(crate) fn values(&self, key: &Key) -> Option<Vec<Cow<'a, str>>> {
         self.budget.spend(0)?;
+        if self.is_of_prefix && matches!(key, Key::ExistingTag(_) | Key::Request(RequestKey::Query("versionId"))) {
+            return None;
+        }
         let values = self.look_up(key);
         self.budget.spend(values.iter().map(|value| value.len() + STEP_WORK).sum()).map(|()| values)
     }

@@ -156,6 +156,15 @@ impl Pattern {
         Some(true)
     }
 
+    /// Whether it matches all texts that begin with `start`, or none of them. `None`: it may match only some.
+    pub(crate) fn matches_all_with(&self, start: &str, budget: &Budget) -> Option<bool> {
+        if self.0.last() == Some(&Piece::AnyText) && self.matches(start, budget)? {
+            return Some(true);
+        }
+        let may_overlap = self.prefix().starts_with(start) || (self.fixed().is_none() && start.starts_with(self.prefix()));
+        (!may_overlap).then_some(false)
+    }
+
     /// For names of a few bytes, which cannot use up a budget.
     pub(crate) fn matches_name(&self, name: &str) -> bool {
         self.matches(name, &Budget::full()) == Some(true)

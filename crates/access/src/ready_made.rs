@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-/// The document of `full`, `read-write`, `read-only`, `bucket:NAME` or `bucket:NAME:read-only`; `None` for any other name.
+/// The document of `full`, `read-write`, `read-only`, `bucket:NAME`, `bucket:NAME:read-only` or `bucket:NAME:replica`; else `None`.
 pub fn ready_made(name: &str) -> Option<String> {
     let allow = |actions: &[&str], resources: Value| json!({ "Effect": "Allow", "Action": actions, "Resource": resources });
     let read = ["s3:Get*", "s3:List*"];
@@ -18,6 +18,12 @@ pub fn ready_made(name: &str) -> Option<String> {
         }
         ["bucket", bucket] => vec![allow(&["s3:*"], bucket_and_objects(bucket)?)],
         ["bucket", bucket, "read-only"] => vec![allow(&read, bucket_and_objects(bucket)?)],
+        // What a sender of replicas needs. It can remove no version, and change no setting.
+        ["bucket", bucket, "replica"] => {
+            let add = ["s3:PutObject", "s3:DeleteObject", "s3:AbortMultipartUpload"];
+            let amend = ["s3:PutObject*Tagging", "s3:PutObjectRetention", "s3:PutObjectLegalHold"];
+            vec![allow(&[&read[..], &add, &amend].concat(), bucket_and_objects(bucket)?)]
+        }
         _ => return None,
     };
     Some(format!("{:#}", json!({ "Version": "2012-10-17", "Statement": statements })))

@@ -268,7 +268,9 @@ impl ResourcePattern {
             Resource::Role(account, _) => self.role_accounts.as_ref().is_some_and(|accounts| accounts.matches_name(&account.to_string())),
             Resource::All | Resource::Bucket(_) | Resource::Object(..) => self.names_s3,
         };
-        if is_of_kind {
+        if is_of_kind && inquiry.is_of_prefix {
+            self.path.judge(inquiry, negated, |path| path.matches_all_with(inquiry.resource_path(), &inquiry.budget))
+        } else if is_of_kind {
             self.path.judge(inquiry, negated, |path| path.matches(inquiry.resource_path(), &inquiry.budget))
         } else {
             Truth::No

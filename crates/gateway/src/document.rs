@@ -89,6 +89,7 @@ fn places(operation: Operation) -> Option<&'static [(&'static str, &'static [&'s
             ("GlacierJobParameters", &["Tier"]),
         ],
         Operation::SelectObjectContent => SELECT_PLACES,
+        Operation::PutBucketReplication => crate::replication::configuration::PLACES,
         _ => return places_of_settings(operation),
     })
 }
@@ -178,7 +179,7 @@ const SELECT_PLACES: &[(&str, &[&str])] = &[
 ];
 
 /// Elements whose text is a whole number.
-const NUMBERS: [&str; 12] = [
+const NUMBERS: [&str; 13] = [
     "Days",
     "DaysAfterInitiation",
     "End",
@@ -188,6 +189,7 @@ const NUMBERS: [&str; 12] = [
     "ObjectSizeGreaterThan",
     "ObjectSizeLessThan",
     "PartNumber",
+    "Priority",
     "Size",
     "Start",
     "Years",
@@ -207,6 +209,7 @@ fn is_lacking(parent: &str, name: &str) -> bool {
         (parent, name),
         ("Part", "ChecksumMD5" | "ChecksumSHA512" | "ChecksumXXHASH3" | "ChecksumXXHASH64" | "ChecksumXXHASH128")
             | ("RestoreRequest", "Type" | "SelectParameters" | "OutputLocation")
+            | ("Destination", "Account" | "AccessControlTranslation" | "EncryptionConfiguration")
             | ("LoggingEnabled", "TargetGrants")
             | ("Retention", "EventHold" | "EventHoldDuration")
             | ("DefaultRetention", "DefaultEventHold")

@@ -17,7 +17,7 @@ pub fn of_metadata(error: metadata::Error) -> S3Error {
         Precondition => s3_error!(PreconditionFailed, "At least one of the pre-conditions you specified did not hold"),
         NoSuchKey => no_such_key(),
         NoSuchVersion => no_such_version(),
-        Marked(_) => s3_error!(MethodNotAllowed, "The specified method is not allowed against this resource."),
+        Marked(_) | RankedMarked(..) => s3_error!(MethodNotAllowed, "The specified method is not allowed against this resource."),
         NoSuchUpload => no_such_upload(),
         InvalidPart { number } => {
             let error = s3_error!(
@@ -66,9 +66,26 @@ pub fn of_metadata(error: metadata::Error) -> S3Error {
         MustEncrypt => {
             s3_error!(ServiceUnavailable, "The bucket's default encryption has just changed; nothing was stored. Please try again.")
         }
+        InvalidVersionId => S3Error::with_message(s3s::S3ErrorCode::InvalidArgument, crate::version::INVALID),
+        NotAccepting => of_replica(
+            remote::replica::codes::NOT_ACCEPTED,
+            http::StatusCode::FORBIDDEN,
+            "The bucket does not accept this replica; nothing was stored. Enable its versioning and run `keepstone replication accept`.",
+        ),
+        ReplicaConflict => of_replica(
+            remote::replica::codes::CONFLICT,
+            http::StatusCode::CONFLICT,
+            "Another version of this key has the replica's id or place; nothing was changed. Delete that version to make room.",
+        ),
         NotArchived => s3_error!(InvalidObjectState, "Restore is not allowed for the object's current storage class"),
         OlderRelease => s3_error!(NotImplemented, "This request cannot be served while a node of the cluster runs an older release."),
     }
+}
+
+fn of_replica(code: &'static str, status: http::StatusCode, message: &'static str) -> S3Error {
+    let mut error = S3Error::with_message(s3s::S3ErrorCode::Custom(code.into()), message);
+    error.set_status_code(status);
+    error
 }
 
 /// The root group refused, or could not be asked.
@@ -87,6 +104,10 @@ pub fn of_placement(error: placement::Error) -> S3Error {
             s3_error!(InternalError, "The object refers to a volume that does not exist.")
         }
         Refused(detail) if detail == placement::refusals::LOCK_NEEDS_VERSIONING => of_metadata(metadata::Error::LockNeedsVersioning),
+        Refused(detail) if detail == placement::refusals::REPLICATION_NEEDS_VERSIONING => s3_error!(
+            InvalidBucketState,
+            "Versioning must stay enabled while a replication configuration is present on this bucket, or it accepts replicas."
+        ),
         Refused(detail) => {
             tracing::warn!(%detail, "the root group refused a request");
             s3_error!(OperationAborted, "The request conflicts with the current state: {detail}")
@@ -214,7 +235,10 @@ pub fn slow_down() -> S3Error {
 
 /// 507, because clients retry 500, 502, 503 and 504 automatically, and space does not come back within seconds.
 fn store_full(missing: &str) -> S3Error {
-    let message = format!("Nothing was stored: {missing}. Objects can still be read and deleted.");
+    let message = format!(
+        "Nothing was stored: {missing}. Objects can still be read and deleted. If a backup holds deleted data, the operator frees it \
+         with `keepstone backup release`."
+    );
     let mut error = S3Error::with_message(S3ErrorCode::Custom("InsufficientStorage".into()), message);
     error.set_status_code(StatusCode::INSUFFICIENT_STORAGE);
     error

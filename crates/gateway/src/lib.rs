@@ -38,6 +38,7 @@ mod permission;
 mod proxies;
 mod quota;
 mod range;
+pub mod replication;
 mod reply;
 mod request;
 mod retries;
@@ -52,7 +53,7 @@ mod website;
 
 pub use access::Network;
 pub use access_log::Spool;
-pub use auth::{identity, oidc, secret_keys};
+pub use auth::{identity, imported_keys, oidc, secret_keys};
 pub use blobs::copier::{Copier, MoveOutcome};
 pub use blobs::reads::Reads;
 pub use health::Health;

@@ -3,6 +3,7 @@
 //! Always holds: the order of fields and variants is a disk format (`docs/internals/formats/placement.md`) and never changes.
 
 use crate::Bucket;
+use crate::replication::{BucketReplication, ReplicationChange};
 use access::{AccountId, Acl, Ownership, Policy, PublicAccessBlock};
 use protocol::encryption::BucketEncryption;
 use serde::{Deserialize, Serialize};
@@ -14,6 +15,8 @@ pub mod refusals {
     pub const ACLS_DISABLED: &str = "a bucket whose ACLs are disabled grants nothing to others";
     /// Object lock was asked for without versioning, or versioning was to be suspended under it.
     pub const LOCK_NEEDS_VERSIONING: &str = "object lock needs versioning to be enabled";
+    /// The same for replication rules and accepted replicas.
+    pub const REPLICATION_NEEDS_VERSIONING: &str = "replication needs the bucket's versioning to be enabled";
     /// The bucket's tags and the added ones are too many together.
     pub const TOO_MANY_TAGS: &str = "a bucket has at most 50 tags";
     /// How the refusal of a policy begins that names an account, user or role that does not exist.
@@ -36,11 +39,14 @@ pub struct BucketAccess {
     pub lock: Option<Vec<u8>>,
     pub logging: Option<Vec<u8>>,
     pub notification: Option<Vec<u8>>,
-    /// Some partitions may not know the present lock, encryption or notification yet.
+    /// Some partitions may not know the present lock, encryption, notification or replication yet.
     pub spreading: bool,
     /// From level 4 on. It is stored and sent beside the other fields, whose bytes stay as they were. A new bucket cannot have it.
     #[serde(skip)]
     pub website: Option<Vec<u8>>,
+    /// From level 6 on, and stored as `website` is. Present once the bucket is ranked.
+    #[serde(skip)]
+    pub replication: Option<BucketReplication>,
 }
 
 /// A new value for one field of [`BucketAccess`], at most 65 KiB.
@@ -57,6 +63,11 @@ pub enum AccessPart {
     Notification(Option<Vec<u8>>),
     /// Refused below level 4.
     Website(Option<Vec<u8>>),
+    /// Refused below level 6. The proposer draws `seed`, which counts only if the bucket is not ranked yet.
+    Replication {
+        seed: u64,
+        change: ReplicationChange,
+    },
 }
 
 /// A bucket and its settings, as they were at one moment. Cheap to clone.
@@ -87,6 +98,7 @@ impl Default for BucketAccess {
             notification: None,
             spreading: false,
             website: None,
+            replication: None,
         }
     }
 }
@@ -109,6 +121,7 @@ impl BucketAccess {
             AccessPart::Logging(logging) => self.logging = logging,
             AccessPart::Notification(notification) => self.notification = notification,
             AccessPart::Website(website) => self.website = website,
+            AccessPart::Replication { .. } => unreachable!("it depends on other rows, so the root group applies it itself"),
         }
     }
 }
@@ -116,7 +129,7 @@ impl BucketAccess {
 impl AccessPart {
     /// Whether partitions keep a copy of this part, and judge by it.
     pub(crate) fn is_spread(&self) -> bool {
-        matches!(self, AccessPart::Encryption(_) | AccessPart::Lock(_) | AccessPart::Notification(_))
+        matches!(self, AccessPart::Encryption(_) | AccessPart::Lock(_) | AccessPart::Notification(_) | AccessPart::Replication { .. })
     }
 }
 

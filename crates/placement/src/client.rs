@@ -18,6 +18,7 @@ mod movement;
 mod owners;
 mod recoveries;
 mod relocation;
+mod replication;
 mod roles;
 mod roster;
 mod session;

@@ -8,6 +8,7 @@ use crate::directory::{ClusterStanding, StoredRow, Writes};
 use crate::live_map::{Invitation, LiveMap, MapEdit, Newcomer};
 use crate::recoveries::{ConfirmedRecoveries, RecoveryNumbers};
 use crate::relocation::{Retirement, UsePage};
+use crate::replication::BucketReplication;
 use crate::rows::{Group, Identity, NewDrive, Plan, SALT_BYTES, Tags, Work};
 use crate::{Bootstrap, Bucket, BucketLifecycle, Error};
 use access::AccountId;
@@ -163,6 +164,8 @@ pub enum Command {
     RemoveVolume { volume: VolumeId, epoch: Epoch },
     /// Enter level 6, for good. It includes the levels below.
     EnterSixthLevel,
+    /// `IssueKey` for an [imported](crate::imported_keys) key pair. `writes` has its encrypted secret key.
+    ImportKey { access_key: String, name: String, salt: [u8; SALT_BYTES], enabled: bool, writes: Writes },
 }
 
 impl Command {
@@ -173,6 +176,7 @@ impl Command {
                 VERSION_2
             }
             Command::ReopenVolume { .. } | Command::VolumeReopened { .. } => VERSION_3,
+            Command::SetBucketAccess { part: AccessPart::Replication { .. }, .. } => VERSION_8,
             Command::SetBucketAccess { part: AccessPart::Website(_), .. } => VERSION_6,
             Command::EnterSecondLevel
             | Command::ConfirmPermissions
@@ -191,6 +195,7 @@ impl Command {
             Command::Invite { .. } | Command::JoinNode { .. } | Command::MarkRisk { .. } => VERSION_7,
             Command::CreateClassVolume { .. } | Command::RetireVolumes { .. } | Command::RemoveVolume { .. } => VERSION_7,
             Command::EnterSixthLevel => VERSION_8,
+            Command::ImportKey { .. } => VERSION_8,
             _ => 1,
         }
     }
@@ -299,6 +304,10 @@ pub enum Query {
     RemovedVolumes {
         after: VolumeId,
     },
+    /// A page of the buckets with names after `after` that have remotes or accepted keys.
+    ReplicatedBuckets {
+        after: String,
+    },
 }
 
 /// The result of a successful command or query.
@@ -345,6 +354,9 @@ pub enum Reply {
     VolumeUses(UsePage),
     /// The first and the last id of each range.
     RemovedVolumes(Vec<(VolumeId, VolumeId)>),
+    /// Takes the place of `BucketAccess` for a ranked bucket. With its website, if it has one.
+    BucketWithReplication(Box<(Bucket, BucketAccess, ClusterStanding)>, Option<Vec<u8>>, Box<BucketReplication>),
+    ReplicatedBuckets(Vec<(Bucket, BucketReplication)>),
 }
 
 /// The volumes that may still change by writing, and how many there are of each kind.

@@ -150,6 +150,8 @@ pub(crate) enum LeaderRequest {
     },
     /// How far all movers are.
     Reencoding,
+    /// The median of the root voters' clocks.
+    MajorityClock,
 }
 
 /// A slot whose file is worth rewriting without its deleted shards. Ordered by the cost of that.
@@ -234,6 +236,8 @@ pub(crate) enum LeaderReply {
     Led(Vec<GroupId>),
     MoverPermit(MoverPermit),
     Reencoding(Reencoding),
+    /// Milliseconds since 1970.
+    MajorityClock(u64),
 }
 
 /// Why a request was refused.

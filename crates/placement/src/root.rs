@@ -137,6 +137,7 @@ impl StateMachine for Root {
             Ok(Query::Standing) => Ok(Reply::Standing(tables::query_standing(rows))),
             Ok(Query::DirectoryIndex { known }) => Ok(tables::query_index(rows, known)),
             Ok(Query::DirectoryRows { keys }) => Ok(tables::query_rows(rows, &keys)),
+            Ok(Query::ReplicatedBuckets { after }) => Ok(buckets::replication_row::query_page(rows, &after)),
             Ok(Query::BucketAccess { name }) => access_row::query(rows, &name),
             Err(error) => Err(Error::Malformed(error.to_string())),
         };
@@ -177,7 +178,7 @@ fn apply_command(rows: &mut RowsMut<'_>, counters: &mut Counters, command: Comma
         Command::FinishSetLifecycle { name, attempt } => settings::finish_set_lifecycle(rows, &name, attempt),
         Command::CreateIdentity { .. } if tables::check_level(rows).is_ok() => Err(Error::Refused(owners::NEEDS_AN_OWNER.into())),
         Command::CreateIdentity { access_key, name, salt } => identities::create(rows, access_key, name, salt),
-        Command::RotateIdentity { access_key, salt } => identities::rotate(rows, &access_key, salt),
+        Command::RotateIdentity { access_key, salt } => owners::rotate_key(rows, counters, &access_key, salt),
         Command::SetIdentityEnabled { access_key, enabled } => identities::set_enabled(rows, &access_key, enabled),
         Command::RemoveIdentity { access_key } => owners::remove_key(rows, counters, &access_key),
         Command::TakeOverBucket { name, attempt } => buckets::take_over(rows, counters, &name, attempt),
@@ -201,6 +202,9 @@ fn apply_command(rows: &mut RowsMut<'_>, counters: &mut Counters, command: Comma
         Command::ConfirmPermissions => owners::confirm(rows),
         Command::Edit(writes) => owners::edit(rows, counters, writes),
         Command::IssueKey { access_key, name, salt, writes } => owners::issue_key(rows, counters, access_key, name, salt, writes),
+        Command::ImportKey { access_key, name, salt, enabled, writes } => {
+            owners::import_key(rows, counters, identities::imported(rows, access_key, name, salt, enabled)?, writes)
+        }
         Command::BeginBucket { name, owner, created_ms, settings } => access_row::begin(rows, counters, name, owner, created_ms, &settings),
         Command::SetBucketAccess { name, id, part } => access_row::set(rows, counters, &name, id, part),
         Command::FinishSpreading { name, attempt } => access_row::finish_spreading(rows, &name, attempt),

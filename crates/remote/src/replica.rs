@@ -17,8 +17,6 @@ pub const HEADER: &str = "x-amz-keepstone-replica";
 pub const PROBE: &str = "probe";
 /// Longest ETag that is kept.
 pub const ETAG_BYTES_MAX: usize = 128;
-/// Longest version id of another store.
-pub const ALIAS_BYTES_MAX: usize = 1024;
 
 /// The S3 error codes that only requests with the header get.
 pub mod codes {
@@ -47,8 +45,8 @@ pub struct ReplicaHeader {
     pub import: bool,
     /// Only with `import`: it is its key's null version.
     pub null: bool,
-    /// Only with `import`: its id in the source, 1 to [`ALIAS_BYTES_MAX`] bytes.
-    pub alias: Option<String>,
+    /// `name` is the hash of its id in the store that it was imported from, and requests may use that id.
+    pub alias: bool,
 }
 
 /// What a Keepstone says about a bucket that might receive replicas.
@@ -99,7 +97,7 @@ impl fmt::Display for ReplicaHeader {
         write!(f, "name={:x}&rank={:x}&modified={:x}&tags={:x}", self.name, self.rank, self.modified_ms, self.tags_rank)?;
         let flag = |is_set: bool| is_set.then_some("1");
         let optional =
-            [("etag", self.etag.as_deref()), ("import", flag(self.import)), ("null", flag(self.null)), ("alias", self.alias.as_deref())];
+            [("etag", self.etag.as_deref()), ("import", flag(self.import)), ("null", flag(self.null)), ("alias", flag(self.alias))];
         optional.into_iter().try_for_each(|(name, value)| value.map_or(Ok(()), |value| write!(f, "&{name}={}", crate::encode(value))))
     }
 }
@@ -119,7 +117,7 @@ impl FromStr for ReplicaHeader {
             tags_rank: fields.number("tags")?,
             import,
             null: import && fields.flag("null")?,
-            alias: fields.text("alias", |alias| import && alias.len() <= ALIAS_BYTES_MAX)?,
+            alias: fields.flag("alias")?,
         };
         fields.0.keys().next().map_or(Ok(header), |unknown| Err(invalid(unknown)))
     }
@@ -204,8 +202,8 @@ mod tests {
     fn the_texts_stay_as_documented() {
         let marker = ReplicaHeader { name: 10, rank: 11, modified_ms: 12, ..ReplicaHeader::default() };
         assert_eq!(marker.to_string(), MARKER);
-        let imported = ReplicaHeader { etag: Some("e-2".into()), import: true, null: true, alias: Some("a&b".into()), ..marker };
-        assert_eq!(imported.to_string(), format!("{MARKER}&etag=e-2&import=1&null=1&alias=a%26b"));
+        let imported = ReplicaHeader { etag: Some("e&2".into()), import: true, null: true, alias: true, ..marker };
+        assert_eq!(imported.to_string(), format!("{MARKER}&etag=e%262&import=1&null=1&alias=1"));
         assert!(
             imported.is_echoed(&imported.to_headers())
                 && !imported.is_echoed(&headers_of(MARKER))
@@ -225,8 +223,8 @@ mod tests {
     }
 
     quickcheck! {
-        fn a_header_comes_back(numbers: (u64, u64, u64, u64), null: bool, alias: Option<String>) -> bool {
-            let ((name, rank, modified_ms, tags_rank), alias) = (numbers, alias.filter(|alias| !alias.is_empty()));
+        fn a_header_comes_back(numbers: (u64, u64, u64, u64), null: bool, alias: bool) -> bool {
+            let (name, rank, modified_ms, tags_rank) = numbers;
             let header = ReplicaHeader { name, rank, modified_ms, etag: None, tags_rank, import: true, null, alias };
             header.to_headers()[HEADER].to_str().unwrap().parse() == Ok(header)
         }

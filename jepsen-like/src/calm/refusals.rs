@@ -96,7 +96,7 @@ fn not_there(object: &Object) -> Vec<Case> {
         (own("DELETE").query("acl", ""), 501, "NotImplemented"),
         (own("DELETE").query("retention", ""), 501, "NotImplemented"),
         (own("GET").query("torrent", ""), 501, "NotImplemented"),
-        (bucket("PUT").query("replication", ""), 501, "NotImplemented"),
+        (bucket("PUT").query("inventory", ""), 501, "NotImplemented"),
         (bucket("DELETE").query("acl", ""), 501, "NotImplemented"),
         (own("POST"), 405, "MethodNotAllowed"),
         (own("PATCH"), 405, "MethodNotAllowed"),

@@ -74,7 +74,7 @@ pub async fn run(command: PolicyCommand) -> Result<(), Failure> {
             for name in store.connect()?.policy_names(soon()).await? {
                 println!("{name}");
             }
-            eprintln!("ready-made: full, read-write, read-only, bucket:NAME, bucket:NAME:read-only");
+            eprintln!("ready-made: full, read-write, read-only, bucket:NAME, bucket:NAME:read-only, bucket:NAME:replica");
         }
         PolicyCommand::Remove { store, name } => {
             let operator = store.connect()?;

@@ -28,6 +28,7 @@ PUT - - x-amz-bucket-object-lock-enabled=false CreateBucket
     GET - website - GetBucketWebsite
     PUT - website - PutBucketWebsite
     GET - replication - GetReplicationConfiguration
+    PUT - replication - PutReplicationConfiguration
     DELETE - replication - PutReplicationConfiguration
     GET key - - GetObject
     HEAD key - - GetObject

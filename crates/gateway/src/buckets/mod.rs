@@ -9,6 +9,7 @@
 mod abandoned;
 mod creation;
 mod deletion;
+pub(crate) mod replication;
 mod setting;
 mod spreading;
 

@@ -71,6 +71,7 @@ impl Steps {
             let rules = configuration::stored(access)?;
             self.metadata.set_event_rules(&partitions, bucket.attempt, &rules, deadline).await.map_err(error::of_metadata)?;
         }
+        self.send_replication(bucket, access, deadline).await?;
         self.metadata.set_protection(&partitions, bucket.attempt, protection, deadline).await.map_err(error::of_metadata)
     }
 }

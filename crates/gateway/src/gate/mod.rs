@@ -323,8 +323,11 @@ fn invalid_argument(name: &str, value: &str, message: String) -> Refusal {
 /// The headers without those that S3 ignores here. Where a signature covers them, they stay in `headers` until it is verified.
 fn hide_ignored<'a>(row: &Row, mechanism: Mechanism, headers: &'a mut HeaderMap, restated: &mut Restatement) -> Cow<'a, HeaderMap> {
     let is_chunked = headers.get("x-amz-content-sha256").is_some_and(|payload| payload.as_bytes().starts_with(b"STREAMING-"));
+    let changes_replica =
+        row.operation == Operation::PutObjectTagging && headers.get(remote::replica::HEADER).is_some_and(|text| !text.is_empty());
     let is_ignored = |name: &str| match name {
         "x-amz-decoded-content-length" | "x-amz-trailer" if is_chunked => false,
+        _ if changes_replica && permitted::LOCK.iter().any(|(lock, _)| *lock == name) => false,
         _ => (is_amazon(name) || CONDITIONAL.contains(&name)) && matches!(Meaning::of(row, name), Meaning::Ignored),
     };
     let ignored: Vec<HeaderName> = headers.keys().filter(|name| is_ignored(name.as_str())).cloned().collect();

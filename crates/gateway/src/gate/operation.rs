@@ -121,6 +121,7 @@ named! {
     SelectObjectContent,
     PutBucketWebsite,
     RestoreObject,
+    PutBucketReplication,
 }
 
 /// What a path names.
@@ -187,7 +188,7 @@ const fn subresource(operation: Operation, method: &'static str, selectors: &'st
 }
 
 /// Every operation of S3 itself that is served.
-pub static TABLE: [Row; 86] = [
+pub static TABLE: [Row; 87] = [
     Row {
         parameters: &[("prefix", Rule::Any), ("max-buckets", Rule::Any), ("continuation-token", Rule::Any), ("bucket-region", Rule::Any)],
         ..row(Operation::ListBuckets, "GET", Level::Service)
@@ -356,6 +357,7 @@ pub static TABLE: [Row; 86] = [
     Row { content: Content::Xml, headers: DIGESTS, ..subresource(Operation::PutBucketWebsite, "PUT", &["website"]) },
     subresource(Operation::DeleteBucketWebsite, "DELETE", &["website"]),
     subresource(Operation::GetBucketReplication, "GET", &["replication"]),
+    Row { content: Content::Xml, headers: DIGESTS, ..subresource(Operation::PutBucketReplication, "PUT", &["replication"]) },
     subresource(Operation::DeleteBucketReplication, "DELETE", &["replication"]),
     subresource(Operation::GetBucketEncryption, "GET", &["encryption"]),
     Row { content: Content::Xml, headers: DIGESTS, ..subresource(Operation::PutBucketEncryption, "PUT", &["encryption"]) },

@@ -43,6 +43,8 @@ pub const EVERYWHERE: &[PermittedField] = &[
     ("x-amz-expected-bucket-owner", Rule::Any),
     ("x-amz-api-version", Rule::Any),
     ("x-amz-request-payer", Rule::Any),
+    // It is never ignored: an operation that it does not fit is refused once the signature is verified.
+    (remote::replica::HEADER, Rule::Any),
 ];
 
 /// Headers that clients commonly send with every request. The gate ignores them wherever S3 does, like any other.

@@ -97,7 +97,9 @@ impl Operations {
         // So must a checksum of the whole object be the same, if it is of the same kind.
         let (was, is) = (record.checksum.as_ref().filter(|checksum| !checksum.composite), stored.digested.checksum.as_ref());
         let is_other = was.zip(is).is_some_and(|(was, is)| was.kind == is.kind && was.value != is.value);
-        if is_other || (!record.etag.contains('-') && source_etags.etag(stored.digested.etag.clone()) != record.etag) {
+        // Another store made the ETag of a replica or an imported version, perhaps with its own keys.
+        let is_md5 = !record.etag.contains('-') && extra.source() == metadata::VersionSource::Client;
+        if is_other || (is_md5 && source_etags.etag(stored.digested.etag.clone()) != record.etag) {
             tracing::error!(bucket = %input.bucket, key = %input.key, "a copy failed: the source's data does not match its digests");
             return Err(error::of_read(read::Error::Damaged));
         }
@@ -131,6 +133,7 @@ impl Operations {
         };
         let mut told = encryption.told;
         told.extend(revision::headers(made.revision));
+        told.extend(self.status_of_new(&input.bucket, &input.key, &copy.tags));
         Ok(S3Response::with_headers(output, told))
     }
 
@@ -200,10 +203,7 @@ impl Operations {
         headers: &HeaderMap,
     ) -> S3Result<(Source, ResolvedVersion)> {
         let conditions = Conditions::of_request(headers, "x-amz-copy-source-", runtime::time::wall_ms())?;
-        let id = named.map(|named| match named {
-            RequestedVersion::Of(bucket, revision) => version::place(bucket, revision),
-            RequestedVersion::Null => "null".to_owned(),
-        });
+        let id = named.map(|named| named.to_string());
         let reader = self.under(self.permit.for_source(key, id.as_deref()));
         let found = reader.read_record(bucket, key, named).await;
         let view = reader.permit.held(bucket).or_else(|| self.cluster.placement.cached_bucket_view(bucket));
@@ -328,7 +328,8 @@ fn read_source(header: &[u8]) -> Option<(String, String, Option<String>)> {
         percent_encoding::percent_decode_str(&spaced).decode_utf8().ok().map(String::from)
     };
     let (path, version) = match text.rsplit_once("?versionId=") {
-        Some((path, version)) => (path, Some(decode(version)?)),
+        // The ids of other stores have no spaces, but may have a `+` that clients do not escape.
+        Some((path, version)) => (path, Some(decode(version)?.replace(' ', "+"))),
         None => (text, None),
     };
     let path = decode(path)?;
@@ -366,7 +367,7 @@ mod tests {
             assert_eq!(read(text).unwrap(), (format!("source|{key}"), None), "{text}");
         }
         assert_eq!(read("source/a+b?versionId=null").unwrap(), ("source|a b".into(), Some(RequestedVersion::Null)));
-        assert!(read("source/a?versionId=3").is_err());
+        assert!(read("source/a?versionId=%01").is_err());
         let parsed = CopySource::parse("source/a%20b").unwrap();
         assert_eq!(named_source(&HeaderMap::new(), &parsed).unwrap(), ("source".into(), "a b".into(), None));
     }

@@ -113,7 +113,7 @@ impl Operations {
 
     /// The terms of a new version or upload, with the lock and the ACL that its headers ask for.
     pub(super) async fn terms_of_new(&self, bucket: &str, headers: &HeaderMap) -> S3Result<Terms> {
-        let lock = lock::of_headers(headers, wall_ms())?;
+        let lock = self.lock_of_request(headers)?;
         if lock != Lock::default() {
             // The partition would refuse it too, but only after the whole body was received.
             self.check_lock_enabled(bucket).await?;

@@ -20,6 +20,8 @@ mod object;
 pub(crate) mod part_checksums;
 mod policy;
 mod quota;
+mod replica;
+mod replication;
 mod select;
 mod tagging;
 mod terms;
@@ -42,6 +44,7 @@ use crate::lifecycle_cache::LifecycleCache;
 use crate::memory::admission::Admission;
 use crate::permission::Permit;
 use crate::quota::Quotas;
+use crate::replication::clock::MajorityClock;
 use crate::retries::Repeats;
 use crate::revision;
 use crate::tenants::tenant::Tenant;
@@ -56,7 +59,7 @@ use metadata::BucketRef;
 use placement::{Bucket, BucketState, BucketView};
 use protocol::limits::{KEY_BYTES_MAX, USER_METADATA_BYTES_MAX};
 use protocol::record::Headers;
-use protocol::{Body, Marker, Record, Revision, Version};
+use protocol::{Body, Marker, Record, Revision, Version, VersionId};
 use runtime::probe::waypoint;
 use runtime::time::Instant;
 use s3s::dto::*;
@@ -87,6 +90,7 @@ pub struct Store {
     cluster: Cluster,
     admission: Arc<Admission>,
     buckets: Buckets,
+    clock: MajorityClock,
     lifecycles: LifecycleCache,
     repeats: Repeats,
     quotas: Quotas,
@@ -114,6 +118,7 @@ impl Operations {
             cluster,
             admission,
             buckets,
+            clock: MajorityClock::default(),
             lifecycles: LifecycleCache::default(),
             repeats: Repeats::default(),
             queries: select::Queries::new(settings.bytes_max),
@@ -244,17 +249,21 @@ impl Operations {
             let version = named.map(|named| named.within(bucket.id));
             metadata.get_seen(&bucket, key, version, deadline).await
         };
-        let (view, (found, seen)) = self.in_view(bucket, deadline, get).await?;
+        let (view, (found, seen)) =
+            self.in_view(bucket, deadline, get).await.map_err(|error| version::explain(error, "versionId", named))?;
         let facts = match &found.version {
             Some(Version::Object(record)) => Some(ObjectFacts { acl: &found.extra.acl, tags: &record.tags }),
             _ => None,
         };
         self.permit.check_version(&view, facts)?;
         let bucket = reference(&view.bucket);
-        let id = found.version.as_ref().filter(|_| found.versioned).map(|found| version::shown(bucket.id, found.id()));
+        let id = found.version.as_ref().filter(|_| found.versioned).map(|held| version::shown(bucket.id, found.extra.version_id(held)));
         match (found.version, named) {
             (Some(Version::Object(record)), _) => Ok(ResolvedVersion { view, bucket, record, extra: found.extra, seen, version: id }),
-            (Some(Version::Marker(marker)), named) => Err(revision::with_error(marker_error(&bucket, marker, named), seen)),
+            (Some(Version::Marker(marker)), named) => {
+                let id = found.extra.version_id(&Version::Marker(marker));
+                Err(revision::with_error(marker_error(&bucket, marker, id, named), seen))
+            }
             (None, None) => Err(revision::with_error(error::no_such_key(), seen)),
             (None, Some(_)) => Err(revision::with_error(error::no_such_version(), seen)),
         }
@@ -307,9 +316,9 @@ impl ResolvedVersion {
 }
 
 /// A delete marker where an object was asked for.
-fn marker_error(bucket: &BucketRef, marker: Marker, named: Option<RequestedVersion>) -> S3Error {
+fn marker_error(bucket: &BucketRef, marker: Marker, id: VersionId, named: Option<RequestedVersion>) -> S3Error {
     // Where there are markers, versioning was set.
-    let mut headers = version::headers(true, Some(&version::shown(bucket.id, Version::Marker(marker).id())));
+    let mut headers = version::headers(true, Some(&version::shown(bucket.id, id)));
     let error = if named.is_some() {
         headers.insert(http::header::ALLOW, HeaderValue::from_static("DELETE"));
         if let Some(modified) = http_date(marker.modified_ms) {
@@ -449,7 +458,8 @@ macro_rules! operations {
                     let operations = self.for_call(&req.extensions);
                     let _turn = operations.turn(stringify!($name)).await;
                     operations.show_upload_to_permit().await?;
-                    operations.permit.release(Operations::$name(&operations, req).await)
+                    operations.check_replica_time().await?;
+                    operations.permit.release(Operations::$name(&operations, req).await).map(|done| operations.with_echo(done))
                 }
             )*
         }
@@ -507,6 +517,7 @@ operations! {
     put_bucket_website(PutBucketWebsiteInput) -> PutBucketWebsiteOutput;
     delete_bucket_website(DeleteBucketWebsiteInput) -> DeleteBucketWebsiteOutput;
     get_bucket_replication(GetBucketReplicationInput) -> GetBucketReplicationOutput;
+    put_bucket_replication(PutBucketReplicationInput) -> PutBucketReplicationOutput;
     delete_bucket_replication(DeleteBucketReplicationInput) -> DeleteBucketReplicationOutput;
     get_bucket_encryption(GetBucketEncryptionInput) -> GetBucketEncryptionOutput;
     put_bucket_encryption(PutBucketEncryptionInput) -> PutBucketEncryptionOutput;

@@ -16,7 +16,7 @@ use crate::revision::{self, Witness};
 use crate::{conditions, error, tags, version};
 use metadata::{BucketRef, Client, Completion, NamedPart, Preconditions, Terms, Upload, UploadQuery, Wait};
 use protocol::limits::PART_NUMBER_MAX;
-use protocol::{ChecksumKind, Home, UploadId, VersionId};
+use protocol::{ChecksumKind, Home, UploadId};
 use runtime::probe::waypoint;
 use runtime::time::Instant;
 use s3s::dto::*;
@@ -199,9 +199,10 @@ impl Operations {
         let (terms, key, checksum, parts) = (&Terms::default(), input.key.as_str(), &checksum, &parts);
         let witness = &Witness::default();
         waypoint("upload-before-complete").await;
+        let modified_ms = runtime::time::wall_ms();
+        self.check_own_time(&input.bucket, modified_ms).await?;
         let settled = if *conditions == Preconditions::default() { deadline } else { deadline + SETTLE_WAIT };
         let send = move |metadata: Client, bucket: BucketRef| async move {
-            let modified_ms = runtime::time::wall_ms();
             let completion = Completion { parts: parts.clone(), conditions: conditions.clone(), checksum: checksum.clone(), modified_ms };
             let wait = Wait { deadline, settled };
             let seen = metadata.complete_upload(&bucket, key, id, completion, wait).await;
@@ -211,8 +212,7 @@ impl Operations {
         let completed = self.in_bucket(&input.bucket, deadline, complete).await;
         waypoint("upload-completed").await;
         let (bucket, completed) = completed.map_err(|error| of_part(witness.tell(error), parts, &sizes))?;
-        let record = completed.record;
-        let id = if record.null { VersionId::Null } else { VersionId::Numbered(record.revision) };
+        let (id, record) = (completed.version_id(), completed.record);
         let mut told = match told {
             Some(told) => told,
             None => {
@@ -222,6 +222,7 @@ impl Operations {
                 found.map(|found| self.told_encryption(&found.extra, &headers)).unwrap_or_default()
             }
         };
+        told.extend(self.status_of_new(&input.bucket, &input.key, &record.tags));
         let host = headers.get(http::header::HOST).and_then(|host| host.to_str().ok()).unwrap_or_default();
         let scheme = if extensions.get::<RequestFacts>().is_some_and(|facts| facts.is_tls) { "https" } else { "http" };
         let mut output = CompleteMultipartUploadOutput {

@@ -2,6 +2,7 @@
 
 use super::multipart::no_part_number;
 use super::quota::Growth;
+use super::replication::status_header;
 use super::{
     Operations, ResolvedVersion, check_key, content_headers, content_length, etag, http_date, not_implemented, parts_of, set_checksums,
     signed, soon, tagging, timestamp,
@@ -84,7 +85,11 @@ impl Operations {
         let tags = tags::of_header(input.tagging.as_deref())?;
         let mut terms = self.terms_of_new(&input.bucket, &headers).await?;
         let encryption = self.encrypt_object(ObjectName { bucket: &input.bucket, key: &input.key }, &headers, &mut terms.extra).await?;
-        crate::lock::check_digest(terms.extra.lock, &headers)?;
+        let kept_etag = self.permit.replica().and_then(|replica| replica.etag.clone());
+        // The source of a replica may have no digest to give.
+        if kept_etag.is_none() {
+            crate::lock::check_digest(terms.extra.lock, &headers)?;
+        }
         let bucket = self.bucket(&input.bucket, soon()).await?;
         let bucket = operations::reference(&bucket);
         // A form announces only an upper bound.
@@ -99,7 +104,7 @@ impl Operations {
             // The partition decides this, by the versioning of the bucket.
             null: false,
             bytes: stored.bytes,
-            etag: encryption.etags.etag(stored.digested.etag),
+            etag: kept_etag.unwrap_or_else(|| encryption.etags.etag(stored.digested.etag)),
             checksum: stored.digested.checksum,
             headers: content,
             modified_ms: runtime::time::wall_ms(),
@@ -115,6 +120,7 @@ impl Operations {
         output.checksum_type = set_checksums!(output, digest::show(record.checksum.as_ref(), 1));
         let mut told = encryption.told;
         told.extend(revision::headers(made.revision));
+        told.extend(self.status_of_new(&input.bucket, &input.key, &record.tags));
         Ok(S3Response::with_headers(output, told))
     }
 
@@ -128,6 +134,7 @@ impl Operations {
         asked: WriteTerms<'_>,
         commit: &Commit,
     ) -> S3Result<CreatedVersion> {
+        self.check_own_time(name, record.modified_ms).await?;
         let asked = WriteTerms { terms: self.with_time_for_default(name, asked.terms, commit.deadline).await?, ..asked };
         let _reserved = self.reserve_quotas(name, key, Growth::Object { bytes: record.bytes }, commit.deadline).await?;
         let (witness, asked) = (&Witness::default(), &asked);
@@ -192,6 +199,7 @@ impl Operations {
             headers.extend(told);
             headers.extend(restricted);
             headers.extend(super::class::headers(&extra));
+            headers.extend(status_header(extra.replication_status));
             return Ok(S3Response::with_headers(output, headers));
         }
     }
@@ -222,6 +230,7 @@ impl Operations {
         headers.extend(told);
         headers.extend(restricted);
         headers.extend(super::class::headers(&extra));
+        headers.extend(status_header(extra.replication_status));
         output.expires = input.response_expires;
         Ok(S3Response::with_headers(output, headers))
     }
@@ -285,11 +294,15 @@ impl Operations {
             self.permit.rely_on(&view);
             self.permit.demand(&view, Action::GetObject, key, None)?;
         }
+        let modified_ms = runtime::time::wall_ms();
+        if named.is_none() {
+            self.check_own_time(bucket, modified_ms).await?;
+        }
         let (witness, asked) = (Witness::default(), &asked);
         let seen = &witness;
         let send = move |metadata: Client, bucket: BucketRef| async move {
             let version = named.map(|named| named.within(bucket.id));
-            let deletion = Deletion { version, conditions: asked.conditions.clone(), modified_ms: runtime::time::wall_ms() };
+            let deletion = Deletion { version, conditions: asked.conditions.clone(), modified_ms };
             if deletion.conditions == Preconditions::default() {
                 return seen.of(metadata.delete(&bucket, key, deletion, deadline).await);
             }
@@ -299,13 +312,11 @@ impl Operations {
             seen.of(self.repeats.once(call, write).await)
         };
         let delete = |bucket: BucketRef| self.send_with(&asked.terms, deadline, move |metadata| send(metadata, bucket.clone()));
-        let (bucket, applied) = self.in_bucket(bucket, deadline, delete).await.map_err(|error| seen.tell(error))?;
+        let (bucket, applied) =
+            self.in_bucket(bucket, deadline, delete).await.map_err(|error| seen.tell(version::explain(error, "versionId", named)))?;
         waypoint("gateway-key-deleted").await;
-        let version = match named {
-            // Echo the requested id, even one from a former bucket of this name.
-            Some(RequestedVersion::Of(of, revision)) => Some(version::place(of, revision)),
-            Some(RequestedVersion::Null) | None => applied.version.map(|id| version::shown(bucket.id, id)),
-        };
+        // Echo the requested id, even an alias or one from a former bucket of this name.
+        let version = named.map(|named| named.to_string()).or(applied.version.map(|id| version::shown(bucket.id, id)));
         Ok(DeletionOutcome { marker: applied.marker, version, witness })
     }
 

@@ -9,7 +9,7 @@ use crate::revision;
 use crate::tags;
 use crate::version::{self, RequestedVersion};
 use http::{HeaderMap, StatusCode};
-use metadata::{BucketRef, Client, Terms};
+use metadata::{BucketRef, Client, Terms, Time};
 use s3s::dto::*;
 use s3s::{S3Request, S3Response, S3Result};
 
@@ -19,7 +19,10 @@ impl Operations {
         let named = version::named(input.version_id.as_deref())?;
         let tags = tags::of_document(input.tagging.tag_set)?;
         self.permit.learn(LateValues { tags: tags.clone(), ..LateValues::default() });
-        let (version_id, headers) = self.set_tags(&input.bucket, &input.key, named, tags).await?;
+        let (version_id, headers) = match self.permit.replica() {
+            Some(_) => self.merge_replica(&input.bucket, &input.key, named, &tags, &req.headers).await?,
+            None => self.set_tags(&input.bucket, &input.key, named, tags).await?,
+        };
         Ok(S3Response::with_headers(PutObjectTaggingOutput { version_id }, headers))
     }
 
@@ -52,11 +55,16 @@ impl Operations {
         named: Option<RequestedVersion>,
         tags: Vec<(String, String)>,
     ) -> S3Result<(Option<String>, HeaderMap)> {
+        let clock_ms = runtime::time::wall_ms();
+        self.check_own_time(bucket, clock_ms).await?;
         let tags = &tags;
         let set = |metadata: Client, bucket: BucketRef, version, deadline| async move {
             metadata.set_tags(&bucket, key, version, tags.clone(), deadline).await
         };
-        self.change_version(bucket, key, named, Terms::default(), set).await
+        // In a ranked bucket the clock orders this change against those in other clusters.
+        let has_ranks = self.cluster.placement.level() >= placement::level::LEVEL_6;
+        let time = has_ranks.then_some(Time { cluster_ms: 0, clock_ms });
+        self.change_version(bucket, key, named, Terms { time, ..Terms::default() }, set).await
     }
 }
 

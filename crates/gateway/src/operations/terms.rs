@@ -6,7 +6,7 @@ use crate::version::{self, RequestedVersion};
 use http::HeaderMap;
 use metadata::client::CommandOutcome;
 use metadata::{BucketRef, Client, Error, TaggedVersion, Terms, Time};
-use protocol::VersionId;
+use protocol::{Version, VersionId};
 use runtime::time::{self, Instant};
 use s3s::S3Result;
 use std::time::Duration;
@@ -25,7 +25,7 @@ impl Operations {
     {
         let (mut time, mut origin) = (None, self.expected_origin());
         loop {
-            let terms = Terms { time: time.or(terms.time), origin: origin.clone(), ..terms.clone() };
+            let terms = Terms { time: time.or(terms.time), origin: origin.clone(), replica: self.replica_terms(), ..terms.clone() };
             match send(self.cluster.metadata.with(terms)).await {
                 Err(Error::NeedsTime) if time.is_none() => {}
                 Err(Error::NeedsOrigin) if origin.is_none() => {
@@ -108,15 +108,20 @@ impl Operations {
             let (bucket, version) = (&bucket, named.map(|named| named.within(bucket.id)));
             let send = |metadata: Client| async move { witness.of(change(metadata, bucket.clone(), version, deadline).await) };
             match self.send_with(terms, deadline, send).await {
-                Err(error @ (Error::Changed | Error::Marked(_) | Error::NoSuchKey | Error::NoSuchVersion)) => Ok(Err(error)),
+                Err(error @ (Error::Changed | Error::Marked(_) | Error::RankedMarked(..) | Error::NoSuchKey | Error::NoSuchVersion)) => {
+                    Ok(Err(error))
+                }
                 other => other.map(Ok),
             }
         };
-        let (bucket, set) = self.in_bucket(&view.bucket.name, deadline, set).await.map_err(|error| witness.tell(error))?;
+        let refused = |error| witness.tell(version::explain(error, "versionId", named));
+        let (bucket, set) = self.in_bucket(&view.bucket.name, deadline, set).await.map_err(refused)?;
+        let marked = |marker, id| revision::with_headers(marker_error(&bucket, marker, id, named), witness.headers());
         let missing = match set {
             Ok(changed) => return Ok(Some((changed.version.map(|id| version::shown(bucket.id, id)), witness.headers()))),
             Err(Error::Changed) => return Ok(None),
-            Err(Error::Marked(marker)) => revision::with_headers(marker_error(&bucket, marker, named), witness.headers()),
+            Err(Error::Marked(marker)) => marked(marker, Version::Marker(marker).id()),
+            Err(Error::RankedMarked(marker, id)) => marked(marker, VersionId::Ranked(id)),
             Err(other) => witness.tell(crate::error::of_metadata(other)),
         };
         self.permit.check_version(view, None)?;

@@ -25,10 +25,6 @@ macro_rules! answers {
 }
 
 answers! {
-    get_bucket_replication(input: GetBucketReplicationInput) -> GetBucketReplicationOutput =
-        Err(not_set(&input.bucket, "ReplicationConfigurationNotFoundError", "The replication configuration was not found"));
-    delete_bucket_replication(_: DeleteBucketReplicationInput) -> DeleteBucketReplicationOutput = Ok(Default::default());
-
     get_bucket_request_payment(_: GetBucketRequestPaymentInput) -> GetBucketRequestPaymentOutput =
         Ok(GetBucketRequestPaymentOutput { payer: Some(Payer::from_static(Payer::BUCKET_OWNER)) });
     put_bucket_request_payment(input: PutBucketRequestPaymentInput) -> PutBucketRequestPaymentOutput =

@@ -3,7 +3,7 @@
 use super::{Operations, not_implemented, soon};
 use protocol::Versioning;
 use s3s::dto::*;
-use s3s::{S3ErrorCode, S3Request, S3Response, S3Result, s3_error};
+use s3s::{S3Request, S3Response, S3Result, s3_error};
 
 impl Operations {
     pub(super) async fn put_bucket_versioning(
@@ -28,7 +28,7 @@ impl Operations {
         };
         match self.buckets.set_versioning(&*self.present_bucket(&input.bucket, soon()).await?, Some(versioning)).await {
             // Terraform goes on destroying a bucket only on this text.
-            Err(error) if *error.code() == S3ErrorCode::InvalidBucketState => Err(s3_error!(
+            Err(error) if error.message() == crate::error::of_metadata(metadata::Error::LockNeedsVersioning).message() => Err(s3_error!(
                 InvalidBucketState,
                 "An Object Lock configuration is present on this bucket, so the versioning state cannot be changed."
             )),
@@ -52,6 +52,7 @@ impl Operations {
             Versioning::Enabled => Some(BucketVersioningStatus::from_static(BucketVersioningStatus::ENABLED)),
             Versioning::Suspended => Some(BucketVersioningStatus::from_static(BucketVersioningStatus::SUSPENDED)),
         };
-        Ok(S3Response::new(GetBucketVersioningOutput { status, ..GetBucketVersioningOutput::default() }))
+        let output = GetBucketVersioningOutput { status, ..GetBucketVersioningOutput::default() };
+        Ok(S3Response::with_headers(output, self.answer_probe(&name).await?))
     }
 }

@@ -107,7 +107,7 @@ fn of_operation(operation: Operation, names_version: bool) -> Vec<Action> {
         PutBucketWebsite => A::PutBucketWebsite,
         DeleteBucketWebsite => A::DeleteBucketWebsite,
         GetBucketReplication => A::GetReplicationConfiguration,
-        DeleteBucketReplication => A::PutReplicationConfiguration,
+        PutBucketReplication | DeleteBucketReplication => A::PutReplicationConfiguration,
         GetBucketRequestPayment => A::GetBucketRequestPayment,
         PutBucketRequestPayment => A::PutBucketRequestPayment,
         GetBucketAccelerateConfiguration => A::GetAccelerateConfiguration,
@@ -147,6 +147,11 @@ pub(super) fn of_headers<'a>(operation: Operation, header: impl Fn(&str) -> Opti
             (has("x-amz-object-lock-mode") || has("x-amz-object-lock-retain-until-date"), Action::PutObjectRetention),
             (has("x-amz-object-lock-legal-hold"), Action::PutObjectLegalHold),
             (guesses(), Action::GetObject),
+        ],
+        // The gate hides these headers, except from the change of a replica.
+        Operation::PutObjectTagging => &[
+            (has("x-amz-object-lock-mode"), Action::PutObjectRetention),
+            (has("x-amz-object-lock-legal-hold"), Action::PutObjectLegalHold),
         ],
         Operation::CompleteMultipartUpload => &[(guesses(), Action::GetObject)],
         _ => &[],

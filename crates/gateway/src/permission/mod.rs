@@ -8,6 +8,7 @@
 mod actions;
 mod permit;
 mod screen;
+mod sender;
 mod values;
 
 pub(crate) use permit::Permit;

@@ -10,9 +10,11 @@ use access::{
 use metadata::{Initiator, Upload};
 use placement::BucketView;
 use protocol::BucketId;
+use remote::replica::ReplicaHeader;
 use s3s::{S3Result, s3_error};
 
 use super::actions::{self, Need};
+use super::sender::ReplicaSender;
 use super::values::{Head, LateValues, RequestValues};
 use crate::buckets::soon;
 use crate::error::{self, access_denied};
@@ -30,6 +32,8 @@ const INITIATOR_ID: &str = "aws:userid";
 pub(crate) struct Permit {
     holder: Holder,
     need: Need,
+    /// Of a request with the replica header.
+    sender: Option<Box<ReplicaSender>>,
     late: OnceLock<LateValues>,
     /// The bucket as the request last saw it. One view serves a whole request, unless a partition no longer knows that incarnation.
     held: Mutex<Option<BucketView>>,
@@ -79,6 +83,20 @@ impl Permit {
         let mut need = Need::of(operation, key, head.query.get("versionId"), head.header("x-amz-expected-bucket-owner"));
         need.actions.extend(actions::of_headers(operation, |name| head.header(name)));
         Permit { holder: Holder::Client(Arc::new(Client { caller, head, placement })), need, ..Permit::default() }
+    }
+
+    pub(super) fn with_sender(self, sender: Option<ReplicaSender>) -> Permit {
+        Permit { sender: sender.map(Box::new), ..self }
+    }
+
+    /// `None` unless the request has the replica header.
+    pub fn sender(&self) -> Option<&ReplicaSender> {
+        self.sender.as_deref()
+    }
+
+    /// What the request states about the replica that it writes. Each bucket that passes this permit has accepted its sender.
+    pub fn replica(&self) -> Option<&ReplicaHeader> {
+        self.sender()?.replica.as_ref()
     }
 
     /// The same holder, for a call that no client made. A permit is never shared between calls, as it holds a view.
@@ -247,10 +265,11 @@ impl Permit {
         self.relied_on.get_or_init(|| view.clone());
     }
 
-    /// What holds whatever the action: the expected owner, and facts that are fresh enough for this caller.
+    /// What holds whatever the action: the expected owner, an accepted sender, and facts that are fresh enough for this caller.
     async fn check_standing(&self, view: &BucketView) -> S3Result<()> {
         let owner = view.owner();
         require(self.need.expected_owner.as_deref().is_none_or(|expected| AccountId::parse(expected) == Some(owner)))?;
+        self.sender().map_or(Ok(()), |sender| sender.check(view))?;
         if self.is_root_of(owner) {
             return Ok(());
         }
@@ -290,6 +309,18 @@ impl Permit {
     /// Whether the caller may also do `action` on `key`. Without `version` it is judged as private and untagged.
     pub fn allows(&self, view: &BucketView, action: Action, key: &str, version: Option<ObjectFacts<'_>>) -> bool {
         self.judge(action, Some(key), Some(view), version).allowed
+    }
+
+    /// Whether the caller may read every version under `prefix`, present and future.
+    pub fn may_read_all(&self, view: &BucketView, prefix: &str) -> bool {
+        let Some(client) = self.client() else { return self.is_root_of(view.owner()) };
+        let values = RequestValues { head: &client.head, version: None, listed_key: None, late: None, asked_too_early: Cell::new(false) };
+        let resource = Resource::Object(&view.bucket.name, prefix);
+        let decide = |action| access::decide_for_prefix(&client.caller, &Ask { action, resource, values: &values }, client.facts_of(view));
+        // Where ACLs count, objects may be another account's. Disabling ACLs would make them the bucket owner's.
+        let covers_guests = !view.access.ownership_in_force().acls_count()
+            || self.judge(Action::PutBucketOwnershipControls, None, Some(view), None).allowed;
+        covers_guests && decide(Action::GetObjectVersion).allowed && !decide(Action::GetObject).is_explicit_deny()
     }
 
     /// As [`Permit::allows`], with 403 for no.

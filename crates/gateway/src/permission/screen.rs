@@ -15,6 +15,7 @@ use s3s::{S3Result, s3_error};
 use subtle::ConstantTimeEq;
 
 use super::permit::Permit;
+use super::sender::ReplicaSender;
 use super::values::Head;
 use crate::auth::identity::{Identities, stray_token};
 use crate::auth::sessions;
@@ -84,10 +85,15 @@ impl Screen {
             return Err(s3_error!(InvalidRequest, "Request specific response headers cannot be used for anonymous GET requests."));
         }
         let placement = self.identities.placement();
-        let permit = Permit::of_request(caller, head, placement.cloned());
+        let sender = ReplicaSender::of(&head, signer)?;
+        let permit = Permit::of_request(caller, head, placement.cloned()).with_sender(sender);
         match (path.get_bucket_name().filter(|_| operation != Operation::CreateBucket), placement) {
             (Some(name), Some(placement)) => {
-                let view = self.fetch(placement, name, is_anonymous).await?;
+                let mut view = self.fetch(placement, name, is_anonymous).await?;
+                if permit.sender().is_some_and(|sender| !sender.is_accepted(&view)) {
+                    // The key may have been accepted a moment ago.
+                    view = placement.bucket_view_now(name, soon()).await.map_err(error::of_placement)?;
+                }
                 if let Some(facts) = permit.facts() {
                     facts.notes.bucket(&view);
                 }

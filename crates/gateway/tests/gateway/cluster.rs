@@ -23,6 +23,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::path::{Path, PathBuf};
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
 use tempfile::TempDir;
@@ -41,6 +42,8 @@ pub struct Cluster {
     pub server: Arc<storage::Server>,
     /// What `operations` was made of.
     pub parts: (Settings, gateway::Cluster),
+    /// How far the clock that the node reports as a root voter is behind the gateway's.
+    pub clock_lag_ms: Arc<AtomicU64>,
     folders: Vec<TempDir>,
     /// Ends before the folders go.
     _running: (placement::Service, Vec<Task<()>>),
@@ -104,7 +107,8 @@ impl Cluster {
             Bootstrap { map, partitions, scheme: Scheme::ReedSolomon { k: 4, m: 2 }, best_effort: true, region: "us-east-1".into() };
         let service = placement::Service::start(rpc.clone(), Arc::new(host), bootstrap, changes, Duration::from_secs(600));
         let placement = placement::Client::new(rpc.clone(), groups.clone());
-        let pulse = server.clone();
+        let clock_lag_ms = Arc::new(AtomicU64::new(0));
+        let (pulse, lag_ms) = (server.clone(), clock_lag_ms.clone());
         let heart = placement.heartbeat(move || Heartbeat {
             node: NODE,
             incarnation: 1,
@@ -119,7 +123,7 @@ impl Cluster {
                     total_bytes: 1 << 40,
                 })
                 .collect(),
-            clock_ms: runtime::time::wall_ms(),
+            clock_ms: runtime::time::wall_ms() - lag_ms.load(Ordering::Relaxed),
             to_be_replaced: Vec::new(),
             refounded: Vec::new(),
         });
@@ -152,7 +156,16 @@ impl Cluster {
         let metadata = clients.metadata.clone();
         let parts = (settings.clone(), clients.clone());
         let operations = Operations::new(settings, clients).on_behalf_of(access::AccountId::FIRST);
-        Cluster { operations, placement: asked, metadata, server, parts, folders, _running: (service, vec![listening, heart]) }
+        Cluster {
+            operations,
+            placement: asked,
+            metadata,
+            server,
+            parts,
+            clock_lag_ms,
+            folders,
+            _running: (service, vec![listening, heart]),
+        }
     }
 
     pub fn folder(&self, ordinal: usize) -> &Path {

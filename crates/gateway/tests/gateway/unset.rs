@@ -72,7 +72,7 @@ fn only_what_holds_anyway_can_be_put() {
                 expect(&client, put("bucket", &format!("{holds}{other}")), 400, ">MalformedXML<").await;
             }
         }
-        for name in ["replication", "metrics"] {
+        for name in ["inventory", "metrics"] {
             expect(&client, Request::bucket("PUT", "bucket").query(name, "").source("<A/>"), 501, name).await;
         }
     });

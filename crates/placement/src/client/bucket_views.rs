@@ -44,6 +44,10 @@ impl Client {
         match answer? {
             (revision, Some(Reply::BucketAccess(found))) => Ok(self.keep_view(*found, None, revision, asked)),
             (revision, Some(Reply::BucketWithWebsite(found, website))) => Ok(self.keep_view(*found, Some(website), revision, asked)),
+            (revision, Some(Reply::BucketWithReplication(mut found, website, replication))) => {
+                found.1.replication = Some(*replication);
+                Ok(self.keep_view(*found, website, revision, asked))
+            }
             (_, Some(other)) => Err(unexpected(&other)),
             // Nothing was set at that revision. If something is by now, the view is older than the change, and is fetched again.
             (revision, None) => {
@@ -86,7 +90,7 @@ impl Client {
 
     /// Replace one setting of the live bucket `id`. [Requires level 2](Self::require_level); see also [`refusals`](crate::refusals).
     ///
-    /// Lock, encryption and notification take a new attempt. The caller gives all three to every partition under it, and then calls
+    /// Lock, encryption, notification and replication take a new attempt. The caller gives them all to every partition under it, then calls
     /// [`finish_spreading`](Self::finish_spreading). Until then the bucket is [unfinished](Self::unfinished_buckets).
     pub async fn set_bucket_access(&self, name: &str, id: BucketId, mut part: AccessPart, deadline: Instant) -> Result<BucketView, Error> {
         self.require_level(deadline).await?;
@@ -99,6 +103,10 @@ impl Client {
         match answer? {
             (revision, Reply::BucketAccess(set)) => Ok(self.keep_view(*set, None, revision, asked)),
             (revision, Reply::BucketWithWebsite(set, website)) => Ok(self.keep_view(*set, Some(website), revision, asked)),
+            (revision, Reply::BucketWithReplication(mut set, website, replication)) => {
+                set.1.replication = Some(*replication);
+                Ok(self.keep_view(*set, website, revision, asked))
+            }
             (_, other) => Err(applied_somehow(&other)),
         }
     }
@@ -144,6 +152,7 @@ impl Client {
     ) -> BucketView {
         // Twice, for the compiled policy.
         let bytes = VIEW_BYTES + 2 * wire::encode(&settings).len() + website.as_ref().map_or(0, Vec::len);
+        let bytes = bytes + settings.replication.as_ref().map_or(0, |replication| wire::encode(replication).len());
         let settings = BucketAccess { website, ..settings };
         let mut view = BucketView::new(bucket, settings, self.learn(standing).unconfirmed);
         let mut caches = self.caches();

@@ -4,6 +4,7 @@
 //! CreateBucket races with another CreateBucket or a DeleteBucket, one of them gets `StaleAttempt`.
 
 pub(crate) mod access_row;
+pub(crate) mod replication_row;
 pub mod settings;
 
 use super::{Counters, Verdict, decode_row, map};
@@ -149,6 +150,9 @@ pub(super) fn begin_set_versioning(
         Some(Versioning::Unversioned) => return Err(Error::Refused("versioning cannot be unset".into())),
         Some(Versioning::Suspended) if access_row::find(rows, name).lock.is_some() => {
             return Err(Error::Refused(refusals::LOCK_NEEDS_VERSIONING.into()));
+        }
+        Some(Versioning::Suspended) if access_row::find(rows, name).replication.is_some_and(|set| set.needs_versioning()) => {
+            return Err(Error::Refused(refusals::REPLICATION_NEEDS_VERSIONING.into()));
         }
         Some(versioning) => Some(versioning),
         None if bucket.setting.is_none() => return Ok(Verdict::Unchanged(Reply::Bucket(bucket))),

@@ -7,8 +7,9 @@ use crate::Error;
 use crate::accounts::{Account, KeyOwner, User};
 use crate::commands::{LEVEL_2, LEVEL_3, Reply};
 use crate::directory::{EncodedRow, KEY_BYTES_MAX, ROW_BYTES_MAX, Writes, key};
+use crate::imported_keys::ImportedSecret;
 use crate::roles::KeyMark;
-use crate::rows::SALT_BYTES;
+use crate::rows::{Identity, SALT_BYTES};
 use access::Incarnation;
 use consensus::RowsMut;
 
@@ -77,9 +78,35 @@ pub(super) fn issue_key(
     }
 }
 
+/// Store an imported identity together with its secret key and the rows that say whose it is.
+pub(super) fn import_key(rows: &mut RowsMut<'_>, counters: &Counters, identity: Identity, writes: Writes) -> Result<Verdict, Error> {
+    check(rows, &writes)?;
+    match identities::insert(rows, identity)? {
+        Verdict::Changed(reply) => Ok(write(rows, counters, writes, reply)),
+        repeated @ Verdict::Unchanged(_) => Ok(repeated),
+    }
+}
+
+/// Begin an identity's next generation, whose secret key is derived even if the last one was imported.
+pub(super) fn rotate_key(rows: &mut RowsMut<'_>, counters: &Counters, access_key: &str, salt: [u8; SALT_BYTES]) -> Result<Verdict, Error> {
+    let verdict = identities::rotate(rows, access_key, salt)?;
+    if matches!(verdict, Verdict::Changed(_)) {
+        remove_imported_secret(rows, counters, access_key);
+    }
+    Ok(verdict)
+}
+
+fn remove_imported_secret(rows: &mut RowsMut<'_>, counters: &Counters, access_key: &str) {
+    // Below level 6 there is none, and nothing may be written that an older replica does not write.
+    if tables::find::<ImportedSecret>(rows, access_key).is_some() {
+        tables::write(rows, counters, &key::<ImportedSecret>(access_key), None);
+    }
+}
+
 /// Remove an identity with its mark, and its user if that has no other key and does not outlive it.
 pub(super) fn remove_key(rows: &mut RowsMut<'_>, counters: &Counters, access_key: &str) -> Result<Verdict, Error> {
     let verdict = identities::remove(rows, access_key)?;
+    remove_imported_secret(rows, counters, access_key);
     let Some(owner) = tables::find::<KeyOwner>(rows, access_key) else { return Ok(verdict) };
     tables::write(rows, counters, &key::<KeyOwner>(access_key), None);
     if tables::find::<KeyMark>(rows, access_key).is_some() {
@@ -105,6 +132,9 @@ fn check(rows: &RowsMut<'_>, writes: &Writes) -> Result<(), Error> {
     for (name, value) in &writes.rows {
         if name.len() > KEY_BYTES_MAX || value.as_ref().is_some_and(|value| value.0.len() > ROW_BYTES_MAX) {
             return Err(Error::Refused("a row of the directory has at most 128 KiB, and its name 512 bytes".into()));
+        }
+        if value.is_none() {
+            buckets::replication_row::check_removal(rows, name, |bucket| buckets::access_row::find(rows, bucket).spreading)?;
         }
         let removed_account = name.strip_prefix(&key::<Account>("")).filter(|_| value.is_none());
         if let Some(bucket) = removed_account.and_then(|account| buckets::first_of(rows, account)) {

@@ -51,6 +51,11 @@ pub(super) fn find<R: Row>(rows: &RowsMut<'_>, name: &str) -> Option<R> {
     wire::decode(&stored.value.0).ok()
 }
 
+/// The revision that wrote the row with this key of the directory.
+pub(super) fn revision(rows: &RowsMut<'_>, name: &str) -> Option<u64> {
+    decode_row::<StoredRow>(rows.get(&key(name))).map(|stored| stored.revision)
+}
+
 /// The standing and, unless it was last edited at `known`, the key and revision of every row.
 pub(super) fn query_index(rows: &Rows<'_>, known: Option<u64>) -> Reply {
     let standing = query_standing(rows);

@@ -75,7 +75,7 @@ pub(super) fn row() -> &'static [u8] {
 }
 
 /// The one in the middle; of an even number the lower one, which leaves a minority on either side of it, too.
-fn median(mut shown: Vec<u64>) -> u64 {
+pub(crate) fn median(mut shown: Vec<u64>) -> u64 {
     shown.sort_unstable();
     shown[(shown.len() - 1) / 2]
 }

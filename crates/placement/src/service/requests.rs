@@ -114,6 +114,10 @@ impl RootLeader {
             LeaderRequest::NotFilled { volume, attempt, refusal } => {
                 self.not_filled(volume, attempt, &refusal, deadline).await.map(|()| LeaderReply::Done)
             }
+            LeaderRequest::MajorityClock => {
+                let clocks = self.voters_clocks().map(|clocks| clocks.into_iter().map(|(_, shown)| shown.unwrap_or(0)).collect());
+                Ok(LeaderReply::MajorityClock(clocks.map_or(0, crate::root::time::median)))
+            }
             LeaderRequest::Movement => self.movement(deadline).await.map(LeaderReply::Movement),
             LeaderRequest::Silence { node } => Ok(LeaderReply::Silence(self.state().liveness.unheard(node))),
             LeaderRequest::LeftOn { drive } => Ok(LeaderReply::Left(self.state().healing.left_on(drive))),

@@ -5,6 +5,8 @@ mod bucket_tags;
 mod namesakes;
 mod owners;
 mod policies;
+mod replicas;
+mod replication;
 mod sessions;
 
 use crate::cluster::{Cluster, secret_keys};
@@ -27,6 +29,8 @@ struct Site {
     bob: Person,
     nobody: Person,
     placement: placement::Client,
+    metadata: metadata::Client,
+    clock_lag_ms: Arc<std::sync::atomic::AtomicU64>,
     _server: Task<()>,
 }
 
@@ -44,7 +48,7 @@ fn later() -> Instant {
 impl Site {
     async fn start() -> Site {
         let cluster = Cluster::start().await;
-        let placement = cluster.placement.clone();
+        let (placement, metadata, clock_lag_ms) = (cluster.placement.clone(), cluster.metadata.clone(), cluster.clock_lag_ms.clone());
         let identities = Identities::new(Identity::new("key", "secret"), placement.clone(), secret_keys());
         let gate = Gate { identities, region: "us-east-1".into(), hosts: Hosts::default(), presigned_v2: true };
         let listener = TcpListener::bind("127.0.0.1:0".parse().unwrap()).await.unwrap();
@@ -61,7 +65,7 @@ impl Site {
         };
         let (ann, bob) = (root("ann").await, root("bob").await);
         let nobody = Person { client, auth: Auth::Anonymous, account: AccountId(0), canonical_id: String::new() };
-        Site { ann, bob, nobody, placement, _server }
+        Site { ann, bob, nobody, placement, metadata, clock_lag_ms, _server }
     }
 
     /// A user of ann's account, with a policy of these statements if there are any.

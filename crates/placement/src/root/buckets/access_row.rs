@@ -1,12 +1,14 @@
-//! The row with a bucket's [`BucketAccess`]. A bucket without one has the default. Its website has a second row.
+//! The row with a bucket's [`BucketAccess`]. A bucket without one has the default. Its website and its replication have rows of their own.
 //!
 //! Always holds: the row is written by the command that begins the bucket, and goes with it. Object lock implies enabled versioning, and
 //! `BucketOwnerEnforced` an ACL without grants to others.
 
+use super::replication_row;
 use crate::accounts::Account;
 use crate::bucket_access::{AccessPart, BucketAccess, refusals};
 use crate::commands::{LEVEL_4, Reply};
 use crate::directory::ClusterStanding;
+use crate::replication::BucketReplication;
 use crate::root::{Counters, Verdict, buckets, decode_row, tables};
 use crate::{Bucket, BucketState, Error};
 use access::AccountId;
@@ -62,7 +64,12 @@ pub(crate) fn set(rows: &mut RowsMut<'_>, counters: &mut Counters, name: &str, i
         return Err(Error::Refused(refusals::LOCK_NEEDS_VERSIONING.into()));
     }
     let (mut settings, is_spread) = (find(rows, name), part.is_spread());
-    settings.set(part);
+    if let AccessPart::Replication { seed, change } = part {
+        let known = settings.replication.take().unwrap_or(BucketReplication { seed, ..BucketReplication::default() });
+        settings.replication = Some(replication_row::changed(rows, known, change, is_versioned)?);
+    } else {
+        settings.set(part);
+    }
     check_acl(&settings, AccountId::of_bucket_owner(&bucket.owner))?;
     if is_spread {
         counters.attempt += 1;
@@ -93,19 +100,25 @@ pub(crate) fn query(rows: &Rows<'_>, name: &str) -> Result<Reply, Error> {
 }
 
 fn reply(bucket: Bucket, mut settings: BucketAccess, standing: ClusterStanding) -> Reply {
-    match settings.website.take() {
-        Some(website) => Reply::BucketWithWebsite(Box::new((bucket, settings, standing)), website),
-        None => Reply::BucketAccess(Box::new((bucket, settings, standing))),
+    match (settings.website.take(), settings.replication.take()) {
+        (website, Some(ranked)) => Reply::BucketWithReplication(Box::new((bucket, settings, standing)), website, Box::new(ranked)),
+        (Some(website), None) => Reply::BucketWithWebsite(Box::new((bucket, settings, standing)), website),
+        (None, None) => Reply::BucketAccess(Box::new((bucket, settings, standing))),
     }
 }
 
-pub(super) fn find(rows: &RowsMut<'_>, name: &str) -> BucketAccess {
-    BucketAccess { website: decode_row(rows.get(&website_key(name))), ..decode_row(rows.get(&key(name))).unwrap_or_default() }
+pub(crate) fn find(rows: &RowsMut<'_>, name: &str) -> BucketAccess {
+    assemble(name, |key| rows.get(key))
 }
 
 /// [`find`] within a query.
 pub(super) fn find_in(rows: &Rows<'_>, name: &str) -> BucketAccess {
-    BucketAccess { website: decode_row(rows.get(&website_key(name))), ..decode_row(rows.get(&key(name))).unwrap_or_default() }
+    assemble(name, |key| rows.get(key))
+}
+
+fn assemble(name: &str, get: impl Fn(&[u8]) -> Option<bytes::Bytes>) -> BucketAccess {
+    let (website, replication) = (decode_row(get(&website_key(name))), decode_row(get(&replication_row::key(name))));
+    BucketAccess { website, replication, ..decode_row(get(&key(name))).unwrap_or_default() }
 }
 
 /// The default takes no row. So below level 2 this writes nothing, as replicas of older releases do.
@@ -120,6 +133,7 @@ pub(super) fn store(rows: &mut RowsMut<'_>, name: &str, settings: &BucketAccess)
     } else if rows.get(&website_key(name)).is_some() {
         rows.remove(&website_key(name));
     }
+    replication_row::store(rows, name, settings.replication.as_ref());
 }
 
 fn check_acl(settings: &BucketAccess, owner: AccountId) -> Result<(), Error> {

@@ -1,0 +1,89 @@
+//! Changes of a bucket's replication setting. They [spread](super::spreading) like object lock: the root group stores them first, and any
+//! gateway finishes one whose caller died.
+//!
+//! Always holds: a partition is versioned and ranked before it gets rules.
+
+use super::{Steps, reference, soon};
+use crate::error;
+use crate::replication::configuration::rules_of;
+use placement::level::LEVEL_6;
+use placement::replication::{AcceptedSender, ReplicationChange, SenderKind};
+use placement::{AccessPart, Bucket, BucketAccess};
+use runtime::time::Instant;
+use s3s::S3Result;
+
+/// Why a bucket's accepted keys were not changed, or may not be.
+#[derive(Debug, thiserror::Error)]
+pub enum SettingError {
+    #[error("replication and imports need every node to run this release: {0}")]
+    Level(placement::Error),
+    #[error(transparent)]
+    Root(#[from] placement::Error),
+    #[error(
+        "the change is stored, but has not reached all partitions of the bucket. A gateway will complete it; repeat the command to be sure"
+    )]
+    Unfinished,
+}
+
+/// Let `access_key` write replicas or imported versions into `bucket`, where policies allow it to write. The bucket is ranked from then on.
+/// Safe to repeat. Refused for replicas unless versioning is enabled, and for imports after [`finish_import`].
+pub async fn accept(
+    placement: &placement::Client,
+    metadata: &metadata::Client,
+    bucket: &str,
+    access_key: &str,
+    kind: SenderKind,
+) -> Result<(), SettingError> {
+    let sender = AcceptedSender { access_key: access_key.to_owned(), kind };
+    apply(placement, metadata, &*placement.bucket_now(bucket, soon()).await?, ReplicationChange::Accept(sender)).await
+}
+
+/// Undo [`accept`]. Returns whether the key was accepted. Its versions stay.
+pub async fn withdraw(
+    placement: &placement::Client,
+    metadata: &metadata::Client,
+    bucket: &str,
+    access_key: &str,
+) -> Result<bool, SettingError> {
+    let view = placement.bucket_view_now(bucket, soon()).await?;
+    let Some(replication) = &view.access.replication else { return Ok(false) };
+    apply(placement, metadata, &view.bucket, ReplicationChange::Withdraw { access_key: access_key.to_owned() }).await?;
+    Ok(replication.senders.iter().any(|sender| sender.access_key == access_key))
+}
+
+/// End the import into `bucket` for good. Safe to repeat.
+pub async fn finish_import(placement: &placement::Client, metadata: &metadata::Client, bucket: &str) -> Result<(), SettingError> {
+    apply(placement, metadata, &*placement.bucket_now(bucket, soon()).await?, ReplicationChange::FinishImport).await
+}
+
+async fn apply(
+    placement: &placement::Client,
+    metadata: &metadata::Client,
+    bucket: &Bucket,
+    change: ReplicationChange,
+) -> Result<(), SettingError> {
+    placement.require_level_of(LEVEL_6, soon()).await.map_err(SettingError::Level)?;
+    let view = placement.set_bucket_access(&bucket.name, bucket.id, part_of(change), soon()).await?;
+    let steps = Steps { placement: placement.clone(), metadata: metadata.clone() };
+    steps.finish_spreading(view).await.map_err(|_| SettingError::Unfinished)
+}
+
+/// `change`, with a seed in case it is the bucket's first.
+pub(crate) fn part_of(change: ReplicationChange) -> AccessPart {
+    AccessPart::Replication { seed: runtime::entropy::u64(), change }
+}
+
+impl Steps {
+    /// Give every partition its ranking and its rules, under the attempt of `bucket`.
+    pub(super) async fn send_replication(&self, bucket: &Bucket, access: &BucketAccess, deadline: Instant) -> S3Result<()> {
+        let Some(replication) = &access.replication else { return Ok(()) };
+        let (partitions, attempt, rules) = (reference(bucket), bucket.attempt, rules_of(access)?);
+        if replication.needs_versioning() {
+            // A suspension that was overtaken may have reached some of them.
+            self.metadata.set_versioning(&partitions, attempt, bucket.versioning, deadline).await.map_err(error::of_metadata)?;
+        }
+        let accepts = !replication.senders.is_empty();
+        self.metadata.set_ranked(&partitions, attempt, replication.seed, accepts, deadline).await.map_err(error::of_metadata)?;
+        self.metadata.set_replication_rules(&partitions, attempt, &rules, deadline).await.map_err(error::of_metadata)
+    }
+}

@@ -1,0 +1,7 @@
+//! Bucket replication: its configuration, the keys that a bucket accepts replicas from, and the worker that sends versions.
+
+pub(crate) mod clock;
+pub(crate) mod configuration;
+
+pub use crate::buckets::replication::{SettingError, accept, finish_import, withdraw};
+pub use configuration::rules_of;

@@ -1,0 +1,32 @@
+//! Client calls for buckets that replicate. [`Client::set_bucket_access`] changes their setting.
+
+use super::Client;
+use crate::commands::{Query, Reply, unexpected};
+use crate::leader::{LeaderReply, LeaderRequest};
+use crate::replication::BucketReplication;
+use crate::{Bucket, Error};
+use runtime::time::Instant;
+
+impl Client {
+    /// All buckets that have remotes or accepted keys, by name. Their encoded rules are left out.
+    pub async fn replicated_buckets(&self, deadline: Instant) -> Result<Vec<(Bucket, BucketReplication)>, Error> {
+        let mut all: Vec<(Bucket, BucketReplication)> = Vec::new();
+        loop {
+            let after = all.last().map(|(bucket, _)| bucket.name.clone()).unwrap_or_default();
+            match self.query_if_known(Query::ReplicatedBuckets { after }, deadline).await?.1 {
+                Some(Reply::ReplicatedBuckets(page)) if !page.is_empty() => all.extend(page),
+                Some(Reply::ReplicatedBuckets(_)) | None => return Ok(all),
+                Some(other) => return Err(unexpected(&other)),
+            }
+        }
+    }
+
+    /// A time that the clocks of most root voters have reached, in milliseconds since 1970; 0 unless most were heard lately. Unlike cluster
+    /// time it does not lag after an outage, and it may go back. Needs level 6.
+    pub async fn majority_clock_ms(&self, deadline: Instant) -> Result<u64, Error> {
+        match self.inner.leader.ask(&LeaderRequest::MajorityClock, deadline).await? {
+            LeaderReply::MajorityClock(clock_ms) => Ok(clock_ms),
+            other => Err(Error::Malformed(format!("unexpected answer {other:?}"))),
+        }
+    }
+}
