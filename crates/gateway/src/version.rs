@@ -1,32 +1,50 @@
-//! Version ids as clients see them: `null`, or 32 lower-case hex digits that hold the bucket's incarnation and the write's revision. They
-//! are opaque. An id from a deleted bucket matches nothing in a new bucket of the same name.
+//! Version ids as clients see them: `null`, or the 32 hex digits of a [`RankedId`]. They are opaque. An id from a deleted bucket matches
+//! nothing in a new bucket of the same name.
+//!
+//! Requests may also give the id that an imported version had in another store. Only the partition knows whether the bucket can have such.
 
-use crate::details::invalid_argument;
+use crate::details::{self, invalid_argument};
 use http::HeaderMap;
 use http::header::{HeaderName, HeaderValue};
-use protocol::{BucketId, Revision, VersionId};
-use s3s::S3Result;
+use protocol::{BucketId, RankedId, Revision, VersionId};
+use s3s::{S3Error, S3Result};
+use std::fmt;
 
 const VERSION: HeaderName = HeaderName::from_static("x-amz-version-id");
 const DELETE_MARKER: HeaderName = HeaderName::from_static("x-amz-delete-marker");
 
-/// Matches no version: revisions start at 1.
-const NOWHERE: VersionId = VersionId::Numbered(Revision(0));
+/// S3's message for an id that no version can have.
+pub const INVALID: &str = "Invalid version id specified";
+/// The longest id of another store that a request may give.
+const FOREIGN_BYTES_MAX: usize = 128;
 
-/// A version as a request names it.
+/// A version as a request names it. `Display` gives the request's text.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum RequestedVersion {
     Null,
-    Of(BucketId, Revision),
+    Of(RankedId),
+    /// Visible ASCII characters, padded with zeros.
+    Foreign([u8; FOREIGN_BYTES_MAX]),
 }
 
 impl RequestedVersion {
-    /// The version in this incarnation of the bucket. An id from another incarnation gives one that cannot exist.
+    /// The version in this incarnation of the bucket.
     pub fn within(self, bucket: BucketId) -> VersionId {
         match self {
             RequestedVersion::Null => VersionId::Null,
-            RequestedVersion::Of(of, revision) if of == bucket => VersionId::Numbered(revision),
-            RequestedVersion::Of(..) => NOWHERE,
+            RequestedVersion::Of(id) if id.is_old() && id.name == bucket.0 => VersionId::Numbered(Revision(id.rank)),
+            RequestedVersion::Of(id) => VersionId::Ranked(id),
+            RequestedVersion::Foreign(_) => VersionId::Alias(metadata::alias_of(&self.to_string())),
+        }
+    }
+}
+
+impl fmt::Display for RequestedVersion {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            RequestedVersion::Null => f.write_str("null"),
+            RequestedVersion::Of(id) => write!(f, "{id}"),
+            RequestedVersion::Foreign(text) => f.write_str(String::from_utf8_lossy(text).trim_end_matches('\0')),
         }
     }
 }
@@ -42,30 +60,36 @@ pub fn named_as(parameter: &str, text: Option<&str>) -> S3Result<Option<Requeste
     if text == "null" {
         return Ok(Some(RequestedVersion::Null));
     }
-    let is_ours = text.len() == 32 && text.bytes().all(|byte| byte.is_ascii_digit() || (b'a'..=b'f').contains(&byte));
-    let number = |text: Option<&str>| text.and_then(|text| u64::from_str_radix(text, 16).ok());
-    match (number(text.get(..16)), number(text.get(16..))) {
-        (Some(bucket), Some(revision)) if is_ours => Ok(Some(RequestedVersion::Of(BucketId(bucket), Revision(revision)))),
-        _ => Err(invalid_argument(parameter, text, "Invalid version id specified")),
+    if let Some(id) = RankedId::parse(text) {
+        return Ok(Some(RequestedVersion::Of(id)));
+    }
+    if !(1..=FOREIGN_BYTES_MAX).contains(&text.len()) || !text.bytes().all(|byte| byte.is_ascii_graphic()) {
+        return Err(invalid_argument(parameter, text, INVALID));
+    }
+    let mut padded = [0; FOREIGN_BYTES_MAX];
+    padded[..text.len()].copy_from_slice(text.as_bytes());
+    Ok(Some(RequestedVersion::Foreign(padded)))
+}
+
+/// Adds the parameter and its value to `error`, if the partition found the id invalid.
+pub fn explain(error: S3Error, parameter: &str, named: Option<RequestedVersion>) -> S3Error {
+    match named.filter(|_| error.message() == Some(INVALID)) {
+        Some(named) => details::with(error, &[("ArgumentName", parameter), ("ArgumentValue", &named.to_string())]),
+        None => error,
     }
 }
 
 /// The id as clients see it.
 pub fn shown(bucket: BucketId, id: VersionId) -> String {
     match id {
-        VersionId::Null => "null".into(),
-        VersionId::Numbered(revision) => place(bucket, revision),
+        VersionId::Numbered(revision) => RankedId::of_revision(bucket, revision).to_string(),
+        VersionId::Null | VersionId::Ranked(_) | VersionId::Alias(_) => id.to_string(),
     }
 }
 
 /// The id in the reply to a write. As in S3, there is none for a null version.
 pub fn made(bucket: BucketId, id: Option<VersionId>) -> Option<String> {
     id.filter(|id| *id != VersionId::Null).map(|id| shown(bucket, id))
-}
-
-/// The marker that continues a listing after this version, even if it is the null version.
-pub fn place(bucket: BucketId, revision: Revision) -> String {
-    format!("{:016x}{:016x}", bucket.0, revision.0)
 }
 
 /// The reply headers for a version: whether it is a delete marker, and its id if clients see one.
@@ -75,7 +99,7 @@ pub fn headers(marker: bool, id: Option<&str>) -> HeaderMap {
         headers.insert(DELETE_MARKER, HeaderValue::from_static("true"));
     }
     if let Some(id) = id {
-        headers.insert(VERSION, HeaderValue::try_from(id).expect("hex digits, or null"));
+        headers.insert(VERSION, HeaderValue::try_from(id).expect("visible ASCII"));
     }
     headers
 }
@@ -90,31 +114,34 @@ mod tests {
         let bucket = BucketId(7);
         assert_eq!(shown(bucket, VersionId::Null), "null");
         assert_eq!(shown(bucket, VersionId::Numbered(Revision(300))), "0000000000000007000000000000012c");
-        assert_eq!(named(Some("0000000000000007000000000000012c")).unwrap(), Some(RequestedVersion::Of(bucket, Revision(300))));
+        assert_eq!(named(Some("0000000000000007000000000000012c")).unwrap(), Some(RequestedVersion::Of(RankedId { name: 7, rank: 300 })));
         assert_eq!(named(Some("null")).unwrap(), Some(RequestedVersion::Null));
         assert_eq!(named(None).unwrap(), None);
     }
 
     #[test]
-    fn what_we_never_gave_is_refused() {
-        for text in
-            ["", "Null", "1", "0000000000000007000000000000012C", "+000000000000007000000000000012c", &"0".repeat(33), &"é".repeat(16)]
-        {
+    fn other_texts_are_aliases_or_refused() {
+        for text in ["Null", "1", "0000000000000007000000000000012C", "+000000000000007000000000000012c", &"0".repeat(128)] {
+            let foreign = named(Some(text)).unwrap().unwrap();
+            assert_eq!((foreign.to_string(), foreign.within(BucketId(7))), (text.to_owned(), VersionId::Alias(metadata::alias_of(text))));
+        }
+        for text in ["", "a b", "a\0", &"0".repeat(129), &"é".repeat(16)] {
             assert!(named(Some(text)).is_err(), "{text}");
         }
     }
 
     #[test]
-    fn an_id_of_a_former_bucket_names_nothing() {
-        assert_eq!(RequestedVersion::Of(BucketId(7), Revision(3)).within(BucketId(7)), VersionId::Numbered(Revision(3)));
-        assert_eq!(RequestedVersion::Of(BucketId(6), Revision(3)).within(BucketId(7)), VersionId::Numbered(Revision(0)));
+    fn an_id_of_a_former_bucket_keeps_its_incarnation() {
+        let id = RankedId { name: 7, rank: 3 };
+        assert_eq!(RequestedVersion::Of(id).within(BucketId(7)), VersionId::Numbered(Revision(3)));
+        assert_eq!(RequestedVersion::Of(id).within(BucketId(8)), VersionId::Ranked(id));
         assert_eq!(RequestedVersion::Null.within(BucketId(7)), VersionId::Null);
     }
 
     quickcheck! {
-        fn ids_come_back(bucket: u64, revision: u64) -> bool {
-            let (bucket, revision) = (BucketId(bucket), Revision(revision));
-            named(Some(&shown(bucket, VersionId::Numbered(revision)))).unwrap() == Some(RequestedVersion::Of(bucket, revision))
+        fn ids_come_back(bucket: u64, name: u64, rank: u64) -> bool {
+            let id = RequestedVersion::Of(RankedId { name, rank });
+            [bucket, name].map(BucketId).into_iter().all(|bucket| named(Some(&shown(bucket, id.within(bucket)))).unwrap() == Some(id))
         }
 
         fn any_text_is_parsed_without_panic(text: String) -> bool {

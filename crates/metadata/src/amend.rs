@@ -7,6 +7,7 @@ use consensus::RowsMut;
 use protocol::{BucketId, Record, Version, VersionId};
 use runtime::probe;
 
+use crate::replication::{self, VersionChange};
 use crate::rows::{next_revision, write_with};
 use crate::{Error, Extra, LockChange, TaggedVersion, Terms, bucket, keys, protection, versions};
 
@@ -21,18 +22,24 @@ pub(crate) fn version(
     let row = bucket::writable(rows, bucket, key)?;
     let (mut extra, mut record) = match (versions::chosen(rows, bucket, key, version)?, version) {
         (Some((extra, Version::Object(record))), _) => (extra, record),
-        (Some((_, Version::Marker(marker))), _) => {
+        (Some((extra, Version::Marker(marker))), _) => {
             probe!("tags-of-a-delete-marker");
-            return Err(Error::Marked(marker));
+            let ranked = extra.ranked.filter(|_| !marker.null);
+            return Err(ranked.map_or(Error::Marked(marker), |facts| Error::RankedMarked(marker, facts.id)));
         }
         (None, Some(_)) => return Err(Error::NoSuchVersion),
         (None, None) => return Err(Error::NoSuchKey),
     };
+    let replicated = (extra.tags_rank(), extra.lock);
     change(&mut record, &mut extra)?;
     let revision = next_revision(rows)?;
     let version = Version::Object(record);
-    write_with(rows, &keys::object(bucket, key, version.revision()), &extra, &version);
-    Ok(TaggedVersion { revision, version: versions::shown(&row, &version) })
+    let own = keys::version(bucket, key, extra.ranked_id(bucket, version.revision()));
+    write_with(rows, &own, &extra, &version);
+    if replicated != (extra.tags_rank(), extra.lock) {
+        replication::note(rows, bucket, &own, VersionChange::Amended)?;
+    }
+    Ok(TaggedVersion { revision, version: versions::shown(&row, &extra, &version) })
 }
 
 /// Replace owner and grants.

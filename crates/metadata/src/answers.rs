@@ -72,7 +72,7 @@ impl WithExtra for ListedVersion {
     fn extras(&mut self) -> impl Iterator<Item = &mut Extra> {
         let extra = match self {
             ListedVersion::Object { extra, .. } => Some(extra),
-            ListedVersion::Marker { .. } | ListedVersion::Prefix(_) => None,
+            ListedVersion::Marker { .. } | ListedVersion::RankedMarker { .. } | ListedVersion::Prefix(_) => None,
         };
         extra.into_iter()
     }

@@ -5,6 +5,7 @@
 
 mod amend;
 mod events;
+mod ranks;
 mod uploads;
 mod usage;
 
@@ -23,7 +24,7 @@ use std::time::Duration;
 
 use crate::answers::{self, WithExtra};
 use crate::commands::{self, Command, Page, Query, Reply, VERSION_3};
-use crate::error::UNKNOWN_COMMAND;
+use crate::error::{UNKNOWN_COMMAND, UNKNOWN_QUERY};
 use crate::replies::{answer_of, reading_by, reading_of};
 use crate::rows::Share;
 use crate::session::Sessions;
@@ -207,7 +208,12 @@ impl Client {
         deadline: Instant,
     ) -> Result<(FoundVersion, Revision), Error> {
         let group = partition_of(bucket, key)?;
-        self.ask_seen(group, &Query::Get { bucket: bucket.id, key: key.to_string(), version }, deadline).await
+        let get = |version| Query::Get { bucket: bucket.id, key: key.to_string(), version };
+        let older = match (self.ask_seen(group, &get(version), deadline).await, version) {
+            (Err(Error::Malformed(why)), Some(id)) if why == UNKNOWN_QUERY => ranks::for_older_release(id)?,
+            (found, _) => return found,
+        };
+        self.ask_seen(group, &get(Some(older)), deadline).await
     }
 
     /// Where the version of that name stands among those of its key; `None`: there is no such null version.
@@ -256,19 +262,8 @@ impl Client {
 
     /// One page of versions and markers, merged as [`Client::list`] does; each key's lie in one partition.
     pub async fn list_versions(&self, bucket: &BucketRef, query: VersionQuery, deadline: Instant) -> Result<VersionPage, Error> {
-        let max = capped(query.max);
-        check_partitions(bucket)?;
-        let page = merge::page(bucket.partitions.len(), max, enough(deadline), |index, position, count| {
-            let mut query = VersionQuery { max: count, ..query.clone() };
-            if let Some((name, place)) = position.after {
-                query.after_key = Some(name);
-                // Newer ones come first, so places count downwards.
-                query.after_version = place.map(|place| Revision(!u64::try_from(place).expect("made of a revision")));
-            }
-            self.asked(bucket.partitions[index], Query::ListVersions { bucket: bucket.id, query }, deadline)
-        })
-        .await?;
-        Ok(VersionPage { entries: page.entries, truncated: page.truncated })
+        let after = query.after_version.map(VersionId::Numbered);
+        self.list_versions_after(bucket, query, after, deadline).await
     }
 
     /// Fence `writer` in one partition: later commits of a new blob with a counter up to `up_to` get [`Error::Settled`]. Returns which of
@@ -308,7 +303,7 @@ impl Client {
     }
 
     /// One command to each partition at once. Waits for all of them, also when one fails: none is abandoned.
-    async fn everywhere<T: DeserializeOwned>(
+    pub(crate) async fn everywhere<T: DeserializeOwned>(
         &self,
         bucket: &BucketRef,
         deadline: Instant,
@@ -355,7 +350,8 @@ impl Client {
 
     /// What the partition answered.
     async fn answer<T: DeserializeOwned>(&self, group: GroupId, command: &Command, wait: Wait) -> Result<Reply<T>, Error> {
-        let encoded = Bytes::from(commands::encode(self.terms.as_deref().unwrap_or(&Terms::default()), command));
+        let encode = |command: &Command| Bytes::from(commands::encode(self.terms.as_deref().unwrap_or(&Terms::default()), command));
+        let mut encoded = encode(command);
         if encoded.len() > protocol::limits::COMMAND_BYTES_MAX {
             return Err(Error::Malformed("the command is larger than 2 MiB".into()));
         }
@@ -367,6 +363,13 @@ impl Client {
             match self.send(group, &encoded, wait).await? {
                 Reply { result: Err(Error::Malformed(why)), .. } if why == UNKNOWN_COMMAND => {}
                 reply => return Ok(reply),
+            }
+            let mut older = command.clone();
+            if let Some(id) = older.version_id_mut() {
+                *id = ranks::for_older_release(*id)?;
+            }
+            if std::mem::replace(&mut encoded, encode(&older)) != encoded {
+                continue;
             }
             if runtime::time::now() + 2 * ASK_PAUSE >= until {
                 return Err(Error::OlderRelease);
@@ -415,7 +418,7 @@ impl Client {
 }
 
 /// The partition that holds `key`.
-fn partition_of(bucket: &BucketRef, key: &str) -> Result<GroupId, Error> {
+pub(crate) fn partition_of(bucket: &BucketRef, key: &str) -> Result<GroupId, Error> {
     check_partitions(bucket)?;
     let index = key_hash(bucket.id, key) % bucket.partitions.len() as u64;
     Ok(bucket.partitions[usize::try_from(index).expect("less than a length")])

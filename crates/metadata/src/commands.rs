@@ -2,8 +2,8 @@
 
 use protocol::record::Headers;
 use protocol::{
-    BlobId, BlobRef, BucketId, Checksum, ChecksumKind, ClassName, Home, Lifecycle, Record, Revision, UploadId, VersionId, Versioning,
-    WriterId,
+    BlobId, BlobRef, BucketId, Checksum, ChecksumKind, ClassName, Home, Lifecycle, RankedId, Record, Revision, UploadId, VersionId,
+    Versioning, WriterId,
 };
 use serde::{Deserialize, Serialize};
 
@@ -98,6 +98,14 @@ pub enum Command {
     Rebind(Rebind),
     /// Count up to `rows_max` rows, or 1000, of the buckets from `from` on that are older than usage rows. `()`
     SeedUsage { from: BucketId, rows_max: u32 },
+    /// Place or release the hold of a backup. `()`
+    Hold(crate::hold::HoldChange),
+    /// Change replication rules, links or tasks.
+    Replication(crate::replication::ReplicationCommand),
+    /// Make the bucket ranked, and say whether it takes replicas. `()`
+    SetRanked { bucket: BucketId, attempt: u64, seed: u64, accepts: bool },
+    /// Merge tags and lock into the version that [`Terms::replica`] names. [`crate::TaggedVersion`]
+    MergeReplica { bucket: BucketId, key: String, tags: Vec<(String, String)>, lock: crate::Lock },
 }
 
 /// Replaces blobs of one version or part, all or none. Refused with [`Error::Changed`] if the row is gone, has another class, or lacks
@@ -114,17 +122,43 @@ pub struct Rebind {
 impl Command {
     /// The first command version that knows it in the form `encoded`.
     pub(crate) fn version(&self, encoded: &[u8]) -> u32 {
+        let terms = prefixed::split::<Terms>(encoded).map(|(terms, _)| terms).unwrap_or_default();
         match self {
+            _ if terms.replica.is_some() || terms.extra.has_rank() => VERSION_5,
+            Command::SetRanked { .. } | Command::MergeReplica { .. } => VERSION_5,
+            Command::Delete { version, .. }
+            | Command::SetTags { version, .. }
+            | Command::SetAcl { version, .. }
+            | Command::SetLock { version, .. }
+            | Command::Restore { version, .. }
+                if matches!(version, Some(VersionId::Ranked(_) | VersionId::Alias(_))) =>
+            {
+                VERSION_5
+            }
+            Command::Replication(_) => VERSION_5,
+            Command::Hold(_) => VERSION_5,
             Command::LifecycleStep { .. } | Command::Restore { .. } | Command::EndOverdue { .. } => VERSION_4,
             Command::Rebind(_) => VERSION_4,
             Command::SeedUsage { .. } => VERSION_4,
             Command::SetLifecycle { lifecycle, .. } if lifecycle.has_transitions() => VERSION_4,
-            _ if prefixed::split::<Terms>(encoded).is_ok_and(|(terms, _)| terms.extra.has_class()) => VERSION_4,
+            _ if terms.extra.has_class() => VERSION_4,
             _ if prefixed::has_prefix(encoded) => VERSION_3,
             Command::SetProtection { .. } | Command::SetAcl { .. } | Command::SetLock { .. } => VERSION_3,
             Command::SetEventRules { .. } | Command::RemoveEvents { .. } | Command::Rewrap { .. } => VERSION_3,
             Command::DiscardUploads { .. } => VERSION_2,
             _ => 1,
+        }
+    }
+
+    /// The id of the version that it names, if any.
+    pub(crate) fn version_id_mut(&mut self) -> Option<&mut VersionId> {
+        match self {
+            Command::Delete { version, .. }
+            | Command::SetTags { version, .. }
+            | Command::SetAcl { version, .. }
+            | Command::SetLock { version, .. }
+            | Command::Restore { version, .. } => version.as_mut(),
+            _ => None,
         }
     }
 }
@@ -190,6 +224,16 @@ pub enum Query {
     UsageCounts { buckets: Vec<BucketId> },
     /// The next bucket that needs [`Command::SeedUsage`], with `true`, or where to look further. `Option<(BucketId, bool)>`
     UnseededUsage { from: BucketId },
+    /// [`crate::hold::Holds`]
+    Holds,
+    /// Read replication links or tasks.
+    Replication(crate::replication::ReplicationQuery),
+    /// [`Query::ListVersions`] with `after` in place of [`VersionQuery::after_version`].
+    ListVersionsAfter { bucket: BucketId, query: VersionQuery, after: RankedId },
+    /// Whether the bucket may hold versions that were written here without a rank. `bool`
+    HasOldRows { bucket: BucketId },
+    /// How requests name the version in a row of objects, if it is still there. `Option<VersionId>`
+    VersionIdAt { row: Vec<u8> },
 }
 
 /// What a partition answers to commands and queries alike.
@@ -248,10 +292,12 @@ impl Line for UploadLine {
 
 impl Line for ListedVersion {
     fn place(&self) -> (&str, Option<u128>) {
-        match self {
-            ListedVersion::Object { key, revision, .. } => (key, Some(u128::from(!revision.0))),
-            ListedVersion::Marker { key, marker, .. } => (key, Some(u128::from(!marker.revision.0))),
-            ListedVersion::Prefix(prefix) => (prefix, None),
-        }
+        // Newer versions come first. The name of an old id orders nothing, so any incarnation will do.
+        let place = self.version(BucketId(0)).map(|(_, _, facts)| u128::from(!facts.id.rank) << 64 | u128::from(facts.id.name));
+        let (ListedVersion::Object { key, .. }
+        | ListedVersion::Marker { key, .. }
+        | ListedVersion::RankedMarker { key, .. }
+        | ListedVersion::Prefix(key)) = self;
+        (key, place)
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! Replies are replicated state. So the order of the variants, and the texts that commands pass to `malformed`, must not change.
 
-use protocol::Marker;
+use protocol::{Marker, RankedId};
 use runtime::probe;
 use serde::{Deserialize, Serialize};
 
@@ -78,10 +78,22 @@ pub enum Error {
     NeedsOrigin,
     #[error("only a version of an archive class can be restored")]
     NotArchived,
+    /// [`Error::Marked`] for a marker with a rank.
+    #[error("a delete marker")]
+    RankedMarked(Marker, RankedId),
+    /// An alias in a bucket that is not ranked.
+    #[error("invalid version id")]
+    InvalidVersionId,
+    #[error("the bucket accepts no replicas, or its versioning does not allow this one")]
+    NotAccepting,
+    #[error("another version has the replica's id or place")]
+    ReplicaConflict,
 }
 
 /// The reply of every release to a command that it does not know.
 pub(crate) const UNKNOWN_COMMAND: &str = "the command does not decode";
+/// The same for a query.
+pub(crate) const UNKNOWN_QUERY: &str = "the query does not decode";
 
 pub(crate) fn malformed(why: &str) -> Error {
     Error::Malformed(why.to_string())

@@ -15,7 +15,7 @@ pub use queue::{Backlog, QueueSize};
 pub use rules::{EventRule, EventRules, KeyEnd, RULES_MAX};
 
 use consensus::RowsMut;
-use protocol::{BucketId, Revision, Version, VersionId, Versioning};
+use protocol::{BucketId, Revision, VersionId, Versioning};
 
 use crate::commands::VERSION_3;
 use crate::error::malformed;
@@ -100,7 +100,7 @@ pub(crate) fn rules_of(rows: &RowsMut<'_>, bucket: BucketId) -> Result<Option<Ev
 fn note(rows: &mut RowsMut<'_>, rules: &EventRules, origin: &Origin, change: &Change<'_>) -> Result<(), Error> {
     let Change { bucket, key, kind, version, revision } = *change;
     let Some(rule) = rules.rules.iter().find(|rule| rule.matches(kind, key)) else { return Ok(()) };
-    let found = if kind.is_removal() { None } else { versions::chosen(rows, bucket, key, version)?.map(|(_, found)| found) };
+    let found = if kind.is_removal() { None } else { versions::chosen(rows, bucket, key, version)? };
     let is_versioned = bucket::find(rows, bucket)?.is_some_and(|row| row.versioning != Versioning::Unversioned);
     let event = Event {
         revision,
@@ -109,8 +109,8 @@ fn note(rows: &mut RowsMut<'_>, rules: &EventRules, origin: &Origin, change: &Ch
         bucket,
         bucket_name: rules.bucket_name.clone(),
         key: key.to_owned(),
-        version: version.or(found.as_ref().map(Version::id)).filter(|_| is_versioned),
-        object: found.and_then(Version::record).map(|record| (record.bytes, record.etag)),
+        version: found.as_ref().map(|(extra, found)| extra.version_id(found)).or(version).filter(|_| is_versioned),
+        object: found.and_then(|(_, found)| found.record()).map(|record| (record.bytes, record.etag)),
         origin: origin.clone(),
     };
     queue::push(rows, &rule.target, &event)

@@ -4,10 +4,12 @@
 
 use access::{AccountId, Acl};
 use protocol::encryption::{Envelope, Salt};
-use protocol::{ClassName, Record, Revision};
+use protocol::{BucketId, ClassName, RankedId, Record, Revision, Version, VersionId};
 use serde::{Deserialize, Serialize, Serializer};
 
+use crate::events::Origin;
 use crate::lock::{Lock, Time};
+use crate::replication::ReplicationStatus;
 
 /// Extra facts of a version, an upload or a part. The default takes no byte: private to the bucket's owner, plain and unlocked.
 ///
@@ -29,6 +31,39 @@ pub struct Extra {
     pub class: ClassName,
     /// Only of a restored version of an archive class: the cluster time, in milliseconds since 1970, from which the restore may be ended.
     pub restored_until_ms: Option<u64>,
+    /// Of a version that was written, imported or tagged in a ranked bucket. The partition sets it.
+    pub ranked: Option<Box<RankFacts>>,
+    /// Only in the answer to a read of one version; never stored.
+    pub replication_status: Option<ReplicationStatus>,
+}
+
+/// What a ranked bucket knows of a version.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct RankFacts {
+    pub id: RankedId,
+    pub source: VersionSource,
+    /// The name in `id` is [`crate::alias_of`] the version's id in another store, and that id finds it.
+    pub has_alias: bool,
+    /// Orders the changes of its tags across clusters. 0: they were never changed.
+    pub tags_rank: u64,
+}
+
+impl RankFacts {
+    pub(crate) fn new(id: RankedId, source: VersionSource) -> RankFacts {
+        RankFacts { id, source, has_alias: false, tags_rank: 0 }
+    }
+}
+
+/// What wrote a version.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum VersionSource {
+    /// An S3 client of this cluster, or anything before the bucket was ranked.
+    Client,
+    /// A lifecycle rule: the version is a delete marker.
+    Expiry,
+    /// Another cluster's replication worker.
+    Replication,
+    Import,
 }
 
 /// The encoding of [`Extra`].
@@ -41,12 +76,16 @@ enum ExtraTail {
     Empty,
     Salt(Salt),
     WithClass(Option<Salt>, ClassName, Option<u64>),
+    WithRank(Option<Salt>, ClassName, Option<u64>, Option<RankFacts>, Option<ReplicationStatus>),
 }
 
 impl Serialize for Extra {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let Extra { acl, encryption, lock, initiator, salt, class, restored_until_ms } = self;
+        let Extra { acl, encryption, lock, initiator, salt, class, restored_until_ms, ranked, replication_status } = self;
         let tail = match *salt {
+            salt if self.has_rank() => {
+                ExtraTail::WithRank(salt, *class, *restored_until_ms, ranked.as_deref().copied(), *replication_status)
+            }
             salt if self.has_class() => ExtraTail::WithClass(salt, *class, *restored_until_ms),
             Some(salt) => ExtraTail::Salt(salt),
             None => ExtraTail::Empty,
@@ -57,16 +96,65 @@ impl Serialize for Extra {
 
 impl From<StoredExtra> for Extra {
     fn from(StoredExtra(acl, encryption, lock, initiator, tail): StoredExtra) -> Extra {
-        let (salt, class, restored_until_ms) = match tail {
-            ExtraTail::Empty => (None, ClassName::Standard, None),
-            ExtraTail::Salt(salt) => (Some(salt), ClassName::Standard, None),
-            ExtraTail::WithClass(salt, class, restored_until_ms) => (salt, class, restored_until_ms),
-        };
-        Extra { acl, encryption, lock, initiator, salt, class, restored_until_ms }
+        let extra = Extra { acl, encryption, lock, initiator, ..Extra::default() };
+        match tail {
+            ExtraTail::Empty => extra,
+            ExtraTail::Salt(salt) => Extra { salt: Some(salt), ..extra },
+            ExtraTail::WithClass(salt, class, restored_until_ms) => Extra { salt, class, restored_until_ms, ..extra },
+            ExtraTail::WithRank(salt, class, restored_until_ms, ranked, replication_status) => {
+                Extra { salt, class, restored_until_ms, ranked: ranked.map(Box::new), replication_status, ..extra }
+            }
+        }
     }
 }
 
 impl Extra {
+    /// How requests name `version`, whose facts these are.
+    pub fn version_id(&self, version: &Version) -> VersionId {
+        self.id_of(version.revision(), version.is_null())
+    }
+
+    pub(crate) fn id_of(&self, revision: Revision, is_null: bool) -> VersionId {
+        match &self.ranked {
+            _ if is_null => VersionId::Null,
+            Some(facts) => VersionId::Ranked(facts.id),
+            None => VersionId::Numbered(revision),
+        }
+    }
+
+    /// The id that orders the version of `revision`, and under which other clusters get it. Null versions have one too.
+    pub fn ranked_id(&self, bucket: BucketId, revision: Revision) -> RankedId {
+        self.rank_facts(bucket, revision).id
+    }
+
+    /// What wrote the version.
+    pub fn source(&self) -> VersionSource {
+        self.ranked.as_ref().map_or(VersionSource::Client, |facts| facts.source)
+    }
+
+    /// See [`RankFacts::tags_rank`].
+    pub fn tags_rank(&self) -> u64 {
+        self.ranked.as_ref().map_or(0, |facts| facts.tags_rank)
+    }
+
+    /// See [`RankFacts::has_alias`].
+    pub fn has_alias(&self) -> bool {
+        self.ranked.as_ref().is_some_and(|facts| facts.has_alias)
+    }
+
+    pub(crate) fn rank_facts(&self, bucket: BucketId, revision: Revision) -> RankFacts {
+        self.ranked.as_deref().copied().unwrap_or(RankFacts::new(RankedId::of_revision(bucket, revision), VersionSource::Client))
+    }
+
+    pub(crate) fn set_tags_rank(&mut self, bucket: BucketId, revision: Revision, tags_rank: u64) {
+        self.ranked = Some(Box::new(RankFacts { tags_rank, ..self.rank_facts(bucket, revision) }));
+    }
+
+    /// Whether it has facts that only ranked buckets have.
+    pub(crate) fn has_rank(&self) -> bool {
+        self.ranked.is_some() || self.replication_status.is_some()
+    }
+
     /// Whether clients may not read the version until they restore it.
     pub fn needs_restore(&self) -> bool {
         self.class.is_archive() && self.restored_until_ms.is_none()
@@ -77,7 +165,7 @@ impl Extra {
         self.class != ClassName::Standard || self.restored_until_ms.is_some()
     }
 
-    /// What a listing shows: owner, initiator, class and restore. The rest may be large.
+    /// What a listing shows: owner, initiator, class, restore and rank. The rest may be large.
     pub(crate) fn listed(self) -> Extra {
         let initiator = self.initiator.map(|initiator| Box::new(Initiator { headers: Vec::new(), ..*initiator }));
         Extra {
@@ -85,6 +173,7 @@ impl Extra {
             initiator,
             class: self.class,
             restored_until_ms: self.restored_until_ms,
+            ranked: self.ranked,
             ..Extra::default()
         }
     }
@@ -101,6 +190,7 @@ pub struct Initiator {
 
 /// What a command brings besides its arguments. The default takes no byte, and opens no lock.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(from = "EncodedTerms", into = "EncodedTerms")]
 pub struct Terms {
     /// Of the row that `Put`, `CreateUpload` or `PutPart` makes. Other commands refuse any but the default.
     pub extra: Extra,
@@ -111,7 +201,61 @@ pub struct Terms {
     /// The caller asked to bypass Governance retention, and may.
     pub bypass: bool,
     /// Without it, a change in a bucket with event rules fails with [`crate::Error::NeedsOrigin`].
-    pub origin: Option<Box<crate::events::Origin>>,
+    pub origin: Option<Box<Origin>>,
+    /// `Put`, `CompleteUpload`, `Delete` and `MergeReplica` act on this version of another store, and then take no conditions. Other
+    /// commands refuse it.
+    pub replica: Option<Box<Replica>>,
+}
+
+/// What a version keeps when another cluster or an import sends it.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct Replica {
+    /// Unused in a bucket without versioning. The caller must refuse a rank that is far ahead of its clock, as later writes outrank it.
+    pub id: RankedId,
+    /// Milliseconds since 1970.
+    pub modified_ms: u64,
+    /// 1 to 128 printable ASCII characters, without quotes. `None`: the ETag of the body.
+    pub etag: Option<String>,
+    /// See [`RankFacts::tags_rank`].
+    pub tags_rank: u64,
+    /// An imported version gets replication tasks, but no event and no default retention.
+    pub is_import: bool,
+    /// Only of an import: it is the key's null version, and replaces one that an import wrote.
+    pub is_null: bool,
+    /// See [`RankFacts::has_alias`].
+    pub has_alias: bool,
+}
+
+#[derive(Serialize, Deserialize)]
+struct EncodedTerms(Extra, Option<Guard>, Option<Time>, bool, TermsTail);
+
+/// Older releases read this as an optional origin, and refuse a replica.
+#[derive(Serialize, Deserialize)]
+enum TermsTail {
+    Empty,
+    Origin(Box<Origin>),
+    WithReplica(Option<Box<Origin>>, Box<Replica>),
+}
+
+impl From<Terms> for EncodedTerms {
+    fn from(Terms { extra, guard, time, bypass, origin, replica }: Terms) -> EncodedTerms {
+        let tail = match replica {
+            Some(replica) => TermsTail::WithReplica(origin, replica),
+            None => origin.map_or(TermsTail::Empty, TermsTail::Origin),
+        };
+        EncodedTerms(extra, guard, time, bypass, tail)
+    }
+}
+
+impl From<EncodedTerms> for Terms {
+    fn from(EncodedTerms(extra, guard, time, bypass, tail): EncodedTerms) -> Terms {
+        let (origin, replica) = match tail {
+            TermsTail::Empty => (None, None),
+            TermsTail::Origin(origin) => (Some(origin), None),
+            TermsTail::WithReplica(origin, replica) => (origin, Some(replica)),
+        };
+        Terms { extra, guard, time, bypass, origin, replica }
+    }
 }
 
 /// What a permission decision saw of the version that a command names, or else of the current one. If that has changed, the command fails

@@ -2,12 +2,12 @@
 //!
 //! Always holds: **No term is dropped.** A command that cannot store the extra facts or obey the guard that it brings is refused.
 
-use protocol::Version;
+use protocol::{Version, VersionId};
 
 use crate::commands::Command;
 use crate::error::malformed;
 use crate::rows::Read;
-use crate::{Error, Extra, Guard, Terms, bucket, versions};
+use crate::{Error, Extra, Guard, Preconditions, Terms, bucket, versions};
 
 /// Fails unless the terms fit the command, and its guard holds.
 pub(crate) fn check(rows: &impl Read, terms: &Terms, command: &Command) -> Result<(), Error> {
@@ -18,6 +18,12 @@ pub(crate) fn check(rows: &impl Read, terms: &Terms, command: &Command) -> Resul
     if terms.extra.restored_until_ms.is_some() {
         return Err(malformed("a new row is not restored"));
     }
+    if terms.extra.has_rank() {
+        return Err(malformed("only the partition ranks a version"));
+    }
+    if terms.replica.is_some() && !takes_replica(command) {
+        return Err(malformed("this command takes no replica, or none with conditions"));
+    }
     let Some(guard) = &terms.guard else { return Ok(()) };
     let (bucket, key, version) = match command {
         Command::Put { bucket, key, .. } | Command::CompleteUpload { bucket, key, .. } => (*bucket, key, None),
@@ -26,6 +32,11 @@ pub(crate) fn check(rows: &impl Read, terms: &Terms, command: &Command) -> Resul
         | Command::Restore { bucket, key, version, .. }
         | Command::SetAcl { bucket, key, version, .. }
         | Command::SetLock { bucket, key, version, .. } => (*bucket, key, *version),
+        Command::MergeReplica { bucket, key, .. } => (
+            *bucket,
+            key,
+            terms.replica.as_ref().map(|replica| if replica.is_null { VersionId::Null } else { VersionId::Ranked(replica.id) }),
+        ),
         _ => return Err(malformed("this command takes no guard")),
     };
     bucket::writable(rows, bucket, key)?;
@@ -34,4 +45,14 @@ pub(crate) fn check(rows: &impl Read, terms: &Terms, command: &Command) -> Resul
         Some((_, Version::Marker(_))) | None => Guard::absent(),
     };
     if present == *guard { Ok(()) } else { Err(Error::Changed) }
+}
+
+fn takes_replica(command: &Command) -> bool {
+    match command {
+        Command::Put { conditions, .. } | Command::CompleteUpload { conditions, .. } | Command::Delete { conditions, .. } => {
+            *conditions == Preconditions::default()
+        }
+        Command::MergeReplica { .. } => true,
+        _ => false,
+    }
 }

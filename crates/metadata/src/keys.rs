@@ -4,11 +4,13 @@
 //! `00 FF`, and `00 00` ends the key. So `a` < `a/b` < `a/b/c` and `a` < `a\0` < `a\u{1}`, as the bytes of the keys
 //! do, and no key is a prefix of another one.
 
-use protocol::{BlobId, BucketId, Revision, UploadId, WriterId};
+use protocol::{BlobId, BucketId, RankedId, Revision, UploadId, WriterId};
 use std::ops::Range;
 
 use crate::GarbageId;
 
+/// The ranks of imported versions, by key and the hash of their id in the other store.
+pub const ALIASES: u8 = b'a';
 /// Rows of buckets: state, attempt, counts.
 pub const BUCKETS: u8 = b'b';
 /// Results of completed uploads, by upload.
@@ -21,10 +23,14 @@ pub const EVENTS: u8 = b'e';
 pub const EVENT_RULES: u8 = b'f';
 /// The garbage queue, by revision.
 pub const GARBAGE: u8 = b'g';
+/// One row: the holds of backups.
+pub const HOLDS: u8 = b'h';
 /// What buckets demand of new versions: object lock and encryption.
 pub const PROTECTIONS: u8 = b'k';
 /// Lifecycles of buckets, and where the walks that carry them out are.
 pub const LIFECYCLES: u8 = b'l';
+/// Rows of ranked buckets.
+pub const RANKINGS: u8 = b'm';
 /// Where the null versions of keys are that are not their newest, by key.
 pub const NULLS: u8 = b'n';
 /// Object versions, by key, newest first.
@@ -55,6 +61,22 @@ pub const UPLOAD_BYTES: u8 = b'Y';
 pub const RECOVERY: u8 = b'R';
 /// One row: how often a version has changed its class.
 pub const TRANSITIONS: u8 = b'T';
+/// Replication rules of buckets.
+pub const REPLICATION_RULES: u8 = b'F';
+/// The replication links of each bucket.
+pub const LINKS: u8 = b'L';
+/// Links whose rows are still to be removed.
+pub const DISCARDED_LINKS: u8 = b'D';
+/// Pending replication tasks, by link and version.
+pub const PENDING_TASKS: u8 = b'j';
+/// The same by link and position, oldest first.
+pub const PENDING_INDEX: u8 = b'z';
+/// Failed replication tasks, by link and version.
+pub const FAILED_TASKS: u8 = b'i';
+/// The same by link and position, oldest failure first.
+pub const FAILED_INDEX: u8 = b'Z';
+/// How replication tasks ended, by link and version.
+pub const OUTCOMES: u8 = b'J';
 
 const END: [u8; 2] = [0, 0];
 /// Behind every row of a key, and before every row of the next one.
@@ -100,7 +122,7 @@ pub fn ages() -> Vec<u8> {
     vec![AGES]
 }
 
-/// One version of an object: newer versions sort before older ones.
+/// A version without a rank: newer versions sort before older ones.
 pub fn object(bucket: BucketId, key: &str, revision: Revision) -> Vec<u8> {
     let mut row = keyed(OBJECTS, bucket, key);
     row.extend(END);
@@ -108,17 +130,39 @@ pub fn object(bucket: BucketId, key: &str, revision: Revision) -> Vec<u8> {
     row
 }
 
-/// The restore of a version.
-pub fn restore(bucket: BucketId, key: &str, revision: Revision) -> Vec<u8> {
-    let mut row = object(bucket, key, revision);
-    row[0] = RESTORES;
+/// Any version: newer ones sort first. The row of an old id has no name, so it can be a prefix of the next row: see [`next`].
+pub fn version(bucket: BucketId, key: &str, id: RankedId) -> Vec<u8> {
+    let mut row = object(bucket, key, Revision(id.rank));
+    if !id.is_old() {
+        row.extend(id.name.to_be_bytes());
+    }
     row
 }
 
-/// The key and revision in a row of objects or restores.
+/// The restore of a version without a rank.
+pub fn restore(bucket: BucketId, key: &str, revision: Revision) -> Vec<u8> {
+    in_family(RESTORES, &object(bucket, key, revision))
+}
+
+/// The row of `family` that is keyed as `row` is.
+pub(crate) fn in_family(family: u8, row: &[u8]) -> Vec<u8> {
+    numbered(family, &row[1..])
+}
+
+/// The key and rank in a row of objects or restores. The rank is the local revision only if the bucket is not ranked.
 pub fn version_of(row: &[u8]) -> Option<(String, Revision)> {
     let (key, inverted) = split(row)?;
-    Some((key, Revision(!u64::from_be_bytes(inverted.try_into().ok()?))))
+    Some((key, Revision(!u64::from_be_bytes(*inverted.first_chunk()?))))
+}
+
+/// The row of a ranked bucket.
+pub fn ranking(bucket: BucketId) -> Vec<u8> {
+    numbered(RANKINGS, &bucket.0.to_be_bytes())
+}
+
+/// The rank of the imported version that has this name.
+pub fn alias(bucket: BucketId, key: &str, name: u64) -> Vec<u8> {
+    [&keyed(ALIASES, bucket, key)[..], &END, &name.to_be_bytes()].concat()
 }
 
 /// All versions of an object, newest first.
@@ -128,7 +172,7 @@ pub fn versions(bucket: BucketId, key: &str) -> Range<Vec<u8>> {
     from..after_key(OBJECTS, bucket, key)
 }
 
-/// The revision of a null version that is not the newest of its key.
+/// The place of a null version that is not the newest of its key.
 pub fn null(bucket: BucketId, key: &str) -> Vec<u8> {
     let mut row = keyed(NULLS, bucket, key);
     row.extend(END);
@@ -234,7 +278,7 @@ pub fn after_key(family: u8, bucket: BucketId, key: &str) -> Vec<u8> {
     row
 }
 
-/// The object key in a row of objects or uploads, and what follows it (inverted revision, or upload id).
+/// The object key in a row of objects or uploads, and what follows it (inverted rank and name, or upload id).
 /// `None` if it is no such row.
 pub fn split(row: &[u8]) -> Option<(String, &[u8])> {
     let mut rest = row.get(9..)?;
@@ -258,8 +302,13 @@ pub fn bucket_in(row: &[u8]) -> Option<BucketId> {
 
 /// The key and id in a row of uploads.
 pub fn upload_of(row: &[u8]) -> Option<(String, UploadId)> {
-    let (key, id) = split(row)?;
+    let (key, id) = split(row).filter(|_| row[0] == UPLOADS)?;
     Some((key, UploadId(u128::from_be_bytes(id.try_into().ok()?))))
+}
+
+/// The smallest row key that sorts after `row`.
+pub fn next(row: &[u8]) -> Vec<u8> {
+    [row, &[0]].concat()
 }
 
 /// The smallest row key that sorts after everything that starts with `start`.

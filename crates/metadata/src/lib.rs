@@ -7,11 +7,13 @@ mod blob;
 mod bucket;
 pub mod client;
 pub mod commands;
+mod completion;
 mod error;
 pub mod events;
 mod extra;
 mod garbage;
 mod guard;
+pub mod hold;
 pub mod keys;
 mod lifecycle;
 mod listing;
@@ -22,8 +24,11 @@ mod overdue;
 pub mod partition;
 mod prefixed;
 mod protection;
+mod ranks;
 mod rebind;
 mod recovery;
+mod replica;
+pub mod replication;
 mod replies;
 mod restore;
 mod rewrap;
@@ -39,17 +44,19 @@ mod versions;
 
 pub use client::{Client, Wait};
 pub use commands::Rebind;
+pub use completion::CompletedUpload;
 pub use error::Error;
-pub use extra::{Extra, Guard, Initiator, Terms};
+pub use extra::{Extra, Guard, Initiator, RankFacts, Replica, Terms, VersionSource};
 pub use lifecycle::Walks;
 pub use lock::{BucketLock, DefaultRetention, Lock, LockChange, LockMode, Period, Retention, Time};
 pub use overdue::OverduePage;
 pub use partition::Partition;
+pub use ranks::{RankingRow, alias_of};
 pub use rewrap::{EnvelopePage, FormerEnvelope, Rewrap};
 
 use protocol::record::Headers;
 use protocol::{
-    BlobRef, Body, BucketId, Checksum, ChecksumKind, GroupId, Home, Marker, Record, Revision, UploadId, Version, VersionId, Versioning,
+    BlobRef, Body, BucketId, Checksum, ChecksumKind, GroupId, Home, Marker, Revision, UploadId, Version, VersionId, Versioning,
 };
 use serde::{Deserialize, Serialize};
 
@@ -108,7 +115,7 @@ pub struct Upload {
     pub id: UploadId,
     pub key: String,
     pub headers: Headers,
-    /// Of the version that it becomes, as [`Record::tags`].
+    /// Of the version that it becomes, as [`protocol::Record::tags`].
     pub tags: Vec<(String, String)>,
     /// Checksum that CreateMultipartUpload asked for, and whether of the full object.
     pub checksum: Option<(ChecksumKind, bool)>,
@@ -152,7 +159,8 @@ pub struct VersionQuery {
     pub delimiter: Option<String>,
     /// Only entries that sort after this key, as in [`ListQuery::after`].
     pub after_key: Option<String>,
-    /// With `after_key`: also that key's versions older than this one, which need not exist any more.
+    /// With `after_key`: also that key's versions older than this one, which need not exist any more. For a ranked bucket see
+    /// [`Client::list_versions_after`].
     pub after_version: Option<Revision>,
     /// Most versions, markers and common prefixes together; cut to [`protocol::limits::LIST_KEYS_MAX`]. 0: none.
     pub max: u32,
@@ -171,7 +179,7 @@ pub enum ListedVersion {
         etag: String,
         modified_ms: u64,
         checksum: Option<(ChecksumKind, bool)>,
-        /// Only its owner, class and restore.
+        /// Only its owner, class, restore and rank.
         #[serde(skip)]
         extra: Extra,
     },
@@ -182,6 +190,13 @@ pub enum ListedVersion {
     },
     /// Ends with the delimiter.
     Prefix(String),
+    /// A marker that has a rank.
+    RankedMarker {
+        key: String,
+        latest: bool,
+        marker: Marker,
+        facts: RankFacts,
+    },
 }
 
 /// A page of a listing of versions.
@@ -201,7 +216,7 @@ pub enum ListEntry {
         etag: String,
         modified_ms: u64,
         checksum: Option<(ChecksumKind, bool)>,
-        /// Only its owner, class and restore.
+        /// Only its owner, class, restore and rank.
         #[serde(skip)]
         extra: Extra,
     },
@@ -291,14 +306,6 @@ pub struct Completion {
     pub conditions: Preconditions,
     pub checksum: Option<Checksum>,
     pub modified_ms: u64,
-}
-
-/// What Complete made.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct CompletedUpload {
-    pub record: Record,
-    /// Versioning was set at some time, so clients see version ids.
-    pub versioned: bool,
 }
 
 /// The position of a bucket's lifecycle walk in one partition. Each step states the cursor that it starts from. So only one of two

@@ -17,14 +17,14 @@ mod walk;
 pub use client::Walks;
 
 use consensus::RowsMut;
-use protocol::{BucketId, ClassName, Lifecycle};
+use protocol::{BucketId, ClassName, Lifecycle, RankedId, Revision, VersionId};
 use runtime::probe;
 
 use crate::error::{malformed, stale};
 use crate::rows::{BucketState, LifecycleRow, Read, decode, next_revision, unreadable, write};
 use crate::{
-    Cursor, Deletion, Error, ExpiredItem, ExpiryStep, ExpiryTarget, Lookahead, Terms, Time, ages, bucket, events, keys, object, upload,
-    versions,
+    Cursor, Deletion, Error, ExpiredItem, ExpiryStep, ExpiryTarget, Lookahead, Terms, Time, VersionSource, ages, bucket, events, keys,
+    object, ranks, upload, versions,
 };
 use rules::Judge;
 use walk::{Bounds, walk};
@@ -82,7 +82,7 @@ pub(crate) fn expire(
         probe!("lifecycle-step-came-late");
         return stale();
     }
-    let found = walk(rows, bucket, &Judge::new(&row.lifecycle, &ages, now_ms, weaker), at, &STEP)?;
+    let found = walk(rows, bucket, &Judge::new(&row.lifecycle, &ages, now_ms, weaker, ranks::accepts(rows, bucket)?), at, &STEP)?;
 
     let terms = Terms { time: Some(Time::of_cluster(now_ms)), ..Terms::default() };
     let event_rules = events::rules_of(rows, bucket)?;
@@ -94,17 +94,17 @@ pub(crate) fn expire(
             ExpiryTarget::Current(_) => {
                 probe!("lifecycle-expired-a-current-object");
                 let deletion = Deletion { modified_ms: now_ms, ..Deletion::default() };
-                let applied = object::delete(rows, bucket, &key, &deletion, &terms)?;
+                let applied = object::delete(rows, bucket, &key, &deletion, &terms, VersionSource::Expiry)?;
                 applied.version.filter(|_| applied.marker)
             }
             ExpiryTarget::Version(revision, id) => {
                 probe!("lifecycle-removed-a-version");
-                if versions::place(rows, bucket, &key, id)? != Some(revision) {
+                if place(rows, bucket, &key, id, revision)?.is_none() {
                     // Rows that contradict each other: a version that is in doubt stays.
                     probe!("lifecycle-version-has-no-place");
                     continue;
                 }
-                object::delete(rows, bucket, &key, &Deletion { version: Some(id), ..Deletion::default() }, &terms)?;
+                object::delete(rows, bucket, &key, &Deletion { version: Some(id), ..Deletion::default() }, &terms, VersionSource::Expiry)?;
                 None
             }
             ExpiryTarget::Upload(id) => {
@@ -112,10 +112,11 @@ pub(crate) fn expire(
                 upload::abort(rows, bucket, &key, id)?;
                 None
             }
-            ExpiryTarget::Transition(revision, _, class) => {
+            ExpiryTarget::Transition(revision, id, class) => {
+                let Some(place) = place(rows, bucket, &key, id, revision)? else { continue };
                 probe!("lifecycle-changed-a-class");
                 next_revision(rows)?;
-                versions::set_class(rows, bucket, &key, revision, class)?;
+                versions::set_class(rows, bucket, &key, place, class)?;
                 None
             }
         };
@@ -132,10 +133,17 @@ pub(crate) fn expire(
     Ok(ExpiryStep { gone, cursor: row.cursor })
 }
 
+/// Where the version `id` lies, if it is the one of `revision`.
+fn place(rows: &impl Read, bucket: BucketId, key: &str, id: VersionId, revision: Revision) -> Result<Option<RankedId>, Error> {
+    let found = versions::chosen(rows, bucket, key, Some(id))?;
+    Ok(found.filter(|(_, version)| version.revision() == revision).map(|(extra, _)| extra.ranked_id(bucket, revision)))
+}
+
 /// What is due at `now_ms` from the row `at` on: the first of it, or how far nothing is.
 pub(crate) fn ahead(rows: &impl Read, bucket: BucketId, at: &[u8], now_ms: u64, weaker: Option<&[ClassName]>) -> Result<Lookahead, Error> {
     let Some(row) = rows.row::<LifecycleRow>(&keys::lifecycle(bucket))? else { return stale() };
-    let found = walk(rows, bucket, &Judge::new(&row.lifecycle, &ages::of(rows)?, now_ms, weaker), at, &LOOK)?;
+    let found =
+        walk(rows, bucket, &Judge::new(&row.lifecycle, &ages::of(rows)?, now_ms, weaker, ranks::accepts(rows, bucket)?), at, &LOOK)?;
     Ok(Lookahead { at: found.at, due: !found.doomed.is_empty(), end: found.end, read: found.read })
 }
 

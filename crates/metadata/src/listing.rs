@@ -4,7 +4,7 @@
 //! if it holds an entry. A page has the entries that sort after `after`, bytewise. A common prefix that contains `after` sorts before it
 //! and is skipped. So the last entry of any page can continue the listing.
 //!
-//! Versions and delete markers are listed by key, newest first, and continue after (key, revision). Each says whether it is the latest at
+//! Versions and delete markers are listed by key, newest first, and continue after (key, version id). Each says whether it is the latest at
 //! the time of that page.
 //!
 //! Always holds:
@@ -12,14 +12,15 @@
 //!   reports how far it got.
 //! - A page is `truncated` exactly if another entry follows, or the bound was reached before that was known.
 
-use protocol::BucketId;
 use protocol::record::Headers;
+use protocol::{BucketId, RankedId, Revision, VersionId};
 use runtime::probe;
 use std::ops::Range;
 
 use crate::commands::{Page, UploadLine};
 use crate::rows::{ChecksumHead, Read, UploadRow, VersionHead, decode_head, decode_with, extra_of, unreadable};
-use crate::{Error, ListEntry, ListQuery, ListedVersion, Upload, UploadQuery, VersionQuery, bucket, keys};
+use crate::versions::chosen;
+use crate::{Error, Extra, ListEntry, ListQuery, ListedVersion, RankFacts, Upload, UploadQuery, VersionQuery, bucket, keys, ranks};
 
 /// A page ends early once the rows read, plus [`SEEK_BYTES`] per seek, reach this. So even a cold drive answers before the caller tries
 /// another replica. The merge asks again for the rest.
@@ -67,13 +68,20 @@ pub(crate) fn objects(rows: &impl Read, bucket: BucketId, query: &ListQuery, wor
     })
 }
 
-/// Versions, markers and common prefixes.
-pub(crate) fn versions(rows: &impl Read, bucket: BucketId, query: &VersionQuery, work_max: usize) -> Result<Page<ListedVersion>, Error> {
+/// Versions, markers and common prefixes. `after_id` takes the place of [`VersionQuery::after_version`].
+pub(crate) fn versions(
+    rows: &impl Read,
+    bucket: BucketId,
+    query: &VersionQuery,
+    after_id: Option<RankedId>,
+    work_max: usize,
+) -> Result<Page<ListedVersion>, Error> {
     bucket::readable(rows, bucket)?;
     let mut walk = Walk::new(keys::OBJECTS, bucket, &query.prefix, query.delimiter.as_deref(), query.max);
     let mut last = String::new();
     if let Some(after) = &query.after_key {
-        walk.start_after(after, query.after_version.map(|version| keys::object(bucket, after, version)));
+        let row = after_id.map(|id| marker_row(rows, bucket, after, id)).transpose()?;
+        walk.start_after(after, row.or(query.after_version.map(|version| keys::object(bucket, after, version))));
         // Those that are listed first may have been removed since: then an older one is the latest.
         let all = keys::versions(bucket, after);
         if rows.first_in(&all.start, &all.end).is_some_and(|(first, _)| first < walk.range.start) {
@@ -97,9 +105,36 @@ pub(crate) fn versions(rows: &impl Read, bucket: BucketId, query: &VersionQuery,
                 checksum: kind(head.checksum),
                 extra: extra_of(row, value)?.listed(),
             },
-            VersionHead::Marker(marker) => ListedVersion::Marker { key, latest, marker },
+            VersionHead::Marker(marker) => match extra_of(row, value)?.ranked {
+                Some(facts) => ListedVersion::RankedMarker { key, latest, marker, facts: *facts },
+                None => ListedVersion::Marker { key, latest, marker },
+            },
         }))
     })
+}
+
+/// The row after which a listing continues. It need not exist. An id from a former bucket of the same name comes after all versions.
+fn marker_row(rows: &impl Read, bucket: BucketId, key: &str, id: RankedId) -> Result<Vec<u8>, Error> {
+    if id.name != bucket.0 && ranks::of(rows, bucket)?.is_none() {
+        return Ok(keys::object(bucket, key, Revision(0)));
+    }
+    let found = chosen(rows, bucket, key, Some(VersionId::Ranked(id)))?;
+    Ok(keys::version(bucket, key, found.map_or(id, |(extra, version)| extra.ranked_id(bucket, version.revision()))))
+}
+
+impl ListedVersion {
+    /// Its key, how requests name it, and its place in `bucket`, whether that is ranked or not. `None` for a common prefix.
+    pub fn version(&self, bucket: BucketId) -> Option<(&str, VersionId, RankFacts)> {
+        let (key, revision, is_null, extra) = match self {
+            ListedVersion::Object { key, revision, null, extra, .. } => (key, *revision, *null, extra),
+            ListedVersion::Marker { key, marker, .. } => (key, marker.revision, marker.null, &Extra::default()),
+            ListedVersion::RankedMarker { key, marker, facts, .. } => {
+                return Some((key, if marker.null { VersionId::Null } else { VersionId::Ranked(facts.id) }, *facts));
+            }
+            ListedVersion::Prefix(_) => return None,
+        };
+        Some((key, extra.id_of(revision, is_null), extra.rank_facts(bucket, revision)))
+    }
 }
 
 /// Uploads under way and common prefixes.
@@ -169,7 +204,7 @@ impl<'a> Walk<'a> {
         let start = match (self.common_prefix(after), row) {
             // `after` lies inside a common prefix, so that one sorts before it or equals it.
             (Some(hidden), _) => keys::prefixed(self.family, self.bucket, &after[..hidden]).end,
-            (None, Some(row)) => keys::successor(&row),
+            (None, Some(row)) => keys::next(&row),
             (None, None) => keys::after_key(self.family, self.bucket, after),
         };
         self.start_at(start);

@@ -104,6 +104,24 @@ impl Lock {
             }
         }
     }
+
+    /// The lock that is as strict as this one and as `sent`, which the same version has in another cluster. A Governance retention that
+    /// outlasts a Compliance one is [`Error::Locked`] until that ends: either alone would be weaker, and a mix could never be undone.
+    pub(crate) fn merged(self, sent: Lock, time: Option<Time>) -> Result<Lock, Error> {
+        let retention = match (self.retention, sent.retention) {
+            (Some(held), Some(sent)) => {
+                let mut both = [held, sent];
+                both.sort_by_key(|retention| (retention.until_ms, retention.mode == LockMode::Compliance));
+                let [shorter, longer] = both;
+                if (shorter.mode, longer.mode) == (LockMode::Compliance, LockMode::Governance) {
+                    shorter.check_over(time, false)?;
+                }
+                Some(longer)
+            }
+            (held, sent) => held.or(sent),
+        };
+        Ok(Lock { retention, hold: self.hold.max(sent.hold) })
+    }
 }
 
 impl Retention {

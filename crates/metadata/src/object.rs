@@ -15,7 +15,8 @@ use crate::commands::VERSION_2;
 use crate::error::malformed;
 use crate::rows::{BucketRow, Read, next_revision};
 use crate::{
-    AppliedWrite, Deletion, Error, Etags, Extra, FoundVersion, Preconditions, Terms, blob, blobs_of, bucket, protection, tags, versions,
+    AppliedWrite, Deletion, Error, Etags, Extra, FoundVersion, Preconditions, Terms, VersionSource, blob, blobs_of, bucket, protection,
+    ranks, tags, versions,
 };
 
 /// Commit `record` as the key's newest version.
@@ -32,7 +33,7 @@ pub(crate) fn put(
     tags::check(&record.tags)?;
     let protection = protection::of(rows, bucket)?;
     protection::check_new(&protection, &terms.extra)?;
-    let newest = versions::newest(rows, bucket, key)?;
+    let (newest_extra, newest) = versions::chosen(rows, bucket, key, None)?.unzip();
     judge(conditions, newest.as_ref().and_then(object))?;
     blob::check_new(rows, blobs_of(&record.body))?;
     let extra = protection::with_default(&protection, terms.extra, terms.time)?;
@@ -42,9 +43,10 @@ pub(crate) fn put(
     blob::name(rows, Home::of(bucket, key), blobs_of(&record.body));
     let modified_ms = versions::time_behind(rows, newest.as_ref(), record.modified_ms);
     let version = Version::Object(Record { revision, null: is_null(&row), modified_ms, ..record });
-    versions::add(rows, bucket, key, &mut row, newest, &version, &extra)?;
+    let extra = Extra { ranked: ranks::next(rows, bucket, &row, &version)?, ..extra };
+    versions::add(rows, bucket, key, &mut row, newest_extra.zip(newest), &version, &extra)?;
     bucket::store(rows, bucket, &row);
-    Ok(AppliedWrite { revision, replaced, version: versions::shown(&row, &version), marker: false })
+    Ok(AppliedWrite { revision, replaced, version: versions::shown(&row, &extra, &version), marker: false })
 }
 
 /// Without a version id: hide the key behind a marker, or where versioning was never set delete its one version. With
@@ -55,6 +57,7 @@ pub(crate) fn delete(
     key: &str,
     deletion: &Deletion,
     terms: &Terms,
+    source: VersionSource,
 ) -> Result<AppliedWrite, Error> {
     let mut row = bucket::writable(rows, bucket, key)?;
     let (extra, found) = versions::chosen(rows, bucket, key, deletion.version)?.unzip();
@@ -69,19 +72,27 @@ pub(crate) fn delete(
         let replaced = found.as_ref().and_then(object).is_some();
         let modified_ms = versions::time_behind(rows, found.as_ref(), deletion.modified_ms);
         let marker = Version::Marker(Marker { revision, null: is_null(&row), modified_ms });
-        versions::add(rows, bucket, key, &mut row, found, &marker, &Extra::default())?;
+        let newest = extra.zip(found);
+        let ranked = match (&newest, source) {
+            (Some((extra, covered)), VersionSource::Expiry) => {
+                ranks::of_expiry(rows, bucket, extra.ranked_id(bucket, covered.revision()), revision)?
+            }
+            _ => ranks::next(rows, bucket, &row, &marker)?,
+        };
+        let extra = Extra { ranked, ..Extra::default() };
+        versions::add(rows, bucket, key, &mut row, newest, &marker, &extra)?;
         bucket::store(rows, bucket, &row);
-        return Ok(AppliedWrite { revision, replaced, version: Some(marker.id()), marker: true });
+        return Ok(AppliedWrite { revision, replaced, version: Some(extra.version_id(&marker)), marker: true });
     }
-    let Some(old) = found else {
+    let Some((extra, old)) = extra.zip(found) else {
         return Ok(AppliedWrite { revision: rows.counters()?.revision, replaced: false, version: deletion.version, marker: false });
     };
-    extra.unwrap_or_default().lock.check_removal(terms.time, terms.bypass)?;
+    extra.lock.check_removal(terms.time, terms.bypass)?;
     let revision = next_revision(rows)?;
-    let marker = object(&old).is_none();
-    versions::remove(rows, bucket, key, &mut row, old, revision)?;
+    let (marker, version) = (object(&old).is_none(), deletion.version.map(|_| extra.version_id(&old)));
+    versions::remove(rows, bucket, key, &mut row, (extra, old), revision)?;
     bucket::store(rows, bucket, &row);
-    Ok(AppliedWrite { revision, replaced: true, version: deletion.version, marker })
+    Ok(AppliedWrite { revision, replaced: true, version, marker })
 }
 
 /// The key's current version, or the one that is named.

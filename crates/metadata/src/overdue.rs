@@ -60,8 +60,8 @@ pub(crate) fn end(rows: &mut RowsMut<'_>, found: &[Vec<u8>], cutoff: Cutoff) -> 
         if let Some((key, id)) = keys::upload_of(row) {
             upload::abort(rows, bucket, &key, id)?;
             aborted.push((bucket, ExpiredItem { key, what: ExpiryTarget::Upload(id), revision: rows.counters()?.revision, marker: None }));
-        } else if let Some((key, place)) = keys::version_of(row) {
-            restore::end(rows, bucket, &key, place, cutoff.now_ms)?;
+        } else if let Some((key, _)) = keys::split(row) {
+            restore::end(rows, bucket, &key, row, cutoff.now_ms)?;
         }
     }
     Ok(aborted)

@@ -17,12 +17,14 @@ use serde::Serialize;
 
 use crate::answers::{self, WithExtra};
 use crate::commands::{self, Command, Query, Reply, VERSION_5};
-use crate::error::{UNKNOWN_COMMAND, malformed};
+use crate::error::{UNKNOWN_COMMAND, UNKNOWN_QUERY, malformed};
 use crate::events::{self, EventKind};
+use crate::replica::ReplicaWrite;
+use crate::replication::{self, ReplicationCommand, ReplicationQuery};
 use crate::rows::{Read, skip_revisions};
 use crate::{
-    Completion, Deletion, Error, Part, Upload, ages, amend, blob, bucket, garbage, guard, lifecycle, listing, object, overdue, protection,
-    rebind, recovery, restore, rewrap, stored, tags, upload, usage, versions,
+    Completion, Deletion, Error, Part, Replica, Terms, Upload, VersionSource, ages, amend, blob, bucket, garbage, guard, lifecycle,
+    listing, object, overdue, protection, ranks, rebind, recovery, restore, rewrap, stored, tags, upload, usage, versions,
 };
 
 /// One partition. Its whole state is in its rows.
@@ -43,6 +45,9 @@ impl StateMachine for Partition {
         }
         if let Err(error) = guard::check(rows, &terms, &command) {
             return applied::<()>(rows, Err(error));
+        }
+        if let Some(replica) = &terms.replica {
+            return apply_replica(rows, replica, &terms, command);
         }
         let origin = terms.origin.take();
         match command {
@@ -68,7 +73,9 @@ impl StateMachine for Partition {
                     lifecycle::forget(rows, bucket);
                     protection::forget(rows, bucket);
                     usage::forget(rows, bucket);
+                    ranks::forget(rows, bucket);
                     events::forget_rules(rows, bucket);
+                    replication::forget(rows, bucket).expect("the links decode, as every write reads them");
                 }
                 applied(rows, result.map(|_| ()))
             }
@@ -79,8 +86,9 @@ impl StateMachine for Partition {
             }
             Command::Delete { bucket, key, version, conditions, modified_ms } => {
                 let kind = |is_marker| if is_marker && version.is_none() { EventKind::DeletedBehindMarker } else { EventKind::Deleted };
-                let delete =
-                    |rows: &mut RowsMut<'_>| object::delete(rows, bucket, &key, &Deletion { version, conditions, modified_ms }, &terms);
+                let delete = |rows: &mut RowsMut<'_>| {
+                    object::delete(rows, bucket, &key, &Deletion { version, conditions, modified_ms }, &terms, VersionSource::Client)
+                };
                 let result = events::noting(rows, (bucket, &key, origin.as_deref()), delete, |done| (kind(done.marker), done.version));
                 applied(rows, result)
             }
@@ -117,7 +125,7 @@ impl StateMachine for Partition {
                 applied(rows, result)
             }
             Command::SetTags { bucket, key, version, tags } => {
-                let set = |rows: &mut RowsMut<'_>| tags::set(rows, bucket, &key, version, tags);
+                let set = |rows: &mut RowsMut<'_>| tags::set(rows, bucket, &key, version, tags, terms.time);
                 let result = events::noting(rows, (bucket, &key, origin.as_deref()), set, |_| (EventKind::TagsPut, version));
                 applied(rows, result)
             }
@@ -153,12 +161,21 @@ impl StateMachine for Partition {
                 let result = protection::set(rows, bucket, attempt, protection);
                 applied(rows, result)
             }
+            Command::SetRanked { bucket, attempt, seed, accepts } => {
+                let result = ranks::set(rows, bucket, attempt, seed, accepts);
+                applied(rows, result)
+            }
+            Command::MergeReplica { .. } => applied::<()>(rows, Err(malformed("the terms name no replica"))),
             Command::Rebind(change) => {
                 let result = rebind::apply(rows, &change);
                 applied(rows, result)
             }
             Command::SeedUsage { from, rows_max } => {
                 let result = usage::seed::step(rows, from, rows_max);
+                applied(rows, result)
+            }
+            Command::Hold(change) => {
+                let result = crate::hold::apply(rows, change);
                 applied(rows, result)
             }
             Command::Rewrap { changes } => {
@@ -178,6 +195,7 @@ impl StateMachine for Partition {
                 let result = events::set_rules(rows, bucket, attempt, &rules);
                 applied(rows, result)
             }
+            Command::Replication(command) => apply_replication(rows, command),
             Command::RemoveEvents { target, through } => {
                 let result = events::queue::remove(rows, &target, through);
                 applied(rows, result)
@@ -190,12 +208,13 @@ impl StateMachine for Partition {
     }
 
     fn note_recovery(&self, rows: &mut RowsMut<'_>, recovery_number: u64) {
+        replication::pause_after_recovery(rows).expect("the links decode, as every write reads them");
         recovery::note(rows, recovery_number).expect("the counters decode, as every command reads them");
     }
 
     fn query(&self, rows: &Rows<'_>, query: &[u8]) -> Vec<u8> {
         let Ok(query) = wire::decode(query) else {
-            return answered::<()>(rows, Err(malformed("the query does not decode")));
+            return answered::<()>(rows, Err(malformed(UNKNOWN_QUERY)));
         };
         match query {
             Query::Get { bucket, key, version } => answered_with_extra(rows, object::get(rows, bucket, &key, version)),
@@ -215,8 +234,13 @@ impl StateMachine for Partition {
             Query::Garbage { after, max } => answered(rows, garbage::list(rows, after, max)),
             Query::Usage { bucket } => answered(rows, bucket::usage(rows, bucket)),
             Query::ListVersions { bucket, query } => {
-                answered_with_extra(rows, listing::versions(rows, bucket, &query, listing::work_bytes()))
+                answered_with_extra(rows, listing::versions(rows, bucket, &query, None, listing::work_bytes()))
             }
+            Query::ListVersionsAfter { bucket, query, after } => {
+                answered_with_extra(rows, listing::versions(rows, bucket, &query, Some(after), listing::work_bytes()))
+            }
+            Query::HasOldRows { bucket } => answered(rows, ranks::has_old_rows(rows, bucket)),
+            Query::VersionIdAt { row } => answered(rows, versions::id_at(rows, &row)),
             Query::Place { bucket, key, version } => {
                 let readable = bucket::readable(rows, bucket);
                 answered(rows, readable.and_then(|_| versions::place(rows, bucket, &key, version)))
@@ -229,13 +253,67 @@ impl StateMachine for Partition {
             Query::Overdue { from, cutoff } => answered(rows, overdue::list(rows, &from, cutoff)),
             Query::Stored { from, blobs_max } => answered(rows, stored::list(rows, &from, blobs_max)),
             Query::Classed { from, blobs_max } => answered(rows, stored::list_classed(rows, &from, blobs_max)),
+            Query::Holds => answered(rows, crate::hold::list(rows)),
             Query::Transitions => answered(rows, rebind::transitions(rows)),
             Query::UsageCounts { buckets } => answered(rows, usage::of_buckets(rows, &buckets)),
             Query::UnseededUsage { from } => answered(rows, usage::seed::find(rows, from)),
             Query::RecoveryMark => answered(rows, recovery::mark(rows)),
+            Query::Replication(query) => answer_replication(rows, query),
             Query::Backlog => answered(rows, events::queue::backlog(rows)),
             Query::Events { target } => answered(rows, events::queue::page(rows, &target)),
         }
+    }
+}
+
+fn apply_replication(rows: &mut RowsMut<'_>, command: ReplicationCommand) -> Vec<u8> {
+    let result = match command {
+        ReplicationCommand::SetRules { bucket, attempt, rules } => replication::set_rules(rows, bucket, attempt, &rules),
+        ReplicationCommand::SetPaused { bucket, remote, is_paused } => replication::set_paused(rows, bucket, &remote, is_paused),
+        ReplicationCommand::Enqueue { bucket, remote, versions, with_replicas } => {
+            let result = replication::enqueue(rows, bucket, &remote, &versions, with_replicas);
+            return applied(rows, result);
+        }
+        ReplicationCommand::Backfill { link, rows_max } => replication::backfill(rows, link, rows_max),
+        ReplicationCommand::Report { link, reports } => replication::report(rows, link, reports),
+        ReplicationCommand::Update { link, update } => replication::update(rows, link, update),
+        ReplicationCommand::Sweep => replication::sweep(rows),
+    };
+    applied(rows, result)
+}
+
+fn answer_replication(rows: &Rows<'_>, query: ReplicationQuery) -> Vec<u8> {
+    match query {
+        ReplicationQuery::Links { first, last } => answered(rows, replication::link_page(rows, first, last)),
+        ReplicationQuery::Queued { link, queue, after } => answered(rows, replication::queued_tasks(rows, link, queue, after)),
+        ReplicationQuery::Failed { link, after } => answered(rows, replication::failed_tasks(rows, link, after)),
+        ReplicationQuery::Assignment { link, key, retry } => answered(rows, replication::assignment(rows, link, &key, retry)),
+        ReplicationQuery::IsDue { link, place } => answered(rows, replication::is_due(rows, link, &place)),
+        ReplicationQuery::States { bucket, remote, versions } => {
+            answered(rows, replication::version_states(rows, bucket, &remote, &versions))
+        }
+    }
+}
+
+fn apply_replica(rows: &mut RowsMut<'_>, replica: &Replica, terms: &Terms, command: Command) -> Vec<u8> {
+    match command {
+        Command::Put { bucket, key, record, .. } => {
+            let result = ReplicaWrite { bucket, key: &key, replica, terms }.put(rows, record);
+            applied(rows, result)
+        }
+        Command::CompleteUpload { bucket, key, upload, parts, conditions, checksum, modified_ms } => {
+            let completion = Completion { parts, conditions, checksum, modified_ms };
+            let result = ReplicaWrite { bucket, key: &key, replica, terms }.complete(rows, upload, &completion);
+            applied(rows, result)
+        }
+        Command::Delete { bucket, key, version, .. } => {
+            let result = ReplicaWrite { bucket, key: &key, replica, terms }.delete(rows, version);
+            applied(rows, result)
+        }
+        Command::MergeReplica { bucket, key, tags, lock } => {
+            let result = ReplicaWrite { bucket, key: &key, replica, terms }.merge(rows, tags, lock);
+            applied(rows, result)
+        }
+        _ => unreachable!("the check of the terms refuses a replica for other commands"),
     }
 }
 

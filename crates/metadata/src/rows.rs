@@ -133,6 +133,16 @@ pub(crate) enum VersionHead<'a> {
     Marker(Marker),
 }
 
+impl VersionHead<'_> {
+    /// Of the local write, whatever the rank in the row's key.
+    pub fn revision(&self) -> Revision {
+        match self {
+            VersionHead::Object(head) => head.revision,
+            VersionHead::Marker(marker) => marker.revision,
+        }
+    }
+}
+
 /// A record up to its tags, without its headers and its body, borrowed from its row. The fields are those of [`Record`], in order.
 #[derive(Deserialize)]
 pub(crate) struct RecordHead<'a> {

@@ -6,22 +6,29 @@
 
 use consensus::RowsMut;
 use protocol::limits::{TAG_KEY_UNITS_MAX, TAG_VALUE_UNITS_MAX, TAGS_MAX};
-use protocol::{BucketId, VersionId};
+use protocol::{BucketId, RankedId, VersionId};
 
 use crate::error::malformed;
-use crate::{Error, TaggedVersion, amend, bucket};
+use crate::{Error, TaggedVersion, Time, amend, bucket, ranks};
 
-/// Set the tags of the key's current version, or of the one that is named, in place of those that it has.
+/// Set the tags of the key's current version, or of the one that is named, in place of those that it has. In a ranked bucket the
+/// change outranks those before it, and the sender's clock orders it against concurrent changes in other clusters.
 pub(crate) fn set(
     rows: &mut RowsMut<'_>,
     bucket: BucketId,
     key: &str,
     version: Option<VersionId>,
     tags: Vec<(String, String)>,
+    time: Option<Time>,
 ) -> Result<TaggedVersion, Error> {
     bucket::writable(rows, bucket, key)?;
     check(&tags)?;
-    amend::version(rows, bucket, key, version, |record, _| {
+    let is_ranked = ranks::of(rows, bucket)?.is_some();
+    amend::version(rows, bucket, key, version, |record, extra| {
+        if is_ranked {
+            let by_clock = RankedId::rank_at(time.map_or(0, |time| time.clock_ms));
+            extra.set_tags_rank(bucket, record.revision, by_clock.max(extra.tags_rank().saturating_add(1)));
+        }
         record.tags = tags;
         Ok(())
     })

@@ -26,7 +26,7 @@ use crate::rows::{
 };
 use crate::{
     CompletedUpload, Completion, Error, Extra, NamedPart, Part, Time, Upload, blob, blobs_of, bucket, garbage, keys, object, protection,
-    tags, usage, versions,
+    ranks, tags, usage, versions,
 };
 
 /// Results of completed uploads that a partition keeps; the oldest, by revision, goes first.
@@ -101,9 +101,39 @@ pub(crate) fn complete(
     time: Option<Time>,
 ) -> Result<CompletedUpload, Error> {
     let mut row = bucket::writable(rows, bucket, key)?;
+    let Some((extra, record, unnamed)) = assemble(rows, bucket, key, upload, &completion)? else {
+        return repeated(rows, bucket, key, upload, &completion.parts);
+    };
+    let (newest_extra, newest) = versions::chosen(rows, bucket, key, None)?.unzip();
+    object::judge(&completion.conditions, newest.as_ref().and_then(object::object))?;
+    let extra = protection::with_default(&protection::of(rows, bucket)?, extra, time)?;
+
+    let revision = next_revision(rows)?;
+    let modified_ms = versions::time_behind(rows, newest.as_ref(), record.modified_ms);
+    let record = Record { revision, null: object::is_null(&row), modified_ms, ..record };
+    let version = Version::Object(record.clone());
+    let extra = Extra { ranked: ranks::next(rows, bucket, &row, &version)?, ..extra };
+    finish(rows, (bucket, key), &mut row, upload, revision, &unnamed)?;
+    versions::add(rows, bucket, key, &mut row, newest_extra.zip(newest), &version, &extra)?;
+    bucket::store(rows, bucket, &row);
+    let result = CompletedRow { bucket, key: key.to_string(), record, versioned: row.versioning != Versioning::Unversioned };
+    let kept = Extra { ranked: extra.ranked, ..Extra::default() };
+    keep_result(rows, revision, upload, &kept, &result)?;
+    Ok(CompletedUpload::new(result.record, result.versioned, &kept))
+}
+
+/// The version that `completion` would make, still without a revision, and the numbers of the parts that it leaves out. `None` if the
+/// upload is not under way.
+pub(crate) fn assemble(
+    rows: &RowsMut<'_>,
+    bucket: BucketId,
+    key: &str,
+    upload: UploadId,
+    completion: &Completion,
+) -> Result<Option<(Extra, Record, Vec<u16>)>, Error> {
     check_order(&completion.parts)?;
     let begun = match find(rows, bucket, key, upload) {
-        Err(Error::NoSuchUpload) => return repeated(rows, bucket, key, upload, &completion.parts),
+        Err(Error::NoSuchUpload) => return Ok(None),
         found => found?,
     };
     check_checksum(&begun, completion.checksum.as_ref())?;
@@ -115,35 +145,43 @@ pub(crate) fn complete(
     if bytes > OBJECT_BYTES_MAX {
         return Err(malformed("larger than 48.8 TiB"));
     }
-    let newest = versions::newest(rows, bucket, key)?;
-    object::judge(&completion.conditions, newest.as_ref().and_then(object::object))?;
-    let extra = protection::with_default(&protection::of(rows, bucket)?, Extra { initiator: None, ..begun.extra }, time)?;
-
-    let revision = next_revision(rows)?;
     let record = Record {
-        revision,
-        null: object::is_null(&row),
+        revision: Revision(0),
+        null: false,
         bytes,
         etag: composite_etag(&completion.parts)?,
-        checksum: completion.checksum,
+        checksum: completion.checksum.clone(),
         headers: begun.headers,
-        modified_ms: versions::time_behind(rows, newest.as_ref(), completion.modified_ms),
+        modified_ms: completion.modified_ms,
         tags: begun.tags,
         body: Body::Parts { upload, parts },
     };
+    Ok(Some((Extra { initiator: None, ..begun.extra }, record, unnamed)))
+}
+
+/// Remove an upload that becomes a version at `revision`, and queue its `unnamed` parts. The caller stores `row`.
+pub(crate) fn finish(
+    rows: &mut RowsMut<'_>,
+    (bucket, key): (BucketId, &str),
+    row: &mut BucketRow,
+    upload: UploadId,
+    revision: Revision,
+    unnamed: &[u16],
+) -> Result<(), Error> {
     rows.remove(&keys::upload(bucket, key, upload));
     row.uploads = row.uploads.saturating_sub(1);
-    usage::end_upload(rows, bucket, key, upload)?;
-    versions::add(rows, bucket, key, &mut row, newest, &Version::Object(record.clone()), &extra)?;
-    bucket::store(rows, bucket, &row);
     if !unnamed.is_empty() {
         probe!("completed-without-some-parts");
         write(rows, &keys::unnamed(upload), &unnamed);
+        crate::hold::count_parts(rows, upload, &unnamed)?;
         garbage::queue(rows, revision, garbage::UNNAMED, Home::of(bucket, key), GarbageContent::Unnamed(upload));
     }
-    let versioned = row.versioning != Versioning::Unversioned;
-    keep_result(rows, revision, upload, &CompletedRow { bucket, key: key.to_string(), record: record.clone(), versioned })?;
-    Ok(CompletedUpload { record, versioned })
+    usage::end_upload(rows, bucket, key, upload)
+}
+
+/// Whether `record` consists of the parts of `upload`.
+pub(crate) fn has_made(upload: UploadId, record: &Record) -> bool {
+    matches!(record.body, Body::Parts { upload: made_by, .. } if made_by == upload)
 }
 
 /// Give an upload up.
@@ -190,6 +228,8 @@ fn give_up(rows: &mut RowsMut<'_>, bucket: BucketId, key: &str, upload: UploadId
     let revision = next_revision(rows)?;
     rows.remove(&keys::upload(bucket, key, upload));
     row.uploads = row.uploads.saturating_sub(1);
+    let part_bytes = rows.row(&keys::upload_bytes(upload))?;
+    crate::hold::count(rows, part_bytes.unwrap_or(0));
     usage::end_upload(rows, bucket, key, upload)?;
     let parts = keys::parts(upload, 0);
     if rows.first(&parts.start, &parts.end).is_some() {
@@ -338,7 +378,7 @@ fn agrees(named: &NamedPart, head: &PartHead<'_>) -> bool {
 
 /// The answer to a Complete whose upload is not under way: that of the first one, if it named the same parts.
 fn repeated(rows: &impl Read, bucket: BucketId, key: &str, upload: UploadId, named: &[NamedPart]) -> Result<CompletedUpload, Error> {
-    let Some(row) = result_of(rows, bucket, key, upload)? else { return Err(Error::NoSuchUpload) };
+    let Some((extra, row)) = result_of(rows, bucket, key, upload)? else { return Err(Error::NoSuchUpload) };
     let same_parts = match &row.record.body {
         Body::Parts { parts, .. } => parts.iter().map(|part| part.number).eq(named.iter().map(|part| part.number)),
         Body::Inline(_) | Body::Blobs(_) => false,
@@ -347,26 +387,26 @@ fn repeated(rows: &impl Read, bucket: BucketId, key: &str, upload: UploadId, nam
         return Err(Error::NoSuchUpload);
     }
     probe!("complete-repeated");
-    Ok(CompletedUpload { record: row.record, versioned: row.versioned })
+    Ok(CompletedUpload::new(row.record, row.versioned, &extra))
 }
 
 /// The result of completing `upload`: from its result row or, if that has aged out, from its object while that is the newest version.
-fn result_of(rows: &impl Read, bucket: BucketId, key: &str, upload: UploadId) -> Result<Option<CompletedRow>, Error> {
-    if let Some(kept) = rows.row(&keys::completed(upload))? {
+fn result_of(rows: &impl Read, bucket: BucketId, key: &str, upload: UploadId) -> Result<Option<(Extra, CompletedRow)>, Error> {
+    if let Some(kept) = rows.row_with(&keys::completed(upload))? {
         return Ok(Some(kept));
     }
-    let Some(Version::Object(record)) = versions::newest(rows, bucket, key)? else { return Ok(None) };
-    if !matches!(record.body, Body::Parts { upload: made_by, .. } if made_by == upload) {
+    let Some((extra, Version::Object(record))) = versions::chosen(rows, bucket, key, None)? else { return Ok(None) };
+    if !has_made(upload, &record) {
         return Ok(None);
     }
     probe!("complete-repeated-long-after");
     let versioned = bucket::readable(rows, bucket)?.versioning != Versioning::Unversioned;
-    Ok(Some(CompletedRow { bucket, key: key.to_string(), record, versioned }))
+    Ok(Some((extra, CompletedRow { bucket, key: key.to_string(), record, versioned })))
 }
 
 /// Keep a result, and drop the oldest beyond [`RESULTS_KEPT`]: by revision, as clocks do not order anything here.
-fn keep_result(rows: &mut RowsMut<'_>, revision: Revision, upload: UploadId, result: &CompletedRow) -> Result<(), Error> {
-    write(rows, &keys::completed(upload), result);
+fn keep_result(rows: &mut RowsMut<'_>, revision: Revision, upload: UploadId, extra: &Extra, result: &CompletedRow) -> Result<(), Error> {
+    write_with(rows, &keys::completed(upload), extra, result);
     write(rows, &keys::completion(revision), &upload);
     let mut counters = rows.counters()?;
     counters.completed += 1;

@@ -17,7 +17,7 @@ use std::ops::AddAssign;
 use crate::commands::VERSION_4;
 use crate::error::malformed;
 use crate::rows::{BucketRow, Read, VersionHead, decode_head, write};
-use crate::{Error, bucket, keys};
+use crate::{Error, Extra, bucket, keys};
 
 /// Most buckets in one query.
 pub(crate) const BUCKETS_MAX: usize = 1000;
@@ -88,13 +88,14 @@ pub(crate) fn count_version(
     (bucket, key): (BucketId, &str),
     bucket_row: &BucketRow,
     version: &Version,
-    class: ClassName,
+    extra: &Extra,
     sign: Sign,
 ) -> Result<(), Error> {
+    let class = extra.class;
     if bucket_row.versioning == Versioning::Unversioned && class == ClassName::Standard {
         return Ok(());
     }
-    let (own, all) = (keys::object(bucket, key, version.revision()), keys::versions(bucket, key));
+    let (own, all) = (keys::version(bucket, key, extra.ranked_id(bucket, version.revision())), keys::versions(bucket, key));
     let newest_other = rows.first(&all.start, &all.end);
     let is_current = newest_other.as_ref().is_none_or(|(other, _)| own[..] < other[..]);
     let bytes = if let Version::Object(record) = version { Some(record.bytes) } else { None };

@@ -6,15 +6,18 @@
 //!   and only while versioning is not enabled.
 //! - **One null version.** A key has at most one. If it is not the newest, the key's null row points to it, so it is found in one step.
 //!   That row may stay when the version becomes the newest again, but never points to a missing version.
+//! - An alias row comes and goes with its version.
 
 use consensus::RowsMut;
-use protocol::{Body, BucketId, ClassName, Home, Revision, Version, VersionId, Versioning};
+use protocol::{Body, BucketId, ClassName, Home, RankedId, Revision, Version, VersionId, Versioning};
 use runtime::probe;
 
 use crate::commands::VERSION_2;
-use crate::rows::{BucketRow, GarbageContent, Read, decode_with, extra_of, write, write_with};
+use crate::error::malformed;
+use crate::replication::{self, VersionChange};
+use crate::rows::{BucketRow, GarbageContent, Read, decode, decode_with, write, write_with};
 use crate::usage::{self, Sign};
-use crate::{Error, Extra, garbage, keys};
+use crate::{Error, Extra, VersionSource, garbage, keys, ranks};
 
 /// A gateway refuses clients whose clock differs from its own by more than this.
 const CLOCKS_APART_MS_MAX: u64 = 15 * 60 * 1000;
@@ -31,29 +34,58 @@ pub(crate) fn chosen(rows: &impl Read, bucket: BucketId, key: &str, id: Option<V
             let all = keys::versions(bucket, key);
             rows.first_in(&all.start, &all.end).map(|(row, value)| decode_with(&row, &value)).transpose()
         }
-        Some(VersionId::Null) => match null(rows, bucket, key, newest(rows, bucket, key)?)? {
-            Some(version) => rows.row_with(&keys::object(bucket, key, version.revision())),
-            None => Ok(None),
-        },
-        Some(VersionId::Numbered(revision)) => {
-            let found = rows.row_with::<Version>(&keys::object(bucket, key, revision))?;
-            // A null version has one name only.
-            Ok(found.filter(|(_, version)| !version.is_null()))
-        }
+        Some(VersionId::Null) => null(rows, bucket, key, chosen(rows, bucket, key, None)?),
+        Some(VersionId::Numbered(revision)) => with_id_or_alias(rows, bucket, key, RankedId::of_revision(bucket, revision)),
+        Some(VersionId::Ranked(id)) => with_id_or_alias(rows, bucket, key, id),
+        Some(VersionId::Alias(_)) if ranks::of(rows, bucket)?.is_none() => Err(Error::InvalidVersionId),
+        Some(VersionId::Alias(name)) => with_alias(rows, bucket, key, name),
     }
 }
 
-/// Where the version of that name stands among those of its key, if it is there.
-pub(crate) fn place(rows: &impl Read, bucket: BucketId, key: &str, id: VersionId) -> Result<Option<Revision>, Error> {
-    match id {
-        VersionId::Numbered(revision) => Ok(Some(revision)),
-        VersionId::Null => Ok(chosen(rows, bucket, key, Some(id))?.map(|(_, version)| version.revision())),
+/// Some stores have ids of the same form as ours.
+fn with_id_or_alias(rows: &impl Read, bucket: BucketId, key: &str, id: RankedId) -> Result<Option<(Extra, Version)>, Error> {
+    // Clients have one name only for a null version.
+    match with_id(rows, bucket, key, id)?.filter(|(_, version)| !version.is_null()) {
+        None => with_alias(rows, bucket, key, ranks::alias_of(&id.to_string())),
+        found => Ok(found),
     }
+}
+
+fn with_alias(rows: &impl Read, bucket: BucketId, key: &str, name: u64) -> Result<Option<(Extra, Version)>, Error> {
+    aliased(rows, bucket, key, name)?.map_or(Ok(None), |id| with_id(rows, bucket, key, id))
+}
+
+/// The version with this id, null or not.
+pub(crate) fn with_id(rows: &impl Read, bucket: BucketId, key: &str, id: RankedId) -> Result<Option<(Extra, Version)>, Error> {
+    let found = rows.row_with::<Version>(&keys::version(bucket, key, id))?;
+    // The row key of an old id leaves out the name.
+    Ok(found.filter(|(extra, version)| extra.ranked_id(bucket, version.revision()).name == id.name))
+}
+
+/// The id of the imported version that has this name.
+pub(crate) fn aliased(rows: &impl Read, bucket: BucketId, key: &str, name: u64) -> Result<Option<RankedId>, Error> {
+    Ok(rows.row(&keys::alias(bucket, key, name))?.map(|rank| RankedId { rank, name }))
+}
+
+/// The rank of the version of that name. `None` if the name does not tell it and the version is missing.
+pub(crate) fn place(rows: &impl Read, bucket: BucketId, key: &str, id: VersionId) -> Result<Option<Revision>, Error> {
+    if let VersionId::Numbered(revision) = id {
+        return Ok(Some(revision));
+    }
+    Ok(chosen(rows, bucket, key, Some(id))?.map(|(extra, version)| Revision(extra.ranked_id(bucket, version.revision()).rank)))
+}
+
+/// How requests name the version in `row`, if it is there.
+pub(crate) fn id_at(rows: &impl Read, row: &[u8]) -> Result<Option<VersionId>, Error> {
+    if !row.starts_with(&[keys::OBJECTS]) {
+        return Err(malformed("only rows of objects have version ids"));
+    }
+    Ok(rows.row_with(row)?.map(|(extra, version)| extra.version_id(&version)))
 }
 
 /// The id that clients see for a version. `None` if versioning was never set.
-pub(crate) fn shown(row: &BucketRow, version: &Version) -> Option<VersionId> {
-    (row.versioning != Versioning::Unversioned).then(|| version.id())
+pub(crate) fn shown(row: &BucketRow, extra: &Extra, version: &Version) -> Option<VersionId> {
+    (row.versioning != Versioning::Unversioned).then(|| extra.version_id(version))
 }
 
 /// The modification time of a version that follows `newest`. Gateway clocks differ, and clients detect changes by these times, so they do
@@ -62,8 +94,7 @@ pub(crate) fn time_behind(rows: &RowsMut<'_>, newest: Option<&Version>, modified
     let before = match newest {
         _ if rows.version() < VERSION_2 => return modified_ms,
         None => return modified_ms,
-        Some(Version::Object(record)) => record.modified_ms,
-        Some(Version::Marker(marker)) => marker.modified_ms,
+        Some(version) => version.modified_ms(),
     };
     if before > modified_ms && before - modified_ms <= CLOCKS_APART_MS_MAX {
         probe!("time-of-a-version-held-back");
@@ -72,33 +103,44 @@ pub(crate) fn time_behind(rows: &RowsMut<'_>, newest: Option<&Version>, modified
     modified_ms
 }
 
-/// Make `version` the newest of its key. One that is null takes the place of the null version before it; no other
+/// Add `version`; only a replica may be older than others. One that is null takes the place of the null version before it; no other
 /// version goes. `newest` is the newest before.
 pub(crate) fn add(
     rows: &mut RowsMut<'_>,
     bucket: BucketId,
     key: &str,
     row: &mut BucketRow,
-    newest: Option<Version>,
+    newest: Option<(Extra, Version)>,
     version: &Version,
     extra: &Extra,
 ) -> Result<(), Error> {
     let revision = version.revision();
+    let id = extra.ranked_id(bucket, revision);
     if version.is_null() {
         if let Some(old) = null(rows, bucket, key, newest)? {
             remove(rows, bucket, key, row, old, revision)?;
         }
-    } else if let Some(newest) = newest.filter(Version::is_null) {
+        if extra.source() == VersionSource::Import && row.versioning != Versioning::Unversioned {
+            point_to_null(rows, bucket, key, id);
+        }
+    } else if let Some((facts, newest)) = newest.filter(|(_, newest)| newest.is_null()) {
         probe!("null-version-covered");
-        write(rows, &keys::null(bucket, key), &newest.revision());
+        point_to_null(rows, bucket, key, facts.ranked_id(bucket, newest.revision()));
+    }
+    if extra.has_alias() {
+        write(rows, &keys::alias(bucket, key, id.name), &id.rank);
     }
     if let Version::Object(record) = version {
         row.objects += 1;
         row.bytes = row.bytes.saturating_add(record.bytes);
     }
-    usage::count_version(rows, (bucket, key), row, version, extra.class, Sign::Plus)?;
-    write_with(rows, &keys::object(bucket, key, revision), extra, version);
-    Ok(())
+    usage::count_version(rows, (bucket, key), row, version, extra, Sign::Plus)?;
+    let own = keys::version(bucket, key, id);
+    write_with(rows, &own, extra, version);
+    match extra.source() {
+        VersionSource::Client | VersionSource::Import => replication::note(rows, bucket, &own, VersionChange::Added),
+        VersionSource::Expiry | VersionSource::Replication => Ok(()),
+    }
 }
 
 /// Remove exactly this version, for the command of `revision`, and queue its blobs as garbage.
@@ -107,18 +149,22 @@ pub(crate) fn remove(
     bucket: BucketId,
     key: &str,
     row: &mut BucketRow,
-    version: Version,
+    (extra, version): (Extra, Version),
     revision: Revision,
 ) -> Result<(), Error> {
-    let own = keys::object(bucket, key, version.revision());
-    let class = extra_of(&own, &rows.get(&own).expect("the command has just read it"))?.class;
+    let id = extra.ranked_id(bucket, version.revision());
+    let own = keys::version(bucket, key, id);
     rows.remove(&own);
-    usage::count_version(rows, (bucket, key), row, &version, class, Sign::Minus)?;
+    usage::count_version(rows, (bucket, key), row, &version, &extra, Sign::Minus)?;
+    replication::note(rows, bucket, &own, VersionChange::Removed)?;
+    if extra.has_alias() {
+        rows.remove(&keys::alias(bucket, key, id.name));
+    }
     if row.versioning != Versioning::Unversioned && version.is_null() {
         rows.remove(&keys::null(bucket, key));
     }
     let Version::Object(record) = version else { return Ok(()) };
-    let restore = keys::restore(bucket, key, record.revision);
+    let restore = keys::in_family(keys::RESTORES, &own);
     if rows.get(&restore).is_some() {
         rows.remove(&restore);
     }
@@ -128,15 +174,18 @@ pub(crate) fn remove(
         Body::Inline(_) => return Ok(()),
         Body::Blobs(blobs) if blobs.is_empty() => return Ok(()),
         Body::Blobs(blobs) => GarbageContent::Blobs(blobs),
-        Body::Parts { upload, .. } => GarbageContent::Upload(upload),
+        Body::Parts { upload, .. } => {
+            crate::hold::count(rows, record.bytes);
+            GarbageContent::Upload(upload)
+        }
     };
     garbage::queue(rows, revision, garbage::REPLACED, Home::of(bucket, key), condemned);
     Ok(())
 }
 
-/// Give the version at `revision`, which exists, another class. Its blobs stay where they are until the mover comes.
-pub(crate) fn set_class(rows: &mut RowsMut<'_>, bucket: BucketId, key: &str, revision: Revision, class: ClassName) -> Result<(), Error> {
-    let row = keys::object(bucket, key, revision);
+/// Give the version `id`, which exists, another class. Its blobs stay where they are until the mover comes.
+pub(crate) fn set_class(rows: &mut RowsMut<'_>, bucket: BucketId, key: &str, id: RankedId, class: ClassName) -> Result<(), Error> {
+    let row = keys::version(bucket, key, id);
     let (extra, version) = rows.row_with::<Version>(&row)?.expect("the command has just read it");
     crate::rebind::count_transition(rows)?;
     if let Version::Object(record) = &version {
@@ -147,12 +196,20 @@ pub(crate) fn set_class(rows: &mut RowsMut<'_>, bucket: BucketId, key: &str, rev
 }
 
 /// The null version, when `newest` is the newest one.
-fn null(rows: &impl Read, bucket: BucketId, key: &str, newest: Option<Version>) -> Result<Option<Version>, Error> {
+fn null(rows: &impl Read, bucket: BucketId, key: &str, newest: Option<(Extra, Version)>) -> Result<Option<(Extra, Version)>, Error> {
     match newest {
-        Some(version) if !version.is_null() => {
-            let Some(revision) = rows.row::<Revision>(&keys::null(bucket, key))? else { return Ok(None) };
-            rows.row(&keys::object(bucket, key, revision))
+        Some((_, version)) if !version.is_null() => {
+            let pointer = keys::null(bucket, key);
+            let Some(value) = rows.bytes(&pointer) else { return Ok(None) };
+            let id =
+                decode(&pointer, &value).map(|revision| RankedId::of_revision(bucket, revision)).or_else(|_| decode(&pointer, &value))?;
+            rows.row_with(&keys::version(bucket, key, id))
         }
         newest => Ok(newest),
     }
+}
+
+/// As in the version's row key, an old id goes without its name.
+fn point_to_null(rows: &mut RowsMut<'_>, bucket: BucketId, key: &str, id: RankedId) {
+    if id.is_old() { write(rows, &keys::null(bucket, key), &id.rank) } else { write(rows, &keys::null(bucket, key), &id) }
 }

@@ -2,16 +2,18 @@
 #![cfg(not(madsim))]
 #![allow(clippy::unwrap_used, reason = "a test")]
 
-use consensus::{Bootstrap, GroupSpec, Host, HostDrive, ReplicaPlace, Settings};
+use consensus::{Bootstrap, GroupSpec, Host, HostDrive, ReplicaPlace, Rows, RowsMut, Settings, StateMachine};
 use futures::FutureExt;
 use futures::future::join_all;
+use metadata::commands::Query;
 use metadata::{
     BucketRef, Client, Completion, Deletion, Error, Etags, ListEntry, ListQuery, NamedPart, Part, Partition, Preconditions, UploadQuery,
-    Wait,
+    VersionQuery, Wait,
 };
 use protocol::record::{Headers, run};
 use protocol::{
-    BlobId, BlobRef, Body, BucketId, ClusterId, DriveId, GroupId, Home, NodeId, Record, ReplicaId, Revision, VolumeId, WriterId,
+    BlobId, BlobRef, Body, BucketId, ClusterId, DriveId, GroupId, Home, NodeId, RankedId, Record, ReplicaId, Revision, VersionId,
+    Versioning, VolumeId, WriterId, wire,
 };
 use runtime::rpc::{Rpc, Secret};
 use runtime::task::Task;
@@ -32,6 +34,10 @@ fn soon() -> Instant {
 }
 
 async fn start() -> Node {
+    start_with(Arc::new(Partition)).await
+}
+
+async fn start_with(machine: Arc<dyn StateMachine>) -> Node {
     let folder = tempfile::tempdir().unwrap();
     let rpc = Rpc::new(runtime::rpc::Settings {
         node: NodeId(1),
@@ -47,7 +53,7 @@ async fn start() -> Node {
     let disk = runtime::disk::open_folder(folder.path()).unwrap();
     let drives = vec![HostDrive { drive: DriveId(1), disk, bootstrap: Bootstrap::First }];
     let settings = Settings { tick: Duration::from_millis(20), ..Settings::default() };
-    let (host, failed) = Host::open_with(settings, rpc, drives, groups, |_| Arc::new(Partition)).await;
+    let (host, failed) = Host::open_with(settings, rpc, drives, groups, move |_| machine.clone()).await;
     assert!(failed.is_empty(), "{failed:?}");
     Node { host, bucket: BucketRef { id: BucketId(7), partitions }, _listening: listening, _folder: folder }
 }
@@ -231,4 +237,74 @@ fn an_upload_is_completed_settled_deleted_and_collected() {
 
 fn record_of(counter: u64) -> Record {
     record("e", Body::Blobs(vec![blob(1, counter)]))
+}
+
+#[test]
+fn a_listing_continues_amid_the_old_null_and_ranked_versions_of_a_key() {
+    runtime::process::block_on(async {
+        let node = start().await;
+        let (bucket, client) = (&node.bucket, Client::new(node.host.client(), WriterId(1)));
+        client.open_bucket(bucket, 1, soon()).await.unwrap();
+        let mut ids = Vec::new();
+        // More versions than one partition's share of a page, so the merge asks it again.
+        for number in 0..50 {
+            match number {
+                0 | 21 => client.set_versioning(bucket, 1, Versioning::Enabled, soon()).await.unwrap(),
+                5 => client.set_ranked(bucket, 1, 9, false, soon()).await.unwrap(),
+                20 => client.set_versioning(bucket, 1, Versioning::Suspended, soon()).await.unwrap(),
+                _ => {}
+            }
+            ids.insert(0, client.put(bucket, "k", record("e", inline()), Preconditions::default(), soon()).await.result.unwrap().version);
+        }
+        for (index, after) in ids.iter().enumerate() {
+            let query = VersionQuery { after_key: Some("k".into()), max: 50, ..VersionQuery::default() };
+            let page = client.list_versions_after(bucket, query, *after, soon()).await.unwrap();
+            let listed: Vec<_> = page.entries.iter().map(|entry| Some(entry.version(bucket.id)?.1)).collect();
+            assert_eq!(listed, ids[index + 1..]);
+        }
+    });
+}
+
+/// Answers as a release of level 5 does.
+struct OlderPartition;
+
+impl StateMachine for OlderPartition {
+    fn version(&self) -> u32 {
+        4
+    }
+
+    fn apply(&self, rows: &mut RowsMut<'_>, command: &[u8]) -> Vec<u8> {
+        Partition.apply(rows, command)
+    }
+
+    fn query(&self, rows: &Rows<'_>, query: &[u8]) -> Vec<u8> {
+        match wire::decode(query).unwrap() {
+            Query::ListVersionsAfter { .. } | Query::Get { version: Some(VersionId::Ranked(_) | VersionId::Alias(_)), .. } => {
+                Partition.query(rows, &[])
+            }
+            _ => Partition.query(rows, query),
+        }
+    }
+}
+
+#[test]
+fn ids_from_other_buckets_get_the_same_answers_before_and_after_an_upgrade() {
+    runtime::process::block_on(async {
+        for node in [start_with(Arc::new(OlderPartition)).await, start().await] {
+            let (bucket, client) = (&node.bucket, Client::new(node.host.client(), WriterId(1)));
+            client.open_bucket(bucket, 1, soon()).await.unwrap();
+            client.set_versioning(bucket, 1, Versioning::Enabled, soon()).await.unwrap();
+            for _ in 0..2 {
+                client.put(bucket, "k", record("e", inline()), Preconditions::default(), soon()).await.result.unwrap();
+            }
+            let former = VersionId::Ranked(RankedId::of_revision(BucketId(6), Revision(2)));
+            for (version, is_found) in [(Some(former), Ok(false)), (Some(VersionId::Alias(1)), Err(Error::InvalidVersionId))] {
+                assert_eq!(client.get_seen(bucket, "k", version, soon()).await.map(|(found, _)| found.version.is_some()), is_found);
+                let deleted = client.delete(bucket, "k", Deletion { version, ..Deletion::default() }, soon()).await;
+                assert_eq!(deleted.result.map(|applied| applied.replaced), is_found);
+                let query = VersionQuery { after_key: Some("k".into()), max: 9, ..VersionQuery::default() };
+                assert_eq!(client.list_versions_after(bucket, query, version, soon()).await.map(|page| !page.entries.is_empty()), is_found);
+            }
+        }
+    });
 }

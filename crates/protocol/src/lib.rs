@@ -7,6 +7,7 @@ pub mod ids;
 pub mod layout;
 pub mod lifecycle;
 pub mod limits;
+pub mod rank;
 pub mod record;
 pub mod wire;
 
@@ -15,4 +16,5 @@ pub use cluster::{ClusterMap, Drive, DriveState, Node, Zone};
 pub use ids::*;
 pub use layout::{Scheme, SlotPlace, Volume, VolumeState};
 pub use lifecycle::Lifecycle;
+pub use rank::RankedId;
 pub use record::{BlobRef, Body, Checksum, ChecksumKind, Marker, Record, Version, VersionId, Versioning};

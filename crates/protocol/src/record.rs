@@ -1,6 +1,7 @@
 //! The record of one object version.
 
 use crate::ids::{BlobId, Revision, UploadId, VolumeId};
+use crate::rank::RankedId;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
@@ -86,6 +87,10 @@ pub enum VersionId {
     Null,
     /// A version written while versioning was enabled.
     Numbered(Revision),
+    /// The same in a ranked bucket.
+    Ranked(RankedId),
+    /// Only in requests: the hash of the id that an imported version had in another store.
+    Alias(u64),
 }
 
 impl fmt::Display for VersionId {
@@ -93,6 +98,8 @@ impl fmt::Display for VersionId {
         match self {
             VersionId::Null => f.write_str("null"),
             VersionId::Numbered(revision) => write!(f, "{revision}"),
+            VersionId::Ranked(id) => write!(f, "{id}"),
+            VersionId::Alias(name) => write!(f, "alias {name:016x}"),
         }
     }
 }
@@ -100,7 +107,7 @@ impl fmt::Display for VersionId {
 /// A delete marker: the version that hides those before it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Marker {
-    /// Place in the order of versions.
+    /// Of the local write. It orders the versions that have no [`RankedId`].
     pub revision: Revision,
     /// It is its key's null version.
     pub null: bool,
@@ -117,11 +124,19 @@ pub enum Version {
 }
 
 impl Version {
-    /// Place in the order of versions.
+    /// Of the local write. It orders the versions that have no [`RankedId`].
     pub fn revision(&self) -> Revision {
         match self {
             Version::Object(record) => record.revision,
             Version::Marker(marker) => marker.revision,
+        }
+    }
+
+    /// Milliseconds since 1970 by the writer's clock.
+    pub fn modified_ms(&self) -> u64 {
+        match self {
+            Version::Object(record) => record.modified_ms,
+            Version::Marker(marker) => marker.modified_ms,
         }
     }
 
@@ -133,7 +148,7 @@ impl Version {
         }
     }
 
-    /// How requests name it.
+    /// How requests name it, unless it has a [`RankedId`].
     pub fn id(&self) -> VersionId {
         if self.is_null() { VersionId::Null } else { VersionId::Numbered(self.revision()) }
     }
@@ -150,7 +165,7 @@ impl Version {
 /// Metadata of one object version.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Record {
-    /// Place in the order of versions; set by the partition when it applies the write.
+    /// Set by the partition when it applies the write. It orders the versions that have no [`RankedId`].
     pub revision: Revision,
     /// It is its key's null version; set by the partition, too.
     pub null: bool,

@@ -9,7 +9,7 @@ use crate::version;
 use access::Acl;
 use bytes::Bytes;
 use metadata::{BucketRef, ListedVersion, VersionPage, VersionQuery};
-use protocol::{BucketId, Revision, VersionId};
+use protocol::BucketId;
 use s3s::dto::*;
 use s3s::{S3Request, S3Response, S3Result};
 
@@ -39,17 +39,10 @@ impl Operations {
         };
         let (metadata, query, deadline) = (&self.cluster.metadata, &query, soon());
         let list = |bucket: BucketRef| async move {
-            let mut query = query.clone();
-            if let (Some(key), Some(marker)) = (&query.after_key, marker) {
-                query.after_version = match marker.within(bucket.id) {
-                    VersionId::Numbered(revision) => Some(revision),
-                    // If it was removed meanwhile, repeat some versions of the key rather than skip any.
-                    VersionId::Null => metadata.place(&bucket, key, VersionId::Null, deadline).await?.or(Some(Revision(u64::MAX))),
-                };
-            }
-            metadata.list_versions(&bucket, query, deadline).await
+            metadata.list_versions_after(&bucket, query.clone(), marker.map(|marker| marker.within(bucket.id)), deadline).await
         };
-        let (view, page) = self.in_view(&input.bucket, deadline, list).await?;
+        let listed = self.in_view(&input.bucket, deadline, list).await;
+        let (view, page) = listed.map_err(|error| version::explain(error, "version-id-marker", marker))?;
         let owners = self.owners().await?;
         let page = if nothing { VersionPage::default() } else { page };
         let order = Order(page.entries.iter().filter_map(is_marker).collect());
@@ -85,7 +78,7 @@ pub struct Order(Vec<bool>);
 fn is_marker(entry: &ListedVersion) -> Option<bool> {
     match entry {
         ListedVersion::Object { .. } => Some(false),
-        ListedVersion::Marker { .. } => Some(true),
+        ListedVersion::Marker { .. } | ListedVersion::RankedMarker { .. } => Some(true),
         ListedVersion::Prefix(_) => None,
     }
 }
@@ -132,30 +125,29 @@ struct Page {
 
 impl Page {
     fn of(page: VersionPage, bucket: BucketId, escape: bool, owner: impl Fn(&Acl) -> Option<Owner>) -> Page {
-        let id = |revision: Revision, null: bool| {
-            Some(version::shown(bucket, if null { VersionId::Null } else { VersionId::Numbered(revision) }))
-        };
-        // Identify even a null version by its revision: `null` may soon mean another version.
-        let next = page.entries.last().filter(|_| page.truncated).map(|last| match last {
-            ListedVersion::Object { key, revision, .. } => (key.clone(), Some(version::place(bucket, *revision))),
-            ListedVersion::Marker { key, marker, .. } => (key.clone(), Some(version::place(bucket, marker.revision))),
-            ListedVersion::Prefix(prefix) => (prefix.clone(), None),
+        // Identify even a null version by its rank: `null` may soon mean another version.
+        let next = page.entries.last().filter(|_| page.truncated).and_then(|last| match last {
+            ListedVersion::Prefix(prefix) => Some((prefix.clone(), None)),
+            _ => last.version(bucket).map(|(key, _, facts)| (key.to_owned(), Some(facts.id.to_string()))),
         });
         let mut shows = Page { versions: Vec::new(), markers: Vec::new(), prefixes: Vec::new(), truncated: page.truncated, next };
         for entry in page.entries {
+            let version_id = entry.version(bucket).map(|(_, id, _)| version::shown(bucket, id));
             match entry {
                 ListedVersion::Prefix(prefix) => shows.prefixes.push(CommonPrefix { prefix: Some(shown(&prefix, escape)) }),
-                ListedVersion::Marker { key, latest, marker } => shows.markers.push(DeleteMarkerEntry {
-                    key: Some(shown(&key, escape)),
-                    version_id: id(marker.revision, marker.null),
-                    is_latest: Some(latest),
-                    last_modified: Some(timestamp(marker.modified_ms)),
-                    owner: owner(&Acl::default()),
-                }),
-                ListedVersion::Object { key, revision, null, latest, bytes, etag: tag, modified_ms, checksum, extra } => {
+                ListedVersion::Marker { key, latest, marker } | ListedVersion::RankedMarker { key, latest, marker, .. } => {
+                    shows.markers.push(DeleteMarkerEntry {
+                        key: Some(shown(&key, escape)),
+                        version_id,
+                        is_latest: Some(latest),
+                        last_modified: Some(timestamp(marker.modified_ms)),
+                        owner: owner(&Acl::default()),
+                    })
+                }
+                ListedVersion::Object { key, latest, bytes, etag: tag, modified_ms, checksum, extra, .. } => {
                     shows.versions.push(ObjectVersion {
                         key: Some(shown(&key, escape)),
-                        version_id: id(revision, null),
+                        version_id,
                         is_latest: Some(latest),
                         size: Some(signed(bytes)),
                         e_tag: Some(etag(&tag)),

@@ -61,7 +61,13 @@ impl Client {
         self.amend(bucket, key, &Command::Restore { bucket: bucket.id, key: key.to_string(), version, until_ms }, deadline).await
     }
 
-    async fn amend<T: DeserializeOwned>(&self, bucket: &BucketRef, key: &str, command: &Command, deadline: Instant) -> CommandOutcome<T> {
+    pub(super) async fn amend<T: DeserializeOwned>(
+        &self,
+        bucket: &BucketRef,
+        key: &str,
+        command: &Command,
+        deadline: Instant,
+    ) -> CommandOutcome<T> {
         match partition_of(bucket, key) {
             Ok(group) => self.command_seen(group, command, deadline.into()).await,
             Err(error) => CommandOutcome::without_answer(error),

@@ -153,8 +153,13 @@ impl Walks {
     /// The version that `stored` belongs to. `None` for a part of an unfinished upload.
     pub async fn version_of(&self, partition: GroupId, stored: &crate::StoredEntry, deadline: Instant) -> Result<Option<VersionId>, Error> {
         let row = &stored.at.row;
-        let Some(inverted) = row.last_chunk().filter(|_| row.starts_with(&[crate::keys::OBJECTS])) else { return Ok(None) };
-        let revision = Revision(!u64::from_be_bytes(*inverted));
+        let Some((_, revision)) = crate::keys::version_of(row).filter(|_| row[0] == crate::keys::OBJECTS) else { return Ok(None) };
+        match self.ask(partition, &Query::VersionIdAt { row: row.clone() }, deadline).await {
+            Ok((Some(id), _)) => return Ok(Some(id)),
+            // The version was just deleted, or an older release answers.
+            Ok((None, _)) | Err(Error::Malformed(_)) => {}
+            Err(error) => return Err(error),
+        }
         let query = Query::Place { bucket: stored.bucket, key: stored.key.clone(), version: VersionId::Null };
         let (null, _): (Option<Revision>, _) = self.ask(partition, &query, deadline).await?;
         Ok(Some(if null == Some(revision) { VersionId::Null } else { VersionId::Numbered(revision) }))

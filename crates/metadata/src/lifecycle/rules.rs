@@ -11,6 +11,9 @@ use crate::{Lock, Time};
 /// Most that [`VersionRank::Noncurrent`] counts: S3 lets no rule keep more.
 pub(crate) const NEWER_MAX: u32 = 100;
 
+/// How long a bucket that accepts replicas keeps a marker that hides nothing. The version that it is to hide may still be on its way.
+const LONE_MARKER_DAYS: u32 = 30;
+
 /// A version as rules see it.
 #[derive(Clone, Debug)]
 pub(crate) struct VersionFacts<'a> {
@@ -39,6 +42,8 @@ pub(crate) struct Judge<'a> {
     weaker: Option<&'a [ClassName]>,
     /// Archive classes take objects of any size.
     archives_small: bool,
+    /// The last revision whose marker may go when it is alone.
+    lone_markers: Option<Revision>,
 }
 
 /// A rule, and the last revisions that are old enough for it.
@@ -55,7 +60,7 @@ const ALL: Revision = Revision(u64::MAX);
 
 impl<'a> Judge<'a> {
     /// When cluster time is `now_ms`.
-    pub fn new(lifecycle: &'a Lifecycle, ages: &Ages, now_ms: u64, weaker: Option<&'a [ClassName]>) -> Judge<'a> {
+    pub fn new(lifecycle: &'a Lifecycle, ages: &Ages, now_ms: u64, weaker: Option<&'a [ClassName]>, accepts_replicas: bool) -> Judge<'a> {
         // Days end at midnight: what was made at t goes at the first midnight that is no earlier than t and so many days.
         let days_ago = |days: u32| {
             let midnight_ms = now_ms - now_ms % lifecycle.day_ms.max(1);
@@ -77,7 +82,14 @@ impl<'a> Judge<'a> {
             transitions: rule.transitions.iter().map(|transition| (*transition, last_due(transition.due))).collect(),
         };
         let archives_small = lifecycle.rules.iter().any(|rule| rule.id == VARIES_ID);
-        Judge { rules: lifecycle.rules.iter().filter(|rule| rule.enabled).map(timed).collect(), now_ms, weaker, archives_small }
+        let lone_markers = if accepts_replicas { days_ago(LONE_MARKER_DAYS) } else { Some(ALL) };
+        Judge {
+            rules: lifecycle.rules.iter().filter(|rule| rule.enabled).map(timed).collect(),
+            now_ms,
+            weaker,
+            archives_small,
+            lone_markers,
+        }
     }
 
     /// Whether this lock keeps its version, whatever the rules say.
@@ -87,7 +99,8 @@ impl<'a> Judge<'a> {
 
     /// Whether some rule dooms this version.
     pub fn dooms(&self, seen: &VersionFacts<'_>) -> bool {
-        self.rules.iter().any(|timed| timed.dooms(seen))
+        let is_kept = seen.standing == (VersionRank::Current { alone: true }) && self.lone_markers < Some(seen.revision);
+        !is_kept && self.rules.iter().any(|timed| timed.dooms(seen))
     }
 
     /// The class that a version of class `present` is due for. Permission to set rules must not be a way to weaken a locked version.

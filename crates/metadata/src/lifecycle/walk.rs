@@ -1,8 +1,8 @@
 //! Read-only walks over a bucket's versions and uploads, in row order, to find those that are due.
 //!
-//! Always holds: a version is evaluated by its present rank among the versions of its key, even if the walk starts in the middle of them.
+//! Always holds: a version is evaluated by its present position among the versions of its key, even if the walk starts in the middle of them.
 
-use protocol::{BucketId, Revision, VersionId};
+use protocol::{BucketId, Revision};
 
 use super::rules::{Judge, NEWER_MAX, VersionFacts, VersionRank};
 use crate::error::malformed;
@@ -105,16 +105,17 @@ impl<R: Read> Walk<'_, R> {
     }
 
     fn version(&mut self, row: &[u8], value: &[u8]) -> Result<Option<(String, ExpiryTarget)>, Error> {
-        let (key, revision) = named(row)?;
+        let (key, _) = named(row)?;
         let above = match self.above.take() {
             Some(above) if above.key == key => Some(above),
             None => above(self.rows, self.bucket, &key, row)?,
             Some(_) => None,
         };
         let head: VersionHead<'_> = decode_head(row, value)?;
-        let is_object = matches!(head, VersionHead::Object(_));
+        let (revision, is_object) = (head.revision(), matches!(head, VersionHead::Object(_)));
         let standing = match &above {
-            Some(above) => VersionRank::Noncurrent { since: above.since, newer: above.objects },
+            // A replica may arrive long after the version that covers it.
+            Some(above) => VersionRank::Noncurrent { since: above.since.max(revision), newer: above.objects },
             None => VersionRank::Current { alone: !is_object && self.is_last(&key, row) },
         };
         let (object, null) = match &head {
@@ -122,8 +123,8 @@ impl<R: Read> Walk<'_, R> {
             VersionHead::Marker(marker) => (None, marker.null),
         };
         let seen = VersionFacts { key: &key, revision, object, standing };
-        let Extra { class, lock, .. } = extra_of(row, value)?;
-        let id = if null { VersionId::Null } else { VersionId::Numbered(revision) };
+        let extra = extra_of(row, value)?;
+        let (id, Extra { class, lock, .. }) = (extra.id_of(revision, null), extra);
         let objects = above.as_ref().map_or(0, |above| above.objects.saturating_add(u32::from(is_object)));
         let what = match standing {
             VersionRank::Current { .. } if is_object => ExpiryTarget::Current(revision),
@@ -143,15 +144,15 @@ impl<R: Read> Walk<'_, R> {
     }
 
     fn is_last(&self, key: &str, row: &[u8]) -> bool {
-        self.rows.first_in(&keys::successor(row), &keys::versions(self.bucket, key).end).is_none()
+        self.rows.first_in(&keys::next(row), &keys::versions(self.bucket, key).end).is_none()
     }
 }
 
 /// What stands above `row` among the versions of its key, where a walk begins.
 fn above(rows: &impl Read, bucket: BucketId, key: &str, row: &[u8]) -> Result<Option<NewerVersions>, Error> {
     let start = keys::versions(bucket, key).start;
-    let Some((next, _)) = rows.last_in(&start, row) else { return Ok(None) };
-    let since = named(&next)?.1;
+    let Some((next, value)) = rows.last_in(&start, row) else { return Ok(None) };
+    let since = decode_head::<VersionHead<'_>>(&next, &value)?.revision();
     let (mut objects, mut seen, mut failed) = (0, 0, None);
     rows.visit(&start, row, &mut |row, value| {
         match decode_head(row, value) {
@@ -167,7 +168,7 @@ fn above(rows: &impl Read, bucket: BucketId, key: &str, row: &[u8]) -> Result<Op
     failed.map_or(Ok(Some(NewerVersions { key: key.to_string(), since, objects })), Err)
 }
 
-/// Key and revision of a version's row.
+/// Key and rank of a version's row.
 fn named(row: &[u8]) -> Result<(String, Revision), Error> {
     keys::version_of(row).ok_or_else(|| unreadable(row, "its key is no key"))
 }

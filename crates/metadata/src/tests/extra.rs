@@ -13,7 +13,7 @@ use protocol::encryption::{Envelope, Form, WrappedKey};
 const UPLOAD: UploadId = UploadId(1);
 
 impl Machine {
-    fn read<T: DeserializeOwned + WithExtra>(&self, query: &Query) -> T {
+    pub fn read<T: DeserializeOwned + WithExtra>(&self, query: &Query) -> T {
         answers::decode(&Partition.query(&self.rows.rows(), &wire::encode(query))).unwrap().result.unwrap()
     }
 
@@ -33,12 +33,12 @@ impl Machine {
         self.apply_with(terms, &Command::SetAcl { bucket: BUCKET, key: "k".into(), version: None, acl })
     }
 
-    fn stored_blobs(&self) -> Vec<u64> {
+    pub fn stored_blobs(&self) -> Vec<u64> {
         let page: StoredPage = self.ask(&Query::Stored { from: Default::default(), blobs_max: 100 }).unwrap();
         page.entries.iter().flat_map(|entry| &entry.blobs).map(|blob| blob.blob.counter).collect()
     }
 
-    fn garbage_blobs(&self) -> Vec<u64> {
+    pub fn garbage_blobs(&self) -> Vec<u64> {
         self.garbage().iter().flat_map(|entry| &entry.blobs).map(|blob| blob.blob.counter).collect()
     }
 }

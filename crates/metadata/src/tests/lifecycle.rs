@@ -94,7 +94,7 @@ impl Machine {
         let line = |line: ListedVersion| match line {
             ListedVersion::Object { key, revision, .. } => (key, revision, false),
             ListedVersion::Marker { key, marker, .. } => (key, marker.revision, true),
-            ListedVersion::Prefix(prefix) => panic!("{prefix}"),
+            other => panic!("{other:?}"),
         };
         page.entries.into_iter().map(line).collect()
     }

@@ -663,7 +663,8 @@ impl Model {
             )
         };
         self.uploads.remove(&at);
-        let completed = CompletedUpload { record: record.clone(), versioned: self.versioning(bucket) != Versioning::Unversioned };
+        let completed =
+            CompletedUpload { record: record.clone(), ranked: None, versioned: self.versioning(bucket) != Versioning::Unversioned };
         self.completed.insert(upload, (bucket, key.to_string(), completed.clone(), parts));
         self.add(bucket, key, Version::Object(record));
         Ok(Answer::Completed(Box::new(completed)))

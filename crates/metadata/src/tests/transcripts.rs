@@ -112,7 +112,9 @@ fn version_line(line: &ListedVersion) -> String {
     };
     match line {
         ListedVersion::Object { revision, null, latest, etag, .. } => format!("{} {etag}", name(*revision, *null, *latest)),
-        ListedVersion::Marker { latest, marker, .. } => format!("{} marker", name(marker.revision, marker.null, *latest)),
+        ListedVersion::Marker { latest, marker, .. } | ListedVersion::RankedMarker { latest, marker, .. } => {
+            format!("{} marker", name(marker.revision, marker.null, *latest))
+        }
         ListedVersion::Prefix(prefix) => prefix.clone(),
     }
 }

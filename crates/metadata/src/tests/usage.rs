@@ -8,7 +8,7 @@ use crate::{AppliedWrite, Extra, Terms, keys};
 use protocol::{ClassName, Versioning};
 use quickcheck::{Arbitrary, Gen};
 
-fn scan(machine: &Machine) -> UsageCounts {
+pub fn scan(machine: &Machine) -> UsageCounts {
     let (rows, mut counts, mut last) = (machine.rows.rows(), UsageCounts::default(), String::new());
     for row in machine.family(keys::OBJECTS) {
         let key = keys::split(&row).unwrap().0;
@@ -43,7 +43,14 @@ fn change(machine: &mut Machine, random: &mut Gen, step: u64, classes: &[ClassNa
         (1, ..) => drop(machine.delete_version(key, Some(VersionId::Null))),
         (2 | 3, Some((key, revision)), _) => drop(machine.delete_version(&key, Some(VersionId::Numbered(revision)))),
         (4, Some((key, revision)), _) if classes.len() > 1 => {
-            crate::versions::set_class(&mut machine.rows.rows_mut(), BUCKET, &key, revision, class).unwrap();
+            crate::versions::set_class(
+                &mut machine.rows.rows_mut(),
+                BUCKET,
+                &key,
+                protocol::RankedId::of_revision(BUCKET, revision),
+                class,
+            )
+            .unwrap();
         }
         (5, ..) => {
             let versioning = if coin { Versioning::Enabled } else { Versioning::Suspended };

@@ -31,7 +31,7 @@ pub fn line(line: &ListedVersion) -> (&str, VersionId, Revision, bool) {
     match line {
         ListedVersion::Object { key, revision, null, latest, .. } => (key, id(*revision, *null), *revision, *latest),
         ListedVersion::Marker { key, latest, marker } => (key, id(marker.revision, marker.null), marker.revision, *latest),
-        ListedVersion::Prefix(prefix) => panic!("{prefix}"),
+        other => panic!("{other:?}"),
     }
 }
 
@@ -41,9 +41,9 @@ fn merged(machines: &[Machine], query: &VersionQuery, work: usize) -> (Vec<Liste
         let mut query = VersionQuery { max: count, ..query.clone() };
         if let Some((name, place)) = position.after {
             query.after_key = Some(name);
-            query.after_version = place.map(|place| Revision(!u64::try_from(place).unwrap()));
+            query.after_version = place.map(|place| Revision(!u64::try_from(place >> 64).unwrap()));
         }
-        std::future::ready(listing::versions(&machines[index].rows.rows(), BUCKET, &query, work))
+        std::future::ready(listing::versions(&machines[index].rows.rows(), BUCKET, &query, None, work))
     };
     let enough = || work < usize::MAX;
     let page = merge::page(machines.len(), query.max as usize, enough, fetch).now_or_never().expect("nothing waits").unwrap();

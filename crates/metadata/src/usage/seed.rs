@@ -1,7 +1,7 @@
 //! Counts the buckets that are older than usage rows, in bounded steps. The cursor lies in the rows, so a repeated step counts nothing twice.
 
 use consensus::RowsMut;
-use protocol::{BucketId, Revision, UploadId};
+use protocol::{BucketId, UploadId};
 
 use super::{BUCKETS_MAX, Sign, UsageRow, decode_bytes};
 use crate::rows::{BucketRow, BucketState, PartHead, Read, decode, decode_head, extra_of, unreadable, write};
@@ -55,9 +55,10 @@ fn count_next(rows: &mut RowsMut<'_>, bucket: BucketId, usage: &mut UsageRow) ->
     let Some((row, value)) = ranges.iter().find_map(|range| rows.first(cursor.as_slice().max(range.start.as_slice()), &range.end)) else {
         return Ok(1);
     };
-    usage.cursor = Some([&row[..], &[0]].concat());
+    usage.cursor = Some(keys::next(&row));
     if row[0] == keys::OBJECTS {
-        let is_current = rows.first(&row[..row.len() - size_of::<Revision>()], &row).is_none();
+        let (key, _) = keys::split(&row).ok_or_else(|| unreadable(&row, "its key is no key"))?;
+        let is_current = rows.first(&keys::versions(bucket, &key).start, &row).is_none();
         usage.breakdown.count_version(decode_bytes(&row, &value)?, extra_of(&row, &value)?.class, is_current, Sign::Plus);
         return Ok(1);
     }
