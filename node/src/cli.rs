@@ -8,6 +8,7 @@ pub mod output;
 
 pub mod account;
 pub mod audit;
+pub mod backup;
 pub mod bootstrap;
 pub mod console;
 pub mod drive;

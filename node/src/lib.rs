@@ -3,6 +3,7 @@
 pub mod addition;
 pub mod admin;
 mod admin_rpc;
+pub mod backup;
 pub mod config;
 pub mod discovery;
 mod drive_watch;

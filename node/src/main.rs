@@ -39,6 +39,9 @@ enum Command {
         #[command(subcommand)]
         command: cli::group::Group,
     },
+    /// Create, schedule, list, verify and release backups of the metadata
+    #[command(subcommand)]
+    Backup(cli::backup::BackupCommand),
     /// List the objects that cannot be read
     Objects {
         #[command(subcommand)]
@@ -88,7 +91,7 @@ enum Command {
         #[command(subcommand)]
         command: cli::oidc::ProviderCommand,
     },
-    /// Create, list, restrict, rotate, disable and remove S3 identities
+    /// Create, import, list, restrict, rotate, disable and remove S3 identities
     Identity {
         #[command(subcommand)]
         command: cli::identity::Identity,
@@ -194,6 +197,7 @@ async fn dispatch(command: Command) -> Result<(), cli::Failure> {
         Command::Drive { command: DriveCommand::Change(change) } => change.run().await,
         Command::Change(change) => change.run().await,
         Command::Group { command } => cli::group::run(command).await,
+        Command::Backup(command) => cli::backup::run(command).await,
         Command::Objects { command } => cli::objects::run(command).await,
         Command::Uploads(flags) => cli::uploads::run(flags).await,
         Command::Account { command } => cli::account::run(command).await,

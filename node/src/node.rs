@@ -4,6 +4,7 @@ mod admin_port;
 mod departure;
 mod recollection;
 
+use crate::backup::BackupClient;
 use crate::drives::{self, DriveFolder, DriveTable, MountedDrive, RefusedDrive};
 use crate::fingerprint::FingerprintCheck;
 use crate::founding::{self, FoundingState};
@@ -251,6 +252,8 @@ impl Node {
         };
         tasks.push(task::spawn(replacer.run()));
         let secret_keys = gateway::secret_keys::SecretKeys::new(&settings.secrets.store, map.cluster);
+        let backups = BackupClient { rpc: rpc.clone(), placement: placement.clone(), groups: host.client(), keys: secret_keys.clone() };
+        tasks.push(task::spawn(backups.run(self::leads_root(&host))));
         let joined = founded.map.node(settings.node).is_none().then(|| follower.clone());
         tasks.push(task::spawn(confirm(placement.clone(), founded, mounted)));
         let held = gateway::encryption::keys::StoreKey::new(&secret_keys).fingerprint();

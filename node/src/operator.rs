@@ -5,12 +5,14 @@
 
 mod accounts;
 mod activity;
+mod backups;
 mod classes;
 mod confirmation;
 mod contact;
 mod error;
 mod groups;
 mod identities;
+mod imported_keys;
 mod keys;
 mod policies;
 mod providers;
@@ -33,6 +35,7 @@ pub use confirmation::{BucketPermissions, UnconfirmedPermissions};
 pub use error::Error;
 pub use groups::{ClusterStatus, GroupStatus};
 pub use identities::{IdentityList, IssuedKeys, RequestedOwner};
+pub use imported_keys::ExistingKeys;
 pub use keys::{KeyRing, RetirementWalk};
 pub use placement::tenants::{Quota, RateLimit};
 pub use providers::{ListedProvider, ProviderKeys};

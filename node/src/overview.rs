@@ -3,6 +3,7 @@
 //! Always holds: the cluster is well only if no problem is listed, and each problem comes with advice. A part that does not answer is a
 //! problem too, and hides no other.
 
+mod backups;
 mod capacity;
 mod classes;
 mod drive_list;
@@ -20,6 +21,7 @@ pub(crate) use metrics::Labels;
 pub use stopping::StopMargin;
 pub use text::{lasting, size};
 
+use crate::backup::{BackupList, BackupSummary};
 use crate::raft_groups::presumed;
 use crate::report::{self, LostObject, Report, ReportAnswer, StoppedReplica};
 use crate::tolerance::Layout;
@@ -108,6 +110,7 @@ struct Root {
     layout: Layout,
     growth: growth::Growth,
     classes: classes::ClassSurvey,
+    backups: BackupSummary,
 }
 
 /// Deleted objects whose space is not reclaimed yet.
@@ -230,9 +233,11 @@ impl ClusterView {
             layout,
             growth,
             classes: classes::ClassSurvey::fetch(&self.placement, &live, deadline).await?,
+            backups: BackupSummary::default(),
         };
         groups.iter().for_each(|group| root.add_group(group.group, &group.voters, &present));
         root.uncounted = !self.count_volumes(&present, &mut root, deadline).await?;
+        root.backups = BackupList::fetch(&self.placement, &self.groups, &self.partitions, now() + DELETED_WAIT).await?.summary;
         Ok((map, root))
     }
 

@@ -44,6 +44,17 @@ pub(crate) enum Input {
         key: Key,
         waiter: Waiter,
     },
+    /// Run a staged replica, whose state is durable up to `start`.
+    StartStaged {
+        key: Key,
+        start: crate::log::Start,
+        waiter: Waiter,
+    },
+    /// A restore asks what is left of a replica.
+    Remains {
+        key: Key,
+        waiter: oneshot::Sender<Option<crate::restore::ReplicaRemains>>,
+    },
     /// Remove a replica that is not in `members`, a configuration of its group.
     Remove {
         key: Key,
@@ -68,6 +79,11 @@ pub(crate) enum Input {
         from: NodeId,
         asked: TailRequest,
         waiter: oneshot::Sender<Reply>,
+    },
+    /// Reserve a view of the replica's rows, and answer with its token.
+    Export {
+        key: Key,
+        waiter: oneshot::Sender<Option<u64>>,
     },
     ShutDown {
         done: oneshot::Sender<()>,

@@ -1,5 +1,6 @@
 //! The methods that replicas serve to each other and to clients (service 2).
 
+use crate::export;
 use crate::input::Input;
 use crate::log::Key;
 use crate::replica::{Query, Waiter};
@@ -110,6 +111,20 @@ async fn serve(shared: Arc<Switchboard>, request: Request) -> Reply {
                 None => answer(Answer::NoReplica, Bytes::new()),
             }
         }
+        export::OPEN => match decode(&request.meta) {
+            Ok(ReadRequest { group, replica }) => {
+                match time::timeout_at(request.deadline, reserve_view(&shared, Key { group, replica })).await {
+                    Ok(Some(token)) => shared.exports.open(token).await,
+                    _ => export::views::refusal("its replica is stopped, busy, or cut off from its group"),
+                }
+            }
+            Err(_) => malformed(),
+        },
+        export::PAGE => match decode(&request.meta) {
+            Ok(page) => shared.exports.page(page, shared.settings.snapshot_page_bytes).await,
+            Err(_) => malformed(),
+        },
+        export::CLOSE => decode(&request.meta).map_or_else(|_| malformed(), |token| shared.exports.close(token)),
         wire::SNAPSHOT_PAGE => match decode::<PageRequest>(&request.meta) {
             Ok(page) => shared.offers.serve(page, shared.settings.snapshot_page_bytes).await,
             Err(_) => answer(Answer::Malformed, Bytes::new()),
@@ -136,6 +151,16 @@ async fn serve(shared: Arc<Switchboard>, request: Request) -> Reply {
         }
         _ => answer(Answer::Malformed, Bytes::new()),
     }
+}
+
+/// The token of a view that has all acknowledged commands. The empty query only makes the replica catch up.
+async fn reserve_view(shared: &Switchboard, key: Key) -> Option<u64> {
+    let (waiter, read) = oneshot::channel();
+    shared.offer(key, Input::Read { key, query: Query { query: Bytes::new(), since: time::now(), waiter } }).ok()?;
+    read.await.ok().filter(|(answer, _)| *answer == Answer::Reply)?;
+    let (waiter, token) = oneshot::channel();
+    shared.offer(key, Input::Export { key, waiter }).ok()?;
+    token.await.ok()?
 }
 
 fn malformed() -> Reply {

@@ -6,6 +6,7 @@ use crate::StateMachine;
 use crate::budget::{Budget, Inbox, InboxPermit};
 use crate::client::Directory;
 use crate::digest::States;
+use crate::export::views::Views;
 use crate::input::Input;
 use crate::log::Key;
 use crate::place::GroupSpec;
@@ -43,6 +44,7 @@ pub(crate) struct Switchboard {
     /// The page cache of all replicas.
     cache_bytes: usize,
     pub offers: Offers,
+    pub exports: Views,
     /// Memory for entries.
     pub budget: Arc<Budget>,
     pub machine: Box<MachineOf>,
@@ -77,6 +79,7 @@ impl Switchboard {
             settings,
             cache_bytes,
             offers: Offers::default(),
+            exports: Views::default(),
             machine,
             drivers: RwLock::default(),
             routes: Mutex::default(),
@@ -212,6 +215,7 @@ impl Switchboard {
 
     /// The driver of `drive` has ended or panicked. Mark all its replicas as not running.
     pub(crate) fn driver_ended(&self, drive: DriveId, panicked: bool) {
+        self.exports.forget(drive);
         if panicked {
             tracing::error!(%drive, "the Raft task of a drive panicked; its replicas are offline. Restart the node");
             self.failed.lock().expect("no holder panics").insert(drive);

@@ -12,7 +12,7 @@ use protocol::{BlobRef, Home, Revision, UploadId};
 use runtime::probe;
 
 use crate::rows::{GarbageContent, GarbageRow, PartRow, Read, decode, unreadable, write};
-use crate::{Error, Garbage, GarbageId, blob, blobs_of, keys};
+use crate::{Error, Garbage, GarbageId, blob, blobs_of, hold, keys};
 
 /// Ordinal of the version that a command replaced, or of the upload that it gave up.
 pub(crate) const REPLACED: u8 = 0;
@@ -30,20 +30,24 @@ fn step_blobs() -> usize {
     runtime::shrinkable("garbage-blobs", STEP_BLOBS, 3)
 }
 
-/// Queue what the command of `revision` replaced.
+/// Queue what the command of `revision` replaced. The caller [counts](hold::count) the bytes of parts.
 pub(crate) fn queue(rows: &mut RowsMut<'_>, revision: Revision, ordinal: u8, home: Home, condemned: GarbageContent) {
+    if let GarbageContent::Blobs(blobs) = &condemned {
+        hold::count(rows, blobs.iter().map(|blob| u64::from(blob.bytes)).sum());
+    }
     write(rows, &keys::garbage(GarbageId { revision, ordinal }), &GarbageRow { home, condemned });
 }
 
-/// The next step of each entry behind `after`, as many as make one answer.
+/// The next step of each entry behind `after`, as many as make one answer. [Held](hold) entries are left out.
 pub(crate) fn list(rows: &impl Read, after: Option<GarbageId>, max: u32) -> Result<Vec<Garbage>, Error> {
     let max = max.min(ENTRIES_MAX) as usize;
     let range = keys::family(keys::GARBAGE);
     let from = after.map_or(range.start, |after| keys::successor(&keys::garbage(after)));
+    let end = hold::first_held(rows)?.map_or(range.end, |revision| keys::garbage(GarbageId { revision, ordinal: 0 })).max(from.clone());
     let mut entries = Vec::new();
     let mut failed = None;
     let mut bytes = 0;
-    rows.visit(&from, &range.end, &mut |key, value| {
+    rows.visit(&from, &end, &mut |key, value| {
         if entries.len() >= max || bytes >= crate::listing::REPLY_BYTES {
             return false;
         }

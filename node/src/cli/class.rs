@@ -97,6 +97,11 @@ impl SetFlags {
         let operator = connect(&flags.store).await?;
         let change = operator.set_class(&request, flags.dry_run, step_end()).await?;
         let (mut lines, mut value, waits) = (vec![describe(&change.class)], json!(change), !no_wait && !flags.dry_run);
+        if operator.backups(soon()).await.is_ok_and(|list| list.backups.iter().any(|backup| backup.held_until_ms.is_some())) {
+            eprintln!(
+                "Backups hold the old shards, so the drives need room for both schemes until the holds end: see `keepstone backup list`"
+            );
+        }
         if waits {
             eprintln!("{}", amount(&change));
             follow(&operator, Duration::from_secs(wait.into())).await?;

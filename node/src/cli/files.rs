@@ -106,6 +106,27 @@ impl SecretFiles {
     }
 }
 
+/// A copy of the store secret, as `keepstone key export` prints it.
+pub fn read_store_secret(path: &Path) -> Result<Secret, Error> {
+    match read_secrets(path)? {
+        (secret, None) => Ok(secret),
+        _ => Err(Error::Content { path: path.to_path_buf(), reason: "it must hold the store secret alone".to_owned() }),
+    }
+}
+
+/// The backups in a folder, which is neither locked nor changed.
+pub fn read_backups(folder: &Path) -> Result<node::backup::Store, Error> {
+    let names =
+        fs::read_dir(folder).and_then(|entries| entries.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned())).collect());
+    let names = names.map_err(|error| Error::Read { path: folder.to_path_buf(), reason: error.to_string() })?;
+    let (label, folder) = (folder.display().to_string(), folder.to_path_buf());
+    Ok(node::backup::Store::read_only(&label, names, move |name| {
+        let mut content = Vec::new();
+        File::open(folder.join(name))?.take(node::backup::FILE_BYTES_MAX as u64).read_to_end(&mut content)?;
+        Ok(content)
+    }))
+}
+
 /// One or two lines of 64 hex digits.
 fn read_secrets(path: &Path) -> Result<(Secret, Option<Secret>), Error> {
     if matches!(path.try_exists(), Ok(false)) {

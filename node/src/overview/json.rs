@@ -48,6 +48,7 @@ impl Overview {
             "write_scheme": root.and_then(|root| root.write_scheme().ok()).map(|scheme| scheme.to_string()),
             "stand_in_bytes": root.map(|root| self.stand_in_bytes(root)),
             "reencoding": root.and_then(|root| root.classes.reencoding.as_ref()),
+            "backup": root.map(|root| &root.backups),
             "suggested_scheme": root.and_then(|root| root.classes.suggested).map(|scheme| scheme.to_string()),
             "clocks_disagree": root.map(|root| root.health.cluster_time_held),
             "stored_bytes": drives().map(|drive| drive.shard_bytes).sum::<u64>(),

@@ -37,6 +37,7 @@ impl Overview {
             ("cluster_slots_to_be_rebuilt", "Slots that are not whole elsewhere yet", one(root.slots_left() as f64)),
             ("cluster_clocks_disagree", "1 if nothing expires, as the clocks disagree", one(f64::from(root.health.cluster_time_held))),
         ]);
+        gauges.extend(root.backups.gauges().map(|(name, help, value)| (name, help, value.map_or(Vec::new(), |value| one(value as f64)))));
         let left = root.classes.reencoding.clone().unwrap_or_default();
         gauges.extend([
             ("cluster_reencoding_bytes", "Object bytes that are to move to volumes of their class", one(left.pending_bytes as f64)),

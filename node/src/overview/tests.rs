@@ -62,6 +62,7 @@ fn well(nodes: u64) -> Overview {
         voters_move: false,
         growth: Default::default(),
         classes: Default::default(),
+        backups: BackupSummary::default(),
         layout: Availability::new(&map, &nodes, &health, &[]).layout(&map, "rs(4,2)".parse().unwrap(), &nodes, &[]),
         health,
     };

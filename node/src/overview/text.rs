@@ -37,6 +37,7 @@ impl fmt::Display for Overview {
             writeln!(f, "{}", root.layout.tolerance())?;
             self.stand_ins(root, f)?;
             root.classes.notices(root.layout.class).try_for_each(|line| writeln!(f, "{line}"))?;
+            root.backups.lines().iter().try_for_each(|line| writeln!(f, "{line}"))?;
         }
         self.capacity(f)?;
         self.bytes(f)?;

@@ -123,6 +123,7 @@ impl Overview {
                 ));
             }
             lines.extend(root.growth.troubles.iter().cloned());
+            lines.extend(root.backups.troubles(open().any(is_full)));
             lines.extend(root.classes.trouble());
             lines.extend(
                 root.layout

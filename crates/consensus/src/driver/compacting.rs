@@ -88,7 +88,7 @@ impl Driver {
     pub(super) fn may_compact(&self, replica: &Replica) -> bool {
         let Some((used, _)) = replica.compaction.due else { return false };
         let stalls_group = used > SMALL_BYTES_MAX && replica.leads() && !replica.votes_alone();
-        !stalls_group && is_free(replica) && self.running.long == 0 && self.closing.is_none()
+        !stalls_group && is_free(replica) && !self.shared.exports.holds(&replica.state) && self.running.long == 0 && self.closing.is_none()
     }
 
     pub(super) fn start_compaction(&mut self, key: Key) {

@@ -57,6 +57,14 @@ impl Driver {
                 self.propose_change(key, change, waiter);
                 0
             }
+            Input::StartStaged { key, start, waiter } => {
+                self.begin(key, start, waiter);
+                0
+            }
+            Input::Remains { key, waiter } => {
+                let _ = waiter.send(self.remains(key));
+                0
+            }
             Input::Create { key, waiter } => {
                 self.create(key, waiter);
                 0
@@ -114,6 +122,11 @@ impl Driver {
                 if self.may_speak(key, asked.from, from) {
                     self.serve_fetch(key, &asked, waiter);
                 }
+                0
+            }
+            Input::Export { key, waiter } => {
+                let replica = self.replicas.get(&key).filter(|replica| !replica.compaction.is_running);
+                let _ = waiter.send(replica.and_then(|replica| self.shared.exports.reserve(self.drive, &self.disk, &replica.state)));
                 0
             }
             Input::Tail { key, from, asked, waiter } => {
@@ -263,6 +276,7 @@ impl Driver {
         self.heal();
         if self.ticks.is_multiple_of(10) {
             self.shared.offers.expire(self.shared.settings.snapshot_idle);
+            self.shared.exports.expire();
         }
         self.outbox.bytes_max = self.shared.outbox_bytes();
         if self.ticks.is_multiple_of(RESERVE_TICKS) {

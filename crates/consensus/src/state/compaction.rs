@@ -1,8 +1,15 @@
 //! Measures the free pages of a state's file, and returns them to the file system. Calls block on the drive.
 
-use super::{Error, Meta, State};
+use super::{Error, FrozenRows, Meta, State};
 use crate::rows::{ROWS, SESSIONS};
 use redb::ReadableTableMetadata;
+
+impl FrozenRows {
+    /// As [`State::row_count`].
+    pub(crate) fn row_count(&self) -> Result<u64, Error> {
+        Ok(self.tables[0].len()? + self.tables[1].len()?)
+    }
+}
 
 impl State {
     /// The number of rows, with those of sessions. Reads only the roots.

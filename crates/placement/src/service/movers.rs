@@ -83,8 +83,8 @@ impl State {
                 let own = cluster.live.drives.values().filter(|drive| drive.takes_shards() && !drive.lost && definition.matches(drive));
                 let full: Vec<String> = own.filter(|drive| avoid.contains(&drive.id)).take(NAMED_MAX).map(ToString::to_string).collect();
                 format!(
-                    "too few drives of {name} have 10% of their file system free. Add drives, wait until deleted data is reclaimed, \
-                     or make room, for example on {}",
+                    "too few drives of {name} have 10% of their file system free. Add drives, wait until deleted data is reclaimed \
+                     (after a backup, see `keepstone backup release`), or make room, for example on {}",
                     full.join(", ")
                 )
             } else {

@@ -1,0 +1,168 @@
+//! Exports: a client reads all rows of a group as of one moment, page by page, from a frozen view at one voter.
+//!
+//! Always holds: the view has every command that was acknowledged before the export began. The voter first serves a linearizable read.
+
+pub(crate) mod views;
+
+use crate::members::Members;
+use crate::wire::{PageRequest, ReadRequest};
+use bytes::{Buf, Bytes};
+use protocol::wire::{decode, encode};
+use protocol::{GroupId, NodeId};
+use runtime::rpc::{Class, Method, Rpc};
+use runtime::time::{now, sleep};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use std::time::Duration;
+
+/// Each answers with a `Result<T, String>`. `ReadRequest` to [`OpenedView`].
+pub(crate) const OPEN: Method = Method(0x0230);
+/// `PageRequest` to whether the table ends, with rows in the body.
+pub(crate) const PAGE: Method = Method(0x0231);
+/// A token to `()`.
+pub(crate) const CLOSE: Method = Method(0x0232);
+
+/// A page ends with the row that reaches this many bytes.
+const PAGE_BYTES: usize = 1 << 20;
+/// The longest wait for one answer, the tries for one page, and the pause between them.
+const WAIT: Duration = Duration::from_secs(10);
+const TRIES: u32 = 3;
+const PAUSE: Duration = Duration::from_millis(500);
+
+/// The point in a group's history that exported rows show. Backups store it, so the order of fields never changes.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct ExportHead {
+    /// Index and term of the last entry that the rows include.
+    pub applied: u64,
+    pub term: u64,
+    pub members: Members,
+    pub state_hash: u64,
+}
+
+/// Consecutive rows of one table.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct ExportPage {
+    /// 0 for the rows of the state machine, 1 for sessions.
+    pub table: u8,
+    pub rows: Vec<(Bytes, Bytes)>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct OpenedView {
+    token: u64,
+    head: ExportHead,
+    rows: u64,
+}
+
+/// An export in progress. Errors are texts for operators; after one, begin again at another voter.
+pub struct Export {
+    rpc: Rpc,
+    node: NodeId,
+    view: OpenedView,
+    next: PageRequest,
+    received: u64,
+}
+
+impl Export {
+    /// Freezes the rows of `group`. Successive values of `attempt` choose the followers in turn, and then the leader.
+    pub async fn open(rpc: &Rpc, groups: &crate::Client, group: GroupId, attempt: usize) -> Result<Export, String> {
+        let known = groups.members(group, now() + WAIT).await.map_err(|error| error.to_string())?;
+        let mut voters = known.members.voters;
+        voters.sort_by_key(|voter| Some(voter.replica) == known.leader);
+        let voter = voters.iter().cycle().nth(attempt).ok_or("the group has no voter")?;
+        let (view, _): (OpenedView, _) = call(rpc, voter.node, OPEN, encode(&ReadRequest { group, replica: voter.replica }), 1).await?;
+        Ok(Export { rpc: rpc.clone(), node: voter.node, next: PageRequest { token: view.token, table: 0, after: None }, view, received: 0 })
+    }
+
+    pub fn head(&self) -> &ExportHead {
+        &self.view.head
+    }
+
+    /// The next page, which is never empty. `None` once as many rows have arrived as the voter has.
+    pub async fn next(&mut self) -> Result<Option<ExportPage>, String> {
+        while self.next.table < 2 {
+            let (is_last, mut body): (bool, _) = call(&self.rpc, self.node, PAGE, encode(&self.next), TRIES).await?;
+            let mut page = ExportPage { table: self.next.table, rows: Vec::new() };
+            while let Some(piece) = ExportPage::split_from(&mut body) {
+                page.rows.extend(piece.rows);
+            }
+            self.received += page.rows.len() as u64;
+            if !body.is_empty() || (page.rows.is_empty() && !is_last) || self.received > self.view.rows {
+                return Err(format!("node {} sent a malformed page", self.node));
+            }
+            self.next.after = page.rows.last().filter(|_| !is_last).map(|(key, _)| key.to_vec());
+            self.next.table += u8::from(is_last);
+            if !page.rows.is_empty() {
+                return Ok(Some(page));
+            }
+        }
+        match self.received == self.view.rows {
+            true => Ok(None),
+            false => Err(format!("node {} sent {} of its {} rows", self.node, self.received, self.view.rows)),
+        }
+    }
+
+    /// Releases the view. Without this call, the voter does so after some idle minutes.
+    pub async fn close(self) {
+        let _ = call::<()>(&self.rpc, self.node, CLOSE, encode(&self.view.token), 1).await;
+    }
+}
+
+async fn call<T: DeserializeOwned>(rpc: &Rpc, node: NodeId, method: Method, meta: Vec<u8>, mut tries: u32) -> Result<(T, Bytes), String> {
+    let reply = loop {
+        tries -= 1;
+        match rpc.call(node, Class::Bulk, method, 0, meta.clone().into(), Vec::new(), now() + WAIT).await {
+            Ok(reply) => break reply,
+            Err(error) if tries == 0 => return Err(error.to_string()),
+            Err(_) => sleep(PAUSE).await,
+        }
+    };
+    let answer: Result<T, String> = decode(&reply.meta).map_err(|_| format!("node {node} is stopping, or runs an older release"))?;
+    Ok((answer.map_err(|why| format!("node {node}: {why}"))?, reply.body))
+}
+
+impl ExportPage {
+    /// Appends each row as table (1), key length (8), key, value length (8), value. The hash of a snapshot is over just these bytes.
+    pub fn encode_into(&self, target: &mut Vec<u8>) {
+        for (key, value) in &self.rows {
+            target.push(self.table);
+            for field in [key, value] {
+                target.extend_from_slice(&(field.len() as u64).to_le_bytes());
+                target.extend_from_slice(field);
+            }
+        }
+    }
+
+    /// Takes a page of at most 1 MiB and one row off encoded rows. `None`, and nothing is taken, if they are empty or malformed.
+    pub fn split_from(encoded: &mut Bytes) -> Option<ExportPage> {
+        let field = |rest: &mut Bytes| {
+            let length = usize::try_from(rest.try_get_u64_le().ok()?).ok()?;
+            (length <= rest.len()).then(|| rest.split_to(length))
+        };
+        let mut page = ExportPage { table: *encoded.first().filter(|table| **table < 2)?, rows: Vec::new() };
+        let mut rest = encoded.clone();
+        while rest.first() == Some(&page.table) && encoded.len() - rest.len() < PAGE_BYTES {
+            rest.advance(1);
+            page.rows.push((field(&mut rest)?, field(&mut rest)?));
+        }
+        *encoded = rest;
+        Some(page)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    quickcheck::quickcheck! {
+        fn rows_decode_as_encoded_and_changed_bytes_do_not_panic(rows: Vec<(Vec<u8>, Vec<u8>)>, at: usize, byte: u8) -> bool {
+            let page = ExportPage { table: 1, rows: rows.into_iter().map(|(key, value)| (key.into(), value.into())).collect() };
+            let mut encoded = Vec::new();
+            page.encode_into(&mut encoded);
+            let decoded = ExportPage::split_from(&mut encoded.clone().into());
+            encoded.insert(at % (encoded.len() + 1), byte);
+            ExportPage::split_from(&mut encoded.into());
+            decoded == (!page.rows.is_empty()).then_some(page)
+        }
+    }
+}

@@ -1,0 +1,212 @@
+//! Takes one backup, and then retires older ones.
+//!
+//! Always holds:
+//! - A partition's rows are accepted only if they contain the backup's hold. So the hold is older than the frozen view.
+//! - The root group comes last, so it knows every volume and bucket that the partitions' rows name, or has deleted it.
+//! - Nothing is taken or deleted while a group recovery is unconfirmed: a backup of what was lost must not replace one that has it.
+
+use super::name::{BackupId, FileName};
+use super::writer::RowWriter;
+use super::{Backup, BackupClient, Error, GroupFile, Manifest, Store, envelope, soon};
+use crate::report::{self, ReportAnswer};
+use consensus::export::Export;
+use gateway::encryption::keys::StoreKey;
+use metadata::hold::{self, HoldChange};
+use placement::backups::{BackupState, KEEP_MAX};
+use protocol::{ClusterId, GroupId, ROOT, wire};
+use runtime::probe::waypoint;
+use runtime::time::{now, since, sleep, wall_ms};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Attempts to export one group: more than it has voters.
+const ATTEMPTS: u32 = 8;
+const PAUSE: Duration = Duration::from_millis(500);
+const HEARTBEAT_EVERY: Duration = Duration::from_secs(60);
+const HOLD_MAX: Duration = Duration::from_secs(3650 * 86_400);
+
+/// How long a backup is to last.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct BackupRequest {
+    /// For how long the cluster keeps data that is deleted after the backup; at most ten years.
+    pub hold: Duration,
+    /// Afterwards, release and delete all but so many of this cluster's backups in the destination, from 1 to 48. `None` keeps all.
+    pub keep: Option<u32>,
+}
+
+/// A completed backup.
+#[derive(Debug)]
+pub struct TakenBackup {
+    pub manifest: Manifest,
+    /// The older backups that were released and deleted, or why some are left.
+    pub pruned: Result<Vec<BackupId>, Error>,
+}
+
+impl BackupRequest {
+    pub(crate) fn check(&self) -> Result<(), Error> {
+        if self.keep.is_some_and(|keep| !(1..=KEEP_MAX).contains(&keep)) || self.hold.is_zero() || self.hold > HOLD_MAX {
+            return Err(Error::Refused(format!("keep 1 to {KEEP_MAX} backups, each with a hold of up to 3650 days")));
+        }
+        Ok(())
+    }
+}
+
+impl BackupClient {
+    /// `progress` hears of each group that is written.
+    pub async fn take(
+        &self,
+        store: &Store,
+        request: BackupRequest,
+        is_scheduled: bool,
+        progress: &(dyn Fn(&GroupFile) + Sync),
+    ) -> Result<TakenBackup, Error> {
+        let mut manifest = self.begin(store, request, is_scheduled).await?;
+        let (number, cluster) = (manifest.id.0, manifest.cluster);
+        if let Err(error) = self.write_groups(store, &mut manifest, progress).await {
+            self.abandon(&manifest, &error).await;
+            let _ = store.delete(cluster, &[number].into()).await;
+            return Err(error);
+        }
+        if let Err(error) = self.write_manifest(store, &manifest).await {
+            // A manifest that may exist keeps its hold.
+            if store.delete(cluster, &[number].into()).await.is_ok() {
+                self.abandon(&manifest, &error).await;
+            }
+            return Err(error);
+        }
+        self.advance(manifest.id, BackupState::Completed { bytes: manifest.bytes() }).await?;
+        let pruned = match request.keep {
+            Some(keep) => self.prune(store, cluster, keep, is_scheduled).await,
+            None => Ok(Vec::new()),
+        };
+        Ok(TakenBackup { manifest, pruned })
+    }
+
+    /// Enters the backup in the catalog, and returns its manifest without groups.
+    async fn begin(&self, store: &Store, request: BackupRequest, is_scheduled: bool) -> Result<Manifest, Error> {
+        request.check()?;
+        self.placement.require_level_of(placement::level::LEVEL_6, soon()).await?;
+        self.placement.directory_now(soon()).await?.check_fingerprint(StoreKey::new(&self.keys).fingerprint())?;
+        let (bootstrap, map) = (self.placement.founding(soon()).await?, (*self.placement.seeded_map(soon()).await?).clone());
+        self.fetch_confirmed_holds().await?;
+        // A restored catalog may lack the numbers of backups in the destination.
+        let (cluster, level) = (bootstrap.map.cluster, self.placement.level());
+        let unused = store.numbers(cluster).await?.last_key_value().map_or(0, |(last, _)| last + 1);
+        let started_ms = self.fetch_clock_ms().await?;
+        let hold_until_ms = started_ms.max(self.placement.cluster_time_ms(soon()).await?) + request.hold.as_millis() as u64;
+        let number_min = unused.max(started_ms / 1000);
+        let begun = self.placement.edit_backups(soon(), |catalog, _| catalog.begin(number_min, store.label(), is_scheduled, hold_until_ms));
+        let id = BackupId(begun.await?);
+        Ok(Manifest { id, cluster, level, started_ms, completed_ms: 0, hold_until_ms, bootstrap, map, groups: Vec::new() })
+    }
+
+    /// The median of the nodes' clocks. One wrong clock would spoil all later ids, and cluster time lags after an outage.
+    pub async fn fetch_clock_ms(&self) -> Result<u64, Error> {
+        let nodes: Vec<_> = self.placement.live_map(soon()).await?.members().map(|node| node.id).collect();
+        let answers = report::ask(&self.rpc, &nodes, soon()).await.into_values();
+        let mut ahead: Vec<i64> =
+            answers.filter_map(|answer| if let ReportAnswer::Said(_, ms) = answer { Some(ms) } else { None }).collect();
+        ahead.sort_unstable();
+        Ok(wall_ms().saturating_add_signed(ahead.get(ahead.len().saturating_sub(1) / 2).copied().unwrap_or(0)))
+    }
+
+    async fn write_groups(&self, store: &Store, manifest: &mut Manifest, progress: &(dyn Fn(&GroupFile) + Sync)) -> Result<(), Error> {
+        let (id, begun, partitions) = (manifest.id, now(), manifest.bootstrap.partitions.clone());
+        let name = FileName { id, cluster: manifest.cluster, segment: None };
+        let of_partitions = async {
+            for &partition in &partitions {
+                self.change_hold(partition, HoldChange::Place { backup: id.0, until_ms: manifest.hold_until_ms }).await?;
+                manifest.groups.push(self.write_group(store, name, partition).await.inspect(progress)?);
+            }
+            Ok::<(), Error>(())
+        };
+        runtime::select! {
+            written = of_partitions => written?,
+            refusal = self.send_heartbeats(id) => return Err(refusal),
+        }
+        self.advance(id, BackupState::Finishing).await?;
+        manifest.groups.push(self.write_group(store, name, ROOT).await.inspect(progress)?);
+        manifest.map = (*self.placement.live_map_now(soon()).await?).clone();
+        manifest.level = self.placement.standing(soon()).await?.level;
+        Backup { store: store.clone(), keys: self.keys.clone(), manifest: Arc::new(manifest.clone()) }.verify().await?;
+        let holds = self.fetch_confirmed_holds().await?;
+        let is_same_life = |file: &GroupFile| {
+            self.groups.known(file.group).is_ok_and(|members| members.recovery_number() == file.head.members.recovery_number())
+        };
+        if !holds.iter().all(|holds| holds.contains_key(&id.0)) || !manifest.groups.iter().all(is_same_life) {
+            return Err(Error::Refused("its hold ended, or a group was recovered, before it was complete".into()));
+        }
+        manifest.completed_ms = manifest.started_ms + since(begun).as_millis() as u64;
+        Ok(())
+    }
+
+    /// Ends only if the catalog has given the backup up.
+    async fn send_heartbeats(&self, id: BackupId) -> Error {
+        let mut heartbeats = 0;
+        loop {
+            sleep(HEARTBEAT_EVERY).await;
+            heartbeats += 1;
+            if let Err(refusal @ placement::Error::Refused(_)) = self.advance(id, BackupState::Running { heartbeats }).await {
+                return refusal.into();
+            }
+        }
+    }
+
+    async fn write_group(&self, store: &Store, name: FileName, group: GroupId) -> Result<GroupFile, Error> {
+        let mut attempt = 0;
+        loop {
+            let written = match Export::open(&self.rpc, &self.groups, group, attempt as usize).await {
+                Ok(mut export) => {
+                    let writer = RowWriter::new(store, &self.keys, name, export.head().clone(), attempt);
+                    let written = copy(&mut export, writer, name.id).await;
+                    export.close().await;
+                    written
+                }
+                Err(reason) => Err(Error::of_group(group, reason)),
+            };
+            attempt += 1;
+            match written {
+                Err(Error::Group { .. }) if attempt < ATTEMPTS => sleep(PAUSE).await,
+                outcome => return outcome,
+            }
+        }
+    }
+
+    async fn write_manifest(&self, store: &Store, manifest: &Manifest) -> Result<(), Error> {
+        let name = FileName { id: manifest.id, cluster: manifest.cluster, segment: None };
+        store.write(name, envelope::seal(&self.keys, name, &wire::encode(manifest))).await?;
+        Backup::read(store, self.keys.clone(), name).await.map(drop)
+    }
+
+    async fn advance(&self, id: BackupId, state: BackupState) -> Result<(), placement::Error> {
+        self.placement.edit_backups(soon(), |catalog, _| catalog.advance(id.0, state.clone())).await
+    }
+
+    /// The root leader then releases the holds. If this fails, it notices the missing heartbeats.
+    async fn abandon(&self, manifest: &Manifest, why: &Error) {
+        let failing = self.placement.edit_backups(soon(), |catalog, _| {
+            catalog.entries.entry(manifest.id.0).and_modify(|entry| entry.fail(&why.to_string()));
+            Ok(())
+        });
+        let _ = failing.await;
+    }
+
+    /// The root leader releases the holds of what the catalog has retired.
+    async fn prune(&self, store: &Store, cluster: ClusterId, keep: u32, is_scheduled: bool) -> Result<Vec<BackupId>, Error> {
+        let stored = store.numbers(cluster).await?;
+        let retired = self.placement.edit_backups(soon(), |catalog, _| Ok(catalog.retire(&stored, keep, is_scheduled))).await?;
+        store.delete(cluster, &retired).await?;
+        Ok(retired.into_iter().map(BackupId).collect())
+    }
+}
+
+async fn copy(export: &mut Export, mut writer: RowWriter<'_>, id: BackupId) -> Result<GroupFile, Error> {
+    let group = export.head().members.group;
+    let mut is_held = group == ROOT;
+    while let Some(page) = export.next().await.map_err(|reason| Error::of_group(group, reason))? {
+        is_held = is_held || (page.table == 0 && hold::among(&page.rows).is_some_and(|holds| holds.contains_key(&id.0)));
+        waypoint("backup-page").await;
+        writer.append(&page).await?;
+    }
+    if is_held { writer.finish().await } else { Err(Error::of_group(group, "its rows lack the backup's hold")) }
+}

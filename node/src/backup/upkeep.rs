@@ -1,0 +1,115 @@
+//! Keeps the holds in partitions and the catalog in line with each other.
+//!
+//! Always holds: a hold is released only after the catalog has ended it, or at its own end. While a recovery is unconfirmed, only an operator
+//! ends one.
+
+use super::{BackupClient, BackupId, Error, soon};
+use futures::future::join_all;
+use metadata::Walks;
+use metadata::hold::{HoldChange, Holds};
+use placement::backups::{BackupCatalog, BackupState};
+use protocol::GroupId;
+use runtime::time::{Instant, now, since, sleep};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+/// A running backup without a heartbeat for this long is given up.
+const SILENCE_MAX: Duration = Duration::from_secs(300);
+const PAUSE: Duration = Duration::from_millis(200);
+
+/// The state of each running backup, and since when this leader has seen it unchanged.
+pub(super) type Heartbeats = BTreeMap<u64, (BackupState, Instant)>;
+
+impl BackupClient {
+    /// Ends the holds of `chosen`, or all holds, and returns those that there were. [`Error::Refused`] for an unknown id.
+    pub async fn release(&self, chosen: Option<&[BackupId]>) -> Result<BTreeSet<BackupId>, Error> {
+        let is_chosen = |number: &u64| chosen.is_none_or(|chosen| chosen.contains(&BackupId(*number)));
+        self.placement.require_level_of(placement::level::LEVEL_6, soon()).await?;
+        let answers = self.fetch_holds().await?;
+        let held: BTreeSet<u64> = answers.values().flatten().flat_map(Holds::keys).copied().filter(is_chosen).collect();
+        let ending = self.placement.edit_backups(soon(), |catalog, _| {
+            if let Some(id) = chosen.into_iter().flatten().find(|id| !held.contains(&id.0) && !catalog.entries.contains_key(&id.0)) {
+                return Ok(Some(*id));
+            }
+            catalog.entries.iter_mut().filter(|(number, _)| is_chosen(number)).for_each(|(_, entry)| entry.release());
+            Ok(None)
+        });
+        if let Some(id) = ending.await? {
+            return Err(Error::Refused(format!("nothing was released, as there is no backup {id}: see `keepstone backup list`")));
+        }
+        for (partition, holds) in answers {
+            for backup in holds?.into_keys() {
+                if held.contains(&backup) {
+                    self.change_hold(partition, HoldChange::Release { backup }).await?;
+                }
+            }
+        }
+        Ok(held.into_iter().map(BackupId).collect())
+    }
+
+    /// One pass of the root leader. Returns whether any hold may be left.
+    pub(super) async fn reconcile(&self, heard: &mut Heartbeats) -> Result<bool, Error> {
+        // Before the holds, so that a backup that is past running here has placed all of its own.
+        let before = BackupCatalog::of(&*self.placement.directory_now(soon()).await?);
+        let (answers, now_ms) = (self.fetch_holds().await?, self.placement.cluster_time_ms(soon()).await?);
+        self.check_confirmed().await?;
+        heard.retain(|number, (state, _)| before.entries.get(number).is_some_and(|entry| entry.state == *state));
+        let mut ended = BTreeMap::new();
+        for (number, entry) in &before.entries {
+            let is_over = match entry.is_running() {
+                true => since(heard.entry(*number).or_insert((entry.state.clone(), now())).1) >= SILENCE_MAX,
+                // A partition that was restored from an older backup has given up the blobs of this one.
+                false => answers.values().flatten().any(|holds| !holds.contains_key(number)),
+            };
+            ended.extend(entry.held_until_ms.filter(|until_ms| is_over || *until_ms <= now_ms).map(|_| (*number, entry)));
+        }
+        let ending = self.placement.edit_backups(soon(), |catalog, _| {
+            for (_, entry) in catalog.entries.iter_mut().filter(|(number, entry)| ended.get(*number) == Some(&&**entry)) {
+                if entry.is_running() { entry.fail("its process stopped, or outlasted its hold") } else { entry.release() }
+            }
+            Ok(catalog.clone())
+        });
+        let catalog = ending.await?;
+        for (partition, holds) in &answers {
+            let Ok(holds) = holds else { continue };
+            for (&backup, hold) in holds {
+                if hold.until_ms <= now_ms || !catalog.wants_hold(backup) {
+                    self.change_hold(*partition, HoldChange::Release { backup }).await?;
+                }
+            }
+        }
+        Ok(!heard.is_empty() || !answers.values().all(|holds| holds.as_ref().is_ok_and(Holds::is_empty)))
+    }
+
+    /// The holds of all partitions. Fails if one is silent, or a recovery is unconfirmed.
+    pub(super) async fn fetch_confirmed_holds(&self) -> Result<Vec<Holds>, Error> {
+        let holds = self.fetch_holds().await?.into_values().collect::<Result<_, _>>()?;
+        self.check_confirmed().await.map(|()| holds)
+    }
+
+    /// Call it after the answers that it is to vouch for: only they reveal a recovery.
+    async fn check_confirmed(&self) -> Result<(), Error> {
+        let partitions = self.placement.founding(soon()).await?.partitions;
+        match self.placement.are_confirmed(Walks::new(self.groups.clone()).recoveries(&partitions), soon()).await? {
+            true => Ok(()),
+            false => Err(Error::Refused("a metadata group was recovered or restored: run `keepstone group confirm` first".into())),
+        }
+    }
+
+    async fn fetch_holds(&self) -> Result<BTreeMap<GroupId, Result<Holds, Error>>, Error> {
+        let (walks, partitions) = (Walks::new(self.groups.clone()), self.placement.founding(soon()).await?.partitions);
+        let asked: Vec<_> = partitions.iter().map(|partition| walks.holds(*partition, soon())).collect();
+        let answers = join_all(asked).await.into_iter().zip(partitions);
+        Ok(answers.map(|(answer, partition)| (partition, answer.map_err(|error| Error::of_group(partition, error)))).collect())
+    }
+
+    pub(super) async fn change_hold(&self, partition: GroupId, change: HoldChange) -> Result<(), Error> {
+        let (walks, deadline) = (Walks::new(self.groups.clone()), soon());
+        loop {
+            match walks.change_hold(partition, change, deadline).await {
+                Err(metadata::Error::Unknown(_) | metadata::Error::Busy) if now() + PAUSE < deadline => sleep(PAUSE).await,
+                outcome => return outcome.map_err(|error| Error::of_group(partition, error)),
+            }
+        }
+    }
+}

@@ -1,0 +1,245 @@
+//! `keepstone backup`: backups of the metadata.
+
+mod source;
+
+pub use source::SourceFlags;
+
+use crate::cli::remote_flags::RemoteFlags;
+use crate::cli::store_flags::StoreFlags;
+use crate::cli::{Failure, duration, files, soon};
+use gateway::gate::signing::format_iso;
+use node::backup::{BackupId, BackupRequest, GroupFile, ListedBackup, Manifest, Store};
+use node::overview::{lasting, size};
+use node::plural::count;
+use serde_json::{Value, json};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+#[derive(clap::Subcommand)]
+pub enum BackupCommand {
+    Create(CreateFlags),
+    Schedule(ScheduleFlags),
+    /// List the backups that the cluster knows of and the space that they hold, or those in SOURCE
+    List {
+        /// A folder, or https://HOST/BUCKET. Then no cluster is needed
+        source: Option<String>,
+        #[command(flatten)]
+        remote: RemoteFlags,
+        #[command(flatten)]
+        flags: BackupFlags,
+    },
+    /// Read, decrypt and check all files of a backup. It needs no cluster, and does not check the shards
+    Verify {
+        /// A folder, or https://HOST/BUCKET
+        source: String,
+        /// Your copy of the store secret, from `keepstone key export`
+        #[arg(long, value_name = "FILE")]
+        store_secret_file: PathBuf,
+        #[command(flatten)]
+        chosen: SourceFlags,
+        /// Print JSON
+        #[arg(long)]
+        json: bool,
+    },
+    /// End holds, so that deleted data frees its space. A restore from such a backup then loses the objects that were replaced since
+    Release {
+        /// As `backup list` prints them
+        #[arg(value_name = "ID", required_unless_present = "all")]
+        ids: Vec<BackupId>,
+        /// Release all backups
+        #[arg(long, conflicts_with = "ids")]
+        all: bool,
+        #[command(flatten)]
+        flags: BackupFlags,
+    },
+}
+
+#[derive(clap::Args)]
+pub struct BackupFlags {
+    #[command(flatten)]
+    store: StoreFlags,
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+}
+
+/// Back up the metadata of a running store, encrypted under its store secret. Shards are not copied
+#[derive(clap::Args)]
+pub struct CreateFlags {
+    /// The folder for the files. It may have other backups
+    #[arg(value_name = "DIR", required_unless_present = "to")]
+    folder: Option<PathBuf>,
+    /// Write to this remote instead, from `remote add --backup`
+    #[arg(long, value_name = "REMOTE", conflicts_with = "folder")]
+    to: Option<String>,
+    /// Afterwards, release and delete all but the newest N of this cluster's backups there. Default: keep all
+    #[arg(long, value_name = "N")]
+    keep: Option<u32>,
+    /// For how long data that is deleted after the backup keeps its space
+    #[arg(long, value_name = "DURATION", default_value = "7d", value_parser = duration::parse)]
+    hold: Duration,
+    #[command(flatten)]
+    flags: BackupFlags,
+}
+
+/// Have the cluster back up its metadata to another S3 store at intervals. The first backup begins at once
+#[derive(clap::Args)]
+pub struct ScheduleFlags {
+    /// A remote from `remote add --backup`
+    #[arg(long, value_name = "REMOTE", required_unless_present = "off")]
+    to: Option<String>,
+    /// Your copy of the store secret, from `keepstone key export`. It is only checked: no backup can be read without it
+    #[arg(long, value_name = "FILE", required_unless_present = "off")]
+    store_secret_file: Option<PathBuf>,
+    /// The interval
+    #[arg(long, value_name = "DURATION", default_value = "6h", value_parser = duration::parse)]
+    every: Duration,
+    /// How many backups are kept. Deleted data frees its space after up to so many intervals
+    #[arg(long, value_name = "N", default_value_t = 2)]
+    keep: u32,
+    /// The longest that a backup holds deleted data, if no later ones succeed
+    #[arg(long, value_name = "DURATION", default_value = "7d", value_parser = duration::parse)]
+    hold: Duration,
+    /// End the schedule. Its backups keep their files and holds
+    #[arg(long, conflicts_with_all = ["to", "store_secret_file", "every", "keep", "hold"])]
+    off: bool,
+    #[command(flatten)]
+    flags: BackupFlags,
+}
+
+pub async fn run(command: BackupCommand) -> Result<(), Failure> {
+    match command {
+        BackupCommand::Create(flags) => flags.run().await?,
+        BackupCommand::Schedule(flags) => flags.run().await?,
+        BackupCommand::List { source: None, flags, .. } => {
+            let list = flags.store.connect()?.backups(soon()).await?;
+            let lines: Vec<_> = list.backups.iter().map(line).chain(list.summary.lines()).chain(list.summary.troubles(false)).collect();
+            print(flags.json, &json!(list), &or_none(&lines));
+        }
+        BackupCommand::List { source: Some(source), remote, flags } => {
+            let found = source::store(&source, &remote)?.backups().await?;
+            let values: Vec<_> =
+                found.iter().map(|(id, cluster)| json!({ "id": id.to_string(), "cluster": cluster.to_string() })).collect();
+            let lines: Vec<_> = found.iter().map(|(id, cluster)| format!("{id}  of cluster {cluster}")).collect();
+            print(flags.json, &json!({ "backups": values }), &or_none(&lines));
+        }
+        BackupCommand::Verify { source, store_secret_file, chosen, json } => {
+            let backup = chosen.open(&source, &files::read_store_secret(&store_secret_file)?.0).await?;
+            let manifest = backup.manifest();
+            backup.verify().await.map_err(|error| format!("backup {} fails the check: {error}. --id chooses another", manifest.id))?;
+            print(
+                json,
+                &value(manifest),
+                &format!("backup {} of cluster {} is intact: {}", manifest.id, manifest.cluster, extent(manifest)),
+            );
+        }
+        BackupCommand::Release { ids, all, flags } => {
+            let operator = flags.store.connect()?;
+            let released: Vec<_> = operator.release_backups((!all).then_some(&ids[..])).await?.iter().map(BackupId::to_string).collect();
+            let held = operator.backups(soon()).await?.summary.held_bytes;
+            let others = held.filter(|bytes| *bytes > 0).map(|bytes| format!("; other backups still hold {}", size(bytes)));
+            let text = format!("released {}{}", count(released.len() as u64, "hold"), others.unwrap_or_default());
+            print(flags.json, &json!({ "released": released, "held_bytes": held }), &text);
+        }
+    }
+    Ok(())
+}
+
+impl CreateFlags {
+    async fn run(self) -> Result<(), Failure> {
+        let operator = self.flags.store.connect()?;
+        let store = match &self.folder {
+            Some(folder) => open_folder(folder)?,
+            None => operator.backup_remote(&self.to.expect("clap requires it")).await?,
+        };
+        let progress = |file: &GroupFile| eprintln!("group {}: {}, {}", file.group, count(file.rows, "row"), size(file.bytes));
+        let taken = operator.create_backup(&store, BackupRequest { hold: self.hold, keep: self.keep }, progress).await;
+        let taken = taken.map_err(|error| format!("the backup failed: {error}"))?;
+        let (manifest, pruned) = (&taken.manifest, Vec::from_iter(taken.pruned.iter().flatten().map(BackupId::to_string)));
+        let mut text = format!("backup {} is in {}, and was read back: {}", manifest.id, store.label(), extent(manifest));
+        text.extend(pruned.iter().map(|id| format!("\nbackup {id} is released and deleted")));
+        let mut value = value(manifest);
+        value["deleted"] = pruned.into();
+        print(self.flags.json, &value, &text);
+        eprintln!(
+            "Data that is deleted from now on keeps its space until {}, or `keepstone backup release`.",
+            format_iso(manifest.hold_until_ms)
+        );
+        eprintln!("Keep the backup and the store secret (`keepstone key export`) away from the cluster's machines.");
+        taken.pruned.map(drop).map_err(|error| format!("the backup is complete, but older ones were not deleted: {error}").into())
+    }
+}
+
+impl ScheduleFlags {
+    async fn run(self) -> Result<(), Failure> {
+        let ScheduleFlags { to, store_secret_file, every, keep, hold, off, flags } = self;
+        let operator = flags.store.connect()?;
+        let text = if off {
+            operator.unschedule_backups(soon()).await?;
+            "no backups are scheduled; existing ones keep their files and holds".to_owned()
+        } else {
+            let (remote, copy) = to.zip(store_secret_file).expect("clap requires them");
+            let secret = files::read_store_secret(&copy)?;
+            if let Some(config) = &flags.store.config
+                && files::mark_of(&files::read_node_config(config)?.secret_files.store)? == files::mark_of(&copy)?
+            {
+                return Err("that is the node's own file: give a copy from `keepstone key export`, and keep it on another machine".into());
+            }
+            operator
+                .schedule_backups(&remote, every, keep, hold, &secret)
+                .await
+                .map_err(|error| format!("nothing was scheduled: {error}"))?;
+            eprintln!("A restore needs the store secret, and the remote's address and keys. Keep them away from the cluster's machines.");
+            let delay = lasting((every * keep).min(hold));
+            format!("a backup goes to {remote} now and every {}; deleted data keeps its space for up to {delay}", lasting(every))
+        };
+        print(flags.json, &json!(operator.backups(soon()).await?.summary), &text);
+        Ok(())
+    }
+}
+
+fn open_folder(folder: &Path) -> Result<Store, Failure> {
+    if folder.to_string_lossy().contains("://") {
+        return Err("DIR must be a folder. For a bucket, run `keepstone remote add --backup`, and give its name with --to".into());
+    }
+    let folder = std::path::absolute(folder)?;
+    if let Some(drive) = folder.ancestors().find(|above| files::exists(&above.join("raft")) && files::exists(&above.join("slots"))) {
+        return Err(format!("{} is a drive, so the backup could be lost with the metadata: choose another folder", drive.display()).into());
+    }
+    files::create_folder(&folder)?;
+    Ok(Store::folder(runtime::disk::open_folder(&folder).map_err(|error| format!("cannot use the folder {error}"))?))
+}
+
+fn print(is_json: bool, value: &Value, text: &str) {
+    if is_json { println!("{value}") } else { println!("{text}") }
+}
+
+fn or_none(lines: &[String]) -> String {
+    if lines.is_empty() { "no backups".to_owned() } else { lines.join("\n") }
+}
+
+fn line(backup: &ListedBackup) -> String {
+    let hold = backup.held_until_ms.map(|until_ms| format!("holds {} until {}", size(backup.held_bytes), format_iso(until_ms)));
+    let outcome = backup.failure.clone().or(hold).unwrap_or_else(|| "no hold".to_owned());
+    let fields = [Some(format!("{}  {:9}", backup.id, backup.state)), backup.destination.clone(), backup.bytes.map(size), Some(outcome)];
+    Vec::from_iter(fields.into_iter().flatten()).join("  ")
+}
+
+fn extent(manifest: &Manifest) -> String {
+    let rows = count(manifest.groups.iter().map(|file| file.rows).sum(), "row");
+    format!("{}, {rows}, {}", count(manifest.groups.len() as u64, "group"), size(manifest.bytes()))
+}
+
+fn value(manifest: &Manifest) -> Value {
+    let groups = manifest.groups.iter().map(|file| json!({ "group": file.group.0, "rows": file.rows, "bytes": file.bytes }));
+    json!({
+        "id": manifest.id.to_string(),
+        "cluster": manifest.cluster.to_string(),
+        "level": manifest.level,
+        "started_ms": manifest.started_ms,
+        "completed_ms": manifest.completed_ms,
+        "held_until_ms": manifest.hold_until_ms,
+        "bytes": manifest.bytes(),
+        "groups": groups.collect::<Vec<_>>(),
+    })
+}

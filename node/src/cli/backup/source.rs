@@ -1,0 +1,31 @@
+//! The flags that name an existing backup. They need no cluster, which may have lost its remotes.
+
+use crate::cli::remote_flags::RemoteFlags;
+use crate::cli::{Failure, files};
+use node::backup::{Backup, BackupId, Store};
+use std::path::Path;
+
+#[derive(clap::Args)]
+pub struct SourceFlags {
+    /// Which backup, as `keepstone backup list SOURCE` prints it. Default: the newest
+    #[arg(long, value_name = "ID")]
+    id: Option<BackupId>,
+    #[command(flatten)]
+    remote: RemoteFlags,
+}
+
+impl SourceFlags {
+    /// Opens the chosen backup in `source`: a folder, or the URL of a bucket.
+    pub async fn open(&self, source: &str, store_secret: &[u8]) -> Result<Backup, Failure> {
+        Ok(Backup::open(&store(source, &self.remote)?, self.id, store_secret).await?)
+    }
+}
+
+pub(super) fn store(source: &str, flags: &RemoteFlags) -> Result<Store, Failure> {
+    if !source.contains("://") {
+        return Ok(files::read_backups(Path::new(source))?);
+    }
+    let location = remote::Location::parse(source)?;
+    let bucket = location.bucket.ok_or("the URL must name the bucket, as in https://HOST/BUCKET")?;
+    Ok(Store::remote(remote::Client::new(&flags.endpoint(&location.origin)?)?.bucket(&bucket), &location.prefix))
+}

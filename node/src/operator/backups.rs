@@ -1,0 +1,91 @@
+//! The operator's commands for [metadata backups](crate::backup). They need level 6. Each step has a time limit of its own.
+
+use super::Operator;
+use crate::backup::{BackupClient, BackupId, BackupList, BackupRequest, Error, GroupFile, Store, TakenBackup};
+use gateway::encryption::keys::StoreKey;
+use gateway::remotes::Remote;
+use gateway::secret_keys::SecretKeys;
+use placement::backups::BackupSchedule;
+use runtime::rpc::Secret;
+use runtime::time::{Instant, now};
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+const WAIT: Duration = Duration::from_secs(10);
+const EVERY_MIN: Duration = Duration::from_secs(10);
+
+impl Operator {
+    /// Backs up all groups while the cluster serves, and reads the files back. `progress` hears of each group. Fails if a group has no
+    /// quorum, a recovery is unconfirmed, or the store secret is wrong. Older backups are untouched then.
+    pub async fn create_backup(
+        &self,
+        store: &Store,
+        request: BackupRequest,
+        progress: impl Fn(&GroupFile) + Sync,
+    ) -> Result<TakenBackup, Error> {
+        self.backup_client().await?.take(store, request, false, &progress).await
+    }
+
+    /// The remote for backups with this name. Fails if there is none, or if it is a bucket of this cluster.
+    pub async fn backup_remote(&self, name: &str) -> Result<Store, Error> {
+        self.backup_client().await?.open_remote(&Remote::backup_row_name(name)).await
+    }
+
+    /// Has the root leader back up to a remote: at once, and then at intervals of `every`, from 10 s to half of `hold`. `secret_copy` is
+    /// the operator's own copy of the store secret. Refused if that is wrong, or the remote fails a test.
+    pub async fn schedule_backups(
+        &self,
+        remote: &str,
+        every: Duration,
+        keep: u32,
+        hold: Duration,
+        secret_copy: &Secret,
+    ) -> Result<(), Error> {
+        BackupRequest { hold, keep: Some(keep) }.check()?;
+        if every < EVERY_MIN || every > hold / 2 {
+            return Err(Error::Refused("the interval must be from 10s to half of the hold, so that some backup always has one".into()));
+        }
+        self.check_store_secret(now() + WAIT).await?;
+        let [needed, given] =
+            [&self.secret_keys, &SecretKeys::new(secret_copy, self.map.cluster)].map(|keys| StoreKey::new(keys).fingerprint());
+        if needed != given {
+            return Err(Error::WrongSecret { needed, given });
+        }
+        let (client, remote) = (self.backup_client().await?, Remote::backup_row_name(remote));
+        client.open_remote(&remote).await?.check(self.map.cluster).await?;
+        let [every_ms, hold_ms] = [every, hold].map(|time| time.as_millis() as u64);
+        let schedule = BackupSchedule { remote, every_ms, keep, hold_ms, since_ms: client.fetch_clock_ms().await? };
+        let setting = self.placement.edit_backups(now() + WAIT, |catalog, directory| {
+            directory.get::<Remote>(&schedule.remote).ok_or_else(|| placement::Error::Refused("the remote was just removed".into()))?;
+            (catalog.schedule, catalog.failure) = (Some(schedule.clone()), None);
+            Ok(())
+        });
+        Ok(setting.await?)
+    }
+
+    /// Ends the schedule, if there is one. Backups keep their files and holds.
+    pub async fn unschedule_backups(&self, deadline: Instant) -> Result<(), placement::Error> {
+        let ending = self.placement.edit_backups(deadline, |catalog, _| {
+            (catalog.schedule, catalog.failure) = (None, None);
+            Ok(())
+        });
+        ending.await
+    }
+
+    /// The backups that the cluster knows of. It does not look at their files.
+    pub async fn backups(&self, deadline: Instant) -> Result<BackupList, placement::Error> {
+        BackupList::fetch(&self.placement, &self.groups, &self.inventory(deadline).await?.partitions, deadline).await
+    }
+
+    /// Ends the holds of `chosen`, or of all backups, for good, and returns those that had one. Files stay. Safe to repeat.
+    /// [`Error::Refused`] for an unknown id.
+    pub async fn release_backups(&self, chosen: Option<&[BackupId]>) -> Result<BTreeSet<BackupId>, Error> {
+        self.backup_client().await?.release(chosen).await
+    }
+
+    async fn backup_client(&self) -> Result<BackupClient, placement::Error> {
+        // That call learns where all nodes and groups are now.
+        let placement = self.inventory(now() + WAIT).await?.placement;
+        Ok(BackupClient { rpc: self.view.rpc.clone(), placement, groups: self.groups.clone(), keys: self.secret_keys.clone() })
+    }
+}
