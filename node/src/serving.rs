@@ -125,6 +125,7 @@ pub(crate) async fn serve_s3(
             runtime::select! {
                 () = gateway.deliver_events(&led) => {}
                 () = moving => {}
+                () = gateway.replicate(&led) => {}
                 () = gateway.log_expiries(expiries) => {}
                 () = spool.run() => {}
                 () = gateway.refresh_provider_keys(leads_root) => {}

@@ -6,6 +6,7 @@
 mod amend;
 mod events;
 mod ranks;
+mod restoring;
 mod uploads;
 mod usage;
 

@@ -106,6 +106,10 @@ pub enum Command {
     SetRanked { bucket: BucketId, attempt: u64, seed: u64, accepts: bool },
     /// Merge tags and lock into the version that [`Terms::replica`] names. [`crate::TaggedVersion`]
     MergeReplica { bucket: BucketId, key: String, tags: Vec<(String, String)>, lock: crate::Lock },
+    /// Store a bucket's name and owner. `()`
+    NameBucket { bucket: BucketId, name: crate::rows::BucketName },
+    /// One step of confirming the partition's restore. Whether it was the last: `bool`
+    ConfirmRestore { recovery_number: u64 },
 }
 
 /// Replaces blobs of one version or part, all or none. Refused with [`Error::Changed`] if the row is gone, has another class, or lacks
@@ -136,6 +140,7 @@ impl Command {
                 VERSION_5
             }
             Command::Replication(_) => VERSION_5,
+            Command::NameBucket { .. } | Command::ConfirmRestore { .. } => VERSION_5,
             Command::Hold(_) => VERSION_5,
             Command::LifecycleStep { .. } | Command::Restore { .. } | Command::EndOverdue { .. } => VERSION_4,
             Command::Rebind(_) => VERSION_4,
@@ -234,6 +239,10 @@ pub enum Query {
     HasOldRows { bucket: BucketId },
     /// How requests name the version in a row of objects, if it is still there. `Option<VersionId>`
     VersionIdAt { row: Vec<u8> },
+    /// A page of the buckets from `from` on; empty at the end. `Vec<CatalogEntry>`
+    Catalog { from: BucketId },
+    /// `Option<RestoreMark>`
+    RestoreMark,
 }
 
 /// What a partition answers to commands and queries alike.

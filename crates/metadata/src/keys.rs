@@ -59,6 +59,10 @@ pub const USAGE: u8 = b'y';
 pub const UPLOAD_BYTES: u8 = b'Y';
 /// One row: the last group recovery, and the last writer that the partition knew then.
 pub const RECOVERY: u8 = b'R';
+/// Names and owners of buckets.
+pub const NAMES: u8 = b'N';
+/// One row, while a restore of the partition is not confirmed.
+pub const RESTORE_MARK: u8 = b'U';
 /// One row: how often a version has changed its class.
 pub const TRANSITIONS: u8 = b'T';
 /// Replication rules of buckets.
@@ -90,6 +94,11 @@ pub fn counters() -> Vec<u8> {
 /// The row of a bucket's incarnation.
 pub fn bucket(bucket: BucketId) -> Vec<u8> {
     numbered(BUCKETS, &bucket.0.to_be_bytes())
+}
+
+/// The name of a bucket's incarnation.
+pub fn name(bucket: BucketId) -> Vec<u8> {
+    numbered(NAMES, &bucket.0.to_be_bytes())
 }
 
 /// The usage row of a bucket's incarnation.

@@ -5,6 +5,7 @@ mod amend;
 mod answers;
 mod blob;
 mod bucket;
+pub mod catalog;
 pub mod client;
 pub mod commands;
 mod completion;
@@ -31,9 +32,11 @@ mod replica;
 pub mod replication;
 mod replies;
 mod restore;
+pub mod restoring;
 mod rewrap;
 pub mod rows;
 mod session;
+pub mod staging;
 mod stored;
 mod tags;
 #[cfg(test)]
@@ -52,6 +55,7 @@ pub use lock::{BucketLock, DefaultRetention, Lock, LockChange, LockMode, Period,
 pub use overdue::OverduePage;
 pub use partition::Partition;
 pub use ranks::{RankingRow, alias_of};
+pub use rows::BucketName;
 pub use rewrap::{EnvelopePage, FormerEnvelope, Rewrap};
 
 use protocol::record::Headers;

@@ -88,6 +88,7 @@ pub(crate) fn delete(
         return Ok(AppliedWrite { revision: rows.counters()?.revision, replaced: false, version: deletion.version, marker: false });
     };
     extra.lock.check_removal(terms.time, terms.bypass)?;
+    protection::check_removal(rows, bucket)?;
     let revision = next_revision(rows)?;
     let (marker, version) = (object(&old).is_none(), deletion.version.map(|_| extra.version_id(&old)));
     versions::remove(rows, bucket, key, &mut row, (extra, old), revision)?;
@@ -99,7 +100,11 @@ pub(crate) fn delete(
 pub(crate) fn get(rows: &impl Read, bucket: BucketId, key: &str, version: Option<VersionId>) -> Result<FoundVersion, Error> {
     let row = bucket::readable(rows, bucket)?;
     let (extra, version) = versions::chosen(rows, bucket, key, version)?.unzip();
-    Ok(FoundVersion { version, extra: extra.unwrap_or_default(), versioned: row.versioning != Versioning::Unversioned })
+    let (mut extra, versioned) = (extra.unwrap_or_default(), row.versioning != Versioning::Unversioned);
+    if let Some(version) = version.as_ref().filter(|_| versioned) {
+        extra.replication_status = crate::replication::status_of(rows, bucket, key, &extra, version)?;
+    }
+    Ok(FoundVersion { version, extra, versioned })
 }
 
 /// Whether a write makes a null version.

@@ -73,6 +73,7 @@ impl StateMachine for Partition {
                     lifecycle::forget(rows, bucket);
                     protection::forget(rows, bucket);
                     usage::forget(rows, bucket);
+                    crate::catalog::forget(rows, bucket);
                     ranks::forget(rows, bucket);
                     events::forget_rules(rows, bucket);
                     replication::forget(rows, bucket).expect("the links decode, as every write reads them");
@@ -174,6 +175,14 @@ impl StateMachine for Partition {
                 let result = usage::seed::step(rows, from, rows_max);
                 applied(rows, result)
             }
+            Command::NameBucket { bucket, name } => {
+                let result = crate::catalog::set_name(rows, bucket, &name);
+                applied(rows, result)
+            }
+            Command::ConfirmRestore { recovery_number } => {
+                let result = crate::restoring::confirm(rows, recovery_number);
+                applied(rows, result)
+            }
             Command::Hold(change) => {
                 let result = crate::hold::apply(rows, change);
                 applied(rows, result)
@@ -253,6 +262,8 @@ impl StateMachine for Partition {
             Query::Overdue { from, cutoff } => answered(rows, overdue::list(rows, &from, cutoff)),
             Query::Stored { from, blobs_max } => answered(rows, stored::list(rows, &from, blobs_max)),
             Query::Classed { from, blobs_max } => answered(rows, stored::list_classed(rows, &from, blobs_max)),
+            Query::Catalog { from } => answered(rows, crate::catalog::page(rows, from)),
+            Query::RestoreMark => answered(rows, crate::restoring::mark(rows)),
             Query::Holds => answered(rows, crate::hold::list(rows)),
             Query::Transitions => answered(rows, rebind::transitions(rows)),
             Query::UsageCounts { buckets } => answered(rows, usage::of_buckets(rows, &buckets)),

@@ -7,7 +7,7 @@
 
 mod concurrency;
 pub(crate) mod tenant;
-mod token_bucket;
+pub(crate) mod token_bucket;
 pub(crate) mod turns;
 
 #[cfg(test)]

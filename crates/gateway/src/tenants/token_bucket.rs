@@ -7,7 +7,7 @@ const BURST: Duration = Duration::from_secs(1);
 
 /// Unlimited by default.
 #[derive(Default)]
-pub(super) struct TokenBucket {
+pub(crate) struct TokenBucket {
     per_s: Option<u64>,
     /// When all that was taken is refilled.
     full_at: Option<Instant>,

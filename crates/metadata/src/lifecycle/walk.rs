@@ -132,6 +132,7 @@ impl<R: Read> Walk<'_, R> {
         };
         // A current object is only hidden behind a marker, which no lock forbids.
         let doomed = self.judge.dooms(&seen) && (matches!(what, ExpiryTarget::Current(_)) || !self.judge.is_kept_by(lock));
+        let doomed = doomed && !crate::replication::has_task(self.rows, self.bucket, row)?;
         let transition = || Some(ExpiryTarget::Transition(revision, id, self.judge.next_class(&seen, class, lock)?));
         let found = doomed.then_some(what).or_else(transition).map(|what| (key.clone(), what));
         self.above = Some(NewerVersions { key, since: revision, objects });

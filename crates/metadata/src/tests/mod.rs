@@ -13,6 +13,7 @@ mod model;
 mod ranks;
 mod rebind;
 mod replicas;
+mod replication;
 mod second;
 mod transcripts;
 mod usage;

@@ -41,6 +41,8 @@ pub(super) struct Caches {
     reported: Cache<(Option<NodeId>, Option<VolumeId>), ()>,
     /// All changes up to this revision are known here; `None` before the first news.
     revision: Option<u64>,
+    /// Rises whenever some bucket may have changed.
+    pub bucket_changes: u64,
     /// When the watch last caught up; `None` after it failed.
     heard: Option<Instant>,
 }
@@ -68,6 +70,7 @@ impl Caches {
             removed: Arc::default(),
             reported: Cache::new(REPORTS_MAX * 4, REPORT_EVERY),
             revision: None,
+            bucket_changes: 0,
             heard: None,
         }
     }
@@ -101,6 +104,8 @@ impl Caches {
             }
             Some(changes) => changes.iter().for_each(|(revision, change)| self.take(*revision, change, now)),
         }
+        let concerns_buckets = |(_, change): &(u64, Change)| matches!(change, Change::Bucket { .. } | Change::Standing);
+        self.bucket_changes += u64::from(news.changes.as_ref().is_none_or(|changes| changes.iter().any(concerns_buckets)));
         self.revision = Some(news.revision);
         self.heard = (!news.more).then_some(now);
         if !news.more {

@@ -1,0 +1,159 @@
+//! The remote end of a link: what it must offer before anything is sent, and which of its answers count as success.
+//!
+//! Always holds:
+//! - **No weaker copy.** A version whose lock or encryption the remote cannot keep fails. No lock is loosened there.
+//! - **No false success.** A Keepstone must echo the replica header, and a plain remote must name a new version.
+
+use super::fault::SendFault;
+use crate::encryption::headers::METHOD;
+use crate::lock;
+use crate::remotes::{Remote, RemoteKind};
+use crate::secret_keys::SecretKeys;
+use http::{HeaderMap, Method};
+use metadata::{Extra, Lock, LockMode, Retention};
+use protocol::encryption::Form;
+use remote::replica::{self, ReplicaHeader};
+use remote::{Element, Written};
+use runtime::sync::Semaphore;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+/// Most large bodies or parts that a link sends at once from one partition.
+pub(super) const STREAMS_MAX: usize = 8;
+/// A low rate is spread over fewer streams, as stores end slow requests.
+const STREAM_BYTES_PER_SECOND_MIN: u64 = 1 << 20;
+/// Longest version id or upload id of a remote that is stored.
+const ID_BYTES_MAX: usize = 1024;
+
+pub(super) struct Destination {
+    pub bucket: remote::Bucket,
+    kind: RemoteKind,
+    /// This partition's share of the remote's rate.
+    pub bytes_per_second: Option<u64>,
+    pub streams: Semaphore,
+    /// Object lock was seen enabled, which is permanent.
+    has_lock: AtomicBool,
+}
+
+impl Destination {
+    /// For one of a bucket's `partitions`. Nothing is sent.
+    pub fn open(row: &Remote, keys: &SecretKeys, partitions: usize) -> Result<Destination, SendFault> {
+        let bucket = row.open(keys).map_err(|error| SendFault::Link(error.to_string()))?;
+        let bytes_per_second = row.bytes_per_second.map(|rate| rate.div_ceil(partitions.max(1) as u64));
+        let streams = bytes_per_second.and_then(|rate| usize::try_from(rate / STREAM_BYTES_PER_SECOND_MIN).ok());
+        let streams = Semaphore::new(streams.unwrap_or(STREAMS_MAX).clamp(1, STREAMS_MAX));
+        Ok(Destination { bucket, kind: row.kind, bytes_per_second, streams, has_lock: AtomicBool::new(false) })
+    }
+
+    pub fn is_plain(&self) -> bool {
+        self.kind != RemoteKind::Keepstone
+    }
+
+    /// Fails with [`SendFault::Link`] unless the remote answers, and is still of its kind.
+    pub async fn probe(&self) -> Result<(), SendFault> {
+        let of_link = |error: remote::Error| SendFault::Link(error.to_string());
+        match self.kind {
+            RemoteKind::Keepstone => match replica::probe(&self.bucket).await.map_err(of_link)? {
+                Some(answer) if answer.accepted => Ok(()),
+                Some(_) => Err(SendFault::Link("the remote does not accept this key: run `keepstone replication accept` there".into())),
+                None => Err(no_echo()),
+            },
+            RemoteKind::Plain => self.bucket.is_versioned().await.map_err(of_link)?.then_some(()).ok_or_else(no_versioning),
+            RemoteKind::Unversioned => self.bucket.client().send(self.bucket.request(Method::HEAD, "")).await.map(drop).map_err(of_link),
+        }
+    }
+
+    /// Judge the answer to a write that makes a version. Returns the id that a plain remote gave.
+    pub fn check_answer(&self, sent: Option<&ReplicaHeader>, written: &Written) -> Result<Option<String>, SendFault> {
+        match (sent, &written.version_id) {
+            (Some(_), _) => check_echo(sent, &written.headers).map(|()| None),
+            (None, None) if self.kind == RemoteKind::Plain => Err(no_versioning()),
+            (None, id) => id.clone().map(checked_id).transpose(),
+        }
+    }
+
+    /// Fails unless the version's bytes may travel to this remote.
+    pub fn check_encryption(&self, extra: &Extra) -> Result<(), SendFault> {
+        match extra.encryption.as_ref().map(|envelope| &envelope.form) {
+            Some(Form::Customer) => Err(SendFault::Version("it is encrypted with a customer's key (SSE-C), which the store lacks".into())),
+            Some(_) if !self.bucket.client().is_tls() => {
+                Err(SendFault::Version("it is encrypted, so the remote needs an https URL".into()))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Fails unless the remote can keep `lock`. A plain one might ignore the headers.
+    pub async fn check_lock(&self, lock: Lock) -> Result<(), SendFault> {
+        if lock == Lock::default() || self.has_lock.load(Ordering::Relaxed) {
+            return Ok(());
+        }
+        let has_lock = if self.is_plain() {
+            let setting = self.fetch_setting("", None, "object-lock", "ObjectLockConfiguration").await?;
+            setting.text_of("ObjectLockEnabled") == Some("Enabled")
+        } else {
+            replica::probe(&self.bucket).await?.ok_or_else(no_echo)?.has_lock
+        };
+        self.has_lock.store(has_lock, Ordering::Relaxed);
+        if has_lock { Ok(()) } else { Err(SendFault::Version("it is locked, so the remote bucket needs object lock".into())) }
+    }
+
+    /// A plain remote may ignore the request to encrypt, and only its answer shows that. Then the copy is taken back.
+    pub async fn check_encrypted_copy(&self, key: &str, written: &Written) -> Result<(), SendFault> {
+        let version = written.version_id.as_deref();
+        if written.headers.contains_key(METHOD) || self.bucket.head_object(key, version).await?.header(METHOD).is_some() {
+            return Ok(());
+        }
+        let fate = match self.bucket.delete_object(key, version, HeaderMap::new()).await {
+            Ok(_) => "that copy was deleted".to_owned(),
+            Err(error) => format!("delete that copy by hand ({error})"),
+        };
+        Err(SendFault::Version(format!("it is encrypted, but the remote stored it without encryption; {fate}")))
+    }
+
+    /// Make the lock of a version at a plain remote at least as strong as `lock`.
+    pub async fn tighten_lock(&self, key: &str, version: Option<&str>, lock: Lock) -> Result<(), SendFault> {
+        if lock.hold == Some(true) {
+            self.bucket.put_legal_hold(key, version, true, HeaderMap::new()).await?;
+        }
+        let Some(ours) = lock.retention else { return Ok(()) };
+        let setting = self.fetch_setting(key, version, "retention", "Retention").await?;
+        let mode = if setting.text_of("Mode") == Some("COMPLIANCE") { LockMode::Compliance } else { LockMode::Governance };
+        let theirs = setting.text_of("RetainUntilDate").and_then(remote::parse_time).map(|until_ms| Retention { mode, until_ms });
+        if !theirs.is_some_and(|theirs| covers(theirs, ours)) {
+            // Without the bypass header, the remote itself refuses a change that would weaken its own retention.
+            self.bucket.put_retention(key, version, lock::mode_name(ours.mode), ours.until_ms, HeaderMap::new()).await?;
+        }
+        Ok(())
+    }
+
+    /// The document `root` of a subresource; an empty one if it is not set or not known.
+    async fn fetch_setting(&self, key: &str, version: Option<&str>, name: &str, root: &str) -> Result<Element, remote::Error> {
+        let request = self.bucket.request(Method::GET, key).query(name, "").version(version);
+        match async { self.bucket.client().send(request).await?.xml(root).await }.await {
+            Err(error) if error.fault() == remote::Fault::Version || matches!(error, remote::Error::Malformed(_)) => Ok(Element::default()),
+            other => other,
+        }
+    }
+}
+
+fn covers(one: Retention, other: Retention) -> bool {
+    one.until_ms >= other.until_ms && (one.mode == other.mode || one.mode == LockMode::Compliance)
+}
+
+/// Fails if a replica header was sent, and the answer does not repeat it.
+pub(super) fn check_echo(sent: Option<&ReplicaHeader>, answer: &HeaderMap) -> Result<(), SendFault> {
+    if sent.is_none_or(|header| header.is_echoed(answer)) { Ok(()) } else { Err(no_echo()) }
+}
+
+/// An id that the remote gave, if a row may hold it.
+pub(super) fn checked_id(id: String) -> Result<String, SendFault> {
+    if id.len() <= ID_BYTES_MAX { Ok(id) } else { Err(SendFault::Link(format!("the remote gave an id of over {ID_BYTES_MAX} bytes"))) }
+}
+
+fn no_echo() -> SendFault {
+    SendFault::Link(format!("the remote does not answer as a Keepstone: check its URL, and that no proxy drops {}", replica::HEADER))
+}
+
+fn no_versioning() -> SendFault {
+    SendFault::Link("the remote bucket does not keep versions: enable versioning there".into())
+}

@@ -1,0 +1,99 @@
+//! The replication worker: the leader of each partition sends that partition's tasks. `docs/internals/replication.md` describes the whole.
+//!
+//! All progress is in the partition's rows, so the next leader goes on from there. Two leaders may overlap for a moment.
+//!
+//! Always holds: a partition in which no bucket replicates is asked once when this node begins to lead it, and the root group only when
+//! some bucket has changed.
+
+mod body;
+mod destination;
+mod fault;
+mod headers;
+mod link;
+mod multipart;
+mod queue;
+mod sender;
+mod transfer;
+
+pub(crate) use sender::Resources;
+
+use link::LinkWorker;
+use metadata::replication::{LinkId, LinkStatus};
+use placement::Bucket;
+use placement::level::LEVEL_6;
+use protocol::{BucketId, GroupId};
+use runtime::sync::watch;
+use runtime::task::{Task, spawn};
+use runtime::time::{now, since, sleep};
+use sender::soon;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// How often a node looks at what it leads.
+const TICK: Duration = Duration::from_secs(1);
+/// How often a partition with links is asked for them. After a slow answer the pause is [`REST`] times as long, up to a tick.
+const POLL: Duration = Duration::from_millis(250);
+const REST: u32 = 4;
+
+/// The buckets for which the root group has rules.
+type ReplicatedBuckets = BTreeMap<BucketId, Arc<Bucket>>;
+
+/// Serve the partitions that `led` names, for ever.
+pub(crate) async fn run(resources: Arc<Resources>, led: impl Fn() -> Vec<GroupId>) {
+    let placement = &resources.cluster.placement;
+    let (buckets, _) = watch::channel(ReplicatedBuckets::new());
+    let (mut partitions, mut changes_seen) = (BTreeMap::<GroupId, Task<()>>::new(), None);
+    loop {
+        sleep(TICK).await;
+        let served = if placement.level() >= LEVEL_6 { led() } else { Vec::new() };
+        partitions.retain(|partition, _| served.contains(partition));
+        for partition in served {
+            partitions.entry(partition).or_insert_with(|| spawn(serve_partition(resources.clone(), partition, buckets.subscribe())));
+        }
+        let changes = placement.bucket_changes();
+        if !partitions.is_empty()
+            && (changes.is_none() || changes != changes_seen)
+            && let Ok(found) = placement.replicated_buckets(soon()).await
+        {
+            let sending = found.into_iter().filter(|(_, replication)| !replication.remotes.is_empty());
+            buckets.send_replace(sending.map(|(bucket, _)| (bucket.id, Arc::new(bucket))).collect());
+            changes_seen = changes;
+        }
+    }
+}
+
+/// Tell each link's worker the state of its link, and start one where there is work.
+async fn serve_partition(resources: Arc<Resources>, partition: GroupId, mut buckets: watch::Receiver<ReplicatedBuckets>) {
+    let mut workers: BTreeMap<LinkId, (watch::Sender<LinkStatus>, Task<()>)> = BTreeMap::new();
+    loop {
+        let asked = now();
+        let Ok(page) = resources.walks.link_pages(partition, None, soon()).await else {
+            sleep(TICK).await;
+            continue;
+        };
+        let is_unused = page.links.is_empty() && !page.has_discarded;
+        let mut former = std::mem::take(&mut workers);
+        for status in page.links {
+            let id = status.id;
+            let Some(bucket) = buckets.borrow().get(&status.bucket).cloned() else { continue };
+            if let Some(worker) = former.remove(&id).filter(|(_, task)| !task.is_finished()) {
+                worker.0.send_replace(status);
+                workers.insert(id, worker);
+            } else if link::has_work(&status) {
+                let (sender, receiver) = watch::channel(status);
+                workers.insert(id, (sender, spawn(LinkWorker::new(resources.clone(), partition, bucket, receiver).run())));
+            }
+        }
+        drop(former);
+        if page.has_discarded
+            && let Err(error) = resources.walks.sweep_links(partition, soon()).await
+        {
+            tracing::debug!(%partition, %error, "rows of a removed replication link stay for now");
+        }
+        sleep((since(asked) * REST).clamp(POLL, TICK)).await;
+        if is_unused && buckets.wait_for(|all| all.values().any(|bucket| bucket.partitions.contains(&partition))).await.is_err() {
+            return;
+        }
+    }
+}

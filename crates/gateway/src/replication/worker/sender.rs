@@ -1,0 +1,104 @@
+//! What the transfers of one node share, and what those of one link do: limits, the rate, and the way back to the partition.
+
+use super::fault::SendFault;
+use crate::Cluster;
+use crate::blobs::read::ReadPath;
+use crate::encryption::keys::StoreKey;
+use crate::memory::admission::Admission;
+use crate::tenants::token_bucket::TokenBucket;
+use metadata::Walks;
+use metadata::replication::{BATCH_MAX, LinkRef, TaskReport};
+use placement::Bucket;
+use protocol::GroupId;
+use runtime::sync::{Receiver, Semaphore, Sender, channel, oneshot};
+use runtime::task::{Task, spawn};
+use runtime::time::{Instant, now, sleep};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+/// Most versions that a node sends at once, and most large bodies or parts among them.
+const NODE_TRANSFERS_MAX: usize = 512;
+const NODE_STREAMS_MAX: usize = 64;
+/// The longest wait for a group, or for memory.
+const WAIT: Duration = Duration::from_secs(10);
+/// The pause after this cluster did not answer.
+pub(super) const LOCAL_PAUSE: Duration = Duration::from_secs(1);
+
+/// What all links of a node use.
+pub(crate) struct Resources {
+    pub(super) cluster: Cluster,
+    pub(super) walks: Walks,
+    pub(super) read: Arc<ReadPath>,
+    pub(super) admission: Arc<Admission>,
+    pub(super) store_key: StoreKey,
+    pub(super) transfers: Semaphore,
+    pub(super) streams: Semaphore,
+}
+
+impl Resources {
+    pub fn new(cluster: Cluster, read: Arc<ReadPath>, admission: Arc<Admission>) -> Arc<Resources> {
+        let (walks, store_key) = (cluster.metadata.walks(), StoreKey::new(&cluster.secret_keys));
+        let (transfers, streams) = (Semaphore::new(NODE_TRANSFERS_MAX), Semaphore::new(NODE_STREAMS_MAX));
+        Arc::new(Resources { cluster, walks, read, admission, store_key, transfers, streams })
+    }
+}
+
+/// A report, and where to say that it is committed.
+type AwaitedReport = (TaskReport, oneshot::Sender<()>);
+
+/// This cluster's end of one link in one partition.
+pub(super) struct LinkSender {
+    pub resources: Arc<Resources>,
+    pub partition: GroupId,
+    pub link: LinkRef,
+    pub bucket: Arc<Bucket>,
+    rate: Mutex<TokenBucket>,
+    reports: Sender<AwaitedReport>,
+    _committing: Task<()>,
+}
+
+impl LinkSender {
+    pub fn new(resources: Arc<Resources>, partition: GroupId, link: LinkRef, bucket: Arc<Bucket>) -> LinkSender {
+        let (reports, waiting) = channel(BATCH_MAX);
+        let _committing = spawn(commit_reports(resources.walks.clone(), partition, link, waiting));
+        LinkSender { resources, partition, link, bucket, rate: Mutex::default(), reports, _committing }
+    }
+
+    /// Returns once the partition has applied the report.
+    pub async fn report(&self, report: TaskReport) -> Result<(), SendFault> {
+        let (committed, answer) = oneshot::channel();
+        let is_applied = self.reports.send((report, committed)).await.is_ok() && answer.await.is_ok();
+        if is_applied { Ok(()) } else { Err(SendFault::Local("the link was removed".into())) }
+    }
+
+    /// Wait until `bytes` more may be sent.
+    pub async fn pace(&self, bytes: usize, bytes_per_second: Option<u64>) {
+        let wait = {
+            let mut rate = self.rate.lock().expect("nothing panics under this lock");
+            rate.set_rate(bytes_per_second);
+            rate.take(u32::try_from(bytes).unwrap_or(u32::MAX), Duration::MAX, now())
+        };
+        if let Some(wait) = wait.filter(|wait| !wait.is_zero()) {
+            sleep(wait).await;
+        }
+    }
+}
+
+/// One command takes all reports that wait. It is repeated until it applies: a lost report would have its version sent again.
+async fn commit_reports(walks: Walks, partition: GroupId, link: LinkRef, mut waiting: Receiver<AwaitedReport>) {
+    let mut batch = Vec::new();
+    while waiting.recv_many(&mut batch, BATCH_MAX).await > 0 {
+        let (reports, answers): (Vec<_>, Vec<_>) = batch.drain(..).unzip();
+        while let Err(error) = walks.report_tasks(partition, link, reports.clone(), soon()).await {
+            if error == metadata::Error::StaleAttempt {
+                return;
+            }
+            sleep(LOCAL_PAUSE).await;
+        }
+        answers.into_iter().for_each(|answer| _ = answer.send(()));
+    }
+}
+
+pub(super) fn soon() -> Instant {
+    now() + WAIT
+}

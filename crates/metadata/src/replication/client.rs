@@ -1,0 +1,178 @@
+//! Client calls for replication. All need level 6, and are safe to repeat.
+
+use futures::future::join_all;
+use protocol::{BucketId, GroupId, VersionId};
+use runtime::time::Instant;
+use serde::de::DeserializeOwned;
+
+use super::messages::{
+    Assignment, BATCH_MAX, FailedTask, LinkPage, LinkStatus, LinkUpdate, QueuedTask, ReplicationCommand, ReplicationQuery, TaskReport,
+    VersionState,
+};
+use super::rows::{LinkRef, Queue, VersionPlace};
+use super::rules::ReplicationRules;
+use crate::client::partition_of;
+use crate::commands::{Command, Query};
+use crate::{BucketRef, Client, Error, Walks};
+
+impl Client {
+    /// Set the rules in each partition of a ranked bucket. Once this is acknowledged, every write that they select makes a task.
+    pub async fn set_replication_rules(
+        &self,
+        bucket: &BucketRef,
+        attempt: u64,
+        rules: &ReplicationRules,
+        deadline: Instant,
+    ) -> Result<(), Error> {
+        let set = |_| Command::Replication(ReplicationCommand::SetRules { bucket: bucket.id, attempt, rules: rules.clone() });
+        let _: Vec<()> = self.everywhere(bucket, deadline, set).await?;
+        Ok(())
+    }
+}
+
+impl Walks {
+    /// The links of one bucket in a partition, or those of all.
+    pub async fn links(&self, partition: GroupId, bucket: Option<BucketId>, deadline: Instant) -> Result<Vec<LinkStatus>, Error> {
+        Ok(self.link_pages(partition, bucket, deadline).await?.links)
+    }
+
+    /// The same, as one page.
+    pub async fn link_pages(&self, partition: GroupId, bucket: Option<BucketId>, deadline: Instant) -> Result<LinkPage, Error> {
+        let mut all = LinkPage { next: bucket.or(Some(BucketId(0))), ..LinkPage::default() };
+        while let Some(first) = all.next {
+            let query = ReplicationQuery::Links { first, last: bucket.unwrap_or(BucketId(u64::MAX)) };
+            let page: LinkPage = self.ask_links(partition, query, deadline).await?;
+            all.links.extend(page.links);
+            (all.next, all.has_discarded) = (page.next, page.has_discarded);
+        }
+        Ok(all)
+    }
+
+    /// A page of the link's failed tasks behind the position `after`, which is 0 at first. Empty at the end.
+    pub async fn failed_tasks(
+        &self,
+        partition: GroupId,
+        link: &LinkStatus,
+        after: u64,
+        deadline: Instant,
+    ) -> Result<Vec<FailedTask>, Error> {
+        self.ask_links(partition, ReplicationQuery::Failed { link: link.link(), after }, deadline).await
+    }
+
+    /// Pause or resume a link in all partitions. Resuming also ends a back-off and retries failed tasks. [`Error::Malformed`]: no such link.
+    pub async fn set_link_paused(&self, bucket: &BucketRef, remote: &str, is_paused: bool, deadline: Instant) -> Result<(), Error> {
+        let command = ReplicationCommand::SetPaused { bucket: bucket.id, remote: remote.to_owned(), is_paused };
+        let sent = bucket.partitions.iter().map(|partition| self.change_links::<()>(*partition, command.clone(), deadline));
+        join_all(sent).await.into_iter().collect()
+    }
+
+    /// Send these versions again, and return how many have a task now. It skips those that no rule selects, noncurrent ones on a plain
+    /// link, and replicas unless `with_replicas`.
+    pub async fn enqueue_versions(
+        &self,
+        bucket: &BucketRef,
+        remote: &str,
+        versions: &[(String, VersionId)],
+        with_replicas: bool,
+        deadline: Instant,
+    ) -> Result<u64, Error> {
+        let mut queued = 0;
+        for (partition, indexes) in batches(bucket, versions) {
+            let versions = indexes.iter().map(|index| versions[*index].clone()).collect();
+            let command = ReplicationCommand::Enqueue { bucket: bucket.id, remote: remote.to_owned(), versions, with_replicas };
+            queued += self.change_links::<u64>(partition, command, deadline).await?;
+        }
+        Ok(queued)
+    }
+
+    /// The state of each of these versions on the link to `remote`, in their order.
+    pub async fn version_states(
+        &self,
+        bucket: &BucketRef,
+        remote: &str,
+        versions: &[(String, VersionId)],
+        deadline: Instant,
+    ) -> Result<Vec<VersionState>, Error> {
+        let mut states = vec![VersionState::Excluded; versions.len()];
+        for (partition, indexes) in batches(bucket, versions) {
+            let versions = indexes.iter().map(|index| versions[*index].clone()).collect();
+            let query = ReplicationQuery::States { bucket: bucket.id, remote: remote.to_owned(), versions };
+            let found: Vec<VersionState> = self.ask_links(partition, query, deadline).await?;
+            indexes.into_iter().zip(found).for_each(|(index, state)| states[index] = state);
+        }
+        Ok(states)
+    }
+
+    /// See [`ReplicationQuery::Queued`].
+    pub async fn queued_tasks(
+        &self,
+        partition: GroupId,
+        link: LinkRef,
+        queue: Queue,
+        after: u64,
+        deadline: Instant,
+    ) -> Result<Vec<QueuedTask>, Error> {
+        self.ask_links(partition, ReplicationQuery::Queued { link, queue, after }, deadline).await
+    }
+
+    /// See [`ReplicationQuery::Assignment`].
+    pub async fn assignment(
+        &self,
+        partition: GroupId,
+        link: LinkRef,
+        task: &QueuedTask,
+        deadline: Instant,
+    ) -> Result<Option<Assignment>, Error> {
+        let retry = task.failure.as_ref().map(|(place, _)| place.clone());
+        self.ask_links(partition, ReplicationQuery::Assignment { link, key: task.key.clone(), retry }, deadline).await
+    }
+
+    /// See [`ReplicationQuery::IsDue`].
+    pub async fn is_task_due(&self, partition: GroupId, link: LinkRef, place: VersionPlace, deadline: Instant) -> Result<bool, Error> {
+        self.ask_links(partition, ReplicationQuery::IsDue { link, place }, deadline).await
+    }
+
+    /// Record what became of up to [`BATCH_MAX`] tasks.
+    pub async fn report_tasks(&self, partition: GroupId, link: LinkRef, reports: Vec<TaskReport>, deadline: Instant) -> Result<(), Error> {
+        self.change_links(partition, ReplicationCommand::Report { link, reports }, deadline).await
+    }
+
+    /// Record what the worker knows of its link.
+    pub async fn update_link(&self, partition: GroupId, link: LinkRef, update: LinkUpdate, deadline: Instant) -> Result<(), Error> {
+        self.change_links(partition, ReplicationCommand::Update { link, update }, deadline).await
+    }
+
+    /// Advance the link's backfill by one batch.
+    pub async fn backfill(&self, partition: GroupId, link: LinkRef, deadline: Instant) -> Result<(), Error> {
+        let rows_max = runtime::shrinkable("replication-backfill", u32::MAX, 3);
+        self.change_links(partition, ReplicationCommand::Backfill { link, rows_max }, deadline).await
+    }
+
+    /// Remove some rows of a discarded link.
+    pub async fn sweep_links(&self, partition: GroupId, deadline: Instant) -> Result<(), Error> {
+        self.change_links(partition, ReplicationCommand::Sweep, deadline).await
+    }
+
+    async fn ask_links<T: DeserializeOwned>(&self, partition: GroupId, query: ReplicationQuery, deadline: Instant) -> Result<T, Error> {
+        Ok(self.ask(partition, &Query::Replication(query), deadline).await?.0)
+    }
+
+    async fn change_links<T: DeserializeOwned>(
+        &self,
+        partition: GroupId,
+        command: ReplicationCommand,
+        deadline: Instant,
+    ) -> Result<T, Error> {
+        self.command(partition, &Command::Replication(command), deadline).await
+    }
+}
+
+/// The indexes of `versions`, in batches that each lie in one partition.
+fn batches(bucket: &BucketRef, versions: &[(String, VersionId)]) -> Vec<(GroupId, Vec<usize>)> {
+    let mut batches = Vec::new();
+    for &partition in &bucket.partitions {
+        let here: Vec<usize> = (0..versions.len()).filter(|index| partition_of(bucket, &versions[*index].0) == Ok(partition)).collect();
+        batches.extend(here.chunks(BATCH_MAX).map(|batch| (partition, batch.to_vec())));
+    }
+    batches
+}

@@ -1,0 +1,62 @@
+//! Versions that an operator names: their states for `verify`, and new tasks for `resync`.
+
+use consensus::RowsMut;
+use protocol::{BucketId, VersionId};
+
+use super::changes::{may_send_body, queue, rule_for};
+use super::links::{check_batch, edit, named};
+use super::messages::VersionState;
+use super::queries::state;
+use super::rows::{LinkRef, PlacedVersion, VersionPlace, rules_of};
+use crate::rows::Read;
+use crate::{Error, VersionSource, keys, versions};
+
+pub(crate) fn version_states(
+    rows: &impl Read,
+    bucket: BucketId,
+    remote: &str,
+    versions: &[(String, VersionId)],
+) -> Result<Vec<VersionState>, Error> {
+    check_batch(versions)?;
+    let (link, rules) = (named(rows, bucket, remote)?, rules_of(rows, bucket)?);
+    let state_of = |(key, id): &(String, VersionId)| {
+        let Some(version) = chosen(rows, bucket, key, *id)? else { return Ok(VersionState::Excluded) };
+        let is_replica = version.extra.source() == VersionSource::Replication && rule_for(&link, &rules, &version, true).is_some();
+        Ok(match state(rows, bucket, &link, &version.place)? {
+            VersionState::Excluded | VersionState::Dropped if is_replica => VersionState::Replica,
+            state => state,
+        })
+    };
+    versions.iter().map(state_of).collect()
+}
+
+/// Send the named versions, whatever became of them before. Returns how many have a task now.
+pub(crate) fn enqueue(
+    rows: &mut RowsMut<'_>,
+    bucket: BucketId,
+    remote: &str,
+    versions: &[(String, VersionId)],
+    with_replicas: bool,
+) -> Result<u64, Error> {
+    check_batch(versions)?;
+    let (id, rules) = (named(rows, bucket, remote)?.id, rules_of(rows, bucket)?);
+    edit(rows, LinkRef { bucket, id }, |rows, link| {
+        let mut queued = 0;
+        for (key, id) in versions {
+            let Some(version) = chosen(rows, bucket, key, *id)? else { continue };
+            if rule_for(link, &rules, &version, with_replicas).is_some() && may_send_body(rows, link, &version) {
+                queue(rows, link, &version, true)?;
+                queued += 1;
+            }
+        }
+        Ok(queued)
+    })
+}
+
+/// The version of that id, if it exists.
+fn chosen(rows: &impl Read, bucket: BucketId, key: &str, id: VersionId) -> Result<Option<PlacedVersion>, Error> {
+    Ok(versions::chosen(rows, bucket, key, Some(id))?.map(|(extra, version)| {
+        let place = VersionPlace::of(&keys::version(bucket, key, extra.ranked_id(bucket, version.revision())));
+        PlacedVersion { bucket, place, key: key.to_owned(), extra, version }
+    }))
+}
