@@ -28,6 +28,7 @@ pub mod raft_groups;
 pub mod recover;
 pub mod replacement;
 pub mod report;
+pub mod restore;
 pub mod secrets;
 mod serving;
 pub mod settings;

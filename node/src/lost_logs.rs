@@ -22,6 +22,12 @@ pub fn renew(
     let mut left: Vec<_> = drives.filter(|(drive, _)| logless.iter().any(|logless| logless.drive == *drive)).collect();
     let Inventory { placement, walks, partitions, .. } = inventory;
     spawn(async move {
+        if !left.is_empty() && host.status().is_empty() {
+            tracing::error!(
+                "this node has lost all its metadata replicas. If folders raft/ were moved, stop it and put them back. Otherwise leave it \
+                 running: it gets new replicas if the other nodes have a quorum. If they have none, run `keepstone group restore`. Wipe no drive"
+            );
+        }
         while !left.is_empty() {
             sleep(PAUSE).await;
             for (drive, disk) in std::mem::take(&mut left) {

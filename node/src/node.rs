@@ -211,6 +211,8 @@ impl Node {
         tasks.push(keeper.inventory().remove_volumes(keeper.losses().clone(), leads_root(&host)));
         tasks.push(keeper.inventory().write_off_volumes(keeper.losses().clone(), leads_root(&host)));
         tasks.push(crate::lost_logs::renew(host.clone(), drive_table.clone(), keeper.inventory(), &mounted, &without_replicas));
+        tasks.push(crate::restore::agent::serve(&host, &follower));
+        tasks.push(task::spawn(keeper.inventory().name_buckets(led(&host, &founded.partitions))));
         tasks.push(keeper.prove_records(settings.scrub_within, led(&host, &founded.partitions)));
         let collector =
             repair::Collector { placement: placement.clone(), storage: clients.1.clone(), walks, after: settings.collect_after };

@@ -20,6 +20,7 @@ mod question;
 mod recoveries;
 mod removal;
 mod reshaping;
+mod restoring;
 mod roles;
 mod scrubs;
 mod targets;

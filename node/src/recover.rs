@@ -36,7 +36,7 @@ pub struct Plan {
 /// Why nothing is done.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Refusal {
-    #[error("these drives hold no replica of this group: see `keepstone group inspect`")]
+    #[error("these drives hold no replica of this group: see `keepstone group inspect`. If none is left, use `keepstone group restore`")]
     Nothing,
     #[error(
         "most voters of this group are present: start their nodes; no recovery is needed. If one cannot start, list it in --lost and choose another with --from REPLICA"

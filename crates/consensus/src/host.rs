@@ -1,5 +1,7 @@
 //! The replicas of one node: for each drive a shared log and the replicas that live on it.
 
+mod restoring;
+
 use crate::budget::EntryMemory;
 use crate::digest::RowsDigest;
 use crate::driver::Driver;
@@ -32,6 +34,8 @@ pub struct Host {
     drive_cache_bytes: usize,
     shared: Arc<Switchboard>,
     drivers: Mutex<Vec<RunningDriver>>,
+    /// Held while a drive gets a new log.
+    renewing: futures::lock::Mutex<()>,
 }
 
 /// The driver of a drive as it runs, and where its input goes.
@@ -76,7 +80,8 @@ impl Host {
         let cache_bytes = settings.cache_bytes;
         let (settings, drive_count) = (settings.shared_by(replicas, drives.len()), drives.len());
         let shared = Arc::new(Switchboard::new(rpc, founding, settings, cache_bytes, Box::new(machine)));
-        let host = Host { shared, drivers: Mutex::default(), drive_cache_bytes: cache_bytes / drive_count.max(1) };
+        let host =
+            Host { shared, drivers: Mutex::default(), renewing: Default::default(), drive_cache_bytes: cache_bytes / drive_count.max(1) };
         let (mut opened, mut failed, mut twice) = (Vec::new(), Vec::new(), BTreeSet::new());
         for given in drives {
             let drive = given.drive;
@@ -134,6 +139,11 @@ impl Host {
         let members = lost_log::fetch_members(&self.client(), self.shared.founding.keys().copied().collect(), drive).await?;
         let (own, founders, segment_bytes) = (disk.clone(), self.founders_on(drive), self.shared.settings.segment_bytes);
         let may_delete_states = may_delete_states.await;
+        let _renewing = self.renewing.lock().await;
+        if self.has_log(drive) {
+            // The groups answer because they were restored meanwhile, perhaps onto this drive.
+            return Ok(());
+        }
         let reset = move || {
             if !may_delete_states && lost_log::has_states(own.as_ref())? {
                 return Ok(false);
@@ -143,6 +153,10 @@ impl Host {
         if !disk::run(&disk, reset).await.map_err(|error| error.to_string())? {
             return Err("its state files may hold what a recovered group has lost".to_owned());
         }
+        self.open_renewed(drive, disk).await
+    }
+
+    async fn open_renewed(&self, drive: DriveId, disk: Arc<dyn Disk>) -> Result<(), String> {
         let opened = self.open_drive(HostDrive { drive, disk, bootstrap: Bootstrap::Again }, self.founders_on(drive)).await;
         let found = opened.map_err(|error| error.to_string())?;
         found.keys().into_iter().for_each(|key| self.shared.connect(key, drive));

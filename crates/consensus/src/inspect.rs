@@ -92,7 +92,7 @@ pub fn read_row(disk: &dyn Disk, drive: DriveId, group: GroupId, key: &[u8]) -> 
     failed.map_or(Ok(None), Err)
 }
 
-fn copy_of(disk: &dyn Disk, name: &str) -> Result<FileCopy, String> {
+pub(crate) fn copy_of(disk: &dyn Disk, name: &str) -> Result<FileCopy, String> {
     let file = disk.open(name, Open::Existing).map_err(|error| error.to_string())?;
     let mut bytes = vec![0; usize::try_from(file.len().map_err(|error| error.to_string())?).map_err(|error| error.to_string())?];
     file.read_at(0, &mut bytes).map_err(|error| error.to_string())?;

@@ -1,9 +1,11 @@
 #![doc = include_str!("../README.md")]
 
 pub mod client;
+pub mod export;
 pub mod group_recovery;
 pub mod inspect;
 pub mod members;
+pub mod restore;
 pub mod rows;
 
 mod backend;

@@ -12,7 +12,7 @@ use crate::log::{FOLDER, Hard, Key, Log, Record, Start};
 use crate::manifest::{self, Manifest};
 use crate::members::Change;
 use protocol::{DriveId, GroupId};
-use runtime::disk::Disk;
+use runtime::disk::{Disk, Open};
 use runtime::time::now;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -20,6 +20,8 @@ use std::time::Duration;
 
 /// The longest wait for one group.
 const WAIT: Duration = Duration::from_secs(10);
+/// Exists while a log is being set aside. [`reset`] removes it with the segments.
+const ABANDONED: &str = "abandoned.segments";
 
 /// The replicas that `groups` have on `drive`. Fails unless each group commits an entry.
 pub(crate) async fn fetch_members(client: &crate::Client, groups: Vec<GroupId>, drive: DriveId) -> Result<BTreeSet<Key>, String> {
@@ -52,6 +54,48 @@ pub(crate) fn reset(
         manifest::remove_files(disk.as_ref(), *key)?;
         Manifest { drive, key: *key, file: 1 }.write(disk.as_ref())?;
     }
+    create(disk, drive, segment_bytes, members, founders)
+}
+
+/// As [`reset`], but keeps all files. The replicas that have a manifest lose their votes, so they never run again. Blocks.
+pub(crate) fn set_aside(
+    disk: &Arc<dyn Disk>,
+    drive: DriveId,
+    segment_bytes: u64,
+    mut members: BTreeSet<Key>,
+    founders: &BTreeSet<Key>,
+) -> Result<(), Error> {
+    let mark = format!("{FOLDER}/{ABANDONED}");
+    disk.open(&mark, Open::OrNew)?.sync()?;
+    disk.sync_dir(FOLDER)?;
+    let suffix = runtime::time::wall_ms();
+    for entry in disk.list(FOLDER)?.iter().filter(|entry| entry.name.ends_with(".seg")) {
+        disk.rename(&format!("{FOLDER}/{}", entry.name), &format!("{FOLDER}/damaged-{}-{suffix}", entry.name))?;
+    }
+    disk.sync_dir(FOLDER)?;
+    let present = BTreeSet::from_iter(manifest::list(disk.as_ref())?);
+    members.difference(&present).try_for_each(|key| Manifest { drive, key: *key, file: 1 }.write(disk.as_ref()))?;
+    members.extend(present);
+    create(disk, drive, segment_bytes, &members, founders)?;
+    disk.remove(&mark)?;
+    Ok(disk.sync_dir(FOLDER)?)
+}
+
+/// Fails if a crash has interrupted [`set_aside`]: the segments that are left might pass for a whole log. Blocks.
+pub(crate) fn check_not_abandoned(disk: &dyn Disk) -> Result<(), Error> {
+    if disk.list(FOLDER)?.iter().all(|entry| entry.name != ABANDONED) {
+        return Ok(());
+    }
+    Err(Error::Damaged { drive: disk.label().to_owned(), what: "Raft log".to_owned(), detail: "a restore was replacing it".to_owned() })
+}
+
+fn create(
+    disk: &Arc<dyn Disk>,
+    drive: DriveId,
+    segment_bytes: u64,
+    members: &BTreeSet<Key>,
+    founders: &BTreeSet<Key>,
+) -> Result<(), Error> {
     let (mut log, _) = Log::open(disk.clone(), drive, segment_bytes, true, &Vec::from_iter(members.iter().copied()))?;
     let (hard, start) = (Some(Hard::default()), Some(Start::default()));
     for key in founders.difference(members) {

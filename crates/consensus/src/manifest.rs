@@ -79,6 +79,12 @@ pub(crate) fn settle_prepared(disk: &dyn Disk, stands: impl Fn(Key) -> bool) -> 
     Ok(standing)
 }
 
+/// Durably give a prepared replica its manifest. The log must know it already.
+pub(crate) fn promote(disk: &dyn Disk, key: Key) -> Result<(), disk::Error> {
+    disk.rename(&prepared_name(key), &manifest_name(key))?;
+    disk.sync_dir(FOLDER)
+}
+
 /// Remove all files of a replica that left its group, the manifest first: without it, the rest counts for nothing. The
 /// caller syncs the folder, or does it again at the next start.
 pub(crate) fn remove_files(disk: &dyn Disk, key: Key) -> Result<(), disk::Error> {

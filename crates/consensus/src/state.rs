@@ -10,6 +10,7 @@ mod barrier;
 mod compaction;
 mod database;
 mod error;
+mod staging;
 
 pub(crate) use error::{Error, catching};
 

@@ -56,6 +56,7 @@ pub use access_log::Spool;
 pub use auth::{identity, imported_keys, oidc, secret_keys};
 pub use blobs::copier::{Copier, MoveOutcome};
 pub use blobs::reads::Reads;
+pub use buckets::restoring::restoring_commands;
 pub use health::Health;
 pub use metrics::Figures;
 pub use operations::Operations;
@@ -203,6 +204,11 @@ impl Gateway {
     /// Move the blobs of the partitions that `led` names to the volumes of their classes, for ever.
     pub async fn move_blobs(&self, pace: Arc<storage::Pace>, led: impl Fn() -> Vec<protocol::GroupId>) {
         mover::Mover::new(&self.delivery.cluster, self.log_writer.copier(pace)).run(led).await;
+    }
+
+    /// Send the replication tasks of the partitions that `led` names, for ever.
+    pub async fn replicate(&self, led: impl Fn() -> Vec<protocol::GroupId>) {
+        self.log_writer.replicate(led).await;
     }
 
     /// Add what lifecycles have expired to the access logs of its buckets, until all senders are dropped.

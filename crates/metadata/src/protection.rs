@@ -42,6 +42,11 @@ pub(crate) fn check_versioning(rows: &impl Read, bucket: BucketId, versioning: V
     if versioning != Versioning::Enabled && of(rows, bucket)?.lock.is_some() { Err(Error::LockNeedsVersioning) } else { Ok(()) }
 }
 
+/// Fails with [`Error::Locked`] if a version of the bucket may have lost its lock in a restore that is not confirmed.
+pub(crate) fn check_removal(rows: &impl Read, bucket: BucketId) -> Result<(), Error> {
+    if rows.bytes(&[keys::RESTORE_MARK]).is_some() && of(rows, bucket)?.lock.is_some() { Err(Error::Locked) } else { Ok(()) }
+}
+
 /// Fails unless a new version or upload may have these facts.
 pub(crate) fn check_new(protection: &Protection, extra: &Extra) -> Result<(), Error> {
     check_acl(&extra.acl)?;

@@ -10,7 +10,7 @@ use consensus::group_recovery::time_ms;
 use protocol::WriterId;
 
 /// More revisions than a partition gives out in a millisecond.
-const REVISIONS_PER_MS: u64 = 1 << 10;
+pub(crate) const REVISIONS_PER_MS: u64 = 1 << 10;
 
 pub(crate) fn note(rows: &mut RowsMut<'_>, recovery_number: u64) -> Result<(), Error> {
     let mut counters = rows.counters()?;

@@ -49,6 +49,15 @@ pub struct BucketRow {
     pub uploads: u64,
 }
 
+/// Row of a bucket's name, with the values that the root group has.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct BucketName {
+    pub name: String,
+    pub owner: String,
+    /// In milliseconds since 1970.
+    pub created_ms: u64,
+}
+
 /// The counters row.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Counters {

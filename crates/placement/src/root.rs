@@ -13,6 +13,7 @@ mod map_edits;
 pub(crate) mod map_rows;
 pub(crate) mod owners;
 mod recoveries;
+pub mod restoring;
 mod tables;
 pub mod time;
 pub mod volumes;

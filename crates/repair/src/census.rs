@@ -2,6 +2,10 @@
 //!
 //! Always holds: it deletes nothing. Files that it does not choose are stray slots, and those of a volume that it cannot adopt stay for good.
 
+mod restoring;
+
+pub use restoring::VolumeCensus;
+
 use crate::inventory::{Inventory, soon};
 use futures::future::join_all;
 use placement::Error;
@@ -52,7 +56,7 @@ impl Inventory {
             places.extend(node.drives.iter().map(|drive| SlotPlace { node: node.id, drive: drive.id }));
         }
         let (mut census, mut files) = (Census::default(), BTreeMap::<_, Vec<_>>::new());
-        let lists = join_all(places.iter().map(|place| self.fetch_slots(*place))).await;
+        let lists = join_all(places.iter().map(|place| fetch_slots(&self.storage, *place))).await;
         for (place, list) in places.iter().zip(lists) {
             match list {
                 Ok(list) => list.into_iter().for_each(|file| files.entry(file.at.volume).or_default().push((*place, file))),
@@ -83,17 +87,17 @@ impl Inventory {
         }
         Ok(census)
     }
+}
 
-    async fn fetch_slots(&self, place: SlotPlace) -> Result<Vec<SlotSummary>, storage::Error> {
-        let mut all: Vec<SlotSummary> = Vec::new();
-        loop {
-            let after = all.last().map(|last| last.at);
-            let page = self.storage.slots(place, after, soon()).await?;
-            if page.last().map(|last| last.at) <= after {
-                return Ok(all);
-            }
-            all.extend(page);
+async fn fetch_slots(storage: &storage::Client, place: SlotPlace) -> Result<Vec<SlotSummary>, storage::Error> {
+    let mut all: Vec<SlotSummary> = Vec::new();
+    loop {
+        let after = all.last().map(|last| last.at);
+        let page = storage.slots(place, after, soon()).await?;
+        if page.last().map(|last| last.at) <= after {
+            return Ok(all);
         }
+        all.extend(page);
     }
 }
 

@@ -1,6 +1,7 @@
 #![doc = include_str!("../README.md")]
 
 mod auditing;
+mod bucket_naming;
 mod bulk_limit;
 mod census;
 mod collecting;
@@ -8,6 +9,7 @@ mod expiry;
 mod inventory;
 mod keeper;
 mod losses;
+mod orphans;
 mod reattachment;
 mod references;
 mod removal;
@@ -18,12 +20,14 @@ mod usage_seeding;
 mod write_off;
 
 pub use auditing::Auditor;
+pub use census::VolumeCensus;
 pub use collecting::Collector;
 pub use expiry::{Expiries, carry_out_and_report_lifecycles, carry_out_lifecycles};
 pub use inventory::Inventory;
 pub use keeper::{ComparisonSchedule, Keeper};
 pub use keeper::{LossFinding, UnreadableObject};
 pub use losses::{Losses, LostObject, PartitionLosses};
+pub use orphans::OrphanList;
 pub use reattachment::Reattachment;
 pub use review::RecoveryReview;
 pub use seal::{Error, SealedVolume, seal};

@@ -7,10 +7,7 @@
 
 use crate::inventory::{Inventory, slots, soon};
 use crate::references::is_unconfirmed;
-use erasure::{Code, Stripes};
-use futures::future::join_all;
 use metadata::{Rebind, StoredPosition};
-use protocol::layout::ShardAddress;
 use protocol::{BlobId, BlobRef, ClassName, DriveId, GroupId, Home, Volume, VolumeId};
 use std::collections::{BTreeMap, BTreeSet};
 use storage::Error::{Corrupt, NotFound};
@@ -141,10 +138,10 @@ impl CopySearch<'_> {
 
     /// Give an orphan to the record that gains most from it, if any does.
     async fn offer(&mut self, volume: &Volume, blob: BlobId) -> Result<(), Failure> {
-        let Some(first) = self.read(volume, blob, 0).await.into_iter().flatten().next() else { return Ok(()) };
-        let copy = BlobRef { volume: volume.id, blob, bytes: first.header.blob_bytes, checksum: first.header.blob_checksum };
-        let content = (first.header.home, copy.bytes, copy.checksum);
-        if !self.sought.contains_key(&content) || !self.decodes(volume, &copy).await {
+        let silent = &mut self.result.silent_drives;
+        let Some((home, copy)) = self.inventory.fetch_header(volume, blob, silent).await else { return Ok(()) };
+        let content = (home, copy.bytes, copy.checksum);
+        if !self.sought.contains_key(&content) || self.inventory.fetch_blob(volume, &copy, silent).await.is_none() {
             return Ok(());
         }
         let gaps = self.fetch_gaps(volume.id, &[blob]).await?[0];
@@ -165,33 +162,5 @@ impl CopySearch<'_> {
             }
         }
         Ok(())
-    }
-
-    /// Stripe by stripe, because a slot refuses all blocks for one that is rotten.
-    async fn decodes(&mut self, volume: &Volume, copy: &BlobRef) -> bool {
-        let (code, bytes) = (Code { data: volume.scheme.data(), parity: volume.scheme.parity() }, copy.bytes as usize);
-        let mut pieces = Vec::new();
-        for first in 0..Stripes::all(code, bytes).count {
-            let blocks: Vec<_> = self.read(volume, copy.blob, first).await.into_iter().map(|read| Some(read?.bytes)).collect();
-            let Ok(stripe) = erasure::decode_pieces(code, bytes, Stripes { first, count: 1 }, &blocks) else { return false };
-            pieces.extend(stripe);
-        }
-        erasure::verify(&pieces, copy.checksum).is_ok()
-    }
-
-    /// One block of each slot that gives it.
-    async fn read(&mut self, volume: &Volume, blob: BlobId, block: u32) -> Vec<Option<storage::client::Blocks>> {
-        let (storage, silent) = (&self.inventory.storage, &self.result.silent_drives);
-        let reads = slots(volume).map(|(at, place)| async move {
-            if silent.contains(&place.drive) {
-                Err(NotFound)
-            } else {
-                storage.read(place, ShardAddress { at, blob }, block, 1, soon()).await
-            }
-        });
-        let reads = join_all(reads).await;
-        let failed = volume.slots.iter().zip(&reads).filter(|(_, read)| !matches!(read, Ok(_) | Err(NotFound | Corrupt { .. })));
-        self.result.silent_drives.extend(failed.map(|(place, _)| place.drive));
-        reads.into_iter().map(Result::ok).collect()
     }
 }

@@ -282,12 +282,12 @@ pub fn write_secret(path: &Path, content: &str) -> Result<(), Error> {
 }
 
 /// Write a file with this mode, durably and as a whole.
-pub fn write_durably(path: &Path, content: &str, mode: u32) -> Result<(), Error> {
+pub fn write_durably(path: &Path, content: &(impl AsRef<[u8]> + ?Sized), mode: u32) -> Result<(), Error> {
     let failed = |error: std::io::Error| Error::Write { path: path.to_path_buf(), reason: error.to_string() };
     let draft = path.with_extension("draft");
     let mut file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&draft).map_err(failed)?;
     file.set_permissions(fs::Permissions::from_mode(mode)).map_err(failed)?;
-    file.write_all(content.as_bytes()).and_then(|()| file.sync_all()).map_err(failed)?;
+    file.write_all(content.as_ref()).and_then(|()| file.sync_all()).map_err(failed)?;
     fs::rename(&draft, path).map_err(failed)?;
     sync_name(path).map_err(failed)
 }

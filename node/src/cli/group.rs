@@ -1,6 +1,7 @@
 //! `keepstone group`: the metadata groups of a running cluster, and their recovery on the drives of stopped nodes.
 
 mod confirm;
+mod restore;
 
 use crate::cli::store_flags::StoreFlags;
 use crate::cli::{FIND_WAIT, Failure, files, soon};
@@ -64,7 +65,12 @@ pub enum Group {
         #[arg(required = true, value_name = "DIR")]
         drives: Vec<PathBuf>,
     },
-    /// Accept what a group recovery has lost, so that space is reclaimed and lifecycles resume. Deletes nothing without --apply
+    /// Restore the groups that have lost their quorum for good: from a backup, a surviving replica, or empty. Changes nothing without --apply
+    ///
+    /// Start all nodes, then run this on any one machine. Groups that answer are left alone, and a surviving replica is preferred if it
+    /// is newer than the backup. The command deletes nothing, and is safe to repeat
+    Restore(restore::Flags),
+    /// Accept what a group recovery or restore has lost, so that space is reclaimed and lifecycles resume. Deletes nothing without --apply
     ///
     /// It first prints what would be deleted. It also releases an audit that found too many orphan blobs to delete them unasked
     Confirm(confirm::Flags),
@@ -77,6 +83,7 @@ pub async fn run(command: Group) -> Result<(), Failure> {
             let lost = lost.into_iter().map(ReplicaId).collect();
             recover_group(GroupId(group), &recover::RecoveryRequest { from: from.map(ReplicaId), lost }, apply, &drives)
         }
+        Group::Restore(flags) => restore::run(flags).await,
         Group::Confirm(flags) => confirm::run(flags).await,
         Group::Status(store) => group_status(&store).await,
         Group::Replace { config, drive, wait } => replace_drive(&config, DriveId(drive), Duration::from_secs(wait)).await,

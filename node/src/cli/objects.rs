@@ -1,4 +1,6 @@
-//! `keepstone objects`: lists the objects that cannot be read.
+//! `keepstone objects`: lists the objects that cannot be read, and salvages data without metadata.
+
+mod salvage;
 
 use crate::cli::store_flags::StoreFlags;
 use crate::cli::{ANSWER_WAIT, Failure, soon};
@@ -22,6 +24,11 @@ pub enum ObjectsCommand {
         #[arg(long)]
         json: bool,
     },
+    /// Save the blobs that no object references as files: after a restore, the data of the writes that it has lost
+    ///
+    /// A blob has up to 8 MiB of an object, and only a hash of its key. It may belong to a failed PUT. Encrypted objects stay encrypted,
+    /// and objects of up to 8 KiB have no blobs. Run this before `keepstone group confirm --apply`
+    Salvage(salvage::Flags),
 }
 
 /// The names of all buckets.
@@ -38,7 +45,14 @@ impl BucketNames {
     }
 }
 
-pub async fn run(ObjectsCommand::Lost { store, json }: ObjectsCommand) -> Result<(), Failure> {
+pub async fn run(command: ObjectsCommand) -> Result<(), Failure> {
+    match command {
+        ObjectsCommand::Lost { store, json } => list_lost(&store, json).await,
+        ObjectsCommand::Salvage(flags) => salvage::run(flags).await,
+    }
+}
+
+async fn list_lost(store: &StoreFlags, json: bool) -> Result<(), Failure> {
     let operator = store.connect()?;
     let inventory =
         operator.inventory(soon()).await.map_err(|error| format!("nothing could be checked; see `keepstone status`: {error}"))?;
@@ -55,8 +69,17 @@ pub async fn run(ObjectsCommand::Lost { store, json }: ObjectsCommand) -> Result
     inventory.list_losses(found).await;
     match operator.placement().confirmed_recoveries(soon()).await {
         Ok(confirmed) => {
-            let groups = confirmed.unconfirmed(inventory.walks.recoveries(&inventory.partitions)).into_keys();
-            unchecked.extend(groups.map(|group| format!("what group {group} forgot in its recovery: see `keepstone group confirm`")));
+            let groups = confirmed.unconfirmed(inventory.walks.recoveries(&inventory.partitions));
+            let marks = operator.restore_marks(&groups).await.unwrap_or_default();
+            unchecked.extend(groups.keys().map(|group| match marks.get(group).and_then(|mark| mark.backup_ms).map(remote::format_time) {
+                Some(time) => format!("what was written to group {group} after {time}: see `keepstone objects salvage`"),
+                None => format!("what group {group} forgot in its recovery: see `keepstone group confirm`"),
+            }));
+            if !marks.is_empty()
+                && let Err(error) = list_outdated(&operator, &inventory, &buckets, json).await
+            {
+                unchecked.insert(format!("which keys were written after the backup: {error}"));
+            }
         }
         Err(error) => _ = unchecked.insert(format!("whether a group was recovered: {error}")),
     }
@@ -71,6 +94,18 @@ pub async fn run(ObjectsCommand::Lost { store, json }: ObjectsCommand) -> Result
         (0, _) => Err("not all could be checked".into()),
         _ => Err("some objects cannot be read: if no drive can come back, upload the lost ones again or delete them".into()),
     }
+}
+
+/// Prints the keys that an orphan blob was written for.
+async fn list_outdated(operator: &Operator, inventory: &repair::Inventory, buckets: &BucketNames, json: bool) -> Result<(), Failure> {
+    for (home, key) in operator.keys_of(&inventory.list_orphans().await.map_err(|error| error.to_string())?).await? {
+        let bucket = buckets.of(home.bucket);
+        match json {
+            true => println!("{}", json!({ "state": "outdated", "bucket": bucket, "key": key })),
+            false => println!("outdated {bucket} {key:?}: a later write of this key may be lost"),
+        }
+    }
+    Ok(())
 }
 
 fn line(state: &str, bucket: &str, object: &UnreadableObject, json: bool) -> String {

@@ -29,13 +29,15 @@ impl Operator {
         let begun = runtime::time::now();
         let found = self.inventory(deadline).await?.reattach(true).await;
         let found = found.map_err(|error| Error::Incomplete(format!("nothing was confirmed; repeat the command: {error}")))?;
-        let (orphans, deadline) = (review.orphans.saturating_sub(found.blobs), deadline + runtime::time::since(begun));
         if let Some(drive) = review.silent_drives.first().or(found.silent_drives.first()) {
             return Err(Error::Incomplete(format!(
                 "nothing was confirmed, as drive {drive} could not be checked: bring it back, replace it with `keepstone drive replace FOLDER`, \
                  or give it up with `keepstone group replace --drive {drive}`"
             )));
         }
+        let confirmed = self.confirm_restores(&review.unconfirmed).await;
+        confirmed.map_err(|error| Error::Incomplete(format!("not all restores were confirmed; repeat the command: {error}")))?;
+        let (orphans, deadline) = (review.orphans.saturating_sub(found.blobs), deadline + runtime::time::since(begun));
         Ok(self.placement.confirm_recoveries(review.unconfirmed.clone(), orphans, deadline).await?)
     }
 }

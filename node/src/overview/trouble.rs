@@ -223,7 +223,7 @@ format!("node {node} found {blobs} that no object references, so metadata may be
                 "They are replaced within minutes, once any recovery is confirmed. If not, swap the disk and run `keepstone drive replace FOLDER`"
             }
             _ => {
-                "If its folder raft/ was moved, stop its node and put the folder back. Otherwise stop all nodes and run `keepstone group inspect`. Do not wipe the drive"
+                "If its folder raft/ was moved, stop its node and put the folder back. Otherwise start all nodes and run `keepstone group restore`. Do not wipe the drive"
             }
         };
         let drives = self.reports().flat_map(|(_, report, _)| &report.drives);

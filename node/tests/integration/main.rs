@@ -31,6 +31,7 @@ mod recover;
 mod reencoding;
 mod released;
 mod replace;
+mod restore;
 mod roles;
 mod s3;
 mod secret_change;

@@ -13,7 +13,9 @@ use crate::log::{FOLDER, Hard, Key, Record, Start};
 use crate::manifest::{self, Manifest, state_name};
 use crate::members::{Change, Members};
 use crate::place::ReplicaPlace;
+use crate::refetch::DamagedLog;
 use crate::replica::{Replica, ReplicaParts, Waiter};
+use crate::restore::ReplicaRemains;
 use crate::settings::Settings;
 use crate::state::{Error, Meta, State, catching};
 use crate::wire::{Answer, Note};
@@ -61,6 +63,8 @@ struct ComingReplica {
     batch: u64,
     waiter: Waiter,
     begun: bool,
+    /// Where its log begins: after entry 0, unless a restore has staged its state.
+    start: Start,
 }
 
 /// What a configuration proves to a replica that is not in it.
@@ -71,6 +75,10 @@ enum Departure {
     Left,
     /// The group was recovered from another replica.
     GroupRecovered,
+}
+
+fn first_hard(start: Start) -> Hard {
+    Hard { term: start.term, vote: 0, commit: start.index }
 }
 
 fn done(waiter: Waiter) {
@@ -123,6 +131,11 @@ impl Driver {
                 return failed(waiter, "its group has it somewhere else");
             }
         }
+        self.begin(key, Start::default(), waiter);
+    }
+
+    /// Write the first record of a new replica.
+    pub(super) fn begin(&mut self, key: Key, start: Start, waiter: Waiter) {
         if self.closing.is_some() || self.turnover.coming.contains_key(&key) {
             let _ = waiter.send((Answer::Busy, Bytes::new()));
             return;
@@ -131,9 +144,21 @@ impl Driver {
             return failed(waiter, &format!("it is, or was, on drive {other} of this node"));
         }
         let record = self.batch.record_of(key);
-        (record.hard, record.start) = (Some(Hard::default()), Some(Start::default()));
+        (record.hard, record.start) = (Some(first_hard(start)), Some(start));
         self.batch.urgent = true;
-        self.turnover.coming.insert(key, ComingReplica { batch: self.batch.number, waiter, begun: false });
+        self.turnover.coming.insert(key, ComingReplica { batch: self.batch.number, waiter, begun: false, start });
+    }
+
+    /// What a restore can copy of the replica; `None` if it must never run again.
+    pub(super) fn remains(&self, key: Key) -> Option<ReplicaRemains> {
+        let Some(replica) = self.replicas.get(&key) else {
+            let stopped = self.stopped.get(&key).filter(|stopped| !stopped.damaged)?;
+            return Some(ReplicaRemains { state: None, log: stopped.log.clone() });
+        };
+        let store = replica.raw.store();
+        let entries = store.iter().map(|entry| (entry.index, entry.clone())).collect();
+        let log = DamagedLog { hard: store.hard, start: store.start, entries, ..DamagedLog::default() };
+        Some(ReplicaRemains { state: Some(replica.state.clone()), log })
     }
 
     /// The replica's first record is durable: create its state and manifest.
@@ -141,9 +166,15 @@ impl Driver {
         let (disk, drive) = (self.disk.clone(), self.drive);
         let members = Members::founding(&self.shared.founding[&key.group]);
         let Settings { cache_bytes, mark_interval, .. } = self.shared.state_settings();
+        let is_staged = self.turnover.coming[&key].start.index > 0;
         self.jobs.push(Box::pin(async move {
             let run = disk.clone();
             let make = move || {
+                if is_staged {
+                    manifest::promote(disk.as_ref(), key)?;
+                    // This program has staged it, so it knows the version.
+                    return State::open(&disk, &state_name(key, 1), cache_bytes, mark_interval, key, u32::MAX);
+                }
                 let meta = Meta { key, applied: 0, term: 0, members, state_hash: 0, marks: Vec::new() };
                 let state = State::create(&disk, &state_name(key, 1), cache_bytes, mark_interval, meta)?;
                 Manifest { drive, key, file: 1 }.write(disk.as_ref())?;
@@ -157,10 +188,10 @@ impl Driver {
     }
 
     pub(super) fn created(&mut self, key: Key, result: Result<State, Error>) {
-        let Some(ComingReplica { waiter, .. }) = self.turnover.coming.remove(&key) else { return };
+        let Some(ComingReplica { waiter, start, .. }) = self.turnover.coming.remove(&key) else { return };
         let made = result.map_err(|error| error.to_string()).and_then(|state| {
             let machine = (self.shared.machine)(key.group);
-            let (hard, start, entries) = (Hard::default(), Start::default(), Vec::new());
+            let (hard, entries) = (first_hard(start), Vec::new());
             let opened = ReplicaParts { key, machine, state, file: 1, hard, start, entries };
             Replica::new(opened, &self.shared.settings, &self.shared.budget).map_err(|error| error.to_string())
         });

@@ -47,6 +47,7 @@ impl Steps {
             self.clear(&bucket, deadline).await.map_err(|error| half_done(error, WHAT))?;
         }
         opened.map_err(|error| half_done(error::of_metadata(error), WHAT))?;
+        self.send_name(&bucket, deadline).await;
         if settings.lock.is_some() {
             self.send_access(&bucket, settings, deadline).await.map_err(|error| half_done(error, WHAT))?;
         }

@@ -10,6 +10,7 @@ mod abandoned;
 mod creation;
 mod deletion;
 pub(crate) mod replication;
+pub(crate) mod restoring;
 mod setting;
 mod spreading;
 

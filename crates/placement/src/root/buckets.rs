@@ -4,6 +4,7 @@
 //! CreateBucket races with another CreateBucket or a DeleteBucket, one of them gets `StaleAttempt`.
 
 pub(crate) mod access_row;
+pub(super) mod reconciliation;
 pub(crate) mod replication_row;
 pub mod settings;
 

@@ -12,7 +12,7 @@ use protocol::wire;
 
 const ROW: &[u8] = b"recoveries";
 /// More commands than the root group applies in a millisecond. Of writers, buckets and volumes it creates fewer than one on average.
-const COMMANDS_PER_MS: u64 = 1 << 10;
+pub(super) const COMMANDS_PER_MS: u64 = 1 << 10;
 
 pub(super) fn confirm(rows: &mut RowsMut<'_>, numbers: RecoveryNumbers, orphans: u64) -> Result<Verdict, Error> {
     for (group, number) in &numbers {

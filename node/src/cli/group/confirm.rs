@@ -26,6 +26,14 @@ pub async fn run(Flags { store, apply }: Flags) -> Result<(), Failure> {
         return Ok(());
     }
     print_review(&review, &BucketNames::fetch(&operator).await?);
+    let marks = operator.restore_marks(&review.unconfirmed).await?;
+    let deleted: std::collections::BTreeSet<_> = marks.values().flat_map(|mark| &mark.deleted).collect();
+    if !deleted.is_empty() {
+        println!("- the restored objects of {} that clients had deleted", count(deleted.len() as u64, "bucket"));
+    }
+    if review.orphans > 0 && !apply {
+        println!("`keepstone objects salvage DIR` saves the orphan blobs as files");
+    }
     if review.unconfirmed.contains_key(&protocol::ROOT) {
         let map = operator.placement().live_map_now(soon()).await?;
         let classes: Vec<String> = map.defined_classes().map(|(name, class)| format!("{name} {}", class.scheme)).collect();

@@ -125,6 +125,15 @@ pub(super) fn is_lifecycle_being_set_in(rows: &Rows<'_>, name: &str) -> bool {
     decode_row::<LifecycleRow>(rows.get(&key(LIFECYCLE, name))).is_some_and(|row| row.setting.is_some())
 }
 
+/// Take the lifecycle that a partition has, in a restore. If it `is_pending`, others may lack it.
+pub(super) fn restore_lifecycle(rows: &mut RowsMut<'_>, name: &str, set: Lifecycle, is_pending: bool) {
+    if set.rules.is_empty() && !is_pending {
+        rows.remove(&key(LIFECYCLE, name));
+    } else {
+        rows.put(&key(LIFECYCLE, name), &wire::encode(&LifecycleRow { setting: is_pending.then(|| set.clone()), set }));
+    }
+}
+
 /// The bucket is gone, and with it all that was set for it.
 pub(super) fn remove(rows: &mut RowsMut<'_>, name: &str) {
     for family in [TAGS, LIFECYCLE] {

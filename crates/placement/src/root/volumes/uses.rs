@@ -99,7 +99,7 @@ fn next_range(rows: &RowsMut<'_>, id: VolumeId) -> Option<(VolumeId, VolumeId)> 
     Some((decode(&first), index::volume_in(&key)))
 }
 
-fn store(rows: &mut RowsMut<'_>, counters: &Counters, id: VolumeId, used: VolumeUse) {
+pub(super) fn store(rows: &mut RowsMut<'_>, counters: &Counters, id: VolumeId, used: VolumeUse) {
     let [before, after] = [of(rows, id), used].map(|used| u64::from(used.urgency().is_some()));
     summarize(rows, counters, |summary| summary.emptying = summary.emptying + after - before);
     match used == VolumeUse::default() {

@@ -16,6 +16,13 @@ pub const WORKS_MAX: usize = 1024;
 const PREFIX: &[u8] = b"work/";
 const PREFIX_END: &[u8] = b"work0";
 
+/// Drop all works of a restored root group. Its census finds what came of them.
+pub(crate) fn forget_all(rows: &mut RowsMut<'_>) {
+    while let Some((key, _)) = rows.first(PREFIX, PREFIX_END) {
+        rows.remove(&key);
+    }
+}
+
 /// Begin the work. Repeating it returns the same work.
 pub(crate) fn begin(rows: &mut RowsMut<'_>, counters: &mut Counters, id: VolumeId, epoch: Epoch, plan: Plan) -> Result<Verdict, Error> {
     let volume = volumes::find_mut(rows, id).ok_or(Error::NoSuchVolume)?;

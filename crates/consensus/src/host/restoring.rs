@@ -1,0 +1,100 @@
+//! The host's part in a [restore](crate::restore). Errors are texts for the operator.
+
+use super::Host;
+use crate::input::Input;
+use crate::log::Key;
+use crate::restore::{ReplicaRemains, StagedReplica, Survivor};
+use crate::state::FrozenRows;
+use crate::wire::Answer;
+use crate::{Members, ReplicaPlace, lost_log, manifest};
+use protocol::{DriveId, ReplicaId};
+use raft::eraftpb::Entry;
+use runtime::disk::{self, Disk};
+use runtime::sync::oneshot;
+use std::sync::Arc;
+
+impl Host {
+    /// The replicas on `drive` that a group could be restored from, also if the drive has lost its log. The state of each that does not
+    /// run is read into memory, one at a time.
+    pub async fn survivors(&self, drive: DriveId, disk: &Arc<dyn Disk>) -> Result<Vec<Survivor>, String> {
+        let (own, mut found) = (disk.clone(), Vec::new());
+        for key in disk::run(disk, move || manifest::list(own.as_ref())).await.map_err(|error| error.to_string())? {
+            let Some(remains) = self.remains(drive, key).await? else { continue };
+            let (own, place) = (disk.clone(), ReplicaPlace { replica: key.replica, node: self.shared.node, drive });
+            let describe = move |FrozenRows { meta, .. }: &FrozenRows, entries: &[Entry]| {
+                let whole_to = entries.last().map_or((meta.term, meta.applied), |last| (last.term, last.index));
+                Ok(Survivor { place, members: meta.members.clone(), whole_to })
+            };
+            match disk::run(disk, move || remains.read((drive, own.as_ref()), key, describe)).await {
+                Ok(survivor) => found.push(survivor),
+                Err(reason) => tracing::warn!(replica = %key, drive = disk.label(), reason, "a restore cannot read this replica"),
+            }
+        }
+        Ok(found)
+    }
+
+    /// As [`renew_log`](Self::renew_log) while some groups have no quorum, and without deleting a file. `intact` has the configuration
+    /// of every group that is not being restored.
+    pub async fn renew_log_for_restore(&self, drive: DriveId, disk: Arc<dyn Disk>, intact: &[Members]) -> Result<(), String> {
+        let _renewing = self.renewing.lock().await;
+        if self.has_log(drive) {
+            return Ok(());
+        }
+        let mut members = std::collections::BTreeSet::new();
+        for one in intact {
+            members.extend(one.all().filter(|place| place.drive == drive).map(|place| Key { group: one.group, replica: place.replica }));
+        }
+        let (own, founders, segment_bytes) = (disk.clone(), self.founders_on(drive), self.shared.settings.segment_bytes);
+        let renew = move || lost_log::set_aside(&own, drive, segment_bytes, members, &founders);
+        disk::run(&disk, renew).await.map_err(|error| error.to_string())?;
+        self.open_renewed(drive, disk).await
+    }
+
+    /// Begins the only voter of `members`, which [`Members::recovered`] made, on `disk`. It is empty, or a copy of that drive's replica
+    /// `from`. The group will apply commands at this program's version.
+    pub async fn stage(&self, disk: &Arc<dyn Disk>, members: Members, from: Option<ReplicaId>) -> Result<StagedReplica, String> {
+        let (group, machine) = (members.group, (self.shared.machine)(members.group));
+        let is_here = matches!(members.voters[..], [only] if only.node == self.shared.node && self.has_log(only.drive));
+        let is_newer = self.shared.directory.members(group).is_some_and(|known| known.recovery_number() < members.recovery_number());
+        if !is_here || !is_newer || !members.is_sound() {
+            return Err(format!("group {group} or its drive has changed meanwhile"));
+        }
+        if members.machine > machine.version() {
+            return Err(format!("group {group} needs a newer release: upgrade all nodes"));
+        }
+        let (own, settings, members) = (disk.clone(), self.shared.settings.clone(), Members { machine: machine.version(), ..members });
+        let staged = disk::run(disk, move || StagedReplica::create(own, members, machine, &settings)).await;
+        let staged = staged.map_err(|error| error.to_string())?;
+        let Some(from) = from.map(|replica| Key { group, replica }) else { return Ok(staged) };
+        let copied = async { staged.copy(from, self.remains(staged.drive, from).await?.ok_or("it was found damaged")?).await }.await;
+        if let Err(reason) = copied {
+            staged.discard().await;
+            return Err(format!("cannot copy replica {} of group {group} on {}: {reason}", from.replica, disk.label()));
+        }
+        Ok(staged)
+    }
+
+    /// Lets the replica run. The caller keeps no clone of it. After an error it may still run from the node's next start on.
+    pub async fn start_staged(&self, staged: StagedReplica) -> Result<(), String> {
+        let (key, drive) = (staged.key, staged.drive);
+        let start = staged.finish().await?;
+        match self.ask_driver(drive, |waiter| Input::StartStaged { key, start, waiter }).await? {
+            (Answer::Reply, _) => Ok(()),
+            (_, reason) => Err(String::from_utf8_lossy(&reason).into_owned()),
+        }
+    }
+
+    /// `None` if the log records that the replica must never run again.
+    async fn remains(&self, drive: DriveId, key: Key) -> Result<Option<ReplicaRemains>, String> {
+        if !self.has_log(drive) {
+            return Ok(Some(ReplicaRemains::default()));
+        }
+        self.ask_driver(drive, |waiter| Input::Remains { key, waiter }).await
+    }
+
+    async fn ask_driver<T>(&self, drive: DriveId, input: impl FnOnce(oneshot::Sender<T>) -> Input) -> Result<T, String> {
+        let (waiter, wait) = oneshot::channel();
+        let _ = self.shared.tell(drive, input(waiter));
+        wait.await.map_err(|_| format!("the replicas of drive {drive} do not answer: restart its node"))
+    }
+}

@@ -1,0 +1,173 @@
+//! Restoring a group on a running node: from exported rows, from a surviving replica, or empty.
+//!
+//! The new replica is first *staged*: its state is filled and amended under a prepared manifest, and nothing names it. As in a
+//! [group recovery](crate::group_recovery), one batch of the log then makes it the group's only voter. A start deletes a replica that was
+//! only staged. A survivor is only read.
+//!
+//! The caller must know that the former group has no quorum, and that no other caller restores it.
+
+use crate::log::{Key, Start};
+use crate::manifest::{self, Manifest, state_name};
+use crate::members::Members;
+use crate::place::ReplicaPlace;
+use crate::refetch::DamagedLog;
+use crate::state::{self, FrozenRows, Meta, State, catching};
+use crate::{RowsMut, Settings, StateMachine};
+use bytes::Bytes;
+use protocol::DriveId;
+use raft::eraftpb::Entry;
+use runtime::disk::{self, Disk};
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
+
+/// Memory for the pages of a staged state, in bytes.
+const CACHE_BYTES: usize = 4 << 20;
+/// Bytes of rows that are copied, and entries that are applied, in one transaction.
+const PAGE_BYTES: usize = 1 << 20;
+const ENTRIES_AT_ONCE: usize = 256;
+/// More elections than a group holds in a second.
+const TERMS_PER_S: u64 = 1 << 10;
+
+/// Where a counter that gives out fewer than `per_ms` values a millisecond continues after a restore. It follows from the time alone, so
+/// it lies beyond the values of every earlier restore, whichever rows that began with. `None` if `value` has passed it already.
+pub fn restarted_counter(value: u64, recovery_number: u64, per_ms: u64) -> Option<u64> {
+    Some(recovery_number * 1000 * per_ms).filter(|restarted| *restarted > value)
+}
+
+/// A replica whose state can be read.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Survivor {
+    pub place: ReplicaPlace,
+    /// The configuration that it has applied.
+    pub members: Members,
+    /// Term and index of the last entry up to which it lacks nothing.
+    pub whole_to: (u64, u64),
+}
+
+/// What a driver has of one replica.
+#[derive(Default)]
+pub(crate) struct ReplicaRemains {
+    /// `None` unless it runs.
+    pub state: Option<Arc<State>>,
+    pub log: DamagedLog,
+}
+
+impl ReplicaRemains {
+    /// Calls `read` with the rows and the entries that follow them without a gap. Blocks.
+    pub(crate) fn read<T>(
+        mut self,
+        (drive, disk): (DriveId, &dyn Disk),
+        key: Key,
+        read: impl FnOnce(&FrozenRows, &[Entry]) -> Result<T, state::Error>,
+    ) -> Result<T, String> {
+        let state = match self.state {
+            Some(state) => state,
+            None => {
+                let manifest = Manifest::read(disk, drive, key).map_err(|error| error.to_string())?.ok_or("it has no manifest")?;
+                // The driver may open the file at any time to heal the replica.
+                let name = state_name(key, manifest.file);
+                Arc::new(State::of_copy(disk, &name, crate::inspect::copy_of(disk, &name)?).map_err(|error| error.to_string())?)
+            }
+        };
+        let outcome = catching(|| {
+            let frozen = state.freeze()?;
+            self.log.cover(Start { index: frozen.meta.applied, term: frozen.meta.term });
+            let entries: Vec<_> = (frozen.meta.applied + 1..).map_while(|index| self.log.entries.remove(&index)).collect();
+            read(&frozen, &entries)
+        });
+        outcome.map_err(|error| error.to_string())
+    }
+}
+
+/// The future only voter of a group. [`Host::stage`](crate::Host::stage) makes it. Errors are texts for the operator.
+#[derive(Clone)]
+pub struct StagedReplica {
+    pub(crate) key: Key,
+    pub(crate) drive: DriveId,
+    disk: Arc<dyn Disk>,
+    members: Members,
+    machine: Arc<dyn StateMachine>,
+    state: Arc<State>,
+}
+
+impl StagedReplica {
+    /// Blocks.
+    pub(crate) fn create(
+        disk: Arc<dyn Disk>,
+        members: Members,
+        machine: Arc<dyn StateMachine>,
+        settings: &Settings,
+    ) -> Result<StagedReplica, state::Error> {
+        let (key, drive) = (Key { group: members.group, replica: members.voters[0].replica }, members.voters[0].drive);
+        Manifest { drive, key, file: 1 }.prepare(disk.as_ref())?;
+        let meta = Meta { key, applied: 0, term: 0, members: members.clone(), state_hash: 0, marks: Vec::new() };
+        let state = Arc::new(State::create(&disk, &state_name(key, 1), CACHE_BYTES, settings.mark_interval, meta)?);
+        Ok(StagedReplica { key, drive, disk, members, machine, state })
+    }
+
+    /// The recovery number that the group will have.
+    pub fn recovery_number(&self) -> u64 {
+        self.members.recovery_number()
+    }
+
+    /// Adds a page of exported rows.
+    pub async fn fill(&self, table: u8, rows: Vec<(Bytes, Bytes)>) -> Result<(), String> {
+        self.run(move |staged| staged.state.fill(table, &rows)).await
+    }
+
+    /// Ends the filling. Fails unless the state has the export's number and hash of rows. `at` is the export's term and index.
+    pub async fn check(&self, at: (u64, u64), rows: u64, rows_hash: u64) -> Result<(), String> {
+        self.run(move |staged| staged.state.seal(Meta { term: at.0, applied: at.1, ..staged.state.meta() }, rows, rows_hash)).await
+    }
+
+    /// Fills it from the replica `from` of the same drive, with all entries, committed or not.
+    pub(crate) async fn copy(&self, from: Key, remains: ReplicaRemains) -> Result<(), String> {
+        let StagedReplica { key, drive, disk, machine, state, .. } = self.clone();
+        let copy = move |frozen: &FrozenRows, entries: &[Entry]| {
+            state.copy(frozen, PAGE_BYTES)?;
+            let (rows, rows_hash) = frozen.digest()?;
+            state.seal(Meta { key, ..frozen.meta.clone() }, rows, rows_hash)?;
+            entries.chunks(ENTRIES_AT_ONCE).try_for_each(|entries| state.apply(machine.as_ref(), entries).map(drop))
+        };
+        disk::run(&self.disk, move || remains.read((drive, disk.as_ref()), from, copy)).await
+    }
+
+    /// The state machine's answer to `query`.
+    pub async fn query(&self, query: Bytes) -> Result<Bytes, String> {
+        self.run(move |staged| Ok(staged.state.query(staged.machine.as_ref(), &[query])?.remove(0))).await
+    }
+
+    /// Changes the rows. One such change must advance the counters, as [`StateMachine::after_recovery`] does.
+    pub async fn amend<T: Send + 'static>(&self, change: impl FnOnce(&mut RowsMut<'_>) -> T + Send + 'static) -> Result<T, String> {
+        self.run(move |staged| staged.state.amend(staged.members.machine, change)).await
+    }
+
+    /// Makes the state durable under the new configuration, and closes it. Returns where its log begins.
+    pub(crate) async fn finish(self) -> Result<Start, String> {
+        let finish = |staged: &StagedReplica| {
+            let old = staged.state.meta();
+            let start = Start { index: old.applied + 1, term: (old.term + 1).max(staged.recovery_number() * TERMS_PER_S) };
+            let meta = Meta { applied: start.index, term: start.term, members: staged.members.clone(), marks: Vec::new(), ..old };
+            staged.state.checkpoint_as(meta).map(|()| start)
+        };
+        disk::run(&self.disk.clone(), move || catching(|| finish(&self))).await.map_err(|error| error.to_string())
+    }
+
+    /// Deletes its files. The node's next start deletes what is left.
+    pub async fn discard(self) {
+        let StagedReplica { key, disk, state, .. } = self;
+        let own = disk.clone();
+        let remove = move || {
+            drop(state);
+            manifest::remove_files(own.as_ref(), key)
+        };
+        if let Err(error) = disk::run(&disk, remove).await {
+            tracing::warn!(replica = %key, %error, "cannot delete the files of an interrupted restore; retrying at the next start");
+        }
+    }
+
+    async fn run<T: Send + 'static>(&self, work: impl FnOnce(&Self) -> Result<T, state::Error> + Send + 'static) -> Result<T, String> {
+        let staged = self.clone();
+        disk::run(&self.disk, move || catching(|| work(&staged))).await.map_err(|error| format!("{}: {error}", self.disk.label()))
+    }
+}

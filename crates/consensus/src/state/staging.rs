@@ -1,0 +1,31 @@
+//! What a [restore](crate::restore) does to states that no replica runs on.
+
+use super::{Database, Error, Meta, State, catching, read_meta};
+use crate::rows::{ROWS, RowsMut, StateHash};
+use runtime::disk::{Disk, Open};
+use std::sync::Mutex;
+
+impl State {
+    /// The last checkpoint in `copy`, which has the bytes of the file `name`. Only for reading.
+    pub(crate) fn of_copy(disk: &dyn Disk, name: &str, copy: impl redb::StorageBackend) -> Result<State, Error> {
+        catching(|| {
+            let database = Database::new(copy, 1 << 20)?;
+            Ok(State { meta: Mutex::new(read_meta(&database)?), database, file: disk.open(name, Open::Existing)?, mark_interval: u64::MAX })
+        })
+    }
+
+    /// Change the rows at this command version, without syncing. No other replica has them yet, so the rolling hash may stay.
+    pub(crate) fn amend<T>(&self, version: u32, change: impl FnOnce(&mut RowsMut<'_>) -> T) -> Result<T, Error> {
+        let mut transaction = self.database.begin_write()?;
+        transaction.set_durability(redb::Durability::None)?;
+        let outcome = change(&mut RowsMut::of_table(transaction.open_table(ROWS)?, &mut StateHash(0), version));
+        transaction.commit()?;
+        Ok(outcome)
+    }
+
+    /// Make the rows durable as the state that `meta` describes.
+    pub(crate) fn checkpoint_as(&self, meta: Meta) -> Result<(), Error> {
+        *self.meta.lock().expect("no holder panics") = meta;
+        self.checkpoint().map(drop)
+    }
+}

@@ -1,0 +1,55 @@
+//! What a restore needs of buckets: their names in the partitions, and their settings as commands.
+
+use super::Steps;
+use crate::events::configuration;
+use crate::{lock, replication};
+use futures::future::join_all;
+use metadata::commands::Command;
+use metadata::replication::ReplicationCommand;
+use metadata::rows::Share;
+use metadata::{BucketName, Protection};
+use placement::level::LEVEL_6;
+use placement::{Bucket, BucketLifecycle, BucketView};
+use protocol::{GroupId, Versioning};
+use runtime::time::{Instant, now};
+use s3s::S3Result;
+use std::time::Duration;
+
+/// The longest that a creation waits for its name to be stored.
+const NAMING_WAIT: Duration = Duration::from_secs(1);
+
+/// The commands that open the bucket in `partition` with all that a partition keeps of its settings, pending ones included. None if the
+/// bucket has no keys there. Fails if a stored setting cannot be read.
+pub fn restoring_commands(view: &BucketView, lifecycle: &BucketLifecycle, partition: GroupId) -> S3Result<Vec<Command>> {
+    let Bucket { id: bucket, attempt, ref partitions, versioning, setting, .. } = *view.bucket;
+    let Some((index, _)) = (0..).zip(partitions).find(|(_, own)| **own == partition) else { return Ok(Vec::new()) };
+    let share = Share { index, of: u32::try_from(partitions.len()).expect("a bucket has few partitions") };
+    let (access, versioning) = (&*view.access, setting.unwrap_or(versioning));
+    let rules = Command::Replication(ReplicationCommand::SetRules { bucket, attempt, rules: replication::rules_of(access)? });
+    let mut commands = vec![Command::OpenBucket { bucket, attempt, share }, Command::NameBucket { bucket, name: name_of(&view.bucket) }];
+    commands.extend((versioning != Versioning::Unversioned).then_some(Command::SetVersioning { bucket, attempt, versioning }));
+    if let Some(ranked) = &access.replication {
+        commands.extend([Command::SetRanked { bucket, attempt, seed: ranked.seed, accepts: !ranked.senders.is_empty() }, rules]);
+    }
+    let protection = Protection { lock: lock::of_bucket(access)?, must_encrypt: access.encryption.is_some() };
+    commands.extend([
+        Command::SetProtection { bucket, attempt, protection },
+        Command::SetEventRules { bucket, attempt, rules: configuration::stored(access)? },
+        Command::SetLifecycle { bucket, attempt, lifecycle: lifecycle.setting.as_ref().unwrap_or(&lifecycle.set).clone() },
+    ]);
+    Ok(commands)
+}
+
+impl Steps {
+    /// Tell the partitions of a new bucket its name and owner. If one misses that, its leader makes up for it.
+    pub(super) async fn send_name(&self, bucket: &Bucket, deadline: Instant) {
+        if self.placement.level() >= LEVEL_6 {
+            let (walks, deadline) = (self.metadata.walks(), deadline.min(now() + NAMING_WAIT));
+            join_all(bucket.partitions.iter().map(|partition| walks.name_bucket(*partition, bucket.id, name_of(bucket), deadline))).await;
+        }
+    }
+}
+
+fn name_of(bucket: &Bucket) -> BucketName {
+    BucketName { name: bucket.name.clone(), owner: bucket.owner.clone(), created_ms: bucket.created_ms }
+}

@@ -1,0 +1,42 @@
+//! The calls for the [catalog](crate::catalog) and for [restores](crate::restoring). They need no session.
+
+use protocol::{BucketId, GroupId};
+use runtime::time::Instant;
+
+use crate::catalog::CatalogEntry;
+use crate::commands::{Command, Query};
+use crate::restoring::RestoreMark;
+use crate::{BucketName, Error, Walks};
+
+impl Walks {
+    /// All buckets that the partition has or had. Needs level 6.
+    pub async fn catalog(&self, partition: GroupId, deadline: Instant) -> Result<Vec<CatalogEntry>, Error> {
+        let mut all: Vec<CatalogEntry> = Vec::new();
+        loop {
+            let from = BucketId(all.last().map_or(0, |last| last.id.0 + 1));
+            let (page, _): (Vec<CatalogEntry>, _) = self.ask(partition, &Query::Catalog { from }, deadline).await?;
+            if page.is_empty() {
+                return Ok(all);
+            }
+            all.extend(page);
+        }
+    }
+
+    /// Store a bucket's name and owner. [`Error::NotOpen`] if the partition does not have the bucket. Needs level 6.
+    pub async fn name_bucket(&self, partition: GroupId, bucket: BucketId, name: BucketName, deadline: Instant) -> Result<(), Error> {
+        self.command(partition, &Command::NameBucket { bucket, name }, deadline).await
+    }
+
+    /// The partition's unconfirmed restore. `None` also if a replica of an older release answers.
+    pub async fn restore_mark(&self, partition: GroupId, deadline: Instant) -> Result<Option<RestoreMark>, Error> {
+        match self.ask(partition, &Query::RestoreMark, deadline).await {
+            Err(Error::Malformed(_)) => Ok(None),
+            answer => Ok(answer?.0),
+        }
+    }
+
+    /// One step of confirming a restore; true after the last. [`Error::StaleAttempt`] if its recovery number is higher than this one.
+    pub async fn confirm_restore(&self, partition: GroupId, recovery_number: u64, deadline: Instant) -> Result<bool, Error> {
+        self.command(partition, &Command::ConfirmRestore { recovery_number }, deadline).await
+    }
+}

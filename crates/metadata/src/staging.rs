@@ -1,0 +1,97 @@
+//! Changes of the staged rows of a partition that is being restored. No replica runs on them yet.
+
+use consensus::restore::restarted_counter;
+use consensus::{RowsMut, StateMachine};
+use protocol::{BucketId, wire};
+use serde::{Deserialize, Serialize};
+
+use crate::commands::{Command, Reply};
+use crate::error::malformed;
+use crate::recovery::REVISIONS_PER_MS;
+use crate::restoring::{self, RestoreMark};
+use crate::rows::{Read, write};
+use crate::{Error, Partition, keys};
+
+/// One such change.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum PartitionAmendment {
+    /// Commands whose reply is `()`. Those of an older attempt than the rows have obeyed are skipped.
+    Settings(Vec<Command>),
+    /// Comes last, and once. The fields are those of [`RestoreMark`].
+    Finish { deleted: Vec<BucketId>, backup_ms: Option<u64> },
+}
+
+impl PartitionAmendment {
+    /// After an error the rows must be discarded.
+    pub fn apply(self, rows: &mut RowsMut<'_>, recovery_number: u64) -> Result<(), Error> {
+        match self {
+            PartitionAmendment::Settings(commands) => commands.iter().try_for_each(|command| {
+                let reply: Reply<()> =
+                    wire::decode(&Partition.apply(rows, &wire::encode(command))).map_err(|_| malformed("not a setting"))?;
+                reply.result.or_else(|error| if error == Error::StaleAttempt { Ok(()) } else { Err(error) })
+            }),
+            PartitionAmendment::Finish { deleted, backup_ms } => {
+                let restarted = restarted_counter(rows.counters()?.revision.0, recovery_number, REVISIONS_PER_MS);
+                Partition.after_recovery(rows);
+                Partition.note_recovery(rows, recovery_number);
+                let mut counters = rows.counters()?;
+                counters.revision.0 = restarted.unwrap_or(counters.revision.0);
+                write(rows, &keys::counters(), &counters);
+                restoring::begin(rows, RestoreMark { recovery_number, backup_ms, deleted })
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::rows::Share;
+    use crate::{AppliedWrite, BucketLock, BucketName, Protection, bucket};
+    use consensus::rows::MemoryRows;
+    use protocol::{VersionId, Versioning};
+
+    const BUCKET: BucketId = BucketId(7);
+
+    fn delete(rows: &mut RowsMut<'_>, version: Option<VersionId>) -> Result<AppliedWrite, Error> {
+        let command = Command::Delete { bucket: BUCKET, key: "k".into(), version, conditions: Default::default(), modified_ms: 1 };
+        wire::decode::<Reply<AppliedWrite>>(&Partition.apply(rows, &wire::encode(&command))).unwrap().result
+    }
+
+    /// With a locked bucket of 300 markers, and the id of the last.
+    fn restored(deleted: Vec<BucketId>) -> (MemoryRows, Option<VersionId>) {
+        let (mut rows, bucket, attempt) = (MemoryRows::default(), BUCKET, 1);
+        rows.set_version(Partition.version());
+        let settings = vec![
+            Command::OpenBucket { bucket, attempt, share: Share { index: 0, of: 1 } },
+            Command::NameBucket { bucket, name: BucketName { name: "n".into(), owner: "o".into(), created_ms: 5 } },
+            Command::SetVersioning { bucket, attempt, versioning: Versioning::Enabled },
+            Command::SetProtection { bucket, attempt, protection: Protection { lock: Some(BucketLock::default()), must_encrypt: false } },
+        ];
+        PartitionAmendment::Settings(settings).apply(&mut rows.rows_mut(), 9).unwrap();
+        let last = (0..300).fold(None, |_, _| delete(&mut rows.rows_mut(), None).unwrap().version);
+        PartitionAmendment::Finish { deleted, backup_ms: Some(3) }.apply(&mut rows.rows_mut(), 9).unwrap();
+        (rows, last)
+    }
+
+    #[test]
+    fn a_locked_bucket_refuses_deletions_by_id_until_this_very_restore_is_confirmed() {
+        let (mut rows, version) = restored(Vec::new());
+        let rows = &mut rows.rows_mut();
+        assert_eq!(restoring::confirm(rows, 8), Err(Error::StaleAttempt));
+        assert_eq!(delete(rows, version), Err(Error::Locked));
+        assert_eq!(restoring::confirm(rows, 9), Ok(true));
+        assert!(delete(rows, version).unwrap().revision.0 > 9_000_000);
+    }
+
+    #[test]
+    fn a_deleted_bucket_keeps_its_rows_until_the_confirmation_and_the_bytes_stay_as_documented() {
+        let (mut rows, _) = restored(vec![BUCKET]);
+        let rows = &mut rows.rows_mut();
+        assert_eq!(rows.get(b"U").unwrap()[..], [1, 9, 1, 3, 1, 7]);
+        assert_eq!(rows.get(b"N\0\0\0\0\0\0\0\x07").unwrap()[..], [1, 1, b'n', 1, b'o', 5]);
+        assert!(delete(rows, None) == Err(Error::NotOpen) && !bucket::is_empty(rows, BUCKET));
+        assert_eq!([(); 3].map(|()| restoring::confirm(rows, 9).unwrap()), [false, false, true]);
+        assert!(delete(rows, None) == Err(Error::NotOpen) && bucket::is_empty(rows, BUCKET) && rows.get(&keys::name(BUCKET)).is_none());
+    }
+}

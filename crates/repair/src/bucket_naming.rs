@@ -1,0 +1,52 @@
+//! Tells partitions the names and owners of the buckets that were created without: below level 6, or while a partition did not answer.
+//! A restore finds buckets by them that the root group has forgotten.
+
+use crate::inventory::{Inventory, soon};
+use metadata::BucketName;
+use placement::level::LEVEL_6;
+use protocol::GroupId;
+use runtime::time::{now, since, sleep};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+const LOOK_EVERY: Duration = Duration::from_secs(5);
+/// A partition is checked when this node begins to lead it, and then at this interval.
+const CHECK_EVERY: Duration = Duration::from_secs(3600);
+const BUCKET_PAGE: u32 = 500;
+
+impl Inventory {
+    /// Names the buckets in the partitions that `led` returns, from level 6 on. Never ends.
+    pub async fn name_buckets(self, led: impl Fn() -> Vec<GroupId>) {
+        let mut checked = BTreeMap::new();
+        loop {
+            sleep(LOOK_EVERY).await;
+            let mut partitions = if self.placement.level() >= LEVEL_6 { led() } else { Vec::new() };
+            checked.retain(|partition, at| partitions.contains(partition) && since(*at) < CHECK_EVERY);
+            partitions.retain(|partition| !checked.contains_key(partition));
+            for partition in partitions {
+                match self.name_in(partition).await {
+                    Ok(()) => _ = checked.insert(partition, now()),
+                    Err(error) => tracing::debug!(%partition, %error, "cannot store the names of old buckets; will retry"),
+                }
+            }
+        }
+    }
+
+    async fn name_in(&self, partition: GroupId) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+        let catalog = self.walks.catalog(partition, soon()).await?;
+        let mut unnamed: BTreeSet<_> =
+            catalog.iter().filter(|entry| entry.name.is_none() && !entry.is_removed()).map(|entry| entry.id).collect();
+        let mut after = String::new();
+        while !unnamed.is_empty() {
+            let page = self.placement.list_buckets(&after, BUCKET_PAGE, soon()).await?;
+            let Some(last) = page.last() else { break };
+            after.clone_from(&last.name);
+            for placement::Bucket { id, name, owner, created_ms, .. } in page {
+                if unnamed.remove(&id) {
+                    self.walks.name_bucket(partition, id, BucketName { name, owner, created_ms }, soon()).await?;
+                }
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,62 @@
+//! `keepstone group restore`: reads its flags, and says what comes next.
+
+use crate::cli::Failure;
+use crate::cli::backup::SourceFlags;
+use crate::cli::store_flags::StoreFlags;
+use node::plural::count;
+use node::restore::{AbsentPolicy, RestoreRequest};
+use protocol::{GroupId, ROOT};
+
+#[derive(clap::Args)]
+pub struct Flags {
+    #[command(flatten)]
+    store: StoreFlags,
+    /// The folder with the backups, or the URL of their bucket
+    #[arg(long, value_name = "SOURCE")]
+    backup: Option<String>,
+    #[command(flatten)]
+    source: SourceFlags,
+    /// Let groups without a surviving replica begin empty. With --backup, name the groups whose files are damaged
+    #[arg(long, value_name = "GROUP", num_args = 0..=1, require_equals = true, value_delimiter = ',')]
+    empty: Option<Vec<u64>>,
+    /// Go on without drives that do not answer, as they are gone for good. `most`: even if half of the nodes or more are gone
+    #[arg(long, value_name = "HOW_MANY", num_args = 0..=1, require_equals = true, default_missing_value = "some", value_parser = ["some", "most"])]
+    allow_absent: Option<String>,
+    /// Carry out the restore. Without this flag, only print the plan and what would be lost
+    #[arg(long)]
+    apply: bool,
+}
+
+pub async fn run(Flags { store, backup, source, empty, allow_absent, apply }: Flags) -> Result<(), Failure> {
+    let operator =
+        store.connect().map_err(|error| format!("{error}\nA restore needs running nodes. They start without their metadata."))?;
+    let empty = match empty.as_deref() {
+        Some([]) if backup.is_some() => {
+            return Err("with --backup, --empty must name the groups that do without it, as in --empty=3".into());
+        }
+        Some([]) => operator.founded().partitions.iter().copied().chain([ROOT]).collect(),
+        named => named.unwrap_or_default().iter().copied().map(GroupId).collect(),
+    };
+    let backup = match backup {
+        Some(backup) => Some(source.open(&backup, &store.contacts_to_watch()?.1.secrets.store.0).await?),
+        None if source.has_id() => return Err("--id chooses a backup: add --backup SOURCE".into()),
+        None => None,
+    };
+    let absent = allow_absent.map_or(AbsentPolicy::Refuse, |many| if many == "most" { AbsentPolicy::Any } else { AbsentPolicy::Minority });
+    let groups = operator.restore(RestoreRequest { backup: backup.as_ref(), empty, absent, apply }, |line| println!("{line}")).await?;
+    if groups.is_empty() {
+        println!("all groups answer, so there is nothing to restore. `keepstone status` says whether a confirmation is due");
+    } else if apply {
+        println!(
+            "restored {}. Each runs on one drive until it has got its voters: see `keepstone status`",
+            count(groups.len() as u64, "group")
+        );
+        let permissions = if groups.contains(&ROOT) { "`keepstone policy confirm`, " } else { "" };
+        println!(
+            "nothing is deleted yet. Next: {permissions}`keepstone objects lost`, `keepstone objects salvage DIR`, `keepstone group confirm`"
+        );
+    } else {
+        println!("nothing was changed; add --apply to restore");
+    }
+    Ok(())
+}

@@ -1,0 +1,62 @@
+//! The operator's commands after a loss of all replicas of a group.
+
+use super::{Error, Operator};
+use crate::restore::{self, RestoreRequest};
+use metadata::restoring::RestoreMark;
+use metadata::{BucketRef, VersionQuery, Walks};
+use placement::recoveries::RecoveryNumbers;
+use protocol::{GroupId, Home, ROOT, WriterId};
+use repair::OrphanList;
+use runtime::time::now;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// The longest wait for one answer.
+const WAIT: Duration = Duration::from_secs(10);
+
+impl Operator {
+    /// [Restores](crate::restore) the groups that have no quorum, and returns them. The nodes must run. `report` gets the plan and the
+    /// progress, a line at a time. Every error is [`Error::Incomplete`], and says whether anything was changed.
+    pub async fn restore(&self, request: RestoreRequest<'_>, mut report: impl FnMut(&str) + Send) -> Result<Vec<GroupId>, Error> {
+        restore::run(&self.view, request, &mut report).await.map_err(Error::Incomplete)
+    }
+
+    /// The unconfirmed restores of the partitions among `recoveries`. Fails if one of those does not answer.
+    pub async fn restore_marks(&self, recoveries: &RecoveryNumbers) -> Result<BTreeMap<GroupId, RestoreMark>, metadata::Error> {
+        let (walks, mut marks) = (Walks::new(self.groups.clone()), BTreeMap::new());
+        for &group in recoveries.keys() {
+            if group != ROOT {
+                marks.extend(walks.restore_mark(group, now() + WAIT).await?.map(|mark| (group, mark)));
+            }
+        }
+        Ok(marks)
+    }
+
+    pub(super) async fn confirm_restores(&self, recoveries: &RecoveryNumbers) -> Result<(), metadata::Error> {
+        let walks = Walks::new(self.groups.clone());
+        for group in self.restore_marks(recoveries).await?.into_keys() {
+            while !walks.confirm_restore(group, recoveries[&group], now() + WAIT).await? {}
+        }
+        Ok(())
+    }
+
+    /// The existing keys that some of `orphans` were written for. It lists all keys of their buckets, and fails if a group does not answer.
+    pub async fn keys_of(&self, orphans: &OrphanList) -> Result<BTreeMap<Home, String>, Error> {
+        // Listings need no session.
+        let (metadata, mut keys) = (metadata::Client::new(self.groups.clone(), WriterId(0)), BTreeMap::new());
+        for placement::Bucket { id, partitions, name, .. } in self.buckets(WAIT).await? {
+            let (bucket, mut query) = (BucketRef { id, partitions }, VersionQuery { max: u32::MAX, ..VersionQuery::default() });
+            let mut has_more = orphans.by_home.range(Home { bucket: id, key_hash: 0 }..).next().is_some_and(|(home, _)| home.bucket == id);
+            while has_more {
+                let page = metadata.list_versions(&bucket, query.clone(), now() + WAIT).await;
+                let page = page.map_err(|error| Error::Incomplete(format!("cannot list bucket {name}: {error}")))?;
+                for (key, ..) in page.entries.iter().filter_map(|entry| entry.version(id)) {
+                    keys.extend(orphans.by_home.get_key_value(&Home::of(id, key)).map(|(home, _)| (*home, key.to_owned())));
+                    query.after_key = Some(key.to_owned());
+                }
+                has_more = page.truncated;
+            }
+        }
+        Ok(keys)
+    }
+}

@@ -1,0 +1,176 @@
+//! `keepstone group restore`: gives each group without a quorum a new life, from a backup, from a surviving replica, or empty. The nodes
+//! run meanwhile, and one operator's command directs them.
+//!
+//! The command leases all nodes, surveys their drives, and stages a replica for each such group. It amends the staged rows by what
+//! drives and partitions show. Only then does it start the groups, the root group first.
+//!
+//! Always holds:
+//! - A group that answers, or of which most voters still have their votes, is left alone.
+//! - A node obeys one command at a time. The next command's survey shows all that the previous one has started there.
+//! - Nothing is deleted, and the command can be repeated from any interruption.
+
+pub(crate) mod agent;
+mod amendments;
+mod lease;
+mod messages;
+mod plan;
+
+use crate::backup::Backup;
+use crate::overview::ClusterView;
+use consensus::Members;
+use futures::future::join_all;
+use lease::Leases;
+use messages::Step;
+use plan::{ClusterSurvey, GroupPlan, RowSource};
+use protocol::{GroupId, ROOT};
+use runtime::time::{Instant, now, wall_ms};
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+/// The longest wait for a group that should answer, and for one that should not.
+const ANSWER_WAIT: Duration = Duration::from_secs(30);
+const PROBE_WAIT: Duration = Duration::from_secs(3);
+
+/// What an operator asks for. A group takes the newer of the backup and its best surviving replica.
+#[derive(Clone, Default)]
+pub struct RestoreRequest<'a> {
+    pub backup: Option<&'a Backup>,
+    /// Groups that do not use the backup, and begin empty if no replica survives.
+    pub empty: BTreeSet<GroupId>,
+    pub absent: AbsentPolicy,
+    /// Without it, the plan is only reported.
+    pub apply: bool,
+}
+
+/// Whether a restore goes on without drives that do not answer. They may hold newer replicas, or even a quorum.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum AbsentPolicy {
+    #[default]
+    Refuse,
+    /// Most nodes with drives must answer. So commands on both sides of a network partition never both go on.
+    Minority,
+    Any,
+}
+
+/// One run of the command. Errors are texts for the operator.
+struct RestoreRun<'a> {
+    view: &'a ClusterView,
+    leases: &'a Leases,
+    survey: ClusterSurvey,
+    plans: Vec<GroupPlan>,
+    report: &'a mut (dyn FnMut(&str) + Send),
+}
+
+/// See [`Operator::restore`](crate::operator::Operator::restore).
+pub(crate) async fn run(
+    view: &ClusterView,
+    request: RestoreRequest<'_>,
+    report: &mut (dyn FnMut(&str) + Send),
+) -> Result<Vec<GroupId>, String> {
+    let note = lease::find_nodes(&view.rpc).await?;
+    plan::check_request(&note, &request)?;
+    let leases = Leases::take(&view.rpc, &note.map).await?;
+    let work = async {
+        let survey = ClusterSurvey { nodes: leases.ask_all(&Step::Survey).await?, note };
+        RestoreRun { view, leases: &leases, survey, plans: Vec::new(), report }.restore(&request).await
+    };
+    let outcome = runtime::select! {
+        outcome = work => outcome,
+        never = leases.keep() => match never {},
+    };
+    leases.release().await;
+    outcome
+}
+
+impl RestoreRun<'_> {
+    async fn restore(&mut self, request: &RestoreRequest<'_>) -> Result<Vec<GroupId>, String> {
+        let (intact, lost) = self.probe().await;
+        self.plans = self.survey.plan(&lost, request, wall_ms(), runtime::entropy::u64())?;
+        self.survey.describe(&self.plans, request, wall_ms()).iter().for_each(|line| (self.report)(line));
+        if request.apply {
+            self.carry_out(intact, request.backup)
+                .await
+                .map_err(|why| format!("the restore is not complete; repeat the command: {why}"))?;
+        }
+        Ok(lost.iter().map(|members| members.group).collect())
+    }
+
+    /// The newest configurations of the groups that answer, and of those that do not.
+    async fn probe(&mut self) -> (Vec<Members>, Vec<Members>) {
+        let (client, all) = (&self.view.groups, self.survey.newest_members());
+        let waits: Vec<_> = all.iter().map(|members| if self.survey.may_elect(members) { ANSWER_WAIT } else { PROBE_WAIT }).collect();
+        all.iter().for_each(|members| client.learn(members.group, members));
+        let answers =
+            join_all(all.iter().zip(waits).map(|(members, wait)| client.read(members.group, Default::default(), now() + wait))).await;
+        let (mut intact, mut lost) = (Vec::new(), Vec::new());
+        for (members, answer) in all.into_iter().zip(answers) {
+            let list = if answer.is_ok() { &mut intact } else { &mut lost };
+            list.push(client.known(members.group).unwrap_or(members));
+        }
+        (intact, lost)
+    }
+
+    async fn carry_out(&mut self, intact: Vec<Members>, backup: Option<&Backup>) -> Result<(), String> {
+        // An interrupted command may have started these.
+        for members in intact.iter().filter(|members| members.recovery_number() > 0) {
+            self.announce(members).await?;
+        }
+        let plans = self.plans.clone();
+        let Some(number) = plans.first().map(|plan| plan.members.recovery_number()) else { return Ok(()) };
+        self.leases.ask_all::<()>(&Step::Prepare { number, intact }).await?;
+        for plan in &plans {
+            self.stage(plan, backup).await?;
+            (self.report)(&format!("group {} is loaded", plan.group()));
+        }
+        let catalogs = self.fetch_catalogs().await?;
+        let (root, partitions) = plans.split_at(usize::from(plans[0].group() == ROOT));
+        for plan in root {
+            self.amend_root(plan, &catalogs).await?;
+            self.start(plan).await?;
+        }
+        self.amend_partitions(partitions, &catalogs).await?;
+        for plan in partitions {
+            self.start(plan).await?;
+        }
+        for plan in &plans {
+            self.view.groups.read(plan.group(), Default::default(), soon()).await.map_err(|error| error.to_string())?;
+        }
+        Ok(())
+    }
+
+    async fn stage(&mut self, plan: &GroupPlan, backup: Option<&Backup>) -> Result<(), String> {
+        let (group, node) = (plan.group(), plan.node());
+        let from = if let RowSource::Survivor(replica) = plan.source { Some(replica) } else { None };
+        self.leases.ask::<()>(node, &Step::Stage { members: plan.members.clone(), from }).await?;
+        let (RowSource::Backup { .. }, Some(backup)) = (plan.source, backup) else { return Ok(()) };
+        let unreadable =
+            |error| format!("{error}. If the backup is damaged, choose another, or give up this group's file with --empty={group}");
+        let mut reader = backup.rows(group).map_err(unreadable)?;
+        while let Some(page) = reader.next().await.map_err(unreadable)? {
+            let rows = page.rows.into_iter().map(|(key, value)| (key.into(), value.into())).collect();
+            self.leases.ask::<()>(node, &Step::Fill { group, table: page.table, rows }).await?;
+        }
+        let file = backup.manifest().groups.iter().find(|file| file.group == group).expect("the plan chose this file");
+        self.leases
+            .ask(node, &Step::Check { group, at: (file.head.term, file.head.applied), rows: file.rows, rows_hash: file.rows_hash })
+            .await
+    }
+
+    async fn start(&mut self, plan: &GroupPlan) -> Result<(), String> {
+        // Every node must still be leased. One that has restarted may have got its replicas back.
+        self.leases.ask_all::<()>(&Step::CheckLease).await?;
+        self.leases.ask::<()>(plan.node(), &Step::Start(plan.group())).await?;
+        (self.report)(&format!("group {} is restored", plan.group()));
+        self.announce(&plan.members).await
+    }
+
+    /// Tells all nodes where the group runs, and stops its former replicas for good. Their files stay.
+    async fn announce(&mut self, members: &Members) -> Result<(), String> {
+        self.view.groups.learn(members.group, members);
+        self.leases.ask_all::<()>(&Step::Announce(members.clone())).await.map(drop)
+    }
+}
+
+fn soon() -> Instant {
+    now() + ANSWER_WAIT
+}

@@ -1,0 +1,228 @@
+//! A node's side of a restore: it grants the lease, and runs the holder's steps one at a time.
+//!
+//! Always holds: the lease changes hands only between steps, and what the former holder has staged is then discarded.
+
+use super::messages::{LEASE, LeaseAction, LeaseCall, LeaseReply, NodeSurvey, SERVICE, Step};
+use crate::drives::DriveTable;
+use crate::founding_note;
+use crate::map_follower::MapFollower;
+use consensus::restore::StagedReplica;
+use consensus::{Host, Members, ReplicaPlace};
+use futures::FutureExt;
+use protocol::{GroupId, ROOT, wire};
+use runtime::disk;
+use runtime::rpc::{Reply, Request};
+use runtime::sync::{Receiver, Sender, channel, watch};
+use runtime::task::{Task, spawn};
+use runtime::time::{Instant, now, since, timeout, wall_ms};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The note with the recovery number of the last restore. It lies outside `raft/`, so that it outlives another loss.
+const NOTE: &str = "restored";
+/// A call waits this long for its step.
+const STEP_WAIT: Duration = Duration::from_secs(2);
+/// The longest wait for a former replica to stop.
+const STOP_WAIT: Duration = Duration::from_secs(10);
+/// What a command has staged is discarded when it has been silent for this long.
+const ABANDONED_AFTER: Duration = Duration::from_secs(60);
+
+#[derive(Default)]
+struct Lease {
+    /// The command, and when it last called.
+    holder: Option<(u64, Instant)>,
+    /// Its last step: the number, and the reply so far.
+    step: Option<(u64, LeaseReply)>,
+}
+
+impl Lease {
+    /// `begin` starts the step of the call.
+    fn take_call(&mut self, call: LeaseCall, at: Instant, begin: impl FnOnce() -> LeaseReply) -> LeaseReply {
+        let is_own = self.holder.is_some_and(|(holder, _)| holder == call.holder);
+        let is_free = !self.is_running() && self.holder.is_none_or(|(_, called)| at.saturating_duration_since(called) >= LEASE);
+        match call.action {
+            _ if is_own => {}
+            LeaseAction::Take if is_free => self.step = None,
+            _ => return LeaseReply::NotHeld,
+        }
+        self.holder = (!matches!(call.action, LeaseAction::Release)).then_some((call.holder, at));
+        let LeaseAction::Run(number) = call.action else { return LeaseReply::Done(Vec::new()) };
+        match &self.step {
+            Some((last, reply)) if *last == number => reply.clone(),
+            Some((last, _)) if *last > number || self.is_running() => LeaseReply::Failed("a step came out of order".into()),
+            _ => self.step.insert((number, begin())).1.clone(),
+        }
+    }
+
+    fn is_running(&self) -> bool {
+        matches!(self.step, Some((_, LeaseReply::Running)))
+    }
+}
+
+struct RestoreAgent {
+    host: Arc<Host>,
+    follower: Arc<MapFollower>,
+    table: Arc<DriveTable>,
+    staged: BTreeMap<GroupId, StagedReplica>,
+    /// A replica may exist that no survey would show.
+    needs_restart: bool,
+}
+
+/// Serves restores until the task is dropped.
+pub(crate) fn serve(host: &Arc<Host>, follower: &Arc<MapFollower>) -> Task<()> {
+    let (lease, (sender, steps)) = (Arc::new(watch::channel(Lease::default()).0), channel(1));
+    let served = lease.clone();
+    follower.rpc.register(SERVICE, Arc::new(move |request| answer(served.clone(), sender.clone(), request).boxed()));
+    let (host, follower, table) = (host.clone(), follower.clone(), follower.drive_table.clone());
+    spawn(RestoreAgent { host, follower, table, staged: BTreeMap::new(), needs_restart: false }.run(lease, steps))
+}
+
+async fn answer(lease: Arc<watch::Sender<Lease>>, steps: Sender<Step>, request: Request) -> Reply {
+    let Ok(call) = wire::decode::<LeaseCall>(&request.meta) else { return Reply::default() };
+    let begin = || match wire::decode(&request.body).map(|step| steps.try_send(step).is_ok()) {
+        Ok(true) => LeaseReply::Running,
+        _ => LeaseReply::Failed("it is stopping, or runs another release".into()),
+    };
+    let mut reply = LeaseReply::NotHeld;
+    lease.send_modify(|lease| reply = lease.take_call(call, now(), begin));
+    if matches!(reply, LeaseReply::Running) {
+        let _ = timeout(STEP_WAIT, lease.subscribe().wait_for(|lease| !lease.is_running())).await;
+        lease.send_modify(|lease| reply = lease.take_call(call, now(), begin));
+    }
+    Reply { body: vec![wire::encode(&reply).into()], ..Reply::default() }
+}
+
+impl RestoreAgent {
+    async fn run(mut self, lease: Arc<watch::Sender<Lease>>, mut steps: Receiver<Step>) {
+        loop {
+            match timeout(ABANDONED_AFTER, steps.recv()).await {
+                Ok(Some(step)) => {
+                    let reply = self.take_step(step).await.map_or_else(LeaseReply::Failed, LeaseReply::Done);
+                    lease.send_modify(|lease| lease.step.as_mut().expect("a running step stays").1 = reply);
+                }
+                Ok(None) => return,
+                Err(_) if lease.borrow().holder.is_some_and(|(_, called)| since(called) < ABANDONED_AFTER) => {}
+                Err(_) => self.discard().await,
+            }
+        }
+    }
+
+    async fn take_step(&mut self, step: Step) -> Result<Vec<u8>, String> {
+        match step {
+            _ if self.needs_restart => return Err("it could not start a restored group: check its drives, and restart it".into()),
+            Step::CheckLease => {}
+            Step::Survey => {
+                // Each command begins with it.
+                self.discard().await;
+                return Ok(wire::encode(&self.survey().await?));
+            }
+            Step::Prepare { number, intact } => self.prepare(number, &intact).await?,
+            Step::Stage { members, from } => {
+                let disk = members.voters.first().and_then(|voter| self.table.open_disks().remove(&voter.drive));
+                self.staged.insert(members.group, self.host.stage(&disk.ok_or("its drive was closed")?, members, from).await?);
+            }
+            Step::Fill { group, table, rows } => {
+                self.staged(group)?.fill(table, rows.into_iter().map(|(key, value)| (key.into(), value.into())).collect()).await?;
+            }
+            Step::Check { group, at, rows, rows_hash } => self.staged(group)?.check(at, rows, rows_hash).await?,
+            Step::Query { group, query } => return Ok(self.staged(group)?.query(query.into()).await?.into()),
+            Step::AmendRoot(amendment) => {
+                let number = self.staged(ROOT)?.recovery_number();
+                let remark = self.staged(ROOT)?.amend(move |rows| amendment.apply(rows, number)).await?;
+                return Ok(wire::encode(&remark.map_err(|error| error.to_string())?));
+            }
+            Step::AmendPartition(group, amendment) => {
+                let number = self.staged(group)?.recovery_number();
+                self.staged(group)?.amend(move |rows| amendment.apply(rows, number)).await?.map_err(|error| error.to_string())?;
+            }
+            Step::Start(group) => {
+                let staged = self.staged.remove(&group).ok_or("the group is not staged")?;
+                self.host.start_staged(staged).await.inspect_err(|_| self.needs_restart = true)?;
+                tracing::warn!(%group, "a restored group starts on this node");
+            }
+            Step::Announce(members) => self.stop_former(&members).await?,
+        }
+        Ok(wire::encode(&()))
+    }
+
+    async fn survey(&self) -> Result<NodeSurvey, String> {
+        let MapFollower { founding, groups, placement, .. } = &*self.follower;
+        let (mut survey, disks) = (NodeSurvey { level: placement.level(), ..NodeSurvey::default() }, self.table.open_disks());
+        for health in self.table.last_health(&self.host.failed_drives()) {
+            let Some(disk) = disks.get(&health.drive).filter(|_| health.closed.is_none()) else { continue };
+            let own = disk.clone();
+            let noted = disk::run(disk, move || founding_note::read_named(&own, NOTE)).await.map_err(|error| error.to_string())?;
+            survey.last_restore = survey.last_restore.max(noted.unwrap_or(0));
+            survey.survivors.extend(self.host.survivors(health.drive, disk).await?);
+            survey.drives.insert(health.drive, health.free_bytes);
+        }
+        let voting = self.host.status().into_iter().filter(|status| !status.to_be_replaced && survey.drives.contains_key(&status.drive));
+        survey.voting = voting.map(|status| (status.group, status.replica)).collect();
+        survey.members = founding.partitions.iter().chain([&ROOT]).filter_map(|group| groups.known(*group).ok()).collect();
+        Ok(NodeSurvey { clock_ms: wall_ms(), ..survey })
+    }
+
+    async fn prepare(&self, number: u64, intact: &[Members]) -> Result<(), String> {
+        let disks = self.table.open_disks();
+        for health in self.table.last_health(&Default::default()) {
+            let Some(disk) = disks.get(&health.drive).filter(|_| health.closed.is_none()) else { continue };
+            let own = disk.clone();
+            disk::run(disk, move || founding_note::keep_named(&own, NOTE, &number)).await.map_err(|error| error.to_string())?;
+            if health.without_replicas {
+                self.host.renew_log_for_restore(health.drive, disk.clone(), intact).await?;
+                self.table.note_new_log(health.drive);
+            }
+        }
+        Ok(())
+    }
+
+    /// A restored root group knows only the replicas that its backup names, so it cannot be left to stop the others.
+    async fn stop_former(&self, members: &Members) -> Result<(), String> {
+        let (client, group, open) = (self.host.client(), members.group, self.table.drives());
+        client.learn(group, members);
+        for status in self.host.status() {
+            // A new learner has the founding configuration until its first snapshot.
+            let is_former = status.applied > 0 && status.members.is_some_and(|own| own.recovery_number() < members.recovery_number());
+            if status.group == group && is_former && open.contains(&status.drive) {
+                let place = ReplicaPlace { replica: status.replica, node: self.follower.rpc.node(), drive: status.drive };
+                client.remove_replica(group, place, members, now() + STOP_WAIT).await.map_err(|error| error.to_string())?;
+            }
+        }
+        Ok(())
+    }
+
+    fn staged(&self, group: GroupId) -> Result<&StagedReplica, String> {
+        self.staged.get(&group).ok_or_else(|| format!("group {group} is not staged"))
+    }
+
+    async fn discard(&mut self) {
+        while let Some((_, staged)) = self.staged.pop_first() {
+            staged.discard().await;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use LeaseAction::{Run, Take};
+
+    #[test]
+    fn a_step_runs_once_and_the_lease_changes_hands_only_between_steps() {
+        let (mut lease, start, mut begun) = (Lease::default(), now(), 0);
+        let mut holds = |lease: &mut Lease, holder, action, leases: u32| {
+            let begin = || {
+                begun += 1;
+                LeaseReply::Running
+            };
+            !matches!(lease.take_call(LeaseCall { holder, action }, start + LEASE * leases, begin), LeaseReply::NotHeld)
+        };
+        assert!(!holds(&mut lease, 1, Run(1), 0), "the node has restarted");
+        assert!(holds(&mut lease, 1, Take, 0) && !holds(&mut lease, 2, Take, 0));
+        assert!(holds(&mut lease, 1, Run(1), 0) && holds(&mut lease, 1, Run(1), 0) && !holds(&mut lease, 2, Take, 9));
+        lease.step = Some((1, LeaseReply::Done(Vec::new())));
+        assert!(holds(&mut lease, 2, Take, 9) && !holds(&mut lease, 1, Run(2), 99));
+        assert_eq!(begun, 1);
+    }
+}

@@ -1,0 +1,99 @@
+//! RPC service 12: what a restore asks of a node. A request's meta is a [`LeaseCall`], and its body a [`Step`] or empty. The reply's body
+//! is a [`LeaseReply`]. Variants are only appended.
+
+use consensus::Members;
+use consensus::restore::Survivor;
+use metadata::staging::PartitionAmendment;
+use placement::root::restoring::RootAmendment;
+use protocol::{DriveId, GroupId, ReplicaId};
+use runtime::rpc::Method;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+pub(super) const SERVICE: u8 = 12;
+pub(super) const CALL: Method = Method(0x0c01);
+/// After this time without a call, another command may take the node.
+pub(super) const LEASE: Duration = Duration::from_secs(15);
+
+/// `holder` is a random number of the command.
+#[derive(Clone, Copy, Serialize, Deserialize)]
+pub(super) struct LeaseCall {
+    pub holder: u64,
+    pub action: LeaseAction,
+}
+
+#[derive(Clone, Copy, Serialize, Deserialize)]
+pub(super) enum LeaseAction {
+    Take,
+    Renew,
+    Release,
+    /// Run the step in the body once, however often it is sent. The numbers of steps rise.
+    Run(u64),
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) enum LeaseReply {
+    /// With the encoded result of a step.
+    Done(Vec<u8>),
+    /// The step still runs: send it again.
+    Running,
+    /// Another command has the lease, or the node has restarted.
+    NotHeld,
+    Failed(String),
+}
+
+/// The result is `()` unless a comment names it.
+#[derive(Serialize, Deserialize)]
+pub(super) enum Step {
+    CheckLease,
+    /// [`NodeSurvey`]
+    Survey,
+    /// Note the recovery number on all drives, and give a new log to those without one. `intact` are the groups that answer.
+    Prepare {
+        number: u64,
+        intact: Vec<Members>,
+    },
+    Stage {
+        members: Members,
+        from: Option<ReplicaId>,
+    },
+    Fill {
+        group: GroupId,
+        table: u8,
+        rows: Vec<(Vec<u8>, Vec<u8>)>,
+    },
+    Check {
+        group: GroupId,
+        at: (u64, u64),
+        rows: u64,
+        rows_hash: u64,
+    },
+    /// What the state machine answers.
+    Query {
+        group: GroupId,
+        query: Vec<u8>,
+    },
+    /// A remark for the operator: `Option<String>`
+    AmendRoot(RootAmendment),
+    AmendPartition(GroupId, PartitionAmendment),
+    Start(GroupId),
+    Announce(Members),
+}
+
+/// What a node has of all groups.
+#[derive(Default, Debug, Serialize, Deserialize)]
+pub(super) struct NodeSurvey {
+    /// Its open drives, with their free bytes.
+    pub drives: BTreeMap<DriveId, u64>,
+    pub survivors: Vec<Survivor>,
+    /// The replicas that run, or may run again once they are healed.
+    pub voting: Vec<(GroupId, ReplicaId)>,
+    /// The newest configuration of each group that it has heard of.
+    pub members: Vec<Members>,
+    /// The recovery number of the last restore that its drives took part in, or 0.
+    pub last_restore: u64,
+    pub level: u32,
+    /// In milliseconds since 1970.
+    pub clock_ms: u64,
+}

@@ -1,0 +1,238 @@
+//! The metadata is lost, and an operator types the commands of `docs/operating/restore.md`.
+
+mod slow {
+    use crate::machines::{Machines, eventually};
+    use crate::server::{ACCESS_KEY, SECRET_KEY};
+    use crate::small_clusters::put_with_retries;
+    use jepsen_like::s3::{Client, Content, Credentials, Request};
+    use runtime::process::block_on;
+    use std::collections::BTreeSet;
+    use std::sync::atomic::{AtomicBool, Ordering};
+
+    const MANUAL: &str = include_str!("../../../docs/operating/restore.md");
+    const RESTORE: &str = "keepstone group restore --backup /mnt/backups --apply";
+    const BYTES: u64 = 50_000;
+
+    /// One `keepstone up`, or three machines with one drive each.
+    struct Store {
+        machines: Machines,
+        is_up: bool,
+    }
+
+    impl Store {
+        fn up() -> Store {
+            let mut store = Store { machines: Machines::new(), is_up: true };
+            store.start("Ctrl-C");
+            store.until_well();
+            store
+        }
+
+        fn first_machine() -> Store {
+            let mut machines = Machines::new();
+            machines.run("a1", "keepstone init --zone a1 --address a1.example.com:7100 /disks/1");
+            machines.serve("a1", "keepstone node");
+            Store { machines, is_up: false }
+        }
+
+        fn grow(&mut self) {
+            for name in ["b1", "c1"] {
+                self.run("keepstone node invite > invitation");
+                let join =
+                    format!("keepstone node join --token-file - --zone {name} --address {name}.example.com:7100 /disks/1 < invitation");
+                self.machines.serve(name, &join);
+            }
+            self.run("keepstone class set STANDARD --survives zone --scheme 'replicas(3)' --no-wait");
+            self.until_voters();
+        }
+
+        fn names(&self) -> &'static [&'static str] {
+            if self.is_up { &["a1"] } else { &["a1", "b1", "c1"] }
+        }
+
+        fn line(&self, line: &str) -> String {
+            if self.is_up { format!("{line} --data /data") } else { line.to_owned() }
+        }
+
+        fn run(&self, line: &str) -> String {
+            self.machines.run("a1", &self.line(line))
+        }
+
+        fn until_well(&self) {
+            self.machines.until("a1", &self.line("keepstone status"), "all is well");
+        }
+
+        fn until_voters(&self) {
+            eventually(|| {
+                let status = self.machines.attempt("a1", &self.line("keepstone group status"))?;
+                if status.contains("TOO FEW") { Err(status) } else { Ok(()) }
+            });
+        }
+
+        fn client(&self) -> Client {
+            let own = || {
+                Client::new(([127, 0, 0, 1], self.machines.port("a1") + 1).into(), Credentials::new(ACCESS_KEY, SECRET_KEY), "us-east-1")
+            };
+            if self.is_up { own() } else { self.machines.client("a1") }
+        }
+
+        fn start(&mut self, logged: &str) {
+            let up = format!("keepstone up --access-key {ACCESS_KEY} --secret-key {SECRET_KEY} --data /data");
+            self.names().iter().for_each(|name| self.machines.start(name, if self.is_up { &up } else { "keepstone node" }));
+            self.names().iter().for_each(|name| self.machines.logs(name, logged));
+        }
+
+        /// Kills all nodes, removes `files` from the drives of `machines`, and starts the nodes.
+        fn lose(&mut self, machines: &[&str], files: &str, logged: &str) {
+            self.names().iter().for_each(|name| self.machines.stop(name, "KILL"));
+            let drives = if self.is_up { "/data/drive-*" } else { "/disks/1" };
+            machines.iter().for_each(|name| _ = self.machines.run(name, &format!("rm -r {drives}/{files}")));
+            self.start(logged);
+            self.machines.until("a1", &self.line("keepstone group restore --empty"), "has no quorum");
+        }
+
+        /// Runs the manual's steps, and returns what they print.
+        fn follow_manual(&self) -> String {
+            let run = |line: &str| match self.machines.attempt("a1", &self.line(line)) {
+                Err(printed) if line == "keepstone objects lost" => printed,
+                outcome => outcome.unwrap_or_else(|printed| panic!("{line}\n{printed}")),
+            };
+            let printed: String = MANUAL.lines().map(str::trim).filter(|line| line.starts_with("keepstone ")).map(run).collect();
+            eprintln!("{printed}");
+            assert!(printed.contains("0 objects lost, 0 on drives"));
+            self.until_well();
+            eventually(|| block_on(self.client().list_buckets()).map(drop).map_err(|error| error.to_string()));
+            printed
+        }
+
+        fn put(&self, bucket: &str, key: &str, seed: u64) {
+            block_on(put_with_retries(&self.client(), bucket, key, Content::new(seed, BYTES))).unwrap();
+        }
+
+        fn has(&self, bucket: &str, key: &str, seed: u64) -> bool {
+            block_on(self.client().get(bucket, key)).is_ok_and(|(_, bytes)| bytes == Content::new(seed, BYTES).bytes())
+        }
+
+        fn create(&self, bucket: &str) {
+            block_on(self.client().create_bucket(bucket)).unwrap();
+        }
+
+        fn enable_versioning(&self, bucket: &str) {
+            let document = "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>".to_owned();
+            block_on(self.client().call_whole(&Request::bucket("PUT", bucket).query("versioning", "").source(document))).unwrap();
+        }
+
+        /// Twelve versions of six keys, with and without blobs.
+        fn put_versions(&self, bucket: &str) -> Vec<(String, String, Content)> {
+            let put = |seed: u64| {
+                let (key, content) = ((seed % 6).to_string(), Content::new(seed, if seed < 4 { 100 } else { BYTES }));
+                (block_on(self.client().put(bucket, &key, content)).unwrap().version_id.unwrap(), key, content)
+            };
+            (0..12).map(put).collect()
+        }
+
+        fn reads(&self, bucket: &str, versions: &[(String, String, Content)]) {
+            for (id, key, content) in versions {
+                let (_, bytes) = block_on(self.client().call_whole(&Request::object("GET", bucket, key).query("versionId", id))).unwrap();
+                assert!(bytes == content.bytes(), "{key} {id}");
+            }
+        }
+    }
+
+    fn restores_one_backup_twice(store: &mut Store, after_backup: fn(&mut Store)) {
+        ["plain", "versioned"].iter().for_each(|bucket| store.create(bucket));
+        store.enable_versioning("versioned");
+        let (versions, is_done) = (store.put_versions("versioned"), AtomicBool::new(false));
+        store.put("plain", "hot", 0);
+        let overwrites = std::thread::scope(|scope| {
+            let seeds = (1..5000).take_while(|_| !is_done.load(Ordering::Relaxed));
+            let writer = scope.spawn(|| seeds.inspect(|seed| store.put("plain", "hot", *seed)).count() as u64);
+            store.run("keepstone backup create /mnt/backups");
+            is_done.store(true, Ordering::Relaxed);
+            writer.join().unwrap()
+        });
+        after_backup(store);
+        let mut ids = BTreeSet::new();
+        for life in [10_000, 10_001] {
+            ids.extend(store.put_versions("versioned").into_iter().map(|(id, key, _)| (id, key)));
+            store.put("plain", "hot", life);
+            store.lose(store.names(), "raft", "keepstone group restore");
+            store.machines.refuses("a1", &store.line("keepstone status"), "keepstone group restore");
+            store.machines.refuses("a1", &store.line("keepstone group restore --apply"), "Add --backup");
+            assert!(store.follow_manual().contains("outdated plain \"hot\""));
+            store.reads("versioned", &versions);
+            assert!((0..=overwrites).any(|seed| store.has("plain", "hot", seed)));
+            let mut salvaged = std::fs::read_dir(store.machines.path("a1", "mnt/salvage/plain")).unwrap();
+            assert!(salvaged.any(|file| std::fs::read(file.unwrap().path()).unwrap() == Content::new(life, BYTES).bytes()));
+            assert!(store.run(RESTORE).contains("nothing to restore"));
+        }
+        assert!(store.put_versions("versioned").into_iter().all(|(id, key, _)| ids.insert((id, key))));
+        store.run("keepstone backup create /mnt/backups");
+    }
+
+    #[test]
+    fn one_machine_restores_one_backup_twice() {
+        restores_one_backup_twice(&mut Store::up(), |_| {});
+    }
+
+    #[test]
+    fn three_machines_restore_a_backup_from_before_two_had_joined_and_then_prefer_a_survivor() {
+        let mut store = Store::first_machine();
+        restores_one_backup_twice(&mut store, Store::grow);
+        let newer = store.put_versions("versioned");
+        store.until_well();
+        store.lose(&["a1", "b1"], "raft", "");
+        store.machines.stop("c1", "KILL");
+        store.machines.refuses("a1", RESTORE, "may hold newer metadata");
+        store.machines.start("c1", "keepstone node");
+        store.machines.until("a1", "keepstone group restore", "surviving replica");
+        let both = std::thread::scope(|scope| {
+            let other = scope.spawn(|| store.machines.attempt("b1", "keepstone group restore --apply"));
+            format!("{:?}", [store.machines.attempt("a1", RESTORE), other.join().unwrap()])
+        });
+        assert!(both.matches("group 0 is restored").count() == 1 && !both.contains("from the backup"), "{both}");
+        store.follow_manual();
+        store.reads("versioned", &newer);
+    }
+
+    #[test]
+    fn one_restored_group_learns_the_buckets_of_the_others() {
+        let mut store = Store::up();
+        ["kept", "deleted"].iter().for_each(|bucket| store.create(bucket));
+        (0..16).for_each(|key| store.put("deleted", &key.to_string(), key));
+        store.run("keepstone backup create /mnt/backups");
+        (0..16).for_each(|key| block_on(store.client().delete("deleted", &key.to_string())).unwrap());
+        block_on(store.client().delete_bucket("deleted")).unwrap();
+        store.create("new");
+        ["kept", "new"].iter().for_each(|bucket| store.enable_versioning(bucket));
+
+        store.lose(&["a1"], "raft/g1-*", "Ctrl-C");
+        assert!(store.follow_manual().contains("group 1: bucket deleted was deleted since"));
+        let (kept, new) = (store.put_versions("kept"), store.put_versions("new"));
+        for restore in [RESTORE, "keepstone group restore --empty --apply"] {
+            store.lose(&["a1"], "raft/g0-*", "");
+            assert!(store.run(restore).contains("bucket new was found"));
+            store.follow_manual();
+            assert_eq!(block_on(store.client().list_buckets()).unwrap(), ["kept", "new"]);
+            store.reads("kept", &kept);
+            store.reads("new", &new);
+            let (_, versioning) = block_on(store.client().call_whole(&Request::bucket("GET", "kept").query("versioning", ""))).unwrap();
+            assert!(String::from_utf8_lossy(&versioning).contains("Enabled"));
+        }
+
+        // A clean stop brings the state files up to date.
+        store.machines.stop("a1", "TERM");
+        store.machines.run("a1", "rm /data/drive-*/raft/log-*");
+        store.start("keepstone group restore");
+        store.machines.until("a1", &store.line("keepstone group restore"), "surviving replica");
+        assert!(!store.follow_manual().contains("from the backup"));
+        store.reads("new", &new);
+
+        store.machines.stop("a1", "KILL");
+        store.machines.run("a1", "rm -r /data/drive-*");
+        store.start("Ctrl-C");
+        eventually(|| {
+            let outcome = format!("{:?}", store.machines.attempt("a1", &store.line(RESTORE)));
+            if outcome.contains("of another cluster") { Ok(()) } else { Err(outcome) }
+        });
+    }
+}
