@@ -10,6 +10,8 @@
  * @typedef {{node: number, zone: string, answers: boolean, version: Maybe<string>, running_s: Maybe<number>,
  *   drives: Maybe<{file_system: Maybe<number>}[]>}} ClusterNode
  * @typedef {{counted: boolean, pending_bytes: number, seconds_left: Maybe<number>, waiting: string[]}} Reencoding
+ * @typedef {{bucket: string, remote: string, all_counted: boolean, paused: boolean, backfilling: boolean, pending_versions: number,
+ *   pending_bytes: number, failed_versions: number, lag_s: number, problem: Maybe<string>, differing_keys: Maybe<number>}} Link
  * @typedef {{well: boolean, troubles: string[], warnings: string[], metadata_answers: boolean, zones: string[], nodes: ClusterNode[],
  *   volumes: Maybe<{by_spare: Record<string, number>, unreadable: number, all_counted: boolean}>,
  *   groups: Maybe<{by_spare: Record<string, number>, without_majority: number}>,
@@ -17,6 +19,7 @@
  *   stored_bytes: number, metadata_bytes: number, available_bytes: Maybe<number>, objects_lost: number,
  *   objects: Maybe<{count: number, bytes: number, all_counted: boolean}>, drives_closed: {drive: number, reason: string}[],
  *   slots_being_rebuilt: Maybe<number>, slots_to_be_rebuilt: Maybe<number>, rebuilt_in_s: Maybe<number>,
+ *   replication: Maybe<Link[]>, backup: Maybe<{age_s: Maybe<number>, held_bytes: Maybe<number>}>,
  *   not_whole_elsewhere: Maybe<{drive: number}[]>, reencoding: Maybe<Reencoding>}} Status
  *
  * @typedef {{running: boolean, read_bytes: number, total_bytes: number, obstacle: Maybe<string>, ended_ms: Maybe<number>}} Scrub

@@ -1,21 +1,22 @@
 // The Overview screen. Always holds: what the cluster does not know shows as unknown, never as well or as zero.
 
-/** @import { Status, Traffic } from "./answers.js" */
+/** @import { Link, Status, Traffic } from "./answers.js" */
 /** @import { Content } from "./dom.js" */
 import { get } from "./api.js";
 import { div, element, paragraph, small } from "./dom.js";
-import { capitalized, count, number, size } from "./format.js";
+import { capitalized, count, duration, number, size } from "./format.js";
 import { polled } from "./loading.js";
 import { plot } from "./plot.js";
-import { bar, heading, notice, prose } from "./widgets.js";
+import { badge, bar, card, figure, heading, notice, prose, table } from "./widgets.js";
 
 const NO_QUORUM = "The metadata does not answer";
+const LINKS_MAX = 10;
 
 export function overview() {
   const health = polled(async () => {
     const status = await get("status");
     const warnings = status.warnings.map((warning) => notice("warn", paragraph(prose(capitalized(warning)))));
-    return [verdict(status), ...warnings, div("figures", margin(status), ...space(status), nodes(status))];
+    return [verdict(status), ...warnings, div("figures", margin(status), ...space(status), nodes(status)), copies(status)];
   });
   return [heading("Overview"), health, polled(async () => plots(await get("traffic")))];
 }
@@ -67,6 +68,36 @@ function space({ objects, available_bytes }) {
 /** @param {Status} status */
 function nodes({ nodes, zones }) {
   return tile("Nodes up", `${nodes.filter((node) => node.answers).length} of ${nodes.length}`, small(`In ${count(zones.length, "zone")}`));
+}
+
+/** The last backup, and the links that are furthest behind. @param {Status} status */
+function copies({ backup, replication }) {
+  const age = typeof backup?.age_s === "number" ? `${duration(backup.age_s)} old` : "none yet";
+  const held = backup?.held_bytes ? `, holding ${size(backup.held_bytes)} of deleted data` : "";
+  const links = [...(replication ?? [])].sort((a, b) => b.failed_versions - a.failed_versions || b.lag_s - a.lag_s);
+  const summary = links.length ? count(links.length, "link") : "no bucket has a rule";
+  return card(
+    "Copies",
+    paragraph(`Metadata backup: ${backup ? age + held : "unknown"}. Replication: ${replication ? summary : "unknown"}.`),
+    links.length > 0 && table(["Bucket", "Remote", "State", "Pending", "Lag"], links.slice(0, LINKS_MAX).map(linkRow)),
+    links.length > LINKS_MAX && small(prose("`keepstone replication status` lists all links.")),
+  );
+}
+
+/** @param {Link} link */
+function linkRow(link) {
+  const figures = [`${count(link.pending_versions, "version")}, ${size(link.pending_bytes)}`, link.lag_s ? duration(link.lag_s) : "None"];
+  return [link.bucket, link.remote, linkState(link), ...figures.map((text) => figure(link.all_counted ? text : "Unknown"))];
+}
+
+/** @param {Link} link */
+function linkState(link) {
+  if (!link.all_counted) return badge("warn", "Unknown");
+  if (link.failed_versions) return badge("bad", `${number(link.failed_versions)} failed`);
+  if (link.differing_keys) return badge("bad", "Differs");
+  if (link.paused || link.problem) return badge("warn", link.paused ? "Paused" : "Retrying");
+  if (link.backfilling) return badge("warn", "Backfilling");
+  return badge("good", link.pending_versions ? "Sending" : "Up to date");
 }
 
 /** @param {Traffic} traffic */

@@ -1,4 +1,6 @@
 #![doc = include_str!("../README.md")]
+// `json!` recurses for each key of the status.
+#![recursion_limit = "256"]
 
 pub mod addition;
 pub mod admin;
@@ -12,6 +14,7 @@ pub mod file_edits;
 mod fingerprint;
 pub mod founding;
 mod founding_note;
+pub mod import;
 pub mod inspect;
 pub mod joining;
 mod level_note;
@@ -27,6 +30,7 @@ pub mod plural;
 pub mod raft_groups;
 pub mod recover;
 pub mod replacement;
+pub mod replication;
 pub mod report;
 pub mod restore;
 pub mod secrets;

@@ -47,6 +47,7 @@ enum Command {
         #[command(subcommand)]
         command: cli::objects::ObjectsCommand,
     },
+    Import(Box<cli::import::Flags>),
     /// Show or set when unfinished multipart uploads are aborted
     Uploads(cli::uploads::Flags),
     /// Create, list, change and remove accounts, which own buckets and users
@@ -76,6 +77,12 @@ enum Command {
         #[command(subcommand)]
         command: cli::target::TargetCommand,
     },
+    /// Add, change, list and remove the buckets in other stores that replicas and backups go to
+    #[command(subcommand)]
+    Remote(cli::remotes::RemoteCommand),
+    /// Accept replicas; watch, pause, verify and resync the replication of buckets
+    #[command(subcommand)]
+    Replication(cli::replication::ReplicationCommand),
     /// Store, attach and test the policies of users
     Policy {
         #[command(subcommand)]
@@ -199,6 +206,7 @@ async fn dispatch(command: Command) -> Result<(), cli::Failure> {
         Command::Group { command } => cli::group::run(command).await,
         Command::Backup(command) => cli::backup::run(command).await,
         Command::Objects { command } => cli::objects::run(command).await,
+        Command::Import(flags) => cli::import::run(*flags).await,
         Command::Uploads(flags) => cli::uploads::run(flags).await,
         Command::Account { command } => cli::account::run(command).await,
         Command::Usage(flags) => cli::usage::run(flags).await,
@@ -206,6 +214,8 @@ async fn dispatch(command: Command) -> Result<(), cli::Failure> {
         Command::Limit { command } => cli::limit::run(command).await,
         Command::User { command } => cli::user::run(command).await,
         Command::Target { command } => cli::target::run(command).await,
+        Command::Remote(command) => cli::remotes::run(command).await,
+        Command::Replication(command) => cli::replication::run(command).await,
         Command::Policy { command } => cli::policy::run(command).await,
         Command::Role { command } => cli::role::run(command).await,
         Command::Oidc { command } => cli::oidc::run(command).await,

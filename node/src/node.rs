@@ -2,6 +2,7 @@
 
 mod admin_port;
 mod departure;
+mod leadership;
 mod recollection;
 
 use crate::backup::BackupClient;
@@ -21,6 +22,7 @@ use crate::serving::{HeldBytes, Local, Readiness, S3Endpoint, WRITER_TRY, serve_
 use crate::settings::{Bootstrap, ListenPolicy, LocalSettings, Settings};
 use crate::spare_watch::SpareWatch;
 use crate::{drive_watch, file_edits, level_note, look_alikes, raft_groups};
+use leadership::{leads_root, led};
 use placement::Heartbeat;
 use protocol::{DriveId, GroupId, NodeId, ROOT, Volume, VolumeId};
 use recollection::{Recollection, introduce, open_rpc, recollect};
@@ -250,12 +252,13 @@ impl Node {
             host: host.clone(),
             rpc: rpc.clone(),
             follower: follower.clone(),
-            spares: SpareWatch::new(view),
+            spares: SpareWatch::new(view.clone()),
         };
         tasks.push(task::spawn(replacer.run()));
         let secret_keys = gateway::secret_keys::SecretKeys::new(&settings.secrets.store, map.cluster);
         let backups = BackupClient { rpc: rpc.clone(), placement: placement.clone(), groups: host.client(), keys: secret_keys.clone() };
         tasks.push(task::spawn(backups.run(self::leads_root(&host))));
+        tasks.push(task::spawn(view.link_verifier(&secret_keys).verify_daily(self::leads_root(&host))));
         let joined = founded.map.node(settings.node).is_none().then(|| follower.clone());
         tasks.push(task::spawn(confirm(placement.clone(), founded, mounted)));
         let held = gateway::encryption::keys::StoreKey::new(&secret_keys).fingerprint();
@@ -485,19 +488,4 @@ fn pulse(node: NodeId, drive_table: Arc<DriveTable>, host: Arc<consensus::Host>)
         let refounded = host.recovered_groups(placement::REFOUNDED_MAX);
         Heartbeat { node, incarnation, drives, clock_ms: time::wall_ms(), to_be_replaced, refounded }
     }
-}
-
-/// Which of these groups the replicas of this node lead at present.
-fn led(host: &Arc<consensus::Host>, groups: &[GroupId]) -> impl Fn() -> Vec<GroupId> + Send + Sync + 'static {
-    // Weak: the caller must not keep the replicas alive.
-    let (host, groups) = (Arc::downgrade(host), groups.to_vec());
-    move || match host.upgrade() {
-        Some(host) => groups.iter().copied().filter(|group| host.leads(*group).is_some()).collect(),
-        None => Vec::new(),
-    }
-}
-
-fn leads_root(host: &Arc<consensus::Host>) -> impl Fn() -> bool + Send + Sync + 'static {
-    let root = led(host, &[ROOT]);
-    move || !root().is_empty()
 }

@@ -18,7 +18,9 @@ mod policies;
 mod providers;
 mod question;
 mod recoveries;
+mod remotes;
 mod removal;
+mod replication;
 mod reshaping;
 mod restoring;
 mod roles;
@@ -42,7 +44,9 @@ pub use placement::tenants::{Quota, RateLimit};
 pub use providers::{ListedProvider, ProviderKeys};
 pub(crate) use question::bucket_facts;
 pub use question::{AccessAnswer, AccessQuestion, SigningIdentity};
+pub use remotes::{ListedRemote, RemoteOwner, RemoteSettings};
 pub use removal::{Remainder, Removal};
+pub use replication::FailedVersion;
 pub use reshaping::{Hardware, MapChange};
 pub use roles::ListedRole;
 pub use scrubs::DriveScrub;
@@ -108,6 +112,11 @@ impl Operator {
     /// The client of the root group.
     pub fn placement(&self) -> &placement::Client {
         &self.placement
+    }
+
+    /// A client of the partitions, under a new writer id.
+    pub(crate) async fn metadata_writer(&self, deadline: Instant) -> Result<metadata::Client, placement::Error> {
+        Ok(metadata::Client::new(self.groups.clone(), self.placement.open_writer(deadline).await?))
     }
 
     /// What derives keys from the store secret.

@@ -10,6 +10,7 @@ mod drive_list;
 mod growth;
 mod json;
 mod metrics;
+mod replication;
 mod spares;
 mod stopping;
 mod text;
@@ -67,6 +68,8 @@ pub struct Overview {
     deleted: Option<PendingGarbage>,
     /// `None` unless they were counted.
     objects: Option<capacity::ObjectCount>,
+    /// `None` if the root group does not answer.
+    links: Option<Vec<crate::replication::LinkSummary>>,
     /// Problems that the caller found.
     added_troubles: Vec<String>,
     /// Partitions that do not answer, while the root group does.
@@ -145,8 +148,9 @@ impl ClusterView {
         map.nodes.iter_mut().for_each(|node| node.drives.retain(|drive| drive.state == DriveState::In));
         // Only the root group knows where the partitions are. They get their own time limit, even if it used up the deadline.
         let (deleted, silent) = if root.is_ok() { self.deleted(now() + DELETED_WAIT).await } else { (None, Vec::new()) };
+        let links = if root.is_ok() { self.links(now() + DELETED_WAIT).await } else { None };
         let mut overview =
-            Overview { map, nodes, root, deleted, objects: None, added_troubles: Vec::new(), silent, not_in_force: BTreeMap::new() };
+            Overview { map, nodes, root, deleted, objects: None, links, added_troubles: Vec::new(), silent, not_in_force: BTreeMap::new() };
         let said: Vec<(NodeId, Vec<String>)> = overview.reports().map(|(node, report, _)| (node, report.not_in_force.clone())).collect();
         said.into_iter().for_each(|(node, said)| overview.add_not_in_force(node, said));
         overview

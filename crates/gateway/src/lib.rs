@@ -39,6 +39,7 @@ mod proxies;
 mod quota;
 mod range;
 pub mod replication;
+pub mod remotes;
 mod reply;
 mod request;
 mod retries;

@@ -55,6 +55,7 @@ impl Overview {
             "metadata_bytes": self.metadata_bytes(),
             "available_bytes": self.available_bytes(),
             "objects": self.objects,
+            "replication": self.links,
             "scrub_age_s": self.scrub_age().map(|age| age.as_secs()),
             "deleted_bytes": self.deleted.map(|deleted| deleted.bytes),
             "given_back_bytes": self.reports().map(|(_, report, _)| report.given_back_bytes).sum::<u64>(),

@@ -6,7 +6,7 @@ use super::{Overview, spares::Spares};
 pub(crate) type Labels = Vec<(&'static str, String)>;
 
 /// A name, what it means, and its values.
-type Gauge = (&'static str, &'static str, Vec<(Labels, f64)>);
+pub(super) type Gauge = (&'static str, &'static str, Vec<(Labels, f64)>);
 
 impl Overview {
     pub(crate) fn gauges(&self) -> Vec<Gauge> {
@@ -49,6 +49,7 @@ impl Overview {
             ),
             ("cluster_volumes_retired", "Volumes of a former or stand-in scheme that are to be removed", one(left.retired_volumes as f64)),
         ]);
+        gauges.extend(self.link_gauges());
         gauges
     }
 }

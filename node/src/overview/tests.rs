@@ -76,6 +76,7 @@ fn well(nodes: u64) -> Overview {
         root: Ok(root),
         deleted: Some(PendingGarbage::default()),
         objects: None,
+        links: Some(Vec::new()),
         added_troubles: Vec::new(),
         silent: Vec::new(),
         not_in_force: BTreeMap::new(),

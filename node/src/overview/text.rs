@@ -42,6 +42,7 @@ impl fmt::Display for Overview {
         self.capacity(f)?;
         self.bytes(f)?;
         self.scrub(f)?;
+        self.replication_line().iter().try_for_each(|line| writeln!(f, "{line}"))?;
         let clocks = self.clocks();
         if let (Some(first), Some(last)) = (clocks.values().min(), clocks.values().max())
             && clocks.len() > 1

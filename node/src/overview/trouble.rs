@@ -149,6 +149,7 @@ impl Overview {
             format!("the clock of node {node} is {off} {way}: synchronize it; at 15 minutes the node rejects signed requests")
         });
         lines.extend(some(wild.collect(), "such clock"));
+        lines.extend(some(self.link_troubles(), "replication problem"));
         lines
     }
 

@@ -7,16 +7,19 @@
 
 mod accounts;
 mod admin;
+mod backups;
 mod bucket_settings;
 mod deploy;
 mod drive_health;
 mod edited;
 mod events;
+mod failover;
 mod few_files;
 mod files;
 mod first_minutes;
 mod full;
 mod identities;
+mod import;
 mod joining;
 mod keys;
 mod kill;

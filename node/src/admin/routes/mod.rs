@@ -6,6 +6,7 @@ mod cluster;
 mod identities;
 mod integrations;
 mod permissions;
+mod replication;
 mod sessions;
 mod tenants;
 
@@ -129,6 +130,9 @@ pub(super) const ROUTES: &[Route] = routes! {
     PUT "/accounts/{account}/targets/{target}" Admin "Create or replace a webhook"
         integrations::put_target(&[("url", Secret), ("token?", Secret), ("ca_pem?", Text)]) -> ARN;
     DELETE "/accounts/{account}/targets/{target}" Admin "Remove a webhook and its waiting events" integrations::remove_target(NONE) -> DONE;
+    GET "/remotes" View "List the remotes" replication::list_remotes(PAGED) -> Page(replication::REMOTE);
+    GET "/replication" View "List the replication links with their lag" replication::list_links(PAGED) -> Page(replication::LINK);
+    PATCH "/replication/{bucket}/{remote}" Admin "Pause or resume a link" replication::change_link(&[("paused", Flag)]) -> DONE;
     GET "/keys" View "List the keys of server-side encryption"
         cluster::list_keys(PAGED) -> Page(&[("name", Text), ("rotations", COUNT), ("since_ms", COUNT)]);
     PUT "/keys/{key}" Admin "Create an encryption key, unless it exists" cluster::create_key(NONE) -> DONE;

@@ -1,0 +1,51 @@
+//! Hashes a version's bytes in a process that runs no gateway, for `keepstone replication verify --bytes`.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use metadata::BucketRef;
+use protocol::{Version, VersionId};
+use sha2::{Digest, Sha256};
+
+use crate::Cluster;
+use crate::blobs::read::{Error, ReadPath, Source};
+use crate::encryption::keys::{ObjectName, StoreKey};
+use crate::memory::admission::Admission;
+
+const READ_BYTES_MAX: usize = 4 << 20;
+const RECORD_WAIT: Duration = Duration::from_secs(10);
+
+/// Reads straight from the slots, whatever the storage class. Each call holds about 4 MiB.
+pub struct DigestReader {
+    metadata: metadata::Client,
+    store_key: StoreKey,
+    path: Arc<ReadPath>,
+}
+
+impl DigestReader {
+    /// It checks no permission: `cluster` has the store secret.
+    pub fn new(cluster: Cluster) -> DigestReader {
+        let (metadata, store_key) = (cluster.metadata.clone(), StoreKey::new(&cluster.secret_keys));
+        let admission = Arc::new(Admission::new(16 * READ_BYTES_MAX, READ_BYTES_MAX));
+        DigestReader { metadata, store_key, path: ReadPath::new(cluster, admission, Arc::default()) }
+    }
+
+    /// The SHA-256 of the bytes that a GET would return. `None` if the version is gone or a marker. The error says why it cannot be read.
+    pub async fn sha256(&self, bucket: &BucketRef, name: ObjectName<'_>, id: VersionId) -> Result<Option<[u8; 32]>, String> {
+        let found = self.metadata.get_seen(bucket, name.key, Some(id), runtime::time::now() + RECORD_WAIT).await;
+        let (found, _) = found.map_err(|error| error.to_string())?;
+        let Some(record) = found.version.and_then(Version::record) else { return Ok(None) };
+        let object_key = found.extra.encryption.as_ref().map(|envelope| self.store_key.open(envelope, name, None));
+        let object_key = object_key.transpose().map_err(|error| error.to_string())?;
+        let source = Source { bucket: bucket.clone(), key: name.key.to_owned(), body: record.body, object_key };
+        let (mut cursor, mut hash) = (self.path.cursor(source, 0..record.bytes), Sha256::new());
+        loop {
+            match cursor.next(READ_BYTES_MAX).await {
+                Ok(Some(pieces)) => pieces.iter().for_each(|piece| hash.update(piece)),
+                Ok(None) => return Ok(Some(hash.finalize().into())),
+                Err(Error::Gone) => return Ok(None),
+                Err(error) => return Err(error.to_string()),
+            }
+        }
+    }
+}

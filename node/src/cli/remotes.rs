@@ -1,0 +1,154 @@
+//! `keepstone remote`: the buckets in other stores that replicas and backups go to.
+
+use crate::cli::maximum::{self, Maximum};
+use crate::cli::remote_flags::RemoteFlags;
+use crate::cli::store_flags::StoreFlags;
+use crate::cli::{Failure, IN_FORCE_S, soon};
+use clap::{ArgGroup, Args, Subcommand};
+use gateway::remotes::RemoteKind;
+use node::operator::{ListedRemote, Operator, RemoteOwner, RemoteSettings};
+use node::overview::size;
+use runtime::fetch::Url;
+
+#[derive(Subcommand)]
+pub enum RemoteCommand {
+    /// Check a bucket of another store and add it. Prints the ARN by which replication rules name it
+    Add {
+        #[command(flatten)]
+        named: NamedRemote,
+        /// The bucket, at an address that every node can reach: http(s)://HOST:PORT/BUCKET
+        #[arg(requires = "credentials_file")]
+        url: String,
+        #[command(flatten)]
+        connection: ConnectionFlags,
+        /// Accept a bucket without versioning, where an overwrite or a delete marker destroys the copy
+        #[arg(long)]
+        unversioned: bool,
+    },
+    /// Change the keys, address or rate of a remote, also while it is in use
+    #[command(group(
+        ArgGroup::new("change").required(true).multiple(true).args(["url", "credentials_file", "ca_file", "system_ca", "remote_region", "rate"])
+    ))]
+    Set {
+        #[command(flatten)]
+        named: NamedRemote,
+        /// A new address of the same bucket
+        #[arg(long)]
+        url: Option<String>,
+        #[command(flatten)]
+        connection: ConnectionFlags,
+        /// Trust the system's certificates again
+        #[arg(long, conflicts_with = "ca_file")]
+        system_ca: bool,
+    },
+    /// List the remotes, and the buckets that replicate to them
+    List {
+        #[command(flatten)]
+        store: StoreFlags,
+        /// Print JSON
+        #[arg(long)]
+        json: bool,
+    },
+    /// Remove a remote that nothing uses. Its objects stay
+    Remove {
+        #[command(flatten)]
+        named: NamedRemote,
+    },
+}
+
+#[derive(Args)]
+pub struct NamedRemote {
+    #[command(flatten)]
+    store: StoreFlags,
+    /// Up to 64 letters, digits and characters of +=,.@_-
+    name: String,
+    /// The account whose buckets may replicate to it, by name or number [default: the first]
+    #[arg(long)]
+    account: Option<String>,
+    /// It is for `keepstone backup schedule`, and no bucket can replicate to it
+    #[arg(long, conflicts_with = "account")]
+    backup: bool,
+}
+
+#[derive(Args)]
+pub struct ConnectionFlags {
+    #[command(flatten)]
+    access: RemoteFlags,
+    /// The most bytes per second that each bucket replicates to it, such as 50MB, or `none`
+    #[arg(long, value_name = "SIZE", value_parser = Maximum::bytes)]
+    rate: Option<Maximum>,
+}
+
+pub async fn run(command: RemoteCommand) -> Result<(), Failure> {
+    match command {
+        RemoteCommand::Add { named, url, connection, unversioned } => {
+            let settings = RemoteSettings { unversioned, ..connection.settings(Some(url))? };
+            let ((operator, owner), name) = (named.connect().await?, &named.name);
+            let kind = operator.add_remote(owner, name, &settings, soon()).await?;
+            if named.backup {
+                println!("remote {name} is added: use it with `keepstone backup schedule --to {name}`");
+            } else {
+                println!("arn:aws:s3:::{name}");
+                eprintln!("The remote is {}. Name this ARN as the destination of a replication rule.", describe(kind));
+            }
+        }
+        RemoteCommand::Set { named, url, connection, system_ca } => {
+            let mut settings = connection.settings(url)?;
+            settings.trusted = settings.trusted.or(system_ca.then(String::new));
+            let (operator, owner) = named.connect().await?;
+            operator.change_remote(owner, &named.name, &settings, soon()).await?;
+            println!("remote {} is changed; all nodes know within {IN_FORCE_S} s", named.name);
+            if settings.url.is_some() && !named.backup {
+                eprintln!("Completed versions are not sent again. `keepstone replication verify` shows whether the new address has them.");
+            }
+        }
+        RemoteCommand::List { store, json: true } => {
+            println!("{}", serde_json::json!({ "remotes": store.connect()?.remotes(soon()).await? }))
+        }
+        RemoteCommand::List { store, json: false } => {
+            for ListedRemote { owner, name, url, kind, bytes_per_s, buckets } in store.connect()?.remotes(soon()).await? {
+                let owner = if owner == "backup" { "for backups".to_owned() } else { format!("account {owner}") };
+                let rate = bytes_per_s.map(|rate| format!(", at most {}/s", size(rate))).unwrap_or_default();
+                let used = if buckets.is_empty() { String::new() } else { format!(", used by {}", buckets.join(" ")) };
+                println!("{name}  {url}  {}, {owner}{rate}{used}", describe(kind));
+            }
+        }
+        RemoteCommand::Remove { named } => {
+            let (operator, owner) = named.connect().await?;
+            operator.remove_remote(owner, &named.name, soon()).await?;
+            println!("remote {} is removed", named.name);
+        }
+    }
+    Ok(())
+}
+
+impl NamedRemote {
+    async fn connect(&self) -> Result<(Operator, RemoteOwner), Failure> {
+        let (operator, account) = self.store.connect_to_account(self.account.as_deref()).await?;
+        Ok((operator, if self.backup { RemoteOwner::Backups } else { RemoteOwner::Account(account) }))
+    }
+}
+
+impl ConnectionFlags {
+    fn settings(&self, url: Option<String>) -> Result<RemoteSettings, Failure> {
+        let bytes_per_second = self.rate.map(|rate| maximum::changed(Some(rate), None));
+        let settings = RemoteSettings { url, bytes_per_second, ..self.access.settings()? };
+        if settings.url.as_deref().and_then(|url| Url::parse(url).ok()).is_some_and(|url| !url.is_tls() && !url.is_loopback()) {
+            eprintln!("warning: without https, replicas can be read on the network, and encrypted objects are not replicated");
+        }
+        if settings.credentials.as_ref().is_some_and(|credentials| credentials.session_token.is_some()) {
+            eprintln!(
+                "warning: these credentials are temporary. Nothing is sent after they expire, until `keepstone remote set` renews them"
+            );
+        }
+        Ok(settings)
+    }
+}
+
+fn describe(kind: RemoteKind) -> &'static str {
+    match kind {
+        RemoteKind::Keepstone => "a Keepstone bucket",
+        RemoteKind::Plain => "a plain S3 bucket",
+        RemoteKind::Unversioned => "a bucket without versioning",
+    }
+}

@@ -1,0 +1,234 @@
+//! `keepstone replication`: accept replicas, and watch, pause, verify and resync the links of buckets.
+
+use crate::cli::store_flags::StoreFlags;
+use crate::cli::{Failure, duration, soon};
+use clap::{Args, Subcommand};
+use node::operator::{FailedVersion, Operator};
+use node::overview::{lasting, size};
+use node::plural::count;
+use node::replication::{Difference, LinkSummary, ReplicationLink, VerifyOptions, VerifyTotals};
+use runtime::time::{Instant, now, since};
+use serde::Serialize;
+use serde_json::json;
+use std::time::Duration;
+
+const PROGRESS_EVERY: Duration = Duration::from_secs(5);
+
+#[derive(Subcommand)]
+pub enum ReplicationCommand {
+    /// Let another Keepstone write replicas into a bucket of this cluster. The key can then choose the ids and dates of its versions
+    Accept(SenderFlags),
+    /// Accept no more replicas from a key. Those that it wrote stay
+    Revoke(SenderFlags),
+    /// Show how far each link is, and which keys may write replicas. Exits with 0 only if no link needs attention
+    Status {
+        #[command(flatten)]
+        store: StoreFlags,
+        /// Only this bucket
+        bucket: Option<String>,
+        /// Print JSON
+        #[arg(long)]
+        json: bool,
+    },
+    /// List the versions that could not be sent, and why
+    Failed(LinkFlags),
+    /// Stop sending. Writes are still queued
+    Pause(LinkFlags),
+    /// Send again, and retry the failed versions now
+    Resume(LinkFlags),
+    /// Compare a bucket with its remotes, and list what they lack. Exits with 0 only if nothing differs
+    Verify(CompareFlags),
+    /// Compare as `verify` does, and queue what differs. On a plain remote this replaces what clients wrote there
+    Resync(CompareFlags),
+    /// Wait until all that was written before now is replicated. Exits with 0 only if it is
+    Wait {
+        #[command(flatten)]
+        links: LinkFlags,
+        /// Give up after this time, such as 10m
+        #[arg(long, value_name = "TIME", value_parser = duration::parse)]
+        timeout: Option<Duration>,
+    },
+}
+
+#[derive(Args)]
+pub struct SenderFlags {
+    #[command(flatten)]
+    store: StoreFlags,
+    /// A bucket of this cluster, with versioning enabled
+    bucket: String,
+    /// The access key that the other cluster signs with, or the name of its identity
+    #[arg(long, value_name = "KEY")]
+    identity: String,
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+}
+
+#[derive(Args)]
+pub struct LinkFlags {
+    #[command(flatten)]
+    store: StoreFlags,
+    /// A bucket with replication rules
+    bucket: String,
+    /// Only the link to this remote
+    #[arg(long, value_name = "NAME")]
+    remote: Option<String>,
+    /// Print each line as a JSON object
+    #[arg(long)]
+    json: bool,
+}
+
+#[derive(Args)]
+pub struct CompareFlags {
+    #[command(flatten)]
+    links: LinkFlags,
+    /// Also read every version on both sides
+    #[arg(long)]
+    bytes: bool,
+    /// Include the versions that came by replication, as needed to fill a lost or restored source
+    #[arg(long)]
+    replicas: bool,
+}
+
+pub async fn run(command: ReplicationCommand) -> Result<(), Failure> {
+    match command {
+        ReplicationCommand::Accept(flags) => flags.set_accepted(true).await,
+        ReplicationCommand::Revoke(flags) => flags.set_accepted(false).await,
+        ReplicationCommand::Status { store, bucket, json } => status(&store.connect()?, bucket.as_deref(), json).await,
+        ReplicationCommand::Failed(flags) => flags.for_each(async |operator, link| flags.list_failed(operator, link).await).await,
+        ReplicationCommand::Pause(flags) => flags.for_each(async |operator, link| flags.set_paused(operator, link, true).await).await,
+        ReplicationCommand::Resume(flags) => flags.for_each(async |operator, link| flags.set_paused(operator, link, false).await).await,
+        ReplicationCommand::Verify(flags) => flags.links.for_each(async |operator, link| flags.compare(operator, link, false).await).await,
+        ReplicationCommand::Resync(flags) => flags.links.for_each(async |operator, link| flags.compare(operator, link, true).await).await,
+        ReplicationCommand::Wait { links, timeout } => {
+            let deadline = timeout.map(|timeout| now() + timeout);
+            links.for_each(async |operator, link| links.wait(operator, link, deadline).await).await
+        }
+    }
+}
+
+async fn status(operator: &Operator, bucket: Option<&str>, json: bool) -> Result<(), Failure> {
+    let mut accepted = operator.accepted_keys(soon()).await?;
+    accepted.retain(|(name, _)| bucket.is_none_or(|bucket| bucket == name));
+    let links = operator.link_summaries(&operator.replication_links(bucket, soon()).await?, soon()).await?;
+    let troubles: Vec<String> = links.iter().flat_map(LinkSummary::troubles).collect();
+    if json {
+        let accepted: Vec<_> = accepted.iter().map(|(bucket, key)| json!({ "bucket": bucket, "access_key": key })).collect();
+        println!("{}", json!({ "links": links, "accepted": accepted, "troubles": troubles }));
+    } else {
+        links.iter().for_each(|link| println!("{}", describe(link)));
+        if links.is_empty() {
+            println!("{} has no replication rules", bucket.unwrap_or("this cluster"));
+        }
+        accepted.iter().for_each(|(bucket, key)| println!("{bucket} accepts replicas from {key}"));
+        troubles.iter().for_each(|trouble| println!("- {trouble}"));
+    }
+    if troubles.is_empty() { Ok(()) } else { Err("replication needs attention".into()) }
+}
+
+fn describe(link: &LinkSummary) -> String {
+    let paused = if link.paused { "paused, " } else { "" };
+    let sent = format!("{} ({}) sent", count(link.sent_versions, "version"), size(link.sent_bytes));
+    let verified =
+        link.differing_keys.and(link.unverified_s).map(|age_s| format!("; verified {} ago", lasting(Duration::from_secs(age_s))));
+    let problem = link.problem.as_ref().map(|problem| format!("; retrying: {problem}")).unwrap_or_default();
+    format!("{} to {}: {paused}{}; {sent}{}{problem}", link.bucket, link.remote, link.progress(), verified.unwrap_or_default())
+}
+
+impl SenderFlags {
+    async fn set_accepted(&self, is_accepted: bool) -> Result<(), Failure> {
+        let (operator, bucket, given) = (self.store.connect()?, &self.bucket, &self.identity);
+        let identities = operator.placement().identities(soon()).await?;
+        let named: Vec<_> = identities.iter().filter(|identity| !given.is_empty() && identity.name == *given).collect();
+        // The text is not quoted: it may be the secret key, given by mistake.
+        let key = match named[..] {
+            _ if identities.iter().any(|identity| identity.access_key == *given) || self.store.is_own_key(given)? => given,
+            [only] => &only.access_key,
+            [] if !is_accepted => given,
+            [] => return Err("no identity has this access key or name: see `keepstone identity list`".into()),
+            _ => return Err("several identities have this name: give the access key from `keepstone identity list`".into()),
+        };
+        if is_accepted {
+            operator.accept_replicas(bucket, key, soon()).await?;
+        } else if !operator.revoke_replicas(bucket, key, soon()).await? {
+            return Err(format!("{bucket} did not accept this key: see `keepstone replication status {bucket}`").into());
+        }
+        match self.json {
+            true => println!("{}", json!({ "bucket": bucket, "access_key": key, "accepted": is_accepted })),
+            false => println!("{bucket} {} replicas from {key}", if is_accepted { "accepts" } else { "no longer accepts" }),
+        }
+        Ok(())
+    }
+}
+
+impl LinkFlags {
+    /// One link that fails does not keep `work` from the others.
+    async fn for_each(&self, work: impl AsyncFn(&Operator, &ReplicationLink) -> Result<(), Failure>) -> Result<(), Failure> {
+        let (operator, mut failures) = (self.store.connect()?, Vec::new());
+        let mut links = operator.replication_links(Some(&self.bucket), soon()).await?;
+        links.retain(|link| self.remote.as_deref().is_none_or(|name| name == link.remote_name()));
+        if links.is_empty() {
+            let remote = self.remote.as_ref().map(|name| format!(" for the remote {name:?}")).unwrap_or_default();
+            return Err(format!("{} has no replication rule{remote}: set one with PutBucketReplication", self.bucket).into());
+        }
+        for link in &links {
+            failures.extend(work(&operator, link).await.err().map(|failure| failure.to_string()));
+        }
+        if failures.is_empty() { Ok(()) } else { Err(failures.join("\n").into()) }
+    }
+
+    fn print(&self, link: &ReplicationLink, fields: impl Serialize, text: &str) {
+        let mut object = json!(fields);
+        (object["bucket"], object["remote"]) = (json!(link.bucket.name), json!(link.remote_name()));
+        println!("{}", if self.json { object.to_string() } else { format!("{link}: {text}") });
+    }
+
+    async fn list_failed(&self, operator: &Operator, link: &ReplicationLink) -> Result<(), Failure> {
+        let print = |it: FailedVersion| self.print(link, &it, &format!("{:?} version {}: {}", it.key, it.version_id, it.reason));
+        Ok(operator.failed_versions(link, print).await?)
+    }
+
+    async fn set_paused(&self, operator: &Operator, link: &ReplicationLink, is_paused: bool) -> Result<(), Failure> {
+        operator.set_link_paused(link, is_paused, soon()).await?;
+        self.print(link, json!({ "paused": is_paused }), if is_paused { "paused" } else { "resumed" });
+        Ok(())
+    }
+
+    async fn wait(&self, operator: &Operator, link: &ReplicationLink, deadline: Option<Instant>) -> Result<(), Failure> {
+        let mut shown = now();
+        let show = |summary: &LinkSummary| {
+            if since(shown) >= PROGRESS_EVERY {
+                shown = now();
+                eprintln!("{}", describe(summary));
+            }
+        };
+        operator.wait_for_link(link, deadline, show).await?;
+        self.print(link, json!({ "completed": true }), "all that was queued is replicated");
+        Ok(())
+    }
+}
+
+impl CompareFlags {
+    async fn compare(&self, operator: &Operator, link: &ReplicationLink, resync: bool) -> Result<(), Failure> {
+        let print = |found: Difference| {
+            let (kind, age) = (json!(found.kind), if found.current { "current" } else { "older" });
+            let reason = found.reason.as_ref().map(|reason| format!(": {reason}")).unwrap_or_default();
+            let text = format!("{} {:?}, {age} version {}{reason}", kind.as_str().unwrap_or_default(), found.key, found.version_id);
+            self.links.print(link, &found, &text);
+        };
+        let totals = operator.verify_link(link, VerifyOptions { bytes: self.bytes, replicas: self.replicas, resync }, print).await?;
+        let VerifyTotals { same, different, pending, excluded, queued, keys_only_at_remote, .. } = totals;
+        let mut text = format!("{} the same, {different} different, {pending} pending, {excluded} not to be sent", count(same, "version"));
+        text += &format!("; {} only at the remote", count(keys_only_at_remote, "key"));
+        text.extend(resync.then(|| format!("; {queued} queued")));
+        self.links.print(link, json!({ "totals": totals }), &text);
+        let advice = match resync {
+            true => "cannot be queued. Replicas need --replicas. To make a version current on both sides, copy it onto its key",
+            false => "found. If this cluster is right, run `keepstone replication resync` with the same arguments",
+        };
+        match different.saturating_sub(queued) {
+            0 => Ok(()),
+            left => Err(format!("{link}: {} {advice}", count(left, "difference")).into()),
+        }
+    }
+}

@@ -1,0 +1,164 @@
+//! The operator's commands for replication links, and for the keys that a bucket accepts replicas from. All are safe to repeat.
+
+use super::{Error, Operator};
+use crate::plural::count;
+use crate::replication::{Difference, LinkSummary, ReplicationLink, VerifyOptions, VerifyTotals};
+use futures::future::try_join_all;
+use gateway::replication::SettingError;
+use metadata::Walks;
+use metadata::replication::LinkStatus;
+use placement::replication::SenderKind;
+use protocol::{RankedId, VersionId};
+use runtime::time::{Instant, now, sleep};
+use serde::Serialize;
+use std::time::Duration;
+
+/// The longest wait for one answer within a longer command.
+const STEP_WAIT: Duration = Duration::from_secs(10);
+const POLL_PAUSE: Duration = Duration::from_millis(250);
+
+/// A version that could not be sent. The names of its fields are those of `--json`.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+pub struct FailedVersion {
+    pub key: String,
+    pub version_id: String,
+    /// Of the last try, since 1970.
+    pub failed_ms: u64,
+    pub reason: String,
+}
+
+impl Operator {
+    /// Lets `access_key` write replicas into `bucket`, as far as its policies allow. Refused unless versioning is enabled. The key need
+    /// not be an identity: it may be a node's own.
+    pub async fn accept_replicas(&self, bucket: &str, access_key: &str, deadline: Instant) -> Result<(), Error> {
+        let metadata = metadata::Client::new(self.groups.clone(), self.placement.open_writer(deadline).await?);
+        gateway::replication::accept(&self.placement, &metadata, bucket, access_key, SenderKind::Replication).await.map_err(of_setting)
+    }
+
+    /// Undoes [`Operator::accept_replicas`], and returns whether the key was accepted. Its replicas stay.
+    pub async fn revoke_replicas(&self, bucket: &str, access_key: &str, deadline: Instant) -> Result<bool, Error> {
+        let metadata = metadata::Client::new(self.groups.clone(), self.placement.open_writer(deadline).await?);
+        gateway::replication::withdraw(&self.placement, &metadata, bucket, access_key).await.map_err(of_setting)
+    }
+
+    /// Each bucket that accepts replicas, with each access key that may write them.
+    pub async fn accepted_keys(&self, deadline: Instant) -> Result<Vec<(String, String)>, placement::Error> {
+        let mut accepted = Vec::new();
+        for (bucket, replication) in self.placement.replicated_buckets(deadline).await? {
+            let senders = replication.senders.into_iter().filter(|sender| sender.kind == SenderKind::Replication);
+            accepted.extend(senders.map(|sender| (bucket.name.clone(), sender.access_key)));
+        }
+        Ok(accepted)
+    }
+
+    /// The links of one bucket, or of all. Fails if there is no such bucket.
+    pub async fn replication_links(&self, bucket: Option<&str>, deadline: Instant) -> Result<Vec<ReplicationLink>, placement::Error> {
+        let Some(bucket) = bucket else { return ReplicationLink::fetch_all(&self.placement, deadline).await };
+        let view = self.placement.bucket_view_now(bucket, deadline).await?;
+        let remotes = view.access.replication.iter().flat_map(|replication| replication.remotes.clone());
+        Ok(remotes.map(|remote| ReplicationLink { bucket: (*view.bucket).clone(), remote }).collect())
+    }
+
+    /// The progress of each link. A silent partition is no error: see [`LinkSummary::all_counted`].
+    pub async fn link_summaries(&self, links: &[ReplicationLink], deadline: Instant) -> Result<Vec<LinkSummary>, placement::Error> {
+        LinkSummary::fetch(&self.placement, &Walks::new(self.groups.clone()), links, deadline).await
+    }
+
+    /// Calls `found` for each version that could not be sent.
+    pub async fn failed_versions(&self, link: &ReplicationLink, mut found: impl FnMut(FailedVersion) + Send) -> Result<(), Error> {
+        let walks = Walks::new(self.groups.clone());
+        for (partition, part) in link.bucket.partitions.iter().zip(self.link_parts(link).await?) {
+            let mut after = 0;
+            // A task that fails again goes to the end of the queue, which must not make this endless.
+            while after < part.sequence {
+                let page =
+                    walks.failed_tasks(*partition, &part, after, now() + STEP_WAIT).await.map_err(|error| unreported(link, error))?;
+                after = page.last().map_or(u64::MAX, |last| last.sequence);
+                for task in page {
+                    let version_id = match task.version {
+                        VersionId::Ranked(id) => id.to_string(),
+                        VersionId::Numbered(revision) => RankedId::of_revision(link.bucket.id, revision).to_string(),
+                        VersionId::Null | VersionId::Alias(_) => "null".to_owned(),
+                    };
+                    found(FailedVersion { key: task.key, version_id, failed_ms: task.failed_ms, reason: task.reason });
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// A paused link still queues every write. Resuming also ends a back-off, and retries the failed versions.
+    pub async fn set_link_paused(&self, link: &ReplicationLink, is_paused: bool, deadline: Instant) -> Result<(), Error> {
+        let set = Walks::new(self.groups.clone()).set_link_paused(&link.partitions(), &link.remote, is_paused, deadline).await;
+        set.map_err(|error| Error::Incomplete(format!("{link}: not all partitions have the change ({error}): repeat the command")))
+    }
+
+    /// Compares the bucket with its remote, and calls `found` for each difference. [`Error::Incomplete`] if one side stops answering.
+    pub async fn verify_link(
+        &self,
+        link: &ReplicationLink,
+        options: VerifyOptions,
+        mut found: impl FnMut(Difference) + Send,
+    ) -> Result<VerifyTotals, Error> {
+        self.check_store_secret(now() + STEP_WAIT).await?;
+        let verified = Box::pin(self.view.link_verifier(&self.secret_keys).verify(link, options, &mut found)).await;
+        verified.map_err(|error| Error::Incomplete(format!("{link}: the comparison did not reach the end: {error}")))
+    }
+
+    /// Returns once the remote has acknowledged all that was queued before the call, and the backfill. Calls `waiting` four times a second.
+    /// [`Error::Incomplete`] if a version has failed, if the link is paused with work left, or soon after `deadline`.
+    pub async fn wait_for_link(
+        &self,
+        link: &ReplicationLink,
+        deadline: Option<Instant>,
+        mut waiting: impl FnMut(&LinkSummary) + Send,
+    ) -> Result<(), Error> {
+        let (first, name) = (self.link_parts(link).await?, &link.bucket.name);
+        let incomplete = |why: String| Err(Error::Incomplete(format!("{link} is not complete: {why}")));
+        let is_busy = |(part, earlier): &(&LinkStatus, &LinkStatus)| {
+            !part.has_caught_up_with(earlier) || part.first_failed.is_some_and(|(position, _)| position <= part.retry_through)
+        };
+        loop {
+            let parts = match self.link_parts(link).await {
+                Err(Error::Incomplete(_)) => Vec::new(),
+                parts => parts?,
+            };
+            let summary = LinkSummary::of(link, &parts, None);
+            let busy: Vec<_> = parts.iter().zip(&first).filter(is_busy).collect();
+            if busy.iter().any(|(part, earlier)| part.id != earlier.id) {
+                return incomplete("its rules were removed meanwhile, and its queue with them".into());
+            } else if busy.iter().any(|(part, _)| part.paused.is_some()) {
+                return incomplete(format!("it is paused: run `keepstone replication resume {name}`"));
+            } else if summary.all_counted && busy.is_empty() {
+                return match summary.failed_versions {
+                    0 => Ok(()),
+                    failed => incomplete(format!("{} failed: see `keepstone replication failed {name}`", count(failed, "version"))),
+                };
+            } else if deadline.is_some_and(|deadline| now() >= deadline) {
+                return incomplete(summary.problem.iter().fold(summary.progress(), |text, problem| format!("{text}; {problem}")));
+            }
+            waiting(&summary);
+            sleep(POLL_PAUSE).await;
+        }
+    }
+
+    /// The link in each of its partitions, in their order. [`Error::Incomplete`] if one is silent.
+    async fn link_parts(&self, link: &ReplicationLink) -> Result<Vec<LinkStatus>, Error> {
+        let (walks, partitions) = (Walks::new(self.groups.clone()), link.bucket.partitions.clone());
+        let asked = partitions.into_iter().map(|partition| walks.links(partition, Some(link.bucket.id), now() + STEP_WAIT));
+        let answers = try_join_all(asked).await.map_err(|error| unreported(link, error))?;
+        let parts: Option<_> = answers.into_iter().map(|links| links.into_iter().find(|part| part.remote == link.remote)).collect();
+        parts.ok_or_else(|| Error::NotFound(format!("{link}: the bucket's rules are changing: repeat the command")))
+    }
+}
+
+fn unreported(link: &ReplicationLink, error: metadata::Error) -> Error {
+    Error::Incomplete(format!("{link}: a partition does not answer ({error}): see `keepstone status`"))
+}
+
+fn of_setting(error: SettingError) -> Error {
+    match error {
+        SettingError::Root(error) => error.into(),
+        other => Error::Incomplete(other.to_string()),
+    }
+}

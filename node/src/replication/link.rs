@@ -1,0 +1,66 @@
+//! A link as the root group knows it, and the row that keeps the result of its last verification.
+
+use metadata::BucketRef;
+use placement::Bucket;
+use runtime::time::Instant;
+use serde::{Deserialize, Serialize};
+
+/// A bucket with one remote that its rules name.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct ReplicationLink {
+    pub bucket: Bucket,
+    /// The remote's row in the directory: `ACCOUNT/NAME`.
+    pub remote: String,
+}
+
+/// A row of the directory, named by [`ReplicationLink::row_name`]. The order of fields is a disk format.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) struct LastVerification {
+    /// When the last complete one ended, or else when the first began, in milliseconds since 1970.
+    pub time_ms: u64,
+    /// Keys that the remote should serve as this cluster does, and does not. `None` until one is complete.
+    pub differing_keys: Option<u64>,
+}
+
+impl placement::Row for LastVerification {
+    const TABLE: &'static str = "link-verification";
+    const ROWS_MAX: usize = 10_000;
+}
+
+impl ReplicationLink {
+    /// The links of all buckets, by the bucket's name.
+    pub(crate) async fn fetch_all(placement: &placement::Client, deadline: Instant) -> Result<Vec<ReplicationLink>, placement::Error> {
+        let mut links = Vec::new();
+        for (bucket, replication) in placement.replicated_buckets(deadline).await? {
+            links.extend(replication.remotes.into_iter().map(|remote| ReplicationLink { bucket: bucket.clone(), remote }));
+        }
+        Ok(links)
+    }
+
+    /// The remote's name, as rules and commands give it.
+    pub fn remote_name(&self) -> &str {
+        self.remote.split_once('/').map_or(&self.remote, |(_, name)| name)
+    }
+
+    pub(crate) fn partitions(&self) -> BucketRef {
+        BucketRef { id: self.bucket.id, partitions: self.bucket.partitions.clone() }
+    }
+
+    pub(crate) fn row_name(&self) -> String {
+        format!("{}:{}", self.bucket.id.0, self.remote_name())
+    }
+}
+
+impl std::fmt::Display for ReplicationLink {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(formatter, "{} to {}", self.bucket.name, self.remote_name())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn the_stored_bytes_do_not_change() {
+        assert_eq!(protocol::wire::encode(&super::LastVerification { time_ms: 5, differing_keys: Some(7) }), [1, 5, 1, 7]);
+    }
+}
