@@ -14,7 +14,7 @@ use crate::workspace;
 /// What a server may have resident, whatever is asked of it.
 const RESIDENT_BYTES_MAX: u64 = 400 << 20;
 /// The first is no client, but the lines that `keepstone up` prints for two of them.
-const CLIENTS: [&str; 21] = [
+const CLIENTS: [&str; 22] = [
     "snippets",
     "awscli",
     "boto3",
@@ -32,6 +32,7 @@ const CLIENTS: [&str; 21] = [
     "aws-js",
     "chromium",
     "mc",
+    "minio-server",
     "s3fs-fuse",
     "opentofu",
     "nginx",
@@ -185,6 +186,7 @@ fn install(client: &str, folder: &Path) -> Result<PathBuf, String> {
         "rclone" | "restic" => debian(client).map(drop)?,
         "s3fs-fuse" => debian("s3fs").map(drop)?,
         "mc" => conda_environment(&conda_folder(folder, client), &["minio-client"])?,
+        "minio-server" => conda_environment(&conda_folder(folder, client), &["minio-server"])?,
         "opentofu" => conda_environment(&conda_folder(folder, client), &["opentofu", "terraform-provider-aws>=6.23"])?,
         "chromium" | "nginx" => debian("openssl").and_then(|_| debian(client)).map(drop)?,
         "website" => ["openssl", "chromium", "nginx"].into_iter().try_for_each(|program| debian(program).map(drop))?,

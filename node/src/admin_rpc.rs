@@ -22,6 +22,17 @@ pub(crate) enum AdminQuestion {
     Trace { cursor: Option<u64>, filter: TraceFilter },
     /// Writes a line of the audit log. The answer is null.
     Audit { author: String, change: String, outcome: String },
+    /// The answer is an [`S3Port`], or null while the node does not serve S3.
+    S3Port,
+}
+
+/// How a command on a node's machine reaches its gateway.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct S3Port {
+    pub address: std::net::SocketAddr,
+    pub region: String,
+    /// PEM, if the port has TLS.
+    pub certificate: Option<String>,
 }
 
 impl AdminQuestion {

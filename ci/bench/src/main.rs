@@ -6,6 +6,7 @@
 #![expect(clippy::disallowed_methods, clippy::disallowed_types, reason = "starts processes and measures the bare machine")]
 
 mod cells;
+mod copies;
 mod limits;
 mod report;
 mod rounds;
@@ -34,6 +35,8 @@ Usage: cargo ci bench [OPTIONS]
   --rounds N        how often each cell of `requests` is measured; the median counts (default 3)
   --seconds N       longest time of a cell (default 8)
   --list-keys N     keys in the listing (default 100000)
+  --pending N       most pending versions of `backlog` (default 50000)
+  --import-keys N   small objects of `import` (default 5000); its large ones have an eighth of --bytes-max
   --bytes-max SIZE  most bytes that a cell writes, in MiB (default 2048)
   --no-garage       leave Garage out even if it is installed
   --no-seaweedfs    the same for SeaweedFS
@@ -41,6 +44,8 @@ Usage: cargo ci bench [OPTIONS]
                     rebuild: a lost drive; balance: added drives fill, beside PUT and GET; deletes: until space is given back;
                     reencode: a change of the scheme;
                     fairness: a quiet account beside a flooding one; usage: `keepstone usage` of 10,000 buckets;
+                    paused: PUT under a paused replication link; lag: of replication; backlog: memory of pending versions;
+                    import: from MinIO, beside `rclone copy`;
                     select: queries over 1 GiB of CSV, beside MinIO if it is installed. Can be repeated (default: all)
   --data DIR        where the servers keep their data (default: below the output folder)
 ";
@@ -50,6 +55,7 @@ struct Options {
     out: PathBuf,
     data: Option<PathBuf>,
     plan: Plan,
+    sizes: copies::CopySizes,
     garage: bool,
     seaweedfs: bool,
     /// Whether this process has a network namespace of its own.
@@ -97,6 +103,7 @@ fn parse(arguments: Vec<String>) -> Result<Option<Options>, String> {
         out: PathBuf::from("target/bench"),
         data: None,
         plan: Plan { cell: Duration::from_secs(8), list_keys: 100_000, bytes_max: 2 << 30, rounds: 3, quick: false, series: Vec::new() },
+        sizes: copies::CopySizes::default(),
         garage: true,
         seaweedfs: true,
         is_isolated: false,
@@ -118,11 +125,14 @@ fn parse(arguments: Vec<String>) -> Result<Option<Options>, String> {
             }
             "--seconds" => options.plan.cell = Duration::from_secs(number(value()?)?.max(1)),
             "--list-keys" => options.plan.list_keys = number(value()?)?,
+            "--pending" => options.sizes.pending = Some(number(value()?)?.max(1000)),
+            "--import-keys" => options.sizes.import_keys = Some(number(value()?)?.max(100)),
             "--bytes-max" => options.plan.bytes_max = number(value()?)? << 20,
             "--only" => {
                 let name = value()?;
                 if name != REQUESTS
                     && name != select::NAME
+                    && !copies::NAMES.contains(&name.as_str())
                     && !tenants::NAMES.contains(&name.as_str())
                     && !upkeep::NAMES.contains(&name.as_str())
                 {
@@ -154,7 +164,7 @@ fn parse(arguments: Vec<String>) -> Result<Option<Options>, String> {
 
 async fn run(options: Options) -> Result<(), String> {
     let contenders = if options.wants(REQUESTS) { contenders(&options) } else { Vec::new() };
-    let minio = options.wants(select::NAME).then(|| select::find_minio(options.is_isolated)).flatten();
+    let minio = (options.wants(select::NAME) || options.wants(copies::IMPORT)).then(|| select::find_minio(options.is_isolated)).flatten();
     // A folder of our own, because it is removed at the end.
     let data = options.data.as_ref().unwrap_or(&options.out).join("keepstone-bench-data");
     let fail = |error: std::io::Error| format!("{}: {error}", data.display());
@@ -169,6 +179,10 @@ async fn run(options: Options) -> Result<(), String> {
     let mut upkeep = Vec::new();
     for name in upkeep::NAMES.into_iter().filter(|name| options.wants(name)) {
         upkeep.extend(upkeep::run(name, &options.keepstone, &data.join(name), &options.plan, &limits).await?);
+        let _ = std::fs::remove_dir_all(data.join(name));
+    }
+    for name in copies::NAMES.into_iter().filter(|name| options.wants(name)) {
+        upkeep.extend(copies::run(name, &options.keepstone, minio.as_deref(), &data.join(name), &options.plan, &options.sizes).await?);
         let _ = std::fs::remove_dir_all(data.join(name));
     }
     if options.wants(select::NAME) {

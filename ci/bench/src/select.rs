@@ -92,7 +92,8 @@ fn table(bytes: usize) -> std::io::Result<(Source, [Vec<u8>; 2])> {
     Ok((text.into(), [filtered, format!("{count},{sum}\n").into()]))
 }
 
-async fn start_minio(binary: &Path, folder: &Path) -> Result<Server, String> {
+/// Start the MinIO that [`find_minio`] found.
+pub async fn start_minio(binary: &Path, folder: &Path) -> Result<Server, String> {
     // Ports need not be drawn in a namespace of our own.
     let (data, endpoint) = (folder.join("data"), SocketAddr::from(([127, 0, 0, 1], 9100)));
     servers::make_empty(&data)?;

@@ -104,24 +104,27 @@ async fn usage(binary: &Path, folder: &Path, plan: &Plan) -> Result<Upkeep, Stri
     Ok(Upkeep::new(format!("usage of {buckets} buckets"), vec![("ms", percentile_ms(&mut times, 50))]))
 }
 
-fn put(bucket: &str, index: u64, size: u64) -> Request {
+/// Of a new key.
+pub fn put(bucket: &str, index: u64, size: u64) -> Request {
     // A replacement would add garbage collection to the load.
     let key = format!("{}-{index}", runtime::time::wall_ms());
     Request::object("PUT", bucket, &key).source(cells::content(&key, index, size)).payload(Payload::Unsigned)
 }
 
-fn command(binary: &Path, folder: &Path, line: &str) -> Command {
+/// A command for the `keepstone up` in `folder`.
+pub fn command(binary: &Path, folder: &Path, line: &str) -> Command {
     let mut command = Command::new(binary);
     command.args(line.split(' ')).arg("--data").arg(folder.join("data"));
     command
 }
 
-fn printed(mut command: Command) -> Result<Vec<u8>, String> {
+/// The output of a command that must succeed.
+pub fn printed(mut command: Command) -> Result<Vec<u8>, String> {
     let output = command.output().map_err(|error| format!("cannot start {command:?}: {error}"))?;
     if output.status.success() { Ok(output.stdout) } else { Err(format!("{command:?}: {}", String::from_utf8_lossy(&output.stderr))) }
 }
 
-fn percentile_ms(times: &mut [Duration], percent: usize) -> f64 {
+pub fn percentile_ms(times: &mut [Duration], percent: usize) -> f64 {
     times.sort();
     times[times.len() * percent / 100].as_secs_f64() * 1000.0
 }

@@ -339,6 +339,7 @@ fn changed(rows: &RowsMut<'_>, command: &[u8]) -> Option<Change> {
         | Command::RotateIdentity { access_key, .. }
         | Command::SetIdentityEnabled { access_key, .. }
         | Command::IssueKey { access_key, .. }
+        | Command::ImportKey { access_key, .. }
         | Command::RemoveIdentity { access_key } => {
             let identity = identities::find(rows, &access_key);
             Some(Change::Identity { access_key, identity })

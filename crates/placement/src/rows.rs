@@ -131,7 +131,7 @@ pub struct Identity {
     pub access_key: String,
     /// What people call it; nothing depends on it.
     pub name: String,
-    /// Rises by one whenever its secret key is exchanged for another.
+    /// Rises by one whenever its secret key is exchanged for another. It begins at 1, or at 0 if the key was imported.
     pub generation: u64,
     /// Random, another one in each generation.
     pub salt: [u8; SALT_BYTES],

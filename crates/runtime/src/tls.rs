@@ -27,12 +27,20 @@ impl Pem {
 
 /// A certificate chain with the key that belongs to it. Clones are cheap.
 #[derive(Clone)]
-pub struct Certificate(Arc<side::tls::Certificate>);
+pub struct Certificate(Arc<side::tls::Certificate>, Arc<str>);
 
 impl Certificate {
     /// Fails if chain or key cannot be read, or do not belong together. An expired certificate is no error here.
     pub fn parse(pem: &Pem) -> io::Result<Certificate> {
-        side::tls::Certificate::parse(&pem.chain, &pem.key).map(|parsed| Certificate(Arc::new(parsed)))
+        // The file of a chain may hold the key too.
+        let from_leaf = &pem.chain[pem.chain.find("-----BEGIN CERTIFICATE-----").unwrap_or(0)..];
+        let leaf = from_leaf.split_inclusive("-----END CERTIFICATE-----").next().unwrap_or_default();
+        side::tls::Certificate::parse(&pem.chain, &pem.key).map(|parsed| Certificate(Arc::new(parsed), leaf.into()))
+    }
+
+    /// The server's own certificate as PEM text, for a client to pin.
+    pub fn leaf(&self) -> &str {
+        &self.1
     }
 
     /// When the server's own certificate is valid, in milliseconds since 1970.

@@ -25,7 +25,7 @@ mod state;
 pub use openapi::document as openapi;
 pub use settings::Settings;
 
-use crate::admin_rpc::{AdminQuestion, SERVICE};
+use crate::admin_rpc::{AdminQuestion, S3Port, SERVICE};
 use crate::operator::Operator;
 use crate::secrets::Secrets;
 use crate::serving::Readiness;
@@ -86,6 +86,10 @@ pub(crate) async fn start(
 fn answer(state: &State, question: &[u8]) -> serde_json::Result<Vec<u8>> {
     match serde_json::from_slice(question)? {
         AdminQuestion::Console { scope, author } => serde_json::to_vec(&session::link(state, scope, &author)),
+        AdminQuestion::S3Port => serde_json::to_vec(&state.endpoint().map(|served| {
+            let certificate = served.tls.map(|acceptor| acceptor.certificate().leaf().to_owned());
+            S3Port { address: served.address, region: served.region, certificate }
+        })),
         AdminQuestion::Traffic => serde_json::to_vec(&*state.traffic()),
         AdminQuestion::Trace { cursor, filter } => {
             serde_json::to_vec(&state.endpoint().map(|served| served.figures.trace().read(cursor, &filter)).unwrap_or_default())

@@ -51,6 +51,12 @@ pub fn read_secret_toml<T: serde::de::DeserializeOwned>(path: &Path) -> Result<T
     syntax::parse_secret(&read(path)?).map_err(|reason| unusable(path, reason))
 }
 
+/// The text of a file that holds secrets.
+pub fn read_secret_text(path: &Path) -> Result<String, Error> {
+    check_private(path)?;
+    read(path)
+}
+
 /// The keys in a credentials file, and the reason if S3 cannot be served with them.
 pub fn read_credentials(path: &Path) -> Result<(Credentials, Option<Error>), Error> {
     check_private(path)?;

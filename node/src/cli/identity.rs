@@ -1,11 +1,14 @@
 //! `keepstone identity`: S3 identities in addition to the one in each node's credentials file.
 
+mod key_file;
+
 use crate::cli::store_flags::StoreFlags;
-use crate::cli::{ANSWER_WAIT, FIND_WAIT, Failure, IN_FORCE_S, soon, user};
+use crate::cli::{ANSWER_WAIT, FIND_WAIT, Failure, IN_FORCE_S, files, soon, user};
 use clap::{Args, Subcommand};
 use node::operator::{self, IssuedKeys, Operator, RequestedOwner};
 use placement::Error;
 use runtime::time::now;
+use std::path::{Path, PathBuf};
 
 #[derive(Subcommand)]
 pub enum Identity {
@@ -19,6 +22,18 @@ pub enum Identity {
         /// A label for the identity, at most 64 bytes
         #[arg(long, value_name = "NAME", default_value = "")]
         name: String,
+        #[command(flatten)]
+        owner: OwnerFlags,
+    },
+    /// Create identities with the keys that they have in another store. Exits with 0 only if all of them exist afterwards
+    ///
+    /// The secret keys are stored encrypted under the store secret. State the rights of each key, in the file or by flags
+    Import {
+        #[command(flatten)]
+        store: StoreFlags,
+        /// A private file: CSV with the columns access_key, secret_key and optionally account, user, policy, name and status; or the
+        /// same fields as JSON, TOML or an AWS credentials file
+        file: PathBuf,
         #[command(flatten)]
         owner: OwnerFlags,
     },
@@ -108,6 +123,7 @@ impl From<OwnerFlags> for RequestedOwner {
 pub async fn run(command: Identity) -> Result<(), Failure> {
     match command {
         Identity::Create { store, name, owner } => create(&store.connect()?, &name, owner).await?,
+        Identity::Import { store, file, owner } => import(&store, &file, &owner.into()).await?,
         Identity::Restrict { store, access_key, policy, user } => {
             let operator = connect_to_change(&store, &access_key)?;
             operator.restrict_identity(&access_key, user.as_deref(), &policy, soon()).await?;
@@ -168,6 +184,35 @@ async fn create(operator: &Operator, label: &str, owner: OwnerFlags) -> Result<(
         }
     }
     Ok(())
+}
+
+async fn import(store: &StoreFlags, file: &Path, default: &RequestedOwner) -> Result<(), Failure> {
+    let entries =
+        key_file::parse(&files::read_secret_text(file)?).map_err(|why| format!("{}: {why}. Nothing was imported", file.display()))?;
+    let (operator, own_key, mut left_out) = (store.connect()?, store.own_key()?.map(|(own, _)| own), 0);
+    for entry in &entries {
+        let why = match entry.keys(default) {
+            Err(why) => why.to_owned(),
+            Ok(keys) if own_key.as_ref() == Some(&keys.access_key) => "the node's credentials file has this access key".to_owned(),
+            Ok(keys) => match operator.import_identity(&keys, soon()).await {
+                Ok(is_new) => {
+                    let outcome = if is_new { "is imported" } else { "was imported before, and is unchanged" };
+                    println!("{} {outcome}{}", keys.access_key, if is_new && !keys.enabled { ", disabled" } else { "" });
+                    continue;
+                }
+                Err(operator::Error::Store(error @ (Error::Unknown(_) | Error::Unavailable(_) | Error::Busy))) => {
+                    return Err(format!("{error}. The import stopped at {}: run the command again", entry.place).into());
+                }
+                Err(error) => error.to_string(),
+            },
+        };
+        println!("{} is left out: {why}", entry.place);
+        left_out += 1;
+    }
+    match left_out {
+        0 => Ok(()),
+        _ => Err(format!("left out {left_out} of {} key pairs: correct them, and run the command again", entries.len()).into()),
+    }
 }
 
 async fn remove(operator: &Operator, access_key: &str) -> Result<(), Failure> {

@@ -1,7 +1,7 @@
 //! What operators ask single nodes: live requests, traffic, a link to the console, a line in the audit log. None of it needs a quorum.
 
 use super::Operator;
-use crate::admin_rpc::AdminQuestion;
+use crate::admin_rpc::{AdminQuestion, S3Port};
 use crate::overview::ClusterView;
 use crate::settings::Bootstrap;
 use futures::future::join_all;
@@ -46,6 +46,12 @@ impl Operator {
     /// A link that logs `author` in to the console of `node` for an hour; `None` if its admin port is off.
     pub async fn console_link(&self, node: NodeId, scope: AdminScope, author: &str, deadline: Instant) -> Result<Option<String>, String> {
         AdminQuestion::Console { scope, author: author.to_owned() }.ask(&self.view.rpc, node, deadline).await
+    }
+
+    /// Where `node` serves S3, or why that is not known.
+    pub(crate) async fn s3_port(&self, node: NodeId, deadline: Instant) -> Result<S3Port, String> {
+        let port: Option<S3Port> = AdminQuestion::S3Port.ask(&self.view.rpc, node, deadline).await?;
+        port.ok_or_else(|| format!("node {node} does not serve S3 yet"))
     }
 
     /// Has `node` write a line of the audit log. The error says why it gave no answer.

@@ -141,6 +141,7 @@ impl fmt::Display for IdentityList {
             let state = if *enabled { "enabled" } else { "disabled" };
             let created = if *created_ms == 0 { "at cluster startup".to_owned() } else { format_iso(*created_ms) };
             let rotated = match generation {
+                0 => ", imported".to_owned(),
                 1 => String::new(),
                 2 => ", rotated once".to_owned(),
                 more => format!(", rotated {} times", more - 1),

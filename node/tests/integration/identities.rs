@@ -42,7 +42,7 @@ async fn answers(client: &Client) -> Vec<String> {
 }
 
 /// Wait until every gateway answers everything with `expected`; how long it took.
-async fn until(clients: &[Client], credentials: &Credentials, expected: &str) -> Duration {
+pub async fn until(clients: &[Client], credentials: &Credentials, expected: &str) -> Duration {
     let began = Instant::now();
     for client in clients {
         let client = client.with_credentials(credentials.clone());
@@ -59,7 +59,7 @@ async fn until(clients: &[Client], credentials: &Credentials, expected: &str) ->
 }
 
 /// Files below `folder` in which `secret` stands.
-fn holding(folder: &Path, secret: &str) -> Vec<String> {
+pub fn holding(folder: &Path, secret: &str) -> Vec<String> {
     let mut found = Vec::new();
     for entry in std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap()) {
         let path = entry.path();

@@ -7,6 +7,7 @@
 //! - A disabled identity gets the same answer as an unknown one.
 //! - Every temporary access key has a secret key, issued or not. It is [`Identities::caller`] that demands its token.
 
+use super::imported_keys;
 use super::secret_keys::SecretKeys;
 use super::sessions::{self, SessionGrant, Sessions};
 use access::{AccountId, Caller, Principal};
@@ -99,6 +100,10 @@ impl Identities {
             return Ok(Some(Identity::new(access_key, &sessions.keys.secret_key(access_key))));
         }
         let row = placement.identity(access_key, now() + WAIT).await?.filter(|row| row.enabled);
+        if let Some(row) = row.as_ref().filter(|row| row.generation == placement::imported_keys::GENERATION) {
+            let secret_key = imported_keys::fetch(placement, secret_keys, row, now() + WAIT).await?;
+            return Ok(secret_key.map(|secret_key| Identity::new(access_key, &secret_key)));
+        }
         Ok(row.map(|row| Identity::new(&row.access_key, &secret_keys.of(&row))))
     }
 

@@ -5,6 +5,7 @@
 
 pub(crate) mod admin_token;
 pub mod identity;
+pub mod imported_keys;
 pub mod oidc;
 pub mod secret_keys;
 pub(crate) mod sessions;

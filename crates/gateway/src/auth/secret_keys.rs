@@ -56,7 +56,7 @@ impl SecretKeys {
         mac(&self.secret.0, &[label, &self.cluster.0.to_be_bytes()])
     }
 
-    /// The secret key of the identity's present generation.
+    /// The secret key of the identity's present generation, unless that is [imported](super::imported_keys).
     pub fn of(&self, identity: &Identity) -> String {
         let bytes = mac(&self.key, &[&identity.generation.to_be_bytes(), &identity.salt, identity.access_key.as_bytes()]);
         letters(&bytes[..SECRET_BYTES])

@@ -6,7 +6,9 @@ use crate::Error;
 use crate::accounts::{Account, FULL, Holder, KeyOwner, StoredPolicy, User};
 use crate::commands::{Command, Reply, applied_somehow};
 use crate::directory::{Directory, Edit, Row};
-use crate::roles::Role;
+use crate::imported_keys::ImportedKey;
+use crate::level::LEVEL_6;
+use crate::roles::{KeyMark, Role, SessionMark};
 use crate::rows::{Identity, SALT_BYTES};
 use crate::tenants::{Quota, RateLimit};
 use access::{AccountId, Kind, Policy};
@@ -82,6 +84,20 @@ impl Client {
             ((), Reply::Identity(identity)) => Ok(identity),
             ((), other) => Err(applied_somehow(&other)),
         }
+    }
+
+    /// Create an identity with the keys that it had in another store. Requires level 6. Refused if the access key is taken.
+    pub async fn import_key(&self, key: &ImportedKey, deadline: Instant) -> Result<(), Error> {
+        self.require_level_of(LEVEL_6, deadline).await?;
+        let (access_key, salt, enabled) = (&key.access_key, key.secret.salt, key.enabled);
+        let command = |writes| Command::ImportKey { access_key: access_key.clone(), name: key.label.clone(), salt, enabled, writes };
+        let change = |directory: &Directory, edit: &mut Edit| {
+            edit.put(access_key, &key.secret);
+            // The same keys may have been here before. The sessions that their removal ended must stay ended.
+            edit.put(access_key, &KeyMark(SessionMark::draw()));
+            give_key(directory, edit, access_key, &key.holder)
+        };
+        self.edit_by(command, deadline, change).await.map(drop)
     }
 
     /// Leave a key exactly these policies. It goes to `user`; by default it stays with its user, or a root's key with a new user that is

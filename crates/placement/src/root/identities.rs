@@ -2,11 +2,12 @@
 //!
 //! Always holds: no row contains a secret. A secret key is derived from the cluster secret and the identity's current generation
 //! (`gateway::secret_keys`). Rows, logs and snapshots alone reveal nothing about it. The proposer draws all random values; replicas draw
-//! none. Each generation has its own salt.
+//! none. Each generation has its own salt. [Imported](crate::imported_keys) secret keys are in the directory, encrypted.
 
 use super::{Verdict, decode_row, time};
 use crate::Error;
 use crate::commands::Reply;
+use crate::imported_keys;
 use crate::rows::{Identity, SALT_BYTES};
 use consensus::{Rows, RowsMut};
 use protocol::wire;
@@ -27,12 +28,30 @@ pub(super) fn create(rows: &mut RowsMut<'_>, access_key: String, name: String, s
     if !ACCESS_KEY_BYTES.contains(&access_key.len()) || !access_key.bytes().all(|byte| byte.is_ascii_alphanumeric()) {
         return Err(Error::Malformed("the access key of an identity has 16 to 32 letters and digits".into()));
     }
+    let created_ms = time::now_ms(rows.get(time::row()));
+    insert(rows, Identity { access_key, name, generation: 1, salt, enabled: true, created_ms })
+}
+
+/// The row of an identity that is imported now.
+pub(super) fn imported(
+    rows: &RowsMut<'_>,
+    access_key: String,
+    name: String,
+    salt: [u8; SALT_BYTES],
+    enabled: bool,
+) -> Result<Identity, Error> {
+    if !imported_keys::is_access_key(&access_key) {
+        return Err(Error::Malformed(imported_keys::ACCESS_KEY_RULE.into()));
+    }
+    Ok(Identity { access_key, name, generation: imported_keys::GENERATION, salt, enabled, created_ms: time::now_ms(rows.get(time::row())) })
+}
+
+/// Store a new identity. Idempotent.
+pub(super) fn insert(rows: &mut RowsMut<'_>, identity: Identity) -> Result<Verdict, Error> {
     // Names are shown on terminals.
-    if name.len() > NAME_BYTES_MAX || name.chars().any(char::is_control) {
+    if identity.name.len() > NAME_BYTES_MAX || identity.name.chars().any(char::is_control) {
         return Err(Error::Malformed("the name of an identity has at most 64 bytes, and no control characters".into()));
     }
-    let created_ms = time::now_ms(rows.get(time::row()));
-    let identity = Identity { access_key, name, generation: 1, salt, enabled: true, created_ms };
     if let Some(known) = find(rows, &identity.access_key) {
         let same = Identity { created_ms: known.created_ms, ..identity } == known;
         return if same { Ok(Verdict::Unchanged(Reply::Identity(known))) } else { Err(Error::Refused("the access key is taken".into())) };

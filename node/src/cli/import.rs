@@ -1,0 +1,116 @@
+//! `keepstone import`: one pass of an import from another S3 store.
+
+use crate::cli::Failure;
+use crate::cli::remote_flags::RemoteFlags;
+use crate::cli::store_flags::StoreFlags;
+use node::import::{BucketReport, Import, ImportEvent, ImportOptions};
+use node::overview::size;
+use node::plural::count;
+use remote::Location;
+use serde_json::json;
+use std::sync::{Arc, Mutex};
+
+/// Copy buckets from MinIO or another S3 store, with versions, times, ETags, tags, locks and settings
+///
+/// It only reads the source, and copies what is missing here, so it can be interrupted and repeated. Run it, stop the source's writers,
+/// and run it with --finish. It lists all that it leaves out, and exits with 0 only if that is nothing
+#[derive(clap::Args)]
+pub struct Flags {
+    /// The S3 address of the source, such as https://minio.example:9000. It may end with one bucket
+    #[allow(rustdoc::bare_urls, reason = "this is the text of --help")]
+    url: String,
+    #[command(flatten)]
+    source: RemoteFlags,
+    /// Import only this bucket. May be repeated
+    #[arg(long, value_name = "NAME", value_delimiter = ',', value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    bucket: Vec<String>,
+    /// The name or number of the account that owns the buckets here; by default the first account
+    #[arg(long, value_name = "ACCOUNT")]
+    account: Option<String>,
+    #[command(flatten)]
+    options: ImportOptions,
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    store: StoreFlags,
+}
+
+/// Prints findings as they come, so that their number costs no memory.
+struct ImportPrinter {
+    json: bool,
+    dry_run: bool,
+    has_findings: bool,
+    reports: Vec<BucketReport>,
+}
+
+pub async fn run(Flags { url, source, bucket, account, options, json, store }: Flags) -> Result<(), Failure> {
+    let location = Location::parse(&url)?;
+    if !location.prefix.is_empty() {
+        return Err("an import takes whole buckets: end the URL with the host or with a bucket".into());
+    }
+    let source = remote::Client::new(&source.endpoint(&location.origin)?)?;
+    let (operator, node) = (store.connect()?, store.folders()?.node);
+    let printer = Arc::new(Mutex::new(ImportPrinter { json, dry_run: options.dry_run, has_findings: false, reports: Vec::new() }));
+    let printing = printer.clone();
+    let observer = Arc::new(move |event: ImportEvent<'_>| printing.lock().expect("printing does not panic").print(event));
+    let import = Import { source, buckets: bucket.into_iter().chain(location.bucket).collect(), node, account, options, observer };
+    if json {
+        print!("{{\"dry_run\":{},\"findings\":[", options.dry_run);
+    }
+    let outcome = import.run(&operator, async { _ = runtime::process::stop_requested().await }).await;
+    let reports = std::mem::take(&mut printer.lock().expect("printing does not panic").reports);
+    if json {
+        println!("\n],\"buckets\":{},\"error\":{}}}", json!(reports), json!(outcome.as_ref().err().map(ToString::to_string)));
+    }
+    outcome?;
+    if !options.delete && reports.iter().any(|report| report.gone_from_source > 0 && !report.finished) {
+        eprintln!("Versions that are gone from the source stay here. --delete removes them.");
+    }
+    if !options.dry_run && !options.finish && reports.iter().any(|report| !report.finished && report.failed == 0) {
+        eprintln!("When the source's writers have stopped, run this command with --finish. That also brings lifecycle rules and policies.");
+    }
+    match reports.iter().fold((0, 0), |(left_out, failed), report| (left_out + report.left_out, failed + report.failed)) {
+        (0, 0) => Ok(()),
+        (left_out, failed) => Err(format!("{} left out, {failed} failed: the output lists each", count(left_out, "item")).into()),
+    }
+}
+
+impl ImportPrinter {
+    fn print(&mut self, event: ImportEvent<'_>) {
+        match event {
+            ImportEvent::Finding(finding) if self.json => {
+                print!("{}\n{}", if std::mem::replace(&mut self.has_findings, true) { "," } else { "" }, json!(finding));
+            }
+            ImportEvent::Finding(finding) => println!("{finding}"),
+            ImportEvent::Progress(report) => eprintln!("{} ...", self.line(report)),
+            ImportEvent::Done(report) => {
+                if !self.json {
+                    println!("{}{}", self.line(report), if report.finished { "; its import is finished" } else { "" });
+                }
+                self.reports.push(report.clone());
+            }
+        }
+    }
+
+    fn line(&self, report: &BucketReport) -> String {
+        let (bucket, versions, bytes) = (report.bucket.escape_debug(), count(report.copied, "version"), size(report.copied_bytes));
+        let rate = size((report.copied_bytes / report.elapsed_ms.max(1)).saturating_mul(1000));
+        let mut line = match (report.copied + report.copied_bytes, self.dry_run) {
+            (0, _) => format!("{bucket}: nothing {}", if self.dry_run { "to copy" } else { "copied" }),
+            (_, true) => format!("{bucket}: would copy {versions} ({bytes})"),
+            (_, false) => format!("{bucket}: copied {versions} ({bytes}, {rate}/s)"),
+        };
+        let others = [
+            (report.present, "already here"),
+            (report.gone_from_source, "gone from the source"),
+            (report.deleted, if self.dry_run { "to delete" } else { "deleted" }),
+            (report.compared, "compared"),
+            (report.updated, "updated"),
+            (report.left_out, "left out"),
+            (report.failed, "failed"),
+        ];
+        line.extend(others.iter().filter(|(number, _)| *number > 0).map(|(number, what)| format!(", {number} {what}")));
+        line
+    }
+}

@@ -1,0 +1,220 @@
+//! Copies one version. Its bytes stream from the source's answer into this store's request.
+//!
+//! Always holds: a version appears with its tags and lock, or not at all. Bytes that contradict a digest of the source are not stored.
+
+use super::attributes::{self, ENCRYPTION, set};
+use super::obstacle::ImportObstacle::{self, Here};
+use super::obstacle::{Attempt, MISMATCH, retry};
+use super::pass::BucketPass;
+use super::plan::foreign_id;
+use futures::{StreamExt, TryFutureExt, TryStreamExt, stream};
+use http::HeaderMap;
+use md5::{Digest, Md5};
+use protocol::RankedId;
+use protocol::limits::{PART_BYTES_MIN, PART_NUMBER_MAX, PUT_BYTES_MAX, USER_METADATA_BYTES_MAX};
+use remote::replica::ReplicaHeader;
+use remote::{Body, Entry, Part, Response, Written};
+use std::ops::Range;
+
+/// Of an object whose own parts are unknown.
+const PART_BYTES: u64 = 64 << 20;
+
+/// Stores `entry` under `id`. A dry run only finds out whether it could.
+pub(super) async fn copy(pass: &BucketPass, entry: &Entry, id: RankedId) -> Attempt<()> {
+    let (alias, etag, modified_ms) = (foreign_id(entry).is_some(), (!entry.is_marker).then(|| entry.etag.clone()), entry.modified_ms);
+    let header = ReplicaHeader { name: id.name, rank: id.rank, modified_ms, etag, tags_rank: 0, import: true, null: !alias, alias };
+    let copy = VersionCopy { pass, entry, header };
+    if pass.options.dry_run {
+        copy.rehearse().await?;
+    } else if entry.is_marker {
+        confirmed(
+            &copy.header,
+            &retry(|| pass.destination.delete_object(&entry.key, None, copy.header.to_headers()).map_err(Here)).await?,
+        )?;
+    } else if entry.size > PUT_BYTES_MAX || copy.part_count().is_some() {
+        confirmed(&copy.header, &Box::pin(copy.in_parts()).await?)?;
+    } else {
+        confirmed(&copy.header, &retry(|| copy.whole()).await?)?;
+    }
+    if entry.storage_class.as_ref().is_some_and(|class| class != "STANDARD") && pass.log.is_first("class") {
+        pass.log.leave_out(None, "storage classes: all copies are STANDARD. A lifecycle rule can move them");
+    }
+    pass.log.state().report.copied += 1;
+    Ok(())
+}
+
+/// Fails unless the answer confirms that the gateway acted on `header`.
+pub(super) fn confirmed(header: &ReplicaHeader, written: &Written) -> Attempt<()> {
+    let ignored = || Here(remote::Error::Malformed("it does not confirm the import's header".into()));
+    header.is_echoed(&written.headers).then_some(()).ok_or_else(ignored)
+}
+
+struct VersionCopy<'a> {
+    pass: &'a BucketPass,
+    entry: &'a Entry,
+    header: ReplicaHeader,
+}
+
+impl VersionCopy<'_> {
+    async fn rehearse(&self) -> Attempt<()> {
+        if self.entry.is_marker {
+            return Ok(());
+        }
+        // A HEAD would succeed for an archived object.
+        let answer = retry(|| self.pass.source.get(self.entry, (self.entry.size > 1).then_some(0..1))).await?;
+        let sizes = answer.headers.iter().filter_map(|(name, value)| Some(name.as_str().strip_prefix("x-amz-meta-")?.len() + value.len()));
+        if sizes.sum::<usize>() > USER_METADATA_BYTES_MAX {
+            return Err(ImportObstacle::LeftOut(format!("its metadata exceeds {USER_METADATA_BYTES_MAX} bytes")));
+        }
+        answer.bytes(1).await.map_err(ImportObstacle::Source)?;
+        self.pass.log.state().report.copied_bytes += self.entry.size;
+        Ok(())
+    }
+
+    async fn whole(&self) -> Attempt<Written> {
+        let VersionCopy { pass, entry, .. } = *self;
+        let _admitted = pass.admit(entry.size).await;
+        let answer = pass.source.get(entry, None).await?;
+        let has_tags = answer.header("x-amz-tagging-count").is_some_and(|count| count != "0");
+        let tags = if has_tags { pass.source.tags(entry).await? } else { Vec::new() };
+        let mut headers = self.headers(&answer.headers, &tags);
+        if let Some(md5) = attributes::md5_of_etag(&entry.etag).filter(|_| self.etag_is_md5(&answer.headers)) {
+            set(&mut headers, "content-md5", &md5);
+        }
+        if let Some((algorithm, value)) = attributes::checksum(&answer.headers).filter(|(_, value)| !value.contains('-')) {
+            set(&mut headers, &format!("x-amz-checksum-{algorithm}"), value);
+        }
+        let written = pass.destination.put_object(&entry.key, headers, body(answer, entry.size)).await.map_err(Here)?;
+        pass.log.state().report.copied_bytes += entry.size;
+        Ok(written)
+    }
+
+    async fn in_parts(&self) -> Attempt<Written> {
+        let VersionCopy { pass, entry, .. } = *self;
+        let answer = pass.source.head(entry).await?.headers;
+        let (tags, borders) = (pass.source.tags(entry).await?, self.fetch_borders().await?);
+        let (mut first, mut last) = (self.headers(&answer, &tags), self.header.to_headers());
+        let checksum = attributes::checksum(&answer).filter(|_| borders.is_some());
+        if let Some((algorithm, value)) = checksum {
+            set(&mut first, "x-amz-checksum-algorithm", algorithm);
+            set(&mut first, "x-amz-checksum-type", if value.contains('-') { "COMPOSITE" } else { "FULL_OBJECT" });
+            set(&mut last, &format!("x-amz-checksum-{algorithm}"), value);
+        }
+        let upload = retry(|| pass.destination.create_upload(&entry.key, first.clone()).map_err(Here)).await?;
+        pass.log.state().uploads.insert(upload.id.clone(), entry.key.clone());
+        let result = async {
+            let ranges = borders.clone().unwrap_or_else(|| even_borders(entry.size));
+            let sending = stream::iter(ranges.into_iter().zip(1..)).map(|(range, number)| self.send_part(&upload.id, number, range));
+            let mut parts: Vec<Part> = sending.buffer_unordered(pass.options.parallel.get().into()).try_collect().await?;
+            parts.sort_by_key(|part| part.number);
+            let has_md5s = upload.headers.get(ENCRYPTION).is_none_or(|form| form == "AES256");
+            if borders.is_some() && has_md5s && self.etag_is_md5(&answer) && !etag_of(&parts).eq_ignore_ascii_case(&entry.etag) {
+                return Err(ImportObstacle::failed(MISMATCH));
+            }
+            if checksum.is_some() {
+                // Complete must name the checksums that the gateway computed.
+                parts = retry(|| pass.destination.list_parts(&entry.key, &upload.id).map_err(Here)).await?;
+            }
+            retry(|| pass.destination.complete_upload(&entry.key, &upload.id, &parts, last.clone()).map_err(Here)).await
+        }
+        .await;
+        if result.is_ok() || pass.destination.abort_upload(&entry.key, &upload.id).await.is_ok() {
+            pass.log.state().uploads.remove(&upload.id);
+        }
+        if result.is_ok() && borders.is_none() {
+            pass.log.leave_out(
+                Some(entry),
+                "its part borders, which the source does not show: it is copied in other parts. Check it with --verify",
+            );
+        }
+        result
+    }
+
+    async fn send_part(&self, upload: &str, number: u32, range: Range<u64>) -> Attempt<Part> {
+        let (VersionCopy { pass, entry, .. }, bytes) = (self, range.end - range.start);
+        let part = retry(|| async {
+            let _admitted = pass.admit(bytes).await;
+            let body = match bytes {
+                0 => Body::empty(),
+                _ => body(pass.source.get(entry, (bytes < entry.size).then(|| range.clone())).await?, bytes),
+            };
+            pass.destination.upload_part(&entry.key, upload, number, HeaderMap::new(), body).await.map_err(Here)
+        })
+        .await?;
+        pass.log.state().report.copied_bytes += bytes;
+        Ok(part)
+    }
+
+    /// The parts that the version has at the source; `None` if they are unknown, or not valid here.
+    async fn fetch_borders(&self) -> Attempt<Option<Vec<Range<u64>>>> {
+        let Some(count) = self.part_count() else { return Ok(None) };
+        let asking = stream::iter(1..count).map(|number| async move {
+            let _admitted = self.pass.admit(0).await;
+            self.pass.source.part_bytes(self.entry, number).await
+        });
+        let sizes: Vec<Option<u64>> = asking.buffered(self.pass.options.parallel.get().into()).try_collect().await?;
+        Ok(borders(&sizes, self.entry.size))
+    }
+
+    fn part_count(&self) -> Option<usize> {
+        self.entry.etag.split_once('-')?.1.parse().ok().filter(|count| (1..=usize::from(PART_NUMBER_MAX)).contains(count))
+    }
+
+    fn headers(&self, answer: &HeaderMap, tags: &[(String, String)]) -> HeaderMap {
+        if answer.get("x-amz-missing-meta").is_some_and(|count| count != "0") {
+            self.pass.log.leave_out(Some(self.entry), "some of its metadata, which the source cannot send in headers");
+        }
+        let mut headers = attributes::of_copy(answer, tags);
+        headers.extend(self.header.to_headers());
+        headers
+    }
+
+    /// Stores differ in the ETags of encrypted objects.
+    fn etag_is_md5(&self, answer: &HeaderMap) -> bool {
+        !self.pass.options.ignore_etags && !answer.contains_key(ENCRYPTION)
+    }
+}
+
+fn body(answer: Response, bytes: u64) -> Body<'static> {
+    Body::stream(bytes, answer.into_stream())
+}
+
+/// The parts of an object of `total` bytes, from the sizes of all but the last.
+fn borders(sizes: &[Option<u64>], total: u64) -> Option<Vec<Range<u64>>> {
+    let (mut ranges, mut start) = (Vec::new(), 0);
+    for size in sizes {
+        // A store that ignores `partNumber` answers with the size of the object.
+        let size = size.filter(|size| (PART_BYTES_MIN..=PUT_BYTES_MAX).contains(size) && *size < total)?;
+        ranges.push(start..start + size);
+        start += size;
+    }
+    ranges.push(start..total);
+    (total.checked_sub(start)? <= PUT_BYTES_MAX).then_some(ranges)
+}
+
+fn even_borders(total: u64) -> Vec<Range<u64>> {
+    let size = total.div_ceil(PART_NUMBER_MAX.into()).max(PART_BYTES);
+    (0..total.div_ceil(size).max(1)).map(|index| index * size..total.min((index + 1).saturating_mul(size))).collect()
+}
+
+fn etag_of(parts: &[Part]) -> String {
+    let md5s: Vec<u8> = parts.iter().flat_map(|part| hex::decode(&part.etag).unwrap_or_default()).collect();
+    format!("{}-{}", hex::encode(Md5::digest(md5s)), parts.len())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    quickcheck::quickcheck! {
+        fn whatever_the_source_says_the_parts_cover_the_object_and_are_valid_here(sizes: Vec<u32>, total: u64, shift: u8) -> bool {
+            let total = (total % protocol::limits::OBJECT_BYTES_MAX) >> (shift % 24);
+            let sizes: Vec<Option<u64>> = sizes.iter().take(2).map(|size| Some(u64::from(*size))).collect();
+            let parts = borders(&sizes, total).unwrap_or_else(|| even_borders(total));
+            (parts[0].start, parts[parts.len() - 1].end) == (0, total)
+                && parts.len() <= PART_NUMBER_MAX.into()
+                && parts.iter().all(|part| part.end - part.start <= PUT_BYTES_MAX)
+                && parts.windows(2).all(|pair| pair[0].end == pair[1].start && pair[0].end - pair[0].start >= PART_BYTES_MIN)
+        }
+    }
+}

@@ -1,0 +1,119 @@
+//! This store as an import writes to it: through the S3 port of one node, with a key that exists only for that.
+//!
+//! Always holds: the key's secret is never shown. A bucket accepts one import at a time, so a slow pass cannot undo a later one.
+
+use super::obstacle::{Attempt, ImportObstacle, retry};
+use crate::admin_rpc::S3Port;
+use crate::operator::{Error, Operator};
+use access::AccountId;
+use futures::TryFutureExt;
+use gateway::replication::{accept, finish_import, withdraw};
+use http::Method;
+use placement::replication::SenderKind;
+use placement::{BucketView, Holder};
+use protocol::NodeId;
+use remote::{Client, Credentials, Endpoint, Request};
+use runtime::time::{Instant, now};
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::time::Duration;
+
+const LABEL: &str = "keepstone import (temporary)";
+const WAIT: Duration = Duration::from_secs(30);
+
+pub(super) struct ImportDestination<'a> {
+    operator: &'a Operator,
+    account: AccountId,
+    /// `None` if the import sends no S3 request here.
+    access_key: Option<String>,
+    pub client: Client,
+    pub metadata: metadata::Client,
+}
+
+impl<'a> ImportDestination<'a> {
+    /// `node` must run on this machine. With `needs_key` it creates a key of the account's root, which [`Self::close`] removes.
+    pub async fn open(operator: &'a Operator, node: NodeId, account: Option<&str>, needs_key: bool) -> Result<Self, Error> {
+        let no_port = |why: String| Error::Invalid(format!("{why}. Start node {node}, or run this command on another node"));
+        let S3Port { mut address, region, certificate } = operator.s3_port(node, soon()).await.map_err(no_port)?;
+        operator.placement().require_level_of(placement::level::LEVEL_6, soon()).await?;
+        let (account, metadata) = (operator.account_id(account, soon()).await?, operator.metadata_writer(soon()).await?);
+        match address {
+            SocketAddr::V4(_) if address.ip().is_unspecified() => address.set_ip(Ipv4Addr::LOCALHOST.into()),
+            SocketAddr::V6(_) if address.ip().is_unspecified() => address.set_ip(Ipv6Addr::LOCALHOST.into()),
+            _ => {}
+        }
+        let (access_key, secret_key) = match needs_key {
+            true => {
+                operator.issue_key(LABEL, |_| Holder::Root(account), soon()).await.map(|new| (new.identity.access_key, new.secret_key))?
+            }
+            false => ("unused".to_owned(), "unused".to_owned()),
+        };
+        let credentials = Credentials { access_key: access_key.clone(), secret_key, session_token: None };
+        let url = format!("{}://{address}", if certificate.is_some() { "https" } else { "http" });
+        let client =
+            Client::pinned(&Endpoint { url, region, credentials, trusted: certificate }).map_err(|error| no_port(error.to_string()))?;
+        Ok(ImportDestination { operator, account, access_key: needs_key.then_some(access_key), client, metadata })
+    }
+
+    /// The bucket of this name, if it exists. Fails if it is another account's.
+    pub async fn find(&self, name: &str) -> Attempt<Option<BucketView>> {
+        match self.operator.placement().bucket_view_now(name, soon()).await {
+            Ok(view) if view.owner() == self.account => Ok(Some(view)),
+            Ok(view) => Err(ImportObstacle::Failed(format!("it exists here in account {}: name that with --account", view.owner()))),
+            Err(placement::Error::NoSuchBucket) => Ok(None),
+            Err(error) => Err(ImportObstacle::failed(error)),
+        }
+    }
+
+    pub async fn create(&self, name: &str) -> Attempt<BucketView> {
+        let created = retry(|| self.client.send(Request::new(Method::PUT, name, "")).map_err(ImportObstacle::Here)).await;
+        // A retry may have met the bucket that the first try created.
+        self.find(name).await?.ok_or_else(|| created.err().unwrap_or_else(|| ImportObstacle::failed("it was deleted here meanwhile")))
+    }
+
+    /// Lets this import write into the bucket, and removes the key of any other, which may have been killed.
+    pub async fn take_over(&self, view: &BucketView) -> Attempt<()> {
+        let (placement, name) = (self.operator.placement(), &view.bucket.name);
+        for other in view.access.replication.iter().flat_map(|row| &row.senders).filter(|sender| sender.kind == SenderKind::Import) {
+            let identity = placement.identity(&other.access_key, soon()).await.map_err(ImportObstacle::failed)?;
+            if identity.is_some_and(|identity| identity.name == LABEL) {
+                self.remove_key(&other.access_key).await.map_err(ImportObstacle::failed)?;
+            }
+            withdraw(placement, &self.metadata, name, &other.access_key).await.map_err(ImportObstacle::failed)?;
+        }
+        let access_key = self.access_key.as_deref().expect("an import that writes has a key");
+        accept(placement, &self.metadata, name, access_key, SenderKind::Import).await.map_err(ImportObstacle::failed)
+    }
+
+    /// Undoes [`Self::take_over`], if that happened.
+    pub async fn release(&self, name: &str) -> Attempt<()> {
+        let (Some(access_key), Some(view)) = (&self.access_key, self.find(name).await?) else { return Ok(()) };
+        if view.access.replication.as_ref().is_some_and(|row| row.accepts(access_key, SenderKind::Import)) {
+            withdraw(self.operator.placement(), &self.metadata, name, access_key).await.map_err(ImportObstacle::failed)?;
+        }
+        Ok(())
+    }
+
+    /// No import writes into the bucket afterwards.
+    pub async fn finish(&self, name: &str) -> Attempt<()> {
+        finish_import(self.operator.placement(), &self.metadata, name).await.map_err(ImportObstacle::failed)
+    }
+
+    pub async fn close(&self) -> Result<(), Error> {
+        let Some(key) = &self.access_key else { return Ok(()) };
+        let stays = |error| {
+            Error::Incomplete(format!("the import's temporary key may still exist: {error}. Run `keepstone identity remove {key}`"))
+        };
+        self.remove_key(key).await.map_err(stays)
+    }
+
+    async fn remove_key(&self, access_key: &str) -> Result<(), placement::Error> {
+        match self.operator.remove_identity(access_key, soon()).await {
+            Err(placement::Error::NoSuchIdentity) => Ok(()),
+            other => other,
+        }
+    }
+}
+
+fn soon() -> Instant {
+    now() + WAIT
+}

@@ -1,0 +1,72 @@
+//! Walks the listings of both sides in step, one key at a time. This side is read from its partitions, which know what was imported.
+
+use super::obstacle::{Attempt, ImportObstacle, retry};
+use super::plan::{KeyPlan, LocalVersion};
+use metadata::{BucketRef, ListedVersion, VersionQuery};
+use protocol::VersionId;
+use remote::Listing;
+use runtime::time::{now, wall_ms};
+use std::collections::VecDeque;
+use std::time::Duration;
+
+/// The versions of one key are held in memory.
+const KEY_VERSIONS_MAX: usize = 1_000_000;
+const PAGE_WAIT: Duration = Duration::from_secs(10);
+
+pub(super) struct MergedListing {
+    source: Listing,
+    metadata: metadata::Client,
+    /// `None` after the last page, or if the bucket does not exist here.
+    bucket: Option<BucketRef>,
+    page: VecDeque<(String, LocalVersion)>,
+    after: Option<(String, VersionId)>,
+}
+
+impl MergedListing {
+    pub fn new(source: Listing, metadata: metadata::Client, bucket: Option<BucketRef>) -> MergedListing {
+        MergedListing { source, metadata, bucket, page: VecDeque::new(), after: None }
+    }
+
+    /// The next key that either side has. Both listings have passed it, so writing it does not change what follows.
+    pub async fn next(&mut self) -> Attempt<Option<KeyPlan>> {
+        let of_source = self.source.peek().await.map_err(ImportObstacle::Source)?.map(|entry| entry.key.clone());
+        let Some(key) = of_source.into_iter().chain(self.peek_local().await?.cloned()).min() else { return Ok(None) };
+        let (mut source, mut local) = (Vec::new(), Vec::new());
+        while source.len().max(local.len()) <= KEY_VERSIONS_MAX {
+            if self.source.peek().await.map_err(ImportObstacle::Source)?.is_some_and(|entry| entry.key == key) {
+                source.extend(self.source.next().await.map_err(ImportObstacle::Source)?);
+            } else if self.peek_local().await? == Some(&key) {
+                local.extend(self.page.pop_front().map(|(_, version)| version));
+            } else {
+                return Ok(Some(KeyPlan::new(key, source, &local, wall_ms())));
+            }
+        }
+        Err(ImportObstacle::Failed(format!("the key {key:?} has more than {KEY_VERSIONS_MAX} versions: delete some at the source")))
+    }
+
+    async fn peek_local(&mut self) -> Attempt<Option<&String>> {
+        if let Some(bucket) = self.bucket.clone().filter(|_| self.page.is_empty()) {
+            let (after_key, after) = self.after.take().unzip();
+            let query = VersionQuery { after_key, max: u32::MAX, ..VersionQuery::default() };
+            let page = retry(|| async {
+                let page = self.metadata.list_versions_after(&bucket, query.clone(), after, now() + PAGE_WAIT).await;
+                page.map_err(|error| ImportObstacle::Here(remote::Error::Unreachable(format!("the listing failed: {error}"))))
+            })
+            .await?;
+            self.page = page.entries.iter().filter_map(|entry| local_version(entry, &bucket)).collect();
+            self.after = self.page.back().map(|(key, last)| (key.clone(), VersionId::Ranked(last.facts.id)));
+            self.bucket = page.truncated.then_some(bucket);
+        }
+        Ok(self.page.front().map(|(key, _)| key))
+    }
+}
+
+fn local_version(entry: &ListedVersion, bucket: &BucketRef) -> Option<(String, LocalVersion)> {
+    let (key, id, facts) = entry.version(bucket.id)?;
+    let (content, modified_ms) = match entry {
+        ListedVersion::Object { bytes, etag, modified_ms, .. } => (Some((*bytes, etag.clone())), *modified_ms),
+        ListedVersion::Marker { marker, .. } | ListedVersion::RankedMarker { marker, .. } => (None, marker.modified_ms),
+        ListedVersion::Prefix(_) => return None,
+    };
+    Some((key.to_owned(), LocalVersion { facts, is_null: id == VersionId::Null, content, modified_ms }))
+}

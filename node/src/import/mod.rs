@@ -1,0 +1,233 @@
+//! Imports buckets from another S3 store, with their versions and settings. `docs/operating/import.md` has the procedure.
+//!
+//! An import keeps no state of its own. Each *pass* merges the listings of both sides, and copies what is missing.
+//!
+//! Always holds:
+//! - The source is only read. Here, only what an import wrote is replaced or deleted.
+//! - All that is not copied is reported.
+//! - A finished bucket takes no more copies: they would bring back the keys that clients have deleted since.
+
+mod attributes;
+mod bucket_settings;
+mod compare;
+mod copy;
+mod destination;
+mod merge;
+mod obstacle;
+mod pass;
+mod plan;
+mod report;
+mod source;
+mod walk;
+
+pub use report::{BucketReport, FindingKind, ImportEvent, ImportFinding, Observer};
+
+use crate::operator::{Error, Operator};
+use crate::plural::count;
+use bucket_settings::LateSettings;
+use destination::ImportDestination;
+use merge::MergedListing;
+use metadata::BucketRef;
+use obstacle::{Attempt, ImportObstacle};
+use pass::{BucketPass, PassLog};
+use protocol::NodeId;
+use runtime::sync::Semaphore;
+use runtime::time::{sleep, timeout};
+use source::SourceBucket;
+use std::collections::BTreeSet;
+use std::num::NonZeroU16;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+use walk::{ImportStage, WalkSummary, walk};
+
+const PROGRESS_EVERY: Duration = Duration::from_secs(5);
+const CLEANUP_WAIT: Duration = Duration::from_secs(15);
+
+/// What to import, and where to.
+pub struct Import {
+    pub source: remote::Client,
+    /// All that the source lists, if there are none.
+    pub buckets: BTreeSet<String>,
+    /// The node whose gateway takes the copies. It must run on this machine.
+    pub node: NodeId,
+    /// The name or number of the account that owns the buckets. `None`: the first account.
+    pub account: Option<String>,
+    pub options: ImportOptions,
+    pub observer: Observer,
+}
+
+/// What a pass does besides copying.
+#[derive(Clone, Copy, Debug, clap::Args)]
+pub struct ImportOptions {
+    /// Change no bucket; report what a pass would copy, delete and leave out
+    #[arg(long)]
+    pub dry_run: bool,
+    /// After copying, read every version on both sides and compare it. With --dry-run, or after --finish, only compare
+    #[arg(long)]
+    pub verify: bool,
+    /// Permanently delete the imported versions that the source no longer has
+    #[arg(long)]
+    pub delete: bool,
+    /// The most versions to delete in a bucket. By default as many as earlier passes copied and the source still has
+    #[arg(long, value_name = "N", requires = "delete")]
+    pub max_delete: Option<u64>,
+    /// The last pass, after the source's writers have stopped: update tags and locks, and set lifecycle, policy and other settings
+    #[arg(long, conflicts_with = "dry_run")]
+    pub finish: bool,
+    /// Finish although some versions have failed or the source has changed
+    #[arg(long, requires = "finish")]
+    pub force: bool,
+    /// Do not check bytes against ETags, for a source whose ETags only look like MD5
+    #[arg(long)]
+    pub ignore_etags: bool,
+    /// Transfers at once, up to 1024. One of more than 1 MiB counts as four
+    #[arg(long, value_name = "N", default_value = "64", value_parser = parallel)]
+    pub parallel: NonZeroU16,
+}
+
+impl Import {
+    /// Runs one pass over each bucket. What goes wrong within a bucket is a finding, and no error. [`Error::Invalid`] if the source does
+    /// not answer or is this cluster. [`Error::Incomplete`] once `stop` completes.
+    pub async fn run(&self, operator: &Operator, stop: impl Future<Output = ()>) -> Result<(), Error> {
+        let buckets = self.find_buckets(operator).await?;
+        let needs_key = !self.options.dry_run || self.options.verify;
+        let destination = ImportDestination::open(operator, self.node, self.account.as_deref(), needs_key).await?;
+        let (mut stop, mut outcome) = (pin!(stop), Ok(()));
+        for name in &buckets {
+            let log = Arc::new(PassLog::new(name, self.observer.clone()));
+            runtime::select! {
+                () = &mut stop => outcome = Err("the import was interrupted"),
+                result = Box::pin(self.pass(&destination, name, &log)) => if let Err(obstacle) = result {
+                    log.note_obstacle(None, None, &obstacle);
+                    if let ImportObstacle::Source(remote::Error::Unreachable(_)) | ImportObstacle::Here(remote::Error::Unreachable(_)) = obstacle {
+                        outcome = Err("the import stopped, because a store does not answer");
+                    }
+                },
+                () = self.show_progress(&log) => {}
+            }
+            // What is left does no harm: uploads expire, and the next pass withdraws the key.
+            let _ = timeout(CLEANUP_WAIT, clean_up(&destination, name, &log)).await;
+            (self.observer)(ImportEvent::Done(&log.report()));
+            if outcome.is_err() {
+                break;
+            }
+        }
+        destination.close().await?;
+        outcome.map_err(|why| Error::Incomplete(format!("{why}. What was copied stays: run the same command again to go on")))
+    }
+
+    /// Asks without retries, so that a wrong address or key fails at once.
+    async fn find_buckets(&self, operator: &Operator) -> Result<Vec<String>, Error> {
+        let unusable = |error: remote::Error| {
+            let remedy = if error.code() == Some("AccessDenied") { "Name the buckets with --bucket" } else { "Check its URL and keys" };
+            Error::Invalid(format!("cannot read the source: {error}. Nothing was imported. {remedy}"))
+        };
+        let buckets = if self.buckets.is_empty() {
+            self.source.list_buckets().await.map_err(unusable)?
+        } else {
+            Vec::from_iter(self.buckets.clone())
+        };
+        let first =
+            buckets.first().ok_or_else(|| Error::Invalid("the source lists no bucket for this key pair: name one with --bucket".into()))?;
+        match remote::replica::probe(&self.source.bucket(first)).await {
+            Ok(Some(answer)) if answer.cluster == operator.founded().map.cluster.0 => {
+                Err(Error::Invalid("the URL leads to this cluster: give that of the store to import from".into()))
+            }
+            Err(error @ remote::Error::Unreachable(_)) => Err(unusable(error)),
+            _ => Ok(buckets),
+        }
+    }
+
+    async fn pass(&self, destination: &ImportDestination<'_>, name: &str, log: &Arc<PassLog>) -> Attempt<()> {
+        let (mut view, mut options) = (destination.find(name).await?, self.options);
+        if view.as_ref().and_then(|view| view.access.replication.as_ref()).is_some_and(|row| row.import_finished) {
+            log.state().report.finished = true;
+            match options {
+                ImportOptions { verify: true, finish: false, delete: false, .. } => options.dry_run = true,
+                ImportOptions { finish: true, .. } => return Ok(()),
+                _ => return Err(ImportObstacle::LeftOut("its import is finished, and another pass would bring deleted keys back".into())),
+            }
+        }
+        let (source, transfers) = (SourceBucket::open(self.source.bucket(name)).await?, Semaphore::new(options.parallel.get().into()));
+        let pass = Arc::new(BucketPass { options, source, destination: destination.client.bucket(name), log: log.clone(), transfers });
+        let settings = LateSettings::fetch(&pass).await?;
+        if !options.dry_run {
+            let view = match &view {
+                Some(view) => view,
+                None => view.insert(destination.create(name).await?),
+            };
+            destination.take_over(view).await?;
+            bucket_settings::prepare(&pass, view).await?;
+        }
+        let bucket = view.map(|view| BucketRef { id: view.bucket.id, partitions: view.bucket.partitions.clone() });
+        let run = |stage| walk(&pass, MergedListing::new(pass.source.listing(""), destination.metadata.clone(), bucket.clone()), stage);
+
+        let copied = run(ImportStage::Copy).await?;
+        if options.delete && may_delete(&log.report(), options.max_delete)? {
+            run(ImportStage::Delete).await?;
+        }
+        if options.verify || options.finish {
+            let compared = run(ImportStage::Compare).await?;
+            if let Some(why) = doubt(&pass, &copied, &compared, &settings) {
+                let effect = if options.finish { "the import is not finished" } else { "the comparison is incomplete" };
+                return Err(ImportObstacle::Failed(format!("{effect}, because {why}")));
+            }
+        }
+        if options.finish {
+            settings.apply(&pass).await?;
+            destination.finish(name).await?;
+            log.state().report.finished = true;
+        }
+        Ok(())
+    }
+
+    async fn show_progress(&self, log: &PassLog) {
+        loop {
+            sleep(PROGRESS_EVERY).await;
+            (self.observer)(ImportEvent::Progress(&log.report()));
+        }
+    }
+}
+
+/// Whether there is anything to delete. Fails if it is so much that the source may be the wrong one, or may have lost its data.
+fn may_delete(report: &BucketReport, max: Option<u64>) -> Attempt<bool> {
+    let BucketReport { gone_from_source: gone, present, .. } = *report;
+    if gone > max.unwrap_or(present) {
+        let lacked = count(gone, "imported version");
+        return Err(ImportObstacle::Failed(format!(
+            "the source lacks {lacked}, and still has {present}. Nothing was deleted: if it is the right source, give --max-delete {gone}"
+        )));
+    }
+    Ok(gone > 0)
+}
+
+/// Why the comparison does not cover the source, or the import must not be finished.
+fn doubt(pass: &BucketPass, copied: &WalkSummary, compared: &WalkSummary, settings: &LateSettings) -> Option<&'static str> {
+    let (options, report) = (pass.options, pass.log.report());
+    if options.force {
+        None
+    } else if copied.digest != compared.digest {
+        Some("the source changed during the pass: stop its writers and lifecycle rules, and run the command again")
+    } else if !options.dry_run && compared.present < report.present + report.copied {
+        Some("imported versions were replaced or deleted here during the pass: run the command again")
+    } else if options.finish && report.failed > 0 {
+        Some("of the failures above: correct them and run the command again, or give --force")
+    } else if options.finish && compared.own > 0 && settings.affect_objects() {
+        Some(
+            "the source's lifecycle or policy would also apply to the objects that clients have written here: to accept that, give --force",
+        )
+    } else {
+        None
+    }
+}
+
+async fn clean_up(destination: &ImportDestination<'_>, name: &str, log: &PassLog) {
+    let (uploads, bucket) = (std::mem::take(&mut log.state().uploads), destination.client.bucket(name));
+    let _ = destination.release(name).await;
+    futures::future::join_all(uploads.iter().map(|(upload, key)| bucket.abort_upload(key, upload))).await;
+}
+
+fn parallel(text: &str) -> Result<NonZeroU16, &'static str> {
+    text.parse().ok().filter(|number: &NonZeroU16| number.get() <= 1024).ok_or("expected a number from 1 to 1024")
+}

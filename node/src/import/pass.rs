@@ -1,0 +1,98 @@
+//! What the tasks of one pass over one bucket share.
+
+use super::ImportOptions;
+use super::obstacle::{Attempt, ImportObstacle};
+use super::report::{BucketReport, FindingKind, ImportEvent, ImportFinding, Observer};
+use super::source::SourceBucket;
+use remote::Entry;
+use runtime::sync::{Semaphore, SemaphorePermit};
+use runtime::time::{Instant, now};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, MutexGuard};
+
+/// A body above this size counts as [`LARGE_WEIGHT`] transfers, because the gateway buffers whole blobs of it.
+const SMALL_BYTES_MAX: u64 = 1 << 20;
+const LARGE_WEIGHT: u16 = 4;
+
+pub(super) struct BucketPass {
+    pub options: ImportOptions,
+    pub source: SourceBucket,
+    pub destination: remote::Bucket,
+    pub log: Arc<PassLog>,
+    /// Has `options.parallel` permits.
+    pub transfers: Semaphore,
+}
+
+/// The counts and findings of a pass, and what it leaves behind if it is interrupted.
+pub(super) struct PassLog {
+    observer: Observer,
+    began: Instant,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+pub(super) struct State {
+    pub report: BucketReport,
+    /// The keys of unfinished uploads, by upload id.
+    pub uploads: BTreeMap<String, String>,
+    done_once: BTreeSet<&'static str>,
+}
+
+impl BucketPass {
+    /// Waits until a transfer of so many bytes may begin.
+    pub async fn admit(&self, bytes: u64) -> SemaphorePermit<'_> {
+        let weight = if bytes > SMALL_BYTES_MAX { LARGE_WEIGHT.min(self.options.parallel.get()) } else { 1 };
+        self.transfers.acquire_many(weight.into()).await.expect("it is never closed")
+    }
+}
+
+impl PassLog {
+    pub fn new(bucket: &str, observer: Observer) -> PassLog {
+        let report = BucketReport { bucket: bucket.to_owned(), ..BucketReport::default() };
+        PassLog { observer, began: now(), state: Mutex::new(State { report, ..State::default() }) }
+    }
+
+    pub fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().expect("nothing panics under this lock")
+    }
+
+    pub fn report(&self) -> BucketReport {
+        BucketReport { elapsed_ms: now().saturating_duration_since(self.began).as_millis() as u64, ..self.state().report.clone() }
+    }
+
+    /// True only for the first call with this `topic`.
+    pub fn is_first(&self, topic: &'static str) -> bool {
+        self.state().done_once.insert(topic)
+    }
+
+    /// Reports a failure that concerns only this key or version. Returns any other.
+    pub fn settle(&self, key: &str, version: Option<&str>, result: Attempt<()>) -> Attempt<()> {
+        match result {
+            Err(obstacle) if !obstacle.ends_pass() => {
+                self.note_obstacle(Some(key), version, &obstacle);
+                Ok(())
+            }
+            other => other,
+        }
+    }
+
+    pub fn note_obstacle(&self, key: Option<&str>, version: Option<&str>, obstacle: &ImportObstacle) {
+        self.note(if obstacle.is_permanent() { FindingKind::LeftOut } else { FindingKind::Failed }, key, version, &obstacle.to_string());
+    }
+
+    /// Reports what is left out of a version, or of the bucket.
+    pub fn leave_out(&self, of: Option<&Entry>, reason: &str) {
+        self.note(FindingKind::LeftOut, of.map(|entry| entry.key.as_str()), of.and_then(|entry| entry.version_id.as_deref()), reason);
+    }
+
+    pub fn note(&self, kind: FindingKind, key: Option<&str>, version: Option<&str>, reason: &str) {
+        let report = &mut self.state().report;
+        match kind {
+            FindingKind::LeftOut => report.left_out += 1,
+            FindingKind::Failed => report.failed += 1,
+            FindingKind::Deleted => report.deleted += 1,
+        }
+        let (bucket, key, version) = (report.bucket.clone(), key.map(str::to_owned), version.map(str::to_owned));
+        (self.observer)(ImportEvent::Finding(&ImportFinding { kind, bucket, key, version, reason: reason.to_owned() }));
+    }
+}

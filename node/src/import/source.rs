@@ -1,0 +1,149 @@
+//! One bucket of the store that is imported.
+//!
+//! Always holds: it gets only GET and HEAD. A read returns the version that was listed, or fails.
+
+use super::obstacle::{Attempt, ImportObstacle, retry};
+use super::plan::foreign_id;
+use bytes::Bytes;
+use http::{HeaderMap, HeaderValue, Method};
+use protocol::limits::XML_BYTES_MAX;
+use remote::{Element, Entry, Error, Listing, Request, Response};
+use std::ops::Range;
+
+pub(super) struct SourceBucket {
+    bucket: remote::Bucket,
+    /// `Enabled` or `Suspended`; `None` if it was never set.
+    pub versioning: Option<String>,
+    pub has_lock: bool,
+}
+
+impl SourceBucket {
+    pub async fn open(bucket: remote::Bucket) -> Attempt<SourceBucket> {
+        let mut source = SourceBucket { bucket, versioning: None, has_lock: false };
+        let status = source.document("versioning", None).await?.text_of("Status").map(str::to_owned);
+        source.versioning = status.filter(|status| status == "Enabled" || status == "Suspended");
+        source.has_lock =
+            source.versioning.is_some() && source.document("object-lock", None).await?.text_of("ObjectLockEnabled") == Some("Enabled");
+        Ok(source)
+    }
+
+    pub fn listing(&self, prefix: &str) -> Listing {
+        if self.versioning.is_some() { self.bucket.versions(prefix) } else { self.bucket.objects(prefix) }
+    }
+
+    /// A subresource of the bucket, or of a version. `None` if it is not set, or the source does not know it.
+    pub async fn subresource(&self, name: &str, of: Option<&Entry>) -> Attempt<Option<Bytes>> {
+        retry(|| async {
+            let request = of.map_or_else(|| self.bucket.request(Method::GET, ""), |entry| self.request(Method::GET, entry));
+            match self.send(request.query(name, "")).await {
+                // A store that ignores the parameter sends the object.
+                Ok(response) if of.is_some_and(|entry| response.etag() == Some(&entry.etag) && response.length() == Some(entry.size)) => {
+                    Ok(None)
+                }
+                Ok(response) => response.bytes(XML_BYTES_MAX).await.map(Some).map_err(ImportObstacle::Source),
+                Err(ImportObstacle::Source(error)) if is_unset(&error) => Ok(None),
+                Err(ImportObstacle::Source(error)) if error.code() == Some("AccessDenied") => Err(ImportObstacle::Failed(format!(
+                    "the source does not let this key pair read `?{name}`: allow it s3:Get* and s3:List*"
+                ))),
+                Err(other) => Err(other),
+            }
+        })
+        .await
+    }
+
+    /// The same as XML. It is empty if there is none.
+    pub async fn document(&self, name: &str, of: Option<&Entry>) -> Attempt<Element> {
+        let bytes = self.subresource(name, of).await?.filter(|bytes| !bytes.is_empty());
+        bytes.map_or(Ok(Element::default()), |bytes| Element::parse(&bytes).map_err(ImportObstacle::Source))
+    }
+
+    /// Sorted by key.
+    pub async fn tags(&self, entry: &Entry) -> Attempt<Vec<(String, String)>> {
+        let document = self.document("tagging", Some(entry)).await?;
+        let text = |tag: &Element, name| tag.text_of(name).unwrap_or_default().to_owned();
+        let mut tags: Vec<_> =
+            document.all("TagSet").flat_map(|set| set.all("Tag")).map(|tag| (text(tag, "Key"), text(tag, "Value"))).collect();
+        tags.sort();
+        Ok(tags)
+    }
+
+    /// The headers of a version.
+    pub async fn head(&self, entry: &Entry) -> Attempt<Response> {
+        retry(|| async {
+            match self.read(Method::HEAD, entry, None).await {
+                // Only the answer to a GET says why.
+                Err(ImportObstacle::Source(Error::Refused { status: 400..=499, .. })) => self.get(entry, None).await,
+                other => other,
+            }
+        })
+        .await
+    }
+
+    /// A version, or a range of it that is not empty. It tries once: the caller repeats the whole transfer.
+    pub async fn get(&self, entry: &Entry, range: Option<Range<u64>>) -> Attempt<Response> {
+        self.read(Method::GET, entry, range).await
+    }
+
+    /// The bytes in a part; `None` if the source does not say.
+    pub async fn part_bytes(&self, entry: &Entry, number: usize) -> Attempt<Option<u64>> {
+        match retry(|| self.send(self.request(Method::HEAD, entry).query("partNumber", &number.to_string()))).await {
+            Err(ImportObstacle::Source(Error::Refused { status: 400 | 405 | 416 | 501, .. })) => Ok(None),
+            answer => Ok(answer?.length()),
+        }
+    }
+
+    /// What a new listing shows of one key. If that is nothing, the source must also answer 404 for it.
+    pub async fn versions_now(&self, key: &str) -> Attempt<Vec<Entry>> {
+        let (mut listing, mut versions) = (self.listing(key), Vec::new());
+        while let Some(entry) = listing.next().await.map_err(ImportObstacle::Source)?.filter(|entry| entry.key == key) {
+            versions.push(entry);
+        }
+        if !versions.is_empty() {
+            return Ok(versions);
+        }
+        match retry(|| self.send(self.bucket.request(Method::GET, key))).await {
+            Err(ImportObstacle::Source(error)) if error.is_not_found() => Ok(versions),
+            answer => answer.and(Err(ImportObstacle::failed("the source has this key but does not list it, so it stays here"))),
+        }
+    }
+
+    async fn read(&self, method: Method, entry: &Entry, range: Option<Range<u64>>) -> Attempt<Response> {
+        let mut headers = HeaderMap::new();
+        // A proxy must not compress the body.
+        headers.insert("accept-encoding", HeaderValue::from_static("identity"));
+        if foreign_id(entry).is_none() {
+            headers.insert("if-match", format!("\"{}\"", entry.etag).parse().map_err(ImportObstacle::failed)?);
+        }
+        let span = range.as_ref().map(|range| format!("{}-{}", range.start, range.end - 1));
+        match &span {
+            Some(span) => headers.insert("range", format!("bytes={span}").parse().expect("digits")),
+            None => headers.insert("x-amz-checksum-mode", HeaderValue::from_static("ENABLED")),
+        };
+        let response = self.send(self.request(method, entry).headers(headers)).await?;
+        let is_named = response.version_id().is_some() && response.version_id() == foreign_id(entry);
+        let is_extent = match span {
+            Some(span) => response.header("content-range") == Some(&format!("bytes {span}/{}", entry.size)),
+            None => response.length().is_none_or(|length| length == entry.size),
+        };
+        if !is_extent || !(is_named || response.etag() == Some(&entry.etag)) {
+            return Err(ImportObstacle::failed("the source sent another version or size than it listed: run another pass"));
+        }
+        Ok(response)
+    }
+
+    fn request(&self, method: Method, entry: &Entry) -> Request<'static> {
+        self.bucket.request(method, &entry.key).version(entry.version_id.as_deref())
+    }
+
+    async fn send(&self, request: Request<'static>) -> Attempt<Response> {
+        self.bucket.client().send(request).await.map_err(ImportObstacle::Source)
+    }
+}
+
+fn is_unset(error: &Error) -> bool {
+    match error.code() {
+        Some("NoSuchKey" | "NoSuchVersion") => false,
+        Some("NoSuchObjectLockConfiguration" | "NotImplemented") => true,
+        _ => error.is_not_found() || matches!(error.status(), Some(405 | 501)),
+    }
+}

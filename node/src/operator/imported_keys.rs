@@ -1,0 +1,57 @@
+//! The operator's import of a key pair from another store. The secret key is encrypted in this process.
+
+use super::{Error, Operator, RequestedOwner};
+use gateway::imported_keys;
+use placement::Holder;
+use placement::accounts::{KeyOwner, User};
+use placement::imported_keys::{ImportedKey, ImportedSecret};
+use runtime::time::Instant;
+
+/// An identity of another store. It has no `Debug`, because it holds a secret key.
+#[derive(Clone, PartialEq, Eq)]
+pub struct ExistingKeys {
+    pub access_key: String,
+    pub secret_key: String,
+    /// At most 64 bytes.
+    pub label: String,
+    pub enabled: bool,
+    /// Unlike for a new key, a new user's policies have no default.
+    pub owner: RequestedOwner,
+}
+
+impl Operator {
+    /// Creates an identity with these keys, at level 6. Returns false, and changes nothing, if the account has them already.
+    /// [`Error::Invalid`] if the keys break a rule, the access key is taken, or their rights were not stated.
+    pub async fn import_identity(&self, keys: &ExistingKeys, deadline: Instant) -> Result<bool, Error> {
+        let ExistingKeys { access_key, secret_key, label, enabled, owner } = keys.clone();
+        let invalid = |why: &str| Error::Invalid(why.to_owned());
+        imported_keys::check(&access_key, &secret_key).map_err(invalid)?;
+        self.check_store_secret(deadline).await?;
+        let account = self.account_id(owner.account.as_deref(), deadline).await?;
+        let directory = self.placement.directory_now(deadline).await?;
+        if let Some(present) = directory.get::<KeyOwner>(&access_key) {
+            let row = directory.get::<ImportedSecret>(&access_key);
+            let is_same = row.and_then(|row| imported_keys::decrypt(&self.secret_keys, &access_key, &row)) == Some(secret_key);
+            return match is_same && present.account == account {
+                true => Ok(false),
+                false => Err(invalid("it exists with another secret key or account: to replace it, run `keepstone identity remove` first")),
+            };
+        }
+        let name = owner.user.clone().unwrap_or_else(|| access_key.clone());
+        let user_exists = directory.get::<User>(&User::row_name(account, &name)).is_some();
+        let holder = match owner {
+            RequestedOwner { root: true, user: None, policies: None, .. } => Holder::Root(account),
+            RequestedOwner { root: true, .. } => return Err(invalid("a root's key cannot have a user or policies")),
+            RequestedOwner { user: None, .. } if user_exists => {
+                return Err(invalid("a user of this name exists, and the key would get its grants: name that user or another with --user"));
+            }
+            RequestedOwner { policies: None, .. } if !user_exists => {
+                return Err(invalid("its rights are not stated: give --policy, --no-policy or --root, or a `policy` in the file"));
+            }
+            RequestedOwner { policies, .. } => Holder::User { account, name, policies },
+        };
+        let secret = imported_keys::encrypt(&self.secret_keys, &access_key, &secret_key);
+        self.placement.import_key(&ImportedKey { access_key, label, enabled, secret, holder }, deadline).await?;
+        Ok(true)
+    }
+}
