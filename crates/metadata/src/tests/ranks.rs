@@ -15,11 +15,11 @@ use protocol::{ClassName, RankedId, Versioning};
 impl Machine {
     pub fn versioned() -> Machine {
         let mut machine = Machine::open_at(VERSION_5);
-        machine.switch(Versioning::Enabled);
+        machine.set_versioning(Versioning::Enabled);
         machine
     }
 
-    pub fn switch(&mut self, versioning: Versioning) {
+    pub fn set_versioning(&mut self, versioning: Versioning) {
         self.apply::<()>(&Command::SetVersioning { bucket: BUCKET, attempt: 1, versioning }).unwrap();
     }
 
@@ -92,7 +92,7 @@ quickcheck::quickcheck! {
     fn partitions_that_exchange_versions_in_any_order_end_with_the_same_listing(steps: Vec<(bool, u8, u8)>) -> () {
         let mut first = Machine::open_at(VERSION_5);
         first.write_at("null", 9);
-        first.switch(Versioning::Enabled);
+        first.set_versioning(Versioning::Enabled);
         first.write_at("old", 9);
         let (mut first, mut second, mut made) = (first.ranked(1), Machine::versioned().ranked(2), 2);
         for (step, (is_first, action, number)) in steps.into_iter().enumerate() {
@@ -154,9 +154,9 @@ fn ranking_rewrites_no_row_and_tells_whether_there_are_old_ones() {
 fn a_suspended_bucket_keeps_one_null_version() {
     let mut machine = Machine::versioned().ranked(1);
     for (null, numbered) in [("null 1", "a"), ("null 2", "b")] {
-        machine.switch(Versioning::Suspended);
+        machine.set_versioning(Versioning::Suspended);
         assert_eq!(machine.write_at(null, 5), Some(VersionId::Null));
-        machine.switch(Versioning::Enabled);
+        machine.set_versioning(Versioning::Enabled);
         machine.write_at(numbered, 5);
     }
     assert_eq!(machine.etags(), ["b", "null 2", "a"]);

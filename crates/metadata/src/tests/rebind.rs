@@ -75,7 +75,14 @@ fn it_undoes_no_overwrite_and_no_deletion() {
 #[test]
 fn a_transition_refuses_copies_for_the_former_class_and_is_counted() {
     let (mut machine, plan) = with_object();
-    crate::versions::set_class(&mut machine.rows.rows_mut(), BUCKET, "k", Revision(1), ClassName::Glacier).unwrap();
+    crate::versions::set_class(
+        &mut machine.rows.rows_mut(),
+        BUCKET,
+        "k",
+        protocol::RankedId::of_revision(BUCKET, Revision(1)),
+        ClassName::Glacier,
+    )
+    .unwrap();
     assert_eq!(rebind(&mut machine, &plan), Err(Error::Changed));
     assert_eq!(machine.ask(&Query::Transitions), Ok(1u64));
     assert_eq!(machine.rows.rows().get(b"T").unwrap()[..], [1, 1]);

@@ -40,7 +40,7 @@ pub fn uploaded(machine: &mut Machine, number: u64) -> Command {
 fn only_a_versioned_bucket_that_accepts_takes_a_sound_replica() {
     let [mut open, mut withdrawn, mut suspended] = [1, 2, 3].map(|seed| Machine::versioned().ranked(seed));
     withdrawn.apply::<()>(&Command::SetRanked { bucket: BUCKET, attempt: 1, seed: 1, accepts: false }).unwrap();
-    suspended.switch(Versioning::Suspended);
+    suspended.set_versioning(Versioning::Suspended);
     for mut machine in [Machine::versioned(), Machine::open_at(VERSION_5).ranked(1), withdrawn, suspended] {
         assert_eq!(machine.receive(replica("e", 1)), Err(Error::NotAccepting));
     }
@@ -128,7 +128,7 @@ fn locks_only_tighten_whichever_arrives_first() {
 #[test]
 fn an_import_replaces_and_removes_only_what_an_import_wrote() {
     let mut suspended = Machine::versioned().ranked(1);
-    suspended.switch(Versioning::Suspended);
+    suspended.set_versioning(Versioning::Suspended);
     let remove = |machine: &mut Machine| machine.apply_with(&sending(imported_null("e", 1)), &deleting(Some(VersionId::Null)));
     for mut machine in [Machine::open_at(VERSION_5).ranked(1), suspended] {
         for etag in ["first", "second", "second"] {

@@ -96,8 +96,7 @@ fn step(machine: &mut Machine, words: &[&str]) -> String {
 fn shown(version: Option<VersionId>) -> String {
     match version {
         None => "-".into(),
-        Some(VersionId::Null) => "null".into(),
-        Some(VersionId::Numbered(revision)) => revision.0.to_string(),
+        Some(id) => id.to_string(),
     }
 }
 
