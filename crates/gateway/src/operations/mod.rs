@@ -153,6 +153,12 @@ impl Operations {
         crate::Copier::new(&self.cluster, self.write.clone(), self.admission.clone(), self.reads().clone(), pace)
     }
 
+    /// Send the replication tasks of the partitions that `led` names, for ever.
+    pub(crate) async fn replicate(&self, led: impl Fn() -> Vec<protocol::GroupId>) {
+        use crate::replication::worker;
+        worker::run(worker::Resources::new(self.cluster.clone(), self.read.clone(), self.admission.clone()), led).await;
+    }
+
     /// What a busy tenant holds during an operation. Those that move the bytes of objects take their turns blob by blob instead.
     async fn turn(&self, name: &'static str) -> Option<Turn> {
         let moves_bytes =

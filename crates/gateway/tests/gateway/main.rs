@@ -22,3 +22,4 @@ mod slow_clients;
 mod stack;
 mod unset;
 mod websites;
+mod worker;

@@ -137,7 +137,7 @@ fn a_lifecycle_expires_nothing_that_is_still_to_be_sent_and_its_markers_stay_her
     let _ = ["pending", "failed", "sent"].map(|key| source.put(key));
     source.send("failed", failure());
     source.send("sent", DONE);
-    let lifecycle = Lifecycle { day_ms: 1, rules: vec![Rule { enabled: true, expiration: Some(Expiration::Date(1)), ..Rule::default() }] };
+    let lifecycle = Lifecycle { day_ms: 1, rules: vec![Rule { enabled: true, expiration: Some(Expiration::At(1)), ..Rule::default() }] };
     source.0.apply::<()>(&Command::SetLifecycle { bucket: BUCKET, attempt: 2, lifecycle }).unwrap();
     let expire = Command::Expire { bucket: BUCKET, from: Cursor { attempt: 2, ..Cursor::default() }, at: Vec::new(), now_ms: 99 };
     let gone = source.0.apply::<ExpiryStep>(&expire).unwrap().gone;
