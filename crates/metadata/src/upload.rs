@@ -173,7 +173,7 @@ pub(crate) fn finish(
     if !unnamed.is_empty() {
         probe!("completed-without-some-parts");
         write(rows, &keys::unnamed(upload), &unnamed);
-        crate::hold::count_parts(rows, upload, &unnamed)?;
+        crate::hold::count_parts(rows, upload, unnamed)?;
         garbage::queue(rows, revision, garbage::UNNAMED, Home::of(bucket, key), GarbageContent::Unnamed(upload));
     }
     usage::end_upload(rows, bucket, key, upload)

@@ -9,12 +9,15 @@ use crate::{Client, Directory, Edit, Error, Row};
 use runtime::time::Instant;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 const NAME: &str = "catalog";
 /// The most backups that one destination keeps, that have a hold, and that the catalog lists.
 pub const KEEP_MAX: u32 = 48;
 const HELD_MAX: usize = 64;
 const ENTRIES_MAX: usize = 128;
+/// A stored time that is further ahead came from wrong clocks.
+const AHEAD_MS_MAX: u64 = 15 * 60_000;
 /// Texts are cut to so many bytes, so that the row keeps its limit.
 const TEXT_BYTES_MAX: usize = 400;
 
@@ -44,6 +47,8 @@ pub struct BackupSchedule {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct BackupEntry {
     pub state: BackupState,
+    /// In milliseconds since 1970. Unlike the number, it recovers from clocks that were ahead.
+    pub started_ms: u64,
     /// For people.
     pub destination: String,
     pub is_scheduled: bool,
@@ -91,8 +96,8 @@ impl BackupCatalog {
     }
 
     /// Enters a running backup under a number from `number_min` on. A scheduled one takes over from those of former leaders.
-    /// [`Error::Refused`] if too many are held.
-    pub fn begin(&mut self, number_min: u64, destination: &str, is_scheduled: bool, until_ms: u64) -> Result<u64, Error> {
+    /// `hold_ms` is from its start to the end of its hold. [`Error::Refused`] if too many are held.
+    pub fn begin(&mut self, number_min: u64, destination: &str, is_scheduled: bool, hold_ms: Range<u64>) -> Result<u64, Error> {
         let former = self.entries.values_mut().filter(|entry| is_scheduled && entry.is_scheduled && entry.is_running());
         former.for_each(|entry| entry.fail("it was interrupted, and a later backup took over"));
         // Backups by hand cannot crowd out the schedule.
@@ -106,7 +111,8 @@ impl BackupCatalog {
             self.entries.retain(|number, _| Some(*number) != least);
         }
         let (state, destination) = (BackupState::Running { heartbeats: 0 }, shortened(destination));
-        self.entries.insert(number, BackupEntry { state, destination, is_scheduled, held_until_ms: Some(until_ms) });
+        self.entries
+            .insert(number, BackupEntry { state, started_ms: hold_ms.start, destination, is_scheduled, held_until_ms: Some(hold_ms.end) });
         Ok(number)
     }
 
@@ -144,10 +150,11 @@ impl BackupCatalog {
     }
 
     /// When the next scheduled backup is due, in milliseconds since 1970. The first one is due at once.
-    pub fn due_ms(&self) -> Option<u64> {
-        let schedule = self.schedule.as_ref()?;
-        let last = self.entries.range(schedule.since_ms / 1000..).rfind(|(_, entry)| entry.is_scheduled && entry.is_completed());
-        Some(last.map_or(schedule.since_ms, |(number, _)| number * 1000 + schedule.every_ms))
+    pub fn due_ms(&self, now_ms: u64) -> Option<u64> {
+        let (schedule, latest_ms) = (self.schedule.as_ref()?, now_ms + AHEAD_MS_MAX);
+        let credible = (if schedule.since_ms > latest_ms { 0 } else { schedule.since_ms })..=latest_ms;
+        let last = self.entries.values().rfind(|entry| entry.is_scheduled && entry.is_completed() && credible.contains(&entry.started_ms));
+        Some(last.map_or(schedule.since_ms.min(now_ms), |entry| entry.started_ms + schedule.every_ms))
     }
 }
 
@@ -199,7 +206,7 @@ mod tests {
     const DONE: BackupState = BackupState::Completed { bytes: 9 };
 
     fn complete(catalog: &mut BackupCatalog, number: u64, is_scheduled: bool) {
-        assert_eq!(catalog.begin(number, "d", is_scheduled, 5), Ok(number));
+        assert_eq!(catalog.begin(number, "d", is_scheduled, 8..50), Ok(number));
         catalog.advance(number, DONE).unwrap();
     }
 
@@ -207,7 +214,7 @@ mod tests {
     fn a_former_leader_neither_completes_nor_prunes_the_backup_of_its_successor() {
         let mut catalog = BackupCatalog::default();
         complete(&mut catalog, 1, true);
-        let [former, present] = [7, 2].map(|clock| catalog.begin(clock, "d", true, 5).unwrap());
+        let [former, present] = [7, 2].map(|clock| catalog.begin(clock, "d", true, 8..50).unwrap());
         assert!(catalog.advance(former, BackupState::Finishing).is_err() && !catalog.wants_hold(former));
         let stored = [(1, true), (former, true), (present, true)].into();
         assert_eq!(catalog.retire(&stored, 1, true), [].into(), "a manifest alone does not count");
@@ -229,8 +236,8 @@ mod tests {
     #[test]
     fn a_restored_catalog_keeps_the_holds_of_its_own_backup_and_of_later_ones() {
         let mut catalog = BackupCatalog::default();
-        catalog.begin(1, "d", true, 5).and_then(|own| catalog.advance(own, BackupState::Finishing)).unwrap();
-        catalog.begin(9, "d", true, 5).unwrap();
+        catalog.begin(1, "d", true, 8..50).and_then(|own| catalog.advance(own, BackupState::Finishing)).unwrap();
+        catalog.begin(9, "d", true, 8..50).unwrap();
         assert!(catalog.wants_hold(1) && catalog.wants_hold(2));
         catalog.advance(9, DONE).unwrap();
         assert!(catalog.wants_hold(1) && !catalog.wants_hold(2));
@@ -242,20 +249,30 @@ mod tests {
         complete(&mut catalog, 1, false);
         catalog.entries.values_mut().for_each(BackupEntry::release);
         for _ in 0..300 {
-            let number = catalog.begin(1 << 40, &long, true, 5).unwrap();
+            let number = catalog.begin(1 << 40, &long, true, 8..50).unwrap();
             catalog.entries.get_mut(&number).unwrap().fail(&long);
         }
         assert!(catalog.entries.contains_key(&1) && protocol::wire::encode(&catalog).len() < crate::directory::ROW_BYTES_MAX);
-        assert_eq!((0..99).filter(|_| catalog.begin(0, "d", false, 5).is_ok()).count(), HELD_MAX);
+        assert_eq!((0..99).filter(|_| catalog.begin(0, "d", false, 8..50).is_ok()).count(), HELD_MAX);
+    }
+
+    #[test]
+    fn the_schedule_goes_on_after_clocks_were_far_ahead() {
+        for since_ms in [6, 1 << 40] {
+            let schedule = Some(BackupSchedule { remote: "r".into(), every_ms: 20, keep: 1, hold_ms: 40, since_ms });
+            let mut catalog = BackupCatalog { schedule, ..BackupCatalog::default() };
+            catalog.begin(1, "d", true, 1 << 40..1 << 41).and_then(|number| catalog.advance(number, DONE)).unwrap();
+            assert!(catalog.due_ms(7) <= Some(7));
+            complete(&mut catalog, 2, true);
+            assert_eq!(catalog.due_ms(9), Some(28));
+        }
     }
 
     #[test]
     fn the_bytes_of_the_row_stay_as_documented() {
         let schedule = Some(BackupSchedule { remote: "r".into(), every_ms: 2, keep: 3, hold_ms: 4, since_ms: 6 });
         let mut catalog = BackupCatalog { schedule, ..BackupCatalog::default() };
-        assert_eq!(catalog.due_ms(), Some(6));
         complete(&mut catalog, 7, true);
-        assert_eq!(catalog.due_ms(), Some(7002));
-        assert_eq!(protocol::wire::encode(&catalog), [1, 1, 1, b'r', 2, 3, 4, 6, 0, 1, 7, 2, 9, 1, b'd', 1, 1, 5]);
+        assert_eq!(protocol::wire::encode(&catalog), [1, 1, 1, b'r', 2, 3, 4, 6, 0, 1, 7, 2, 9, 8, 1, b'd', 1, 1, 50]);
     }
 }

@@ -49,9 +49,10 @@ impl BackupClient {
         let (mut backoff, mut retry) = (BACKOFF, None);
         loop {
             let Some(catalog) = self.look(leads_root).await else { continue };
-            let (Some(due_ms), Some(schedule)) = (catalog.due_ms(), catalog.schedule) else { continue };
+            let Some(schedule) = catalog.schedule.clone() else { continue };
+            let is_due = |now_ms| catalog.due_ms(now_ms) <= Some(now_ms);
             let is_waiting = retry.as_ref().is_some_and(|(failed, at)| *failed == schedule && now() < *at);
-            if is_waiting || wall_ms() < due_ms || !self.fetch_clock_ms().await.is_ok_and(|now_ms| now_ms >= due_ms) {
+            if is_waiting || !is_due(wall_ms()) || !self.fetch_clock_ms().await.is_ok_and(is_due) {
                 continue;
             }
             // An unconfirmed recovery is no failure of the schedule, and `status` reports it anyway.

@@ -83,13 +83,13 @@ impl BackupList {
         let (last, schedule) = (catalog.entries.iter().rfind(|(_, entry)| entry.is_completed()), catalog.schedule.as_ref());
         let summary = BackupSummary {
             last: last.map(|(number, _)| BackupId(*number).to_string()),
-            age_s: last.map(|(number, _)| (now_ms / 1000).saturating_sub(*number)),
+            age_s: last.map(|(_, entry)| now_ms.saturating_sub(entry.started_ms) / 1000),
             hold_ends_in_s: last.and_then(|(_, entry)| entry.held_until_ms).map(|until_ms| until_ms.saturating_sub(now_ms) / 1000),
             held_bytes: holds.iter().map(|holds| Some(holds.as_ref()?.values().map(|hold| hold.bytes).max().unwrap_or(0))).sum(),
             remote: schedule.map(|schedule| remote_name(&schedule.remote).to_owned()),
             every_s: schedule.map(|schedule| schedule.every_ms / 1000),
             keep: schedule.map(|schedule| schedule.keep),
-            due_for_s: catalog.due_ms().map(|due_ms| now_ms.saturating_sub(due_ms) / 1000),
+            due_for_s: catalog.due_ms(now_ms).map(|due_ms| now_ms.saturating_sub(due_ms) / 1000),
             failure: catalog.failure.clone(),
         };
         BackupList { backups: numbers.into_iter().filter_map(|number| listed(number, catalog, holds)).collect(), summary }

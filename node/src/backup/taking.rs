@@ -95,7 +95,9 @@ impl BackupClient {
         let started_ms = self.fetch_clock_ms().await?;
         let hold_until_ms = started_ms.max(self.placement.cluster_time_ms(soon()).await?) + request.hold.as_millis() as u64;
         let number_min = unused.max(started_ms / 1000);
-        let begun = self.placement.edit_backups(soon(), |catalog, _| catalog.begin(number_min, store.label(), is_scheduled, hold_until_ms));
+        let begun = self
+            .placement
+            .edit_backups(soon(), |catalog, _| catalog.begin(number_min, store.label(), is_scheduled, started_ms..hold_until_ms));
         let id = BackupId(begun.await?);
         Ok(Manifest { id, cluster, level, started_ms, completed_ms: 0, hold_until_ms, bootstrap, map, groups: Vec::new() })
     }

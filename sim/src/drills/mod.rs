@@ -11,6 +11,7 @@ mod metadata;
 mod methods;
 mod placement;
 mod repair;
+mod replication;
 
 use crate::violation::Violation;
 use crate::{inventory, judge, root};
@@ -18,6 +19,7 @@ use clap::ValueEnum;
 use cluster::tables::{self, Tables};
 use protocol::{ClusterId, NodeId};
 use rand::Rng;
+use replication::RemoteKind;
 use runtime::rpc::{self, Rpc, Secret};
 use runtime::side::{self, Link, stream_for};
 use std::collections::BTreeMap;
@@ -81,6 +83,12 @@ pub enum Drill {
     S3,
     /// All fixed tables of permissions, on a small healthy store
     Rights,
+    /// Two clusters that replicate a bucket, with faults in both and between them
+    Replication,
+    /// A cluster that replicates a bucket to an unreliable S3 store
+    ReplicationPlain,
+    /// A small store that is backed up, loses its metadata, and is restored
+    Backup,
 }
 
 impl Drill {
@@ -89,7 +97,8 @@ impl Drill {
         use Drill::*;
         match self {
             S3 | Rights => 1,
-            Steps | Flaky | Moves | Caches => 3,
+            Replication | ReplicationPlain => 2,
+            Steps | Flaky | Moves | Backup | Caches => 3,
             Group | Costs | Repair => 4,
             Store | Rows | Drive | Host | Leader | Gateway => 6,
             Garbage | Fences | Limits | Volumes | Spread | Claims | Superblock | Slot | Root => 8,
@@ -116,6 +125,7 @@ impl Drill {
             Drill::Steps => check("same-as-in-some-order", cluster::steps::run(seed, random).await),
             Drill::Flaky => check("upkeep-bears-failed-calls", cluster::flaky::run(seed, random).await),
             Drill::Moves => check("moves-lose-nothing", cluster::moves::run(seed, random).await),
+            Drill::Backup => check("backup-restores", cluster::backup::run(seed, random).await),
             Drill::Caches => check("cached-was-true-lately", placement::caches::run(seed, random).await),
             Drill::Rows => check("partition-as-modelled", metadata::rows::run(random).await),
             Drill::Drive => check("drive-as-promised", drive::run(seed, random).await),
@@ -125,6 +135,8 @@ impl Drill {
             Drill::Gateway => check("gateway-as-promised", gateway::run(seed, random).await),
             Drill::Root => root::judge_drawn(seed),
             Drill::S3 => tables::run(Tables::S3, seed, random).await,
+            Drill::Replication => replication::run(RemoteKind::Keepstone, seed, random).await,
+            Drill::ReplicationPlain => replication::run(RemoteKind::Plain, seed, random).await,
             Drill::Rights => tables::run(Tables::Rights, seed, random).await,
         };
         found.into_iter().chain(judge::take_hazards()).chain(judge::take_panics()).collect()

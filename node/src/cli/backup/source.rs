@@ -15,6 +15,11 @@ pub struct SourceFlags {
 }
 
 impl SourceFlags {
+    /// Whether the operator has chosen a backup by its id.
+    pub fn has_id(&self) -> bool {
+        self.id.is_some()
+    }
+
     /// Opens the chosen backup in `source`: a folder, or the URL of a bucket.
     pub async fn open(&self, source: &str, store_secret: &[u8]) -> Result<Backup, Failure> {
         Ok(Backup::open(&store(source, &self.remote)?, self.id, store_secret).await?)

@@ -1,5 +1,6 @@
 //! The drills of a whole cluster, and [`Store`]: the small cluster that a drill founds for itself.
 
+pub mod backup;
 pub mod costs;
 pub mod flaky;
 pub mod moves;

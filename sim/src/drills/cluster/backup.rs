@@ -1,0 +1,233 @@
+//! The drill of backup and restore. A small store is backed up under overwrites, a drain, re-encoding and a restart. Then all of it is
+//! replaced, and the collector gets its time. Twice, one group or all lose their replicas, and are restored from that backup.
+//!
+//! - The backup survives a power cut of its drive. All that it has reads back, and intact partitions lose nothing.
+//! - No version id repeats. The simulator itself watches the ids of writers and blobs.
+//! - No backup is taken before the restore is confirmed. After that and the release, all space returns.
+
+use super::{BUCKET, DATA, PARITY, PATIENCE, Store, on_own_machine, served, until};
+use crate::cluster::{Cluster, Outsider, Site};
+use crate::drills::{Verdict, demand, done, same};
+use crate::first_buckets::create_buckets;
+use crate::plan::{Knobs, Shape};
+use jepsen_like::s3::{Content, Request};
+use node::backup::{self, Backup, BackupRequest};
+use node::operator::{ClassRequest, Hardware};
+use node::restore::RestoreRequest;
+use protocol::{GroupId, ROOT, Scheme};
+use rand::Rng;
+use rand::seq::IndexedRandom;
+use rand_chacha::ChaCha12Rng;
+use runtime::disk;
+use runtime::side::{Habits, Machine, SimDrive};
+use runtime::time::{Instant, now, sleep};
+use std::collections::BTreeMap;
+use std::fmt::Display;
+use std::time::Duration;
+
+const VERSIONED: &str = "versioned";
+const KEYS: usize = 6;
+const REQUEST: BackupRequest = BackupRequest { hold: Duration::from_secs(86_400), keep: Some(1) };
+/// Long enough for the collector and the audit to delete whatever they may.
+const UPKEEP: Duration = Duration::from_secs(25);
+
+struct BackupTrial {
+    store: Store,
+    /// By key: its last content, and those of which the backup has one.
+    latest: BTreeMap<String, Content>,
+    saved: BTreeMap<String, Vec<Content>>,
+    /// Every version that was ever acknowledged, by key and id. With its content if the backup must have it.
+    versions: BTreeMap<(String, String), Option<Content>>,
+}
+
+pub async fn run(seed: u64, mut random: ChaCha12Rng) -> Verdict {
+    on_own_machine("backup-drill", Outsider::StoreDrill, async move {
+        let shape = Shape { zones: 3, nodes_per_zone: 1, drives_per_node: 3, scheme: Scheme::ReedSolomon { k: DATA, m: PARITY } };
+        let knobs = Knobs {
+            partitions: 2,
+            drives: Habits::default(),
+            rebuild_after_ms: 10_000,
+            scrub_within_ms: 8_000,
+            collect_after_ms: 500,
+            audit_after_ms: 10_000,
+            ..Knobs::draw_all(seed, &shape)
+        };
+        // The group that is lost each time. `None`: all.
+        let losses = [(); 2].map(|()| *[None, None, Some(ROOT), Some(GroupId(1))].choose(&mut random).expect("there are some"));
+        let store = Store { cluster: Cluster::start_at(Site::Drill, seed, &shape, &knobs), random };
+        let mut trial = BackupTrial { store, latest: BTreeMap::new(), saved: BTreeMap::new(), versions: BTreeMap::new() };
+        let verdict = trial.go_through(losses).await;
+        trial.store.end(losses, verdict)
+    })
+    .await
+}
+
+impl BackupTrial {
+    async fn go_through(&mut self, losses: [Option<GroupId>; 2]) -> Verdict {
+        let client = self.store.client();
+        create_buckets(client.clone(), vec![BUCKET.to_owned(), VERSIONED.to_owned()], soon()).await?;
+        self.store.await_level().await?;
+        let enabled = "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>".to_owned();
+        let enable = Request::bucket("PUT", VERSIONED).query("versioning", "").source(enabled);
+        served("versioning", || client.call_whole(&enable)).await?;
+        self.write_all(true).await?;
+
+        let medium = SimDrive::new("backups", 1 << 30);
+        self.back_up(&backup::Store::folder(medium.mount())).await?;
+        medium.cut_power(&mut self.store.random);
+        let folder = backup::Store::folder(medium.mount());
+        same("the backups that are kept", done("listing", folder.backups().await)?.len(), 1)?;
+        let backup = done("opening", Backup::open(&folder, None, &Site::Drill.secrets().store.0).await)?;
+        for (round, lost) in losses.into_iter().enumerate() {
+            self.write_all(false).await?;
+            sleep(UPKEEP).await;
+            self.wipe(lost).await?;
+            let operator = self.store.cluster.operator();
+            let request = || RestoreRequest { backup: Some(&backup), apply: true, ..RestoreRequest::default() };
+            repeated("the restore", || operator.restore(request(), |line| tracing::info!(line, "restore"))).await?;
+            self.read_all(lost).await?;
+            let early = operator.create_backup(&folder, REQUEST, |_| ()).await.map(|taken| taken.manifest.id);
+            demand(early.is_err(), || format!("a backup before the confirmation: {early:?}"))?;
+            if round > 0 || self.store.random.random() {
+                repeated("the confirmation", || self.confirm()).await?;
+            }
+        }
+        self.write_all(false).await?;
+        self.space_returns().await
+    }
+
+    /// Two backups, of which the second replaces the first. Each movement of data begins before it, or after it.
+    async fn back_up(&mut self, folder: &backup::Store) -> Verdict {
+        let operator = self.store.cluster.operator();
+        done("the first backup", operator.create_backup(folder, REQUEST, |_| ()).await)?;
+        self.write_all(true).await?;
+        let is_early: [bool; 2] = self.store.random.random();
+        self.move_data(is_early).await?;
+        self.saved = self.latest.iter().map(|(key, content)| (key.clone(), vec![*content])).collect();
+        let disturb = async {
+            self.write_all(false).await?;
+            self.saved.iter_mut().for_each(|(key, contents)| contents.push(self.latest[key]));
+            let machine = self.store.cluster.machines.choose(&mut self.store.random).expect("there are some");
+            machine.cut_power(&mut self.store.random);
+            sleep(Duration::from_secs(1)).await;
+            machine.restart();
+            Verdict::Ok(())
+        };
+        let (taken, disturbed) = futures::join!(operator.create_backup(folder, REQUEST, |_| ()), disturb);
+        disturbed.and(done("pruning", done("the backup", taken)?.pruned))?;
+        self.move_data(is_early.map(|is_early| !is_early)).await?;
+        sleep(UPKEEP).await;
+        Ok(())
+    }
+
+    async fn move_data(&self, [drains, reencodes]: [bool; 2]) -> Verdict {
+        let operator = self.store.cluster.operator();
+        if drains {
+            let drive = Hardware::Drive(self.store.cluster.bootstrap.map.nodes[0].drives[0].id);
+            repeated("a drain", || operator.drain(&drive, false, false, soon())).await?;
+        }
+        if reencodes {
+            let request = ClassRequest { scheme: Some(Scheme::ReedSolomon { k: 3, m: 3 }), ..ClassRequest::default() };
+            repeated("a new scheme", || operator.set_class(&request, false, soon())).await?;
+        }
+        Ok(())
+    }
+
+    /// Replaces each object, and adds a version to each versioned key.
+    async fn write_all(&mut self, is_before_backup: bool) -> Verdict {
+        for key in (0..KEYS).map(|key| key.to_string()) {
+            let bytes = *[10, 20_000, 70_000].choose(&mut self.store.random).expect("there are some");
+            let (content, client) = (self.store.put(&key, bytes).await?, self.store.client());
+            self.latest.insert(key.clone(), content);
+            let id = served("a version", || client.put(VERSIONED, &key, content)).await?.version_id.ok_or("a version has no id")?;
+            let former = self.versions.insert((key, id.clone()), is_before_backup.then_some(content));
+            demand(former.is_none(), || format!("the version id {id} repeats"))?;
+        }
+        Ok(())
+    }
+
+    /// Removes the files of the replicas of one group, or all of `raft/`, while the nodes are down.
+    async fn wipe(&self, lost: Option<GroupId>) -> Verdict {
+        let machines = &self.store.cluster.machines;
+        machines.iter().for_each(Machine::kill);
+        sleep(Duration::from_secs(1)).await;
+        for drive in machines.iter().flat_map(Machine::drives) {
+            let (disk, part) = (drive.mount(), lost.map_or(String::new(), |group| format!("g{}-r", group.0)));
+            let own = disk.clone();
+            let remove = move || {
+                for entry in own.list("raft")?.iter().filter(|entry| entry.name.contains(&part)) {
+                    own.remove(&format!("raft/{}", entry.name))?;
+                }
+                own.sync_dir("raft")
+            };
+            done("wiping", disk::run(&disk, remove).await)?;
+        }
+        machines.iter().for_each(Machine::restart);
+        sleep(Duration::from_secs(5)).await;
+        Ok(())
+    }
+
+    async fn read_all(&mut self, lost: Option<GroupId>) -> Verdict {
+        let (client, operator) = (self.store.client(), self.store.cluster.operator());
+        let buckets = repeated("listing buckets", || operator.buckets(PATIENCE)).await?;
+        let bucket = buckets.iter().find(|bucket| bucket.name == BUCKET).ok_or("the bucket is gone")?;
+        for (key, latest) in &self.latest {
+            let partition = bucket.partitions[(protocol::Home::of(bucket.id, key).key_hash % bucket.partitions.len() as u64) as usize];
+            let right = if lost.is_none_or(|group| group == partition) { self.saved[key].clone() } else { vec![*latest] };
+            let (_, bytes) = served(&format!("after the restore, key {key}"), || client.get(BUCKET, key)).await?;
+            demand(right.iter().any(|content| content.bytes() == bytes), || format!("key {key} of partition {partition} has other bytes"))?;
+        }
+        for ((key, id), content) in &self.versions {
+            let (Some(content), get) = (content, Request::object("GET", VERSIONED, key).query("versionId", id)) else { continue };
+            done("a version of the backup", served("a version of the backup", || client.call(&get)).await?.verify(*content).await)?;
+        }
+        Ok(())
+    }
+
+    async fn confirm(&self) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+        let operator = self.store.cluster.operator();
+        operator.placement().confirm_permissions(soon()).await?;
+        let review = operator.inventory(soon()).await?.review().await?;
+        Ok(operator.confirm_recoveries(&review, soon()).await?)
+    }
+
+    async fn space_returns(&mut self) -> Verdict {
+        let (client, operator) = (self.store.client(), self.store.cluster.operator());
+        for key in self.latest.keys() {
+            served("a deletion", || client.delete(BUCKET, key)).await?;
+            // A write that was repeated may have left a version whose id no client has seen.
+            while let Ok(head) = super::answered(|| client.head(VERSIONED, key)).await {
+                let delete = Request::object("DELETE", VERSIONED, key).query("versionId", head.version_id.unwrap_or_default());
+                served("a deletion by id", || client.call_whole(&delete)).await?;
+            }
+        }
+        same("the holds that are released", done("the release", operator.release_backups(None).await)?.len(), 1)?;
+        // Audits look only at sealed volumes.
+        let node = self.store.cluster.node(0).ok_or("node 1 does not run")?;
+        let volumes: std::collections::BTreeSet<_> = self.store.shards().iter().map(|shard| shard.volume).collect();
+        let seal = async move {
+            for volume in volumes {
+                let _ = node.seal_volume(volume, soon()).await;
+            }
+        };
+        self.store.cluster.machines[0].spawn(seal).await;
+        until(|| Ok(self.store.shards().first().map(|shard| format!("{} of {} still has {}", shard.file, shard.drive.label(), shard.blob))))
+            .await
+    }
+}
+
+/// Repeats a command until it succeeds, as an operator does while nodes start.
+async fn repeated<T, E: Display, F: Future<Output = Result<T, E>>>(what: &str, command: impl Fn() -> F) -> Result<T, String> {
+    let deadline = soon();
+    loop {
+        match done(what, command().await) {
+            Err(error) if now() < deadline => tracing::info!(error, "the operator tries again"),
+            outcome => return outcome,
+        }
+        sleep(Duration::from_secs(2)).await;
+    }
+}
+
+fn soon() -> Instant {
+    now() + PATIENCE
+}
