@@ -2,11 +2,15 @@
 
 import datetime
 import gzip
+import http.client
+import http.server
 import json
 import os
+import re
 import socket
 import subprocess
 import sys
+import threading
 import urllib.request
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -46,8 +50,8 @@ def keepstone(*arguments: str, code: int = 0) -> str:
     return done.stdout
 
 
-def run_import(bucket: str, *flags: str, code: int = 0) -> dict[str, Any]:
-    return json.loads(keepstone("import", f"http://{ADDRESS}/{bucket}", "--credentials-file", "keys", "--json", *flags, code=code))
+def run_import(bucket: str, *flags: str, code: int = 0, address: str = ADDRESS) -> dict[str, Any]:
+    return json.loads(keepstone("import", f"http://{address}/{bucket}", "--credentials-file", "keys", "--json", *flags, code=code))
 
 
 def set_versioning(store: Any, bucket: str, status: str = "Enabled") -> None:
@@ -176,6 +180,65 @@ def omissions() -> None:
     must(refusal(ours.get_bucket_policy, Bucket="omissions") == "NoSuchBucketPolicy", "a part of the policy was set")
 
 
+class FaultyProxy(http.server.BaseHTTPRequestHandler):
+    """Passes only GET and HEAD to MinIO. An object suffers the fault that its key names."""
+
+    faults: set[str] = set()
+
+    def do_GET(self) -> None:
+        upstream = http.client.HTTPConnection(ADDRESS)
+        upstream.request(self.command, self.path, headers=dict(self.headers))
+        answer, key = upstream.getresponse(), self.path.removeprefix("/faults/")
+        status, body, length = answer.status, answer.read(), answer.getheader("Content-Length")
+        match key if key in self.faults and body else None:
+            case "flipped" | "flipped-parts" | "rotten":
+                body = bytes([body[0] ^ 1]) + body[1:]
+            case "cut":
+                self.faults.remove(key)
+                body = body[:100]
+            case "archived":
+                status, body, length = 403, b"<Error><Code>InvalidObjectState</Code></Error>", None
+            case "busy":
+                minio.put_object(Bucket="faults", Key="added", Body=b"")
+        if "unlisted" in self.faults and "list-type" in self.path:
+            body, length = re.sub(b"<Contents><Key>unlisted<.*?</Contents>", b"", body), None
+        self.send_response_only(501 if key.startswith("borderless?partNumber") else status)
+        self.send_header("Content-Length", length or str(len(body)))
+        for name, value in answer.getheaders():
+            if not name.lower().startswith(("content-length", "transfer-encoding", "x-amz-checksum")):
+                self.send_header(name, value)
+        self.end_headers()
+        self.wfile.write(body)
+
+    do_HEAD = do_GET
+
+
+def faults() -> None:
+    proxy = http.server.ThreadingHTTPServer(("127.0.0.1", 0), FaultyProxy)
+    threading.Thread(target=proxy.serve_forever, daemon=True).start()
+
+    def expect(active: set[str], flag: str, reasons: dict[str | None, str]) -> None:
+        FaultyProxy.faults = active
+        report = run_import("faults", flag, code=1, address=f"127.0.0.1:{proxy.server_port}")
+        found = {finding["key"]: f"{finding['kind']} {finding['reason']}" for finding in report["findings"]}
+        must(found.keys() == reasons.keys() and all(reasons[key] in found[key] for key in found), found)
+
+    minio.create_bucket(Bucket="faults")
+    for key in ("flipped", "cut", "archived", "rotten", "unlisted"):
+        minio.put_object(Bucket="faults", Key=key, Body=os.urandom(20000))
+    for key in ("flipped-parts", "borderless"):
+        put_parts(minio, "faults", key)
+    reasons = {"flipped": "do not match", "flipped-parts": "do not match", "archived": "left_out", "borderless": "part borders"}
+    expect({"cut", *reasons}, "--finish", reasons | {None: "not finished"})
+    must(not ours.list_multipart_uploads(Bucket="faults").get("Uploads"), "an upload was left behind")
+    expect({"rotten"}, "--verify", {"rotten": "bytes differ"})
+    expect({"unlisted"}, "--delete", {"unlisted": "does not list it"})
+    minio.put_object(Bucket="faults", Key="busy", Body=b"1")
+    expect({"busy"}, "--finish", {None: "the source changed"})
+    run_import("faults", "--finish", "--verify")
+    same_listing("faults")
+
+
 def key_pair() -> None:
     keepstone("identity", "import", "keys", "--policy", "full")
     session = client(ENDPOINT, ACCESS_KEY, SECRET_KEY, service="sts").get_session_token()["Credentials"]
@@ -225,6 +288,6 @@ Path("keys").write_text(f"[default]\naws_access_key_id = {ACCESS_KEY}\naws_secre
 settings = [f"MINIO_ROOT_USER={ACCESS_KEY}", f"MINIO_ROOT_PASSWORD={SECRET_KEY}", f"MINIO_KMS_SECRET_KEY=test:{'A' * 43}="]
 settings += ["MINIO_UPDATE=off", "MINIO_BROWSER=off", "MINIO_CALLHOME_ENABLE=off", f"HOME={os.getcwd()}"]
 with running(is_ready, "env", "-i", *settings, f"{os.environ['KEEPSTONE_CONDA']}/bin/minio", "server", "minio", "--quiet", "--address", ADDRESS):
-    for check in (history, pages, parts, locks_and_settings, omissions, key_pair):
+    for check in (history, pages, parts, locks_and_settings, omissions, faults, key_pair):
         step(f"import {check.__name__.replace('_', ' ')}", check)
     step("replication", replication)

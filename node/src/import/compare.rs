@@ -7,7 +7,7 @@ use super::copy::confirmed;
 use super::obstacle::ImportObstacle::{self, Here, Source};
 use super::obstacle::{Attempt, retry};
 use super::pass::BucketPass;
-use super::plan::LocalVersion;
+use super::plan::DestinationVersion;
 use bytes::{Buf, Bytes};
 use futures::TryFutureExt;
 use http::HeaderMap;
@@ -20,7 +20,7 @@ use runtime::time::wall_ms;
 const RANGE_BYTES: u64 = 256 << 20;
 const REMEDY: &str = "delete this version here, and run another pass";
 
-pub(super) async fn compare(pass: &BucketPass, entry: &Entry, held: &LocalVersion) -> Attempt<()> {
+pub(super) async fn compare(pass: &BucketPass, entry: &Entry, held: &DestinationVersion) -> Attempt<()> {
     if !entry.is_marker {
         let id = held.header().version_id();
         let (source, copy) = (pass.source.head(entry).await?.headers, head(pass, entry, &id).await?);
@@ -42,7 +42,7 @@ pub(super) async fn compare(pass: &BucketPass, entry: &Entry, held: &LocalVersio
     Ok(())
 }
 
-async fn update(pass: &BucketPass, entry: &Entry, held: &LocalVersion, source: &HeaderMap, copy: &HeaderMap) -> Attempt<()> {
+async fn update(pass: &BucketPass, entry: &Entry, held: &DestinationVersion, source: &HeaderMap, copy: &HeaderMap) -> Attempt<()> {
     let (id, tags, now_ms) = (held.header().version_id(), pass.source.tags(entry).await?, wall_ms());
     let held_tags = match copy.contains_key("x-amz-tagging-count") {
         true => retry(|| pass.destination.get_tags(&entry.key, Some(&id)).map_err(Here)).await?,

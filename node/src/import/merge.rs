@@ -1,7 +1,7 @@
 //! Walks the listings of both sides in step, one key at a time. This side is read from its partitions, which know what was imported.
 
 use super::obstacle::{Attempt, ImportObstacle, retry};
-use super::plan::{KeyPlan, LocalVersion};
+use super::plan::{DestinationVersion, KeyPlan};
 use metadata::{BucketRef, ListedVersion, VersionQuery};
 use protocol::VersionId;
 use remote::Listing;
@@ -18,7 +18,7 @@ pub(super) struct MergedListing {
     metadata: metadata::Client,
     /// `None` after the last page, or if the bucket does not exist here.
     bucket: Option<BucketRef>,
-    page: VecDeque<(String, LocalVersion)>,
+    page: VecDeque<(String, DestinationVersion)>,
     after: Option<(String, VersionId)>,
 }
 
@@ -61,12 +61,12 @@ impl MergedListing {
     }
 }
 
-fn local_version(entry: &ListedVersion, bucket: &BucketRef) -> Option<(String, LocalVersion)> {
+fn local_version(entry: &ListedVersion, bucket: &BucketRef) -> Option<(String, DestinationVersion)> {
     let (key, id, facts) = entry.version(bucket.id)?;
     let (content, modified_ms) = match entry {
         ListedVersion::Object { bytes, etag, modified_ms, .. } => (Some((*bytes, etag.clone())), *modified_ms),
         ListedVersion::Marker { marker, .. } | ListedVersion::RankedMarker { marker, .. } => (None, marker.modified_ms),
         ListedVersion::Prefix(_) => return None,
     };
-    Some((key.to_owned(), LocalVersion { facts, is_null: id == VersionId::Null, content, modified_ms }))
+    Some((key.to_owned(), DestinationVersion { facts, is_null: id == VersionId::Null, content, modified_ms }))
 }

@@ -17,7 +17,7 @@ const RANK_STEP_MIN: u64 = 2;
 
 /// A version or marker in this store.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct LocalVersion {
+pub(super) struct DestinationVersion {
     pub facts: RankFacts,
     pub is_null: bool,
     /// Size and ETag; `None` for a marker.
@@ -28,7 +28,7 @@ pub(super) struct LocalVersion {
 /// What this store has of a version of the source.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Counterpart {
-    Present(LocalVersion),
+    Present(DestinationVersion),
     /// It is to be copied under this id.
     Missing(RankedId),
     /// A client's write stands in its way.
@@ -41,14 +41,14 @@ pub(super) struct KeyPlan {
     /// The source's, oldest first.
     pub versions: Vec<(Entry, Counterpart)>,
     /// Imported versions that the source no longer has, oldest first.
-    pub gone: Vec<LocalVersion>,
+    pub gone: Vec<DestinationVersion>,
     /// The number of versions that no import wrote.
     pub own: u64,
     /// An imported version is current, and readers get something else than at the source.
     pub is_stale: bool,
 }
 
-impl LocalVersion {
+impl DestinationVersion {
     pub fn is_imported(&self) -> bool {
         self.facts.source == VersionSource::Import
     }
@@ -63,15 +63,15 @@ impl LocalVersion {
 impl KeyPlan {
     /// `source` and `local` are in the order of their listings, newest first. `now_ms` caps the source's times: a rank from the future
     /// would raise those of all later writes.
-    pub fn new(key: String, mut source: Vec<Entry>, local: &[LocalVersion], now_ms: u64) -> KeyPlan {
+    pub fn new(key: String, mut source: Vec<Entry>, local: &[DestinationVersion], now_ms: u64) -> KeyPlan {
         source.sort_by_key(|entry| !entry.is_latest);
-        let mut unmatched: BTreeMap<Option<u64>, &LocalVersion> =
+        let mut unmatched: BTreeMap<Option<u64>, &DestinationVersion> =
             local.iter().map(|version| ((!version.is_null).then_some(version.facts.id.name), version)).collect();
-        let own: Vec<&LocalVersion> = local.iter().filter(|version| !version.is_imported()).collect();
+        let own: Vec<&DestinationVersion> = local.iter().filter(|version| !version.is_imported()).collect();
         let mut versions = Vec::new();
         for entry in source.into_iter().rev() {
             let name = foreign_id(&entry).map(alias_of);
-            let is_same = |held: &LocalVersion| {
+            let is_same = |held: &DestinationVersion| {
                 held.is_imported() && held.content == content(&entry) && (!held.is_null || held.modified_ms == entry.modified_ms)
             };
             let counterpart = match unmatched.remove(&name) {
@@ -94,7 +94,7 @@ impl KeyPlan {
                 *counterpart = Counterpart::Superseded;
             }
         }
-        let mut gone: Vec<LocalVersion> = unmatched.into_values().filter(|version| version.is_imported()).cloned().collect();
+        let mut gone: Vec<DestinationVersion> = unmatched.into_values().filter(|version| version.is_imported()).cloned().collect();
         gone.sort_by_key(|version| version.facts.id);
         let is_stale = local.first().filter(|current| current.is_imported()).is_some_and(|current| match versions.last() {
             Some((latest, counterpart)) if !latest.is_marker => !matches!(counterpart, Counterpart::Present(held) if held == current),
@@ -155,17 +155,17 @@ mod tests {
         Entry { key: "k".into(), version_id, is_latest: false, is_marker, modified_ms, etag, size: 1, storage_class: None }
     }
 
-    fn stored(entry: &Entry, id: RankedId, source: VersionSource) -> LocalVersion {
+    fn stored(entry: &Entry, id: RankedId, source: VersionSource) -> DestinationVersion {
         let facts = RankFacts { id, source, has_alias: true, tags_rank: 0 };
-        LocalVersion { facts, is_null: foreign_id(entry).is_none(), content: content(entry), modified_ms: entry.modified_ms }
+        DestinationVersion { facts, is_null: foreign_id(entry).is_none(), content: content(entry), modified_ms: entry.modified_ms }
     }
 
     /// `source` is oldest first.
-    fn plan(source: &[Entry], local: &[LocalVersion]) -> KeyPlan {
+    fn plan(source: &[Entry], local: &[DestinationVersion]) -> KeyPlan {
         KeyPlan::new("k".into(), source.iter().rev().cloned().collect(), local, NOW_MS)
     }
 
-    fn copy(source: &[Entry], local: &mut Vec<LocalVersion>) {
+    fn copy(source: &[Entry], local: &mut Vec<DestinationVersion>) {
         for (entry, counterpart) in plan(source, local).versions {
             if let Counterpart::Missing(id) = counterpart {
                 local.retain(|held| !held.is_null || foreign_id(&entry).is_some());

@@ -31,13 +31,13 @@ impl Operator {
     /// Lets `access_key` write replicas into `bucket`, as far as its policies allow. Refused unless versioning is enabled. The key need
     /// not be an identity: it may be a node's own.
     pub async fn accept_replicas(&self, bucket: &str, access_key: &str, deadline: Instant) -> Result<(), Error> {
-        let metadata = metadata::Client::new(self.groups.clone(), self.placement.open_writer(deadline).await?);
+        let metadata = self.metadata_writer(deadline).await?;
         gateway::replication::accept(&self.placement, &metadata, bucket, access_key, SenderKind::Replication).await.map_err(of_setting)
     }
 
     /// Undoes [`Operator::accept_replicas`], and returns whether the key was accepted. Its replicas stay.
     pub async fn revoke_replicas(&self, bucket: &str, access_key: &str, deadline: Instant) -> Result<bool, Error> {
-        let metadata = metadata::Client::new(self.groups.clone(), self.placement.open_writer(deadline).await?);
+        let metadata = self.metadata_writer(deadline).await?;
         gateway::replication::withdraw(&self.placement, &metadata, bucket, access_key).await.map_err(of_setting)
     }
 
