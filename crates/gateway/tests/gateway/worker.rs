@@ -274,7 +274,7 @@ fn a_remote_that_stops_keeping_versions_gets_nothing_more() {
         link.pause().await;
         link.is_versioned.store(true, Ordering::Relaxed);
         link.next("PUT /b/k").await.answer(200, WRITTEN, "");
-        link.next("DELETE /b/k").await.answer(204, WRITTEN, "");
+        link.next("DELETE /b/k").await.answer(204, "", "");
         link.until(|status| status.sent.versions == 2 && status.problem.is_none()).await;
     });
 }

@@ -59,6 +59,7 @@ impl<'a> OutgoingObject<'a> {
     /// Wait until a body of `bytes` may begin. The caller holds the result until its request ends.
     pub async fn turn(&self, bytes: u64) -> Option<[SemaphorePermit<'_>; 2]> {
         if let Some(small) = usize::try_from(bytes).ok().filter(|bytes| *bytes <= CHUNK_BYTES) {
+            let _first = self.destination.small_bodies.lock().await;
             self.sender.pace(small, self.destination.bytes_per_second).await;
             return None;
         }

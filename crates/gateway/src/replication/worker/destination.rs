@@ -14,7 +14,7 @@ use metadata::{Extra, Lock, LockMode, Retention};
 use protocol::encryption::Form;
 use remote::replica::{self, ReplicaHeader};
 use remote::{Element, Written};
-use runtime::sync::Semaphore;
+use runtime::sync::{Mutex, Semaphore};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 /// Most large bodies or parts that a link sends at once from one partition.
@@ -30,6 +30,8 @@ pub(super) struct Destination {
     /// This partition's share of the remote's rate.
     pub bytes_per_second: Option<u64>,
     pub streams: Semaphore,
+    /// Small bodies wait for the rate one at a time. Together they could stall a stream until the remote ends it.
+    pub small_bodies: Mutex<()>,
     /// Object lock was seen enabled, which is permanent.
     has_lock: AtomicBool,
 }
@@ -41,7 +43,14 @@ impl Destination {
         let bytes_per_second = row.bytes_per_second.map(|rate| rate.div_ceil(partitions.max(1) as u64));
         let streams = bytes_per_second.and_then(|rate| usize::try_from(rate / STREAM_BYTES_PER_SECOND_MIN).ok());
         let streams = Semaphore::new(streams.unwrap_or(STREAMS_MAX).clamp(1, STREAMS_MAX));
-        Ok(Destination { bucket, kind: row.kind, bytes_per_second, streams, has_lock: AtomicBool::new(false) })
+        Ok(Destination {
+            bucket,
+            kind: row.kind,
+            bytes_per_second,
+            streams,
+            small_bodies: Mutex::new(()),
+            has_lock: AtomicBool::new(false),
+        })
     }
 
     pub fn is_plain(&self) -> bool {

@@ -70,7 +70,7 @@ impl<'a> OutgoingUpload<'a> {
     }
 
     async fn send_and_complete(&self, local: UploadId, parts: &[PartRef], headers: HeaderMap) -> Result<Written, SendFault> {
-        let (mut sending, mut sent, mut start) = (FuturesUnordered::new(), Vec::with_capacity(parts.len()), 0);
+        let (mut sending, mut sent, mut start) = (FuturesUnordered::new(), Vec::new(), 0);
         for part in parts {
             if sending.len() == STREAMS_MAX {
                 sent.extend(sending.try_next().await?);

@@ -92,6 +92,10 @@ impl<'a> TaskTransfer<'a> {
             Version::Object(record) => self.send_object(record).await?,
             Version::Marker(_) => self.destination.bucket.delete_object(self.key, None, self.replica_headers()).await?,
         };
+        if matches!(version, Version::Marker(_)) && self.destination.is_plain() && written.version_id.is_none() {
+            // Some stores make no marker where there is nothing to hide.
+            return self.destination.probe().await.map(|()| TaskResult::Completed(None));
+        }
         let remote_version = self.destination.check_answer(self.replica.as_ref(), &written)?;
         if self.destination.is_plain() && self.assignment.extra.encryption.is_some() {
             self.destination.check_encrypted_copy(self.key, &written).await?;
