@@ -64,7 +64,7 @@ fn unknown_keys_and_values_are_refused_with_their_line() {
     assert!(fault.contains("line 22") && fault.contains("explode"), "{fault}");
     assert!(refused("until = \"20s\"", "until = \"20 s\"").contains("line 18"));
     assert!(refused("never lost", "mostly kept").contains("mostly kept"));
-    assert!(refused("\"I1\"", "\"I13\"").contains("line 3: there is no invariant I13"));
+    assert!(refused("\"I1\"", "\"I99\"").contains("line 3: there is no invariant I99"));
     assert!(refused("[\"sim\"]", "[]").contains("line 4: runs nowhere"));
     assert!(refused("# Claim: ", "# ").contains("line 1: a scenario begins with its claim"));
     assert!(refused("rs(4,2)", "rs(14,4)").contains("line 10: rs(14,4) needs 18 drives, the cluster has 12"));

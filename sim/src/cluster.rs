@@ -15,7 +15,6 @@ use node::config::{ClusterFile, ClusterNode};
 use node::drives::{self, DriveFolder, OpenFolder, RefusedDrive};
 use node::map_note::MapNote;
 use node::operator::Operator;
-use node::secrets::Secrets;
 use node::{Node, settings};
 use protocol::{DriveId, NodeId};
 use rand::Rng;
@@ -26,7 +25,6 @@ use runtime::rpc::{Rpc, Secret};
 use runtime::side::{Machine, SimDrive, stream_for};
 use runtime::sync::Notify;
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::Duration;
 
@@ -38,8 +36,6 @@ const WALKS_A_DAY: u64 = 5;
 const REGION: &str = "us-east-1";
 /// Its subdomains name buckets.
 pub const DOMAIN: &str = "store.test";
-const ACCESS_KEY: &str = "SIMULATED";
-const SECRET_KEY: &str = "simulated-secret";
 
 /// The cluster, and what the simulator sees of it that no client could.
 pub struct Cluster {
@@ -106,8 +102,13 @@ type Work = dyn Fn(&[(DriveId, Arc<dyn Disk>)], &settings::ConsensusSettings) + 
 impl Cluster {
     /// Format the drives and start every machine.
     pub fn start(plan: &Plan) -> Cluster {
+        Cluster::start_planned_at(Site::Run, plan)
+    }
+
+    /// The same at any site.
+    pub fn start_planned_at(site: Site, plan: &Plan) -> Cluster {
         let scenario = plan.scenario().expect("checked when the plan was drawn or read");
-        Cluster::found(Site::Run, plan.seed, &plan.shape, &plan.knobs, Some(&scenario))
+        Cluster::found(site, plan.seed, &plan.shape, &plan.knobs, Some(&scenario))
     }
 
     /// The same for a cluster without a plan.
@@ -136,11 +137,11 @@ impl Cluster {
             seats.push(seat.clone());
             let settings = settings::Settings {
                 node: id,
-                secrets: secrets(),
+                secrets: site.secrets(),
                 configured: bootstrap.clone(),
                 faults: Vec::new(),
                 listens: settings::ListenPolicy::Always,
-                gateway: gateway_settings(site.address(index, S3_PORT), knobs),
+                gateway: gateway_settings(site, index, knobs),
                 metrics: node::config::MetricsAddress::Address(site.address(index, METRICS_PORT)),
                 consensus: consensus_settings(knobs),
                 lifecycle_every: knobs.day_ms.map_or(settings::LIFECYCLE_EVERY, |day_ms| Duration::from_millis(day_ms / WALKS_A_DAY)),
@@ -232,19 +233,19 @@ impl Cluster {
 
     /// An operator of the cluster. Call it on the operator's machine.
     pub fn operator(&self) -> Operator {
-        if self.has_changes { Operator::at(self.contacts()) } else { Operator::new(&self.bootstrap, secrets()) }
+        if self.has_changes { Operator::at(self.contacts()) } else { Operator::new(&self.bootstrap, self.site.secrets()) }
     }
 
     /// A line to its nodes, as of an operator; to be called as above.
     pub fn line(&self) -> Rpc {
-        if self.has_changes { self.contacts().connect() } else { node::operator::connect_rpc(&self.bootstrap.map, &secrets()) }
+        if self.has_changes { self.contacts().connect() } else { node::operator::connect_rpc(&self.bootstrap.map, &self.site.secrets()) }
     }
 
     /// What makes a line and a client of the groups, on the machine that calls it.
     pub fn root_clients(&self) -> impl FnOnce() -> (Rpc, consensus::Client) + Send + use<> {
-        let bootstrap = self.bootstrap.clone();
+        let (bootstrap, secrets) = (self.bootstrap.clone(), self.site.secrets());
         move || {
-            let rpc = node::operator::connect_rpc(&bootstrap.map, &secrets());
+            let rpc = node::operator::connect_rpc(&bootstrap.map, &secrets);
             (rpc.clone(), consensus::Client::new(rpc, node::raft_groups::groups(&bootstrap)))
         }
     }
@@ -260,7 +261,8 @@ impl Cluster {
     }
 
     fn client_at(&self, index: usize, port: u16) -> Client {
-        Client::new(self.site.address(index, port), Credentials::new(ACCESS_KEY, SECRET_KEY), REGION)
+        let (access_key, secret_key) = self.site.keys();
+        Client::new(self.site.address(index, port), Credentials::new(access_key, secret_key), REGION)
     }
 }
 
@@ -347,10 +349,6 @@ fn lock(seat: &Mutex<MachineState>) -> MutexGuard<'_, MachineState> {
     seat.lock().expect("nothing panics under this lock")
 }
 
-fn secrets() -> Secrets {
-    Secrets::undivided(Secret(Arc::from(&b"the secret of a simulated cluster"[..])), node::config::Encryption::Require)
-}
-
 /// The name of a zone in the map.
 pub fn zone_name(zone: usize) -> String {
     format!("zone-{zone}")
@@ -359,7 +357,7 @@ pub fn zone_name(zone: usize) -> String {
 fn file(site: Site, shape: &Shape, knobs: &Knobs, scenario: Option<&Scenario>) -> ClusterFile {
     let roster = scenario.filter(|scenario| !scenario.changes.is_empty()).map(|scenario| &scenario.roster);
     ClusterFile {
-        id: "5eed5eed5eed5eed5eed5eed5eed5eed".to_string(),
+        id: site.cluster_id().to_string(),
         secret_file: "unused".into(),
         store_secret_file: None,
         encryption: Default::default(),
@@ -406,12 +404,13 @@ fn edited(site: Site, file: &ClusterFile, random: &mut ChaCha12Rng) -> EditedCon
     EditedConfig { configured, drives_reversed: random.random() }
 }
 
-fn gateway_settings(listen: SocketAddr, knobs: &Knobs) -> settings::GatewaySettings {
+fn gateway_settings(site: Site, index: usize, knobs: &Knobs) -> settings::GatewaySettings {
+    let (access_key, secret_key) = site.keys();
     settings::GatewaySettings {
-        listen,
+        listen: site.address(index, S3_PORT),
         region: REGION.to_string(),
-        access_key: ACCESS_KEY.to_string(),
-        secret_key: Secret(Arc::from(SECRET_KEY.as_bytes())),
+        access_key: access_key.to_string(),
+        secret_key: Secret(Arc::from(secret_key.as_bytes())),
         tls: None,
         presigned_v2: true,
         bytes_max: knobs.gateway_bytes_max,

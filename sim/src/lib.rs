@@ -32,6 +32,7 @@ mod plan;
 mod processes;
 mod progress;
 mod protection;
+mod ranking;
 mod receiver;
 mod report;
 mod reproduce;

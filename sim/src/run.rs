@@ -12,6 +12,7 @@ use crate::judge::{Judge, take_panics};
 use crate::margin::SimulatedWorld;
 use crate::nemesis::{self, FaultLog};
 use crate::plan::{DriveAddress, Phase, Plan};
+use crate::ranking::rank_buckets;
 use crate::timeline::Watch;
 use crate::violation::Violation;
 use jepsen_like::history::{History, Recorder};
@@ -112,6 +113,7 @@ pub async fn run(plan: Plan, watch: Watch) -> Report {
     };
     let companions = companions.work(time::now() + scenario.until());
     let guarding = clients_machine.spawn(guard.under_faults());
+    let ranking = scenario.knobs.ranked.then(|| clients_machine.spawn(rank_buckets(cluster.clone())));
     let mut callers = if plan.knobs.runs(Phase::Callers) { Callers::start(&cluster, &judge, &plan) } else { Callers::default() };
     let deeds = nemesis::carry_out(&cluster, &judge, &clients_machine, &plan, time::now()).await;
     if let Some(failed) = deeds.failed_change.clone() {
@@ -133,6 +135,9 @@ pub async fn run(plan: Plan, watch: Watch) -> Report {
     callers.healed();
     let checkpointing = plan.knobs.runs(Phase::Tidiness).then(|| task::spawn(judge.clone().checkpoints_come(plan.clone())));
     working.await;
+    if let Some(ranking) = ranking {
+        report.violations.extend(ranking.await);
+    }
     let findings = companions.end().await;
     report.violations.extend(findings.violations);
     report.tally.extend(findings.tally);

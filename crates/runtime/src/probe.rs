@@ -82,6 +82,7 @@ pub const WAYPOINTS: &[&str] = &[
     "lifecycle-set-everywhere",
     "repair-before-removing-a-stray",
     "repair-filling-begun",
+    "replication-sent",
     "upload-aborted",
     "upload-before-complete",
     "upload-completed",

@@ -91,6 +91,8 @@ pub struct Knobs {
     pub identities: bool,
     /// Nodes are killed, and lose power, again and again while they found the cluster.
     pub founding_cut: bool,
+    /// All buckets become ranked while clients work in them.
+    pub ranked: bool,
     /// A workload with a model of its own runs beside the others.
     pub protection: Option<Protection>,
 }
@@ -176,6 +178,8 @@ pub(super) struct KnobsTable {
     identities: bool,
     #[serde(default)]
     founding_cut: bool,
+    #[serde(default)]
+    ranked: bool,
     protection: Option<Protection>,
 }
 
@@ -186,6 +190,7 @@ impl KnobsTable {
             ("day", self.day.is_some()),
             ("identities", self.identities),
             ("founding_cut", self.founding_cut),
+            ("ranked", self.ranked),
             ("protection", self.protection.is_some()),
         ];
         knobs.into_iter().find_map(|(name, is_set)| is_set.then_some(name))
@@ -231,6 +236,7 @@ impl From<KnobsTable> for Knobs {
             day: table.day.map(|day| day.into_inner().0),
             identities: table.identities,
             founding_cut: table.founding_cut,
+            ranked: table.ranked,
             protection: table.protection,
         }
     }

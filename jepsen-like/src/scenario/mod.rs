@@ -143,8 +143,8 @@ impl File {
     fn unsound(&self) -> Option<(usize, String)> {
         for invariant in &self.invariants {
             let number = invariant.get_ref().strip_prefix('I').and_then(|number| number.parse::<u32>().ok());
-            if !number.is_some_and(|number| (1..=12).contains(&number)) {
-                return Some((invariant.span().start, format!("there is no invariant {}: I1 to I12", invariant.get_ref())));
+            if !number.is_some_and(|number| (1..=13).contains(&number)) {
+                return Some((invariant.span().start, format!("there is no invariant {}: I1 to I13", invariant.get_ref())));
             }
         }
         if self.runs_on.get_ref().is_empty() {

@@ -1,6 +1,6 @@
 //! Machines that join and leave. [`NodeFiles`] stands for what `keepstone init` and `keepstone node join` write beside the drives.
 
-use super::{Cluster, MachineState, RPC_PORT, lock, secrets, zone_name};
+use super::{Cluster, MachineState, RPC_PORT, lock, zone_name};
 use crate::plan::{DRIVE_BYTES, DriveAddress};
 use node::discovery::{AddressBook, Contacts};
 use node::joining::{self, Applicant, Token};
@@ -111,7 +111,7 @@ impl Cluster {
         let notes = self.members().filter_map(|index| self.node(index)?.map_note()).map(Arc::unwrap_or_clone);
         let mut last = self.last_note.lock().expect("nothing panics under this lock");
         *last = MapNote::newest(notes.chain(last.take()));
-        Contacts { note: last.clone(), ..Contacts::of(&self.bootstrap, secrets()) }
+        Contacts { note: last.clone(), ..Contacts::of(&self.bootstrap, self.site.secrets()) }
     }
 }
 

@@ -2,6 +2,7 @@
 //! It replays a partition's commands without the product's state machine.
 
 use super::replies::accepted;
+use super::versions::canonical;
 use crate::violation::Violation;
 use metadata::commands::Command;
 use metadata::{AppliedWrite, CompletedUpload, ExpiredItem, ExpiryStep, ExpiryTarget, TaggedVersion};
@@ -55,7 +56,7 @@ impl Expiry {
                 }
             }
             Command::SetTags { bucket, key, version, tags } if let Some(tagged) = accepted::<TaggedVersion>(reply) => {
-                let id = version.or(tagged.version).unwrap_or(VersionId::Null);
+                let id = canonical(*bucket, version.or(tagged.version));
                 let versions = self.versions.get_mut(&(*bucket, key.clone())).into_iter().flatten();
                 for object in versions.filter(|one| one.id == id).filter_map(|one| one.object.as_mut()) {
                     object.tags.clone_from(tags);
@@ -76,10 +77,10 @@ impl Expiry {
             }
             Command::CompleteUpload { bucket, key, upload, .. } => {
                 // A repeated one makes nothing.
-                if let Some(CompletedUpload { record, .. }) = accepted(reply)
+                if let Some(completed) = accepted::<CompletedUpload>(reply)
                     && self.uploads.remove(&(*bucket, *upload)).is_some()
                 {
-                    let id = if record.null { VersionId::Null } else { VersionId::Numbered(record.revision) };
+                    let (id, record) = (completed.version_id(), completed.record);
                     self.add(*bucket, key, record.revision, Some(id), Some(Object::of(&record)), known_ms);
                 }
             }
@@ -116,7 +117,7 @@ impl Expiry {
     }
 
     fn add(&mut self, bucket: BucketId, key: &str, revision: Revision, id: Option<VersionId>, object: Option<Object>, made_ms: u64) {
-        let id = id.unwrap_or(VersionId::Null);
+        let id = canonical(bucket, id);
         if id == VersionId::Null {
             self.remove(bucket, key, id);
         }
@@ -125,7 +126,7 @@ impl Expiry {
 
     fn remove(&mut self, bucket: BucketId, key: &str, id: VersionId) {
         if let Some(versions) = self.versions.get_mut(&(bucket, key.to_owned())) {
-            versions.retain(|one| one.id != id);
+            versions.retain(|one| one.id != canonical(bucket, Some(id)));
         }
     }
 
@@ -160,11 +161,16 @@ impl Expiry {
             ExpiryTarget::Current(revision) => match versions.last() {
                 Some(one) if one.revision != revision || one.object.is_none() => Some(format!("{} is newer", said(one))),
                 Some(one) if !any(one.object.as_ref(), &|rule| expires(rule, one.made_ms)) => Some(format!("no rule takes {}", said(one))),
-                Some(_) => None,
+                Some(one) => match (one.id, gone.marker) {
+                    (VersionId::Ranked(covered), Some(VersionId::Ranked(marker))) if marker.rank != covered.rank + 1 => {
+                        Some(format!("its marker {marker} could hide what another cluster wrote on top of {covered}"))
+                    }
+                    _ => None,
+                },
                 None => Some("it is not there".to_owned()),
             },
             ExpiryTarget::Version(revision, id) => {
-                let Some(at) = versions.iter().position(|one| one.revision == revision && one.id == id) else {
+                let Some(at) = versions.iter().position(|one| one.revision == revision && one.id == canonical(bucket, Some(id))) else {
                     return Some("it is not there".to_owned());
                 };
                 let (one, newer) = (&versions[at], &versions[at + 1..]);

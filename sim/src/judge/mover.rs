@@ -5,7 +5,6 @@ use super::drives::Harm;
 use super::logs::Logs;
 use crate::root::ask;
 use crate::violation::Violation;
-use metadata::keys;
 use metadata::rows::decode_with;
 use placement::commands::{Query, Reply};
 use placement::relocation::{Retirement, VolumeUse};
@@ -50,8 +49,7 @@ fn pending(logs: &Logs) -> Option<String> {
     }
     let uses = uses(logs);
     logs.living().find_map(|(group, key, written, version)| {
-        let row = keys::object(written.bucket, key, written.revision);
-        let class = decode_with::<Version>(&row, &logs.witness(group).rows().rows().get(&row)?).ok()?.0.class;
+        let class = decode_with::<Version>(&written.row, &logs.witness(group).rows().rows().get(&written.row)?).ok()?.0.class;
         let mut volumes = version.blobs.iter().map(|blob| (blob.volume, uses.get(&blob.volume).copied().unwrap_or_default()));
         let (volume, used) = volumes.find(|(_, used)| used.urgency().is_some() || used.class != map.stored_as(class))?;
         Some(format!("{key} of {class} is still in volume {volume}: {used:?}"))

@@ -2,13 +2,14 @@
 //! audit or DeleteBucket much later.
 
 use super::logs::Logs;
+use super::usage::scan;
 use super::witness::Witness;
 use crate::violation::Violation;
 use consensus::rows::MemoryRows;
 use metadata::keys;
 use metadata::rows::{BucketRow, BucketState, Counters, GarbageContent, GarbageRow, PartRow, decode};
 use node::inspect;
-use protocol::{BlobId, BlobRef, Body, Revision, Version, VolumeId, VolumeState, WriterId};
+use protocol::{BlobId, BlobRef, Body, RankedId, Revision, Version, VolumeId, VolumeState, WriterId};
 use serde::de::DeserializeOwned;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -97,18 +98,23 @@ fn partition(rows: &MemoryRows) -> Vec<String> {
     let mut uploads: BTreeSet<[u8; 16]> = BTreeSet::new();
     // Objects, their bytes, and uploads under way.
     let mut counted: BTreeMap<[u8; 8], (u64, u64, u64)> = BTreeMap::new();
-    // Null versions, and whether each is the newest of its key.
+    // The ranks of null versions, and whether each is the newest of its key.
     let mut nulls: BTreeMap<KeyBytes, (Revision, bool)> = BTreeMap::new();
     let (mut last, mut newest) = (KeyBytes::new(), Revision(0));
-    each(rows, keys::OBJECTS, |key, version: Version| {
-        let (Some(bucket), Some(of_key)) = (number(key, 1), key.get(1..key.len().saturating_sub(8))) else { return };
+    for (row, extra, version) in scan::<Version>(rows, keys::family(keys::OBJECTS)) {
+        let (Some(incarnation), Some((key, place))) = (keys::bucket_in(&row), keys::split(&row)) else { continue };
+        let (bucket, of_key) = (incarnation.0.to_be_bytes(), &row[1..row.len() - place.len()]);
+        let id = extra.ranked_id(incarnation, version.revision());
+        if row != keys::version(incarnation, &key, id) {
+            named.found.push(format!("version {id} of {key} lies in the row of another id"));
+        }
         newest = newest.max(version.revision());
         let is_newest = last != of_key;
         last = of_key.to_vec();
-        if version.is_null() && nulls.insert(last.clone(), (version.revision(), is_newest)).is_some() {
+        if version.is_null() && nulls.insert(last.clone(), (Revision(id.rank), is_newest)).is_some() {
             named.found.push(format!("a key of bucket {} has two null versions", u64::from_be_bytes(bucket)));
         }
-        let Version::Object(record) = version else { return };
+        let Version::Object(record) = version else { continue };
         let (objects, bytes, _) = counted.entry(bucket).or_default();
         (*objects, *bytes) = (*objects + 1, *bytes + record.bytes);
         match record.body {
@@ -116,7 +122,7 @@ fn partition(rows: &MemoryRows) -> Vec<String> {
             Body::Blobs(blobs) => named.add(&blobs),
             Body::Parts { upload, .. } => _ = uploads.insert(upload.0.to_be_bytes()),
         }
-    });
+    }
     each(rows, keys::UPLOADS, |key, _: metadata::rows::UploadRow| {
         let (Some(bucket), Some(upload)) = (number(key, 1), key.last_chunk::<16>()) else { return };
         counted.entry(bucket).or_default().2 += 1;
@@ -138,11 +144,13 @@ fn partition(rows: &MemoryRows) -> Vec<String> {
     found.extend(indexed(rows, &blobs));
     found.extend(counts(rows, &counted, newest));
     found.extend(super::usage::differences(rows));
-    each(rows, keys::NULLS, |key, revision: Revision| {
+    found.extend(super::replication::differences(rows));
+    let ranked = scan::<RankedId>(rows, keys::family(keys::NULLS)).map(|(key, extra, id)| (key, extra, Revision(id.rank)));
+    for (key, _, revision) in scan::<Revision>(rows, keys::family(keys::NULLS)).chain(ranked) {
         if nulls.remove(&key[1..]).is_none_or(|(is, _)| is != revision) {
             found.push(format!("a null version of revision {} is named, and is not there", revision.0));
         }
-    });
+    }
     let hidden = nulls.values().filter(|(_, is_newest)| !is_newest);
     found.extend(hidden.map(|(revision, _)| format!("the null version of revision {} is hidden, and nothing names it", revision.0)));
     found

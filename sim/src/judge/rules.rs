@@ -2,11 +2,13 @@
 //! reference (I5, Home) shows at once, long before data is lost.
 
 use super::replies::accepted;
+use super::versions::canonical;
 use crate::violation::Violation;
 use metadata::commands::Command;
+use metadata::replication::ReplicationCommand;
 use metadata::rows::Share;
 use metadata::{AppliedWrite, CompletedUpload, ExpiredItem, ExpiryStep, ExpiryTarget, TaggedVersion};
-use protocol::{BlobId, Body, BucketId, Home, Revision, VersionId, Versioning, WriterId, key_hash};
+use protocol::{BlobId, Body, BucketId, Home, RankedId, Revision, VersionId, Versioning, WriterId, key_hash};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
@@ -24,6 +26,7 @@ pub struct Rules {
 
 /// An incarnation of a bucket, as the accepted commands left it.
 struct BucketState {
+    id: BucketId,
     state: State,
     /// The highest that was obeyed.
     attempt: u64,
@@ -31,11 +34,21 @@ struct BucketState {
     versioning: Versioning,
     /// Keys with each version and marker that they have; the one of a key where versioning was never set is a null version.
     versions: BTreeSet<(String, VersionId)>,
+    /// The highest rank that a client was told or a replica brought. `None`: it is not ranked.
+    last_rank: Option<u64>,
+}
+
+/// What made a version.
+#[derive(Clone, Copy, Debug)]
+enum Author {
+    Client,
+    Lifecycle,
+    Replication(RankedId),
 }
 
 impl BucketState {
-    fn new(state: State, attempt: u64, share: Share) -> BucketState {
-        BucketState { state, attempt, share, versioning: Versioning::Unversioned, versions: BTreeSet::new() }
+    fn new(id: BucketId, state: State, attempt: u64, share: Share) -> BucketState {
+        BucketState { id, state, attempt, share, versioning: Versioning::Unversioned, versions: BTreeSet::new(), last_rank: None }
     }
 
     /// How a bucket stands, for people.
@@ -53,11 +66,23 @@ impl BucketState {
     }
 
     /// A version or a marker of `key` was made.
-    fn made(&mut self, key: &str, revision: Revision, told: Option<VersionId>, fence: &mut impl FnMut(String)) {
-        if told != self.told(revision) {
-            fence(format!("a write of {key} at revision {revision} was told {}, and versioning is {:?}", named(told), self.versioning));
+    fn made(&mut self, key: &str, revision: Revision, told: Option<VersionId>, author: Author, fence: &mut impl FnMut(String)) {
+        let (made, versioning, last_rank) = (canonical(self.id, told), self.versioning, self.last_rank);
+        let is_right = match (last_rank.filter(|_| versioning == Versioning::Enabled), author, made) {
+            (Some(last), Author::Client, VersionId::Ranked(id)) => id.rank >= RankedId::rank_at(0).max(last + 2),
+            (Some(_), Author::Lifecycle, VersionId::Ranked(_)) => true,
+            (Some(_), Author::Replication(sent), VersionId::Ranked(id)) => id == sent,
+            (None, Author::Client | Author::Lifecycle, _) => told == self.told(revision),
+            _ => false,
+        };
+        if !is_right {
+            let state = format!("versioning is {versioning:?}, and the last rank {last_rank:x?}");
+            fence(format!("a write of {key} by {author:?} at revision {revision} was told {}; {state}", named(told)));
         }
-        self.versions.insert((key.to_owned(), told.unwrap_or(VersionId::Null)));
+        if let (Some(last), Author::Client | Author::Replication(_), VersionId::Ranked(id)) = (&mut self.last_rank, author, made) {
+            *last = id.rank.max(*last);
+        }
+        self.versions.insert((key.to_owned(), made));
     }
 }
 
@@ -89,9 +114,9 @@ fn named(told: Option<VersionId>) -> String {
 }
 
 impl Rules {
-    /// Take in a command that was applied, with its reply; says what it should not have done.
-    pub fn judge(&mut self, command: &Command, reply: &[u8]) -> Vec<Violation> {
-        let mut found = Vec::new();
+    /// Take in a command that was applied, with the replica in its terms and its reply; says what it should not have done.
+    pub fn judge(&mut self, command: &Command, replica: Option<RankedId>, reply: &[u8]) -> Vec<Violation> {
+        let (mut found, author) = (Vec::new(), replica.map_or(Author::Client, Author::Replication));
         let mut fence = |text: String| found.push(Violation::new("bucket-fence", format!("I11: {text}")));
         match command {
             Command::OpenBucket { bucket, attempt, share } if accepted::<()>(reply).is_some() => {
@@ -119,16 +144,16 @@ impl Rules {
             },
             Command::Put { bucket, key, record, .. } if let Some(applied) = accepted::<AppliedWrite>(reply) => {
                 self.revision = self.revision.max(Some(applied.revision));
-                self.write(*bucket, key, &mut fence).made(key, applied.revision, applied.version, &mut fence);
+                self.write(*bucket, key, &mut fence).made(key, applied.revision, applied.version, author, &mut fence);
                 self.name(*bucket, key, &record.body, &mut found);
             }
             Command::Delete { bucket, key, version, .. } if let Some(applied) = accepted::<AppliedWrite>(reply) => {
                 self.revision = self.revision.max(Some(applied.revision));
                 let standing = self.write(*bucket, key, &mut fence);
                 if version.is_none() && standing.versioning != Versioning::Unversioned {
-                    standing.made(key, applied.revision, applied.version, &mut fence);
+                    standing.made(key, applied.revision, applied.version, author, &mut fence);
                 } else {
-                    standing.versions.remove(&(key.clone(), version.unwrap_or(VersionId::Null)));
+                    standing.versions.remove(&(key.clone(), canonical(*bucket, *version)));
                 }
             }
             Command::CreateUpload { bucket, key, .. } | Command::AbortUpload { bucket, key, .. } if accepted::<()>(reply).is_some() => {
@@ -142,14 +167,14 @@ impl Rules {
                 self.write(bucket, &key, &mut fence);
                 self.name(bucket, &key, &Body::Blobs(rebind.swaps.iter().map(|(_, copy)| *copy).collect()), &mut found);
             }
-            Command::CompleteUpload { bucket, key, .. } if let Some(CompletedUpload { record, versioned }) = accepted(reply) => {
+            Command::CompleteUpload { bucket, key, .. } if let Some(completed) = accepted::<CompletedUpload>(reply) => {
+                let record = &completed.record;
                 // A repeated one answers with the record that it made before, whatever became of the key since.
                 let repeated = Some(record.revision) <= self.revision;
                 self.revision = self.revision.max(Some(record.revision));
                 let standing = self.write(*bucket, key, &mut fence);
                 if !repeated {
-                    let id = if record.null { VersionId::Null } else { VersionId::Numbered(record.revision) };
-                    standing.made(key, record.revision, versioned.then_some(id), &mut fence);
+                    standing.made(key, record.revision, completed.versioned.then(|| completed.version_id()), author, &mut fence);
                 }
             }
             Command::SetVersioning { bucket, attempt, versioning } if accepted::<()>(reply).is_some() => match self.buckets.get_mut(bucket)
@@ -162,14 +187,20 @@ impl Rules {
                     fence(format!("bucket {bucket} obeyed attempt {attempt} to set its versioning to {versioning:?}; it is {known}"));
                 }
             },
-            Command::SetLifecycle { bucket, attempt, .. } | Command::SetProtection { bucket, attempt, .. }
+            Command::SetLifecycle { bucket, attempt, .. }
+            | Command::SetProtection { bucket, attempt, .. }
+            | Command::SetRanked { bucket, attempt, .. }
+            | Command::Replication(ReplicationCommand::SetRules { bucket, attempt, .. })
                 if accepted::<()>(reply).is_some() =>
             {
                 match self.buckets.get_mut(bucket) {
-                    Some(standing) if standing.state == State::Open && *attempt >= standing.attempt => standing.attempt = *attempt,
+                    Some(standing) if standing.state == State::Open && *attempt >= standing.attempt => {
+                        standing.attempt = *attempt;
+                        standing.last_rank = standing.last_rank.or(matches!(command, Command::SetRanked { .. }).then_some(0));
+                    }
                     known => {
                         let known = BucketState::words(known.as_deref());
-                        fence(format!("bucket {bucket} obeyed attempt {attempt} to have another lifecycle or protection; it is {known}"));
+                        fence(format!("bucket {bucket} obeyed attempt {attempt} to change a setting; it is {known}"));
                     }
                 }
             }
@@ -180,9 +211,9 @@ impl Rules {
                     self.revision = self.revision.max(Some(revision));
                     let standing = self.write(*bucket, &key, &mut fence);
                     match (what, marker) {
-                        (ExpiryTarget::Current(_), Some(_)) => standing.made(&key, revision, marker, &mut fence),
+                        (ExpiryTarget::Current(_), Some(_)) => standing.made(&key, revision, marker, Author::Lifecycle, &mut fence),
                         (ExpiryTarget::Current(_), None) => drop(standing.versions.remove(&(key, VersionId::Null))),
-                        (ExpiryTarget::Version(_, id), _) => drop(standing.versions.remove(&(key, id))),
+                        (ExpiryTarget::Version(_, id), _) => drop(standing.versions.remove(&(key, canonical(*bucket, Some(id))))),
                         (ExpiryTarget::Upload(_) | ExpiryTarget::Transition(..), _) => {}
                     }
                 }
@@ -194,11 +225,11 @@ impl Rules {
             {
                 self.revision = self.revision.max(Some(tagged.revision));
                 let standing = self.write(*bucket, key, &mut fence);
-                let place = (key.clone(), version.or(tagged.version).unwrap_or(VersionId::Null));
+                let place = (key.clone(), canonical(*bucket, version.or(tagged.version)));
                 if !standing.versions.contains(&place) {
                     fence(format!("tags, an ACL or a lock were given to version {} of {key}, which is not there", place.1));
                 }
-                if version.is_some() && tagged.version.is_some() && *version != tagged.version {
+                if version.is_some() && tagged.version.is_some() && place.1 != canonical(*bucket, tagged.version) {
                     fence(format!("{} of {key} was to be changed, and {} was", named(*version), named(tagged.version)));
                 }
             }
@@ -217,7 +248,7 @@ impl Rules {
     }
 
     fn obey(&mut self, bucket: BucketId, attempt: u64, share: Share, state: State, fence: &mut impl FnMut(String)) {
-        let standing = self.buckets.entry(bucket).or_insert(BucketState::new(state, attempt, share));
+        let standing = self.buckets.entry(bucket).or_insert(BucketState::new(bucket, state, attempt, share));
         if attempt < standing.attempt {
             fence(format!("bucket {bucket} obeyed attempt {attempt} to be {state} after it had obeyed {}", standing.attempt));
         }
@@ -235,7 +266,7 @@ impl Rules {
     fn write(&mut self, bucket: BucketId, key: &str, fence: &mut impl FnMut(String)) -> &mut BucketState {
         let nowhere = Share { index: 0, of: 0 };
         let known = self.buckets.contains_key(&bucket);
-        let standing = self.buckets.entry(bucket).or_insert(BucketState::new(State::Closed, 0, nowhere));
+        let standing = self.buckets.entry(bucket).or_insert(BucketState::new(bucket, State::Closed, 0, nowhere));
         if !known {
             fence(format!("bucket {bucket} took a write to {key}, and was never opened there"));
         } else if standing.state != State::Open {
@@ -317,7 +348,7 @@ mod tests {
     /// How many of `commands` break a rule.
     fn broken(commands: &[(Command, Vec<u8>)]) -> usize {
         let mut rules = Rules::default();
-        commands.iter().map(|(command, reply)| rules.judge(command, reply).len()).sum()
+        commands.iter().map(|(command, reply)| rules.judge(command, None, reply).len()).sum()
     }
 
     #[test]

@@ -1,12 +1,12 @@
 //! Checks that a new version is stored with the time that its command brought. Clients cannot check that for a marker that a lifecycle makes.
 
 use super::replies::accepted;
+use super::versions::made_by;
 use crate::violation::Violation;
 use consensus::rows::MemoryRows;
 use metadata::commands::Command;
-use metadata::rows::decode;
-use metadata::{AppliedWrite, ExpiryStep, keys};
-use protocol::{BucketId, Revision, Version};
+use metadata::{AppliedWrite, ExpiryStep};
+use protocol::{BucketId, Revision};
 
 /// A version takes the time of the one before it, if that is later by at most so much.
 const AHEAD_MS_MAX: u64 = 15 * 60 * 1000;
@@ -30,11 +30,7 @@ pub fn judge(command: &Command, reply: &[u8], rows: &MemoryRows) -> Vec<Violatio
 }
 
 fn wrong(rows: &MemoryRows, bucket: BucketId, key: &str, revision: Revision, brought_ms: u64) -> Option<Violation> {
-    let row = keys::object(bucket, key, revision);
-    let stored_ms = match decode(&row, &rows.rows().get(&row)?).ok()? {
-        Version::Object(record) => record.modified_ms,
-        Version::Marker(marker) => marker.modified_ms,
-    };
+    let stored_ms = made_by(rows, bucket, key, revision)?.1.modified_ms();
     let text = || format!("revision {revision} of {key} was made at {brought_ms} ms, and is stored as of {stored_ms} ms");
     stored_ms.checked_sub(brought_ms).is_none_or(|ahead| ahead > AHEAD_MS_MAX).then(|| Violation::new("stamped-when-made", text()))
 }

@@ -7,6 +7,7 @@ use super::replies::accepted;
 use super::root_log::RootLog;
 use super::rules::{Rules, owner_of};
 use super::stamps;
+use super::versions::made_by;
 use super::works::StandingWork;
 use crate::violation::Violation;
 use bytes::Bytes;
@@ -36,6 +37,8 @@ pub struct WitnessedWrite {
     pub index: u64,
     pub term: u64,
     pub revision: Revision,
+    /// The key of the row that it made; empty if it made none.
+    pub row: Vec<u8>,
     /// At which version of commands the group applied it.
     pub applied_at: u32,
     /// `None`: a delete, of the key or of one version of it.
@@ -64,6 +67,8 @@ pub struct Witness {
     pub group: GroupId,
     /// Empty for a partition.
     pub root_log: RootLog,
+    /// How many commands brought a replica.
+    pub replicas_received: usize,
     machine: Arc<dyn StateMachine>,
     rows: MemoryRows,
     applied: u64,
@@ -89,6 +94,7 @@ impl Witness {
         Witness {
             group,
             root_log: RootLog::default(),
+            replicas_received: 0,
             machine,
             rows: MemoryRows::default(),
             applied: 0,
@@ -158,7 +164,7 @@ impl Witness {
         let rows = self.rows.rows();
         let mut living = Vec::new();
         for (key, written) in &self.written {
-            let stands = |one: &&WitnessedWrite| rows.get(&keys::object(one.bucket, key, one.revision)).is_some();
+            let stands = |one: &&WitnessedWrite| rows.get(&one.row).is_some();
             let standing = written.iter().filter(stands);
             living.extend(standing.filter_map(|one| Some((key.as_str(), one, one.version.as_ref()?))));
         }
@@ -216,11 +222,16 @@ impl Witness {
     }
 
     fn note(&mut self, index: u64, term: u64, command: &[u8], reply: &[u8], known_ms: u64) {
-        let Some((_, command)) = metadata::commands::decode(command) else { return };
-        let broken = self.rules.judge(&command, reply);
-        let expired = self.expiry.judge(&command, reply, known_ms);
-        let misdated = stamps::judge(&command, reply, &self.rows);
-        self.broken.extend(broken.into_iter().chain(expired).chain(misdated).map(|mut broken| {
+        let Some((terms, command)) = metadata::commands::decode(command) else { return };
+        let replica = terms.replica.map(|replica| replica.id);
+        self.replicas_received += usize::from(replica.is_some());
+        let mut broken = self.rules.judge(&command, replica, reply);
+        // A replica keeps its time, and no simulated lifecycle selects one.
+        if replica.is_none() {
+            broken.extend(self.expiry.judge(&command, reply, known_ms));
+            broken.extend(stamps::judge(&command, reply, &self.rows));
+        }
+        self.broken.extend(broken.into_iter().map(|mut broken| {
             broken.text += &format!(" (group {}, entry {index})", self.group);
             broken
         }));
@@ -245,7 +256,8 @@ impl Witness {
             _ => return,
         };
         let applied_at = self.rows.rows_mut().version();
-        self.written.entry(key).or_default().push(WitnessedWrite { bucket, index, term, revision, applied_at, version });
+        let row = made_by(&self.rows, bucket, &key, revision).map(|(row, _)| row).unwrap_or_default();
+        self.written.entry(key).or_default().push(WitnessedWrite { bucket, index, term, revision, row, applied_at, version });
     }
 
     /// Make the swaps in the version that was witnessed, and compare it with its rows. An upload is witnessed when it completes.
@@ -255,7 +267,7 @@ impl Witness {
         let record = self.rows.rows().get(row).and_then(|value| decode::<protocol::Version>(row, &value).ok()?.record());
         let stored = record.map(|record| self.version(&record));
         let writes = self.written.get_mut(&key).into_iter().flatten();
-        let version = writes.filter(|one| keys::object(one.bucket, &key, one.revision) == *row).find_map(|one| one.version.as_mut());
+        let version = writes.filter(|one| one.row == *row).find_map(|one| one.version.as_mut());
         let followed = version.and_then(|version| {
             for (old, copy) in &rebind.swaps {
                 *version.blobs.iter_mut().find(|held| **held == *old && (old.bytes, old.checksum) == (copy.bytes, copy.checksum))? = *copy;

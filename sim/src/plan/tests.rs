@@ -66,7 +66,9 @@ fn a_plan_of_another_version_or_with_places_that_do_not_exist_is_refused() {
 fn the_scenarios_together_have_every_fault_and_stop_at_every_waypoint() {
     let folder = crate::scenarios::folder();
     let (mut faults, mut waypoints) = (BTreeSet::new(), BTreeSet::new());
-    for path in std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()) {
+    for path in
+        [folder.join("drills"), folder].into_iter().flat_map(|folder| std::fs::read_dir(folder).unwrap()).map(|entry| entry.unwrap().path())
+    {
         if path.extension().is_some_and(|extension| extension == "toml") {
             let (name, text) = (path.file_stem().unwrap().to_string_lossy(), std::fs::read_to_string(&path).unwrap());
             // Also refuses what cannot be drawn: a waypoint that no code has, a target that a fault does not take.

@@ -5,6 +5,7 @@ use access::AccountId;
 use consensus::rows::MemoryRows;
 use placement::commands::{Command, Query, Reply};
 use placement::directory::ClusterStanding;
+use placement::replication::{BucketReplication, ReplicationChange};
 use placement::root::Counters;
 use placement::{AccessPart, Bootstrap, Bucket, BucketAccess, BucketLifecycle, BucketState, Error, Tags, refusals};
 use protocol::{BucketId, Lifecycle, Versioning, wire};
@@ -27,6 +28,7 @@ pub struct BucketRow {
     lifecycle: Lifecycle,
     next_lifecycle: Option<Lifecycle>,
     access: BucketAccess,
+    replication: Option<BucketReplication>,
 }
 
 /// The bucket that `command` is about.
@@ -97,7 +99,14 @@ impl BucketRows {
                 versioning: if access.lock.is_some() { Versioning::Enabled } else { Versioning::Unversioned },
                 setting: None,
             };
-            let row = BucketRow { bucket: bucket.clone(), tags: Vec::new(), lifecycle: Lifecycle::default(), next_lifecycle: None, access };
+            let row = BucketRow {
+                bucket: bucket.clone(),
+                tags: Vec::new(),
+                lifecycle: Lifecycle::default(),
+                next_lifecycle: None,
+                access,
+                replication: None,
+            };
             self.rows.insert(name, row);
             return Some(Ok(Reply::Bucket(bucket)));
         };
@@ -202,8 +211,16 @@ impl BucketRow {
     }
 
     fn access(&self, said: &Outcome) -> Reply {
-        let standing = if let Ok(Reply::BucketAccess(said)) = said { said.2 } else { ClusterStanding::default() };
-        Reply::BucketAccess(Box::new((self.bucket.clone(), self.access.clone(), standing)))
+        let standing = if let Ok(Reply::BucketAccess(said) | Reply::BucketWithReplication(said, ..)) = said {
+            said.2
+        } else {
+            ClusterStanding::default()
+        };
+        let settings = Box::new((self.bucket.clone(), self.access.clone(), standing));
+        match self.replication.clone() {
+            Some(replication) => Reply::BucketWithReplication(settings, None, Box::new(replication)),
+            None => Reply::BucketAccess(settings),
+        }
     }
 
     /// A setting of a live bucket.
@@ -212,6 +229,11 @@ impl BucketRow {
             Command::BeginSetVersioning { versioning: Some(Versioning::Unversioned), .. } => Err(refused()),
             Command::BeginSetVersioning { versioning: Some(Versioning::Suspended), .. } if self.access.lock.is_some() => {
                 Err(Error::Refused(refusals::LOCK_NEEDS_VERSIONING.into()))
+            }
+            Command::BeginSetVersioning { versioning: Some(Versioning::Suspended), .. }
+                if self.replication.as_ref().is_some_and(BucketReplication::needs_versioning) =>
+            {
+                Err(Error::Refused(refusals::REPLICATION_NEEDS_VERSIONING.into()))
             }
             Command::BeginSetVersioning { versioning, .. } => {
                 self.bucket.setting = versioning.or(self.bucket.setting);
@@ -261,12 +283,33 @@ impl BucketRow {
             AccessPart::Encryption(encryption) => self.access.encryption = encryption,
             AccessPart::Lock(lock) => self.access.lock = Some(lock),
             AccessPart::Notification(notification) => self.access.notification = notification,
+            AccessPart::Replication { seed, change } => self.set_replication(seed, change, is_versioned)?,
             AccessPart::Website(_) => unreachable!("no simulated client sets a website"),
         }
-        if matches!(part, AccessPart::Encryption(_) | AccessPart::Lock(_) | AccessPart::Notification(_)) {
+        if matches!(part, AccessPart::Encryption(_) | AccessPart::Lock(_) | AccessPart::Notification(_) | AccessPart::Replication { .. }) {
             self.access.spreading = true;
             self.begin(ids, said);
         }
         Ok(self.access(said))
+    }
+
+    fn set_replication(&mut self, seed: u64, change: ReplicationChange, is_versioned: bool) -> Result<(), Error> {
+        let mut next = self.replication.clone().unwrap_or(BucketReplication { seed, ..BucketReplication::default() });
+        match change {
+            ReplicationChange::Rank => {}
+            ReplicationChange::SetRules { rules, remotes, .. } => (next.rules, next.remotes) = (Some(rules), remotes),
+            ReplicationChange::RemoveRules => (next.rules, next.remotes) = (None, Vec::new()),
+            ReplicationChange::Accept(sender) => {
+                next.senders.retain(|other| *other != sender);
+                next.senders.push(sender);
+            }
+            ReplicationChange::Withdraw { access_key } => next.senders.retain(|sender| sender.access_key != access_key),
+            ReplicationChange::FinishImport => unreachable!("no simulated operator imports"),
+        }
+        if next.needs_versioning() && !is_versioned {
+            return Err(Error::Refused(refusals::REPLICATION_NEEDS_VERSIONING.into()));
+        }
+        self.replication = Some(next);
+        Ok(())
     }
 }

@@ -70,7 +70,7 @@ impl Ids {
         let told = match said {
             Ok(Reply::Bucket(bucket)) => bucket.attempt,
             Ok(Reply::Lifecycle(lifecycle)) => lifecycle.bucket.attempt,
-            Ok(Reply::BucketAccess(access)) => access.0.attempt,
+            Ok(Reply::BucketAccess(access) | Reply::BucketWithReplication(access, ..)) => access.0.attempt,
             Ok(Reply::Group(group)) => group.replacing.map_or(0, |replacing| replacing.attempt),
             _ => 0,
         };

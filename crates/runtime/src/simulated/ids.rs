@@ -1,4 +1,4 @@
-//! The ids issued in this process. None may be issued twice, on any machine or after any restart.
+//! The ids issued in this process. None may be issued twice, on any machine of one cluster or after any restart.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -11,12 +11,18 @@ struct Ids {
     /// By kind, a hash of each: 64 bits, so that among a million different ones none collide by chance.
     given: BTreeMap<&'static str, BTreeSet<u64>>,
     repeated: Vec<(&'static str, Vec<u64>)>,
+    /// By machine, where a simulation has several clusters.
+    scopes: BTreeMap<u64, u128>,
 }
 
-static IDS: Mutex<Ids> = Mutex::new(Ids { given: BTreeMap::new(), repeated: Vec::new() });
+static IDS: Mutex<Ids> = Mutex::new(Ids { given: BTreeMap::new(), repeated: Vec::new(), scopes: BTreeMap::new() });
 
 fn ids() -> MutexGuard<'static, Ids> {
     IDS.lock().expect("nothing panics under this lock")
+}
+
+pub(super) fn set_scope(machine: u64, scope: u128) {
+    ids().scopes.insert(machine, scope);
 }
 
 pub(crate) fn never_twice(kind: &'static str, id: &[u64]) {
@@ -24,6 +30,7 @@ pub(crate) fn never_twice(kind: &'static str, id: &[u64]) {
     let mut hasher = DefaultHasher::new();
     id.hash(&mut hasher);
     let mut ids = ids();
+    ids.scopes.get(&super::machine_or_simulator()).hash(&mut hasher);
     if !ids.given.entry(kind).or_default().insert(hasher.finish()) && ids.repeated.len() < REPEATED_MAX {
         ids.repeated.push((kind, id.to_vec()));
     }

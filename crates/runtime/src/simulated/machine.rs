@@ -125,6 +125,11 @@ impl Machine {
         super::methods::set_unknown(self.number(), methods.iter().map(|method| method.0).collect());
     }
 
+    /// From now on the ids that it issues must differ only from those of machines with the same `scope`, such as a cluster's id.
+    pub fn set_id_scope(&self, scope: u128) {
+        super::ids::set_scope(self.number(), scope);
+    }
+
     /// Set its clocks from now on: see [`Clock`].
     pub fn set_clock(&self, clock: Clock) {
         super::note("machine clock", format!("{} {clock:?}", self.name).as_bytes());

@@ -33,6 +33,7 @@ impl Line {
     fn place(&self) -> Place {
         match self {
             Line::Version(ListedVersion::Object { key, revision, .. }) => (key.clone(), u128::from(u64::MAX - revision.0)),
+            Line::Version(ListedVersion::RankedMarker { key, facts, .. }) => (key.clone(), u128::from(u64::MAX - facts.id.rank)),
             Line::Version(ListedVersion::Marker { key, marker, .. }) => (key.clone(), u128::from(u64::MAX - marker.revision.0)),
             Line::Upload(upload) => (upload.key.clone(), upload.id.0),
             Line::Object(ListEntry::Object { key: name, .. } | ListEntry::Prefix(name))

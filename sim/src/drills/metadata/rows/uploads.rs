@@ -163,7 +163,11 @@ impl Model {
             tags,
             body: Body::Parts { upload: id, parts: parts.iter().map(|part| PartRef { number: part.number, bytes: part.bytes }).collect() },
         };
-        same("the answer to a Complete", &answer, &CompletedUpload { record: record.clone(), versioned: self.bucket.is_versioned() })?;
+        same(
+            "the answer to a Complete",
+            &answer,
+            &CompletedUpload { record: record.clone(), versioned: self.bucket.is_versioned(), ranked: None },
+        )?;
         let version = Version::Object(record);
         self.note(&key, EventKind::Completed, revision, &version, terms.origin.as_deref());
         self.bucket.add(&key, version, extra, parts);

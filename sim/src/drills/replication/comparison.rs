@@ -1,0 +1,153 @@
+//! Compares both sides with each other and with the journal, once all is calm.
+
+use super::inventory::{self, Inventory, ServedVersion};
+use super::journal::{EXPIRING, Journal, PEER, SENT, SOURCE};
+use super::link;
+use super::plain::PlainBucket;
+use super::site::{Finding, require};
+use super::stage::Stage;
+use node::replication::VerifyOptions;
+use std::collections::BTreeSet;
+
+pub async fn compare(stage: &Stage) -> Finding {
+    let sides = fetch_sides(stage).await?;
+    for (side, inventory) in sides.iter().enumerate().take(stage.sites.len()) {
+        follows_the_journal(stage, side, inventory)?;
+    }
+    let is_expired =
+        |(key, versions): (&String, &Vec<ServedVersion>)| key.starts_with(EXPIRING) && versions.iter().any(ServedVersion::is_marker);
+    require("no-removal-travels", !sides[PEER].iter().any(is_expired), || "the remote has a marker of the source's lifecycle".to_owned())?;
+    for side in stage.senders() {
+        let (here, there) = (&sides[side], &sides[PEER - side]);
+        has_all_that_is_due(stage, side, there)?;
+        let named = link::verify(&stage.sites[side], VerifyOptions { bytes: stage.plain.is_none(), replicas: true, resync: false }).await?;
+        for key in here.keys().filter(|key| key.starts_with(SENT) && !key.starts_with(EXPIRING)) {
+            let (ours, theirs) = (versions(here, key), versions(there, key));
+            match &stage.plain {
+                Some(plain) => plain_store_agrees(&plain.bucket(), key, ours, theirs)?,
+                None => keepstones_agree(&stage.journal(), key, ours, theirs)?,
+            }
+            let text =
+                |verb| format!("`verify` of side {side} {verb} {key}, which has {:?} here and {:?} there", names(ours), names(theirs));
+            require("verify-tells", named.contains(key) || current(ours) == current(theirs), || text("omits"))?;
+            require("verify-tells", !named.contains(key) || names(ours) != names(theirs), || text("names"))?;
+        }
+    }
+    Ok(())
+}
+
+/// A Keepstone has each object of the source again, and a plain store serves the source's current ones.
+pub async fn compare_after_resync(stage: &Stage) -> Finding {
+    let [here, there] = fetch_sides(stage).await?;
+    for (key, ours) in here.iter().filter(|(key, _)| key.starts_with(SENT)) {
+        let theirs = versions(&there, key);
+        let is_mended = match stage.plain {
+            Some(_) => current(ours).is_none() || current(ours) == current(theirs),
+            None => {
+                ours.iter().all(|version| version.is_marker() || version.status == "REPLICA" || position(theirs, &version.name).is_some())
+            }
+        };
+        require("resync-mends", is_mended, || format!("after a resync, {key} has {:?} here and {:?} there", names(ours), names(theirs)))?;
+    }
+    Ok(())
+}
+
+async fn fetch_sides(stage: &Stage) -> Finding<[Inventory; 2]> {
+    let source = inventory::fetch(&stage.sites[SOURCE], true).await?;
+    let Some(plain) = &stage.plain else { return Ok([source, inventory::fetch(&stage.sites[PEER], false).await?]) };
+    let bucket = plain.bucket();
+    require("plain-requests-sound", bucket.wrong.is_empty(), || bucket.wrong[0].clone())?;
+    Ok([source, bucket.versions.clone()])
+}
+
+/// What one cluster must serve, whatever the other has.
+fn follows_the_journal(stage: &Stage, side: usize, inventory: &Inventory) -> Finding {
+    let journal = stage.journal();
+    for write in journal.writes.iter().filter(|write| !write.key.starts_with(EXPIRING)) {
+        let (all, is_own) = (versions(inventory, &write.key), write.side == side);
+        let Some(at) = position(all, &write.name) else {
+            require("no-removal-travels", !is_own || write.may_be_erased[side], || format!("side {side} has lost {write:?}"))?;
+            continue;
+        };
+        let (served, covered) = (&all[at], write.follows.as_ref().and_then(|name| position(all, name)));
+        let text = |what| move || format!("side {side} serves {served:?}, which {what}: {write:?}");
+        require("erased-stays-away", !(is_own && write.is_erased), text("it has deleted"))?;
+        require("only-selected-travels", is_own || stage.is_selected(write), text("no rule sends"))?;
+        require("later-write-wins", covered.is_none_or(|covered| at < covered), text("lies below what it overwrote"))?;
+        if write.is_marker() || write.may_be_erased.contains(&true) {
+            continue;
+        }
+        require("later-write-wins", !journal.replaced_tags.contains(&served.tag), text("has a tag that was replaced"))?;
+        require("no-weaker-replica", served.is_held || !write.is_held, text("lacks its legal hold"))?;
+        let is_right = match (is_own, stage.is_selected(write)) {
+            (false, _) => served.status == "REPLICA",
+            (true, false) => served.status.is_empty(),
+            (true, true) => (served.status == "COMPLETED") == stage.remote_has_had(write),
+        };
+        require("completed-is-at-remote", is_right, text("has the wrong status"))?;
+    }
+    Ok(())
+}
+
+fn has_all_that_is_due(stage: &Stage, side: usize, there: &Inventory) -> Finding {
+    let due = stage.due_writes(side);
+    for write in due.iter().filter(|write| !write.may_be_erased[PEER - side]) {
+        let theirs = versions(there, &write.key);
+        let has_arrived = if write.is_marker() && stage.plain.is_some() {
+            // There, nothing tells one marker from another.
+            let markers = due.iter().filter(|other| other.key == write.key && other.is_marker()).count();
+            theirs.iter().filter(|version| version.is_marker()).count() >= markers
+        } else {
+            position(theirs, &write.name).is_some()
+        };
+        require("replica-arrives", has_arrived, || format!("I13: the remote has {:?}, and lacks {write:?}", names(theirs)))?;
+    }
+    Ok(())
+}
+
+/// The remote has our versions, also those that were never acknowledged, in our order and with all their metadata.
+fn keepstones_agree(journal: &Journal, key: &str, ours: &[ServedVersion], theirs: &[ServedVersion]) -> Finding {
+    let mut older = theirs.iter();
+    for version in ours.iter().filter(|version| !journal.may_be_erased(&version.name)) {
+        let copy = older.find(|copy| copy.name == version.name);
+        let is_same = copy.is_some_and(|copy| {
+            // A null version travels under an id of its own.
+            let id = if version.id == "null" || copy.id == "null" { &copy.id } else { &version.id };
+            *copy == ServedVersion { id: id.clone(), status: copy.status.clone(), ..version.clone() }
+        });
+        require("sides-agree", is_same, || {
+            format!("{key} has {version:?} in {:?}, and there {copy:?} in {:?}", names(ours), names(theirs))
+        })?;
+    }
+    Ok(())
+}
+
+/// Only a repeated request can be late. So the first copies of our objects are in our order, and each object got its last tag and lock.
+fn plain_store_agrees(bucket: &PlainBucket, key: &str, ours: &[ServedVersion], theirs: &[ServedVersion]) -> Finding {
+    let first_copies = ours.iter().filter_map(|version| theirs.iter().rposition(|copy| copy.name == version.name));
+    require("later-write-wins", first_copies.is_sorted(), || format!("{key} has {:?}, and arrived as {:?}", names(ours), names(theirs)))?;
+    for version in ours.iter().filter(|version| version.status == "COMPLETED") {
+        let kept = |of: &ServedVersion| (of.etag.clone(), of.content_type.clone(), of.is_held, remote::parse_time(&of.retained_until));
+        let copies: BTreeSet<_> = theirs.iter().filter(|copy| copy.name == version.name).map(kept).collect();
+        let is_same = copies.contains(&kept(version)) && bucket.tags_seen.contains(&version.tag);
+        require("sides-agree", is_same, || format!("{key} has {version:?}; the remote has {copies:?}, or never got that tag"))?;
+    }
+    Ok(())
+}
+
+fn versions<'a>(inventory: &'a Inventory, key: &str) -> &'a [ServedVersion] {
+    inventory.get(key).map_or(&[], Vec::as_slice)
+}
+
+fn position(versions: &[ServedVersion], name: &str) -> Option<usize> {
+    versions.iter().position(|version| version.name == name)
+}
+
+fn names(versions: &[ServedVersion]) -> Vec<&str> {
+    versions.iter().map(|version| version.name.as_str()).collect()
+}
+
+/// The ETag of what a GET serves.
+fn current(versions: &[ServedVersion]) -> Option<&str> {
+    versions.first().filter(|version| !version.is_marker()).map(|version| version.etag.as_str())
+}

@@ -1,0 +1,100 @@
+//! What operators do with a link, by the code of their commands.
+
+use super::journal::{PEER, SENT};
+use super::plain;
+use super::site::{BUCKET, Finding, JudgedSite, certificate_of};
+use super::stage::Stage;
+use crate::drills::cluster::PATIENCE;
+use access::AccountId;
+use node::operator::{Error, Operator, RemoteOwner, RemoteSettings};
+use node::replication::{ReplicationLink, VerifyOptions};
+use placement::Holder;
+use remote::Credentials;
+use runtime::time::{Instant, now, sleep};
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+const REMOTE: &str = "other";
+/// Longer than a link's longest pause.
+const CAUGHT_UP_WITHIN: Duration = Duration::from_secs(420);
+
+/// Give each side that sends its remote and its rule.
+pub async fn connect(stage: &Stage) -> Finding {
+    for side in stage.senders() {
+        let (address, (access_key, secret_key)) = match stage.sites.get(PEER - side) {
+            Some(receiver) => (receiver.clients[0].endpoint(), receiver.operate("`replication accept`", accept).await?),
+            None => (plain::address(), ("PLAIN".to_owned(), "plain-secret".to_owned())),
+        };
+        let settings = RemoteSettings {
+            url: Some(format!("{}://{address}/{BUCKET}", if stage.has_tls { "https" } else { "http" })),
+            credentials: Some(Credentials { access_key, secret_key, session_token: None }),
+            trusted: stage.has_tls.then(|| certificate_of(address.ip()).chain),
+            ..RemoteSettings::default()
+        };
+        let add = move |operator: Operator| {
+            let settings = settings.clone();
+            async move { operator.add_remote(RemoteOwner::Account(AccountId::FIRST), REMOTE, &settings, soon()).await }
+        };
+        stage.sites[side].operate("`remote add`", add).await?;
+    }
+    // The source comes last, so that faults meet its backfill.
+    for side in stage.senders().rev() {
+        stage.sites[side].set("replication", "ReplicationConfiguration", &configuration()).await?;
+    }
+    Ok(())
+}
+
+/// A key pair with no more rights than the manual gives a sender.
+async fn accept(operator: Operator) -> Result<(String, String), Box<dyn std::error::Error + Send + Sync>> {
+    let policies = Some(vec![format!("bucket:{BUCKET}:replica")]);
+    let user = |_: &str| Holder::User { account: AccountId::FIRST, name: "sender".to_owned(), policies: policies.clone() };
+    let issued = operator.issue_key("sender", user, soon()).await?;
+    operator.accept_replicas(BUCKET, &issued.identity.access_key, soon()).await?;
+    Ok((issued.identity.access_key, issued.secret_key))
+}
+
+fn configuration() -> String {
+    let [markers, existing, modifications] = ["DeleteMarkerReplication", "ExistingObjectReplication", "ReplicaModifications"]
+        .map(|name| format!("<{name}><Status>Enabled</Status></{name}>"));
+    format!(
+        "<Role>none</Role><Rule><Status>Enabled</Status><Priority>1</Priority><Filter><Prefix>{SENT}</Prefix></Filter>{markers}{existing}\
+         <SourceSelectionCriteria>{modifications}</SourceSelectionCriteria>\
+         <Destination><Bucket>arn:aws:s3:::{REMOTE}</Bucket></Destination></Rule>"
+    )
+}
+
+pub async fn pause(site: &JudgedSite, lasts: Duration) -> Finding {
+    set_paused(site, true).await?;
+    sleep(lasts).await;
+    set_paused(site, false).await
+}
+
+async fn set_paused(site: &JudgedSite, is_paused: bool) -> Finding {
+    let set = move |operator: Operator| async move { operator.set_link_paused(&link_of(&operator).await?, is_paused, soon()).await };
+    site.operate("`replication pause` or `resume`", set).await
+}
+
+pub async fn wait(site: &JudgedSite) -> Finding {
+    let deadline = Some(now() + CAUGHT_UP_WITHIN);
+    let wait = move |operator: Operator| async move { operator.wait_for_link(&link_of(&operator).await?, deadline, |_| {}).await };
+    site.operate("`replication wait`", wait).await
+}
+
+/// The keys that differ.
+pub async fn verify(site: &JudgedSite, options: VerifyOptions) -> Finding<BTreeSet<String>> {
+    let verify = move |operator: Operator| async move {
+        let (link, mut differences) = (link_of(&operator).await?, Vec::new());
+        let totals = operator.verify_link(&link, options, |difference| differences.push(difference)).await?;
+        tracing::info!(?totals, ?differences, "verified");
+        Ok::<_, Error>(differences.into_iter().map(|difference| difference.key).collect())
+    };
+    site.operate("`replication verify`", verify).await
+}
+
+async fn link_of(operator: &Operator) -> Result<ReplicationLink, Error> {
+    operator.replication_links(Some(BUCKET), soon()).await?.pop().ok_or_else(|| Error::NotFound("the bucket has no link".to_owned()))
+}
+
+fn soon() -> Instant {
+    now() + PATIENCE
+}

@@ -1,0 +1,94 @@
+//! As much of HTTP/1.1 as the plain store needs.
+
+use percent_encoding::percent_decode_str;
+use runtime::io::{AsyncBufReadExt, AsyncReadExt, BufReader};
+use runtime::net::TcpStream;
+use std::collections::BTreeMap;
+use std::io;
+
+#[derive(Clone)]
+pub struct PlainRequest {
+    pub method: String,
+    /// Empty for the bucket itself.
+    pub key: String,
+    pub query: BTreeMap<String, String>,
+    headers: BTreeMap<String, String>,
+    pub body: Vec<u8>,
+}
+
+#[derive(Debug)]
+pub struct PlainAnswer {
+    pub status: u16,
+    /// Whole lines.
+    pub headers: String,
+    pub body: String,
+}
+
+impl PlainRequest {
+    /// Fails unless the whole request arrives.
+    pub async fn receive(stream: &mut BufReader<TcpStream>) -> io::Result<PlainRequest> {
+        let mut head = String::new();
+        while !head.ends_with("\r\n\r\n") {
+            if stream.read_line(&mut head).await? == 0 {
+                return Err(io::ErrorKind::UnexpectedEof.into());
+            }
+        }
+        let mut request = PlainRequest::decode_head(&head).ok_or(io::ErrorKind::InvalidData)?;
+        request.body = vec![0; request.header("content-length").parse().unwrap_or(0)];
+        stream.read_exact(&mut request.body).await?;
+        Ok(request)
+    }
+
+    fn decode_head(head: &str) -> Option<PlainRequest> {
+        let decode = |text: &str| percent_decode_str(text).decode_utf8_lossy().into_owned();
+        let (method, target) = head.split_once(" HTTP/")?.0.split_once(' ')?;
+        let (path, query) = target.split_once('?').unwrap_or((target, ""));
+        let pairs = query.split_terminator('&').map(|pair| pair.split_once('=').unwrap_or((pair, "")));
+        let headers = head.lines().filter_map(|line| line.split_once(": "));
+        Some(PlainRequest {
+            method: method.to_owned(),
+            key: decode(path.splitn(3, '/').nth(2).unwrap_or_default()),
+            query: pairs.map(|(name, value)| (decode(name), decode(value))).collect(),
+            headers: headers.map(|(name, value)| (name.to_lowercase(), value.to_owned())).collect(),
+            body: Vec::new(),
+        })
+    }
+
+    pub fn is_write(&self) -> bool {
+        !matches!(self.method.as_str(), "GET" | "HEAD")
+    }
+
+    /// Empty if it is missing.
+    pub fn header(&self, name: &str) -> &str {
+        self.headers.get(name).map_or("", String::as_str)
+    }
+
+    /// Empty if it is missing.
+    pub fn parameter(&self, name: &str) -> &str {
+        self.query.get(name).map_or("", String::as_str)
+    }
+}
+
+impl PlainAnswer {
+    pub fn empty() -> PlainAnswer {
+        PlainAnswer { status: 200, headers: String::new(), body: String::new() }
+    }
+
+    pub fn document(root: &str, content: &str) -> PlainAnswer {
+        PlainAnswer { body: format!("<{root}>{content}</{root}>"), ..PlainAnswer::empty() }
+    }
+
+    pub fn error(status: u16, code: &str) -> PlainAnswer {
+        PlainAnswer { status, ..PlainAnswer::document("Error", &format!("<Code>{code}</Code>")) }
+    }
+
+    pub fn with(mut self, header: &str, value: &str) -> PlainAnswer {
+        self.headers += &format!("{header}: {value}\r\n");
+        self
+    }
+
+    pub fn encode(&self, request: &PlainRequest) -> String {
+        let body = if request.method == "HEAD" { "" } else { &self.body };
+        format!("HTTP/1.1 {} Said\r\n{}content-length: {}\r\n\r\n{body}", self.status, self.headers, body.len())
+    }
+}

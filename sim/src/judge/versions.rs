@@ -1,0 +1,24 @@
+//! Finds and names versions in the same way, whether their bucket is ranked or not.
+
+use consensus::rows::MemoryRows;
+use metadata::keys;
+use metadata::rows::decode;
+use protocol::{BucketId, RankedId, Revision, Version, VersionId};
+
+/// The row key and the version that `revision` made of `key`, if it is there.
+pub fn made_by(rows: &MemoryRows, bucket: BucketId, key: &str, revision: Revision) -> Option<(Vec<u8>, Version)> {
+    let (all, mut found) = (keys::versions(bucket, key), None);
+    rows.rows().scan(&all.start, &all.end, &mut |row, value| {
+        found = decode::<Version>(row, value).ok().filter(|version| version.revision() == revision).map(|version| (row.to_vec(), version));
+        found.is_none()
+    });
+    found
+}
+
+/// One form for the two that the id of a version from before the ranking has. No id means the null version.
+pub fn canonical(bucket: BucketId, id: Option<VersionId>) -> VersionId {
+    match id {
+        Some(VersionId::Numbered(revision)) => VersionId::Ranked(RankedId::of_revision(bucket, revision)),
+        other => other.unwrap_or(VersionId::Null),
+    }
+}
