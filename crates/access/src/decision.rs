@@ -103,8 +103,8 @@ pub fn decide<'a>(caller: &'a Caller, ask: &Ask<'_>, facts: &Facts<'a>) -> Decis
     })
 }
 
-/// As [`decide`], for all versions of all keys that begin with the key in `ask`, whatever their tags. An Allow counts only if it covers them
-/// all, and a Deny if it may cover one. They are taken to be private and the bucket owner's.
+/// As [`decide`], for all versions of all keys that begin with the key in `ask`, whatever their tags. An Allow counts only if it covers
+/// them all, and a Deny if it may cover one. They are taken to be private and the bucket owner's.
 pub fn decide_for_prefix<'a>(caller: &'a Caller, ask: &Ask<'_>, bucket: BucketFacts<'a>) -> Decision<'a> {
     let mut inquiry = Inquiry::new(caller.requester(), *ask, Some(bucket.owner), &[]);
     inquiry.is_of_prefix = true;

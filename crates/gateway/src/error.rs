@@ -82,7 +82,8 @@ pub fn of_metadata(error: metadata::Error) -> S3Error {
     }
 }
 
-fn of_replica(code: &'static str, status: http::StatusCode, message: &'static str) -> S3Error {
+/// An error with one of the [codes of replicas](remote::replica::codes).
+pub fn of_replica(code: &'static str, status: http::StatusCode, message: &'static str) -> S3Error {
     let mut error = S3Error::with_message(s3s::S3ErrorCode::Custom(code.into()), message);
     error.set_status_code(status);
     error

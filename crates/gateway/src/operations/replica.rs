@@ -14,7 +14,7 @@ use placement::level::LEVEL_6;
 use protocol::RankedId;
 use remote::replica::{ProbeAnswer, codes};
 use runtime::time::wall_ms;
-use s3s::{S3Error, S3ErrorCode, S3Response, S3Result, s3_error};
+use s3s::{S3Response, S3Result, s3_error};
 
 impl Operations {
     /// Refuse a replica from the future, before its body is read.
@@ -25,9 +25,7 @@ impl Operations {
             return Ok(());
         }
         let message = "The version is dated over a day ahead of this cluster, and was not stored. Check the clocks of both sides.";
-        let mut error = S3Error::with_message(S3ErrorCode::Custom(codes::AHEAD.into()), message);
-        error.set_status_code(StatusCode::BAD_REQUEST);
-        Err(error)
+        Err(error::of_replica(codes::AHEAD, StatusCode::BAD_REQUEST, message))
     }
 
     /// Refuse a change that would take its rank from `time_ms` of this node's clock, if that runs ahead.

@@ -1,6 +1,6 @@
 //! PutBucketReplication, its Get and Delete, and the header `x-amz-replication-status`.
 //!
-//! Always holds: a rule sends only what the caller that set it could read, and only to a remote that the operator gave the bucket's account.
+//! Always holds: a rule sends only what its author could read, and only to a remote that the operator gave the bucket's account.
 
 use super::unset::not_set;
 use super::{Operations, reference, soon};

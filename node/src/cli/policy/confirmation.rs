@@ -57,6 +57,10 @@ fn print_bucket(name: &str, BucketPermissions { owner, is_public, grants_to_othe
     ];
     let marks: String = marks.iter().filter_map(|(is_set, mark)| is_set.then_some(*mark)).collect();
     println!("bucket {name} of {owner}: {}{marks}", settings.ownership_in_force().name());
+    if let Some(replication) = &settings.replication {
+        replication.remotes.iter().for_each(|remote| println!("  replicates to {remote}"));
+        replication.senders.iter().for_each(|sender| println!("  accepts replicas from {}", sender.access_key.escape_debug()));
+    }
     if let Some(text) = &settings.policy {
         // A client wrote it, and a terminal shows it.
         let policy = serde_json::from_str::<Value>(text).unwrap_or_else(|_| json!(text));

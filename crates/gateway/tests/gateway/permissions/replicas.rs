@@ -4,7 +4,7 @@ use super::*;
 use gateway::replication::{accept, finish_import, withdraw};
 use jepsen_like::s3::{Rewording, Tamper};
 use placement::replication::SenderKind;
-use placement::tenants::{BucketQuota, Quota};
+use placement::tenants::Quota;
 use protocol::RankedId;
 use protocol::lifecycle::DAY_MS;
 use remote::replica::{HEADER, ReplicaHeader, codes};
@@ -117,7 +117,7 @@ fn a_replica_keeps_id_time_and_etag_and_is_otherwise_an_ordinary_write() {
 
         let (id, quota) = (site.placement.bucket("copy", later()).await.unwrap().id, Quota { bytes: Some(1), ..Default::default() });
         let limit = |_: &placement::Directory, edit: &mut placement::Edit| {
-            edit.put(&BucketQuota::row_name(id), &BucketQuota(quota));
+            edit.put(&Quota::row_name(id), &quota);
             Ok(())
         };
         site.placement.edit(later(), limit).await.unwrap();

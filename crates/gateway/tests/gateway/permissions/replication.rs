@@ -40,7 +40,7 @@ impl Site {
             credentials,
             trusted: None,
         };
-        let row = Remote::seal(&secret_keys(), &endpoint, bucket, RemoteKind::Keepstone);
+        let row = Remote::new(&endpoint, bucket, RemoteKind::Keepstone, &secret_keys());
         let add = |_: &Directory, edit: &mut Edit| {
             edit.put(&Remote::row_name(account, name), &row);
             Ok(())
@@ -50,8 +50,8 @@ impl Site {
 
     /// Whether HEAD shows a new object as pending. PUT must agree.
     async fn is_replicated(&self, key: &str, tags: &str) -> bool {
-        let written = self.ann.may(ask(&format!("PUT /source/{key}")).header("x-amz-tagging", tags)).await.contains("PENDING");
-        assert_eq!(self.ann.may(ask(&format!("HEAD /source/{key}"))).await.contains("PENDING"), written, "{key}");
+        let written = self.ann.may(Request::object("PUT", "source", key).header("x-amz-tagging", tags)).await.contains("PENDING");
+        assert_eq!(self.ann.may(Request::object("HEAD", "source", key)).await.contains("PENDING"), written, "{key}");
         written
     }
 }
