@@ -184,12 +184,13 @@ impl ClusterSurvey {
         all.into_iter().cloned().collect()
     }
 
-    /// Whether the replicas that kept their votes are a quorum.
+    /// Whether the replicas that kept their votes are a quorum, and some state is left to heal them from.
     pub fn may_elect(&self, members: &Members) -> bool {
         let votes =
             |voter: &&ReplicaPlace| self.nodes.get(&voter.node).is_some_and(|node| node.voting.contains(&(members.group, voter.replica)));
         let has_most = |voters: &[ReplicaPlace]| voters.iter().filter(votes).count() > voters.len() / 2;
-        has_most(&members.voters) && (!members.is_joint() || has_most(&members.outgoing))
+        let has_state = self.survivors().any(|one| one.members.group == members.group && members.place(one.place.replica).is_some());
+        has_state && has_most(&members.voters) && (!members.is_joint() || has_most(&members.outgoing))
     }
 
     pub fn open_drives(&self) -> BTreeSet<DriveId> {
@@ -226,6 +227,10 @@ mod tests {
         Members::founding(&GroupSpec { group: ROOT, voters })
     }
 
+    fn survivor(at: usize, whole_to: (u64, u64)) -> Survivor {
+        Survivor { place: members().voters[at], members: members(), whole_to }
+    }
+
     fn source(change: impl FnOnce(&mut NodeSurvey)) -> Result<RowSource, String> {
         let mut node = NodeSurvey { drives: [(DRIVE, 1)].into(), clock_ms: NOW_MS, ..NodeSurvey::default() };
         change(&mut node);
@@ -235,7 +240,6 @@ mod tests {
 
     #[test]
     fn the_newest_survivor_is_taken_even_if_the_operator_says_empty() {
-        let survivor = |at: usize, whole_to| Survivor { place: members().voters[at], members: members(), whole_to };
         assert_eq!(source(|node| node.survivors = vec![survivor(0, (0, 0))]), Ok(RowSource::Empty));
         assert_eq!(source(|node| node.survivors = vec![survivor(0, (3, 5)), survivor(1, (2, 9))]), Ok(RowSource::Survivor(ReplicaId(1))));
     }
@@ -243,7 +247,9 @@ mod tests {
     #[test]
     fn a_possible_quorum_an_absent_drive_or_a_wrong_clock_stops_the_restore() {
         let refuses = |change: fn(&mut NodeSurvey), why: &str| assert!(source(change).unwrap_err().contains(why), "{why}");
-        refuses(|node| node.voting = vec![(ROOT, ReplicaId(1)), (ROOT, ReplicaId(3))], "most of its voters");
+        const MOST: [(GroupId, ReplicaId); 2] = [(ROOT, ReplicaId(1)), (ROOT, ReplicaId(3))];
+        refuses(|node| (node.voting, node.survivors) = (MOST.into(), vec![survivor(0, (1, 1))]), "most of its voters");
+        assert_eq!(source(|node| node.voting = MOST.into()), Ok(RowSource::Empty), "votes without a state heal nothing");
         refuses(|node| node.drives.clear(), "--allow-absent");
         refuses(|node| node.last_restore = NOW_MS / 1000, "an earlier restore");
         refuses(|node| node.clock_ms = 0, "synchronize");

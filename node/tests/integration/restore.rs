@@ -170,6 +170,41 @@ mod slow {
     }
 
     #[test]
+    fn a_restored_store_replicates_only_after_it_is_resumed_and_confirmed() {
+        let mut store = Store::up();
+        for bucket in ["source", "copy"] {
+            store.create(bucket);
+            store.enable_versioning(bucket);
+        }
+        store.machines.run("a1", "keepstone identity create --name in --policy bucket:copy:replica --data /data > key");
+        store.machines.run("a1", "chmod 600 key");
+        store.run("keepstone replication accept copy --identity in");
+        store.run(&format!("keepstone remote add dr http://127.0.0.1:{}/copy --credentials-file key", store.machines.port("a1") + 1));
+        let rule = "<Rule><Status>Enabled</Status><Prefix></Prefix><Destination><Bucket>arn:aws:s3:::dr</Bucket></Destination></Rule>";
+        let document = format!("<ReplicationConfiguration><Role></Role>{rule}</ReplicationConfiguration>");
+        block_on(store.client().call_whole(&Request::bucket("PUT", "source").query("replication", "").source(document))).unwrap();
+        store.run("keepstone backup create /mnt/backups");
+        store.lose(&["a1"], "raft", "keepstone group restore");
+        store.run(RESTORE);
+        let until_status = |wanted: &str| {
+            eventually(|| {
+                let (Ok(text) | Err(text)) = store.machines.attempt("a1", &store.line("keepstone replication status source"));
+                if text.contains(wanted) { Ok(()) } else { Err(text) }
+            });
+        };
+        until_status("paused");
+        store.run("keepstone policy confirm --apply");
+        store.run("keepstone replication resume source");
+        eventually(|| block_on(store.client().list_buckets()).map(drop).map_err(|error| error.to_string()));
+        store.put("source", "key", 1);
+        until_status("not confirmed");
+        assert!(!store.has("copy", "key", 1));
+        store.run("keepstone group confirm --apply");
+        store.run("keepstone replication wait source --timeout 1m");
+        assert!(store.has("copy", "key", 1));
+    }
+
+    #[test]
     fn one_machine_restores_one_backup_twice() {
         restores_one_backup_twice(&mut Store::up(), |_| {});
     }
@@ -205,7 +240,7 @@ mod slow {
         store.create("new");
         ["kept", "new"].iter().for_each(|bucket| store.enable_versioning(bucket));
 
-        store.lose(&["a1"], "raft/g1-*", "Ctrl-C");
+        store.lose(&["a1"], "raft/g1-*.redb", "Ctrl-C");
         assert!(store.follow_manual().contains("group 1: bucket deleted was deleted since"));
         let (kept, new) = (store.put_versions("kept"), store.put_versions("new"));
         for restore in [RESTORE, "keepstone group restore --empty --apply"] {
@@ -219,9 +254,10 @@ mod slow {
             assert!(String::from_utf8_lossy(&versioning).contains("Enabled"));
         }
 
-        // A clean stop brings the state files up to date.
+        // A clean stop brings the state files up to date. On one drive, a crash has interrupted the exchange of the log.
         store.machines.stop("a1", "TERM");
-        store.machines.run("a1", "rm /data/drive-*/raft/log-*");
+        store.machines.run("a1", "rm /data/drive-[1-5]/raft/log-*");
+        store.machines.run("a1", "touch /data/drive-6/raft/abandoned.segments");
         store.start("keepstone group restore");
         store.machines.until("a1", &store.line("keepstone group restore"), "surviving replica");
         assert!(!store.follow_manual().contains("from the backup"));

@@ -21,7 +21,12 @@ impl Host {
         for key in disk::run(disk, move || manifest::list(own.as_ref())).await.map_err(|error| error.to_string())? {
             let Some(remains) = self.remains(drive, key).await? else { continue };
             let (own, place) = (disk.clone(), ReplicaPlace { replica: key.replica, node: self.shared.node, drive });
-            let describe = move |FrozenRows { meta, .. }: &FrozenRows, entries: &[Entry]| {
+            let has_leader = self.shared.statuses().get(&key).is_some_and(|(status, _)| status.leader.is_some());
+            let describe = move |frozen @ FrozenRows { meta, .. }: &FrozenRows, entries: &[Entry]| {
+                if !has_leader {
+                    // A rotten state would be chosen, and fail to be copied, at every try.
+                    frozen.digest()?;
+                }
                 let whole_to = entries.last().map_or((meta.term, meta.applied), |last| (last.term, last.index));
                 Ok(Survivor { place, members: meta.members.clone(), whole_to })
             };

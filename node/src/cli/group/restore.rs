@@ -51,9 +51,8 @@ pub async fn run(Flags { store, backup, source, empty, allow_absent, apply }: Fl
             "restored {}. Each runs on one drive until it has got its voters: see `keepstone status`",
             count(groups.len() as u64, "group")
         );
-        let permissions = if groups.contains(&ROOT) { "`keepstone policy confirm`, " } else { "" };
         println!(
-            "nothing is deleted yet. Next: {permissions}`keepstone objects lost`, `keepstone objects salvage DIR`, `keepstone group confirm`"
+            "nothing is deleted yet. Next: `keepstone policy confirm`, `keepstone objects lost`, `keepstone objects salvage DIR`, `keepstone group confirm`"
         );
     } else {
         println!("nothing was changed; add --apply to restore");

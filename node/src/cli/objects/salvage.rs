@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 /// The longest file of keys.
-const KEYS_BYTES_MAX: usize = 1 << 30;
+const KEYS_BYTES_MAX: usize = 16 << 20;
 /// Letters of a key that a file's name keeps.
 const NAME_LETTERS_MAX: usize = 120;
 
@@ -23,7 +23,7 @@ pub struct Flags {
     /// Where the files go; created if missing. Files of an earlier run are kept
     #[arg(value_name = "DIR")]
     folder: PathBuf,
-    /// Keys that may have been written, one a line, such as from an access log. They name the blobs that match
+    /// Keys that may have been written, one a line and 16 MiB at most, such as from an access log. They name the blobs that match
     #[arg(long, value_name = "FILE")]
     keys: Option<PathBuf>,
 }
