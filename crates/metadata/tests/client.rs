@@ -277,6 +277,10 @@ impl StateMachine for OlderPartition {
         Partition.apply(rows, command)
     }
 
+    fn after_recovery(&self, rows: &mut RowsMut<'_>) {
+        Partition.after_recovery(rows);
+    }
+
     fn query(&self, rows: &Rows<'_>, query: &[u8]) -> Vec<u8> {
         match wire::decode(query).unwrap() {
             Query::ListVersionsAfter { .. } | Query::Get { version: Some(VersionId::Ranked(_) | VersionId::Alias(_)), .. } => {
