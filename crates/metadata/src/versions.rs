@@ -14,7 +14,7 @@ use runtime::probe;
 
 use crate::commands::VERSION_2;
 use crate::error::malformed;
-use crate::replication::{self, VersionChange};
+use crate::replication::{VersionChange, note as update_tasks};
 use crate::rows::{BucketRow, GarbageContent, Read, decode, decode_with, write, write_with};
 use crate::usage::{self, Sign};
 use crate::{Error, Extra, VersionSource, garbage, keys, ranks};
@@ -138,7 +138,7 @@ pub(crate) fn add(
     let own = keys::version(bucket, key, id);
     write_with(rows, &own, extra, version);
     match extra.source() {
-        VersionSource::Client | VersionSource::Import => replication::note(rows, bucket, &own, VersionChange::Added),
+        VersionSource::Client | VersionSource::Import => update_tasks(rows, bucket, &own, VersionChange::Added),
         VersionSource::Expiry | VersionSource::Replication => Ok(()),
     }
 }
@@ -156,7 +156,7 @@ pub(crate) fn remove(
     let own = keys::version(bucket, key, id);
     rows.remove(&own);
     usage::count_version(rows, (bucket, key), row, &version, &extra, Sign::Minus)?;
-    replication::note(rows, bucket, &own, VersionChange::Removed)?;
+    update_tasks(rows, bucket, &own, VersionChange::Removed)?;
     if extra.has_alias() {
         rows.remove(&keys::alias(bucket, key, id.name));
     }
