@@ -45,7 +45,7 @@ minio, ours = client(f"http://{ADDRESS}", ACCESS_KEY, SECRET_KEY), client(ENDPOI
 
 def keepstone(*arguments: str, code: int = 0) -> str:
     command = [os.environ["KEEPSTONE_BINARY"], *arguments, "--data", os.environ["KEEPSTONE_DATA_FOLDER"]]
-    done = subprocess.run(command, capture_output=True, text=True, timeout=600)
+    done = subprocess.run(command, capture_output=True, text=True, timeout=120)
     must(done.returncode == code, f"{arguments[0]} exited with {done.returncode}: {done.stdout[:400]} {done.stderr[-200:]}")
     return done.stdout
 
@@ -70,7 +70,9 @@ def put_parts(store: Any, bucket: str, key: str, numbers: tuple[int, ...] = (1, 
 
 def versions(store: Any, bucket: str) -> list[dict[str, Any]]:
     pages = list(store.get_paginator("list_object_versions").paginate(Bucket=bucket))
-    return [entry for kind in ("Versions", "DeleteMarkers") for page in pages for entry in page.get(kind, [])]
+    entries = [entry for kind in ("Versions", "DeleteMarkers") for page in pages for entry in page.get(kind, [])]
+    # Keepstone shows whole seconds, as S3 does.
+    return [entry | {"LastModified": entry["LastModified"].replace(microsecond=0)} for entry in entries]
 
 
 def same_listing(bucket: str, fields: tuple[str, ...] = ("Key", "IsLatest", "ETag", "Size", "LastModified")) -> None:
@@ -108,6 +110,20 @@ def history() -> None:
         minio.delete_object(Bucket="history", Key=keys[1])
         run_import("history", "--verify", code=int(status == "Suspended"))
     same_versions("history")
+
+
+def hidden_key() -> None:
+    """MinIO stops listing `a/b` once it has `a`. That must not pass for a deletion."""
+    minio.create_bucket(Bucket="hidden")
+    set_versioning(minio, "hidden")
+    gone = minio.put_object(Bucket="hidden", Key="c/d", Body=b"0")["VersionId"]
+    minio.put_object(Bucket="hidden", Key="a/b", Body=b"1")
+    minio.delete_object(Bucket="hidden", Key="a/b")
+    run_import("hidden")
+    minio.put_object(Bucket="hidden", Key="a", Body=b"2")
+    minio.delete_object(Bucket="hidden", Key="c/d", VersionId=gone)
+    run_import("hidden", "--delete", "--max-delete", "3", code=int(len(versions(minio, "hidden")) == 1))
+    must([entry["Key"] for entry in versions(ours, "hidden")] == ["a", "a/b", "a/b"], "the wrong versions were deleted")
 
 
 def pages() -> None:
@@ -287,7 +303,8 @@ Path("keys").touch(0o600)
 Path("keys").write_text(f"[default]\naws_access_key_id = {ACCESS_KEY}\naws_secret_access_key = {SECRET_KEY}\n")
 settings = [f"MINIO_ROOT_USER={ACCESS_KEY}", f"MINIO_ROOT_PASSWORD={SECRET_KEY}", f"MINIO_KMS_SECRET_KEY=test:{'A' * 43}="]
 settings += ["MINIO_UPDATE=off", "MINIO_BROWSER=off", "MINIO_CALLHOME_ENABLE=off", f"HOME={os.getcwd()}"]
-with running(is_ready, "env", "-i", *settings, f"{os.environ['KEEPSTONE_CONDA']}/bin/minio", "server", "minio", "--quiet", "--address", ADDRESS):
-    for check in (history, pages, parts, locks_and_settings, omissions, faults, key_pair):
+server = [f"{os.environ['KEEPSTONE_CONDA']}/bin/minio", "server", "minio", "--quiet", "--address", ADDRESS]
+with running(is_ready, "env", "-i", *settings, *server):
+    for check in (history, hidden_key, pages, parts, locks_and_settings, omissions, faults, key_pair):
         step(f"import {check.__name__.replace('_', ' ')}", check)
     step("replication", replication)

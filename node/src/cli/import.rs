@@ -70,6 +70,11 @@ pub async fn run(Flags { url, source, bucket, account, options, json, store }: F
     if !options.dry_run && !options.finish && reports.iter().any(|report| !report.finished && report.failed == 0) {
         eprintln!("When the source's writers have stopped, run this command with --finish. That also brings lifecycle rules and policies.");
     }
+    if options.finish && reports.iter().any(|report| report.finished) {
+        eprintln!(
+            "Check your applications before you erase the source. An import sees only listed keys, and MinIO hides a/b behind a key a."
+        );
+    }
     match reports.iter().fold((0, 0), |(left_out, failed), report| (left_out + report.left_out, failed + report.failed)) {
         (0, 0) => Ok(()),
         (left_out, failed) => Err(format!("{} left out, {failed} failed: the output lists each", count(left_out, "item")).into()),

@@ -4,7 +4,7 @@
 //!
 //! Always holds:
 //! - The source is only read. Here, only what an import wrote is replaced or deleted.
-//! - All that is not copied is reported.
+//! - All that the source lists is copied or reported.
 //! - A finished bucket takes no more copies: they would bring back the keys that clients have deleted since.
 
 mod attributes;

@@ -101,10 +101,23 @@ impl SourceBucket {
         if !versions.is_empty() {
             return Ok(versions);
         }
+        // MinIO does not list `a/b` while it has a key `a`. Behind a delete marker, a 404 would not show that.
+        for parent in Vec::from_iter(key.match_indices('/').map(|(end, _)| &key[..end])) {
+            if self.versioning.is_some() && parent.len() + 1 < key.len() && self.lists(parent).await? {
+                return Err(ImportObstacle::Failed(format!("the source may only hide it behind the key {parent:?}, so it stays here")));
+            }
+        }
         match retry(|| self.send(self.bucket.request(Method::GET, key))).await {
             Err(ImportObstacle::Source(error)) if error.is_not_found() => Ok(versions),
             answer => answer.and(Err(ImportObstacle::failed("the source has this key but does not list it, so it stays here"))),
         }
+    }
+
+    /// Whether `key` has a version or marker.
+    async fn lists(&self, key: &str) -> Attempt<bool> {
+        let request = || self.bucket.request(Method::GET, "").query("versions", "").query("prefix", key).query("max-keys", "1");
+        let page = retry(|| self.send(request())).await?.xml("ListVersionsResult").await.map_err(ImportObstacle::Source)?;
+        Ok(page.children.iter().any(|entry| entry.text_of("Key") == Some(key)))
     }
 
     async fn read(&self, method: Method, entry: &Entry, range: Option<Range<u64>>) -> Attempt<Response> {
