@@ -140,7 +140,6 @@ impl SenderFlags {
         let (operator, bucket, given) = (self.store.connect()?, &self.bucket, &self.identity);
         let identities = operator.placement().identities(soon()).await?;
         let named: Vec<_> = identities.iter().filter(|identity| !given.is_empty() && identity.name == *given).collect();
-        // The text is not quoted: it may be the secret key, given by mistake.
         let key = match named[..] {
             _ if identities.iter().any(|identity| identity.access_key == *given) || self.store.is_own_key(given)? => given,
             [only] => &only.access_key,

@@ -175,7 +175,11 @@ impl Operator {
         self.check_store_secret(deadline).await?;
         let own_cluster = self.placement.directory(deadline).await.map(|directory| u128::from_be_bytes(*directory.cluster()))?;
         let probed = timeout_at(deadline, fetch_traits(&bucket)).await.map_err(|_| invalid("the remote did not answer in time"))?;
-        let (is_versioned, peer) = probed.map_err(|error| invalid(format!("cannot read the versioning of the bucket {name}: {error}")))?;
+        let (is_versioned, peer) = probed.map_err(|error| {
+            let advice =
+                if error.to_string().contains("certificate") { "the URL and --ca-file" } else { "the URL, the keys and their rights" };
+            invalid(format!("cannot read the versioning of the bucket {name}: {error}. Check {advice}"))
+        })?;
         let kind = match (owner, peer) {
             (RemoteOwner::Backups, Some(peer)) if peer.cluster == own_cluster => {
                 return Err(invalid("the bucket is in this cluster, so its backups would be lost with the metadata: use another store"));

@@ -136,7 +136,8 @@ impl LocalVersion {
     }
 
     fn find_copy<'a>(&self, theirs: &'a [Entry], kind: RemoteKind) -> Option<&'a Entry> {
-        if kind == RemoteKind::Unversioned {
+        // MinIO keeps no versions of a key that ends in a slash.
+        if kind == RemoteKind::Unversioned || (kind == RemoteKind::Plain && self.remote_id(kind).is_none()) {
             return theirs.first().filter(|_| self.is_current && matches!(self.state, VersionState::Completed { .. }));
         }
         let id = self.remote_id(kind)?;
@@ -177,6 +178,7 @@ mod tests {
         let current = LocalVersion { key: "k".into(), id, ranked, is_current: true, is_replica: false, object, modified_ms: 5, state };
         let (older, marker) = (LocalVersion { is_current: false, ..current.clone() }, LocalVersion { object: None, ..current.clone() });
         let replica = LocalVersion { state: VersionState::Replica, is_replica: true, ..current.clone() };
+        let folder = LocalVersion { state: VersionState::Completed { remote_version: None }, ..current.clone() };
         let same = |id: &str| Same(Some(id.to_owned()));
         for (version, kind, theirs, expected) in [
             (&current, Keepstone, &[(ID, "e"), ("removed here", "x")][..], same(ID)),
@@ -192,6 +194,7 @@ mod tests {
             (&current, Plain, &[("duplicate", "x"), ("r", "x")], same("r")),
             (&current, Plain, &[("late", "y"), ("r", "x")], Different(NotCurrent)),
             (&current, Plain, &[], Different(Missing)),
+            (&folder, Plain, &[("null", "x")], same("null")),
             (&older, Plain, &[], Excluded),
             (&marker, Plain, &[], Same(None)),
             (&marker, Plain, &[("late", "x"), ("r", "")], Different(NotCurrent)),

@@ -15,7 +15,7 @@ use gateway::secret_keys::SecretKeys;
 use metadata::replication::VersionState;
 use metadata::{ListedVersion, VersionQuery};
 use protocol::VersionId;
-use remote::{Entry, Listing};
+use remote::{Entry, Fault, Listing};
 use runtime::rpc::Rpc;
 use runtime::time::{Instant, now, wall_ms};
 use serde::Serialize;
@@ -182,8 +182,12 @@ impl VerifyPass<'_> {
 
     async fn compare_key(&self, versions: Vec<LocalVersion>, mut theirs: Vec<Entry>) -> Result<Vec<ComparedVersion>, Error> {
         let compare = |version: &LocalVersion, theirs: &[Entry]| version.compare(theirs, self.kind, self.options.replicas);
-        if versions.iter().any(|version| matches!(compare(version, &theirs), Comparison::Different(_))) {
-            theirs = self.take_entries(&mut self.listing(&versions[0].key), &versions).await?;
+        if versions.iter().any(|it| matches!(compare(it, &theirs), Comparison::Different(kind) if kind != DifferenceKind::Failed)) {
+            match self.fetch_key(&versions).await {
+                // The remote refuses keys like this one.
+                Err(Error::Remote(error)) if error.fault() == Fault::Version => {}
+                fresh => theirs = fresh?,
+            }
         }
         let mut compared = Vec::new();
         for version in versions {
@@ -202,6 +206,30 @@ impl VerifyPass<'_> {
             compared.push(ComparedVersion { version, comparison, reason, is_alarming });
         }
         Ok(compared)
+    }
+
+    /// The second look at the key of `versions`.
+    async fn fetch_key(&self, versions: &[LocalVersion]) -> Result<Vec<Entry>, Error> {
+        let key = &versions[0].key;
+        let entries = self.take_entries(&mut self.listing(key), versions).await?;
+        if !entries.is_empty() || self.kind == RemoteKind::Keepstone {
+            return Ok(entries);
+        }
+        // MinIO does not list `a/b` while `a` is an object too.
+        let head = match self.remote.head_object(key, None).await {
+            Err(error) if error.is_not_found() => return Ok(entries),
+            head => head?,
+        };
+        Ok(vec![Entry {
+            key: key.clone(),
+            version_id: head.version_id().map(str::to_owned),
+            is_latest: true,
+            is_marker: false,
+            modified_ms: 0,
+            etag: head.etag().unwrap_or_default().to_owned(),
+            size: head.length().unwrap_or_default(),
+            storage_class: None,
+        }])
     }
 
     async fn is_still_current(&self, version: &LocalVersion) -> Result<bool, Error> {
