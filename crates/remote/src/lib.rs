@@ -10,7 +10,7 @@ pub mod replica;
 mod request;
 mod response;
 mod signature;
-#[cfg(all(test, not(madsim)))]
+#[cfg(test)]
 mod tests;
 mod text;
 mod xml;
