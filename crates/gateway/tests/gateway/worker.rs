@@ -24,6 +24,7 @@ const OPENED: &str = "<InitiateMultipartUploadResult><UploadId>u</UploadId></Ini
 const RULES: &str = "<ReplicationConfiguration><Role>r</Role><Rule><Status>Enabled</Status><Priority>1</Priority><Filter></Filter>\
     <DeleteMarkerReplication><Status>Enabled</Status></DeleteMarkerReplication>\
     <Destination><Bucket>arn:aws:s3:::dr</Bucket></Destination></Rule></ReplicationConfiguration>";
+const STATUS: &str = "x-amz-replication-status";
 const ENCRYPTION: &str = "x-amz-server-side-encryption";
 
 fn soon() -> Instant {
@@ -153,7 +154,7 @@ impl Link {
 
     /// Waits for this status of the current version. The remote must get no request meanwhile.
     async fn until_status(&mut self, status: &str) {
-        while self.client.call_whole(&object("HEAD")).await.unwrap().0["x-amz-replication-status"] != status {
+        while self.client.call_whole(&object("HEAD")).await.unwrap().0[STATUS] != status {
             self.pause().await;
         }
     }
@@ -276,6 +277,11 @@ fn a_remote_that_stops_keeping_versions_gets_nothing_more() {
         link.next("PUT /b/k").await.answer(200, WRITTEN, "");
         link.next("DELETE /b/k").await.answer(204, "", "");
         link.until(|status| status.sent.versions == 2 && status.problem.is_none()).await;
+        link.put(Request::object("PUT", "bucket", "folder/"), "").await;
+        link.next("PUT /b/folder/").await.answer(200, "etag: \"e\"\r\n", "");
+        while link.client.call_whole(&Request::object("HEAD", "bucket", "folder/")).await.unwrap().0[STATUS] != "COMPLETED" {
+            link.pause().await;
+        }
     });
 }
 

@@ -92,8 +92,12 @@ impl<'a> TaskTransfer<'a> {
             Version::Object(record) => self.send_object(record).await?,
             Version::Marker(_) => self.destination.bucket.delete_object(self.key, None, self.replica_headers()).await?,
         };
-        if matches!(version, Version::Marker(_)) && self.destination.is_plain() && written.version_id.is_none() {
-            // Some stores make no marker where there is nothing to hide.
+        // Some stores make no marker where there is nothing to hide, and keep no versions of an empty folder.
+        let may_lack_id = match version {
+            Version::Object(record) => record.bytes == 0 && self.key.ends_with('/'),
+            Version::Marker(_) => true,
+        };
+        if may_lack_id && self.destination.is_plain() && written.version_id.is_none() {
             return self.destination.probe().await.map(|()| TaskResult::Completed(None));
         }
         let remote_version = self.destination.check_answer(self.replica.as_ref(), &written)?;
