@@ -290,6 +290,11 @@ def replication() -> None:
     for key in [*KEYS[1:], "existing", "kept", "parts"]:
         same_object([name for name in KEPT if name.startswith("ObjectLock")], **bucket, Key=key)
         must(ours.head_object(**bucket, Key=key)["ReplicationStatus"] == "COMPLETED", f"{key} is not completed")
+    # MinIO hides the second key from listings, and refuses the third.
+    for key in ("shadow", "shadow/hidden", "two//slashes"):
+        ours.put_object(**bucket, Key=key, Body=b"2")
+    keepstone("replication", "wait", "mirror", code=1)
+    must(" 1 different" in keepstone("replication", "verify", "mirror", "--bytes", code=1), "only the refused key differs")
 
 
 def is_ready() -> bool:

@@ -40,7 +40,7 @@ pub fn selection(flavour: Flavour) -> &'static [&'static str] {
 }
 
 /// Crates without anything that a simulator could change: their tests run in production only.
-pub const NOT_SIMULATED: [&str; 4] = ["protocol", "erasure", "access", "jepsen-like"];
+pub const NOT_SIMULATED: [&str; 5] = ["remote", "protocol", "erasure", "access", "jepsen-like"];
 
 /// `cargo VERB` for the tests of `flavour`.
 pub fn tests(flavour: Flavour, verb: &str) -> Command {
