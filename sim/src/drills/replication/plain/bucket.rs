@@ -44,6 +44,8 @@ impl PlainBucket {
             ("GET", "versioning") => PlainAnswer::document("VersioningConfiguration", "<Status>Enabled</Status>"),
             ("GET", "object-lock") => PlainAnswer::document("ObjectLockConfiguration", "<ObjectLockEnabled>Enabled</ObjectLockEnabled>"),
             ("GET", "versions") => self.list(request.parameter("prefix")),
+            // Only a verification asks, for a key that it did not find in the listing.
+            ("HEAD", "") => PlainAnswer::error(404, "NoSuchKey"),
             ("PUT", "") => self.store(request, &request.body, md5_of(&request.body)),
             ("DELETE", "") if request.query.is_empty() => self.add(&request.key, ServedVersion::default()),
             ("POST", "uploads") => {
