@@ -73,10 +73,10 @@ impl DriveOpener {
         // A killed process may have left renames that are not durable. That matters most for a manifest: on its evidence the log is reset
         // and the previous state is removed.
         self.disk.sync_dir(FOLDER)?;
-        crate::lost_log::check_not_abandoned(self.disk.as_ref())?;
         let mut keys = self.founders.clone();
         keys.extend(manifest::list(self.disk.as_ref())?);
         let mut keys: Vec<Key> = keys.into_iter().collect();
+        crate::lost_log::check_not_abandoned(self.disk.as_ref())?;
         let create = self.bootstrap == Bootstrap::First;
         let (mut log, mut recovered) = Log::open(self.disk.clone(), self.drive, self.settings.segment_bytes, create, &keys)?;
         let reserve = Reserve::open(self.disk, self.settings.segment_bytes)?;
