@@ -5,6 +5,7 @@
 
 mod amend;
 mod events;
+mod holds;
 mod ranks;
 mod restoring;
 mod uploads;

@@ -4,15 +4,13 @@
 //! index, so audits and rebuilds keep it too. Older garbage needs no hold, because no rows from after the hold reference it.
 
 use consensus::RowsMut;
-use protocol::{GroupId, Revision, UploadId};
-use runtime::time::Instant;
+use protocol::{Revision, UploadId};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-use crate::commands::{Command, Query};
 use crate::error::malformed;
 use crate::rows::{PartRow, Read, decode, write};
-use crate::{Error, Walks, keys};
+use crate::{Error, keys};
 
 const HOLDS_MAX: usize = 256;
 const KEY: &[u8] = &[keys::HOLDS];
@@ -89,16 +87,4 @@ pub(crate) fn count_parts(rows: &mut RowsMut<'_>, upload: UploadId, numbers: &[u
 /// The holds among some of a partition's exported rows, if their row is one of them.
 pub fn among(rows: &[(bytes::Bytes, bytes::Bytes)]) -> Option<Holds> {
     decode(KEY, &rows.iter().find(|(key, _)| key == KEY)?.1).ok()
-}
-
-impl Walks {
-    /// Place or release a hold. Needs level 6.
-    pub async fn change_hold(&self, partition: GroupId, change: HoldChange, deadline: Instant) -> Result<(), Error> {
-        self.command(partition, &Command::Hold(change), deadline).await
-    }
-
-    /// The holds of a partition, linearizable. Needs level 6.
-    pub async fn holds(&self, partition: GroupId, deadline: Instant) -> Result<Holds, Error> {
-        Ok(self.ask(partition, &Query::Holds, deadline).await?.0)
-    }
 }

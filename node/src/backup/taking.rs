@@ -14,7 +14,6 @@ use gateway::encryption::keys::StoreKey;
 use metadata::hold::{self, HoldChange};
 use placement::backups::{BackupState, KEEP_MAX};
 use protocol::{ClusterId, GroupId, ROOT, wire};
-use runtime::probe::waypoint;
 use runtime::time::{now, since, sleep, wall_ms};
 use std::sync::Arc;
 use std::time::Duration;
@@ -207,7 +206,6 @@ async fn copy(export: &mut Export, mut writer: RowWriter<'_>, id: BackupId) -> R
     let mut is_held = group == ROOT;
     while let Some(page) = export.next().await.map_err(|reason| Error::of_group(group, reason))? {
         is_held = is_held || (page.table == 0 && hold::among(&page.rows).is_some_and(|holds| holds.contains_key(&id.0)));
-        waypoint("backup-page").await;
         writer.append(&page).await?;
     }
     if is_held { writer.finish().await } else { Err(Error::of_group(group, "its rows lack the backup's hold")) }

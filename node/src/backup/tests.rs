@@ -6,8 +6,10 @@ use super::*;
 use bytes::Bytes;
 use consensus::export::ExportPage;
 use protocol::wire;
+use runtime::disk::{Disk, Open};
 use runtime::process::block_on;
 use runtime::rpc::Secret;
+use std::sync::Arc;
 
 const MANIFEST: FileName = FileName { id: BackupId(1_800_000_000), cluster: ClusterId(7), segment: None };
 const SEGMENT: FileName = FileName { segment: Some((GroupId(1), 0, 0)), ..MANIFEST };
@@ -26,10 +28,10 @@ fn page(table: u8, value: Vec<u8>) -> ExportPage {
     ExportPage { table, rows: vec![("k".into(), value.into())] }
 }
 
-fn folder() -> (tempfile::TempDir, Store) {
+fn folder() -> (tempfile::TempDir, Arc<dyn Disk>, Store) {
     let folder = tempfile::tempdir().unwrap();
-    let store = Store::folder(runtime::disk::open_folder(folder.path()).unwrap());
-    (folder, store)
+    let disk = runtime::disk::open_folder(folder.path()).unwrap();
+    (folder, disk.clone(), Store::folder(disk))
 }
 
 async fn write(store: &Store, name: FileName, secret: &str, pages: &[ExportPage]) -> Manifest {
@@ -53,7 +55,7 @@ async fn write(store: &Store, name: FileName, secret: &str, pages: &[ExportPage]
 fn the_bytes_stay_as_documented() {
     let mut plain = envelope::open(&keys("secret", SEGMENT.cluster), SEGMENT, &hex::decode(GOLDEN_SEGMENT).unwrap()).unwrap();
     assert_eq!(ExportPage::split_from(&mut plain), Some(page(0, b"v".into())));
-    let (_folder, store) = folder();
+    let (_folder, _, store) = folder();
     assert_eq!(hex::encode(wire::encode(&block_on(write(&store, MANIFEST, "secret", &[page(0, b"v".into())])))), GOLDEN_MANIFEST);
 }
 
@@ -89,7 +91,7 @@ quickcheck::quickcheck! {
 
 #[test]
 fn rows_read_back_unless_a_segment_is_missing_or_exchanged() {
-    let ((folder, store), pages) = (folder(), [page(0, vec![1; 8 << 20]), page(0, vec![2]), page(1, vec![3])]);
+    let ((_folder, disk, store), pages) = (folder(), [page(0, vec![1; 8 << 20]), page(0, vec![2]), page(1, vec![3])]);
     block_on(async {
         assert_eq!(write(&store, MANIFEST, "secret", &pages).await.groups[0].segments, 2);
         let backup = Backup::open(&store, None, b"secret").await.unwrap();
@@ -102,14 +104,14 @@ fn rows_read_back_unless_a_segment_is_missing_or_exchanged() {
             store.write(second, envelope::seal(&backup.keys, name, &[])).await.unwrap();
             assert!(backup.verify().await.unwrap_err().to_string().contains(fault));
         }
-        std::fs::remove_file(folder.path().join(second.to_string())).unwrap();
+        disk.remove(&second.to_string()).unwrap();
         assert!(backup.verify().await.unwrap_err().to_string().contains("not found"));
     });
 }
 
 #[test]
 fn the_newest_manifest_of_the_secret_is_chosen_and_other_files_are_left_alone() {
-    let (folder, store) = folder();
+    let (_folder, disk, store) = folder();
     let name = |id, cluster| FileName { id: BackupId(id), cluster: ClusterId(cluster), segment: None };
     let chosen = async |id: Option<u64>, secret: &str| {
         Backup::open(&store, id.map(BackupId), secret.as_bytes())
@@ -128,9 +130,10 @@ fn the_newest_manifest_of_the_secret_is_chosen_and_other_files_are_left_alone() 
         assert!(chosen(None, "c").await.unwrap_err().contains("fingerprint"));
         store.write(name(2, 7), Bytes::new()).await.unwrap();
         assert!(chosen(None, "a").await.unwrap_err().contains("damaged"));
-        let foreign = folder.path().join(format!("{}-copy", name(2, 7)));
-        std::fs::write(&foreign, "").unwrap();
+        let foreign = format!("{}-copy", name(2, 7));
+        disk.open(&foreign, Open::New).unwrap();
         store.delete(ClusterId(7), &[2].into()).await.unwrap();
-        assert_eq!((chosen(None, "a").await, chosen(Some(2), "b").await, foreign.exists()), (Ok(1), Ok(2), true));
+        assert_eq!((chosen(None, "a").await, chosen(Some(2), "b").await), (Ok(1), Ok(2)));
+        assert!(disk.open(&foreign, Open::Existing).is_ok());
     });
 }
