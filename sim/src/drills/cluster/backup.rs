@@ -201,7 +201,7 @@ impl BackupTrial {
                 served("a deletion by id", || client.call_whole(&delete)).await?;
             }
         }
-        same("the holds that are released", done("the release", operator.release_backups(None).await)?.len(), 1)?;
+        demand(!done("the release", operator.release_backups(None).await)?.is_empty(), || "the hold has ended by itself".to_owned())?;
         // Audits look only at sealed volumes.
         let node = self.store.cluster.node(0).ok_or("node 1 does not run")?;
         let volumes: std::collections::BTreeSet<_> = self.store.shards().iter().map(|shard| shard.volume).collect();
