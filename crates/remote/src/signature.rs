@@ -39,7 +39,9 @@ pub(crate) fn sign(head: &mut http::Request<()>, payload: &str, credentials: &Cr
 }
 
 fn collapse_spaces(value: &HeaderValue) -> Vec<u8> {
-    value.as_bytes().split(u8::is_ascii_whitespace).filter(|word| !word.is_empty()).collect::<Vec<_>>().join(&b' ')
+    // Bytes that are not UTF-8 are ISO 8859-1 on the wire, and SDKs sign that text as UTF-8.
+    let text = String::from_utf8(value.as_bytes().into()).unwrap_or_else(|_| value.as_bytes().iter().copied().map(char::from).collect());
+    text.as_bytes().split(u8::is_ascii_whitespace).filter(|word| !word.is_empty()).collect::<Vec<_>>().join(&b' ')
 }
 
 fn hmac(key: &[u8], text: &str) -> Vec<u8> {

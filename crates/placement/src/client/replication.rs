@@ -21,6 +21,12 @@ impl Client {
         }
     }
 
+    /// A number that rises whenever some bucket may have changed. `None` without a live [watch](Self::watch). Never asks the root.
+    pub fn bucket_changes(&self) -> Option<u64> {
+        let caches = self.caches();
+        caches.is_live(runtime::time::now()).then_some(caches.bucket_changes)
+    }
+
     /// A time that the clocks of most root voters have reached, in milliseconds since 1970; 0 unless most were heard lately. Unlike cluster
     /// time it does not lag after an outage, and it may go back. Needs level 6.
     pub async fn majority_clock_ms(&self, deadline: Instant) -> Result<u64, Error> {
