@@ -119,12 +119,13 @@ async fn import(binary: &Path, minio: &Path, folder: &Path, plan: &Plan, objects
         Err(_) => eprintln!("rclone is left out: it is not on PATH"),
     }
     let (here, mut times) = (folder.join("keepstone"), vec![Vec::new(); tools.len()]);
+    let keys = format!("access_key = \"{ACCESS_KEY}\"\nsecret_key = \"{SECRET_KEY}\"\n").into_bytes();
     for turn in 0..plan.rounds * tools.len() {
         let (tool, store) = ((turn + turn / tools.len()) % tools.len(), servers::keepstone(binary, &here).await?);
         // It returns once the new store is ready for an import.
-        printed(with_keys(binary, &here, &format!("import http://{} --dry-run", source.client.endpoint()))?)?;
+        printed(with_keys(binary, &here, &keys, &format!("import http://{} --dry-run", source.client.endpoint()))?)?;
         let copy = match tools[tool].1 {
-            None => with_keys(binary, &here, &format!("import http://{}", source.client.endpoint()))?,
+            None => with_keys(binary, &here, &keys, &format!("import http://{}", source.client.endpoint()))?,
             Some(transfers) => rclone(&source, &store, transfers),
         };
         let begun = Instant::now();
@@ -157,8 +158,9 @@ async fn pair(binary: &Path, folder: &Path, setup: LinkSetup) -> Result<[Server;
         let enabled = "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>".to_owned();
         call(&store.client, Request::bucket("PUT", BUCKET).query("versioning", "").source(enabled)).await?;
     }
-    printed(command(binary, &far, &format!("replication accept {BUCKET} --identity {ACCESS_KEY}")))?;
-    printed(with_keys(binary, &near, &format!("remote add far http://{}/{BUCKET}", stores[1].client.endpoint()))?)?;
+    let keys = printed(command(binary, &far, &format!("identity create --name near --policy bucket:{BUCKET}:replica")))?;
+    printed(command(binary, &far, &format!("replication accept {BUCKET} --identity near")))?;
+    printed(with_keys(binary, &near, &keys, &format!("remote add far http://{}/{BUCKET}", stores[1].client.endpoint()))?)?;
     if setup != LinkSetup::NoRule {
         call(&stores[0].client, Request::bucket("PUT", BUCKET).query("replication", "").source(RULE.to_owned())).await?;
     }
@@ -168,9 +170,9 @@ async fn pair(binary: &Path, folder: &Path, setup: LinkSetup) -> Result<[Server;
     Ok(stores)
 }
 
-fn with_keys(binary: &Path, folder: &Path, line: &str) -> Result<Command, String> {
+fn with_keys(binary: &Path, folder: &Path, keys: &[u8], line: &str) -> Result<Command, String> {
     let (file, mut command) = (folder.join("keys.toml"), command(binary, folder, line));
-    std::fs::write(&file, format!("access_key = \"{ACCESS_KEY}\"\nsecret_key = \"{SECRET_KEY}\"\n"))
+    std::fs::write(&file, keys)
         .and_then(|()| std::fs::set_permissions(&file, PermissionsExt::from_mode(0o600)))
         .map_err(|error| format!("{}: {error}", file.display()))?;
     command.arg("--credentials-file").arg(file);
