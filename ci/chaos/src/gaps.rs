@@ -25,6 +25,7 @@ fn knobs(knobs: &Knobs) -> Option<String> {
         day: _,
         identities: _,
         founding_cut: _,
+        ranked: _,
         protection: _,
         // The rest.
         blob_bytes,
