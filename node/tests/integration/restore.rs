@@ -241,7 +241,7 @@ mod slow {
         ["kept", "new"].iter().for_each(|bucket| store.enable_versioning(bucket));
 
         store.lose(&["a1"], "raft/g1-*.redb", "Ctrl-C");
-        assert!(store.follow_manual().contains("group 1: bucket deleted was deleted since"));
+        assert!(store.follow_manual().contains("the restored objects of 1 bucket that clients had deleted"));
         let (kept, new) = (store.put_versions("kept"), store.put_versions("new"));
         for restore in [RESTORE, "keepstone group restore --empty --apply"] {
             store.lose(&["a1"], "raft/g0-*", "");
