@@ -11,7 +11,7 @@ use consensus::RowsMut;
 use protocol::{BlobRef, Home, Revision, UploadId};
 use runtime::probe;
 
-use crate::rows::{GarbageContent, GarbageRow, PartRow, Read, decode, unreadable, write};
+use crate::rows::{GarbageContent, GarbageRow, PartRow, REPLY_BYTES, Read, decode, unreadable, write};
 use crate::{Error, Garbage, GarbageId, blob, blobs_of, hold, keys};
 
 /// Ordinal of the version that a command replaced, or of the upload that it gave up.
@@ -48,7 +48,7 @@ pub(crate) fn list(rows: &impl Read, after: Option<GarbageId>, max: u32) -> Resu
     let mut failed = None;
     let mut bytes = 0;
     rows.visit(&from, &end, &mut |key, value| {
-        if entries.len() >= max || bytes >= crate::listing::REPLY_BYTES {
+        if entries.len() >= max || bytes >= REPLY_BYTES {
             return false;
         }
         bytes += value.len();

@@ -27,8 +27,6 @@ use crate::{Error, Extra, ListEntry, ListQuery, ListedVersion, RankFacts, Upload
 pub(crate) const WORK_BYTES: usize = 2 << 20;
 /// A seek may read a block that nothing else is found in.
 const SEEK_BYTES: usize = 8 << 10;
-/// A page of whole rows ends, with at least one entry, when they reach this.
-pub(crate) const REPLY_BYTES: usize = 2 << 20;
 
 /// [`WORK_BYTES`], unless a simulation shrinks it.
 pub(crate) fn work_bytes() -> usize {

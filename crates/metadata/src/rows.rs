@@ -9,6 +9,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Cursor, Error, Extra, Part, Upload, keys, prefixed};
 
+/// A page of whole rows ends, with at least one entry, when they reach this.
+pub(crate) const REPLY_BYTES: usize = 2 << 20;
+
 /// Whether a bucket takes writes in this partition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum BucketState {

@@ -19,10 +19,9 @@ use runtime::probe;
 
 use crate::commands::{Page, VERSION_2};
 use crate::error::malformed;
-use crate::listing::REPLY_BYTES;
 use crate::rows::{
-    BucketRow, CompletedRow, GarbageContent, PartHead, PartRow, Read, UploadRow, decode, decode_head, decode_with, next_revision,
-    unreadable, write, write_with,
+    BucketRow, CompletedRow, GarbageContent, PartHead, PartRow, REPLY_BYTES, Read, UploadRow, decode, decode_head, decode_with,
+    next_revision, unreadable, write, write_with,
 };
 use crate::{
     CompletedUpload, Completion, Error, Extra, NamedPart, Part, Time, Upload, blob, blobs_of, bucket, garbage, keys, object, protection,
