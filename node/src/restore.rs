@@ -23,7 +23,7 @@ use lease::Leases;
 use messages::Step;
 use plan::{ClusterSurvey, GroupPlan, RowSource};
 use protocol::{GroupId, ROOT};
-use runtime::time::{Instant, now, wall_ms};
+use runtime::time::{Instant, now, sleep, wall_ms};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -135,7 +135,17 @@ impl RestoreRun<'_> {
         for plan in &plans {
             self.view.groups.read(plan.group(), Default::default(), soon()).await.map_err(|error| error.to_string())?;
         }
+        self.until_recorded().await;
         Ok(())
+    }
+
+    /// Waits a while until the root group has recorded all recoveries. It refuses a confirmation before that.
+    async fn until_recorded(&mut self) {
+        let (view, end) = (self.view, soon());
+        let is_recorded = |row: &placement::Group| view.groups.known(row.group).is_ok_and(|known| known.recovery_number() <= row.era);
+        while now() < end && !view.placement.groups(end).await.is_ok_and(|rows| rows.iter().all(is_recorded)) {
+            sleep(PROBE_WAIT / 10).await;
+        }
     }
 
     async fn stage(&mut self, plan: &GroupPlan, backup: Option<&Backup>) -> Result<(), String> {

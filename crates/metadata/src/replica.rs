@@ -174,6 +174,7 @@ impl ReplicaWrite<'_> {
                 return Err(Error::ReplicaConflict);
             }
             held_extra.lock.check_removal(self.terms.time, false)?;
+            protection::check_removal(rows, self.bucket)?;
         }
         if is_versioned && !is_same_id {
             self.check_place(rows)?;
