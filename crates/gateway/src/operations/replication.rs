@@ -1,6 +1,6 @@
 //! PutBucketReplication, its Get and Delete, and the header `x-amz-replication-status`.
 //!
-//! Always holds: a rule sends only what its author could read, and only to a remote that the operator gave the bucket's account.
+//! Always holds: a rule sends only what its author could read, and only to a remote of the bucket's account that its author may write.
 
 use super::unset::not_set;
 use super::{Operations, reference, soon};
@@ -40,6 +40,15 @@ impl Operations {
                 AccessDenied,
                 "Access Denied: the caller must be allowed to read every version under each rule's prefix."
             ));
+        }
+        for rule in &checked.rules.rules {
+            let name = remote_name(&rule.remote);
+            if !self.permit.may_write_remote(&view, name, &rule.prefix) {
+                return Err(s3_error!(
+                    AccessDenied,
+                    "Access Denied: the caller must belong to the bucket's account, and have s3:PutObject on arn:aws:s3:::{name}/*."
+                ));
+            }
         }
         for (row, remote) in &checked.remotes {
             if !view.access.replication.as_ref().is_some_and(|known| known.remotes.contains(row)) {
@@ -85,7 +94,7 @@ impl Operations {
 
     /// Refuse a new link that cannot work. A remote that is away passes, unless the order of versions depends on its answer.
     async fn check_destination(&self, view: &BucketView, row: &str, remote: &Remote) -> S3Result<()> {
-        let name = row.rsplit('/').next().unwrap_or(row);
+        let name = remote_name(row);
         let refuse = |why: &str| Err(s3_error!(InvalidRequest, "The destination {name} cannot be used: {why}."));
         let asked = self.fetch_destination(remote).await;
         // Only the log says why: the address is the operator's.
@@ -133,6 +142,10 @@ impl Operations {
         let rules = configuration::rules_of(&view.access).unwrap_or_default();
         status_header(rules.matches(key, Some(tags)).then_some(ReplicationStatus::Pending))
     }
+}
+
+fn remote_name(row: &str) -> &str {
+    row.rsplit('/').next().unwrap_or(row)
 }
 
 /// Nothing for a version that no rule covers.

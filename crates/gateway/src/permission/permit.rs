@@ -5,7 +5,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 
 use access::{
-    AccountId, Acl, Action, Ask, BucketFacts, Caller, Facts, Grant, Grantee, ObjectFacts, Permission, PublicAccessBlock, Resource,
+    AccountId, Acl, Action, Ask, BucketFacts, Caller, Facts, Grant, Grantee, ObjectFacts, Ownership, Permission, PublicAccessBlock,
+    Resource,
 };
 use metadata::{Initiator, Upload};
 use placement::BucketView;
@@ -321,6 +322,16 @@ impl Permit {
         let covers_guests = !view.access.ownership_in_force().acls_count()
             || self.judge(Action::PutBucketOwnershipControls, None, Some(view), None).allowed;
         covers_guests && decide(Action::GetObjectVersion).allowed && !decide(Action::GetObject).is_explicit_deny()
+    }
+
+    /// Whether the caller may write every key under `prefix` of the bucket owner's remote of this name. The policy and the ACL of the
+    /// bucket do not count, because the caller may control them.
+    pub fn may_write_remote(&self, view: &BucketView, remote: &str, prefix: &str) -> bool {
+        let Some(client) = self.client() else { return self.is_root_of(view.owner()) };
+        let values = RequestValues { head: &client.head, version: None, listed_key: None, late: None, asked_too_early: Cell::new(false) };
+        let ask = Ask { action: Action::PutObject, resource: Resource::Object(remote, prefix), values: &values };
+        let facts = BucketFacts { policy: None, ownership: Ownership::BucketOwnerEnforced, ..client.facts_of(view) };
+        access::decide_for_prefix(&client.caller, &ask, facts).allowed
     }
 
     /// As [`Permit::allows`], with 403 for no.

@@ -160,12 +160,22 @@ fn a_rule_covers_only_what_its_author_may_read() {
         ];
         let (request, mut users) = (put("source", &rule("dr", "<Prefix>a/</Prefix>")), Vec::new());
         for (index, (mut statements, status)) in cases.into_iter().enumerate() {
-            statements.push(allow("", "PutReplicationConfiguration", "source"));
+            statements.extend([allow("", "PutReplicationConfiguration", "source"), allow("", "PutObject", "dr/a/*")]);
             users.push(site.user(&format!("u{index}"), &statements).await);
             assert_eq!(users[index].send(&request).await.0, status, "{statements:?}");
         }
         site.ann.may(ask("DELETE /source?ownershipControls")).await;
         users[0].may_not(request.clone()).await;
         site.ann.may(request).await;
+    });
+}
+
+#[test]
+fn all_rights_in_one_bucket_do_not_open_the_remotes_of_its_account() {
+    block_on(async {
+        let site = Site::with_remote().await;
+        let user = site.user("confined", &[allow("", "*", "source*"), allow("", "PutObject", "dr/a/*")]).await;
+        user.gets(put("source", &rule("dr", "")), 403, "s3:PutObject on arn:aws:s3:::dr/*").await;
+        user.may(put("source", &rule("dr", "<Prefix>a/</Prefix>"))).await;
     });
 }
