@@ -144,10 +144,16 @@ impl Import {
         if view.as_ref().and_then(|view| view.access.replication.as_ref()).is_some_and(|row| row.import_finished) {
             log.state().report.finished = true;
             match options {
-                ImportOptions { verify: true, finish: false, delete: false, .. } => options.dry_run = true,
-                ImportOptions { finish: true, .. } => return Ok(()),
+                // The source may have grown since, or be another one. Success would tell the operator that it can be erased.
+                ImportOptions { finish: true, .. } | ImportOptions { verify: true, delete: false, .. } => {
+                    options = ImportOptions { dry_run: true, finish: false, delete: false, force: false, ..options };
+                }
                 _ => return Err(ImportObstacle::LeftOut("its import is finished, and another pass would bring deleted keys back".into())),
             }
+        } else if self.buckets.is_empty() && view.as_ref().and_then(|view| view.policy.as_deref()).is_some_and(access::Policy::is_public) {
+            return Err(ImportObstacle::failed(
+                "it exists here with a public policy, which would apply to the copies: to accept that, name it with --bucket",
+            ));
         }
         let (source, transfers) = (SourceBucket::open(self.source.bucket(name)).await?, Semaphore::new(options.parallel.get().into()));
         let pass = Arc::new(BucketPass { options, source, destination: destination.client.bucket(name), log: log.clone(), transfers });

@@ -67,11 +67,16 @@ pub(super) async fn walk(pass: &Arc<BucketPass>, mut listing: MergedListing, sta
 }
 
 async fn copy_key(pass: &BucketPass, plan: &KeyPlan) -> Attempt<()> {
+    let is_finished = pass.log.state().report.finished;
     pass.log.state().report.gone_from_source += plan.gone.len() as u64;
     for (entry, counterpart) in &plan.versions {
         match counterpart {
             Counterpart::Present(_) => pass.log.state().report.present += 1,
             Counterpart::Superseded => pass.log.leave_out(Some(entry), "it would replace or hide what a client has written here"),
+            Counterpart::Missing(_) if is_finished => {
+                let why = "it is missing here, and the import is finished: unless it was deleted on purpose, copy it with any client";
+                pass.log.leave_out(Some(entry), why);
+            }
             Counterpart::Missing(id) => {
                 let mut result = copy(pass, entry, *id).await;
                 if pass.options.dry_run && pass.options.verify {

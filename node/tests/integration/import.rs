@@ -11,6 +11,7 @@ use tempfile::TempDir;
 const BUCKET: &str = "moved";
 const EXPIRY: &str = "<LifecycleConfiguration><Rule><ID>a</ID><Filter/><Status>Enabled</Status>\
     <Expiration><Days>9</Days></Expiration></Rule></LifecycleConfiguration>";
+const PUBLIC: &str = r#"{"Statement":[{"Effect":"Allow","Principal":"*","Action":"s3:GetObject","Resource":"arn:aws:s3:::moved/*"}]}"#;
 
 struct Site {
     up: Up,
@@ -132,7 +133,9 @@ fn an_import_keeps_versions_and_finishes_only_once_both_sides_serve_the_same() {
         new.serves_like(&old, request);
     }
 
+    new.import(&old, "--finish --delete --verify", 0, "3 compared");
     new.change(object("DELETE", key).query("versionId", "null"));
+    new.import(&old, "--finish", 1, "version null: it is missing here");
     new.import(&old, "", 1, "another pass would bring deleted keys back");
     new.import(&old, "--verify", 1, "version null: it is missing here");
     assert_eq!(new.run("identity list", 0, ""), "");
@@ -158,9 +161,13 @@ fn an_import_replaces_and_deletes_only_its_own_objects() {
         assert!(new.ask(&object("GET", key)).unwrap().1 == Content::new(seed, 20_000).bytes(), "{key}");
     }
 
+    new.change(Request::bucket("DELETE", BUCKET).query("publicAccessBlock", ""));
+    new.set("", "policy", PUBLIC);
+    new.import(&old, "", 1, "it exists here with a public policy");
+
     old.set("", "lifecycle", EXPIRY);
-    new.import(&old, "--finish", 1, "would also apply to the objects that clients have written here");
-    new.import(&old, "--finish --force", 1, "its import is finished");
+    new.import(&old, "--bucket moved --finish", 1, "would also apply to the objects that clients have written here");
+    new.import(&old, "--bucket moved --finish --force", 1, "its import is finished");
 }
 
 #[test]
