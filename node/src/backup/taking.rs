@@ -12,8 +12,8 @@ use crate::report::{self, ReportAnswer};
 use consensus::export::Export;
 use gateway::encryption::keys::StoreKey;
 use metadata::hold::{self, HoldChange};
-use placement::backups::{BackupState, KEEP_MAX};
-use protocol::{ClusterId, GroupId, ROOT, wire};
+use placement::backups::{BackupCatalog, BackupState, KEEP_MAX};
+use protocol::{GroupId, ROOT, wire};
 use runtime::time::{now, since, sleep, wall_ms};
 use std::sync::Arc;
 use std::time::Duration;
@@ -75,7 +75,7 @@ impl BackupClient {
         }
         self.advance(manifest.id, BackupState::Completed { bytes: manifest.bytes() }).await?;
         let pruned = match request.keep {
-            Some(keep) => self.prune(store, cluster, keep, is_scheduled).await,
+            Some(keep) => self.prune(store, &manifest, keep, is_scheduled).await,
             None => Ok(Vec::new()),
         };
         Ok(TakenBackup { manifest, pruned })
@@ -193,11 +193,23 @@ impl BackupClient {
     }
 
     /// The root leader releases the holds of what the catalog has retired.
-    async fn prune(&self, store: &Store, cluster: ClusterId, keep: u32, is_scheduled: bool) -> Result<Vec<BackupId>, Error> {
-        let stored = store.numbers(cluster).await?;
+    async fn prune(&self, store: &Store, newest: &Manifest, keep: u32, is_scheduled: bool) -> Result<Vec<BackupId>, Error> {
+        let (cluster, known) = (newest.cluster, BackupCatalog::of(&*self.placement.directory_now(soon()).await?).entries);
+        let mut stored = store.numbers(cluster).await?;
+        for (number, has_manifest) in stored.clone() {
+            if has_manifest && !known.contains_key(&number) && !self.is_of_same_bootstrap(store, BackupId(number), newest).await {
+                stored.remove(&number);
+            }
+        }
         let retired = self.placement.edit_backups(soon(), |catalog, _| Ok(catalog.retire(&stored, keep, is_scheduled))).await?;
         store.delete(cluster, &retired).await?;
         Ok(retired.into_iter().map(BackupId).collect())
+    }
+
+    /// Two bootstraps may have one cluster id, as after a start without the drives. False also if the manifest of `id` cannot be read.
+    async fn is_of_same_bootstrap(&self, store: &Store, id: BackupId, own: &Manifest) -> bool {
+        let other = Backup::read(store, self.keys.clone(), FileName { id, cluster: own.cluster, segment: None }).await;
+        other.is_ok_and(|other| other.manifest().map.head.mark == own.map.head.mark)
     }
 }
 

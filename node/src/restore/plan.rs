@@ -60,7 +60,7 @@ pub(super) fn check_request(note: &MapNote, request: &RestoreRequest<'_>) -> Res
     }
     if other.mark != own.mark {
         return Err("nothing was changed: the backup is of another cluster that was bootstrapped with the same id. A backup holds no \
-                    shards, so it needs the drives that it was taken from"
+                    shards, so it needs the drives that it was taken from. --id chooses another backup"
             .into());
     }
     Ok(())

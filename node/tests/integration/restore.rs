@@ -165,6 +165,7 @@ mod slow {
             assert!(salvaged.any(|file| std::fs::read(file.unwrap().path()).unwrap() == Content::new(life, BYTES).bytes()));
             assert!(store.run(RESTORE).contains("nothing to restore"));
         }
+        assert!(store.machines.path("a1", "mnt/salvage/_index-2.jsonl").exists());
         assert!(store.put_versions("versioned").into_iter().all(|(id, key, _)| ids.insert((id, key))));
         store.run("keepstone backup create /mnt/backups");
     }
@@ -270,5 +271,7 @@ mod slow {
             let outcome = format!("{:?}", store.machines.attempt("a1", &store.line(RESTORE)));
             if outcome.contains("of another cluster") { Ok(()) } else { Err(outcome) }
         });
+        eventually(|| store.machines.attempt("a1", &store.line("keepstone backup create /mnt/backups --keep 1")).map(drop));
+        assert_eq!(store.run("keepstone backup list /mnt/backups").matches("of cluster").count(), 2, "the other cluster's backup stays");
     }
 }

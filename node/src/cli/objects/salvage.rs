@@ -57,8 +57,9 @@ pub async fn run(Flags { store, folder, keys }: Flags) -> Result<(), Failure> {
             saved += 1;
         }
     }
-    // No bucket has such a name.
-    let listed = folder.join("_index.jsonl");
+    // No bucket has such a name. An earlier index may be all that has the full keys of its files.
+    let names = std::iter::once("_index.jsonl".to_owned()).chain((2..).map(|run: u64| format!("_index-{run}.jsonl")));
+    let listed = names.map(|name| folder.join(name)).find(|path| !files::exists(path)).expect("the names never end");
     files::write_secret(&listed, &index)?;
     println!(
         "salvaged {} of {}, {} with a known name: see {}",
@@ -71,7 +72,8 @@ pub async fn run(Flags { store, folder, keys }: Flags) -> Result<(), Failure> {
     match orphans.silent.iter().find(|drive| !lost.contains(drive)) {
         Some(drive) => Err(format!("drive {drive} does not answer, and may hold more: bring it back, and repeat the command").into()),
         None if missed > 0 => {
-            Err(format!("{} could not be salvaged; an interrupted PUT leaves too few shards", count(missed, "blob")).into())
+            let advice = "a PUT was interrupted, or a drive failed meanwhile. Repeat the command before you confirm";
+            Err(format!("{} could not be salvaged: {advice}", count(missed, "blob")).into())
         }
         None => Ok(()),
     }
