@@ -13,6 +13,8 @@ use crate::encryption::keys::{ObjectName, StoreKey};
 use crate::memory::admission::Admission;
 
 const READ_BYTES_MAX: usize = 4 << 20;
+/// How often a record is read whose blobs are gone. The mover may have replaced them.
+const READS_MAX: u32 = 3;
 const RECORD_WAIT: Duration = Duration::from_secs(10);
 
 /// Reads straight from the slots, whatever the storage class. Each call holds about 4 MiB.
@@ -32,20 +34,23 @@ impl DigestReader {
 
     /// The SHA-256 of the bytes that a GET would return. `None` if the version is gone or a marker. The error says why it cannot be read.
     pub async fn sha256(&self, bucket: &BucketRef, name: ObjectName<'_>, id: VersionId) -> Result<Option<[u8; 32]>, String> {
-        let found = self.metadata.get_seen(bucket, name.key, Some(id), runtime::time::now() + RECORD_WAIT).await;
-        let (found, _) = found.map_err(|error| error.to_string())?;
-        let Some(record) = found.version.and_then(Version::record) else { return Ok(None) };
-        let object_key = found.extra.encryption.as_ref().map(|envelope| self.store_key.open(envelope, name, None));
-        let object_key = object_key.transpose().map_err(|error| error.to_string())?;
-        let source = Source { bucket: bucket.clone(), key: name.key.to_owned(), body: record.body, object_key };
-        let (mut cursor, mut hash) = (self.path.cursor(source, 0..record.bytes), Sha256::new());
-        loop {
-            match cursor.next(READ_BYTES_MAX).await {
-                Ok(Some(pieces)) => pieces.iter().for_each(|piece| hash.update(piece)),
-                Ok(None) => return Ok(Some(hash.finalize().into())),
-                Err(Error::Gone) => return Ok(None),
-                Err(error) => return Err(error.to_string()),
+        for _ in 0..READS_MAX {
+            let found = self.metadata.get_seen(bucket, name.key, Some(id), runtime::time::now() + RECORD_WAIT).await;
+            let (found, _) = found.map_err(|error| error.to_string())?;
+            let Some(record) = found.version.and_then(Version::record) else { return Ok(None) };
+            let object_key = found.extra.encryption.as_ref().map(|envelope| self.store_key.open(envelope, name, None));
+            let object_key = object_key.transpose().map_err(|error| error.to_string())?;
+            let source = Source { bucket: bucket.clone(), key: name.key.to_owned(), body: record.body, object_key };
+            let (mut cursor, mut hash) = (self.path.cursor(source, 0..record.bytes), Sha256::new());
+            loop {
+                match cursor.next(READ_BYTES_MAX).await {
+                    Ok(Some(pieces)) => pieces.iter().for_each(|piece| hash.update(piece)),
+                    Ok(None) => return Ok(Some(hash.finalize().into())),
+                    Err(Error::Gone) => break,
+                    Err(error) => return Err(error.to_string()),
+                }
             }
         }
+        Err("its data was deleted; see `keepstone objects lost`".to_owned())
     }
 }

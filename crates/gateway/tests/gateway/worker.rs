@@ -226,7 +226,7 @@ fn a_version_that_the_remote_would_weaken_or_denies_fails_alone() {
 }
 
 #[test]
-fn a_copy_that_the_remote_did_not_encrypt_is_taken_back() {
+fn a_copy_that_the_remote_did_not_encrypt_is_taken_back_and_sent_again_only_after_a_resume() {
     with_link(RemoteKind::Plain, "https", async |mut link| {
         link.put(object("PUT").header(ENCRYPTION, "aws:kms"), "secret").await;
         let sent = link.next("PUT /b/k").await.answer(200, WRITTEN, "");
@@ -234,6 +234,18 @@ fn a_copy_that_the_remote_did_not_encrypt_is_taken_back() {
         link.next("HEAD /b/k?versionId=theirs").await.answer(200, "", "");
         link.next("DELETE /b/k?versionId=theirs").await.answer(204, "", "");
         link.until_status("FAILED").await;
+
+        // Backdating the failure makes its hourly retry due.
+        let (partition, status) = link.until(|status| status.failed.versions == 1).await;
+        let queued = link.walks.queued_tasks(partition, status.link(), Queue::Failed, 0, soon()).await.unwrap();
+        let failed = link.walks.assignment(partition, status.link(), &queued[0], soon()).await.unwrap().unwrap();
+        let result = TaskResult::Failed { at_ms: 0, reason: failed.task.failure.unwrap().1 };
+        let report = TaskReport { place: failed.place, change: failed.task.change, result };
+        link.walks.report_tasks(partition, status.link(), vec![report], soon()).await.unwrap();
+        link.until(|status| status.first_failed.is_some_and(|(_, failed_ms)| failed_ms > 0)).await;
+        let bucket = metadata::BucketRef { id: status.bucket, partitions: vec![partition] };
+        link.walks.set_link_paused(&bucket, &status.remote, false, soon()).await.unwrap();
+        link.next("PUT /b/k").await;
     });
 }
 
@@ -275,7 +287,10 @@ fn a_remote_that_stops_keeping_versions_gets_nothing_more() {
         link.pause().await;
         link.is_versioned.store(true, Ordering::Relaxed);
         link.next("PUT /b/k").await.answer(200, WRITTEN, "");
-        link.next("DELETE /b/k").await.answer(204, "", "");
+        for status in [200, 404] {
+            link.next("DELETE /b/k").await.answer(204, "", "");
+            link.next("HEAD /b/k").await.answer(status, "", "");
+        }
         link.until(|status| status.sent.versions == 2 && status.problem.is_none()).await;
         link.put(Request::object("PUT", "bucket", "folder/"), "").await;
         link.next("PUT /b/folder/").await.answer(200, "etag: \"e\"\r\n", "");

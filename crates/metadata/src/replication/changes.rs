@@ -134,7 +134,12 @@ pub(super) fn queue(rows: &mut RowsMut<'_>, link: &mut Link, version: &PlacedVer
     let change = link.next_sequence();
     let mut task = match link.remove(rows, &version.place)? {
         Some(pending @ Task { failure: None, .. }) => Task { change, ..pending },
-        other => Task { sequence: change, change, failure: None, written_ms: None, ..other.unwrap_or_default() },
+        Some(failed) => {
+            // It no longer counts as failed, so a wait that began before must not take it for a later write.
+            link.backfilled_through = change;
+            Task { sequence: change, change, failure: None, written_ms: None, ..failed }
+        }
+        None => Task { sequence: change, change, ..Task::default() },
     };
     if with_body {
         task.body_since.get_or_insert(change);

@@ -47,7 +47,7 @@ pub struct Link {
     pub sent: TaskCounts,
     /// Where a running backfill goes on.
     pub backfill: Option<VersionPlace>,
-    /// No backfilled task has a later position.
+    /// No backfilled task has a later position, nor one that a change took out of the failed queue.
     pub backfilled_through: u64,
     /// Failed tasks up to this position are retried at once.
     pub retry_through: u64,

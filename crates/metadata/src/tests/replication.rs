@@ -115,6 +115,18 @@ fn a_keys_versions_go_oldest_first_and_a_failed_one_blocks_none() {
 }
 
 #[test]
+fn a_failed_version_that_is_queued_again_is_still_awaited() {
+    let mut source = Source::with(&[rule()]);
+    source.put("k");
+    let before = source.link();
+    source.send("k", failure());
+    source.tag("k");
+    assert!(source.link().failed.versions == 0 && !source.link().has_caught_up_with(&before));
+    source.send("k", DONE);
+    assert!(source.link().has_caught_up_with(&before));
+}
+
+#[test]
 fn the_selecting_rule_of_the_highest_priority_applies() {
     let narrow = ReplicationRule { priority: 1, prefix: "a".into(), delete_markers: false, ..rule() };
     let tagged = ReplicationRule { priority: 2, tags: tags(&[("a", "1")]), ..rule() };

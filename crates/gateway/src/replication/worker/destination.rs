@@ -23,6 +23,8 @@ pub(super) const STREAMS_MAX: usize = 8;
 const STREAM_BYTES_PER_SECOND_MIN: u64 = 1 << 20;
 /// Longest version id or upload id of a remote that is stored.
 const ID_BYTES_MAX: usize = 1024;
+/// How the stored reason of a task begins whose copy the remote left unencrypted.
+pub(super) const NOT_ENCRYPTED: &str = "it is encrypted, but the remote stored it without encryption";
 
 pub(super) struct Destination {
     pub bucket: remote::Bucket,
@@ -80,6 +82,18 @@ impl Destination {
         }
     }
 
+    /// Fails if a remote with versioning still serves `key` after a DELETE for which it named no marker.
+    pub async fn check_hidden(&self, key: &str) -> Result<(), SendFault> {
+        if self.kind == RemoteKind::Unversioned {
+            return Ok(());
+        }
+        match self.bucket.head_object(key, None).await {
+            Ok(_) => Err(SendFault::Link("the remote acknowledged a DELETE, but made no delete marker and still serves the key".into())),
+            Err(error) if error.is_not_found() => Ok(()),
+            Err(error) => Err(error.into()),
+        }
+    }
+
     /// Fails unless the version's bytes may travel to this remote.
     pub fn check_encryption(&self, extra: &Extra) -> Result<(), SendFault> {
         match extra.encryption.as_ref().map(|envelope| &envelope.form) {
@@ -116,7 +130,7 @@ impl Destination {
             Ok(_) => "that copy was deleted".to_owned(),
             Err(error) => format!("delete that copy by hand ({error})"),
         };
-        Err(SendFault::Version(format!("it is encrypted, but the remote stored it without encryption; {fate}")))
+        Err(SendFault::Version(format!("{NOT_ENCRYPTED}; {fate}. Enable encryption there, then run `keepstone replication resume`")))
     }
 
     /// Make the lock of a version at a plain remote at least as strong as `lock`.

@@ -137,7 +137,8 @@ impl LinkWorker {
             // After a fault, transfers start one by one until one succeeds.
             let count = (KEYS_MAX - self.running.len()).min(if self.problem.is_some() { 1 } else { self.waiting.len() });
             for task in self.waiting.drain(..count) {
-                self.running.push(spawn(run_transfer(self.sender.clone(), destination.clone(), task)));
+                let is_resumed = task.sequence <= self.status.retry_through;
+                self.running.push(spawn(run_transfer(self.sender.clone(), destination.clone(), task, is_resumed)));
             }
             if let Some((_, until)) = &mut self.problem {
                 *until = now() + PAUSE_MIN;
@@ -244,8 +245,8 @@ impl LinkWorker {
     }
 }
 
-async fn run_transfer(sender: Arc<LinkSender>, destination: Arc<Destination>, task: QueuedTask) -> EndedTransfer {
-    let result = Box::pin(transfer::run(&sender, &destination, &task)).await;
+async fn run_transfer(sender: Arc<LinkSender>, destination: Arc<Destination>, task: QueuedTask, is_resumed: bool) -> EndedTransfer {
+    let result = Box::pin(transfer::run(&sender, &destination, &task, is_resumed)).await;
     if matches!(result, Err(SendFault::Local(_))) {
         sleep(LOCAL_PAUSE).await;
     }

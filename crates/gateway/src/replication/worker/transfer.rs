@@ -6,7 +6,7 @@
 //! - A plain remote never gets one of this cluster's version ids.
 
 use super::body::OutgoingObject;
-use super::destination::{Destination, check_echo};
+use super::destination::{Destination, NOT_ENCRYPTED, check_echo};
 use super::fault::SendFault;
 use super::headers;
 use super::multipart::OutgoingUpload;
@@ -33,13 +33,24 @@ pub(super) struct TaskProgress {
 }
 
 /// Returns once the result is committed. Fails only with [`SendFault::Link`] or [`SendFault::Local`].
-pub(super) async fn run(sender: &LinkSender, destination: &Destination, task: &QueuedTask) -> Result<TaskProgress, SendFault> {
+/// `is_resumed`: an operator has resumed the link since the task took its position.
+pub(super) async fn run(
+    sender: &LinkSender,
+    destination: &Destination,
+    task: &QueuedTask,
+    is_resumed: bool,
+) -> Result<TaskProgress, SendFault> {
     let _turn = sender.resources.transfers.acquire().await.expect("the semaphore is never closed");
     let mut reads = 0;
     while let Some(assignment) = sender.resources.walks.assignment(sender.partition, sender.link, task, soon()).await? {
         reads += 1;
         let mut transfer = TaskTransfer::new(sender, destination, &task.key, &assignment);
-        let result = match transfer.send().await {
+        let sent = match &assignment.task.failure {
+            // Each try would leave another unencrypted copy there.
+            Some((_, reason)) if reason.starts_with(NOT_ENCRYPTED) && !is_resumed => Err(SendFault::Version(reason.clone())),
+            _ => transfer.send().await,
+        };
+        let result = match sent {
             Ok(result) => result,
             Err(SendFault::Gone) if reads < READS_MAX => continue,
             Err(fault @ (SendFault::Link(_) | SendFault::Local(_))) => return Err(fault),
@@ -98,7 +109,11 @@ impl<'a> TaskTransfer<'a> {
             Version::Marker(_) => true,
         };
         if may_lack_id && self.destination.is_plain() && written.version_id.is_none() {
-            return self.destination.probe().await.map(|()| TaskResult::Completed(None));
+            self.destination.probe().await?;
+            if matches!(version, Version::Marker(_)) {
+                self.destination.check_hidden(self.key).await?;
+            }
+            return Ok(TaskResult::Completed(None));
         }
         let remote_version = self.destination.check_answer(self.replica.as_ref(), &written)?;
         if self.destination.is_plain() && self.assignment.extra.encryption.is_some() {
