@@ -142,8 +142,9 @@ impl LocalVersion {
         }
         let id = self.remote_id(kind)?;
         let named = |id: &str| theirs.iter().find(|entry| entry.version_id.as_deref() == Some(id));
-        // A null version is sent under an id, but stays `null` in the cluster that it came from.
-        named(&id).or_else(|| named("null").filter(|entry| kind == RemoteKind::Keepstone && entry.modified_ms == self.modified_ms))
+        // A null version is sent under an id, but stays `null` in the cluster that it came from. Listings give whole seconds.
+        named(&id)
+            .or_else(|| named("null").filter(|entry| kind == RemoteKind::Keepstone && entry.modified_ms / 1000 == self.modified_ms / 1000))
     }
 }
 
@@ -163,7 +164,7 @@ mod tests {
             version_id: Some((*id).to_owned()),
             is_latest: place == 0,
             is_marker: etag.is_empty(),
-            modified_ms: 5,
+            modified_ms: 0,
             etag: (*etag).to_owned(),
             size: etag.len() as u64,
             storage_class: None,

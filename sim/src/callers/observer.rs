@@ -198,6 +198,10 @@ fn truth(cluster: &Cluster, root: &MemoryRows, lookup: &Lookup) -> String {
         Lookup::Bucket(name) => format!("{:?}", inspect::bucket(root, name).filter(|bucket| bucket.state != BucketState::Creating)),
         Lookup::View(name) => match crate::root::ask(root, &Query::BucketAccess { name: name.clone() }) {
             Ok(Reply::BucketAccess(row)) => format!("{:?}", (row.0, row.1, false)),
+            Ok(Reply::BucketWithReplication(mut row, _, replication)) => {
+                row.1.replication = Some(*replication);
+                format!("{:?}", (row.0, row.1, false))
+            }
             _ => "None".to_owned(),
         },
         Lookup::Identity(key) => format!("{:?}", identity(key)),

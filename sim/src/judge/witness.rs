@@ -257,7 +257,10 @@ impl Witness {
         };
         let applied_at = self.rows.rows_mut().version();
         let row = made_by(&self.rows, bucket, &key, revision).map(|(row, _)| row).unwrap_or_default();
-        self.written.entry(key).or_default().push(WitnessedWrite { bucket, index, term, revision, row, applied_at, version });
+        let writes = self.written.entry(key).or_default();
+        // A replica that was deleted and sent again has its former row key.
+        writes.iter_mut().filter(|former| former.row == row).for_each(|former| former.row.clear());
+        writes.push(WitnessedWrite { bucket, index, term, revision, row, applied_at, version });
     }
 
     /// Make the swaps in the version that was witnessed, and compare it with its rows. An upload is witnessed when it completes.

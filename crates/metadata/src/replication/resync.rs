@@ -3,7 +3,7 @@
 use consensus::RowsMut;
 use protocol::{BucketId, VersionId};
 
-use super::changes::{may_send_body, queue, rule_for};
+use super::changes::{is_for_backfill, may_send_body, queue, rule_for};
 use super::links::{check_batch, edit, named};
 use super::messages::VersionState;
 use super::queries::state;
@@ -24,6 +24,8 @@ pub(crate) fn version_states(
         let is_replica = version.extra.source() == VersionSource::Replication && rule_for(&link, &rules, &version, true).is_some();
         Ok(match state(rows, bucket, &link, &version.place)? {
             VersionState::Excluded | VersionState::Dropped if is_replica => VersionState::Replica,
+            // The backfill passed it while it was covered, and the newer version was deleted since.
+            VersionState::Excluded if link.is_plain && is_for_backfill(rows, &link, &rules, &version) => VersionState::Dropped,
             state => state,
         })
     };

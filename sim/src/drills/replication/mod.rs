@@ -33,6 +33,8 @@ use writer::Writer;
 const CALM_AFTER: Duration = Duration::from_secs(11);
 /// For a write to a healthy cluster. A worker waits three times as long for a silent remote.
 const WRITE_WITHIN: Duration = Duration::from_secs(10);
+/// Has two versions before the rule, and loses the newer one after it was sent.
+const ROLLED_BACK: &str = "sent/rolled-back";
 const OUTAGE_WRITES: u32 = 12;
 /// Longer than an election and the retry of a failed task together.
 const QUIET_FOR: Duration = Duration::from_secs(20);
@@ -49,6 +51,7 @@ async fn go_through(stage: &Stage, random: &mut ChaCha12Rng) -> Finding {
     prepare(stage, random).await?;
     work_under_faults(stage, random).await?;
     catch_up(stage).await?;
+    Writer::new(stage, SOURCE, random).roll_back(ROLLED_BACK).await;
     work_without_the_remote(stage, random).await?;
     catch_up(stage).await?;
     sleep(CALM_AFTER).await;
@@ -65,12 +68,13 @@ async fn prepare(stage: &Stage, random: &mut ChaCha12Rng) -> Finding {
     for site in &stage.sites {
         site.create_bucket().await?;
     }
-    for key in [stage.key(0), format!("{UNTOUCHED}null")] {
+    for key in [stage.key(0), format!("{UNTOUCHED}null"), ROLLED_BACK.to_owned()] {
         writer.insist(&key, false).await?;
     }
     for site in &stage.sites {
         site.enable_versions_and_locks().await?;
     }
+    writer.insist(ROLLED_BACK, false).await?;
     for number in 0..4 {
         writer.insist(&stage.key(number / 2), true).await?;
         writer.insist(&format!("{UNTOUCHED}{number}"), true).await?;

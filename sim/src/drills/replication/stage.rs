@@ -4,7 +4,7 @@ use super::journal::{AcknowledgedWrite, Journal, PEER, SENT, SOURCE, UNTOUCHED};
 use super::plain::{self, PlainStore};
 use super::site::JudgedSite;
 use crate::cluster::{Outsider, Site};
-use crate::scenarios;
+use crate::plan::Plan;
 use jepsen_like::scenario::Workload;
 use rand::Rng;
 use rand_chacha::ChaCha12Rng;
@@ -13,7 +13,7 @@ use std::ops::RangeInclusive;
 use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
-const SCENARIO: &str = "drills/replication";
+const SCENARIO: &str = include_str!("../../../../chaos-scenarios/drills/replication.toml");
 /// Six days of the lifecycle; and long enough for a link to reach its longest pause.
 const OUTAGE: Duration = Duration::from_secs(60);
 const LONG_OUTAGE: Duration = Duration::from_secs(900);
@@ -38,9 +38,8 @@ pub struct Stage {
 }
 
 impl Stage {
-    /// Panics if the scenario file is missing or unsound.
     pub fn start(kind: RemoteKind, seed: u64, random: &mut ChaCha12Rng) -> Stage {
-        let draw = |seed| scenarios::draw(SCENARIO, seed).unwrap_or_else(|error| panic!("{error}"));
+        let draw = |seed| Plan::draw("replication", SCENARIO, seed).expect("the scenario is sound");
         let (plan, has_peer) = (draw(seed), kind == RemoteKind::Keepstone);
         // By remainders, so that the suites' seed 1 has the most to show in the least time.
         let (is_two_way, has_tls) = (has_peer && !seed.is_multiple_of(3), has_peer && !seed.is_multiple_of(2));

@@ -36,7 +36,7 @@ impl<'a> Writer<'a> {
                 0..7 => self.write(&key, true).await,
                 7 => self.write("unselected", true).await,
                 8..10 => self.write_marker(&key).await,
-                10..12 => self.erase().await,
+                10..12 => self.erase(|_| true).await,
                 12..17 => self.retag().await,
                 _ => self.tighten_lock().await,
             };
@@ -60,6 +60,12 @@ impl<'a> Writer<'a> {
                 result => return result.map_err(|error| unserved(key, error)),
             }
         }
+    }
+
+    /// Delete the last write to `key` by its id, unless it is locked. The remote goes on serving it.
+    pub async fn roll_back(&mut self, key: &str) {
+        let last = self.stage.journal().writes.iter().rfind(|write| write.key == key).map(|write| write.name.clone());
+        _ = self.erase(|write| Some(&write.name) == last.as_ref()).await;
     }
 
     /// If a recent object of this side shows COMPLETED, the remote has had it.
@@ -140,8 +146,8 @@ impl<'a> Writer<'a> {
     }
 
     /// Delete a version of either side by its id.
-    async fn erase(&mut self) -> Result<(), Error> {
-        let Some((index, write)) = self.pick(|_| true) else { return Ok(()) };
+    async fn erase(&mut self, fits: impl Fn(&AcknowledgedWrite) -> bool) -> Result<(), Error> {
+        let Some((index, write)) = self.pick(fits) else { return Ok(()) };
         let result = self.client().call_whole(&request("DELETE", &write)).await.map(drop);
         tracing::info!(self.side, write.name, ?result, "erased");
         let noted = &mut self.stage.journal().writes[index];

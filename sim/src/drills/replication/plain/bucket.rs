@@ -44,7 +44,7 @@ impl PlainBucket {
             ("GET", "versioning") => PlainAnswer::document("VersioningConfiguration", "<Status>Enabled</Status>"),
             ("GET", "object-lock") => PlainAnswer::document("ObjectLockConfiguration", "<ObjectLockEnabled>Enabled</ObjectLockEnabled>"),
             ("GET", "versions") => self.list(request.parameter("prefix")),
-            // Only a verification asks, for a key that it did not find in the listing.
+            ("HEAD", "") if self.serves(&request.key) => PlainAnswer::empty(),
             ("HEAD", "") => PlainAnswer::error(404, "NoSuchKey"),
             ("PUT", "") => self.store(request, &request.body, md5_of(&request.body)),
             ("DELETE", "") if request.query.is_empty() => self.add(&request.key, ServedVersion::default()),
@@ -61,6 +61,11 @@ impl PlainBucket {
     /// Whether it has the object of this name, with the right bytes.
     pub fn has(&self, key: &str, name: &str) -> bool {
         self.versions.get(key).is_some_and(|versions| versions.iter().any(|version| version.name == name))
+    }
+
+    /// Whether the key's current version is an object.
+    pub fn serves(&self, key: &str) -> bool {
+        self.versions.get(key).is_some_and(|versions| !versions[0].is_marker())
     }
 
     /// The name of the object that a PUT or a request about an upload is for; else empty.

@@ -118,7 +118,9 @@ impl State {
             1 => RequestFate::Late(Duration::ZERO),
             2 | 3 => RequestFate::Late(Duration::from_millis(random.random_range(0..LATE_MS_MAX))),
             // As from a proxy, or a bucket whose versioning is suspended.
-            4 | 5 if request.query.is_empty() => RequestFate::Answered(PlainAnswer::empty().with("etag", "\"0\"")),
+            4 | 5 if request.query.is_empty() && (request.method == "PUT" || self.bucket().serves(&request.key)) => {
+                RequestFate::Answered(PlainAnswer::empty().with("etag", "\"0\""))
+            }
             // A store sends the status of a Complete before it knows the result.
             4..12 if completes => with_id(PlainAnswer::error(500, "InternalError")),
             12..16 if completes => with_id(PlainAnswer::empty()),
