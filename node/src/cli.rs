@@ -26,6 +26,7 @@ pub mod node;
 pub mod objects;
 pub mod oidc;
 pub mod ok_to_stop;
+pub mod plan;
 pub mod policy;
 pub mod quota;
 pub mod reference;

@@ -36,6 +36,7 @@ pub mod restore;
 pub mod secrets;
 mod serving;
 pub mod settings;
+pub mod sizing;
 mod spare_watch;
 pub mod status;
 pub mod survey;

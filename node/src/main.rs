@@ -20,6 +20,7 @@ struct Cli {
 #[derive(Subcommand)]
 enum Command {
     Up(Box<cli::up::Up>),
+    Plan(cli::plan::Flags),
     Init(Box<cli::init::Init>),
     /// Format this node's drives for a NEW cluster with hand-written files. Run it once, before the cluster's first start
     Bootstrap {
@@ -196,6 +197,7 @@ fn main() -> ExitCode {
 async fn dispatch(command: Command) -> Result<(), cli::Failure> {
     match command {
         Command::Up(up) => cli::up::run(*up).await,
+        Command::Plan(flags) => cli::plan::run(&flags),
         Command::Init(init) => cli::init::run(&init),
         Command::Bootstrap { config } => cli::bootstrap::run(&config).await,
         Command::Drive { command: DriveCommand::List(flags) } => cli::drive_list::run(flags).await,

@@ -72,7 +72,7 @@ impl Quorums {
 /// The drives of each failure domain of one kind, by its name for people.
 type Domains = BTreeMap<String, BTreeSet<DriveId>>;
 
-fn domains(map: &ClusterMap, kind: Domain) -> Domains {
+pub(crate) fn domains(map: &ClusterMap, kind: Domain) -> Domains {
     let mut domains = Domains::new();
     for node in &map.nodes {
         for drive in node.drives.iter().filter(|drive| drive.state == DriveState::In) {

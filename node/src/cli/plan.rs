@@ -1,0 +1,66 @@
+//! `keepstone plan`: sizes a cluster before it exists.
+
+use crate::cli::{Failure, duration};
+use node::sizing::{Assumptions, Hardware, Sizing};
+use protocol::Scheme;
+use std::time::Duration;
+
+/// Compare schemes on planned hardware: space, losses survived, rebuild time, durability and partitions. It needs no cluster
+#[derive(clap::Args)]
+pub struct Flags {
+    /// Availability zones
+    #[arg(long, default_value_t = 1, value_name = "NUMBER")]
+    zones: u64,
+    /// Machines with drives in each zone
+    #[arg(long, default_value_t = 1, value_name = "NUMBER")]
+    nodes_per_zone: u64,
+    /// Racks in each zone. Default: one for each node
+    #[arg(long, value_name = "NUMBER")]
+    racks_per_zone: Option<u64>,
+    /// Drives in each machine
+    #[arg(long, value_name = "NUMBER")]
+    drives_per_node: u64,
+    /// Size of each drive, such as 20TB
+    #[arg(long, value_name = "SIZE", value_parser = bytes)]
+    drive_size: u64,
+    /// List this `rs(k,m)` or `replicas(n)` too, and advise for it
+    #[arg(long)]
+    scheme: Option<Scheme>,
+    /// Mean size of an object. Default: that at which --objects fill the cluster, or else 4MiB
+    #[arg(long, value_name = "SIZE", value_parser = bytes)]
+    object_size: Option<u64>,
+    /// Objects, counting each version. Default: as many as fill the cluster
+    #[arg(long, value_name = "NUMBER")]
+    objects: Option<u64>,
+    /// Drives that fail in a year, in percent
+    #[arg(long, default_value_t = 2.0, value_name = "NUMBER")]
+    failure_percent: f64,
+    /// Shard bytes that one node rebuilds in a second. The default was measured on a small virtual machine
+    #[arg(long, default_value = "19MiB", value_name = "SIZE", value_parser = bytes)]
+    rebuild_rate: u64,
+    /// Time until a failed drive is replaced. It counts only where no other drive can take over
+    #[arg(long, default_value = "1d", value_name = "DURATION", value_parser = duration::parse)]
+    replace_within: Duration,
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+}
+
+pub fn run(flags: &Flags) -> Result<(), Failure> {
+    let Flags { zones, nodes_per_zone, drives_per_node, failure_percent, objects, .. } = *flags;
+    let racks_per_zone = flags.racks_per_zone.unwrap_or(nodes_per_zone);
+    let hardware = Hardware { zones, racks_per_zone, nodes_per_zone, drives_per_node, drive_bytes: flags.drive_size };
+    let (rebuild_bytes_per_s, replacement_s) = (flags.rebuild_rate, flags.replace_within.as_secs());
+    let assumptions = Assumptions { failure_percent, rebuild_bytes_per_s, replacement_s, object_bytes: flags.object_size, objects };
+    let sizing = Sizing::new(hardware, assumptions, flags.scheme)?;
+    if flags.json {
+        println!("{}", serde_json::to_string(&sizing)?);
+    } else {
+        print!("{sizing}");
+    }
+    Ok(())
+}
+
+fn bytes(text: &str) -> Result<u64, &'static str> {
+    parse_size::parse_size(text).map_err(|_| "give a size such as 500MB or 1.5TiB")
+}

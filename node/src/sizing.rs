@@ -1,0 +1,254 @@
+//! `keepstone plan`: what each scheme gives on hardware that need not exist yet. Pure.
+//!
+//! Losses survived come from the code that a cluster runs. Space, times and nines are arithmetic; `docs/scale.md` has the formulas.
+
+mod hardware;
+#[cfg(test)]
+mod tests;
+mod text;
+
+pub use hardware::{Hardware, SurvivedLosses};
+
+use crate::settings::REBUILD_AFTER;
+use placement::default_scheme;
+use placement::liveness::CLOSED_MAX;
+use placement::root::buckets::PARTITIONS_PER_BUCKET;
+use placement::root::map::PARTITIONS_MAX;
+use protocol::Scheme;
+use protocol::limits::{BLOB_BYTES, INLINE_BYTES_MAX, OBJECT_BYTES_MAX, left_by_rebuilding, room_for_shards, slot_bytes};
+use serde::Serialize;
+
+/// The codes that are listed if they fit, as data and parity shards.
+const USUAL_CODES: [(u8, u8); 9] = [(2, 2), (3, 3), (4, 2), (4, 4), (5, 4), (6, 3), (8, 4), (9, 6), (14, 4)];
+const DEFAULT_OBJECT_BYTES: f64 = (4 << 20) as f64;
+/// Metadata of an object of one blob, as measured, and of each further blob, as estimated.
+const RECORD_BYTES: f64 = 400.0;
+const FURTHER_BLOB_BYTES: f64 = 80.0;
+/// The advised size of a partition. A larger one works, but is slower, and takes longer to copy to a new replica.
+const PARTITION_BYTES: u64 = 8 << 30;
+const YEAR_S: f64 = 365.0 * 86_400.0;
+
+// These repeat limits of `drive::Drive`, and of placement's `live_map::edit`, `root::volumes::works` and `service::healing`.
+const DRIVE_SLOTS_MAX: u64 = 16_384;
+const MAP_NODES_MAX: u64 = 2048;
+const MAP_DRIVES_MAX: u64 = 8192;
+const VOLUMES_WALKED_PER_S: f64 = 4000.0;
+const REBUILDS_BEGUN_PER_S: f64 = 32.0;
+const WORKS_MAX: f64 = 1024.0;
+
+/// What a plan assumes besides the hardware.
+#[derive(Clone, Copy, Debug, Serialize)]
+pub struct Assumptions {
+    /// Drives that fail in a year, from 0.01 to 100.
+    pub failure_percent: f64,
+    /// Shard bytes that one node rebuilds. At least 1000.
+    pub rebuild_bytes_per_s: u64,
+    /// Time until an operator replaces a drive. It counts only where no other drive can take over.
+    pub replacement_s: u64,
+    /// Mean size of an object. By default that at which `objects` fill the cluster, or else 4 MiB.
+    pub object_bytes: Option<u64>,
+    /// Objects, counting each version. By default as many as fill the cluster.
+    pub objects: Option<u64>,
+}
+
+/// The estimates for one cluster. Its `Display` is the command's text.
+#[derive(Debug, Serialize)]
+pub struct Sizing {
+    pub hardware: Hardware,
+    pub assumptions: Assumptions,
+    /// The scheme that `status` and `class set` advise on this hardware.
+    pub advised_scheme: String,
+    /// The default of `init`, which knows only the first machine.
+    pub init_scheme: String,
+    /// The scheme that was asked for, or else the advised one.
+    pub selected: SchemeEstimate,
+    /// By falling usable space. Includes the selected one.
+    pub schemes: Vec<SchemeEstimate>,
+    /// The limits that the hardware exceeds with the selected scheme.
+    pub exceeded: Vec<ExceededLimit>,
+}
+
+/// A limit of this release that a planned cluster exceeds.
+#[derive(Debug, Serialize)]
+pub struct ExceededLimit {
+    /// A stable name for programs.
+    pub limit: &'static str,
+    pub message: String,
+}
+
+/// What one scheme gives. Nines are those of a year without the event.
+#[derive(Clone, Debug, Serialize)]
+pub struct SchemeEstimate {
+    pub scheme: String,
+    #[serde(flatten)]
+    pub survived: SurvivedLosses,
+    /// Object bytes at which writes are refused.
+    pub usable_bytes: u64,
+    /// Object bytes that leave room for a rebuild.
+    pub fill_to_bytes: u64,
+    pub objects: u64,
+    pub object_bytes: u64,
+    pub volumes: u64,
+    /// From the failure of a drive until its shards or inline objects are rebuilt.
+    pub rebuild_s: u64,
+    /// The part of it in which the root leader looks for the drive's volumes.
+    pub rebuild_search_s: u64,
+    pub rebuild_needs_replacement: bool,
+    /// A given blob is lost.
+    pub data_nines: u32,
+    /// Any blob is lost.
+    pub all_data_nines: u32,
+    /// A given partition loses its quorum.
+    pub metadata_nines: u32,
+    /// The figure of `class list`, which has fixed assumptions.
+    pub class_list_nines: u32,
+    /// One replica of all partitions.
+    pub metadata_bytes: u64,
+    /// Partitions to start with: from 4 to 1024.
+    pub partitions: u64,
+    /// Objects at which a partition has its advised size.
+    pub objects_per_partition: u64,
+}
+
+impl Sizing {
+    /// Estimates the usual schemes that fit, and `scheme`. Fails, naming the flag, if a figure is out of range or `scheme` does not fit.
+    pub fn new(hardware: Hardware, assumptions: Assumptions, scheme: Option<Scheme>) -> Result<Sizing, String> {
+        hardware.check()?;
+        assumptions.check()?;
+        let map = hardware.sample_map();
+        let advised = default_scheme(&map).0;
+        let init = default_scheme(&hardware::uniform_map([1, 1, 1, hardware.drives_per_node])).0;
+        let estimate = |scheme| SurvivedLosses::of(&map, scheme).map(|survived| assumptions.estimate(&hardware, scheme, survived));
+        let selected = scheme.unwrap_or(advised);
+        let mut listed = std::collections::BTreeSet::from([selected, advised, init, Scheme::Replicas { n: 3 }]);
+        listed.extend(USUAL_CODES.map(|(k, m)| Scheme::ReedSolomon { k, m }));
+        let mut schemes: Vec<SchemeEstimate> = listed.into_iter().filter_map(estimate).collect();
+        schemes.sort_by_key(|one| std::cmp::Reverse(one.usable_bytes));
+        let too_wide = || format!("--scheme {selected} needs {} drives, and the cluster has {}", selected.total(), hardware.drives());
+        let selected = estimate(selected).ok_or_else(too_wide)?;
+        let exceeded = text::exceeded_limits(&hardware, &selected);
+        Ok(Sizing {
+            hardware,
+            assumptions,
+            advised_scheme: advised.to_string(),
+            init_scheme: init.to_string(),
+            selected,
+            schemes,
+            exceeded,
+        })
+    }
+}
+
+impl Assumptions {
+    fn check(&self) -> Result<(), String> {
+        require((0.01..=100.0).contains(&self.failure_percent), "--failure-percent must be from 0.01 to 100")?;
+        require(self.rebuild_bytes_per_s >= 1000, "--rebuild-rate must be at least 1kB; give a unit, as in 50MB")?;
+        let is_size = |bytes| (1..=OBJECT_BYTES_MAX).contains(&bytes);
+        require(self.object_bytes.is_none_or(is_size), "--object-size must be from 1 byte to 48.8TiB")?;
+        require(self.objects != Some(0), "--objects must be at least 1")
+    }
+
+    fn estimate(&self, hardware: &Hardware, scheme: Scheme, survived: SurvivedLosses) -> SchemeEstimate {
+        let (size, drives, slots, voters) = (hardware.drive_bytes, hardware.drives(), scheme.total(), survived.metadata_replicas);
+        let of_all_drives = |bytes: u64| bytes.min(DRIVE_SLOTS_MAX * slot_bytes(size)) as f64 * drives as f64;
+        let rebuild_needs_replacement = drives == slots as u64;
+        let share = if rebuild_needs_replacement { 1.0 } else { hardware.share_left_after_loss() };
+        let (room, fill) = (of_all_drives(room_for_shards(size, size)), of_all_drives(size - left_by_rebuilding(size)) * share);
+
+        let footprint = |bytes| Footprint::of(bytes, scheme, voters);
+        let object_bytes = match (self.object_bytes, self.objects) {
+            (Some(bytes), _) => bytes as f64,
+            (None, Some(objects)) => largest_size(|bytes| footprint(bytes).total * objects as f64 <= fill),
+            (None, None) => DEFAULT_OBJECT_BYTES,
+        };
+        let each = footprint(object_bytes);
+        let objects = self.objects.unwrap_or((fill / each.total) as u64);
+        let metadata_bytes = objects as f64 * each.record;
+        let objects_per_partition = (hardware.partition_bytes() as f64 / each.record).max(1.0) as u64;
+        let partitions = objects.div_ceil(objects_per_partition).clamp(PARTITIONS_PER_BUCKET as u64, PARTITIONS_MAX as u64);
+
+        let drive_shard_bytes = (objects as f64 * each.shards).min(room) / drives as f64;
+        let drive_slots = (drive_shard_bytes / slot_bytes(size) as f64).ceil().max(1.0);
+        let volumes = drive_slots * drives as f64 / slots as f64;
+        let rate = self.rebuild_bytes_per_s as f64;
+        let rebuilders = (hardware.rebuilding_nodes(slots as u64) as f64).min(drive_slots).min(WORKS_MAX);
+        let copy_s = (drive_shard_bytes / (rate * rebuilders)).max(drive_slots / REBUILDS_BEGUN_PER_S);
+        let search_s = volumes / VOLUMES_WALKED_PER_S;
+        let wait_s = |parts: usize, delay_s: u64| (if drives == parts as u64 { self.replacement_s } else { delay_s }) as f64;
+        let rebuild_s = wait_s(slots, REBUILD_AFTER.as_secs()) + search_s + copy_s;
+        let drive_replicas = (partitions * voters as u64).div_ceil(drives) as f64;
+        let voter_s = wait_s(voters, CLOSED_MAX.as_secs()) + drive_replicas * metadata_bytes / partitions as f64 / rate;
+
+        // Inline objects have no shards: they are as durable as their partitions.
+        let (parts, spare, exposed_s, sets) = if each.shards > 0.0 {
+            (slots, scheme.parity(), rebuild_s, volumes)
+        } else {
+            (voters, (voters - 1) / 2, voter_s, partitions as f64)
+        };
+        let losses = self.losses_per_year(parts, spare, exposed_s);
+        // Volumes on the same drives are lost together, so a cluster is no worse than one volume on all its drives.
+        let any_losses = (losses * sets).min(self.losses_per_year(drives as usize, spare, exposed_s));
+        SchemeEstimate {
+            scheme: scheme.to_string(),
+            survived,
+            usable_bytes: (room / each.total * object_bytes) as u64,
+            fill_to_bytes: (fill / each.total * object_bytes).ceil() as u64,
+            objects,
+            object_bytes: object_bytes as u64,
+            volumes: volumes as u64,
+            rebuild_s: rebuild_s.max(exposed_s) as u64,
+            rebuild_search_s: search_s as u64,
+            rebuild_needs_replacement,
+            data_nines: nines(losses),
+            all_data_nines: nines(any_losses),
+            metadata_nines: nines(self.losses_per_year(voters, (voters - 1) / 2, voter_s)),
+            class_list_nines: placement::durability::nines(scheme),
+            metadata_bytes: metadata_bytes as u64,
+            partitions,
+            objects_per_partition,
+        }
+    }
+
+    /// How often one of `parts` drives fails, and `spare` others before it is rebuilt. This is the leading term of the simulator's Markov
+    /// chain for constant rebuild times.
+    fn losses_per_year(&self, parts: usize, spare: usize, rebuild_s: f64) -> f64 {
+        let failures = self.failure_percent / 100.0;
+        let others = (1..=spare).map(|nth| (parts - nth) as f64 / nth as f64 * failures * rebuild_s / YEAR_S);
+        parts as f64 * failures * others.product::<f64>()
+    }
+}
+
+/// The bytes that one object takes on drives.
+struct Footprint {
+    /// In one replica of its partition.
+    record: f64,
+    shards: f64,
+    total: f64,
+}
+
+impl Footprint {
+    fn of(bytes: f64, scheme: Scheme, voters: usize) -> Footprint {
+        let (record, shards) = if bytes <= INLINE_BYTES_MAX as f64 {
+            (RECORD_BYTES + bytes, 0.0)
+        } else {
+            let further_blobs = (bytes / BLOB_BYTES as f64).ceil() - 1.0;
+            (RECORD_BYTES + further_blobs * FURTHER_BLOB_BYTES, bytes * scheme.total() as f64 / scheme.data() as f64)
+        };
+        Footprint { record, shards, total: record * voters as f64 + shards }
+    }
+}
+
+/// The largest object size that `fits`, found bit by bit, or else 1.
+fn largest_size(fits: impl Fn(f64) -> bool) -> f64 {
+    let grown =
+        |size: u64, bit: u32| Some(size + (1 << bit)).filter(|next| *next <= OBJECT_BYTES_MAX && fits(*next as f64)).unwrap_or(size);
+    (0..=OBJECT_BYTES_MAX.ilog2()).rev().fold(1, grown) as f64
+}
+
+fn nines(losses_per_year: f64) -> u32 {
+    -losses_per_year.max(f64::MIN_POSITIVE).log10() as u32
+}
+
+fn require(holds: bool, message: &str) -> Result<(), String> {
+    if holds { Ok(()) } else { Err(message.to_owned()) }
+}

@@ -1,0 +1,167 @@
+//! A plan in words: its table, the limits that it exceeds, and its assumptions.
+
+use super::{
+    DRIVE_SLOTS_MAX, ExceededLimit, FURTHER_BLOB_BYTES, Hardware, MAP_DRIVES_MAX, MAP_NODES_MAX, RECORD_BYTES, SchemeEstimate, Sizing,
+};
+use crate::overview::size;
+use crate::plural::count;
+use crate::settings::REBUILD_AFTER;
+use placement::durability::ToleratedLosses;
+use placement::root::buckets::PARTITIONS_PER_BUCKET;
+use placement::root::map::{DRIVES_MAX, PARTITIONS_MAX};
+use protocol::limits::{INLINE_BYTES_MAX, SLOT_BYTES_MAX};
+use std::fmt;
+
+const HEADINGS: [&str; 11] =
+    ["SCHEME", "USABLE", "FILL TO", "SHARDS", "READS", "WRITES", "REBUILD", "NINES", "PARTITIONS", "BEST EFFORT", "CHOSEN BY"];
+
+pub(super) fn exceeded_limits(hardware: &Hardware, plan: &SchemeEstimate) -> Vec<ExceededLimit> {
+    let mut found = Vec::new();
+    let mut add = |limit, message| found.push(ExceededLimit { limit, message });
+    let (nodes, drives) = (hardware.nodes(), hardware.drives());
+    if nodes > MAP_NODES_MAX {
+        add(
+            "nodes",
+            format!("this cluster cannot be built: it has {nodes} nodes, and the map holds {MAP_NODES_MAX}. Plan several clusters"),
+        );
+    }
+    let in_map = format!("the map holds {MAP_DRIVES_MAX}, replaced ones included");
+    if drives > MAP_DRIVES_MAX {
+        add("drives", format!("this cluster cannot be built: it has {drives} drives, and {in_map}. Plan several clusters"));
+    } else if drives > DRIVES_MAX as u64 {
+        add("bootstrap_drives", format!("`bootstrap` takes {DRIVES_MAX} of the {drives} drives. Join the others later; {in_map}"));
+    }
+    let drive_bytes_max = DRIVE_SLOTS_MAX * SLOT_BYTES_MAX;
+    if hardware.drive_bytes > drive_bytes_max {
+        add("drive_size", format!("a drive holds at most {} of shards. The rest is not counted", size(drive_bytes_max)));
+    }
+    if plan.objects.max(1).saturating_mul(plan.object_bytes) > plan.fill_to_bytes {
+        add("space", format!("the objects exceed the {} that leave room for a rebuild. Add drives", size(plan.fill_to_bytes)));
+    }
+    if plan.objects > plan.objects_per_partition * PARTITIONS_MAX as u64 {
+        let (each, advised) = (size(plan.metadata_bytes / plan.partitions), size(hardware.partition_bytes()));
+        add("partitions", format!("a cluster has at most {PARTITIONS_MAX} partitions. Each would hold {each}, and {advised} is advised"));
+    }
+    let in_bucket = plan.objects_per_partition * PARTITIONS_PER_BUCKET as u64;
+    if plan.objects > in_bucket {
+        let advice = format!("Spread the objects over {} buckets or more", plan.partitions);
+        add(
+            "bucket",
+            format!("a bucket uses {PARTITIONS_PER_BUCKET} partitions, enough for {} such objects. {advice}", rounded(in_bucket)),
+        );
+    }
+    if plan.rebuild_search_s > plan.rebuild_s / 2 {
+        let (volumes, search) = (rounded(plan.volumes), time(plan.rebuild_search_s));
+        add("volumes", format!("a rebuild spends {search} searching {volumes} volumes. Faster drives do not shorten that"));
+    }
+    found
+}
+
+impl fmt::Display for Sizing {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let hardware = &self.hardware;
+        let (zones, nodes, drives) = (count(hardware.zones, "zone"), count(hardware.nodes(), "node"), count(hardware.drives(), "drive"));
+        writeln!(
+            f,
+            "{zones}, {nodes}, {drives} of {}: {} raw",
+            size(hardware.drive_bytes),
+            size(hardware.drive_bytes * hardware.drives())
+        )?;
+        for exceeded in &self.exceeded {
+            writeln!(f, "LIMIT: {}", exceeded.message)?;
+        }
+        let rows: Vec<_> = std::iter::once(HEADINGS.map(str::to_owned)).chain(self.schemes.iter().map(|one| self.row(one))).collect();
+        let width = |column: usize| rows.iter().map(|row| row[column].len()).max().unwrap_or(0);
+        for row in &rows {
+            let cells: Vec<_> = row.iter().enumerate().map(|(column, cell)| format!("{cell:0$}", width(column))).collect();
+            write!(f, "\n{}", cells.join("  ").trim_end())?;
+        }
+        f.write_str(
+            "\n
+FILL TO        leaves room to rebuild a node in its zone, or a drive if a zone has one node
+SHARDS         how many zones/racks/nodes/drives the shards can lose
+READS, WRITES  go on without any one of these; after `as`, the scheme that stands in meanwhile
+REBUILD        of one drive; * includes its replacement, as no other drive can take over
+NINES          of a year without: the loss of a given blob/the loss of any blob/a given partition losing its quorum
+BEST EFFORT    no shard is spare after the widest loss, so `bootstrap` needs `best_effort = true`
+CHOSEN BY      `init` sees only the first machine; `status` advises for all. `bootstrap` takes `scheme` from the cluster file\n\n",
+        )?;
+        self.write_selected(f)?;
+        self.write_assumptions(f)
+    }
+}
+
+impl Sizing {
+    fn row(&self, one: &SchemeEstimate) -> [String; 11] {
+        let survived = &one.survived;
+        let domain = |kind: &Option<String>| kind.clone().unwrap_or_else(|| "none".to_owned());
+        let stand_in = survived.outage_scheme.as_ref().filter(|scheme| **scheme != one.scheme);
+        let choices = [("init", &self.init_scheme), ("status", &self.advised_scheme)];
+        let chosen_by: Vec<_> = choices.into_iter().filter(|(_, scheme)| **scheme == one.scheme).map(|(command, _)| command).collect();
+        [
+            one.scheme.clone(),
+            size(one.usable_bytes),
+            size(one.fill_to_bytes),
+            losses(survived.shards_survive),
+            domain(&survived.reads_survive),
+            domain(&survived.writes_survive) + stand_in.map_or(String::new(), |scheme| format!(" as {scheme}")).as_str(),
+            match survived.shards_survive.drives {
+                0 => "never".to_owned(),
+                _ => time(one.rebuild_s) + if one.rebuild_needs_replacement { "*" } else { "" },
+            },
+            format!("{}/{}/{}", one.data_nines, one.all_data_nines, one.metadata_nines),
+            one.partitions.to_string(),
+            if survived.needs_best_effort { "yes" } else { "no" }.to_owned(),
+            chosen_by.join(", "),
+        ]
+    }
+
+    fn write_selected(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let SchemeEstimate { scheme, survived, partitions, objects, object_bytes, metadata_bytes, .. } = &self.selected;
+        writeln!(f, "With {scheme} and {} objects of {}:", rounded(*objects), size(*object_bytes))?;
+        let (replicas, lost) = (count(survived.metadata_replicas as u64, "replica"), losses(survived.metadata_survives));
+        writeln!(f, "- Metadata has {replicas} of {}, and can lose {lost} zones/racks/nodes/drives.", size(*metadata_bytes))?;
+        if *object_bytes <= INLINE_BYTES_MAX as u64 {
+            writeln!(f, "- Objects this small are stored in the metadata, so its losses and nines apply, whatever the scheme.")?;
+        }
+        writeln!(
+            f,
+            "- Start with `keepstone init --partitions {partitions}`, or `partitions = {partitions}` in the cluster file before `bootstrap`."
+        )?;
+        writeln!(f, "  The number cannot change, so plan for the size that the cluster will grow to.\n")
+    }
+
+    fn write_assumptions(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (assumed, plan) = (&self.assumptions, &self.selected);
+        writeln!(f, "This is arithmetic, not measurement. It assumes:")?;
+        writeln!(f, "- {}% of drives fail in a year, independently (--failure-percent).", assumed.failure_percent)?;
+        writeln!(f, "  The nines leave out bad batches, unreadable sectors, lost nodes and zones, bugs and mistakes.")?;
+        let (delay, rate) = (time(REBUILD_AFTER.as_secs()), size(assumed.rebuild_bytes_per_s));
+        writeln!(f, "- A rebuild starts after {delay}, and each node that takes part writes {rate}/s (--rebuild-rate).")?;
+        writeln!(f, "  `class list` assumes 2% and one day, and so shows {} nines for {}.", plan.class_list_nines, plan.scheme)?;
+        writeln!(f, "- A drive is replaced within {} (--replace-within). `stand_ins` has its default.", time(assumed.replacement_s))?;
+        writeln!(f, "- All objects have one size (--object-size, --objects), and fill the cluster to FILL TO unless both are given.")?;
+        let partition = size(self.hardware.partition_bytes());
+        writeln!(
+            f,
+            "- Metadata takes {RECORD_BYTES} bytes an object, {FURTHER_BLOB_BYTES} a further blob, and up to {partition} a partition."
+        )
+    }
+}
+
+fn losses(ToleratedLosses { zones, racks, nodes, drives }: ToleratedLosses) -> String {
+    format!("{zones}/{racks}/{nodes}/{drives}")
+}
+
+fn time(seconds: u64) -> String {
+    match seconds {
+        0..7200 => format!("{} min", seconds.div_ceil(60)),
+        7200..172_800 => format!("{:.1} h", seconds as f64 / 3600.0),
+        _ => format!("{:.1} days", seconds as f64 / 86_400.0),
+    }
+}
+
+fn rounded(number: u64) -> String {
+    let unit = [(1e12, "trillion"), (1e9, "billion"), (1e6, "million")].into_iter().find(|(unit, _)| number as f64 >= *unit);
+    unit.map_or_else(|| number.to_string(), |(unit, name)| format!("{:.1} {name}", number as f64 / unit))
+}
