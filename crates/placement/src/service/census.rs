@@ -179,9 +179,8 @@ impl Census {
             if cluster.live.drives.get(&listed.drive).is_none_or(|drive| drive.node != node) {
                 continue;
             }
-            // The slots of a volume are alike, except that an unnoticed stray slot may hold deleted shards.
             for (volume, bytes) in listed.shard_bytes {
-                let known = self.slot_bytes.entry(volume).or_default();
+                let known = self.file_bytes.entry((volume, listed.drive)).or_default();
                 *known = bytes.max(*known);
             }
             let files = Some(DriveFiles { slots: listed.slot_files, replicas: listed.replicas.len() as u64 });
@@ -223,7 +222,7 @@ impl Walk<'_> {
 
     /// Count the volume, and queue or sample it if it may move.
     fn take(&mut self, volume: Volume, state: &State, targets: &Targets) {
-        let (cluster, bytes) = (self.cluster, self.census.slot_bytes.get(&volume.id).copied().unwrap_or(0));
+        let (cluster, bytes) = (self.cluster, self.census.slot_bytes(&volume));
         let planned = self.planned(&volume).map(|(slots, _)| slots);
         for (drive, next) in drives(&volume.slots).zip(drives(planned.as_ref().unwrap_or(&volume.slots))) {
             let count = self.census.drives.entry(drive).or_default();
@@ -290,7 +289,7 @@ impl Walk<'_> {
             return census;
         }
         let sampled = samples.into_values().flat_map(BTreeMap::into_values);
-        let mut layouts: Layouts = sampled.map(|volume| (volume.id, (census.slot_bytes[&volume.id], volume.slots.clone()))).collect();
+        let mut layouts: Layouts = sampled.map(|volume| (volume.id, (census.slot_bytes(&volume), volume.slots.clone()))).collect();
         let ignored_bytes = if cluster.is_reshaped() { IGNORED_BYTES_RESHAPED } else { IGNORED_BYTES };
         let moves = fills.into_iter().flat_map(|fills| shard_balance::plan(&cluster.domains, fills, &mut layouts, ignored_bytes));
         census.due.extend(moves.map(|step| (step.volume, MoveReason::Balance(step))));
@@ -337,6 +336,13 @@ mod tests {
     }
 
     #[test]
+    fn a_file_that_a_move_left_behind_does_not_count() {
+        let volume = sealed_volume(1, [1, 2, 3, 4, 5, 6]);
+        let file_bytes = [(1, 10), (7, 500)].map(|(drive, bytes)| ((volume.id, DriveId(drive)), bytes)).into();
+        assert_eq!(Census { file_bytes, ..Census::default() }.slot_bytes(&volume), 10);
+    }
+
+    #[test]
     fn a_volume_that_cannot_keep_the_promise_is_neither_spread_nor_balanced() {
         let founding = bootstrap(3, 1, 6);
         let mut live = LiveMap::founded(&founding, &[], &[]);
@@ -346,7 +352,7 @@ mod tests {
         let moves = ["rs(3,3)", "rs(5,1)"].map(|scheme| {
             let (census, works, limits, samples) = Default::default();
             let mut walk = Walk { cluster, census, works, limits, uses: BTreeMap::new(), samples, salt: 0, is_doubtful: false };
-            walk.census.slot_bytes.insert(old.id, 1);
+            walk.census.file_bytes.insert((old.id, old.slots[0].drive), 1);
             walk.take(Volume { scheme: scheme.parse().unwrap(), ..old.clone() }, &State::default(), &Targets::default());
             (walk.census.due.len(), walk.samples.len())
         });

@@ -62,7 +62,8 @@ pub(super) struct Census {
     /// The next one is due at the first time if moves have ended, and at the second in any case.
     pub next: Option<(Instant, Instant)>,
     pub drives: BTreeMap<DriveId, DriveCount>,
-    pub slot_bytes: BTreeMap<VolumeId, u64>,
+    /// Living shards in each slot file.
+    pub file_bytes: BTreeMap<(VolumeId, DriveId), u64>,
     /// The moves that have not begun, the most urgent first.
     pub due: Vec<(VolumeId, MoveReason)>,
     /// Some node removes no stray slots.
@@ -71,6 +72,13 @@ pub(super) struct Census {
     pub obstacle: Option<String>,
     /// No balance was planned, because other moves come first.
     pub is_plan_deferred: bool,
+}
+
+impl Census {
+    /// Living shards in one slot. Only its layout counts: the file that a move left behind learns of no deletions.
+    pub fn slot_bytes(&self, volume: &Volume) -> u64 {
+        drives(&volume.slots).filter_map(|drive| self.file_bytes.get(&(volume.id, drive)).copied()).max().unwrap_or(0)
+    }
 }
 
 /// One drive in a [`Census`].
@@ -120,7 +128,7 @@ impl MoveState {
     /// Count a slot at its target from now on, so that the next choice does not overshoot.
     pub fn note_begun(&mut self, volume: &Volume, Plan::Move { slot, to, .. }: Plan) {
         let from = volume.slots[usize::from(slot.0)].drive;
-        let bytes = self.census.slot_bytes.get(&volume.id).copied().filter(|_| from != to.drive).unwrap_or(0);
+        let bytes = if from == to.drive { 0 } else { self.census.slot_bytes(volume) };
         self.census.drives.entry(from).and_modify(|count| count.planned_bytes = count.planned_bytes.saturating_sub(bytes));
         self.census.drives.entry(to.drive).and_modify(|count| count.planned_bytes += bytes);
         self.carried.insert(volume.id, bytes);

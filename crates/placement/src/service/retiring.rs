@@ -12,7 +12,7 @@ use crate::live_map::survived_by;
 use crate::relocation::{Retirement, UsePage, VolumeUse};
 use crate::scheme_choice::SchemeChoice;
 use crate::stand_in::StandIns;
-use protocol::{ClassName, Epoch, Volume, VolumeId, VolumeState};
+use protocol::{ClassName, DriveId, Epoch, Volume, VolumeId, VolumeState};
 use runtime::time::{Instant, now, since};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -82,7 +82,7 @@ impl State {
 
 impl RetireState {
     fn facts(&mut self, census: &Census, volume: &Volume, used: VolumeUse, breaks_promise: bool) -> VolumeFacts {
-        let has_shards = census.slot_bytes.get(&volume.id).is_some_and(|bytes| *bytes > 0);
+        let has_shards = census.file_bytes.range((volume.id, DriveId(0))..=(volume.id, DriveId(u64::MAX))).any(|(_, bytes)| *bytes > 0);
         let is_counted = volume.slots.iter().all(|slot| census.drives.get(&slot.drive).is_some_and(|count| count.is_loaded));
         let is_empty = is_counted && !has_shards && volume.state == VolumeState::Sealed && used.retired.is_none();
         let earlier = self.empty.remove(&volume.id).filter(|(epoch, _)| is_empty && *epoch == volume.epoch);
