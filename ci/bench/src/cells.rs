@@ -48,8 +48,9 @@ pub enum Series {
 
 impl Series {
     /// With the names that `--series` takes.
-    pub const ALL: [(&str, Series); 4] = [
+    pub const ALL: [(&str, Series); 5] = [
         ("4k", Series::Objects { size: 4 << 10, concurrencies: &[1, 16, CONNECTIONS] }),
+        ("64k", Series::Objects { size: 64 << 10, concurrencies: &[1, 16] }),
         ("1m", Series::Objects { size: 1 << 20, concurrencies: &[1, 16] }),
         ("64m", Series::Objects { size: 64 << 20, concurrencies: &[1, 4] }),
         ("list", Series::Listings),

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use jepsen_like::s3::{Client, Payload, Request};
 
 use crate::cells::{self, BUCKET, Plan};
-use crate::select::start_minio;
+use crate::minio::Minio;
 use crate::servers::{self, ACCESS_KEY, SECRET_KEY, Server};
 use crate::tenants::{command, percentile_ms, printed, put};
 use crate::upkeep::Upkeep;
@@ -40,7 +40,7 @@ enum LinkSetup {
 pub async fn run(
     name: &str,
     binary: &Path,
-    minio: Option<&Path>,
+    minio: Option<&Minio>,
     folder: &Path,
     plan: &Plan,
     sizes: &CopySizes,
@@ -109,8 +109,8 @@ async fn backlog(binary: &Path, folder: &Path, pending: u64) -> Result<Vec<Upkee
 }
 
 /// Whole commands, each into a new store.
-async fn import(binary: &Path, minio: &Path, folder: &Path, plan: &Plan, objects: u64, size: u64) -> Result<Upkeep, String> {
-    let source = start_minio(minio, &folder.join("minio")).await?;
+async fn import(binary: &Path, minio: &Minio, folder: &Path, plan: &Plan, objects: u64, size: u64) -> Result<Upkeep, String> {
+    let source = minio.start_one_drive(&folder.join("minio")).await?;
     cells::create_bucket(&source).await?;
     fill(&source.client, Duration::MAX, objects.min(8) as usize, objects, size).await?;
     let mut tools = vec![("objects/s", None)];

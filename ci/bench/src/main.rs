@@ -1,6 +1,6 @@
 //! `cargo ci bench`: S3 on loopback against the release build, against the machine's own limits measured in the same
-//! run, and against SeaweedFS and Garage if they are installed. Ratios count, not absolute numbers: other work on the machine slows
-//! all of them alike.
+//! run, and against MinIO, SeaweedFS and Garage if they are installed. Ratios count, not absolute numbers: other work on the machine
+//! slows all of them alike.
 //!
 //! Bodies are incompressible and never repeated. Client and server share the machine's processors.
 #![expect(clippy::disallowed_methods, clippy::disallowed_types, reason = "starts processes and measures the bare machine")]
@@ -8,6 +8,8 @@
 mod cells;
 mod copies;
 mod limits;
+mod minio;
+mod namespace;
 mod report;
 mod rounds;
 mod seaweedfs;
@@ -22,6 +24,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use cells::{Plan, Series};
+use minio::Minio;
 use rounds::Contender;
 use variants::Variant;
 
@@ -30,8 +33,9 @@ Usage: cargo ci bench [OPTIONS]
   --quick           one round, 1 s a cell, 2,000 keys in the listing
   --against BASE    also measure this commit or binary; fail if a cell of `requests` is more than 10 % slower than there
   --also VARIANT    also measure Keepstone so. encrypted: with SSE-S3; policies: for a user, under two policies;
-                    stored=N: with N objects in the bucket; zones: six processes in three zones. Can be repeated
-  --series NAME     of `requests`, only 4k, 1m, 64m or list. Can be repeated (default: all)
+                    stored=N: with N objects in the bucket; zones: six processes in three zones, beside six of MinIO.
+                    Can be repeated
+  --series NAME     of `requests`, only 4k, 64k, 1m, 64m or list. Can be repeated (default: all)
   --rounds N        how often each cell of `requests` is measured; the median counts (default 3)
   --seconds N       longest time of a cell (default 8)
   --list-keys N     keys in the listing (default 100000)
@@ -40,6 +44,7 @@ Usage: cargo ci bench [OPTIONS]
   --bytes-max SIZE  most bytes that a cell writes, in MiB (default 2048)
   --no-garage       leave Garage out even if it is installed
   --no-seaweedfs    the same for SeaweedFS
+  --no-minio        the same for MinIO, and with it the cells of `import`
   --only NAME       requests: PUT, GET and LIST; beside: PUT and GET while a drive is rebuilt, and while all are scrubbed;
                     rebuild: a lost drive; balance: added drives fill, beside PUT and GET; deletes: until space is given back;
                     reencode: a change of the scheme;
@@ -57,6 +62,7 @@ struct Options {
     plan: Plan,
     sizes: copies::CopySizes,
     garage: bool,
+    minio: bool,
     seaweedfs: bool,
     /// Whether this process has a network namespace of its own.
     is_isolated: bool,
@@ -105,6 +111,7 @@ fn parse(arguments: Vec<String>) -> Result<Option<Options>, String> {
         plan: Plan { cell: Duration::from_secs(8), list_keys: 100_000, bytes_max: 2 << 30, rounds: 3, quick: false, series: Vec::new() },
         sizes: copies::CopySizes::default(),
         garage: true,
+        minio: true,
         seaweedfs: true,
         is_isolated: false,
         base: None,
@@ -148,10 +155,11 @@ fn parse(arguments: Vec<String>) -> Result<Option<Options>, String> {
             }
             "--also" => options.variants.push(Variant::parse(&value()?)?),
             "--no-garage" => options.garage = false,
+            "--no-minio" => options.minio = false,
             "--no-seaweedfs" => options.seaweedfs = false,
             "--rounds" => options.plan.rounds = number(value()?)?.max(1) as usize,
             "--against" => options.base = Some(value()?.into()),
-            seaweedfs::ISOLATED => options.is_isolated = true,
+            namespace::ISOLATED => options.is_isolated = true,
             "--help" | "-h" => return Ok(None),
             other => return Err(format!("no option \"{other}\"")),
         }
@@ -159,12 +167,16 @@ fn parse(arguments: Vec<String>) -> Result<Option<Options>, String> {
     if (options.base.is_some() || !options.variants.is_empty() || !options.plan.series.is_empty()) && !options.wants(REQUESTS) {
         return Err(format!("--against, --also and --series are about the cells of `{REQUESTS}`: add --only {REQUESTS}"));
     }
+    if !options.minio && options.only.iter().any(|name| name == copies::IMPORT) {
+        return Err("the cells of `import` read from MinIO: remove --no-minio".to_owned());
+    }
     Ok(Some(options))
 }
 
 async fn run(options: Options) -> Result<(), String> {
-    let contenders = if options.wants(REQUESTS) { contenders(&options) } else { Vec::new() };
-    let minio = (options.wants(select::NAME) || options.wants(copies::IMPORT)).then(|| select::find_minio(options.is_isolated)).flatten();
+    let wants_minio = options.minio && [REQUESTS, select::NAME, copies::IMPORT].into_iter().any(|name| options.wants(name));
+    let minio = if wants_minio { Minio::find(options.is_isolated) } else { None };
+    let contenders = if options.wants(REQUESTS) { contenders(&options, minio.as_ref()) } else { Vec::new() };
     // A folder of our own, because it is removed at the end.
     let data = options.data.as_ref().unwrap_or(&options.out).join("keepstone-bench-data");
     let fail = |error: std::io::Error| format!("{}: {error}", data.display());
@@ -182,11 +194,11 @@ async fn run(options: Options) -> Result<(), String> {
         let _ = std::fs::remove_dir_all(data.join(name));
     }
     for name in copies::NAMES.into_iter().filter(|name| options.wants(name)) {
-        upkeep.extend(copies::run(name, &options.keepstone, minio.as_deref(), &data.join(name), &options.plan, &options.sizes).await?);
+        upkeep.extend(copies::run(name, &options.keepstone, minio.as_ref(), &data.join(name), &options.plan, &options.sizes).await?);
         let _ = std::fs::remove_dir_all(data.join(name));
     }
     if options.wants(select::NAME) {
-        upkeep.extend(select::run(&options.keepstone, minio, &data.join(select::NAME), &options.plan).await?);
+        upkeep.extend(select::run(&options.keepstone, minio.as_ref(), &data.join(select::NAME), &options.plan).await?);
     }
     for name in tenants::NAMES.into_iter().filter(|name| options.wants(name)) {
         upkeep.extend(tenants::run(name, &options.keepstone, &data.join(name), &options.plan).await?);
@@ -207,14 +219,20 @@ async fn run(options: Options) -> Result<(), String> {
 }
 
 /// The stores to measure, with their names: ours, then the base and our variants, then the installed peers. May start this program again, isolated.
-fn contenders(options: &Options) -> Vec<(String, Contender)> {
+fn contenders(options: &Options, minio: Option<&Minio>) -> Vec<(String, Contender)> {
     let mut all = vec![("keepstone".to_owned(), Contender::Keepstone(options.keepstone.clone()))];
     all.extend(options.base.clone().map(|binary| ("base".to_owned(), Contender::Keepstone(binary))));
     all.extend(options.variants.iter().map(|variant| (variant.name(), Contender::Variant(options.keepstone.clone(), *variant))));
+    if let Some(minio) = minio {
+        all.push((minio.name.clone(), Contender::Minio(minio.clone())));
+        if options.variants.contains(&Variant::Zones) {
+            all.push((minio.cluster_name(), Contender::MinioCluster(minio.clone())));
+        }
+    }
     if options.seaweedfs {
         match seaweedfs::find() {
             None => eprintln!("SeaweedFS is left out: `weed` is not on PATH"),
-            Some(name) if !options.is_isolated => eprintln!("{name} is left out: {}", seaweedfs::isolate()),
+            Some(name) if !options.is_isolated => eprintln!("{name} is left out: {}", namespace::isolate()),
             Some(name) => {
                 all.push((format!("{name} with fsync"), Contender::SeaweedFs { fsync: true }));
                 all.push((name, Contender::SeaweedFs { fsync: false }));

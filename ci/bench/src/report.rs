@@ -54,8 +54,9 @@ fn cells_table(text: &mut String, limits: &Limits, results: &[Results]) {
     text.push_str(
         "\n## Cells\n\n| cell | op/s | MiB/s | p50 ms | p99 ms | CPU ms/op | processors busy | syncs/op | sent to drives B/B | on drives B/B | of limit |",
     );
-    for Results { name, .. } in rivals {
-        let _ = write!(text, " {name} op/s | p50 ms | p99 ms | CPU ms/op | speed, ours / its |");
+    for Results { name, compared_with, .. } in rivals {
+        let ours = &results[*compared_with].name;
+        let _ = write!(text, " {name} op/s | p50 ms | p99 ms | CPU ms/op | speed, {ours} / its |");
     }
     let _ = writeln!(text, "\n|{}", "---|".repeat(11 + 5 * rivals.len()));
     let optional = |value: Option<f64>| value.map_or("n/a".to_owned(), |value| format!("{value:.2}"));
@@ -77,9 +78,9 @@ fn cells_table(text: &mut String, limits: &Limits, results: &[Results]) {
             optional(cell.on_disk),
             reached * 100.0
         );
-        for Results { cells, .. } in rivals {
+        for Results { cells, compared_with, .. } in rivals {
             let its = &cells[index];
-            let ratio = cell.operations_per_s() / its.operations_per_s();
+            let ratio = results[*compared_with].cells[index].operations_per_s() / its.operations_per_s();
             let _ = write!(
                 text,
                 " {:.1} | {:.2} | {:.2} | {:.3} | {ratio:.2} |",
@@ -103,7 +104,7 @@ pub fn json(limits: &Limits, results: &[Results], garage: Option<&str>, upkeep: 
         figures(limits).into_iter().map(|(name, value, unit)| (format!("{name} ({unit})"), json!(value))).collect();
     let servers: Vec<Value> = results
         .iter()
-        .map(|Results { name, cells, resident_peak }| {
+        .map(|Results { name, cells, resident_peak, .. }| {
             let cells: Vec<Value> = cells.iter().map(|cell| cell_json(limits, cell)).collect();
             json!({ "name": name, "resident_peak_bytes": resident_peak, "cells": cells })
         })

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use crate::cells::{self, Cell, Plan, Series, Verb};
+use crate::minio::Minio;
 use crate::seaweedfs;
 use crate::servers::{self, Server};
 use crate::variants::Variant;
@@ -19,6 +20,8 @@ pub enum Contender {
     Keepstone(PathBuf),
     Variant(PathBuf, Variant),
     Garage(PathBuf),
+    Minio(Minio),
+    MinioCluster(Minio),
     SeaweedFs {
         fsync: bool,
     },
@@ -27,6 +30,8 @@ pub enum Contender {
 /// What was measured of one store. All stores have the same cells, in the same order.
 pub struct Results {
     pub name: String,
+    /// The index of the store of ours that this one is compared with.
+    pub compared_with: usize,
     pub cells: Vec<Cell>,
     /// The most resident bytes in any round.
     pub resident_peak: u64,
@@ -39,6 +44,8 @@ impl Contender {
             Contender::Keepstone(binary) => servers::keepstone(binary, folder).await?,
             Contender::Variant(binary, variant) => return variant.start(binary, folder).await,
             Contender::Garage(binary) => servers::garage(binary, folder).await?,
+            Contender::Minio(minio) => minio.start_six_drives(folder).await?,
+            Contender::MinioCluster(minio) => minio.start_cluster(folder).await?,
             Contender::SeaweedFs { fsync } => seaweedfs::start(folder, *fsync).await?,
         };
         cells::create_bucket(&server).await?;
@@ -48,8 +55,15 @@ impl Contender {
 
 /// Measure all `contenders`, each with its name. Their data lies in `folder`.
 pub async fn run(contenders: &[(String, Contender)], plan: &Plan, folder: &Path) -> Result<Vec<Results>, String> {
-    let mut all: Vec<Results> =
-        contenders.iter().map(|(name, _)| Results { name: name.clone(), cells: Vec::new(), resident_peak: 0 }).collect();
+    let zones = contenders.iter().position(|(_, contender)| matches!(contender, Contender::Variant(_, Variant::Zones)));
+    let mut all = Vec::new();
+    for (name, contender) in contenders {
+        let compared_with = match contender {
+            Contender::MinioCluster(_) => zones.expect("MinIO's cluster runs only beside ours"),
+            _ => 0,
+        };
+        all.push(Results { name: name.clone(), compared_with, cells: Vec::new(), resident_peak: 0 });
+    }
     for (_, series) in Series::ALL.into_iter().filter(|(_, series)| plan.series.is_empty() || plan.series.contains(series)) {
         let mut rounds = vec![Vec::new(); contenders.len()];
         for round in 0..plan.rounds {

@@ -3,7 +3,6 @@
 //! It reports statistics by default, and only its S3 port asks for a key. So it runs only in a network namespace without a way out.
 
 use std::io::Write;
-use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
@@ -14,27 +13,12 @@ use crate::servers::{self, ACCESS_KEY, SECRET_KEY, Server};
 const BINARY: &str = "weed";
 /// Its default S3 address. Ports need not be drawn in a namespace of our own.
 const ENDPOINT: ([u8; 4], u16) = ([127, 0, 0, 1], 8333);
-/// The option by which [`isolate`] tells the restarted driver that it has its namespace.
-pub const ISOLATED: &str = "--isolated";
 
 /// Its name and version, if it is installed.
 pub fn find() -> Option<String> {
     let output = Command::new(BINARY).arg("version").output().ok()?;
     // "version 30GB 4.18 linux amd64"
     Some(format!("SeaweedFS {}", String::from_utf8_lossy(&output.stdout).split_whitespace().nth(2)?))
-}
-
-/// Start this program again in a network namespace that has only loopback. Returns only if that fails, with the reason.
-pub fn isolate() -> String {
-    let inside = || {
-        let mut command = Command::new("unshare");
-        command.args(["--map-root-user", "--net", "sh", "-c", "ip link set lo up && exec \"$@\"", "sh"]);
-        command
-    };
-    if !inside().arg("true").status().is_ok_and(|status| status.success()) {
-        return "it needs a network namespace, and `unshare` or `ip` failed".to_owned();
-    }
-    inside().args(std::env::args_os()).arg(ISOLATED).exec().to_string()
 }
 
 /// Start it in `folder`. With `fsync` it is asked to sync each object before it answers, which is not its default.
@@ -47,7 +31,7 @@ pub async fn start(folder: &Path, fsync: bool) -> Result<Server, String> {
     let mut command = Command::new(BINARY);
     command.current_dir(folder).args(["server", "-dir=data", "-ip=127.0.0.1", "-ip.bind=127.0.0.1", "-master.telemetry=false"]);
     command.args(["-master.volumeSizeLimitMB=1024", "-volume.max=200", "-s3", "-s3.ip.bind=127.0.0.1", "-s3.config=s3.json"]);
-    let server = servers::start(command, folder, data, ENDPOINT.into(), None).await?;
+    let server = servers::start(vec![command], folder, data, ENDPOINT.into(), None).await?;
     if fsync {
         let said = shell("fs.configure -locationPrefix=/buckets/ -fsync -apply").map_err(|error| format!("{BINARY} shell: {error}"))?;
         if !said.replace(' ', "").contains("\"fsync\":true") {

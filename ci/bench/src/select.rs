@@ -1,18 +1,14 @@
 //! SelectObjectContent over one CSV object, beside MinIO. Each answer is compared with the one that follows from the generated rows.
-//!
-//! MinIO looks for updates by default. That is turned off, and it runs only in a network namespace without a way out.
 
 use std::io::Write;
-use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::path::Path;
 use std::time::Instant;
 
 use jepsen_like::s3::{Payload, Request, Source};
 
 use crate::cells::Plan;
-use crate::seaweedfs;
-use crate::servers::{self, ACCESS_KEY, SECRET_KEY, Server};
+use crate::minio::Minio;
+use crate::servers::{self, Server};
 use crate::upkeep::Upkeep;
 
 /// Of the cell, and of its bucket.
@@ -25,23 +21,12 @@ const QUERIES: [(&str, &str); 2] = [
     ("aggregate", "SELECT COUNT(*), SUM(CAST(s.visits AS INT)) FROM S3Object s WHERE CAST(s.age AS INT) &gt; 30"),
 ];
 
-/// MinIO's binary, if it is installed. May start this program again, isolated.
-pub fn find_minio(is_isolated: bool) -> Option<PathBuf> {
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    match std::env::split_paths(&path).map(|folder| folder.join("minio")).find(|file| file.is_file()) {
-        None => eprintln!("MinIO is left out: `minio` is not on PATH (conda-forge: minio-server)"),
-        Some(_) if !is_isolated => eprintln!("MinIO is left out: {}", seaweedfs::isolate()),
-        found => return found,
-    }
-    None
-}
-
-pub async fn run(keepstone: &Path, minio: Option<PathBuf>, folder: &Path, plan: &Plan) -> Result<Vec<Upkeep>, String> {
+pub async fn run(keepstone: &Path, minio: Option<&Minio>, folder: &Path, plan: &Plan) -> Result<Vec<Upkeep>, String> {
     let (object, answers) = table(OBJECT_BYTES.min(plan.bytes_max) as usize).expect("memory takes what is written");
     let mib = object.length() as f64 / f64::from(1 << 20);
     let mut stores = vec![("keepstone", servers::keepstone(keepstone, &folder.join("keepstone")).await?)];
-    if let Some(binary) = minio {
-        stores.push(("MinIO", start_minio(&binary, &folder.join("minio")).await?));
+    if let Some(minio) = minio {
+        stores.push(("MinIO", minio.start_one_drive(&folder.join("minio")).await?));
     }
     let put = Request::object("PUT", NAME, KEY).source(object).payload(Payload::Unsigned);
     for (store, server) in &stores {
@@ -90,26 +75,6 @@ fn table(bytes: usize) -> std::io::Result<(Source, [Vec<u8>; 2])> {
         }
     }
     Ok((text.into(), [filtered, format!("{count},{sum}\n").into()]))
-}
-
-/// Start the MinIO that [`find_minio`] found.
-pub async fn start_minio(binary: &Path, folder: &Path) -> Result<Server, String> {
-    // Ports need not be drawn in a namespace of our own.
-    let (data, endpoint) = (folder.join("data"), SocketAddr::from(([127, 0, 0, 1], 9100)));
-    servers::make_empty(&data)?;
-    let mut command = Command::new(binary);
-    command.arg("server").arg(&data).args(["--address", &endpoint.to_string()]).env("HOME", folder);
-    command.envs([("MINIO_ROOT_USER", ACCESS_KEY), ("MINIO_ROOT_PASSWORD", SECRET_KEY)]);
-    command.envs(["MINIO_UPDATE", "MINIO_BROWSER", "MINIO_CALLHOME_ENABLE"].map(|name| (name, "off")));
-    let server = servers::start(command, folder, data, endpoint, None).await?;
-    // It answers before it serves.
-    for _ in 0..60 {
-        if server.client.call(&Request::new("GET", "/")).await.is_ok() {
-            return Ok(server);
-        }
-        runtime::time::sleep(std::time::Duration::from_secs(1)).await;
-    }
-    Err("MinIO does not serve after 60 s".to_owned())
 }
 
 async fn query(server: &Server, sql: &str, answer: &[u8]) -> Result<(), Box<dyn std::error::Error>> {

@@ -22,7 +22,7 @@ const THREE_ZONES_ENDPOINT: ([u8; 4], u16) = ([127, 0, 0, 1], 9001);
 
 pub struct Server {
     pub client: Client,
-    owner: Owner,
+    owners: Vec<Owner>,
     /// The ids of its processes.
     processes: Vec<u32>,
     data: PathBuf,
@@ -62,7 +62,7 @@ pub async fn keepstone_again(binary: &Path, folder: &Path, more: &[&str]) -> Res
     let mut command = Command::new(binary);
     command.arg("up").arg("--data").arg(&data).args(["--listen", &endpoint.to_string()]);
     command.args(["--access-key", ACCESS_KEY, "--secret-key", SECRET_KEY]).arg("--status-file").arg(&status).args(more);
-    start(command, folder, data, endpoint, Some(status)).await
+    start(vec![command], folder, data, endpoint, Some(status)).await
 }
 
 /// Start the example cluster of three zones.
@@ -74,11 +74,11 @@ pub fn three_zones(binary: &Path, folder: &Path) -> Result<Server, String> {
         command.arg(verb).env("KEEPSTONE", binary).env("KEEPSTONE_DATA", &data).env("METRICS_PORT", "0").env_remove("S3_PORT");
         command
     };
-    let owner = Owner::Script(script("down"));
+    let owners = vec![Owner::Script(script("down"))];
     let client = client_of(THREE_ZONES_ENDPOINT.into(), credentials(&mut script("up"))?);
     let process = |node| std::fs::read_to_string(data.join(format!("node-{node}.pid"))).ok()?.trim().parse().ok();
     let processes = (1..=6).map(process).collect::<Option<_>>().ok_or("a node of the three zones has no process id")?;
-    Ok(Server { client, owner, processes, data, status: None })
+    Ok(Server { client, owners, processes, data, status: None })
 }
 
 /// Run `command`, which prints keys in the format of `credentials.toml`.
@@ -118,7 +118,7 @@ pub async fn garage(binary: &Path, folder: &Path) -> Result<Server, String> {
     std::fs::write(&config, text).map_err(|error| format!("{}: {error}", config.display()))?;
     let mut command = Command::new(binary);
     command.arg("-c").arg(&config).arg("server").env("RUST_LOG", "garage=warn");
-    let server = start(command, folder, data, endpoint, None).await?;
+    let server = start(vec![command], folder, data, endpoint, None).await?;
     let ask = |arguments: &[&str]| -> Result<String, String> {
         let output = Command::new(binary).arg("-c").arg(&config).args(arguments).output().map_err(|error| format!("garage: {error}"))?;
         let said = format!("{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
@@ -133,9 +133,9 @@ pub async fn garage(binary: &Path, folder: &Path) -> Result<Server, String> {
     Ok(server)
 }
 
-/// Run `command` with its log in `folder`, and wait until `endpoint` answers.
+/// Run `commands` with one log in `folder`, and wait until `endpoint` answers.
 pub async fn start(
-    mut command: Command,
+    commands: Vec<Command>,
     folder: &Path,
     data: PathBuf,
     endpoint: SocketAddr,
@@ -143,23 +143,25 @@ pub async fn start(
 ) -> Result<Server, String> {
     let log = folder.join("server.log");
     let output = std::fs::File::create(&log).map_err(|error| format!("{}: {error}", log.display()))?;
-    let errors = output.try_clone().map_err(|error| format!("{}: {error}", log.display()))?;
-    let child = command
-        .stdin(Stdio::null())
-        .stdout(output)
-        .stderr(errors)
-        .spawn()
-        .map_err(|error| format!("cannot start {}: {error}", command.get_program().to_string_lossy()))?;
     let client = client_of(endpoint, Credentials::new(ACCESS_KEY, SECRET_KEY));
-    let mut server = Server { client, processes: vec![child.id()], owner: Owner::Child(child), data, status };
+    let mut server = Server { client, processes: Vec::new(), owners: Vec::new(), data, status };
+    for mut command in commands {
+        let output = || output.try_clone().map_err(|error| format!("{}: {error}", log.display()));
+        command.stdin(Stdio::null()).stdout(output()?).stderr(output()?);
+        let child = command.spawn().map_err(|error| format!("cannot start {}: {error}", command.get_program().to_string_lossy()))?;
+        server.processes.push(child.id());
+        server.owners.push(Owner::Child(child));
+    }
     let begun = Instant::now();
     // Any HTTP reply will do: Garage refuses everything before it has a layout.
     while server.client.send(&Request::new("GET", "/").auth(Auth::Anonymous)).await.is_err() {
         let tail = || std::fs::read_to_string(&log).unwrap_or_default();
-        if let Owner::Child(child) = &mut server.owner
-            && let Ok(Some(status)) = child.try_wait()
-        {
-            return Err(format!("the server ended at once ({status}):\n{}", tail()));
+        for owner in &mut server.owners {
+            if let Owner::Child(child) = owner
+                && let Ok(Some(status)) = child.try_wait()
+            {
+                return Err(format!("the server ended at once ({status}):\n{}", tail()));
+            }
         }
         if begun.elapsed() > Duration::from_secs(60) {
             return Err(format!("the server does not answer after 60 s:\n{}", tail()));
