@@ -14,8 +14,9 @@ use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
 const SCENARIO: &str = include_str!("../../../../chaos-scenarios/drills/replication.toml");
-/// Six days of the lifecycle; and long enough for a link to reach its longest pause.
-const OUTAGE: Duration = Duration::from_secs(60);
+/// An expiry takes up to three rounds of the lifecycle, of 20 s each.
+const OUTAGE: Duration = Duration::from_secs(90);
+/// A link reaches its longest pause.
 const LONG_OUTAGE: Duration = Duration::from_secs(900);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
