@@ -28,13 +28,13 @@ const FURTHER_BLOB_BYTES: f64 = 80.0;
 const PARTITION_BYTES: u64 = 8 << 30;
 const YEAR_S: f64 = 365.0 * 86_400.0;
 
-// These repeat limits of `drive::Drive`, and of placement's `live_map::edit`, `root::volumes::works` and `service::healing`.
+const MAP_NODES_MAX: u64 = placement::live_map::NODES_MAX as u64;
+const MAP_DRIVES_MAX: u64 = placement::live_map::DRIVES_MAX as u64;
+const WORKS_MAX: f64 = placement::root::volumes::works::WORKS_MAX as f64;
+// These follow from private limits of `drive::Drive` and of placement's `service::healing`.
 const DRIVE_SLOTS_MAX: u64 = 16_384;
-const MAP_NODES_MAX: u64 = 2048;
-const MAP_DRIVES_MAX: u64 = 8192;
 const VOLUMES_WALKED_PER_S: f64 = 4000.0;
 const REBUILDS_BEGUN_PER_S: f64 = 32.0;
-const WORKS_MAX: f64 = 1024.0;
 
 /// What a plan assumes besides the hardware.
 #[derive(Clone, Copy, Debug, Serialize)]

@@ -7,6 +7,8 @@ mod classes;
 mod edit;
 mod promise;
 
+pub use edit::{DRIVES_MAX, NODES_MAX};
+
 use crate::durability::Domain;
 use crate::rows::{Bootstrap, NewDrive};
 use protocol::{ClassName, ClusterId, ClusterMap, Drive, DriveId, DriveState, Node, NodeId, Scheme};

@@ -10,8 +10,9 @@ use serde::{Deserialize, Serialize};
 pub use runtime::net::check_address;
 
 /// Most rows, those of removed nodes and drives included: the map must fit in one message.
-const NODES_MAX: usize = 2048;
-const DRIVES_MAX: usize = 8192;
+pub const NODES_MAX: usize = 2048;
+/// The same for drives.
+pub const DRIVES_MAX: usize = 8192;
 const NAME_BYTES_MAX: usize = 64;
 /// Longer labels are cut.
 const LABEL_BYTES_MAX: usize = 255;
