@@ -251,7 +251,7 @@ def faults() -> None:
     expect({"unlisted"}, "--delete", {"unlisted": "does not list it"})
     minio.put_object(Bucket="faults", Key="busy", Body=b"1")
     expect({"busy"}, "--finish", {None: "the source changed"})
-    run_import("faults", "--finish", "--verify")
+    run_import("faults", "--finish", "--verify", "--same-source")
     same_listing("faults")
 
 

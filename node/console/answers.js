@@ -11,7 +11,8 @@
  *   drives: Maybe<{file_system: Maybe<number>}[]>}} ClusterNode
  * @typedef {{counted: boolean, pending_bytes: number, seconds_left: Maybe<number>, waiting: string[]}} Reencoding
  * @typedef {{bucket: string, remote: string, all_counted: boolean, paused: boolean, backfilling: boolean, pending_versions: number,
- *   pending_bytes: number, failed_versions: number, lag_s: number, problem: Maybe<string>, differing_keys: Maybe<number>}} Link
+ *   pending_bytes: number, failed_versions: number, lag_s: number, problem: Maybe<string>, differing_keys: Maybe<number>,
+ *   disabled: boolean}} Link
  * @typedef {{well: boolean, troubles: string[], warnings: string[], metadata_answers: boolean, zones: string[], nodes: ClusterNode[],
  *   volumes: Maybe<{by_spare: Record<string, number>, unreadable: number, all_counted: boolean}>,
  *   groups: Maybe<{by_spare: Record<string, number>, without_majority: number}>,

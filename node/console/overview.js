@@ -96,6 +96,7 @@ function linkState(link) {
   if (link.failed_versions) return badge("bad", `${number(link.failed_versions)} failed`);
   if (link.differing_keys) return badge("bad", "Differs");
   if (link.paused || link.problem) return badge("warn", link.paused ? "Paused" : "Retrying");
+  if (link.disabled) return badge("warn", "Disabled");
   if (link.backfilling) return badge("warn", "Backfilling");
   return badge("good", link.pending_versions ? "Sending" : "Up to date");
 }

@@ -54,7 +54,8 @@ pub async fn run(Flags { url, source, bucket, account, options, json, store }: F
     let printer = Arc::new(Mutex::new(ImportPrinter { json, dry_run: options.dry_run, has_findings: false, reports: Vec::new() }));
     let printing = printer.clone();
     let observer = Arc::new(move |event: ImportEvent<'_>| printing.lock().expect("printing does not panic").print(event));
-    let import = Import { source, buckets: bucket.into_iter().chain(location.bucket).collect(), node, account, options, observer };
+    let buckets = bucket.into_iter().chain(location.bucket).collect();
+    let import = Import { source, origin: location.origin, buckets, node, account, options, observer };
     if json {
         print!("{{\"dry_run\":{},\"findings\":[", options.dry_run);
     }

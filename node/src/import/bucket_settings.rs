@@ -6,7 +6,7 @@ use super::attributes::{has_grants, key_name};
 use super::obstacle::ImportObstacle::{self, Here};
 use super::obstacle::{Attempt, retry};
 use super::pass::BucketPass;
-use access::{Kind, Policy};
+use access::{AccountId, Kind, Policy};
 use bytes::Bytes;
 use http::Method;
 use placement::BucketView;
@@ -70,8 +70,8 @@ pub(super) async fn prepare(pass: &BucketPass, view: &BucketView) -> Attempt<()>
 }
 
 impl LateSettings {
-    /// Reads them, and reports the settings that are known to be left out.
-    pub async fn fetch(pass: &BucketPass) -> Attempt<LateSettings> {
+    /// Reads them, and reports the settings that are known to be left out. `owner` has the bucket here.
+    pub async fn fetch(pass: &BucketPass, owner: AccountId) -> Attempt<LateSettings> {
         let (mut documents, mut knows_block) = (Vec::new(), true);
         for (name, marks) in LATE.into_iter().chain(LEFT_OUT).chain([("acl", &[][..])]) {
             let is_late = LATE.contains(&(name, marks));
@@ -87,6 +87,7 @@ impl LateSettings {
                     match (name == POLICY).then(|| Policy::parse(Kind::Bucket(pass.destination.name()), &String::from_utf8_lossy(&bytes))) {
                         Some(Err(error)) => error.to_string(),
                         Some(Ok(_)) if !knows_block => NEEDS_BLOCK.to_owned(),
+                        Some(Ok(_)) if owner != AccountId::FIRST && names_first_account(&bytes) => NAMES_FIRST.to_owned(),
                         _ if !is_late => "an import does not bring it".to_owned(),
                         _ => {
                             documents.push((name, marks, bytes));
@@ -132,6 +133,13 @@ impl LateSettings {
 }
 
 const NEEDS_BLOCK: &str = "without the source's public access block it could grant more than it does there";
+const NAMES_FIRST: &str = "it names account 000000000001, which is not the bucket's owner here: set it with this cluster's account numbers";
+
+/// In a principal or a condition. Only this number exists in every cluster: the others are random.
+fn names_first_account(policy: &[u8]) -> bool {
+    let unescaped = serde_json::from_slice::<serde_json::Value>(policy).ok().map(|document| document.to_string());
+    unescaped.is_none_or(|text| text.contains(&AccountId::FIRST.to_string()))
+}
 
 fn leave_out(pass: &BucketPass, name: &str, why: &str) {
     pass.log.leave_out(None, &format!("its `{name}` setting: {why}"));

@@ -21,8 +21,8 @@ const LABEL: &str = "keepstone import (temporary)";
 const WAIT: Duration = Duration::from_secs(30);
 
 pub(super) struct ImportDestination<'a> {
-    operator: &'a Operator,
-    account: AccountId,
+    pub operator: &'a Operator,
+    pub account: AccountId,
     /// `None` if the import sends no S3 request here.
     access_key: Option<String>,
     pub client: Client,
@@ -114,6 +114,6 @@ impl<'a> ImportDestination<'a> {
     }
 }
 
-fn soon() -> Instant {
+pub(super) fn soon() -> Instant {
     now() + WAIT
 }

@@ -1,6 +1,6 @@
 //! Imports buckets from another S3 store, with their versions and settings. `docs/operating/import.md` has the procedure.
 //!
-//! An import keeps no state of its own. Each *pass* merges the listings of both sides, and copies what is missing.
+//! An import remembers only its source. Each *pass* merges the listings of both sides, and copies what is missing.
 //!
 //! Always holds:
 //! - The source is only read. Here, only what an import wrote is replaced or deleted.
@@ -14,6 +14,7 @@ mod copy;
 mod destination;
 mod merge;
 mod obstacle;
+mod origin;
 mod pass;
 mod plan;
 mod report;
@@ -47,6 +48,8 @@ const CLEANUP_WAIT: Duration = Duration::from_secs(15);
 /// What to import, and where to.
 pub struct Import {
     pub source: remote::Client,
+    /// The scheme, host and port of `source`, by which a bucket tells it from other stores.
+    pub origin: String,
     /// All that the source lists, if there are none.
     pub buckets: BTreeSet<String>,
     /// The node whose gateway takes the copies. It must run on this machine.
@@ -78,6 +81,9 @@ pub struct ImportOptions {
     /// Finish although some versions have failed or the source has changed
     #[arg(long, requires = "finish")]
     pub force: bool,
+    /// The URL differs from that of earlier passes, but leads to the same store
+    #[arg(long)]
+    pub same_source: bool,
     /// Do not check bytes against ETags, for a source whose ETags only look like MD5
     #[arg(long)]
     pub ignore_etags: bool,
@@ -157,12 +163,14 @@ impl Import {
         }
         let (source, transfers) = (SourceBucket::open(self.source.bucket(name)).await?, Semaphore::new(options.parallel.get().into()));
         let pass = Arc::new(BucketPass { options, source, destination: destination.client.bucket(name), log: log.clone(), transfers });
-        let settings = LateSettings::fetch(&pass).await?;
-        if !options.dry_run {
-            let view = match &view {
-                Some(view) => view,
-                None => view.insert(destination.create(name).await?),
-            };
+        let settings = LateSettings::fetch(&pass, destination.account).await?;
+        if view.is_none() && !options.dry_run {
+            view = Some(destination.create(name).await?);
+        }
+        if let Some(view) = &view {
+            origin::claim(destination.operator.placement(), view.bucket.id, &self.origin, options).await?;
+        }
+        if let Some(view) = view.as_ref().filter(|_| !options.dry_run) {
             destination.take_over(view).await?;
             bucket_settings::prepare(&pass, view).await?;
         }
@@ -180,10 +188,12 @@ impl Import {
                 return Err(ImportObstacle::Failed(format!("{effect}, because {why}")));
             }
         }
-        if options.finish {
+        if let Some(bucket) = bucket.as_ref().filter(|_| options.finish) {
             settings.apply(&pass).await?;
             destination.finish(name).await?;
             log.state().report.finished = true;
+            // A row that stays does no harm.
+            let _ = origin::forget(destination.operator.placement(), bucket.id).await;
         }
         Ok(())
     }

@@ -16,6 +16,8 @@ use std::time::Duration;
 /// The longest wait for one answer within a longer command.
 const STEP_WAIT: Duration = Duration::from_secs(10);
 const POLL_PAUSE: Duration = Duration::from_millis(250);
+const DISABLED: &str = "its queue is empty, but all its rules are disabled, so the remote lacks what was written since. \
+    Enable a rule with ExistingObjectReplication, and wait again";
 
 /// A version that could not be sent. The names of its fields are those of `--json`.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
@@ -106,7 +108,7 @@ impl Operator {
     }
 
     /// Returns once the remote has acknowledged all that was queued before the call, and the backfill. Calls `waiting` four times a second.
-    /// [`Error::Incomplete`] if a version has failed, if the link is paused with work left, or soon after `deadline`.
+    /// [`Error::Incomplete`] if a version has failed, if the link is disabled, or paused with work left, or soon after `deadline`.
     pub async fn wait_for_link(
         &self,
         link: &ReplicationLink,
@@ -131,6 +133,7 @@ impl Operator {
                 return incomplete(format!("it is paused: run `keepstone replication resume {name}`"));
             } else if summary.all_counted && busy.is_empty() {
                 return match summary.failed_versions {
+                    0 if summary.disabled => incomplete(DISABLED.into()),
                     0 => Ok(()),
                     failed => incomplete(format!("{} failed: see `keepstone replication failed {name}`", count(failed, "version"))),
                 };

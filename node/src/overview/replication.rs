@@ -46,6 +46,7 @@ impl Overview {
         let all = LinkSummary {
             lag_s: links.iter().map(|link| link.lag_s).max()?,
             all_counted: links.iter().all(|link| link.all_counted),
+            disabled: links.iter().all(|link| link.disabled),
             backfilling: links.iter().any(|link| link.backfilling),
             pending_versions: links.iter().map(|link| link.pending_versions).sum(),
             pending_bytes: links.iter().map(|link| link.pending_bytes).sum(),
@@ -54,7 +55,9 @@ impl Overview {
         };
         let paused = links.iter().filter(|link| link.paused).count();
         let paused = if paused > 0 { format!(" ({paused} paused)") } else { String::new() };
-        Some(format!("replication: {}{paused}, {}", count(links.len() as u64, "link"), all.progress()))
+        let disabled = links.iter().filter(|link| link.disabled).count();
+        let disabled = if disabled > 0 && !all.disabled { format!(" ({disabled} disabled)") } else { String::new() };
+        Some(format!("replication: {}{paused}{disabled}, {}", count(links.len() as u64, "link"), all.progress()))
     }
 
     /// By remote, because the names of buckets stay out of metrics. A remote with a link that was not counted has no figures.
@@ -86,6 +89,7 @@ impl LinkSummary {
         let (versions, bytes) = (count(self.pending_versions, "version"), size(self.pending_bytes));
         let parts = [
             (!self.all_counted).then(|| "not fully counted".to_owned()),
+            self.disabled.then(|| "all rules disabled".to_owned()),
             self.backfilling.then(|| "backfilling".to_owned()),
             (self.pending_versions > 0).then(|| format!("{versions} ({bytes}) pending, lag {}", lasting(Duration::from_secs(self.lag_s)))),
             (self.failed_versions > 0).then(|| format!("{} failed", self.failed_versions)),
@@ -96,7 +100,8 @@ impl LinkSummary {
     /// What needs the operator, with advice: one line each.
     pub fn troubles(&self) -> Vec<String> {
         let command = |verb: &str| format!("`keepstone replication {verb} {}`", self.bucket);
-        let (lag, resume, verify) = (lasting(Duration::from_secs(self.lag_s)), command("resume"), command("verify"));
+        let (lag, resume) = (lasting(Duration::from_secs(self.lag_s)), command("resume"));
+        let verify = command(if self.differing_by_bytes > 0 { "verify --bytes" } else { "verify" });
         let delay = match &self.problem {
             _ if self.paused_by_recovery => {
                 Some(format!("is paused after a recovery, because the remote may be newer: compare with {verify}, then run {resume}"))

@@ -130,6 +130,10 @@ impl LocalVersion {
         match comparison {
             _ if !self.is_current || (self.object.is_none() && latest.is_none_or(|entry| entry.is_marker)) => false,
             Comparison::Different(DifferenceKind::Missing | DifferenceKind::Differs) => true,
+            // An archived copy is unreadable on purpose.
+            Comparison::Different(DifferenceKind::Unreadable) => {
+                !matches!(latest.and_then(|entry| entry.storage_class.as_deref()), Some("GLACIER" | "DEEP_ARCHIVE"))
+            }
             Comparison::Different(DifferenceKind::NotCurrent) => latest.is_none_or(|entry| now_ms.abs_diff(entry.modified_ms) > SETTLED_MS),
             _ => false,
         }
@@ -151,7 +155,7 @@ impl LocalVersion {
 #[cfg(test)]
 mod tests {
     use super::Comparison::{Different, Excluded, Same};
-    use super::DifferenceKind::{Differs, Missing, MissingReplica, NotCurrent};
+    use super::DifferenceKind::{Differs, Missing, MissingReplica, NotCurrent, Unreadable};
     use super::RemoteKind::{Keepstone, Plain, Unversioned};
     use super::*;
 
@@ -209,5 +213,7 @@ mod tests {
         assert_eq!([&current, &older, &marker].map(|it| it.is_alarming(&Different(Missing), &[], 5)), [true, false, false]);
         let hidden = listed(&[("newer", "x"), (ID, "e")]);
         assert_eq!([5, 2 * SETTLED_MS].map(|now_ms| current.is_alarming(&Different(NotCurrent), &hidden, now_ms)), [false, true]);
+        let in_class = |class: &str| [Entry { storage_class: Some(class.into()), ..hidden[0].clone() }];
+        assert_eq!(["STANDARD", "GLACIER"].map(|class| current.is_alarming(&Different(Unreadable), &in_class(class), 5)), [true, false]);
     }
 }

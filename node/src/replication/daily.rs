@@ -3,7 +3,7 @@
 //! A remote can lose what it acknowledged, and a deletion by version id can make the two sides serve different versions. Nothing else
 //! would show either. The times are in the directory, so a new leader keeps the schedule.
 
-use super::link::{LastVerification, ReplicationLink};
+use super::link::{ByteDifferences, LastVerification, ReplicationLink};
 use super::verifier::{LinkVerifier, VerifyOptions, soon};
 use placement::level::LEVEL_6;
 use placement::{Directory, Edit};
@@ -53,6 +53,8 @@ impl LinkVerifier {
         let remove_stale = |_: &Directory, edit: &mut Edit| {
             let rows = directory.all::<LastVerification>();
             rows.iter().filter(|(name, _)| !names.contains(name)).for_each(|(name, _)| edit.remove::<LastVerification>(name));
+            let rows = directory.all::<ByteDifferences>();
+            rows.iter().filter(|(name, _)| !names.contains(name)).for_each(|(name, _)| edit.remove::<ByteDifferences>(name));
             Ok(())
         };
         self.placement.edit(soon(), remove_stale).await?;
@@ -63,7 +65,7 @@ impl LinkVerifier {
         for link in links {
             match last(&link) {
                 // From now on `status` can tell for how long it has gone unverified.
-                None => self.record(&link, None).await?,
+                None => self.record(&link, None, None).await?,
                 Some(last) if last.differing_keys.is_some() && wall_ms().abs_diff(last.time_ms) < interval_ms => continue,
                 Some(_) => {}
             }

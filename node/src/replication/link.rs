@@ -1,4 +1,4 @@
-//! A link as the root group knows it, and the row that keeps the result of its last verification.
+//! A link as the root group knows it, and the rows that keep the results of its verifications.
 
 use metadata::BucketRef;
 use placement::Bucket;
@@ -18,13 +18,24 @@ pub struct ReplicationLink {
 pub(crate) struct LastVerification {
     /// When the last complete one ended, or else when the first began, in milliseconds since 1970.
     pub time_ms: u64,
-    /// Keys that the remote should serve as this cluster does, and does not. `None` until one is complete.
+    /// Keys that the remote should serve as this cluster does, and by its listing does not. `None` until one is complete.
     pub differing_keys: Option<u64>,
 }
 
 impl placement::Row for LastVerification {
     const TABLE: &'static str = "link-verification";
     const ROWS_MAX: usize = 10_000;
+}
+
+/// What the last verification of bytes found beyond the listings. Only another such one changes it. Named like [`LastVerification`].
+#[derive(Clone, Copy, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) struct ByteDifferences {
+    pub keys: u64,
+}
+
+impl placement::Row for ByteDifferences {
+    const TABLE: &'static str = "link-byte-differences";
+    const ROWS_MAX: usize = <LastVerification as placement::Row>::ROWS_MAX;
 }
 
 impl ReplicationLink {
@@ -62,5 +73,6 @@ mod tests {
     #[test]
     fn the_stored_bytes_do_not_change() {
         assert_eq!(protocol::wire::encode(&super::LastVerification { time_ms: 5, differing_keys: Some(7) }), [1, 5, 1, 7]);
+        assert_eq!(protocol::wire::encode(&super::ByteDifferences { keys: 7 }), [1, 7]);
     }
 }

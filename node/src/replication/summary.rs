@@ -2,9 +2,10 @@
 //!
 //! Always holds: a link that one of its partitions did not report is marked as not counted. It never passes for up to date.
 
-use super::link::{LastVerification, ReplicationLink};
+use super::link::{ByteDifferences, LastVerification, ReplicationLink};
 use metadata::Walks;
 use metadata::replication::{LinkStatus, PauseCause};
+use placement::Directory;
 use protocol::GroupId;
 use runtime::time::{Instant, wall_ms};
 use serde::Serialize;
@@ -19,6 +20,8 @@ pub struct LinkSummary {
     pub remote: String,
     /// If false, the figures are lower bounds.
     pub all_counted: bool,
+    /// All its rules are disabled, so new writes are not sent.
+    pub disabled: bool,
     /// In at least one partition.
     pub paused: bool,
     /// A recovery of the metadata paused it, because the remote may be newer.
@@ -39,6 +42,8 @@ pub struct LinkSummary {
     pub unverified_s: Option<u64>,
     /// What the last complete verification found: keys that the remote should serve as this cluster does, and does not.
     pub differing_keys: Option<u64>,
+    /// Those of them that only a verification of bytes finds, and clears.
+    pub differing_by_bytes: u64,
 }
 
 impl LinkSummary {
@@ -61,12 +66,15 @@ impl LinkSummary {
         }
         let summary = |link: &ReplicationLink| {
             let parts = reported.remove(&(link.bucket.id, link.remote.clone())).unwrap_or_default();
-            LinkSummary::of(link, &parts, directory.get(&link.row_name()).as_deref())
+            LinkSummary::of(link, &parts, Some(&directory))
         };
         Ok(links.iter().map(summary).collect())
     }
 
-    pub(crate) fn of(link: &ReplicationLink, parts: &[LinkStatus], verified: Option<&LastVerification>) -> LinkSummary {
+    /// Without `directory`, it says nothing of verifications.
+    pub(crate) fn of(link: &ReplicationLink, parts: &[LinkStatus], directory: Option<&Directory>) -> LinkSummary {
+        let verified = directory.and_then(|rows| rows.get::<LastVerification>(&link.row_name())).map(|last| *last);
+        let differing_by_bytes = directory.and_then(|rows| rows.get::<ByteDifferences>(&link.row_name())).map_or(0, |found| found.keys);
         let sum = |figure: fn(&LinkStatus) -> u64| parts.iter().map(figure).sum();
         let age_s = |time_ms: u64| wall_ms().saturating_sub(time_ms) / 1000;
         LinkSummary {
@@ -74,6 +82,7 @@ impl LinkSummary {
             account: link.remote.split('/').next().unwrap_or_default().to_owned(),
             remote: link.remote_name().to_owned(),
             all_counted: parts.len() == link.bucket.partitions.len(),
+            disabled: parts.iter().any(|part| part.is_disabled),
             paused: parts.iter().any(|part| part.paused.is_some()),
             paused_by_recovery: parts.iter().any(|part| part.paused == Some(PauseCause::Recovery)),
             backfilling: parts.iter().any(|part| part.is_backfilling),
@@ -85,7 +94,8 @@ impl LinkSummary {
             lag_s: parts.iter().filter_map(|part| part.oldest_ms).min().map_or(0, age_s),
             problem: parts.iter().find_map(|part| part.problem.clone()),
             unverified_s: verified.map(|last| age_s(last.time_ms)),
-            differing_keys: verified.and_then(|last| last.differing_keys),
+            differing_keys: verified.and_then(|last| last.differing_keys).map(|keys| keys + differing_by_bytes),
+            differing_by_bytes,
         }
     }
 }

@@ -6,7 +6,7 @@
 //! - It only reads the remote. After a failover the remote may be the side that is right.
 
 use super::comparison::{Comparison, Difference, DifferenceKind, LocalVersion};
-use super::link::{LastVerification, ReplicationLink};
+use super::link::{ByteDifferences, LastVerification, ReplicationLink};
 use futures::{StreamExt, stream};
 use gateway::encryption::keys::ObjectName;
 use gateway::remotes::{Remote, RemoteKind};
@@ -51,6 +51,8 @@ pub struct VerifyTotals {
     pub queued: u64,
     /// Keys whose current version was sent, and which the remote serves differently. `keepstone status` reports these.
     pub differing_keys: u64,
+    /// Those of `differing_keys` that only reading showed: their bytes differ or cannot be read.
+    pub differing_by_bytes: u64,
     /// Keys that the remote serves, and that have no version here.
     pub keys_only_at_remote: u64,
 }
@@ -93,6 +95,8 @@ struct ComparedVersion {
     reason: Option<String>,
     /// The remote does not serve the key as this cluster does, and no write that is under way explains that.
     is_alarming: bool,
+    /// The listings show no difference.
+    is_listed_alike: bool,
 }
 
 impl LinkVerifier {
@@ -117,14 +121,23 @@ impl LinkVerifier {
         });
         let pass = VerifyPass { link, options, metadata, reader, remote: row.open(&self.secret_keys)?, kind: row.kind };
         let totals = pass.run(found).await?;
-        self.record(link, Some(totals.differing_keys)).await?;
+        let by_bytes = options.bytes.then_some(ByteDifferences { keys: totals.differing_by_bytes });
+        self.record(link, Some(totals.differing_keys - totals.differing_by_bytes), by_bytes).await?;
         Ok(totals)
     }
 
-    pub(super) async fn record(&self, link: &ReplicationLink, differing_keys: Option<u64>) -> Result<(), placement::Error> {
+    pub(super) async fn record(
+        &self,
+        link: &ReplicationLink,
+        differing_keys: Option<u64>,
+        by_bytes: Option<ByteDifferences>,
+    ) -> Result<(), placement::Error> {
         let last = LastVerification { time_ms: wall_ms(), differing_keys };
-        let put = |_: &placement::Directory, edit: &mut placement::Edit| {
+        let put = |directory: &placement::Directory, edit: &mut placement::Edit| {
             edit.put(&link.row_name(), &last);
+            if let Some(by_bytes) = &by_bytes {
+                edit.put_unless_default(directory, &link.row_name(), by_bytes);
+            }
             Ok(())
         };
         self.placement.edit(soon(), put).await
@@ -165,7 +178,7 @@ impl VerifyPass<'_> {
         totals: &mut VerifyTotals,
         found: &mut dyn FnMut(Difference),
     ) -> Option<(String, VersionId)> {
-        let ComparedVersion { version, comparison, reason, is_alarming } = compared;
+        let ComparedVersion { version, comparison, reason, is_alarming, is_listed_alike } = compared;
         *match comparison {
             Comparison::Excluded => &mut totals.excluded,
             Comparison::Pending => &mut totals.pending,
@@ -177,6 +190,7 @@ impl VerifyPass<'_> {
         found(Difference { key: version.key.clone(), version_id, current: version.is_current, kind, reason });
         let is_sent = self.options.resync && kind.is_mended_by_sending(self.kind) && (self.options.replicas || !version.is_replica);
         totals.differing_keys += u64::from(is_alarming && !is_sent);
+        totals.differing_by_bytes += u64::from(is_alarming && !is_sent && is_listed_alike);
         is_sent.then_some((version.key, version.id))
     }
 
@@ -192,6 +206,7 @@ impl VerifyPass<'_> {
         let mut compared = Vec::new();
         for version in versions {
             let (mut comparison, mut reason) = (compare(&version, &theirs), None);
+            let is_listed_alike = matches!(comparison, Comparison::Same(_));
             if let (Comparison::Same(id), Some(_), true) = (&comparison, &version.object, self.options.bytes) {
                 match self.has_same_bytes(&version, id.as_deref()).await {
                     Ok(true) => {}
@@ -203,7 +218,7 @@ impl VerifyPass<'_> {
                 comparison = Comparison::Pending;
             }
             let is_alarming = version.is_alarming(&comparison, &theirs, wall_ms());
-            compared.push(ComparedVersion { version, comparison, reason, is_alarming });
+            compared.push(ComparedVersion { version, comparison, reason, is_alarming, is_listed_alike });
         }
         Ok(compared)
     }

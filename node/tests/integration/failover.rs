@@ -108,6 +108,24 @@ mod slow {
         put(machines, "a1", "undeleted", 6);
     }
 
+    fn only_reading_the_bytes_again_clears_what_reading_found(machines: &Machines) {
+        let deny = r#"{"Statement":[{"Effect":"Deny","Principal":"*","Action":"s3:GetObject*","Resource":"arn:aws:s3:::photos/*"}]}"#;
+        s3(machines, "c1", Request::bucket("PUT", BUCKET).query("policy", "").source(deny.to_owned()));
+        machines.refuses("b1", "keepstone replication verify photos --bytes", "unreadable");
+        s3(machines, "c1", Request::bucket("DELETE", BUCKET).query("policy", ""));
+        machines.run("b1", "keepstone replication verify photos");
+        machines.refuses("b1", "keepstone status", "see `keepstone replication verify --bytes photos`");
+        machines.run("b1", "keepstone replication verify --bytes photos");
+        machines.run("b1", "keepstone replication status");
+    }
+
+    fn a_disabled_link_is_not_up_to_date(machines: &Machines) {
+        let rules = serde_json::from_str(&blocks("json").next().unwrap().replacen("Enabled", "Disabled", 1)).unwrap();
+        s3(machines, "b1", Request::bucket("PUT", BUCKET).query("replication", "").source(xml("ReplicationConfiguration", &rules)));
+        machines.until("b1", "keepstone status", "replication: 1 link, all rules disabled");
+        machines.refuses("b1", "keepstone replication wait photos", "all its rules are disabled");
+    }
+
     #[test]
     fn the_page_leads_through_the_loss_of_a_cluster_and_keeps_every_version() {
         let (mut machines, mut steps) = (Machines::new(), blocks("sh\n"));
@@ -142,5 +160,7 @@ mod slow {
         machines.run("b1", "keepstone replication accept photos --identity from-a");
         let repoint = format!("keepstone remote set peer --url {}/photos --credentials-file b.key", url(&machines, "b"));
         machines.refuses("b1", &repoint, "another bucket");
+        only_reading_the_bytes_again_clears_what_reading_found(&machines);
+        a_disabled_link_is_not_up_to_date(&machines);
     }
 }

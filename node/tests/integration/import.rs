@@ -171,6 +171,29 @@ fn an_import_replaces_and_deletes_only_its_own_objects() {
 }
 
 #[test]
+fn a_bucket_or_account_of_another_store_is_not_taken_for_its_namesake() {
+    let (old, second, new) = (Site::start(), Site::start(), Site::start());
+    for (site, seed) in [(&old, 1), (&second, 2)] {
+        site.change(Request::bucket("PUT", BUCKET));
+        site.change(put("key", seed));
+    }
+    new.import(&old, "", 0, "copied 1 version");
+    new.import(&second, "--same-source --dry-run", 0, "would copy 1 version");
+    new.import(&second, "--delete", 1, "give --same-source");
+    new.serves_like(&old, object("GET", "key"));
+    new.import(&second, "--same-source", 0, "copied 1 version");
+    new.import(&old, "--dry-run", 1, "give --same-source");
+
+    new.change(object("DELETE", "key"));
+    new.change(Request::bucket("DELETE", BUCKET));
+    new.run("account create other", 0, "");
+    crate::accounts::await_newest_commands(&old.up.client());
+    old.set("", "policy", &PUBLIC.replace(r#""*""#, r#"{"AWS":"000000000001"}"#));
+    new.import(&old, "--bucket moved --account other --finish", 1, "it names account 000000000001");
+    assert_eq!(new.ask(&object("GET", "key")), Err(Some(403)));
+}
+
+#[test]
 fn imported_keys_sign_with_the_stated_rights_until_they_are_rotated() {
     const SECRET: &str = "an/imported+secret=";
     let site = Site::start();

@@ -85,6 +85,8 @@ pub struct LinkStatus {
     pub remote: String,
     pub id: LinkId,
     pub paused: Option<PauseCause>,
+    /// All its rules are disabled, so no write is queued.
+    pub is_disabled: bool,
     /// Some existing versions may have no task yet, and are not counted.
     pub is_backfilling: bool,
     pub pending: TaskCounts,

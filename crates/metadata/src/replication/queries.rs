@@ -86,11 +86,13 @@ fn link_status(rows: &impl Read, bucket: BucketId, link: Link) -> Result<LinkSta
     let first = |queue| tasks(rows, link.id, queue, 0, 1).map(|mut found| found.pop().map(|(_, task)| task));
     let (pending, failed) = (first(Queue::Pending)?, first(Queue::Failed)?);
     let (seen_through, seen_ms) = link.seen;
+    let is_disabled = rules_of(rows, bucket)?.enabled(&link.remote).next().is_none();
     Ok(LinkStatus {
         bucket,
         remote: link.remote,
         id: link.id,
         paused: link.paused,
+        is_disabled,
         is_backfilling: link.backfill.is_some(),
         pending: link.pending,
         failed: link.failed,

@@ -20,6 +20,7 @@ pub const LINK: Fields = &[
     ("account", Text),
     ("remote", Text),
     ("all_counted", Flag),
+    ("disabled", Flag),
     ("paused", Flag),
     ("paused_by_recovery", Flag),
     ("backfilling", Flag),
@@ -32,6 +33,7 @@ pub const LINK: Fields = &[
     ("problem?", Text),
     ("unverified_s?", COUNT),
     ("differing_keys?", COUNT),
+    ("differing_by_bytes", COUNT),
 ];
 
 pub async fn list_remotes(call: &Call) -> Outcome {

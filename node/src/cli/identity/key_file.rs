@@ -8,12 +8,18 @@ use runtime::text::is_blank;
 use serde_json::Value;
 use std::collections::BTreeMap;
 
+/// Fields that MinIO and AWS write beside a key pair, and that an import does not use. So are all other variables `MINIO_*`.
+const UNUSED_FIELDS: &str = "parent parentuser groups claims description comment updatedat createdate \
+    region defaultregion output endpointurl url api path";
+
 /// One key pair as the file has it.
 pub struct KeyEntry {
     /// Such as `line 3`.
     pub place: String,
     /// No value is empty.
     fields: BTreeMap<KeyField, String>,
+    /// It may be a misspelled `policy` or `status`.
+    has_unknown_field: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -47,16 +53,17 @@ pub fn parse(text: &str) -> Result<Vec<KeyEntry>, String> {
 
 impl KeyEntry {
     fn new<'a>(place: String, pairs: impl IntoIterator<Item = (&'a str, String)>) -> Result<KeyEntry, String> {
-        let mut fields = BTreeMap::new();
+        let (mut fields, mut has_unknown_field) = (BTreeMap::new(), false);
         for (name, value) in pairs {
             let value = value.trim_matches(is_blank);
+            has_unknown_field |= !value.is_empty() && KeyField::named(name).is_none() && !is_unused(name);
             if let Some(field) = KeyField::named(name).filter(|_| !value.is_empty())
                 && fields.insert(field, value.to_owned()).is_some_and(|other| other != value)
             {
                 return Err(format!("{place}: the entry has two values for one field: give each key pair a row or a [section] of its own"));
             }
         }
-        Ok(KeyEntry { place, fields })
+        Ok(KeyEntry { place, fields, has_unknown_field })
     }
 
     /// The identity, or why it cannot be imported. `default` applies where the entry says nothing.
@@ -65,6 +72,9 @@ impl KeyEntry {
         let access_key = get(KeyField::AccessKey).ok_or("it has no access key")?;
         let secret_key = get(KeyField::SecretKey).ok_or("it has no secret key")?;
         gateway::imported_keys::check(&access_key, &secret_key)?;
+        if self.has_unknown_field {
+            return Err("it has a field other than access_key, secret_key, account, user, policy, name and status: rename or remove it");
+        }
         // MinIO writes these years for "never".
         let expires = get(KeyField::Expiry).is_some_and(|time| !time.starts_with("1970-") && !time.starts_with("0001-"));
         if expires || get(KeyField::SessionToken).is_some() {
@@ -90,10 +100,8 @@ impl KeyEntry {
 }
 
 impl KeyField {
-    /// Case, blanks and punctuation do not count.
     fn named(name: &str) -> Option<KeyField> {
-        let name = name.to_ascii_lowercase().replace(|character: char| !character.is_ascii_alphanumeric(), "");
-        Some(match name.trim_start_matches("export").trim_start_matches("aws") {
+        Some(match normalized(name).as_str() {
             "accesskey" | "accesskeyid" | "miniorootuser" => KeyField::AccessKey,
             "secretkey" | "secretaccesskey" | "miniorootpassword" => KeyField::SecretKey,
             "account" => KeyField::Account,
@@ -107,6 +115,17 @@ impl KeyField {
             _ => return None,
         })
     }
+}
+
+/// Case, blanks and punctuation do not count in the name of a field.
+fn normalized(name: &str) -> String {
+    let name = name.to_ascii_lowercase().replace(|character: char| !character.is_ascii_alphanumeric(), "");
+    name.trim_start_matches("export").trim_start_matches("aws").to_owned()
+}
+
+fn is_unused(name: &str) -> bool {
+    let name = normalized(name);
+    name.starts_with("minio") || UNUSED_FIELDS.split(' ').any(|unused| unused == name)
 }
 
 /// `None` unless a row is a header that names both keys.
@@ -182,7 +201,8 @@ fn collect(value: &Value, under: Option<&str>, entries: &mut Vec<KeyEntry>) -> R
 fn of_lines(text: &str) -> Result<Vec<KeyEntry>, String> {
     let lines: Vec<(&str, usize)> = text.lines().map(str::trim).zip(1..).filter(|(line, _)| !line.starts_with(['#', ';'])).collect();
     let entry = |section: &[(&str, usize)]| {
-        let pairs = section.iter().filter_map(|(line, _)| line.split_once(['=', ':'])).map(|(name, value)| (name, unquoted(value)));
+        let settings = section.iter().filter(|(line, _)| !line.starts_with('['));
+        let pairs = settings.filter_map(|(line, _)| line.split_once(['=', ':'])).map(|(name, value)| (name, unquoted(value)));
         KeyEntry::new(format!("line {}", section[0].1), pairs)
     };
     lines.chunk_by(|_, (next, _)| !next.starts_with('[')).map(entry).collect()
@@ -210,6 +230,8 @@ mod tests {
     fn every_form_gives_the_same_keys() {
         for text in [
             "Access key ID,Secret access key,Status\r\nann,\"hunter,2=\",\r\n\r\n007,12345678,Inactive",
+            r#"{"ann": {"parent": "p", "accessKey": "ann", "secretKey": "hunter,2=", "groups": ["g"], "claims": {"parent": "p"},
+                "status": "on", "name": "", "description": "d"}} {"007": {"secretKey": "12345678", "status": "disabled"}}"#,
             "Our keys\nsecret_key; access_key; status\nhunter,2=; \"ann\"; on\n;;\n12345678; 007; off\n",
             r#"{"ann": {"secretKey": "hunter,2=", "sessionPolicy": null, "expiration": "1970-01-01T00:00:00Z"}}
                [{"AccessKey": {"AccessKeyId": "007", "SecretAccessKey": 12345678, "Status": "Inactive"}}]"#,
@@ -223,6 +245,8 @@ mod tests {
     fn what_would_widen_rights_or_change_a_key_is_refused_without_quoting_it() {
         for (text, expected) in [
             ("ann,hunter22", "no keys"),
+            (r#"{"ann": {"secretKey": "hunter22", "staus": "off"}}"#, "entry 1: it has a field other"),
+            ("access_key=ann\nsecret_key=hunter22\nhunter=off", "line 1: it has a field other"),
             ("access_key,secret_key\n\nann,hunter22,2\n", "line 3: column 3"),
             ("access_key,secret_key,polcy\nann,hunter22,read-only", "line 2: column 3"),
             ("access_key,secret_key,status\nann,hunter22,locked", "status"),

@@ -52,7 +52,9 @@ fn the_header_needs_an_accepted_key_a_policy_and_a_signature() {
         nobody.may_not(put()).await;
         let add: Rewording = |_, headers| headers.push((HEADER.into(), replica(1).to_string()));
         writer.gets(ask("PUT /copy/key").tamper(Tamper { reword: Some(add), ..Default::default() }), 403, "not signed").await;
-        assert_eq!(writer.client.send(&put().auth(Auth::Query { expires_s: 60 })).await.unwrap().status, 403);
+        for (auth, status) in [(Auth::Query { expires_s: 60 }, 403), (Auth::QueryV2 { expires_s: 60 }, 403), (Auth::HeaderV2, 400)] {
+            assert_eq!(writer.client.send(&put().auth(auth)).await.unwrap().status, status);
+        }
         writer.gets(sent("PUT /copy/key", &ReplicaHeader { import: true, ..replica(1) }), 403, codes::NOT_ACCEPTED).await;
         writer.may(put()).await;
         writer.may(change("/copy/key", "red", &replica(1))).await;

@@ -81,11 +81,16 @@ impl Session {
     }
 
     fn form(&self, token: &str) -> Request {
-        let conditions = json!([{"bucket": "bucket"}, {"key": "form"}, {"x-amz-security-token": token}]);
+        self.form_with(token, "x-amz-meta-a", "b")
+    }
+
+    /// With one more field, which the signature covers.
+    fn form_with(&self, token: &str, name: &str, value: &str) -> Request {
+        let conditions = json!([{"bucket": "bucket"}, {"key": "form"}, {"x-amz-security-token": token}, {name: value}]);
         let policy = STANDARD.encode(json!({"expiration": "2200-01-01T00:00:00Z", "conditions": conditions}).to_string());
         let mac = Hmac::<sha1::Sha1>::new_from_slice(self.secret_key.as_bytes()).unwrap().chain_update(&policy).finalize().into_bytes();
         let signed = [("AWSAccessKeyId", &*self.access_key), ("policy", &policy), ("signature", &STANDARD.encode(mac))];
-        let fields = [&signed[..], &[("key", "form"), ("x-amz-security-token", token), ("file", "bytes")]].concat();
+        let fields = [&signed[..], &[("key", "form"), ("x-amz-security-token", token), (name, value), ("file", "bytes")]].concat();
         let parts = fields.iter().map(|(name, value)| format!("--b\r\nContent-Disposition: form-data; name=\"{name}\"\r\n\r\n{value}\r\n"));
         ask("POST /bucket").header("content-type", "multipart/form-data; boundary=b").source(parts.collect::<String>() + "--b--\r\n")
     }
@@ -126,6 +131,9 @@ async fn a_token_counts_only_beside_its_own_key(site: &Site) {
         }
     }
     site.nobody.may(session.form(&session.token)).await;
+    // A form writes no replica: the field is refused, and the unsigned header has no effect.
+    site.nobody.gets(session.form_with(&session.token, remote::replica::HEADER, "any"), 403, "in its Authorization header").await;
+    site.nobody.may(session.form(&session.token).header(remote::replica::HEADER, "any")).await;
     site.nobody.gets(session.form(&other.token), 403, ">InvalidAccessKeyId<").await;
     session.bare.gets(ask(GET), 403, ">InvalidAccessKeyId<").await;
     let borrowed = || ask(GET).header("x-amz-security-token", &other.token);
