@@ -47,7 +47,7 @@ Commands:
             (default: all --wall 900)
   chaos ... scenarios on a cluster of real processes; needs root (try `cargo ci chaos --help`)
   judge ... the consistency of any S3 store (try `cargo ci judge --help`)
-  bench     S3 on loopback against the machine's limits, and against SeaweedFS and Garage if they are installed
+  bench     S3 on loopback against the machine's limits, and against MinIO, SeaweedFS and Garage if they are installed
               --quick          small and short; more: cargo ci bench --help
   clients   S3 tools, SDKs and a browser against the real binary, over HTTP and TLS
               --quick          up to 64 MiB instead of 5 GiB

@@ -7,8 +7,6 @@ mod classes;
 mod edit;
 mod promise;
 
-pub use edit::{DRIVES_MAX, NODES_MAX};
-
 use crate::durability::Domain;
 use crate::rows::{Bootstrap, NewDrive};
 use protocol::{ClassName, ClusterId, ClusterMap, Drive, DriveId, DriveState, Node, NodeId, Scheme};
@@ -18,7 +16,7 @@ use std::fmt;
 use std::net::SocketAddr;
 
 pub use classes::ClassDefinition;
-pub use edit::{DriveFacts, Invitation, MapEdit, Newcomer, check_address, check_name};
+pub use edit::{DRIVES_MAX, DriveFacts, Invitation, MapEdit, NODES_MAX, Newcomer, check_address, check_name};
 pub use promise::{survived_by, survives_word};
 
 /// The first ordinal of a drive that is added or replaces another. Bootstrap drives count from 0.
