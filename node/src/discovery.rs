@@ -1,5 +1,6 @@
 //! Where nodes are dialled, and how a node or a command learns the map from any node, without a quorum (RPC service 7).
 
+use crate::fence_note::Fences;
 use crate::map_note::MapNote;
 use crate::secrets::Secrets;
 use futures::future::join_all;
@@ -21,6 +22,9 @@ pub(crate) struct NoteReply {
     pub note: Option<MapNote>,
     /// Where other machines reach the answering node, if they can.
     pub address: Option<String>,
+    /// Its founding mark and fences, if it has any. They travel as the reply's meta, which older releases ignore.
+    #[serde(skip)]
+    pub fences: Option<(u128, Fences)>,
 }
 
 /// The addresses in a machine's files, as `HOST:PORT`.
@@ -115,15 +119,29 @@ pub fn connect_rpc(map: &ClusterMap, secrets: &Secrets) -> Rpc {
 pub(crate) async fn ask(rpc: &Rpc, nodes: &[NodeId], version: u64, deadline: Instant) -> Vec<NoteReply> {
     let ask = async |node: NodeId| {
         let received = rpc.call(node, Class::Control, FETCH_NOTE, 0, wire::encode(&version).into(), Vec::new(), deadline).await.ok()?;
-        wire::decode::<NoteReply>(&received.body).ok()
+        Some(NoteReply { fences: wire::decode(&received.meta).ok(), ..wire::decode::<NoteReply>(&received.body).ok()? })
     };
     join_all(nodes.iter().map(|node| ask(*node))).await.into_iter().flatten().collect()
 }
 
 /// The newest note of `nodes`, if it is newer than `known`.
 pub(crate) async fn fetch_newer(rpc: &Rpc, nodes: &[NodeId], known: Option<&MapNote>, deadline: Instant) -> Option<MapNote> {
+    fetch_with_fences(rpc, nodes, known, deadline).await.0
+}
+
+/// As [`fetch_newer`], with the fences of those nodes that have the founding mark of `known`.
+pub(crate) async fn fetch_with_fences(
+    rpc: &Rpc,
+    nodes: &[NodeId],
+    known: Option<&MapNote>,
+    deadline: Instant,
+) -> (Option<MapNote>, Fences) {
     let replies = ask(rpc, nodes, known.map_or(0, |note| note.map.head.version), deadline).await;
-    MapNote::newest(replies.into_iter().filter_map(|reply| reply.note))
+    let (own, mut fences) = (known.and_then(|note| note.map.head.mark), Fences::new());
+    for (_, heard) in replies.iter().filter_map(|reply| reply.fences.clone()).filter(|(mark, _)| own == Some(*mark)) {
+        consensus::restore::merge_fences(&mut fences, heard);
+    }
+    (MapNote::newest(replies.into_iter().filter_map(|reply| reply.note)), fences)
 }
 
 /// Whether only its own machine can reach `address`.

@@ -10,6 +10,7 @@ pub mod config;
 pub mod discovery;
 mod drive_watch;
 pub mod drives;
+mod fence_note;
 pub mod file_edits;
 mod fingerprint;
 pub mod founding;

@@ -6,6 +6,7 @@
 
 use crate::discovery::{self, AddressBook, NoteReply};
 use crate::drives::{DriveTable, REMOVED};
+use crate::fence_note::{self, Fences};
 use crate::map_note::MapNote;
 use crate::settings::LocalSettings;
 use futures::FutureExt;
@@ -27,6 +28,8 @@ const ASK_EVERY: Duration = Duration::from_secs(5);
 const PEERS_ASKED: usize = 2;
 /// The longest wait for a peer, a drive or the root group.
 const WAIT: Duration = Duration::from_secs(3);
+/// The longest wait for a drive to store the fences.
+const FENCE_WAIT: Duration = Duration::from_secs(30);
 /// After this time a new node serves without the drives that it could not add.
 const ADDITION_WAIT: Duration = Duration::from_secs(30);
 
@@ -46,12 +49,14 @@ pub(crate) struct MapFollower {
     pub note: watch::Sender<Option<Arc<MapNote>>>,
     /// The version that was last written to the drives and the state folder, as far as they took it.
     pub written: watch::Sender<u64>,
+    /// What each drive has taken since the start.
+    pub written_fences: futures::lock::Mutex<BTreeMap<DriveId, Fences>>,
 }
 
 impl MapFollower {
     /// Never returns.
     pub async fn run(self: Arc<Self>) {
-        serve_note(&self.rpc, self.local.addresses.clone(), self.note.subscribe());
+        serve_note(&self.rpc, self.local.addresses.clone(), self.note.subscribe(), self.host.clone());
         futures::join!(self.follow_root(), self.follow_peers(), self.keep_notes(), self.keep_rows());
     }
 
@@ -85,6 +90,22 @@ impl MapFollower {
             self.local.addresses.apply(&self.rpc, self.note().as_deref());
         }
         true
+    }
+
+    /// Stops the replicas behind `fences`, and writes all fences to the drives that lack them. False if a drive has not taken them.
+    pub async fn raise_fences(&self, fences: Fences) -> bool {
+        self.host.upgrade().into_iter().for_each(|host| host.raise_fences(fences.clone()));
+        let mut written = self.written_fences.lock().await;
+        let Some(all) = self.host.upgrade().map(|host| host.fences()) else { return false };
+        let due: Vec<_> = self.drive_table.open().into_iter().filter(|(id, _)| !all.is_empty() && written.get(id) != Some(&all)).collect();
+        let outcomes = join_all(due.iter().map(|(_, disk)| timeout(FENCE_WAIT, fence_note::keep(disk, all.clone())))).await;
+        for ((id, disk), outcome) in due.iter().zip(outcomes) {
+            match outcome {
+                Ok(Ok(())) => _ = written.insert(*id, all.clone()),
+                _ => tracing::warn!(drive = disk.label(), "cannot write the note `fences` yet: check the drive"),
+            }
+        }
+        due.iter().all(|(id, _)| written.get(id) == Some(&all))
     }
 
     /// Waits until the root group lists this node. Garbage collection waits only for the reads of listed nodes.
@@ -132,6 +153,8 @@ impl MapFollower {
     }
 
     async fn follow_peers(&self) {
+        // Peers may have told of fences at the start.
+        self.raise_fences(Fences::new()).await;
         let mut next = 0;
         loop {
             if self.note().is_some_and(|note| note.has_grown()) && self.placement.known_map().is_none() {
@@ -144,7 +167,9 @@ impl MapFollower {
             let asked: Vec<NodeId> = peers.iter().cycle().skip(next).take(PEERS_ASKED.min(peers.len())).copied().collect();
             // Peers refuse a node that was removed, or that has no mark yet.
             let rpc = if asked.iter().all(|peer| self.rpc.is_reachable(*peer)) { self.rpc.clone() } else { self.rpc.as_operator() };
-            if let Some(note) = discovery::fetch_newer(&rpc, &asked, self.note().as_deref(), now() + WAIT).await
+            let (newer, fences) = discovery::fetch_with_fences(&rpc, &asked, self.note().as_deref(), now() + WAIT).await;
+            self.raise_fences(fences).await;
+            if let Some(note) = newer
                 && note.founding.is_same_as(&self.founding)
                 && !note.disowns(&self.identities)
             {
@@ -270,13 +295,17 @@ fn own_address(node: NodeId, addresses: &AddressBook, note: Option<&MapNote>) ->
     addresses.address(node, note).filter(|address| runtime::net::check_address(address).is_ok())
 }
 
-fn serve_note(rpc: &Rpc, addresses: AddressBook, notes: watch::Receiver<Option<Arc<MapNote>>>) {
+fn serve_note(rpc: &Rpc, addresses: AddressBook, notes: watch::Receiver<Option<Arc<MapNote>>>, host: Weak<consensus::Host>) {
     let node = rpc.node();
     let serve = move |request: Request| {
         let (known, note) = (wire::decode::<u64>(&request.meta).unwrap_or(u64::MAX), notes.borrow().clone());
         let address = own_address(node, &addresses, note.as_deref());
+        let fences = host.upgrade().map(|host| host.fences()).filter(|fences| !fences.is_empty());
+        let fences = note.as_ref().and_then(|note| note.map.head.mark).zip(fences);
+        let meta = fences.as_ref().map(wire::encode).unwrap_or_default().into();
         let note = note.as_deref().filter(|note| note.map.head.version > known).cloned();
-        std::future::ready(Reply { body: vec![wire::encode(&NoteReply { note, address }).into()], ..Reply::default() }).boxed()
+        std::future::ready(Reply { meta, body: vec![wire::encode(&NoteReply { note, address, fences }).into()], ..Reply::default() })
+            .boxed()
     };
     rpc.register(discovery::SERVICE, Arc::new(serve));
 }

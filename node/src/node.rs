@@ -92,7 +92,7 @@ impl Node {
         local.addresses = local.addresses.or_from(&settings.configured.map);
         let drives = drive_watch::with_timers(drives, &mut settings.open_folder);
         let places = drives.iter().map(|disk| disk.as_ref().ok().map(Arc::downgrade)).collect();
-        let Recollection { mut mounted, mut refused, pending, standing, note } = recollect(&settings, &local, drives).await?;
+        let Recollection { mut mounted, mut refused, pending, standing, note, fences } = recollect(&settings, &local, drives).await?;
         local.addresses = local.addresses.or_from(&standing.founding().map);
         let rpc = open_rpc(&settings, &local, standing.founding(), note.as_ref())?;
         let level = level_note::read(&mounted).await.max(if note.is_some() { placement::level::LEVEL_5 } else { 1 });
@@ -128,7 +128,8 @@ impl Node {
         let host_drives = mounted.iter().map(host_drive).collect();
         let changes = placement::Changes::default();
         let machine = fed(settings.machine, changes.clone());
-        let (host, failed) = consensus::Host::open_with(settings.consensus.clone(), rpc.clone(), host_drives, groups, machine).await;
+        let (host, failed) =
+            consensus::Host::open_fenced(settings.consensus.clone(), rpc.clone(), host_drives, groups, fences, machine).await;
         let host = Arc::new(host);
         let mut without_replicas = Vec::new();
         for (drive, error) in failed {
@@ -178,6 +179,7 @@ impl Node {
             identities: mounted.iter().map(|drive| drive.identity).collect(),
             note: watch::channel(note.map(Arc::new)).0,
             written: watch::channel(0).0,
+            written_fences: Default::default(),
         });
         tasks.push(task::spawn(follower.clone().run()));
 

@@ -21,6 +21,7 @@ use consensus::Members;
 use futures::future::join_all;
 use lease::Leases;
 use messages::Step;
+use placement::backups::BackupCatalog;
 use plan::{ClusterSurvey, GroupPlan, RowSource};
 use protocol::{GroupId, ROOT};
 use runtime::time::{Instant, now, sleep, wall_ms};
@@ -85,14 +86,30 @@ pub(crate) async fn run(
 impl RestoreRun<'_> {
     async fn restore(&mut self, request: &RestoreRequest<'_>) -> Result<Vec<GroupId>, String> {
         let (intact, lost) = self.probe().await;
+        self.survey.describe_unreadable(&lost).iter().for_each(|line| (self.report)(line));
         self.plans = self.survey.plan(&lost, request, wall_ms(), runtime::entropy::u64())?;
         self.survey.describe(&self.plans, request, wall_ms()).iter().for_each(|line| (self.report)(line));
+        if let Some(backup) = request.backup.filter(|_| intact.iter().any(|members| members.group == ROOT)) {
+            self.warn_if_released(backup).await;
+        }
         if request.apply {
             self.carry_out(intact, request.backup)
                 .await
                 .map_err(|why| format!("the restore is not complete; repeat the command: {why}"))?;
         }
         Ok(lost.iter().map(|members| members.group).collect())
+    }
+
+    /// Only a running root group knows of a hold that ended early.
+    async fn warn_if_released(&mut self, backup: &Backup) {
+        let is_used = self.plans.iter().any(|plan| matches!(plan.source, RowSource::Backup { .. }));
+        if is_used
+            && backup.manifest().hold_until_ms >= wall_ms()
+            && let Ok(directory) = self.view.placement.directory_now(soon()).await
+            && BackupCatalog::of(&directory).entries.get(&backup.manifest().id.0).is_none_or(|entry| entry.held_until_ms.is_none())
+        {
+            (self.report)("WARNING: the backup's hold was released, so objects that were replaced since may have no data");
+        }
     }
 
     /// The newest configurations of the groups that answer, and of those that do not.

@@ -72,6 +72,18 @@ impl Host {
         groups: Vec<GroupSpec>,
         machine: impl Fn(GroupId) -> Arc<dyn StateMachine> + Send + Sync + 'static,
     ) -> (Host, Vec<(DriveId, Error)>) {
+        Host::open_fenced(settings, rpc, drives, groups, BTreeMap::new(), machine).await
+    }
+
+    /// [`Host::open_with`], with [fences](Host::raise_fences) that hold before any replica runs.
+    pub async fn open_fenced(
+        settings: Settings,
+        rpc: Rpc,
+        drives: Vec<HostDrive>,
+        groups: Vec<GroupSpec>,
+        fences: BTreeMap<GroupId, u64>,
+        machine: impl Fn(GroupId) -> Arc<dyn StateMachine> + Send + Sync + 'static,
+    ) -> (Host, Vec<(DriveId, Error)>) {
         let node = rpc.node();
         let founding: BTreeMap<GroupId, GroupSpec> = groups.into_iter().map(|spec| (spec.group, spec)).collect();
         let founded_here = founding.values().flat_map(|spec| &spec.voters).filter(|voter| voter.node == node).count();
@@ -82,6 +94,7 @@ impl Host {
         let shared = Arc::new(Switchboard::new(rpc, founding, settings, cache_bytes, Box::new(machine)));
         let host =
             Host { shared, drivers: Mutex::default(), renewing: Default::default(), drive_cache_bytes: cache_bytes / drive_count.max(1) };
+        host.raise_fences(fences);
         let (mut opened, mut failed, mut twice) = (Vec::new(), Vec::new(), BTreeSet::new());
         for given in drives {
             let drive = given.drive;

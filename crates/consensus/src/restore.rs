@@ -6,6 +6,7 @@
 //!
 //! The caller must know that the former group has no quorum, and that no other caller restores it.
 
+use crate::group_recovery::time_ms;
 use crate::log::{Key, Start};
 use crate::manifest::{self, Manifest, state_name};
 use crate::members::Members;
@@ -14,10 +15,11 @@ use crate::refetch::DamagedLog;
 use crate::state::{self, FrozenRows, Meta, State, catching};
 use crate::{RowsMut, Settings, StateMachine};
 use bytes::Bytes;
-use protocol::DriveId;
+use protocol::{DriveId, GroupId};
 use raft::eraftpb::Entry;
 use runtime::disk::{self, Disk};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// Memory for the pages of a staged state, in bytes.
@@ -26,12 +28,29 @@ const CACHE_BYTES: usize = 4 << 20;
 const PAGE_BYTES: usize = 1 << 20;
 const ENTRIES_AT_ONCE: usize = 256;
 /// More elections than a group holds in a second.
-const TERMS_PER_S: u64 = 1 << 10;
+pub(crate) const TERMS_PER_S: u64 = 1 << 10;
 
 /// Where a counter that gives out fewer than `per_ms` values a millisecond continues after a restore. It follows from the time alone, so
 /// it lies beyond the values of every earlier restore, whichever rows that began with. `None` if `value` has passed it already.
 pub fn restarted_counter(value: u64, recovery_number: u64, per_ms: u64) -> Option<u64> {
     Some(recovery_number * 1000 * per_ms).filter(|restarted| *restarted > value)
+}
+
+/// Where such a counter continues after a group recovery, which has already added `skipped` to `value`. One that a restore has set to
+/// the time keeps following the time. If it ran ahead, a later restore of older rows would take it back.
+pub fn recovered_counter(value: u64, skipped: u64, recovery_number: u64, per_ms: u64) -> u64 {
+    let before = value.saturating_sub(skipped);
+    let follows_time = time_ms(before / per_ms / 1000) > 0;
+    let restarted = restarted_counter(before, recovery_number.min(u32::MAX.into()), per_ms);
+    restarted.filter(|_| follows_time).unwrap_or(value + time_ms(recovery_number) * per_ms)
+}
+
+/// Keeps the higher [fence](crate::Host::raise_fences) of each group.
+pub fn merge_fences(fences: &mut BTreeMap<GroupId, u64>, others: BTreeMap<GroupId, u64>) {
+    for (group, number) in others {
+        let fence = fences.entry(group).or_default();
+        *fence = number.max(*fence);
+    }
 }
 
 /// A replica whose state can be read.

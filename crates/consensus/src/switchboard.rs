@@ -59,6 +59,8 @@ pub(crate) struct Switchboard {
     /// Drives whose drivers panicked.
     failed: Mutex<BTreeSet<DriveId>>,
     pub states: States,
+    /// For each restored group, the recovery number below which no replica runs.
+    pub fences: Mutex<BTreeMap<GroupId, u64>>,
 }
 
 impl Switchboard {
@@ -72,6 +74,7 @@ impl Switchboard {
     ) -> Switchboard {
         Switchboard {
             node: rpc.node(),
+            fences: Mutex::default(),
             rpc,
             directory: Arc::new(Directory::of(founding.values())),
             founding,

@@ -44,7 +44,8 @@ pub(crate) fn close(rows: &mut RowsMut<'_>, bucket: BucketId, attempt: u64, shar
         Some(row) => BucketRow { state: BucketState::Closed, attempt, ..row },
     };
     write(rows, &keys::bucket(bucket), &row);
-    Ok(is_empty(rows, bucket))
+    // Until a restore is confirmed, another one may still bring objects back.
+    Ok(is_empty(rows, bucket) && rows.bytes(&[keys::RESTORE_MARK]).is_none())
 }
 
 /// Remove a closed, empty bucket. Its row stays as a tombstone. Returns false if it was already removed.

@@ -6,6 +6,9 @@ use protocol::{Marker, RankedId};
 use runtime::probe;
 use serde::{Deserialize, Serialize};
 
+/// The text of the [`Error::Malformed`] by which a restored partition stops the deletion of a bucket.
+pub const RESTORE_UNCONFIRMED: &str = "a restore is not confirmed";
+
 /// Why a partition did not do what was asked.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
 pub enum Error {

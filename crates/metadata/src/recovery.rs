@@ -3,10 +3,10 @@
 //! Always holds: no blob of a writer above the mark was referenced when the partition was recovered. No command reads the mark, so
 //! replicas of older releases just carry its row.
 
-use crate::rows::{Read, write};
+use crate::rows::{Read, SKIPPED, write};
 use crate::{Error, keys};
 use consensus::RowsMut;
-use consensus::group_recovery::time_ms;
+use consensus::restore::recovered_counter;
 use protocol::WriterId;
 
 /// More revisions than a partition gives out in a millisecond.
@@ -14,7 +14,7 @@ pub(crate) const REVISIONS_PER_MS: u64 = 1 << 10;
 
 pub(crate) fn note(rows: &mut RowsMut<'_>, recovery_number: u64) -> Result<(), Error> {
     let mut counters = rows.counters()?;
-    counters.revision.0 += time_ms(recovery_number) * REVISIONS_PER_MS;
+    counters.revision.0 = recovered_counter(counters.revision.0, SKIPPED, recovery_number, REVISIONS_PER_MS);
     write(rows, &keys::counters(), &counters);
     let index = keys::family(keys::BLOBS);
     let writer_in = |row: &[u8]| u64::from_be_bytes(*row[1..].first_chunk().expect("keys of the blob index begin with the writer"));

@@ -3,6 +3,7 @@
 //! Always holds until then:
 //! - A bucket with object lock refuses deletions by version id, as locks may be lost. The rows say so, because gateways and the root
 //!   group hear of a restore only later.
+//! - No bucket counts as empty, so none is deleted: the operator may yet restore a better source.
 //! - A bucket that was deleted since serves nothing, but its rows and blobs stay.
 
 use consensus::RowsMut;
@@ -12,6 +13,8 @@ use serde::{Deserialize, Serialize};
 use crate::error::stale;
 use crate::rows::{BucketRow, BucketState, Read, decode_with, next_revision, unreadable, write};
 use crate::{Error, bucket, catalog, events, keys, lifecycle, protection, ranks, replication, upload, usage, versions};
+
+pub use crate::error::RESTORE_UNCONFIRMED;
 
 /// Versions that one command removes.
 const PURGED_MAX: usize = 256;

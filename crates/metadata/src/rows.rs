@@ -271,7 +271,7 @@ pub(crate) fn write<T: Serialize>(rows: &mut RowsMut<'_>, key: &[u8], value: &T)
 
 /// Revisions skipped at a group recovery: more than the lost replicas can have used. Version ids, caches and age marks rely on revisions
 /// being unique.
-const SKIPPED: u64 = 1 << 32;
+pub(crate) const SKIPPED: u64 = 1 << 32;
 
 /// Skip the revisions that lost replicas may have used.
 pub(crate) fn skip_revisions(rows: &mut RowsMut<'_>) -> Result<(), Error> {

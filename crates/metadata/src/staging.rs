@@ -75,6 +75,19 @@ mod tests {
     }
 
     #[test]
+    fn revisions_rise_through_a_restore_a_recovery_and_a_restore_of_older_rows() {
+        let (mut first, mut second) = (MemoryRows::default(), MemoryRows::default());
+        for (rows, number) in [(&mut first, 1_800_000_000), (&mut second, 1_800_000_002)] {
+            PartitionAmendment::Finish { deleted: Vec::new(), backup_ms: None }.apply(&mut rows.rows_mut(), number).unwrap();
+        }
+        let restored = first.rows().counters().unwrap().revision.0;
+        Partition.after_recovery(&mut first.rows_mut());
+        Partition.note_recovery(&mut first.rows_mut(), 1_800_000_001);
+        let [recovered, again] = [first, second].map(|rows| rows.rows().counters().unwrap().revision.0);
+        assert!(restored + 1_000_000 < recovered && recovered + 1_000_000 < again);
+    }
+
+    #[test]
     fn a_locked_bucket_refuses_deletions_by_id_until_this_very_restore_is_confirmed() {
         let (mut rows, version) = restored(Vec::new());
         let rows = &mut rows.rows_mut();

@@ -195,6 +195,10 @@ pub(crate) fn abort(rows: &mut RowsMut<'_>, bucket: BucketId, key: &str, upload:
 /// Give up uploads of a bucket that is about to go, at most `max` of them; whether none is left.
 pub(crate) fn discard(rows: &mut RowsMut<'_>, bucket: BucketId, attempt: u64, max: u32) -> Result<bool, Error> {
     let Some(mut row) = bucket::closed(rows, bucket, attempt)? else { return Ok(true) };
+    // A deletion first asks every partition to discard nothing.
+    if max == 0 && rows.bytes(&[keys::RESTORE_MARK]).is_some() {
+        return Err(Error::Malformed(crate::error::RESTORE_UNCONFIRMED.into()));
+    }
     let max = max.min(runtime::shrinkable("discarded-uploads", DISCARDED_MAX, 1)) as usize;
     let mut doomed = Vec::new();
     let mut left = false;

@@ -5,6 +5,7 @@
 use super::Error;
 use crate::discovery::{self, Contacts};
 use crate::drives::{self, DriveFolder, MountedDrive, RefusedDrive};
+use crate::fence_note::{self, Fences};
 use crate::founding::{self, FoundingState};
 use crate::map_note::MapNote;
 use crate::serving::WRITER_TRY;
@@ -31,6 +32,7 @@ pub(super) struct Recollection {
     pub pending: Vec<String>,
     pub standing: FoundingState,
     pub note: Option<MapNote>,
+    pub fences: Fences,
 }
 
 /// Mounts `drives`. Fails if the node must not run.
@@ -58,14 +60,17 @@ pub(super) async fn recollect(settings: &Settings, local: &LocalSettings, drives
         foreign.permit_founding().map_err(Error::Founding)?;
     }
     let mut note = MapNote::newest(notes);
+    let mut fences = if is_new { Fences::new() } else { fence_note::read(&mounted).await };
     // The node may have been moved or removed while it was stopped.
     if !is_new && (local.state.is_some() || note.as_ref().is_some_and(MapNote::has_grown)) {
         contacts.note.clone_from(&note);
-        contacts.refresh(time::now() + PEERS_WAIT).await;
+        let rpc = contacts.connect();
+        let (newer, heard) = discovery::fetch_with_fences(&rpc, &rpc.known_peers(), note.as_ref(), time::now() + PEERS_WAIT).await;
+        consensus::restore::merge_fences(&mut fences, heard);
         let is_ours =
             |newer: &MapNote| standing.as_ref().is_none_or(|own| own.founding().is_same_as(&newer.founding)) && !newer.disowns(&identities);
         let is_complete = |newer: &MapNote| note.as_ref().is_none_or(|own| own.readmission(node, &newer.map).is_none());
-        note = contacts.note.filter(is_ours).filter(is_complete).or(note);
+        note = newer.filter(is_ours).filter(is_complete).or(note);
     }
     if note.as_ref().is_some_and(|note| note.is_removed(node)) {
         return Err(Error::Founding(founding::removed(node)));
@@ -81,7 +86,7 @@ pub(super) async fn recollect(settings: &Settings, local: &LocalSettings, drives
         }
         (None, _) => return Err(Error::NoDrives(refused)),
     };
-    Ok(Recollection { mounted, refused, pending, standing, note })
+    Ok(Recollection { mounted, refused, pending, standing, note, fences })
 }
 
 /// Drops the drives that were emptied and removed, and reports each drive of `node` that no folder holds.

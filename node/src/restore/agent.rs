@@ -138,10 +138,15 @@ impl RestoreAgent {
             }
             Step::Start(group) => {
                 let staged = self.staged.remove(&group).ok_or("the group is not staged")?;
+                let number = staged.recovery_number();
                 self.host.start_staged(staged).await.inspect_err(|_| self.needs_restart = true)?;
                 tracing::warn!(%group, "a restored group starts on this node");
+                self.fence(group, number).await?;
             }
-            Step::Announce(members) => self.stop_former(&members).await?,
+            Step::Announce(members) => {
+                let stopped = self.stop_former(&members).await;
+                self.fence(members.group, members.recovery_number()).await.and(stopped)?;
+            }
         }
         Ok(wire::encode(&()))
     }
@@ -154,13 +159,15 @@ impl RestoreAgent {
             let own = disk.clone();
             let noted = disk::run(disk, move || founding_note::read_named(&own, NOTE)).await.map_err(|error| error.to_string())?;
             survey.last_restore = survey.last_restore.max(noted.unwrap_or(0));
-            survey.survivors.extend(self.host.survivors(health.drive, disk).await?);
+            let (survivors, unreadable) = self.host.survivors(health.drive, disk).await?;
+            survey.survivors.extend(survivors);
+            survey.unreadable.extend(unreadable);
             survey.drives.insert(health.drive, health.free_bytes);
         }
         let voting = self.host.status().into_iter().filter(|status| !status.to_be_replaced && survey.drives.contains_key(&status.drive));
         survey.voting = voting.map(|status| (status.group, status.replica)).collect();
         survey.members = founding.partitions.iter().chain([&ROOT]).filter_map(|group| groups.known(*group).ok()).collect();
-        Ok(NodeSurvey { clock_ms: wall_ms(), ..survey })
+        Ok(NodeSurvey { clock_ms: wall_ms(), fences: self.host.fences(), ..survey })
     }
 
     async fn prepare(&self, number: u64, intact: &[Members]) -> Result<(), String> {
@@ -175,6 +182,11 @@ impl RestoreAgent {
             }
         }
         Ok(())
+    }
+
+    async fn fence(&self, group: GroupId, number: u64) -> Result<(), String> {
+        let is_stored = self.follower.raise_fences([(group, number)].into()).await;
+        is_stored.then_some(()).ok_or_else(|| "a drive cannot record the restore: see the node's log".into())
     }
 
     /// A restored root group knows only the replicas that its backup names, so it cannot be left to stop the others.

@@ -96,4 +96,7 @@ pub(super) struct NodeSurvey {
     pub level: u32,
     /// In milliseconds since 1970.
     pub clock_ms: u64,
+    /// The replicas that cannot be read: which, and why.
+    pub unreadable: Vec<(GroupId, String)>,
+    pub fences: crate::fence_note::Fences,
 }

@@ -140,6 +140,7 @@ impl ClusterSurvey {
             return Err("this machine's clock differs from the nodes' by over 15 minutes: synchronize them".into());
         }
         let mut past_s: Vec<_> = self.nodes.values().map(|node| node.last_restore).chain([lost.recovery_number()]).collect();
+        past_s.extend(self.nodes.values().flat_map(|node| node.fences.values()));
         if let Some(manifest) = request.backup.map(|backup| backup.manifest()) {
             past_s.extend(manifest.groups.iter().map(|file| file.head.members.recovery_number()).chain([manifest.started_ms / 1000]));
         }
@@ -167,11 +168,38 @@ impl ClusterSurvey {
         };
         let mut lines: Vec<String> = plans.iter().map(line).collect();
         if !plans.is_empty() {
-            lines.extend(self.absent().map(|absent| format!("WARNING: {absent}. Before one returns, move its folder raft/ away")));
+            lines.extend(plans.iter().filter_map(|plan| self.warn_of_later_restore(plan, request)));
+            lines.extend(
+                self.absent().map(|absent| format!("WARNING: {absent}. If one returns, its node must reach the others when it starts")),
+            );
             let has_ended = request.backup.is_some_and(|backup| backup.manifest().hold_until_ms < now_ms);
             lines.extend(
                 has_ended.then(|| "WARNING: the backup's hold has ended, so objects that were replaced since may have no data".into()),
             );
+        }
+        lines
+    }
+
+    fn warn_of_later_restore(&self, plan: &GroupPlan, request: &RestoreRequest<'_>) -> Option<String> {
+        let group = plan.group();
+        let source = match plan.source {
+            RowSource::Backup { .. } => &request.backup?.manifest().groups.iter().find(|file| file.group == group)?.head.members,
+            RowSource::Survivor(id) => &self.survivors().find(|one| one.members.group == group && one.place.replica == id)?.members,
+            RowSource::Empty => return None,
+        };
+        let last = *self.nodes.values().filter_map(|node| node.fences.get(&group)).max()?;
+        let at = remote::format_time(last * 1000);
+        (source.recovery_number() < last)
+            .then(|| format!("WARNING: the source of group {group} predates its restore of {at}: all writes since are LOST"))
+    }
+
+    /// A warning for each replica of the `lost` groups that cannot be read.
+    pub fn describe_unreadable(&self, lost: &[Members]) -> Vec<String> {
+        let mut lines = Vec::new();
+        for (node, survey) in &self.nodes {
+            for (group, what) in survey.unreadable.iter().filter(|(group, _)| lost.iter().any(|members| members.group == *group)) {
+                lines.push(format!("WARNING: group {group} skips an unreadable copy that may be newer: node {node}, {what}"));
+            }
         }
         lines
     }

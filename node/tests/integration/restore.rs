@@ -206,6 +206,67 @@ mod slow {
     }
 
     #[test]
+    fn former_folders_serve_nothing_but_undo_an_empty_restore() {
+        let mut store = Store::up();
+        store.create("kept");
+        store.put("kept", "key", 1);
+        store.machines.stop("a1", "KILL");
+        let rename = |store: &Store, from: &str, to: &str| {
+            for drive in (1..=6).map(|drive| store.machines.path("a1", &format!("data/drive-{drive}"))) {
+                std::fs::rename(drive.join(from), drive.join(to)).unwrap();
+            }
+        };
+        rename(&store, "raft", "former");
+        store.start("keepstone group restore");
+        store.machines.until("a1", &store.line("keepstone group restore --empty --apply"), "is restored");
+        eventually(|| block_on(store.client().create_bucket("new")).map_err(|error| error.to_string()));
+        assert!(format!("{:?}", block_on(store.client().delete_bucket("new"))).contains("group confirm"));
+        store.put("new", "key", 2);
+
+        store.machines.stop("a1", "KILL");
+        rename(&store, "raft", "newer");
+        rename(&store, "former", "raft");
+        store.start("from before a restore");
+        store.machines.until("a1", &store.line("keepstone group restore"), "predates its restore");
+        assert!(!store.has("kept", "key", 1));
+        store.run("keepstone group restore --apply");
+        eventually(|| store.has("kept", "key", 1).then_some(()).ok_or_else(String::new));
+        store.run("keepstone group confirm --apply");
+        block_on(store.client().delete("kept", "key")).unwrap();
+        block_on(store.client().delete_bucket("kept")).unwrap();
+
+        store.run("keepstone backup create /mnt/backups");
+        store.run("keepstone backup release --all");
+        store.lose(&["a1"], "raft/g1-*.redb", "");
+        let plan = store.run("keepstone group restore --backup /mnt/backups");
+        assert!(
+            plan.contains("hold was released") && plan.contains("group 1 skips an unreadable copy") && !plan.contains("predates"),
+            "{plan}"
+        );
+    }
+
+    #[test]
+    fn former_majority_learns_of_the_restore_from_a_peer() {
+        let mut store = Store::first_machine();
+        store.grow();
+        store.create("kept");
+        store.until_well();
+        ["b1", "c1"].iter().for_each(|name| store.machines.stop(name, "KILL"));
+        store.run("keepstone group restore --allow-absent=most --apply");
+        store.machines.stop("a1", "TERM");
+        // The first hears of it while it runs, the second at its start.
+        ["b1", "a1"].iter().for_each(|name| store.machines.start(name, "keepstone node"));
+        eventually(|| store.machines.path("b1", "disks/1/fences").exists().then_some(()).ok_or_else(String::new));
+        store.machines.stop("a1", "TERM");
+        store.machines.start("c1", "keepstone node");
+        store.machines.logs("c1", "from before a restore");
+        store.machines.start("a1", "keepstone node");
+        store.machines.until("a1", "keepstone policy confirm --apply", "");
+        store.machines.until("a1", "keepstone group confirm --apply", "");
+        store.until_well();
+    }
+
+    #[test]
     fn one_machine_restores_one_backup_twice() {
         restores_one_backup_twice(&mut Store::up(), |_| {});
     }

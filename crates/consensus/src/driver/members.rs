@@ -15,7 +15,7 @@ use crate::members::{Change, Members};
 use crate::place::ReplicaPlace;
 use crate::refetch::DamagedLog;
 use crate::replica::{Replica, ReplicaParts, Waiter};
-use crate::restore::ReplicaRemains;
+use crate::restore::{ReplicaRemains, TERMS_PER_S};
 use crate::settings::Settings;
 use crate::state::{Error, Meta, State, catching};
 use crate::wire::{Answer, Note};
@@ -230,6 +230,26 @@ impl Driver {
             Some(_) => Departure::Left,
             None => Departure::Unproved,
         }
+    }
+
+    /// Stop the replicas that are behind the [fence](crate::Host::raise_fences) of their group.
+    pub(super) fn stop_superseded(&mut self) {
+        const REASON: &str = "it is from before a restore of its group, and lacks all writes since. Its files are kept. If the group \
+                              has no quorum, bring back the newer folders raft/, or run `keepstone group restore`";
+        let fences = self.shared.fences.lock().expect("no holder panics");
+        if fences.is_empty() {
+            return;
+        }
+        let is_superseded = |replica: &&Replica| {
+            let fence = fences.get(&replica.key.group).copied().unwrap_or(0);
+            // A new learner has the founding configuration until its first snapshot: it is empty, or has the restored group's term.
+            replica.members.recovery_number() < fence
+                && replica.raw.raft.term / TERMS_PER_S < fence
+                && (replica.applied > 0 || replica.raw.store().iter().next().is_some())
+        };
+        let superseded: Vec<Key> = self.replicas.values().filter(is_superseded).map(|replica| replica.key).collect();
+        drop(fences);
+        superseded.into_iter().for_each(|key| self.stop(key, REASON, StopCause::Superseded));
     }
 
     /// Whether the replica runs and has nothing yet.

@@ -183,6 +183,7 @@ impl Driver {
             self.failed = Some(reason.clone());
             self.stop_all(&reason);
         }
+        self.stop_superseded();
         if self.closing.is_some() {
             self.hand_all_over();
         }

@@ -50,6 +50,8 @@ pub(super) fn bytes_of(records: &[Record]) -> usize {
 pub(super) enum StopCause {
     /// It must not run again.
     Damaged,
+    /// A restore has replaced its group. Another restore may still copy it.
+    Superseded,
     /// Its state is lost.
     State,
     /// There was no room for its state.
@@ -196,7 +198,7 @@ impl Driver {
         let entries = store.iter().map(|entry| (entry.index, entry.clone())).collect();
         let log = DamagedLog { hard: store.hard, start: store.start, entries, ..DamagedLog::default() };
         let remedy = match why {
-            StopCause::Damaged => Remedy::Replacement,
+            StopCause::Damaged | StopCause::Superseded => Remedy::Replacement,
             StopCause::State => Remedy::Fetch,
             StopCause::Newer => Remedy::NewerProgram,
             StopCause::Full | StopCause::Log => Remedy::Reopen(Arc::downgrade(&replica.state)),

@@ -7,17 +7,29 @@ use crate::restore::{ReplicaRemains, StagedReplica, Survivor};
 use crate::state::FrozenRows;
 use crate::wire::Answer;
 use crate::{Members, ReplicaPlace, lost_log, manifest};
-use protocol::{DriveId, ReplicaId};
+use protocol::{DriveId, GroupId, ReplicaId};
 use raft::eraftpb::Entry;
 use runtime::disk::{self, Disk};
 use runtime::sync::oneshot;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 impl Host {
+    /// Takes the recovery numbers under which restored groups have started. Replicas with lower ones stop within a tick, and remain
+    /// [survivors](Self::survivors). The caller stores the fences for the next start.
+    pub fn raise_fences(&self, fences: BTreeMap<GroupId, u64>) {
+        crate::restore::merge_fences(&mut self.shared.fences.lock().expect("no holder panics"), fences);
+    }
+
+    /// The highest fence of each group that has one.
+    pub fn fences(&self) -> BTreeMap<GroupId, u64> {
+        self.shared.fences.lock().expect("no holder panics").clone()
+    }
+
     /// The replicas on `drive` that a group could be restored from, also if the drive has lost its log. The state of each that does not
-    /// run is read into memory, one at a time.
-    pub async fn survivors(&self, drive: DriveId, disk: &Arc<dyn Disk>) -> Result<Vec<Survivor>, String> {
-        let (own, mut found) = (disk.clone(), Vec::new());
+    /// run is read into memory, one at a time. The second list has a text for each replica that cannot be read.
+    pub async fn survivors(&self, drive: DriveId, disk: &Arc<dyn Disk>) -> Result<(Vec<Survivor>, Vec<(GroupId, String)>), String> {
+        let (own, mut found, mut unreadable) = (disk.clone(), Vec::new(), Vec::new());
         for key in disk::run(disk, move || manifest::list(own.as_ref())).await.map_err(|error| error.to_string())? {
             let Some(remains) = self.remains(drive, key).await? else { continue };
             let (own, place) = (disk.clone(), ReplicaPlace { replica: key.replica, node: self.shared.node, drive });
@@ -32,10 +44,10 @@ impl Host {
             };
             match disk::run(disk, move || remains.read((drive, own.as_ref()), key, describe)).await {
                 Ok(survivor) => found.push(survivor),
-                Err(reason) => tracing::warn!(replica = %key, drive = disk.label(), reason, "a restore cannot read this replica"),
+                Err(reason) => unreadable.push((key.group, format!("replica {} on {}: {reason}", key.replica, disk.label()))),
             }
         }
-        Ok(found)
+        Ok((found, unreadable))
     }
 
     /// As [`renew_log`](Self::renew_log) while some groups have no quorum, and without deleting a file. `intact` has the configuration

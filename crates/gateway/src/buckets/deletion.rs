@@ -72,6 +72,13 @@ impl Steps {
                 waypoint("bucket-deletion-uploads-discarded").await;
                 Ok(true)
             }
+            Err(metadata::Error::Malformed(why)) if why == metadata::restoring::RESTORE_UNCONFIRMED => {
+                self.reopen(bucket, soon()).await?;
+                Err(s3_error!(
+                    BucketNotEmpty,
+                    "The bucket may only look empty after a restore. An operator must run `keepstone group confirm` first"
+                ))
+            }
             // A node runs the previous release, in which uploads prevent the deletion of their bucket.
             Err(metadata::Error::Malformed(_)) => Ok(false),
             Err(error) => Err(error::of_metadata(error)),

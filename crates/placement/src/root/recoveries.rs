@@ -2,11 +2,11 @@
 //!
 //! Always holds: a confirmation covers only recoveries that the rows of their groups have recorded, and never a later one.
 
-use super::{COUNTERS, Verdict, counters, decode_row, groups, time};
+use super::{COUNTERS, SKIPPED, Verdict, counters, decode_row, groups, time};
 use crate::Error;
 use crate::commands::Reply;
 use crate::recoveries::{ConfirmedRecoveries, RecoveryNumbers};
-use consensus::group_recovery::time_ms;
+use consensus::restore::recovered_counter;
 use consensus::{Rows, RowsMut};
 use protocol::wire;
 
@@ -35,12 +35,12 @@ pub(super) fn query(rows: &Rows<'_>) -> Reply {
 
 /// Advance the counters by the time of the recovery.
 pub(super) fn skip_by_time(rows: &mut RowsMut<'_>, recovery_number: u64) {
-    let (mut counters, time_ms) = (counters(rows), time_ms(recovery_number));
+    let mut counters = counters(rows);
     for id in [&mut counters.writer, &mut counters.bucket, &mut counters.volume] {
-        *id += time_ms;
+        *id = recovered_counter(*id, SKIPPED, recovery_number, 1);
     }
     for number in [&mut counters.revision, &mut counters.attempt] {
-        *number += time_ms * COMMANDS_PER_MS;
+        *number = recovered_counter(*number, SKIPPED, recovery_number, COMMANDS_PER_MS);
     }
     rows.put(COUNTERS, &wire::encode(&counters));
 }
@@ -69,6 +69,19 @@ mod tests {
         let Reply::Recoveries(confirmed) = query(&model.0.rows()) else { panic!() };
         assert!(confirmed.unconfirmed([(ROOT, 7), (GroupId(1), 0)]).is_empty());
         assert_eq!(confirmed.unconfirmed([(ROOT, 8), (GroupId(1), 7)]).len(), 2);
+    }
+
+    #[test]
+    fn restored_counters_keep_following_the_time() {
+        const RESTORED_MS: u64 = 1_800_000_000_000;
+        let mut model = Model::founded(3, 2, 2);
+        let rows = &mut model.0.rows_mut();
+        let mut restored = counters(rows);
+        (restored.writer, restored.attempt) = (RESTORED_MS, RESTORED_MS * COMMANDS_PER_MS);
+        rows.put(COUNTERS, &wire::encode(&restored));
+        crate::Root.after_recovery(rows);
+        crate::Root.note_recovery(rows, RESTORED_MS / 1000 + 1);
+        assert_eq!([counters(rows).writer, counters(rows).attempt / COMMANDS_PER_MS], [RESTORED_MS + 1000; 2]);
     }
 
     #[test]
