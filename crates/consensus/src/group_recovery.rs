@@ -20,6 +20,7 @@ use crate::manifest::{self, Manifest, state_name};
 use crate::members::{Change, Members};
 use crate::opening::{damaged_log_of, stands};
 use crate::place::ReplicaPlace;
+use crate::restore::restarted_counter;
 use crate::settings::Settings;
 use crate::state::{self, Meta, State, catching};
 use protocol::{DriveId, GroupId, ReplicaId};
@@ -38,6 +39,15 @@ const CACHE_BYTES: usize = 16 << 20;
 pub fn time_ms(recovery_number: u64) -> u64 {
     const START_OF_2025_S: u64 = 1_735_689_600;
     recovery_number.min(u32::MAX.into()).saturating_sub(START_OF_2025_S) * 1000
+}
+
+/// Where a counter continues after a group recovery, which has already added `skipped` to `value`. One that a restore has set to
+/// the time keeps following the time. If it ran ahead, a later restore of older rows would take it back.
+pub fn recovered_counter(value: u64, skipped: u64, recovery_number: u64, per_ms: u64) -> u64 {
+    let before = value.saturating_sub(skipped);
+    let follows_time = time_ms(before / per_ms / 1000) > 0;
+    let restarted = restarted_counter(before, recovery_number.min(u32::MAX.into()), per_ms);
+    restarted.filter(|_| follows_time).unwrap_or(value + time_ms(recovery_number) * per_ms)
 }
 
 /// An operator's decision to recover a group.

@@ -6,7 +6,6 @@
 //!
 //! The caller must know that the former group has no quorum, and that no other caller restores it.
 
-use crate::group_recovery::time_ms;
 use crate::log::{Key, Start};
 use crate::manifest::{self, Manifest, state_name};
 use crate::members::Members;
@@ -34,15 +33,6 @@ pub(crate) const TERMS_PER_S: u64 = 1 << 10;
 /// it lies beyond the values of every earlier restore, whichever rows that began with. `None` if `value` has passed it already.
 pub fn restarted_counter(value: u64, recovery_number: u64, per_ms: u64) -> Option<u64> {
     Some(recovery_number * 1000 * per_ms).filter(|restarted| *restarted > value)
-}
-
-/// Where such a counter continues after a group recovery, which has already added `skipped` to `value`. One that a restore has set to
-/// the time keeps following the time. If it ran ahead, a later restore of older rows would take it back.
-pub fn recovered_counter(value: u64, skipped: u64, recovery_number: u64, per_ms: u64) -> u64 {
-    let before = value.saturating_sub(skipped);
-    let follows_time = time_ms(before / per_ms / 1000) > 0;
-    let restarted = restarted_counter(before, recovery_number.min(u32::MAX.into()), per_ms);
-    restarted.filter(|_| follows_time).unwrap_or(value + time_ms(recovery_number) * per_ms)
 }
 
 /// Keeps the higher [fence](crate::Host::raise_fences) of each group.

@@ -55,8 +55,8 @@ pub use lock::{BucketLock, DefaultRetention, Lock, LockChange, LockMode, Period,
 pub use overdue::OverduePage;
 pub use partition::Partition;
 pub use ranks::{RankingRow, alias_of};
-pub use rows::BucketName;
 pub use rewrap::{EnvelopePage, FormerEnvelope, Rewrap};
+pub use rows::BucketName;
 
 use protocol::record::Headers;
 use protocol::{

@@ -6,7 +6,7 @@
 use crate::rows::{Read, SKIPPED, write};
 use crate::{Error, keys};
 use consensus::RowsMut;
-use consensus::restore::recovered_counter;
+use consensus::group_recovery::recovered_counter;
 use protocol::WriterId;
 
 /// More revisions than a partition gives out in a millisecond.

@@ -2,6 +2,7 @@
 
 pub mod accounts;
 pub mod allocator;
+pub mod backups;
 mod binding;
 mod bucket_access;
 mod cache;
@@ -16,7 +17,6 @@ mod heartbeat;
 pub mod imported_keys;
 mod key_ring;
 mod leader;
-pub mod backups;
 pub mod level;
 pub mod live_map;
 pub mod liveness;
