@@ -91,6 +91,24 @@ fn permissions_and_locks_still_hold_and_encrypted_objects_are_read_back() {
 }
 
 #[test]
+fn a_backup_is_restored() {
+    for release in releases("backups.tar.zst") {
+        let mut machines = crate::machines::Machines::new();
+        for name in ["one-process-killed.tar.zst", "backups.tar.zst"] {
+            archive::unpack(&release.join(name), &machines.path("a1", ""));
+        }
+        machines.run("a1", "rm -r /data/drive-*/raft");
+        machines.start("a1", "keepstone up --data /data");
+        machines.until("a1", "keepstone group restore --backup /backups --data /data", "has no quorum");
+        machines.run("a1", "keepstone group restore --backup /backups --data /data --apply");
+        machines.run("a1", "keepstone policy confirm --data /data --apply");
+        machines.stop("a1", "TERM");
+        let (up, want) = (Up::start(&machines.path("a1", "data")), ExpectedAnswers::read(&release.join("want-access.json")));
+        nothing_wrong(&release, &block_on(want.check(&up.client())));
+    }
+}
+
+#[test]
 fn what_three_zones_stored_is_read_back() {
     for release in releases("want-zones.json") {
         let folder = tempfile::tempdir().unwrap();

@@ -287,8 +287,62 @@ def tenants() -> None:
     expect("owner", "PUT", "/bounded/third", 403, contains=["QuotaExceeded"])
 
 
+def replication() -> None:
+    """A link between two buckets of the store, with completed and pending versions.
+
+    `peer.invalid` must resolve to the store while this runs. In the test it does not, so the link reaches nothing.
+    """
+
+    def put(text: str, statuses: dict[str, str]) -> None:
+        version = s3.put_object(Bucket="sender", Key="key", Body=text * 3000)["VersionId"]
+        for bucket, status in statuses.items():
+            shown = {"x-amz-replication-status": status}
+            expect("owner", "GET", f"/{bucket}/key", query={"versionId": version}, contains=[text], reply_headers=shown)
+
+    sent = {"sender": "COMPLETED", "receiver": "REPLICA"}
+    for bucket in sent:
+        s3.create_bucket(Bucket=bucket)
+        s3.put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": "Enabled"})
+    put("existing", sent)
+    with tempfile.NamedTemporaryFile("w") as file:
+        print(keepstone("identity create --name link --policy bucket:receiver:replica"), file=file, flush=True)
+        keepstone("replication accept receiver --identity link")
+        keepstone(f"remote add peer {os.environ['S3_ENDPOINT'].replace('127.0.0.1', 'peer.invalid')}/receiver --credentials-file {file.name}")
+    on = {"Status": "Enabled"}
+    rule = dict(on, Priority=1, Filter={}, DeleteMarkerReplication=on, ExistingObjectReplication=on, Destination={"Bucket": "arn:aws:s3:::peer"})
+    s3.put_bucket_replication(Bucket="sender", ReplicationConfiguration={"Role": "", "Rules": [rule]})
+    put("ranked", sent)
+    s3.delete_object(Bucket="sender", Key="key")
+    for verb in ("wait", "verify", "pause"):
+        keepstone(f"replication {verb} sender")
+    put("pending", {"sender": "PENDING"})
+    expect("owner", "GET", "/receiver/key", 404, reply_headers={"x-amz-delete-marker": "true"})
+    expect("owner", "PUT", "/sender/key", body="written later", reply_headers={"x-amz-replication-status": "PENDING"})
+    expect("owner", "GET", "/sender/key", contains=["written later"])
+    setting("/sender", "replication", ":::peer<")
+
+
+def imports() -> None:
+    """Versions and the key pair of the empty store that `SOURCE_ENDPOINT`, `SOURCE_ACCESS_KEY` and `SOURCE_SECRET_KEY` name."""
+    url, access, secret = (os.environ[f"SOURCE_{name}"] for name in ("ENDPOINT", "ACCESS_KEY", "SECRET_KEY"))
+    source = boto3.client("s3", "us-east-1", endpoint_url=url, aws_access_key_id=access, aws_secret_access_key=secret)
+    keys["imported"] = [access, secret]
+    source.create_bucket(Bucket="imported")
+    for text in ("unversioned", "older", "newer"):
+        version = source.put_object(Bucket="imported", Key="key", Body=text * 3000).get("VersionId", "null")
+        expect("imported", "GET", "/imported/key", query={"versionId": version}, contains=[text])
+        source.put_bucket_versioning(Bucket="imported", VersioningConfiguration={"Status": "Enabled"})
+    with tempfile.NamedTemporaryFile("w") as file:
+        print(f'access_key = "{access}"\nsecret_key = "{secret}"', file=file, flush=True)
+        keepstone(f"identity import {file.name} --policy read-only")
+        keepstone(f"import {url} --credentials-file {file.name} --finish")
+    expect("imported", "GET", "/imported/key", contains=["newer"])
+    expect("imported", "PUT", "/imported/key", 403)
+
+
 s3 = client()
-PARTS = {fill.__name__: fill for fill in (permissions, locks, encryption, events, namesakes, provider, additions, website, classes, tenants)}
+FILLS = (permissions, locks, encryption, events, namesakes, provider, additions, website, classes, tenants, replication, imports)
+PARTS = {fill.__name__: fill for fill in FILLS}
 for part in sys.argv[3:] or PARTS:
     PARTS[part]()
 with open(sys.argv[1], "w") as out:
