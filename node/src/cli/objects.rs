@@ -87,7 +87,8 @@ async fn list_lost(store: &StoreFlags, json: bool) -> Result<(), Failure> {
         println!("{}", json!({ "summary": { "lost": lost, "away": away, "not_checked": unchecked } }));
     } else {
         unchecked.iter().for_each(|what| println!("NOT CHECKED: {what}"));
-        println!("{} lost, {away} on drives that are away", count(lost, "object"));
+        let more = if unchecked.is_empty() { "" } else { "; more may be lost in what was not checked" };
+        println!("{} lost, {away} on drives that are away{more}", count(lost, "object"));
     }
     match (lost + away, unchecked.len()) {
         (0, 0) => Ok(()),

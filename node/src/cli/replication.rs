@@ -221,6 +221,10 @@ impl CompareFlags {
         text += &format!("; {} only at the remote", count(keys_only_at_remote, "key"));
         text.extend(resync.then(|| format!("; {queued} queued")));
         self.links.print(link, json!({ "totals": totals }), &text);
+        if excluded > 0 {
+            let replicas = if self.replicas { "" } else { " To include those that came by replication, add --replicas." };
+            eprintln!("warning: {link}: the remote may lack {}, which the rules do not send.{replicas}", count(excluded, "version"));
+        }
         let advice = match resync {
             true => "cannot be queued. Replicas need --replicas. To make a version current on both sides, copy it onto its key",
             false => "found. If this cluster is right, run `keepstone replication resync` with the same arguments",

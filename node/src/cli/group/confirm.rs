@@ -43,6 +43,9 @@ pub async fn run(Flags { store, apply }: Flags) -> Result<(), Failure> {
     if apply {
         operator.confirm_recoveries(&review, soon()).await?;
         println!("confirmed: deleted objects give their space back within minutes, orphan blobs after the next scrub round");
+        if !marks.is_empty() {
+            println!("take a new backup now. `keepstone status` shows groups that still lack voters, and links that wait to be resumed");
+        }
     } else {
         let moved = operator.inventory(soon()).await?.reattach(false).await.map_err(|error| error.to_string())?.blobs;
         if moved > 0 {
