@@ -43,7 +43,10 @@ fn on_disk(data: &Path) -> u64 {
 }
 
 fn empty(folder: &Path) {
-    fs::remove_dir_all(folder).unwrap();
+    // A running node may create a file meanwhile.
+    while let Err(error) = fs::remove_dir_all(folder) {
+        assert_eq!(error.kind(), std::io::ErrorKind::DirectoryNotEmpty);
+    }
     fs::create_dir(folder).unwrap();
 }
 

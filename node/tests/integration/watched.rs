@@ -54,12 +54,14 @@ fn every_metric_is_documented_and_there_and_tells_nobody_what_is_stored() {
         client.create_bucket("secret-bucket").await.unwrap();
         client.put("secret-bucket", "secret-key", Content::new(1, 3_000_000)).await.unwrap();
     });
+    let backups = tempfile::tempdir().unwrap();
+    crate::events::done(&folder.path().join("data"), &["backup", "create", backups.path().to_str().unwrap()]);
     let end = Instant::now() + Duration::from_secs(60);
     // The node that leads the root group looks at the cluster now and then; and a round of the scrub begins some seconds after the start.
     let page = loop {
         let (status, page) = get(up.metrics(), "/metrics");
         assert_eq!(status, 200);
-        if page.contains("keepstone_cluster_volumes{") && page.contains("keepstone_drive_scrubbed_ratio{") {
+        if ["cluster_volumes{", "drive_scrubbed_ratio{", "cluster_backup_age_seconds"].iter().all(|name| page.contains(name)) {
             break page;
         }
         assert!(Instant::now() < end, "{page}");
