@@ -130,7 +130,7 @@ impl Judge {
             let is_there =
                 slots::files(drives.durable(*drive).as_ref()).unwrap_or_default().iter().any(|at| drive::file_name(*at) == *file);
             let is_placed = |at: protocol::layout::SlotAddress| {
-                volumes.iter().any(|volume| volume.id == at.volume && volume.slots.iter().any(|slot| slot.drive == *drive))
+                volumes.iter().any(|volume| volume.id == at.volume && volume.slots[usize::from(at.slot.0)].drive == *drive)
             };
             let is_missed = !is_there && drive::inspect::address_of(file.trim_start_matches("slots/")).is_some_and(is_placed);
             if is_missed || harm.marked().any(|(marked, name)| marked == drive && name == file) {
