@@ -304,8 +304,7 @@ fn serve_note(rpc: &Rpc, addresses: AddressBook, notes: watch::Receiver<Option<A
         let fences = note.as_ref().and_then(|note| note.map.head.mark).zip(fences);
         let meta = fences.as_ref().map(wire::encode).unwrap_or_default().into();
         let note = note.as_deref().filter(|note| note.map.head.version > known).cloned();
-        std::future::ready(Reply { meta, body: vec![wire::encode(&NoteReply { note, address, fences }).into()], ..Reply::default() })
-            .boxed()
+        std::future::ready(Reply { meta, body: vec![wire::encode(&NoteReply { note, address, fences }).into()] }).boxed()
     };
     rpc.register(discovery::SERVICE, Arc::new(serve));
 }
