@@ -1,6 +1,6 @@
 //! The root leader's work: it takes the scheduled backups, and ends holds.
 //!
-//! Always holds: safety does not depend on who leads, because the catalog decides each step. Without backups, no partition is asked.
+//! Always holds: safety does not depend on which node leads: the catalog decides each step. Without backups, no partition is asked.
 
 use super::upkeep::Heartbeats;
 use super::{BackupClient, BackupRequest, Error, Store, soon};

@@ -1,4 +1,4 @@
-//! Requests with the replica header: who may send them, and what they keep.
+//! Requests with the replica header: which keys may send them, and what they keep.
 
 use super::*;
 use gateway::replication::{accept, finish_import, withdraw};
