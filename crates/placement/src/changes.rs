@@ -326,6 +326,7 @@ fn changed(rows: &RowsMut<'_>, command: &[u8]) -> Option<Change> {
         | Command::EnterFourthLevel
         | Command::EnterFifthLevel
         | Command::EnterSixthLevel
+        | Command::EnterSeventhLevel
         | Command::ConfirmPermissions => Some(Change::Standing),
         Command::Edit(_) => Some(Change::Directory),
         Command::InBucket { command, .. } => changed(rows, &command),

@@ -33,6 +33,8 @@ pub const VERSION_6: u32 = 6;
 pub const VERSION_7: u32 = 7;
 /// From this version on the cluster can enter level 6.
 pub const VERSION_8: u32 = 8;
+/// From this version on the cluster can enter level 7.
+pub const VERSION_9: u32 = 9;
 
 /// The level of accounts, permissions, encryption and locks.
 pub const LEVEL_2: u32 = 2;
@@ -44,6 +46,8 @@ pub const LEVEL_4: u32 = 4;
 pub const LEVEL_5: u32 = 5;
 /// The level of backups, replication and imports.
 pub const LEVEL_6: u32 = 6;
+/// The level of large slots and large maps.
+pub const LEVEL_7: u32 = 7;
 /// The former names of the versions.
 pub use self::{VERSION_2 as SECOND, VERSION_3 as THIRD, VERSION_4 as FOURTH};
 
@@ -166,6 +170,8 @@ pub enum Command {
     EnterSixthLevel,
     /// `IssueKey` for an [imported](crate::imported_keys) key pair. `writes` has its encrypted secret key.
     ImportKey { access_key: String, name: String, salt: [u8; SALT_BYTES], enabled: bool, writes: Writes },
+    /// Enter level 7, for good. It includes the levels below.
+    EnterSeventhLevel,
 }
 
 impl Command {
@@ -196,6 +202,7 @@ impl Command {
             Command::CreateClassVolume { .. } | Command::RetireVolumes { .. } | Command::RemoveVolume { .. } => VERSION_7,
             Command::EnterSixthLevel => VERSION_8,
             Command::ImportKey { .. } => VERSION_8,
+            Command::EnterSeventhLevel => VERSION_9,
             _ => 1,
         }
     }

@@ -19,7 +19,7 @@ pub mod time;
 pub mod volumes;
 pub mod writers;
 
-use crate::commands::{Answer, Command, LEVEL_4, LEVEL_5, LEVEL_6, Query, Reply, VERSION_8};
+use crate::commands::{Answer, Command, LEVEL_4, LEVEL_5, LEVEL_6, LEVEL_7, Query, Reply, VERSION_9};
 use crate::{Bootstrap, BucketAccess, Error};
 use buckets::{access_row, settings};
 use bytes::Bytes;
@@ -67,7 +67,7 @@ pub(crate) enum Verdict {
 
 impl StateMachine for Root {
     fn version(&self) -> u32 {
-        VERSION_8
+        VERSION_9
     }
 
     fn apply(&self, rows: &mut RowsMut<'_>, command: &[u8]) -> Vec<u8> {
@@ -200,6 +200,7 @@ fn apply_command(rows: &mut RowsMut<'_>, counters: &mut Counters, command: Comma
         Command::EnterFourthLevel => Ok(owners::enter_later_level(rows, counters, LEVEL_4)),
         Command::EnterFifthLevel => Ok(owners::enter_later_level(rows, counters, LEVEL_5)),
         Command::EnterSixthLevel => Ok(owners::enter_later_level(rows, counters, LEVEL_6)),
+        Command::EnterSeventhLevel => Ok(owners::enter_later_level(rows, counters, LEVEL_7)),
         Command::ConfirmPermissions => owners::confirm(rows),
         Command::Edit(writes) => owners::edit(rows, counters, writes),
         Command::IssueKey { access_key, name, salt, writes } => owners::issue_key(rows, counters, access_key, name, salt, writes),

@@ -187,7 +187,8 @@ impl RootModel {
                 | Command::EnterThirdLevel
                 | Command::EnterFourthLevel
                 | Command::EnterFifthLevel
-                | Command::EnterSixthLevel,
+                | Command::EnterSixthLevel
+                | Command::EnterSeventhLevel,
                 _,
             ) => {
                 self.is_at_second_level |= said.is_ok();
@@ -238,6 +239,7 @@ fn since(command: &Command) -> u32 {
         Command::CreateClassVolume { .. } | Command::RetireVolumes { .. } | Command::RemoveVolume { .. } => 7,
         Command::EnterFifthLevel => 7,
         Command::EnterSixthLevel => 8,
+        Command::EnterSeventhLevel => 9,
         _ => 1,
     }
 }

@@ -3,7 +3,7 @@
 use super::{RootLeader, WORK};
 use crate::Error;
 use crate::commands::{Command, Query, Reply, unexpected};
-use crate::level::{AWAY, LEVEL, LEVEL_2, LEVEL_3, LEVEL_4, LEVEL_5, obstacle};
+use crate::level::{AWAY, LEVEL, LEVEL_2, LEVEL_3, LEVEL_4, LEVEL_5, LEVEL_6, obstacle};
 use runtime::rpc::Rpc;
 use runtime::time::{now, sleep};
 use std::sync::Arc;
@@ -71,7 +71,8 @@ impl RootLeader {
                 LEVEL_3 => Command::EnterThirdLevel,
                 LEVEL_4 => Command::EnterFourthLevel,
                 LEVEL_5 => Command::EnterFifthLevel,
-                _ => Command::EnterSixthLevel,
+                LEVEL_6 => Command::EnterSixthLevel,
+                _ => Command::EnterSeventhLevel,
             };
             self.propose(command, now() + WORK).await?;
             tracing::info!(level, "raised the cluster's level: older releases are refused from now on");
