@@ -46,6 +46,11 @@ pub const SLOTS_MAX: usize = 32;
 /// Bytes in a slot beyond which its volume is sealed as full: at least, and at most. See [`slot_bytes`].
 pub const SLOT_BYTES: u64 = 1 << 30;
 pub const SLOT_BYTES_MAX: u64 = 3 << 30;
+/// The upper bound from level 7 on. See [`large_slot_bytes`].
+pub const LARGE_SLOT_BYTES_MAX: u64 = 256 << 30;
+/// Blobs, live and deleted, at which a slot longer than [`SLOT_BYTES_MAX`] is full. Catalogs, lists and scans cost in proportion to blobs,
+/// and a slot of [`SLOT_BYTES_MAX`] can have more.
+pub const LARGE_SLOT_BLOBS_MAX: u64 = 1 << 18;
 /// Space that shards leave free on a drive, so that headers, logs, metadata and tombstones can still be written: a fiftieth of the drive,
 /// at
 /// most this.
@@ -75,8 +80,13 @@ pub fn room_for_rewriting(free: u64, total: u64) -> u64 {
     free.saturating_sub((total / 50).min(RESERVED_BYTES_MAX) / 2)
 }
 
-/// The size of a slot on a drive of `total` bytes. About 200 slots fill a drive, because each costs a row in the root group.
-/// Only the drive uses this size. A volume is full when its smallest slot is.
+/// The size of a slot on a drive of `total` bytes, from level 7 on. About 200 slots fill a drive, because each costs a row in the root
+/// group. Only the drive uses this size. A volume is full when its smallest slot is.
+pub fn large_slot_bytes(total: u64) -> u64 {
+    (total / 200).clamp(SLOT_BYTES, LARGE_SLOT_BYTES_MAX)
+}
+
+/// As [`large_slot_bytes`] below level 7, and for a slot with [`LARGE_SLOT_BLOBS_MAX`] blobs.
 pub fn slot_bytes(total: u64) -> u64 {
     (total / 200).clamp(SLOT_BYTES, SLOT_BYTES_MAX)
 }
