@@ -68,6 +68,7 @@ mod slow {
         let verify = |secret: &str| said(&["backup", "verify", &dir, "--store-secret-file", secret]);
         assert!(verify(&copy).stdout.contains("is intact"));
         refused(&verify(&wrong), "fingerprint");
+        refused(&zones.try_keepstone(1, &words("group restore --backup offsite")), "A remote's name does not work here");
     }
 
     #[test]

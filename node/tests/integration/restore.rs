@@ -231,7 +231,7 @@ mod slow {
         assert!(!store.has("kept", "key", 1));
         store.run("keepstone group restore --apply");
         eventually(|| store.has("kept", "key", 1).then_some(()).ok_or_else(String::new));
-        store.run("keepstone group confirm --apply");
+        assert!(store.run("keepstone group confirm --apply").contains("stay in raft/"));
         block_on(store.client().delete("kept", "key")).unwrap();
         block_on(store.client().delete_bucket("kept")).unwrap();
 

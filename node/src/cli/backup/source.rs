@@ -28,6 +28,14 @@ impl SourceFlags {
 
 pub(super) fn store(source: &str, flags: &RemoteFlags) -> Result<Store, Failure> {
     if !source.contains("://") {
+        if !source.contains('/') && matches!(Path::new(source).try_exists(), Ok(false)) {
+            return Err(format!(
+                "there is no folder {source:?}. A remote's name does not work here, because the cluster may have lost its remotes. Give the \
+                 URL of the backups, as in https://HOST/BUCKET/PREFIX, and --credentials-file. While the cluster answers, `keepstone remote \
+                 list` shows the URL"
+            )
+            .into());
+        }
         return Ok(files::read_backups(Path::new(source))?);
     }
     let location = remote::Location::parse(source)?;

@@ -70,7 +70,9 @@ fn print_review(review: &RecoveryReview, buckets: &BucketNames) {
     }
     if !review.unconfirmed.is_empty() {
         println!("- the data of {}: at least {}", count(review.deleted, "deleted object"), count(review.deleted_bytes, "byte"));
-        println!("- stray slots that no object needs, and the metadata files beside a damaged Raft log");
+        println!("- stray slots that no object needs");
+        println!("- the metadata files of any drive whose Raft log is still damaged");
+        println!("  (a restore replaces such logs, and the former replicas' files that it has set aside stay in raft/)");
     }
     review.lifecycles.iter().for_each(|bucket| println!("- all that the lifecycle rules of {} expire", buckets.of(*bucket)));
     review
