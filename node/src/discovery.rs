@@ -7,7 +7,7 @@ use futures::future::join_all;
 use placement::Bootstrap;
 use protocol::{ClusterMap, NodeId, wire};
 use runtime::rpc::{self, Class, Method, OPERATOR_ID_MIN, Rpc};
-use runtime::time::Instant;
+use runtime::time::{Instant, now};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -15,6 +15,8 @@ use std::net::{Ipv4Addr, SocketAddr};
 pub(crate) const SERVICE: u8 = 7;
 /// The meta is the version that the caller has. The reply's body is a [`NoteReply`].
 const FETCH_NOTE: Method = Method(0x0701);
+/// Nodes that are asked where a few answers will do.
+const SAMPLE_MAX: usize = 16;
 
 #[derive(Serialize, Deserialize)]
 pub(crate) struct NoteReply {
@@ -124,6 +126,16 @@ pub(crate) async fn ask(rpc: &Rpc, nodes: &[NodeId], version: u64, deadline: Ins
     join_all(nodes.iter().map(|node| ask(*node))).await.into_iter().flatten().collect()
 }
 
+/// All of `nodes` in a small cluster, and otherwise [`SAMPLE_MAX`] random ones.
+pub(crate) fn sample(nodes: &[NodeId]) -> Vec<NodeId> {
+    let mut nodes = nodes.to_vec();
+    if nodes.len() > SAMPLE_MAX {
+        nodes.sort_by_cached_key(|_| runtime::entropy::u64());
+        nodes.truncate(SAMPLE_MAX);
+    }
+    nodes
+}
+
 /// The newest note of `nodes`, if it is newer than `known`.
 pub(crate) async fn fetch_newer(rpc: &Rpc, nodes: &[NodeId], known: Option<&MapNote>, deadline: Instant) -> Option<MapNote> {
     fetch_with_fences(rpc, nodes, known, deadline).await.0
@@ -136,7 +148,13 @@ pub(crate) async fn fetch_with_fences(
     known: Option<&MapNote>,
     deadline: Instant,
 ) -> (Option<MapNote>, Fences) {
-    let replies = ask(rpc, nodes, known.map_or(0, |note| note.map.head.version), deadline).await;
+    let (mut version, mut replies) = (known.map_or(0, |note| note.map.head.version), Vec::new());
+    if nodes.len() > SAMPLE_MAX {
+        // A note holds the whole map. A few nodes go first, so that the others send theirs only if it is newer still.
+        replies = ask(rpc, &sample(nodes), version, now() + deadline.saturating_duration_since(now()) / 2).await;
+        version = replies.iter().flat_map(|reply| &reply.note).map(|note| note.map.head.version).fold(version, u64::max);
+    }
+    replies.extend(ask(rpc, nodes, version, deadline).await);
     let (own, mut fences) = (known.and_then(|note| note.map.head.mark), Fences::new());
     for (_, heard) in replies.iter().filter_map(|reply| reply.fences.clone()).filter(|(mark, _)| own == Some(*mark)) {
         consensus::restore::merge_fences(&mut fences, heard);
@@ -153,4 +171,37 @@ pub fn is_loopback(address: &str) -> bool {
 pub fn default_listen(address: &str) -> Option<SocketAddr> {
     let ip = if is_loopback(address) { Ipv4Addr::LOCALHOST } else { Ipv4Addr::UNSPECIFIED };
     address.parse().ok().or_else(|| Some(SocketAddr::from((ip, runtime::net::host_and_port(address)?.1))))
+}
+
+#[cfg(test)]
+#[cfg(not(madsim))]
+mod tests {
+    use super::*;
+    use futures::FutureExt;
+    use std::sync::Arc;
+    use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+
+    #[test]
+    fn few_of_many_nodes_send_their_note_and_the_newest_is_still_found() {
+        runtime::process::block_on(async {
+            let map = ClusterMap { cluster: protocol::ClusterId(1), version: 1, nodes: Vec::new() };
+            let rpc = connect_rpc(&map, &Secrets::undivided(rpc::Secret(b"secret".as_slice().into()), Default::default()));
+            let founding =
+                Bootstrap { map, partitions: Vec::new(), scheme: "rs(2,1)".parse().unwrap(), best_effort: true, region: String::new() };
+            let (calls, sent) = (AtomicUsize::new(0), Arc::new(AtomicUsize::new(0)));
+            let counted = sent.clone();
+            // One endpoint plays all nodes. Only the 90th that is asked has version 8.
+            let serve = move |request: rpc::Request| {
+                let mut note = MapNote { map: placement::LiveMap::founded(&founding, &[], &[]), founding: founding.clone() };
+                note.map.head.version = if calls.fetch_add(1, Relaxed) == 89 { 8 } else { 7 };
+                let note = Some(note).filter(|note| note.map.head.version > wire::decode::<u64>(&request.meta).unwrap());
+                counted.fetch_add(usize::from(note.is_some()), Relaxed);
+                let body = vec![wire::encode(&NoteReply { note, address: None, fences: None }).into()];
+                std::future::ready(rpc::Reply { body, ..rpc::Reply::default() }).boxed()
+            };
+            rpc.register(SERVICE, Arc::new(serve));
+            let newest = fetch_newer(&rpc, &[rpc.node(); 100], None, now() + std::time::Duration::from_secs(60)).await;
+            assert_eq!((newest.unwrap().map.head.version, sent.load(Relaxed)), (8, SAMPLE_MAX + 1));
+        });
+    }
 }

@@ -155,7 +155,8 @@ impl MapFollower {
     async fn follow_peers(&self) {
         // Peers may have told of fences at the start.
         self.raise_fences(Fences::new()).await;
-        let mut next = 0;
+        // Otherwise nodes that start together would all ask the same peers at once.
+        let mut next = usize::try_from(self.rpc.node().0).unwrap_or(0);
         loop {
             if self.note().is_some_and(|note| note.has_grown()) && self.placement.known_map().is_none() {
                 // The founding voters may all have left. This asks every node.

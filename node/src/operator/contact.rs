@@ -33,9 +33,10 @@ impl Operator {
     pub async fn find_at(mut contacts: Contacts, deadline: Instant) -> Operator {
         let rpc = contacts.connect();
         let nodes = rpc.known_peers();
-        // Nodes below level 5 have no note.
+        // Nodes below level 5 have no note. All have the same record, which lists every founding drive.
+        let few = discovery::sample(&nodes);
         let (newer, heard) =
-            futures::join!(discovery::fetch_newer(&rpc, &nodes, contacts.note.as_ref(), deadline), founding::ask(&rpc, &nodes, deadline));
+            futures::join!(discovery::fetch_newer(&rpc, &nodes, contacts.note.as_ref(), deadline), founding::ask(&rpc, &few, deadline));
         contacts.note = newer.or(contacts.note);
         let founded = heard.into_values().find_map(|heard| match heard {
             FoundingAnswer::Said(FoundingState::Founded(founding)) => Some(founding),
@@ -69,10 +70,11 @@ impl Operator {
 }
 
 async fn follow(rpc: Rpc, groups: consensus::Client, mut contacts: Contacts) {
-    // Most commands end sooner, and need not dial every node.
+    // Most commands end sooner, and need not dial more nodes.
     sleep(NOTES_WAIT / 4).await;
     loop {
-        if let Some(newer) = discovery::fetch_newer(&rpc, &rpc.known_peers(), contacts.note.as_ref(), now() + NOTES_WAIT).await {
+        let few = discovery::sample(&rpc.known_peers());
+        if let Some(newer) = discovery::fetch_newer(&rpc, &few, contacts.note.as_ref(), now() + NOTES_WAIT).await {
             contacts.addresses.apply(&rpc, Some(&newer));
             contacts.note = Some(newer);
         }
