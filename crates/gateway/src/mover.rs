@@ -130,7 +130,7 @@ impl Mover {
 
     async fn consult_root(&self) -> Result<(), placement::Error> {
         let asked = now();
-        let relocation = self.placement.relocation(asked + WAIT).await?;
+        let relocation = self.placement.relocation_for_moves(asked + WAIT).await?;
         self.state().relocation = relocation.clone();
         if relocation.may_have_work() {
             let reports = self.state().partitions.iter().map(|(partition, progress)| progress.report(*partition)).collect();

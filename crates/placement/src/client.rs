@@ -8,6 +8,7 @@ mod bucket_settings;
 mod bucket_views;
 mod caches;
 mod dated;
+mod drive_index;
 mod groups;
 mod healing;
 mod identities;

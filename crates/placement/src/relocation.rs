@@ -53,6 +53,13 @@ pub struct UseSummary {
     pub emptying: u64,
 }
 
+impl UseSummary {
+    /// Whether a mover has the same work under both.
+    pub(crate) fn has_same_moves(&self, other: &UseSummary) -> bool {
+        (self.generation, self.emptying > 0) == (other.generation, other.emptying > 0)
+    }
+}
+
 /// One page of the uses that are not the default.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct UsePage {
@@ -122,6 +129,11 @@ impl RemovedVolumes {
     /// False for a volume that exists, that never did, or that a recovered root group has forgotten.
     pub fn contains(&self, volume: VolumeId) -> bool {
         self.ranges.range(volume..).next().is_some_and(|(_, first)| *first <= volume)
+    }
+
+    /// The number of ranges of consecutive ids. The cost of fetching them grows with it.
+    pub fn range_count(&self) -> usize {
+        self.ranges.len()
     }
 }
 

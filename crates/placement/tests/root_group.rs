@@ -549,3 +549,48 @@ fn under_an_older_release_buckets_and_identities_go_on_and_what_is_new_names_the
         assert_eq!(client.create_account("shop", None, soon()).await, Err(Error::Refused("node 3 runs an older release".into())));
     });
 }
+
+#[test]
+fn the_volumes_of_a_drive_are_found_with_and_without_the_index() {
+    for groups in [&[ROOT][..], &[ROOT, GroupId(1), GroupId(2)]] {
+        runtime::process::block_on(async {
+            let (folder, bootstrap) = (tempfile::tempdir().unwrap(), bootstrap(&ports(1), 9));
+            let process = start_with(NodeId(1), &bootstrap, folder.path(), groups, Arc::new(Root)).await;
+            let (client, is_indexed) = (&process.client, groups.len() > 1);
+            let volume = client.volume_for_writing(&[], soon()).await.unwrap();
+            // As with a root group that has reached the level and not yet filled the index.
+            client.learn_level(placement::level::LEVEL_5);
+            assert!(!is_indexed || client.seeded_map(soon()).await.unwrap().head.indexed);
+            for drive in bootstrap.map.nodes[0].drives.iter().map(|drive| drive.id) {
+                let is_on = volume.slots.iter().any(|place| place.drive == drive);
+                let found = client.volumes_at(|place| place.drive == drive, Duration::from_secs(20)).await.unwrap();
+                let page = client.volumes_covering(drive, protocol::VolumeId(0), soon()).await.unwrap();
+                assert_eq!((found.contains_key(&volume.id), page.iter().any(|one| one.id == volume.id)), (is_on, is_on || !is_indexed));
+            }
+        });
+    }
+}
+
+#[test]
+fn a_removal_is_known_of_just_its_volume_and_makes_no_mover_reload() {
+    runtime::process::block_on(async {
+        let (folder, bootstrap) = (tempfile::tempdir().unwrap(), bootstrap(&ports(1), 6));
+        let process = start_with(NodeId(1), &bootstrap, folder.path(), &[ROOT, GroupId(1), GroupId(2)], Arc::new(Root)).await;
+        let Process { client, host, service, .. } = process;
+        let redefined = client.seeded_map(soon()).await.unwrap().head.redefined;
+        let built = client.volume_for_writing(&[], soon()).await.unwrap();
+        let protocol::Volume { id, epoch, .. } = *client.seal_volume(built.id, built.epoch, soon()).await.unwrap();
+        // The leader would end the retirement.
+        drop(service);
+        let volumes = vec![(id, epoch, Some(placement::relocation::Retirement::Empty))];
+        let retire = protocol::wire::encode(&placement::commands::Command::RetireVolumes { redefined, volumes });
+        host.client().propose(ROOT, None, retire.into(), soon()).await.unwrap();
+        let before = client.relocation_for_moves(soon()).await.unwrap();
+        client.remove_volume(id, epoch, soon()).await.unwrap();
+        assert!(Arc::ptr_eq(&before, &client.relocation_for_moves(soon()).await.unwrap()));
+        assert_eq!((before.retired(), client.relocation(soon()).await.unwrap().retired()), (vec![id], vec![]));
+        for other in id.0 - 1..=id.0 + 1 {
+            assert_eq!(client.is_removed(protocol::VolumeId(other), soon()).await, other == id.0);
+        }
+    });
+}

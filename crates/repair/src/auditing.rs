@@ -11,11 +11,13 @@
 //!   and floors, so the audit deletes nothing until an operator confirms it. Nor does it while it finds [too much](crate::bulk_limit).
 //! - A slot refuses a shard that arrives after its tombstone. A shard copied by a rebuild that began meanwhile is found in the next round.
 //!
+//! The search asks a blob's home first, which spares the other partitions all referenced blobs. Nothing is deleted on that answer.
+//!
 //! The delay `after` protects slow writers; safety does not depend on it. Candidates are kept only in memory.
 
 use crate::bulk_limit::{BulkLimit, VolumeTally};
 use crate::losses::Losses;
-use crate::references::check_trusted;
+use crate::references::{by_home, check_trusted};
 use crate::sources::{ListedBlob, Sources};
 use futures::future::join_all;
 use metadata::Walks;
@@ -119,19 +121,13 @@ impl Auditor {
         if self.placement.level() < placement::level::LEVEL_5 {
             return None;
         }
-        self.placement.relocation(soon()).await.ok().filter(|uses| uses.has_retired()).map(|uses| uses.generation)
+        self.placement.use_summary(soon()).await.ok().filter(|uses| uses.emptying > 0).map(|uses| uses.generation)
     }
 
-    /// Sealed volumes that have a slot on this node.
+    /// Sealed volumes that have a slot on this node, in order.
     async fn sealed_volumes(&self) -> Result<Vec<VolumeId>, String> {
-        let (mut own, mut after) = (Vec::new(), VolumeId(0));
-        loop {
-            let page = self.placement.volumes(after, soon()).await.map_err(|error| error.to_string())?;
-            let Some(last) = page.last() else { return Ok(own) };
-            after = last.id;
-            let is_own = |volume: &&Volume| volume.slots.iter().any(|place| place.node == self.node);
-            own.extend(page.iter().filter(|volume| volume.state == VolumeState::Sealed).filter(is_own).map(|volume| volume.id));
-        }
+        let own = self.placement.volumes_at(|place| place.node == self.node, WAIT).await.map_err(|error| error.to_string())?;
+        Ok(own.values().filter(|volume| volume.state == VolumeState::Sealed).map(|volume| volume.id).collect())
     }
 
     /// Wait for `time`, and meanwhile delete the candidates that become due.
@@ -176,23 +172,31 @@ impl Auditor {
             return Ok(Vec::new());
         }
         let mut sources = Sources::open(self.storage.clone(), &volume, Vec::new()).await;
-        let mut unnamed = Vec::new();
-        while unnamed.len() < room {
+        let page_max = runtime::shrinkable("audit-page", ASKED_AT_ONCE, 16);
+        let (mut unnamed, mut not_at_home, mut is_last) = (Vec::new(), BTreeMap::new(), false);
+        while unnamed.len() < room && !is_last {
             let begun = now();
             let mut listed = BTreeMap::new();
-            while listed.len() < runtime::shrinkable("audit-page", ASKED_AT_ONCE, 16)
+            while listed.len() < page_max
                 && let Some(found) = sources.next().await
             {
                 listed.insert(found.blob, (bytes(&volume, &found), found.holders[0].header.home));
             }
-            if listed.is_empty() {
-                break;
-            }
-            let named = self.named(listed.keys().copied().collect()).await?;
+            is_last = listed.len() < page_max;
             tally.blobs += listed.len() as u64;
-            for (blob, (bytes, home)) in listed.into_iter().filter(|(blob, _)| !named.contains(blob)) {
-                tally.add_orphan(home);
-                unnamed.push((blob, bytes));
+            let homes = by_home(listed.iter().map(|(blob, (_, home))| (*blob, *home)), &self.partitions);
+            for (partition, asked) in homes {
+                let named = self.walks.named(partition, asked, soon()).await.map_err(|error| error.to_string())?;
+                named.iter().for_each(|blob| _ = listed.remove(blob));
+            }
+            not_at_home.append(&mut listed);
+            // Even about no blob: only an earlier answer of a partition can show later that it has gone back.
+            if not_at_home.len() >= page_max || (is_last && tally.blobs > 0) {
+                let named = self.named(not_at_home.keys().copied().collect()).await?;
+                for (blob, (bytes, home)) in std::mem::take(&mut not_at_home).into_iter().filter(|(blob, _)| !named.contains(blob)) {
+                    tally.add_orphan(home);
+                    unnamed.push((blob, bytes));
+                }
             }
             sleep(since(begun) * REST).await;
         }

@@ -23,7 +23,7 @@ use runtime::sync::Semaphore;
 use runtime::task::{Task, spawn};
 use runtime::time::{now, sleep};
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -54,6 +54,8 @@ pub struct Keeper {
     walks: Walks,
     /// All partitions of the cluster. Any of them may reference a blob.
     partitions: Vec<GroupId>,
+    /// The root group has confirmed `partitions`. Its list never changes, and comes with the whole first map.
+    knows_partitions: AtomicBool,
     /// The age of the oldest object read in progress at this node's gateway.
     reading: Box<dyn Fn() -> Duration + Send + Sync>,
     chunks: Semaphore,
@@ -85,6 +87,7 @@ impl Keeper {
             server,
             walks,
             partitions,
+            knows_partitions: AtomicBool::new(false),
             reading: Box::new(reading),
             chunks,
             filled_bytes: AtomicU64::new(0),
@@ -171,6 +174,18 @@ impl Keeper {
     /// Bytes of shards that were filled in since the start.
     pub fn filled_bytes(&self) -> u64 {
         self.filled_bytes.load(Ordering::Relaxed)
+    }
+
+    /// Fails unless `partitions` are all that the cluster has. Blobs that another one references would pass for garbage.
+    async fn check_partitions(&self) -> Result<(), String> {
+        if !self.knows_partitions.load(Ordering::Relaxed) {
+            let founding = self.placement.founding(now() + ANSWER_WAIT).await.map_err(|error| error.to_string())?;
+            if founding.partitions != self.partitions {
+                return Err("this node's list of partitions differs from the cluster's: restart the node".to_owned());
+            }
+            self.knows_partitions.store(true, Ordering::Relaxed);
+        }
+        Ok(())
     }
 
     fn note_filled(&self, bytes: usize) {

@@ -1,11 +1,26 @@
-//! Whether a blob that no partition references may be given up.
+//! Where to look for a reference to a blob, and whether a blob without one may be given up.
 
 use metadata::Walks;
-use protocol::GroupId;
+use placement::root::buckets::choose_partitions;
+use protocol::{BlobId, GroupId, Home};
 use runtime::time::now;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 const WAIT: Duration = Duration::from_secs(10);
+
+/// Groups blobs by the partition of the key that they were written for. That is only a hint: a reference there settles the question, but
+/// its absence proves nothing. A restored machine reuses blob ids under other keys, and the bucket's row is not read.
+pub(crate) fn by_home(blobs: impl Iterator<Item = (BlobId, Home)>, partitions: &[GroupId]) -> BTreeMap<GroupId, Vec<BlobId>> {
+    let (mut of_buckets, mut grouped) = (BTreeMap::new(), BTreeMap::<GroupId, Vec<BlobId>>::new());
+    for (blob, home) in blobs {
+        let chosen = of_buckets.entry(home.bucket).or_insert_with(|| choose_partitions(home.bucket, partitions));
+        if let Some(index) = home.key_hash.checked_rem(chosen.len() as u64) {
+            grouped.entry(chosen[usize::try_from(index).expect("less than a length")]).or_default().push(blob);
+        }
+    }
+    grouped
+}
 
 /// Fails if the root group or one of `partitions` may have lost commands, and no operator has accepted that. Call it after the answers
 /// that it is to vouch for: only they reveal a group recovery.

@@ -3,7 +3,7 @@
 //! Always holds: a volume is written off only if more of its drives than it has parity are declared lost and do not answer, and no record
 //! or upload references it. Until then its layout stays, so a drive that returns after all is read at once.
 
-use crate::inventory::{Inventory, slots, soon};
+use crate::inventory::{Inventory, WAIT, slots, soon};
 use crate::losses::Losses;
 use crate::references::check_trusted;
 use metadata::StoredPosition;
@@ -86,7 +86,7 @@ impl Inventory {
             return Ok(found);
         }
         let mut answers = BTreeMap::new();
-        for (id, volume) in self.fetch_volumes().await? {
+        for (id, volume) in self.placement.volumes_at(|place| lost.contains(&place.drive), WAIT).await? {
             let on_lost: Vec<_> = slots(&volume).filter(|(_, place)| lost.contains(&place.drive)).collect();
             if volume.state != VolumeState::Sealed || on_lost.len() <= volume.scheme.parity() {
                 continue;

@@ -7,6 +7,7 @@
 
 mod accounts;
 mod admin;
+mod audit;
 mod backups;
 mod bucket_settings;
 mod deploy;

@@ -5,7 +5,7 @@
 //! commit is sent. Only a refusal of that same command restores it: after a lost reply or a dropped task, the commit may have been applied.
 //!
 //! Every partition must also confirm that it does not reference the blob. A machine restored to an earlier state reuses blob ids that
-//! records already hold.
+//! records already hold, under other keys. So asking the blob's home is not enough.
 
 use crate::Cluster;
 use metadata::Error;
@@ -21,6 +21,8 @@ use std::time::Duration;
 const WAITING_MAX: usize = 10_000;
 /// How long to collect a batch. A batch costs each slot one record and one sync.
 const GATHER: Duration = Duration::from_secs(1);
+/// It also costs each partition a query. With many partitions it is collected for longer, so a gateway sends ten queries a second at most.
+const GATHER_PER_PARTITION: Duration = Duration::from_millis(100);
 /// The longest wait for a volume's layout, and for a slot.
 const WAIT: Duration = Duration::from_secs(10);
 
@@ -123,8 +125,7 @@ fn is_for_good(error: &Error) -> bool {
 /// Which of these blobs a record references.
 async fn named(cluster: &Cluster, walks: &metadata::Walks, blobs: Vec<BlobId>) -> Result<Vec<BlobId>, String> {
     let mut named = Vec::new();
-    let founding = cluster.placement.founding(now() + WAIT).await.map_err(|error| error.to_string())?;
-    for partition in founding.partitions {
+    for &partition in &cluster.partitions {
         named.extend(walks.named(partition, blobs.clone(), now() + WAIT).await.map_err(|error| error.to_string())?);
         let confirmed = cluster.placement.are_confirmed(walks.recoveries(&[partition]), now() + WAIT);
         if !walks.is_as_founded(partition) && (walks.has_gone_back(&[partition]) || confirmed.await != Ok(true)) {
@@ -135,15 +136,20 @@ async fn named(cluster: &Cluster, walks: &metadata::Walks, blobs: Vec<BlobId>) -
 }
 
 /// Delete what comes, volume after volume.
-async fn delete_orphans(cluster: Cluster, mut waiting: Receiver<(VolumeId, BlobId)>) {
-    let walks = cluster.metadata.walks();
+async fn delete_orphans(mut cluster: Cluster, mut waiting: Receiver<(VolumeId, BlobId)>) {
+    let (walks, mut knows_partitions) = (cluster.metadata.walks(), false);
     while let Some((volume, blob)) = waiting.recv().await {
-        sleep(GATHER).await;
+        sleep(GATHER.max(GATHER_PER_PARTITION * u32::try_from(cluster.partitions.len()).unwrap_or(u32::MAX))).await;
         let mut volumes = BTreeMap::from([(volume, vec![blob])]);
         // Those that come meanwhile are for the next time.
         for _ in 0..waiting.len().min(WAITING_MAX - 1) {
             let Ok((volume, blob)) = waiting.try_recv() else { break };
             volumes.entry(volume).or_default().push(blob);
+        }
+        if !knows_partitions {
+            // The caller's list is not trusted with deletions. The root group's never changes, and comes with the whole first map.
+            let Ok(founding) = cluster.placement.founding(now() + WAIT).await else { continue };
+            (cluster.partitions, knows_partitions) = (founding.partitions, true);
         }
         match named(&cluster, &walks, volumes.values().flatten().copied().collect()).await {
             Ok(named) if named.is_empty() => {}

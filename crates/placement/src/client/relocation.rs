@@ -5,7 +5,7 @@ use crate::Error;
 use crate::commands::{Command, Query, Reply, unexpected};
 use crate::leader::{INVENTORY, LeaderReply, LeaderRequest};
 use crate::movement::Inventory;
-use crate::relocation::{MoverPermit, MoverReport, Reencoding, Relocation, RemovedVolumes, UsePage};
+use crate::relocation::{MoverPermit, MoverReport, Reencoding, Relocation, RemovedVolumes, UsePage, UseSummary};
 use crate::root::volumes::PAGE_MAX;
 use futures::{StreamExt, stream};
 use protocol::{ClassName, DriveId, Epoch, NodeId, Scheme, Volume, VolumeId, wire};
@@ -34,9 +34,24 @@ impl Client {
 
     /// The classes and the uses of all volumes, no older than this call. It costs one small read if they have not changed.
     pub async fn relocation(&self, deadline: Instant) -> Result<Arc<Relocation>, Error> {
+        self.fetch_relocation(UseSummary::eq, deadline).await
+    }
+
+    /// As [`relocation`](Self::relocation), but current only in which blobs are [due](Relocation::due), and whether any volume
+    /// [waits](Relocation::has_retired) for them. It may list volumes that were removed since, so a removal costs no reload.
+    pub async fn relocation_for_moves(&self, deadline: Instant) -> Result<Arc<Relocation>, Error> {
+        self.fetch_relocation(UseSummary::has_same_moves, deadline).await
+    }
+
+    /// The summary of all volumes' uses, from one small linearizable read.
+    pub async fn use_summary(&self, deadline: Instant) -> Result<UseSummary, Error> {
+        Ok(self.fetch_uses(VolumeId(0), 1, deadline).await?.summary)
+    }
+
+    async fn fetch_relocation(&self, is_same: fn(&UseSummary, &UseSummary) -> bool, deadline: Instant) -> Result<Arc<Relocation>, Error> {
         let mut known = self.caches().relocation.clone();
         let UsePage { summary, created, .. } = self.fetch_uses(VolumeId(0), 1, deadline).await?;
-        if known.all.summary != summary || known.schemes.is_empty() {
+        if !is_same(&known.all.summary, &summary) || known.schemes.is_empty() {
             let schemes = self.live_map_now(deadline).await?.defined_classes().map(|(name, class)| (name, class.scheme)).collect();
             known = Arc::new(Relocation { generation: summary.generation, all: UsePage { summary, ..UsePage::default() }, schemes });
         }
@@ -53,7 +68,7 @@ impl Client {
     /// All volumes that were removed before this call. It costs one small read if they have not changed.
     pub async fn removed_volumes(&self, deadline: Instant) -> Result<Arc<RemovedVolumes>, Error> {
         let known = self.caches().removed.clone();
-        let changed = self.fetch_uses(VolumeId(0), 1, deadline).await?.summary.changed;
+        let changed = self.use_summary(deadline).await?.changed;
         if known.changed == changed {
             return Ok(known);
         }
@@ -73,7 +88,8 @@ impl Client {
 
     /// Whether the volume is known to be removed. False if the root group does not answer.
     pub async fn is_removed(&self, volume: VolumeId, deadline: Instant) -> bool {
-        self.removed_volumes(deadline).await.is_ok_and(|removed| removed.contains(volume))
+        let page = self.query(Query::RemovedVolumes { after: VolumeId(volume.0.saturating_sub(1)) }, deadline).await;
+        matches!(page, Ok((_, Reply::RemovedVolumes(ranges))) if ranges.first().is_some_and(|&(first, last)| (first..=last).contains(&volume)))
     }
 
     /// Remove a retired volume for good. The caller has fenced all its slots at `epoch` and found them empty, and afterwards found no

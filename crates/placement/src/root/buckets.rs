@@ -274,8 +274,8 @@ fn key(name: &str) -> Vec<u8> {
     [PREFIX, name.as_bytes()].concat()
 }
 
-/// A few of all partitions, by highest hash, so that buckets spread evenly over them.
-fn choose_partitions(bucket: BucketId, all: &[GroupId]) -> Vec<GroupId> {
+/// The partitions of a new bucket, in order: up to [`PARTITIONS_PER_BUCKET`] of `all`, by highest hash, so that buckets spread evenly.
+pub fn choose_partitions(bucket: BucketId, all: &[GroupId]) -> Vec<GroupId> {
     let mut ranked: Vec<_> = all.iter().map(|group| (mix(mix(bucket.0) ^ group.0), *group)).collect();
     ranked.sort();
     let mut chosen: Vec<_> = ranked.into_iter().rev().take(PARTITIONS_PER_BUCKET).map(|(_, group)| group).collect();

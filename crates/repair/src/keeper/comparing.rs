@@ -216,7 +216,7 @@ impl Keeper {
     /// Note the slots that one page of volumes places on this drive, and that it has no file of. An old copy of a drive lacks all slots
     /// that were created since, and the other nodes would ask for them only in their next round. Returns where to go on, if anywhere.
     async fn note_absent_slots(&self, drive: &Arc<Drive>, here: SlotPlace, after: VolumeId) -> Option<VolumeId> {
-        let Ok(page) = self.placement.volumes(after, soon()).await else { return Some(after) };
+        let Ok(page) = self.placement.volumes_covering(here.drive, after, soon()).await else { return Some(after) };
         for volume in &page {
             let slots = indices(volume).map(|slot| SlotAddress { volume: volume.id, generation: volume.generation, slot });
             for at in slots.filter(|at| is_at(volume, *at, here)) {

@@ -275,11 +275,7 @@ impl Keeper {
         if all.is_empty() {
             return Ok(named);
         }
-        // Blobs referenced by a partition that this node does not know would pass for garbage.
-        let founding = self.placement.founding(now() + ANSWER_WAIT).await.map_err(stuck)?;
-        if founding.partitions != self.partitions {
-            return Err(stuck("this node's list of partitions differs from the cluster's: restart the node"));
-        }
+        self.check_partitions().await.map_err(stuck)?;
         for asked in all.chunks(runtime::shrinkable("gap-batch", NAMED_AT_ONCE, 2)) {
             for partition in &self.partitions {
                 let found = self.walks.named(*partition, asked.to_vec(), now() + ANSWER_WAIT).await;

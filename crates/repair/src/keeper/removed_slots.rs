@@ -18,13 +18,17 @@ use storage::{Drive, Slot};
 /// The pause between two passes, and the longest pass: a drive may hang for ever.
 const PAUSE: Duration = Duration::from_secs(10);
 const PASS_MAX: Duration = Duration::from_secs(600);
+/// Each node fetches all ranges of removed volumes after a removal. The pause grows with their number, to a page of them per [`PAUSE`].
+const PAUSE_PER_RANGE: Duration = Duration::from_millis(10);
 
 impl Keeper {
     pub(super) async fn delete_removed_slots(self: Arc<Keeper>) {
+        let mut ranges = 0;
         loop {
-            sleep(PAUSE).await;
+            sleep(PAUSE.max(PAUSE_PER_RANGE * ranges)).await;
             // A root group of an older release removes nothing.
             let Ok(removed) = self.placement.removed_volumes(soon()).await else { continue };
+            ranges = u32::try_from(removed.range_count()).unwrap_or(u32::MAX);
             let each = self.server.open_drives().into_iter().map(|(id, drive)| self.delete_on(id, drive, &removed));
             for error in timeout(PASS_MAX, join_all(each)).await.into_iter().flatten().filter_map(Result::err) {
                 tracing::debug!(%error, "files of removed volumes stay for now");
