@@ -141,6 +141,22 @@ pub(crate) async fn fetch_newer(rpc: &Rpc, nodes: &[NodeId], known: Option<&MapN
     fetch_with_fences(rpc, nodes, known, deadline).await.0
 }
 
+/// As [`fetch_newer`], but content with a sample of many nodes if three quarters of it answer. The note may then be seconds behind.
+pub(crate) async fn fetch_recent(rpc: &Rpc, nodes: &[NodeId], known: Option<&MapNote>, deadline: Instant) -> Option<MapNote> {
+    if nodes.len() > SAMPLE_MAX {
+        let replies = ask_sample(rpc, nodes, known.map_or(0, |note| note.map.head.version), deadline).await;
+        if 4 * replies.len() >= 3 * SAMPLE_MAX {
+            return MapNote::newest(replies.into_iter().filter_map(|reply| reply.note));
+        }
+    }
+    fetch_newer(rpc, nodes, known, deadline).await
+}
+
+/// Leaves two thirds of the time for the other nodes.
+async fn ask_sample(rpc: &Rpc, nodes: &[NodeId], version: u64, deadline: Instant) -> Vec<NoteReply> {
+    ask(rpc, &sample(nodes), version, now() + deadline.saturating_duration_since(now()) / 3).await
+}
+
 /// As [`fetch_newer`], with the fences of those nodes that have the founding mark of `known`.
 pub(crate) async fn fetch_with_fences(
     rpc: &Rpc,
@@ -151,7 +167,7 @@ pub(crate) async fn fetch_with_fences(
     let (mut version, mut replies) = (known.map_or(0, |note| note.map.head.version), Vec::new());
     if nodes.len() > SAMPLE_MAX {
         // A note holds the whole map. A few nodes go first, so that the others send theirs only if it is newer still.
-        replies = ask(rpc, &sample(nodes), version, now() + deadline.saturating_duration_since(now()) / 2).await;
+        replies = ask_sample(rpc, nodes, version, deadline).await;
         version = replies.iter().flat_map(|reply| &reply.note).map(|note| note.map.head.version).fold(version, u64::max);
     }
     replies.extend(ask(rpc, nodes, version, deadline).await);

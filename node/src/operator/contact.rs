@@ -36,7 +36,7 @@ impl Operator {
         // Nodes below level 5 have no note. All have the same record, which lists every founding drive.
         let few = discovery::sample(&nodes);
         let (newer, heard) =
-            futures::join!(discovery::fetch_newer(&rpc, &nodes, contacts.note.as_ref(), deadline), founding::ask(&rpc, &few, deadline));
+            futures::join!(discovery::fetch_recent(&rpc, &nodes, contacts.note.as_ref(), deadline), founding::ask(&rpc, &few, deadline));
         contacts.note = newer.or(contacts.note);
         let founded = heard.into_values().find_map(|heard| match heard {
             FoundingAnswer::Said(FoundingState::Founded(founding)) => Some(founding),
