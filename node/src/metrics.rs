@@ -226,7 +226,7 @@ impl Source {
     async fn look(self: Arc<Source>) {
         loop {
             let begun = now();
-            let seen = if self.leads() { Some(self.view.overview(begun + LOOK_WAIT).await) } else { None };
+            let seen = if self.leads() { Some(self.view.brief_overview(&[], begun + LOOK_WAIT).await) } else { None };
             *self.seen() = seen.map(|seen| (begun, seen));
             sleep((since(begun) * LOOK_REST).clamp(LOOK_EVERY, LOOK_REST_MAX)).await;
         }

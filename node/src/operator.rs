@@ -129,6 +129,11 @@ impl Operator {
         self.view.overview(deadline).await
     }
 
+    /// See [`ClusterView::brief_overview`].
+    pub async fn brief_overview(&self, stopping: &[protocol::NodeId], deadline: Instant) -> Overview {
+        self.view.brief_overview(stopping, deadline).await
+    }
+
     /// See [`ClusterView::count_objects`].
     pub async fn count_objects(&self, overview: &mut Overview, deadline: Instant) {
         self.view.count_objects(overview, deadline).await;

@@ -6,6 +6,7 @@
 mod backups;
 mod capacity;
 mod classes;
+mod counting;
 mod drive_list;
 mod growth;
 mod json;
@@ -27,13 +28,13 @@ use crate::raft_groups::presumed;
 use crate::report::{self, LostObject, Report, ReportAnswer, StoppedReplica};
 use crate::tolerance::Layout;
 use consensus::ReplicaPlace;
+use futures::future::try_join_all;
 use placement::directory::ClusterStanding;
 use placement::level::{LEVEL, Obstacle};
-use placement::root::volumes::FIRST;
 use placement::scheme_choice::Exclusion;
 use placement::stand_in::StandIns;
 use placement::{Error, Health};
-use protocol::{ClusterMap, DriveId, DriveState, GroupId, NodeId, ReplicaId, Scheme, SlotIndex, Volume, VolumeId, VolumeState};
+use protocol::{ClusterMap, DriveId, DriveState, GroupId, NodeId, ReplicaId, Scheme, SlotIndex, VolumeId};
 use runtime::rpc::Rpc;
 use runtime::time::{Instant, now};
 use spares::Spares;
@@ -44,6 +45,11 @@ use std::time::Duration;
 const DELETED_WAIT: Duration = Duration::from_secs(3);
 /// The most entries read from a partition's garbage queue. A longer queue is reported as "or more".
 const DELETED_MAX: u32 = 256;
+/// With more nodes than this, some node is often away. Those that the root leader suspects then get only a short wait.
+const FEW_NODES_MAX: usize = 64;
+const SUSPECT_WAIT: Duration = Duration::from_millis(500);
+/// Drives that the root leader is asked about at a time.
+const DRIVES_AT_ONCE: usize = 256;
 
 /// The clients that an operator's command or a node needs to build an overview.
 #[derive(Clone)]
@@ -138,10 +144,20 @@ struct Availability {
 }
 
 impl ClusterView {
-    /// Builds an overview. It may overrun `deadline` by a few seconds.
+    /// Builds an overview from the layouts of all volumes. It may overrun `deadline` by a few seconds.
     pub async fn overview(&self, deadline: Instant) -> Overview {
+        self.look(None, deadline).await
+    }
+
+    /// The same overview without fetching the volumes: the root leader counts them. [`Overview::ok_to_stop`] can then judge only the
+    /// nodes `stopping`, and refuses others.
+    pub async fn brief_overview(&self, stopping: &[NodeId], deadline: Instant) -> Overview {
+        self.look(Some(stopping), deadline).await
+    }
+
+    async fn look(&self, stopping: Option<&[NodeId]>, deadline: Instant) -> Overview {
         let mut nodes = self.ask_nodes(deadline).await;
-        let (mut map, root) = match self.root(&mut nodes, deadline).await {
+        let (mut map, root) = match self.root(&mut nodes, stopping, deadline).await {
             Ok((map, root)) => (map, Ok(root)),
             Err(error) => (self.last_map(), Err(error.to_string())),
         };
@@ -159,7 +175,7 @@ impl ClusterView {
     /// A warning if some volumes or groups survive no further loss. They are counted as for an overview.
     pub(crate) async fn spare_warning(&self, deadline: Instant) -> Result<Option<String>, Error> {
         let mut nodes = self.ask_nodes(deadline).await;
-        let (_, root) = self.root(&mut nodes, deadline).await?;
+        let (_, root) = self.root(&mut nodes, Some(&[]), deadline).await?;
         Ok(spares::warning(&root.volumes, &root.groups, root.uncounted))
     }
 
@@ -177,10 +193,21 @@ impl ClusterView {
     }
 
     async fn ask_nodes(&self, deadline: Instant) -> BTreeMap<NodeId, ReportAnswer> {
-        report::ask(&self.rpc, &self.last_map().nodes.iter().map(|node| node.id).collect::<Vec<_>>(), deadline).await
+        let all: Vec<NodeId> = self.last_map().nodes.iter().map(|node| node.id).collect();
+        let soon = || deadline.min(now() + SUSPECT_WAIT);
+        let health = if all.len() > FEW_NODES_MAX { self.placement.health(soon()).await.ok() } else { None };
+        let (suspects, others): (Vec<NodeId>, Vec<NodeId>) =
+            all.into_iter().partition(|node| health.as_ref().is_some_and(|health| health.suspected_nodes.contains(node)));
+        let (suspects, others) = futures::join!(report::ask(&self.rpc, &suspects, soon()), report::ask(&self.rpc, &others, deadline));
+        suspects.into_iter().chain(others).collect()
     }
 
-    async fn root(&self, nodes: &mut BTreeMap<NodeId, ReportAnswer>, deadline: Instant) -> Result<(ClusterMap, Root), Error> {
+    async fn root(
+        &self,
+        nodes: &mut BTreeMap<NodeId, ReportAnswer>,
+        stopping: Option<&[NodeId]>,
+        deadline: Instant,
+    ) -> Result<(ClusterMap, Root), Error> {
         let mut health = self.placement.health(deadline).await?;
         let live = self.placement.live_map_now(deadline).await?;
         let mut map = self.in_service(&live);
@@ -202,16 +229,8 @@ impl ClusterView {
         // A drive that was declared lost is not expected back.
         health.closed_drives.retain(|(drive, _)| !lost.contains(drive));
         let away = health.closed_drives.iter().map(|(drive, _)| *drive);
-        let mut leaving = BTreeMap::new();
-        for drive in
-            lost.iter().copied().filter(|drive| live.drives.get(drive).is_none_or(|drive| !live.nodes[&drive.node].removed)).chain(away)
-        {
-            let replicas = groups.iter().filter(|group| group.voters.iter().any(|voter| voter.drive == drive)).count();
-            let volumes = self.placement.left_on(drive, deadline).await?;
-            if volumes != Some(0) || replicas > 0 {
-                leaving.insert(drive, (volumes, replicas));
-            }
-        }
+        let is_of_member = |drive: &DriveId| live.drives.get(drive).is_none_or(|drive| !live.nodes[&drive.node].removed);
+        let leaving = self.leaving(lost.iter().copied().filter(is_of_member).chain(away).collect(), &groups, deadline).await?;
         let rebuilding = self.placement.rebuilds(deadline).await?.len();
         let standing = self.placement.standing(deadline).await?;
         let obstacle = if standing.level < LEVEL { self.placement.level_obstacle(deadline).await? } else { None };
@@ -240,31 +259,27 @@ impl ClusterView {
             backups: BackupSummary::default(),
         };
         groups.iter().for_each(|group| root.add_group(group.group, &group.voters, &present));
-        root.uncounted = !self.count_volumes(&present, &mut root, deadline).await?;
+        let unreliable =
+            stopping.map(|stopping| stopping::unreliable_drives(&map, nodes, &[stopping, &root.health.suspected_nodes].concat()));
+        root.uncounted = !self.count_volumes(&present, unreliable, &mut root, deadline).await?;
         root.backups = BackupList::fetch(&self.placement, &self.groups, &self.partitions, now() + DELETED_WAIT).await?.summary;
         Ok((map, root))
     }
 
-    /// Whether all could be counted in time.
-    async fn count_volumes(&self, present: &Availability, root: &mut Root, deadline: Instant) -> Result<bool, Error> {
-        let waits = self.placement.waits(deadline).await?;
-        let mut after = VolumeId(0);
-        loop {
-            let page = match self.placement.volumes(after, deadline).await {
-                Ok(page) => page,
-                Err(_) if after != VolumeId(0) => return Ok(false),
-                Err(error) => return Err(error),
-            };
-            let Some(last) = page.last() else { return Ok(true) };
-            after = last.id;
-            // A volume in its first build is empty. One that is being reopened is not.
-            for volume in page.iter().filter(|volume| volume.state != VolumeState::Building || volume.epoch != FIRST) {
-                let there = root.add_volume(volume, present);
-                if let Some(why) = waits.get(&volume.id).filter(|_| there < volume.slots.len()) {
-                    *root.waits.entry(why.clone()).or_default() += 1;
-                }
-            }
+    /// [`Root::leaving`] for these drives.
+    async fn leaving(
+        &self,
+        drives: Vec<DriveId>,
+        groups: &[placement::Group],
+        deadline: Instant,
+    ) -> Result<BTreeMap<DriveId, (Option<u64>, usize)>, Error> {
+        let mut volumes = Vec::new();
+        for batch in drives.chunks(DRIVES_AT_ONCE) {
+            volumes.extend(try_join_all(batch.iter().map(|drive| self.placement.left_on(*drive, deadline))).await?);
         }
+        let replicas = |drive| groups.iter().filter(|group| group.voters.iter().any(|voter| voter.drive == drive)).count();
+        let left = drives.into_iter().zip(volumes).map(|(drive, volumes)| (drive, (volumes, replicas(drive))));
+        Ok(left.filter(|(_, left)| *left != (Some(0), 0)).collect())
     }
 
     /// The pending garbage of all partitions, and the partitions that do not answer.
@@ -409,19 +424,6 @@ impl Overview {
 }
 
 impl Root {
-    /// Counts a volume, and returns how many of its slots can be read.
-    fn add_volume(&mut self, volume: &Volume, present: &Availability) -> usize {
-        let slots = || volume.slots.iter().zip(0..).map(|(place, index)| (place.drive, volume.id, SlotIndex(index)));
-        let sound = slots().filter(|slot| !present.damaged.contains(slot) && !present.unopenable.contains(slot));
-        let there: Vec<DriveId> = sound.map(|(drive, ..)| drive).filter(|drive| present.drives.contains(drive)).collect();
-        slots().filter(|slot| present.damaged.contains(slot)).for_each(|(drive, ..)| *self.damaged.entry(drive).or_default() += 1);
-        if self.classes.add(volume) {
-            self.volumes.add(there.len(), volume.scheme.data(), volume.slots.len());
-            self.layout.volumes.add(there.iter().copied(), volume.scheme.data());
-        }
-        there.len()
-    }
-
     /// The scheme that new volumes get, or why there is none.
     fn write_scheme(&self) -> Result<Scheme, Error> {
         self.layout.scheme_without(&BTreeSet::new())

@@ -1,6 +1,6 @@
 //! Finds out, while a replaced drive is rebuilt, whether any volume or metadata group has no spare left.
 //!
-//! Always holds: a count walks over all volumes, so it runs only on demand, with pauses, and no caller waits for it.
+//! Always holds: a count asks all nodes, so it runs only on demand, with pauses, and no caller waits for it.
 
 use crate::overview::ClusterView;
 use runtime::sync::Notify;

@@ -69,6 +69,16 @@ impl Quorums {
     }
 }
 
+/// What the root leader found of all volumes, in place of their [`Quorums`].
+#[derive(Clone, PartialEq, Debug)]
+pub(crate) struct CountedVolumes {
+    /// They survive the kinds of domain from this position in [`WIDEST_FIRST`] on.
+    pub survived: usize,
+    /// Some drives, and [`Quorums::spare_without`] them.
+    pub without: BTreeSet<DriveId>,
+    pub spare: Option<i64>,
+}
+
 /// The drives of each failure domain of one kind, by its name for people.
 type Domains = BTreeMap<String, BTreeSet<DriveId>>;
 
@@ -109,13 +119,14 @@ pub(crate) struct Layout {
     pub stand_ins: Option<StandIns>,
     unusable: BTreeMap<DriveId, Exclusion>,
     pub volumes: Quorums,
+    pub counted: Option<CountedVolumes>,
     pub groups: Quorums,
 }
 
 impl Layout {
     pub fn new(map: ClusterMap, class: Scheme, stand_ins: Option<StandIns>, unusable: BTreeMap<DriveId, Exclusion>) -> Layout {
         let (other_media, others, volumes, groups) = Default::default();
-        Layout { targets: map.clone(), map, class, other_media, others, stand_ins, unusable, volumes, groups }
+        Layout { targets: map.clone(), map, class, other_media, others, stand_ins, unusable, volumes, counted: None, groups }
     }
 
     pub fn writing_to(self, live: &LiveMap) -> Layout {
@@ -145,6 +156,25 @@ impl Layout {
         Ok(choice?.scheme)
     }
 
+    /// Numbers for the domains of each drive, the widest first.
+    pub fn numbered_domains(&self) -> BTreeMap<DriveId, [u16; 4]> {
+        let mut numbered: BTreeMap<DriveId, [u16; 4]> = BTreeMap::new();
+        for (position, kind) in WIDEST_FIRST.into_iter().enumerate() {
+            // Domains that had to share a number would count as one, which errs on the safe side.
+            for (drives, number) in domains(&self.map, kind).into_values().zip((0..=u16::MAX).cycle()) {
+                drives.into_iter().for_each(|drive| numbered.entry(drive).or_default()[position] = number);
+            }
+        }
+        numbered
+    }
+
+    fn volumes_survive(&self, kind: Domain, domains: &Domains) -> bool {
+        match &self.counted {
+            Some(counted) => WIDEST_FIRST.iter().skip(counted.survived).any(|survived| *survived == kind),
+            None => self.volumes.depends_on(domains).is_none(),
+        }
+    }
+
     pub fn tolerance(&self) -> Tolerance {
         let promised = durability(&self.targets, self.class).losses;
         let usable = domains(&self.targets, Domain::Drive).values().flatten().filter(|drive| !self.unusable.contains_key(drive)).count();
@@ -152,7 +182,7 @@ impl Layout {
         let writes_without = |gone: &BTreeSet<DriveId>| usable >= gone.len() + self.class.total() || self.scheme_without(gone).is_ok();
         let all = kinds(&self.map).map(|kind| (kind, domains(&self.map, kind)));
         let with_quorum: Vec<(Domain, Domains)> = all.filter(|(_, domains)| self.groups.depends_on(domains).is_none()).collect();
-        let reads = with_quorum.iter().find(|(kind, domains)| promised.of(*kind) > 0 && self.volumes.depends_on(domains).is_none());
+        let reads = with_quorum.iter().find(|(kind, domains)| promised.of(*kind) > 0 && self.volumes_survive(*kind, domains));
         let writes = with_quorum.iter().find(|(_, domains)| domains.values().all(writes_without));
         Tolerance { reads: reads.map(|(kind, _)| *kind), writes: writes.map(|(kind, _)| *kind) }
     }

@@ -32,7 +32,7 @@ impl World for SimulatedWorld {
 
     async fn may_stop(&self, nodes: &[usize]) -> Result<(), String> {
         let ids: Vec<NodeId> = nodes.iter().filter_map(|node| self.0.id(*node)).collect();
-        self.0.operator().overview(time::now() + ANSWER).await.ok_to_stop(&ids).map(drop).map_err(|reasons| reasons.join("; "))
+        self.0.operator().brief_overview(&ids, time::now() + ANSWER).await.ok_to_stop(&ids).map(drop).map_err(|reasons| reasons.join("; "))
     }
 
     fn strike(&self, loss: &Loss) -> Result<(), String> {

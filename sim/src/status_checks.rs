@@ -116,7 +116,7 @@ impl StatusRoute<'_> {
         let watchers: Vec<Client> = watchers.collect();
         self.machine
             .spawn(async move {
-                let status = cluster.operator().overview(time::now() + ANSWER).await.json();
+                let status = cluster.operator().brief_overview(&[], time::now() + ANSWER).await.json();
                 let mut metrics = Facts::new();
                 for watcher in watchers {
                     metrics.extend(of_metrics(&page(&watcher).await.unwrap_or_default()));

@@ -39,8 +39,8 @@ impl Domains {
 
     /// The most of `members` in one zone, in one rack and on one node.
     pub fn most(&self, members: impl Iterator<Item = DriveId> + Clone) -> [usize; 3] {
-        let each = members.clone().map(|member| self.crowding(member, members.clone()));
-        each.fold([0; 3], |most, counts| std::array::from_fn(|level| most[level].max(counts[level])))
+        let known: Vec<[DriveId; 3]> = members.filter_map(|member| self.0.get(&member).copied()).collect();
+        [0, 1, 2].map(|level| known.iter().map(|own| known.iter().filter(|other| own[level] == other[level]).count()).max().unwrap_or(0))
     }
 }
 

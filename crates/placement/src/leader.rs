@@ -6,6 +6,7 @@ use crate::changes::ChangeBatch;
 use crate::movement::Movement;
 use crate::relocation::{MoverPermit, MoverReport, Reencoding};
 use crate::rows::{NewDrive, Work};
+use crate::tally::{TallyRequest, VolumeTally};
 use crate::{Error, Health};
 use bytes::Bytes;
 use protocol::layout::SlotAddress;
@@ -42,6 +43,8 @@ pub(crate) const HOLD: Duration = Duration::from_secs(10);
 const WATCH_ATTEMPT: Duration = Duration::from_secs(13);
 /// The longest wait for one node before another is tried.
 const ATTEMPT: Duration = Duration::from_millis(1500);
+/// The same for a count of all volumes.
+const TALLY_ATTEMPT: Duration = Duration::from_secs(5);
 /// The pauses between rounds in which no node answered as the leader.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_millis(320));
 
@@ -152,6 +155,8 @@ pub(crate) enum LeaderRequest {
     Reencoding,
     /// The median of the root voters' clocks.
     MajorityClock,
+    /// Count all volumes.
+    Tally(TallyRequest),
 }
 
 /// A slot whose file is worth rewriting without its deleted shards. Ordered by the cost of that.
@@ -238,6 +243,7 @@ pub(crate) enum LeaderReply {
     Reencoding(Reencoding),
     /// Milliseconds since 1970.
     MajorityClock(u64),
+    Tally(VolumeTally),
 }
 
 /// Why a request was refused.
@@ -300,6 +306,7 @@ impl LeaderClient {
     /// Send the request until the leader answers or `deadline` passes. Transient errors are retried.
     pub async fn ask(&self, ask: &LeaderRequest, deadline: Instant) -> Result<LeaderReply, Error> {
         let meta = Bytes::from(wire::encode(ask));
+        let patience = if matches!(ask, LeaderRequest::Tally(_)) { TALLY_ATTEMPT } else { ATTEMPT };
         let mut why = Error::Unavailable("no node holds the root group".into());
         let mut backoff = BACKOFF;
         loop {
@@ -309,7 +316,7 @@ impl LeaderClient {
                 if now() >= deadline {
                     return Err(why);
                 }
-                match self.attempt(&nodes, ASK, meta.clone(), deadline.min(now() + ATTEMPT)).await {
+                match self.attempt(&nodes, ASK, meta.clone(), deadline.min(now() + patience)).await {
                     Attempt::Answered(told) => return Ok(told),
                     Attempt::Failed(error) => return Err(error),
                     Attempt::Elsewhere(error) => why = error,

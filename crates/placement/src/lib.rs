@@ -21,6 +21,7 @@ pub mod level;
 pub mod live_map;
 pub mod liveness;
 mod move_choice;
+mod move_map;
 pub mod movement;
 pub mod open_volumes;
 mod rebuild_delays;
@@ -35,8 +36,10 @@ pub mod scheme_choice;
 pub mod service;
 mod shard_balance;
 pub mod stand_in;
+pub mod tally;
 pub mod tenants;
 mod upload_expiry;
+mod volume_table;
 mod voter_balance;
 
 pub use accounts::{Account, Holder};

@@ -5,33 +5,22 @@
 
 use crate::allocator::mix;
 use crate::domains::{Domains, drives};
-use crate::durability::Domain;
-use crate::replicas::{DriveLocation, Load, locations};
+use crate::move_map::{DomainPath, MoveMap};
 use crate::rows::Plan;
-use crate::scheme_choice::promise;
-use protocol::{ClusterMap, DriveId, DriveState, Scheme, SlotIndex, SlotPlace, Volume};
+use protocol::{ClusterMap, DriveId, DriveState, Node, Scheme, SlotIndex, SlotPlace, Volume};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A drive with less than this percentage of the cluster's fill is worth waiting for: balance would bring the slot there later.
 const UNDERFILLED: u64 = 80;
+/// A target is chosen among this many nodes that spread the volume equally well and have a free drive.
+const SAMPLED_NODES: usize = 16;
+/// From this many nodes with drives on, works begin in batches, and go to the nodes that have the fewest.
+pub const MANY_NODES: usize = 16;
 
-/// The number of slots beyond the parity count, summed over failure domains. The domains are the widest whose loss the scheme survives on
-/// the whole map. Above zero the volume is [at risk](Volume::at_risk).
+/// [`MoveMap::excess`] for a single volume.
 pub fn excess(map: &ClusterMap, scheme: Scheme, slots: &[SlotPlace]) -> usize {
-    let Some(domain) = promise(map, scheme) else { return 0 };
-    let mut domains: BTreeMap<(&str, &str, u64, u64), usize> = BTreeMap::new();
-    for (location, _) in locations(map).filter(|(location, _)| slots.iter().any(|slot| slot.drive == location.drive)) {
-        let DriveLocation { zone, rack, node, drive } = location;
-        let domain = match domain {
-            Domain::Zone => (zone, "", 0, 0),
-            Domain::Rack => (zone, rack, 0, 0),
-            Domain::Node => (zone, rack, node.0, 0),
-            Domain::Drive => (zone, rack, node.0, drive.0),
-        };
-        *domains.entry(domain).or_default() += 1;
-    }
-    domains.into_values().map(|slots: usize| slots.saturating_sub(scheme.parity())).sum()
+    MoveMap::new(map.clone()).excess(scheme, slots)
 }
 
 /// What can be done for a volume now.
@@ -59,9 +48,26 @@ pub struct Targets {
     pub shedding: BTreeSet<DriveId>,
     /// The fill of drives, in percent of the cluster's. Others count as average.
     pub fills: BTreeMap<DriveId, u64>,
+    /// The bytes that each drive can still be given, where that is known.
+    pub rooms: BTreeMap<DriveId, u64>,
+    /// Of the volume that is being placed.
+    pub large_slot: Option<LargeSlot>,
+}
+
+/// A slot that may not fit on every drive, and that is costly to fill twice.
+#[derive(Clone, Copy, Debug)]
+pub struct LargeSlot {
+    pub bytes: u64,
+    /// The drive with the partial file of an interrupted fill.
+    pub begun_on: Option<DriveId>,
 }
 
 impl Targets {
+    /// The number of moves in progress onto the drives of a node.
+    pub fn coming_to(&self, node: &Node) -> usize {
+        node.drives.iter().filter_map(|drive| self.coming.get(&drive.id)).sum()
+    }
+
     fn fill(&self, drive: DriveId) -> u64 {
         self.fills.get(&drive).copied().unwrap_or(100)
     }
@@ -80,26 +86,26 @@ impl Targets {
 }
 
 /// The next move of a volume: a slot on a drive that is gone, or else a slot in an overfull domain.
-pub fn next_move(map: &ClusterMap, volume: &Volume, targets: &Targets) -> NextMove {
+pub fn next_move(map: &MoveMap, volume: &Volume, targets: &Targets) -> NextMove {
     let plan = |slot: usize| best_move(map, volume, slot, targets);
     let chosen = if let Some(slot) = volume.slots.iter().position(|slot| targets.gone.contains(&slot.drive)) {
         plan(slot)
     } else {
-        let before = if volume.at_risk { excess(map, volume.scheme, &volume.slots) } else { 0 };
+        let before = if volume.at_risk { map.excess(volume.scheme, &volume.slots) } else { 0 };
         targets.by_burden(volume).filter(|_| before > 0).filter_map(plan).find(|(_, left)| *left < before)
     };
     when_free(chosen, targets)
 }
 
 /// The next move of a slot off a drive that is being emptied. Unlike a rebuild it can wait, so it never adds to the [`excess`].
-pub fn drain_move(map: &ClusterMap, volume: &Volume, targets: &Targets) -> NextMove {
-    let before = excess(map, volume.scheme, &volume.slots);
+pub fn drain_move(map: &MoveMap, volume: &Volume, targets: &Targets) -> NextMove {
+    let before = map.excess(volume.scheme, &volume.slots);
     let shed = targets.by_burden(volume).filter(|slot| targets.shedding.contains(&volume.slots[*slot].drive));
     when_free(shed.filter_map(|slot| best_move(map, volume, slot, targets)).find(|(_, left)| *left <= before), targets)
 }
 
 /// The next move that makes the zones, else the racks, else the nodes of a volume more even, and leaves it not at risk.
-pub fn spread_move(map: &ClusterMap, domains: &Domains, volume: &Volume, targets: &Targets) -> NextMove {
+pub fn spread_move(map: &MoveMap, domains: &Domains, volume: &Volume, targets: &Targets) -> NextMove {
     let gains = |(Plan::Move { slot, to, .. }, left): &(Plan, usize)| {
         let from = volume.slots[usize::from(slot.0)].drive;
         let crowding = |drive| domains.crowding(drive, drives(&volume.slots).filter(|other| *other != from));
@@ -110,38 +116,51 @@ pub fn spread_move(map: &ClusterMap, domains: &Domains, volume: &Volume, targets
 
 /// The next move of a volume that needs the stray slots `copies`. One slot moves back to the drive that still has its file, even if zones
 /// become less even. A drive that takes no slots, such as one declared lost, is only a source: the slot moves to another drive.
-pub fn way_back(map: &ClusterMap, volume: &Volume, copies: &[(SlotIndex, SlotPlace)], targets: &Targets) -> NextMove {
+pub fn way_back(map: &MoveMap, volume: &Volume, copies: &[(SlotIndex, SlotPlace)], targets: &Targets) -> NextMove {
     let back = copies.iter().filter(|(_, place)| targets.take(volume, place.drive)).map(|(slot, to)| moved(map, volume, *slot, *to));
     let best = back.min_by_key(|(Plan::Move { slot, to, .. }, left)| (*left, targets.busy.contains(&to.drive), *slot));
     let elsewhere = || copies.iter().find_map(|(slot, _)| best_move(map, volume, usize::from(slot.0), targets));
     when_free(best.or_else(elsewhere), targets)
 }
 
-/// The move of a slot to its best drive, and the resulting [`excess`].
-fn best_move(map: &ClusterMap, volume: &Volume, slot: usize, targets: &Targets) -> Option<(Plan, usize)> {
-    let Targets { gone, busy, coming, .. } = targets;
-    let stays = |drive: DriveId| {
-        let others = volume.slots.iter().enumerate().filter(|(index, place)| *index != slot && !gone.contains(&place.drive));
-        others.map(|(_, place)| place.drive).any(|other| other == drive)
-    };
-    let mut load = Load::default();
-    locations(map).filter(|(location, _)| stays(location.drive)).for_each(|(location, _)| load.add(location));
-    let taking = locations(map).filter(|(location, state)| *state == DriveState::In && targets.take(volume, location.drive));
-    let can_wait = targets.shedding.contains(&volume.slots[slot].drive) && !gone.contains(&volume.slots[slot].drive);
-    let best = taking.map(|(location, _)| location).min_by_key(|location| {
-        let [zone, rack, node, _] = load.of(location);
-        let is_busy = busy.contains(&location.drive);
-        let (fill, coming) = (targets.fill(location.drive), coming.get(&location.drive).copied().unwrap_or(0));
-        (zone, rack, node, can_wait && fill >= UNDERFILLED, is_busy, coming, fill, mix(volume.id.0 ^ mix(location.drive.0)))
-    })?;
-    let slot = SlotIndex(u8::try_from(slot).expect("a volume has at most 32 slots"));
-    Some(moved(map, volume, slot, SlotPlace { node: best.node, drive: best.drive }))
+/// The move of a slot to its best drive, and the resulting [`excess`]. The spread is the best there is; only ties go by a sample.
+fn best_move(map: &MoveMap, volume: &Volume, slot: usize, targets: &Targets) -> Option<(Plan, usize)> {
+    let Targets { gone, busy, coming, rooms, large_slot, .. } = targets;
+    let from = volume.slots[slot].drive;
+    let staying = drives(&volume.slots).filter(|drive| *drive != from && !gone.contains(drive));
+    let staying: Vec<DomainPath> = staying.filter_map(|drive| Some(map.node_of(drive)?.0)).collect();
+    let (can_wait, begun_on) = (targets.shedding.contains(&from) && !gone.contains(&from), large_slot.and_then(|large| large.begun_on));
+    let (mut best, mut least, mut sampled) = (None, [usize::MAX; 3], 0);
+    for (path, node) in begun_on.and_then(|drive| map.node_of(drive)).into_iter().chain(map.nodes(volume.id.0)) {
+        let crowding = [0, 1, 2].map(|level| staying.iter().filter(|other| other[level] == path[level]).count());
+        if crowding > least || crowding == least && sampled >= SAMPLED_NODES {
+            continue;
+        }
+        // The fills of a node share its rebuild rate.
+        let on_node = if map.node_count() >= MANY_NODES { targets.coming_to(node) } else { 0 };
+        let rank = |drive: DriveId| {
+            let is_too_full = large_slot.is_some_and(|large| rooms.get(&drive).is_some_and(|room| *room < large.bytes));
+            let (fill, coming) = (targets.fill(drive), coming.get(&drive).copied().unwrap_or(0));
+            let is_new = begun_on != Some(drive);
+            let tie = (is_new, on_node, coming, fill, mix(volume.id.0 ^ mix(drive.0)));
+            (is_too_full && is_new, crowding, [can_wait && fill >= UNDERFILLED, busy.contains(&drive)], tie, node.id, drive)
+        };
+        let taking = node.drives.iter().filter(|drive| drive.state == DriveState::In && targets.take(volume, drive.id));
+        let Some(found @ (is_too_full, _, drawbacks, ..)) = taking.map(|drive| rank(drive.id)).min() else { continue };
+        best = best.into_iter().chain([found]).min();
+        if !is_too_full {
+            sampled = if crowding < least { 0 } else { sampled } + usize::from(drawbacks == [false; 2]);
+            least = crowding;
+        }
+    }
+    let (.., node, drive) = best?;
+    Some(moved(map, volume, SlotIndex(u8::try_from(slot).expect("a volume has at most 32 slots")), SlotPlace { node, drive }))
 }
 
-fn moved(map: &ClusterMap, volume: &Volume, slot: SlotIndex, to: SlotPlace) -> (Plan, usize) {
+fn moved(map: &MoveMap, volume: &Volume, slot: SlotIndex, to: SlotPlace) -> (Plan, usize) {
     let mut slots = volume.slots.clone();
     slots[usize::from(slot.0)] = to;
-    let left = excess(map, volume.scheme, &slots);
+    let left = map.excess(volume.scheme, &slots);
     (Plan::Move { slot, to, at_risk: left > 0 }, left)
 }
 
@@ -156,8 +175,13 @@ fn when_free(chosen: Option<(Plan, usize)>, targets: &Targets) -> NextMove {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::root::testing::map;
+    use crate::replicas::locations;
+    use crate::root::testing;
     use protocol::{Epoch, Generation, NodeId, VolumeId, VolumeState};
+
+    fn map(zones: u64, nodes: u64, drives: u16) -> MoveMap {
+        MoveMap::new(testing::map(zones, nodes, drives))
+    }
 
     fn place(node: u64, ordinal: u16) -> SlotPlace {
         SlotPlace { node: NodeId(node), drive: DriveId::at_bootstrap(NodeId(node), ordinal) }
@@ -231,11 +255,11 @@ mod tests {
     fn a_zone_that_is_back_gets_its_slots_back() {
         let map = map(3, 2, 2);
         let mut narrow = volume(vec![place(1, 0), place(2, 0), place(3, 0), place(4, 0), place(1, 1), place(3, 1)], true);
-        let mut left = vec![excess(&map, narrow.scheme, &narrow.slots)];
+        let mut left = vec![map.excess(narrow.scheme, &narrow.slots)];
         while let NextMove::Move(Plan::Move { slot, to, at_risk }) = chosen(&narrow, &BTreeSet::new(), &BTreeSet::new(), &BTreeMap::new()) {
             assert!(to.node.0 >= 5, "{to:?}");
             (narrow.slots[usize::from(slot.0)], narrow.at_risk) = (to, at_risk);
-            left.push(excess(&map, narrow.scheme, &narrow.slots));
+            left.push(map.excess(narrow.scheme, &narrow.slots));
         }
         assert_eq!((left, narrow.at_risk), (vec![2, 1, 0], false));
     }
@@ -256,12 +280,13 @@ mod tests {
     fn any_layout_becomes_as_even_as_a_new_one_and_the_census_judges_it_alike() {
         use crate::domains::{Spread, SpreadLimits};
         fn property(zones: u8, nodes: u8, has_spare: bool, salt: u64) {
-            let map = map(u64::from(zones % 4) + 1, u64::from(nodes % 3) + 1, 6);
-            let mut all: Vec<SlotPlace> = locations(&map).map(|(at, _)| SlotPlace { node: at.node, drive: at.drive }).collect();
+            let plain = testing::map(u64::from(zones % 4) + 1, [1, 2, 3, 20][usize::from(nodes % 4)], 6);
+            let map = MoveMap::new(plain.clone());
+            let mut all: Vec<SlotPlace> = locations(&plain).map(|(at, _)| SlotPlace { node: at.node, drive: at.drive }).collect();
             all.sort_by_key(|place| mix(salt ^ place.drive.0) % 4 * place.node.0);
             let scheme = if has_spare { "rs(3,3)" } else { "rs(4,2)" }.parse().unwrap();
-            let mut volume = Volume { scheme, ..volume(all[..6].to_vec(), excess(&map, scheme, &all[..6]) > 0) };
-            let (domains, limits, targets) = (Domains::of(&map), SpreadLimits::new(&map, scheme), Targets::default());
+            let mut volume = Volume { scheme, ..volume(all[..6].to_vec(), map.excess(scheme, &all[..6]) > 0) };
+            let (domains, limits, targets) = (Domains::of(&plain), SpreadLimits::new(&plain, scheme), Targets::default());
             for _ in 0..12 {
                 let spread = limits.judge(&domains, &volume.slots);
                 assert_eq!(spread == Spread::AtRisk, volume.at_risk);
@@ -276,5 +301,42 @@ mod tests {
             panic!("{volume:?} moves without end");
         }
         quickcheck::QuickCheck::new().tests(300).quickcheck(property as fn(u8, u8, bool, u64));
+    }
+
+    /// Where the slot on node 81 goes, in three zones of 40 nodes.
+    fn among_many(map: &MoveMap, id: u64, targets: &Targets) -> SlotPlace {
+        let volume = Volume { id: VolumeId(id), ..volume([1, 2, 41, 42, 81, 82].map(|node| place(node, 0)).into(), false) };
+        match next_move(map, &volume, &Targets { gone: gone(&[place(81, 0)]), ..targets.clone() }) {
+            NextMove::Move(Plan::Move { to, at_risk: false, .. }) => to,
+            other => panic!("{other:?}"),
+        }
+    }
+
+    #[test]
+    fn rebuilds_use_many_nodes_although_one_is_emptiest() {
+        let (map, mut nodes) = (map(3, 40, 4), BTreeSet::new());
+        let mut targets = Targets { fills: (0..4).map(|ordinal| (place(100, ordinal).drive, 0)).collect(), ..Targets::default() };
+        for id in 0..16 {
+            let to = among_many(&map, id, &targets);
+            assert!(nodes.insert(to.node), "{to:?}");
+            targets.coming.insert(to.drive, 1);
+        }
+    }
+
+    #[test]
+    fn no_sample_hides_the_only_drive_that_is_usable_free_roomy_or_partly_filled() {
+        let map = map(3, 40, 1);
+        for only in (83..=120).map(|node| place(node, 0)) {
+            let others = || (81..=120).map(|node| place(node, 0).drive).filter(|drive| *drive != only.drive);
+            let large = |begun_on| Targets { large_slot: Some(LargeSlot { bytes: 10, begun_on }), ..Targets::default() };
+            for targets in [
+                Targets { barred: others().collect(), ..Targets::default() },
+                Targets { busy: others().collect(), ..Targets::default() },
+                Targets { rooms: others().map(|drive| (drive, 9)).collect(), ..large(None) },
+                large(Some(only.drive)),
+            ] {
+                assert_eq!(among_many(&map, 1, &targets), only);
+            }
+        }
     }
 }

@@ -14,7 +14,7 @@ pub struct VolumeUse {
 }
 
 /// Why a volume is not reopened, and is removed once it is empty. Variants are only appended.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub enum Retirement {
     /// It is a stand-in with less parity than its class, or cannot keep the promise of its class.
     Weak,

@@ -13,6 +13,8 @@ mod inheriting;
 mod last_copies;
 mod movers;
 mod moving;
+mod offering;
+mod preparing;
 mod pushing;
 mod raising;
 mod recoveries;
@@ -21,12 +23,16 @@ mod reopening;
 mod replacing;
 mod requests;
 mod retiring;
+mod scanning;
+mod slot_sizes;
 #[cfg(test)]
 mod tests;
 mod vacuum;
 
+pub use healing::{COMING_TO_DRIVE_MAX, COMING_TO_NODE_MAX};
+
 use crate::changes::Changes;
-use crate::commands::{Command, Query, Reply, decoded, unexpected};
+use crate::commands::{Command, Query, Reply, decoded};
 use crate::leader::{Refusal, SERVICE, WATCH, error_of};
 use crate::liveness::{CLOSED_MAX, Liveness, SpentReplicas, TICK_MAX};
 use crate::open_volumes::OpenVolumes;
@@ -35,7 +41,7 @@ use crate::replicas::locations;
 use crate::root::time::agree;
 use crate::scheme_choice::Exclusion;
 use crate::stand_in::StandIns;
-use crate::{Bootstrap, Error, LiveMap, Membership};
+use crate::{Bootstrap, Error, Membership};
 use bytes::Bytes;
 use consensus::Host;
 use following::StoredCluster;
@@ -55,9 +61,7 @@ use std::time::Duration;
 
 /// Interval at which the leader counts silence and looks for work.
 const TICK: Duration = Duration::from_millis(500);
-/// Age at which a request refreshes the list of unsealed volumes.
-const REFRESH: Duration = Duration::from_secs(1);
-/// Age at which the list is refreshed without a request. It can be long, because changes pass through the leader.
+/// Age at which the list of unsealed volumes is refreshed without a request. It can be long, because changes pass through the leader.
 const REFRESH_IDLE: Duration = Duration::from_secs(30);
 /// The longest that the leader waits for its own group in its own work.
 const WORK: Duration = Duration::from_secs(2);
@@ -88,8 +92,11 @@ pub(crate) struct RootLeader {
     state: Mutex<State>,
     /// Held while a volume is created, so that concurrent writers do not create one each.
     entering: runtime::sync::Mutex<()>,
+    /// Held while the cluster and its unsealed volumes are read, so that concurrent requests do not read them each.
+    preparing: runtime::sync::Mutex<()>,
     /// Held while the map is read.
     following: runtime::sync::Mutex<()>,
+    table: runtime::sync::Mutex<scanning::TermTable>,
     /// There is something to seal.
     wake: Notify,
     /// How long a drive may be away before its slots are rebuilt elsewhere.
@@ -109,6 +116,7 @@ pub(crate) struct State {
     moving: moving::MoveState,
     pub liveness: Liveness,
     pub volumes: OpenVolumes,
+    choices: BTreeMap<protocol::ClassName, offering::StandingChoice>,
     refreshed: Option<Instant>,
     /// The difference between configuration and state was logged in this term.
     complained: bool,
@@ -197,6 +205,8 @@ impl Service {
             state: Mutex::default(),
             entering: runtime::sync::Mutex::new(()),
             following: runtime::sync::Mutex::new(()),
+            preparing: runtime::sync::Mutex::new(()),
+            table: runtime::sync::Mutex::default(),
             wake: Notify::new(),
             rebuild_after,
             stand_ins,
@@ -222,6 +232,7 @@ impl Service {
             runtime::task::spawn(work(root_leader.clone())),
             runtime::task::spawn(replace_lost(root_leader.clone())),
             runtime::task::spawn(heal(root_leader.clone())),
+            runtime::task::spawn(scanning::follow_volumes(root_leader.clone())),
             runtime::task::spawn(census::count(root_leader.clone())),
             runtime::task::spawn(regrouping::regroup(root_leader.clone())),
             runtime::task::spawn(following::watch_silent_nodes(root_leader.clone())),
@@ -298,6 +309,8 @@ impl RootLeader {
                 Ok((revision, Reply::Volume(sealed))) => {
                     runtime::probe!("placement: a volume was sealed");
                     tracing::warn!(%volume, epoch = %sealed.epoch, %why, "sealed a volume");
+                    // A scan passes over it while it is open.
+                    self.state().healing.queue(&sealed);
                     self.state().volumes.update(revision, sealed);
                     true
                 }
@@ -372,6 +385,7 @@ impl RootLeader {
                 state.reopening = ReopenState::default();
                 state.last_copies = LastCopies::default();
                 (state.vacuum, state.idle_stand_ins, state.movers, state.retiring) = Default::default();
+                state.choices.clear();
                 state.refreshed = None;
                 (state.complained, state.time_held) = (false, false);
             }
@@ -383,68 +397,6 @@ impl RootLeader {
     fn hint(&self) -> Option<NodeId> {
         let root = self.host.status().into_iter().find(|replica| replica.group == ROOT)?;
         Some(self.groups.known(ROOT).ok()?.place(root.leader?)?.node)
-    }
-
-    /// Load the stored cluster, and refresh the list of volumes if it is too old.
-    pub async fn prepare(&self, deadline: Instant) -> Result<(), Error> {
-        self.prepare_within(REFRESH, deadline).await
-    }
-
-    async fn prepare_within(&self, age_max: Duration, deadline: Instant) -> Result<(), Error> {
-        let (founded, is_followed, refreshed) = {
-            let state = self.state();
-            (state.founded.is_some(), state.followed_in == state.term, state.refreshed)
-        };
-        if !founded {
-            self.found(deadline).await?;
-        } else if !is_followed {
-            self.read_drives(deadline).await?;
-        }
-        if refreshed.is_some_and(|at| now().saturating_duration_since(at) < age_max) {
-            return Ok(());
-        }
-        let asked = now();
-        let (revision, unsealed, classes) = match self.read(Query::Unsealed, deadline).await {
-            Ok((revision, Reply::Unsealed(unsealed))) => (revision, unsealed, Vec::new()),
-            Ok((revision, Reply::UnsealedWithClasses(unsealed, classes))) => (revision, unsealed, classes),
-            Ok((_, other)) => return Err(unexpected(&other)),
-            // A list that was once fetched in this term is better than nothing.
-            Err(_) if refreshed.is_some() => return Ok(()),
-            Err(error) => return Err(error),
-        };
-        let mut state = self.state();
-        state.volumes.refresh_with_classes(revision, unsealed, classes);
-        state.refreshed = Some(asked);
-        Ok(())
-    }
-
-    /// Read the stored cluster, or bootstrap it if there is none.
-    async fn found(&self, deadline: Instant) -> Result<(), Error> {
-        let stored = match self.read(Query::Bootstrap, deadline).await? {
-            (_, Reply::Bootstrap(Some(stored))) => stored,
-            (_, Reply::Bootstrap(None)) => {
-                let founded = self.propose(Command::Bootstrap(self.configured.clone()), deadline).await;
-                if let Err(Error::Refused(why)) = &founded {
-                    self.complain(|| tracing::error!(%why, "the cluster cannot be bootstrapped as configured"));
-                }
-                founded?;
-                tracing::info!(cluster = %self.configured.map.cluster, scheme = %self.configured.scheme, "bootstrapped the cluster");
-                // Two leaders may have proposed a bootstrap: read which one won.
-                match self.read(Query::Bootstrap, deadline).await? {
-                    (_, Reply::Bootstrap(Some(stored))) => stored,
-                    (_, other) => return Err(unexpected(&other)),
-                }
-            }
-            (_, other) => return Err(unexpected(&other)),
-        };
-        let differences = stored.differences(&self.configured);
-        if !differences.is_empty() {
-            let differences = differences.join("; ");
-            self.complain(|| tracing::error!(%differences, "the configuration differs from the stored cluster; the stored values apply"));
-        }
-        let live = LiveMap::founded(&stored, &[], &[]);
-        self.state().founded.get_or_insert_with(|| Arc::new(StoredCluster::new(stored, live)));
-        self.read_drives(deadline).await
     }
 
     /// Call `choose` with the soft state, the current map, and the drives whose slots must move.

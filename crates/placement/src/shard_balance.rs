@@ -19,6 +19,8 @@ const GIVEN_MAX: usize = 16;
 const PLAN_MAX: usize = 256;
 /// The fullest drives that are tried for a target: of the cluster, and again of its zone, its rack and its node.
 const SOURCES_MAX: usize = 16;
+/// A plan gives up on a zone when this many of its emptiest drives have room and can get no slot. Zones of unequal size end that way.
+const FRUITLESS_MAX: usize = 256;
 
 /// A drive that takes part in a balance.
 #[derive(Clone, Debug)]
@@ -55,15 +57,27 @@ pub struct BalanceMove {
 /// Moves that even out `fills`, in order. They are applied to `layouts`. Differences of under `ignored_bytes` stay.
 pub fn plan(domains: &Domains, mut fills: Vec<DriveFill>, layouts: &mut Layouts, ignored_bytes: u64) -> Vec<BalanceMove> {
     let (mut moves, mut sated) = (Vec::<BalanceMove>::new(), BTreeSet::new());
+    let mut fruitless = Vec::new();
     while moves.len() < PLAN_MAX {
         fills.sort_by(|a, b| a.fill_with(0.0).total_cmp(&b.fill_with(0.0)));
-        let Some(target) = fills.iter().position(|fill| !sated.contains(&fill.place.drive)) else { break };
+        let step = fills.iter().enumerate().find_map(|(target, to)| {
+            if to.room_bytes == 0 || sated.contains(&to.place.drive) {
+                return None;
+            }
+            let level = (to.fill_with(0.0) * TOLERANCE).max(to.fill_with(ignored_bytes as f64));
+            let fuller = fills.partition_point(|from| from.fill_with(0.0) <= level);
+            if fuller < fills.len() && domains.crowding(to.place.drive, fruitless.iter().copied())[0] < FRUITLESS_MAX {
+                let choice = |source: usize| Some((target, source, best_volume(domains, &fills[source], to, layouts)?));
+                if let Some(step) = sources(domains, &fills, target, fuller).find_map(choice) {
+                    return Some(step);
+                }
+                fruitless.push(to.place.drive);
+            }
+            sated.insert(to.place.drive);
+            None
+        });
+        let Some((target, source, volume)) = step else { break };
         let to = fills[target].place;
-        let choice = |source: usize| Some((source, best_volume(domains, &fills[source], &fills[target], layouts, ignored_bytes)?));
-        let Some((source, volume)) = sources(domains, &fills, target).find_map(choice) else {
-            sated.insert(to.drive);
-            continue;
-        };
         let (from, (bytes, slots)) = (fills[source].place.drive, layouts.get_mut(&volume).expect("it was chosen from them"));
         let (place, slot) = slots.iter_mut().zip(0..).find(|(place, _)| place.drive == from).expect("it has a slot on its source");
         *place = to;
@@ -78,10 +92,11 @@ pub fn plan(domains: &Domains, mut fills: Vec<DriveFill>, layouts: &mut Layouts,
     moves
 }
 
-/// Positions in the sorted `fills` to take a slot from, the fullest first. Far drives often cannot give one, so near ones always get a turn.
-fn sources(domains: &Domains, fills: &[DriveFill], target: usize) -> impl Iterator<Item = usize> {
+/// Positions in the sorted `fills` to take a slot from, the fullest first and down to `fuller`. Far drives often cannot give one, so
+/// near ones always get a turn.
+fn sources(domains: &Domains, fills: &[DriveFill], target: usize, fuller: usize) -> impl Iterator<Item = usize> {
     let mut tried = [0; 4];
-    (target + 1..fills.len()).rev().filter(move |source| {
+    (fuller..fills.len()).rev().filter(move |source| {
         let nearness: usize = domains.crowding(fills[target].place.drive, [fills[*source].place.drive]).into_iter().sum();
         tried[nearness] += 1;
         tried[nearness] <= SOURCES_MAX
@@ -89,10 +104,7 @@ fn sources(domains: &Domains, fills: &[DriveFill], target: usize) -> impl Iterat
 }
 
 /// The volume with the largest slot that is worth moving between two drives.
-fn best_volume(domains: &Domains, from: &DriveFill, to: &DriveFill, layouts: &Layouts, ignored_bytes: u64) -> Option<VolumeId> {
-    if from.fill_with(0.0) <= (to.fill_with(0.0) * TOLERANCE).max(to.fill_with(ignored_bytes as f64)) {
-        return None;
-    }
+fn best_volume(domains: &Domains, from: &DriveFill, to: &DriveFill, layouts: &Layouts) -> Option<VolumeId> {
     let fits = |bytes: u64, slots: &[SlotPlace]| {
         let share = bytes as f64 * GAINFUL_SHARE;
         let gains = (1..=to.room_bytes).contains(&bytes) && from.fill_with(-share) >= to.fill_with(share);

@@ -2,6 +2,9 @@
 #![cfg(not(madsim))]
 #![allow(clippy::disallowed_methods, clippy::disallowed_types, clippy::unwrap_used, reason = "a test of real files and sockets")]
 
+#[path = "root_group/batches.rs"]
+mod batches;
+
 use consensus::{Host, HostDrive, StateMachine};
 use placement::{
     Bootstrap, BucketState, Changes, Client, DriveHealth, Error, Heartbeat, REFOUNDED_MAX, Root, Service, TO_BE_REPLACED_MAX,
@@ -592,5 +595,23 @@ fn a_removal_is_known_of_just_its_volume_and_makes_no_mover_reload() {
         for other in id.0 - 1..=id.0 + 1 {
             assert_eq!(client.is_removed(protocol::VolumeId(other), soon()).await, other == id.0);
         }
+    });
+}
+
+#[test]
+fn a_client_follows_the_map_by_its_changes_and_learns_what_they_seal() {
+    runtime::process::block_on(async {
+        let (folder, bootstrap, node) = (tempfile::tempdir().unwrap(), bootstrap(&ports(1), 6), NodeId(1));
+        let process = start_with(node, &bootstrap, folder.path(), &[ROOT, GroupId(1), GroupId(2)], Arc::new(Root)).await;
+        let client = &process.client;
+        client.require_level_of(placement::level::LEVEL_7, soon()).await.unwrap();
+        client.seeded_map(soon()).await.unwrap();
+        let volume = client.volume_built(client.volume_for_writing(&[], soon()).await.unwrap().id, soon()).await.unwrap();
+        client.announce(node, Some("h:1".into()), Vec::new(), soon()).await.unwrap();
+        assert_eq!(client.known_map().unwrap().nodes[&node].address.as_deref(), Some("h:1"));
+        let moved = placement::MapEdit::SetNode { node, address: Some("h:2".into()), zone: None, rack: None };
+        let whole = client.edit_map(None, moved, soon()).await.unwrap();
+        assert_eq!(client.live_map_now(soon()).await.unwrap(), whole);
+        until(|| client.is_outdated(&volume)).await;
     });
 }

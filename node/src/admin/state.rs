@@ -74,7 +74,7 @@ impl State {
         }
         // Without a quorum, an overview takes all the time that it is given.
         let has_quorum = self.operator.placement().standing(now() + BRIEF_WAIT).await.is_ok();
-        let mut overview = self.operator.overview(if has_quorum { soon() } else { now() + BRIEF_WAIT }).await;
+        let mut overview = self.operator.brief_overview(&[], if has_quorum { soon() } else { now() + BRIEF_WAIT }).await;
         if has_quorum {
             self.operator.count_objects(&mut overview, now() + BRIEF_WAIT).await;
         }

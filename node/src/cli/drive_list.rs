@@ -19,7 +19,7 @@ pub struct Flags {
 
 /// Fails only if no node reports on its drives.
 pub async fn run(flags: Flags) -> Result<(), Failure> {
-    let drives = flags.store.find_to_watch().await?.overview(soon()).await.drives();
+    let drives = flags.store.find_to_watch().await?.brief_overview(&[], soon()).await.drives();
     if drives.iter().all(|drive| drive.state == DriveCondition::Unknown) {
         return Err("no node reports on its drives: see `keepstone status`".into());
     }

@@ -19,8 +19,8 @@ pub struct Flags {
 
 /// Prints the answer, and fails unless it is yes.
 pub async fn run(flags: Flags) -> Result<(), Failure> {
-    let overview = flags.store.find_to_watch().await?.overview(soon()).await;
-    let answer = overview.ok_to_stop(&flags.nodes.into_iter().map(NodeId).collect::<Vec<_>>());
+    let nodes: Vec<NodeId> = flags.nodes.iter().copied().map(NodeId).collect();
+    let answer = flags.store.find_to_watch().await?.brief_overview(&nodes, soon()).await.ok_to_stop(&nodes);
     let text = match (&answer, flags.json) {
         (Ok(left), false) => format!("ok to stop: {left}"),
         (Err(reasons), false) => format!("NOT OK TO STOP\n- {}", reasons.join("\n- ")),

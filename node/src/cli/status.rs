@@ -44,7 +44,7 @@ pub async fn run(config: Option<&Path>, data: &Path, json: bool) -> Result<(), F
 }
 
 async fn look(operator: &Operator) -> Overview {
-    let mut overview = operator.overview(soon()).await;
+    let mut overview = operator.brief_overview(&[], soon()).await;
     operator.count_objects(&mut overview, now() + COUNT_WAIT).await;
     overview
 }

@@ -24,7 +24,7 @@ impl Operator {
     /// Starts a full scrub of `drive`, or of all drives that were not declared lost. One that runs already goes on.
     /// [`Error::NotFound`] if the cluster has no such drive. It needs no quorum, and may overrun `deadline` by a few seconds.
     pub async fn start_scrubs(&self, drive: Option<DriveId>, deadline: Instant) -> Result<Vec<DriveScrub>, Error> {
-        let all = self.overview(deadline).await.drives().into_iter();
+        let all = self.brief_overview(&[], deadline).await.drives().into_iter();
         let chosen = all.filter(|one| drive.map_or(one.state != DriveCondition::Lost, |drive| one.drive == drive));
         let mut scrubs: Vec<DriveScrub> =
             chosen.map(|one| DriveScrub { drive: one.drive, node: one.node, status: ScrubStatus::default(), error: None }).collect();

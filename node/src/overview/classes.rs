@@ -4,9 +4,9 @@ use super::text::{lasting, size};
 use placement::durability::nines;
 use placement::relocation::{Reencoding, Relocation, Retirement};
 use placement::{Error, LiveMap};
-use protocol::{Scheme, Volume};
+use protocol::{Scheme, VolumeId};
 use runtime::time::Instant;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 #[derive(Clone, PartialEq, Debug, Default)]
@@ -38,11 +38,21 @@ impl ClassSurvey {
         })
     }
 
-    /// Counts a volume, and returns whether a read may depend on it.
-    pub fn add(&mut self, volume: &Volume) -> bool {
-        let retired = self.uses.use_of(volume.id).retired;
+    pub fn retirement(&self, volume: VolumeId) -> Option<Retirement> {
+        self.uses.use_of(volume).retired
+    }
+
+    /// As [`placement::tally::TallyRequest::retired`].
+    pub fn retired_runs(&self) -> BTreeMap<VolumeId, (VolumeId, Retirement)> {
+        let retired: Vec<_> = self.uses.retired().into_iter().filter_map(|id| Some((id, self.retirement(id)?))).collect();
+        let runs = retired.chunk_by(|(id, why), next| (VolumeId(id.0 + 1), *why) == *next);
+        runs.map(|run| (run[run.len() - 1].0, run[0])).collect()
+    }
+
+    /// Notes that there is such a volume, and returns whether a read may depend on it.
+    pub fn add(&mut self, scheme: Scheme, retired: Option<Retirement>) -> bool {
         self.has_weak |= retired == Some(Retirement::Weak);
-        self.unretired.extend(retired.is_none().then_some(volume.scheme));
+        self.unretired.extend(retired.is_none().then_some(scheme));
         match retired {
             None => true,
             Some(Retirement::Empty) => false,

@@ -80,7 +80,10 @@ impl Overview {
     }
 
     fn listed(&self, node: &Node, drive: DriveId) -> ListedDrive {
-        let report = self.reported(drive).map(|(_, report)| report);
+        let report = match self.nodes.get(&node.id) {
+            Some(ReportAnswer::Said(report, _)) => report.drives.iter().find(|one| one.drive == drive.0),
+            _ => None,
+        };
         let sized = report.filter(|report| report.total_bytes > 0);
         ListedDrive {
             drive,

@@ -16,9 +16,13 @@ pub(super) struct Spares {
 impl Spares {
     /// Counts a volume or group that has `there` of `all` parts.
     pub fn add(&mut self, there: usize, needed: usize, all: usize) {
+        self.add_many(1, there, needed, all);
+    }
+
+    pub fn add_many(&mut self, number: u64, there: usize, needed: usize, all: usize) {
         let spare = i64::try_from(there).expect("a few") - i64::try_from(needed).expect("a few");
-        *self.by_spare.entry(spare.max(-1)).or_default() += 1;
-        self.lacking += u64::from(there < all);
+        *self.by_spare.entry(spare.max(-1)).or_default() += number;
+        self.lacking += number * u64::from(there < all);
     }
 
     pub fn total(&self) -> u64 {

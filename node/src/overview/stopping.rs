@@ -4,7 +4,8 @@
 
 use super::{Overview, Root, strictest};
 use crate::plural::count;
-use protocol::{DriveId, GroupId, NodeId, ReplicaId, Scheme};
+use crate::report::ReportAnswer;
+use protocol::{ClusterMap, DriveId, DriveState, GroupId, NodeId, ReplicaId, Scheme};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
@@ -37,21 +38,21 @@ impl Overview {
         let root =
             self.root.as_ref().map_err(|why| vec![format!("the metadata has no majority online: see `keepstone status` ({why})")])?;
         let mut reasons = self.unknowns(root, nodes);
-        let mut stopped = BTreeSet::new();
+        let (mut stopped, mut absent) = (BTreeSet::new(), Vec::new());
         for node in nodes.iter().chain(&self.away()) {
+            absent.push(*node);
             match self.map.node(*node) {
                 Some(node) => stopped.extend(node.drives.iter().map(|drive| drive.id)),
                 None => return Err(vec![format!("node {node} is not in the cluster")]),
             }
         }
-        // A report lists only some of a drive's bad slots, so none of its slots is relied on. Nor is a drive without a report.
-        let reported = self.reports().flat_map(|(_, report, _)| &report.drives);
-        let sound: BTreeSet<u64> =
-            reported.filter(|drive| drive.unread == 0 && !drive.may_hide_damage()).map(|drive| drive.drive).collect();
-        let all = self.map.nodes.iter().flat_map(|node| &node.drives).map(|drive| drive.id);
-        let unreliable: BTreeSet<DriveId> = all.filter(|drive| stopped.contains(drive) || !sound.contains(&drive.0)).collect();
-
-        let (drives, voters) = (root.layout.volumes.spare_without(&unreliable), root.layout.groups.spare_without(&stopped).unwrap_or(-1));
+        let unreliable = unreliable_drives(&self.map, &self.nodes, &absent);
+        let drives = match &root.layout.counted {
+            Some(counted) if counted.without == unreliable => counted.spare,
+            Some(_) => return Err(vec!["the volumes were counted for the stop of other nodes: ask again about these".to_owned()]),
+            None => root.layout.volumes.spare_without(&unreliable),
+        };
+        let voters = root.layout.groups.spare_without(&stopped).unwrap_or(-1);
         if drives.is_some_and(i64::is_negative) {
             reasons
                 .push("some objects could not be read: too few of their shards are on other drives that are known to be sound".to_owned());
@@ -103,4 +104,19 @@ impl Overview {
         ];
         unknowns.into_iter().filter(|(applies, _)| *applies).map(|(_, reason)| reason.to_owned()).collect()
     }
+}
+
+/// The drives that no volume may rely on without the nodes `absent`. A report lists only some of a drive's bad slots, so none of its slots
+/// is relied on. Nor is a drive without a report.
+pub(super) fn unreliable_drives(map: &ClusterMap, answers: &BTreeMap<NodeId, ReportAnswer>, absent: &[NodeId]) -> BTreeSet<DriveId> {
+    let mut unreliable = BTreeSet::new();
+    for node in &map.nodes {
+        let reported = match answers.get(&node.id) {
+            Some(ReportAnswer::Said(report, _)) if !absent.contains(&node.id) => &report.drives[..],
+            _ => &[],
+        };
+        let is_sound = |id: DriveId| reported.iter().any(|drive| drive.drive == id.0 && drive.unread == 0 && !drive.may_hide_damage());
+        unreliable.extend(node.drives.iter().filter(|drive| drive.state == DriveState::In && !is_sound(drive.id)).map(|drive| drive.id));
+    }
+    unreliable
 }

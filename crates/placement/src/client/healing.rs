@@ -6,6 +6,7 @@ use crate::commands::{Query, Reply, unexpected};
 use crate::leader::{DriveRoom, FillFailure, LastCopy, LeaderReply, LeaderRequest};
 use crate::root::volumes::{FIRST, PAGE_MAX};
 use crate::rows::{NewDrive, Work};
+use crate::tally::{TallyRequest, VolumeTally};
 use protocol::layout::SlotAddress;
 use protocol::{DriveId, NodeId, SlotIndex, SlotPlace, Volume, VolumeId, VolumeState};
 use runtime::time::Instant;
@@ -101,6 +102,21 @@ impl Client {
         match self.query(Query::Volumes { after, max: runtime::shrinkable("volume-page", PAGE_MAX, 5) }, deadline).await? {
             (_, Reply::Volumes(volumes)) => Ok(volumes),
             (_, other) => Err(unexpected(&other)),
+        }
+    }
+
+    /// The root leader's count of all volumes, no older than this call. `None` if its release cannot count, or the request exceeds a frame.
+    /// The caller must then read the [`volumes`](Self::volumes).
+    pub async fn tally(&self, request: TallyRequest, deadline: Instant) -> Result<Option<VolumeTally>, Error> {
+        let request = LeaderRequest::Tally(request);
+        if protocol::wire::encode(&request).len() > protocol::limits::FRAME_META_BYTES_MAX {
+            return Ok(None);
+        }
+        match self.inner.leader.ask(&request, deadline).await {
+            Ok(LeaderReply::Tally(tally)) => Ok(Some(tally)),
+            Ok(other) => Err(Error::Malformed(format!("unexpected answer {other:?}"))),
+            Err(Error::Malformed(_)) => Ok(None),
+            Err(error) => Err(error),
         }
     }
 

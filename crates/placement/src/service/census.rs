@@ -7,6 +7,7 @@
 use super::following::StoredCluster;
 use super::healing::STEP;
 use super::moving::{Census, DriveCount, MoveReason};
+use super::slot_sizes::SlotSizes;
 use super::{RootLeader, State, WORK};
 use crate::allocator::mix;
 use crate::commands::{Command, Query, Reply, unexpected};
@@ -66,6 +67,7 @@ pub(super) async fn count(root_leader: Arc<RootLeader>) {
 struct Walk<'a> {
     cluster: &'a StoredCluster,
     census: Census,
+    files: SlotSizes,
     works: BTreeMap<VolumeId, Work>,
     limits: BTreeMap<(ClassName, Scheme), SpreadLimits>,
     /// Of the page that is being walked.
@@ -81,12 +83,14 @@ impl RootLeader {
     async fn take_census(&self, cluster: &StoredCluster) -> Result<Census, Error> {
         // A volume whose drives were chosen under the previous map is stored before the walk begins.
         drop(self.entering.lock().await);
-        let census = self.fetch_inventories(cluster).await;
+        let mut files = SlotSizes::default();
+        let census = self.fetch_inventories(cluster, &mut files).await;
         let (salt, Reply::Works(works)) = self.read(Query::Works, now() + STEP).await? else { return Err(unexpected(&Reply::Done)) };
         let works = works.into_iter().map(|work| (work.volume, work)).collect();
         let mut walk = Walk {
             cluster,
             census,
+            files,
             works,
             limits: BTreeMap::new(),
             uses: BTreeMap::new(),
@@ -113,14 +117,14 @@ impl RootLeader {
     }
 
     /// A census that has only what the nodes know.
-    async fn fetch_inventories(&self, cluster: &StoredCluster) -> Census {
+    async fn fetch_inventories(&self, cluster: &StoredCluster, files: &mut SlotSizes) -> Census {
         let mut census = Census { version: cluster.live.head.version, filled: self.state().moving.filled, ..Census::default() };
         let silent = self.state().liveness.suspected();
         let nodes = cluster.in_service.nodes.iter().filter(|node| !node.drives.is_empty() && !silent.contains_key(&node.id));
         let calls: Vec<_> = nodes.map(|node| self.fetch_inventory(node.id)).collect();
         let mut answers = stream::iter(calls).buffered(NODES_AT_ONCE);
         while let Some((node, inventory)) = answers.next().await {
-            census.take_inventory(cluster, node, inventory);
+            census.take_inventory(cluster, node, inventory, files);
         }
         census
     }
@@ -132,7 +136,8 @@ impl RootLeader {
     }
 
     async fn walk_volumes(&self, walk: &mut Walk<'_>) -> Result<(), Error> {
-        let mut after = VolumeId(0);
+        let (mut after, mut survived) = (VolumeId(0), BTreeMap::new());
+        let (mut targets, mut looked) = (Targets::default(), None);
         loop {
             let query = Query::Volumes { after, max: PAGE_MAX };
             let (_, Reply::Volumes(mut page)) = self.read(query, now() + STEP).await? else { return Err(unexpected(&Reply::Done)) };
@@ -142,8 +147,11 @@ impl RootLeader {
             let Some(last) = page.last() else { return Ok(()) };
             walk.uses = self.read_uses(after, PAGE_MAX, now() + STEP).await?.uses;
             after = last.id;
-            walk.is_doubtful |= !self.retire_volumes(walk.cluster, &walk.census, &mut page, &mut walk.uses).await?;
-            let targets = self.with_gone(|state, map, gone| state.targets(map, gone))?;
+            walk.is_doubtful |=
+                !self.retire_volumes(walk.cluster, &walk.census, &walk.files, &mut survived, &mut page, &mut walk.uses).await?;
+            if looked.is_none_or(|at| since(at) >= LOOK) {
+                (targets, looked) = (self.with_gone(|state, map, gone| state.targets(map, gone))?, Some(now()));
+            }
             for mut volume in page {
                 if let Some(at_risk) = walk.correction(&volume) {
                     match self.mark_risk(&volume, at_risk).await? {
@@ -151,7 +159,7 @@ impl RootLeader {
                         None => walk.is_doubtful = true,
                     }
                 }
-                walk.take(volume, &self.state(), &targets);
+                walk.take(volume, |volume, targets| self.state().obstacle_to_moving(volume, targets), &targets);
             }
         }
     }
@@ -173,16 +181,13 @@ impl RootLeader {
 }
 
 impl Census {
-    pub(super) fn take_inventory(&mut self, cluster: &StoredCluster, node: NodeId, inventory: Inventory) {
+    pub(super) fn take_inventory(&mut self, cluster: &StoredCluster, node: NodeId, inventory: Inventory, sizes: &mut SlotSizes) {
         self.keeps_strays |= inventory.keeps_strays;
         for listed in inventory.drives {
             if cluster.live.drives.get(&listed.drive).is_none_or(|drive| drive.node != node) {
                 continue;
             }
-            for (volume, bytes) in listed.shard_bytes {
-                let known = self.file_bytes.entry((volume, listed.drive)).or_default();
-                *known = bytes.max(*known);
-            }
+            sizes.insert(listed.drive, listed.shard_bytes);
             let files = Some(DriveFiles { slots: listed.slot_files, replicas: listed.replicas.len() as u64 });
             let (replicas, kept, is_loaded) = (listed.replicas, listed.kept, !listed.is_loading);
             self.drives.insert(listed.drive, DriveCount { files, replicas, kept, is_loaded, ..DriveCount::default() });
@@ -221,8 +226,9 @@ impl Walk<'_> {
     }
 
     /// Count the volume, and queue or sample it if it may move.
-    fn take(&mut self, volume: Volume, state: &State, targets: &Targets) {
-        let (cluster, bytes) = (self.cluster, self.census.slot_bytes(&volume));
+    fn take(&mut self, volume: Volume, obstacle: impl Fn(&Volume, &Targets) -> Option<String>, targets: &Targets) {
+        let (cluster, bytes) = (self.cluster, self.files.slot_bytes(&volume));
+        self.census.sizes.push((volume.id, bytes));
         let planned = self.planned(&volume).map(|(slots, _)| slots);
         for (drive, next) in drives(&volume.slots).zip(drives(planned.as_ref().unwrap_or(&volume.slots))) {
             let count = self.census.drives.entry(drive).or_default();
@@ -237,7 +243,7 @@ impl Walk<'_> {
         let may_scatter =
             used.retired.is_none() && self.limits[&(used.class, volume.scheme)].promised >= cluster.class(used.class).survives;
         let is_uneven = may_scatter && cluster.is_reshaped() && spread == Spread::Uneven;
-        let mut obstacle = state.obstacle_to_moving(&volume, targets);
+        let mut obstacle = obstacle(&volume, targets);
         if (is_uneven || !shed.is_empty()) && obstacle.is_none() && self.census.due.len() < DUE_MAX {
             let reason = if shed.is_empty() { MoveReason::Spread } else { MoveReason::Drain };
             match reason.next_move(cluster, used.class, &volume, targets) {
@@ -251,7 +257,10 @@ impl Walk<'_> {
             let volume = Arc::new(volume);
             for drive in drives(&volume.slots) {
                 let sample = self.samples.entry(drive).or_default();
-                sample.insert(mix(volume.id.0 ^ mix(self.salt ^ drive.0)), volume.clone());
+                let number = mix(volume.id.0 ^ mix(self.salt ^ drive.0));
+                if sample.len() < SAMPLE_MAX || sample.last_key_value().is_some_and(|(last, _)| number < *last) {
+                    sample.insert(number, volume.clone());
+                }
                 if sample.len() > SAMPLE_MAX {
                     sample.pop_last();
                 }
@@ -289,7 +298,9 @@ impl Walk<'_> {
             return census;
         }
         let sampled = samples.into_values().flat_map(BTreeMap::into_values);
-        let mut layouts: Layouts = sampled.map(|volume| (volume.id, (census.slot_bytes(&volume), volume.slots.clone()))).collect();
+        // A volume is in the samples of several drives.
+        let mut layouts: Layouts =
+            sampled.filter_map(Arc::into_inner).map(|volume| (volume.id, (census.slot_bytes(volume.id), volume.slots))).collect();
         let ignored_bytes = if cluster.is_reshaped() { IGNORED_BYTES_RESHAPED } else { IGNORED_BYTES };
         let moves = fills.into_iter().flat_map(|fills| shard_balance::plan(&cluster.domains, fills, &mut layouts, ignored_bytes));
         census.due.extend(moves.map(|step| (step.volume, MoveReason::Balance(step))));
@@ -320,7 +331,17 @@ mod tests {
         let cluster = &StoredCluster::new(founding, live);
         let walk = |volume: &Volume, works: &[Work]| {
             let (works, (census, limits, samples)) = (works.iter().map(|work| (work.volume, *work)).collect(), Default::default());
-            let mut walk = Walk { cluster, census, works, limits, uses: BTreeMap::new(), samples, salt: 0, is_doubtful: false };
+            let mut walk = Walk {
+                cluster,
+                census,
+                files: SlotSizes::default(),
+                works,
+                limits,
+                uses: BTreeMap::new(),
+                samples,
+                salt: 0,
+                is_doubtful: false,
+            };
             (walk.correction(volume), walk.is_doubtful)
         };
         let marked = Volume { at_risk: true, ..old.clone() };
@@ -336,13 +357,6 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_a_move_left_behind_does_not_count() {
-        let volume = sealed_volume(1, [1, 2, 3, 4, 5, 6]);
-        let file_bytes = [(1, 10), (7, 500)].map(|(drive, bytes)| ((volume.id, DriveId(drive)), bytes)).into();
-        assert_eq!(Census { file_bytes, ..Census::default() }.slot_bytes(&volume), 10);
-    }
-
-    #[test]
     fn a_volume_that_cannot_keep_the_promise_is_neither_spread_nor_balanced() {
         let founding = bootstrap(3, 1, 6);
         let mut live = LiveMap::founded(&founding, &[], &[]);
@@ -351,9 +365,19 @@ mod tests {
         let cluster = &StoredCluster::new(founding, live);
         let moves = ["rs(3,3)", "rs(5,1)"].map(|scheme| {
             let (census, works, limits, samples) = Default::default();
-            let mut walk = Walk { cluster, census, works, limits, uses: BTreeMap::new(), samples, salt: 0, is_doubtful: false };
-            walk.census.file_bytes.insert((old.id, old.slots[0].drive), 1);
-            walk.take(Volume { scheme: scheme.parse().unwrap(), ..old.clone() }, &State::default(), &Targets::default());
+            let mut walk = Walk {
+                cluster,
+                census,
+                files: SlotSizes::default(),
+                works,
+                limits,
+                uses: BTreeMap::new(),
+                samples,
+                salt: 0,
+                is_doubtful: false,
+            };
+            walk.files.insert(old.slots[0].drive, vec![(old.id, 1)]);
+            walk.take(Volume { scheme: scheme.parse().unwrap(), ..old.clone() }, |_, _| None, &Targets::default());
             (walk.census.due.len(), walk.samples.len())
         });
         assert_eq!(moves, [(1, 6), (0, 0)]);

@@ -3,12 +3,14 @@
 //! Always holds: only a rebuild puts a slot on other media, and only if the class has no drive for it. The slot moves back later.
 
 use crate::durability::Domain;
-use crate::move_choice::{NextMove, Targets, excess, next_move};
+use crate::move_choice::{NextMove, Targets, next_move};
+use crate::move_map::MoveMap;
 use crate::relocation::VolumeUse;
 use crate::{Allocator, Bootstrap, LiveMap, Plan};
-use protocol::{ClassName, ClusterMap, DriveId, Volume};
+use protocol::{ClassName, DriveId, Volume};
 use std::borrow::Cow;
 use std::collections::BTreeSet;
+use std::sync::OnceLock;
 
 pub(super) struct ClassDrives {
     /// With the scheme of the class, and the map in which its drives are In.
@@ -17,6 +19,7 @@ pub(super) struct ClassDrives {
     pub survives: Option<Domain>,
     /// Drives of other media.
     foreign: BTreeSet<DriveId>,
+    moves: OnceLock<MoveMap>,
 }
 
 impl ClassDrives {
@@ -26,8 +29,13 @@ impl ClassDrives {
             allocator: Allocator::new(&map),
             bootstrap: Bootstrap { map, scheme: class.scheme, ..founding.clone() },
             survives: class.survives,
+            moves: OnceLock::new(),
             foreign: live.drives.values().filter(|drive| !drive.lost && !class.matches(drive)).map(|drive| drive.id).collect(),
         }
+    }
+
+    pub fn moves(&self) -> &MoveMap {
+        self.moves.get_or_init(|| MoveMap::new(self.bootstrap.map.clone()))
     }
 
     /// `targets` for a volume of this class, whose slots also leave drives of other media. That would be wasted on a retired volume.
@@ -40,8 +48,8 @@ impl ClassDrives {
     }
 
     /// The next repair of a volume of this class. In `all` the drives of all media are In.
-    pub fn next_repair(&self, all: &ClusterMap, volume: &Volume, targets: &Targets) -> NextMove {
-        let own = next_move(&self.bootstrap.map, volume, targets);
+    pub fn next_repair(&self, all: &MoveMap, volume: &Volume, targets: &Targets) -> NextMove {
+        let own = next_move(self.moves(), volume, targets);
         if own != NextMove::Nothing || volume.slots.iter().all(|slot| !targets.gone.contains(&slot.drive)) {
             return own;
         }
@@ -49,7 +57,7 @@ impl ClassDrives {
         if let NextMove::Move(Plan::Move { slot, to, at_risk }) = &mut borrowed {
             let mut slots = volume.slots.clone();
             slots[usize::from(slot.0)] = *to;
-            *at_risk = excess(&self.bootstrap.map, volume.scheme, &slots) > 0;
+            *at_risk = self.moves().excess(volume.scheme, &slots) > 0;
         }
         borrowed
     }
@@ -75,13 +83,10 @@ mod tests {
             other => panic!("{other:?}"),
         };
         let mut targets = Targets { gone: [own[0]].into(), ..Targets::default() };
-        assert_eq!(target(class.next_repair(&founding.map, &volume, &targets)).drive, own[6]);
+        assert_eq!(target(class.next_repair(&MoveMap::new(founding.map.clone()), &volume, &targets)).drive, own[6]);
         targets.barred.insert(own[6]);
-        volume.slots[0] = target(class.next_repair(&founding.map, &volume, &targets));
+        volume.slots[0] = target(class.next_repair(&MoveMap::new(founding.map.clone()), &volume, &targets));
         targets.barred.clear();
-        assert_eq!(
-            target(drain_move(&class.bootstrap.map, &volume, &class.targets(&targets, &volume, VolumeUse::default()))).drive,
-            own[6]
-        );
+        assert_eq!(target(drain_move(class.moves(), &volume, &class.targets(&targets, &volume, VolumeUse::default()))).drive, own[6]);
     }
 }

@@ -5,13 +5,14 @@ use super::{RootLeader, WORK};
 use crate::commands::{Command, Query, Reply, unexpected};
 use crate::domains::Domains;
 use crate::leader::{HEARD, LeaderReply, Refusal};
+use crate::move_map::MoveMap;
 use crate::{Bootstrap, Error, LiveMap, MapEdit, NewDrive};
 use futures::future::join_all;
 use protocol::{ClassName, ClusterMap, DriveId, NodeId, ROOT, wire};
 use runtime::rpc::{Class, Method};
 use runtime::time::{Instant, now, sleep, timeout_at};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 /// How often the other root voters are asked about silent nodes, and how recent a heartbeat must be for them to vouch for it.
@@ -35,6 +36,7 @@ pub(super) struct StoredCluster {
     pub shedding: BTreeSet<DriveId>,
     /// The drives that replace others.
     pub new_drives: Vec<NewDrive>,
+    moves: OnceLock<MoveMap>,
     founding: Bootstrap,
 }
 
@@ -49,9 +51,15 @@ impl StoredCluster {
             in_service: live.in_service(),
             shedding: live.shedding_shards(),
             new_drives: Vec::new(),
+            moves: OnceLock::new(),
             live,
             founding,
         }
+    }
+
+    /// The drives of all media, as targets of moves.
+    pub fn moves(&self) -> &MoveMap {
+        self.moves.get_or_init(|| MoveMap::new(self.bootstrap.map.clone()))
     }
 
     pub fn class(&self, name: ClassName) -> &ClassDrives {

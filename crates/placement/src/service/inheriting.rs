@@ -1,12 +1,14 @@
 //! A replacement drive may get as full as the drive that it replaces. Otherwise a store that clients have filled could not be rebuilt.
 
 use super::State;
+use super::following::StoredCluster;
 use crate::move_choice::Targets;
 use crate::rows::NewDrive;
 use crate::scheme_choice::Exclusion;
 use protocol::limits::SUSPECT_AFTER;
-use protocol::{ClusterMap, DriveId, SlotPlace, Volume};
-use std::collections::{BTreeMap, BTreeSet};
+use protocol::{ClusterMap, DriveId, Volume};
+use std::borrow::Cow;
+use std::collections::BTreeMap;
 
 impl State {
     /// [`State::unusable`] without the replacement drives that are too full for clients, but still have some room.
@@ -20,16 +22,28 @@ impl State {
         unusable
     }
 
-    /// [`State::targets`] for the next move of `volume`. The replacement of its first gone drive is not barred for being nearly full.
-    pub(super) fn targets_for(&self, volume: &Volume, map: &ClusterMap, gone: &BTreeSet<DriveId>) -> Targets {
-        let mut targets = self.targets(map, gone);
-        let from = volume.slots.iter().find(|slot| gone.contains(&slot.drive));
-        let heir = from.and_then(|from| NewDrive::successor(&self.founded.as_ref()?.new_drives, from.drive));
-        let Some(SlotPlace { node, drive }) = heir else { return targets };
-        let is_able = !self.healing.refuses(drive) && !self.healing.is_without_keeper(node, SUSPECT_AFTER);
-        if is_able && !self.unusable_for_heirs(map).contains_key(&drive) {
-            targets.barred.remove(&drive);
-            targets.busy.extend((!self.healing.takes(node, drive)).then_some(drive));
+    /// The replacement drives that can take the slots of their predecessors, and whether each is busy.
+    pub(super) fn able_heirs(&self, map: &ClusterMap) -> BTreeMap<DriveId, bool> {
+        let (unusable, healing) = (self.unusable_for_heirs(map), &self.healing);
+        let heirs = self.founded.iter().flat_map(|founded| &founded.new_drives).map(|new| (new.node, new.drive.id));
+        let able = heirs.filter(|(node, drive)| {
+            !healing.refuses(*drive) && !healing.is_without_keeper(*node, SUSPECT_AFTER) && !unusable.contains_key(drive)
+        });
+        able.map(|(node, drive)| (drive, !healing.takes(node, drive))).collect()
+    }
+}
+
+impl StoredCluster {
+    /// `targets` for the next move of `volume`. The replacement of its first gone drive is not barred for being nearly full.
+    pub fn with_heir<'a>(&self, targets: &'a Targets, able: &BTreeMap<DriveId, bool>, volume: &Volume) -> Cow<'a, Targets> {
+        let mut targets = Cow::Borrowed(targets);
+        let from = volume.slots.iter().find(|slot| targets.gone.contains(&slot.drive));
+        let heir = from.and_then(|from| able.get_key_value(&NewDrive::successor(&self.new_drives, from.drive)?.drive));
+        if let Some((drive, is_busy)) = heir.filter(|(drive, _)| targets.barred.contains(drive) || targets.rooms.contains_key(drive)) {
+            let targets = targets.to_mut();
+            targets.barred.remove(drive);
+            targets.rooms.remove(drive);
+            targets.busy.extend(is_busy.then_some(*drive));
         }
         targets
     }

@@ -80,13 +80,13 @@ impl RootLeader {
         let cluster = self.cluster()?;
         for id in volumes {
             let Some((volume, used)) = self.read_volume(id).await? else { continue };
-            let own = &cluster.class(used.class).bootstrap.map;
+            let own = cluster.class(used.class).moves();
             let next = self.with_gone(|state, map, gone| {
                 let (copies, targets) = (state.last_copies.needed(&volume), state.targets(map, gone));
                 // A drive keeps a file with a shard that the move could not read. That file can still be a source for another drive.
                 let mut others = targets.clone();
                 others.barred.extend(state.healing.refused_by(id));
-                let mut tries = [(own, &others), (own, &targets), (map, &targets)]
+                let mut tries = [(own, &others), (own, &targets), (cluster.moves(), &targets)]
                     .into_iter()
                     .map(|(map, targets)| way_back(map, &volume, &copies, targets));
                 tries.find(|next| *next != NextMove::Nothing).unwrap_or(NextMove::Nothing)

@@ -10,8 +10,10 @@ use crate::commands::{Command, Reply, unexpected};
 use crate::domains::drives;
 use crate::move_choice::{NextMove, Targets, drain_move, spread_move};
 use crate::movement::{BalanceState, DriveFiles, DriveLoad, Movement};
+use crate::relocation::VolumeUse;
 use crate::shard_balance::BalanceMove;
 use crate::{Error, Group, MapDrive, Membership, Plan, Work};
+use futures::future::try_join_all;
 use protocol::{ClassName, DriveId, Epoch, GroupId, ReplicaId, Volume, VolumeId, VolumeState};
 use runtime::time::{Instant, now};
 use std::collections::{BTreeMap, BTreeSet};
@@ -32,7 +34,7 @@ pub(super) enum MoveReason {
 
 impl MoveReason {
     pub fn next_move(self, cluster: &StoredCluster, class: ClassName, volume: &Volume, targets: &Targets) -> NextMove {
-        let map = &cluster.class(class).bootstrap.map;
+        let map = cluster.class(class).moves();
         let BalanceMove { slot, from, to, .. } = match self {
             MoveReason::Spread => return spread_move(map, &cluster.domains, volume, targets),
             MoveReason::Drain => return drain_move(map, volume, targets),
@@ -62,8 +64,8 @@ pub(super) struct Census {
     /// The next one is due at the first time if moves have ended, and at the second in any case.
     pub next: Option<(Instant, Instant)>,
     pub drives: BTreeMap<DriveId, DriveCount>,
-    /// Living shards in each slot file.
-    pub file_bytes: BTreeMap<(VolumeId, DriveId), u64>,
+    /// Living shards in one slot of each volume, in the order of the ids.
+    pub sizes: Vec<(VolumeId, u64)>,
     /// The moves that have not begun, the most urgent first.
     pub due: Vec<(VolumeId, MoveReason)>,
     /// Some node removes no stray slots.
@@ -75,9 +77,9 @@ pub(super) struct Census {
 }
 
 impl Census {
-    /// Living shards in one slot. Only its layout counts: the file that a move left behind learns of no deletions.
-    pub fn slot_bytes(&self, volume: &Volume) -> u64 {
-        drives(&volume.slots).filter_map(|drive| self.file_bytes.get(&(volume.id, drive)).copied()).max().unwrap_or(0)
+    /// Living shards in one slot; 0 for a volume that is newer than the census.
+    pub fn slot_bytes(&self, volume: VolumeId) -> u64 {
+        self.sizes.binary_search_by_key(&volume, |(id, _)| *id).map_or(0, |at| self.sizes[at].1)
     }
 }
 
@@ -113,6 +115,8 @@ pub(super) struct MoveState {
     begun: BTreeMap<(VolumeId, Epoch), MoveReason>,
     /// The bytes of each work under way that takes a slot to another drive.
     carried: BTreeMap<VolumeId, u64>,
+    /// The volumes of works that may have to give way, by attempt. A layout does not change while it is worked on.
+    layouts: BTreeMap<u64, (Volume, VolumeUse)>,
     /// Works that brought shards to another drive, and their bytes.
     pub filled: u64,
     moved_bytes: u64,
@@ -128,7 +132,7 @@ impl MoveState {
     /// Count a slot at its target from now on, so that the next choice does not overshoot.
     pub fn note_begun(&mut self, volume: &Volume, Plan::Move { slot, to, .. }: Plan) {
         let from = volume.slots[usize::from(slot.0)].drive;
-        let bytes = if from == to.drive { 0 } else { self.census.slot_bytes(volume) };
+        let bytes = if from == to.drive { 0 } else { self.census.slot_bytes(volume.id) };
         self.census.drives.entry(from).and_modify(|count| count.planned_bytes = count.planned_bytes.saturating_sub(bytes));
         self.census.drives.entry(to.drive).and_modify(|count| count.planned_bytes += bytes);
         self.carried.insert(volume.id, bytes);
@@ -228,10 +232,9 @@ impl State {
         allowed.take(CHOSEN_MAX).collect()
     }
 
-    fn load_of(&self, drive: &MapDrive, groups: &[Group]) -> DriveLoad {
+    fn load_of(&self, drive: &MapDrive, groups: &[Group], voters: u64) -> DriveLoad {
         let DriveCount { slots, shard_bytes, files, kept, blocked, .. } =
             self.moving.census.drives.get(&drive.id).cloned().unwrap_or_default();
-        let voters = groups.iter().filter(|row| row.drives().any(|other| other == drive.id)).count() as u64;
         let of_files = match files {
             _ if drive.state != Membership::Draining => None,
             None => Some("it does not answer, so its files cannot be checked".to_owned()),
@@ -250,23 +253,25 @@ impl State {
 impl RootLeader {
     /// Abandon the works that are in the way of repair, or no longer wanted.
     pub(super) async fn abandon_lesser_works(&self) -> Result<(), Error> {
-        let (cluster, works) = (self.cluster()?, self.state().healing.works().to_vec());
-        let targets = self.with_gone(|state, map, gone| {
-            state.moving.begun.retain(|key, _| works.iter().any(|work| (work.volume, work.epoch) == *key));
-            state.moving.carried.retain(|volume, _| works.iter().any(|work| work.volume == *volume));
-            (cluster.is_seeded() && !works.is_empty()).then(|| state.targets(map, gone))
-        })?;
-        let Some(targets) = targets else { return Ok(()) };
-        for work in works {
-            let Plan::Move { to, .. } = work.plan;
-            let is_suspect = {
-                let state = self.state();
-                state.moving.begun.contains_key(&(work.volume, work.epoch)) || state.healing.is_due(work.volume)
+        let cluster = self.cluster()?;
+        let suspects = self.with_gone(|state, map, gone| {
+            let works = &state.healing.works;
+            state.moving.begun.retain(|(volume, epoch), _| works.of(*volume).is_some_and(|work| work.epoch == *epoch));
+            state.moving.carried.retain(|volume, _| works.of(*volume).is_some());
+            state.moving.layouts.retain(|attempt, (volume, _)| works.of(volume.id).is_some_and(|work| work.attempt == *attempt));
+            let targets = (cluster.is_seeded() && works.all().len() > 0).then(|| state.targets(map, gone))?;
+            let is_suspect = |Work { volume, epoch, plan: Plan::Move { to, .. }, .. }: &Work| {
+                state.moving.begun.contains_key(&(*volume, *epoch)) || state.healing.is_due(*volume) || targets.barred.contains(&to.drive)
             };
-            if !is_suspect && !targets.barred.contains(&to.drive) {
-                continue;
-            }
-            let Some((volume, used)) = self.read_volume(work.volume).await? else { continue };
+            Some((works.all().copied().filter(is_suspect).collect::<Vec<_>>(), targets))
+        })?;
+        let Some((works, targets)) = suspects else { return Ok(()) };
+        let mut layouts = Vec::new();
+        for batch in works.chunks(cluster.batch_size()) {
+            layouts.extend(try_join_all(batch.iter().map(|work| self.layout_of(*work))).await?);
+        }
+        for (work, layout) in works.into_iter().zip(layouts) {
+            let Some((volume, used)) = layout else { continue };
             let targets = cluster.class(used.class).targets(&targets, &volume, used);
             if volume.epoch == work.epoch && self.state().gives_way(&cluster, &volume, &work, &targets) {
                 self.propose(Command::AbandonWork { volume: volume.id, attempt: work.attempt, seen: Epoch(0) }, now() + STEP).await?;
@@ -277,20 +282,39 @@ impl RootLeader {
         Ok(())
     }
 
+    /// The volume of a work. It is read once.
+    async fn layout_of(&self, work: Work) -> Result<Option<(Volume, VolumeUse)>, Error> {
+        if let Some(known) = self.state().moving.layouts.get(&work.attempt) {
+            return Ok(Some(known.clone()));
+        }
+        let read = self.read_volume(work.volume).await?;
+        self.state().moving.layouts.extend(read.clone().map(|read| (work.attempt, read)));
+        Ok(read)
+    }
+
     /// Begin due moves, as far as their targets have capacity. One volume is sealed in a pass, so that writers keep the others.
     pub(super) async fn begin_lesser_moves(&self) -> Result<(), Error> {
         if self.state().moving.census.due.is_empty() {
             return Ok(());
         }
-        let (cluster, mut has_sealed) = (self.cluster()?, false);
-        for (id, reason) in self.with_gone(|state, map, gone| state.next_moves(&cluster, &state.lesser_targets(map, gone)))? {
+        let (cluster, mut has_sealed, works_max) = (self.cluster()?, false, self.works_max());
+        let mut targets = self.with_gone(|state, map, gone| state.lesser_targets(map, gone))?;
+        let (due, places) = {
+            let state = self.state();
+            (state.next_moves(&cluster, &targets), state.healing.lesser_places(works_max))
+        };
+        for (nth, (id, reason)) in due.into_iter().take(places).enumerate() {
             let Some((volume, used)) = self.read_volume(id).await? else {
                 self.state().moving.census.due.retain(|(due, _)| *due != id);
                 continue;
             };
             let is_open = volume.state != VolumeState::Sealed;
-            let next = self.with_gone(|state, map, gone| {
-                let targets = state.lesser_targets(map, gone);
+            if nth.is_multiple_of(cluster.batch_size()) {
+                targets = self.with_gone(|state, map, gone| state.lesser_targets(map, gone))?;
+            }
+            let next = {
+                let mut state = self.state();
+                targets.large_slot = state.large_slot(id);
                 let targets = cluster.class(used.class).targets(&targets, &volume, used);
                 let next = match state.obstacle_to_moving(&volume, &targets) {
                     Some(_) => NextMove::Nothing,
@@ -302,11 +326,12 @@ impl RootLeader {
                     state.moving.census.due.retain(|due| *due != (id, reason));
                 }
                 next
-            })?;
+            };
             let NextMove::Move(plan) = next else { continue };
             has_sealed |= is_open;
             let Some(sealed) = self.seal_for_work(&volume).await? else { continue };
             if self.begin_work(&sealed, plan).await? {
+                targets.add_lesser(cluster.moves(), plan);
                 let Plan::Move { slot, to, .. } = plan;
                 let why = if reason.is_balance() {
                     "balance"
@@ -341,16 +366,18 @@ impl RootLeader {
     pub(super) async fn movement(&self, deadline: Instant) -> Result<Movement, Error> {
         self.read_drives(deadline).await?;
         let (cluster, groups) = (self.cluster()?, self.groups_of_root().await?);
+        let mut voters = BTreeMap::<DriveId, u64>::new();
+        groups.iter().flat_map(|row| BTreeSet::from_iter(row.drives())).for_each(|drive| *voters.entry(drive).or_default() += 1);
         self.with_gone(|state, _, gone| {
             let MoveState { census, moved_bytes, filled, begun, .. } = &state.moving;
-            let (counted, moves) = (census.version == cluster.live.head.version, state.healing.works().len() as u64);
+            let (counted, moves) = (census.version == cluster.live.head.version, state.healing.works.all().len() as u64);
             let present = cluster.live.drives.values().filter(|drive| counted && drive.state != Membership::Removed);
             let is_even = census.due.is_empty() && !census.is_plan_deferred && begun.is_empty() && census.filled == *filled;
             let balance =
                 state.obstacle_to_balance(&cluster, gone).unwrap_or(if is_even { BalanceState::Even } else { BalanceState::Moving });
             Movement {
                 counted,
-                drives: present.map(|drive| state.load_of(drive, &groups)).collect(),
+                drives: present.map(|drive| state.load_of(drive, &groups, voters.get(&drive.id).copied().unwrap_or(0))).collect(),
                 moves,
                 moved_bytes: *moved_bytes,
                 balance,
@@ -424,7 +451,12 @@ mod tests {
         use crate::movement::Inventory;
         let next = |is_paused, keeps_strays, due: &[MoveReason], is_rebuilding| {
             let (mut state, cluster) = leading(&[], is_paused);
-            state.moving.census.take_inventory(&cluster, NodeId(1), Inventory { keeps_strays, drives: Vec::new() });
+            state.moving.census.take_inventory(
+                &cluster,
+                NodeId(1),
+                Inventory { keeps_strays, drives: Vec::new() },
+                &mut Default::default(),
+            );
             state.moving.census.due = (1..).map(VolumeId).zip(due.iter().copied()).collect();
             state.healing.note_choice(if is_rebuilding { NextMove::Wait } else { NextMove::Nothing });
             Vec::from_iter(state.next_moves(&cluster, &Targets::default()).into_iter().map(|(_, reason)| reason))

@@ -3,6 +3,7 @@
 //! Always holds: every node accepts heartbeats, but only the root leader answers requests. It creates or reopens one volume at a time.
 
 use super::following::VOUCH_EVERY;
+use super::offering::VolumeOffer;
 use super::{FULL, RootLeader, State};
 use crate::commands::{Command, Reply, unexpected};
 use crate::leader::{ASK, HAND_OVER, HEARD, HEARTBEAT, KNOWN_LEVEL, LED, LeaderReply, LeaderRequest, Refusal};
@@ -118,6 +119,7 @@ impl RootLeader {
                 let clocks = self.voters_clocks().map(|clocks| clocks.into_iter().map(|(_, shown)| shown.unwrap_or(0)).collect());
                 Ok(LeaderReply::MajorityClock(clocks.map_or(0, crate::root::time::median)))
             }
+            LeaderRequest::Tally(request) => self.tally(&request, deadline).await.map(LeaderReply::Tally),
             LeaderRequest::Movement => self.movement(deadline).await.map(LeaderReply::Movement),
             LeaderRequest::Silence { node } => Ok(LeaderReply::Silence(self.state().liveness.unheard(node))),
             LeaderRequest::LeftOn { drive } => Ok(LeaderReply::Left(self.state().healing.left_on(drive))),
@@ -134,11 +136,24 @@ impl RootLeader {
         let class = self.cluster()?.live.stored_as(class);
         let avoid: BTreeSet<DriveId> = avoid.iter().take(crate::root::map::DRIVES_MAX).copied().collect();
         self.state().liveness.avoided(&avoid);
-        if let (Decision::Hand(volumes), _) = self.decide(class, &avoid, from)? {
-            return Ok(volumes);
-        }
-        let _turn = timeout_at(deadline, self.entering.lock()).await.map_err(|_| Error::Busy)?;
+        let _turn = match self.offer(class, &avoid)? {
+            Some(offer) => match offer.is_decision_due.then(|| self.entering.try_lock()) {
+                Some(Ok(turn)) => turn,
+                _ => return Ok(offer.volumes),
+            },
+            None => {
+                if self.cluster()?.has_few_drives()
+                    && let (Decision::Hand(volumes), _) = self.decide(class, &avoid, from)?
+                {
+                    return Ok(volumes);
+                }
+                timeout_at(deadline, self.entering.lock()).await.map_err(|_| Error::Busy)?
+            }
+        };
         // Another request may have created a volume while this one waited.
+        if let Some(offer) = self.offer(class, &avoid)?.filter(|offer| !offer.is_decision_due) {
+            return Ok(offer.volumes);
+        }
         let (choice, slots, meanwhile) = match self.decide(class, &avoid, from)? {
             (Decision::Hand(volumes), _) => return Ok(volumes),
             (Decision::Create { choice, slots }, meanwhile) => (choice, slots, meanwhile),
@@ -174,17 +189,14 @@ impl RootLeader {
         }
     }
 
-    /// The decision, and the open volumes that would do if nothing can be created now.
+    fn offer(&self, class: ClassName, avoid: &BTreeSet<DriveId>) -> Result<Option<VolumeOffer>, Error> {
+        let cluster = self.cluster()?;
+        self.state().offer(&cluster, class, avoid, now())
+    }
+
     fn decide(&self, class: ClassName, avoid: &BTreeSet<DriveId>, from: NodeId) -> Result<(Decision, Vec<Volume>), Error> {
-        let mut state = self.state();
-        let founded = state.founded.clone().ok_or_else(|| Error::Unavailable("the cluster is not founded yet".into()))?;
-        let drives = founded.class(class);
-        let unusable = state.unusable(&drives.bootstrap.map);
-        let reopens = state.reopening.is_able(from);
-        let taking = founded.live.drives.values().filter(|drive| founded.is_seeded() && drive.takes_shards() && drive.weight > 0);
-        let free_bytes = taking.map(|drive| (drive.id, state.liveness.space(drive.node, drive.id).0)).collect();
-        state.volumes.spread_over(free_bytes);
-        state.volumes.decide_for(class, &drives.bootstrap, &drives.allocator, &unusable, avoid, reopens)
+        let cluster = self.cluster()?;
+        self.state().decide(&cluster, class, avoid, from, now())
     }
 
     /// Enter that a volume takes blobs from now on.

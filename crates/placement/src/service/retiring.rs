@@ -5,14 +5,16 @@
 use super::following::StoredCluster;
 use super::healing::STEP;
 use super::moving::Census;
+use super::slot_sizes::SlotSizes;
 use super::{RootLeader, State};
 use crate::Error;
 use crate::commands::{Command, Query, Reply, unexpected};
+use crate::durability::Domain;
 use crate::live_map::survived_by;
 use crate::relocation::{Retirement, UsePage, VolumeUse};
 use crate::scheme_choice::SchemeChoice;
 use crate::stand_in::StandIns;
-use protocol::{ClassName, DriveId, Epoch, Volume, VolumeId, VolumeState};
+use protocol::{ClassName, Epoch, Scheme, Volume, VolumeId, VolumeState};
 use runtime::time::{Instant, now, since};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -81,10 +83,9 @@ impl State {
 }
 
 impl RetireState {
-    fn facts(&mut self, census: &Census, volume: &Volume, used: VolumeUse, breaks_promise: bool) -> VolumeFacts {
-        let has_shards = census.file_bytes.range((volume.id, DriveId(0))..=(volume.id, DriveId(u64::MAX))).any(|(_, bytes)| *bytes > 0);
-        let is_counted = volume.slots.iter().all(|slot| census.drives.get(&slot.drive).is_some_and(|count| count.is_loaded));
-        let is_empty = is_counted && !has_shards && volume.state == VolumeState::Sealed && used.retired.is_none();
+    fn facts(&mut self, census: &Census, has_shards: bool, volume: &Volume, used: VolumeUse, breaks_promise: bool) -> VolumeFacts {
+        let is_counted = || volume.slots.iter().all(|slot| census.drives.get(&slot.drive).is_some_and(|count| count.is_loaded));
+        let is_empty = !has_shards && is_counted() && volume.state == VolumeState::Sealed && used.retired.is_none();
         let earlier = self.empty.remove(&volume.id).filter(|(epoch, _)| is_empty && *epoch == volume.epoch);
         let empty_for = earlier.map_or(Duration::ZERO, |(_, found)| since(found));
         if is_empty && empty_for < EMPTY_MAX {
@@ -97,19 +98,22 @@ impl RetireState {
 
 impl RootLeader {
     /// Give a page of volumes the retirements that they are to have, and update `page` and `uses`. False if some changed meanwhile.
+    /// `survived` is a cache for all pages.
     pub(super) async fn retire_volumes(
         &self,
         cluster: &StoredCluster,
         census: &Census,
+        files: &SlotSizes,
+        survived: &mut BTreeMap<Scheme, Option<Domain>>,
         page: &mut [Volume],
         uses: &mut BTreeMap<VolumeId, VolumeUse>,
     ) -> Result<bool, Error> {
-        let (mut volumes, mut survived, mut is_complete) = (Vec::new(), BTreeMap::new(), true);
+        let (mut volumes, mut is_complete) = (Vec::new(), true);
         for volume in page {
             let used = uses.get(&volume.id).copied().unwrap_or_default();
             let class = cluster.class(used.class);
             let survived = *survived.entry(volume.scheme).or_insert_with(|| survived_by(&cluster.bootstrap.map, volume.scheme));
-            let facts = self.state().retiring.facts(census, volume, used, survived < class.survives);
+            let facts = self.state().retiring.facts(census, files.has_shards(volume.id), volume, used, survived < class.survives);
             let retired = retirement(cluster, volume, facts, self.rebuild_after.zone.clamp(CALM_MIN, CALM_MAX));
             if retired == used.retired {
                 continue;

@@ -3,6 +3,7 @@
 //! Always holds: a vacuum begins only on a volume whose slots are all intact, and onto a drive without other work. It is abandoned when its
 //! volume needs repair, and its failure delays no repair. The old file serves until the new one is verified.
 
+use super::healing::work_list::target;
 use super::healing::{CHOSEN_MAX, STEP};
 use super::{RootLeader, State};
 use crate::Error;
@@ -10,7 +11,7 @@ use crate::commands::{Query, Reply, unexpected};
 use crate::leader::{FillFailure, WastefulSlot};
 use crate::rows::{Plan, Work};
 use crate::scheme_choice::Exclusion;
-use protocol::{ClusterMap, DriveId, Epoch, NodeId, SlotPlace, Volume, VolumeId, VolumeState};
+use protocol::{DriveId, Epoch, NodeId, SlotPlace, Volume, VolumeId, VolumeState};
 use runtime::time::{Backoff, Instant, now, since};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -55,22 +56,16 @@ impl VacuumState {
     }
 }
 
-fn target(work: &Work) -> SlotPlace {
-    let Plan::Move { to, .. } = work.plan;
-    to
-}
-
 impl State {
     /// Whether all slots of the volume can be read, as far as is known.
-    fn is_intact(&self, volume: &Volume, map: &ClusterMap) -> bool {
-        let unusable = self.unusable(map);
+    fn is_intact(&self, volume: &Volume, unusable: &BTreeMap<DriveId, Exclusion>) -> bool {
         let serves = |slot: &SlotPlace| matches!(unusable.get(&slot.drive), None | Some(Exclusion::Full(_)));
         volume.slots.iter().all(serves) && !self.healing.is_damaged(volume) && self.last_copies.of(volume.id).is_empty()
     }
 
     /// Whether the drive has room for the new file, and it and the volume are idle.
     fn takes_vacuum(&self, slot: &WastefulSlot, to: SlotPlace) -> bool {
-        let on_node: Vec<SlotPlace> = self.healing.works.iter().flatten().map(target).filter(|place| place.node == to.node).collect();
+        let on_node: Vec<SlotPlace> = self.healing.works.onto(to.node).iter().map(target).collect();
         let is_idle = !on_node.contains(&to) && on_node.len() < RUNNING_ON_NODE_MAX && self.vacuum.running.len() < RUNNING_MAX;
         let fits = slot.needed_bytes <= self.liveness.room_for_rewriting(to.node, to.drive);
         // A drain frees the whole file.
@@ -81,21 +76,21 @@ impl State {
 
     /// The attempt of a work on this slot that is not known as a vacuum. An earlier leader may have begun it.
     fn unknown_work(&self, volume: VolumeId, to: SlotPlace) -> Option<u64> {
-        let work = self.healing.works.iter().flatten().find(|work| work.volume == volume && target(work) == to)?;
+        let work = self.healing.works.of(volume).filter(|work| target(work) == to)?;
         Some(work.attempt).filter(|attempt| !self.vacuum.running.contains_key(attempt))
     }
 
     /// All work but vacuums. Refused until the rows were read in this term.
     pub(super) fn rebuilds(&self) -> Result<Vec<Work>, Error> {
-        let works = self.healing.works.as_ref().ok_or_else(|| Error::Refused("the list of work is not loaded yet".into()))?;
-        Ok(works.iter().filter(|work| !self.vacuum.running.contains_key(&work.attempt)).copied().collect())
+        self.healing.since.ok_or_else(|| Error::Refused("the list of work is not loaded yet".into()))?;
+        Ok(self.healing.works.all().filter(|work| !self.vacuum.running.contains_key(&work.attempt)).copied().collect())
     }
 
     /// Note that a work was abandoned. False if it was no vacuum.
     pub(super) fn vacuum_failed(&mut self, volume: VolumeId, attempt: u64, why: &str) -> bool {
         let Some((_, drive)) = self.vacuum.running.remove(&attempt) else { return false };
         tracing::warn!(%volume, %drive, why, "a vacuum was abandoned; the space of deleted shards stays in use until it is retried");
-        self.healing.works.iter_mut().for_each(|works| works.retain(|work| work.attempt != attempt));
+        self.healing.works.remove_attempt(volume, attempt);
         let (until, failures) = self.vacuum.pauses.entry((volume, drive)).or_insert((now(), 0));
         (*until, *failures) = (now() + BACKOFF.nth_pause(*failures), *failures + 1);
         true
@@ -103,7 +98,7 @@ impl State {
 
     /// Forget the vacuums that have finished.
     fn note_finished_vacuums(&mut self) {
-        let listed: BTreeSet<u64> = self.healing.works.iter().flatten().map(|work| work.attempt).collect();
+        let listed: BTreeSet<u64> = self.healing.works.all().map(|work| work.attempt).collect();
         let finished: Vec<_> = self.vacuum.running.extract_if(.., |attempt, _| !listed.contains(attempt)).collect();
         finished.into_iter().for_each(|(_, (volume, drive))| self.vacuum.pause(volume.id, drive));
     }
@@ -132,7 +127,8 @@ impl RootLeader {
     pub(super) async fn end_hindering_vacuums(&self) -> Result<(), Error> {
         let hindering: Vec<(VolumeId, u64)> = self.with_gone(|state, map, _| {
             state.note_finished_vacuums();
-            let hindering = state.vacuum.running.iter().filter(|(_, (volume, _))| !state.is_intact(volume, map));
+            let unusable = state.unusable(map);
+            let hindering = state.vacuum.running.iter().filter(|(_, (volume, _))| !state.is_intact(volume, &unusable));
             hindering.map(|(attempt, (volume, _))| (volume.id, *attempt)).collect()
         })?;
         for (volume, attempt) in hindering {
@@ -173,7 +169,7 @@ impl RootLeader {
             Err(error) => return Err(error),
         };
         let is_in_layout = volume.generation == at.generation && volume.slots.get(usize::from(at.slot.0)) == Some(&to);
-        if !is_in_layout || !self.with_gone(|state, map, _| state.is_intact(&volume, map))? {
+        if !is_in_layout || !self.with_gone(|state, map, _| state.is_intact(&volume, &state.unusable(map)))? {
             return Ok(false);
         }
         self.state().reopening.set_aside(volume.id, now(), REPORT_AGE_MAX);
@@ -202,7 +198,8 @@ mod tests {
         let (mut state, volume) = (State::default(), sealed_volume(1, [0, 1, 2, 3, 4, 5]));
         let (to, at) = (volume.slots[0], SlotAddress { volume: volume.id, generation: Generation(0), slot: SlotIndex(0) });
         let plan = Plan::Move { slot: at.slot, to, at_risk: false };
-        state.healing.works = Some(vec![Work { volume: volume.id, epoch: volume.epoch, attempt: 7, plan }]);
+        state.healing.since = Some(now());
+        state.healing.works.insert(Work { volume: volume.id, epoch: volume.epoch, attempt: 7, plan });
         state.vacuum.reports.insert(to.node, (now(), vec![WastefulSlot { needed_bytes: 1, at, drive: to.drive }]));
         assert_eq!((state.vacuum.due().len(), state.unknown_work(at.volume, to)), (1, Some(7)));
         state.vacuum.running.insert(7, (volume, to.drive));
@@ -214,6 +211,9 @@ mod tests {
     #[test]
     fn a_volume_with_a_lost_drive_is_not_vacuumed() {
         let state = State { lost: [DriveId(6)].into(), ..State::default() };
-        assert_eq!([5, 6].map(|last| state.is_intact(&sealed_volume(1, [0, 1, 2, 3, 4, last]), &map(1, 1, 6))), [true, false]);
+        assert_eq!(
+            [5, 6].map(|last| state.is_intact(&sealed_volume(1, [0, 1, 2, 3, 4, last]), &state.unusable(&map(1, 1, 6)))),
+            [true, false]
+        );
     }
 }

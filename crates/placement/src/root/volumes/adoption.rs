@@ -6,7 +6,7 @@ use super::{PREFIX, UNSEALED, find_mut, index, store, uses, works};
 use crate::Error;
 use crate::commands::Reply;
 use crate::live_map::Membership;
-use crate::move_choice::excess;
+use crate::move_map::MoveMap;
 use crate::relocation::VolumeUse;
 use crate::root::{Counters, Verdict, drives, map, map_rows, numbered};
 use consensus::RowsMut;
@@ -29,7 +29,7 @@ pub(crate) fn adopt(rows: &mut RowsMut<'_>, counters: &mut Counters, found: Volu
         }
         None if uses::is_removed(rows, id) => return Ok(Verdict::Unchanged(Reply::Done)),
         None => {
-            map::stored(rows)?;
+            map::check_founded(rows)?;
             let known =
                 found.slots.iter().filter(|slot| drives::known(rows, slot.drive, |_| true).is_some_and(|(node, _)| node == slot.node));
             // The census may be older than a removal, after which the drive is wiped.
@@ -52,7 +52,7 @@ pub(crate) fn adopt(rows: &mut RowsMut<'_>, counters: &mut Counters, found: Volu
 /// media. Movers later take the objects of other classes out of it.
 pub(crate) fn restore(rows: &mut RowsMut<'_>, counters: &mut Counters, found: Vec<Volume>) -> Result<(), Error> {
     let map = map_rows::stored(rows)?;
-    let by_class: BTreeMap<_, _> = map.defined_classes().map(|(name, _)| (name, map.for_class(name))).collect();
+    let by_class: BTreeMap<_, _> = map.defined_classes().map(|(name, _)| (name, MoveMap::new(map.for_class(name)))).collect();
     for volume in found {
         match find_mut(rows, volume.id) {
             Some(known) => counters.volumes_at_risk -= u64::from(known.at_risk),
@@ -71,7 +71,7 @@ pub(crate) fn restore(rows: &mut RowsMut<'_>, counters: &mut Counters, found: Ve
                 counters.volumes_sealed += 1;
             }
         }
-        let at_risk = excess(&by_class[&map.stored_as(uses::of(rows, volume.id).class)], volume.scheme, &volume.slots) > 0;
+        let at_risk = by_class[&map.stored_as(uses::of(rows, volume.id).class)].excess(volume.scheme, &volume.slots) > 0;
         counters.volumes_at_risk += u64::from(at_risk);
         store(rows, &Volume { state: VolumeState::Sealed, epoch: Epoch(volume.epoch.0 + SKIPPED_EPOCHS), at_risk, ..volume });
     }

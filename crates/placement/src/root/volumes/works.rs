@@ -4,7 +4,7 @@
 //! command switches the layout and raises the epoch, because caches order layouts by epoch.
 
 use crate::Error;
-use crate::commands::Reply;
+use crate::commands::{Reply, VERSION_9};
 use crate::root::{Counters, Verdict, decode_row, drives, map_rows, numbered, volumes};
 use crate::rows::{Plan, Work};
 use consensus::{Rows, RowsMut};
@@ -12,9 +12,16 @@ use protocol::{DriveId, Epoch, SlotPlace, Volume, VolumeId, VolumeState, wire};
 
 /// Most works at a time: bounds what a leader holds and what one query returns.
 pub const WORKS_MAX: usize = 1024;
+/// The same once all root replicas know level 7.
+pub const LEVEL_7_WORKS_MAX: usize = 4096;
 
 const PREFIX: &[u8] = b"work/";
 const PREFIX_END: &[u8] = b"work0";
+
+/// Most works at a time under this version of the root group's commands.
+pub fn works_max(version: u32) -> usize {
+    if version >= VERSION_9 { LEVEL_7_WORKS_MAX } else { WORKS_MAX }
+}
 
 /// Drop all works of a restored root group. Its census finds what came of them.
 pub(crate) fn forget_all(rows: &mut RowsMut<'_>) {
@@ -34,13 +41,13 @@ pub(crate) fn begin(rows: &mut RowsMut<'_>, counters: &mut Counters, id: VolumeI
         return Err(Error::Refused(format!("volume {id} is not sealed at epoch {epoch}")));
     }
     check(rows, &volume, &plan).map_err(Error::Refused)?;
-    let mut works = 0;
+    let (mut works, limit) = (0, works_max(rows.version()));
     rows.scan(PREFIX, PREFIX_END, &mut |_, _| {
         works += 1;
-        works < WORKS_MAX
+        works < limit
     });
-    if works >= WORKS_MAX {
-        return Err(Error::Refused(format!("{WORKS_MAX} volumes are worked on, which is the limit")));
+    if works >= limit {
+        return Err(Error::Refused(format!("{limit} volumes are worked on, which is the limit")));
     }
     counters.attempt += 1;
     let work = Work { volume: id, epoch, attempt: counters.attempt, plan };
@@ -78,7 +85,7 @@ pub(crate) fn query(rows: &Rows<'_>) -> Reply {
     let mut works = Vec::new();
     rows.scan(PREFIX, PREFIX_END, &mut |_, value| {
         works.push(wire::decode::<Work>(value).expect("rows of the root group are written by this state machine"));
-        works.len() < WORKS_MAX
+        works.len() < LEVEL_7_WORKS_MAX
     });
     Reply::Works(works)
 }
@@ -219,5 +226,20 @@ mod tests {
     fn the_bytes_of_a_work_row_stay_as_documented() {
         let work = Work { volume: VolumeId(5), epoch: Epoch(2), attempt: 300, plan: to(1, 3) };
         assert_eq!(wire::encode(&work), [1, 5, 2, 0xac, 2, 0, 5, 1, 0x83, 0x80, 4, 1]);
+    }
+
+    #[test]
+    fn the_limit_on_works_rises_only_once_all_replicas_know_it() {
+        let (mut model, Volume { scheme, slots, .. }) = with_a_sealed_volume();
+        for volume in (2..).map(VolumeId).take(WORKS_MAX) {
+            model.apply(Command::CreateVolume { scheme, slots: slots.clone(), at_risk: false }).result.unwrap();
+            model.apply(Command::SealVolume { volume, epoch: Epoch(1) }).result.unwrap();
+            model.apply(Command::BeginWork { volume, epoch: Epoch(2), plan: to(2, 3) }).result.unwrap();
+        }
+        model.0.set_version(VERSION_9 - 1);
+        assert_eq!(begin(&mut model, to(2, 3)), Err(Error::Refused("1024 volumes are worked on, which is the limit".into())));
+        model.0.set_version(VERSION_9);
+        begin(&mut model, to(2, 3)).unwrap();
+        assert!(matches!(model.query(Query::Works).result, Ok(Reply::Works(all)) if all.len() == WORKS_MAX + 1));
     }
 }

@@ -2,33 +2,52 @@
 
 use super::{COMING_TO_DRIVE_MAX, COMING_TO_NODE_MAX, LOOK, RebuildState};
 use crate::move_choice::{NextMove, Targets};
-use crate::rows::Work;
+use crate::move_map::MoveMap;
+use crate::rows::Plan;
 use crate::service::State;
-use protocol::{ClusterMap, DriveId, Volume, VolumeId};
+use protocol::{ClusterMap, DriveId, Node, Volume, VolumeId};
 use runtime::time::{now, since};
 use std::collections::BTreeSet;
+
+/// Lesser moves get one in this many places: of a drive, of a node and of the cluster.
+const LESSER_SHARE: usize = 2;
 
 impl State {
     /// As [`targets`](Self::targets), with half the places of each drive and node kept for repair.
     pub fn lesser_targets(&self, map: &ClusterMap, gone: &BTreeSet<DriveId>) -> Targets {
         let mut targets = self.targets(map, gone);
-        for node in &map.nodes {
-            let coming = node.drives.iter().map(|drive| (drive.id, targets.coming.get(&drive.id).copied().unwrap_or(0)));
-            let is_busy = coming.clone().map(|(_, count)| count).sum::<usize>() >= COMING_TO_NODE_MAX / 2;
-            targets.busy.extend(coming.filter(|(_, count)| is_busy || *count >= COMING_TO_DRIVE_MAX / 2).map(|(drive, _)| drive));
-        }
+        map.nodes.iter().for_each(|node| targets.mark_busy(node, LESSER_SHARE));
         targets
     }
 }
 
-impl RebuildState {
-    pub fn works(&self) -> &[Work] {
-        self.works.as_deref().unwrap_or_default()
+impl Targets {
+    /// Count a repair that is about to begin.
+    pub fn add_repair(&mut self, map: &MoveMap, plan: Plan) {
+        self.add(map, plan, 1);
     }
 
-    /// Whether the volume is queued for a rebuild, or to be spread.
-    pub fn is_due(&self, volume: VolumeId) -> bool {
-        self.survey.due.iter().any(|(_, due)| *due == volume)
+    /// Count a lesser move that is about to begin.
+    pub fn add_lesser(&mut self, map: &MoveMap, plan: Plan) {
+        self.add(map, plan, LESSER_SHARE);
+    }
+
+    fn add(&mut self, map: &MoveMap, Plan::Move { to, .. }: Plan, share: usize) {
+        *self.coming.entry(to.drive).or_default() += 1;
+        map.node_of(to.drive).into_iter().for_each(|(_, node)| self.mark_busy(node, share));
+    }
+
+    fn mark_busy(&mut self, node: &Node, share: usize) {
+        let is_node_busy = self.coming_to(node) >= COMING_TO_NODE_MAX / share;
+        let is_busy = |drive: &DriveId| is_node_busy || self.coming.get(drive).is_some_and(|count| *count >= COMING_TO_DRIVE_MAX / share);
+        self.busy.extend(node.drives.iter().map(|drive| drive.id).filter(is_busy));
+    }
+}
+
+impl RebuildState {
+    /// How many more lesser moves may begin, if the root group takes `works_max` works.
+    pub fn lesser_places(&self, works_max: usize) -> usize {
+        (works_max / LESSER_SHARE).saturating_sub(self.works.all().len())
     }
 
     pub fn note_choice(&mut self, next: NextMove) {
@@ -66,7 +85,7 @@ impl RebuildState {
 
     /// The work on the volume was abandoned without having failed.
     pub fn note_abandoned(&mut self, volume: &Volume) {
-        self.works.iter_mut().for_each(|works| works.retain(|work| work.volume != volume.id));
+        self.works.remove(volume.id);
         self.queue(volume);
     }
 }

@@ -36,11 +36,15 @@ pub fn run(random: &mut ChaCha12Rng) -> Verdict {
             let add = |number| vec![Command::BeginCreateBucket { name: key(number), owner: String::new(), created_ms: 0 }];
             fill(&mut rows, 10_000, add, Command::FinishDeleteBucket { name: key(1), attempt: 1, removed: true })
         }
-        2 => fill(&mut rows, 4096, |_| vec![create()], seal(1)),
+        2 => {
+            // The limit of later versions takes too long to reach.
+            rows.set_version(8);
+            fill(&mut rows, 4096, |_| vec![create()], seal(1))
+        }
         3 => {
             let plan = Plan::Move { slot: SlotIndex(0), to, at_risk: false };
             let add = |number| vec![create(), seal(number), Command::BeginWork { volume: VolumeId(number), epoch: Epoch(2), plan }];
-            fill(&mut rows, 1024, add, Command::FinishWork { volume: VolumeId(1), attempt: 1 })
+            fill(&mut rows, 4096, add, Command::FinishWork { volume: VolumeId(1), attempt: 1 })
         }
         _ => Ok(()),
     }
