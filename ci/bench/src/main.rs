@@ -11,6 +11,7 @@ mod limits;
 mod minio;
 mod namespace;
 mod report;
+mod root;
 mod rounds;
 mod seaweedfs;
 mod select;
@@ -41,6 +42,7 @@ Usage: cargo ci bench [OPTIONS]
   --list-keys N     keys in the listing (default 100000)
   --pending N       most pending versions of `backlog` (default 50000)
   --import-keys N   small objects of `import` (default 5000); its large ones have an eighth of --bytes-max
+  --nodes N         made-up nodes of `root`. Can be repeated (default: 100, 1000 and 10000)
   --bytes-max SIZE  most bytes that a cell writes, in MiB (default 2048)
   --no-garage       leave Garage out even if it is installed
   --no-seaweedfs    the same for SeaweedFS
@@ -51,6 +53,7 @@ Usage: cargo ci bench [OPTIONS]
                     fairness: a quiet account beside a flooding one; usage: `keepstone usage` of 10,000 buckets;
                     paused: PUT under a paused replication link; lag: of replication; backlog: memory of pending versions;
                     import: from MinIO, beside `rclone copy`;
+                    root: the root group against made-up nodes, with drives 80 % full, or 4 % with --quick;
                     select: queries over 1 GiB of CSV, beside MinIO if it is installed. Can be repeated (default: all)
   --data DIR        where the servers keep their data (default: below the output folder)
 ";
@@ -61,6 +64,7 @@ struct Options {
     data: Option<PathBuf>,
     plan: Plan,
     sizes: copies::CopySizes,
+    nodes: Vec<u64>,
     garage: bool,
     minio: bool,
     seaweedfs: bool,
@@ -83,7 +87,11 @@ impl Options {
 }
 
 fn main() -> ExitCode {
-    let options = match parse(std::env::args().skip(1).collect()) {
+    let arguments: Vec<String> = std::env::args().skip(1).collect();
+    if arguments.first().is_some_and(|first| first == root::voter::FLAG) {
+        return exit_code(runtime::process::block_on(root::voter::serve(&arguments[1..])));
+    }
+    let options = match parse(arguments) {
         Ok(Some(options)) => options,
         Ok(None) => {
             print!("{HELP}");
@@ -94,7 +102,11 @@ fn main() -> ExitCode {
             return ExitCode::from(2);
         }
     };
-    match runtime::process::block_on(run(options)) {
+    exit_code(runtime::process::block_on(run(options)))
+}
+
+fn exit_code(outcome: Result<(), impl std::fmt::Display>) -> ExitCode {
+    match outcome {
         Ok(()) => ExitCode::SUCCESS,
         Err(reason) => {
             eprintln!("bench: {reason}");
@@ -110,6 +122,7 @@ fn parse(arguments: Vec<String>) -> Result<Option<Options>, String> {
         data: None,
         plan: Plan { cell: Duration::from_secs(8), list_keys: 100_000, bytes_max: 2 << 30, rounds: 3, quick: false, series: Vec::new() },
         sizes: copies::CopySizes::default(),
+        nodes: Vec::new(),
         garage: true,
         minio: true,
         seaweedfs: true,
@@ -135,9 +148,14 @@ fn parse(arguments: Vec<String>) -> Result<Option<Options>, String> {
             "--pending" => options.sizes.pending = Some(number(value()?)?.max(1000)),
             "--import-keys" => options.sizes.import_keys = Some(number(value()?)?.max(100)),
             "--bytes-max" => options.plan.bytes_max = number(value()?)? << 20,
+            "--nodes" => match number(value()?)? {
+                nodes if root::NODES.contains(&nodes) => options.nodes.push(nodes),
+                _ => return Err(format!("--nodes must be from {} to {}", root::NODES.start(), root::NODES.end())),
+            },
             "--only" => {
                 let name = value()?;
                 if name != REQUESTS
+                    && name != root::NAME
                     && name != select::NAME
                     && !copies::NAMES.contains(&name.as_str())
                     && !tenants::NAMES.contains(&name.as_str())
@@ -166,6 +184,9 @@ fn parse(arguments: Vec<String>) -> Result<Option<Options>, String> {
     }
     if (options.base.is_some() || !options.variants.is_empty() || !options.plan.series.is_empty()) && !options.wants(REQUESTS) {
         return Err(format!("--against, --also and --series are about the cells of `{REQUESTS}`: add --only {REQUESTS}"));
+    }
+    if !options.nodes.is_empty() && !options.wants(root::NAME) {
+        return Err("--nodes is about the cells of `root`: add --only root".to_owned());
     }
     if !options.minio && options.only.iter().any(|name| name == copies::IMPORT) {
         return Err("the cells of `import` read from MinIO: remove --no-minio".to_owned());
@@ -202,6 +223,9 @@ async fn run(options: Options) -> Result<(), String> {
     }
     for name in tenants::NAMES.into_iter().filter(|name| options.wants(name)) {
         upkeep.extend(tenants::run(name, &options.keepstone, &data.join(name), &options.plan).await?);
+    }
+    if options.wants(root::NAME) {
+        upkeep.extend(root::run(&options.nodes, &data.join(root::NAME), &options.plan).await);
     }
     let table = report::table(&limits, &results, &upkeep);
     println!("{table}");

@@ -207,25 +207,35 @@ impl Server {
 
     /// Processor time of all its threads.
     pub fn cpu(&self) -> Duration {
-        // The name in parentheses may hold spaces; utime and stime are fields 14 and 15, in hundredths of a second.
-        let ticks = |stat: &str| stat.rsplit(')').next()?.split_whitespace().skip(11).take(2).map(|field| field.parse::<u64>().ok()).sum();
-        Duration::from_millis(self.sum("stat", ticks).unwrap_or(0) * 10)
+        cpu_of(&self.processes)
     }
 
     fn written(&self) -> Option<u64> {
-        self.sum("io", |io| io.lines().find_map(|line| line.strip_prefix("write_bytes: ")?.trim().parse().ok()))
+        sum(&self.processes, "io", |io| io.lines().find_map(|line| line.strip_prefix("write_bytes: ")?.trim().parse().ok()))
     }
 
     /// Most bytes that were ever resident, added over its processes.
     pub fn resident_peak(&self) -> u64 {
-        let kib = |status: &str| status.lines().find_map(|line| line.strip_prefix("VmHWM:")?.split_whitespace().next()?.parse().ok());
-        self.sum("status", kib).unwrap_or(0) << 10
+        resident_peak_of(&self.processes)
     }
+}
 
-    /// The sum of a number that stands in `file` of each process under `/proc`.
-    fn sum(&self, file: &str, number: impl Fn(&str) -> Option<u64>) -> Option<u64> {
-        self.processes.iter().map(|id| number(&std::fs::read_to_string(format!("/proc/{id}/{file}")).ok()?)).sum()
-    }
+/// Processor time of all their threads.
+pub fn cpu_of(processes: &[u32]) -> Duration {
+    // The name in parentheses may hold spaces; utime and stime are fields 14 and 15, in hundredths of a second.
+    let ticks = |stat: &str| stat.rsplit(')').next()?.split_whitespace().skip(11).take(2).map(|field| field.parse::<u64>().ok()).sum();
+    Duration::from_millis(sum(processes, "stat", ticks).unwrap_or(0) * 10)
+}
+
+/// Most bytes that were ever resident, added up.
+pub fn resident_peak_of(processes: &[u32]) -> u64 {
+    let kib = |status: &str| status.lines().find_map(|line| line.strip_prefix("VmHWM:")?.split_whitespace().next()?.parse().ok());
+    sum(processes, "status", kib).unwrap_or(0) << 10
+}
+
+/// The sum of a number that stands in `file` of each process under `/proc`.
+fn sum(processes: &[u32], file: &str, number: impl Fn(&str) -> Option<u64>) -> Option<u64> {
+    processes.iter().map(|id| number(&std::fs::read_to_string(format!("/proc/{id}/{file}")).ok()?)).sum()
 }
 
 impl Drop for Owner {

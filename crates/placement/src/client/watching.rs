@@ -25,6 +25,11 @@ impl Client {
         runtime::task::spawn(watch(self.inner.clone()))
     }
 
+    /// One long poll of the watch, for the changes after the revision `since`. It leaves the caches as they are.
+    pub async fn changes_after(&self, since: Option<u64>) -> Result<ChangeBatch, crate::Error> {
+        self.inner.leader.watch(since).await
+    }
+
     /// The cached buckets and volumes that a live watch covers.
     pub fn covered(&self) -> (Vec<Arc<Bucket>>, Vec<Arc<Volume>>) {
         self.caches().covered()
