@@ -15,7 +15,9 @@ use placement::liveness::CLOSED_MAX;
 use placement::root::buckets::PARTITIONS_PER_BUCKET;
 use placement::root::map::PARTITIONS_MAX;
 use protocol::Scheme;
-use protocol::limits::{BLOB_BYTES, INLINE_BYTES_MAX, OBJECT_BYTES_MAX, left_by_rebuilding, room_for_shards, slot_bytes};
+use protocol::limits::{
+    BLOB_BYTES, INLINE_BYTES_MAX, LARGE_SLOT_BLOBS_MAX, OBJECT_BYTES_MAX, large_slot_bytes, left_by_rebuilding, room_for_shards, slot_bytes,
+};
 use serde::Serialize;
 
 /// The codes that are listed if they fit, as data and parity shards.
@@ -28,13 +30,9 @@ const FURTHER_BLOB_BYTES: f64 = 80.0;
 const PARTITION_BYTES: u64 = 8 << 30;
 const YEAR_S: f64 = 365.0 * 86_400.0;
 
-const MAP_NODES_MAX: u64 = placement::live_map::NODES_MAX as u64;
 const MAP_DRIVES_MAX: u64 = placement::live_map::DRIVES_MAX as u64;
-const WORKS_MAX: f64 = placement::root::volumes::works::WORKS_MAX as f64;
-// These follow from private limits of `drive::Drive` and of placement's `service::healing`.
-const DRIVE_SLOTS_MAX: u64 = 16_384;
-const VOLUMES_WALKED_PER_S: f64 = 4000.0;
-const REBUILDS_BEGUN_PER_S: f64 = 32.0;
+const WORKS_MAX: f64 = placement::root::volumes::works::LEVEL_7_WORKS_MAX as f64;
+const DRIVE_SLOTS_MAX: u64 = drive::SLOTS_OF_DRIVE_MAX as u64;
 
 /// What a plan assumes besides the hardware.
 #[derive(Clone, Copy, Debug, Serialize)]
@@ -89,9 +87,11 @@ pub struct SchemeEstimate {
     pub objects: u64,
     pub object_bytes: u64,
     pub volumes: u64,
+    /// The size of a full slot. Small objects make it smaller.
+    pub slot_bytes: u64,
     /// From the failure of a drive until its shards or inline objects are rebuilt.
     pub rebuild_s: u64,
-    /// The part of it in which the root leader looks for the drive's volumes.
+    /// Always 0: the root leader finds the drive's volumes in its memory.
     pub rebuild_search_s: u64,
     pub rebuild_needs_replacement: bool,
     /// A given blob is lost.
@@ -125,8 +125,8 @@ impl Sizing {
         let mut schemes: Vec<SchemeEstimate> = listed.into_iter().filter_map(estimate).collect();
         schemes.sort_by_key(|one| std::cmp::Reverse(one.usable_bytes));
         let too_wide = || format!("--scheme {selected} needs {} drives, and the cluster has {}", selected.total(), hardware.drives());
-        let selected = estimate(selected).ok_or_else(too_wide)?;
-        let exceeded = text::exceeded_limits(&hardware, &selected);
+        let (slots, selected) = (selected.total(), estimate(selected).ok_or_else(too_wide)?);
+        let exceeded = text::exceeded_limits(&hardware, &selected, slots);
         Ok(Sizing {
             hardware,
             assumptions,
@@ -150,32 +150,34 @@ impl Assumptions {
 
     fn estimate(&self, hardware: &Hardware, scheme: Scheme, survived: SurvivedLosses) -> SchemeEstimate {
         let (size, drives, slots, voters) = (hardware.drive_bytes, hardware.drives(), scheme.total(), survived.metadata_replicas);
-        let of_all_drives = |bytes: u64| bytes.min(DRIVE_SLOTS_MAX * slot_bytes(size)) as f64 * drives as f64;
+        let of_all_drives =
+            |bytes: u64, object_bytes| bytes.min(DRIVE_SLOTS_MAX * full_slot_bytes(size, scheme, object_bytes)) as f64 * drives as f64;
         let rebuild_needs_replacement = drives == slots as u64;
         let share = if rebuild_needs_replacement { 1.0 } else { hardware.share_left_after_loss() };
-        let (room, fill) = (of_all_drives(room_for_shards(size, size)), of_all_drives(size - left_by_rebuilding(size)) * share);
+        let fill = |object_bytes| of_all_drives(size - left_by_rebuilding(size), object_bytes) * share;
 
         let footprint = |bytes| Footprint::of(bytes, scheme, voters);
         let object_bytes = match (self.object_bytes, self.objects) {
             (Some(bytes), _) => bytes as f64,
-            (None, Some(objects)) => largest_size(|bytes| footprint(bytes).total * objects as f64 <= fill),
+            (None, Some(objects)) => largest_size(|bytes| footprint(bytes).total * objects as f64 <= fill(bytes)),
             (None, None) => DEFAULT_OBJECT_BYTES,
         };
-        let each = footprint(object_bytes);
+        let (room, fill) = (of_all_drives(room_for_shards(size, size), object_bytes), fill(object_bytes));
+        let (each, slot_bytes) = (footprint(object_bytes), full_slot_bytes(size, scheme, object_bytes));
         let objects = self.objects.unwrap_or((fill / each.total) as u64);
         let metadata_bytes = objects as f64 * each.record;
         let objects_per_partition = (hardware.partition_bytes() as f64 / each.record).max(1.0) as u64;
         let partitions = objects.div_ceil(objects_per_partition).clamp(PARTITIONS_PER_BUCKET as u64, PARTITIONS_MAX as u64);
 
         let drive_shard_bytes = (objects as f64 * each.shards).min(room) / drives as f64;
-        let drive_slots = (drive_shard_bytes / slot_bytes(size) as f64).ceil().max(1.0);
+        let drive_slots = (drive_shard_bytes / slot_bytes as f64).ceil().max(1.0);
         let volumes = drive_slots * drives as f64 / slots as f64;
         let rate = self.rebuild_bytes_per_s as f64;
         let rebuilders = (hardware.rebuilding_nodes(slots as u64) as f64).min(drive_slots).min(WORKS_MAX);
-        let copy_s = (drive_shard_bytes / (rate * rebuilders)).max(drive_slots / REBUILDS_BEGUN_PER_S);
-        let search_s = volumes / VOLUMES_WALKED_PER_S;
+        // A slot is not divided among nodes.
+        let copy_s = (drive_slots / rebuilders).ceil() * drive_shard_bytes / drive_slots / rate;
         let wait_s = |parts: usize, delay_s: u64| (if drives == parts as u64 { self.replacement_s } else { delay_s }) as f64;
-        let rebuild_s = wait_s(slots, REBUILD_AFTER.as_secs()) + search_s + copy_s;
+        let rebuild_s = wait_s(slots, REBUILD_AFTER.as_secs()) + copy_s;
         let drive_replicas = (partitions * voters as u64).div_ceil(drives) as f64;
         let voter_s = wait_s(voters, CLOSED_MAX.as_secs()) + drive_replicas * metadata_bytes / partitions as f64 / rate;
 
@@ -196,8 +198,9 @@ impl Assumptions {
             objects,
             object_bytes: object_bytes as u64,
             volumes: volumes as u64,
+            slot_bytes,
             rebuild_s: rebuild_s.max(exposed_s) as u64,
-            rebuild_search_s: search_s as u64,
+            rebuild_search_s: 0,
             rebuild_needs_replacement,
             data_nines: nines(losses),
             all_data_nines: nines(any_losses),
@@ -236,6 +239,12 @@ impl Footprint {
         };
         Footprint { record, shards, total: record * voters as f64 + shards }
     }
+}
+
+/// The size at which a slot is full, if all objects have `object_bytes`.
+fn full_slot_bytes(drive_bytes: u64, scheme: Scheme, object_bytes: f64) -> u64 {
+    let shard_bytes = object_bytes / (object_bytes / BLOB_BYTES as f64).ceil() / scheme.data() as f64;
+    (shard_bytes as u64 * LARGE_SLOT_BLOBS_MAX).clamp(slot_bytes(drive_bytes), large_slot_bytes(drive_bytes))
 }
 
 /// The largest object size that `fits`, found bit by bit, or else 1.

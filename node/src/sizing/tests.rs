@@ -22,10 +22,23 @@ fn space_time_and_nines_of_three_zones() {
     let plan = estimate(machines(3, 4, 4, 1000 * GIB), assumed, "rs(4,2)");
     // 48 * 999.75 / 1.5 = 31,992 and 48 * 950 * 3/4 / 1.5 = 22,800, less 2000 bytes of metadata for each 12 MiB.
     assert_eq!((plan.usable_bytes / GIB, plan.fill_to_bytes / GIB), (31_986, 22_796));
-    // A drive has 600 GiB in 200 slots. The four nodes of its zone write 64 MiB/s.
-    assert_eq!((plan.volumes, plan.rebuild_s), (1600, 600 + 9600));
+    // A drive has 600 GiB in 120 slots. The four nodes of its zone write 64 MiB/s.
+    assert_eq!((plan.volumes, plan.rebuild_s), (960, 600 + 9600));
     // 6 * 0.02 * 10 * (6.5e-6)^2 = 5e-11, and 865 times that for 48 drives. A voter takes 75 s: 5 * 0.02 * 6 * (4.7e-8)^2 = 1.3e-15.
     assert_eq!((plan.data_nines, plan.all_data_nines, plan.metadata_nines), (10, 7, 14));
+}
+
+#[test]
+fn a_rebuild_takes_at_least_one_slot_and_small_objects_make_slots_small() {
+    let plan = |bytes| {
+        let assumed = Assumptions { object_bytes: Some(bytes), rebuild_bytes_per_s: 100_000_000, ..ASSUMED };
+        Sizing::new(machines(3, 333, 12, 60 * TB), assumed, "rs(8,4)".parse().ok()).unwrap()
+    };
+    let plans = [8 << 20, 1 << 20, 64 << 10].map(plan);
+    assert_eq!(plans.each_ref().map(|plan| plan.selected.slot_bytes / GIB), [256, 32, 3]);
+    assert_eq!(plans.each_ref().map(|plan| plan.exceeded.iter().any(|one| one.limit == "drive_size")), [false, false, true]);
+    // Each of 207 slots goes to a node of its own, and takes 2745 s.
+    assert_eq!(plans[0].selected.rebuild_s / 60, 10 + 45);
 }
 
 #[test]
@@ -61,9 +74,9 @@ fn exceeded_limits_are_named() {
         let assumed = Assumptions { object_bytes: Some(1 << 20), objects, ..ASSUMED };
         Sizing::new(hardware, assumed, None).unwrap().exceeded.iter().map(|one| one.limit).collect::<Vec<_>>().join(" ")
     };
-    assert_eq!(exceeded(machines(4, 128, 8, TB), Some(1)), "");
-    assert_eq!(exceeded(machines(4, 512, 4, TB), Some(1)), "bootstrap_drives");
-    assert_eq!(exceeded(machines(1, 1, 1, 60 * TB), Some(80_000_000)), "drive_size space");
+    assert_eq!(exceeded(machines(4, 512, 16, TB), Some(1)), "");
+    assert_eq!(exceeded(machines(4, 513, 16, TB), Some(1)), "watchers bootstrap_drives");
+    assert_eq!(exceeded(machines(1, 1, 1, 60 * TB), Some(80_000_000)), "space");
     assert_eq!(exceeded(machines(4, 2500, 12, 20 * TB), None), "nodes drives partitions bucket volumes");
 }
 

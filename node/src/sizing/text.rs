@@ -1,29 +1,35 @@
 //! A plan in words: its table, the limits that it exceeds, and its assumptions.
 
-use super::{
-    DRIVE_SLOTS_MAX, ExceededLimit, FURTHER_BLOB_BYTES, Hardware, MAP_DRIVES_MAX, MAP_NODES_MAX, RECORD_BYTES, SchemeEstimate, Sizing,
-};
+use super::{DRIVE_SLOTS_MAX, ExceededLimit, FURTHER_BLOB_BYTES, Hardware, MAP_DRIVES_MAX, RECORD_BYTES, SchemeEstimate, Sizing};
 use crate::overview::size;
 use crate::plural::count;
 use crate::settings::REBUILD_AFTER;
+use placement::changes::WATCHERS_MAX;
 use placement::durability::ToleratedLosses;
 use placement::root::buckets::PARTITIONS_PER_BUCKET;
 use placement::root::map::{DRIVES_MAX, PARTITIONS_MAX};
-use protocol::limits::{INLINE_BYTES_MAX, SLOT_BYTES_MAX};
+use protocol::limits::INLINE_BYTES_MAX;
+use runtime::rpc::CONNECTIONS_MAX;
 use std::fmt;
 
 const HEADINGS: [&str; 11] =
     ["SCHEME", "USABLE", "FILL TO", "SHARDS", "READS", "WRITES", "REBUILD", "NINES", "PARTITIONS", "BEST EFFORT", "CHOSEN BY"];
 
-pub(super) fn exceeded_limits(hardware: &Hardware, plan: &SchemeEstimate) -> Vec<ExceededLimit> {
+/// The root leader's memory for each slot, rounded up from `cargo ci bench --only root`, and the total beyond which a plan names it.
+const LEADER_BYTES_A_SLOT: f64 = 250.0;
+const LEADER_BYTES_ADVISED: u64 = 4 << 30;
+
+/// `slots` is the number in one volume.
+pub(super) fn exceeded_limits(hardware: &Hardware, plan: &SchemeEstimate, slots: usize) -> Vec<ExceededLimit> {
     let mut found = Vec::new();
     let mut add = |limit, message| found.push(ExceededLimit { limit, message });
     let (nodes, drives) = (hardware.nodes(), hardware.drives());
-    if nodes > MAP_NODES_MAX {
-        add(
-            "nodes",
-            format!("this cluster cannot be built: it has {nodes} nodes, and the map holds {MAP_NODES_MAX}. Plan several clusters"),
-        );
+    if nodes > CONNECTIONS_MAX as u64 {
+        let why = format!("it has {nodes} nodes, and a root voter accepts {CONNECTIONS_MAX} connections");
+        add("nodes", format!("this cluster cannot be built: {why}. Plan several clusters"));
+    } else if nodes > WATCHERS_MAX as u64 {
+        let effect = "The others must poll it, and connections may run short";
+        add("watchers", format!("the root leader pushes changes to {WATCHERS_MAX} of the {nodes} nodes. {effect}. Plan several clusters"));
     }
     let in_map = format!("the map holds {MAP_DRIVES_MAX}, replaced ones included");
     if drives > MAP_DRIVES_MAX {
@@ -31,9 +37,9 @@ pub(super) fn exceeded_limits(hardware: &Hardware, plan: &SchemeEstimate) -> Vec
     } else if drives > DRIVES_MAX as u64 {
         add("bootstrap_drives", format!("`bootstrap` takes {DRIVES_MAX} of the {drives} drives. Join the others later; {in_map}"));
     }
-    let drive_bytes_max = DRIVE_SLOTS_MAX * SLOT_BYTES_MAX;
+    let drive_bytes_max = DRIVE_SLOTS_MAX * plan.slot_bytes;
     if hardware.drive_bytes > drive_bytes_max {
-        add("drive_size", format!("a drive holds at most {} of shards. The rest is not counted", size(drive_bytes_max)));
+        add("drive_size", format!("a drive holds at most {} of such shards. The rest is not counted", size(drive_bytes_max)));
     }
     if plan.objects.max(1).saturating_mul(plan.object_bytes) > plan.fill_to_bytes {
         add("space", format!("the objects exceed the {} that leave room for a rebuild. Add drives", size(plan.fill_to_bytes)));
@@ -50,9 +56,13 @@ pub(super) fn exceeded_limits(hardware: &Hardware, plan: &SchemeEstimate) -> Vec
             format!("a bucket uses {PARTITIONS_PER_BUCKET} partitions, enough for {} such objects. {advice}", rounded(in_bucket)),
         );
     }
-    if plan.rebuild_search_s > plan.rebuild_s / 2 {
-        let (volumes, search) = (rounded(plan.volumes), time(plan.rebuild_search_s));
-        add("volumes", format!("a rebuild spends {search} searching {volumes} volumes. Faster drives do not shorten that"));
+    let leader_bytes = (plan.volumes as f64 * slots as f64 * LEADER_BYTES_A_SLOT) as u64;
+    if leader_bytes > LEADER_BYTES_ADVISED {
+        let (volumes, memory) = (rounded(plan.volumes), size(leader_bytes));
+        add(
+            "volumes",
+            format!("the root leader needs about {memory} of memory for {volumes} volumes. Give that to each node with metadata"),
+        );
     }
     found
 }

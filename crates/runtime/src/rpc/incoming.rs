@@ -34,7 +34,7 @@ const STRANGERS_MAX: usize = 1024;
 /// Pause between accepts while handshakes are being evicted. It gives each connection about a second for its hello, even in a flood.
 const CROWD_PAUSE: Duration = Duration::from_millis(1);
 /// Connections of peers.
-const CONNECTIONS_MAX: usize = 4096;
+pub const CONNECTIONS_MAX: usize = 4096;
 /// Connections of one class from one peer: a new one and old ones whose end we have not noticed. The oldest gives way.
 const CONNECTIONS_PER_PEER_MAX: usize = 4;
 /// A control connection brings a ping each second: silent for this long, it is dead.

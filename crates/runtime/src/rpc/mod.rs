@@ -19,6 +19,7 @@ mod trust;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 pub use handshake::ANNOUNCED_LEVEL;
+pub use incoming::CONNECTIONS_MAX;
 pub use invited::{JOIN, call_invited};
 use protocol::{ClusterId, NodeId};
 use std::collections::BTreeMap;
