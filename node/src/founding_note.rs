@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 const NOTE: &str = drive::NOTES[0];
 /// More than the largest map takes.
-const BYTES_MAX: u64 = 4 << 20;
+const BYTES_MAX: u64 = protocol::limits::FRAME_BODY_BYTES_MAX as u64;
 
 /// Reads the record. A damaged one is logged and counts as absent: the other drives and the root group have copies.
 pub fn read(disk: &Arc<dyn Disk>) -> disk::Result<Option<Bootstrap>> {

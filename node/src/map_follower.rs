@@ -264,7 +264,7 @@ impl MapFollower {
         }
         let address = self.own_address().filter(|_| with_address && row.address.is_none());
         if address.is_some() || !drives.is_empty() {
-            self.placement.edit_map(None, MapEdit::Announce { node, address, drives }, now() + WAIT).await?;
+            self.placement.announce(node, address, drives, now() + WAIT).await?;
         }
         Ok(())
     }

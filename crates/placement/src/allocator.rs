@@ -5,16 +5,13 @@
 //!
 //! Always holds: no two slots share a drive, and no slot is on an excluded drive.
 
-use protocol::{ClusterMap, DriveId, DriveState, NodeId, SlotPlace};
+use protocol::{ClusterMap, DriveId, DriveState, SlotPlace};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Points of an ordinary drive (weight 100) on its zone's ring.
 const POINTS: u64 = 64;
 /// Most points of one drive.
 const POINTS_MAX: u64 = 6400;
-/// Distinct drives taken from the ring before racks and nodes are balanced. The result is exact in zones up to this size. In larger zones
-/// it is more than enough to find a rack for each slot.
-const LOOK_AHEAD: usize = 4096;
 
 /// How unwelcome one more slot is on a drive.
 pub type Cost<'a> = &'a dyn Fn(DriveId) -> u64;
@@ -27,14 +24,14 @@ pub struct Allocator {
 
 /// The drives of one zone around a circle.
 struct Ring {
-    /// Sorted by place.
-    points: Vec<(u64, DriveId)>,
-    seats: BTreeMap<DriveId, RingDrive>,
+    /// Places in rising order, each with an index into `seats`.
+    points: Vec<(u64, usize)>,
+    seats: Vec<RingDrive>,
 }
 
 /// A drive on a ring.
 struct RingDrive {
-    node: NodeId,
+    place: SlotPlace,
     /// Number of the rack within the zone.
     rack: usize,
 }
@@ -63,7 +60,9 @@ impl Allocator {
 
     /// As [`choose`](Self::choose), but where the spread leaves a choice, a drive of lower `cost` goes before the order of the ring.
     pub fn choose_by(&self, count: usize, number: u64, excluded: &BTreeSet<DriveId>, cost: Cost<'_>) -> Result<Vec<SlotPlace>, Shortage> {
-        let costs: Vec<Vec<u64>> = self.rings.iter().map(|ring| ring.costs(excluded, cost)).collect();
+        let of_seats: Vec<_> = self.rings.iter().map(|ring| ring.costs(excluded, cost)).collect();
+        let mut costs: Vec<Vec<u64>> = of_seats.iter().map(|costs| costs.iter().flatten().copied().collect()).collect();
+        costs.iter_mut().for_each(|costs| costs.sort_unstable());
         let room: Vec<usize> = costs.iter().map(Vec::len).collect();
         let usable = room.iter().sum();
         if count > usable {
@@ -74,8 +73,9 @@ impl Allocator {
         let mut chosen: Vec<_> = self
             .rings
             .iter()
+            .zip(of_seats)
             .enumerate()
-            .map(|(zone, ring)| ring.choose(zones.iter().filter(|&&z| z == zone).count(), at, excluded, cost).into_iter())
+            .map(|(zone, (ring, costs))| ring.choose(zones.iter().filter(|&&z| z == zone).count(), at, costs).into_iter())
             .collect();
         Ok(zones.iter().map(|&zone| chosen[zone].next().expect("a zone is given no more slots than it has usable drives")).collect())
     }
@@ -110,64 +110,56 @@ impl Allocator {
 impl Ring {
     fn new(nodes: Vec<&protocol::Node>) -> Ring {
         let racks: Vec<&str> = nodes.iter().map(|node| node.rack.as_str()).collect::<BTreeSet<_>>().into_iter().collect();
-        let mut seats = BTreeMap::new();
+        let mut seats = Vec::new();
         let mut points = Vec::new();
         for node in nodes {
             let rack = racks.binary_search(&node.rack.as_str()).expect("the racks of these very nodes");
             for drive in node.drives.iter().filter(|drive| drive.state == DriveState::In && drive.weight > 0) {
                 let count = (u64::from(drive.weight) * POINTS / 100).clamp(1, POINTS_MAX);
-                points.extend((0..count).map(|point| (mix(mix(drive.id.0) ^ point), drive.id)));
-                seats.insert(drive.id, RingDrive { node: node.id, rack });
+                points.extend((0..count).map(|point| (mix(mix(drive.id.0) ^ point), seats.len())));
+                seats.push(RingDrive { place: SlotPlace { node: node.id, drive: drive.id }, rack });
             }
         }
-        points.sort();
+        points.sort_unstable();
         Ring { points, seats }
     }
 
     /// The drive that owns the place `at`: the first at or after it.
     #[cfg(test)]
     fn owner(&self, at: u64) -> Option<DriveId> {
-        self.from(at).next()
+        self.from(at).next().map(|seat| self.seats[seat].place.drive)
     }
 
     /// The share of `drive` in all points of this ring, as (its, all).
     #[cfg(test)]
     fn share(&self, drive: DriveId) -> (u64, u64) {
-        (self.points.iter().filter(|(_, owner)| *owner == drive).count() as u64, self.points.len() as u64)
+        (self.points.iter().filter(|(_, owner)| self.seats[*owner].place.drive == drive).count() as u64, self.points.len() as u64)
     }
 
-    /// Points once around from `at`; a drive occurs as often as it has points.
-    fn from(&self, at: u64) -> impl Iterator<Item = DriveId> {
+    /// The seats once around from `at`; each occurs as often as it has points.
+    fn from(&self, at: u64) -> impl Iterator<Item = usize> {
         let start = self.points.partition_point(|(place, _)| *place < at);
-        self.points[start..].iter().chain(&self.points[..start]).map(|(_, drive)| *drive)
+        self.points[start..].iter().chain(&self.points[..start]).map(|(_, seat)| *seat)
     }
 
-    /// The costs of the usable drives, in rising order.
-    fn costs(&self, excluded: &BTreeSet<DriveId>, cost: Cost<'_>) -> Vec<u64> {
-        let mut costs: Vec<u64> = self.seats.keys().filter(|drive| !excluded.contains(drive)).map(|drive| cost(*drive)).collect();
-        costs.sort_unstable();
-        costs
+    /// The cost of each seat; `None` if it is excluded.
+    fn costs(&self, excluded: &BTreeSet<DriveId>, cost: Cost<'_>) -> Vec<Option<u64>> {
+        self.seats.iter().map(|seat| (!excluded.contains(&seat.place.drive)).then(|| cost(seat.place.drive))).collect()
     }
 
-    /// `count` drives in ring order from `at`, but a rack with fewer slots before one with more, then nodes likewise.
-    fn choose(&self, count: usize, at: u64, excluded: &BTreeSet<DriveId>, cost: Cost<'_>) -> Vec<SlotPlace> {
-        let mut seen = BTreeSet::new();
-        let usable = self.from(at).filter(|drive| !excluded.contains(drive) && seen.insert(*drive));
-        let mut candidates: Vec<DriveId> = if count == 0 { Vec::new() } else { usable.take(LOOK_AHEAD).collect() };
-        let (mut racks, mut nodes) = (BTreeMap::<usize, usize>::new(), BTreeMap::<NodeId, usize>::new());
+    /// `count` drives: a rack with fewer slots before one with more, then nodes likewise, then by cost, then in ring order from `at`.
+    fn choose(&self, count: usize, at: u64, costs: Vec<Option<u64>>) -> Vec<SlotPlace> {
+        let mut loads: Vec<_> = costs.into_iter().map(|cost| Some((0, 0, cost?))).collect();
         let mut chosen = Vec::with_capacity(count);
         for _ in 0..count {
-            let load = |drive: &DriveId| {
-                let seat = &self.seats[drive];
-                (racks.get(&seat.rack).copied().unwrap_or(0), nodes.get(&seat.node).copied().unwrap_or(0), cost(*drive))
-            };
-            // The first among equals: `min_by_key` keeps ring order.
-            let best = (0..candidates.len()).min_by_key(|&index| load(&candidates[index]));
-            let drive = candidates.remove(best.expect("the caller counted the usable drives"));
-            let seat = &self.seats[&drive];
-            *racks.entry(seat.rack).or_default() += 1;
-            *nodes.entry(seat.node).or_default() += 1;
-            chosen.push(SlotPlace { node: seat.node, drive });
+            let least = *loads.iter().flatten().min().expect("the caller counted the usable drives");
+            let best = self.from(at).find(|seat| loads[*seat] == Some(least)).expect("every seat has a point");
+            let RingDrive { place, rack } = self.seats[best];
+            loads[best] = None;
+            for (seat, load) in self.seats.iter().zip(&mut loads).filter(|(seat, _)| seat.rack == rack) {
+                *load = load.map(|(in_rack, on_node, cost)| (in_rack + 1, on_node + u32::from(seat.place.node == place.node), cost));
+            }
+            chosen.push(place);
         }
         chosen
     }
@@ -320,5 +312,14 @@ mod tests {
         let bad = [six.nodes[0].drives[1].id, six.nodes[0].drives[4].id];
         assert!(slots.iter().all(|slot| !bad.contains(&slot.drive)));
         assert_eq!(allocator.choose(7, 1, &BTreeSet::new()), Err(Shortage { needed: 7, usable: 6 }));
+    }
+
+    #[test]
+    fn the_cheapest_drive_is_found_in_a_zone_of_any_size() {
+        let large = map(1, 700, 12);
+        let allocator = Allocator::new(&large);
+        for idle in drives(&large).into_iter().step_by(500) {
+            assert_eq!(allocator.choose_by(6, 1, &BTreeSet::new(), &|drive| u64::from(drive != idle)).unwrap()[0].drive, idle);
+        }
     }
 }

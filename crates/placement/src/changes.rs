@@ -20,9 +20,13 @@ use runtime::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
 
 /// Most watchers that wait at one node. Others retry later; meanwhile their caches expire by age.
-const WATCHERS_MAX: usize = 2048;
+pub const WATCHERS_MAX: usize = 2048;
+/// With more watchers, routine changes are batched: each watcher adds this pause, so that all together ask 1000 times a second.
+const UNBATCHED_WATCHERS_MAX: usize = 64;
+const PAUSE_A_WATCHER: Duration = Duration::from_millis(1);
 
 /// What bounds the ring and what one answer takes from it.
 #[derive(Clone, Copy)]
@@ -169,6 +173,8 @@ struct Inner {
     ring: Mutex<ChangeRing>,
     /// Counts what watchers are to be woken for.
     signal: watch::Sender<u64>,
+    /// The revision of the last change that is not batched.
+    urgent: watch::Sender<u64>,
     places: Arc<Semaphore>,
 }
 
@@ -177,7 +183,7 @@ impl Default for Changes {
         let (signal, _) = watch::channel(0);
         let places = Arc::new(Semaphore::new(WATCHERS_MAX));
         let bounds = runtime::shrinkable("change-ring", BOUNDS, Bounds { changes: 3, page_changes: 2, ..BOUNDS });
-        Changes { inner: Arc::new(Inner { ring: Mutex::new(ChangeRing::new(bounds)), signal, places }) }
+        Changes { inner: Arc::new(Inner { ring: Mutex::new(ChangeRing::new(bounds)), signal, urgent: watch::channel(0).0, places }) }
     }
 }
 
@@ -216,6 +222,16 @@ impl Changes {
         self.inner.places.clone().try_acquire_owned().ok()
     }
 
+    /// Among many watchers, let changes of volumes and of the map gather for one that knows `since`. Any other change ends the wait.
+    pub(crate) async fn gather(&self, since: u64) {
+        let watchers = WATCHERS_MAX - self.inner.places.available_permits();
+        let is_far_behind = self.ring().last.saturating_sub(since) > BOUNDS.page_changes as u64;
+        if watchers > UNBATCHED_WATCHERS_MAX && !is_far_behind {
+            let mut urgent = self.inner.urgent.subscribe();
+            let _ = runtime::time::timeout(PAUSE_A_WATCHER * watchers as u32, urgent.wait_for(|revision| *revision > since)).await;
+        }
+    }
+
     /// Changes when there is something to look for.
     pub fn signal(&self) -> watch::Receiver<u64> {
         self.inner.signal.subscribe()
@@ -233,7 +249,11 @@ impl Changes {
         }
         // Not under the lock: a row that cannot be read unwinds.
         let change = change();
+        let is_urgent = !matches!(change, None | Some(Change::Volume(_) | Change::VolumeRemoved(_) | Change::Bootstrap));
         if self.ring().push(revision, change) {
+            if is_urgent {
+                self.inner.urgent.send_modify(|last| *last = revision.max(*last));
+            }
             self.wake();
         }
     }
@@ -288,7 +308,7 @@ fn changed(rows: &RowsMut<'_>, command: &[u8]) -> Option<Change> {
         Command::EditMap { edit: MapEdit::SetNode { .. } | MapEdit::SetClass { .. } | MapEdit::DefineClass { .. }, .. } => {
             Some(Change::MapAndVolumes)
         }
-        Command::SeedMap { .. } | Command::EditMap { .. } | Command::JoinNode { .. } => Some(Change::Bootstrap),
+        Command::SeedMap { .. } | Command::EditMap { .. } | Command::JoinNode { .. } | Command::Announce { .. } => Some(Change::Bootstrap),
         Command::IndexVolumes => map_rows::head(rows)?.indexed.then_some(Change::Bootstrap),
         Command::Invite { .. } => None,
         // Bucket tags and lifecycle rules are never pushed. A lifecycle's attempt is, as part of the bucket row.

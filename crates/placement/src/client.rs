@@ -327,7 +327,7 @@ impl Client {
         let volumes = or_stale(volumes, spare.map(|volume| vec![volume]))?;
         let first = volumes.first().cloned().ok_or_else(|| Error::Malformed("no volume in the answer".into()))?;
         let mut caches = self.caches();
-        volumes.iter().for_each(|volume| caches.keep_volume(volume, 0));
+        volumes.iter().for_each(|volume| caches.keep_offered(volume));
         // Cache only the leader's general list, not a single volume made for this caller.
         if volumes.len() > 1 {
             caches.handed = OfferedVolumes { volumes, since: Some(now()), turn: 1 };

@@ -5,7 +5,7 @@
 
 use crate::bucket_access::{AccessPart, BucketAccess};
 use crate::directory::{ClusterStanding, StoredRow, Writes};
-use crate::live_map::{Invitation, LiveMap, MapEdit, Newcomer};
+use crate::live_map::{DriveFacts, Invitation, LiveMap, MapDelta, MapEdit, Newcomer};
 use crate::recoveries::{ConfirmedRecoveries, RecoveryNumbers};
 use crate::relocation::{Retirement, UsePage};
 use crate::replication::BucketReplication;
@@ -172,6 +172,8 @@ pub enum Command {
     ImportKey { access_key: String, name: String, salt: [u8; SALT_BYTES], enabled: bool, writes: Writes },
     /// Enter level 7, for good. It includes the levels below.
     EnterSeventhLevel,
+    /// [`MapEdit::Announce`] without reading or returning the whole map: all nodes of a new cluster send it at once.
+    Announce { node: NodeId, address: Option<String>, drives: Vec<DriveFacts> },
 }
 
 impl Command {
@@ -203,6 +205,7 @@ impl Command {
             Command::EnterSixthLevel => VERSION_8,
             Command::ImportKey { .. } => VERSION_8,
             Command::EnterSeventhLevel => VERSION_9,
+            Command::Announce { .. } => VERSION_9,
             _ => 1,
         }
     }
@@ -315,6 +318,10 @@ pub enum Query {
     ReplicatedBuckets {
         after: String,
     },
+    /// What changed in the map after `revision`; the whole map if that is no longer known. Needs level 7.
+    MapSince {
+        revision: u64,
+    },
 }
 
 /// The result of a successful command or query.
@@ -364,6 +371,7 @@ pub enum Reply {
     /// Takes the place of `BucketAccess` for a ranked bucket. With its website, if it has one.
     BucketWithReplication(Box<(Bucket, BucketAccess, ClusterStanding)>, Option<Vec<u8>>, Box<BucketReplication>),
     ReplicatedBuckets(Vec<(Bucket, BucketReplication)>),
+    MapDelta(Box<MapDelta>),
 }
 
 /// The volumes that may still change by writing, and how many there are of each kind.

@@ -289,15 +289,13 @@ impl Shape {
             return None;
         }
         let room = self.domains(Domain::Zone);
-        let mut worst = WorstSpread { zones: fill(slots, &room, None), total: slots, ..WorstSpread::default() };
+        let mut worst = WorstSpread { zones: fill(slots, &room), total: slots, ..WorstSpread::default() };
         assert_eq!(worst.zones.iter().sum::<usize>(), slots, "all slots fit: there are at least as many drives");
-        for (zone, racks) in self.zones.iter().enumerate() {
-            let in_zone = fill(slots, &room, Some(zone))[zone];
+        for (racks, in_zone) in self.zones.iter().zip(fullest(slots, &room)) {
             let rack_room: Vec<usize> = racks.iter().map(|rack| rack.iter().sum()).collect();
-            for (rack, nodes) in racks.iter().enumerate() {
-                let in_rack = fill(in_zone, &rack_room, Some(rack))[rack];
+            for (nodes, in_rack) in racks.iter().zip(fullest(in_zone, &rack_room)) {
                 worst.racks.push(in_rack);
-                worst.nodes.extend((0..nodes.len()).map(|node| fill(in_rack, nodes, Some(node))[node]));
+                worst.nodes.extend(fullest(in_rack, nodes));
             }
         }
         Some(worst)
@@ -317,7 +315,7 @@ impl WorstSpread {
 
     /// How many whole domains may be lost so that no more than `parity` slots are lost. The narrower a domain,
     /// the more of them, and never more than would be all of them.
-    fn losses(&self, parity: usize) -> ToleratedLosses {
+    pub fn losses(&self, parity: usize) -> ToleratedLosses {
         let most = |counts: &[usize]| {
             let mut sorted = counts.to_vec();
             sorted.sort_by(|a, b| b.cmp(a));
@@ -333,12 +331,18 @@ impl WorstSpread {
     }
 }
 
-/// Spread `count` over places with `room`, always to one with the fewest; among equals to `favoured` first.
-fn fill(count: usize, room: &[usize], favoured: Option<usize>) -> Vec<usize> {
+/// What each place gets from [`fill`] if all ties go to it.
+fn fullest(count: usize, room: &[usize]) -> impl Iterator<Item = usize> {
+    let level = fill(count, room).into_iter().max().unwrap_or(0);
+    room.iter().map(move |room| level.min(*room))
+}
+
+/// Spread `count` over places with `room`, always to one with the fewest.
+fn fill(count: usize, room: &[usize]) -> Vec<usize> {
     let mut taken = vec![0; room.len()];
     for _ in 0..count {
         let open = (0..room.len()).filter(|&place| taken[place] < room[place]);
-        let Some(place) = open.min_by_key(|&place| (taken[place], favoured != Some(place), place)) else { break };
+        let Some(place) = open.min_by_key(|&place| (taken[place], place)) else { break };
         taken[place] += 1;
     }
     taken
@@ -472,5 +476,15 @@ mod tests {
             describe(&map(1, 1, 1), scheme("replicas(1)"), true),
             "replicas(1) over one folder on one disk: survives no loss; metadata: 1 replica, survives no loss"
         );
+    }
+
+    #[test]
+    fn a_place_is_fullest_when_it_comes_first() {
+        fn property(count: u8, room: Vec<u8>) -> bool {
+            let (count, room) =
+                (usize::from(count % 33), Vec::from_iter(room.iter().take(room.len() % 9).map(|room| usize::from(room % 9))));
+            fullest(count, &room).eq((0..room.len()).map(|first| fill(count, &[&room[first..], &room[..first]].concat())[0]))
+        }
+        quickcheck::quickcheck(property as fn(u8, Vec<u8>) -> bool);
     }
 }

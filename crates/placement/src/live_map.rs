@@ -16,6 +16,7 @@ use std::fmt;
 use std::net::SocketAddr;
 
 pub use classes::ClassDefinition;
+pub(crate) use edit::MapLimits;
 pub use edit::{DRIVES_MAX, DriveFacts, Invitation, MapEdit, NODES_MAX, Newcomer, check_address, check_name};
 pub use promise::{survived_by, survives_word};
 
@@ -30,6 +31,15 @@ pub struct LiveMap {
     pub head: MapHead,
     pub nodes: BTreeMap<NodeId, MapNode>,
     pub drives: BTreeMap<DriveId, MapDrive>,
+}
+
+/// The rows of the map that changed after some revision of the root group, as they are now.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct MapDelta {
+    pub head: MapHead,
+    /// `None` for a gateway that has left.
+    pub nodes: Vec<(NodeId, Option<MapNode>)>,
+    pub drives: Vec<MapDrive>,
 }
 
 /// What the map says about the whole cluster.
@@ -169,6 +179,17 @@ impl LiveMap {
         let drives = first.chain(new.iter().map(|new| (new.node, &new.drive))).map(drive).collect();
         let mut map = LiveMap { head, nodes: founders.iter().map(node).collect(), drives };
         map.head.class.survives = map.survives();
+        map
+    }
+
+    /// The map after `delta`, which must start at a revision at which this was the map.
+    pub fn updated(&self, delta: MapDelta) -> LiveMap {
+        let mut map = LiveMap { head: delta.head, ..self.clone() };
+        for (id, node) in delta.nodes {
+            map.nodes.remove(&id);
+            map.nodes.extend(node.map(|node| (id, node)));
+        }
+        map.drives.extend(delta.drives.into_iter().map(|drive| (drive.id, drive)));
         map
     }
 

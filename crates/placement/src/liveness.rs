@@ -200,7 +200,10 @@ impl Liveness {
 
     /// A gateway avoids these drives. Those of their nodes that have also missed several heartbeats count as unreachable.
     pub fn avoided(&mut self, drives: &BTreeSet<DriveId>) {
-        for seen in self.nodes.values_mut().filter(|seen| seen.silence >= AVOIDED_CONFIRMED_AFTER) {
+        if drives.is_empty() {
+            return;
+        }
+        for seen in self.nodes.values_mut().filter(|seen| !seen.unreachable && seen.silence >= AVOIDED_CONFIRMED_AFTER) {
             seen.unreachable |= seen.drives.keys().any(|drive| drives.contains(drive));
         }
     }
@@ -302,11 +305,11 @@ impl Liveness {
         let (mut away, mut total) = (Vec::new(), 0);
         let mut zones = BTreeMap::<&str, usize>::new();
         for node in &map.nodes {
+            let (seen, unheard) = (self.nodes.get(&node.id), Some(self.unheard(node.id)).filter(|unheard| *unheard >= SUSPECT_AFTER));
             for drive in node.drives.iter().filter(|drive| drive.state == DriveState::In && !lost.contains(&drive.id)) {
                 total += 1;
                 *zones.entry(&node.zone).or_default() += 1;
-                let closed = self.nodes.get(&node.id).and_then(|seen| seen.closed.get(&drive.id).copied());
-                let unheard = Some(self.unheard(node.id)).filter(|unheard| *unheard >= SUSPECT_AFTER);
+                let closed = seen.and_then(|seen| seen.closed.get(&drive.id).copied());
                 away.extend(unheard.max(closed).map(|since| (since, node, drive.id)));
             }
         }
@@ -326,6 +329,13 @@ impl Liveness {
         let alone = times.get(times.partition_point(|since| is_much(*since))).copied();
         let is_out = |since: Duration| since >= after.zone || since >= after.drive && alone.is_some_and(|alone| since >= alone);
         away.into_iter().filter(|(since, ..)| is_out(*since)).map(|(_, _, drive)| drive).collect()
+    }
+
+    /// Whether a drive is not among the [`unusable`](Self::unusable) ones.
+    pub fn is_usable(&self, node: NodeId, drive: DriveId) -> bool {
+        let is_well =
+            |seen: &NodeHealth| seen.silence < SUSPECT_AFTER && !seen.unreachable && (!seen.heard || seen.trouble(drive).is_none());
+        self.nodes.get(&node).is_none_or(is_well)
     }
 
     /// Drives of `map` that get no new slots, and why.

@@ -14,7 +14,10 @@ use std::collections::{BTreeMap, BTreeSet};
 pub const OPEN_MIN: usize = 4;
 /// More are kept open until drives have this many open slots on average, up to a limit.
 const OPEN_SLOTS_A_DRIVE: usize = 2;
-const OPEN_WANTED_MAX: usize = 512;
+const OPEN_WANTED_MAX: usize = 8192;
+const OPEN_WANTED_BELOW_VERSION_9_MAX: usize = 512;
+/// A writer that avoids under one drive in this many still helps to keep volumes open. Among many drives some are always slow.
+const DRIVES_AN_AVOIDED_ONE: usize = 256;
 /// Most usable volumes of a scheme, whichever drives the writers avoid; or twice those that are kept open, if that is more.
 pub const OPEN_MAX: usize = 64;
 /// While too few are open, every n-th answer is a Building volume: its first builder may have given up.
@@ -60,6 +63,10 @@ pub struct OpenVolumes {
     free_bytes: BTreeMap<DriveId, u64>,
     /// See [`idle_drives`](Self::idle_drives).
     idle: BTreeSet<DriveId>,
+    /// The root group is at command version 9, which allows more unsealed volumes.
+    pub allows_many: bool,
+    /// The scheme of the last decision that found one.
+    pub(crate) last_choice: Option<SchemeChoice>,
 }
 
 /// What to do for a writer that asks for a volume.
@@ -191,11 +198,10 @@ impl OpenVolumes {
 
     /// Queue a seal for every volume with a slot on one of these drives. With `keep_slots`, volumes in their first build are spared.
     pub fn close_drives(&mut self, closed: &[(DriveId, String)], keep_slots: bool) {
-        for (drive, why) in closed {
-            let on_it = |volume: &&Volume| volume.slots.iter().any(|slot| slot.drive == *drive) && !(keep_slots && is_new(volume));
-            let ids: Vec<_> = self.volumes.values().filter(on_it).map(|volume| volume.id).collect();
-            for id in ids {
-                self.report(id, None, &format!("drive {drive} closed: {why}"));
+        let closed: BTreeMap<DriveId, &String> = closed.iter().map(|(drive, why)| (*drive, why)).collect();
+        for volume in self.volumes.values().filter(|volume| !(keep_slots && is_new(volume))) {
+            if let Some((drive, why)) = volume.slots.iter().find_map(|slot| closed.get_key_value(&slot.drive)) {
+                self.to_seal.entry(volume.id).or_insert_with(|| (volume.epoch, format!("drive {drive} closed: {why}")));
             }
         }
     }
@@ -251,13 +257,10 @@ impl OpenVolumes {
             excluded.entry(*drive).or_insert(Exclusion::Avoided);
         }
         let choice = self.stand_ins.choose(&bootstrap.map, bootstrap.scheme, &excluded)?;
-        // A volume at risk serves only while nothing better can be made.
-        let fits =
-            |volume: &&Volume| self.class_of(volume.id) == class && volume.scheme == choice.scheme && (choice.at_risk || !volume.at_risk);
-        let standing = |volume: &&Volume| !self.to_seal.contains_key(&volume.id) && !self.doubted.contains_key(&volume.id);
+        self.last_choice = Some(choice);
         let healthy = |volume: &&Volume| volume.slots.iter().all(|slot| !unusable.contains_key(&slot.drive));
         let welcome = |volume: &&Volume| volume.slots.iter().all(|slot| !avoid.contains(&slot.drive));
-        let healthy: Vec<&Volume> = self.volumes.values().filter(fits).filter(standing).filter(healthy).collect();
+        let healthy: Vec<&Volume> = self.volumes.values().filter(|volume| self.serves(volume, class, choice)).filter(healthy).collect();
         let usable = |volume: &&Volume| reopens || volume.state == VolumeState::Open || is_new(volume);
         let welcome: Vec<&Volume> = healthy.iter().copied().filter(welcome).filter(usable).collect();
         let open: Vec<&Volume> = welcome.iter().copied().filter(|volume| volume.state == VolumeState::Open).collect();
@@ -266,11 +269,15 @@ impl OpenVolumes {
         let mut open_slots: BTreeMap<DriveId, u64> =
             self.free_bytes.keys().filter(|id| !unusable.contains_key(id)).map(|id| (*id, 0)).collect();
         healthy.iter().flat_map(|volume| &volume.slots).for_each(|slot| _ = open_slots.entry(slot.drive).and_modify(|count| *count += 1));
-        let kept = (open_slots.len() * OPEN_SLOTS_A_DRIVE).div_ceil(choice.scheme.total()).clamp(OPEN_MIN, OPEN_WANTED_MAX);
-        // A writer that avoids drives gets only the few volumes that it needs.
-        let (open_max, spreads) = (OPEN_MAX.max(2 * kept), avoid.is_empty() && !open_slots.is_empty());
+        let kept_max = if self.allows_many { OPEN_WANTED_MAX } else { OPEN_WANTED_BELOW_VERSION_9_MAX };
+        let kept = (open_slots.len() * OPEN_SLOTS_A_DRIVE).div_ceil(choice.scheme.total()).clamp(OPEN_MIN, kept_max);
+        // Among many drives, those that nobody can use are no reason for a writer to stay with few volumes.
+        let avoided = if open_slots.len() > DRIVES_AN_AVOIDED_ONE { excluded.len() - unusable.len() } else { avoid.len() };
+        // A writer that avoids many drives gets only the few volumes that it needs.
+        let (open_max, spreads) = (OPEN_MAX.max(2 * kept), avoided * DRIVES_AN_AVOIDED_ONE < open_slots.len());
         let may_add = spreads && welcome.len() >= kept && healthy.len() < open_max;
-        self.idle = open_slots.iter().filter(|(_, count)| may_add && **count == 0).map(|(drive, _)| *drive).collect();
+        self.idle =
+            open_slots.iter().filter(|(drive, count)| may_add && **count == 0 && !avoid.contains(drive)).map(|(drive, _)| *drive).collect();
         let wanted = if spreads { kept.max(welcome.len() + usize::from(!self.idle.is_empty())) } else { OPEN_MIN };
         let handed_max = wanted.clamp(HANDED_MAX, HANDED_WIDE_MAX);
 
@@ -283,9 +290,8 @@ impl OpenVolumes {
             }
         }
         if !open.is_empty() && welcome.len() >= wanted {
-            let start = self.turn % open.len();
-            let handed = open[start..].iter().chain(&open[..start]).take(handed_max).map(|volume| (*volume).clone()).collect();
-            self.turn = self.turn.wrapping_add(if open.len() > HANDED_WIDE_MAX { handed_max } else { 1 });
+            let handed = in_turn(&open, self.turn).take(handed_max).cloned().collect();
+            self.turn = self.turn.wrapping_add(1);
             return Ok((Decision::Hand(handed), Vec::new()));
         }
         if welcome.len() >= wanted || healthy.len() >= open_max {
@@ -301,6 +307,35 @@ impl OpenVolumes {
             Err(shortage) => Err(Error::Unavailable(format!("{} drives of {} needed", shortage.usable, shortage.needed))),
         }
     }
+
+    /// A few open volumes of an earlier decision's `choice`, whose slots are all on drives that `takes` accepts.
+    pub(crate) fn offer(&mut self, class: ClassName, choice: SchemeChoice, takes: impl Fn(&SlotPlace) -> bool) -> Vec<Volume> {
+        self.turn = self.turn.wrapping_add(1);
+        let open: Vec<_> =
+            self.volumes.values().filter(|volume| volume.state == VolumeState::Open && self.serves(volume, class, choice)).collect();
+        in_turn(&open, self.turn).filter(|volume| volume.slots.iter().all(&takes)).take(HANDED_MAX).cloned().collect()
+    }
+
+    fn serves(&self, volume: &Volume, class: ClassName, choice: SchemeChoice) -> bool {
+        // A volume at risk serves only while nothing better can be made.
+        let fits = volume.scheme == choice.scheme && (choice.at_risk || !volume.at_risk) && self.class_of(volume.id) == class;
+        fits && !self.to_seal.contains_key(&volume.id) && !self.doubted.contains_key(&volume.id)
+    }
+}
+
+/// Each volume once. A gateway uses only the first two or so of an answer. Among many volumes these lie far apart, in bit-reversed order,
+/// so that successive turns share none.
+fn in_turn<'a>(volumes: &[&'a Volume], turn: usize) -> impl Iterator<Item = &'a Volume> {
+    let (count, steps) = (volumes.len(), volumes.len().next_power_of_two());
+    let offset = move |step: usize| {
+        if count <= HANDED_WIDE_MAX {
+            return (step < count).then_some(step);
+        }
+        let reversed = step.reverse_bits() >> (usize::BITS - steps.ilog2());
+        // Of the steps that scale down to one offset, only the first counts.
+        (reversed * count % steps < count).then_some(reversed * count / steps)
+    };
+    (0..steps).filter_map(offset).map(move |offset| volumes[(turn % count + offset) % count])
 }
 
 fn is_new(volume: &Volume) -> bool {
@@ -541,5 +576,29 @@ mod tests {
         assert_eq!(bench.volumes.open(), 1);
         bench.volumes.refresh(11, UnsealedVolumes { created: 1, sealed: 1, ..UnsealedVolumes::default() });
         assert_eq!((bench.volumes.open(), bench.volumes.sealed), (0, 1));
+    }
+
+    #[test]
+    fn a_turn_has_each_volume_once() {
+        let volumes: Vec<Volume> = (0..200).map(|id| crate::root::testing::sealed_volume(id, [0; 6])).collect();
+        for count in 0..volumes.len() {
+            let mut ids: Vec<_> = in_turn(&Vec::from_iter(&volumes[..count]), 77).map(|volume| volume.id.0 as usize).collect();
+            ids.sort_unstable();
+            assert_eq!(ids, Vec::from_iter(0..count));
+        }
+    }
+
+    #[test]
+    fn gateways_that_use_two_volumes_each_reach_all_volumes_together() {
+        let mut bench = Bench::new(3, 8, 8);
+        let all = bench.bootstrap.map.nodes.iter().flat_map(|node| &node.drives);
+        bench.volumes.spread_over(all.map(|drive| (drive.id, 1 << 40)).collect());
+        (0..99).for_each(|_| _ = bench.write(&BTreeMap::new(), &[]));
+        let mut used = BTreeSet::new();
+        for _ in 0..32 {
+            let Ok(Decision::Hand(handed)) = bench.decide(&BTreeMap::new(), &[]) else { panic!() };
+            used.extend([handed[0].id, handed[1].id]);
+        }
+        assert_eq!((used.len(), bench.volumes.open()), (64, 64));
     }
 }

@@ -18,7 +18,9 @@ pub fn place_replicas(map: &ClusterMap, groups: &[GroupId]) -> Vec<GroupSpec> {
         locations(map).filter(|(_, state)| *state == DriveState::In).map(|(location, _)| location).collect();
     let Some(voters) = VOTERS.into_iter().find(|count| *count <= locations.len()) else { return Vec::new() };
     let mut before = Load::default();
-    groups.iter().map(|group| place(*group, &locations, voters, &mut before)).collect()
+    let mut nodes: Vec<Vec<DriveLocation>> = locations.chunk_by(|a, b| a.node == b.node).map(<[_]>::to_vec).collect();
+    nodes.iter_mut().for_each(|drives| drives.sort_by_key(|location| location.drive));
+    groups.iter().map(|group| place(*group, &mut nodes, voters, &mut before)).collect()
 }
 
 /// The drive for a replica that replaces `leaves`, or is added to `voters`; `None` if no drive fits. `all` holds the replicas of all
@@ -33,7 +35,7 @@ pub fn replacement(
     all: &[ReplicaPlace],
     barred: &BTreeSet<DriveId>,
 ) -> Option<(NodeId, DriveId)> {
-    let location_of = |place: &ReplicaPlace| locations(map).map(|(location, _)| location).find(|location| location.drive == place.drive);
+    let location_of = |place: &ReplicaPlace| locate(map, place.drive);
     let zone = voters.iter().find(|voter| Some(voter.replica) == leaves).and_then(location_of).map(|location| location.zone);
     let (mut own, mut before) = (Load::default(), Load::default());
     voters.iter().filter(|voter| Some(voter.replica) != leaves).filter_map(location_of).for_each(|location| own.add(location));
@@ -51,7 +53,7 @@ pub fn replacement(
 /// `None` while any voter's drive is barred, because then all others are needed. [`replacement`] chooses the target.
 pub fn misplaced(map: &ClusterMap, voters: &[ReplicaPlace], all: &[ReplicaPlace], barred: &BTreeSet<DriveId>) -> Option<ReplicaId> {
     let mut own = Load::default();
-    let location_of = |drive: DriveId| locations(map).map(|(location, _)| location).find(|location| location.drive == drive);
+    let location_of = |drive: DriveId| locate(map, drive);
     let mut placed: Vec<(ReplicaId, DriveLocation)> = Vec::with_capacity(voters.len());
     for voter in voters {
         placed.push((voter.replica, location_of(voter.drive).filter(|location| !barred.contains(&location.drive))?));
@@ -60,16 +62,24 @@ pub fn misplaced(map: &ClusterMap, voters: &[ReplicaPlace], all: &[ReplicaPlace]
     // From the fullest zone and node. The first voter is the natural leader.
     placed.reverse();
     placed.sort_by_key(|(_, location)| std::cmp::Reverse(own.of(location)));
-    let is_misplaced = |(replica, location): &(ReplicaId, DriveLocation)| {
-        let Some(other) = replacement(map, voters, Some(*replica), all, barred).and_then(|(_, drive)| location_of(drive)) else {
-            return false;
-        };
-        let ([in_zone, in_rack, in_node, _], [in_other_zone, in_other_rack, in_other_node, _]) = (own.of(location), own.of(&other));
+    let evens = |location: &DriveLocation, other: &DriveLocation| {
+        let ([in_zone, in_rack, in_node, _], [in_other_zone, in_other_rack, in_other_node, _]) = (own.of(location), own.of(other));
         // A move that made the racks less even would be undone by the next.
         let evens_nodes = in_node > in_other_node + 1 && (location.rack == other.rack || in_rack > in_other_rack);
         in_zone > in_other_zone + 1 || (location.zone == other.zone && (in_rack > in_other_rack + 1 || evens_nodes))
     };
+    // One drive of each node shows cheaply whether any move could help. Mostly none does.
+    let takes = |drive: &&protocol::Drive| drive.state == DriveState::In && !barred.contains(&drive.id);
+    let nodes: Vec<_> = map.nodes.iter().filter_map(|node| location_of(node.drives.iter().find(takes)?.id)).collect();
+    let is_misplaced = |(replica, location): &(ReplicaId, DriveLocation)| {
+        let target = || replacement(map, voters, Some(*replica), all, barred).and_then(|(_, drive)| location_of(drive));
+        nodes.iter().any(|other| evens(location, other)) && target().is_some_and(|other| evens(location, &other))
+    };
     placed.iter().find(|placed| is_misplaced(placed)).map(|(replica, _)| *replica)
+}
+
+fn locate(map: &ClusterMap, drive: DriveId) -> Option<DriveLocation<'_>> {
+    map.drive(drive).map(|(node, _)| DriveLocation { zone: &node.zone, rack: &node.rack, node: node.id, drive })
 }
 
 /// All drives of `map`, whatever their state.
@@ -121,11 +131,12 @@ impl<'a> Load<'a> {
     }
 }
 
-fn place<'a>(group: GroupId, locations: &[DriveLocation<'a>], voters: usize, before: &mut Load<'a>) -> GroupSpec {
+/// `nodes` has the drives of each node, and keeps them ordered by their load in `before`, then by id.
+fn place<'a>(group: GroupId, nodes: &mut [Vec<DriveLocation<'a>>], voters: usize, before: &mut Load<'a>) -> GroupSpec {
     let mut own = Load::default();
     let mut chosen: Vec<DriveLocation> = Vec::with_capacity(voters);
     for _ in 0..voters {
-        let free = locations.iter().filter(|location| !own.drives.contains_key(&location.drive));
+        let free = nodes.iter().filter_map(|drives| drives.iter().find(|location| !own.drives.contains_key(&location.drive)));
         // First what this group needs (zones, racks, nodes apart), then what is even over all groups.
         let best = free.min_by_key(|location| (own.of(location), before.of(location), location.drive));
         let location = *best.expect("no more voters than drives");
@@ -133,6 +144,9 @@ fn place<'a>(group: GroupId, locations: &[DriveLocation<'a>], voters: usize, bef
         chosen.push(location);
     }
     chosen.iter().for_each(|location| before.add(*location));
+    for drives in nodes.iter_mut().filter(|drives| own.nodes.contains_key(&drives[0].node)) {
+        drives.sort_by_key(|location| (before.drives.get(&location.drive).copied(), location.drive));
+    }
     assert_eq!(own.drives.len(), voters, "the voters of a group are on distinct drives");
     let firsts = |location: &DriveLocation| {
         let count = |found: Option<&usize>| found.copied().unwrap_or(0);
@@ -315,5 +329,28 @@ mod tests {
         let voters = place_replicas(&map, &groups(1)).remove(0).voters;
         assert_eq!(voters.iter().filter(|voter| voter.node == NodeId(1)).count(), 2);
         assert_eq!(misplaced(&map, &voters, &voters, &BTreeSet::new()), None);
+    }
+
+    /// All releases must found the same groups.
+    #[test]
+    fn founders_are_those_that_a_search_of_all_drives_finds() {
+        fn property(shape: Vec<u8>) {
+            let mut map = map(1, shape.len() as u64 % 9 + 1, 4);
+            for (node, byte) in map.nodes.iter_mut().zip(shape) {
+                (node.zone, node.rack) = (format!("z{}", byte % 3), format!("r{}", byte / 3 % 2));
+                node.drives.truncate(usize::from(byte / 6 % 4) + 1);
+                node.drives.reverse();
+            }
+            let mut all = Vec::new();
+            for spec in place_replicas(&map, &groups(12)) {
+                let mut found = Vec::new();
+                for _ in &spec.voters {
+                    let (_, drive) = replacement(&map, &found, None, &all, &BTreeSet::new()).unwrap();
+                    found.push(*spec.voters.iter().find(|voter| voter.drive == drive).unwrap());
+                }
+                all.extend(found);
+            }
+        }
+        quickcheck::quickcheck(property as fn(Vec<u8>));
     }
 }

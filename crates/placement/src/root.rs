@@ -9,6 +9,7 @@ pub mod groups;
 pub mod identities;
 mod invitations;
 pub mod map;
+mod map_changes;
 mod map_edits;
 pub(crate) mod map_rows;
 pub(crate) mod owners;
@@ -100,6 +101,7 @@ impl StateMachine for Root {
         groups::doubt(rows);
         drives::skip(rows);
         map_rows::skip(rows);
+        map_changes::forget_all(rows);
         invitations::end_all(rows);
         // A lost command may have withdrawn a right. Also below level 2: the command that raised the level may be among the lost.
         tables::set_standing(rows, |standing| standing.unconfirmed = true);
@@ -132,6 +134,7 @@ impl StateMachine for Root {
             Ok(Query::VolumeAndWork { volume }) => works::query_volume(rows, volume),
             Ok(Query::NewDrives) => Ok(drives::query(rows)),
             Ok(Query::Map) => map_edits::query(rows),
+            Ok(Query::MapSince { revision }) => map_edits::query_since(rows, &counters, revision),
             Ok(Query::MapVersion) => Ok(Reply::MapVersion(map_rows::query_head(rows).map_or(0, |head| head.version))),
             Ok(Query::VolumesOn { drive, after, max }) => volumes::index::query(rows, drive, after, max),
             Ok(Query::Invitation { hash }) => Ok(invitations::query(rows, &hash)),
@@ -148,7 +151,8 @@ impl StateMachine for Root {
 
 fn apply_command(rows: &mut RowsMut<'_>, counters: &mut Counters, command: Command) -> Result<Verdict, Error> {
     match command {
-        Command::Bootstrap(bootstrap) => apply_bootstrap(rows, &bootstrap),
+        Command::Bootstrap(bootstrap) if rows.version() < VERSION_9 => apply_bootstrap(rows, &bootstrap, map::DRIVES_BELOW_VERSION_9_MAX),
+        Command::Bootstrap(bootstrap) => apply_bootstrap(rows, &bootstrap, map::DRIVES_MAX),
         Command::OpenWriter => Ok(writers::open(counters)),
         Command::BeginCreateBucket { name, owner, created_ms } => {
             buckets::begin_create(rows, counters, name, owner, created_ms, &BucketAccess::default())
@@ -190,6 +194,7 @@ fn apply_command(rows: &mut RowsMut<'_>, counters: &mut Counters, command: Comma
         Command::SeedMap { mark } => map_edits::seed(rows, counters, mark),
         Command::IndexVolumes => map_edits::index_volumes(rows),
         Command::EditMap { version, edit } => map_edits::edit(rows, counters, version, &edit),
+        Command::Announce { node, address, drives } => map_edits::announce(rows, node, address, drives),
         Command::Invite { hash, invitation } => invitations::invite(rows, &hash, &invitation),
         Command::JoinNode { invitation, newcomer, now_ms } => invitations::join(rows, invitation, newcomer, now_ms),
         Command::MarkRisk { volume, epoch, at_risk } => volumes::mark_risk(rows, counters, volume, epoch, at_risk),
@@ -221,8 +226,8 @@ fn apply_command(rows: &mut RowsMut<'_>, counters: &mut Counters, command: Comma
 }
 
 /// Store the bootstrap and, the first time, the rows of all groups.
-fn apply_bootstrap(rows: &mut RowsMut<'_>, bootstrap: &Bootstrap) -> Result<Verdict, Error> {
-    let verdict = map::bootstrap(rows, bootstrap)?;
+fn apply_bootstrap(rows: &mut RowsMut<'_>, bootstrap: &Bootstrap, drives_max: usize) -> Result<Verdict, Error> {
+    let verdict = map::bootstrap(rows, bootstrap, drives_max)?;
     if matches!(verdict, Verdict::Changed(_)) {
         groups::found(rows, bootstrap);
     }

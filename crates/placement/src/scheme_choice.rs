@@ -4,7 +4,7 @@
 //! volume written during one zone's outage also survives the later loss of another zone.
 
 use crate::Error;
-use crate::durability::{Domain, Shape, cheaper, durability};
+use crate::durability::{Domain, Shape, cheaper};
 use protocol::limits::SLOTS_MAX;
 use protocol::{ClusterMap, DriveId, DriveState, Node, Scheme};
 use std::collections::{BTreeMap, BTreeSet};
@@ -80,7 +80,7 @@ pub fn choose_scheme(map: &ClusterMap, class: Scheme, unusable: &BTreeMap<DriveI
 
 /// The widest domain of which the class survives a loss on the whole map.
 pub(crate) fn promise(map: &ClusterMap, class: Scheme) -> Option<Domain> {
-    let losses = durability(map, class).losses;
+    let losses = Shape::of(map, &BTreeSet::new()).worst(class.total())?.losses(class.parity());
     [Domain::Zone, Domain::Rack, Domain::Node, Domain::Drive].into_iter().find(|domain| losses.of(*domain) > 0)
 }
 
@@ -290,7 +290,7 @@ mod tests {
                 let Ok(choice) = choose_scheme(&map, class, &unusable) else { continue };
                 let excluded = unusable.keys().copied().collect();
                 let slots = crate::Allocator::new(&map).choose(choice.scheme.total(), number, &excluded).unwrap();
-                let promised = durability(&map, class).losses.zones > 0;
+                let promised = crate::durability(&map, class).losses.zones > 0;
                 for zone in ["z1", "z2", "z3"] {
                     let lost = slots.iter().filter(|slot| map.node(slot.node).unwrap().zone == zone).count();
                     if promised && !choice.at_risk && lost > choice.scheme.parity() {

@@ -49,11 +49,17 @@ pub struct ClusterMap {
 impl ClusterMap {
     /// The node with this id.
     pub fn node(&self, id: NodeId) -> Option<&Node> {
-        self.nodes.iter().find(|node| node.id == id)
+        // Only a map from a cluster file can be out of order.
+        let sorted = self.nodes.binary_search_by_key(&id, |node| node.id).ok();
+        sorted.map(|index| &self.nodes[index]).or_else(|| self.nodes.iter().find(|node| node.id == id))
     }
 
     /// The node that holds this drive, and the drive.
     pub fn drive(&self, id: DriveId) -> Option<(&Node, &Drive)> {
-        self.nodes.iter().find_map(|node| Some((node, node.drives.iter().find(|drive| drive.id == id)?)))
+        // The node that the id names is tried first.
+        self.node(NodeId(id.0 >> 16))
+            .into_iter()
+            .chain(&self.nodes)
+            .find_map(|node| Some((node, node.drives.iter().find(|drive| drive.id == id)?)))
     }
 }

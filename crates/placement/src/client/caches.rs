@@ -11,7 +11,7 @@ use crate::changes::{Change, ChangeBatch};
 use crate::relocation::{Relocation, RemovedVolumes};
 use crate::root::volumes::FIRST;
 use crate::rows::Identity;
-use crate::{Bucket, BucketState, BucketView, Directory};
+use crate::{Bucket, BucketState, BucketView, Directory, LiveMap};
 use protocol::{ClusterMap, DriveId, NodeId, Volume, VolumeId, VolumeState};
 use runtime::time::{Instant, now};
 use std::sync::Arc;
@@ -21,6 +21,9 @@ use std::time::Duration;
 const LIVE: Duration = Duration::from_secs(13);
 /// The wait for a root that the watch hears from, where older permissions would have to do otherwise.
 const PATIENCE_LIVE: Duration = Duration::from_secs(2);
+/// No writer keeps an offered volume for longer.
+const OFFERED_AGE_MAX: Duration = Duration::from_secs(120);
+const OFFERED_MAX: usize = 4096;
 /// The name of the only entry of [`Caches::directory`].
 pub(super) const DIRECTORY: &str = "";
 
@@ -28,6 +31,9 @@ pub(super) struct Caches {
     /// A random id of this client, for the simulator.
     client: u64,
     map: Cache<(), Arc<ClusterMap>>,
+    pub fetched_map: Option<FetchedMap>,
+    /// The volumes that writers were offered lately.
+    offered: Cache<VolumeId, ()>,
     buckets: Cache<String, Arc<Bucket>>,
     volumes: Cache<VolumeId, Arc<Volume>>,
     /// All identities, if they were asked for.
@@ -35,6 +41,8 @@ pub(super) struct Caches {
     pub views: DatedCache<BucketView>,
     pub directory: DatedCache<Arc<Directory>>,
     pub handed: OfferedVolumes,
+    /// The map of the bootstrap record, which never changes.
+    pub founders: Option<Arc<ClusterMap>>,
     pub relocation: Arc<Relocation>,
     pub removed: Arc<RemovedVolumes>,
     /// What was reported lately, with its epoch and reason left out.
@@ -45,6 +53,14 @@ pub(super) struct Caches {
     pub bucket_changes: u64,
     /// When the watch last caught up; `None` after it failed.
     heard: Option<Instant>,
+}
+
+/// The map as it was at a revision. The next fetch asks only for what changed since.
+#[derive(Clone)]
+pub(super) struct FetchedMap {
+    pub revision: u64,
+    pub live: Arc<LiveMap>,
+    pub for_shards: Arc<ClusterMap>,
 }
 
 /// The open volumes of the leader's last answer.
@@ -62,10 +78,13 @@ impl Caches {
             map: Cache::new(1, AGE_MAX),
             buckets: Cache::new(runtime::shrinkable("bucket-cache", BUCKETS_MAX, 3), AGE_MAX),
             volumes: Cache::new(VOLUMES_MAX, AGE_MAX),
+            fetched_map: None,
+            offered: Cache::new(OFFERED_MAX, OFFERED_AGE_MAX),
             roster: None,
             views: DatedCache::new(),
             directory: DatedCache::new(),
             handed: OfferedVolumes::default(),
+            founders: None,
             relocation: Arc::default(),
             removed: Arc::default(),
             reported: Cache::new(REPORTS_MAX * 4, REPORT_EVERY),
@@ -258,9 +277,16 @@ impl Caches {
         }
     }
 
-    /// The cached volumes that are not known to be sealed.
+    /// Cache a volume that the leader offers for writing.
+    pub fn keep_offered(&mut self, volume: &Arc<Volume>) {
+        self.offered.put(volume.id, (), now(), 0, false);
+        self.keep_volume(volume, 0);
+    }
+
+    /// The cached volumes that a writer may still use. Over time a client caches all open volumes of the cluster.
     pub fn unsealed(&self) -> Vec<VolumeId> {
-        self.volumes.values().filter(|volume| volume.state != VolumeState::Sealed).map(|volume| volume.id).collect()
+        let unsealed = self.volumes.values().filter(|volume| volume.state != VolumeState::Sealed).map(|volume| volume.id);
+        unsealed.filter(|id| matches!(self.offered.get(id, now(), false), CacheLookup::Fresh(()))).collect()
     }
 
     pub fn touch_volume(&mut self, volume: VolumeId) {

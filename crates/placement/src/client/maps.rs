@@ -1,9 +1,10 @@
 //! Client calls for the [live map](crate::live_map).
 
+use super::caches::FetchedMap;
 use super::{Client, pause};
 use crate::Error;
-use crate::commands::{Command, LEVEL_5, Query, Reply, applied_somehow, unexpected};
-use crate::live_map::{Invitation, LiveMap, MapEdit, Newcomer};
+use crate::commands::{Command, LEVEL_5, LEVEL_7, Query, Reply, applied_somehow, unexpected};
+use crate::live_map::{DriveFacts, Invitation, LiveMap, MapEdit, Newcomer};
 use crate::root::volumes::PAGE_MAX;
 use protocol::{ClusterMap, DriveId, NodeId, Volume, VolumeId};
 use runtime::sync::watch;
@@ -49,6 +50,15 @@ impl Client {
         self.map_command(Command::EditMap { version, edit }, deadline).await
     }
 
+    /// Apply [`MapEdit::Announce`], at a cost that does not grow with the map from level 7 on.
+    pub async fn announce(&self, node: NodeId, address: Option<String>, drives: Vec<DriveFacts>, deadline: Instant) -> Result<(), Error> {
+        if self.level() < LEVEL_7 {
+            return self.edit_map(None, MapEdit::Announce { node, address, drives }, deadline).await.map(drop);
+        }
+        self.command(Command::Announce { node, address, drives }, deadline).await?;
+        self.fetch_map(deadline).await.map(drop)
+    }
+
     /// Store an invitation under the hash of its secret.
     pub async fn invite(&self, hash: [u8; 32], invitation: Invitation, deadline: Instant) -> Result<(), Error> {
         self.require_level_of(LEVEL_5, deadline).await?;
@@ -90,19 +100,26 @@ impl Client {
             (_, Reply::Map(map)) => {
                 // Not cached: a repeated command may be answered with an old reply.
                 self.caches().doubt_map();
-                Ok(self.publish(*map))
+                Ok(self.publish(map.into()))
             }
             (_, other) => Err(applied_somehow(&other)),
         }
     }
 
     pub(super) async fn fetch_map(&self, deadline: Instant) -> Result<(Arc<LiveMap>, Arc<ClusterMap>), Error> {
+        let last = self.caches().fetched_map.clone().filter(|last| last.live.head.mark.is_some() && self.level() >= LEVEL_7);
+        let query = last.as_ref().map_or(Query::Map, |last| Query::MapSince { revision: last.revision });
         let (revision, live) = loop {
-            match self.query(Query::Map, deadline).await {
+            match self.query(query.clone(), deadline).await {
+                Ok((revision, Reply::MapDelta(delta))) => match last {
+                    Some(last) if last.live.head == delta.head => return Ok(self.keep_fetched(FetchedMap { revision, ..last })),
+                    Some(last) => break (revision, last.live.updated(*delta)),
+                    None => return Err(unexpected(&Reply::MapDelta(delta))),
+                },
                 Ok((revision, Reply::Map(map))) => break (revision, *map),
                 Ok((_, other)) => return Err(unexpected(&other)),
                 // An older release answered, so no map was stored. The query after this one has the earliest revision.
-                Err(Error::Malformed(_)) => {
+                Err(Error::Malformed(_)) if last.is_none() => {
                     let (revision, founding) = self.founded(deadline).await?;
                     break (revision, LiveMap::founded(&founding, &self.new_drives(deadline).await?, &self.lost_drives(deadline).await?));
                 }
@@ -112,18 +129,25 @@ impl Client {
         };
         let mut map = live.for_shards();
         if live.members().any(|node| node.address.is_none()) {
-            let founders = self.founding(deadline).await?.map;
+            let known = self.caches().founders.clone();
+            let founders = if let Some(known) = known { known } else { Arc::new(self.founding(deadline).await?.map) };
+            self.caches().founders = Some(founders.clone());
             for node in map.nodes.iter_mut().filter(|node| live.nodes[&node.id].address.is_none()) {
                 node.address = founders.node(node.id).map_or(node.address, |founder| founder.address);
             }
         }
-        let (live, map) = (self.publish(live), Arc::new(map));
-        self.caches().keep_map(map.clone(), revision);
-        Ok((live, map))
+        Ok(self.keep_fetched(FetchedMap { revision, live: Arc::new(live), for_shards: Arc::new(map) }))
     }
 
-    fn publish(&self, map: LiveMap) -> Arc<LiveMap> {
-        let map = Arc::new(map);
+    fn keep_fetched(&self, fetched: FetchedMap) -> (Arc<LiveMap>, Arc<ClusterMap>) {
+        let (live, map) = (self.publish(fetched.live.clone()), fetched.for_shards.clone());
+        let mut caches = self.caches();
+        caches.keep_map(map.clone(), fetched.revision);
+        caches.fetched_map = Some(fetched);
+        (live, map)
+    }
+
+    fn publish(&self, map: Arc<LiveMap>) -> Arc<LiveMap> {
         self.inner.maps.send_if_modified(|known| {
             let is_newer = known.as_ref().is_none_or(|known| known.head.version <= map.head.version && *known != map);
             if is_newer {

@@ -27,7 +27,11 @@ impl Client {
             return self.volume_for_writing(avoid, deadline).await;
         }
         match self.inner.leader.ask(&LeaderRequest::VolumesOf { class, avoid: avoid.to_vec() }, deadline).await? {
-            LeaderReply::Volumes(mut volumes) if !volumes.is_empty() => Ok(self.keep(volumes.swap_remove(0), 0)),
+            LeaderReply::Volumes(mut volumes) if !volumes.is_empty() => {
+                let volume = Arc::new(volumes.swap_remove(0));
+                self.caches().keep_offered(&volume);
+                Ok(volume)
+            }
             other => Err(Error::Malformed(format!("unexpected answer {other:?}"))),
         }
     }

@@ -10,9 +10,9 @@ use serde::{Deserialize, Serialize};
 pub use runtime::net::check_address;
 
 /// Most rows, those of removed nodes and drives included: the map must fit in one message.
-pub const NODES_MAX: usize = 2048;
+pub const NODES_MAX: usize = 16_384;
 /// The same for drives.
-pub const DRIVES_MAX: usize = 8192;
+pub const DRIVES_MAX: usize = 65_536;
 const NAME_BYTES_MAX: usize = 64;
 /// Longer labels are cut.
 const LABEL_BYTES_MAX: usize = 255;
@@ -22,6 +22,18 @@ const NODE_IDS: u64 = 1 << 40;
 const SKIPPED_ORDINALS: u16 = 1024;
 const SKIPPED_NODES: u64 = 10_000;
 const SKIPPED_VERSIONS: u64 = 1 << 32;
+
+/// The most rows that a map may get.
+#[derive(Clone, Copy)]
+pub(crate) struct MapLimits {
+    nodes: usize,
+    drives: usize,
+}
+
+impl MapLimits {
+    pub const BELOW_LEVEL_7: MapLimits = MapLimits { nodes: 2048, drives: 8192 };
+    pub const FROM_LEVEL_7: MapLimits = MapLimits { nodes: NODES_MAX, drives: DRIVES_MAX };
+}
 
 /// A change of the map. Variants are only appended.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -97,8 +109,12 @@ pub fn check_name(what: &str, name: &str) -> Result<(), String> {
 impl LiveMap {
     /// The map after `edit`, at the next version if anything changed. The error says why it is refused.
     pub fn edited(&self, edit: &MapEdit) -> Result<LiveMap, String> {
+        self.edited_within(edit, MapLimits::FROM_LEVEL_7)
+    }
+
+    pub(crate) fn edited_within(&self, edit: &MapEdit, limits: MapLimits) -> Result<LiveMap, String> {
         let mut map = self.clone();
-        map.apply(edit.clone())?;
+        map.apply(edit.clone(), limits)?;
         let is_reshaped = !map.defined_classes().eq(self.defined_classes()) || !map.domains().eq(self.domains());
         // Readmitting states a fact. A map that already breaks its promise must be able to grow out of that.
         let only_adds = matches!(edit, MapEdit::AddDrive { .. } | MapEdit::Drain { cancel: true, .. });
@@ -127,7 +143,7 @@ impl LiveMap {
     }
 
     /// The map with `newcomer` in it.
-    pub(crate) fn joined(&self, newcomer: Newcomer) -> Result<LiveMap, String> {
+    pub(crate) fn joined(&self, newcomer: Newcomer, limits: MapLimits) -> Result<LiveMap, String> {
         let Newcomer { nonce, zone, rack, address } = newcomer;
         let mut map = self.clone();
         if let Some(known) = self.node_by_nonce(nonce) {
@@ -138,7 +154,7 @@ impl LiveMap {
         let rack = if rack.is_empty() { format!("node-{id}") } else { rack };
         check_name("zone", &zone).and(check_name("rack", &rack)).and(check_address(&address))?;
         let (address, nonce) = (Some(address), Some(nonce));
-        map.insert_node(MapNode { id, zone, rack, address, nonce, next_ordinal: FIRST_ORDINAL, unfenced: None, removed: false })?;
+        map.insert_node(MapNode { id, zone, rack, address, nonce, next_ordinal: FIRST_ORDINAL, unfenced: None, removed: false }, limits)?;
         map.head.version += 1;
         Ok(map)
     }
@@ -156,7 +172,7 @@ impl LiveMap {
         taking.map(|drive| (drive.id, drive.holds, &*drive.media, self.nodes.get(&drive.node).map(|node| (&node.zone, &node.rack))))
     }
 
-    fn apply(&mut self, edit: MapEdit) -> Result<(), String> {
+    fn apply(&mut self, edit: MapEdit, limits: MapLimits) -> Result<(), String> {
         match edit {
             MapEdit::AddDrive { node, uuid, label, bytes, media, holds, best_effort } => match self.drive_by_uuid(uuid) {
                 Some(known) if known.node == node && known.state != Membership::Removed => {}
@@ -164,14 +180,14 @@ impl LiveMap {
                 None => {
                     check_media(&media)?;
                     let (id, uuid, label, state) = (self.next_drive(node)?, Some(uuid), cut(label), Membership::Waiting);
-                    self.insert_drive(MapDrive { id, node, uuid, label, bytes, weight: WEIGHT, media, holds, state, lost: false })?;
+                    self.insert_drive(MapDrive { id, node, uuid, label, bytes, weight: WEIGHT, media, holds, state, lost: false }, limits)?;
                     self.admit(node, best_effort);
                 }
             },
             MapEdit::Announce { node, address, drives } => self.announce(node, address, drives)?,
             MapEdit::SetNode { node, address, zone, rack } => self.set_node(node, address, zone, rack)?,
             MapEdit::Fenced { node, version } => _ = self.member(node)?.unfenced.take_if(|since| *since == version),
-            MapEdit::Readmit { node, drives } => self.readmit(node, drives)?,
+            MapEdit::Readmit { node, drives } => self.readmit(node, drives, limits)?,
             MapEdit::Leave { node } if self.drives.values().any(|drive| drive.node == node) => {
                 return Err(format!("node {node} has drives"));
             }
@@ -238,12 +254,12 @@ impl LiveMap {
         Ok(())
     }
 
-    fn readmit(&mut self, node: MapNode, drives: Vec<MapDrive>) -> Result<(), String> {
+    fn readmit(&mut self, node: MapNode, drives: Vec<MapDrive>, limits: MapLimits) -> Result<(), String> {
         let (id, nonce, next) = (node.id, node.nonce, node.next_ordinal);
         if !self.nodes.contains_key(&id) {
             // Its note may lack its last drives. A gateway has none, and comes back often.
             let skipped = if drives.is_empty() { 0 } else { SKIPPED_ORDINALS };
-            self.insert_node(MapNode { next_ordinal: next.saturating_add(skipped), ..node })?;
+            self.insert_node(MapNode { next_ordinal: next.saturating_add(skipped), ..node }, limits)?;
         }
         let row = self.member(id)?;
         if row.nonce != nonce {
@@ -255,7 +271,7 @@ impl LiveMap {
                 return Err(format!("{drive} is not of node {id}"));
             }
             if !self.drives.contains_key(&drive.id) {
-                self.insert_drive(drive)?;
+                self.insert_drive(drive, limits)?;
             }
         }
         Ok(())
@@ -322,18 +338,18 @@ impl LiveMap {
         Ok(id)
     }
 
-    fn insert_node(&mut self, node: MapNode) -> Result<(), String> {
-        if self.nodes.len() >= NODES_MAX || node.id.0 >= NODE_IDS {
-            return Err(format!("a cluster has at most {NODES_MAX} nodes, removed ones included, with ids below {NODE_IDS}"));
+    fn insert_node(&mut self, node: MapNode, MapLimits { nodes, .. }: MapLimits) -> Result<(), String> {
+        if self.nodes.len() >= nodes || node.id.0 >= NODE_IDS {
+            return Err(format!("a cluster has at most {nodes} nodes, removed ones included, with ids below {NODE_IDS}"));
         }
         self.head.last_node = self.head.last_node.max(node.id);
         self.nodes.insert(node.id, node);
         Ok(())
     }
 
-    pub(crate) fn insert_drive(&mut self, drive: MapDrive) -> Result<(), String> {
-        if self.drives.len() >= DRIVES_MAX {
-            return Err(format!("a cluster has at most {DRIVES_MAX} drives, removed ones included"));
+    pub(crate) fn insert_drive(&mut self, drive: MapDrive, MapLimits { drives, .. }: MapLimits) -> Result<(), String> {
+        if self.drives.len() >= drives {
+            return Err(format!("a cluster has at most {drives} drives, removed ones included"));
         }
         self.drives.insert(drive.id, drive);
         Ok(())

@@ -28,7 +28,7 @@ const SKIPPED: u16 = 1024;
 
 /// Add a drive in place of `lost`, which must have been declared lost. Repeating it returns the same drive.
 pub(super) fn replace(rows: &mut RowsMut<'_>, lost: DriveId) -> Result<Verdict, Error> {
-    map::stored(rows)?;
+    map::check_founded(rows)?;
     let all = all(|from, to, visit| rows.scan(from, to, visit));
     if let Some(known) = all.iter().find(|new| new.replaces == lost) {
         return Ok(Verdict::Unchanged(Reply::NewDrive(known.clone())));
@@ -43,6 +43,7 @@ pub(super) fn replace(rows: &mut RowsMut<'_>, lost: DriveId) -> Result<Verdict, 
     let Some(ordinal) = FIRST_ORDINAL.checked_add(given).filter(|_| all.len() < NEW_DRIVES_MAX) else {
         return Err(Error::Refused(format!("{} drives were replaced, which is the limit", all.len())));
     };
+    let limits = map_rows::limits(rows);
     let in_map = map_rows::update(rows, |map| {
         let row = map.member(node)?;
         row.next_ordinal = row.next_ordinal.max(ordinal);
@@ -52,7 +53,7 @@ pub(super) fn replace(rows: &mut RowsMut<'_>, lost: DriveId) -> Result<Verdict, 
         }
         let new = MapDrive { id, uuid: None, lost: false, ..old.clone() };
         old.state = Membership::Removed;
-        map.insert_drive(new).map(|()| id)
+        map.insert_drive(new, limits).map(|()| id)
     })?;
     rows.put(GIVEN, &wire::encode(&(given + 1)));
     let drive = Drive { id: in_map.unwrap_or(DriveId::at_bootstrap(node, ordinal)), state: DriveState::In, ..former };
@@ -122,7 +123,7 @@ pub(super) fn check_takes(rows: &RowsMut<'_>, place: SlotPlace) -> Result<(), St
 
 /// The drive will not come back with what it held: its replicas are to be replaced, and it is given none.
 pub(super) fn lose_drive(rows: &mut RowsMut<'_>, drive: DriveId) -> Result<Verdict, Error> {
-    map::stored(rows)?;
+    map::check_founded(rows)?;
     if known(rows, drive, MapDrive::takes_shards).is_none() {
         return Err(Error::Refused(format!("drive {drive} is not known")));
     }
@@ -151,7 +152,7 @@ pub(super) fn all_lost(scan: map_rows::Scan) -> Vec<DriveId> {
     scan(LOST, LOST_END, &mut |key, _| {
         let number = key[LOST.len()..].try_into().expect("keys end in a number of 8 bytes");
         drives.push(DriveId(u64::from_be_bytes(number)));
-        drives.len() < map::DRIVES_MAX + NEW_DRIVES_MAX
+        drives.len() < crate::live_map::DRIVES_MAX
     });
     drives
 }

@@ -174,7 +174,7 @@ pub(super) fn query_page(rows: &Rows<'_>, from: GroupId, max: u32) -> Reply {
 
 /// The leader chose from its soft state. Check the choice against the rows.
 fn check(rows: &RowsMut<'_>, row: &Group, leaves: Option<ReplicaId>, node: NodeId, drive: DriveId) -> Result<(), String> {
-    map::stored(rows).map_err(|error| error.to_string())?;
+    map::check_founded(rows).map_err(|error| error.to_string())?;
     let Some((on, known)) = drives::known(rows, drive, MapDrive::takes_replicas) else { return Err(format!("drive {drive} is not known")) };
     if on != node {
         return Err(format!("drive {drive} is on node {on}, not {node}"));

@@ -34,7 +34,7 @@ pub(super) fn invite(rows: &mut RowsMut<'_>, hash: &[u8; 32], invitation: &Invit
 /// Enter a node. Cluster time lags after an outage, so the proposer's `now_ms` counts too.
 pub(super) fn join(rows: &mut RowsMut<'_>, hash: Option<[u8; 32]>, newcomer: Newcomer, now_ms: u64) -> Result<Verdict, Error> {
     let (before, zone) = (map_rows::stored(rows)?, newcomer.zone.clone());
-    let after = before.joined(newcomer).map_err(Error::Refused)?;
+    let after = before.joined(newcomer, map_rows::limits(rows)).map_err(Error::Refused)?;
     if let Some(key) = hash.as_ref().map(key) {
         let refused = |why: &str| Error::Refused(format!("the invitation {why}: make another with `keepstone node invite`"));
         let now_ms = now_ms.max(time::now_ms(rows.get(time::row())));

@@ -2,11 +2,12 @@
 //!
 //! Always holds: the row is written once. A different bootstrap is refused with a list of the differences.
 
-use super::{Verdict, decode_row};
+use super::{Verdict, decode_row, map_rows};
 use crate::commands::Reply;
 use crate::durability::durability;
 use crate::{Bootstrap, Error};
 use consensus::RowsMut;
+use protocol::limits::COMMAND_BYTES_MAX;
 use protocol::{ClusterMap, Node, ROOT, wire};
 use std::collections::BTreeSet;
 
@@ -15,11 +16,12 @@ pub(super) const BOOTSTRAP: &[u8] = b"bootstrap";
 /// Most partitions of a cluster.
 pub const PARTITIONS_MAX: usize = 1024;
 /// Most drives in the static bootstrap: the map must fit in a command.
-pub const DRIVES_MAX: usize = 4096;
+pub const DRIVES_MAX: usize = 32_768;
+pub(crate) const DRIVES_BELOW_VERSION_9_MAX: usize = 4096;
 /// Longest name of a region.
 pub const REGION_BYTES_MAX: usize = 64;
 
-pub(super) fn bootstrap(rows: &mut RowsMut<'_>, wanted: &Bootstrap) -> Result<Verdict, Error> {
+pub(super) fn bootstrap(rows: &mut RowsMut<'_>, wanted: &Bootstrap, drives_max: usize) -> Result<Verdict, Error> {
     if let Some(stored) = decode_row::<Bootstrap>(rows.get(BOOTSTRAP)) {
         if stored == *wanted {
             return Ok(Verdict::Unchanged(Reply::Done));
@@ -31,7 +33,7 @@ pub(super) fn bootstrap(rows: &mut RowsMut<'_>, wanted: &Bootstrap) -> Result<Ve
             differences.join("; ")
         }));
     }
-    wanted.check().map_err(Error::Refused)?;
+    wanted.check_within(drives_max).map_err(Error::Refused)?;
     rows.put(BOOTSTRAP, &wire::encode(wanted));
     Ok(Verdict::Changed(Reply::Done))
 }
@@ -41,11 +43,26 @@ pub(super) fn stored(rows: &RowsMut<'_>) -> Result<Bootstrap, Error> {
     decode_row(rows.get(BOOTSTRAP)).ok_or_else(|| Error::Unavailable("the cluster is not founded yet".into()))
 }
 
+/// Fails as [`stored`] does, but mostly without reading that large row.
+pub(super) fn check_founded(rows: &RowsMut<'_>) -> Result<(), Error> {
+    if map_rows::head(rows).is_some() { Ok(()) } else { stored(rows).map(drop) }
+}
+
 impl Bootstrap {
     /// Check that a cluster can be bootstrapped like this; the error says what to change. Call it before starting anything, because the
     /// root group runs the same check.
     pub fn check(&self) -> Result<(), String> {
-        check_map(&self.map)?;
+        self.check_within(DRIVES_MAX)?;
+        match wire::encode(self).len() {
+            ..COMMAND_BYTES_MAX => Ok(()),
+            bytes => {
+                Err(format!("the nodes and drives take {bytes} bytes, and must take under {COMMAND_BYTES_MAX}: join some nodes later"))
+            }
+        }
+    }
+
+    fn check_within(&self, drives_max: usize) -> Result<(), String> {
+        check_map(&self.map, drives_max)?;
         let partitions: BTreeSet<_> = self.partitions.iter().collect();
         if self.partitions.is_empty() || partitions.len() != self.partitions.len() || partitions.contains(&ROOT) {
             return Err("partitions must be distinct groups other than the root group, at least one".into());
@@ -132,14 +149,14 @@ pub fn check_region(region: &str) -> Result<(), String> {
     Ok(())
 }
 
-fn check_map(map: &ClusterMap) -> Result<(), String> {
+fn check_map(map: &ClusterMap, drives_max: usize) -> Result<(), String> {
     let nodes: BTreeSet<_> = map.nodes.iter().map(|node| node.id).collect();
     if nodes.len() != map.nodes.len() {
         return Err("two nodes have one id".into());
     }
     let drives: Vec<_> = map.nodes.iter().flat_map(|node| &node.drives).map(|drive| drive.id).collect();
-    if drives.is_empty() || drives.len() > DRIVES_MAX {
-        return Err(format!("{} drives; at least 1 and at most {DRIVES_MAX}", drives.len()));
+    if drives.is_empty() || drives.len() > drives_max {
+        return Err(format!("{} drives; at least 1 and at most {drives_max}", drives.len()));
     }
     if drives.iter().collect::<BTreeSet<_>>().len() != drives.len() {
         return Err("two drives have one id".into());

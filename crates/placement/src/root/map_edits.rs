@@ -3,13 +3,14 @@
 //! Always holds: a drive that is not lost is removed only while no volume, work or group names it. It takes nothing by then, so no late
 //! command can name it again.
 
-use super::map_rows::{Scan, head, load, not_seeded, query_head, store, stored, update};
+use super::map_rows::{Scan, excerpt, head, limits, load, not_seeded, query_delta, query_head, store, stored, update};
 use super::volumes::{self, index, uses, works};
 use super::{Counters, SKIPPED, Verdict, decode_row, drives, groups, map, tables};
 use crate::Error;
 use crate::commands::{LEVEL_5, Reply};
-use crate::live_map::{LiveMap, MapDrive, MapEdit, MapHead, Membership};
+use crate::live_map::{DriveFacts, LiveMap, MapDrive, MapEdit, MapHead, Membership};
 use consensus::{Rows, RowsMut};
+use protocol::NodeId;
 
 /// Store the map that follows from the bootstrap. Repeating it changes nothing.
 pub(super) fn seed(rows: &mut RowsMut<'_>, counters: &Counters, mark: u128) -> Result<Verdict, Error> {
@@ -46,7 +47,7 @@ pub(super) fn edit(rows: &mut RowsMut<'_>, counters: &mut Counters, version: Opt
     if version.is_some_and(|version| version != before.head.version) {
         return Err(Error::StaleAttempt);
     }
-    let after = before.edited(edit).map_err(Error::Refused)?;
+    let after = before.edited_within(edit, limits(rows)).map_err(Error::Refused)?;
     match edit {
         _ if after == before => {}
         MapEdit::Remove { drives, .. } => drives.iter().try_for_each(|id| check_empty(rows, &before.head, &before.drives[id]))?,
@@ -64,6 +65,16 @@ pub(super) fn edit(rows: &mut RowsMut<'_>, counters: &mut Counters, version: Opt
         _ => {}
     }
     Ok(store(rows, &before, after))
+}
+
+/// An announcement changes no failure domain, so the rows that it names decide its outcome.
+pub(super) fn announce(rows: &mut RowsMut<'_>, node: NodeId, address: Option<String>, drives: Vec<DriveFacts>) -> Result<Verdict, Error> {
+    let before = excerpt(rows, node, drives.iter().map(|facts| facts.drive))?;
+    let after = before.edited(&MapEdit::Announce { node, address, drives }).map_err(Error::Refused)?;
+    Ok(match store(rows, &before, after) {
+        Verdict::Changed(_) => Verdict::Changed(Reply::Done),
+        Verdict::Unchanged(_) => Verdict::Unchanged(Reply::Done),
+    })
 }
 
 fn check_empty(rows: &RowsMut<'_>, head: &MapHead, drive: &MapDrive) -> Result<(), Error> {
@@ -88,6 +99,11 @@ pub(super) fn query(rows: &Rows<'_>) -> Result<Reply, Error> {
     let founded = || Some(LiveMap::founded(&decode_row(rows.get(map::BOOTSTRAP))?, &drives::all(scan), &drives::all_lost(scan)));
     let map = query_head(rows).map(|head| load(head, scan)).or_else(founded);
     map.map(|map| Reply::Map(Box::new(map))).ok_or_else(|| Error::Unavailable("the cluster is not founded yet".into()))
+}
+
+pub(super) fn query_since(rows: &Rows<'_>, counters: &Counters, revision: u64) -> Result<Reply, Error> {
+    let delta = query_delta(rows, revision).filter(|_| revision <= counters.revision);
+    delta.map_or_else(|| query(rows), |delta| Ok(Reply::MapDelta(Box::new(delta))))
 }
 
 #[cfg(test)]

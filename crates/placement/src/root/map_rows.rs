@@ -1,11 +1,12 @@
 //! How the root group stores the [live map](crate::live_map): a head, and a row for each node and drive.
 
-use super::{Verdict, decode_row, numbered};
+use super::map_changes::{self, ChangedMapRows};
+use super::{Verdict, decode_row, numbered, tables};
 use crate::Error;
-use crate::commands::Reply;
-use crate::live_map::{LiveMap, MapDrive, MapHead, MapNode};
+use crate::commands::{LEVEL_7, Reply};
+use crate::live_map::{LiveMap, MapDelta, MapDrive, MapHead, MapLimits, MapNode};
 use consensus::{Rows, RowsMut};
-use protocol::{DriveId, wire};
+use protocol::{DriveId, NodeId, wire};
 use serde::de::DeserializeOwned;
 
 const HEAD: &[u8] = b"map";
@@ -41,14 +42,42 @@ pub(super) fn store(rows: &mut RowsMut<'_>, before: &LiveMap, after: LiveMap) ->
         return Verdict::Unchanged(Reply::Map(Box::new(after)));
     }
     rows.put(HEAD, &wire::encode(&after.head));
-    before.nodes.keys().filter(|id| !after.nodes.contains_key(id)).for_each(|id| rows.remove(&numbered(NODES, id.0)));
+    let mut changed = ChangedMapRows::default();
+    changed.nodes.extend(before.nodes.keys().filter(|id| !after.nodes.contains_key(id)));
+    changed.nodes.iter().for_each(|id| rows.remove(&numbered(NODES, id.0)));
     for node in after.nodes.values().filter(|node| before.nodes.get(&node.id) != Some(node)) {
         rows.put(&numbered(NODES, node.id.0), &wire::encode(node));
+        changed.nodes.insert(node.id);
     }
     for drive in after.drives.values().filter(|drive| before.drives.get(&drive.id) != Some(drive)) {
         rows.put(&numbered(DRIVES, drive.id.0), &wire::encode(drive));
+        changed.drives.insert(drive.id);
     }
+    map_changes::record(rows, &changed);
     Verdict::Changed(Reply::Map(Box::new(after)))
+}
+
+pub(super) fn limits(rows: &RowsMut<'_>) -> MapLimits {
+    if tables::standing(rows).level >= LEVEL_7 { MapLimits::FROM_LEVEL_7 } else { MapLimits::BELOW_LEVEL_7 }
+}
+
+/// What changed after `revision`, if that is known.
+pub(super) fn query_delta(rows: &Rows<'_>, revision: u64) -> Option<MapDelta> {
+    let ChangedMapRows { nodes, drives } = map_changes::after(rows, revision)?;
+    Some(MapDelta {
+        head: query_head(rows)?,
+        nodes: nodes.into_iter().map(|id| (id, decode_row(rows.get(&numbered(NODES, id.0))))).collect(),
+        drives: drives.into_iter().map(|id| decode_row(rows.get(&numbered(DRIVES, id.0))).expect("drives keep their rows")).collect(),
+    })
+}
+
+/// The map with only these rows, as far as they exist.
+pub(super) fn excerpt(rows: &RowsMut<'_>, node: NodeId, drives: impl Iterator<Item = DriveId>) -> Result<LiveMap, Error> {
+    Ok(LiveMap {
+        head: head(rows).ok_or_else(not_seeded)?,
+        nodes: decode_row(rows.get(&numbered(NODES, node.0))).into_iter().map(|row| (node, row)).collect(),
+        drives: drives.filter_map(|id| Some((id, drive(rows, id)?))).collect(),
+    })
 }
 
 pub(super) fn query_head(rows: &Rows<'_>) -> Option<MapHead> {

@@ -29,7 +29,7 @@ impl RootAmendment {
         let (mut counters, mut remark) = (counters(rows), None);
         match self {
             RootAmendment::Cluster { founding, map, level } => {
-                apply_bootstrap(rows, &founding)?;
+                apply_bootstrap(rows, &founding, super::map::DRIVES_MAX)?;
                 enter_map(rows, *map);
                 counters = restart_counters(rows, recovery_number);
                 owners::enter_later_level(rows, &counters, level);

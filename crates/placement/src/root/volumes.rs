@@ -13,7 +13,7 @@ pub mod works;
 
 use super::{Counters, Verdict, decode_row, drives, map, numbered};
 use crate::Error;
-use crate::commands::{Reply, UnsealedVolumes};
+use crate::commands::{Reply, UnsealedVolumes, VERSION_9};
 use consensus::{Rows, RowsMut};
 use protocol::{Epoch, Generation, Scheme, SlotPlace, Volume, VolumeId, VolumeState, wire};
 use std::collections::BTreeSet;
@@ -21,7 +21,8 @@ use std::collections::BTreeSet;
 /// The epoch of a volume that was never sealed. A Building volume at a later epoch holds blobs.
 pub const FIRST: Epoch = Epoch(1);
 /// Most volumes that are not sealed: bounds what a leader holds and what one query returns.
-pub const UNSEALED_MAX: usize = 4096;
+pub const UNSEALED_MAX: usize = 65_536;
+const UNSEALED_BELOW_VERSION_9_MAX: usize = 4096;
 /// Most volumes in one answer.
 pub const PAGE_MAX: u32 = 1000;
 
@@ -38,9 +39,7 @@ pub(super) fn create(
     slots: Vec<SlotPlace>,
     at_risk: bool,
 ) -> Result<Verdict, Error> {
-    if rows.get(map::BOOTSTRAP).is_none() {
-        return Err(Error::Unavailable("the cluster is not founded yet".into()));
-    }
+    map::check_founded(rows)?;
     check(rows, scheme, &slots).map_err(Error::Refused)?;
     check_room(rows)?;
     counters.volume += 1;
@@ -177,15 +176,16 @@ pub(super) fn query_unsealed(rows: &Rows<'_>, counters: &Counters) -> Reply {
 
 /// Check that one more volume may be unsealed.
 fn check_room(rows: &RowsMut<'_>) -> Result<(), Error> {
+    let max = if rows.version() >= VERSION_9 { UNSEALED_MAX } else { UNSEALED_BELOW_VERSION_9_MAX };
     let mut unsealed = 0;
     rows.scan(UNSEALED, UNSEALED_END, &mut |_, _| {
         unsealed += 1;
-        unsealed < UNSEALED_MAX
+        unsealed < max
     });
-    if unsealed < UNSEALED_MAX {
+    if unsealed < max {
         return Ok(());
     }
-    Err(Error::Refused(format!("{UNSEALED_MAX} volumes are building or open, which is the limit")))
+    Err(Error::Refused(format!("{max} volumes are building or open, which is the limit")))
 }
 
 /// The leader chose from its soft state. Check the choice against the rows.

@@ -25,11 +25,14 @@ pub(crate) async fn serve(weak: &Weak<RootLeader>, changes: &Changes, request: &
         runtime::probe!("placement: too many watchers");
         return Err(Refusal::Failed(Error::Busy));
     };
+    let until = request.deadline.min(now() + HOLD);
+    if let Some(since) = since {
+        changes.gather(since).await;
+    }
     // Read the group first: changes from before this request, or before this node led, raise no signal.
     let first = weak.upgrade().ok_or_else(gone)?.news(since).await?;
     let Some(since) = since.filter(|_| first.is_nothing()) else { return Ok(LeaderReply::News(first)) };
     let mut signal = changes.signal();
-    let until = request.deadline.min(now() + HOLD);
     loop {
         signal.borrow_and_update();
         if let Some(news) = changes.news_already(since) {

@@ -156,3 +156,17 @@ fn a_watcher_gets_all_that_the_ring_holds_in_bounded_pages_and_is_reset_if_it_la
         assert!(told == kept, "a watcher gets {} of {} changes, or others", told.len(), kept.len());
     }
 }
+
+#[test]
+fn only_among_many_watchers_do_volume_changes_gather_and_a_change_of_rights_ends_that() {
+    runtime::process::block_on(async {
+        let changes = Changes::default();
+        changes.push(1, || Some(Change::VolumeRemoved(FIRST)));
+        assert!(changes.gather(0).now_or_never().is_some());
+        let _places: Vec<_> = (0..2000).map(|_| changes.place()).collect();
+        let mut gathering = Box::pin(changes.gather(0));
+        assert!((&mut gathering).now_or_never().is_none());
+        changes.push(2, || Some(Change::Directory));
+        assert!(gathering.now_or_never().is_some());
+    });
+}

@@ -23,7 +23,8 @@ pub(super) const FIRST_BYTE: u8 = b'J';
 /// Requests that a node works on at once. Further connections are closed.
 pub(super) const CALLS_MAX: usize = 16;
 const REQUEST_BYTES_MAX: u32 = 4 << 10;
-const REPLY_BYTES_MAX: u32 = 8 << 20;
+/// A reply holds the cluster's map.
+const REPLY_BYTES_MAX: u32 = protocol::limits::FRAME_BODY_BYTES_MAX as u32;
 /// The longest that each of connecting and TLS may take.
 const STEP_WAIT: Duration = Duration::from_secs(3);
 const SERVICE_WAIT: Duration = Duration::from_secs(15);

@@ -1,6 +1,7 @@
 //! The fences of the map, tried on the state machine.
 
 mod classes;
+mod large;
 
 use super::*;
 use crate::commands::{Command, Query, VERSION_7};
