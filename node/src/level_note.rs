@@ -4,10 +4,10 @@
 //! those moments, and that gateway would grant what the level denies.
 
 use crate::drives::MountedDrive;
-use placement::level::{LEVEL, LEVEL_2};
+use placement::level::{LEVEL, LEVEL_2, LEVEL_7};
 use runtime::disk::{self, Disk, Open};
 use runtime::time::sleep;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 /// Between two looks at the level that this node knows.
@@ -41,6 +41,16 @@ pub async fn keep(placement: placement::Client, disks: Vec<Arc<dyn Disk>>) {
                 tracing::warn!(%error, "cannot record the cluster's level on a drive");
             }
         }
+    }
+}
+
+/// Allows large slots at level 7. Until then an older node may have to rebuild any slot.
+pub async fn allow_large_slots(placement: placement::Client, storage: Weak<storage::Server>) {
+    while placement.level() < LEVEL_7 {
+        sleep(LOOK_EVERY).await;
+    }
+    if let Some(storage) = storage.upgrade() {
+        storage.allow_large_slots();
     }
 }
 

@@ -161,6 +161,7 @@ impl Node {
         let placement = placement::Client::new(rpc.clone(), host.client());
         placement.learn_level(level);
         tasks.push(task::spawn(level_note::keep(placement.clone(), mounted.iter().map(|drive| drive.disk.clone()).collect())));
+        tasks.push(task::spawn(level_note::allow_large_slots(placement.clone(), Arc::downgrade(&storage))));
         let drive_table = DriveTable::new(places, &mounted, &refused, &without_replicas);
         // The first heartbeat must know the free space.
         drive_table.health(&BTreeSet::new());

@@ -6,6 +6,7 @@
 
 use crate::horizon;
 use crate::index;
+use crate::partial::{self, PartialFiles};
 use crate::slot::{Admission, Slot};
 use crate::slot_file::{SlotFile, file_name};
 use crate::slot_header::NEWER;
@@ -19,13 +20,13 @@ use runtime::sync::Semaphore;
 use runtime::time::{Instant, now, since, sleep};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, Once, RwLock, RwLockReadGuard};
 use std::time::Duration;
 
-/// Most slots on one drive. A drive normally has about 200. Drives above 600 GB have more, of 3 GiB each, so this
-/// limit allows 48 TiB.
-const SLOTS_OF_DRIVE_MAX: usize = 16384;
+/// Most slots on one drive. A drive normally has about 200. Slots of small shards, and those filled below level 7, have at
+/// most 3 GiB, so this limit allows 48 TiB of them.
+pub const SLOTS_OF_DRIVE_MAX: usize = 16384;
 /// Slots of a drive that are recovered at a time: its other threads serve those that are ready.
 const RECOVERIES_MAX: usize = 2;
 /// Interval between passes over the slots that could not be read.
@@ -55,6 +56,7 @@ pub struct Drive {
     absent: Mutex<BTreeSet<SlotAddress>>,
     /// Bytes reserved for slots that are being filled.
     pub(crate) promised: AtomicU64,
+    pub(crate) partial_files: Arc<PartialFiles>,
     /// How many more files the drives of this process may open.
     files_left: fn() -> u64,
     /// Logs the shortage of file descriptors once.
@@ -94,9 +96,13 @@ impl Drive {
             tracing::warn!(drive = disk.label(), "unsupported file system: {risk}; use ext4 or XFS for data that matters");
         }
         disk.create_folder("slots")?;
-        let mut slots = BTreeMap::new();
+        let (mut slots, partial_files) = (BTreeMap::new(), PartialFiles::new(disk.clone()));
         for entry in disk.list("slots")? {
-            if entry.name.ends_with(".slot.new") || entry.name.ends_with(FILLING_SUFFIX) {
+            if let Some((stem, suffix)) = entry.name.split_once(".slot.").filter(|(_, suffix)| suffix.ends_with(partial::SUFFIX))
+                && let Some(at) = parse_file_name(&format!("{stem}.slot"))
+            {
+                partial_files.keep(at, suffix.to_owned(), entry.bytes);
+            } else if entry.name.ends_with(".slot.new") || entry.name.ends_with(FILLING_SUFFIX) {
                 // Its creation was never answered, or it was being filled.
                 disk.remove(&format!("slots/{}", entry.name))?;
             } else if let Some(at) = parse_file_name(&entry.name) {
@@ -125,6 +131,7 @@ impl Drive {
             creating: Mutex::new(horizon),
             absent: Mutex::default(),
             promised: AtomicU64::new(0),
+            partial_files,
             files_left: disk::files_left,
             short: Once::new(),
             last_reported: Mutex::default(),
@@ -134,6 +141,11 @@ impl Drive {
     /// The same drive under another limit on open files. For the simulator, which has none of its own.
     pub fn with_files_left(self, files_left: fn() -> u64) -> Drive {
         Drive { files_left, ..self }
+    }
+
+    /// Let all slots grow to [`large_slot_bytes`](protocol::limits::large_slot_bytes). The cluster must have reached level 7.
+    pub fn allow_large_slots(&self) {
+        self.admission.allows_large_slots.store(true, Ordering::Relaxed);
     }
 
     pub fn disk(&self) -> &Arc<dyn Disk> {

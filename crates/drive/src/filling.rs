@@ -3,16 +3,18 @@
 //! Invariants:
 //! - The file has a temporary name until every shard was read back from the drive and matches its writer's checksum.
 //! - The file is sealed from its first byte.
-//! - An abandoned or interrupted file was never served, and is removed.
+//! - An abandoned or interrupted file was never served. It is removed, or [kept](crate::partial) for the next attempt.
 
 use crate::Refusal;
 use crate::drive::{Drive, FILLING_SUFFIX};
-use crate::slot_file::{SlotFile, file_name};
+use crate::partial::{self, FileClaim};
+use crate::slot_file::{EarlierShards, SlotFile};
+use crate::slot_header::RECORDS_START;
 use bytes::Bytes;
 use protocol::layout::{ShardHeader, SlotAddress};
 use protocol::limits::left_by_rebuilding;
 use protocol::{BlobId, Epoch, Scheme};
-use runtime::disk::{self, Lane};
+use runtime::disk;
 use runtime::time::timeout;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -31,8 +33,9 @@ pub type Shards = Vec<(BlobId, ShardHeader, Bytes)>;
 pub struct Filling {
     drive: Arc<Drive>,
     file: Option<SlotFile>,
-    suffix: String,
-    at: SlotAddress,
+    /// Shared with the running job.
+    claim: Arc<FileClaim>,
+    earlier: EarlierShards,
     /// The drive has this slot already.
     in_place: bool,
     /// The drive that this one replaces had the slot.
@@ -69,37 +72,98 @@ impl Drop for SpaceReservation {
 impl Drive {
     /// Begin to fill a new file for the slot at this address, whether or not the slot exists.
     pub async fn begin_filling(self: &Arc<Drive>, at: SlotAddress, epoch: Epoch, scheme: Scheme) -> Result<Filling, Refusal> {
-        // The name is random, so the late cleanup of an abandoned filling cannot remove the file of another.
-        let (drive, suffix) = (self.clone(), format!("{:016x}{FILLING_SUFFIX}", runtime::entropy::u64()));
-        let in_place = !matches!(self.slot(at), Err(Refusal::NotFound));
-        disk::run(self.disk(), move || {
-            let promised = SpaceReservation::new(drive.clone(), 0);
-            // It comes first, so that dropping it removes a file that got no headers.
-            let mut filling = Filling { drive, file: None, suffix, at, in_place, is_inherited: false, promised };
-            filling.file = Some(SlotFile::begin(filling.drive.disk(), at, epoch, scheme, true, &filling.suffix)?);
-            Ok(filling)
-        })
-        .await
+        Filling::new(self, self.partial_files.claim_new(at, FILLING_SUFFIX)).begin(epoch, scheme).await
+    }
+
+    /// As [`begin_filling`](Self::begin_filling), but the file outlasts a drop or a restart for a while, and the next call for this slot
+    /// continues in it: see [`Filling::reuse`]. Awaits `turn` before each step of scanning that file, and holds its result during the step.
+    pub async fn resume_filling<F: Future>(
+        self: &Arc<Drive>,
+        at: SlotAddress,
+        epoch: Epoch,
+        scheme: Scheme,
+        turn: impl Fn() -> F,
+    ) -> Result<Filling, Refusal> {
+        if let Some(claim) = self.partial_files.claim_kept(at) {
+            match Filling::new(self, claim).resume(epoch, scheme, turn).await {
+                Ok(filling) => return Ok(filling),
+                Err(refusal @ (Refusal::Busy | Refusal::Closed { .. })) => return Err(refusal),
+                Err(refusal) => tracing::warn!(slot = %at, %refusal, "cannot resume an interrupted fill; starting it again"),
+            }
+        }
+        Filling::new(self, self.partial_files.claim_new(at, partial::SUFFIX)).begin(epoch, scheme).await
+    }
+
+    /// Remove the files of interrupted fills that are not resumed in time, until the drive is closed.
+    pub async fn expire_partial_files(self: Arc<Drive>) {
+        self.partial_files.expire().await;
     }
 }
 
 impl Filling {
+    fn new(drive: &Arc<Drive>, claim: FileClaim) -> Filling {
+        let in_place = !matches!(drive.slot(claim.at), Err(Refusal::NotFound));
+        let (promised, earlier) = (SpaceReservation::new(drive.clone(), 0), EarlierShards::default());
+        Filling { drive: drive.clone(), file: None, claim: Arc::new(claim), earlier, in_place, is_inherited: false, promised }
+    }
+
+    async fn begin(mut self, epoch: Epoch, scheme: Scheme) -> Result<Filling, Refusal> {
+        let (disk, claim) = (self.drive.disk().clone(), self.claim.clone());
+        let begin = move || SlotFile::begin(&disk, claim.at, epoch, scheme, true, &claim.suffix);
+        self.file = Some(disk::run(self.drive.disk(), begin).await?);
+        Ok(self)
+    }
+
+    async fn resume<F: Future>(mut self, epoch: Epoch, scheme: Scheme, turn: impl Fn() -> F) -> Result<Filling, Refusal> {
+        let (disk, claim) = (self.drive.disk().clone(), self.claim.clone());
+        let open = move || SlotFile::resume(&disk, claim.at, epoch, scheme, &claim.suffix).inspect_err(|_| claim.note_useful(0));
+        let (file, mut earlier) = disk::run(self.drive.disk(), open).await?;
+        self.file = Some(file);
+        let mut has_ended = false;
+        while !has_ended {
+            let _turn = turn().await;
+            (has_ended, earlier) = self.run(move |file| Ok((file.scan_earlier(&mut earlier)?, earlier))).await?;
+        }
+        self.earlier = earlier;
+        runtime::probe!("drive: an interrupted fill was resumed");
+        tracing::info!(drive = self.drive.disk().label(), slot = %self.claim.at, bytes = self.written_bytes(), "resuming an interrupted fill");
+        Ok(self)
+    }
+
+    fn written_bytes(&self) -> u64 {
+        self.file.as_ref().map_or(0, |file| file.end() - RECORDS_START)
+    }
+
+    /// Take over the shard of `blob` that an interrupted fill wrote with this header. False if there is none: then it must be added.
+    /// The finished slot has no other shard of that fill. Does no I/O.
+    pub fn reuse(&mut self, blob: BlobId, header: &ShardHeader) -> bool {
+        self.file.as_ref().is_some_and(|file| file.reuse(&mut self.earlier, blob, header))
+    }
+
     /// Whether the drive had a file of this slot before.
     pub fn is_in_place(&self) -> bool {
         self.in_place
     }
 
-    /// Reserve about `bytes` for the shards to come. [`Refusal::Full`] if all reservations together would leave too little free. A slot
+    /// Reserve room for a file of about `bytes`. [`Refusal::Full`] if all reservations together would leave too little free. A slot
     /// that is rebuilt in place needs no reservation: in the end it takes no more space than before.
     pub async fn expecting(mut self, bytes: u64) -> Result<Filling, Refusal> {
         if self.in_place {
             return Ok(self);
         }
-        self.promised = SpaceReservation::new(self.drive.clone(), bytes);
-        let disk = self.drive.disk().clone();
-        let space = disk::run(self.drive.disk(), move || disk.space()).await?;
-        let promised = self.drive.promised.load(Ordering::Relaxed);
-        if space.free < left_by_rebuilding(space.total).saturating_add(promised) {
+        self.promised = SpaceReservation::new(self.drive.clone(), bytes.saturating_sub(self.written_bytes()));
+        let drive = self.drive.clone();
+        let has_room = disk::run(self.drive.disk(), move || {
+            let needed = |total| left_by_rebuilding(total).saturating_add(drive.promised.load(Ordering::Relaxed));
+            let fits = || drive.disk().space().map(|space| space.free >= needed(space.total));
+            if fits()? {
+                return Ok(true);
+            }
+            drive.partial_files.clear();
+            fits()
+        });
+        if !has_room.await? {
+            self.claim.note_useful(0);
             runtime::probe!("drive: no room for a slot that is to be filled");
             return Err(Refusal::Full);
         }
@@ -132,7 +196,14 @@ impl Filling {
     where
         F: Future<Output = T>,
     {
-        self.run(SlotFile::forget_cached).await?;
+        while !self.earlier.is_empty() {
+            let (_turn, unwanted) = (turn().await, self.earlier.take_some());
+            self.run(move |file| file.void(&unwanted)).await?;
+        }
+        let mut cached = Some(0);
+        while let Some(from) = cached {
+            cached = self.run(move |file| file.forget_cached(from)).await?;
+        }
         let mut after = None;
         loop {
             let _turn = turn().await;
@@ -142,38 +213,34 @@ impl Filling {
             }
         }
         self.run(SlotFile::settle).await?;
-        let former = match self.drive.recovered_slot(self.at).await {
+        let former = match self.drive.recovered_slot(self.claim.at).await {
             Ok(slot) => Some(slot),
             Err(Refusal::NotFound | Refusal::Corrupt { .. }) => None,
             Err(refusal) => return Err(refusal),
         };
         let file = self.file.take().expect("it is whole between two jobs");
-        let (drive, at, suffix) = (self.drive.clone(), self.at, self.suffix.clone());
+        let (drive, claim) = (self.drive.clone(), self.claim.clone());
+        // Either the temporary name goes now, or the file is refused.
+        claim.note_useful(0);
         // Rename the file and update the map in one job, because the caller may be cancelled.
-        disk::run(self.drive.disk(), move || drive.replace_slot(at, file, &suffix, former.as_deref(), &given_up)).await
+        disk::run(self.drive.disk(), move || drive.replace_slot(claim.at, file, &claim.suffix, former.as_deref(), &given_up)).await
     }
 
-    /// Run a job on the file. If it is cancelled or times out, the filling is abandoned.
+    /// Run a job on the file. If it is cancelled or times out, the filling is abandoned. If it fails, the file is not kept.
     async fn run<T: Send + 'static>(&mut self, job: impl FnOnce(&SlotFile) -> Result<T, Refusal> + Send + 'static) -> Result<T, Refusal> {
         let disk = self.drive.disk().clone();
         if let Some(reason) = disk.closed() {
             return Err(Refusal::Closed { detail: format!("{}: {reason}", disk.label()) });
         }
         let Some(file) = self.file.take() else { return Err(Refusal::Invalid { detail: "an earlier job was cut off".into() }) };
+        let claim = self.claim.clone();
         let done = disk::run(&disk, move || {
             let outcome = job(&file);
+            claim.note_useful(if outcome.is_ok() { file.end() } else { 0 });
             (file, outcome)
         });
         let Ok((file, outcome)) = timeout(JOB_WAIT, done).await else { return Err(Refusal::Busy) };
         self.file = Some(file);
         outcome
-    }
-}
-
-impl Drop for Filling {
-    fn drop(&mut self) {
-        let (disk, name) = (self.drive.disk().clone(), format!("{}.{}", file_name(self.at), self.suffix));
-        // After `finish` the temporary name is gone, and this does nothing.
-        self.drive.disk().submit(Lane::Work, Box::new(move || _ = disk.remove(&name)));
     }
 }

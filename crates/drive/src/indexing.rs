@@ -29,6 +29,8 @@ impl Drive {
                 if slot.fence_state().1 || ends.get(&at) == Some(&end) {
                     slot.keep_index().await;
                     slot.reclaim(look.is_multiple_of(runtime::shrinkable("hourly-passes", HOURLY, 6))).await;
+                } else if slot.has_long_tail() {
+                    slot.keep_index().await;
                 }
                 seen.insert(at, slot.used_bytes());
                 last = Some(at);

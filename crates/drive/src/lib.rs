@@ -9,6 +9,7 @@ mod index;
 mod indexing;
 pub mod inspect;
 pub mod metrics;
+mod partial;
 mod read_error;
 mod record;
 mod recovery;
@@ -19,7 +20,7 @@ mod superblock;
 mod unread;
 mod waste;
 
-pub use crate::drive::{Drive, DriveUsage};
+pub use crate::drive::{Drive, DriveUsage, SLOTS_OF_DRIVE_MAX};
 pub use filling::{Filling, Shards};
 pub use read_error::ReadErrorPolicy;
 pub use record::{block_checksum, block_count, verify_blocks};

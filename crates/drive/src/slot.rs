@@ -39,12 +39,13 @@ const GRAIN_BYTES: usize = 4 << 10;
 pub(crate) struct Admission {
     queued: Arc<Semaphore>,
     reading: Arc<Semaphore>,
+    pub allows_large_slots: Arc<AtomicBool>,
 }
 
 impl Admission {
     pub(crate) fn new() -> Arc<Admission> {
         let grains = |bytes: usize| Arc::new(Semaphore::new(bytes / GRAIN_BYTES));
-        Arc::new(Admission { queued: grains(QUEUED_BYTES_MAX), reading: grains(READING_BYTES_MAX) })
+        Arc::new(Admission { queued: grains(QUEUED_BYTES_MAX), reading: grains(READING_BYTES_MAX), allows_large_slots: Arc::default() })
     }
 
     pub(crate) fn held_bytes(&self) -> usize {
@@ -84,6 +85,7 @@ struct QueuedOperation {
 
 impl Slot {
     pub(crate) fn new(disk: Arc<dyn Disk>, file: SlotFile, admission: Arc<Admission>) -> Arc<Slot> {
+        let file = file.large_if(admission.allows_large_slots.clone());
         Arc::new(Slot { disk, file: Arc::new(file), admission, queue: Mutex::default(), is_stray: AtomicBool::default() })
     }
 
@@ -133,6 +135,11 @@ impl Slot {
             // It is tried again, and the next start can do without.
             Err(refusal) => tracing::warn!(slot = %self.address(), %refusal, "cannot write a slot index; the next start may take longer"),
         }
+    }
+
+    /// See [`SlotFile::has_long_tail`].
+    pub(crate) fn has_long_tail(&self) -> bool {
+        self.file.has_long_tail()
     }
 
     /// Reclaim runs of deleted shards if many were deleted. The hourly pass does so for any number.

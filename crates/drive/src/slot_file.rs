@@ -7,9 +7,13 @@
 //! - A shard is accepted only under the slot's own epoch.
 
 mod indexing;
+mod resuming;
 mod runs;
+mod size;
 mod space;
 mod upkeep;
+
+pub(crate) use resuming::EarlierShards;
 
 use crate::catalog::Catalog;
 use crate::entry::{BlobState, Entry};
@@ -27,6 +31,7 @@ use runs::Round;
 use runtime::disk::{self, Disk, DiskFile, Open};
 use runtime::probe::blocking_waypoint;
 use std::collections::BTreeSet;
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 /// Shards up to this size are gathered into one write with their neighbours; larger ones are written from where
@@ -41,8 +46,9 @@ pub struct SlotFile {
     file: Arc<dyn DiskFile>,
     name: String,
     frame: Frame,
-    /// The file size at which it takes no more shards.
+    /// The file size at which it takes no more shards, unless it may be large.
     limit: u64,
+    may_be_large: Arc<AtomicBool>,
     /// The size of its drive when it was opened.
     drive_bytes: u64,
     catalog: Catalog,
@@ -52,6 +58,8 @@ pub struct SlotFile {
     walking: Mutex<()>,
     /// Held for moments, never during I/O.
     state: Mutex<State>,
+    /// Dropped after `file`, so that it holds the last reference.
+    close: size::DeferredClose,
 }
 
 struct State {
@@ -187,22 +195,7 @@ impl SlotFile {
         slot_header::write(&*file, &header)?;
         file.set_len(RECORDS_START)?;
         file.sync()?;
-        let state = State {
-            version,
-            epoch,
-            sealed,
-            sequence: 1,
-            end: RECORDS_START,
-            damage: Damage::default(),
-            suspects: BTreeSet::new(),
-            lacking: BTreeSet::new(),
-            holes_missing: false,
-            round: Round::default(),
-            hole_bytes: 0,
-            has_tail: false,
-            is_replaced: false,
-        };
-        SlotFile::new(disk, file, name, frame, Catalog::default(), state)
+        SlotFile::new(disk, file, name, frame, Catalog::default(), State::of(&header))
     }
 
     fn new<E: From<disk::Error>>(
@@ -216,7 +209,8 @@ impl SlotFile {
         let drive_bytes = disk.space()?.total;
         let (disk, limit) = (disk.clone(), runtime::shrinkable("slot-bytes", slot_bytes(drive_bytes), 4 << 20));
         let (writing, walking, state) = (Mutex::default(), Mutex::default(), Mutex::new(state));
-        Ok(SlotFile { disk, file, name, frame, limit, drive_bytes, catalog, writing, walking, state })
+        let (may_be_large, close) = Default::default();
+        Ok(SlotFile { disk, file, name, frame, limit, may_be_large, drive_bytes, catalog, writing, walking, state, close })
     }
 
     /// Give a slot that was begun under `suffix` its name, durably. A file that has it is replaced.
@@ -279,21 +273,8 @@ impl SlotFile {
         for range in &recovered.damage.ranges {
             tracing::error!(drive = disk.label(), slot = name, from = range.from, to = range.to, what = range.what, "slot is damaged");
         }
-        let state = State {
-            version: header.version,
-            epoch: header.epoch,
-            sealed: header.sealed,
-            sequence: header.sequence,
-            end: recovered.end,
-            damage: recovered.damage,
-            suspects: BTreeSet::new(),
-            lacking: BTreeSet::new(),
-            holes_missing: false,
-            round: Round::after(recovered.deleted.len() as u64),
-            hole_bytes: 0,
-            has_tail: false,
-            is_replaced: false,
-        };
+        let round = Round::after(recovered.deleted.len() as u64);
+        let state = State { end: recovered.end, damage: recovered.damage, round, ..State::of(&header) };
         let slot = SlotFile::new::<Error>(disk, file, name, frame, recovered.catalog, state)?;
         // A crash may have come between a tombstone and this.
         for entry in &recovered.deleted {
@@ -430,6 +411,7 @@ impl SlotFile {
         }
         let block_checksums = record::block_checksums(&address, &bytes);
         let shard = Shard { address, epoch, header, block_checksums };
+        self.prepare_for(batch)?;
         batch.push(&self.frame, shard, bytes)?;
         batch.waiting.push(position);
         Ok(())
@@ -623,6 +605,25 @@ impl SlotFile {
 }
 
 impl State {
+    /// Of a file with this header and no records.
+    fn of(header: &SlotHeader) -> State {
+        State {
+            version: header.version,
+            epoch: header.epoch,
+            sealed: header.sealed,
+            sequence: header.sequence,
+            end: RECORDS_START,
+            damage: Damage::default(),
+            suspects: BTreeSet::new(),
+            lacking: BTreeSet::new(),
+            holes_missing: false,
+            round: Round::default(),
+            hole_bytes: 0,
+            has_tail: false,
+            is_replaced: false,
+        }
+    }
+
     /// Nothing is known to be missing: only then does an absence count.
     fn is_whole(&self) -> bool {
         self.damage.count == 0 && self.lacking.is_empty()

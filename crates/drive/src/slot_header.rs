@@ -17,6 +17,8 @@ pub(crate) const FIRST_VERSION: u32 = 1;
 /// Format version of tombstones and of files that may contain them. An older build refuses such a file. It would otherwise take tombstones
 /// for damage, and serve deleted shards.
 pub(crate) const TOMBSTONES_VERSION: u32 = 2;
+/// Format version of files that may have shards beyond 4 GiB, and tombstones. An older build would panic at a run of that length.
+pub(crate) const LARGE_VERSION: u32 = 3;
 
 /// What to do about a file of a version that this program does not know.
 pub(crate) const NEWER: &str = "start a newer build";
@@ -127,10 +129,8 @@ pub(crate) fn decode(sector: &[u8; SECTOR_BYTES]) -> Result<SlotHeader, HeaderEr
     if !crc_holds(sector) {
         return Err(HeaderError::Damaged("its checksum does not match".to_string()));
     }
-    if !(FIRST_VERSION..=TOMBSTONES_VERSION).contains(&format_version) {
-        return Err(HeaderError::NewerFormat(format!(
-            "format version {format_version}, this build reads up to {TOMBSTONES_VERSION}: {NEWER}"
-        )));
+    if !(FIRST_VERSION..=LARGE_VERSION).contains(&format_version) {
+        return Err(HeaderError::NewerFormat(format!("format version {format_version}, this build reads up to {LARGE_VERSION}: {NEWER}")));
     }
     fields.advance(4);
     let sequence = fields.get_u64_le();

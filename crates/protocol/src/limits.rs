@@ -48,8 +48,8 @@ pub const SLOT_BYTES: u64 = 1 << 30;
 pub const SLOT_BYTES_MAX: u64 = 3 << 30;
 /// The upper bound from level 7 on. See [`large_slot_bytes`].
 pub const LARGE_SLOT_BYTES_MAX: u64 = 256 << 30;
-/// Blobs, live and deleted, at which a slot longer than [`SLOT_BYTES_MAX`] is full. Catalogs, lists and scans cost in proportion to blobs,
-/// and a slot of [`SLOT_BYTES_MAX`] can have more.
+/// Beyond [`SLOT_BYTES_MAX`], a slot is full at this many times the mean size of its shards. Catalogs, lists and scans cost in proportion
+/// to the number of shards.
 pub const LARGE_SLOT_BLOBS_MAX: u64 = 1 << 18;
 /// Space that shards leave free on a drive, so that headers, logs, metadata and tombstones can still be written: a fiftieth of the drive,
 /// at
@@ -86,7 +86,7 @@ pub fn large_slot_bytes(total: u64) -> u64 {
     (total / 200).clamp(SLOT_BYTES, LARGE_SLOT_BYTES_MAX)
 }
 
-/// As [`large_slot_bytes`] below level 7, and for a slot with [`LARGE_SLOT_BLOBS_MAX`] blobs.
+/// As [`large_slot_bytes`] below level 7, and for a slot of small shards.
 pub fn slot_bytes(total: u64) -> u64 {
     (total / 200).clamp(SLOT_BYTES, SLOT_BYTES_MAX)
 }

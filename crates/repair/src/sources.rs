@@ -98,8 +98,11 @@ impl Sources {
         if source.at_end || bytes == 0 {
             return bytes;
         }
-        // Extrapolate from the first page.
         let at = SlotAddress { volume: self.volume, generation: self.generation, slot: source.slot };
+        if let Ok(size) = self.storage.size(source.place, at, now() + PAGE_WAIT).await {
+            return size;
+        }
+        // An older build does not say. Extrapolate from the first page.
         let digest = self.storage.digest(source.place, at, now() + PAGE_WAIT).await;
         let shown = source.page.len() as u64;
         bytes / shown * digest.map_or(shown, |digest| digest.shards.max(shown))

@@ -15,7 +15,7 @@ use runtime::time::{Instant, now};
 use serde::Serialize;
 use std::time::Duration;
 
-/// Most shards that a slot can hold: each takes a header of a sector at least.
+/// Most shards that a slot can hold: each takes a header of a sector at least. A longer slot holds fewer.
 const LISTED_MAX: usize = (protocol::limits::SLOT_BYTES_MAX / 512) as usize;
 
 /// Talks to slots; cheap to clone.
@@ -168,6 +168,13 @@ impl Client {
     pub async fn digest(&self, place: SlotPlace, at: SlotAddress, deadline: Instant) -> Result<Digest, Error> {
         let message = SlotQuery { drive: place.drive, at, after: None };
         let reply = self.call(place.node, Class::Control, messages::DIGEST, Epoch(0), &message, Vec::new(), deadline).await?;
+        messages::decode_reply(&reply.meta)
+    }
+
+    /// About the bytes that a copy of the slot takes: its live shards with their headers. An older build answers [`Error::Invalid`].
+    pub async fn size(&self, place: SlotPlace, at: SlotAddress, deadline: Instant) -> Result<u64, Error> {
+        let message = SlotQuery { drive: place.drive, at, after: None };
+        let reply = self.call(place.node, Class::Control, messages::SIZE, Epoch(0), &message, Vec::new(), deadline).await?;
         messages::decode_reply(&reply.meta)
     }
 

@@ -42,6 +42,8 @@ pub const SLOTS: Method = Method(0x010F);
 /// As [`APPEND`] and [`READ`], for work that its sender paces. They do not count as requests of clients. From level 5 on.
 pub const BACKGROUND_APPEND: Method = Method(0x0120);
 pub const BACKGROUND_READ: Method = Method(0x0121);
+/// [`SlotQuery`] -> `u64`: about the bytes that a copy of the slot takes.
+pub const SIZE: Method = Method(0x0122);
 
 /// Most slots in one answer to [`SLOTS`].
 pub const SUMMARIES_MAX: usize = 500;

@@ -21,6 +21,7 @@ use runtime::rpc::{Reply, Request, Rpc};
 use runtime::task::{self, Task};
 use runtime::time;
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use std::time::Duration;
 
@@ -32,6 +33,7 @@ pub struct Server {
     drives: Arc<Drives>,
     pace: Arc<Pace>,
     full_scrubs: Arc<FullScrubs>,
+    allows_large_slots: AtomicBool,
     _watch: Task<()>,
 }
 
@@ -74,8 +76,13 @@ impl Server {
     /// which may take long. A drive that fails is left out and reported.
     pub async fn open(rpc: &Rpc, drives: Vec<(DriveId, Arc<dyn Disk>)>) -> (Server, Vec<(DriveId, drive::Error)>) {
         let pace = Pace::new();
-        let server =
-            Server { drives: Arc::default(), pace: pace.clone(), full_scrubs: Arc::default(), _watch: task::spawn(std::future::ready(())) };
+        let server = Server {
+            drives: Arc::default(),
+            pace: pace.clone(),
+            full_scrubs: Arc::default(),
+            allows_large_slots: false.into(),
+            _watch: task::spawn(std::future::ready(())),
+        };
         let opened = futures::future::join_all(drives.into_iter().map(|(drive, disk)| {
             let (server, label) = (&server, disk.label().to_string());
             async move { (drive, label, server.add_drive(drive, disk).await) }
@@ -109,13 +116,22 @@ impl Server {
         let drive = Arc::new(opened);
         let reading = drive.clone();
         let _reading = task::spawn(async move {
-            futures::future::join(reading.clone().recover_slots(), reading.keep_indexes()).await;
+            futures::future::join3(reading.clone().recover_slots(), reading.clone().keep_indexes(), reading.expire_partial_files()).await;
         });
         let former = self.drives.write().insert(id, DriveEntry::Open { drive, _reading });
+        if self.allows_large_slots.load(Ordering::SeqCst) {
+            self.allow_large_slots();
+        }
         if let Some(DriveEntry::Open { drive: former, .. }) = former {
             former.disk().close("another folder took its place");
         }
         Ok(())
+    }
+
+    /// [`Drive::allow_large_slots`] for all drives, and for those that are added later.
+    pub fn allow_large_slots(&self) {
+        self.allows_large_slots.store(true, Ordering::SeqCst);
+        self.drives.open().iter().for_each(|(_, drive)| drive.allow_large_slots());
     }
 
     /// Record that a configured drive was refused. Requests for it fail with its name and the reason.
@@ -141,6 +157,11 @@ impl Server {
     /// As [`begin_filling`](Self::begin_filling), for a slot of the drive that `drive` replaces. See [`drive::Filling::inherited`].
     pub async fn begin_inheriting(&self, drive: DriveId, at: SlotAddress, epoch: Epoch, scheme: Scheme) -> Result<drive::Filling, Error> {
         Ok(self.drives.drive(drive)?.begin_filling(at, epoch, scheme).await?.inherited())
+    }
+
+    /// [`Drive::resume_filling`] on a drive of this node, paced. The caller reserves the room.
+    pub async fn resume_filling(&self, drive: DriveId, at: SlotAddress, epoch: Epoch, scheme: Scheme) -> Result<drive::Filling, Error> {
+        Ok(self.drives.drive(drive)?.resume_filling(at, epoch, scheme, || self.pace.turn()).await?)
     }
 
     /// Slots that need a rebuild, at most `max` per drive. New damage asks for a full scrub of its drive.
@@ -237,6 +258,7 @@ impl Drives {
             messages::REOPEN => (encode(&self.reopen(&request).await), Bytes::new()),
             messages::DELETE => (encode(&self.delete(&request).await), Bytes::new()),
             messages::DIGEST => (encode(&self.digest(&request).await), Bytes::new()),
+            messages::SIZE => (encode(&self.size(&request).await), Bytes::new()),
             messages::IDS => (encode(&self.ids(&request).await), Bytes::new()),
             messages::HELD => (encode(&self.held(&request).await), Bytes::new()),
             messages::SLOTS => (encode(&self.summaries(&request)), Bytes::new()),
@@ -296,6 +318,12 @@ impl Drives {
                 Err(error)
             }
         }
+    }
+
+    async fn size(&self, request: &Request) -> Result<u64, Error> {
+        let SlotQuery { drive, at, after: _ } = decode_request(&request.meta)?;
+        let (shards, bytes) = self.slot(request, drive, at, Duration::MAX).await?.usage();
+        Ok(bytes + shards * drive::SECTOR_BYTES as u64)
     }
 
     async fn ids(&self, request: &Request) -> Result<Vec<BlobId>, Error> {

@@ -123,6 +123,7 @@ fn shards_go_there_and_back_by_socket_and_by_short_cut() {
                     assert_eq!(middle.bytes, content.slice(65536..3 * 65536));
                 }
             }
+            assert_eq!(client.size(PLACE, at, soon()).await, Ok(365_537 + 4 * 512));
         }
         let status = &fixture.clients[0].status(NodeId(1), soon()).await.unwrap()[..];
         assert_eq!(status, fixture.server.status());

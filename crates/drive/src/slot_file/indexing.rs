@@ -7,6 +7,7 @@ use crate::entry::{BlobState, Entry};
 use crate::index::{Index, ROW_BYTES, Writer};
 use crate::recovery;
 use protocol::BlobId;
+use protocol::limits::SLOT_BYTES_MAX;
 use runtime::disk;
 
 /// Fewest unindexed blobs that justify a new index. Fewer headers are just as quick to scan.
@@ -69,7 +70,12 @@ impl SlotFile {
     /// Whether enough entries are only in memory to justify a new index.
     pub(crate) fn lacks_index(&self) -> bool {
         let (recent, indexed) = self.catalog.spread();
-        recent >= BEHIND_MIN.max(indexed / BEHIND_SHARE) && self.may_be_indexed()
+        (recent >= BEHIND_MIN.max(indexed / BEHIND_SHARE) || self.has_long_tail()) && self.may_be_indexed()
+    }
+
+    /// Whether a start would scan so much that an index is due even while the slot takes shards.
+    pub(crate) fn has_long_tail(&self) -> bool {
+        self.end() > self.catalog.index_end().unwrap_or(0) + SLOT_BYTES_MAX
     }
 
     /// A damaged slot gets no index. With one, the next start would not see the damage, and would report lost shards as never stored. Until

@@ -14,19 +14,26 @@ use crate::recovery::Pages;
 use crate::slot_header::{RECORDS_START, TOMBSTONES_VERSION};
 use crate::{Refusal, SECTOR_BYTES, index};
 use protocol::BlobId;
+use protocol::limits::SLOT_BYTES_MAX;
 use runtime::disk;
 use runtime::probe::blocking_waypoint;
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 /// Space is reclaimed in whole blocks of this size.
 const HOLE_BYTES: u64 = 4096;
 /// Shorter runs are left alone. So a void header never overwrites the sector before the end of an index, whose checksum the index stores.
 const RUN_BYTES_MIN: u64 = 2 * HOLE_BYTES;
+/// Longer runs are split: a void has 32 bits for the bytes after its header.
+const RUN_BYTES_MAX: u64 = 4 << 30;
 /// Entries of the catalog that are read at a time.
 const FATES_AT_ONCE: usize = 4096;
 /// Limits of one step. The slot's writers wait during a step.
 const RUNS_AT_ONCE: usize = 1000;
 const BYTES_AT_ONCE: u64 = 64 << 20;
+const SPAN_AT_ONCE: u64 = SLOT_BYTES_MAX;
+/// A shard counts for at most this much of a step. Its bytes were punched when it was deleted, so a longer one costs no more.
+const COUNTED_BYTES_MAX: u64 = 256 << 10;
 /// A round reads the whole catalog. So it begins only after this many deletions, and after one in `DEAD_SHARE` shards was deleted.
 const DEAD_MIN: u64 = 8;
 const DEAD_SHARE: u64 = 64;
@@ -55,9 +62,11 @@ impl Round {
     }
 }
 
-/// A bitmap of the sectors that belong to live shards.
+/// The sectors that belong to live shards, and those between them that are too few for a run.
+#[derive(Default)]
 struct LiveSectors {
-    words: Vec<u64>,
+    /// From start to end, in bytes. At least [`RUN_BYTES_MIN`] lie between two.
+    ranges: BTreeMap<u64, u64>,
     shards: u64,
 }
 
@@ -118,37 +127,20 @@ pub(super) fn hole(range: Range<u64>) -> Range<u64> {
 }
 
 impl LiveSectors {
-    fn new(end: u64) -> LiveSectors {
-        let sectors = end.div_ceil(SECTOR_BYTES as u64);
-        LiveSectors { words: vec![0; usize::try_from(sectors.div_ceil(64)).expect("a slot has some GiB")], shards: 0 }
-    }
-
     fn add(&mut self, range: Range<u64>) {
         self.shards += 1;
-        for sector in range.start / SECTOR_BYTES as u64..range.end.div_ceil(SECTOR_BYTES as u64) {
-            self.words[(sector / 64) as usize] |= 1 << (sector % 64);
+        let (mut start, mut end) = (range.start, range.end.next_multiple_of(SECTOR_BYTES as u64));
+        while let Some((&from, &to)) = self.ranges.range(..end + RUN_BYTES_MIN).next_back().filter(|(_, to)| **to + RUN_BYTES_MIN > start) {
+            self.ranges.remove(&from);
+            (start, end) = (start.min(from), end.max(to));
         }
+        self.ranges.insert(start, end);
     }
 
-    /// The ranges between them from `start` to `end`, in order.
-    fn gaps(&self, start: u64, end: u64) -> Vec<Range<u64>> {
-        let mut gaps: Vec<Range<u64>> = Vec::new();
-        let mut sector = start / SECTOR_BYTES as u64;
-        while sector * (SECTOR_BYTES as u64) < end {
-            let (word, bit) = (self.words[(sector / 64) as usize], sector % 64);
-            let at = sector * SECTOR_BYTES as u64;
-            // Many sectors at once where all are alike.
-            let step = if bit == 0 && (word == 0 || word == u64::MAX) { 64 } else { 1 };
-            sector += step;
-            if word >> bit & 1 == 0 {
-                let to = (sector * SECTOR_BYTES as u64).min(end);
-                match gaps.last_mut() {
-                    Some(gap) if gap.end == at => gap.end = to,
-                    _ => gaps.push(at..to),
-                }
-            }
-        }
-        gaps
+    /// The ranges between them from `start` to `end` that are long enough for a run, in order.
+    fn gaps(&self, start: u64, end: u64) -> impl Iterator<Item = Range<u64>> {
+        let (froms, tos) = ([start].into_iter().chain(self.ranges.values().copied()), self.ranges.keys().copied().chain([end]));
+        froms.zip(tos).map(move |(from, to)| from.max(start)..to.min(end)).filter(|gap| gap.start + RUN_BYTES_MIN <= gap.end)
     }
 }
 
@@ -191,10 +183,8 @@ impl SlotFile {
         let (mut runs, mut bytes, mut next) = (Vec::new(), 0, None);
         let mut pages = Pages::new(&*self.file, end, ReadErrorPolicy::Passing);
         for gap in living.gaps(start, end) {
-            if gap.end - gap.start < RUN_BYTES_MIN {
-                continue;
-            }
-            if runs.len() >= runtime::shrinkable("hole-batch", RUNS_AT_ONCE, 2) || bytes >= bytes_at_once() {
+            let is_far = gap.start - start >= SPAN_AT_ONCE;
+            if runs.len() >= runtime::shrinkable("hole-batch", RUNS_AT_ONCE, 2) || bytes >= bytes_at_once() || is_far {
                 next = Some(gap.start);
                 break;
             }
@@ -232,7 +222,7 @@ impl SlotFile {
     }
 
     fn living(&self) -> Result<LiveSectors, Refusal> {
-        let (mut living, mut after) = (LiveSectors::new(self.end()), None::<BlobId>);
+        let (mut living, mut after) = (LiveSectors::default(), None::<BlobId>);
         loop {
             let page_max = runtime::shrinkable("hole-page", FATES_AT_ONCE, 7);
             let fates = self.fates(after, page_max)?;
@@ -261,9 +251,12 @@ impl SlotFile {
                 runs.push(std::mem::replace(&mut run, Run::new(at + record.total_bytes())));
                 continue;
             }
+            if at + record.total_bytes() - run.range.start > RUN_BYTES_MAX {
+                runs.push(std::mem::replace(&mut run, Run::new(at)));
+            }
             run.add(&record);
             if matches!(record.content, Content::Shard(_)) {
-                *bytes += record.total_bytes();
+                *bytes += record.total_bytes().min(COUNTED_BYTES_MAX);
             }
             if *bytes >= bytes_at_once() {
                 rest = Some(run.range.end).filter(|at| *at < gap.end);
@@ -280,7 +273,7 @@ impl SlotFile {
             return Ok(());
         }
         for Run { range, .. } in runs.iter().filter(|run| run.records > 1) {
-            let bytes = u32::try_from(range.end - range.start - SECTOR_BYTES as u64).expect("a slot has less than 4 GiB");
+            let bytes = u32::try_from(range.end - range.start - SECTOR_BYTES as u64).expect("longer runs were split");
             let void = Record { offset: range.start, durable: range.start, content: Content::Void { bytes } };
             self.must(self.file.write_at(range.start, &void.encode(&self.frame)))?;
         }
@@ -305,7 +298,7 @@ impl SlotFile {
     }
 
     /// Close the drive after a failed write or sync, because its content is then unknown. Lack of space is the exception.
-    fn must(&self, written: disk::Result<()>) -> WriteResult {
+    pub(super) fn must(&self, written: disk::Result<()>) -> WriteResult {
         written.map_err(|error| {
             if !matches!(error, disk::Error::Full { .. }) {
                 self.disk.close(&format!("writing {} failed: {error}", self.name));
@@ -321,20 +314,16 @@ mod tests {
 
     #[test]
     fn gaps_are_what_no_living_shard_covers() {
-        fn holds(shards: Vec<(u8, u8)>) -> bool {
-            let sector = SECTOR_BYTES as u64;
-            let end = 600 * sector;
-            let (mut living, mut covered) = (LiveSectors::new(end), vec![false; 600]);
-            for (from, sectors) in shards {
-                let range = u64::from(from) * 2..(u64::from(from) * 2 + u64::from(sectors) % 90).min(600);
-                range.clone().for_each(|at| covered[at as usize] = true);
-                living.add(range.start * sector..range.end * sector);
-            }
-            let gaps = living.gaps(RECORDS_START, end);
-            let inside = |at: u64| gaps.iter().any(|gap| gap.contains(&(at * sector)));
-            gaps.windows(2).all(|pair| pair[0].end < pair[1].start)
-                && (RECORDS_START / sector..600).all(|at| inside(at) != covered[at as usize])
+        fn holds(shards: Vec<(u16, u8)>, start: u8, end: u16) -> bool {
+            let (sector, start, end) = (SECTOR_BYTES as u64, u64::from(start), u64::from(end % 3000));
+            let shards: Vec<_> =
+                shards.iter().map(|(at, more)| u64::from(at % 3000)..u64::from(at % 3000) + 1 + u64::from(more % 40)).collect();
+            let mut living = LiveSectors::default();
+            shards.iter().for_each(|shard| living.add(shard.start * sector..shard.end * sector - 7));
+            let free: Vec<u64> = (start..end).filter(|at| !shards.iter().any(|shard| shard.contains(at))).collect();
+            let gaps = free.chunk_by(|one, next| one + 1 == *next).map(|gap| gap[0] * sector..(gap[0] + gap.len() as u64) * sector);
+            living.gaps(start * sector, end * sector).eq(gaps.filter(|gap| gap.end - gap.start >= RUN_BYTES_MIN))
         }
-        quickcheck::quickcheck(holds as fn(Vec<(u8, u8)>) -> bool);
+        quickcheck::quickcheck(holds as fn(Vec<(u16, u8)>, u8, u16) -> bool);
     }
 }

@@ -2,7 +2,7 @@
 
 use super::SlotFile;
 use crate::metrics;
-use crate::waste::{SlotSpace, length_max, needed_bytes};
+use crate::waste::{SlotSpace, needed_bytes};
 use runtime::disk::{self, FileSystem};
 
 /// Preallocated blocks are returned once the free space is less than this many times the file's length.
@@ -15,12 +15,6 @@ impl SlotFile {
         let needed = needed_bytes(shards, bytes, (recent + indexed).saturating_sub(shards));
         let (length, is_roomy) = (self.end(), self.is_roomy());
         SlotSpace { length, allocated: length.saturating_sub(self.state().hole_bytes), needed, is_roomy }
-    }
-
-    /// The file size at which it takes no more shards, given those that it has.
-    pub(super) fn present_limit(&self) -> u64 {
-        let (shards, bytes) = self.usage();
-        self.limit.min(length_max(shards, bytes, self.drive_bytes))
     }
 
     /// Run `punch`, which returns the bytes that it expects to free, and count what the file system did free.

@@ -1,6 +1,6 @@
 //! Maintenance of a slot file: filling it with rebuilt shards, verifying, scrubbing and deleting.
 
-use super::{Batch, SUSPECTS_MAX, ScrubStep, SlotFile, WriteResult, runs};
+use super::{Batch, SUSPECTS_MAX, ScrubStep, SlotFile, WriteResult, runs, size};
 use crate::Refusal;
 use crate::entry::{BlobState, Entry};
 use crate::metrics;
@@ -17,6 +17,8 @@ use std::collections::{BTreeMap, BTreeSet};
 const LACKING_AT_ONCE: usize = 4096;
 /// Entries of another file that are searched for tombstones at a time. Each batch costs a sync.
 const DEAD_AT_ONCE: usize = 100_000;
+/// Bytes that are dropped from the page cache at a time.
+const FORGOTTEN_AT_ONCE: u64 = 1 << 30;
 
 impl SlotFile {
     /// Add rebuilt shards, even to a sealed slot. All are durable on return. Leaves free space for clients' writes, unless the file
@@ -31,7 +33,7 @@ impl SlotFile {
             let state = self.state();
             (state.end, state.epoch)
         };
-        let mut batch = Batch::new(end, u64::from(u32::MAX));
+        let mut batch = Batch::new(end, size::FILLED_BYTES_MAX);
         batch.room = room_for_rewriting;
         let mut outcomes: Vec<WriteResult> = Vec::with_capacity(shards.len());
         for (blob, header, bytes) in shards {
@@ -92,9 +94,12 @@ impl SlotFile {
         }
     }
 
-    /// Drop cached pages, so that the next reads come from the drive. All writes must be synced.
-    pub(crate) fn forget_cached(&self) -> Result<(), Refusal> {
-        Ok(self.file.forget_cached(0..self.file.len()?)?)
+    /// Drop some cached pages from offset `from` on, so that the next reads come from the drive. All writes must be synced. Returns where
+    /// to continue.
+    pub(crate) fn forget_cached(&self, from: u64) -> Result<Option<u64>, Refusal> {
+        let (len, next) = (self.file.len()?, from + FORGOTTEN_AT_ONCE);
+        self.file.forget_cached(from..next.min(len))?;
+        Ok((next < len).then_some(next))
     }
 
     /// Verify at most `limit` shards after `after` against their writers' checksums. Returns where to continue.
@@ -229,7 +234,7 @@ impl SlotFile {
         }
         let ids: Vec<BlobId> = new.keys().copied().collect();
         self.cut_tail()?;
-        self.raise_version()?;
+        self.raise_version(TOMBSTONES_VERSION)?;
         let (mut end, mut bytes) = (start, Vec::new());
         for blobs in ids.chunks(TOMBSTONES_MAX) {
             let record = Record { offset: end, durable: start, content: Content::Tombstones(blobs.to_vec()) };
@@ -288,12 +293,12 @@ impl SlotFile {
         }
     }
 
-    /// From now on the file may have tombstones: both copies of its header say so before the first one.
-    fn raise_version(&self) -> WriteResult {
-        if self.state().version >= TOMBSTONES_VERSION {
+    /// Give both copies of the header at least this format version. It precedes the first record that needs it.
+    pub(super) fn raise_version(&self, version: u32) -> WriteResult {
+        if self.state().version >= version {
             return Ok(());
         }
-        let former = std::mem::replace(&mut self.state().version, TOMBSTONES_VERSION);
+        let former = std::mem::replace(&mut self.state().version, version);
         for _ in 0..2 {
             let (epoch, sealed) = self.fence_state();
             if let Err(refusal) = self.change(epoch, sealed) {

@@ -6,6 +6,7 @@ mod group_commit;
 mod indexes;
 mod leaving;
 mod memory_disk;
+mod resuming;
 mod slots;
 mod space;
 mod starting;

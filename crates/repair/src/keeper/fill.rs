@@ -5,7 +5,7 @@
 //! shards while stray slots hold last copies.
 
 use super::Keeper;
-use super::shard::{RebuildOutcome, shard_bytes};
+use super::shard::{RebuildOutcome, agreed, shard_bytes};
 use crate::sources::{ListedBlob, Sources, reported_copies};
 use futures::stream::{StreamExt, iter};
 use placement::{FillFailure, Plan, Work};
@@ -144,15 +144,16 @@ impl Keeper {
         Ok(())
     }
 
-    /// Begin the slot's new file. The target must keep room for clients, unless it replaces the slot's drive.
+    /// Begin or resume the slot's new file. The target must keep room for clients, unless it replaces the slot's drive.
     async fn begin_file(&self, volume: &Volume, at: SlotAddress, to: SlotPlace, sources: &Sources) -> Result<Filling, FillError> {
         let new_drives = self.placement.new_drives(now() + ANSWER_WAIT).await.map_err(stuck)?;
         let from = volume.slots[usize::from(at.slot.0)].drive;
+        let filling = self.server.resume_filling(to.drive, at, volume.epoch, volume.scheme).await.map_err(refused)?;
         if placement::NewDrive::successor(&new_drives, from) == Some(to) {
-            return self.server.begin_inheriting(to.drive, at, volume.epoch, volume.scheme).await.map_err(refused);
+            return Ok(filling.inherited());
         }
         let bytes = sources.slot_bytes(|header| shard_bytes(volume, header)).await;
-        let filling = self.server.begin_filling(to.drive, at, volume.epoch, volume.scheme, bytes).await.map_err(refused)?;
+        let filling = filling.expecting(bytes).await.map_err(refused)?;
         if !filling.is_in_place() {
             runtime::probe::tell("repair-fills-a-drive", &[to.drive.0]);
         }
@@ -164,17 +165,26 @@ impl Keeper {
         &self,
         volume: &Volume,
         slot: SlotIndex,
-        chunk: Vec<ListedBlob>,
+        mut chunk: Vec<ListedBlob>,
         filling: &mut Filling,
         missing: &mut MissingBlobs,
     ) -> Result<Vec<ListedBlob>, FillError> {
+        let is_listed = |found: &ListedBlob| found.holders.iter().any(|holder| holder.slot == slot && !holder.is_former);
+        chunk.retain(|found| {
+            let is_reused = agreed(found).is_some_and(|(header, _)| filling.reuse(found.blob, header));
+            missing.has_gained |= is_reused && !is_listed(found);
+            !is_reused
+        });
+        if chunk.is_empty() {
+            return Ok(Vec::new());
+        }
         let _chunk = self.chunks.acquire().await.expect("never closed");
         let (mut shards, mut later) = (Vec::with_capacity(chunk.len()), Vec::new());
         let each: Vec<_> = chunk.iter().map(|found| self.shard(volume, slot, found)).collect();
         let rebuilt: Vec<RebuildOutcome> = iter(each).buffered(BLOBS_AT_ONCE).collect().await;
         assert_eq!(rebuilt.len(), chunk.len(), "a blob without an outcome would be left out of the slot unnoticed");
         for (found, rebuilt) in chunk.into_iter().zip(rebuilt) {
-            let is_listed = found.holders.iter().any(|holder| holder.slot == slot && !holder.is_former);
+            let is_listed = is_listed(&found);
             match rebuilt {
                 RebuildOutcome::Shard(shard) => {
                     shards.push(shard);

@@ -190,7 +190,7 @@ pub(super) fn shard_bytes(volume: &Volume, header: &ShardHeader) -> usize {
 }
 
 /// The header on which most holders agree, and those holders. `None` if there are no holders.
-fn agreed(found: &ListedBlob) -> Option<(&ShardHeader, Vec<&Holder>)> {
+pub(super) fn agreed(found: &ListedBlob) -> Option<(&ShardHeader, Vec<&Holder>)> {
     let with = |header: &ShardHeader| found.holders.iter().filter(|holder| holder.header == *header).collect::<Vec<_>>();
     let most = found.holders.iter().map(|holder| &holder.header).max_by_key(|header| with(header).len())?;
     Some((most, with(most)))

@@ -125,7 +125,7 @@ async fn prepare(bench: &mut Bench) -> Result<(States, DriveUsage, Vec<(SlotAddr
             (Unusable, 1) => bench.edit(&name, |file| file.set_len(300)),
             (Unusable, 2) => bench.replace(&name, &stranger),
             (Unusable, _) => bench.edit(&name, |file| file.write_at(0, &stranger[..512])),
-            (Newer, _) => bench.edit(&name, |file| HEADERS.into_iter().try_for_each(|copy| raise_version(file, copy, 3))),
+            (Newer, _) => bench.edit(&name, |file| HEADERS.into_iter().try_for_each(|copy| raise_version(file, copy, 4))),
             (Missing, _) => {}
         }
         if matches!(state, SetAside | Missing) {

@@ -39,7 +39,8 @@ impl Bench {
 
     async fn leaves_no_unfinished_file(&self) -> Verdict {
         let is_tidy = |bench: &Bench| bench.platter(HOME).files().iter().all(|file| !file.name.ends_with(".target"));
-        self.within(5, "the unfinished file is removed", is_tidy).await
+        // One with records is kept for the next attempt, for about half a minute.
+        self.within(45, "the unfinished file is removed", is_tidy).await
     }
 
     pub async fn ends(&self, ending: Ending<'_>) -> Verdict {

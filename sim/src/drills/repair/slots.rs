@@ -32,7 +32,7 @@ async fn pass(script: &Script, server: impl Fn(DriveId) -> Rpc, request: Request
             (if first == 0 { Call::Read } else { Call::LaterBlock }, drive)
         }
         messages::BURY => (Call::Bury, bury.insert(decode::<Bury>(&meta)).drive),
-        messages::DIGEST => (Call::Digest, decode::<SlotQuery>(&meta).drive),
+        messages::DIGEST | messages::SIZE => (Call::Digest, decode::<SlotQuery>(&meta).drive),
         messages::IDS => (Call::Ids, decode::<SlotQuery>(&meta).drive),
         messages::HELD => (Call::Held, decode::<PresenceQuery>(&meta).drive),
         other => panic!("repair sends no {other:?} to slots"),

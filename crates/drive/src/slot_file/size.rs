@@ -1,0 +1,69 @@
+//! How long a slot file may get, and what a long one needs.
+//!
+//! Invariants:
+//! - Appends take a file beyond [`SLOT_BYTES_MAX`] only once large slots are allowed. An older node could not rebuild such a slot.
+//! - Both copies of the header have [`LARGE_VERSION`] before a shard ends beyond 4 GiB. An older build refuses the file from then on.
+
+use super::{Batch, SlotFile, WriteResult};
+use crate::slot_header::LARGE_VERSION;
+use crate::waste::length_max;
+use protocol::limits::{BLOB_BYTES_MAX, LARGE_SLOT_BLOBS_MAX, LARGE_SLOT_BYTES_MAX, SLOT_BYTES_MAX, large_slot_bytes};
+use runtime::disk::{Disk, DiskFile, Lane};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+/// The longest file of a fill. It does not depend on the drive, because the slot may come from a larger one.
+pub(super) const FILLED_BYTES_MAX: u64 = 2 * LARGE_SLOT_BYTES_MAX;
+/// A record that begins before this offset ends before 4 GiB.
+const LARGE_FROM: u64 = (4 << 30) - 2 * BLOB_BYTES_MAX as u64;
+
+impl SlotFile {
+    /// It may become a large slot once `allowed` is set.
+    pub(crate) fn large_if(mut self, allowed: Arc<AtomicBool>) -> SlotFile {
+        self.may_be_large = allowed;
+        self
+    }
+
+    /// The file size at which it takes no more shards, given those that it has.
+    pub(super) fn present_limit(&self) -> u64 {
+        let (shards, bytes) = self.usage();
+        let is_large = self.limit == SLOT_BYTES_MAX && self.may_be_large.load(Ordering::Relaxed);
+        let limit = if is_large { large_limit(shards, bytes, self.drive_bytes) } else { self.limit };
+        limit.min(length_max(shards, bytes, self.drive_bytes))
+    }
+
+    /// Raise the format version if the batch's next shard needs that.
+    pub(super) fn prepare_for(&self, batch: &Batch) -> WriteResult {
+        if (LARGE_FROM..batch.limit).contains(&batch.end) { self.raise_version(LARGE_VERSION) } else { Ok(()) }
+    }
+}
+
+/// The bound on shards is expressed as a length. A count would let one deletion make a full slot look worth reopening.
+fn large_limit(shards: u64, bytes: u64, drive_bytes: u64) -> u64 {
+    let by_shards = bytes.checked_div(shards).map_or(u64::MAX, |mean| mean * LARGE_SLOT_BLOBS_MAX);
+    by_shards.min(large_slot_bytes(drive_bytes)).max(SLOT_BYTES_MAX)
+}
+
+/// Closes a large file on a thread of its drive. The last close of a removed file frees all its blocks, and would stall an executor.
+#[derive(Default)]
+pub(super) struct DeferredClose(Option<(Arc<dyn Disk>, Arc<dyn DiskFile>)>);
+
+impl Drop for SlotFile {
+    fn drop(&mut self) {
+        if self.state.get_mut().is_ok_and(|state| state.end > SLOT_BYTES_MAX) {
+            self.close.0 = Some((self.disk.clone(), self.file.clone()));
+        }
+    }
+}
+
+impl Drop for DeferredClose {
+    fn drop(&mut self) {
+        if let Some((disk, file)) = self.0.take() {
+            disk.submit(Lane::Work, Box::new(move || drop(file)));
+        }
+    }
+}
+
+#[cfg(test)]
+#[cfg(not(madsim))]
+mod tests;
