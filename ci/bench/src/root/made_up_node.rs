@@ -23,8 +23,9 @@ use runtime::time::{sleep, wall_ms};
 use super::shape::{DRIVE_BYTES, SCHEME};
 use super::{Outcome, soon};
 
-/// The RPC service of reports.
+/// The RPC services of reports and of map notes.
 pub const REPORTS: u8 = 5;
+const NOTES: u8 = 7;
 const SECOND: Duration = Duration::from_secs(1);
 
 /// Falls silent when dropped.
@@ -53,7 +54,7 @@ pub struct State {
 }
 
 impl MadeUpNode {
-    /// Answers requests for its inventory and its report.
+    /// Answers requests for its inventory, its report and its note.
     pub async fn listen(rpc: Rpc, groups: consensus::Client, slots: BTreeMap<DriveId, Vec<VolumeId>>) -> Outcome<MadeUpNode> {
         let (placement, state) = (Client::new(rpc.clone(), groups.clone()), Mutex::new(State { slots, ..State::default() }));
         let inner = Arc::new(NodeLoops { id: rpc.node(), placement, groups, state });
@@ -64,6 +65,8 @@ impl MadeUpNode {
             ready(rpc::Reply { meta, body: Vec::new() }).boxed()
         };
         rpc.register(REPORTS, Arc::new(report));
+        let no_newer_note = |_| ready(rpc::Reply { body: vec![wire::encode(&[None::<()>; 2]).into()], ..Default::default() }).boxed();
+        rpc.register(NOTES, Arc::new(no_newer_note));
         Ok(MadeUpNode { inner, tasks: vec![rpc.listen().await?] })
     }
 

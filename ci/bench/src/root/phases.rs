@@ -88,8 +88,13 @@ impl RunningCluster {
         let mut overview = operator.brief_overview(&[], soon()).await;
         operator.count_objects(&mut overview, soon()).await;
         let (text, took) = (overview.to_string(), begun.elapsed());
-        require(overview.is_well() == is_well, format!("after {took:.2?} it said: {text:.2000}"))?;
-        Ok(vec![("s for status", took.as_secs_f64())])
+        let json: serde_json::Value = serde_json::from_str(&overview.json())?;
+        let away = json["nodes_away"].as_array().map(Vec::len);
+        let is_right = overview.is_well() == is_well && json["metadata_answers"] == true && away == Some(usize::from(!is_well));
+        if !is_right {
+            eprintln!("{text:.2000}");
+        }
+        Ok(vec![(if is_right { "s for status" } else { "s for a WRONG status" }, took.as_secs_f64())])
     }
 
     /// Every node asks for volumes once a second.

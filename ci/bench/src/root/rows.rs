@@ -13,7 +13,7 @@ use placement::root::volumes::FIRST;
 use placement::{Holds, LiveMap, MapDrive, MapEdit, MapHead, MapNode, Root};
 use protocol::{DriveId, Generation, NodeId, SlotPlace, Volume, VolumeId, VolumeState, wire};
 
-use super::shape::{ClusterShape, DRIVE_BYTES, DRIVES, SCHEME, VOTERS, ZONES, uuid};
+use super::shape::{ClusterShape, DRIVE_BYTES, DRIVES, FOUNDING_MARK, SCHEME, VOTERS, ZONES, uuid};
 use super::voter::RowPage;
 use super::{Figures, Outcome, PHASE_MAX, require};
 
@@ -41,7 +41,9 @@ impl RootRows {
         rows.set_version(Root.version());
         apply(&mut rows, &Command::Bootstrap(shape.founding()))?;
         apply(&mut rows, &Command::EnterSeventhLevel)?;
-        let Reply::Map(first) = apply(&mut rows, &Command::SeedMap { mark: 1 })? else { return Err("no map was stored".into()) };
+        let Reply::Map(first) = apply(&mut rows, &Command::SeedMap { mark: FOUNDING_MARK })? else {
+            return Err("no map was stored".into());
+        };
         grown.map.nodes.extend(shape.made_up().map(|number| shape.node(number)));
         let LiveMap { head, nodes, drives } = LiveMap::founded(&grown, &[], &[]);
         let mut put = |prefix: &[u8], id: u64, row: Vec<u8>| rows.rows_mut().put(&[prefix, &id.to_be_bytes()].concat(), &row);

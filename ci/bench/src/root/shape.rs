@@ -16,6 +16,7 @@ pub const ZONES: u64 = 3;
 pub const DRIVES: u16 = 12;
 pub const DRIVE_BYTES: u64 = 20_000_000_000_000;
 pub const SCHEME: Scheme = Scheme::ReedSolomon { k: 8, m: 4 };
+pub const FOUNDING_MARK: u128 = 1;
 const VOTER_DRIVES: u16 = 3;
 const PARTITIONS: u64 = 4;
 const CLUSTER: ClusterId = ClusterId(1);
@@ -99,7 +100,9 @@ impl ClusterShape {
     pub fn rpc(&self, node: &Node) -> Rpc {
         let last = if node.id.0 <= VOTERS { self.newcomer().id.0 } else { VOTERS };
         let peers = (1..=last).map(|number| (NodeId(number), self.node(number).address)).collect();
-        Rpc::new(Settings { node: node.id, cluster: CLUSTER, secret: self.secret(), listen: node.address, peers })
+        let rpc = Rpc::new(Settings { node: node.id, cluster: CLUSTER, secret: self.secret(), listen: node.address, peers });
+        rpc.set_mark(FOUNDING_MARK, true);
+        rpc
     }
 
     pub fn groups(&self, rpc: &Rpc) -> consensus::Client {
