@@ -56,7 +56,7 @@ impl Pieces {
 
 impl Drop for Pieces {
     fn drop(&mut self) {
-        // Its chunks hold the window: they must not stay in it.
+        // The chunks that the connection still has keep the window alive.
         self.window.clear(true);
     }
 }

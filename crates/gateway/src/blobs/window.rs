@@ -1,21 +1,29 @@
 //! The read-ahead buffer of a response. Its bytes are released if the client is slow and other requests need the memory.
 //!
-//! Always holds: bytes leave in order, each once. Released bytes are fetched again when their turn comes.
+//! Always holds: bytes leave in order, each once. Released bytes are fetched again when their turn comes. The connection gets only
+//! chunks with buffers of their own, so a client that stalls keeps no shard in memory.
 
 use crate::connection::seats::Seat;
-use crate::memory::admission::AdmittedMemory;
+use crate::memory::admission::{Admission, AdmittedMemory};
 use crate::memory::share::Share;
-use crate::memory::transfers::{PACE_EASY, PACE_LEAST, PERIOD, Pace, Transfer, Transfers};
-use bytes::Bytes;
+use crate::memory::transfers::{PACE_EASY, PACE_LEAST, PERIOD, Pace, Transfer};
+use bytes::{Buf, Bytes};
+use runtime::time::{self, Instant};
 use std::collections::VecDeque;
 use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-/// Largest run of bytes that has memory of its own: a connection holds a few of them beyond our reach.
-pub(crate) const CHUNK_BYTES: usize = 128 << 10;
+/// A run of bytes that has memory of its own: a connection holds up to two of them beyond our reach.
+const CHUNK_BYTES: usize = 128 << 10;
+/// The same while memory is plentiful. Each chunk is one write to the socket, and few large writes cost less.
+const LARGE_CHUNK_BYTES: usize = 512 << 10;
+/// Progress shows only when a whole chunk has left. A client that keeps [`PACE_LEAST`] needs at most so long for a large one.
+const LARGE_CHUNK_TIME: Duration = Duration::from_secs((LARGE_CHUNK_BYTES + CHUNK_BYTES) as u64 / PACE_LEAST);
 /// What is fetched at a time for a client that was slow while others waited.
 const STEP_BYTES: usize = 256 << 10;
+/// Whole stripes are read. With eight data shards, they exceed a range by up to so much.
+const STRIPE_ENDS_BYTES: usize = 1 << 20;
 
 /// A stalled client loses its buffer after only this long, as the bytes can be fetched again.
 const GLANCE: Duration = Duration::from_millis(200);
@@ -32,24 +40,87 @@ struct State {
     /// Place in the object of the first byte that the connection has not taken.
     start: u64,
     /// What lies from there on.
-    chunks: VecDeque<Bytes>,
+    entries: VecDeque<Entry>,
     waiting: u64,
-    /// Of the bytes in `chunks`, those of the piece that was fetched last.
+    /// Of the bytes in `entries`, those of the piece that was fetched last.
     last: u64,
     /// Bytes with memory of the bound, here and with the connection.
     held: usize,
     pace: Pace,
     steady_pace: Pace,
+    /// When the connection took each large chunk that it still has, in order.
+    large_since: VecDeque<Instant>,
     /// The client was slow while others waited.
     in_steps: bool,
-    taking_back: bool,
     ending: bool,
     /// The response is over: nothing is taken any more.
     closed: bool,
     entered: bool,
 }
 
-/// A chunk with its memory.
+enum Entry {
+    Inline(Bytes),
+    Fetched(Fetched),
+}
+
+/// Bytes of one blob, with the memory that was admitted for them.
+pub(crate) struct Fetched {
+    /// In order, and not all empty.
+    pub pieces: VecDeque<Bytes>,
+    /// Each piece has a buffer of its own, of at most [`CHUNK_BYTES`]. If not, they are slices of shards, which are freed with the last.
+    pub are_chunks: bool,
+    pub admitted: AdmittedMemory,
+    pub admission: Admission,
+}
+
+impl Fetched {
+    fn bytes(&self) -> usize {
+        self.pieces.iter().map(Bytes::len).sum()
+    }
+
+    /// The next chunk. It is copied only now, so that the socket finds it in the processor's cache.
+    fn take(&mut self, share: Share) -> (Bytes, AdmittedMemory) {
+        if !self.are_chunks {
+            if let Some(admitted) = self.admission.try_large_chunk(LARGE_CHUNK_BYTES) {
+                return (self.copy_chunk(LARGE_CHUNK_BYTES), admitted);
+            }
+            match self.admission.try_read(share, CHUNK_BYTES) {
+                Some(admitted) => return (self.copy_chunk(CHUNK_BYTES), admitted),
+                None => self.copy_all(),
+            }
+        }
+        let chunk = self.pieces.pop_front().expect("an entry goes with its last piece");
+        let admitted = self.admitted.split(chunk.len());
+        (chunk, admitted)
+    }
+
+    /// Replace the shards by chunks, so that memory is released with each one that the client takes.
+    fn copy_all(&mut self) {
+        let mut chunks = VecDeque::new();
+        while !self.pieces.is_empty() {
+            chunks.push_back(self.copy_chunk(CHUNK_BYTES));
+        }
+        (self.pieces, self.are_chunks) = (chunks, true);
+        self.admitted.shrink_to(self.bytes());
+    }
+
+    fn copy_chunk(&mut self, bytes_max: usize) -> Bytes {
+        let bytes = self.bytes().min(bytes_max);
+        let mut chunk = Vec::with_capacity(bytes);
+        while let Some(piece) = self.pieces.front_mut() {
+            let now = piece.len().min(bytes - chunk.len());
+            chunk.extend_from_slice(&piece[..now]);
+            piece.advance(now);
+            if !piece.is_empty() {
+                break;
+            }
+            self.pieces.pop_front();
+        }
+        chunk.into()
+    }
+}
+
+/// A chunk that the connection has, with its memory.
 struct AdmittedChunk {
     bytes: Bytes,
     _admitted: AdmittedMemory,
@@ -65,15 +136,33 @@ impl AsRef<[u8]> for AdmittedChunk {
 impl Drop for AdmittedChunk {
     fn drop(&mut self) {
         let mut state = self.window.lock();
-        state.held -= self.bytes.len();
-        if !state.taking_back {
-            state.pace.progress(self.bytes.len());
-            state.steady_pace.progress(self.bytes.len());
+        state.pace.progress(self.bytes.len());
+        state.steady_pace.progress(self.bytes.len());
+        state.release(self.bytes.len());
+        if self.bytes.len() > CHUNK_BYTES {
+            state.large_since.pop_front();
         }
-        if state.held == 0 {
+    }
+}
+
+impl State {
+    /// Count `bytes` as waiting, if `at` is still the place of the next ones.
+    fn accept(&mut self, at: u64, bytes: usize, end: u64) -> bool {
+        if self.closed || at != self.start + self.waiting {
+            return false;
+        }
+        self.waiting += bytes as u64;
+        self.last = bytes as u64;
+        assert!(self.start + self.waiting <= end, "nothing is fetched beyond the range");
+        true
+    }
+
+    fn release(&mut self, bytes: usize) {
+        self.held -= bytes;
+        if self.held == 0 {
             // The client waits for us.
-            state.pace.pause();
-            state.steady_pace.pause();
+            self.pace.pause();
+            self.steady_pace.pause();
         }
     }
 }
@@ -83,14 +172,14 @@ impl Window {
     pub fn open(range: Range<u64>, share: Share, seat: Option<Arc<Seat>>) -> Arc<Window> {
         let state = State {
             start: range.start,
-            chunks: VecDeque::new(),
+            entries: VecDeque::new(),
             waiting: 0,
             last: 0,
             held: 0,
             pace: Pace::over(GLANCE),
             steady_pace: Pace::over(PERIOD),
+            large_since: VecDeque::new(),
             in_steps: false,
-            taking_back: false,
             ending: false,
             closed: false,
             entered: false,
@@ -118,28 +207,35 @@ impl Window {
         if state.in_steps { STEP_BYTES } else { usize::MAX }
     }
 
-    /// What lies at `at`, with the memory that was admitted for it, if any. Dropped if something else is next by now.
-    pub fn push(self: &Arc<Self>, at: u64, chunks: Vec<Bytes>, admitted: Option<AdmittedMemory>, transfers: &Transfers) {
-        let bytes: usize = chunks.iter().map(Bytes::len).sum();
+    /// Add what lies at `at` of an inline body, for which no memory is admitted. Dropped if something else is next by now.
+    pub fn push_inline(&self, at: u64, pieces: Vec<Bytes>) {
         let mut state = self.lock();
-        if state.closed || at != state.start + state.waiting {
+        if state.accept(at, pieces.iter().map(Bytes::len).sum(), self.end) {
+            state.entries.extend(pieces.into_iter().map(Entry::Inline));
+        }
+    }
+
+    /// Add what lies at `at` of a blob. Dropped if something else is next by now.
+    pub fn push(self: &Arc<Self>, at: u64, mut fetched: Fetched) {
+        let bytes = fetched.bytes();
+        // The shards of a short range can be much larger than the range.
+        if !fetched.are_chunks && bytes <= STEP_BYTES {
+            fetched.copy_all();
+        }
+        // Shards keep what was admitted for the partial stripes at both ends.
+        fetched.admitted.shrink_to(if fetched.are_chunks { bytes } else { bytes + STRIPE_ENDS_BYTES });
+        let mut state = self.lock();
+        if !state.accept(at, bytes, self.end) {
             return;
         }
-        state.waiting += bytes as u64;
-        state.last = bytes as u64;
-        assert!(state.start + state.waiting <= self.end, "nothing is fetched beyond the range");
-        let Some(mut admitted) = admitted else { return state.chunks.extend(chunks) };
         state.pace.resume();
         state.steady_pace.resume();
         state.held += bytes;
-        for bytes in chunks {
-            let held = AdmittedChunk { _admitted: admitted.split(bytes.len()), bytes, window: self.clone() };
-            state.chunks.push_back(Bytes::from_owner(held));
-        }
         if !std::mem::replace(&mut state.entered, true) {
             let transfer: Arc<dyn Transfer> = self.clone();
-            transfers.enter(Arc::downgrade(&transfer));
+            fetched.admission.transfers().enter(Arc::downgrade(&transfer));
         }
+        state.entries.push_back(Entry::Fetched(fetched));
     }
 
     /// Whether it is time to fetch: at most one piece waits beside the one that is being sent, and none for a slow client.
@@ -149,29 +245,41 @@ impl Window {
         state.waiting <= ahead && state.start + state.waiting < self.end
     }
 
-    pub fn take(&self) -> Option<Bytes> {
+    /// The next chunk, if it was fetched.
+    pub fn take(self: &Arc<Self>) -> Option<Bytes> {
         let mut state = self.lock();
-        let chunk = state.chunks.pop_front()?;
+        let chunk = match state.entries.pop_front()? {
+            Entry::Inline(bytes) => bytes,
+            Entry::Fetched(mut fetched) => {
+                let (bytes, _admitted) = fetched.take(self.share);
+                if bytes.len() > CHUNK_BYTES {
+                    state.large_since.push_back(time::now());
+                }
+                if !fetched.pieces.is_empty() {
+                    state.entries.push_front(Entry::Fetched(fetched));
+                }
+                Bytes::from_owner(AdmittedChunk { bytes, _admitted, window: self.clone() })
+            }
+        };
         state.start += chunk.len() as u64;
         state.waiting -= chunk.len() as u64;
-        assert!(state.waiting == 0 || !state.chunks.is_empty(), "the bytes that wait are those of the chunks");
+        let is_consistent = state.waiting == 0 || !state.entries.is_empty();
+        // A chunk that is dropped takes the lock.
+        drop(state);
+        assert!(is_consistent, "the bytes that wait are those of the entries");
         Some(chunk)
     }
 
-    /// Drop what waits; it is counted as not taken.
+    /// Drop what waits, and return its number of bytes; it is counted as not taken.
     pub fn clear(&self, close: bool) -> usize {
-        let chunks = {
-            let mut state = self.lock();
-            state.closed |= close;
-            state.taking_back = true;
-            state.waiting = 0;
-            std::mem::take(&mut state.chunks)
-        };
-        // Outside of the lock, which each of them takes.
-        let bytes = chunks.iter().map(Bytes::len).sum();
-        drop(chunks);
-        self.lock().taking_back = false;
-        bytes
+        let mut state = self.lock();
+        state.closed |= close;
+        for entry in std::mem::take(&mut state.entries) {
+            if let Entry::Fetched(fetched) = entry {
+                state.release(fetched.bytes());
+            }
+        }
+        usize::try_from(std::mem::take(&mut state.waiting)).expect("they were in memory")
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
@@ -192,7 +300,8 @@ impl Transfer for Window {
 
     fn steady_pace(&self) -> Option<u64> {
         let mut state = self.lock();
-        if state.held == 0 { None } else { state.steady_pace.judge() }
+        let is_early = state.large_since.front().is_some_and(|since| time::since(*since) < LARGE_CHUNK_TIME);
+        if state.held == 0 || is_early { None } else { state.steady_pace.judge() }
     }
 
     fn owed(&self) -> usize {
@@ -222,5 +331,67 @@ impl Transfer for Window {
         let mut state = self.lock();
         state.ending = true;
         state.held
+    }
+}
+
+#[cfg(test)]
+#[cfg(not(madsim))]
+mod tests {
+    use super::*;
+
+    const BLOB_BYTES: usize = 4 << 20;
+    const BEGINNING_BYTES: usize = 200 << 10;
+
+    /// A window with one blob in odd slices, and the buffer that they share.
+    fn filled(admission: &Admission) -> (Arc<Window>, Bytes) {
+        let shard: Bytes = (0..=250).cycle().take(BLOB_BYTES).collect();
+        let pieces = shard.chunks(50_001).map(|piece| shard.slice_ref(piece)).collect();
+        let admitted = admission.try_read(Share::Reads, 2 * BLOB_BYTES).unwrap();
+        let window = Window::open(0..BLOB_BYTES as u64, Share::Reads, None);
+        window.push(0, Fetched { pieces, are_chunks: false, admitted, admission: admission.for_tenant(None) });
+        (window, shard)
+    }
+
+    #[test]
+    fn a_stalled_client_keeps_only_its_chunk() {
+        let admission = Admission::new(32 << 20, BEGINNING_BYTES);
+        let (window, shard) = filled(&admission);
+        let chunk = window.take().unwrap();
+        assert!(admission.held_bytes() >= BLOB_BYTES + chunk.len());
+        assert_eq!(window.give_back(), BLOB_BYTES - chunk.len());
+        assert!(shard.is_unique());
+        assert_eq!((admission.held_bytes(), window.next()), (chunk.len(), chunk.len() as u64));
+    }
+
+    #[test]
+    fn large_chunks_take_at_most_a_quarter_of_the_memory_for_reads() {
+        // Reads have 12 MiB.
+        let (window, _) = filled(&Admission::new(32 << 20, BEGINNING_BYTES));
+        let chunks: Vec<_> = std::iter::from_fn(|| window.take()).collect();
+        assert_eq!(chunks.iter().map(Bytes::len).collect::<Vec<_>>(), [&[LARGE_CHUNK_BYTES; 6][..], &[CHUNK_BYTES; 8]].concat());
+    }
+
+    #[test]
+    fn a_client_is_not_judged_slow_within_a_large_chunk() {
+        let (window, _) = filled(&Admission::new(32 << 20, BEGINNING_BYTES));
+        let chunk = window.take().unwrap();
+        runtime::process::block_on(async { time::sleep(PERIOD).await });
+        assert_eq!(window.steady_pace(), None);
+        drop(chunk);
+        assert!(window.steady_pace().unwrap() >= PACE_LEAST);
+    }
+
+    #[test]
+    fn a_response_needs_no_free_memory_and_then_releases_each_chunk() {
+        let admission = Admission::new(32 << 20, BEGINNING_BYTES);
+        let (window, shard) = filled(&admission);
+        let mut sent = window.take().unwrap().to_vec();
+        let others: Vec<_> = std::iter::from_fn(|| admission.try_read(Share::Reads, CHUNK_BYTES)).collect();
+        while let Some(chunk) = window.take() {
+            assert!(shard.is_unique());
+            assert_eq!(admission.held_bytes(), others.len() * CHUNK_BYTES + BLOB_BYTES - sent.len());
+            sent.extend_from_slice(&chunk);
+        }
+        assert!(sent == shard);
     }
 }

@@ -65,6 +65,8 @@ pub struct Pools {
     reads: Pool,
     /// The same for copies.
     copies: Pool,
+    /// Narrows what large chunks may take of `reads`. They cannot be taken back from a connection.
+    large_chunks: Pool,
     transfers: Transfers,
 }
 
@@ -230,6 +232,7 @@ impl Admission {
             large: Pool::of(Share::Large, large),
             reads: Pool::of(Share::Reads, large / 2),
             copies: Pool::of(Share::Copies, large / 2),
+            large_chunks: Pool::of(Share::Reads, large / 8),
             transfers: Transfers::default(),
         };
         Admission { pools: Arc::new(pools), tenant: None }
@@ -327,6 +330,14 @@ impl Admission {
         let (narrow, units) = self.reads.try_take_for(self.busy(), bytes)?;
         let (lease, _) = self.large.try_take_for(self.busy(), bytes)?;
         Some(AdmittedMemory { leases: vec![narrow, lease], units })
+    }
+
+    /// Take `bytes` of the share of reads if they are free now, and if large chunks then have at most a quarter of it.
+    pub(crate) fn try_large_chunk(&self, bytes: usize) -> Option<AdmittedMemory> {
+        let (narrow, _) = self.large_chunks.try_take(bytes).filter(|(_, units)| *units as usize * UNIT >= bytes)?;
+        let mut admitted = self.try_read(Share::Reads, bytes)?;
+        admitted.leases.push(narrow);
+        Some(admitted)
     }
 
     /// Take `bytes` of `share` for a read; waits in line.

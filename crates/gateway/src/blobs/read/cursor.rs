@@ -2,12 +2,12 @@
 
 use super::{BLOB_WAIT, Error, ReadPath, Source};
 use crate::blobs::reads::ActiveRead;
-use crate::blobs::window::{CHUNK_BYTES, Window};
+use crate::blobs::window::{Fetched, Window};
 use crate::encryption::cipher::Decryptor;
 use crate::encryption::keys::ObjectKey;
 use crate::memory::transfers::Transfer;
 use crate::tenants::tenant::{Direction, Tenant};
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use protocol::encryption::Salt;
 use protocol::{BlobRef, Body, Home};
 use std::collections::VecDeque;
@@ -125,9 +125,8 @@ impl Cursor {
         let Some((place, mut range)) = self.place(window.piece_bytes_max().min(step_bytes)).await? else { return Ok(()) };
         let at = self.position;
         self.pay(at..at + range.len() as u64).await?;
-        let transfers = self.path.admission.transfers();
         match place.stored {
-            StoredBytes::Inline(_) => window.push(at, self.fetch(&place, range).await?, None, transfers),
+            StoredBytes::Inline(_) => window.push_inline(at, self.fetch(&place, range).await?),
             StoredBytes::Blob(_) => {
                 // Shards and what is made of them are held at once.
                 let admission = self.path.admission.for_tenant(self.tenant.clone());
@@ -142,8 +141,8 @@ impl Cursor {
                 let _turn = Tenant::turn(self.tenant.as_deref(), "read", range.len()).await;
                 let pieces = self.fetch(&place, range).await?;
                 // Decrypted pieces have small buffers of their own already.
-                let pieces = if place.decryptor.is_some() { pieces } else { chunks(&pieces) };
-                window.push(at, pieces, Some(admitted), transfers);
+                let are_chunks = place.decryptor.is_some();
+                window.push(at, Fetched { pieces: pieces.into(), are_chunks, admitted, admission });
             }
         }
         Ok(())
@@ -247,24 +246,4 @@ impl Cursor {
         }
         Ok(())
     }
-}
-
-/// Copy the bytes into separate buffers of at most [`CHUNK_BYTES`], so that each is freed once the client has taken it.
-fn chunks(pieces: &[Bytes]) -> Vec<Bytes> {
-    let mut left: usize = pieces.iter().map(Bytes::len).sum();
-    let mut chunks = Vec::with_capacity(left.div_ceil(CHUNK_BYTES));
-    let mut chunk = BytesMut::with_capacity(left.min(CHUNK_BYTES));
-    for piece in pieces {
-        let mut piece = &piece[..];
-        while !piece.is_empty() {
-            let (now, later) = piece.split_at(piece.len().min(CHUNK_BYTES - chunk.len()));
-            chunk.extend_from_slice(now);
-            left -= now.len();
-            piece = later;
-            if chunk.len() == CHUNK_BYTES || left == 0 {
-                chunks.push(std::mem::replace(&mut chunk, BytesMut::with_capacity(left.min(CHUNK_BYTES))).freeze());
-            }
-        }
-    }
-    chunks
 }
