@@ -27,6 +27,10 @@ const COVERED_BYTES: usize = 40;
 const MAC_BYTES: usize = HEADER_BYTES - COVERED_BYTES;
 /// Most slices in one vectored write.
 const SLICES_MAX: usize = 64;
+/// A batch of this many bytes takes no further frame.
+const BATCH_BYTES: usize = 64 << 10;
+/// After so many batches of one frame each, a writer no longer waits for further frames.
+const LONE_BATCHES_MAX: u8 = 8;
 /// Bytes that are read and thrown away at a time.
 const DISCARD_BYTES: usize = 64 << 10;
 
@@ -220,27 +224,67 @@ fn array<const N: usize>(bytes: &[u8]) -> [u8; N] {
     bytes.try_into().expect("the ranges above have the lengths of their integers")
 }
 
-/// Send `frame`: header, meta and parts of the body in vectored writes, without copying them together. Not flushed.
-pub(crate) async fn write<W: AsyncWrite + Unpin>(target: &mut W, seal: &mut Seal, frame: &Frame, life: &Liveness) -> Result<(), Error> {
-    let header = seal.encode(&frame.header()?);
-    crate::side::note("frame sent", &header[..COVERED_BYTES]);
-    let mut slices = Vec::with_capacity(2 + frame.body.len());
-    slices.push(IoSlice::new(&header));
-    slices.extend([&frame.meta].into_iter().chain(&frame.body).filter(|part| !part.is_empty()).map(|part| IoSlice::new(part)));
-    let mut rest = &mut slices[..];
-    while !rest.is_empty() {
-        let begun = now();
-        let written = target.write_vectored(&rest[..rest.len().min(SLICES_MAX)]).await?;
-        if written == 0 {
-            return Err(io::Error::from(io::ErrorKind::WriteZero).into());
+/// Frames that are written together, so that they share a TLS record, a system call and one wake-up of the peer.
+#[derive(Default)]
+pub(crate) struct FrameBatch {
+    parts: Vec<Bytes>,
+    bytes: usize,
+    /// How many more batches [`FrameBatch::linger`] delays.
+    lingers: u8,
+}
+
+impl FrameBatch {
+    /// Let the tasks that are ready queue their frames first, if frames came together lately. A lone request would only lose time.
+    pub async fn linger(&mut self) {
+        if self.lingers > 0 {
+            self.lingers -= 1;
+            crate::task::yield_now().await;
         }
-        // A write that had to wait shows that the peer took bytes. One that did not shows nothing.
-        if since(begun) >= Duration::from_millis(1) {
-            life.touch();
-        }
-        IoSlice::advance_slices(&mut rest, written);
     }
-    Ok(())
+
+    /// Add `frame` as the next one of the stream. Its sections are not copied.
+    pub fn push(&mut self, seal: &mut Seal, frame: Frame) -> Result<(), Error> {
+        let header = frame.header()?;
+        let sealed = seal.encode(&header);
+        crate::side::note("frame sent", &sealed[..COVERED_BYTES]);
+        if self.bytes > 0 {
+            self.lingers = LONE_BATCHES_MAX;
+        }
+        self.bytes += HEADER_BYTES + header.bytes() as usize;
+        self.parts.extend([Bytes::copy_from_slice(&sealed), frame.meta].into_iter().chain(frame.body).filter(|part| !part.is_empty()));
+        Ok(())
+    }
+
+    /// Whether further frames should wait in their queue, where a caller can still withdraw them.
+    pub fn is_full(&self) -> bool {
+        self.bytes >= BATCH_BYTES
+    }
+
+    /// Send all frames in vectored writes, and flush. The batch is empty afterwards.
+    pub async fn write<W: AsyncWrite + Unpin>(&mut self, target: &mut W, life: &Liveness) -> Result<(), Error> {
+        let parts = std::mem::take(&mut self.parts);
+        self.bytes = 0;
+        let mut slices: Vec<IoSlice<'_>> = parts.iter().map(|part| IoSlice::new(part)).collect();
+        let mut rest = &mut slices[..];
+        while !rest.is_empty() {
+            let written = draining(life, target.write_vectored(&rest[..rest.len().min(SLICES_MAX)])).await?;
+            if written == 0 {
+                return Err(io::Error::from(io::ErrorKind::WriteZero).into());
+            }
+            IoSlice::advance_slices(&mut rest, written);
+        }
+        Ok(draining(life, target.flush()).await?)
+    }
+}
+
+/// A write that had to wait shows that the peer took bytes. One that did not shows nothing.
+async fn draining<T>(life: &Liveness, write: impl Future<Output = io::Result<T>>) -> io::Result<T> {
+    let begun = now();
+    let written = write.await?;
+    if since(begun) >= Duration::from_millis(1) {
+        life.touch();
+    }
+    Ok(written)
 }
 
 /// Wait for the next header. None: the peer closed the stream between two frames.
@@ -356,6 +400,29 @@ mod tests {
             let bytes = Seal::new(&[7; 32]).encode(&oversize);
             assert!(matches!(Seal::new(&[7; 32]).decode(&bytes), Err(Error::TooLarge { .. })));
         }
+    }
+
+    #[cfg(not(madsim))]
+    #[tokio::test]
+    async fn a_batch_is_read_as_its_frames_however_the_stream_cuts_it() {
+        let (mut ours, mut theirs, life) = (Seal::new(&[7; 32]), Seal::new(&[7; 32]), Liveness::new());
+        let body = |id: u64| Bytes::from(vec![id as u8; id as usize * 10]);
+        let (mut batch, mut frames) = (FrameBatch::default(), 0);
+        while !batch.is_full() {
+            assert_eq!(batch.lingers > 0, frames > 1);
+            batch.push(&mut ours, Frame { body: vec![body(frames)], ..Frame::bare(Kind::Cast, frames) }).unwrap();
+            frames += 1;
+        }
+        assert!(frames > SLICES_MAX as u64);
+        let (mut near, mut far) = crate::io::duplex(999);
+        let reading = async {
+            for id in 0..frames {
+                let header = read_header(&mut far, &mut theirs, &life).await.unwrap().unwrap();
+                assert_eq!((header.id, read_sections(&mut far, &header, &life).await.unwrap().1), (id, body(id)));
+            }
+        };
+        futures::join!(batch.write(&mut near, &life), reading).0.unwrap();
+        assert!(batch.parts.is_empty() && !batch.is_full());
     }
 
     quickcheck! {

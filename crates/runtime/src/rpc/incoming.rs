@@ -13,7 +13,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use super::frame::{self, Frame, Header, Kind};
+use super::frame::{self, Frame, FrameBatch, Header, Kind};
 use super::handshake::{self, Session};
 use super::invited;
 use super::life::Liveness;
@@ -21,7 +21,7 @@ use super::services::{Answer, CAST_DEADLINE, Outcome, Services};
 use super::strangers::{HandshakePermit, Strangers};
 use super::trust::Identity;
 use super::{Class, Method, Request};
-use crate::io::{AsyncReadExt, AsyncWriteExt, BufReader, Duplex, split};
+use crate::io::{AsyncReadExt, BufReader, Duplex, split};
 use crate::net::{TcpListener, TcpStream};
 use crate::sync::{Notify, OwnedSemaphorePermit, Semaphore, Sender, channel};
 use crate::task::TaskSet;
@@ -207,16 +207,20 @@ impl Listener {
             }
         };
         let writing = async {
+            let mut batch = FrameBatch::default();
             while let Some(answer) = queued.recv().await {
+                batch.linger().await;
+                let mut held = Vec::new();
                 let mut next: Option<QueuedAnswer> = Some(answer);
                 while let Some(answer) = next {
                     let overdue = answer.deadline.is_some_and(|deadline| now() > deadline);
-                    if !overdue && let Err(error) = frame::write(&mut writer, &mut send, &answer.frame, &life).await {
+                    if !overdue && let Err(error) = batch.push(&mut send, answer.frame) {
                         return error.to_string();
                     }
-                    next = queued.try_recv().ok();
+                    held.extend(answer.under_way.filter(|_| !overdue));
+                    next = if batch.is_full() { None } else { queued.try_recv().ok() };
                 }
-                if let Err(error) = writer.flush().await {
+                if let Err(error) = batch.write(&mut writer, &life).await {
                     return error.to_string();
                 }
             }
@@ -243,7 +247,7 @@ struct QueuedAnswer {
     /// The caller has given up after this time.
     deadline: Option<Instant>,
     /// The request counts as under way until its answer is written.
-    _under_way: Option<OwnedSemaphorePermit>,
+    under_way: Option<OwnedSemaphorePermit>,
 }
 
 /// The way of answers to the connection's writer.
@@ -256,13 +260,13 @@ impl Answers {
     /// Answer a request that is under way. There is always room: each holds one of as many permits as there are places.
     fn finish(&self, frame: Frame, deadline: Instant, under_way: OwnedSemaphorePermit) {
         // An error means that the connection is gone, and the caller knows.
-        let _ = self.queue.try_send(QueuedAnswer { frame, deadline: Some(deadline), _under_way: Some(under_way) });
+        let _ = self.queue.try_send(QueuedAnswer { frame, deadline: Some(deadline), under_way: Some(under_way) });
     }
 
     /// Queue a pong or a refusal. It is dropped if the peer is not reading.
     fn tell(&self, frame: Frame) {
         if self.queue.capacity() > REQUESTS_PER_CONNECTION_MAX {
-            let _ = self.queue.try_send(QueuedAnswer { frame, deadline: None, _under_way: None });
+            let _ = self.queue.try_send(QueuedAnswer { frame, deadline: None, under_way: None });
         }
     }
 }

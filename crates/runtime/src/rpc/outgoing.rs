@@ -2,7 +2,7 @@
 //!
 //! Invariants:
 //! - A call fails as unreachable if writing it never began, and as unknown otherwise.
-//! - A withdrawn call is not written. At most one such frame stays in memory: the one being written.
+//! - A withdrawn call is not written. Only the batch that is being written keeps such frames in memory.
 //! - The queue and the number of calls are bounded.
 //! - A peer that owes an answer is given up after [`SILENCE_MAX`], even if no caller is waiting.
 //! - A dead connection fails all its calls at once.
@@ -17,12 +17,12 @@ use std::time::Duration;
 
 use super::calls::{CallRefusal, Calls, Entry, UnsentRequest};
 use super::dial::Dial;
-use super::frame::{self, Frame, Kind};
+use super::frame::{self, Frame, FrameBatch, Kind};
 use super::handshake::{self, Session};
 use super::life::Liveness;
 use super::trust::Identity;
 use super::{Class, Error, Method, ReceivedReply};
-use crate::io::{AsyncWriteExt, BufReader, Duplex, split};
+use crate::io::{BufReader, Duplex, split};
 use crate::sync::{Receiver, Sender, channel};
 use crate::task::Task;
 use crate::time::{Instant, now, since, sleep, timeout_at};
@@ -340,19 +340,23 @@ impl Driver {
             }
         };
         let writing = async {
+            let mut batch = FrameBatch::default();
             while let Some(outbound) = queued.recv().await {
+                batch.linger().await;
+                let mut held = Vec::new();
                 let mut next = Some(outbound);
                 while let Some(outbound) = next {
-                    if let Some((frame, _queued)) = self.frame(outbound) {
+                    if let Some((frame, counted)) = self.frame(outbound) {
                         // Before the write, because a write to a dead peer may never finish.
                         life.ask();
-                        if let Err(error) = frame::write(&mut writer, &mut send, &frame, &life).await {
+                        held.extend(counted);
+                        if let Err(error) = batch.push(&mut send, frame) {
                             return broken(error.to_string());
                         }
                     }
-                    next = queued.try_recv().ok();
+                    next = if batch.is_full() { None } else { queued.try_recv().ok() };
                 }
-                if let Err(error) = writer.flush().await {
+                if let Err(error) = batch.write(&mut writer, &life).await {
                     return broken(error.to_string());
                 }
             }
