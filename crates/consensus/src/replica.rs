@@ -5,6 +5,7 @@
 
 mod backlog;
 pub(crate) mod compaction;
+mod fanout;
 mod handover;
 mod intake;
 mod marks;
@@ -29,6 +30,7 @@ use crate::status::ReplicaStatus;
 use crate::store::Store;
 use crate::wire::Answer;
 use bytes::Bytes;
+use fanout::Fanout;
 use handover::Handover;
 use marks::Agreement;
 use proposals::Proposals;
@@ -105,6 +107,7 @@ pub(crate) struct Replica {
     pub proposals: Proposals,
     pub reads: Reads,
     pub agreement: Agreement,
+    fanout: Fanout,
     handover: Handover,
     /// The damage that it was healed of since its node started.
     pub healed: Option<String>,
@@ -170,6 +173,7 @@ impl Replica {
             proposals: Proposals::default(),
             reads: Reads::new(key, incarnation),
             agreement: Agreement::at(meta.applied),
+            fanout: Fanout::default(),
             handover: Handover::default(),
             healed: None,
             healed_at: None,
@@ -227,6 +231,7 @@ impl Replica {
             runtime::probe!("consensus-tick-while-switching");
             return false;
         }
+        self.flush_fanout();
         let leaves = self.leave_slow_drive(now);
         self.raw.tick() || leaves || applies
     }
@@ -246,6 +251,12 @@ impl Replica {
         } else {
             self.reads.push(query);
         }
+    }
+
+    /// Whether Raft has work, once waiting queries are issued. A ready that confirms reads makes room for them, and no input may follow it.
+    pub(crate) fn poll_ready(&mut self) -> bool {
+        self.issue_reads();
+        self.raw.has_ready()
     }
 
     /// Request one read index for all queries that wait for one.

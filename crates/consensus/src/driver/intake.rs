@@ -163,6 +163,7 @@ impl Driver {
                 replica.shorten_to(&mut message, room);
                 replica.shorten(&mut message);
             }
+            MessageType::MsgHeartbeatResponse => replica.note_confirmation(&message),
             // It would stand for election, see `Replica::tick`.
             MessageType::MsgTimeoutNow if replica.takes_snapshot() => return,
             MessageType::MsgSnapshot => {

@@ -27,11 +27,8 @@ impl Driver {
     pub(super) fn ready(&mut self, key: Key) {
         let mut messages = Vec::new();
         let Some(replica) = self.replicas.get_mut(&key) else { return };
-        if replica.incoming.switching.is_none() {
-            replica.issue_reads();
-        }
         // While a snapshot is switched to, Raft waits: what follows must not reach the log before the log is reset.
-        while replica.incoming.switching.is_none() && replica.raw.has_ready() {
+        while replica.incoming.switching.is_none() && replica.poll_ready() {
             let mut ready = replica.raw.ready();
             if ready.ss().is_some_and(|soft| soft.raft_state != raft::StateRole::Leader) {
                 replica.proposals.forget();
@@ -90,6 +87,7 @@ impl Driver {
         if replica.incoming.switching.is_none() {
             replica.raw.mut_store().nothing_comes();
         }
+        replica.limit_fanout(&mut messages);
         self.send(key, messages);
     }
 

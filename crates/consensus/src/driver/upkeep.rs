@@ -247,7 +247,9 @@ impl Driver {
     /// timeout, so a leader may know no successor, or only a poor one, until its next heartbeats are answered.
     pub(super) fn hand_all_over(&mut self) {
         for replica in self.replicas.values_mut().filter(|replica| replica.leads()) {
-            if replica.hand_over() {
+            // The next tick may never come.
+            replica.flush_fanout();
+            if replica.hand_over() || replica.raw.has_ready() {
                 self.dirty.insert(replica.key);
             }
         }

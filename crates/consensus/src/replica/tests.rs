@@ -43,7 +43,7 @@ fn voter_in(marks: &[(u64, u64)], budget: &Arc<Budget>) -> Replica {
 }
 
 /// The leader of three voters whose followers do not answer.
-fn lonely_leader() -> Replica {
+pub(super) fn lonely_leader() -> Replica {
     let mut replica = voter(&[]);
     replica.raw.raft.become_candidate();
     replica.raw.raft.become_leader();
