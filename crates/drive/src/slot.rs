@@ -346,6 +346,8 @@ impl Slot {
 /// Commit batch after batch until nothing waits.
 async fn commit_all(slot: Arc<Slot>) {
     let ended = CommitterGuard(&slot);
+    // Before each batch, the tasks that are ready get to queue their appends for the same sync.
+    runtime::task::yield_now().await;
     while let Some(batch) = slot.take_batch() {
         let mut operations = Vec::with_capacity(batch.len());
         let mut waiting = Vec::with_capacity(batch.len());
@@ -359,6 +361,9 @@ async fn commit_all(slot: Arc<Slot>) {
             drop(permit);
             // The caller may be gone. The shard is durable anyway.
             let _ = answer.send(outcome);
+        }
+        if !slot.queue().waiting.is_empty() {
+            runtime::task::yield_now().await;
         }
     }
     std::mem::forget(ended);

@@ -11,6 +11,7 @@ pub(crate) mod orphans;
 pub(crate) mod pieces;
 pub(crate) mod read;
 pub(crate) mod reads;
+mod rotation;
 pub(crate) mod suspects;
 pub(crate) mod volumes;
 mod window;

@@ -4,6 +4,7 @@
 //! Always holds: a volume is used only after all its slots were durably created or reopened. A cached layout may be stale, but the slots'
 //! epochs fence it. A volume is dropped once it is known to be sealed.
 
+use super::rotation::Rotation;
 use super::suspects::{SUSPICION, Suspects};
 use crate::Cluster;
 use erasure::Code;
@@ -49,8 +50,7 @@ pub type ClassVolumes = std::collections::BTreeMap<ClassName, Arc<Volumes>>;
 #[derive(Default)]
 struct State {
     open: Vec<OpenVolume>,
-    /// Rises with each choice, so that blobs are spread.
-    turn: usize,
+    rotation: Rotation,
     /// Until then the root's answer counts that no volume avoids the suspects.
     unavoidable_until: Option<Instant>,
     writable_until: Option<Instant>,
@@ -142,6 +142,11 @@ impl Volumes {
         &self.cluster.storage
     }
 
+    /// Count a blob of `bytes` as under way until the result is dropped: see [`Rotation`].
+    pub(super) fn enter_blob(&self, bytes: usize) -> Option<Arc<()>> {
+        self.state().rotation.enter(bytes)
+    }
+
     /// An open volume with nothing of `failed`, and without suspects if there is one.
     pub async fn pick(self: &Arc<Self>, failed: &FailedTargets, deadline: Instant) -> Result<Arc<Volume>, Error> {
         if let Some(volume) = self.choose(failed, true) {
@@ -213,14 +218,14 @@ impl Volumes {
         let mut state = self.state();
         let placement = &self.cluster.placement;
         state.open.retain(|open| open.since + FRESH > now && !placement.is_outdated(&open.volume));
-        state.turn = state.turn.wrapping_add(1);
+        let turn = state.rotation.next_turn();
         let fits = |volume: &Volume| {
             let drive_fits =
                 |place: &SlotPlace| !failed.drives.contains(&place.drive) && (!avoid_suspects || !self.suspects.suspected(*place));
             !failed.volumes.contains(&(volume.id, volume.epoch)) && volume.slots.iter().all(drive_fits)
         };
         let fit: Vec<&OpenVolume> = state.open.iter().filter(|open| fits(&open.volume)).collect();
-        let chosen = fit.get(state.turn % fit.len().max(1))?;
+        let chosen = fit.get(turn % fit.len().max(1))?;
         Some(chosen.volume.clone())
     }
 

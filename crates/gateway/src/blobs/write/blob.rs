@@ -60,6 +60,7 @@ impl WritePath {
             problem: None,
             events: FuturesUnordered::new(),
         };
+        let _under_way = to.volumes.enter_blob(bytes as usize);
         let (volume, blob) = placing.run().await?;
         written.add(volume, blob);
         Ok(BlobRef { volume, blob, bytes, checksum })
