@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 use jepsen_like::s3::{Content, List, ListKind, Payload, Request, Source};
 use jepsen_like::workload::Draws;
@@ -154,10 +154,15 @@ async fn warm_up(server: &Server) -> Result<(), String> {
 
 async fn object_cells(server: &Server, plan: &Plan, size: u64, concurrencies: &[usize], round: usize) -> Result<Vec<Cell>, String> {
     let mut cells = Vec::new();
+    let mut last_write = SystemTime::now();
     for &concurrency in concurrencies {
         let prefix = format!("{size}-{concurrency}-{round}");
-        let (put, keys) = put_cell(server, plan, &prefix, size, concurrency).await?;
+        let syncs_before = server.syncs_as_of(last_write).await;
+        let (mut put, keys) = put_cell(server, plan, &prefix, size, concurrency).await?;
+        last_write = SystemTime::now();
         let get = get_cell(server, plan, &prefix, size, keys, RequestPacing::AtOnce(concurrency)).await?;
+        // GETs make no syncs, and the count is fresh after them without a wait.
+        put.syncs = syncs_before.zip(server.syncs_as_of(last_write).await).map(|(before, after)| (after - before) as f64 / keys as f64);
         let rate = get.operations_per_s() * LOAD;
         cells.extend([put, get]);
         if size == 4 << 10 && concurrency == 16 {
@@ -191,7 +196,7 @@ pub fn content(prefix: &str, index: u64, size: u64) -> Content {
 
 async fn put_cell(server: &Server, plan: &Plan, prefix: &str, size: u64, concurrency: usize) -> Result<(Cell, u64), String> {
     let limit = (plan.bytes_max / size).max(concurrency as u64);
-    let before = server.usage_with_syncs().await;
+    let before = server.usage();
     let (client, name) = (server.client.clone(), prefix.to_owned());
     let measured = measure(plan.cell, concurrency, limit, move |index| {
         let (client, name) = (client.clone(), name.clone());
@@ -203,7 +208,7 @@ async fn put_cell(server: &Server, plan: &Plan, prefix: &str, size: u64, concurr
         }
     })
     .await?;
-    let after = server.usage_with_syncs().await;
+    let after = server.usage();
     let keys = measured.latencies.len() as u64;
     Ok((cell(Verb::Put, size, concurrency, measured, &before, &after), keys))
 }
@@ -413,9 +418,6 @@ fn cell(verb: Verb, size: u64, concurrency: usize, mut measured: Measurement, be
             (Some(before), Some(after)) => per_byte(after - before),
             _ => None,
         },
-        syncs: match (before.syncs, after.syncs) {
-            (Some(before), Some(after)) => Some(after.saturating_sub(before) as f64 / operations as f64),
-            _ => None,
-        },
+        syncs: None,
     }
 }

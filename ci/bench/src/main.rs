@@ -26,6 +26,7 @@ use std::time::Duration;
 use cells::{Plan, Series};
 use minio::Minio;
 use rounds::Contender;
+use seaweedfs::Setup;
 use variants::Variant;
 
 const HELP: &str = "\
@@ -33,7 +34,7 @@ Usage: cargo ci bench [OPTIONS]
   --quick           one round, 1 s a cell, 2,000 keys in the listing
   --against BASE    also measure this commit or binary; fail if a cell of `requests` is more than 10 % slower than there
   --also VARIANT    also measure Keepstone so. encrypted: with SSE-S3; policies: for a user, under two policies;
-                    stored=N: with N objects in the bucket; zones: six processes in three zones, beside six of MinIO.
+                    stored=N: with N objects in the bucket; zones: six processes in three zones, beside six of MinIO and of SeaweedFS.
                     Can be repeated
   --series NAME     of `requests`, only 4k, 64k, 1m, 64m or list. Can be repeated (default: all)
   --rounds N        how often each cell of `requests` is measured; the median counts (default 3)
@@ -44,6 +45,8 @@ Usage: cargo ci bench [OPTIONS]
   --bytes-max SIZE  most bytes that a cell writes, in MiB (default 2048)
   --no-garage       leave Garage out even if it is installed
   --no-seaweedfs    the same for SeaweedFS
+  --no-seaweedfs-default
+                    measure SeaweedFS only with its fsync option
   --no-minio        the same for MinIO, and with it the cells of `import`
   --only NAME       requests: PUT, GET and LIST; beside: PUT and GET while a drive is rebuilt, and while all are scrubbed;
                     rebuild: a lost drive; balance: added drives fill, beside PUT and GET; deletes: until space is given back;
@@ -64,6 +67,7 @@ struct Options {
     garage: bool,
     minio: bool,
     seaweedfs: bool,
+    seaweedfs_default: bool,
     /// Whether this process has a network namespace of its own.
     is_isolated: bool,
     /// The binary to compare with.
@@ -113,6 +117,7 @@ fn parse(arguments: Vec<String>) -> Result<Option<Options>, String> {
         garage: true,
         minio: true,
         seaweedfs: true,
+        seaweedfs_default: true,
         is_isolated: false,
         base: None,
         variants: Vec::new(),
@@ -157,6 +162,7 @@ fn parse(arguments: Vec<String>) -> Result<Option<Options>, String> {
             "--no-garage" => options.garage = false,
             "--no-minio" => options.minio = false,
             "--no-seaweedfs" => options.seaweedfs = false,
+            "--no-seaweedfs-default" => options.seaweedfs_default = false,
             "--rounds" => options.plan.rounds = number(value()?)?.max(1) as usize,
             "--against" => options.base = Some(value()?.into()),
             namespace::ISOLATED => options.is_isolated = true,
@@ -234,8 +240,9 @@ fn contenders(options: &Options, minio: Option<&Minio>) -> Vec<(String, Contende
             None => eprintln!("SeaweedFS is left out: `weed` is not on PATH"),
             Some(name) if !options.is_isolated => eprintln!("{name} is left out: {}", namespace::isolate()),
             Some(name) => {
-                all.push((format!("{name} with fsync"), Contender::SeaweedFs { fsync: true }));
-                all.push((name, Contender::SeaweedFs { fsync: false }));
+                let has_zones = options.variants.contains(&Variant::Zones);
+                let setups = [Some(Setup::Fsync), options.seaweedfs_default.then_some(Setup::Default), has_zones.then_some(Setup::Cluster)];
+                all.extend(setups.into_iter().flatten().map(|setup| (setup.name(&name), Contender::SeaweedFs(setup))));
             }
         }
     }

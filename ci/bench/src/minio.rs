@@ -145,7 +145,7 @@ async fn wait_until(folder: &Path, check: impl AsyncFn() -> Result<(), String>) 
         if begun.elapsed() > START_TIMEOUT {
             return Err(format!("MinIO is not ready after {START_TIMEOUT:?}: {reason}. Its log is in {}", folder.display()));
         }
-        runtime::time::sleep(Duration::from_secs(1)).await;
+        runtime::time::sleep(Duration::from_millis(250)).await;
     }
     Ok(())
 }

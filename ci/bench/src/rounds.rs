@@ -1,13 +1,15 @@
 //! Measures the same cells on several stores in turns, and keeps the median round of each cell.
 //!
 //! Only one store runs at a time, in a fresh folder unless its variant keeps one. So its background work and its unsynced pages burden no other store.
+//! SeaweedFS alone starts with the round and waits, empty and idle, because it stalls writes at first.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use crate::cells::{self, Cell, Plan, Series, Verb};
 use crate::minio::Minio;
-use crate::seaweedfs;
+use crate::seaweedfs::{self, Setup};
 use crate::servers::{self, Server};
 use crate::variants::Variant;
 
@@ -22,9 +24,7 @@ pub enum Contender {
     Garage(PathBuf),
     Minio(Minio),
     MinioCluster(Minio),
-    SeaweedFs {
-        fsync: bool,
-    },
+    SeaweedFs(Setup),
 }
 
 /// What was measured of one store. All stores have the same cells, in the same order.
@@ -38,15 +38,15 @@ pub struct Results {
 }
 
 impl Contender {
-    /// Start it in `folder`, and create the bucket of the cells.
-    async fn start(&self, folder: &Path) -> Result<Server, String> {
+    /// Start it in `folder`, unless it is `waiting` there, and create the bucket of the cells.
+    async fn start(&self, folder: &Path, waiting: Option<Server>) -> Result<Server, String> {
         let server = match self {
             Contender::Keepstone(binary) => servers::keepstone(binary, folder).await?,
             Contender::Variant(binary, variant) => return variant.start(binary, folder).await,
             Contender::Garage(binary) => servers::garage(binary, folder).await?,
             Contender::Minio(minio) => minio.start_six_drives(folder).await?,
             Contender::MinioCluster(minio) => minio.start_cluster(folder).await?,
-            Contender::SeaweedFs { fsync } => seaweedfs::start(folder, *fsync).await?,
+            Contender::SeaweedFs(_) => waiting.expect("it starts with the round"),
         };
         cells::create_bucket(&server).await?;
         Ok(server)
@@ -59,7 +59,7 @@ pub async fn run(contenders: &[(String, Contender)], plan: &Plan, folder: &Path)
     let mut all = Vec::new();
     for (name, contender) in contenders {
         let compared_with = match contender {
-            Contender::MinioCluster(_) => zones.expect("MinIO's cluster runs only beside ours"),
+            Contender::MinioCluster(_) | Contender::SeaweedFs(Setup::Cluster) => zones.expect("a peer's cluster runs only beside ours"),
             _ => 0,
         };
         all.push(Results { name: name.clone(), compared_with, cells: Vec::new(), resident_peak: 0 });
@@ -67,11 +67,13 @@ pub async fn run(contenders: &[(String, Contender)], plan: &Plan, folder: &Path)
     for (_, series) in Series::ALL.into_iter().filter(|(_, series)| plan.series.is_empty() || plan.series.contains(series)) {
         let mut rounds = vec![Vec::new(); contenders.len()];
         for round in 0..plan.rounds {
+            let mut waiting = start_ahead(contenders, folder).await?;
             // Each round begins with another store.
             for index in (0..contenders.len()).map(|turn| (turn + round) % contenders.len()) {
                 let (name, contender) = &contenders[index];
                 eprintln!("{name}, round {} of {}", round + 1, plan.rounds);
-                let server = contender.start(folder).await?;
+                let folder = &folder.join(index.to_string());
+                let server = contender.start(folder, waiting.remove(&index)).await?;
                 rounds[index].push(cells::run(&server, plan, series, round).await.map_err(|error| format!("{name}: {error}"))?);
                 all[index].resident_peak = all[index].resident_peak.max(server.resident_peak());
                 drop(server);
@@ -82,6 +84,21 @@ pub async fn run(contenders: &[(String, Contender)], plan: &Plan, folder: &Path)
         all.iter_mut().zip(&rounds).for_each(|(results, rounds)| results.cells.extend(medians(rounds)));
     }
     Ok(all)
+}
+
+/// Start all setups of SeaweedFS at once. They are returned by index, which also names their folders.
+async fn start_ahead(contenders: &[(String, Contender)], folder: &Path) -> Result<BTreeMap<usize, Server>, String> {
+    let mut starting = Vec::new();
+    for (index, (_, contender)) in contenders.iter().enumerate() {
+        if let Contender::SeaweedFs(setup) = contender {
+            starting.push((index, runtime::task::spawn(seaweedfs::start(folder.join(index.to_string()), *setup))));
+        }
+    }
+    let mut started = BTreeMap::new();
+    for (index, task) in starting {
+        started.insert(index, task.await?);
+    }
+    Ok(started)
 }
 
 /// Of each cell, the round with the median rate; the slower one of two.

@@ -4,7 +4,7 @@ use std::net::{SocketAddr, TcpListener};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 use jepsen_like::s3::{Auth, Client, Credentials, Request};
 
@@ -43,7 +43,6 @@ pub struct Usage {
     pub cpu: Duration,
     /// Bytes that the kernel was made to send to the drive.
     pub written: Option<u64>,
-    pub syncs: Option<u64>,
     /// Bytes of all blocks of its files.
     pub on_disk: u64,
 }
@@ -69,13 +68,13 @@ pub async fn keepstone_again(binary: &Path, folder: &Path, more: &[&str]) -> Res
 pub fn three_zones(binary: &Path, folder: &Path) -> Result<Server, String> {
     make_empty(folder)?;
     let data = folder.join("data");
-    let script = |verb: &str| {
+    let script = |arguments: &[&str]| {
         let mut command = Command::new(THREE_ZONES);
-        command.arg(verb).env("KEEPSTONE", binary).env("KEEPSTONE_DATA", &data).env("METRICS_PORT", "0").env_remove("S3_PORT");
+        command.args(arguments).env("KEEPSTONE", binary).env("KEEPSTONE_DATA", &data).env("METRICS_PORT", "0").env_remove("S3_PORT");
         command
     };
-    let owners = vec![Owner::Script(script("down"))];
-    let client = client_of(THREE_ZONES_ENDPOINT.into(), credentials(&mut script("up"))?);
+    let owners = ["a", "b", "c"].map(|zone| Owner::Script(script(&["kill-zone", zone]))).into();
+    let client = client_of(THREE_ZONES_ENDPOINT.into(), credentials(&mut script(&["up"]))?);
     let process = |node| std::fs::read_to_string(data.join(format!("node-{node}.pid"))).ok()?.trim().parse().ok();
     let processes = (1..=6).map(process).collect::<Option<_>>().ok_or("a node of the three zones has no process id")?;
     Ok(Server { client, owners, processes, data, status: None })
@@ -172,22 +171,21 @@ pub async fn start(
 }
 
 impl Server {
-    /// What it used so far, without syncs.
+    /// What it used so far.
     pub fn usage(&self) -> Usage {
-        Usage { cpu: self.cpu(), written: self.written(), syncs: None, on_disk: blocks(&self.data) }
+        Usage { cpu: self.cpu(), written: self.written(), on_disk: blocks(&self.data) }
     }
 
-    /// The same with syncs. Waits for a fresh status file, where there is one.
-    pub async fn usage_with_syncs(&self) -> Usage {
-        let syncs = match &self.status {
-            Some(path) => {
-                runtime::time::sleep(Duration::from_millis(2200)).await;
-                let text = std::fs::read_to_string(path).unwrap_or_default();
-                serde_json::from_str::<serde_json::Value>(&text).ok().and_then(|status| status["syncs"].as_u64())
+    /// Its syncs so far, if it counts them. Waits up to 5 s for a status file that was written after `time`.
+    pub async fn syncs_as_of(&self, time: SystemTime) -> Option<u64> {
+        let path = self.status.as_ref()?;
+        for _ in 0..100 {
+            if std::fs::metadata(path).and_then(|file| file.modified()).is_ok_and(|written| written > time) {
+                return serde_json::from_slice::<serde_json::Value>(&std::fs::read(path).ok()?).ok()?["syncs"].as_u64();
             }
-            None => None,
-        };
-        Usage { syncs, ..self.usage() }
+            runtime::time::sleep(Duration::from_millis(50)).await;
+        }
+        None
     }
 
     /// The folder of all its files.
