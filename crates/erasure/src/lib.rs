@@ -4,8 +4,10 @@ mod code;
 mod combine;
 mod decode;
 mod encode;
+mod md5;
 mod stripe;
 
+pub use self::md5::Md5;
 pub use code::{Code, SHARDS_MAX};
 pub use decode::{decode, decode_pieces, decode_stripes, rebuild, rebuild_one};
 pub use encode::encode;

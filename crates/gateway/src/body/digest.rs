@@ -5,13 +5,13 @@ use crate::details;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use crc_fast::CrcAlgorithm;
+use erasure::Md5;
 use http::HeaderMap;
-use md5::{Digest as _, Md5};
 use protocol::{Checksum, ChecksumKind};
 use s3s::dto::{ChecksumAlgorithm, ChecksumType};
 use s3s::{S3Error, S3ErrorCode, S3Result, s3_error};
 use sha1::Sha1;
-use sha2::Sha256;
+use sha2::{Digest as _, Sha256};
 
 /// All kinds, in the order in which S3 shows them.
 const KINDS: [ChecksumKind; 5] =
@@ -239,7 +239,7 @@ impl Digests {
     pub fn new(expected: ExpectedDigests) -> Digests {
         let checksum = expected.kind.map(Hasher::new);
         let beside = expected.beside.then(|| Hasher::new(DEFAULT));
-        Digests { expected, md5: Md5::new(), checksum, beside }
+        Digests { expected, md5: Md5::default(), checksum, beside }
     }
 
     /// The next bytes of the body.
@@ -252,7 +252,7 @@ impl Digests {
 
     /// The body has ended, `trailers` came after it: compare.
     pub fn finish(self, trailers: Option<&HeaderMap>) -> S3Result<VerifiedDigests> {
-        let md5: [u8; 16] = self.md5.finalize().into();
+        let md5 = self.md5.finish();
         if let Some(expected) = self.expected.content_md5.filter(|expected| *expected != md5) {
             return Err(bad_md5(&expected, &md5));
         }
@@ -441,7 +441,7 @@ mod tests {
 
     #[test]
     fn content_md5_is_verified() {
-        let right = STANDARD.encode(Md5::digest(b"body"));
+        let right = STANDARD.encode(<md5::Md5 as md5::Digest>::digest(b"body"));
         let expected = ExpectedDigests::of_request(&headers(&[("content-md5", &right)]), None, None).unwrap();
         assert!(digested(expected.clone(), b"body", None).is_ok());
         assert_eq!(digested(expected, b"bodz", None).unwrap_err().code(), &S3ErrorCode::BadDigest);
