@@ -7,6 +7,7 @@
 //! - Blobs that no record will reference go to the [`OrphanQueue`]. If that is uncertain, they are left to the audit.
 
 mod blob;
+mod pipeline;
 
 use super::latency::{Budget, Latency};
 use super::orphans::{Commit, OrphanQueue, WrittenBlobs};
@@ -14,6 +15,7 @@ use super::suspects::Suspects;
 use super::volumes::{self, ClassVolumes, Destination};
 use crate::Cluster;
 use crate::body::digest::VerifiedDigests;
+use crate::body::hashing::HashingThreads;
 use crate::body::incoming::IncomingBody;
 use crate::memory::admission::{Admission, AdmittedMemory};
 use crate::memory::share::Share;
@@ -21,13 +23,12 @@ use crate::memory::transfers::{Transfer, Upload};
 use crate::tenants::tenant::{Direction, Tenant};
 use crate::tenants::turns::Turn;
 use erasure::Code;
-use futures::future::BoxFuture;
+use pipeline::Pipeline;
 use protocol::limits::PUT_WAIT;
-use protocol::{BlobRef, Body, ClassName, Home};
+use protocol::{Body, ClassName, Home};
 use runtime::probe::waypoint;
 use runtime::task::Task;
 use std::collections::BTreeMap;
-use std::pin::pin;
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
@@ -72,6 +73,7 @@ pub struct WritePath {
     counter: AtomicU64,
     appends: Latency,
     hedges: Budget,
+    hashing_threads: HashingThreads,
     /// The code met last in each class. The dearest decides the size of admissions.
     codes: Mutex<BTreeMap<ClassName, Code>>,
 }
@@ -102,53 +104,6 @@ pub enum Error {
     Late { waiting: String },
 }
 
-/// The blobs of one body. At most one is being sent while the next one is read.
-#[derive(Default)]
-struct Pipeline<'a> {
-    sending: Option<BoxFuture<'a, Result<BlobRef, Error>>>,
-    /// The blobs that are durable, in the order of the body.
-    safe: Vec<BlobRef>,
-}
-
-impl<'a> Pipeline<'a> {
-    /// Take the next blob. It makes progress only during `alongside` and `drain`.
-    fn send(&mut self, blob: BoxFuture<'a, Result<BlobRef, Error>>) {
-        assert!(!self.is_sending(), "the previous blob was drained: replacing it would leave a gap in the body");
-        self.sending = Some(blob);
-    }
-
-    /// Await `future` while the previous blob is being sent.
-    async fn alongside<T>(&mut self, future: impl Future<Output = T>) -> Result<T, Error> {
-        let mut future = pin!(future);
-        loop {
-            let Some(send) = self.sending.as_mut() else { return Ok(future.await) };
-            let sent = runtime::select! {
-                sent = send => sent,
-                done = &mut future => return Ok(done),
-            };
-            self.sending = None;
-            self.safe.push(sent?);
-        }
-    }
-
-    /// Wait until the blob that is being sent, if any, is durable.
-    async fn drain(&mut self) -> Result<(), Error> {
-        if let Some(sent) = self.sending.take() {
-            self.safe.push(sent.await?);
-        }
-        Ok(())
-    }
-
-    fn is_sending(&self) -> bool {
-        self.sending.is_some()
-    }
-
-    /// How long the next blob may wait for memory.
-    fn admission_wait(&self) -> Duration {
-        if self.safe.is_empty() && !self.is_sending() { FIRST_ADMISSION_WAIT } else { NEXT_ADMISSION_WAIT }
-    }
-}
-
 impl WritePath {
     /// Memory that a gateway must have for the beginning of an upload: 3/2 as with rs(4,2), and more for copies.
     pub const BEGINNING_MEMORY: usize = BEGINNING_BYTES * 3 / 2 + BLOB_OVERHEAD;
@@ -174,6 +129,7 @@ impl WritePath {
             counter: AtomicU64::new(0),
             appends: Latency::new(Duration::from_millis(50)),
             hedges: Budget::default(),
+            hashing_threads: HashingThreads::new(blob_bytes),
             codes: Mutex::new([(ClassName::Standard, Code { data: 2, parity: 1 })].into()),
         }
     }
@@ -238,7 +194,7 @@ impl WritePath {
             let mut beginning = None;
             if memory == Memory::PerBlob && self.admission.has_beginnings() && self.next_size(incoming.remaining_stored()) > BEGINNING_BYTES
             {
-                let wait = pipeline.admission_wait();
+                let wait = admission_wait(&pipeline);
                 let cost = self.blob_memory(BEGINNING_BYTES as u64);
                 let begun = admission.begin(cost, runtime::time::now() + wait);
                 beginning = Some(pipeline.alongside(begun).await?.map_err(|_| Error::Busy)?);
@@ -255,6 +211,7 @@ impl WritePath {
             let size = incoming.blob_size(blob.len(), size);
             blob.reserve_exact(size - blob.len());
             drop(beginning);
+            incoming.offload_hashing(&self.hashing_threads);
             let cost = self.blob_memory(size as u64);
             let upload = self.upload(memory, self.admission.share(cost), cost, incoming);
             if let Err(error) = fill(&upload, incoming, &mut blob, size, &mut pipeline).await {
@@ -276,23 +233,23 @@ impl WritePath {
             // The client's patience counts from here.
             let ready = runtime::time::now();
             if pipeline.is_sending() {
-                pipeline.drain().await?;
-                waypoint("gateway-between-blobs").await;
+                pipeline.make_room().await?;
+                pipeline.alongside(waypoint("gateway-between-blobs")).await?;
             }
-            let turn = Tenant::turn(tenant.as_deref(), "write", blob.len()).await;
+            let turn = pipeline.alongside(Tenant::turn(tenant.as_deref(), "write", blob.len())).await?;
             let ready = ready + turn.as_ref().map_or(Duration::ZERO, |turn| turn.waited);
             let placing = self.place(home, to, blob.into(), ready + PUT_WAIT - COMMIT_RESERVE, written.clone());
-            pipeline.send(Box::pin(async move {
+            pipeline.send(async move {
                 let _held_until_safe = (admitted, upload, turn);
                 placing.await
-            }));
+            });
             if let Some(digested) = digested {
-                pipeline.drain().await?;
-                let safe_bytes: u64 = pipeline.safe.iter().map(|blob| u64::from(blob.bytes)).sum();
+                let safe = pipeline.finish().await?;
+                let safe_bytes: u64 = safe.iter().map(|blob| u64::from(blob.bytes)).sum();
                 let (bytes, stored_bytes) = incoming.taken();
                 assert_eq!(safe_bytes, stored_bytes, "every byte taken from the body went into exactly one durable blob");
                 let commit = Commit { deadline: ready + PUT_WAIT - ANSWER_RESERVE, written };
-                return Ok(StoredBody { body: Body::Blobs(pipeline.safe), bytes, digested, commit, _turn: None });
+                return Ok(StoredBody { body: Body::Blobs(safe), bytes, digested, commit, _turn: None });
             }
             runtime::task::yield_now().await;
         }
@@ -339,7 +296,7 @@ impl WritePath {
         upload
     }
 
-    /// The size of the next blob, and its memory. Never waits for memory while the previous blob still holds some.
+    /// The size of the next blob, and its memory. Never waits for memory while an earlier blob still holds some.
     async fn admit(
         &self,
         admission: &Admission,
@@ -349,15 +306,16 @@ impl WritePath {
     ) -> Result<(usize, AdmittedMemory), Error> {
         let full = self.next_size(remaining);
         let cost = self.blob_memory(full as u64);
-        // The second blob of a body leaves room for the first of another.
-        if memory == Memory::PerBlob
-            && pipeline.is_sending()
-            && let Some(admitted) = admission.try_write(cost, cost)
-        {
-            return Ok((full, admitted));
+        while pipeline.is_sending() {
+            // A further blob of a body leaves room for the first of another.
+            if memory == Memory::PerBlob
+                && let Some(admitted) = admission.try_write(cost, cost)
+            {
+                return Ok((full, admitted));
+            }
+            pipeline.await_oldest().await?;
         }
-        let wait = pipeline.admission_wait();
-        pipeline.drain().await?;
+        let wait = admission_wait(pipeline);
         if memory == Memory::Copy {
             let admitted = admission.copy(self.copy_memory(full), runtime::time::now() + wait).await;
             return Ok((full, admitted.map_err(|_| Error::Busy)?));
@@ -369,6 +327,11 @@ impl WritePath {
         let size = full.min((self.blob_bytes / 4).max(BLOB_BYTES_LEAST));
         Ok((size, wait_for_memory(admission, self.blob_memory(size as u64), wait).await?))
     }
+}
+
+/// How long the next blob may wait for memory.
+fn admission_wait(pipeline: &Pipeline<'_>) -> Duration {
+    if pipeline.blob_count() == 0 { FIRST_ADMISSION_WAIT } else { NEXT_ADMISSION_WAIT }
 }
 
 async fn wait_for_memory(admission: &Admission, bytes: usize, wait: Duration) -> Result<AdmittedMemory, Error> {
@@ -390,7 +353,7 @@ async fn fill(
     pipeline: &mut Pipeline<'_>,
 ) -> Result<(), Error> {
     let can_stop = |bytes: usize, blobs: usize| bytes >= BEGINNING_BYTES && blobs < SHORT_BLOBS_MAX;
-    upload.set_can_stop(can_stop(blob.len(), pipeline.safe.len()));
+    upload.set_can_stop(can_stop(blob.len(), pipeline.blob_count()));
     while blob.len() < size && incoming.remaining() > 0 {
         let next = async {
             runtime::select! {
@@ -402,9 +365,9 @@ async fn fill(
             Some(appended) => {
                 appended.map_err(Error::Body)?;
                 assert!(blob.len() <= size, "a blob stays within the memory that was admitted for it");
-                upload.set_can_stop(can_stop(blob.len(), pipeline.safe.len()));
+                upload.set_can_stop(can_stop(blob.len(), pipeline.blob_count()));
             }
-            None if can_stop(blob.len(), pipeline.safe.len()) => return Ok(()),
+            None if can_stop(blob.len(), pipeline.blob_count()) => return Ok(()),
             None => {
                 let message = "The upload was too slow while the gateway was at its memory limit. Please try again.";
                 return Err(Error::Body(s3s::S3Error::with_message(s3s::S3ErrorCode::SlowDown, message)));

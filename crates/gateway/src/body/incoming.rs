@@ -1,6 +1,7 @@
 //! The incoming body of a PUT. It is counted and hashed, and trusted only once its length and digests match what was announced.
 
 use super::digest::{Digests, ExpectedDigests, VerifiedDigests};
+use super::hashing::{Hashing, HashingThreads};
 use crate::encryption::cipher::{CHUNK_BYTES, Encryptor, chunks_per_blob};
 use crate::gate::framing::Framing;
 use crate::memory::transfers::Arrival;
@@ -18,8 +19,8 @@ use std::sync::Arc;
 pub struct IncomingBody {
     stream: Peekable<BoxStream<'static, S3Result<Bytes>>>,
     trailing: Option<TrailingHeaders>,
-    digests: Option<Digests>,
-    /// Received, counted and hashed, not yet taken.
+    hashing: Option<Hashing>,
+    /// Received and counted, not yet hashed and taken.
     pending: Bytes,
     /// Bytes that are yet to come.
     awaited: u64,
@@ -50,13 +51,13 @@ impl IncomingBody {
             None => futures::stream::empty().boxed(),
         };
         let arrival = facts.map(|facts| facts.body.arrival()).unwrap_or_default();
-        let (digests, pending) = (Some(Digests::new(expected)), Bytes::new());
+        let (hashing, pending) = (Some(Hashing::InPlace(Box::new(Digests::new(expected)))), Bytes::new());
         let may_end_early = facts.is_some_and(|facts| matches!(facts.framing, Framing::Form { .. }));
         IncomingBody {
             stream: stream.peekable(),
             may_end_early,
             trailing,
-            digests,
+            hashing,
             pending,
             awaited: bytes,
             arrival,
@@ -69,12 +70,12 @@ impl IncomingBody {
 
     /// Exactly `bytes` read from elsewhere in the cluster.
     pub fn of_copy(stream: BoxStream<'static, S3Result<Bytes>>, bytes: u64, expected: ExpectedDigests) -> IncomingBody {
-        let (digests, pending) = (Some(Digests::new(expected)), Bytes::new());
+        let (hashing, pending) = (Some(Hashing::InPlace(Box::new(Digests::new(expected)))), Bytes::new());
         IncomingBody {
             stream: stream.peekable(),
             may_end_early: false,
             trailing: None,
-            digests,
+            hashing,
             pending,
             awaited: bytes,
             arrival: Arc::default(),
@@ -88,6 +89,11 @@ impl IncomingBody {
     /// With an encryptor, blobs get ciphertext. Digests stay those of the plain text.
     pub fn encrypted(self, encryptor: Option<Encryptor>) -> IncomingBody {
         IncomingBody { encryptor, ..self }
+    }
+
+    /// Hash the rest on another thread, if it is long and one is free.
+    pub fn offload_hashing(&mut self, threads: &HashingThreads) {
+        self.hashing = self.hashing.take().map(|hashing| hashing.offload(threads, self.remaining()));
     }
 
     /// The pace at which it arrives.
@@ -122,7 +128,9 @@ impl IncomingBody {
             self.arrival.excuse(tenant.let_others_run()).await;
         }
         let room = self.encryptor.as_ref().map_or(size - blob.len(), Encryptor::room);
+        let room = room.min(self.hashing().room().await);
         let piece = self.next(room).await?;
+        self.hashing().update(&piece);
         self.taken += piece.len() as u64;
         if let Some(tenant) = &self.tenant {
             tenant.counters.written_bytes.inc_by(piece.len() as u64);
@@ -167,8 +175,12 @@ impl IncomingBody {
             self.accept(bytes)?;
         }
         let trailers = self.trailing.as_ref().and_then(TrailingHeaders::take);
-        let digests = self.digests.take().ok_or_else(|| s3_error!(InternalError, "a body ended twice"))?;
-        digests.finish(trailers.as_ref())
+        let hashing = self.hashing.take().ok_or_else(|| s3_error!(InternalError, "a body ended twice"))?;
+        hashing.finish().await.finish(trailers.as_ref())
+    }
+
+    fn hashing(&mut self) -> &mut Hashing {
+        self.hashing.as_mut().expect("no bytes are taken from a finished body")
     }
 
     fn accept(&mut self, bytes: Bytes) -> S3Result<()> {
@@ -182,9 +194,6 @@ impl IncomingBody {
         self.awaited -= count;
         if self.counts {
             self.arrival.progress(bytes.len());
-        }
-        if let Some(digests) = &mut self.digests {
-            digests.update(&bytes);
         }
         assert!(self.pending.is_empty(), "more is read only after all pending bytes were taken: they would be lost");
         self.pending = bytes;

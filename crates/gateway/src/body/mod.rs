@@ -9,6 +9,7 @@
 
 mod chunks;
 pub(crate) mod digest;
+pub(crate) mod hashing;
 pub(crate) mod incoming;
 pub(crate) mod unsigned;
 

@@ -184,7 +184,7 @@ pub async fn downloads_give_back(bench: Bench) -> Verdict {
     same("the age of the oldest read when none is left", bench.gateway.reads().oldest(), Duration::ZERO)
 }
 
-/// However much memory is free, an upload holds two blobs, and a download that stands still few more.
+/// However much memory is free, an upload to slow slots holds two blobs, and a download that stands still few more.
 pub async fn transfers_look_ahead(bench: Bench) -> Verdict {
     let blob = bench.settings.blob_bytes;
     let slow = bench.hold(APPEND, 0..usize::MAX, 1_400);
