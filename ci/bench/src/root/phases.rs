@@ -75,6 +75,7 @@ impl RunningCluster {
             sleep(10 * POLL).await;
             let head = &self.placement.seeded_map(soon()).await?.head;
             require(head.walked == head.reshaped, "the leader has not checked all volumes")?;
+            require(self.placement.movement(soon()).await?.counted, "the leader has not counted the slots")?;
             require(self.nodes.iter().all(|node| node.inner.state().map_version > 0), "not all nodes watch the leader")
         })
         .await?;
@@ -175,11 +176,11 @@ impl RunningCluster {
         self.until_known(self.placement.live_map_now(soon()).await?.head.version).await?;
         let (new, before, begun) = (self.shape.newcomer(), self.map_bytes(), Instant::now());
         let newcomer = Newcomer { nonce: 1, zone: new.zone.clone(), rack: String::new(), address: new.address.to_string() };
-        let (node, mut map) = self.placement.join_node(None, newcomer, wall_ms(), soon()).await?;
+        let (node, mut map) = until(async || Ok(self.placement.join_node(None, newcomer.clone(), wall_ms(), soon()).await?)).await?;
         for drive in &new.drives {
             let (uuid, label, media) = (uuid(drive.id), drive.label.clone(), String::new());
             let edit = MapEdit::AddDrive { node, uuid, label, bytes: DRIVE_BYTES, media, holds: Holds::Shards, best_effort: false };
-            map = self.placement.edit_map(None, edit, soon()).await?;
+            map = until(async || Ok(self.placement.edit_map(None, edit.clone(), soon()).await?)).await?;
         }
         self.until_known(map.head.version).await?;
         Ok(vec![
