@@ -176,7 +176,10 @@ impl ClusterView {
     pub(crate) async fn spare_warning(&self, deadline: Instant) -> Result<Option<String>, Error> {
         let mut nodes = self.ask_nodes(deadline).await;
         let (_, root) = self.root(&mut nodes, Some(&[]), deadline).await?;
-        Ok(spares::warning(&root.volumes, &root.groups, root.uncounted))
+        match spares::warning(&root.volumes, &root.groups, root.uncounted) {
+            None if root.uncounted => Err(Error::Unavailable("the volumes could not all be counted in time".into())),
+            warning => Ok(warning),
+        }
     }
 
     fn last_map(&self) -> ClusterMap {

@@ -23,6 +23,9 @@ impl Overview {
             let number = |spare| spares.by_spare.get(&spare).copied().unwrap_or(0);
             (-1..=most).map(|spare| (vec![("spare", spare.to_string())], number(spare) as f64)).collect::<Vec<_>>()
         };
+        // A count that failed must not pass for one that found no unreadable volume.
+        let mut volumes = by_spare(&root.volumes);
+        volumes.retain(|(_, number)| !root.uncounted || *number > 0.0);
         gauges.extend([
             ("cluster_drives_closed", "Drives that are away and not declared lost", one(root.health.closed_drives.len() as f64)),
             (
@@ -31,7 +34,7 @@ impl Overview {
                 one(f64::from(root.write_scheme().is_ok())),
             ),
             ("cluster_available_bytes", "The most object bytes that still fit", one(self.available_bytes().unwrap_or(0) as f64)),
-            ("cluster_volumes", "Volumes by the drives that they can lose yet; -1: they cannot be read", by_spare(&root.volumes)),
+            ("cluster_volumes", "Volumes by the drives that they can lose yet; -1: they cannot be read", volumes),
             ("cluster_groups", "Metadata groups by the replicas that they can lose yet; -1: they have no majority", by_spare(&root.groups)),
             ("cluster_volumes_at_risk", "Volumes that may not survive the loss of a zone or node", one(root.health.volumes_at_risk as f64)),
             ("cluster_slots_to_be_rebuilt", "Slots that are not whole elsewhere yet", one(root.slots_left() as f64)),

@@ -112,11 +112,14 @@ pub(super) fn unreliable_drives(map: &ClusterMap, answers: &BTreeMap<NodeId, Rep
     let mut unreliable = BTreeSet::new();
     for node in &map.nodes {
         let reported = match answers.get(&node.id) {
-            Some(ReportAnswer::Said(report, _)) if !absent.contains(&node.id) => &report.drives[..],
+            Some(ReportAnswer::Said(report, _)) => &report.drives[..],
             _ => &[],
         };
         let is_sound = |id: DriveId| reported.iter().any(|drive| drive.drive == id.0 && drive.unread == 0 && !drive.may_hide_damage());
-        unreliable.extend(node.drives.iter().filter(|drive| drive.state == DriveState::In && !is_sound(drive.id)).map(|drive| drive.id));
+        let in_service = node.drives.iter().filter(|drive| drive.state == DriveState::In).map(|drive| drive.id);
+        // A lost drive that was removed from the map may still serve its slots.
+        let all = in_service.chain(reported.iter().map(|drive| DriveId(drive.drive)));
+        unreliable.extend(all.filter(|id| absent.contains(&node.id) || !is_sound(*id)));
     }
     unreliable
 }

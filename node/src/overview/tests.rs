@@ -210,6 +210,8 @@ fn what_does_not_answer_is_damaged_or_was_not_counted_is_not_well() {
     assert!(silent.to_string().starts_with("NOT ALL IS WELL\n- metadata group 3 does not answer"), "{silent}");
     let mut uncounted = well(6);
     root(&mut uncounted).uncounted = true;
+    let (_, _, samples) = uncounted.gauges().into_iter().find(|(name, ..)| *name == "cluster_volumes").unwrap();
+    assert_eq!(samples, [(vec![("spare", "2".to_owned())], 6.0)], "no zero is known");
     assert!(uncounted.to_string().starts_with("NOT ALL IS WELL\n- the volumes could not all be counted"), "{uncounted}");
     let mut damaged = well(6);
     let Some(ReportAnswer::Said(report, _)) = damaged.nodes.get_mut(&NodeId(2)) else { panic!() };
@@ -350,6 +352,14 @@ fn drives_that_take_no_shards_add_no_room_and_a_moved_node_is_not_well_before_it
     assert!(overview.available_bytes().unwrap().abs_diff(room / 12 * 9) < 100);
     assert_eq!([0, 4, 8].map(|at| overview.drives()[at].state), [DriveCondition::Draining, DriveCondition::Waiting, DriveCondition::Ok]);
     assert!(overview.troubles().iter().any(|line| line.starts_with("node 1 has a new address")));
+}
+
+#[test]
+fn a_removed_drive_that_still_serves_stops_with_its_node() {
+    let mut overview = well(6);
+    overview.map.nodes[1].drives.remove(0);
+    root(&mut overview).layout.volumes.add([10, 20, 30, 40].into_iter().map(DriveId), 4);
+    assert!(without(&overview, &[2]).contains("some objects could not be read"));
 }
 
 #[test]

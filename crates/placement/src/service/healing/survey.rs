@@ -150,16 +150,18 @@ impl RebuildState {
         self.survey.due.iter().map(|(_, volume)| *volume).filter(|volume| self.is_free(*volume)).collect()
     }
 
-    /// The due volumes for this pass, continuing after the last one of the previous pass.
+    /// The due volumes for this pass: the most urgent ones, and then those after the last one of the previous pass.
     pub fn due(&mut self) -> Vec<VolumeId> {
         let may_begin = |(_, volume): &&(usize, VolumeId)| self.is_free(*volume);
         let Survey { due, sought, .. } = &self.survey;
         let behind = |one: &&(usize, VolumeId)| sought.is_none_or(|sought| **one > sought);
         let in_turn = due.iter().filter(behind).chain(due.iter().filter(|one| !behind(one)));
         let chosen: Vec<(usize, VolumeId)> = in_turn.filter(may_begin).take(CHOSEN_MAX).copied().collect();
+        // Otherwise the most urgent ones would get no more of the targets than the rest of a long queue.
+        let with_head: BTreeSet<(usize, VolumeId)> = due.iter().filter(may_begin).take(CHOSEN_MAX).chain(&chosen).copied().collect();
         // If the batch is not full, the next pass begins with the most urgent volume again.
         self.survey.sought = chosen.last().copied().filter(|_| chosen.len() == CHOSEN_MAX);
-        chosen.into_iter().map(|(_, volume)| volume).collect()
+        with_head.into_iter().map(|(_, volume)| volume).collect()
     }
 
     /// Whether the volume is queued for a rebuild, or to be spread.
@@ -207,6 +209,7 @@ mod tests {
             urgent.sort_unstable();
             urgent.truncate(DUE_MAX);
             assert_eq!(turns, urgent);
+            assert_eq!([healing.due()[0], healing.due()[0]], [VolumeId(3); 2], "the most urgent one leads every pass");
         }
     }
 
