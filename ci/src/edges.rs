@@ -64,7 +64,7 @@ const TABLE: [(&str, &[&str]); 20] = [
             "remote",
         ],
     ),
-    ("bench", &["keepstone", "jepsen-like", "placement", "consensus", "runtime", "protocol"]),
+    ("bench", &["keepstone", "jepsen-like", "placement", "consensus", "erasure", "runtime", "protocol"]),
     ("chaos", &["jepsen-like", "runtime", "protocol"]),
     ("properties", &[]),
     ("ci", &[]),

@@ -6,7 +6,7 @@ use std::net::{TcpListener, TcpStream};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use md5::Digest;
+use sha2::Digest;
 
 /// Each in the unit of its name.
 #[derive(Clone, Copy, Debug)]
@@ -34,8 +34,8 @@ pub fn measure(folder: &Path, quick: bool) -> std::io::Result<Limits> {
         fdatasync_per_s_16: syncs(folder, 16, time)?,
         sequential_write_mib_per_s: sequential(folder, if quick { 128 } else { 1024 })?,
         memcpy_mib_per_s: copies(time),
-        md5_mib_per_s: hashes::<md5::Md5>(time),
-        sha256_mib_per_s: hashes::<sha2::Sha256>(time),
+        md5_mib_per_s: hashes(time, erasure::Md5::update),
+        sha256_mib_per_s: hashes(time, |sum: &mut sha2::Sha256, piece| sum.update(piece)),
         round_trips_per_s_1: round_trips(1, time)?,
         round_trips_per_s_16: round_trips(16, time)?,
         loopback_mib_per_s: loopback(time)?,
@@ -99,15 +99,15 @@ fn copies(time: Duration) -> f64 {
     f64::from(rounds) / begun.elapsed().as_secs_f64()
 }
 
-fn hashes<D: Digest>(time: Duration) -> f64 {
+fn hashes<D: Default>(time: Duration, update: fn(&mut D, &[u8])) -> f64 {
     let piece = vec![7u8; 1 << 20];
-    let mut sum = D::new();
+    let mut sum = D::default();
     let (begun, mut rounds) = (Instant::now(), 0);
     while begun.elapsed() < time {
-        sum.update(std::hint::black_box(&piece));
+        update(&mut sum, std::hint::black_box(&piece));
         rounds += 1;
     }
-    std::hint::black_box(sum.finalize());
+    std::hint::black_box(sum);
     f64::from(rounds) / begun.elapsed().as_secs_f64()
 }
 
