@@ -7,18 +7,17 @@ use std::io;
 use std::sync::Arc;
 use tokio_rustls::rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use tokio_rustls::rustls::client::{AlwaysResolvesClientRawPublicKeys, Resumption};
-use tokio_rustls::rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls13_signature_with_raw_key};
+use tokio_rustls::rustls::crypto::{CryptoProvider, WebPkiSupportedAlgorithms, verify_tls13_signature_with_raw_key};
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use tokio_rustls::rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use tokio_rustls::rustls::server::{ClientHello, ResolvesServerCert};
 use tokio_rustls::rustls::sign::CertifiedKey;
 use tokio_rustls::rustls::version::TLS13;
 use tokio_rustls::rustls::{
-    CertificateError, ClientConfig, DigitallySignedStruct, DistinguishedName, Error, ServerConfig, SignatureScheme,
+    CertificateError, ClientConfig, DigitallySignedStruct, DistinguishedName, Error, NamedGroup, ServerConfig, SignatureScheme,
 };
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
-use super::tls::provider;
 use crate::io::{BufReader, Duplex};
 
 /// The first byte that a dialling end sends: the type of a handshake record.
@@ -97,6 +96,13 @@ pub(crate) async fn connect_pinned(stream: impl Duplex + 'static, public_key: &[
     let config = builder.dangerous().with_custom_certificate_verifier(pinned).with_no_client_auth();
     let name = ServerName::try_from(server_name(public_key)).expect("letters and digits");
     Ok(Box::new(TlsConnector::from(Arc::new(config)).connect(name, stream).await?))
+}
+
+/// Prefers X25519, which is as strong as the keys. rustls prefers P-384, which takes most of a handshake's time, and `status` dials every node.
+fn provider() -> Arc<CryptoProvider> {
+    let mut provider = super::tls::provider();
+    Arc::make_mut(&mut provider).kx_groups.sort_by_key(|group| group.name() != NamedGroup::X25519);
+    provider
 }
 
 fn server_name(public_key: &[u8]) -> String {
