@@ -600,6 +600,7 @@ fn a_removal_is_known_of_just_its_volume_and_makes_no_mover_reload() {
 
 #[test]
 fn a_client_follows_the_map_by_its_changes_and_learns_what_they_seal() {
+    use placement::{MapDrive, Membership};
     runtime::process::block_on(async {
         let (folder, bootstrap, node) = (tempfile::tempdir().unwrap(), bootstrap(&ports(1), 6), NodeId(1));
         let process = start_with(node, &bootstrap, folder.path(), &[ROOT, GroupId(1), GroupId(2)], Arc::new(Root)).await;
@@ -613,5 +614,11 @@ fn a_client_follows_the_map_by_its_changes_and_learns_what_they_seal() {
         let whole = client.edit_map(None, moved, soon()).await.unwrap();
         assert_eq!(client.live_map_now(soon()).await.unwrap(), whole);
         until(|| client.is_outdated(&volume)).await;
+
+        // These make the map too large for a reply.
+        let spare = MapDrive { label: "l".repeat(255), state: Membership::Removed, ..whole.drives[&volume.slots[0].drive].clone() };
+        let drives = (6..300).map(|ordinal| MapDrive { id: DriveId::at_bootstrap(node, ordinal), ..spare.clone() }).collect();
+        let grown = placement::MapEdit::Readmit { node: whole.nodes[&node].clone(), drives };
+        assert_eq!(client.edit_map(None, grown, soon()).await.unwrap().drives.len(), 300);
     });
 }

@@ -8,7 +8,7 @@ use std::time::Instant;
 
 use consensus::StateMachine;
 use consensus::rows::MemoryRows;
-use placement::commands::{Answer, Command, Reply};
+use placement::commands::{Answer, Command, Query, Reply};
 use placement::root::volumes::FIRST;
 use placement::{Holds, LiveMap, MapDrive, MapEdit, MapHead, MapNode, Root};
 use protocol::{DriveId, Generation, NodeId, SlotPlace, Volume, VolumeId, VolumeState, wire};
@@ -56,7 +56,9 @@ impl RootRows {
         }
         rows.rows_mut().put(b"map", &wire::encode(&MapHead { last_node: head.last_node, class: head.class, ..first.head }));
         let edit = MapEdit::SetDrives { drives: first.drives.into_keys().collect(), holds: Some(Holds::Metadata), media: None };
-        let Reply::Map(map) = apply(&mut rows, &Command::EditMap { version: None, edit })? else { return Err("no map was stored".into()) };
+        apply(&mut rows, &Command::EditMap { version: None, edit })?;
+        let answer: Answer = wire::decode(&Root.query(&rows.rows(), &wire::encode(&Query::Map)))?;
+        let Reply::Map(map) = answer.result? else { return Err("no map was stored".into()) };
         Ok(RootRows { rows, map: *map, slots: BTreeMap::new() })
     }
 

@@ -45,7 +45,8 @@ impl Client {
         }
     }
 
-    /// Change the map and return it. [`Error::StaleAttempt`] if `version` is given and the map has another.
+    /// Change the map and return it. [`Error::StaleAttempt`] if `version` is given and the map has another. A large map may come back with
+    /// later changes too.
     pub async fn edit_map(&self, version: Option<u64>, edit: MapEdit, deadline: Instant) -> Result<Arc<LiveMap>, Error> {
         self.map_command(Command::EditMap { version, edit }, deadline).await
     }
@@ -101,6 +102,12 @@ impl Client {
                 // Not cached: a repeated command may be answered with an old reply.
                 self.caches().doubt_map();
                 Ok(self.publish(map.into()))
+            }
+            // The map is too large for a reply.
+            (_, Reply::Done) => {
+                self.caches().doubt_map();
+                let unread = |error: Error| Error::Unknown(format!("the map was changed, and then could not be read: {error}"));
+                self.live_map_now(deadline).await.map_err(unread)
             }
             (_, other) => Err(applied_somehow(&other)),
         }

@@ -14,6 +14,8 @@ const NODES: &[u8] = b"map-node/";
 const NODES_END: &[u8] = b"map-node0";
 const DRIVES: &[u8] = b"map-drive/";
 const DRIVES_END: &[u8] = b"map-drive0";
+/// From level 7 on, a command's reply has no larger map. A session keeps 64 KiB for a retry, which would otherwise never learn its outcome.
+const REPLY_BYTES_MAX: usize = 60 << 10;
 
 /// Visits the rows in a range of keys, until the visitor returns false.
 pub(super) type Scan<'a> = &'a dyn Fn(&[u8], &[u8], &mut dyn FnMut(&[u8], &[u8]) -> bool);
@@ -39,7 +41,7 @@ pub(super) fn skip(rows: &mut RowsMut<'_>) {
 /// Write the rows that differ.
 pub(super) fn store(rows: &mut RowsMut<'_>, before: &LiveMap, after: LiveMap) -> Verdict {
     if *before == after {
-        return Verdict::Unchanged(Reply::Map(Box::new(after)));
+        return Verdict::Unchanged(reply(rows, after));
     }
     rows.put(HEAD, &wire::encode(&after.head));
     let mut changed = ChangedMapRows::default();
@@ -54,7 +56,12 @@ pub(super) fn store(rows: &mut RowsMut<'_>, before: &LiveMap, after: LiveMap) ->
         changed.drives.insert(drive.id);
     }
     map_changes::record(rows, &changed);
-    Verdict::Changed(Reply::Map(Box::new(after)))
+    Verdict::Changed(reply(rows, after))
+}
+
+fn reply(rows: &RowsMut<'_>, map: LiveMap) -> Reply {
+    let is_left_out = tables::standing(rows).level >= LEVEL_7 && wire::encode(&map).len() > REPLY_BYTES_MAX;
+    if is_left_out { Reply::Done } else { Reply::Map(Box::new(map)) }
 }
 
 pub(super) fn limits(rows: &RowsMut<'_>) -> MapLimits {

@@ -95,7 +95,9 @@ fn the_limits_rise_only_when_no_older_release_takes_part() {
     }
     model.refuses(join(None, 1, "b", 0), "at most 2048 nodes");
     model.refuses(Command::ReplaceDrive { drive: first(1) }, "at most 8192 drives");
+    assert!(matches!(model.must(change(MapEdit::PauseBalance(true))), Reply::Map(_)));
     model.must(Command::EnterSeventhLevel);
+    assert!(matches!(model.must(change(MapEdit::PauseBalance(false))), Reply::Done));
     model.must(Command::ReplaceDrive { drive: first(1) });
     let revision = model.revision();
     model.add_machine(1, "z1", 1);
