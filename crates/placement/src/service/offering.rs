@@ -94,8 +94,7 @@ impl State {
     }
 }
 
-// Not under the simulator: unit tests have no simulated clock.
-#[cfg(all(test, not(madsim)))]
+#[cfg(test)]
 mod tests {
     use super::*;
     use crate::LiveMap;
