@@ -95,6 +95,7 @@ impl State {
 }
 
 #[cfg(test)]
+#[cfg(not(madsim))]
 mod tests {
     use super::*;
     use crate::LiveMap;
