@@ -444,4 +444,5 @@ impl RebuildState {
 }
 
 #[cfg(test)]
+#[cfg(not(madsim))]
 mod tests;

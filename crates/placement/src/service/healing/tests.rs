@@ -1,7 +1,6 @@
 use super::*;
 
 #[test]
-#[cfg(not(madsim))]
 fn kinds_of_work_that_keep_failing_take_turns() {
     use WorkKind::{InPlace, LastCopies, Move};
     let mut healing = RebuildState::default();
@@ -18,7 +17,6 @@ fn kinds_of_work_that_keep_failing_take_turns() {
 }
 
 #[test]
-#[cfg(not(madsim))]
 fn a_target_that_refused_is_remembered_through_later_failures_until_the_backoff_ends() {
     let (volume, to) = (VolumeId(1), SlotPlace { node: NodeId(1), drive: DriveId(7) });
     let work = Work { volume, epoch: Epoch(2), attempt: 1, plan: Plan::Move { slot: SlotIndex(0), to, at_risk: false } };
@@ -31,7 +29,6 @@ fn a_target_that_refused_is_remembered_through_later_failures_until_the_backoff_
 }
 
 #[test]
-#[cfg(not(madsim))]
 fn the_backoff_doubles_up_to_an_hour_and_a_full_table_forgets_only_those_that_have_ended() {
     let (mut healing, first) = (RebuildState::default(), VolumeId(1));
     for failures in 0..40 {
