@@ -17,7 +17,7 @@ use self::disk::{Mount, MountOwner, SimDisk};
 use super::content::{Cut, View};
 use super::fault::{Fault, FaultMark};
 use super::habits::{HabitState, Habits, Kind};
-use super::platter::Platter;
+use super::platter::{Platter, is_within};
 use crate::disk::{Disk, Entry, Error, Result};
 
 /// Simulated time of operations, before bytes count and habits.
@@ -49,6 +49,8 @@ pub(super) struct State {
     pub gone: Option<String>,
     failed_for_good: bool,
     slow: u32,
+    /// A folder, and the nanoseconds that a byte of its files takes.
+    throttled: Option<(&'static str, u64)>,
     pub stuck: bool,
     /// A file cannot be changed if its path contains one of these.
     pub refuses_writes: Vec<&'static str>,
@@ -61,6 +63,7 @@ pub(super) struct State {
     /// None of a drive without habits.
     pub temper: Option<HabitState>,
     busy_until: Option<Instant>,
+    busy_time: Duration,
     operations: u64,
     syncs: u64,
 }
@@ -99,6 +102,7 @@ impl SimDrive {
             gone: None,
             failed_for_good: false,
             slow: 1,
+            throttled: None,
             stuck: false,
             refuses_writes: Vec::new(),
             refuses_opens: None,
@@ -107,6 +111,7 @@ impl SimDrive {
             was_cut: false,
             temper: None,
             busy_until: None,
+            busy_time: Duration::ZERO,
             operations: 0,
             syncs: 0,
         };
@@ -275,6 +280,11 @@ impl SimDrive {
         self.state().slow = factor.max(1);
     }
 
+    /// Files in `folder` ("" is the whole drive) are read and written at this speed, rounded to whole nanoseconds a byte. Panics at zero.
+    pub fn set_bandwidth(&self, folder: &'static str, bytes_per_second: u64) {
+        self.state().throttled = Some((folder, 1_000_000_000u64.div_ceil(bytes_per_second)));
+    }
+
     /// Syncs that begin or are under way do not come back, and make nothing durable, until this is undone. Each holds one of
     /// the drive's few threads, so that soon nothing of the drive answers.
     pub fn set_stuck(&self, stuck: bool) {
@@ -361,6 +371,13 @@ impl SimDrive {
         self.state().operations
     }
 
+    /// The time for which it has served operations so far.
+    pub fn busy_time(&self) -> Duration {
+        let state = self.state();
+        let queued = state.busy_until.zip(super::clock::true_now()).map(|(until, now)| until.saturating_duration_since(now));
+        state.busy_time.saturating_sub(queued.unwrap_or_default())
+    }
+
     /// Syncs of files and folders so far.
     pub fn syncs(&self) -> u64 {
         self.state().syncs
@@ -392,13 +409,14 @@ impl State {
     }
 
     /// Queue an operation; returns when the drive will have served it. `None` outside of a simulation, where time stands.
-    pub fn charge(&mut self, kind: Kind, bytes: u64) -> Option<Instant> {
+    pub fn charge(&mut self, kind: Kind, name: &str, bytes: u64) -> Option<Instant> {
         self.operations += 1;
         self.syncs += u64::from(kind == Kind::Sync);
         let now = super::clock::true_now()?;
+        let byte_nanos = self.throttled.filter(|(folder, _)| is_within(name, folder)).map_or(BYTE_NANOS, |(_, nanos)| nanos);
         let cost = match kind {
-            Kind::Read => READ_COST + Duration::from_nanos(bytes * BYTE_NANOS),
-            Kind::Write => WRITE_COST + Duration::from_nanos(bytes * BYTE_NANOS),
+            Kind::Read => READ_COST + Duration::from_nanos(bytes * byte_nanos),
+            Kind::Write => WRITE_COST + Duration::from_nanos(bytes * byte_nanos),
             Kind::Sync => SYNC_COST,
             Kind::Look | Kind::Alter => NAME_COST,
         };
@@ -407,6 +425,7 @@ impl State {
         let cost = self.temper.as_mut().map_or(cost, |temper| temper.time_of(kind, cost, now));
         let served = self.busy_until.map_or(now, |until| until.max(now)) + cost;
         self.busy_until = Some(served);
+        self.busy_time += cost;
         Some(served)
     }
 

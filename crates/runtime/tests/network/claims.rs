@@ -18,6 +18,7 @@ pub const CLAIMS: &[Claim] = &[
     ("ports-are-taken-once-and-given-back", || Box::pin(ports_are_taken_once_and_given_back())),
     ("within-a-machine-it-is-near", || Box::pin(within_a_machine_it_is_near())),
     ("bandwidth-is-shared-by-all-connections-of-a-link", || Box::pin(bandwidth_is_shared())),
+    ("bandwidth-of-a-machine-is-shared-by-its-links", || Box::pin(links_share_a_machine())),
     ("each-direction-has-its-own-latency-and-tail", || Box::pin(each_direction_has_its_own_latency())),
     ("losses-delay-and-never-lose-or-reorder-bytes", || Box::pin(losses_delay_and_never_lose_bytes())),
     ("connections-overtake-one-another-bytes-do-not", || Box::pin(connections_overtake_one_another())),
@@ -129,6 +130,22 @@ async fn within_a_machine_it_is_near() {
     })
     .await;
     assert!(took < ms(1), "{took:?}");
+}
+
+async fn links_share_a_machine() {
+    let machines = [machine(1), machine(2), machine(3)];
+    side::set_bandwidth(&machines[0], 1_000_000);
+    let listener = listen(&machines[0], 1).await;
+    let (mut two, (mut to_two, _)) = (connect(&machines[1], 1).await.unwrap(), listener.accept().await.unwrap());
+    let (mut three, (mut to_three, _)) = (connect(&machines[2], 1).await.unwrap(), listener.accept().await.unwrap());
+    let send = async |from: &mut TcpStream, to: &mut TcpStream| {
+        let bytes = vec![5; 500_000];
+        futures::join!(from.write_all(&bytes), read(to, bytes.len())).0.unwrap();
+    };
+    let (inward, _) = time(async { futures::join!(send(&mut two, &mut to_two), send(&mut three, &mut to_three)) }).await;
+    let (outward, _) = time(async { futures::join!(send(&mut to_two, &mut two), send(&mut to_three, &mut three)) }).await;
+    let (duplex, _) = time(async { futures::join!(send(&mut two, &mut to_two), send(&mut to_three, &mut three)) }).await;
+    assert!([inward, outward, duplex * 2].iter().all(|took| (ms(990)..ms(1200)).contains(took)), "{inward:?} {outward:?} {duplex:?}");
 }
 
 async fn bandwidth_is_shared() {

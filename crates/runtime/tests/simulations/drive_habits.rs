@@ -40,6 +40,18 @@ fn syncs_of_a_drive_take_the_same_time_unless_it_stalls_now_and_then() {
     });
 }
 
+#[test]
+fn a_bandwidth_slows_only_its_folder_and_shows_as_busy_time() {
+    side::run(Settings::new(1), || async {
+        for (folder, expected) in [("", 100 * MS..101 * MS), ("other", Duration::ZERO..MS)] {
+            let drive = drive(Habits::default(), 1);
+            drive.set_bandwidth(folder, 5120);
+            let took = times(&drive, 1).await[0];
+            assert!(expected.contains(&took) && expected.contains(&drive.busy_time()), "{took:?} {:?}", drive.busy_time());
+        }
+    });
+}
+
 /// Bytes of a file of 64 pages that survive although nothing of them was synced, and as many that count as durable before.
 async fn kept(write_back: WriteBack, wait: Duration) -> (usize, usize) {
     let drive = drive(Habits { write_back, ..Habits::default() }, 1);

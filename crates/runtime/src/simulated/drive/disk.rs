@@ -122,7 +122,7 @@ impl Mount {
             return if changes { self.refuse("it is only looked at") } else { Ok(None) };
         }
         self.note(operation);
-        let served = state.charge(operation.kind, operation.bytes);
+        let served = state.charge(operation.kind, operation.name, operation.bytes);
         if changes && operation.kind != Kind::Sync && state.refuses_writes.iter().any(|part| operation.name.contains(part)) {
             return Err(self.error(operation.name, Fault::Io { offset: operation.offset, reason: "the drive refuses writes" }));
         }

@@ -29,6 +29,17 @@ pub fn set_default_link(link: Link) {
     SimNet::current().with(|net| net.default_link = link);
 }
 
+/// Limit what a machine sends over all its links together, and likewise what it receives. Panics at zero.
+pub fn set_bandwidth(machine: &Machine, bytes_per_second: u64) {
+    assert!(bytes_per_second > 0, "a machine without bandwidth: block its links instead");
+    note("set bandwidth", machine.name().as_bytes());
+    SimNet::current().with(|net| {
+        let Some(host) = net.hosts.get_mut(&machine.number()) else { return };
+        host.sending.bytes_per_second = Some(bytes_per_second);
+        host.receiving.bytes_per_second = Some(bytes_per_second);
+    });
+}
+
 /// Block all traffic from one machine to another. Segments in flight and connection attempts wait. Blocks are counted: each needs one
 /// [`unblock`].
 pub fn block(from: &Machine, to: &Machine) {

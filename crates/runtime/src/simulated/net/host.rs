@@ -6,6 +6,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::task::Waker;
 
 use super::connection::{DIALLED, LISTENED, Payload, Phase};
+use super::interface::InterfaceQueue;
 use super::{Event, Net};
 
 /// Most connections that are in their handshake or wait to be accepted. Further attempts are ignored.
@@ -24,6 +25,8 @@ pub(super) struct Host {
     next_port: u16,
     /// How long each accept takes.
     pub accept_nanos: u64,
+    pub sending: InterfaceQueue,
+    pub receiving: InterfaceQueue,
 }
 
 pub(super) struct Listener {
@@ -46,7 +49,16 @@ impl Listener {
 
 impl Host {
     pub fn new(address: IpAddr) -> Host {
-        Host { address, has_power: true, listeners: BTreeMap::new(), dialling: BTreeSet::new(), next_port: PORTS_FIRST, accept_nanos: 0 }
+        Host {
+            address,
+            has_power: true,
+            listeners: BTreeMap::new(),
+            dialling: BTreeSet::new(),
+            next_port: PORTS_FIRST,
+            accept_nanos: 0,
+            sending: InterfaceQueue::default(),
+            receiving: InterfaceQueue::default(),
+        }
     }
 
     /// The listener at `address`, which belongs to this machine.

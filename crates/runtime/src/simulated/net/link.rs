@@ -73,6 +73,11 @@ pub(super) fn nanos(duration: Duration) -> u64 {
     u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX)
 }
 
+/// How long a segment of `bytes` occupies a bandwidth.
+pub(super) fn transfer_nanos(bytes: usize, bytes_per_second: u64) -> u64 {
+    (bytes as u64 + SEGMENT_OVERHEAD_BYTES) * 1_000_000_000 / bytes_per_second
+}
+
 fn within(range: &Range<Duration>, place: f64) -> u64 {
     nanos(range.start + range.end.saturating_sub(range.start).mul_f64(place))
 }
@@ -122,8 +127,7 @@ impl LinkState {
         let losses = link.draw_losses(random);
         let mut departs = now;
         if let Some(rate) = link.bytes_per_second {
-            let weight = (bytes as u64 + SEGMENT_OVERHEAD_BYTES) as u128 * 1_000_000_000;
-            departs = now.max(self.free_at) + (weight / u128::from(rate)) as u64;
+            departs = now.max(self.free_at) + transfer_nanos(bytes, rate);
             self.free_at = departs;
         }
         Passage { departs, arrives: departs + latency + losses, is_late: losses > 0 }

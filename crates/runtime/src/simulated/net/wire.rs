@@ -42,7 +42,10 @@ impl Net {
             link::loopback(self.now)
         } else {
             let link = self.links.entry((from, to)).or_default();
-            link.pass(&self.default_link, self.now, payload.len(), &mut taken.burst, &mut taken.random)
+            let passage = link.pass(&self.default_link, self.now, payload.len(), &mut taken.burst, &mut taken.random);
+            let sending = self.hosts.get_mut(&from).map_or(0, |host| host.sending.delay(self.now, payload.len()));
+            let receiving = self.hosts.get_mut(&to).map_or(0, |host| host.receiving.delay(self.now, payload.len()));
+            link::Passage { departs: passage.departs + sending, arrives: passage.arrives + sending.max(receiving), ..passage }
         };
         let arrives = passage.arrives.max(taken.last_arrival);
         taken.last_arrival = arrives;
