@@ -5,12 +5,15 @@
 //!
 //! Versions of objects are told apart by their values, which are unique; markers by the deletion that made them.
 
+mod listed_order;
+
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::judge;
+use self::listed_order::ListedOrder;
+use super::{STATES_MAX, judge};
 use crate::check::Violation;
 use crate::check::register::Condition;
-use crate::check::search::{Machine, Span};
+use crate::check::search::{self, Machine, SearchResult, Span};
 use crate::history::{Action, History, ListedVersion, ObservedObject, Operation, Outcome, Value};
 
 /// As clients call the null version.
@@ -76,7 +79,12 @@ fn search(object: &str, operations: &[&Operation], deed: impl Fn(&Operation) -> 
         spans.push(Span { begun: operation.begun, ended });
         deeds.push(deed);
     }
-    judge(object, &kept, &spans, &Stack(deeds), State::default())
+    let stack = Stack(deeds);
+    if search::search(&spans, &ListedOrder::of(&stack), State::default(), STATES_MAX) == SearchResult::Explained {
+        return None;
+    }
+    // The guided search would blame a write for a wrong listing.
+    judge(object, &kept, &spans, &stack, State::default())
 }
 
 fn mode(enabled: Option<bool>) -> Mode {

@@ -61,6 +61,20 @@ fn a_key_with_versions_lives_as_s3_says() {
     assert!(holds(log));
 }
 
+#[test]
+fn overlapping_writes_are_decided_although_only_the_last_listing_shows_their_order() {
+    let (mut log, mut lines) = (Log::default(), Vec::new());
+    log.done(Action::SetVersioning(true));
+    for id in (2..=40).step_by(2) {
+        let overtaken = log.begin(Action::Put(value(id)));
+        log.end(Action::Put(value(id - 1)), made(&(id - 1).to_string())).finish(overtaken, made(&id.to_string()));
+        lines.extend([id - 1, id].map(|id| line(&id.to_string(), Some(id), id == 40)));
+    }
+    lines.reverse();
+    log.end(list(None), page(&lines, false));
+    assert!(holds(log));
+}
+
 fn tagged(id: &str) -> Outcome {
     Outcome::Tagged(Some(id.to_owned()))
 }
