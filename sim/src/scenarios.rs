@@ -86,7 +86,16 @@ pub fn past_drill_failures() -> Result<Vec<Source>, String> {
 
 /// The scenarios of the quick suite. Fails if the simulator cannot run one of them.
 pub fn quick() -> Result<Vec<String>, String> {
-    let path = folder().join("quick.txt");
+    listed("quick.txt")
+}
+
+/// The scenarios that the full suite runs besides those of `all`. Fails as [`quick`] does.
+pub fn large() -> Result<Vec<String>, String> {
+    listed("large.txt")
+}
+
+fn listed(file: &str) -> Result<Vec<String>, String> {
+    let path = folder().join(file);
     chosen(&lines(&path)?).map_err(|reason| format!("{}: {reason}", path.display()))
 }
 

@@ -67,8 +67,8 @@ pub struct Arguments {
     /// Runs at once; default: one per processor
     #[arg(long, value_name = "N")]
     jobs: Option<usize>,
-    /// Seconds of wall time that one run may take
-    #[arg(long, default_value_t = 300, value_name = "SECONDS")]
+    /// Seconds of wall time that one run may take; with the full suite the default is 1800
+    #[arg(long, default_value_t = 300, default_value_if("suite", "full", "1800"), value_name = "SECONDS")]
     limit: u64,
     /// Write a summary to FILE, as JSON
     #[arg(long, value_name = "FILE")]
@@ -80,7 +80,9 @@ pub struct Arguments {
 /// Run the sweep.
 pub fn run(arguments: &Arguments) -> Result<ExitCode, String> {
     let asked = if arguments.suite.is_some() { vec![scenarios::ALL.to_owned()] } else { arguments.scenarios.clone() };
-    let chosen = scenarios::chosen(&asked)?;
+    let is_full = arguments.suite == Some(Suite::Full);
+    // The large ones come first, so that no processor waits for them at the end.
+    let chosen = [if is_full { scenarios::large()? } else { Vec::new() }, scenarios::chosen(&asked)?].concat();
     let schedule = schedule(arguments, &chosen, asked.iter().any(|name| name == scenarios::ALL))?;
     let mut sweep = Sweep {
         total: schedule.total(),

@@ -16,7 +16,7 @@ const DRILL_SEED: u64 = 1;
 pub enum Suite {
     /// The scenarios in chaos-scenarios/quick.txt
     Quick,
-    /// Every scenario of `all`
+    /// Every scenario of `all`, and those in chaos-scenarios/large.txt
     Full,
 }
 
@@ -40,6 +40,12 @@ fn seeded(scenario: &str) -> Source {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_large_scenarios_are_neither_in_all_nor_in_the_quick_suite() {
+        let others = [scenarios::chosen(&[scenarios::ALL.to_owned()]).unwrap(), scenarios::quick().unwrap()].concat();
+        assert!(scenarios::large().unwrap().iter().all(|name| !others.contains(name)));
+    }
 
     #[test]
     fn the_full_suite_has_every_scenario_once_and_all_runs_of_the_quick_one() {
