@@ -11,7 +11,7 @@ use crate::leaks::{self, Leak};
 use crate::once::{self, Options};
 use crate::processes::Source;
 use crate::which::RunSelector;
-use crate::{bugs, diff, durability, inventory, report, scenarios, shrink, sweep};
+use crate::{availability, bugs, diff, durability, inventory, report, scaling, scenarios, shrink, sweep};
 
 /// Run Keepstone's own node code in a simulated cluster, under a seed.
 #[derive(Parser)]
@@ -37,6 +37,10 @@ enum Command {
     Report(report::Arguments),
     /// Fail drives until volumes are lost, and compare the losses with a Markov model
     Durability(durability::Arguments),
+    /// Measure throughput and rebuild time at several cluster sizes, with drives and networks as the bottleneck
+    Scaling(scaling::Arguments),
+    /// Measure the share of requests that succeed through restarts and failures, and extrapolate it to a year
+    Availability(availability::Arguments),
     /// Prove that each planted bug is found
     Bugs(bugs::Arguments),
     /// Run one seed of a drill; the last line on stdout is the event hash
@@ -93,6 +97,8 @@ pub fn main() -> ExitCode {
         Command::Diff(arguments) => diff::run(&arguments),
         Command::Report(arguments) => report::run(&arguments),
         Command::Durability(arguments) => durability::run(&arguments),
+        Command::Scaling(arguments) => scaling::run(&arguments),
+        Command::Availability(arguments) => availability::run(&arguments),
         Command::Bugs(arguments) => bugs::run(&arguments),
         Command::Drill { drill, seed, options } => once::run(Source::Drill { drill, seed }, &options),
         Command::Leak { kind, seed } => {

@@ -1,6 +1,7 @@
 #![doc = include_str!("../README.md")]
 #![cfg(madsim)]
 
+mod availability;
 mod bugs;
 mod callers;
 mod calm;
@@ -39,9 +40,11 @@ mod reproduce;
 mod rights;
 mod root;
 mod run;
+mod scaling;
 mod scenarios;
 mod shrink;
 mod status_checks;
+mod study;
 mod sweep;
 mod timeline;
 mod which;

@@ -154,3 +154,19 @@ fn what_is_not_known_is_refused() {
         assert_eq!(sim(arguments).status.code(), Some(2), "{arguments:?}");
     }
 }
+
+#[test]
+fn the_scaling_study_is_bound_by_its_drives() {
+    let table = succeeds(&["scaling", "--nodes", "6", "--seconds", "2", "--warm-up", "0", "--slots", "2", "--shards", "8"]);
+    let rates: Vec<f64> = table.lines().skip(2).map(|row| row.split('|').nth(4).unwrap().trim().parse().unwrap()).collect();
+    // Twelve drives of 1 MiB/s, of which parity takes a third.
+    assert!(rates.len() == 3 && rates.iter().zip([8.5, 12.5, 2.0]).all(|(rate, most)| 0.0 < *rate && *rate < most), "{table}");
+}
+
+#[test]
+fn the_availability_study_counts_the_requests_that_a_dead_gateway_swallows() {
+    let command = "availability --nodes-per-zone 1 --drives 1 --scheme replicas(3) --only dead-node --seeds 1 --seconds 60 --rate 5";
+    let table = succeeds(&command.split(' ').collect::<Vec<_>>());
+    let share = |cell| table.lines().last().unwrap().split('|').nth(cell).unwrap().trim_matches([' ', '%']).parse::<f64>().unwrap();
+    assert!(90.0 < share(3) && share(3) < share(4), "{table}");
+}

@@ -1,0 +1,74 @@
+//! Measures how throughput and the rebuild of a drive grow with the number of nodes, where only drives and networks take time.
+//!
+//! It is a scale model: see [`hardware`]. Each figure comes with the use of the drives, because growth from a slow base proves little.
+
+mod hardware;
+mod rebuild;
+mod requests;
+
+use crate::study::{self, Study};
+use clap::{Args, ValueEnum};
+use hardware::{Hardware, Measurement, ZONES};
+use std::process::ExitCode;
+
+/// Each node has an address in one /24 network.
+const NODES_MAX: usize = 240;
+
+#[derive(Args, Clone)]
+pub struct Arguments {
+    /// Cluster sizes, multiples of three; the first is the base of the comparison
+    #[arg(long, value_name = "N,..", value_delimiter = ',', default_value = "6,18,60", value_parser = parse_nodes)]
+    nodes: Vec<usize>,
+    /// Measure only this
+    #[arg(long)]
+    only: Option<Part>,
+    #[arg(long, default_value_t = 1)]
+    seed: u64,
+    #[command(flatten)]
+    hardware: Hardware,
+    #[command(flatten)]
+    load: requests::Load,
+    #[command(flatten)]
+    drive: rebuild::DeadDrive,
+    #[command(flatten)]
+    study: Study,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, ValueEnum, serde::Serialize, serde::Deserialize)]
+enum Part {
+    Requests,
+    Rebuild,
+}
+
+/// Measures each size, and prints a table.
+pub fn run(arguments: &Arguments) -> Result<ExitCode, String> {
+    let Arguments { seed, hardware, load, drive, .. } = *arguments;
+    match arguments.study.trial()? {
+        Some((Part::Requests, nodes)) => return arguments.study.simulate(seed, load.measure(seed, hardware, nodes)),
+        Some((Part::Rebuild, nodes)) => return arguments.study.simulate(seed, drive.measure(seed, hardware, nodes)),
+        None => {}
+    }
+    println!("| what | nodes | seconds | MiB/s | of linear | drives busy: mean, most | failed requests |\n|---|---|---|---|---|---|---|");
+    for part in Part::value_variants().iter().filter(|part| arguments.only.is_none_or(|only| only == **part)) {
+        let mut first: Option<Vec<Measurement>> = None;
+        for nodes in &arguments.nodes {
+            let measurements: Vec<Measurement> = study::in_own_process(&(part, nodes))?;
+            for (measurement, base) in measurements.iter().zip(first.get_or_insert_with(|| measurements.clone())) {
+                println!("{}", row(measurement, base));
+            }
+        }
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+fn row(measurement: &Measurement, base: &Measurement) -> String {
+    let Measurement { what, nodes, seconds, mib_per_second, busy_mean, busy_most, failed } = measurement;
+    let linear = base.mib_per_second * *nodes as f64 / base.nodes as f64;
+    let [share, mean, most] = [mib_per_second / linear, *busy_mean, *busy_most].map(|share| format!("{:.0} %", 100.0 * share));
+    format!("| {what} | {nodes} | {seconds:.0} | {mib_per_second:.2} | {share} | {mean}, {most} | {failed} |")
+}
+
+fn parse_nodes(text: &str) -> Result<usize, String> {
+    let fits = |nodes: &usize| (2 * ZONES..=NODES_MAX).contains(nodes) && nodes.is_multiple_of(ZONES);
+    text.parse().ok().filter(fits).ok_or_else(|| format!("give a multiple of {ZONES} from {} to {NODES_MAX}", 2 * ZONES))
+}
