@@ -14,7 +14,7 @@ pub struct VolumeUse {
 }
 
 /// Why a volume is not reopened, and is removed once it is empty. Variants are only appended.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub enum Retirement {
     /// It is a stand-in with less parity than its class, or cannot keep the promise of its class.
     Weak,
@@ -51,6 +51,13 @@ pub struct UseSummary {
     pub generation: u64,
     /// Volumes with an [urgency](VolumeUse::urgency).
     pub emptying: u64,
+}
+
+impl UseSummary {
+    /// Whether a mover has the same work under both.
+    pub(crate) fn has_same_moves(&self, other: &UseSummary) -> bool {
+        (self.generation, self.emptying > 0) == (other.generation, other.emptying > 0)
+    }
 }
 
 /// One page of the uses that are not the default.
@@ -122,6 +129,11 @@ impl RemovedVolumes {
     /// False for a volume that exists, that never did, or that a recovered root group has forgotten.
     pub fn contains(&self, volume: VolumeId) -> bool {
         self.ranges.range(volume..).next().is_some_and(|(_, first)| *first <= volume)
+    }
+
+    /// The number of ranges of consecutive ids. The cost of fetching them grows with it.
+    pub fn range_count(&self) -> usize {
+        self.ranges.len()
     }
 }
 
