@@ -12,6 +12,8 @@ use runtime::time;
 use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
+/// Just too large for the gateway to group them as small blobs, since they stand for whole ones.
+const OBJECT_BYTES: u64 = BLOB_BYTES as u64 + 64;
 /// Between two writes at a gateway during the warm-up.
 const WARM_UP_PAUSE: Duration = Duration::from_secs(2);
 /// Queues fill for so long before a measurement begins.
@@ -84,7 +86,7 @@ impl Load {
             let stopwatch = Stopwatch::start(cluster);
             time::sleep_until(until).await;
             let (served, failed) = objects.take_counts();
-            stopwatch.stop(if matches!(verb, Verb::Put) { "PUT" } else { "GET" }, served * BLOB_BYTES as u64, failed)
+            stopwatch.stop(if matches!(verb, Verb::Put) { "PUT" } else { "GET" }, served * OBJECT_BYTES, failed)
         };
         let (worked, measurement) = join(try_join_all((0..clients.len() * self.clients as usize).map(work)), measuring).await;
         worked.map(|_| measurement)
@@ -95,7 +97,7 @@ impl Objects {
     async fn request(&self, client: &Client, verb: Verb) -> Result<(), String> {
         let number = self.choose(verb).ok_or("no PUT succeeded; try faster hardware or fewer --clients")?;
         let (bucket, key) = (&self.buckets[number as usize % self.buckets.len()], number.to_string());
-        let content = Content::repeating(number, BLOB_BYTES as u64);
+        let content = Content::repeating(number, OBJECT_BYTES);
         let outcome = match verb {
             Verb::Put => client.put(bucket, &key, content).await.map(|_| self.state().stored.push(number)),
             Verb::Get => async { client.get_stream(bucket, &key).await?.verify(content).await }.await,
