@@ -94,8 +94,8 @@ impl State {
     }
 }
 
-// Not under the simulator: unit tests have no simulated clock.
-#[cfg(all(test, not(madsim)))]
+#[cfg(test)]
+#[cfg(not(madsim))]
 mod tests {
     use super::*;
     use crate::LiveMap;
