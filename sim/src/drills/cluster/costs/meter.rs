@@ -53,7 +53,7 @@ pub struct Background {
 pub const IDLE: Background = Background {
     in_ten_seconds: &[
         (Commands, 1),
-        (Queries, 76),
+        (Queries, 81),
         (LeaderCalls, 420),
         (RaftCasts, 1540),
         (OtherCalls, 30),
