@@ -15,6 +15,8 @@ use storage::messages::{APPEND, READ};
 
 /// Limits of memory and blobs under which one download stands in the way of the next, and three do.
 pub const DOWNLOAD_LIMITS: [(usize, usize); 2] = [(4 << 20, 700 << 10), (16 << 20, 1_800 << 10)];
+/// What a download may hold beside a blob: 1 MiB for partial stripes, and two large chunks in its connection.
+const DOWNLOAD_EXTRA_BYTES: usize = 2 << 20;
 const SLOW_DOWN: &str = "503 SlowDown";
 
 /// Three uploads crawl and hold all memory. They may, until another one waits. Then only the slowest is ended.
@@ -170,7 +172,7 @@ pub async fn downloads_give_back(bench: Bench) -> Verdict {
     while bench.held_bytes() + 2 * bytes <= bench.settings.bytes_max / 16 * 7 {
         stalled.push(Wire::asking(&bench, bench.object("GET", "key"), 0).await?);
         pause(500).await;
-        held(&bench, "downloads that stand still", stalled.len() * bytes / 2..stalled.len() * (bytes + 1))?;
+        held(&bench, "downloads that stand still", stalled.len() * bytes / 2..stalled.len() * (bytes + DOWNLOAD_EXTRA_BYTES + 1))?;
     }
     pause(6_000).await;
     let age = time::since(begun).as_millis() as u64;
