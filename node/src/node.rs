@@ -54,6 +54,7 @@ pub struct Node {
     follower: Arc<MapFollower>,
     admissions: Arc<Admissions>,
     _service: placement::Service,
+    listener: Option<Task<()>>,
     tasks: Vec<Task<()>>,
 }
 
@@ -97,12 +98,12 @@ impl Node {
         let rpc = open_rpc(&settings, &local, standing.founding(), note.as_ref())?;
         let level = level_note::read(&mounted).await.max(if note.is_some() { placement::level::LEVEL_5 } else { 1 });
         placement::level::refuse_older(&rpc, level);
-        let mut tasks = Vec::new();
+        let (mut tasks, mut listener) = (Vec::new(), None);
         let is_new_cluster = matches!(standing, FoundingState::New(_));
         let listens_early = !matches!(standing, FoundingState::Founded(_));
         if listens_early {
             // The others ask this node as well. Once there are replicas, it listens only when they can be served.
-            tasks.extend(listen(&rpc, settings.listens).await?);
+            listener = listen(&rpc, settings.listens).await?;
         }
         let founded = founding::settle(&rpc, standing, &mut mounted, &refused).await.map_err(Error::Founding)?;
         recollection::judge(&founded, note.as_ref(), settings.node, &mut mounted, &mut refused);
@@ -153,7 +154,7 @@ impl Node {
         }
 
         if !listens_early {
-            tasks.extend(listen(&rpc, settings.listens).await?);
+            listener = listen(&rpc, settings.listens).await?;
         }
         // On every node: a replica of the root group may come to any.
         let service =
@@ -289,6 +290,7 @@ impl Node {
             follower,
             admissions,
             _service: service,
+            listener,
             tasks,
         })
     }
@@ -400,10 +402,12 @@ impl Node {
         {
             tracing::warn!("the last lines of access logs are lost: their drive does not answer");
         }
-        let Node { host, tasks, storage, _service, follower, .. } = self;
+        let Node { host, listener, tasks, storage, _service, follower, .. } = self;
         drop(tasks);
         drop(_service);
+        // Leaders must hear their followers to hand over.
         host.shut_down().await;
+        drop(listener);
         follower.leave().await;
         drop(storage);
     }

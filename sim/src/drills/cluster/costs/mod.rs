@@ -76,6 +76,19 @@ impl Store {
             Trial::Requests => self.requests_cost_little().await,
             Trial::Upkeep => self.upkeep_costs_little().await,
             Trial::Under(fault) => self.fault_costs_little(fault).await,
+        }?;
+        self.root_leader_hands_over().await
+    }
+
+    /// A node that is stopped ends as soon as its groups have other leaders, and does not wait for a timeout.
+    async fn root_leader_hands_over(&self) -> Verdict {
+        let leads = |index: &usize| self.cluster.node(*index).is_some_and(|node| node.host().leads(protocol::ROOT).is_some());
+        let (leader, begun) = ((0..self.cluster.machines.len()).find(leads).ok_or("the root group has no leader")?, time::now());
+        self.cluster.stop(leader);
+        while !self.cluster.machines[leader].is_dead() {
+            meter::waited("the stop of the root group's leader", begun, 1_000)?;
+            time::sleep(LATENCY).await;
         }
+        Ok(())
     }
 }
