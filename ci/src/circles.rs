@@ -15,7 +15,8 @@ type Exception = (&'static str, &'static str, &'static str);
 const EXCEPTIONS: [Exception; 4] = [
     (
         "jepsen-like/src",
-        "check::listing check::model check::model::bucket check::model::upload check::model::version check::register",
+        "check::listing check::model check::model::bucket check::model::upload check::model::version \
+         check::model::version::listed_order check::register",
         "a listing is a read of each key that it covers, and is judged by the writes to those keys",
     ),
     ("jepsen-like/src", "workload::listing workload::worker", "the worker calls the listing steps, which take its `Work`"),
