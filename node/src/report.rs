@@ -26,7 +26,7 @@ const STALLED_S: u64 = protocol::limits::PUT_WAIT.as_secs();
 /// The longest wait for one node.
 const ATTEMPT: Duration = Duration::from_secs(3);
 /// Nodes that are asked at a time. With fewer, a silent zone uses up the time of the others. With more, handshakes time out.
-const ASKED_AT_ONCE: usize = 64;
+const ASKED_AT_ONCE: usize = 256;
 /// The longest reason given for a stopped replica.
 const REASON_CHARS_MAX: usize = 200;
 /// Most unopenable slots, and most damaged ones, that are listed for one drive.
