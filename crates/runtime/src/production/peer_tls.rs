@@ -98,10 +98,11 @@ pub(crate) async fn connect_pinned(stream: impl Duplex + 'static, public_key: &[
     Ok(Box::new(TlsConnector::from(Arc::new(config)).connect(name, stream).await?))
 }
 
-/// Prefers X25519, which is as strong as the keys. rustls prefers P-384, which takes most of a handshake's time, and `status` dials every node.
+/// Has only X25519, which is as strong as the keys. In whatever order the groups are offered, a rustls server picks P-384. That takes most
+/// of a handshake's time, and `status` dials every node.
 fn provider() -> Arc<CryptoProvider> {
     let mut provider = super::tls::provider();
-    Arc::make_mut(&mut provider).kx_groups.sort_by_key(|group| group.name() != NamedGroup::X25519);
+    Arc::make_mut(&mut provider).kx_groups.retain(|group| group.name() == NamedGroup::X25519);
     provider
 }
 
@@ -217,6 +218,7 @@ impl ClientCertVerifier for Keys {
 mod tests {
     use super::*;
     use crate::io::{AsyncReadExt, duplex};
+    use tokio_rustls::rustls::HandshakeKind;
 
     /// The exporter value at the dialling and the listening end, where the handshake succeeds.
     async fn meet(dialling: &PeerTls, listening: &PeerTls) -> (Option<[u8; 32]>, Option<[u8; 32]>) {
@@ -235,6 +237,16 @@ mod tests {
         let (near, far) = meet(&tls, &tls).await;
         assert!(near.is_some() && near == far);
         assert_ne!(meet(&tls, &tls).await.0, near);
+    }
+
+    #[tokio::test]
+    async fn a_handshake_uses_x25519_without_a_second_round_trip() {
+        let (tls, (near, far)) = (PeerTls::new(&[[1; 32]]), duplex(1 << 16));
+        let (name, connector) = &tls.connectors[0];
+        let (near, _far) = futures::try_join!(connector.connect(name.clone(), near), tls.acceptor.accept(far)).unwrap();
+        let connection = near.get_ref().1;
+        let group = connection.negotiated_key_exchange_group().map(|group| group.name());
+        assert_eq!((group, connection.handshake_kind()), (Some(NamedGroup::X25519), Some(HandshakeKind::Full)));
     }
 
     #[tokio::test]
