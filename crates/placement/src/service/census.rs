@@ -86,18 +86,7 @@ impl RootLeader {
         let mut files = SlotSizes::default();
         let census = self.fetch_inventories(cluster, &mut files).await;
         let (salt, Reply::Works(works)) = self.read(Query::Works, now() + STEP).await? else { return Err(unexpected(&Reply::Done)) };
-        let works = works.into_iter().map(|work| (work.volume, work)).collect();
-        let mut walk = Walk {
-            cluster,
-            census,
-            files,
-            works,
-            limits: BTreeMap::new(),
-            uses: BTreeMap::new(),
-            samples: BTreeMap::new(),
-            salt,
-            is_doubtful: false,
-        };
+        let mut walk = Walk::new(cluster, census, files, &works, salt);
         let (begun, head) = (now(), &cluster.live.head);
         self.walk_volumes(&mut walk).await?;
         if head.walked < head.reshaped && !walk.is_doubtful {
@@ -195,7 +184,13 @@ impl Census {
     }
 }
 
-impl Walk<'_> {
+impl<'a> Walk<'a> {
+    fn new(cluster: &'a StoredCluster, census: Census, files: SlotSizes, works: &[Work], salt: u64) -> Walk<'a> {
+        let works = works.iter().map(|work| (work.volume, *work)).collect();
+        let (limits, uses, samples) = Default::default();
+        Walk { cluster, census, files, works, limits, uses, samples, salt, is_doubtful: false }
+    }
+
     fn use_of(&self, volume: &Volume) -> VolumeUse {
         self.uses.get(&volume.id).copied().unwrap_or_default()
     }
@@ -330,18 +325,7 @@ mod tests {
         let old = sealed_volume(1, std::array::from_fn(|slot| founding.map.nodes[0].drives[slot].id.0));
         let cluster = &StoredCluster::new(founding, live);
         let walk = |volume: &Volume, works: &[Work]| {
-            let (works, (census, limits, samples)) = (works.iter().map(|work| (work.volume, *work)).collect(), Default::default());
-            let mut walk = Walk {
-                cluster,
-                census,
-                files: SlotSizes::default(),
-                works,
-                limits,
-                uses: BTreeMap::new(),
-                samples,
-                salt: 0,
-                is_doubtful: false,
-            };
+            let mut walk = Walk::new(cluster, Census::default(), SlotSizes::default(), works, 0);
             (walk.correction(volume), walk.is_doubtful)
         };
         let marked = Volume { at_risk: true, ..old.clone() };
@@ -364,18 +348,7 @@ mod tests {
         let old = sealed_volume(1, std::array::from_fn(|slot| founding.map.nodes[slot / 3].drives[slot].id.0));
         let cluster = &StoredCluster::new(founding, live);
         let moves = ["rs(3,3)", "rs(5,1)"].map(|scheme| {
-            let (census, works, limits, samples) = Default::default();
-            let mut walk = Walk {
-                cluster,
-                census,
-                files: SlotSizes::default(),
-                works,
-                limits,
-                uses: BTreeMap::new(),
-                samples,
-                salt: 0,
-                is_doubtful: false,
-            };
+            let mut walk = Walk::new(cluster, Census::default(), SlotSizes::default(), &[], 0);
             walk.files.insert(old.slots[0].drive, vec![(old.id, 1)]);
             walk.take(Volume { scheme: scheme.parse().unwrap(), ..old.clone() }, |_, _| None, &Targets::default());
             (walk.census.due.len(), walk.samples.len())
