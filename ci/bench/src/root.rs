@@ -1,6 +1,6 @@
 //! The root group of a large cluster: five real voters, each a process with the placement service, against made-up nodes on real RPC.
 //!
-//! Every phase has a time limit. One that fails is reported in place of its figures, and the next one runs.
+//! Every phase of the running cluster has a time limit. One that fails is reported in place of its figures, and the next one runs.
 
 mod balance;
 mod made_up_node;

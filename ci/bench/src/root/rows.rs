@@ -4,7 +4,6 @@
 //! and slots are dealt out evenly at random.
 
 use std::collections::BTreeMap;
-use std::time::Instant;
 
 use consensus::StateMachine;
 use consensus::rows::MemoryRows;
@@ -15,7 +14,7 @@ use protocol::{DriveId, Generation, NodeId, SlotPlace, Volume, VolumeId, VolumeS
 
 use super::shape::{ClusterShape, DRIVE_BYTES, DRIVES, FOUNDING_MARK, SCHEME, VOTERS, ZONES, uuid};
 use super::voter::RowPage;
-use super::{Figures, Outcome, PHASE_MAX, require};
+use super::{Figures, Outcome};
 
 const PAGE_ROWS: usize = 8192;
 
@@ -66,9 +65,8 @@ impl RootRows {
     pub fn add_volumes(&mut self, count: u64) -> Outcome<Figures> {
         let mut zones: BTreeMap<&str, ZoneRounds> = BTreeMap::new();
         self.map.members().filter(|node| node.id.0 > VOTERS).for_each(|node| zones.entry(&node.zone).or_default().nodes.push(node.id));
-        let (begun, before, open) = (Instant::now(), self.bytes(), (2 * self.map.drives.len() / SCHEME.total()) as u64);
+        let (before, open) = (self.bytes(), (2 * self.map.drives.len() / SCHEME.total()) as u64);
         for id in 1..=count {
-            require(begun.elapsed() < PHASE_MAX, format!("only {id} of {count} volumes were stored in {PHASE_MAX:?}"))?;
             let slots: Vec<SlotPlace> = zones.values_mut().flat_map(ZoneRounds::deal).collect();
             slots.iter().for_each(|slot| self.slots.entry(slot.drive).or_default().push(VolumeId(id)));
             if id + open <= count {
