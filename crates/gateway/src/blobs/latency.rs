@@ -1,4 +1,4 @@
-//! Adaptive hedging: a moving percentile of measured latencies, and a budget that keeps hedges rare.
+//! Adaptive hedging: moving percentiles of measured latencies, and a budget that keeps hedges rare.
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -6,12 +6,13 @@ use std::time::Duration;
 
 /// Measurements that count.
 const WINDOW: usize = 256;
-/// The percentile is recomputed after this many measurements.
+/// The percentiles are recomputed after this many measurements.
 const REFRESH: usize = 32;
 
-/// A moving 99th percentile.
+/// A moving median and 99th percentile.
 pub struct Latency {
     ring: Mutex<Ring>,
+    median_us: AtomicU64,
     p99_us: AtomicU64,
 }
 
@@ -22,10 +23,11 @@ struct Ring {
 }
 
 impl Latency {
-    /// Starts as if `initial` had been measured.
+    /// Starts with `initial` as the 99th percentile, and a median of zero.
     pub fn new(initial: Duration) -> Latency {
         Latency {
             ring: Mutex::new(Ring { samples: Vec::with_capacity(WINDOW), next: 0, fresh: 0 }),
+            median_us: AtomicU64::new(0),
             p99_us: AtomicU64::new(micros(initial)),
         }
     }
@@ -47,13 +49,17 @@ impl Latency {
         ring.fresh = 0;
         let mut sorted = ring.samples.clone();
         drop(ring);
-        let rank = sorted.len() * 99 / 100;
-        let rank = rank.min(sorted.len() - 1);
-        let (_, p99, _) = sorted.select_nth_unstable(rank);
-        self.p99_us.store(*p99, Ordering::Relaxed);
+        for (percent, percentile) in [(50, &self.median_us), (99, &self.p99_us)] {
+            let rank = sorted.len() * percent / 100;
+            percentile.store(*sorted.select_nth_unstable(rank).1, Ordering::Relaxed);
+        }
     }
 
-    /// `factor` times the percentile, within `least..=most`.
+    pub(super) fn median(&self) -> Duration {
+        Duration::from_micros(self.median_us.load(Ordering::Relaxed))
+    }
+
+    /// `factor` times the 99th percentile, within `least..=most`.
     pub fn delay(&self, factor: u32, least: Duration, most: Duration) -> Duration {
         let p99 = Duration::from_micros(self.p99_us.load(Ordering::Relaxed));
         p99.saturating_mul(factor).clamp(least, most)

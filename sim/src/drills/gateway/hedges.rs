@@ -1,6 +1,6 @@
 //! How a gateway steers around slow and failing drives: when it hedges, how often, what it suspects, and what it reports.
 
-use super::bench::{Bench, connect, pause, soon, text};
+use super::bench::{Bench, FOR_EVER, connect, pause, soon, text};
 use crate::drills::cluster::Store;
 use crate::drills::{Verdict, demand, same};
 use gateway::inspect::{Budget, FailedTargets, Latency, Suspects, VolumeError, Volumes};
@@ -116,7 +116,7 @@ async fn failed_drives_are_passed_over(bench: &Bench, store: &Store) -> Verdict 
     demand(matches!(picked, Ok(_) | Err(VolumeError::CannotPlace { .. })), || format!("builds on busy drives end with {picked:?}"))
 }
 
-/// A write passes over a slow slot early only while its ration lasts, and after 1.5 s in any case.
+/// A write passes over a slow slot early only while its ration lasts, and otherwise after 1.5 s.
 pub async fn writes_are_rationed(bench: Bench) -> Verdict {
     let mut took = Vec::new();
     for _ in 0..28 {
@@ -125,5 +125,19 @@ pub async fn writes_are_rationed(bench: Bench) -> Verdict {
     }
     let early = took[20..].iter().filter(|ms| **ms < 1_500).count();
     let is_right = (200..1_400).contains(&took[0]) && early <= 1 && took.iter().all(|ms| *ms < 2_900);
-    demand(is_right, || format!("writes beside a slow slot took {took:?} ms"))
+    demand(is_right, || format!("writes beside a slow slot took {took:?} ms"))?;
+    queues_are_waited_for(&bench).await
+}
+
+/// While all slots answer late, one with a longer queue gets no hedge. A silent one is still passed over in time.
+async fn queues_are_waited_for(bench: &Bench) -> Verdict {
+    let put = async |held, ms| {
+        let _held = bench.hold(APPEND, held, ms);
+        bench.ask(bench.put("key", 9_000)).await
+    };
+    for _ in 0..40 {
+        put(0..usize::MAX, 400).await.is("a write under load", "200")?;
+    }
+    put(0..1, 1_900).await.came_within("a write behind a long queue", "200", 1_900..2_600)?;
+    put(0..1, FOR_EVER).await.came_within("a write under load while one slot is silent", "200", 2_000..3_400).map(drop)
 }

@@ -22,8 +22,11 @@ use std::time::Duration;
 /// A slot silent for longer than 4 x p99, within these bounds, is slow.
 const SLOW_LEAST: Duration = Duration::from_millis(200);
 const SLOW_MOST: Duration = Duration::from_secs(1);
-/// After this long the blob goes to another volume whatever the hedges cost.
-const SLOW_FORCED: Duration = Duration::from_millis(1500);
+/// This long after the upper bound, the blob goes to another volume whatever the hedges cost.
+const FORCED_AFTER: Duration = Duration::from_millis(500);
+/// Under load all drives have queues, and hedges would lengthen them. So both bounds rise to this many times the median latency,
+/// but to at most half of the blob's remaining time.
+const QUEUEING_FACTOR: u32 = 8;
 /// Volumes tried for one blob, not counting sealed ones. A lost drive seals many at once, and each says so without delay.
 const ATTEMPTS_MAX: usize = 8;
 /// Pause before a volume is asked for again.
@@ -283,8 +286,10 @@ impl BlobWrite<'_> {
                 Event::Appended { attempt, slot, took: runtime::time::since(since), result }
             }));
         }
-        let delay = path.appends.delay(4, SLOW_LEAST, SLOW_MOST);
-        for (wait, forced) in [(delay, false), (SLOW_FORCED, true)] {
+        let remaining = deadline.saturating_duration_since(runtime::time::now());
+        let queueing = path.appends.median().saturating_mul(QUEUEING_FACTOR).min(remaining / 2);
+        let (least, most) = (SLOW_LEAST.max(queueing), SLOW_MOST.max(queueing));
+        for (wait, forced) in [(path.appends.delay(4, least, most), false), (most + FORCED_AFTER, true)] {
             self.events.push(Box::pin(async move {
                 runtime::time::sleep(wait).await;
                 Event::Slow { attempt, forced }
