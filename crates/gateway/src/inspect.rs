@@ -1,10 +1,12 @@
-//! Parts of a gateway that the simulator's drills drive alone. Product code must not use it.
+//! Parts of a gateway that tests and the simulator's drills drive alone. Product code must not use it.
 
 pub use crate::auth::oidc::jwt::{Jwt, Rejection};
 pub use crate::blobs::latency::{Budget, Latency};
 pub use crate::blobs::orphans::OrphanQueue;
 pub use crate::blobs::suspects::Suspects;
-pub use crate::blobs::volumes::{Error as VolumeError, FailedTargets, Volumes};
+pub use crate::blobs::volumes::{Destination, Error as VolumeError, FailedTargets, Volumes};
+pub use crate::blobs::write::WritePath;
 pub use crate::lifecycle_cache::LifecycleCache;
+pub use crate::memory::admission::Admission;
 pub use crate::operations::part_checksums::{UploadedPart, object_checksum};
 pub use crate::retries::{Call, Repeats};

@@ -97,7 +97,7 @@ impl IncomingBody {
     }
 
     /// The pace at which it arrives.
-    pub fn arrival(&self) -> Arc<Arrival> {
+    pub(crate) fn arrival(&self) -> Arc<Arrival> {
         self.arrival.clone()
     }
 

@@ -8,6 +8,7 @@ mod classes;
 mod cluster;
 mod copier;
 mod cors;
+mod deadlines;
 mod edge;
 mod encryption;
 mod errors;

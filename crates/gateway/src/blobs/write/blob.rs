@@ -183,6 +183,8 @@ impl BlobWrite<'_> {
             // Nothing under way: a failed attempt could not be followed by another.
             let Some(event) = event else { return Err(self.late().await) };
             match event {
+                // Its calls would fail unsent, and healthy nodes would get the blame.
+                Event::Picked(Ok(_)) if runtime::time::now() >= self.deadline => return Err(self.late().await),
                 Event::Picked(Ok(volume)) => {
                     assert!(self.picking, "one volume is picked at a time");
                     self.picking = false;
