@@ -26,6 +26,7 @@ mod retiring;
 mod scanning;
 mod slot_sizes;
 #[cfg(test)]
+#[cfg(not(madsim))]
 mod tests;
 mod vacuum;
 

@@ -158,7 +158,6 @@ fn a_watcher_gets_all_that_the_ring_holds_in_bounded_pages_and_is_reset_if_it_la
 }
 
 #[test]
-#[cfg(not(madsim))]
 fn only_among_many_watchers_do_volume_changes_gather_and_a_change_of_rights_ends_that() {
     runtime::process::block_on(async {
         let changes = Changes::default();
