@@ -22,7 +22,8 @@ pub fn run(arguments: &[String]) -> Result<ExitCode, String> {
     let (tools, target) = (llvm_tools()?, workspace::root().join("target/coverage"));
     let mut build = workspace::cargo(Flavour::Simulation);
     build.env("CARGO_TARGET_DIR", &target).env("RUSTC_WORKSPACE_WRAPPER", workspace::root().join("ci/instrument.sh"));
-    workspace::must("building the simulator with counters", build.args(["build", "--profile", "sim", "--package", "sim", "--bin", "sim"]))?;
+    build.args(["build", "--profile", "sim", "--package", "sim", "--package", "drills", "--bins"]);
+    workspace::must("building the simulator with counters", &mut build)?;
 
     let (simulator, counts, merged) = (target.join("sim/sim"), target.join("counts"), target.join("counts.profdata"));
     if counts.exists() {
@@ -39,7 +40,8 @@ pub fn run(arguments: &[String]) -> Result<ExitCode, String> {
         Command::new(tools.join("llvm-profdata")).args(["merge", "-sparse", "-o"]).arg(&merged).arg(&counts),
     )?;
     let mut export = Command::new(tools.join("llvm-cov"));
-    let traced = output(export.args(["export", "-format=lcov", "-skip-functions", "-instr-profile"]).arg(&merged).arg(&simulator))?;
+    export.args(["export", "-format=lcov", "-skip-functions", "-instr-profile"]).arg(&merged).arg(&simulator);
+    let traced = output(export.arg("-object").arg(simulator.with_file_name("drills")))?;
     report(&parse(&traced, workspace::root()), &target.join("unreached.txt"))?;
     Ok(workspace::exit_code(swept))
 }

@@ -13,7 +13,7 @@ use crate::workspace::{self, Flavour};
 use crate::{circles, invariants, links, planted, sources};
 
 /// crate -> those of ours that it may depend on, outside its tests.
-const TABLE: [(&str, &[&str]); 20] = [
+const TABLE: [(&str, &[&str]); 21] = [
     ("protocol", &[]),
     ("erasure", &[]),
     ("access", &[]),
@@ -53,6 +53,24 @@ const TABLE: [(&str, &[&str]); 20] = [
             "access",
             "runtime",
             "protocol",
+            "drive",
+            "erasure",
+            "consensus",
+            "metadata",
+            "placement",
+            "storage",
+            "gateway",
+        ],
+    ),
+    (
+        "drills",
+        &[
+            "sim",
+            "keepstone",
+            "jepsen-like",
+            "access",
+            "runtime",
+            "protocol",
             "repair",
             "drive",
             "erasure",
@@ -72,7 +90,7 @@ const TABLE: [(&str, &[&str]); 20] = [
 
 /// (external crate or `crate/feature`, the only crates of ours that may use it, why).
 const RESERVED: [(&str, &[&str], &str); 7] = [
-    ("madsim", &["runtime", "sim"], "the seam: use runtime::{time, task, net, sync}"),
+    ("madsim", &["runtime", "drills"], "the seam: use runtime::{time, task, net, sync}"),
     ("madsim-tokio", &["runtime"], "the seam: use runtime::{time, task, net, sync}"),
     ("tokio", &["runtime"], "the seam: use runtime::{time, task, net, sync}"),
     ("rustix", &["runtime"], "system calls stand behind runtime::disk"),
@@ -181,7 +199,7 @@ mod tests {
         assert_eq!(dependencies(&[package("storage", &["metadata"])]).len(), 1);
         assert_eq!(dependencies(&[package("drive", &["storage"])]).len(), 1);
         assert_eq!(dependencies(&[package("gateway", &["madsim-tokio"])]).len(), 1);
-        assert_eq!(dependencies(&[package("sim", &["madsim"])]).len(), 0);
+        assert_eq!(dependencies(&[package("drills", &["madsim"])]).len(), 0);
         assert_eq!(dependencies(&[package("erasure", &["reed-solomon-erasure", "reed-solomon-erasure/simd-accel"])]).len(), 1);
         assert_eq!(dependencies(&[package("novelty", &[])]).len(), 1);
     }

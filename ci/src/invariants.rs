@@ -77,7 +77,14 @@ fn is_number(word: &str) -> bool {
 fn is_check(tree: &Tree, name: &str) -> bool {
     sources_contain(
         tree,
-        &["sim/src/", "jepsen-like/src/check/", "jepsen-like/src/calm/", "jepsen-like/src/margin.rs", "jepsen-like/src/protection/"],
+        &[
+            "sim/src/",
+            "sim/drills/src/",
+            "jepsen-like/src/check/",
+            "jepsen-like/src/calm/",
+            "jepsen-like/src/margin.rs",
+            "jepsen-like/src/protection/",
+        ],
         &format!("\"{name}\""),
     )
 }

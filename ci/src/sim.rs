@@ -16,12 +16,19 @@ pub fn run(arguments: &[String]) -> Result<ExitCode, String> {
             return with_bugs(&PlantedTree::read()?, &bugs, arguments);
         }
     }
-    let built = workspace::run(workspace::build_simulator().arg("--quiet"))?;
+    let mut build = if needs_drills(arguments) { workspace::build_simulator_and_drills() } else { workspace::build_simulator() };
+    let built = workspace::run(build.arg("--quiet"))?;
     if !built.success() {
         return Ok(workspace::exit_code(built));
     }
     // In the caller's folder: arguments may name files.
     Ok(workspace::exit_code(workspace::run(Command::new(workspace::simulator()).args(arguments))?))
+}
+
+/// Whether the command can run a drill. A needless yes costs a build; a wrong no would run the drills of an older build.
+fn needs_drills(arguments: &[String]) -> bool {
+    let names_drills = |argument: &String| matches!(argument.split('=').next(), Some("drill" | "--drill" | "all" | "--suite"));
+    !workspace::wants_help(arguments) && arguments.iter().any(names_drills)
 }
 
 /// `cargo sim bugs`. A stale bug counts as not found, and does not keep the others from being hunted.
@@ -71,6 +78,13 @@ fn take_values(arguments: &[String], flag: &str, wanted: impl Fn(&str) -> bool) 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_commands_that_can_run_a_drill_build_the_drills() {
+        let needs = |line: &str| needs_drills(&line.split(' ').map(str::to_owned).collect::<Vec<_>>());
+        assert_eq!(["drill slot --seed 1", "diff --drill=slot --seed 1", "sweep smoke all", "sweep --suite quick"].map(needs), [true; 4]);
+        assert_eq!(["run smoke --seed 1", "swarm --wall 9", "sweep all-power-lost", "drill --help"].map(needs), [false; 4]);
+    }
 
     #[test]
     fn values_are_taken_in_both_spellings() {

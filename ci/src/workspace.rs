@@ -31,7 +31,7 @@ pub fn target(flavour: Flavour) -> PathBuf {
 /// selection would build most dependencies once more: everything that builds for tests names this one.
 pub fn selection(flavour: Flavour) -> &'static [&'static str] {
     match flavour {
-        Flavour::Production => &["--workspace", "--exclude", "sim"],
+        Flavour::Production => &["--workspace", "--exclude", "sim", "--exclude", "drills"],
         // The library of `keepstone` is there as a dependency of `sim`; its binary has no meaning in a simulation.
         Flavour::Simulation => {
             &["--profile", "sim", "--workspace", "--exclude", "ci", "--exclude", "bench", "--exclude", "chaos", "--exclude", "keepstone"]
@@ -57,6 +57,13 @@ pub fn tests(flavour: Flavour, verb: &str) -> Command {
 pub fn build_simulator() -> Command {
     let mut command = tests(Flavour::Simulation, "build");
     command.args(["--bin", "sim", "--test", "processes"]);
+    command
+}
+
+/// The same, and the program of the drills beside it.
+pub fn build_simulator_and_drills() -> Command {
+    let mut command = build_simulator();
+    command.args(["--bin", "drills"]);
     command
 }
 

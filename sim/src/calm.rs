@@ -130,7 +130,7 @@ pub async fn work(
     let (judge, clients, healed) = (judge.clone(), clients.to_vec(), time::now());
     asking.spawn(async move { judge.serves_again(&clients, healed).await }).await;
     let cluster = cluster.clone();
-    found.extend(asking.spawn(async move { rights.end(&cluster).await }).await);
+    found.extend(rights.end());
     found.extend(violations(&calm));
     found
 }

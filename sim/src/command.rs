@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use clap::{Args, Parser, Subcommand};
 use runtime::side;
 
-use crate::drills::Drill;
+use crate::drill::{Drill, DrillCode};
 use crate::leaks::{self, Leak};
 use crate::once::{self, Options};
 use crate::processes::Source;
@@ -129,10 +129,25 @@ pub fn main() -> ExitCode {
             Ok(ExitCode::SUCCESS)
         }
     };
-    outcome.unwrap_or_else(|reason| {
-        eprintln!("sim: {reason}");
-        ExitCode::from(2)
-    })
+    outcome.unwrap_or_else(refuse)
+}
+
+/// The same in the program that has the `code` of the drills. It takes only the commands that run one drill.
+pub fn main_of_drills(code: DrillCode) -> ExitCode {
+    let asked = match Cli::parse().command {
+        Command::Drill { drill, seed, options } => Some((Source::Drill { drill, seed }, options)),
+        Command::Replay(Replay { which, options }) => which.one().ok().map(|source| (source, options)),
+        _ => None,
+    };
+    let Some((Source::Drill { drill, seed }, options)) = asked else {
+        return refuse("this program runs one drill; use `cargo sim` for everything else".to_owned());
+    };
+    once::drill(code, drill, seed, &options).unwrap_or_else(refuse)
+}
+
+fn refuse(reason: String) -> ExitCode {
+    eprintln!("sim: {reason}");
+    ExitCode::from(2)
 }
 
 fn run(arguments: &Run) -> Result<ExitCode, String> {

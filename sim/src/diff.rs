@@ -52,6 +52,9 @@ struct Record {
 
 impl Record {
     fn of_run(source: &Source, defects: &Defects) -> Result<Record, String> {
+        if matches!(source, Source::Drill { .. }) {
+            crate::drill::program()?;
+        }
         let run = processes::Run { source: source.clone(), defects: defects.clone() };
         let mut arguments = run.arguments();
         arguments.extend(["--events".to_owned(), "-".to_owned()]);

@@ -9,7 +9,7 @@ use clap::Args;
 use runtime::side;
 
 use crate::defects::Defects;
-use crate::drills::{self, Drill};
+use crate::drill::{self, Drill, DrillCode};
 use crate::heap;
 use crate::judge;
 use crate::outcome::Outcome;
@@ -21,7 +21,7 @@ use crate::timeline::Watch;
 use crate::violation;
 use crate::which;
 
-/// Simulated time for a plan beyond its workloads. A run that needs more is taken to hang.
+/// Simulated time for a drill, and for a plan beyond its workloads. A run that needs more is taken to hang.
 const TIME_MAX: Duration = Duration::from_secs(3 * 3600);
 
 /// What is to be seen of a run.
@@ -57,14 +57,30 @@ impl Options {
 
 /// Run `source` and print the outcome; success if nothing was found. An error means that a file or an option is wrong.
 pub fn run(source: Source, options: &Options) -> Result<ExitCode, String> {
+    if matches!(source, Source::Drill { .. }) {
+        return Err(drill::hand_over());
+    }
+    let (started, plan) = (Instant::now(), which::plan(&source)?);
+    let (name, seed) = (plan.scenario.clone(), plan.seed);
+    conclude(source, name, seed, run_plan(plan, options)?, started, options)
+}
+
+/// As [`run`], in the program that has the `code` of the drills.
+pub fn drill(code: DrillCode, drill: Drill, seed: u64, options: &Options) -> Result<ExitCode, String> {
+    if options.timeline.is_some() {
+        return Err("a drill has no timeline; run it with --log or --events".to_owned());
+    }
     let started = Instant::now();
-    let (name, seed, report) = match source {
-        Source::Drill { drill, seed } => (processes::drill_title(drill), seed, run_drill(drill, seed, options)?),
-        Source::Seed { .. } | Source::Plan(_) => {
-            let plan = which::plan(&source)?;
-            (plan.scenario.clone(), plan.seed, run_plan(plan, options)?)
-        }
-    };
+    prepare(options)?;
+    let report = side::run(side::Settings { time_max: TIME_MAX, ..side::Settings::new(seed) }, move || async move {
+        heap::begin();
+        let violations = code(drill, seed).await;
+        Report { violations, took: Duration::from_nanos(side::elapsed_ns()), ..Report::default() }
+    });
+    conclude(Source::Drill { drill, seed }, processes::drill_title(drill), seed, report, started, options)
+}
+
+fn conclude(source: Source, name: String, seed: u64, report: Report, started: Instant, options: &Options) -> Result<ExitCode, String> {
     let wall_seconds = started.elapsed().as_secs_f64();
     side::end_record();
 
@@ -111,18 +127,6 @@ fn run_plan(plan: Plan, options: &Options) -> Result<Report, String> {
         std::fs::write(path, json).map_err(|error| format!("{}: {error}", path.display()))?;
     }
     Ok(report)
-}
-
-fn run_drill(drill: Drill, seed: u64, options: &Options) -> Result<Report, String> {
-    if options.timeline.is_some() {
-        return Err("a drill has no timeline; run it with --log or --events".to_owned());
-    }
-    prepare(options)?;
-    Ok(side::run(side::Settings { time_max: drills::TIME_MAX, ..side::Settings::new(seed) }, move || async move {
-        heap::begin();
-        let violations = drill.run(seed).await;
-        Report { violations, took: Duration::from_nanos(side::elapsed_ns()), ..Report::default() }
-    }))
 }
 
 /// Switch on the defects, the log and the record of events, and keep panics.

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use clap::ValueEnum;
 
 use crate::defects::Defects;
-use crate::drills::Drill;
+use crate::drill::Drill;
 use crate::outcome::Outcome;
 use crate::violation::Violation;
 

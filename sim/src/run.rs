@@ -58,6 +58,7 @@ pub struct Report {
 }
 
 /// Carry `plan` out, inside the simulation.
+#[runtime::boxed(?Send)]
 pub async fn run(plan: Plan, watch: Watch) -> Report {
     let began = time::now();
     let mut report = Report::default();

@@ -6,7 +6,7 @@ use clap::ValueEnum;
 use jepsen_like::scenario::{RunsOn, Scenario, Sweep};
 use jepsen_like::swarm;
 
-use crate::drills::Drill;
+use crate::drill::Drill;
 use crate::plan::Plan;
 use crate::processes::Source;
 use crate::reproduce;

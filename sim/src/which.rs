@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 
-use crate::drills::Drill;
+use crate::drill::Drill;
 use crate::plan::Plan;
 use crate::processes::Source;
 use crate::scenarios;

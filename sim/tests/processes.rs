@@ -125,9 +125,15 @@ fn the_printed_scenario_of_a_swarm_seed_draws_the_same_plan() {
 }
 
 #[test]
-fn a_drill_repeats_event_for_event() {
-    assert_eq!(hash(&["drill", "slot", "--seed", "7"]), hash(&["replay", "--drill", "slot", "--seed", "7"]));
-    assert!(succeeds(&["diff", "--drill", "slot", "--seed", "7"]).starts_with("the same, all "));
+fn what_needs_drills_is_refused_without_their_program() {
+    let alone = scratch("sim");
+    let _ = std::fs::remove_file(&alone);
+    std::fs::hard_link(env!("CARGO_BIN_EXE_sim"), &alone).unwrap();
+    for command in ["drill slot --seed 7", "diff --drill slot --seed 7", "sweep all", "sweep --suite quick"] {
+        let output = Command::new(&alone).args(command.split(' ')).output().unwrap();
+        let said = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.code() == Some(2) && said.contains("drills is missing"), "{command}: {said}");
+    }
 }
 
 #[test]

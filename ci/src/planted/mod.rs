@@ -75,7 +75,7 @@ impl PlantedTree {
     /// Updates the copy and builds [`copy::simulator`].
     pub fn build_simulator(&self) -> Result<(), String> {
         copy::update(&self.tree, &self.edited.files)?;
-        workspace::must("building the copy with the bugs of sim/bugs/", &mut copy::cargo(workspace::build_simulator()))
+        workspace::must("building the copy with the bugs of sim/bugs/", &mut copy::cargo(workspace::build_simulator_and_drills()))
     }
 }
 

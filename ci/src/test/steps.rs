@@ -90,7 +90,7 @@ pub fn all(full: bool, wall: Option<u32>) -> Result<Vec<Step>, String> {
         },
         Step {
             full_only: true,
-            build: Some(ci(&["planted", "build", "--bin", "sim", "--test", "processes"])),
+            build: Some(ci(&["planted", "build", "--bin", "sim", "--bin", "drills", "--test", "processes"])),
             ..Step::new("bugs", "the planted bugs of docs/invariants.md are found", [ci(&["invariant-bugs"])])
         },
     ];
@@ -124,7 +124,7 @@ fn sweep(full: bool, wall: Option<u32>) -> Step {
         commands.push(sweep(&["swarm", "--fresh", "--wall", &wall.to_string()], "target/ci/sweep-swarm.json"));
     }
     commands.extend(full.then(|| with(workspace::tests(Flavour::Production, "test"), &["--test", binaries::SWEEP])));
-    Step { build: Some(workspace::build_simulator()), builds_early: true, ..Step::new("sweep", &what, commands) }
+    Step { build: Some(workspace::build_simulator_and_drills()), builds_early: true, ..Step::new("sweep", &what, commands) }
 }
 
 fn processes(full: bool) -> Step {

@@ -279,7 +279,7 @@ impl Driver for Hunt {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::drills::Drill;
+    use crate::drill::Drill;
     use crate::violation::Violation;
 
     fn hunt(bugs: &[&str], places: u64) -> Hunt {

@@ -17,14 +17,14 @@ use crate::sweep::ReachedProbes;
 /// What must be the same for a run to end the same: the first line.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Origin {
-    /// Checksum of the program's file.
+    /// Checksums of the files of this program and of the drills.
     program: String,
     /// Checksum of the scenarios' texts.
     scenarios: String,
 }
 
 impl Origin {
-    /// Of this process.
+    /// Of this process. Fails without the program of the drills.
     pub fn here() -> Result<Origin, String> {
         let mut texts = Sha256::new();
         for name in scenarios::names()? {
@@ -33,7 +33,9 @@ impl Origin {
         }
         // The file that runs, also if another one was built in its place since.
         let program = File::open("/proc/self/exe").and_then(digest).map_err(|error| format!("this program cannot be read: {error}"))?;
-        Ok(Origin { program, scenarios: hex(texts) })
+        let drills =
+            File::open(crate::drill::program()?).and_then(digest).map_err(|error| format!("the drills cannot be read: {error}"))?;
+        Ok(Origin { program: program + &drills, scenarios: hex(texts) })
     }
 }
 

@@ -388,6 +388,7 @@ impl Judge {
     }
 
     /// The run is over, all is healed, and each bucket was read back: everything that is wrong.
+    #[runtime::boxed]
     pub async fn end(
         &self,
         history: &History,

@@ -81,6 +81,7 @@ struct World {
 
 /// Let the plan's faults strike, each healed after its time, counted from `start`; returns when all are healed, all changes are
 /// made, and what is not running was started again, as an operator would.
+#[runtime::boxed]
 pub async fn carry_out(cluster: &Arc<Cluster>, judge: &Arc<Judge>, clients: &Machine, plan: &Plan, start: Instant) -> FaultLog {
     let world = Arc::new(World {
         cluster: cluster.clone(),

@@ -1,14 +1,11 @@
 //! A model of the root group, written apart from its state machine: buckets and their settings, groups, drives, writers and time.
 //!
 //! It predicts every reply in full, and the rows that queries show afterwards. It learns only new ids from the replies, and these must
-//! rise. It follows the root group's log, and [drawn commands](drawn) that a cluster sends only in rare races.
+//! rise. It follows the root group's log, and the drawn commands of the drill `root` that a cluster sends only in rare races.
 
 mod buckets;
-mod drawn;
 mod groups;
-mod heartbeats;
-mod members;
-mod spread;
+pub mod spread;
 
 use crate::violation::Violation;
 use buckets::BucketRows;
@@ -18,7 +15,6 @@ use groups::GroupRows;
 use placement::commands::{Answer, Command, Query, Reply};
 use placement::{Bootstrap, Error, Root};
 use protocol::{ReplicaId, WriterId, wire};
-use runtime::side::stream_for;
 use std::collections::BTreeSet;
 use std::mem::discriminant;
 
@@ -30,29 +26,17 @@ const STEP_MS_MAX: u64 = 300_000;
 
 type Outcome = Result<Reply, Error>;
 
-/// The drill `root`: the rules that need no cluster, under inputs that `seed` draws.
-pub fn judge_drawn(seed: u64) -> Vec<Violation> {
-    let stream = |name: &str| stream_for(seed, name, 0, 0);
-    let found = [
-        ("root-as-modelled", drawn::judge(&mut stream("drawn commands"))),
-        ("members-by-rules", members::judge(&mut stream("drawn changes"))),
-        ("replicas-spread", spread::judge(&mut stream("drawn maps"))),
-        ("silence-counted", heartbeats::judge(&mut stream("drawn heartbeats"))),
-    ];
-    found.into_iter().filter_map(|(check, outcome)| Some(Violation::new(check, outcome.err()?))).collect()
-}
-
 /// What the root group must hold by now.
 #[derive(Default)]
 pub struct RootModel {
     revision: u64,
     writer: u64,
-    time_ms: u64,
+    pub time_ms: u64,
     is_at_second_level: bool,
-    founded: Option<Bootstrap>,
+    pub founded: Option<Bootstrap>,
     ids: Ids,
-    buckets: BucketRows,
-    groups: GroupRows,
+    pub buckets: BucketRows,
+    pub groups: GroupRows,
     /// After a wrong reply the model no longer knows the rows.
     is_lost: bool,
 }
@@ -136,7 +120,8 @@ impl RootModel {
         (self.revision, self.ids.attempt) = (self.revision + (time_ms << 10), self.ids.attempt + (time_ms << 10));
     }
 
-    fn follow(&mut self, command: &Command, version: u32, answer: &[u8], rows: &MemoryRows) -> Result<(), String> {
+    /// As [`RootModel::judge`], for a decoded command.
+    pub fn follow(&mut self, command: &Command, version: u32, answer: &[u8], rows: &MemoryRows) -> Result<(), String> {
         let what = || format!("{:.400}", format!("{command:?}"));
         let Answer { revision, result: said } = wire::decode(answer).map_err(|error| format!("the answer to {}: {error}", what()))?;
         let before = std::mem::replace(&mut self.revision, revision);

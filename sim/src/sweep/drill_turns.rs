@@ -2,7 +2,7 @@
 
 use clap::ValueEnum;
 
-use crate::drills::Drill;
+use crate::drill::Drill;
 
 /// Each drill, and how many turns it has had.
 pub struct DrillTurns(Vec<(Drill, u32)>);

@@ -131,6 +131,7 @@ fn schedule(arguments: &Arguments, chosen: &[String], has_drills: bool) -> Resul
     let plans = scenarios::past_failures()?.into_iter().filter(|(scenario, _)| chosen.contains(scenario));
     let mut past: Vec<Source> = plans.map(|(_, path)| Source::Plan(path)).collect();
     if has_drills {
+        crate::drill::program()?;
         past.extend(scenarios::past_drill_failures()?);
     }
     if let Some(suite) = arguments.suite {

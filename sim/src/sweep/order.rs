@@ -18,7 +18,7 @@ use runtime::side::stream_for;
 
 use super::drill_turns::DrillTurns;
 use super::rarity::{Rarity, ReachedProbes};
-use crate::drills::Drill;
+use crate::drill::Drill;
 use crate::processes::{self, Source};
 
 /// A turn knows of all rounds but the last so many before it. More than that never run at once.

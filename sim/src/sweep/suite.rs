@@ -5,7 +5,7 @@ use rand::Rng;
 use runtime::side::stream_for;
 
 use super::schedule::{NextRun, Purpose};
-use crate::drills::Drill;
+use crate::drill::Drill;
 use crate::processes::Source;
 use crate::scenarios;
 

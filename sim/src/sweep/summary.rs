@@ -10,7 +10,7 @@ use jepsen_like::swarm::FEATURES;
 use serde::Serialize;
 
 use super::Purpose;
-use crate::drills::Drill;
+use crate::drill::Drill;
 use crate::exposure::{self, Exposure};
 use crate::inventory;
 use crate::outcome::Outcome;

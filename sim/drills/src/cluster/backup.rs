@@ -6,10 +6,7 @@
 //! - No backup is taken before the restore is confirmed. After that and the release, all space returns.
 
 use super::{BUCKET, DATA, PARITY, PATIENCE, Store, on_own_machine, served, until};
-use crate::cluster::{Cluster, Outsider, Site};
-use crate::drills::{Verdict, demand, done, same};
-use crate::first_buckets::create_buckets;
-use crate::plan::{Knobs, Shape};
+use crate::{Verdict, demand, done, same};
 use jepsen_like::s3::{Content, Request};
 use node::backup::{self, Backup, BackupRequest};
 use node::operator::{ClassRequest, Hardware};
@@ -21,6 +18,9 @@ use rand_chacha::ChaCha12Rng;
 use runtime::disk;
 use runtime::side::{Habits, Machine, SimDrive};
 use runtime::time::{Instant, now, sleep};
+use sim::cluster::{Cluster, Outsider, Site};
+use sim::first_buckets::create_buckets;
+use sim::plan::{Knobs, Shape};
 use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::time::Duration;

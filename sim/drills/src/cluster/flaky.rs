@@ -8,11 +8,8 @@
 
 use super::shards::{BLOB_BYTES, intact_slots};
 use super::{BUCKET, DATA, PARITY, PATIENCE, Store, on_own_machine, served, until};
-use crate::cluster::{Cluster, Outsider, Site};
-use crate::drills::flaky::flaky;
-use crate::drills::{Verdict, demand, same};
-use crate::first_buckets::create_buckets;
-use crate::plan::{Knobs, Shape};
+use crate::flaky::flaky;
+use crate::{Verdict, demand, same};
 use futures::TryFutureExt;
 use jepsen_like::s3::{Client, Content, Error, Request};
 use protocol::{BlobId, Scheme, VolumeId};
@@ -21,6 +18,9 @@ use rand::seq::IndexedRandom;
 use rand_chacha::ChaCha12Rng;
 use runtime::side::Machine;
 use runtime::{task, time};
+use sim::cluster::{Cluster, Outsider, Site};
+use sim::first_buckets::create_buckets;
+use sim::plan::{Knobs, Shape};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 

@@ -2,16 +2,16 @@
 //! first freezes before any volume is built. PUTs on the other two must succeed at their first attempt, whenever they begin.
 
 use super::{BUCKET, DATA, PARITY, PATIENCE, Store, on_own_machine};
-use crate::cluster::{Cluster, Outsider, Site};
-use crate::drills::Verdict;
-use crate::first_buckets::create_buckets;
-use crate::plan::{Knobs, Shape};
+use crate::Verdict;
 use futures::future::try_join_all;
 use jepsen_like::s3::Content;
 use protocol::Scheme;
 use rand::Rng;
 use rand_chacha::ChaCha12Rng;
 use runtime::time;
+use sim::cluster::{Cluster, Outsider, Site};
+use sim::first_buckets::create_buckets;
+use sim::plan::{Knobs, Shape};
 use std::time::Duration;
 
 const NODES: usize = 3;

@@ -6,11 +6,7 @@
 //! - The mirror comes back by itself, without former replicas.
 
 use super::{BUCKET, PATIENCE, Store, answered, on_own_machine, until};
-use crate::cluster::{Cluster, Outsider, Site};
-use crate::drills::{Verdict, demand, done, same};
-use crate::first_buckets::create_buckets;
-use crate::nemesis::replaced::{answer, id_of, say};
-use crate::plan::{DRIVE_BYTES, Knobs, Shape};
+use crate::{Verdict, demand, done, same};
 use jepsen_like::s3::{Client, Content};
 use node::overview::Overview;
 use protocol::Scheme;
@@ -20,6 +16,10 @@ use rand_chacha::ChaCha12Rng;
 use runtime::disk;
 use runtime::side::SimDrive;
 use runtime::time::{now, sleep};
+use sim::cluster::{Cluster, Outsider, Site};
+use sim::first_buckets::create_buckets;
+use sim::nemesis::replaced::{answer, id_of, say};
+use sim::plan::{DRIVE_BYTES, Knobs, Shape};
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::sync::{Mutex, MutexGuard};

@@ -13,13 +13,13 @@ pub mod store;
 pub mod tables;
 
 use super::{Verdict, demand};
-use crate::cluster::{Cluster, Outsider};
 use jepsen_like::s3::{Client, Content, Error};
 use protocol::Scheme;
 use rand::Rng;
 use rand_chacha::ChaCha12Rng;
 use runtime::side::Machine;
 use runtime::time;
+use sim::cluster::{Cluster, Outsider};
 use std::fmt::Debug;
 use std::time::Duration;
 

@@ -8,11 +8,8 @@
 
 use super::shards::{BLOB_BYTES, Shard, intact_slots};
 use super::{BUCKET, LOOK_EVERY, PATIENCE, Store, on_own_machine, served};
-use crate::cluster::{Cluster, Outsider, Site};
-use crate::drills::flaky::flaky;
-use crate::drills::{Verdict, demand};
-use crate::first_buckets::create_buckets;
-use crate::plan::{Knobs, Shape};
+use crate::flaky::flaky;
+use crate::{Verdict, demand};
 use consensus::{Members, ReplicaPlace};
 use jepsen_like::s3::Content;
 use protocol::{BlobId, Scheme};
@@ -21,6 +18,9 @@ use rand::seq::{IndexedRandom, IteratorRandom};
 use rand_chacha::ChaCha12Rng;
 use runtime::side::SimDrive;
 use runtime::time::{self, Instant};
+use sim::cluster::{Cluster, Outsider, Site};
+use sim::first_buckets::create_buckets;
+use sim::plan::{Knobs, Shape};
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::time::Duration;

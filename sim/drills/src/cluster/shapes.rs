@@ -1,12 +1,12 @@
 //! The drill of small shapes. It draws a shape and the way to it, and runs that as a scenario. So the
 //! [margin check](jepsen_like::margin) strikes what the commands claim there, and all judges of a run apply.
 
-use crate::plan::Plan;
-use crate::timeline::Watch;
-use crate::violation::Violation;
+use jepsen_like::violation::Violation;
 use rand::Rng;
 use rand::seq::{IndexedRandom, SliceRandom};
 use rand_chacha::ChaCha12Rng;
+use sim::plan::Plan;
+use sim::timeline::Watch;
 
 /// Machines, each in a zone of its own; the drives of each; and the schemes that are tried there.
 const SHAPES: [(usize, usize, &[&str]); 10] = [
@@ -62,7 +62,7 @@ margin = "as status says"
     );
     let plan = Plan::draw("shapes", &text, seed).expect("the drill writes a sound scenario");
     runtime::side::shrink_limits(plan.knobs.small_limits.clone());
-    let mut found = Box::pin(crate::run::run(plan, Watch::off())).await.violations;
+    let mut found = sim::run::run(plan, Watch::off()).await.violations;
     found.iter_mut().for_each(|violation| violation.text = format!("{machines}x{drives} {scheme} after {changes:?}: {}", violation.text));
     found
 }

@@ -1,8 +1,7 @@
 //! The shards of a drill's objects, as they lie on the drives.
 
 use super::{DATA, Store, until};
-use crate::drills::{Verdict, same};
-use crate::judge::slots;
+use crate::{Verdict, same};
 use drive::inspect::SlotView;
 use jepsen_like::s3::Content;
 use protocol::limits::SHARD_BLOCK_BYTES;
@@ -11,6 +10,7 @@ use rand::Rng;
 use rand::seq::{IteratorRandom, SliceRandom};
 use runtime::disk::Open;
 use runtime::side::{Machine, SimDrive};
+use sim::judge::slots;
 use std::collections::BTreeSet;
 use std::ops::Range;
 

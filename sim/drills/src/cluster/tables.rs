@@ -2,18 +2,19 @@
 //! give the same answers. The judge of a run watches its logs and rows, as these requests make commands that no workload does.
 
 use super::PATIENCE;
-use crate::calm;
-use crate::cluster::{Cluster, Outsider};
-use crate::judge::Judge;
-use crate::plan::Plan;
-use crate::rights::{self, Rights};
-use crate::violation::Violation;
+use crate::rights;
 use jepsen_like::history::History;
 use jepsen_like::s3::Client;
+use jepsen_like::violation::Violation;
 use rand::Rng;
 use rand_chacha::ChaCha12Rng;
 use runtime::side::{self, Machine};
 use runtime::{task, time};
+use sim::calm;
+use sim::cluster::{Cluster, Outsider};
+use sim::judge::Judge;
+use sim::plan::Plan;
+use sim::rights::Rights;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -85,7 +86,8 @@ impl Bench {
                 let mut rights = Rights::ask(rights::TABLES, self.cluster.operator(), self.clients(), self.plan.seed).await;
                 self.cut_power().await;
                 rights.ask_again(AFTER_THE_CUT, &GATEWAYS).await;
-                rights.end(&self.cluster).await
+                rights::expire_sessions(&mut rights, &self.cluster).await;
+                rights.end()
             }
         }
     }

@@ -2,8 +2,7 @@
 
 use super::shards::{AT, ShardModel, kind, send};
 use super::tricks::Tricks;
-use crate::cluster::Outsider;
-use crate::drills::{Verdict, done, played_rpc, same};
+use crate::{Verdict, done, played_rpc, same};
 use bytes::Bytes;
 use drive::{Drive, Operation, Refusal, Shards, Slot};
 use futures::future::join_all;
@@ -15,6 +14,7 @@ use runtime::disk::{self, Disk, DiskFile, Open};
 use runtime::rpc::Rpc;
 use runtime::side::{Cut, SimDrive};
 use runtime::time::timeout;
+use sim::cluster::Outsider;
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::Arc;

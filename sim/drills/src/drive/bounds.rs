@@ -3,13 +3,13 @@
 use super::bench::{BLOCK, Bench, EPOCH, address, is};
 use super::shards::{AT, send};
 use super::tricks::{ALL, StepKind, Trick};
-use crate::drills::{Verdict, demand, done, same};
-use crate::log;
+use crate::{Verdict, demand, done, same};
 use bytes::Bytes;
 use drive::{Drive, Operation};
 use futures::future::join_all;
 use runtime::disk;
 use runtime::time::{now, since, sleep, timeout};
+use sim::log;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;

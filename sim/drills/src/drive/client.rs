@@ -2,7 +2,7 @@
 
 use super::bench::{BLOCK, Bench, EPOCH, address, rpc};
 use super::shards::{AT, UNKNOWN};
-use crate::drills::{Verdict, demand, same};
+use crate::{Verdict, demand, same};
 use bytes::Bytes;
 use futures::FutureExt;
 use protocol::layout::ShardAddress;

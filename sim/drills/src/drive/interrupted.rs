@@ -5,7 +5,7 @@
 use super::bench::{Bench, EPOCH, HEADERS, LABEL, fill, is, pass, shards_of};
 use super::shards::{AT, ShardModel, kind, send};
 use super::tricks::{Step, StepKind, Trick};
-use crate::drills::{Verdict, demand, done, same};
+use crate::{Verdict, demand, done, same};
 use drive::{Drive, Operation, Refusal, file_name};
 use protocol::Epoch;
 use runtime::time::sleep;

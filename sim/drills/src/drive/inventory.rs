@@ -4,7 +4,7 @@ use super::bench::{Bench, DRIVE_BYTES, EPOCH, HEADERS, RECORDS, address, fill, i
 use super::shards::AT;
 use super::superblock::raise_version;
 use super::tricks::StepKind;
-use crate::drills::{Verdict, demand, done, same};
+use crate::{Verdict, demand, done, same};
 use drive::{Drive, DriveUsage, file_name};
 use protocol::layout::SlotAddress;
 use protocol::{Generation, Scheme, VolumeId};

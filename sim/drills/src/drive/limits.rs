@@ -3,7 +3,7 @@
 use super::bench::{BLOCK, Bench, EPOCH, address, fill, is, pass, shards_of};
 use super::shards::{AT, send};
 use super::tricks::{ALL, StepKind, Trick};
-use crate::drills::{Verdict, demand, done, same};
+use crate::{Verdict, demand, done, same};
 use bytes::Bytes;
 use drive::{Refusal, file_name};
 use futures::future::join_all;

@@ -27,11 +27,11 @@ pub mod superblock;
 mod tricks;
 mod upkeep;
 
-use crate::cluster::Outsider;
-use crate::drills::Verdict;
+use crate::Verdict;
 use bench::Bench;
 use rand_chacha::ChaCha12Rng;
 use runtime::side::Machine;
+use sim::cluster::Outsider;
 
 pub async fn run(_seed: u64, random: ChaCha12Rng) -> Verdict {
     let machine = Machine::start("drive-drill", Outsider::DriveDrill.address(), Vec::new(), std::future::pending::<()>);

@@ -1,7 +1,7 @@
 //! Background work beside clients that it slows by a drawn law. It gets all that they hardly notice, and never less than a third.
 
 use super::bench::{Bench, rpc};
-use crate::drills::{Verdict, demand, same};
+use crate::{Verdict, demand, same};
 use rand::Rng;
 use runtime::task::{TaskSet, spawn};
 use runtime::time::{Instant, now, since, sleep, timeout};

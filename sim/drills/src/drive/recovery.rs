@@ -4,7 +4,7 @@ use super::bench::{BLOCK, Bench, EPOCH, HEADERS, RECORDS, address, fill, is};
 use super::shards::{AT, UNKNOWN, blocks};
 use super::superblock::raise_version;
 use super::tricks::{ALL, StepKind, Trick};
-use crate::drills::{Verdict, demand, done, same};
+use crate::{Verdict, demand, done, same};
 use drive::{Drive, Refusal, Slot, file_name};
 use futures::future::join_all;
 use rand::Rng;

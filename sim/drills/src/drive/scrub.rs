@@ -2,7 +2,7 @@
 
 use super::bench::{Bench, DRIVE_BYTES, RECORDS, address, rpc};
 use super::tricks::{Step, StepKind, Trick};
-use crate::drills::{Verdict, demand, done, same};
+use crate::{Verdict, demand, done, same};
 use drive::figures::figures;
 use drive::file_name;
 use protocol::DriveId;

@@ -4,7 +4,7 @@ use super::bench::{BLOCK, Bench, DRIVE_BYTES, EPOCH, LABEL, RECORDS, address, rp
 use super::client::{answers, soon};
 use super::shards::AT;
 use super::tricks::{ALL, StepKind, Trick};
-use crate::drills::{Verdict, demand, same};
+use crate::{Verdict, demand, same};
 use drive::{Operation, file_name};
 use protocol::layout::{ShardAddress, VolumeState};
 use protocol::{BlobId, DriveId, Epoch, NodeId, SlotIndex, SlotPlace, Volume};

@@ -1,6 +1,6 @@
 //! [`ShardModel`]: what one slot must hold, and how it must answer writes and questions.
 
-use crate::drills::{Verdict, demand, done, same};
+use crate::{Verdict, demand, done, same};
 use bytes::Bytes;
 use drive::{Operation, Refusal, Slot, WriteResult};
 use erasure::Code;

@@ -2,8 +2,7 @@
 //! last its removal.
 
 use super::shards::{AT, SCHEME, ShardModel, UNKNOWN, blocks, kind, send};
-use crate::cluster::Outsider;
-use crate::drills::{Verdict, demand, done, same};
+use crate::{Verdict, demand, done, same};
 use drive::inspect::{RecordView, SlotView};
 use drive::{Drive, Operation, Slot, file_name};
 use futures::future::join_all;
@@ -15,6 +14,7 @@ use rand_chacha::ChaCha12Rng;
 use runtime::disk::{self, Open};
 use runtime::side::{FaultMark, Machine, SimDrive};
 use runtime::time::timeout;
+use sim::cluster::Outsider;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;

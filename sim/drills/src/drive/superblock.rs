@@ -2,7 +2,7 @@
 //!
 //! Always holds: a drive keeps its identity, each mount has a higher number, and a drive that is refused is not changed.
 
-use crate::drills::{Verdict, demand, same};
+use crate::{Verdict, demand, same};
 use drive::{Identity, Inspection};
 use protocol::{ClusterId, DriveId};
 use rand::Rng;

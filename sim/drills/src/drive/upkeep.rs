@@ -3,7 +3,7 @@
 use super::bench::{Bench, RECORDS, address, is, pass};
 use super::shards::{AT, UNKNOWN};
 use super::tricks::{ALL, StepKind, Trick};
-use crate::drills::{Verdict, demand, done, same};
+use crate::{Verdict, demand, done, same};
 use bytes::Bytes;
 use drive::figures::figures;
 use drive::{Refusal, Slot, file_name};

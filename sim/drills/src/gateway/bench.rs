@@ -1,8 +1,7 @@
 //! [`Bench`]: the gateway of one trial on its machine, with a bucket of the trial's name.
 
-use crate::cluster::{Cluster, DOMAIN, Outsider};
-use crate::drills::cluster::{PATIENCE, served};
-use crate::drills::{Verdict, demand, same};
+use crate::cluster::{PATIENCE, served};
+use crate::{Verdict, demand, same};
 use bytes::Bytes;
 use futures::FutureExt;
 use gateway::secret_keys::SecretKeys;
@@ -18,6 +17,7 @@ use runtime::rpc::{Leg, Method, Rpc, Secret};
 use runtime::side::{self, Fate, Interception, Machine, SimDrive};
 use runtime::task::Task;
 use runtime::time::{self, Instant};
+use sim::cluster::{Cluster, DOMAIN, Outsider};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::ops::Range;

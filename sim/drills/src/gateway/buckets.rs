@@ -1,9 +1,9 @@
 //! Bucket changes that were left at each of their steps. The drill makes the first steps itself, as a gateway that then died.
 
 use super::bench::{Bench, connect, pause, soon, text};
-use crate::drills::cluster::Store;
-use crate::drills::methods::COMMAND;
-use crate::drills::{Verdict, demand, same};
+use crate::cluster::Store;
+use crate::methods::COMMAND;
+use crate::{Verdict, demand, same};
 use futures::future::{join, join_all};
 use jepsen_like::s3::Request;
 use metadata::BucketRef;

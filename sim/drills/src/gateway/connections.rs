@@ -3,8 +3,8 @@
 
 use super::bench::{Bench, content, pause, within};
 use super::wire::{CLOSED, CUT, SILENT, Wire, forged};
-use crate::drills::methods::QUERY;
-use crate::drills::{Verdict, demand, same};
+use crate::methods::QUERY;
+use crate::{Verdict, demand, same};
 use futures::FutureExt;
 use futures::future::try_join_all;
 use runtime::time;

@@ -2,9 +2,9 @@
 
 use super::bench::{Bench, ask, certificate, figure, pause, soon, text};
 use super::server::Server;
-use crate::drills::cluster::Store;
-use crate::drills::methods::WATCH;
-use crate::drills::{Verdict, demand, same};
+use crate::cluster::Store;
+use crate::methods::WATCH;
+use crate::{Verdict, demand, same};
 use access::AccountId;
 use gateway::events::{Target, Webhook};
 use jepsen_like::s3::{Auth, Request};

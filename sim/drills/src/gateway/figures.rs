@@ -2,16 +2,16 @@
 
 use super::bench::{ACCESS_KEY, Bench, FOR_EVER, ask, pause, within};
 use super::wire::{Wire, forged};
-use crate::cluster::DOMAIN;
-use crate::drills::methods::QUERY;
-use crate::drills::{Verdict, demand, same};
-use crate::log;
+use crate::methods::QUERY;
+use crate::{Verdict, demand, same};
 use futures::future::{join, join_all};
 use jepsen_like::s3::{Auth, Credentials, Request};
 use rand::Rng;
 use rand::seq::IndexedRandom;
 use runtime::rpc::Leg;
 use runtime::time;
+use sim::cluster::DOMAIN;
+use sim::log;
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};

@@ -2,7 +2,7 @@
 //! trip. So these are read by `docs/internals/formats/` alone.
 
 use super::bench::{ACCESS_KEY, Bench, SECRET_KEY, content, text};
-use crate::drills::{Verdict, demand, same};
+use crate::{Verdict, demand, same};
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
 use gateway::inspect::{UploadedPart, object_checksum};

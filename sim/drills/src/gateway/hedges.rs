@@ -1,8 +1,8 @@
 //! How a gateway steers around slow and failing drives: when it hedges, how often, what it suspects, and what it reports.
 
 use super::bench::{Bench, FOR_EVER, connect, pause, soon, text};
-use crate::drills::cluster::Store;
-use crate::drills::{Verdict, demand, same};
+use crate::cluster::Store;
+use crate::{Verdict, demand, same};
 use gateway::inspect::{Budget, FailedTargets, Latency, Suspects, VolumeError, Volumes};
 use protocol::{ClassName, Epoch, SlotPlace, Volume, VolumeState};
 use rand::Rng;

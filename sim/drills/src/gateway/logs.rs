@@ -1,9 +1,8 @@
 //! Access logs: the lines of unusual requests, spool files that are harmed or find no room, and what the metrics say about both.
 
 use super::bench::{Bench, pause, text};
-use crate::cluster::Outsider;
-use crate::drills::methods::{COMMAND, QUERY};
-use crate::drills::{Verdict, demand, same};
+use crate::methods::{COMMAND, QUERY};
+use crate::{Verdict, demand, same};
 use access::Network;
 use jepsen_like::s3::{Auth, Request};
 use rand::Rng;
@@ -11,6 +10,7 @@ use runtime::disk::{self, Open};
 use runtime::rpc::Leg;
 use runtime::side::SimDrive;
 use runtime::task::Task;
+use sim::cluster::Outsider;
 
 /// A line is stored after so many milliseconds, where spool files are small.
 const STORED_MS: u64 = 9_000;

@@ -3,7 +3,7 @@
 
 use super::bench::{Bench, FOR_EVER, content, pause, within};
 use super::wire::{SILENT, Wire, head};
-use crate::drills::{Verdict, demand, same};
+use crate::{Verdict, demand, same};
 use futures::future::{join, join_all, try_join};
 use jepsen_like::s3::{Payload, Tamper};
 use rand::Rng;

@@ -31,11 +31,8 @@ mod slots;
 mod strangers;
 mod wire;
 
-use crate::cluster::{Cluster, Outsider, Site};
-use crate::drills::Verdict;
-use crate::drills::cluster::{BUCKET, DATA, PARITY, PATIENCE, Store, on_own_machine};
-use crate::first_buckets::create_buckets;
-use crate::plan::{Knobs, Shape};
+use crate::Verdict;
+use crate::cluster::{BUCKET, DATA, PARITY, PATIENCE, Store, on_own_machine};
 use bench::Bench;
 use futures::future::try_join_all;
 use protocol::Scheme;
@@ -43,6 +40,9 @@ use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha12Rng;
 use runtime::side;
 use runtime::time;
+use sim::cluster::{Cluster, Outsider, Site};
+use sim::first_buckets::create_buckets;
+use sim::plan::{Knobs, Shape};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Trial {

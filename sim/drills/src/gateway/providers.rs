@@ -2,7 +2,7 @@
 
 use super::bench::{Bench, certificate, pause, soon, text};
 use super::server::Server;
-use crate::drills::{Verdict, demand, same};
+use crate::{Verdict, demand, same};
 use access::AccountId;
 use futures::future::{try_join, try_join_all};
 use gateway::inspect::{Jwt, Rejection};
@@ -13,8 +13,8 @@ use rand::seq::IndexedRandom;
 use serde_json::{Value, json};
 
 const ISSUER: &str = "https://issuer.test";
-const KEYS: &str = include_str!("../../rights/web/keys.json");
-const TOKENS: &str = include_str!("../../rights/web/tokens.txt");
+const KEYS: &str = include_str!("../rights/web/keys.json");
+const TOKENS: &str = include_str!("../rights/web/tokens.txt");
 const PATH: &str = "/keys";
 const UNREACHED: &str = "400 IDPCommunicationError";
 const INVALID: &str = "400 InvalidIdentityToken";

@@ -1,8 +1,8 @@
 //! Reads that are overtaken: their version is replaced and collected after their first step, or what the gateway has cached is outdated.
 
 use super::bench::{Bench, content, pause};
-use crate::drills::methods::{QUERY, WATCH};
-use crate::drills::{Verdict, demand, same};
+use crate::methods::{QUERY, WATCH};
+use crate::{Verdict, demand, same};
 use futures::future::{join, ready};
 use gateway::inspect::LifecycleCache;
 use jepsen_like::s3::{Checksum, Request, complete_upload};

@@ -2,8 +2,8 @@
 
 use super::bench::{Bench, ask, pause, soon, text, within};
 use super::wire::{CLOSED, Wire};
-use crate::drills::methods::COMMAND;
-use crate::drills::{Verdict, demand, same};
+use crate::methods::COMMAND;
+use crate::{Verdict, demand, same};
 use futures::FutureExt;
 use futures::future::{join, join_all, join3, join4};
 use gateway::inspect::{Call, Repeats};

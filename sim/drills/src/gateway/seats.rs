@@ -2,7 +2,7 @@
 
 use super::bench::{Bench, ask, pause};
 use super::wire::{CLOSED, SILENT, Wire, forged, head};
-use crate::drills::{Verdict, same};
+use crate::{Verdict, same};
 use rand::Rng;
 use rand::seq::SliceRandom;
 

@@ -1,12 +1,12 @@
 //! [`Server`]: an HTTPS server on the drill's machine, which plays a target of events or an identity provider.
 
 use super::bench::{certificate, pause, text};
-use crate::cluster::Outsider;
 use runtime::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader, Duplex};
 use runtime::net::TcpListener;
 use runtime::task::{self, Task, TaskSet};
 use runtime::time::{self, Instant};
 use runtime::tls::{Acceptor, Certificate, Pem};
+use sim::cluster::Outsider;
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
 use std::net::SocketAddr;

@@ -3,7 +3,7 @@
 use super::bench::{Bench, certificate, soon};
 use super::formats::{base32, mac};
 use super::providers::{key, provider};
-use crate::drills::{Verdict, demand, same};
+use crate::{Verdict, demand, same};
 use access::AccountId;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;

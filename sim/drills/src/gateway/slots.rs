@@ -1,9 +1,9 @@
 //! Slots that are silent or rotten, and the blobs that failed writes leave on them.
 
 use super::bench::{Bench, FOR_EVER, content, pause, soon};
-use crate::drills::cluster::{Store, until};
-use crate::drills::methods::{COMMAND, QUERY};
-use crate::drills::{Verdict, demand, same};
+use crate::cluster::{Store, until};
+use crate::methods::{COMMAND, QUERY};
+use crate::{Verdict, demand, same};
 use futures::FutureExt;
 use futures::future::{join, ready, try_join};
 use gateway::inspect::OrphanQueue;

@@ -1,8 +1,8 @@
 //! What callers without a key can make a gateway ask of the root group.
 
 use super::bench::{Bench, pause};
-use crate::drills::methods::QUERY;
-use crate::drills::{Verdict, demand};
+use crate::methods::QUERY;
+use crate::{Verdict, demand};
 use futures::FutureExt;
 use futures::future::{join, join_all};
 use jepsen_like::s3::{Auth, Request};

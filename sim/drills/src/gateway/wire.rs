@@ -1,7 +1,7 @@
 //! [`Wire`]: a bare connection to a gateway, on which a trial decides when each byte is sent and read.
 
 use super::bench::{Bench, content, outcome, text};
-use crate::drills::{Verdict, same};
+use crate::{Verdict, same};
 use jepsen_like::s3::{Auth, Request};
 use runtime::io::{AsyncReadExt, AsyncWriteExt};
 use runtime::net::TcpStream;

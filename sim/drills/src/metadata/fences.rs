@@ -4,7 +4,7 @@
 //! Always holds: the row alone decides what is accepted, and a refusal changes nothing.
 
 use super::partition::{MemoryPartition, create_upload, kind, put, record};
-use crate::drills::{Verdict, same};
+use crate::{Verdict, same};
 use metadata::commands::{Command, Query};
 use metadata::events::{EventRule, EventRules, Origin};
 use metadata::rows::Share;

@@ -3,7 +3,7 @@
 //! Always holds: a blob that a command stops referencing is queued under a revision of that command, and no other blob is queued.
 
 use super::partition::MemoryPartition;
-use crate::drills::{Verdict, demand, same};
+use crate::{Verdict, demand, same};
 use metadata::commands::{Command, Query};
 use metadata::rows::Share;
 use metadata::{AppliedWrite, CompletedUpload, Extra, Garbage, NamedPart, Part, Preconditions, StoredPage, StoredPosition, Terms};

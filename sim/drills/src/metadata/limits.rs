@@ -3,7 +3,7 @@
 
 use super::fences::event_rules;
 use super::partition::{MemoryPartition, create_upload, kind, put, record};
-use crate::drills::{Verdict, demand, same};
+use crate::{Verdict, demand, same};
 use metadata::commands::{Command, Query};
 use metadata::events::{Backlog, Event, Origin};
 use metadata::rows::Share;

@@ -1,7 +1,7 @@
 //! Compares what a cluster tells its operator about the losses that it survives with where slots and voters really go, on drawn maps.
 
 use super::spread;
-use crate::drills::{Verdict, demand, same};
+use crate::{Verdict, demand, same};
 use placement::durability::Domain;
 use placement::{Allocator, default_scheme, describe, durability, place_replicas};
 use protocol::{ClusterMap, DriveId, GroupId, NodeId, Scheme};

@@ -1,7 +1,8 @@
-//! The drills of `crates/placement`. The drill `root` shares its model with the judge, and is in [`crate::root`].
+//! The drills of `crates/placement`.
 
 pub mod caches;
 pub mod claims;
 pub mod leader;
+pub mod root;
 pub mod spread;
 pub mod volumes;

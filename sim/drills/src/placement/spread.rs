@@ -1,6 +1,6 @@
 //! Asks for the scheme and the drives of new volumes, on drawn maps with drawn drives missing.
 
-use crate::drills::{Verdict, demand, same};
+use crate::{Verdict, demand, same};
 use placement::scheme_choice::{Exclusion, choose_scheme, says_full};
 use placement::{Allocator, Error};
 use protocol::{ClusterId, ClusterMap, Drive, DriveId, DriveState, Node, NodeId, Scheme, SlotPlace};

@@ -1,7 +1,7 @@
 //! Sends commands about volumes to a root group in memory, a part of them stale, repeated or unsound.
 
 use super::spread;
-use crate::drills::{Verdict, demand, same};
+use crate::{Verdict, demand, same};
 use consensus::StateMachine;
 use consensus::rows::MemoryRows;
 use node::inspect;

@@ -3,8 +3,8 @@
 use super::groups;
 use super::script::{Call, Script, State};
 use super::slots;
-use crate::drills::methods::{GROUP_SERVICE, LEADER_SERVICE};
-use crate::drills::{Verdict, demand, played_rpc};
+use crate::methods::{GROUP_SERVICE, LEADER_SERVICE};
+use crate::{Verdict, demand, played_rpc};
 use bytes::Bytes;
 use consensus::members::VERSIONS_PER_RECOVERY;
 use consensus::{GroupSpec, Members, ReplicaPlace};

@@ -2,7 +2,7 @@
 
 use super::bench::{Bench, HOME, NEVER, NODE, READING_MS, SPARE, place, secs};
 use super::script::{Call, NodeReport};
-use crate::drills::{Verdict, demand, done, same};
+use crate::{Verdict, demand, done, same};
 use placement::{DriveRoom, RoomySlot};
 use protocol::VolumeState;
 use protocol::layout::ShardAddress;

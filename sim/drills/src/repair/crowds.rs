@@ -3,7 +3,7 @@
 use super::bench::{Bench, HOME, NEVER, PARTITIONS, secs};
 use super::fills::Ending::{Abandoned, Filled};
 use super::script::Call;
-use crate::drills::{Verdict, demand, same};
+use crate::{Verdict, demand, same};
 use protocol::layout::SlotAddress;
 use runtime::shrinkable;
 use runtime::time::sleep;

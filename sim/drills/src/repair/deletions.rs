@@ -2,8 +2,7 @@
 
 use super::bench::{Bench, NODE, PARTITIONS, SPARE, place, secs};
 use super::script::Call;
-use crate::drills::{Verdict, demand, same};
-use crate::log;
+use crate::{Verdict, demand, same};
 use metadata::{Garbage, GarbageId};
 use protocol::layout::SlotAddress;
 use protocol::{BlobId, BlobRef, BucketId, GroupId, Home, Revision, Volume, VolumeId, VolumeState};
@@ -11,6 +10,7 @@ use rand::Rng;
 use rand::seq::IndexedRandom;
 use repair::{Auditor, Collector};
 use runtime::time::{Instant, now, sleep, sleep_until};
+use sim::log;
 use std::collections::BTreeSet;
 
 /// In seconds: the shortest grace period, and the time in which a due entry of two steps is collected.

@@ -3,7 +3,7 @@
 use super::bench::{Bench, PARTITIONS, secs};
 use super::groups::{BUCKETS, ROWS};
 use super::script::{Call, Lifecycle};
-use crate::drills::{Verdict, demand, same};
+use crate::{Verdict, demand, same};
 use metadata::Cursor;
 use protocol::BucketId;
 use rand::Rng;

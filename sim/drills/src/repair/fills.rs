@@ -2,8 +2,8 @@
 
 use super::bench::{Bench, DRIVE_BYTES, EPOCH, File, HOME, NEVER, SPARE, place, secs};
 use super::script::Call;
-use crate::drills::drive::shards::blocks;
-use crate::drills::{Verdict, demand, done, same};
+use crate::drive::shards::blocks;
+use crate::{Verdict, demand, done, same};
 use placement::{FillFailure, NO_ROOM};
 use protocol::{BlobId, DriveId, Epoch, VolumeState};
 use rand::Rng;

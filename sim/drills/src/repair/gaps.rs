@@ -3,7 +3,7 @@
 use super::bench::{Bench, HOME, secs};
 use super::fills::Ending::{Abandoned, Filled, FilledWithLoss};
 use super::script::Call;
-use crate::drills::{Verdict, done, same};
+use crate::{Verdict, done, same};
 use protocol::limits::SHARD_BLOCK_BYTES;
 use protocol::{BlobId, GroupId};
 use rand::Rng;

@@ -2,7 +2,7 @@
 //! format on the wire, so they do not change.
 
 use super::script::{Call, NodeReport, Script, State};
-use crate::drills::methods::{COMMAND, QUERY};
+use crate::methods::{COMMAND, QUERY};
 use metadata::commands as partition;
 use metadata::{Cursor, ExpiryStep, Garbage, Lookahead, StoredPage};
 use placement::commands::{self as root, Reply as RootReply, UnsealedVolumes};

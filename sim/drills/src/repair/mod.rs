@@ -27,9 +27,8 @@ mod script;
 mod slots;
 mod strays;
 
-use crate::cluster::Outsider;
-use crate::drills::Verdict;
-use crate::drills::cluster::on_own_machine;
+use crate::Verdict;
+use crate::cluster::on_own_machine;
 use bench::{Bench, DRIVE_BYTES, DRIVES};
 use futures::future::join_all;
 use protocol::Scheme;
@@ -37,6 +36,7 @@ use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha12Rng;
 use runtime::side::{Machine, SimDrive};
+use sim::cluster::Outsider;
 use std::net::IpAddr;
 
 /// With the first five, a blob can have some shards and too few, and a rebuild can do without a further slot.

@@ -4,13 +4,13 @@ use super::bench::{Bench, PARTITIONS, SPARE, place, secs};
 use super::blobs::RecordKey;
 use super::groups::bucket_name;
 use super::script::Call;
-use crate::drills::{Verdict, demand, same};
-use crate::log;
+use crate::{Verdict, demand, same};
 use metadata::{StoredEntry, StoredPosition};
 use protocol::limits::SHARD_BLOCK_BYTES;
 use protocol::{BlobId, DriveId, GroupId, VolumeId};
 use rand::Rng;
 use repair::LostObject;
+use sim::log;
 use std::collections::BTreeSet;
 
 /// In seconds. An eighth of it lies before the first walk, between two checks, and before an incomplete walk is repeated.

@@ -3,7 +3,7 @@
 use super::bench::{Bench, HOME, PARTITIONS, secs};
 use super::fills::Ending::Filled;
 use super::script::Lifecycle;
-use crate::drills::Verdict;
+use crate::Verdict;
 use protocol::BucketId;
 use runtime::time::now;
 

@@ -2,7 +2,7 @@
 
 use super::bench::{Bench, EPOCH, HOME, NEVER};
 use super::script::Call;
-use crate::drills::{Verdict, demand};
+use crate::{Verdict, demand};
 use protocol::Epoch;
 
 /// Seconds for two passes, of the removal of volumes or of their files.

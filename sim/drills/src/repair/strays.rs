@@ -2,12 +2,12 @@
 
 use super::bench::{Bench, EPOCH, HOME, NEVER, SPARE, place};
 use super::script::Call;
-use crate::drills::{Verdict, demand};
-use crate::log;
+use crate::{Verdict, demand};
 use metadata::{Garbage, GarbageId};
 use placement::LastCopy;
 use placement::root::volumes::FIRST;
 use protocol::{BucketId, Epoch, Home, Revision, VolumeId, VolumeState};
+use sim::log;
 
 /// In seconds.
 const STAY: u64 = 10;

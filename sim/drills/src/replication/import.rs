@@ -4,7 +4,6 @@ use super::inventory::{self, Inventory, ServedVersion};
 use super::journal::{VALUE, content_of};
 use super::oracle::versions;
 use super::site::{BUCKET, Finding, JudgedSite, header, require};
-use crate::cluster::Site;
 use jepsen_like::s3::Request;
 use node::import::{FindingKind, Import, ImportEvent, ImportOptions};
 use node::operator::Operator;
@@ -12,6 +11,7 @@ use protocol::NodeId;
 use rand::Rng;
 use rand::seq::IteratorRandom;
 use rand_chacha::ChaCha12Rng;
+use sim::cluster::Site;
 use std::num::NonZeroU16;
 use std::sync::{Arc, Mutex};
 

@@ -5,7 +5,7 @@ use super::oracle::DrawnRule;
 use super::plain;
 use super::site::{BUCKET, Finding, JudgedSite, certificate_of};
 use super::stage::Stage;
-use crate::drills::cluster::PATIENCE;
+use crate::cluster::PATIENCE;
 use access::AccountId;
 use node::operator::{Error, Operator, RemoteOwner, RemoteSettings};
 use node::replication::{ReplicationLink, VerifyOptions};

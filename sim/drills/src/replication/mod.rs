@@ -17,8 +17,8 @@ mod stage;
 pub mod verdicts;
 mod writer;
 
-use crate::violation::Violation;
 use futures::future::{join, join_all, join3};
+use jepsen_like::violation::Violation;
 use journal::{EXPIRING, SENT, SOURCE, UNTOUCHED};
 use node::replication::VerifyOptions;
 use rand::Rng;

@@ -1,22 +1,22 @@
 //! [`JudgedSite`]: one cluster of the drill, with its own plan of faults, judge and operator.
 
 use super::journal::EXPIRING;
-use crate::cluster::{Cluster, Outsider, Site};
-use crate::drills::cluster::PATIENCE;
-use crate::first_buckets::create_buckets;
-use crate::judge::Judge;
-use crate::nemesis;
-use crate::plan::Plan;
-use crate::violation::Violation;
+use crate::cluster::PATIENCE;
 use bytes::Bytes;
 use http::HeaderMap;
 use jepsen_like::history::History;
 use jepsen_like::s3::{Checksum, Client, Request};
+use jepsen_like::violation::Violation;
 use node::operator::Operator;
 use runtime::side::Machine;
 use runtime::task::{self, Task};
 use runtime::time::{now, sleep};
 use runtime::tls::{Acceptor, Certificate, Pem};
+use sim::cluster::{Cluster, Outsider, Site};
+use sim::first_buckets::create_buckets;
+use sim::judge::Judge;
+use sim::nemesis;
+use sim::plan::Plan;
 use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::net::IpAddr;

@@ -3,12 +3,12 @@
 use super::journal::{AcknowledgedWrite, Journal, PEER, SENT, SOURCE, UNTOUCHED};
 use super::plain::{self, PlainStore};
 use super::site::JudgedSite;
-use crate::cluster::{Outsider, Site};
-use crate::plan::Plan;
 use jepsen_like::scenario::Workload;
 use rand::Rng;
 use rand_chacha::ChaCha12Rng;
 use runtime::side::{self, Machine};
+use sim::cluster::{Outsider, Site};
+use sim::plan::Plan;
 use std::ops::RangeInclusive;
 use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;

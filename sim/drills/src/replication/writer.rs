@@ -4,7 +4,7 @@ use super::inventory::{ENCRYPTION, HOLD, RETAINED_UNTIL, STATUS, tag_in};
 use super::journal::{AcknowledgedWrite, SENT, VALUE, content_of};
 use super::site::{BUCKET, Finding, header, require, unserved, with_body};
 use super::stage::Stage;
-use crate::drills::cluster::PATIENCE;
+use crate::cluster::PATIENCE;
 use jepsen_like::s3::{Checksum, Client, Content, Error, Request, WriteReply, iso_date, part_bytes_min};
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};

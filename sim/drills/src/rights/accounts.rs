@@ -1,12 +1,12 @@
 //! The operator's commands for accounts, users and policies: the rules that they keep, and the rights that follow.
 
-use super::asker::{Asker, DENIED, DONE, OK, Signer, UNKNOWN_KEY, soon};
-use super::tenant::{Tenant, key, names, policy, role, statement, tagging, with};
 use access::{AccountId, Ownership};
 use futures::future::join;
 use jepsen_like::s3::Request;
 use placement::Holder;
 use serde_json::json;
+use sim::rights::asker::{Asker, DENIED, DONE, OK, Signer, UNKNOWN_KEY, soon};
+use sim::rights::tenant::{Tenant, key, names, policy, role, statement, tagging, with};
 
 /// Ready-made and stored policies, and whether each allows the requests of [`probe`].
 const POLICIES: [(&str, [u8; 8]); 7] = [

@@ -1,9 +1,9 @@
 //! Each operation needs its own actions on its own resource. A session that is allowed just those must pass, and one that is denied just
 //! one of them must not. A request passes with any answer but 403 or a failure.
 
-use super::asker::{Asker, DENIED, OK};
-use super::tenant::{Tenant, statement, tagging};
 use jepsen_like::s3::Request;
+use sim::rights::asker::{Asker, DENIED, OK};
+use sim::rights::tenant::{Tenant, statement, tagging};
 
 const TAKEN: usize = 40;
 

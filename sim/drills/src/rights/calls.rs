@@ -1,12 +1,12 @@
 //! The calls of STS: both sides of each limit of their parameters, what their signature covers, what a trust policy sees of them, and
 //! every field of their answers.
 
-use super::asker::{Answer, Asker, DENIED, OK, Outcome, Signer, UNSUPPORTED, soon};
-use super::tenant::{Tenant, call, credentials, policy, result, role, session, statement, with};
-use crate::cluster::DOMAIN;
 use jepsen_like::s3::{Auth, Credentials, Payload, Request, Rewording, Tamper, iso_date};
 use runtime::time;
 use serde_json::json;
+use sim::cluster::DOMAIN;
+use sim::rights::asker::{Answer, Asker, DENIED, OK, Outcome, Signer, UNSUPPORTED, soon};
+use sim::rights::tenant::{Tenant, call, credentials, policy, result, role, session, statement, with};
 
 const INVALID: Outcome = (400, "ValidationError");
 const MISMATCH: Outcome = (403, "SignatureDoesNotMatch");

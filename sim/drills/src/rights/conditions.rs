@@ -1,11 +1,11 @@
 //! The condition operators, the values of condition keys, and variables. Each case is a session policy, which holds at once.
 
-use super::asker::{Asker, DENIED, OK, Signer};
-use super::drawn::matches;
-use super::tenant::{Tenant, result, session, statement, tagging, with};
 use jepsen_like::s3::{Auth, Request, Tamper, iso_date};
 use runtime::time;
 use serde_json::{Value, json};
+use sim::rights::asker::{Asker, DENIED, OK, Signer};
+use sim::rights::matches;
+use sim::rights::tenant::{Tenant, result, session, statement, tagging, with};
 
 const OPERATORS_TAKEN: usize = 24;
 const KEYS_TAKEN: usize = 30;

@@ -1,10 +1,10 @@
 //! Drawn CORS rules, and drawn preflights and requests from other origins.
 
-use super::asker::{Answer, Asker, DENIED, DONE, OK, Signer, UNSUPPORTED};
-use super::drawn::matches;
-use super::tenant::Tenant;
-use crate::cluster::DOMAIN;
 use jepsen_like::s3::Request;
+use sim::cluster::DOMAIN;
+use sim::rights::asker::{Answer, Asker, DENIED, DONE, OK, Signer, UNSUPPORTED};
+use sim::rights::matches;
+use sim::rights::tenant::Tenant;
 
 const REQUESTS: usize = 40;
 const METHODS: [&str; 5] = ["GET", "PUT", "POST", "DELETE", "HEAD"];

@@ -1,9 +1,9 @@
 //! Which policies and ACLs are valid, which policies are public, and what a new bucket gets.
 
-use super::asker::{Asker, DENIED, DONE, OK, Outcome, Signer};
-use super::tenant::{Tenant, policy, statement, with};
 use jepsen_like::s3::Request;
 use serde_json::{Value, json};
+use sim::rights::asker::{Asker, DENIED, DONE, OK, Outcome, Signer};
+use sim::rights::tenant::{Tenant, policy, statement, with};
 
 const MALFORMED: Outcome = (400, "MalformedPolicy");
 

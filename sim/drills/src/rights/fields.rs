@@ -1,14 +1,14 @@
 //! POST forms written out in full: each field, each way to lay a form out, each way to write its policy, and the address in the answer.
 
-use super::asker::{Asker, DENIED, DONE, INVALID, MALFORMED_XML, OK, Outcome, Signer, UNKNOWN_KEY, UNSUPPORTED};
 use super::forms::mac;
-use super::tenant::{Tenant, policy, statement, tagging, with};
-use crate::cluster::DOMAIN;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use hmac::Hmac;
 use jepsen_like::s3::{Checksum, Request, Tamper};
 use serde_json::json;
+use sim::cluster::DOMAIN;
+use sim::rights::asker::{Asker, DENIED, DONE, INVALID, MALFORMED_XML, OK, Outcome, Signer, UNKNOWN_KEY, UNSUPPORTED};
+use sim::rights::tenant::{Tenant, policy, statement, tagging, with};
 
 const FILE: &str = "0123456789";
 const FILE_MD5: &str = "eB5eJF1ptWaXm4bijSPyxw==";

@@ -1,13 +1,13 @@
 //! Uploads by POST form: drawn forms with at most one flaw. A sound one stores what it says, and a flawed one nothing.
 
-use super::asker::{Asker, DENIED, DONE, INVALID, OK, Outcome, Signer};
-use super::tenant::{Tenant, statement, tagging, with};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use hmac::{Hmac, KeyInit, Mac};
 use jepsen_like::s3::{Request, Tamper, iso_date};
 use runtime::time;
 use serde_json::{Value, json};
+use sim::rights::asker::{Asker, DENIED, DONE, INVALID, OK, Outcome, Signer};
+use sim::rights::tenant::{Tenant, statement, tagging, with};
 use std::time::Duration;
 
 const SOUND: usize = 7;

@@ -1,11 +1,11 @@
 //! Rights that end while a request is under way.
 
-use super::asker::{Asker, DENIED, DONE, OK, Signer, send, soon};
-use super::tenant::{Tenant, policy, statement, tagging, with};
 use futures::future::join;
 use jepsen_like::s3::{Request, Tamper};
 use runtime::time;
 use serde_json::json;
+use sim::rights::asker::{Asker, DENIED, DONE, OK, Signer, send, soon};
+use sim::rights::tenant::{Tenant, policy, statement, tagging, with};
 use std::time::Duration;
 
 const RACES: usize = 12;

@@ -1,11 +1,11 @@
 //! Temporary credentials: which callers get them, for how long, and what ends them.
 
-use super::asker::{Answer, Asker, DENIED, OK, Outcome, Signer, UNKNOWN_KEY, soon};
-use super::tenant::{Tenant, call, credentials, policy, result, role, session, statement, with};
 use jepsen_like::s3::{Auth, Request, Tamper, iso_date};
 use runtime::side::{Clock, Machine};
 use runtime::time;
 use serde_json::json;
+use sim::rights::asker::{Answer, Asker, DENIED, OK, Outcome, Signer, UNKNOWN_KEY, soon};
+use sim::rights::tenant::{Tenant, call, credentials, policy, result, role, session, statement, with};
 
 const INVALID: Outcome = (400, "ValidationError");
 /// No clock of a node is further off.

@@ -1,14 +1,14 @@
 //! The documents of ACLs, ownership, encryption, events and logs: the rarer sound ones, and both sides of their limits.
 
-use super::asker::{Asker, DENIED, DONE, INVALID, MALFORMED_XML, OK, Outcome, UNSUPPORTED, soon};
-use super::tenant::{CUSTOMER_KEY, Tenant, statement};
-use crate::receiver::Receiver;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use gateway::events::Target;
 use jepsen_like::s3::{Request, iso_date};
 use placement::{Directory, Edit};
 use runtime::time;
+use sim::receiver::Receiver;
+use sim::rights::asker::{Asker, DENIED, DONE, INVALID, MALFORMED_XML, OK, Outcome, UNSUPPORTED, soon};
+use sim::rights::tenant::{CUSTOMER_KEY, Tenant, statement};
 
 const SSE: &str = "x-amz-server-side-encryption";
 const CONTEXT: &str = "x-amz-server-side-encryption-context";

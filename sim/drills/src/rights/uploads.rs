@@ -1,10 +1,10 @@
 //! Rights on uploads. Conditions on a part and on Complete are judged by what CreateMultipartUpload said.
 
-use super::asker::{Asker, DENIED, DONE, OK, Signer};
-use super::tenant::{CUSTOMER_KEY, Tenant, statement, with};
 use jepsen_like::s3::{Request, complete_upload, iso_date};
 use runtime::time;
 use serde_json::json;
+use sim::rights::asker::{Asker, DENIED, DONE, OK, Signer};
+use sim::rights::tenant::{CUSTOMER_KEY, Tenant, statement, with};
 
 const BUCKET: &str = "uploads-locked";
 const SSE: &str = "x-amz-server-side-encryption";

@@ -1,9 +1,9 @@
 //! Rights on versions: each has an ACL, tags and a lock of its own, and a delete marker is told only to a caller that may list.
 
-use super::asker::{Asker, DENIED, DONE, INVALID, MALFORMED_XML, OK, Outcome, Signer};
-use super::tenant::{Tenant, statement, tagging, with};
 use jepsen_like::s3::{Checksum, Payload, Request};
 use serde_json::{Value, json};
+use sim::rights::asker::{Asker, DENIED, DONE, INVALID, MALFORMED_XML, OK, Outcome, Signer};
+use sim::rights::tenant::{Tenant, statement, tagging, with};
 
 const BUCKET: &str = "versions-locked";
 const VERSION: &str = "x-amz-version-id";

@@ -1,11 +1,11 @@
 //! Sessions that the token of an OpenID Connect provider begins. `web/make.py` has signed the tokens.
 
-use super::asker::{Asker, DENIED, OK, Outcome, Signer, UNKNOWN_KEY, soon};
-use super::tenant::{Tenant, call, credentials, names, policy, result, statement, with};
 use gateway::oidc::{KeySet, Provider};
 use jepsen_like::s3::Request;
 use placement::roles::SessionMark;
 use serde_json::{Value, json};
+use sim::rights::asker::{Asker, DENIED, OK, Outcome, Signer, UNKNOWN_KEY, soon};
+use sim::rights::tenant::{Tenant, call, credentials, names, policy, result, statement, with};
 
 const ISSUER: &str = "https://issuer.test";
 const KEYS: &str = include_str!("web/keys.json");

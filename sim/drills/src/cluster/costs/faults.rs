@@ -3,8 +3,8 @@
 use super::meter::{Background, Budget, Meter, Unit::*, waited};
 use super::requests::SETTLED;
 use super::{BUCKET, REBUILD_AFTER, Store};
-use crate::drills::cluster::served;
-use crate::drills::{Verdict, same};
+use crate::cluster::served;
+use crate::{Verdict, same};
 use jepsen_like::s3::{Client, Content};
 use rand::seq::IndexedRandom;
 use runtime::side::{self, Machine, SimDrive};

@@ -1,10 +1,10 @@
 //! Counts what all nodes of a store do, and compares it with a budget.
 
-use crate::cluster::Cluster;
-use crate::drills::{Verdict, demand};
-use crate::log;
+use crate::{Verdict, demand};
 use runtime::side::{self, Machine, SimDrive};
 use runtime::time::{self, Instant};
+use sim::cluster::Cluster;
+use sim::log;
 use storage::messages::{APPEND, READ};
 
 /// What is counted.

@@ -17,10 +17,7 @@ mod upkeep;
 
 use super::shards::BLOB_BYTES;
 use super::{BUCKET, DATA, PARITY, PATIENCE, Store, on_own_machine};
-use crate::cluster::{Cluster, Outsider, Site};
-use crate::drills::Verdict;
-use crate::first_buckets::create_buckets;
-use crate::plan::{Knobs, Shape};
+use crate::Verdict;
 use faults::Fault;
 use protocol::Scheme;
 use protocol::limits::SHARD_BLOCK_BYTES;
@@ -29,6 +26,9 @@ use rand::seq::IndexedRandom;
 use rand_chacha::ChaCha12Rng;
 use runtime::side::{self, Link};
 use runtime::time;
+use sim::cluster::{Cluster, Outsider, Site};
+use sim::first_buckets::create_buckets;
+use sim::plan::{Knobs, Shape};
 use std::collections::BTreeSet;
 use std::time::Duration;
 

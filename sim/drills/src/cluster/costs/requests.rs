@@ -2,10 +2,10 @@
 
 use super::meter::{IDLE, Meter, Unit, Unit::*, waited};
 use super::{BLOB_BYTES, BUCKET, LATENCY, PATIENCE, STRIPE_BYTES, Store};
-use crate::drills::{Verdict, demand, same};
-use crate::protection;
+use crate::{Verdict, demand, same};
 use jepsen_like::s3::{Auth, Client, Content, Credentials, Error, Request};
 use runtime::time;
+use sim::protection;
 use std::time::Duration;
 
 /// Requests of each kind that warm the caches, and that are metered.

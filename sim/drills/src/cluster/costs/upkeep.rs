@@ -2,11 +2,11 @@
 
 use super::meter::{Background, Budget, Meter, Unit::*, waited};
 use super::{BUCKET, Store};
-use crate::drills::Verdict;
-use crate::drills::cluster::served;
-use crate::plan::Knobs;
+use crate::Verdict;
+use crate::cluster::served;
 use jepsen_like::s3::Request;
 use runtime::time;
+use sim::plan::Knobs;
 use std::time::Duration;
 
 const ROUND: Duration = Duration::from_secs(20);

@@ -2,8 +2,8 @@
 
 use super::answer::Answer;
 use super::operation::{KEY, Operation, SOURCE, SUM, Setting, Target};
-use crate::drills::cluster::{answered, served};
-use crate::drills::demand;
+use crate::cluster::{answered, served};
+use crate::demand;
 use jepsen_like::s3::{Client, Element, Request};
 use rand::Rng;
 use rand::seq::IndexedRandom;

@@ -13,11 +13,7 @@ mod disturbance;
 mod operation;
 
 use super::{BUCKET, DATA, LOOK_EVERY, PARITY, PATIENCE, Store, on_own_machine};
-use crate::cluster::{Cluster, Outsider, Site};
-use crate::drills::{Verdict, demand};
-use crate::first_buckets::create_buckets;
-use crate::judge::memory;
-use crate::plan::{Knobs, Shape};
+use crate::{Verdict, demand};
 use answer::Answer;
 use bucket::{Bucket, Recipe};
 use disturbance::Disturbance;
@@ -29,6 +25,10 @@ use rand::Rng;
 use rand_chacha::ChaCha12Rng;
 use runtime::side::{self, Link};
 use runtime::time;
+use sim::cluster::{Cluster, Outsider, Site};
+use sim::first_buckets::create_buckets;
+use sim::judge::memory;
+use sim::plan::{Knobs, Shape};
 use std::time::Duration;
 
 /// No case begins once so many buckets were made.

@@ -1,7 +1,7 @@
 //! Trials of clients that hold what others need: the seats of a gateway, and its memory.
 
-use crate::drills::cluster::{BUCKET, LOOK_EVERY, PATIENCE, Store, served};
-use crate::drills::{Verdict, demand};
+use crate::cluster::{BUCKET, LOOK_EVERY, PATIENCE, Store, served};
+use crate::{Verdict, demand};
 use futures::future::join_all;
 use jepsen_like::s3::{Auth, Client, Content, Error, Request, Step, Tamper, raw_exchange};
 use rand::Rng;

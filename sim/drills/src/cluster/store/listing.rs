@@ -1,8 +1,7 @@
 //! The trials of listings that end their pages for lack of time, among keys that are hidden behind delete markers.
 
-use crate::drills::cluster::{BUCKET, PATIENCE, Store, answered, served};
-use crate::drills::{Verdict, demand, same};
-use crate::protection;
+use crate::cluster::{BUCKET, PATIENCE, Store, answered, served};
+use crate::{Verdict, demand, same};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use futures::FutureExt;
@@ -11,6 +10,7 @@ use rand::Rng;
 use runtime::rpc::Leg;
 use runtime::side::{self, Fate};
 use runtime::time;
+use sim::protection;
 use std::collections::BTreeSet;
 use std::time::Duration;
 

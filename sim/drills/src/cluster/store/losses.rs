@@ -1,8 +1,8 @@
 //! Trials of repair beyond the fault budget: objects that lose more shards than there is parity, and a drive that takes no rebuilt slot.
 
-use crate::drills::cluster::shards::{BLOB_BYTES, Stored};
-use crate::drills::cluster::{BUCKET, PARITY, Store, answered, served, until};
-use crate::drills::{Verdict, demand};
+use crate::cluster::shards::{BLOB_BYTES, Stored};
+use crate::cluster::{BUCKET, PARITY, Store, answered, served, until};
+use crate::{Verdict, demand};
 use jepsen_like::s3::Error;
 use rand::Rng;
 use rand::seq::IndexedRandom;

@@ -22,15 +22,15 @@ mod spool;
 mod tls;
 
 use super::{BUCKET, DATA, PARITY, PATIENCE, Store, on_own_machine, shards};
-use crate::cluster::{Cluster, Outsider, Site};
-use crate::drills::Verdict;
-use crate::first_buckets::create_buckets;
-use crate::plan::{Knobs, Shape};
+use crate::Verdict;
 use protocol::Scheme;
 use rand::seq::IndexedRandom;
 use rand_chacha::ChaCha12Rng;
 use runtime::side::{self, Habits};
 use runtime::time;
+use sim::cluster::{Cluster, Outsider, Site};
+use sim::first_buckets::create_buckets;
+use sim::plan::{Knobs, Shape};
 use std::collections::BTreeSet;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -1,7 +1,7 @@
 //! The trial of a long read beside the mover.
 
-use crate::drills::Verdict;
-use crate::drills::cluster::{BUCKET, PATIENCE, Store, served};
+use crate::Verdict;
+use crate::cluster::{BUCKET, PATIENCE, Store, served};
 use jepsen_like::s3::{Content, Verifier};
 use node::operator::ClassRequest;
 use protocol::Scheme;
@@ -41,7 +41,7 @@ impl Store {
             }
         }
         verifier.finish().map_err(|wrong| format!("a read beside a move: {wrong:?}"))?;
-        crate::drills::demand(rounds_after > 0, || "re-encoding does not end beside a slow read".to_owned())?;
+        crate::demand(rounds_after > 0, || "re-encoding does not end beside a slow read".to_owned())?;
         self.reads_as(KEY, content).await
     }
 }

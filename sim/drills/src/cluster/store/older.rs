@@ -1,8 +1,8 @@
 //! The trial of a node that lacks the RPC methods for repair and levels, as the first release does.
 
-use crate::drills::cluster::{BUCKET, PATIENCE, Store, answered, served};
-use crate::drills::methods::LEVEL;
-use crate::drills::{Verdict, demand, same};
+use crate::cluster::{BUCKET, PATIENCE, Store, answered, served};
+use crate::methods::LEVEL;
+use crate::{Verdict, demand, same};
 use jepsen_like::s3::{Content, Request};
 use rand::seq::IndexedRandom;
 use runtime::rpc::Method;

@@ -1,10 +1,10 @@
 //! The trial of a root group without a quorum, beside partitions that have theirs.
 
-use crate::drills::cluster::{BUCKET, PATIENCE, Store, served};
-use crate::drills::{Verdict, demand, same};
-use crate::first_buckets::create_buckets;
+use crate::cluster::{BUCKET, PATIENCE, Store, served};
+use crate::{Verdict, demand, same};
 use jepsen_like::s3::Content;
 use runtime::time;
+use sim::first_buckets::create_buckets;
 use std::time::Duration;
 
 /// In the names of the state files of the root group's first voters.

@@ -1,7 +1,7 @@
 //! The trial of a node that an operator has configured unlike its peers.
 
-use crate::drills::cluster::{BUCKET, LOOK_EVERY, Store, answered, served};
-use crate::drills::{Verdict, demand, same};
+use crate::cluster::{BUCKET, LOOK_EVERY, Store, answered, served};
+use crate::{Verdict, demand, same};
 use jepsen_like::s3::{Auth, Content, Request};
 use node::settings::Settings;
 use protocol::NodeId;

@@ -1,12 +1,12 @@
 //! The trial of access logs whose drives refuse them, or whose bucket cannot be reached.
 
-use crate::drills::cluster::{BUCKET, LOOK_EVERY, PATIENCE, Store, served};
-use crate::drills::{Verdict, demand};
-use crate::first_buckets::create_buckets;
+use crate::cluster::{BUCKET, LOOK_EVERY, PATIENCE, Store, served};
+use crate::{Verdict, demand};
 use jepsen_like::s3::{Client, Request};
 use rand::Rng;
 use runtime::side::{self, SimDrive};
 use runtime::time;
+use sim::first_buckets::create_buckets;
 use std::time::Duration;
 
 const TARGET: &str = "logs";

@@ -1,7 +1,7 @@
 //! The trial of gateways that serve TLS. The cipher is a stand-in; the code around it is the product's.
 
-use crate::drills::cluster::{BUCKET, Store, answered, served};
-use crate::drills::{Verdict, demand, same};
+use crate::cluster::{BUCKET, Store, answered, served};
+use crate::{Verdict, demand, same};
 use jepsen_like::s3::{Content, Request};
 use node::settings::Settings;
 use protocol::NodeId;

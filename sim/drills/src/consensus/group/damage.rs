@@ -2,7 +2,7 @@
 
 use super::list::Load;
 use super::{GroupDrill, Harm};
-use crate::drills::same;
+use crate::same;
 use consensus::inspect::entry_sectors;
 use rand::Rng;
 use rand::seq::IndexedRandom;

@@ -3,7 +3,7 @@
 use super::list::Load;
 use super::node::Node;
 use super::{GroupDrill, Harm, PATIENCE, Traffic};
-use crate::drills::demand;
+use crate::demand;
 use futures::future::{join, join_all};
 use protocol::GroupId;
 use rand::Rng;

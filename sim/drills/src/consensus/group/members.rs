@@ -3,7 +3,7 @@
 use super::ledger::Ledger;
 use super::node::{GROUPS, Node, VOTERS};
 use super::{GroupDrill, Harm, PATIENCE, index_of};
-use crate::drills::{Verdict, demand};
+use crate::{Verdict, demand};
 use consensus::{Change, Members, ReplicaPlace};
 use protocol::{GroupId, ReplicaId};
 use rand::Rng;

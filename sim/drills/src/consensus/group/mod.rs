@@ -21,8 +21,7 @@ mod node;
 mod pressure;
 mod storm;
 
-use crate::cluster::Outsider;
-use crate::drills::{Verdict, demand};
+use crate::{Verdict, demand};
 use consensus::{Client, Members, ReplicaPlace, ReplicaStatus, Settings};
 use ledger::Ledger;
 use list::Load;
@@ -33,6 +32,7 @@ use rand::seq::IndexedRandom;
 use rand_chacha::ChaCha12Rng;
 use runtime::side::{self, Machine};
 use runtime::{entropy, task, time};
+use sim::cluster::Outsider;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 

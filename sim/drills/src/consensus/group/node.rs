@@ -1,13 +1,13 @@
 //! [`Node`]: a machine with one drive that hosts replicas of the drill's groups, and nothing else.
 
 use super::list::List;
-use crate::cluster::Outsider;
-use crate::drills::played_rpc;
+use crate::played_rpc;
 use consensus::{Bootstrap, GroupSpec, Host, HostDrive, ReplicaPlace, ReplicaStatus, Settings, StateMachine};
 use protocol::{ClusterId, DriveId, GroupId, NodeId, ReplicaId};
 use runtime::rpc::Rpc;
 use runtime::side::{Machine, SimDrive};
 use runtime::sync::Notify;
+use sim::cluster::Outsider;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, Weak};

@@ -3,7 +3,7 @@
 
 use super::node::GROUPS;
 use super::{GroupDrill, Harm, PATIENCE, Traffic};
-use crate::drills::flaky::flaky;
+use crate::flaky::flaky;
 use consensus::client::Error;
 use consensus::{Change, Client, Members, ReplicaPlace};
 use futures::future::join_all;

@@ -2,7 +2,7 @@
 
 use super::node::{self, NODES, Node, Program};
 use super::table::{Command, Model, Range};
-use crate::drills::{Verdict, demand, same};
+use crate::{Verdict, demand, same};
 use bytes::Bytes;
 use consensus::client::Session;
 use consensus::{Client, GroupSpec, ReplicaStatus, Settings};

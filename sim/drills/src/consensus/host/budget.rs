@@ -1,6 +1,6 @@
 //! The trial of a node's account of its memory, against `docs/internals/consensus.md`, "Memory". Each bound is tried from both sides.
 
-use crate::drills::{Verdict, demand, same};
+use crate::{Verdict, demand, same};
 use consensus::{Budget, EntryMemory, Settings};
 use rand::Rng;
 use rand_chacha::ChaCha12Rng;

@@ -2,7 +2,7 @@
 
 use super::bench::{Bench, GROUP, MOMENT, small};
 use super::node::{drive_id, spec};
-use crate::drills::{Verdict, demand, same};
+use crate::{Verdict, demand, same};
 use consensus::Settings;
 use consensus::inspect::read_checkpoint;
 use futures::FutureExt;

@@ -4,7 +4,7 @@ use super::bench::{Bench, GROUP, MOMENT, PATIENCE, patiently, small};
 use super::node::place;
 use super::sectors::{SECTOR_BYTES, spoil};
 use super::table::Command;
-use crate::drills::{Verdict, demand, same};
+use crate::{Verdict, demand, same};
 use consensus::inspect::entry_sectors;
 use consensus::{Change, Settings};
 use futures::future::{Either, join_all, select};

@@ -4,7 +4,7 @@ use super::bench::{Bench, GROUP, MOMENT, patiently, small};
 use super::flood::{Flood, Request, counting};
 use super::node::place;
 use super::script::Step;
-use crate::drills::{Verdict, demand, done, same};
+use crate::{Verdict, demand, done, same};
 use consensus::{Change, Settings};
 use rand::Rng;
 use runtime::time::{self, Instant};

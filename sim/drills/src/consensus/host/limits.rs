@@ -4,7 +4,7 @@ use super::bench::{Bench, GROUP, MOMENT, OTHER, patiently, session, small};
 use super::node::{set_file, spec};
 use super::sectors::{SECTOR_BYTES, batches};
 use super::table::{Command, Model, Range, Table};
-use crate::drills::{Verdict, demand, same};
+use crate::{Verdict, demand, same};
 use consensus::client::Error;
 use consensus::rows::MemoryRows;
 use consensus::{Settings, StateMachine};

@@ -39,12 +39,12 @@ mod starts;
 mod survivor;
 mod table;
 
-use crate::cluster::Outsider;
-use crate::drills::Verdict;
+use crate::Verdict;
 use bench::Bench;
 use rand::seq::IndexedRandom;
 use rand_chacha::ChaCha12Rng;
 use runtime::side::Machine;
+use sim::cluster::Outsider;
 
 #[derive(Clone, Copy, Debug)]
 enum Trial {

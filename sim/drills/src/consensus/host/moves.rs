@@ -2,7 +2,7 @@
 
 use super::bench::{Bench, GROUP, MOMENT, OTHER, PATIENCE, patiently, small};
 use super::node::{drive_id, node_id, place};
-use crate::drills::{Verdict, demand, done, same};
+use crate::{Verdict, demand, done, same};
 use consensus::client::Error;
 use consensus::{Change, Members, ReplicaPlace, Settings};
 use protocol::ReplicaId;

@@ -1,7 +1,7 @@
 //! [`Node`]: a machine with two drives, on which the drill opens and ends hosts.
 
 use super::table::Table;
-use crate::drills::played_rpc;
+use crate::played_rpc;
 use consensus::{Bootstrap, EntryMemory, GroupSpec, Host, HostDrive, ReplicaPlace, ReplicaStatus, Settings, StateMachine};
 use protocol::{ClusterId, DriveId, GroupId, NodeId, ReplicaId};
 use runtime::disk::{self, Disk};

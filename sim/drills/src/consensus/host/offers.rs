@@ -2,8 +2,8 @@
 
 use super::bench::{Bench, GROUP, MOMENT, patiently, small};
 use super::node::{self, NODES, node_id};
-use crate::drills::methods::{FETCH, PAGE, PROOF, TAIL};
-use crate::drills::{Verdict, demand, done, same};
+use crate::methods::{FETCH, PAGE, PROOF, TAIL};
+use crate::{Verdict, demand, done, same};
 use bytes::{Buf, Bytes};
 use consensus::{Members, Settings};
 use crc_fast::{CrcAlgorithm, checksum};

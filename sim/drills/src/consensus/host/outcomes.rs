@@ -3,8 +3,8 @@
 use super::bench::{GROUP, OTHER, session};
 use super::node::{NODES, node_id, place, spec};
 use super::script::{REPLY, Script, Stage, Step, founding};
-use crate::drills::methods::CREATE;
-use crate::drills::{Verdict, demand, same};
+use crate::methods::CREATE;
+use crate::{Verdict, demand, same};
 use bytes::Bytes;
 use consensus::client::Error;
 use consensus::{Change, Client, Members};

@@ -5,7 +5,7 @@ use super::bench::{Bench, GROUP, MOMENT, OTHER, PATIENCE};
 use super::flood::{Flood, Request};
 use super::node::{drive_id, node_id, place, spec};
 use super::script::Step;
-use crate::drills::{Verdict, demand, same};
+use crate::{Verdict, demand, same};
 use consensus::{Change, GroupSpec, ReplicaPlace, Settings};
 use protocol::GroupId;
 use rand::Rng;

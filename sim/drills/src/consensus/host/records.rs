@@ -3,7 +3,7 @@
 
 use super::node::{drive_id, on_drive};
 use super::sectors;
-use crate::drills::{Verdict, demand, done, same};
+use crate::{Verdict, demand, done, same};
 use consensus::Error;
 use consensus::inspect::bare_log::{Entry, Hard, Key, Log, Record, ReplayedReplica, Run, Start};
 use protocol::{GroupId, ReplicaId};

@@ -5,7 +5,7 @@ use super::node::{node_id, on_drive, place, set_file};
 use super::sectors::Harm;
 use super::survivor::{Survivor, view_of};
 use super::table::Table;
-use crate::drills::{Verdict, demand, same};
+use crate::{Verdict, demand, same};
 use consensus::group_recovery::{Error, RecoveredGroup, RecoveryDecision, recover_group};
 use consensus::inspect::read_checkpoint;
 use consensus::members::{ID_STEP_MAX, VERSIONS_PER_RECOVERY};

@@ -2,7 +2,7 @@
 
 use super::bench::GROUP;
 use super::node::{place, spec};
-use crate::drills::{Verdict, demand, same};
+use crate::{Verdict, demand, same};
 use consensus::members::ChangeRefusal;
 use consensus::{Change, Members};
 use protocol::ReplicaId;

@@ -2,8 +2,7 @@
 
 use super::bench::GROUP;
 use super::node::{self, NODES, spec};
-use crate::cluster::Outsider;
-use crate::drills::methods::{CHANGE, GROUP_SERVICE, MEMBERS};
+use crate::methods::{CHANGE, GROUP_SERVICE, MEMBERS};
 use bytes::Bytes;
 use consensus::{Change, Members};
 use futures::FutureExt;
@@ -14,6 +13,7 @@ use runtime::side::{self, Fate, Interception, Machine};
 use runtime::task::Task;
 use runtime::time::{self, Instant};
 use serde::{Deserialize, Serialize};
+use sim::cluster::Outsider;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard};
 

@@ -1,7 +1,7 @@
 //! The batches of a log, read by the format that `docs/internals/formats/consensus.md` gives, and drawn harm to them.
 
 use super::node::{read_file, set_file};
-use crate::drills::done;
+use crate::done;
 use consensus::inspect::entry_sectors;
 use crc_fast::{CrcAlgorithm, checksum};
 use protocol::GroupId;

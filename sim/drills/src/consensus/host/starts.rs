@@ -3,7 +3,7 @@
 use super::bench::{Bench, GROUP, MOMENT, OTHER, small};
 use super::node::{drive_id, on_drive, place, read_file, set_file, spec};
 use super::table::Command;
-use crate::drills::{Verdict, demand, same};
+use crate::{Verdict, demand, same};
 use consensus::client::Error;
 use consensus::inspect::{read_checkpoint, read_row};
 use consensus::{GroupSpec, ReplicaPlace, Settings};

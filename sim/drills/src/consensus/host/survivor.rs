@@ -5,7 +5,7 @@ use super::bench::{Bench, GROUP, MOMENT, OTHER, PATIENCE, Writer, patiently, sma
 use super::node::{drive_id, node_id, on_drive, place, spec};
 use super::sectors::{self, Batch, Harm, HarmKind, entries_in};
 use super::table::{COUNT_ROW, Command, draw_key};
-use crate::drills::{Verdict, demand, done, same};
+use crate::{Verdict, demand, done, same};
 use consensus::inspect::{Checkpoint, LogView, ReplicaLog, Session, decode_change, decode_command, read_checkpoint, read_row};
 use consensus::{Change, ReplicaPlace, ReplicaStatus, Settings};
 use protocol::{GroupId, ReplicaId};

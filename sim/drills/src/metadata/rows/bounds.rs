@@ -3,8 +3,8 @@
 
 use super::draw::Draw;
 use super::edges::{BUCKET, SHARE, UPLOAD, blob, opened, part};
-use crate::drills::metadata::partition::{MemoryPartition, create_upload, put, record};
-use crate::drills::{Verdict, demand};
+use crate::metadata::partition::{MemoryPartition, create_upload, put, record};
+use crate::{Verdict, demand};
 use metadata::commands::{Command, Page, Query};
 use metadata::{
     AppliedWrite, BucketUsage, Cursor, EnvelopePage, ExpiryStep, Garbage, ListEntry, ListQuery, Lookahead, StoredPage, StoredPosition, keys,

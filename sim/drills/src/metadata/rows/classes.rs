@@ -4,7 +4,7 @@ use super::draw::Draw;
 use super::expiry::selects;
 use super::host::soon;
 use super::model::{Model, StoredVersion, WEAKER, must};
-use crate::drills::{Verdict, same};
+use crate::{Verdict, same};
 use metadata::events::{EventKind, Origin};
 use metadata::{Cutoff, Error, TaggedVersion, keys};
 use protocol::lifecycle::{DAY_MS, Transition, TransitionTime};

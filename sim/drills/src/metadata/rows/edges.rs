@@ -1,9 +1,9 @@
 //! What drawn commands do not reach in one partition: older command versions, large limits, and years of marks.
 
 use super::draw::Draw;
-use crate::drills::metadata::fences::event_rules;
-use crate::drills::metadata::partition::{MemoryPartition, create_upload, kind, put, record};
-use crate::drills::{Verdict, demand, same};
+use crate::metadata::fences::event_rules;
+use crate::metadata::partition::{MemoryPartition, create_upload, kind, put, record};
+use crate::{Verdict, demand, same};
 use metadata::commands::{Command, Query, Reply, encode};
 use metadata::events::{Backlog, QueueSize};
 use metadata::rows::{Ages, Share};

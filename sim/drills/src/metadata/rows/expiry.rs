@@ -2,7 +2,7 @@
 
 use super::host::soon;
 use super::model::{Model, StoredVersion, must};
-use crate::drills::{Verdict, demand, same};
+use crate::{Verdict, demand, same};
 use metadata::events::{EventKind, Origin};
 use metadata::{Cursor, Error, ExpiredItem, ExpiryTarget, keys};
 use protocol::lifecycle::{DAY_MS, Expiration, Filter, Rule};

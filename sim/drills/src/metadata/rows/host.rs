@@ -1,9 +1,8 @@
 //! [`MemoryGroups`]: a stand-in for the Raft groups of partitions. It serves the clients of its own process, and fails as it is told to.
 
-use crate::cluster::Outsider;
-use crate::drills::metadata::partition::MemoryPartition;
-use crate::drills::methods::{COMMAND, GROUP_SERVICE, QUERY};
-use crate::drills::{Verdict, demand, played_rpc};
+use crate::metadata::partition::MemoryPartition;
+use crate::methods::{COMMAND, GROUP_SERVICE, QUERY};
+use crate::{Verdict, demand, played_rpc};
 use consensus::{GroupSpec, ReplicaPlace};
 use futures::FutureExt;
 use metadata::rows::{Counters, decode};
@@ -11,6 +10,7 @@ use metadata::{Client, commands, keys};
 use protocol::{ClusterId, DriveId, GroupId, NodeId, ReplicaId, Revision, WriterId, wire};
 use runtime::rpc::{Reply, Request};
 use runtime::time::{self, Instant};
+use sim::cluster::Outsider;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};

@@ -3,7 +3,7 @@
 use super::draw::{KEYS, PREFIXES};
 use super::host::soon;
 use super::model::{Model, StoredVersion, must};
-use crate::drills::{Verdict, demand, same};
+use crate::{Verdict, demand, same};
 use access::Acl;
 use metadata::usage::{Amount, UsageCounts};
 use metadata::{BucketUsage, Extra, Initiator, ListEntry, ListQuery, ListedVersion, Upload, UploadQuery, VersionQuery};

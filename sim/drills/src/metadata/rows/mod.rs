@@ -24,13 +24,13 @@ mod unreadable;
 mod uploads;
 mod walks;
 
-use crate::cluster::Outsider;
-use crate::drills::Verdict;
+use crate::Verdict;
 use draw::Draw;
 use model::Model;
 use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha12Rng;
 use runtime::side::Machine;
+use sim::cluster::Outsider;
 
 const STEPS: usize = 2000;
 

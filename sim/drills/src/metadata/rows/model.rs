@@ -2,8 +2,8 @@
 
 use super::draw::Draw;
 use super::host::{GROUPS, MemoryGroups, soon};
-use crate::drills::metadata::partition::{kind, record};
-use crate::drills::{demand, same};
+use crate::metadata::partition::{kind, record};
+use crate::{demand, same};
 use metadata::client::CommandOutcome;
 use metadata::events::EventKind::{self, *};
 use metadata::events::{Event, EventRule, EventRules, KeyEnd, Origin};

@@ -3,8 +3,8 @@
 use super::draw::Draw;
 use super::host::soon;
 use super::model::{Model, Refusals, malformed, must};
-use crate::drills::metadata::partition::record;
-use crate::drills::{Verdict, same};
+use crate::metadata::partition::record;
+use crate::{Verdict, same};
 use metadata::events::EventKind;
 use metadata::{AppliedWrite, Deletion, Error, Extra, FoundVersion, LockChange, LockMode, Preconditions, Retention, TaggedVersion, Terms};
 use protocol::{Body, Marker, Record, Revision, Version, VersionId};

@@ -3,7 +3,7 @@
 use super::draw::{Draw, PREFIXES};
 use super::host::soon;
 use super::model::{EVENT_NAMES, Model, Refusals, matches, must};
-use crate::drills::{Verdict, same};
+use crate::{Verdict, same};
 use metadata::events::{EventKind, EventRule, EventRules, KeyEnd};
 use metadata::{BucketLock, Cursor, DefaultRetention, Deletion, Error, LockChange, Period, Protection, keys};
 use protocol::lifecycle::{DAY_MS, Expiration, Filter, NoncurrentExpiration, Rule};

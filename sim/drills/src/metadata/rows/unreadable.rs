@@ -5,9 +5,9 @@
 
 use super::draw::Draw;
 use super::edges::{BUCKET, SHARE, UPLOAD, blob, complete, opened, part};
-use crate::drills::metadata::fences::event_rules;
-use crate::drills::metadata::partition::{MemoryPartition, create_upload, put, record};
-use crate::drills::{Verdict, demand};
+use crate::metadata::fences::event_rules;
+use crate::metadata::partition::{MemoryPartition, create_upload, put, record};
+use crate::{Verdict, demand};
 use bytes::Bytes;
 use consensus::rows::MemoryRows;
 use metadata::commands::{Command, Query, Reply, encode};

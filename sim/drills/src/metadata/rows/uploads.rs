@@ -3,7 +3,7 @@
 use super::draw::{CHECKSUMS, Draw, KEYS};
 use super::host::soon;
 use super::model::{BegunUpload, Model, Refusals, judge, malformed, must};
-use crate::drills::{Verdict, demand, same};
+use crate::{Verdict, demand, same};
 use access::AccountId;
 use metadata::events::EventKind;
 use metadata::{CompletedUpload, Completion, Error, Extra, Initiator, NamedPart, Part, Terms, Upload};

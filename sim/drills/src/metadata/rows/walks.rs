@@ -2,7 +2,7 @@
 
 use super::host::soon;
 use super::model::{Model, must};
-use crate::drills::{Verdict, demand, same};
+use crate::{Verdict, demand, same};
 use metadata::events::{Backlog, QueueSize};
 use metadata::{Error, Rebind, Rewrap, StoredPosition, blobs_of, keys};
 use protocol::encryption::{Envelope, Form, WrappedKey};

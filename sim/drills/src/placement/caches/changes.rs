@@ -1,8 +1,8 @@
 //! Changes the rows of the root group, and reads the truth after each step that a lookup can show.
 
 use super::lookup::{BUCKETS, CALL, KEYS, Lookup, Truth, VOLUMES};
-use crate::drills::Verdict;
-use crate::drills::cluster::Store;
+use crate::Verdict;
+use crate::cluster::Store;
 use access::AccountId;
 use consensus::Client as Groups;
 use placement::roles::{Role, SessionMark};

@@ -2,7 +2,7 @@
 
 use super::nodes::ROOM_FOR_MOVES;
 use super::stage::{FAILURE, NOTICED_S, Setup, Stage, address, done, soon, wait};
-use crate::drills::{Verdict, demand, same};
+use crate::{Verdict, demand, same};
 use placement::{Error, FillFailure, LastCopy, Plan, Work};
 use protocol::{Epoch, SlotIndex, VolumeId};
 use rand::Rng;

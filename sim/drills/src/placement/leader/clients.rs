@@ -2,8 +2,8 @@
 //! asked the root.
 
 use super::stage::{SCHEME, Stage, done, soon, wait};
-use crate::drills::placement::caches::lookup::{BUCKETS, KEYS, Lookup};
-use crate::drills::{Verdict, demand, same};
+use crate::placement::caches::lookup::{BUCKETS, KEYS, Lookup};
+use crate::{Verdict, demand, same};
 use access::AccountId;
 use futures::FutureExt;
 use futures::future::{maybe_done, try_join_all};

@@ -2,7 +2,7 @@
 //! gateway that only watches must see what the model has.
 
 use super::stage::{Stage, done, soon, wait};
-use crate::drills::{Verdict, demand, same};
+use crate::{Verdict, demand, same};
 use access::{AccountId, CanonicalId, Principal};
 use placement::accounts::{KeyOwner, StoredPolicy, User};
 use placement::commands::Command;

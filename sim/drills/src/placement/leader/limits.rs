@@ -1,7 +1,7 @@
-//! The limits of the root group that `docs/operating/operate.md` and `docs/internals/repair.md` name, from both sides, on rows in memory.
+//! The limits of the root group that `docs/limits.md` and `docs/internals/repair.md` name, from both sides, on rows in memory.
 
-use crate::drills::placement::spread;
-use crate::drills::{Verdict, demand, same};
+use crate::placement::spread;
+use crate::{Verdict, demand, same};
 use consensus::StateMachine;
 use consensus::rows::MemoryRows;
 use placement::commands::{Answer, Command, Reply};

@@ -27,12 +27,12 @@ mod tables;
 mod voters;
 mod writers;
 
-use crate::cluster::Outsider;
-use crate::drills::Verdict;
+use crate::Verdict;
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha12Rng;
 use runtime::side::{Machine, SimDrive};
+use sim::cluster::Outsider;
 use stage::{Setup, Stage};
 
 const TRIALS_A_RUN: usize = 4;

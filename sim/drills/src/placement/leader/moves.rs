@@ -2,7 +2,7 @@
 
 use super::nodes::ROOM_FOR_MOVES;
 use super::stage::{SCHEME, Setup, Stage, done, soon, wait};
-use crate::drills::{Verdict, demand, same};
+use crate::{Verdict, demand, same};
 use placement::{Allocator, Plan, Work};
 use protocol::{ClusterMap, DriveId, SlotPlace, Volume, VolumeState};
 use rand::Rng;

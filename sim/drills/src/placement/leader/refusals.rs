@@ -2,7 +2,7 @@
 //! doubled.
 
 use super::stage::{SCHEME, Stage, address, done, soon, wait};
-use crate::drills::{Verdict, demand, same};
+use crate::{Verdict, demand, same};
 use placement::{Error, Heartbeat, LastCopy, Plan};
 use protocol::{Epoch, NodeId, SlotIndex, VolumeId, VolumeState};
 use rand::Rng;

@@ -1,7 +1,7 @@
 //! The trial of sealed volumes with room (`docs/internals/placement.md`, "Reopening").
 
 use super::stage::{OPERATOR, SCHEME, Stage, done, soon, wait};
-use crate::drills::{Verdict, demand, same};
+use crate::{Verdict, demand, same};
 use placement::commands::Command;
 use placement::service::{DRIVE_AWAY, FULL};
 use placement::{Error, Plan};

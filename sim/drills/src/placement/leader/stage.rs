@@ -3,9 +3,8 @@
 //! The root group's voters are mostly no nodes of the map. So its leader stays, with all its soft state, whatever the nodes report.
 
 use super::nodes::{self, Reports};
-use crate::cluster::Outsider;
-use crate::drills::placement::spread;
-use crate::drills::{Verdict, demand, played_rpc, same};
+use crate::placement::spread;
+use crate::{Verdict, demand, played_rpc, same};
 use consensus::{GroupSpec, Host, HostDrive, ReplicaPlace, Rows, RowsMut, StateMachine};
 use placement::commands::{Answer, Command, Query, Reply};
 use placement::{Bootstrap, Changes, Client, Error, FillFailure, RebuildDelays, RoomySlot, Root, Service, Work, place_replicas};
@@ -17,6 +16,7 @@ use runtime::rpc::Rpc;
 use runtime::side::SimDrive;
 use runtime::task::{self, Task};
 use runtime::time::{self, Instant};
+use sim::cluster::Outsider;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::ops::RangeInclusive;

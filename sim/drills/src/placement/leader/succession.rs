@@ -1,7 +1,7 @@
 //! The trials of a leader that takes the place of another, and of drives that do.
 
 use super::stage::{Setup, Stage, done, soon, wait};
-use crate::drills::{Verdict, demand, same};
+use crate::{Verdict, demand, same};
 use futures::future::try_join;
 use placement::{Error, Plan};
 use protocol::{DriveId, DriveState, Epoch, NodeId, ROOT, SlotIndex, SlotPlace};

@@ -1,7 +1,7 @@
 //! What holds for every table of the directory, the key ring, and permissions after a group recovery.
 
 use super::stage::{Stage, done, soon, wait};
-use crate::drills::{Verdict, demand, same};
+use crate::{Verdict, demand, same};
 use futures::future::try_join_all;
 use placement::{Client, Directory, Edit, Error, RingKey, Row};
 use protocol::NodeId;

@@ -3,7 +3,7 @@
 
 use super::stage::{Setup, Stage, done, soon, wait};
 use super::succession::hand_over;
-use crate::drills::{Verdict, demand, same};
+use crate::{Verdict, demand, same};
 use consensus::ReplicaPlace;
 use consensus::members::Change;
 use placement::Group;

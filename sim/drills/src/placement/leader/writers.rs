@@ -1,7 +1,7 @@
 //! The trial of the volumes that writers get, and of what seals them (`docs/internals/placement.md`, "The life of a volume").
 
 use super::stage::{SCHEME, Stage, address, done, soon, wait};
-use crate::drills::{Verdict, demand, same};
+use crate::{Verdict, demand, same};
 use futures::future::try_join_all;
 use placement::scheme_choice::says_full;
 use placement::service::{DRIVE_AWAY, FULL};

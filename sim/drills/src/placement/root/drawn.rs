@@ -1,7 +1,7 @@
 //! Drawn commands for a root group in memory. They meet every state of a bucket or a group, with current and with stale attempts, as those
 //! of racing gateways and deposed leaders do.
 
-use super::{RootModel, spread};
+use super::spread;
 use access::AccountId;
 use consensus::rows::MemoryRows;
 use consensus::{Members, ReplicaPlace, StateMachine};
@@ -11,6 +11,7 @@ use protocol::lifecycle::{Filter, Rule};
 use protocol::{BucketId, DriveId, DriveState, GroupId, Lifecycle, NodeId, ReplicaId, Versioning, wire};
 use rand::Rng;
 use rand_chacha::ChaCha12Rng;
+use sim::root::RootModel;
 
 const COMMANDS: u32 = 600;
 /// Each is the beginning of the next, or follows it at once.

@@ -2,8 +2,8 @@
 
 use super::HIDDEN;
 use super::message::{PlainAnswer, PlainRequest};
-use crate::drills::replication::inventory::{HOLD, Inventory, RETAINED_UNTIL, ServedVersion, tag_in};
-use crate::drills::replication::journal::{SENT, VALUE, content_of};
+use crate::replication::inventory::{HOLD, Inventory, RETAINED_UNTIL, ServedVersion, tag_in};
+use crate::replication::journal::{SENT, VALUE, content_of};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use jepsen_like::s3::{Element, escape, iso_date, part_bytes_min};
 use md5::{Digest, Md5};

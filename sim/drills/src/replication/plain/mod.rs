@@ -7,7 +7,6 @@ mod bucket;
 mod message;
 
 use super::journal::content_of;
-use crate::cluster::Outsider;
 pub use bucket::PlainBucket;
 use message::{PlainAnswer, PlainRequest};
 use rand::Rng;
@@ -17,6 +16,7 @@ use runtime::net::{TcpListener, TcpStream};
 use runtime::side::{Machine, stream_for};
 use runtime::task::TaskSet;
 use runtime::time::sleep;
+use sim::cluster::Outsider;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -1,0 +1,113 @@
+//! The names of the drills, and the way to their program. Their code is the package `drills`, which links this library. So a build for
+//! scenarios skips it, and a scenario runs in the same binary whether a sweep has drills or not.
+#![allow(clippy::disallowed_methods, reason = "outside of any simulation: another program")]
+
+use std::os::unix::process::CommandExt;
+use std::path::PathBuf;
+use std::process::Command;
+
+use clap::ValueEnum;
+use futures::future::LocalBoxFuture;
+
+use crate::violation::Violation;
+
+/// Carries out a drill as a seed draws it. It needs a simulation to itself.
+pub type DrillCode = fn(Drill, u64) -> LocalBoxFuture<'static, Vec<Violation>>;
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
+pub enum Drill {
+    /// The garbage queue of a partition
+    Garbage,
+    /// The states and settings of a bucket in a partition
+    Fences,
+    /// What a partition refuses, and what it keeps only a few of
+    Limits,
+    /// Volumes and works in the root group
+    Volumes,
+    /// Where new volumes are put
+    Spread,
+    /// The losses that a cluster says it survives
+    Claims,
+    /// The superblocks of a drive
+    Superblock,
+    /// One slot file
+    Slot,
+    /// Two Raft groups on machines of their own
+    Group,
+    /// A small store that loses objects or runs short of something
+    Store,
+    /// What requests, idle time and single faults cost a small store
+    Costs,
+    /// S3 requests that are overtaken, or fail, at one of their steps
+    Steps,
+    /// Repair and garbage collection while single calls fail
+    Flaky,
+    /// PUTs that begin as a node freezes
+    Frozen,
+    /// Drives that leave and return, more than there is parity
+    Moves,
+    /// A drawn small shape, founded or grown, loses the drives that its commands call safe to lose
+    Shapes,
+    /// What a client of the root group caches, while all of it changes
+    Caches,
+    /// All commands and queries of partitions in memory, through their client
+    Rows,
+    /// A whole drive and the server of its slots
+    Drive,
+    /// The logs, states and tools of a Raft host
+    Host,
+    /// What the root leader decides from the reports of nodes
+    Leader,
+    /// Rebuilds, comparisons, audits and proofs of loss, case by case
+    Repair,
+    /// The paths of a gateway that only trouble opens
+    Gateway,
+    /// Commands, maps, membership changes and heartbeats for a root group in memory
+    Root,
+    /// All fixed tables of S3 requests, on a small healthy store
+    S3,
+    /// All fixed tables of permissions, on a small healthy store
+    Rights,
+    /// Two clusters that replicate a bucket, with faults in both and between them
+    Replication,
+    /// A cluster that replicates a bucket to an unreliable S3 store
+    ReplicationPlain,
+    /// A small store that is backed up, loses its metadata, and is restored
+    Backup,
+    /// What `replication wait`, `verify` and `status` say after a drawn history, against a client that reads both sides
+    ReplicationVerdicts,
+    /// One node with two drives, of which either fails
+    Mirror,
+}
+
+impl Drill {
+    /// Its relative number of turns in a sweep, at least 1. A drill gets more if it is cheap, or tries few of its cases for each seed.
+    pub fn weight(self) -> u32 {
+        use Drill::*;
+        match self {
+            S3 | Rights => 1,
+            Replication | ReplicationPlain | ReplicationVerdicts => 2,
+            Steps | Flaky | Frozen | Moves | Backup | Mirror | Caches => 3,
+            Group | Costs | Repair | Shapes => 4,
+            Store | Rows | Drive | Host | Leader | Gateway => 6,
+            Garbage | Fences | Limits | Volumes | Spread | Claims | Superblock | Slot | Root => 8,
+        }
+    }
+}
+
+/// The program of the drills, which lies beside this one. Fails if it was not built.
+pub fn program() -> Result<PathBuf, String> {
+    let path = std::env::current_exe().map_err(|error| format!("cannot find this program: {error}"))?.with_file_name("drills");
+    if !path.is_file() {
+        return Err(format!("this command runs drills, and {} is missing; run it through `cargo sim`, which builds them", path.display()));
+    }
+    Ok(path)
+}
+
+/// Replace this process by the program of the drills, with the same arguments. Returns only an error.
+pub fn hand_over() -> String {
+    match program() {
+        Ok(path) => format!("cannot start {}: {}", path.display(), Command::new(&path).args(std::env::args_os().skip(1)).exec()),
+        Err(missing) => missing,
+    }
+}
