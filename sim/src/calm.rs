@@ -129,7 +129,6 @@ pub async fn work(
     away.iter().for_each(|node| cluster.machines[*node].restart());
     let (judge, clients, healed) = (judge.clone(), clients.to_vec(), time::now());
     asking.spawn(async move { judge.serves_again(&clients, healed).await }).await;
-    let cluster = cluster.clone();
     found.extend(rights.end());
     found.extend(violations(&calm));
     found
