@@ -51,6 +51,7 @@ const TABLE: [(&str, &[&str]); 21] = [
             "keepstone",
             "jepsen-like",
             "access",
+            "remote",
             "runtime",
             "protocol",
             "drive",

@@ -37,8 +37,6 @@ enum Extra {
 }
 
 const EXTRAS: [Extra; 3] = [Extra::FarAway, Extra::CutOff, Extra::Said];
-/// Faults after which a zone may hold more voters of a group than the others can spare.
-const MOVE_REPLICAS: [Fault; 2] = [Fault::DriveDeclaredLost, Fault::GroupsRecovered];
 
 /// Ask, strike, ask again; returns what was not answered as it must be. Does nothing where a cluster may refuse for good:
 /// beyond the budget, where drives are small, and where a node cannot start again.
@@ -174,5 +172,6 @@ fn nodes(cluster: &Arc<Cluster>) -> Nodes {
 /// Whether everything is in reach without one zone: there are three at least, and no drive or replica was lost or moved.
 fn may_lose_a_zone(plan: &Plan, deeds: &FaultLog) -> bool {
     let unharmed = deeds.damaged.is_empty() && deeds.rotten_states.is_empty() && deeds.exchanged.is_empty();
-    plan.shape.zones >= 3 && unharmed && plan.faults.iter().all(|fault| !MOVE_REPLICAS.contains(&fault.fault))
+    let moves_replicas = crate::plan::restarts_groups(plan) || plan.faults.iter().any(|planned| planned.fault == Fault::DriveDeclaredLost);
+    plan.shape.zones >= 3 && unharmed && !moves_replicas
 }

@@ -6,8 +6,8 @@ mod membership;
 pub use addresses::{Outsider, Site};
 
 use crate::canary::{Canary, LyingDisk};
-use crate::next;
 use crate::plan::{DriveAddress, Knobs, Plan, Shape};
+use crate::{next, releases, tap};
 use jepsen_like::s3::{Client, Credentials};
 use jepsen_like::scenario::Scenario;
 use membership::NodeFiles;
@@ -83,6 +83,8 @@ struct MachineState {
     refused: BTreeMap<usize, String>,
     /// Its next lives run the next program.
     upgraded: bool,
+    /// Its next lives run the release of this earlier level.
+    older_level: Option<u32>,
     /// Its next lives do this instead of running a node.
     errand: Option<OfflineTask>,
     /// What its next lives find in their configuration.
@@ -133,6 +135,8 @@ impl Cluster {
     fn found(site: Site, seed: u64, shape: &Shape, knobs: &Knobs, scenario: Option<&Scenario>) -> Cluster {
         let (file, has_changes) = (file(site, shape, knobs, scenario), scenario.is_some_and(|scenario| !scenario.changes.is_empty()));
         let bootstrap = settings::bootstrap(&file).expect("a scenario's cluster is sound");
+        let chores = scenario.map(|scenario| knobs.chores(scenario)).unwrap_or_default();
+        let (has_state, older_level) = (has_changes || chores.failover_every.is_some(), chores.upgrade.map(|upgrade| upgrade.from_level));
         let mut machines = Vec::new();
         let (mut seats, mut first_settings) = (Vec::new(), Vec::new());
         for index in 0..shape.nodes() {
@@ -146,8 +150,8 @@ impl Cluster {
                 let slots: Vec<DriveFolder> = drives[..count].iter().map(|drive| Ok(drive.mount())).collect();
                 drives::bootstrap(bootstrap.map.cluster, id, &slots).expect("new drives are empty");
             }
-            let files = NodeFiles::new(index, founds_with.map(|_| id), founds_with.unwrap_or(0), has_changes);
-            let seat = Arc::new(Mutex::new(MachineState { files, ..MachineState::default() }));
+            let files = NodeFiles::new(index, founds_with.map(|_| id), founds_with.unwrap_or(0), has_state);
+            let seat = Arc::new(Mutex::new(MachineState { files, older_level, ..MachineState::default() }));
             seats.push(seat.clone());
             let settings = settings::Settings {
                 node: id,
@@ -165,7 +169,7 @@ impl Cluster {
                 collect_after: Duration::from_millis(knobs.collect_after_ms),
                 audit_after: Duration::from_millis(knobs.audit_after_ms),
                 open_folder: folders(&seat, &drives),
-                machine: node::inspect::machine,
+                machine: if chores.restore.is_some() { tap::machine } else { node::inspect::machine },
             };
             first_settings.push(settings.clone());
             let name = format!("{}-{id}", site.machines());
@@ -198,7 +202,8 @@ impl Cluster {
         let mut settings = self.settings[index].clone();
         let files = NodeFiles::new(index, Some(settings.node), drives.len(), false);
         let upgraded = lock(&self.seats[index]).upgraded;
-        let seat = Arc::new(Mutex::new(MachineState { files, upgraded, is_copy: true, ..MachineState::default() }));
+        let older_level = lock(&self.seats[index]).older_level;
+        let seat = Arc::new(Mutex::new(MachineState { files, upgraded, older_level, is_copy: true, ..MachineState::default() }));
         settings.gateway.listen = everywhere(S3_PORT);
         settings.metrics = node::config::MetricsAddress::Address(everywhere(METRICS_PORT));
         settings.open_folder = folders(&seat, &drives);
@@ -238,6 +243,16 @@ impl Cluster {
     /// A node runs the next program from its next life on.
     pub fn upgrade(&self, index: usize) {
         lock(&self.seats[index]).upgraded = true;
+    }
+
+    /// A node of an earlier release runs this one from its next life on.
+    pub fn install_this_release(&self, index: usize) {
+        lock(&self.seats[index]).older_level = None;
+    }
+
+    /// The operator has made good what nodes have refused so far.
+    pub fn forget_refusals(&self) {
+        self.seats.iter().for_each(|seat| lock(seat).refused.clear());
     }
 
     /// All nodes run with changed settings from their next lives on.
@@ -342,6 +357,7 @@ async fn live(mut settings: settings::Settings, drives: Vec<SimDrive>, seat: Arc
         if seat.upgraded {
             settings.machine = next::machine;
         }
+        settings.machine = seat.older_level.map_or(settings.machine, releases::machines);
         let mount = |(ordinal, drive): (usize, &SimDrive)| match seat.shown.get(&ordinal) {
             Some(other) => Ok(other.mount_again()),
             None if Canary::LyingDrive.is_on() && id == NodeId(1) => Ok(Arc::new(LyingDisk(drive.mount())) as Arc<dyn Disk>),

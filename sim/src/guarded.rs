@@ -83,7 +83,7 @@ impl Guard {
     pub fn new(cluster: &Arc<Cluster>, judge: &Arc<Judge>, plan: &Plan, scenario: &Scenario) -> Guard {
         let (mut random, expect) = (stream_for(plan.seed, "guarded", 0, 0), &scenario.expect);
         let faults: Vec<Fault> = plan.faults.iter().map(|planned| planned.fault).collect();
-        let may_lose = plan.faults.iter().any(|planned| planned.beyond) || faults.contains(&Fault::GroupsRecovered);
+        let may_lose = plan.faults.iter().any(|planned| planned.beyond) || crate::plan::restarts_groups(plan);
         let counts_what_is_kept = expect.nothing_grows || expect.none_sealed || expect.slots_max.is_some();
         let has_short_days = plan.knobs.day_ms.is_some();
         let is_its_scenario = has_short_days || matches!(scenario.knobs.protection, Some(Protection::Lock | Protection::Encryption));
@@ -92,8 +92,8 @@ impl Guard {
         let is_unfit = !plan.knobs.runs(Phase::Guarded) || scenario.knobs.protection == Some(Protection::Tiers);
         let beginning = if is_unfit || may_lose || counts_what_is_kept || plan.knobs.drive_bytes < DRIVE_BYTES {
             Beginning::Never
-        } else if scenario.changes.iter().any(|change| change.kind.hardware().is_some()) {
-            // It needs every gateway, and counts on their spools.
+        } else if scenario.changes.iter().any(|change| change.kind.hardware().is_some()) || scenario.chores.upgrade.is_some() {
+            // It needs this release and every gateway, and counts on their spools.
             if is_its_scenario || is_early || is_late { Beginning::InTheCalm } else { Beginning::Never }
         } else if is_its_scenario || (is_early && !is_timed && scenario.until() <= EARLY_UNTIL_MAX) {
             Beginning::BeforeFaults

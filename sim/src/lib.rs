@@ -37,6 +37,7 @@ mod progress;
 pub mod protection;
 mod ranking;
 pub mod receiver;
+mod releases;
 mod report;
 mod reproduce;
 pub mod rights;
@@ -48,6 +49,7 @@ mod shrink;
 mod status_checks;
 mod study;
 mod sweep;
+mod tap;
 pub mod timeline;
 mod which;
 

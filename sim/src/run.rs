@@ -102,8 +102,7 @@ pub async fn run(plan: Plan, watch: Watch) -> Report {
     let margin = MarginCheck::prepare(SimulatedWorld(cluster.clone()), plan.shape, plan.seed, Duration::ZERO);
     let margin = if scenario.expect.margin_as_said { Some(clients_machine.spawn(margin).await) } else { None };
 
-    let chores = if plan.knobs.runs(Phase::Companions) { scenario.chores } else { Default::default() };
-    let chores = RunningChores::begin(stage, chores, plan.seed, scenario.until(), &mut report.violations).await;
+    let chores = RunningChores::begin(stage, plan.knobs.chores(&scenario), plan.seed, scenario.until(), &mut report.violations).await;
 
     let recorder = Arc::new(Recorder::new());
     let _watching = watch.start(cluster.clone(), plan.shape);
@@ -122,7 +121,8 @@ pub async fn run(plan: Plan, watch: Watch) -> Report {
     let guarding = clients_machine.spawn(guard.under_faults());
     let ranking = scenario.knobs.ranked.then(|| clients_machine.spawn(rank_buckets(cluster.clone())));
     let mut callers = if plan.knobs.runs(Phase::Callers) { Callers::start(&cluster, &judge, &plan) } else { Callers::default() };
-    let deeds = nemesis::carry_out(&cluster, &judge, &clients_machine, &plan, time::now()).await;
+    let deeds = nemesis::carry_out_with(stage, &plan, chores.shelf.clone(), time::now()).await;
+    report.tally.extend(deeds.procedures.clone());
     report.exposure = Exposure::of(&scenario, &plan.faults, &deeds.deeds);
     if let Some(failed) = deeds.failed_change.clone() {
         // The later phases need every machine to be a node.

@@ -21,7 +21,7 @@ const CANARY_TRIES: u32 = 3;
 
 #[derive(clap::Args)]
 pub struct Arguments {
-    /// Default: all that run on processes, in an order that the seed draws
+    /// `swarm` draws one from the seed. Default: all files that run on processes, in an order that the seed draws
     #[arg(value_name = "SCENARIO")]
     scenarios: Vec<String>,
     /// Draws the plans. Each further round over the scenarios takes the next number. Default: random

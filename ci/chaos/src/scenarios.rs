@@ -4,6 +4,7 @@ use crate::error::{Result, at};
 use crate::gaps;
 use crate::knobs::Plan;
 use jepsen_like::scenario::{RunsOn, Scenario, Sweep};
+use jepsen_like::swarm;
 use std::collections::BTreeMap;
 use std::path::Path;
 
@@ -12,8 +13,11 @@ pub fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).expect("this crate lies two folders below the root")
 }
 
-/// The plan that `seed` draws for the scenario `name`. Refuses one that does not run on processes.
+/// The plan that `seed` draws for the scenario `name`. For the swarm it draws the scenario too. Refuses one that does not run on processes.
 pub fn draw(name: &str, seed: u64) -> Result<Plan> {
+    if name == swarm::NAME {
+        return fit(Plan::draw(name, &swarm::scenario_on(RunsOn::Processes, seed), seed)?);
+    }
     let text = std::fs::read_to_string(root().join(format!("chaos-scenarios/{name}.toml")));
     let text = text.map_err(|_| format!("there is no scenario `{name}`; `cargo ci chaos list` names them"))?;
     fit(Plan::draw(name, &text, seed)?)
@@ -84,6 +88,12 @@ mod tests {
         assert!(again(&plan).unwrap_err().contains("cannot receive volume-sealed"));
         plan.knobs.pace = 0;
         assert!(again(&plan).unwrap_err().contains("pace"));
+    }
+
+    #[test]
+    fn each_seed_of_the_swarm_draws_a_plan_of_its_own() {
+        let texts: BTreeSet<String> = (0..20).map(|seed| draw(swarm::NAME, seed).unwrap().text).collect();
+        assert_eq!(texts.len(), 20);
     }
 
     #[test]

@@ -1,11 +1,17 @@
-//! [`Chores`]: what an operator keeps doing beside the changes of the map. Only the simulator has them.
+//! [`Chores`]: what an operator does beside the changes of the map. Only the simulator has them.
 
 use std::num::NonZeroU32;
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use serde::Deserialize;
 
+use super::Scenario;
+use super::fault::Fault;
 use super::text::Time;
+
+/// The levels of earlier releases.
+pub const OLDER_LEVELS: RangeInclusive<u32> = 1..=7;
 
 /// By default there are none.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
@@ -15,6 +21,72 @@ pub struct Chores {
     pub backup_every: Option<Duration>,
     /// A further bucket has a quota of this many objects, and a client keeps it about full.
     pub quota_objects: Option<NonZeroU32>,
+    /// That quota is one of bytes, which so many objects fill.
+    pub quota_in_bytes: bool,
+    pub restore: Option<Restore>,
+    /// The pause before one of two drives fails, and `drive failover` is run.
+    pub failover_every: Option<Duration>,
+    /// A further bucket is replicated to a second cluster.
+    pub replicate: bool,
+    pub upgrade: Option<Upgrade>,
+}
+
+/// Groups lose all their replicas, and are restored from one of the kept backups.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Restore {
+    /// Its earliest time, from the start of the workloads.
+    pub at: Duration,
+    pub lost: LostGroups,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum LostGroups {
+    Root,
+    Partitions,
+    All,
+}
+
+/// The nodes start with the command versions of an earlier release, and are upgraded one after another.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Upgrade {
+    /// From the start of the workloads.
+    pub at: Duration,
+    /// One of [`OLDER_LEVELS`].
+    pub from_level: u32,
+}
+
+impl Chores {
+    /// Whether groups begin again from one replica.
+    pub fn restarts_groups(&self) -> bool {
+        self.restore.is_some() || self.failover_every.is_some()
+    }
+}
+
+/// Why the chores of `scenario` cannot be done or judged, if so.
+pub(super) fn unsound(scenario: &Scenario) -> Option<&'static str> {
+    let Scenario { chores, knobs, cluster, .. } = scenario;
+    let has_models = knobs.day.is_some() || knobs.protection.is_some() || knobs.identities || knobs.ranked;
+    let recovers = scenario.nemeses.iter().any(|nemesis| nemesis.fault == Fault::GroupsRecovered);
+    let is_mirror = (cluster.nodes(), cluster.drives_per_node) == (1, 2) && scenario.changes.is_empty();
+    let rules = [
+        (chores.quota_in_bytes && chores.quota_objects.is_none(), "`quota_in_bytes` needs `quota_objects`"),
+        (chores.restore.is_some() && chores.backup_every.is_none(), "`restore` needs `backup_every`"),
+        (
+            chores.restore.is_some() && (has_models || chores.quota_objects.is_some() || chores.replicate),
+            "`restore` loses writes, which the models of day, protection, identities, ranked, quota_objects and replicate do not expect",
+        ),
+        (
+            chores.restore.is_some() && (recovers || chores.failover_every.is_some()),
+            "`restore` cannot be combined with groups-recovered or `failover_every`",
+        ),
+        (chores.failover_every.is_some() && !is_mirror, "`failover_every` needs one node with two drives, and no changes"),
+        (chores.upgrade.is_some_and(|upgrade| !OLDER_LEVELS.contains(&upgrade.from_level)), "`from_level` is between 1 and 7"),
+    ];
+    rules.into_iter().find_map(|(is_broken, why)| is_broken.then_some(why))
 }
 
 #[derive(Deserialize)]
@@ -22,10 +94,39 @@ pub struct Chores {
 pub(super) struct ChoresTable {
     backup_every: Option<Time>,
     quota_objects: Option<NonZeroU32>,
+    #[serde(default)]
+    quota_in_bytes: bool,
+    restore: Option<RestoreTable>,
+    failover_every: Option<Time>,
+    #[serde(default)]
+    replicate: bool,
+    upgrade: Option<UpgradeTable>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct RestoreTable {
+    at: Time,
+    lost: LostGroups,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct UpgradeTable {
+    at: Time,
+    from_level: u32,
 }
 
 impl From<ChoresTable> for Chores {
     fn from(table: ChoresTable) -> Chores {
-        Chores { backup_every: table.backup_every.map(|every| every.0), quota_objects: table.quota_objects }
+        Chores {
+            backup_every: table.backup_every.map(|every| every.0),
+            quota_objects: table.quota_objects,
+            quota_in_bytes: table.quota_in_bytes,
+            restore: table.restore.map(|restore| Restore { at: restore.at.0, lost: restore.lost }),
+            failover_every: table.failover_every.map(|every| every.0),
+            replicate: table.replicate,
+            upgrade: table.upgrade.map(|upgrade| Upgrade { at: upgrade.at.0, from_level: upgrade.from_level }),
+        }
     }
 }

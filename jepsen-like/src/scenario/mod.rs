@@ -19,7 +19,7 @@ mod text;
 mod work;
 
 pub use change::{Change, ChangeKind};
-pub use chores::Chores;
+pub use chores::{Chores, LostGroups, OLDER_LEVELS, Restore, Upgrade};
 pub use cluster::{Cluster, Knobs, Protection, RunsOn, Sweep};
 pub use expect::{Acknowledged, Expect, Redundancy};
 pub use fault::{Budget, Fault, Side, Strikes};
@@ -85,7 +85,7 @@ impl Scenario {
         let changes: Vec<_> = file.change.iter().flat_map(ChangeTable::changes).collect::<Result<_, _>>().map_err(refuse)?;
         let changes_hardware = changes.iter().any(|(_, change)| change.kind.hardware().is_some());
         file.nemesis.iter().try_for_each(|nemesis| nemesis.check_hardware(&cluster, changes_hardware)).map_err(refuse)?;
-        Ok(Scenario {
+        let scenario = Scenario {
             roster: Roster::of(&cluster, &changes).map_err(refuse)?,
             changes: changes.into_iter().map(|(_, change)| change).collect(),
             nemesis_numbers: nemesis::numbers(&file.nemesis).map_err(refuse)?,
@@ -100,7 +100,8 @@ impl Scenario {
             workloads: file.workload.into_iter().map(Workload::from).collect(),
             nemeses: file.nemesis.into_iter().map(Nemesis::from).collect(),
             expect: file.expect.into(),
-        })
+        };
+        chores::unsound(&scenario).map_or(Ok(scenario), |why| Err(fail(text.find("[chores]").unwrap_or(0), why)))
     }
 
     /// The scheme of the founders, and those that changes set.

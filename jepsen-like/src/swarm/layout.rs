@@ -33,6 +33,10 @@ impl Layout {
                 break Cluster { zones, nodes_per_zone, drives_per_node, nodes_per_rack, scheme: Scheme::Replicas { n: 2 } };
             }
         };
+        // The store of two drives has code of its own.
+        if random.random_ratio(1, 10) {
+            cluster = Cluster { zones: 1, nodes_per_zone: 1, drives_per_node: 2, nodes_per_rack: 1, ..cluster };
+        }
         let (node, drive) = (cluster.nodes() - 1, cluster.drives_per_node - 1);
         let late = one(random, &[Hardware::Zone(cluster.zones - 1), Hardware::Node(node), Hardware::Drive { node, drive }]);
         let leaves_enough = Lineup::of(&cluster).without(late, &cluster).drives() >= 2;

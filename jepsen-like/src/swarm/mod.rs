@@ -7,6 +7,7 @@
 //! the product would defend by refusing.
 
 mod changes;
+mod chores;
 mod feature;
 mod layout;
 mod nemeses;
@@ -18,7 +19,7 @@ use rand::Rng;
 use rand_chacha::ChaCha12Rng;
 use runtime::seeded::stream_for;
 
-use crate::scenario::Fault;
+use crate::scenario::{Fault, RunsOn};
 use changes::Changes;
 use layout::Layout;
 use settings::Settings;
@@ -28,9 +29,12 @@ pub const NAME: &str = "swarm";
 
 /// For how many seconds clients work and faults strike.
 const SECONDS: [u64; 3] = [120, 180, 240];
+/// Real processes take as long in fact.
+const SECONDS_ON_PROCESSES: [u64; 2] = [60, 90];
 
 /// All of a scenario but its faults, which must suit it.
 struct Mix {
+    world: RunsOn,
     seconds: u64,
     layout: Layout,
     changes: Changes,
@@ -39,21 +43,30 @@ struct Mix {
 
 /// The text of the scenario that `seed` draws. Run it under the same seed.
 pub fn scenario(seed: u64) -> String {
+    scenario_on(RunsOn::Sim, seed)
+}
+
+/// The same with only the faults and features that `world` has.
+pub fn scenario_on(world: RunsOn, seed: u64) -> String {
     let stream = |purpose: &str| stream_for(seed, &format!("swarm {purpose}"), 0, 0);
-    let seconds = one(&mut stream("seconds"), &SECONDS);
+    let (seconds, runs_on): (&[u64], _) = if world == RunsOn::Sim { (&SECONDS, "sim") } else { (&SECONDS_ON_PROCESSES, "processes") };
+    let seconds = one(&mut stream("seconds"), seconds);
     let layout = Layout::draw(&mut stream("layout"));
     let changes = Changes::draw(&layout, seconds, &mut stream("changes"));
-    let settings = Settings::draw(&layout, &changes, &mut stream("settings"));
-    let mix = Mix { seconds, layout, changes, settings };
+    let settings = match world {
+        RunsOn::Sim => Settings::draw(&layout, &changes, seconds, &mut stream("settings")),
+        RunsOn::Processes => Settings::plain(&mut stream("settings")),
+    };
+    let mix = Mix { world, seconds, layout, changes, settings };
     let kinds = nemeses::kinds(&mix, &mut stream("kinds"));
     let head = format!(
         "# Claim: nothing acknowledged is lost, and every answer is right, in the mix that seed {seed} of the swarm draws.\n\
-         invariants = [\"I1\", \"I2\", \"I3\", \"I4\", \"I7\"]\nruns_on = [\"sim\"]\n{}",
+         invariants = [\"I1\", \"I2\", \"I3\", \"I4\", \"I7\"]\nruns_on = [\"{runs_on}\"]\n{}",
         mix.settings.skip_line()
     );
     let mut tables = vec![head, mix.layout.table()];
     tables.extend(mix.settings.tables());
-    tables.extend(settings::workloads(seconds, &mut stream("workloads")));
+    tables.extend(settings::workloads(&mix, &mut stream("workloads")));
     tables.extend(mix.changes.tables.iter().cloned());
     tables.extend(nemeses::tables(&mix, &kinds, &mut stream("nemeses")));
     tables.push(expectations(&mix, &kinds, &mut stream("expectations")));
@@ -61,8 +74,10 @@ pub fn scenario(seed: u64) -> String {
 }
 
 fn expectations(mix: &Mix, kinds: &[Fault], random: &mut ChaCha12Rng) -> String {
-    let mut table =
-        "[expect]\nreads = \"linearizable\"\nlistings = \"complete\"\nacknowledged = \"never lost\"\nmemory = \"bounded\"\n".to_owned();
+    let mut table = "[expect]\nreads = \"linearizable\"\nlistings = \"complete\"\nacknowledged = \"never lost\"\n".to_owned();
+    if mix.world == RunsOn::Sim {
+        table += "memory = \"bounded\"\n";
+    }
     // These two wait until all is well, and no operator is there to put a new drive in.
     if !kinds.iter().any(|fault| nemeses::may_last(*fault)) {
         if !mix.changes.tables.is_empty() {

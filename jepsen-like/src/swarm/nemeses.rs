@@ -8,12 +8,12 @@ use runtime::probe::WAYPOINTS;
 
 use super::{Mix, one};
 use crate::plan::budget::{Cost, cost};
-use crate::scenario::{Fault, Hardware, Strikes, Target, Unit};
+use crate::scenario::{Fault, Hardware, RunsOn, Strikes, Target, Unit};
 
 /// Bursts begin this many seconds apart, and last up to twice as long.
 const BURST_EVERY: u64 = 20;
-/// A recovery of groups is over after this many seconds.
-const RECOVERY: u64 = 60;
+/// A recovery, restore or upgrade is often over after this many seconds. Until then, faults that take a drive are left out.
+const PROCEDURE: u64 = 45;
 /// These strike once: nothing undoes them, and the budget does not count them all.
 const ONCE: [Fault; 5] =
     [Fault::RollingUpgrade, Fault::DriveDeclaredLost, Fault::DriveReplaced, Fault::DrivesSwapped, Fault::GroupsRecovered];
@@ -45,8 +45,12 @@ fn suits(fault: Fault, mix: &Mix) -> bool {
     let (nodes, drives) = (changes.nodes_min, changes.fewest.drives());
     match fault {
         _ if changes.has_hardware && fault.needs_the_founders() => false,
-        // Until it is confirmed, the product refuses issued keys and backups, and moves no data.
-        Fault::GroupsRecovered => nodes >= 3 && changes.tables.is_empty() && settings.is_plain(),
+        _ if mix.world == RunsOn::Processes && !fault.strikes_processes() => false,
+        // Until it is confirmed, the product refuses issued keys, and neither moves, expires nor replicates data. It is confirmed at level 4.
+        Fault::GroupsRecovered => {
+            let waits = !changes.tables.is_empty() || settings.identities || settings.chores.replicate;
+            nodes >= 3 && !waits && settings.chores.restore.is_none() && settings.chores.upgrade.is_none_or(|from| from.from_level >= 4)
+        }
         // The models wait for cluster time, which stands while the clocks of no majority agree.
         Fault::ClockJump => settings.day.is_none() && settings.protection != Some("lock"),
         Fault::LastBatchRot => nodes >= 3,
@@ -71,13 +75,16 @@ pub(super) fn tables(mix: &Mix, kinds: &[Fault], random: &mut ChaCha12Rng) -> Ve
     let (once, repeated): (Vec<Fault>, Vec<Fault>) = kinds.iter().partition(|fault| ONCE.contains(fault));
     let (mut tables, mut from, end) = (Vec::new(), 1, mix.seconds - 5);
     if once.contains(&Fault::GroupsRecovered) {
-        // The rig's operator needs all surviving drives to work, so the other faults come afterwards.
-        let when = format!("at = \"{}s\"", random.random_range(4..20));
-        tables.push(table(&when, Fault::GroupsRecovered, Target::MajorityOfNodes, "10s..16s"));
-        from = RECOVERY;
+        // The rig's operator needs all surviving drives to work, so it comes first. The others strike the nodes that return.
+        from = random.random_range(4..20);
+        tables.push(table(&format!("at = \"{}s\"", from - 1), Fault::GroupsRecovered, Target::MajorityOfNodes, "10s..16s"));
     }
+    let chores = &mix.settings.chores;
+    let procedures = [chores.restore.map(|restore| restore.at.as_secs()), chores.upgrade.map(|upgrade| upgrade.at.as_secs())];
+    let last = procedures.into_iter().flatten().chain((from > 1).then_some(from)).max();
+    let spared_until = last.map_or(from, |at| at + PROCEDURE);
     for fault in once.into_iter().filter(|fault| *fault != Fault::GroupsRecovered) {
-        tables.push(table(&format!("at = \"{}s\"", random.random_range(from..end)), fault, aims.draw(fault, random), "1s..4s"));
+        tables.push(table(&format!("at = \"{}s\"", random.random_range(spared_until..end)), fault, aims.draw(fault, random), "1s..4s"));
     }
     let starts: Vec<u64> = (from..end - 5).step_by(BURST_EVERY as usize).collect();
     let bursts = (starts.len() * random.random_range(2..=3)).max(repeated.len());
@@ -93,7 +100,7 @@ pub(super) fn tables(mix: &Mix, kinds: &[Fault], random: &mut ChaCha12Rng) -> Ve
         tables.push(table(&when, *fault, aims.draw(*fault, random), lasts));
     }
     let at_waypoints = [Fault::Kill, Fault::PowerCut, Fault::PowerCutMidWrite, Fault::Pause, Fault::Partition, Fault::DriveFull];
-    for _ in 0..one(random, &[0, 0, 3, 8]) {
+    for _ in 0..if mix.world == RunsOn::Sim { one(random, &[0, 0, 3, 8]) } else { 0 } {
         let when = format!("on = \"{}\"\nnth = \"1..6\"\nduring = \"{}s..{end}s\"", one(random, WAYPOINTS), one(random, &starts));
         tables.push(table(&when, one(random, &at_waypoints), Target::NodeThere, "200ms..4s"));
     }
@@ -120,6 +127,7 @@ impl Aims<'_> {
         let victim = Target::Named(Hardware::Drive { node, drive });
         let (a_node, a_drive, all_nodes) = (Target::Some(1, Unit::Node), Target::Some(1, Unit::Drive), Target::All(Unit::Node));
         let leader = one(random, &[Target::RootLeader, Target::PartitionLeader]);
+        let drive_of_leader = if self.mix.world == RunsOn::Sim { leader } else { a_drive };
         let several = one(random, &[Target::Some(2, Unit::Node), Target::Some(1, Unit::Zone), Target::MajorityOfNodes, all_nodes]);
         let is_damage = matches!(cost(fault), Cost::Damage | Cost::State);
         match (fault, fault.strikes()) {
@@ -132,7 +140,9 @@ impl Aims<'_> {
             _ if is_damage && self.has_one_victim => victim,
             (Fault::LostWrite | Fault::MisdirectedWrite | Fault::OldDriveCopy, _) => one(random, &[victim, a_drive]),
             _ if is_damage => one(random, &[victim, victim, Target::DrivesThatHoldShards, Target::DrivesThatHoldLogs]),
-            (_, Strikes::Drives) => one(random, &[a_drive, a_drive, leader, Target::Some(2, Unit::Drive), Target::All(Unit::Drive)]),
+            (_, Strikes::Drives) => {
+                one(random, &[a_drive, a_drive, drive_of_leader, Target::Some(2, Unit::Drive), Target::All(Unit::Drive)])
+            }
             (_, Strikes::Links) if self.mix.layout.cluster.nodes() == 1 => Target::Clients,
             (_, Strikes::Links) => one(random, &[a_node, a_node, leader, leader, several, Target::Clients]),
             (_, Strikes::Nodes) => one(random, &[a_node, leader, several]),

@@ -6,7 +6,8 @@ use rand_chacha::ChaCha12Rng;
 
 use super::changes::Changes;
 use super::layout::Layout;
-use super::one;
+use super::{Mix, chores, one};
+use crate::scenario::{Chores, LostGroups, RunsOn};
 
 /// Each kind of workload, with its keys and the largest object of a light load.
 const WORKLOADS: [(&str, usize, &str); 8] = [
@@ -21,6 +22,7 @@ const WORKLOADS: [(&str, usize, &str); 8] = [
     ("rude", 12, "200KiB"),
 ];
 
+#[derive(Default)]
 pub(super) struct Settings {
     pub protection: Option<&'static str>,
     /// A lifecycle day, in seconds.
@@ -29,55 +31,72 @@ pub(super) struct Settings {
     pub ranked: bool,
     founding_cut: bool,
     partitions: u32,
-    /// The pause between backups, in seconds.
-    pub backups: Option<u64>,
-    quota: Option<u64>,
-    has_calm: bool,
-    has_callers: bool,
+    pub chores: Chores,
+    skipped_phases: Vec<&'static str>,
 }
 
 impl Settings {
-    pub fn draw(layout: &Layout, changes: &Changes, random: &mut ChaCha12Rng) -> Settings {
-        let mut protections = vec!["permission", "lock", "encryption"];
-        // These two define classes of rs(6,3) that survive a zone.
-        if layout.cluster.zones == 3 && changes.fewest.drives() >= 9 && changes.tables.is_empty() {
-            protections.extend(["classes", "tiers"].repeat(3));
+    /// Only what real processes have too.
+    pub fn plain(random: &mut ChaCha12Rng) -> Settings {
+        Settings { partitions: one(random, &[1, 1, 1, 2, 2, 4]), ..Settings::default() }
+    }
+
+    pub fn draw(layout: &Layout, changes: &Changes, seconds: u64, random: &mut ChaCha12Rng) -> Settings {
+        let mut settings = Settings::plain(random);
+        settings.founding_cut = random.random_ratio(1, 10) && layout.late.is_none();
+        if random.random_ratio(1, 7) {
+            settings.chores = chores::with_restore(seconds, random);
+        } else {
+            settings.draw_models(layout, changes, random);
+            let is_mirror = (layout.cluster.nodes(), layout.cluster.drives_per_node) == (1, 2) && changes.tables.is_empty();
+            settings.chores = chores::without_restore(is_mirror, random);
         }
-        let protection = random.random_ratio(1, 3).then(|| one(random, &protections));
-        let day = match protection {
+        settings.chores.upgrade = chores::upgrade(&settings.chores, settings.level_min(changes), seconds, random);
+        // Most processor time is to go into faults, so most runs have a short ending.
+        let (has_calm, has_callers) = (random.random_ratio(1, 10), random.random_ratio(1, 5) && settings.chores.upgrade.is_none());
+        let phases = [("guarded", has_calm), ("callers", has_callers), ("calm", has_calm)];
+        settings.skipped_phases = phases.into_iter().filter(|(_, runs)| !runs).map(|(name, _)| name).collect();
+        settings
+    }
+
+    /// The features whose clients have models of their own.
+    fn draw_models(&mut self, layout: &Layout, changes: &Changes, random: &mut ChaCha12Rng) {
+        let mut protections = vec!["permission", "lock", "encryption"];
+        // The changes would have to keep the promises of the further classes too.
+        if !changes.has_hardware {
+            protections.push("classes");
+        }
+        // It defines a class of rs(6,3) that survives a zone, and a weaker one.
+        if layout.cluster.zones == 3 && changes.fewest.drives() >= 9 && changes.tables.is_empty() {
+            protections.extend(["tiers"; 3]);
+        }
+        self.protection = random.random_ratio(1, 3).then(|| one(random, &protections));
+        self.day = match self.protection {
             Some("tiers") => Some(2),
             Some("classes") => Some(10),
             _ => random.random_ratio(1, 8).then(|| one(random, &[10, 20])),
         };
-        Settings {
-            protection,
-            day,
-            identities: random.random_ratio(1, 8),
-            ranked: random.random_ratio(1, 6),
-            founding_cut: random.random_ratio(1, 10) && layout.late.is_none(),
-            partitions: one(random, &[1, 1, 1, 2, 2, 4]),
-            backups: random.random_ratio(1, 4).then(|| one(random, &[10, 30, 60])),
-            quota: random.random_ratio(1, 5).then(|| one(random, &[3, 12])),
-            has_calm: random.random_ratio(1, 10),
-            has_callers: random.random_ratio(1, 5),
-        }
+        (self.identities, self.ranked) = (random.random_ratio(1, 8), random.random_ratio(1, 6));
+    }
+
+    /// The lowest level that has the features and the changes.
+    fn level_min(&self, changes: &Changes) -> u32 {
+        let needs = [
+            (self.identities || self.protection.is_some(), 3),
+            (!changes.tables.is_empty() || self.protection == Some("classes"), 5),
+            (self.ranked, 6),
+            (self.protection == Some("tiers"), 8),
+        ];
+        needs.into_iter().filter_map(|(is_used, level)| is_used.then_some(level)).max().unwrap_or(1)
     }
 
     /// Whether nothing but the clients works on the cluster.
     pub fn is_plain(&self) -> bool {
-        self.protection.is_none()
-            && self.day.is_none()
-            && !self.identities
-            && !self.ranked
-            && self.backups.is_none()
-            && self.quota.is_none()
+        self.protection.is_none() && self.day.is_none() && !self.identities && !self.ranked && self.chores == Chores::default()
     }
 
-    /// Most processor time is to go into faults, so most runs have a short ending.
     pub fn skip_line(&self) -> String {
-        let phases = [("guarded", self.has_calm), ("callers", self.has_callers), ("calm", self.has_calm)];
-        let skipped: Vec<&str> = phases.into_iter().filter(|(_, runs)| !runs).map(|(name, _)| name).collect();
-        format!("skip = {skipped:?}\n")
+        if self.skipped_phases.is_empty() { String::new() } else { format!("skip = {:?}\n", self.skipped_phases) }
     }
 
     /// `[knobs]`, and `[chores]` if it has any.
@@ -87,14 +106,12 @@ impl Settings {
         knobs.extend(self.protection.map(|name| format!("protection = \"{name}\"\n")));
         knobs.extend(self.day.map(|seconds| format!("day = \"{seconds}s\"\n")));
         knobs.extend(flags.into_iter().filter(|(_, is_set)| *is_set).map(|(name, _)| format!("{name} = true\n")));
-        let backups = self.backups.map(|seconds| format!("backup_every = \"{seconds}s\"\n"));
-        let chores: String = backups.into_iter().chain(self.quota.map(|objects| format!("quota_objects = {objects}\n"))).collect();
-        [knobs].into_iter().chain((!chores.is_empty()).then(|| format!("[chores]\n{chores}"))).collect()
+        [knobs].into_iter().chain(chores::table(&self.chores)).collect()
     }
 }
 
-/// `[[workload]]` tables: a light load for all of `seconds`, and sometimes a short heavy one.
-pub(super) fn workloads(seconds: u64, random: &mut ChaCha12Rng) -> Vec<String> {
+/// `[[workload]]` tables: a light load for all the time, and sometimes a short heavy one.
+pub(super) fn workloads(mix: &Mix, random: &mut ChaCha12Rng) -> Vec<String> {
     let table = |(kind, keys, bytes): (&str, usize, &str), clients: usize, pause_ms: u64, until: u64| {
         format!(
             "[[workload]]\nkind = \"{kind}\"\nclients = {clients}\nkeys = {keys}\nobject_bytes = \"100..{bytes}\"\npause = \"{pause_ms}ms\"\n\
@@ -102,12 +119,17 @@ pub(super) fn workloads(seconds: u64, random: &mut ChaCha12Rng) -> Vec<String> {
         )
     };
     let count = one(random, &[1, 2, 2, 3]);
-    let light: Vec<_> = WORKLOADS.choose_multiple(random, count).copied().collect();
+    // Which buckets a restore of partitions leaves depends on what each group knew, and the history cannot tell.
+    let makes_buckets = mix.settings.chores.restore.is_none_or(|restore| restore.lost == LostGroups::Root);
+    let kinds: Vec<_> = WORKLOADS.into_iter().filter(|(kind, ..)| makes_buckets || *kind != "buckets").collect();
+    let light: Vec<_> = kinds.choose_multiple(random, count).copied().collect();
+    // The clients of real processes are slowed down by their pace.
+    let pauses_ms = if mix.world == RunsOn::Sim { [1500, 3000] } else { [200, 400] };
     let mut tables: Vec<String> =
-        light.into_iter().map(|workload| table(workload, random.random_range(2..=3), one(random, &[1500, 3000]), seconds)).collect();
+        light.into_iter().map(|workload| table(workload, random.random_range(2..=3), one(random, &pauses_ms), mix.seconds)).collect();
     match random.random_range(0..16) {
         0 => tables.push(table(("overload", 12, "512KiB"), 24, 500, 6)),
-        1 => tables.push(table(("many-buckets", 90, "20KiB"), 3, 600, 40)),
+        1 if makes_buckets => tables.push(table(("many-buckets", 90, "20KiB"), 3, 600, 40)),
         _ => {}
     }
     tables

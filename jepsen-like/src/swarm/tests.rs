@@ -37,6 +37,34 @@ fn all_faults_and_features_are_drawn_and_each_seed_leaves_most_out() {
 }
 
 #[test]
+fn a_mix_for_real_processes_has_all_their_faults_and_no_others() {
+    let mut kinds = BTreeSet::new();
+    for seed in 0..200 {
+        let text = scenario_on(RunsOn::Processes, seed);
+        let scenario = Scenario::parse(NAME, &text).unwrap_or_else(|error| panic!("{error}\n{text}"));
+        assert_eq!(scenario.runs_on, [RunsOn::Processes]);
+        kinds.extend(faults(&scenario, &Shape::of(&scenario), seed).unwrap().iter().map(|planned| planned.fault));
+    }
+    assert_eq!(kinds, Fault::ALL.iter().copied().filter(|fault| fault.strikes_processes()).collect());
+}
+
+#[test]
+fn chores_that_cannot_be_done_or_judged_are_refused() {
+    let smoke = include_str!("../../../chaos-scenarios/smoke.toml").replace(", \"processes\"", "");
+    let refusal = |chores: &str| Scenario::parse("x", &format!("{smoke}[chores]\n{chores}")).err().map(|error| error.to_string());
+    let restore = "restore = { at = \"9s\", lost = \"all\" }\n";
+    assert_eq!(refusal(&format!("{restore}backup_every = \"3s\"")), None);
+    for (chores, why) in [
+        (restore.to_owned(), "needs `backup_every`"),
+        (format!("{restore}backup_every = \"3s\"\nreplicate = true"), "loses writes"),
+        ("failover_every = \"9s\"".to_owned(), "two drives"),
+        ("upgrade = { at = \"9s\", from_level = 8 }".to_owned(), "between 1 and 7"),
+    ] {
+        assert!(refusal(&chores).is_some_and(|text| text.contains(why)), "{chores}");
+    }
+}
+
+#[test]
 fn a_numbered_nemesis_strikes_the_same_wherever_it_stands() {
     let smoke = include_str!("../../../chaos-scenarios/smoke.toml");
     let head = &smoke[..smoke.find("[[nemesis]]").unwrap()];

@@ -7,9 +7,8 @@ mod proposer;
 
 use crate::cluster::{Cluster, Outsider};
 use crate::judge::Judge;
-use crate::plan::{DRIVE_BYTES, Plan};
+use crate::plan::{DRIVE_BYTES, Plan, restarts_groups};
 use crate::violation::Violation;
-use jepsen_like::scenario::Fault;
 use proposer::Proposal;
 use rand::Rng;
 use runtime::side::{Machine, stream_for};
@@ -44,9 +43,7 @@ impl Callers {
             )));
         }
         // There the root group may lose commands, or refuse them for good.
-        if plan.faults.iter().any(|planned| planned.beyond || planned.fault == Fault::GroupsRecovered)
-            || plan.knobs.drive_bytes < DRIVE_BYTES
-        {
+        if plan.faults.iter().any(|planned| planned.beyond) || restarts_groups(plan) || plan.knobs.drive_bytes < DRIVE_BYTES {
             return callers;
         }
         callers.judging.push(spawn(judge.clone().away_voters_are_replaced(plan.clone())));

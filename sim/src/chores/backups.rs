@@ -1,37 +1,37 @@
-//! [`Backups`]: an operator backs the metadata up again and again, and keeps the newest backup. Under faults an attempt may fail.
+//! [`Backups`]: an operator backs the metadata up again and again, and keeps the newest backups. Under faults an attempt may fail.
 //!
-//! A backup that was reported as taken must survive a power cut of its drive. Until a newer one is taken, the cluster must keep the
-//! shards of every version that it has.
+//! A backup that was reported as taken must have all that was committed before, and survive a power cut of its drive. While it is kept, the
+//! cluster must keep the shards of every version that it has.
 
+use super::shelf::{KeptBackup, Shelf};
 use super::{WAIT, repeated};
 use crate::cluster::{Cluster, Site};
-use crate::judge::{HeldBlobs, Judge};
+use crate::judge::Judge;
 use crate::violation::Violation;
 use jepsen_like::protection::Findings;
-use node::backup::{Backup, BackupRequest, Store};
+use node::backup::{Backup, BackupRequest};
 use rand_chacha::ChaCha12Rng;
-use runtime::side::{SimDrive, stream_for};
+use runtime::side::stream_for;
 use runtime::time::{Instant, now, sleep};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-const REQUEST: BackupRequest = BackupRequest { hold: Duration::from_secs(86_400), keep: Some(1) };
+const KEPT: u32 = 2;
+const REQUEST: BackupRequest = BackupRequest { hold: Duration::from_secs(86_400), keep: Some(KEPT) };
 
 pub struct Backups {
     cluster: Arc<Cluster>,
     judge: Arc<Judge>,
-    medium: SimDrive,
+    shelf: Arc<Shelf>,
     random: ChaCha12Rng,
-    /// What the newest backup certainly references.
-    held: HeldBlobs,
     taken: usize,
     found: Vec<Violation>,
 }
 
 impl Backups {
-    pub fn new(cluster: Arc<Cluster>, judge: Arc<Judge>, seed: u64) -> Backups {
-        let (medium, random) = (SimDrive::new("backups", 1 << 30), stream_for(seed, "backups", 0, 0));
-        Backups { cluster, judge, medium, random, held: HeldBlobs::new(), taken: 0, found: Vec::new() }
+    pub fn new(cluster: Arc<Cluster>, judge: Arc<Judge>, shelf: Arc<Shelf>, seed: u64) -> Backups {
+        Backups { cluster, judge, shelf, random: stream_for(seed, "backups", 0, 0), taken: 0, found: Vec::new() }
     }
 
     pub async fn work(mut self, every: Duration, until: Instant) -> Backups {
@@ -62,17 +62,38 @@ impl Backups {
     }
 
     async fn take(&mut self) -> Result<(), String> {
-        self.found.extend(self.judge.keeps_held(&self.held));
-        let (before, operator, store) = (self.judge.living_blobs(), self.cluster.operator(), Store::folder(self.medium.mount()));
-        let id = operator.create_backup(&store, REQUEST, |_| ()).await.map_err(|error| error.to_string())?.manifest.id;
+        let shelf = self.shelf.clone();
+        let _turn = shelf.turn.acquire().await;
+        self.found.extend(shelf.kept().iter().find_map(|kept| self.judge.keeps_held(&kept.held)));
+        let (begun, committed, before) = (now(), self.judge.committed(), self.judge.living_blobs());
+        let (operator, store) = (self.cluster.operator(), shelf.store());
+        let manifest = operator.create_backup(&store, REQUEST, |_| ()).await.map_err(|error| error.to_string())?.manifest;
+        let (id, applied): (_, BTreeMap<_, _>) =
+            (manifest.id, manifest.groups.iter().map(|file| (file.group, file.head.applied)).collect());
+        let mut wrong = |why: String| self.found.push(Violation::new("backup-is-whole", format!("backup {id} was taken, but {why}")));
+        if let Some((group, index)) = committed.iter().find(|(group, index)| applied.get(group) < Some(index)) {
+            wrong(format!("it lacks entry {index} of group {group}, which was committed before"));
+        }
         // A blob never comes back into a version. So one that is there before and after was there when its partition was read.
-        self.held = self.judge.living_blobs();
-        self.held.retain(|blob, _| before.contains_key(blob));
+        let mut held = self.judge.living_blobs();
+        held.retain(|blob, _| before.contains_key(blob));
+        shelf.kept().push(KeptBackup { id, taken: begun..now(), applied, held });
         self.taken += 1;
-        self.medium.cut_power(&mut self.random);
-        let (store, secrets) = (Store::folder(self.medium.mount()), Site::Run.secrets());
-        let read = async { Backup::open(&store, Some(id), &secrets.store.0).await?.verify().await };
-        self.found.extend(read.await.err().map(|error| Violation::new("backup-is-whole", format!("backup {id} was taken, but {error}"))));
+
+        shelf.medium.cut_power(&mut self.random);
+        let (store, secrets) = (shelf.store(), Site::Run.secrets());
+        let read = async {
+            Backup::open(&store, Some(id), &secrets.store.0).await?.verify().await?;
+            store.backups().await
+        };
+        match read.await {
+            // One whose attempt seemed to fail may be among the newest.
+            Ok(listed) => {
+                let listed: BTreeSet<_> = listed.into_iter().map(|(id, _)| id).collect();
+                shelf.kept().retain(|kept| listed.range(kept.id..).count() <= KEPT as usize);
+            }
+            Err(error) => wrong(error.to_string()),
+        }
         Ok(())
     }
 }

@@ -1,7 +1,12 @@
-//! A scenario's `[chores]`: what an operator keeps doing while clients work, the map changes and faults strike.
+//! A scenario's `[chores]`: what an operator keeps doing while clients work, the map changes and faults strike. Those
+//! for which nodes are stopped belong to the nemesis.
 
 mod backups;
 mod quota;
+mod replication;
+mod shelf;
+
+pub use shelf::Shelf;
 
 use crate::cluster::Outsider;
 use crate::companions::Stage;
@@ -10,10 +15,12 @@ use backups::Backups;
 use jepsen_like::protection::Findings;
 use jepsen_like::scenario::Chores;
 use quota::QuotaClient;
+use replication::Replication;
 use runtime::side::Machine;
 use runtime::task::Task;
 use runtime::time::{Instant, now, sleep};
 use std::fmt::Display;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The time in which a cluster without faults must do what is asked.
@@ -23,9 +30,11 @@ const PAUSE: Duration = Duration::from_secs(1);
 /// Chores at work.
 #[derive(Default)]
 pub struct RunningChores {
+    pub shelf: Arc<Shelf>,
     /// With the operator's machine.
     backups: Option<(Machine, Task<Backups>)>,
     quota: Option<Task<QuotaClient>>,
+    replication: Option<Task<Replication>>,
 }
 
 impl RunningChores {
@@ -33,15 +42,23 @@ impl RunningChores {
     pub async fn begin(stage: Stage<'_>, chores: Chores, seed: u64, lasts: Duration, violations: &mut Vec<Violation>) -> RunningChores {
         let mut running = RunningChores::default();
         if let Some(objects) = chores.quota_objects {
-            let beginning = QuotaClient::begin(stage.cluster.clone(), stage.clients.to_vec(), objects.get() as usize, seed);
+            let beginning =
+                QuotaClient::begin(stage.cluster.clone(), stage.clients.to_vec(), objects.get() as usize, chores.quota_in_bytes, seed);
             match stage.machine.spawn(beginning).await {
                 Ok(client) => running.quota = Some(stage.machine.spawn(client.work(now() + lasts))),
                 Err(why) => violations.push(Violation::new("serves-at-start", format!("a quota cannot be set: {why}"))),
             }
         }
+        if chores.replicate {
+            match Replication::begin(stage, seed).await {
+                Ok(replication) => running.replication = Some(stage.machine.spawn(replication.work(now() + lasts))),
+                Err(why) => violations.push(Violation::new("serves-at-start", format!("a replication rule cannot be set: {why}"))),
+            }
+        }
         if let Some(every) = chores.backup_every {
             let office = Machine::start("archivist", Outsider::Archivist.address(), Vec::new(), std::future::pending::<()>);
-            let working = office.spawn(Backups::new(stage.cluster.clone(), stage.judge.clone(), seed).work(every, now() + lasts));
+            let backups = Backups::new(stage.cluster.clone(), stage.judge.clone(), running.shelf.clone(), seed);
+            let working = office.spawn(backups.work(every, now() + lasts));
             running.backups = Some((office, working));
         }
         running
@@ -50,13 +67,18 @@ impl RunningChores {
     /// All faults are healed: wait for each, and let it demand its last answers. No backup holds data afterwards.
     pub async fn end(self, clients: &Machine) -> Findings {
         let mut all = Findings::default();
-        if let Some((office, working)) = self.backups {
-            all = office.spawn(working.await.end()).await;
-        }
-        if let Some(working) = self.quota {
-            let findings = clients.spawn(working.await.end()).await;
+        let mut add = |findings: Findings| {
             all.violations.extend(findings.violations);
             all.tally.extend(findings.tally);
+        };
+        if let Some((office, working)) = self.backups {
+            add(office.spawn(working.await.end()).await);
+        }
+        if let Some(working) = self.quota {
+            add(clients.spawn(working.await.end()).await);
+        }
+        if let Some(working) = self.replication {
+            add(clients.spawn(working.await.end()).await);
         }
         all
     }

@@ -1,4 +1,4 @@
-//! [`QuotaClient`]: one client keeps a bucket at its quota of objects, through all gateways.
+//! [`QuotaClient`]: one client keeps a bucket at its quota of objects or bytes, through all gateways.
 //!
 //! It writes each key once, and repeats a deletion until that is acknowledged. So the bucket can only grow between a refusal and the
 //! listing after it, and that listing must show a full bucket. Under faults the quota may be exceeded; afterwards one gateway keeps it.
@@ -22,12 +22,15 @@ use std::time::Duration;
 const BUCKET: &str = "under-quota";
 /// Within this time every gateway knows of a quota, and of what the others wrote.
 const KNOWN_WITHIN: Duration = Duration::from_secs(10);
+/// Under a quota of bytes, every object has so many.
+const OBJECT_BYTES: u64 = 20_000;
 /// No fault lasts longer.
 const OUTAGE_MAX: Duration = Duration::from_secs(3600);
 
 pub struct QuotaClient {
     clients: Vec<Client>,
     objects_max: usize,
+    is_of_bytes: bool,
     random: ChaCha12Rng,
     writes: u64,
     /// Keys that were acknowledged or listed, and not deleted since.
@@ -37,13 +40,22 @@ pub struct QuotaClient {
 }
 
 impl QuotaClient {
-    pub async fn begin(cluster: Arc<Cluster>, clients: Vec<Client>, objects_max: usize, seed: u64) -> Result<QuotaClient, String> {
+    pub async fn begin(
+        cluster: Arc<Cluster>,
+        clients: Vec<Client>,
+        objects_max: usize,
+        is_of_bytes: bool,
+        seed: u64,
+    ) -> Result<QuotaClient, String> {
         let (deadline, operator, target) = (now() + WAIT, cluster.operator(), QuotaTarget::Bucket(BUCKET.to_owned()));
         create_buckets(clients[0].clone(), vec![BUCKET.to_owned()], deadline).await?;
-        let quota = Quota { objects: Some(objects_max as u64), ..Quota::default() };
+        let quota = match is_of_bytes {
+            true => Quota { bytes: Some(objects_max as u64 * OBJECT_BYTES), ..Quota::default() },
+            false => Quota { objects: Some(objects_max as u64), ..Quota::default() },
+        };
         repeated(deadline, || operator.set_quota(&target, quota, deadline)).await?;
         let random = stream_for(seed, "quota", 0, 0);
-        Ok(QuotaClient { clients, objects_max, random, writes: 0, stored: BTreeSet::new(), refusals: 0, found: Vec::new() })
+        Ok(QuotaClient { clients, objects_max, is_of_bytes, random, writes: 0, stored: BTreeSet::new(), refusals: 0, found: Vec::new() })
     }
 
     pub async fn work(mut self, until: Instant) -> QuotaClient {
@@ -87,7 +99,8 @@ impl QuotaClient {
     /// Writes a new key. True if the quota refused it.
     async fn put(&mut self, client: &Client) -> bool {
         self.writes += 1;
-        let (key, bytes) = (format!("quota-{}", self.writes), self.random.random_range(1..20_000));
+        let key = format!("quota-{}", self.writes);
+        let bytes = if self.is_of_bytes { OBJECT_BYTES } else { self.random.random_range(1..OBJECT_BYTES) };
         let outcome = client.put(BUCKET, &key, Content::new(self.writes, bytes)).await;
         if outcome.as_ref().err().and_then(|error| error.code()) != Some("QuotaExceeded") {
             self.stored.extend(outcome.is_ok().then_some(key));
@@ -134,6 +147,6 @@ impl QuotaClient {
     }
 
     fn wrong(&mut self, text: String) {
-        self.found.push(Violation::new("quota-as-set", format!("a bucket has a quota of {} objects: {text}", self.objects_max)));
+        self.found.push(Violation::new("quota-as-set", format!("a bucket has a quota for {} objects: {text}", self.objects_max)));
     }
 }

@@ -86,6 +86,7 @@ pub enum Outsider {
     PeerOperator,
     PlainStore,
     Archivist,
+    Rescuer,
 }
 
 impl Outsider {

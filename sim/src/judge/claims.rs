@@ -57,6 +57,11 @@ impl Claims {
         }
     }
 
+    /// `group` has lost its log, and will count its entries from an earlier one.
+    pub fn forget(&mut self, group: GroupId) {
+        self.committed.remove(&group);
+    }
+
     /// A query of `group` that came at `came` is answered from a state of `applied`.
     pub fn answered(&mut self, group: GroupId, applied: u64, came: u64) -> Option<Violation> {
         let known = self.committed.get(&group)?;

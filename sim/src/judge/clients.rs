@@ -48,9 +48,12 @@ impl Judge {
     /// What the clients saw. Beyond the budget, keys may be unreadable that the ledger calls lost or that are out of reach, and no others.
     pub(super) fn judge_history(&self, history: &History, read_back: &BTreeMap<String, BucketContents>, ledger: &Ledger) -> Vec<Violation> {
         let (mut violations, mut found): (Vec<check::Violation>, Vec<Violation>) = (Vec::new(), Vec::new());
+        let rollback = self.state.lock().expect("nothing panics under this lock").rollback.clone();
+        let readings = rollback.map(|rollback| [rollback.before(history), rollback.after(history)]);
+        let readings = readings.as_ref().map_or(std::slice::from_ref(history), |both| &both[..]);
         for (bucket, BucketContents { finals, listed }) in read_back {
             let lost = self.lost_keys(bucket, ledger);
-            let mut unsound = check::read_back(history, bucket, finals);
+            let mut unsound = check::read_back(&readings[readings.len() - 1], bucket, finals);
             let silent = self.out_of_reach(bucket, finals.keys());
             let excused = |key: &str| lost.contains(key) || silent.contains(key);
             unsound.retain(|violation| !matches!(violation, check::Violation::Unreadable { key, .. } if excused(key)));
@@ -68,7 +71,14 @@ impl Judge {
         if let Some(most) = self.scenario.expect.outages_max {
             found.extend(outages::judge(history, most));
         }
-        violations.extend(check::answers(history));
+        violations.extend(readings.iter().flat_map(|history| self.judge_answers(history)));
+        found.extend(violations.iter().map(|violation| Violation::new(violation.check(), violation.to_string())));
+        found
+    }
+
+    /// Whether the answers agree with each other, and with the models.
+    fn judge_answers(&self, history: &History) -> Vec<check::Violation> {
+        let mut violations = check::answers(history);
         violations.extend(check::times(history, |operation| self.keeps_times(operation)));
         if self.scenario.expect.linearizable {
             violations.extend(check::linearizable(history));
@@ -80,7 +90,6 @@ impl Judge {
         if self.scenario.expect.listings_complete {
             violations.extend(check::listings(history));
         }
-        found.extend(violations.iter().map(|violation| Violation::new(violation.check(), violation.to_string())));
-        found
+        violations
     }
 }

@@ -31,7 +31,7 @@ impl Judge {
                     (missing.len() > volume.scheme.parity()).then(|| missing.join("; "))?
                 }
             };
-            let text = format!("the newest backup has blob {} of {key} in volume {}, but {lack}", blob.blob, blob.volume);
+            let text = format!("a kept backup has blob {} of {key} in volume {}, but {lack}", blob.blob, blob.volume);
             Some(Violation::new("backup-keeps-its-blobs", text))
         })
     }

@@ -4,10 +4,10 @@
 //! applies, never whether an acknowledgement was sound. Membership is read from the log too.
 
 use super::drives::Drives;
-use super::refoundings::{PlannedRecovery, RecoveredGroup, Refoundings};
+use super::refoundings::{PlannedRecovery, RecoveredGroup, Refoundings, Restart};
 use super::witness::{Version, Witness, WitnessedWrite};
-use crate::next;
 use crate::violation::Violation;
+use crate::{next, tap};
 use consensus::group_recovery::RecoveryDecision;
 use consensus::inspect::{LogView, LoggedEntry, ReplicaLog, decode_change};
 use consensus::{Change, GroupSpec, Members, ReplicaPlace};
@@ -32,6 +32,12 @@ pub struct Logs {
     /// The key that got each version id of level 8.
     keys_by_id: BTreeMap<(protocol::BucketId, protocol::RankedId), String>,
     refoundings: Refoundings,
+    /// Groups for which a failover or a restore may start a replica on any drive.
+    restarts: BTreeMap<GroupId, Restart>,
+    /// Restored groups whose first rows were not seen yet.
+    without_rows: BTreeSet<GroupId>,
+    /// The root group's rows were replaced since this was last taken.
+    is_root_restored: bool,
 }
 
 impl Logs {
@@ -47,6 +53,9 @@ impl Logs {
             homes: BTreeMap::new(),
             keys_by_id: BTreeMap::new(),
             refoundings: Refoundings::default(),
+            restarts: BTreeMap::new(),
+            without_rows: BTreeSet::new(),
+            is_root_restored: false,
         }
     }
 
@@ -60,11 +69,14 @@ impl Logs {
             self.homes_of_replicas.insert(drive);
             found.extend(self.advance_drive(drive, drives));
         }
-        for planned in self.refoundings.decided(&self.views) {
+        for planned in self.refoundings.decided(&self.views).into_iter().chain(self.restarted(drives)) {
             found.extend(self.found_anew(planned, known_ms));
         }
         let groups: Vec<GroupId> = self.groups.keys().copied().collect();
         for group in groups {
+            if !self.has_rows(group) {
+                continue;
+            }
             self.witness_more(group, committed.get(&group).copied().unwrap_or(0), known_ms);
             let witness = self.witnesses.get_mut(&group).expect("one for each group");
             found.extend(witness.take_broken());
@@ -106,6 +118,46 @@ impl Logs {
         self.refoundings.expect(plan, disk);
     }
 
+    /// A command may start `group` again on any of `drives`.
+    pub fn expect_restart(&mut self, group: GroupId, restart: Restart, drives: &Drives) {
+        self.restarts.insert(group, restart);
+        self.homes_of_replicas.extend(drives.iter().map(|(drive, _)| drive));
+    }
+
+    /// Call it before the first look, if groups may be restored.
+    pub fn keep_entries(&mut self) {
+        self.witnesses.values_mut().for_each(Witness::keep_entries);
+    }
+
+    /// Whether the root group has gone back to a backup since the last call.
+    pub fn take_root_restored(&mut self) -> bool {
+        std::mem::take(&mut self.is_root_restored)
+    }
+
+    /// The expected restarts that the drives show.
+    fn restarted(&self, drives: &Drives) -> Vec<PlannedRecovery> {
+        let find = |(group, restart): (&GroupId, &Restart)| {
+            let on = |(drive, view): (&DriveId, &LogView)| {
+                PlannedRecovery::find(*restart, self.members(*group), *drive, view, drives.durable(*drive).as_ref())
+            };
+            self.views.iter().find_map(on)
+        };
+        self.restarts.iter().filter_map(find).collect()
+    }
+
+    /// False from the loss of a group until the restored one has shown its rows.
+    fn has_rows(&mut self, group: GroupId) -> bool {
+        if self.without_rows.contains(&group)
+            && let Some(rows) = tap::take(group)
+        {
+            let version = self.members(group).machine;
+            self.witnesses.get_mut(&group).expect("one for each group").restored(rows, version);
+            self.without_rows.remove(&group);
+            self.is_root_restored |= group == ROOT;
+        }
+        !self.without_rows.contains(&group) && !matches!(self.restarts.get(&group), Some(Restart::Restore { .. }))
+    }
+
     /// A group is what it was decided to be: it goes on with all that the survivor's log had, committed or not.
     fn found_anew(&mut self, planned: PlannedRecovery, known_ms: u64) -> Option<Violation> {
         let group = planned.members.group;
@@ -119,9 +171,22 @@ impl Logs {
         }
         let before = self.members(group).clone();
         self.refoundings.done(&planned, &before);
-        self.witnesses.get_mut(&group).expect("one for each group").refounded(planned.index, planned.members.recovery_number());
-        let PlannedRecovery { from, members, index, .. } = planned;
-        self.groups.get_mut(&group).expect("one for each group").push((index, members));
+        let PlannedRecovery { restart, from, members, index, .. } = planned;
+        let witness = self.witnesses.get_mut(&group).expect("one for each group");
+        let configurations = self.groups.get_mut(&group).expect("one for each group");
+        match restart {
+            Restart::Recovery => witness.refounded(index, members.recovery_number()),
+            Restart::Failover => witness.failed_over(index, &members),
+            Restart::Restore { backed_up } => {
+                witness.go_back(backed_up, index).iter().for_each(|blob| _ = self.homes.remove(blob));
+                // Its indexes are given out again.
+                configurations.iter_mut().for_each(|(at, _)| *at = 0);
+                self.restarts.remove(&group);
+                self.without_rows.insert(group);
+                next = index;
+            }
+        }
+        configurations.push((index, members));
         (next != index).then(|| {
             let text = format!("group {group} goes on from replica {} as of {}, and {} was committed", from.replica, index - 1, next - 1);
             Violation::new("refounded-whole", text)

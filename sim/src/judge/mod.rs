@@ -42,6 +42,8 @@ mod replicas;
 mod replication;
 mod replies;
 mod reshaping;
+mod restarts;
+mod rollback;
 mod root_log;
 mod rows;
 mod rules;
@@ -64,6 +66,7 @@ pub use facts::{Facts, words};
 pub use hazards::take_hazards;
 pub use held::HeldBlobs;
 pub use panics::{take_panics, watch_panics};
+pub use rollback::Rollback;
 pub use root_log::{PROPOSER, ProposalName};
 pub use witness::AcceptedCommand;
 
@@ -85,7 +88,7 @@ use runtime::side::{self, Machine};
 use runtime::time::Instant;
 use slots::Slots;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 use volumes::Volumes;
 
@@ -104,6 +107,10 @@ pub struct Judge {
     cluster: Arc<Cluster>,
     /// As they are by the root group's log.
     drives: Mutex<Arc<Drives>>,
+    /// For each group that has lost all replicas: ids below this are theirs.
+    wiped: Mutex<BTreeMap<GroupId, ReplicaId>>,
+    /// A machine of another cluster.
+    ignored: OnceLock<Machine>,
     state: Mutex<State>,
 }
 
@@ -134,6 +141,8 @@ struct State {
     rotten_states: BTreeSet<DriveId>,
     /// Replicas whose programs were too old for their groups.
     too_old: BTreeSet<ReplicaId>,
+    /// A restore has taken writes back.
+    rollback: Option<Rollback>,
 }
 
 impl State {
@@ -146,8 +155,13 @@ impl State {
 impl Judge {
     /// Begin to watch `cluster`.
     pub fn new(scenario: &Scenario, cluster: Arc<Cluster>) -> Judge {
-        let drives = Mutex::new(Arc::new(Drives::of(&cluster)));
-        let logs = Logs::new(node::inspect::groups(&cluster.bootstrap));
+        let (drives, mut logs) = (Drives::of(&cluster), Logs::new(node::inspect::groups(&cluster.bootstrap)));
+        if scenario.chores.restore.is_some() {
+            logs.keep_entries();
+        }
+        for group in cluster.bootstrap.partitions.iter().chain([&ROOT]).filter(|_| scenario.chores.failover_every.is_some()) {
+            logs.expect_restart(*group, refoundings::Restart::Failover, &drives);
+        }
         let state = Mutex::new(State {
             logs,
             slots: Slots::default(),
@@ -167,8 +181,15 @@ impl Judge {
             touched: BTreeSet::new(),
             rotten_states: BTreeSet::new(),
             too_old: BTreeSet::new(),
+            rollback: None,
         });
-        Judge { scenario: scenario.clone(), cluster, drives, state }
+        let drives = Mutex::new(Arc::new(drives));
+        Judge { scenario: scenario.clone(), cluster, drives, wiped: Mutex::default(), ignored: OnceLock::new(), state }
+    }
+
+    /// Do not listen to the code on `machine`. It is known by its clock, which must differ from the others.
+    pub fn ignore(&self, machine: &Machine) {
+        self.ignored.get_or_init(|| machine.clone());
     }
 
     /// A client has the reply to `operation` at this moment.
@@ -177,6 +198,10 @@ impl Judge {
             return;
         }
         let mut state = self.advanced();
+        // Its answer was on the way while the logs were wiped.
+        if state.rollback.as_ref().is_some_and(|rollback| operation.begun_us <= rollback.lost_us) {
+            return;
+        }
         let State { logs, slots, missing, .. } = &mut *state;
         missing.extend(acknowledged::judge(operation, &self.drives(), logs, slots));
     }
@@ -479,6 +504,9 @@ impl Judge {
         let State { logs, slots, claims, volumes, time, found, missing, too_old, map, .. } = &mut *guard;
         let applied = logs.root().applied();
         found.extend(logs.advance(&self.drives(), &committed, time.seen_ms()));
+        if logs.take_root_restored() {
+            *time = time::ClusterTime::default();
+        }
         if let Some(more) = self.drives().with(&node::inspect::new_drives(logs.root().rows())) {
             *self.drives.lock().expect("nothing panics under this lock") = Arc::new(more);
         }
@@ -522,7 +550,11 @@ impl Judge {
     /// All replicas of the nodes that run.
     fn status(&self) -> Vec<ReplicaStatus> {
         let running = (0..self.cluster.machines.len()).filter(|index| !self.cluster.machines[*index].is_dead());
-        running.filter_map(|index| self.cluster.node(index)).flat_map(|node| node.host().status()).collect()
+        running
+            .filter_map(|index| self.cluster.node(index))
+            .flat_map(|node| node.host().status())
+            .filter(|status| !self.is_wiped(status))
+            .collect()
     }
 
     /// Cluster time by the root group's log, in milliseconds.
@@ -532,6 +564,11 @@ impl Judge {
 
     /// Code tells of a step, at this very moment.
     pub fn told(&self, kind: &str, numbers: &[u64]) {
+        let is_ignored = self.ignored.get().is_some_and(|machine| machine.wall_ms().0 == runtime::time::wall_ms());
+        // That one only excuses, so it is heard even if a clock of this cluster shows the same by chance.
+        if is_ignored && kind != "repair-wants-a-vacuum" {
+            return;
+        }
         let now = side::elapsed_ns();
         if let ("consensus-read-answered", [group, applied, waited]) = (kind, numbers) {
             let status = self.status();

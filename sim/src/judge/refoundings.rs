@@ -1,16 +1,29 @@
 //! Tracks group recoveries. A recovery takes effect when the new replica appears in the raw log of the survivor's drive. The group then
-//! starts with the survivor's whole log, and former replicas no longer count.
+//! starts with the survivor's whole log, and former replicas no longer count. A failover does the same, and a restore starts
+//! with the rows of a backup. Their commands choose the new replica themselves, so the judge has to find it.
 
 use consensus::group_recovery::RecoveryDecision;
-use consensus::inspect::{LogView, LoggedEntry};
+use consensus::inspect::{LogView, LoggedEntry, read_checkpoint};
 use consensus::{Members, ReplicaPlace};
 use protocol::{DriveId, GroupId, ReplicaId};
 use runtime::disk::Disk;
 use std::collections::BTreeMap;
 
+/// How a group begins again from one replica.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Restart {
+    Recovery,
+    Failover,
+    /// From a backup that has the entries up to this.
+    Restore {
+        backed_up: u64,
+    },
+}
+
 /// A refounding that an operator is about to make.
 #[derive(Clone)]
 pub struct PlannedRecovery {
+    pub restart: Restart,
     /// The replica that is gone on from.
     pub from: ReplicaPlace,
     /// The membership after recovery: one voter.
@@ -27,7 +40,24 @@ impl PlannedRecovery {
         view.advance(disk).ok()?;
         let entries = view.replica(plan.group, plan.from.replica)?.entries.clone();
         let members = plan.newest.recovered(plan.from.node, plan.from.drive, plan.at_s, plan.random)?;
-        Some(PlannedRecovery { from: plan.from, members, index: plan.whole_to + 1, entries })
+        Some(PlannedRecovery { restart: Restart::Recovery, from: plan.from, members, index: plan.whole_to + 1, entries })
+    }
+
+    /// The replica on `drive` that a failover or restore has put in the place of the members `before`, if any.
+    pub fn find(restart: Restart, before: &Members, drive: DriveId, view: &LogView, disk: &dyn Disk) -> Option<PlannedRecovery> {
+        let mut logs = view.replicas().iter().filter(|((group, _), _)| *group == before.group).rev();
+        let (&(group, replica), log) = logs.next().filter(|((_, replica), log)| *replica > before.last && log.start > 0)?;
+        let members = read_checkpoint(disk, drive, group, replica).ok()??.members;
+        let place = *members.place(replica).filter(|_| members.recovery_number() > before.recovery_number())?;
+        let survivor = logs.next().filter(|_| restart == Restart::Failover);
+        let from = ReplicaPlace { replica: survivor.map_or(replica, |((_, former), _)| *former), ..place };
+        Some(PlannedRecovery {
+            restart,
+            from,
+            members,
+            index: log.start,
+            entries: survivor.map(|(_, log)| log.entries.clone()).unwrap_or_default(),
+        })
     }
 
     fn is_decided(&self, view: &LogView) -> bool {
@@ -71,6 +101,8 @@ impl Refoundings {
     pub fn done(&mut self, planned: &PlannedRecovery, before: &Members) {
         let (group, first, index) = (planned.members.group, planned.members.last, planned.index);
         let mut former: Vec<ReplicaPlace> = before.with_vote().filter(|place| place.replica != planned.from.replica).copied().collect();
+        // Those of a restore are lost, and a failover removes them.
+        former.retain(|_| planned.restart == Restart::Recovery);
         former.extend(self.anew.remove(&group).into_iter().flat_map(|earlier| earlier.former));
         self.anew.insert(group, RecoveredGroup { first, index, former });
     }

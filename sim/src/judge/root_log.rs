@@ -7,7 +7,7 @@ use crate::violation::Violation;
 use bytes::Bytes;
 use consensus::inspect::Session;
 use consensus::rows::MemoryRows;
-use placement::commands::Command;
+use placement::commands::{Command, Query, Reply};
 use protocol::wire;
 use std::collections::BTreeMap;
 
@@ -44,6 +44,14 @@ impl Judge {
     pub fn applied_proposals(&self) -> Option<BTreeMap<ProposalName, Vec<Bytes>>> {
         let state = self.advanced();
         state.logs.sees_all().then(|| state.logs.root().root_log.proposals.clone())
+    }
+
+    /// The cluster's level by the root group's log.
+    pub fn level(&self) -> u32 {
+        match self.with_root(|rows| crate::root::ask(rows, &Query::Standing)) {
+            Ok(Reply::Standing(standing)) => standing.level,
+            _ => 1,
+        }
     }
 
     /// Look at the root group's rows as they are now.

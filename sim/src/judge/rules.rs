@@ -2,11 +2,13 @@
 //! reference (I5, Home) shows at once, long before data is lost.
 
 use super::replies::accepted;
+use super::usage::scan;
 use super::versions::canonical;
 use crate::violation::Violation;
+use consensus::rows::MemoryRows;
 use metadata::commands::Command;
 use metadata::replication::ReplicationCommand;
-use metadata::rows::Share;
+use metadata::rows::{self, BucketRow, Share};
 use metadata::{AppliedWrite, CompletedUpload, ExpiredItem, ExpiryStep, ExpiryTarget, TaggedVersion};
 use protocol::{BlobId, Body, BucketId, Home, RankedId, Revision, VersionId, Versioning, WriterId, key_hash};
 use std::collections::{BTreeMap, BTreeSet};
@@ -273,6 +275,20 @@ impl Rules {
             _ => {}
         }
         found
+    }
+
+    /// A restore has given the buckets in `amended` the settings that the root group has.
+    pub fn follow_settings(&mut self, amended: &MemoryRows) {
+        for (key, _, row) in scan::<BucketRow>(amended, metadata::keys::family(metadata::keys::BUCKETS)) {
+            let Some(id) = metadata::keys::bucket_in(&key) else { continue };
+            let state = match row.state {
+                rows::BucketState::Open => State::Open,
+                rows::BucketState::Closed => State::Closed,
+                rows::BucketState::Removed => State::Removed,
+            };
+            let standing = self.buckets.entry(id).or_insert(BucketState::new(id, state, row.attempt, row.share));
+            (standing.state, standing.attempt, standing.versioning) = (state, row.attempt, row.versioning);
+        }
     }
 
     /// Blobs that were named since the last call.

@@ -3,7 +3,7 @@
 use super::drives::Harm;
 use super::{Judge, memory};
 use crate::nemesis::FaultLog;
-use crate::plan::{DRIVE_BYTES, Plan};
+use crate::plan::{DRIVE_BYTES, Plan, restarts_groups};
 use crate::violation::Violation;
 use consensus::{ReplicaPlace, ReplicaStatus};
 use jepsen_like::scenario::{Fault, Strikes};
@@ -24,7 +24,7 @@ const CUT_WITHIN: Duration = Duration::from_secs(20);
 /// No voter is replaced for its absence before a minute has passed.
 const NONE_REPLACED_NS: u64 = 59_000_000_000;
 /// Faults of nodes that change what is on their drives.
-const OF_REPLICAS: [Fault; 3] = [Fault::GroupsRecovered, Fault::LastBatchRot, Fault::ConfigurationEdited];
+const OF_REPLICAS: [Fault; 2] = [Fault::LastBatchRot, Fault::ConfigurationEdited];
 
 /// Whether groups can do all their work once the faults are healed.
 fn can_work(plan: &Plan) -> bool {
@@ -34,7 +34,7 @@ fn can_work(plan: &Plan) -> bool {
 /// Whether no fault touches a drive or what it holds.
 fn spares_drives(plan: &Plan) -> bool {
     let harms = |fault: Fault| OF_REPLICAS.contains(&fault) || fault.strikes() == Strikes::Drives;
-    can_work(plan) && !plan.faults.iter().any(|planned| harms(planned.fault))
+    can_work(plan) && !restarts_groups(plan) && !plan.faults.iter().any(|planned| harms(planned.fault))
 }
 
 /// Wait until nothing is `wrong` that was so at every look.
@@ -55,7 +55,7 @@ impl Judge {
         }
         let mut found = memory::judge(&self.cluster).await;
         // What a full drive or a recovery leaves behind may stay until the next start.
-        if !plan.faults.iter().any(|planned| matches!(planned.fault, Fault::DriveFull | Fault::GroupsRecovered)) {
+        if !restarts_groups(plan) && plan.faults.iter().all(|planned| planned.fault != Fault::DriveFull) {
             found.extend(ends("no-files-left-behind", time::now() + FILES_GO_WITHIN, || self.needless_files(deeds)).await);
         }
         if spares_drives(plan) && side::elapsed_ns() < NONE_REPLACED_NS && !self.advanced().is_reshaped() {
@@ -125,7 +125,7 @@ impl Judge {
             return Vec::new();
         }
         // After a recovery the root leader tries only once to remove learners that no row explains.
-        let knows_learners = plan.faults.iter().all(|planned| planned.fault != Fault::GroupsRecovered);
+        let knows_learners = !restarts_groups(plan);
         let wrong = || {
             let (status, state, mut found) = (self.status(), self.advanced(), BTreeSet::new());
             let Ok(Reply::Groups(rows)) = crate::root::ask(state.logs.root().rows(), &Query::Groups { from: ROOT, max: u32::MAX }) else {

@@ -13,7 +13,7 @@ use crate::violation::Violation;
 use bytes::Bytes;
 use consensus::inspect::{LoggedEntry, Session, decode_change, decode_command};
 use consensus::rows::MemoryRows;
-use consensus::{Change, StateMachine};
+use consensus::{Change, Members, StateMachine};
 use metadata::commands::Command;
 use metadata::rows::{PartRow, decode};
 use metadata::{AppliedWrite, CompletedUpload, Rebind, keys};
@@ -80,6 +80,8 @@ pub struct Witness {
     rules: Rules,
     expiry: Expiry,
     broken: Vec<Violation>,
+    /// All entries from the first, each with the cluster time known then. They are kept only where a restore may go back to one.
+    entries: Option<Vec<(LoggedEntry, u64)>>,
 }
 
 #[derive(Default)]
@@ -105,6 +107,7 @@ impl Witness {
             rules: Rules::default(),
             expiry: Expiry::default(),
             broken: Vec::new(),
+            entries: None,
         }
     }
 
@@ -180,6 +183,9 @@ impl Witness {
     pub fn apply(&mut self, index: u64, entry: &LoggedEntry, known_ms: u64) {
         assert_eq!(index, self.applied + 1, "entries are applied one after another");
         self.applied = index;
+        if let Some(entries) = &mut self.entries {
+            entries.push((entry.clone(), known_ms));
+        }
         if entry.change {
             // The state machine ignores membership, but tracks the command version.
             if let Some(Change::Raise(version)) = decode_change(&entry.data) {
@@ -212,6 +218,61 @@ impl Witness {
         self.root_log.model.skip_by_time(recovery_number);
         self.root_log.model.recovered();
         self.applied = index;
+    }
+
+    /// The group went on from one of its two voters, as of the entry `index`, with these `members`.
+    pub fn failed_over(&mut self, index: u64, members: &Members) {
+        self.rows.set_version(members.machine);
+        if self.group != protocol::ROOT {
+            metadata::staging::restart_revisions(&mut self.rows.rows_mut(), members.recovery_number()).expect("rows in memory decode");
+        }
+        self.applied = index;
+    }
+
+    /// Call it before the first entry, if the group may be restored.
+    pub fn keep_entries(&mut self) {
+        self.entries = Some(Vec::new());
+    }
+
+    /// The group begins again at the entry `index`, from a backup of its entry `backed_up`. Returns all blobs that it had named.
+    /// It applies nothing before [`Witness::restored`].
+    pub fn go_back(&mut self, backed_up: u64, index: u64) -> Vec<BlobId> {
+        let (entries, mut named) = (self.entries.take().expect("a run has one restore"), Vec::new());
+        if self.group == protocol::ROOT {
+            self.root_log.model.restored();
+        } else {
+            let replayed = |last: u64| {
+                let mut witness = Witness::new(self.group, self.machine.clone());
+                (1..=last).zip(&entries).for_each(|(index, (entry, known_ms))| witness.apply(index, entry, *known_ms));
+                witness
+            };
+            named = replayed(u64::MAX).take_named();
+            *self = Witness { broken: Vec::new(), rebound: BTreeSet::new(), ..replayed(backed_up) };
+            self.take_given();
+        }
+        self.accepted.clear();
+        self.applied = index;
+        named.into_iter().map(|(blob, _)| blob).collect()
+    }
+
+    /// The restored group began with `rows`, at this command version. A partition must have exactly the objects and uploads of the backup.
+    pub fn restored(&mut self, rows: MemoryRows, version: u32) {
+        let all = |rows: &MemoryRows, family: u8| {
+            let (range, mut all) = (keys::family(family), BTreeSet::new());
+            rows.rows().scan(&range.start, &range.end, &mut |key, value| all.insert((key.to_vec(), value.to_vec())));
+            all
+        };
+        if self.group != protocol::ROOT {
+            for family in [keys::OBJECTS, keys::UPLOADS, keys::PARTS, keys::BLOBS, keys::GARBAGE] {
+                if let Some((key, _)) = all(&self.rows, family).symmetric_difference(&all(&rows, family)).next() {
+                    let text = format!("the row {} of group {} is not as it was at the backup", key.escape_ascii(), self.group);
+                    self.broken.push(Violation::new("restored-as-backed-up", text));
+                }
+            }
+            self.rules.follow_settings(&rows);
+        }
+        self.rows = rows;
+        self.rows.set_version(version);
     }
 
     /// Whether a command is new, and within its writer's window.

@@ -37,16 +37,17 @@ struct Administrator {
     addresses_set: u16,
 }
 
-/// Returns when all changes are made, or with the first that fails. No fault lasts beyond `faults_end`.
-pub(super) async fn make(world: Arc<World>, scenario: Scenario, seed: u64, faults_end: Instant) -> Option<Violation> {
+/// Returns when all changes are made, or with the first that fails.
+pub(super) async fn make(world: Arc<World>, scenario: Scenario, seed: u64) -> Option<Violation> {
     let changes = Some(scenario.changes.clone()).filter(|changes| !changes.is_empty())?;
     let machine = Machine::start("administrator", Outsider::Administrator.address(), Vec::new(), std::future::pending::<()>);
     let (start, random) = (world.start, stream_for(seed, "changes", 0, 0));
-    let mut administrator = Administrator { world, scenario, machine, random, deadline: start, addresses_set: 0 };
+    let mut administrator = Administrator { world: world.clone(), scenario, machine, random, deadline: start, addresses_set: 0 };
     for change in changes {
         sleep_until(start + change.at).await;
+        let _turn = world.changing.acquire().await;
         runtime::probe::note_event("change", change.text.as_bytes());
-        administrator.deadline = now().max(faults_end) + ENDS_WITHIN;
+        administrator.deadline = now().max(world.faults_end) + ENDS_WITHIN;
         if let Err(why) = administrator.make(change.kind).await {
             return Some(Violation::new("change-ends", format!("`{}` does not end within {ENDS_WITHIN:?}: {why}", change.text)));
         }

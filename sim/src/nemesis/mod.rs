@@ -12,15 +12,19 @@ mod cloned;
 mod drive;
 mod lost;
 mod network;
+mod procedures;
 mod process;
 mod recover;
 pub mod replaced;
 mod rot;
 mod seal;
+mod spared;
 mod standing;
 mod stray;
 
+use crate::chores::Shelf;
 use crate::cluster::Cluster;
+use crate::companions::Stage as RunStage;
 use crate::judge::Judge;
 use crate::plan::{DriveAddress, Moment, Plan, PlannedFault, Shape};
 use crate::violation::Violation;
@@ -29,11 +33,11 @@ use jepsen_like::scenario::{Fault, Strikes};
 use jepsen_like::timeline::{FaultEvent, Stage};
 use protocol::{DriveId, NodeId};
 use runtime::side::{self, Machine, ReachedWaypoint, SimDrive, Starvation};
-use runtime::sync::Notify;
+use runtime::sync::{Notify, Semaphore};
 use runtime::task;
 use runtime::time::{self, Instant};
 use standing::ActiveFaults;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
@@ -52,7 +56,9 @@ pub struct FaultLog {
     pub exchanged: BTreeSet<DriveAddress>,
     /// New drives that their nodes did not take, and why.
     pub refused_new: Vec<String>,
-    /// The change of the scenario that could not be made.
+    /// How often each procedure of an operator was carried out.
+    pub procedures: BTreeMap<String, usize>,
+    /// The change or procedure of the scenario that could not be made.
     pub failed_change: Option<Violation>,
     /// What fenced slots said that they hold.
     pub sealed: Vec<node::SealedVolume>,
@@ -73,6 +79,10 @@ struct World {
     clients: Machine,
     shape: Shape,
     start: Instant,
+    /// No planned fault lasts beyond this.
+    faults_end: Instant,
+    /// Its permit is held during a change of the map.
+    changing: Semaphore,
     standing: Mutex<ActiveFaults>,
     /// Some fault is over.
     over: Notify,
@@ -83,12 +93,20 @@ struct World {
 /// made, and what is not running was started again, as an operator would.
 #[runtime::boxed]
 pub async fn carry_out(cluster: &Arc<Cluster>, judge: &Arc<Judge>, clients: &Machine, plan: &Plan, start: Instant) -> FaultLog {
+    carry_out_with(RunStage { cluster, judge, machine: clients, clients: &[] }, plan, Arc::default(), start).await
+}
+
+/// The same, where a restore finds its backups on `shelf`.
+pub(crate) async fn carry_out_with(stage: RunStage<'_>, plan: &Plan, shelf: Arc<Shelf>, start: Instant) -> FaultLog {
+    let RunStage { cluster, judge, machine: clients, .. } = stage;
     let world = Arc::new(World {
         cluster: cluster.clone(),
         judge: judge.clone(),
         clients: clients.clone(),
         shape: plan.shape,
         start,
+        faults_end: start + plan.faults.iter().map(PlannedFault::until).max().unwrap_or_default(),
+        changing: Semaphore::new(1),
         standing: Mutex::new(ActiveFaults::new(plan)),
         over: Notify::new(),
         done: Mutex::default(),
@@ -99,9 +117,10 @@ pub async fn carry_out(cluster: &Arc<Cluster>, judge: &Arc<Judge>, clients: &Mac
         side::starve(machine, Some(Starvation { one_in: STARVED_ONE_IN, longest, random }));
     }
     let strikes: Vec<_> = plan.faults.iter().map(|planned| task::spawn(strike(world.clone(), planned.clone()))).collect();
-    let faults_end = start + plan.faults.iter().map(PlannedFault::until).max().unwrap_or_default();
     let scenario = plan.scenario().expect("checked when the plan was drawn or read");
-    let failed_change = changes::make(world.clone(), scenario, plan.seed, faults_end).await;
+    let procedures = procedures::make(world.clone(), plan.knobs.chores(&scenario), shelf, plan.seed, start + scenario.until());
+    let (procedures, failed_change) = futures::join!(procedures, changes::make(world.clone(), scenario, plan.seed));
+    let failed_change = procedures.err().or(failed_change);
     for fault in strikes {
         fault.await;
     }
@@ -115,6 +134,7 @@ pub async fn carry_out(cluster: &Arc<Cluster>, judge: &Arc<Judge>, clients: &Mac
 /// One fault, from its time to its healing. Those that follow it hear of its end.
 async fn strike(world: Arc<World>, planned: PlannedFault) {
     let struck = carry_out_one(&world, &planned).await;
+    world.standing().striking.remove(&planned.number);
     world.standing().over.insert(planned.number, struck);
     world.over.notify_waiters();
 }
@@ -156,6 +176,10 @@ async fn carry_out_one(world: &Arc<World>, planned: &PlannedFault) -> Option<Fau
             }
         }
     };
+    if world.standing().spared.get(&planned.fault).is_some_and(|reasons| *reasons > 0) {
+        return idle("left out during an operator's procedure".to_string());
+    }
+    world.standing().striking.insert(planned.number, planned.fault);
     let Some(mut struck) = world.resolve(planned, reached.as_ref(), first.as_ref(), &mut random) else {
         return idle("nothing to strike".to_string());
     };
@@ -240,6 +264,15 @@ impl World {
         runtime::probe::note_event("nemesis", what.as_bytes());
         let deed = FaultEvent { number: planned.number, at: time::now().saturating_duration_since(self.start), stage, what };
         self.done.lock().expect("nothing panics under this lock").deeds.push(deed);
+    }
+
+    fn count(&self, procedure: &str) {
+        *self.done.lock().expect("nothing panics under this lock").procedures.entry(procedure.to_owned()).or_default() += 1;
+    }
+
+    #[allow(clippy::disallowed_methods, reason = "a trial")]
+    fn sabotaged(&self, step: &str) -> bool {
+        std::env::var("SABOTAGE").is_ok_and(|named| named == step)
     }
 
     fn damaged(&self, places: &[DriveAddress]) {

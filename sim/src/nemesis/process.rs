@@ -158,7 +158,7 @@ impl World {
     }
 
     /// Let a node end in order, until [`World::bring_up`].
-    async fn stop(&self, node: usize) {
+    pub(super) async fn stop(&self, node: usize) {
         let machine = self.machine(node);
         let life = {
             let process = &mut self.standing().processes[node];

@@ -5,9 +5,12 @@
 //! missing afterwards, though a survivor has not applied all of it, or does not know that it was committed.
 //!
 //! They come back one after another, each when the one before was told: most of the former voters together would go on as the group that they were.
+//! Other outages strike again once the tool has run. Nothing harms a replica until the groups have their voters back.
 
+use super::spared::{HARMS_A_REPLICA, SparedFaults};
 use super::{FaultStrike, Stage, World};
 use crate::cluster::OfflineTask;
+use crate::plan::budget::{Cost, cost};
 use crate::plan::node_names;
 use ::node::recover::{Plan, RecoveryRequest, Refusal, carry_out as tool, plan};
 use ::node::settings::ConsensusSettings;
@@ -15,6 +18,7 @@ use ::node::survey::{Survey, survey};
 use consensus::ReplicaPlace;
 use consensus::ReplicaStatus;
 use consensus::group_recovery::{RecoveredGroup, RecoveryDecision};
+use jepsen_like::scenario::Fault;
 use protocol::{DriveId, GroupId, NodeId, ReplicaId};
 use rand::Rng;
 use rand_chacha::ChaCha12Rng;
@@ -37,13 +41,17 @@ const TOOL_MAX: Duration = Duration::from_secs(60);
 /// Operations of a drive until power fails while it works.
 const OPERATIONS_UNTIL_CUT: u64 = 160;
 /// The longest that a node that came back is waited for, and how often is looked whether it was told.
-const TOLD_MAX: Duration = Duration::from_secs(60);
+const TOLD_MAX: Duration = Duration::from_secs(180);
 const LOOK: Duration = Duration::from_millis(50);
 
 /// Strike, recover, and heal.
 pub async fn carry_out(blow: &FaultStrike<'_>, random: &mut ChaCha12Rng) {
     let (world, lost) = (blow.world, &blow.struck.nodes);
     blow.let_go();
+    let is_outage = |fault: &Fault| cost(*fault) == Cost::Outage && *fault != Fault::GroupsRecovered;
+    let _fragile = SparedFaults::once_healed(world, HARMS_A_REPLICA).await;
+    let outages = SparedFaults::once_healed(world, &Fault::ALL.iter().copied().filter(is_outage).collect::<Vec<_>>()).await;
+    let voters = world.judge.voters_min();
     let left: Vec<usize> = (0..world.shape.nodes()).filter(|node| !lost.contains(node)).collect();
     let away: BTreeSet<DriveId> = lost.iter().flat_map(|node| world.shape.drives_of(*node)).map(|place| world.id(place)).collect();
     let Some(groups) = moment(world, &away).await else {
@@ -63,6 +71,7 @@ pub async fn carry_out(blow: &FaultStrike<'_>, random: &mut ChaCha12Rng) {
         }
         left.iter().for_each(|node| world.bring_up(*node));
     }
+    drop(outages);
     blow.last().await;
     for node in lost {
         world.bring_up(*node);
@@ -76,6 +85,7 @@ pub async fn carry_out(blow: &FaultStrike<'_>, random: &mut ChaCha12Rng) {
         }
         world.note(blow.planned, Stage::Told, format!("node {} is back{}", node + 1, if told { "" } else { ", and was not told" }));
     }
+    world.await_voters(voters).await;
 }
 
 /// Wait for the moment in which nothing would be lost with what is `away`: the groups that could not go on then.

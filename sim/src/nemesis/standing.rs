@@ -2,6 +2,7 @@
 
 use super::aim::FaultTarget;
 use crate::plan::{DriveAddress, Plan, PlannedFault};
+use jepsen_like::scenario::Fault;
 use runtime::side::{Clock, Link};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -48,6 +49,10 @@ pub struct ActiveFaults {
     pub drives: BTreeMap<DriveAddress, Conditions>,
     /// Faults that are over, by number, with what each struck.
     pub over: BTreeMap<u64, Option<FaultTarget>>,
+    /// Faults that have struck and are not over, by number.
+    pub striking: BTreeMap<u64, Fault>,
+    /// For how many reasons each kind is [spared](super::spared).
+    pub spared: BTreeMap<Fault, u32>,
 }
 
 impl ActiveFaults {
@@ -68,6 +73,8 @@ impl ActiveFaults {
             accepts: vec![BTreeMap::new(); nodes],
             drives: BTreeMap::new(),
             over,
+            striking: BTreeMap::new(),
+            spared: BTreeMap::new(),
         }
     }
 }

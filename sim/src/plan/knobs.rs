@@ -3,7 +3,7 @@
 
 use super::{Phase, Shape};
 use crate::inventory;
-use jepsen_like::scenario::Scenario;
+use jepsen_like::scenario::{Chores, Scenario};
 use node::settings::{AUDIT_AFTER, COLLECT_AFTER, CONNECTIONS_MAX, ConsensusSettings, REBUILD_AFTER, SCRUB_WITHIN};
 use protocol::limits::{BLOB_BYTES, GATEWAY_BYTES_MAX, INLINE_BYTES_MAX};
 use rand::Rng;
@@ -186,6 +186,11 @@ impl Knobs {
     pub fn runs(&self, phase: Phase) -> bool {
         let is_relied_on = phase == Phase::Repair && Phase::ALL.into_iter().any(|later| later > phase && self.runs(later));
         is_relied_on || !self.skipped_phases.contains(&phase)
+    }
+
+    /// Those chores of `scenario` that the run does.
+    pub fn chores(&self, scenario: &Scenario) -> Chores {
+        if self.runs(Phase::Companions) { scenario.chores } else { Chores::default() }
     }
 
     /// What links are like where no fault has changed them.

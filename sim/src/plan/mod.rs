@@ -7,10 +7,16 @@ pub use jepsen_like::scenario::Phase;
 pub use knobs::{DRIVE_BYTES, Knobs};
 
 use jepsen_like::plan::WorldKnobs;
-use jepsen_like::scenario::Scenario;
+use jepsen_like::scenario::{Fault, Scenario};
 
 /// What a simulated run is made of.
 pub type Plan = jepsen_like::plan::Plan<Knobs>;
+
+/// Whether groups begin again from one replica in a run of `plan`: by a recovery, a restore or a failover.
+pub fn restarts_groups(plan: &Plan) -> bool {
+    plan.faults.iter().any(|planned| planned.fault == Fault::GroupsRecovered)
+        || plan.scenario().is_ok_and(|scenario| plan.knobs.chores(&scenario).restarts_groups())
+}
 
 impl WorldKnobs for Knobs {
     fn of_seed(seed: u64, shape: &Shape, scenario: &Scenario) -> Knobs {

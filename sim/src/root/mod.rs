@@ -113,6 +113,11 @@ impl RootModel {
         self.groups.recovered();
     }
 
+    /// The root group was restored. The model cannot predict how that amends the rows, and judges no more.
+    pub fn restored(&mut self) {
+        self.is_lost = true;
+    }
+
     /// The recovery had this number.
     pub fn skip_by_time(&mut self, recovery_number: u64) {
         let time_ms = consensus::group_recovery::time_ms(recovery_number);

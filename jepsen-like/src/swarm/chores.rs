@@ -1,0 +1,58 @@
+//! The [`Chores`] of a mix: what its operator does beside the changes of the map.
+
+use std::num::NonZeroU32;
+use std::time::Duration;
+
+use rand::Rng;
+use rand_chacha::ChaCha12Rng;
+
+use super::one;
+use crate::scenario::{Chores, LostGroups, OLDER_LEVELS, Restore, Upgrade};
+
+/// Chores around a restore, which loses writes that the others count on.
+pub(super) fn with_restore(seconds: u64, random: &mut ChaCha12Rng) -> Chores {
+    let lost = one(random, &[LostGroups::All, LostGroups::All, LostGroups::Partitions, LostGroups::Root]);
+    let restore = Restore { at: Duration::from_secs(random.random_range(25..seconds / 2)), lost };
+    Chores { backup_every: Some(Duration::from_secs(one(random, &[10, 20]))), restore: Some(restore), ..Chores::default() }
+}
+
+/// `is_mirror`: one machine has two drives, and its map does not change.
+pub(super) fn without_restore(is_mirror: bool, random: &mut ChaCha12Rng) -> Chores {
+    let quota_objects = NonZeroU32::new(one(random, &[3, 12])).filter(|_| random.random_ratio(1, 5));
+    Chores {
+        backup_every: random.random_ratio(1, 5).then(|| Duration::from_secs(one(random, &[10, 30, 60]))),
+        quota_objects,
+        quota_in_bytes: quota_objects.is_some() && random.random(),
+        failover_every: (is_mirror && random.random_ratio(3, 4)).then(|| Duration::from_secs(one(random, &[10, 30]))),
+        replicate: random.random_ratio(1, 8),
+        ..Chores::default()
+    }
+}
+
+/// From a release that has `level_min`, and all that `chores` need before the first fault.
+pub(super) fn upgrade(chores: &Chores, level_min: u32, seconds: u64, random: &mut ChaCha12Rng) -> Option<Upgrade> {
+    let needs = [(true, level_min), (chores.quota_objects.is_some(), 5), (chores.restore.is_some() || chores.replicate, 6)];
+    let levels = needs.into_iter().filter_map(|(is_used, level)| is_used.then_some(level)).max()?..=*OLDER_LEVELS.end();
+    let at = Duration::from_secs(random.random_range(10..seconds / 2));
+    (!levels.is_empty() && random.random_ratio(1, 5)).then(|| Upgrade { at, from_level: random.random_range(levels) })
+}
+
+/// `[chores]`, if there are any.
+pub(super) fn table(chores: &Chores) -> Option<String> {
+    let name = |lost| match lost {
+        LostGroups::Root => "root",
+        LostGroups::Partitions => "partitions",
+        LostGroups::All => "all",
+    };
+    let lines = [
+        chores.backup_every.map(|every| format!("backup_every = \"{}s\"\n", every.as_secs())),
+        chores.quota_objects.map(|objects| format!("quota_objects = {objects}\n")),
+        chores.quota_in_bytes.then(|| "quota_in_bytes = true\n".to_owned()),
+        chores.restore.map(|Restore { at, lost }| format!("restore = {{ at = \"{}s\", lost = \"{}\" }}\n", at.as_secs(), name(lost))),
+        chores.failover_every.map(|every| format!("failover_every = \"{}s\"\n", every.as_secs())),
+        chores.replicate.then(|| "replicate = true\n".to_owned()),
+        chores.upgrade.map(|Upgrade { at, from_level }| format!("upgrade = {{ at = \"{}s\", from_level = {from_level} }}\n", at.as_secs())),
+    ];
+    let lines: String = lines.into_iter().flatten().collect();
+    (!lines.is_empty()).then(|| format!("[chores]\n{lines}"))
+}

@@ -1,0 +1,51 @@
+//! What an operator tells the judge of restores and failovers. The judge then finds the new replicas in the [logs](super::logs).
+
+use super::refoundings::Restart;
+use super::rollback::Rollback;
+use super::{Judge, State};
+use consensus::{Members, ReplicaStatus};
+use protocol::{DriveId, GroupId, ReplicaId};
+use std::collections::BTreeMap;
+
+/// The ids of a group that begins again are further than this from all before.
+const IDS_APART: u64 = 1024;
+
+impl Judge {
+    /// No node runs, and the groups in `backed_up` are about to lose all replicas. Each will be restored as of that entry of its log.
+    /// `rollback` is there if clients lose writes.
+    pub fn loses_groups(&self, backed_up: &BTreeMap<GroupId, u64>, rollback: Option<Rollback>) {
+        let mut state = self.advanced();
+        let State { logs, claims, .. } = &mut *state;
+        for (&group, &index) in backed_up {
+            let first = ReplicaId(logs.members(group).last.0 + IDS_APART);
+            self.wiped.lock().expect("nothing panics under this lock").insert(group, first);
+            claims.forget(group);
+            logs.expect_restart(group, Restart::Restore { backed_up: index }, &self.drives());
+            crate::tap::open(group);
+        }
+        state.rollback = rollback;
+    }
+
+    /// Whether what is left of a replica that was wiped reports this status.
+    pub(super) fn is_wiped(&self, status: &ReplicaStatus) -> bool {
+        self.wiped.lock().expect("nothing panics under this lock").get(&status.group).is_some_and(|first| status.replica < *first)
+    }
+
+    /// The last entry that each group has committed.
+    pub fn committed(&self) -> BTreeMap<GroupId, u64> {
+        let state = self.advanced();
+        state.logs.groups().map(|group| (group, state.logs.witness(group).applied())).collect()
+    }
+
+    /// The voters of the group that has the fewest. During an exchange, the smaller configuration counts.
+    pub fn voters_min(&self) -> usize {
+        let count = |members: &Members| members.voters.len().min(if members.is_joint() { members.outgoing.len() } else { usize::MAX });
+        let state = self.advanced();
+        state.logs.groups().map(|group| count(state.logs.members(group))).min().unwrap_or(0)
+    }
+
+    pub fn has_voter_on(&self, drive: DriveId) -> bool {
+        let state = self.advanced();
+        state.logs.groups().any(|group| state.logs.voters(group).any(|own| own == drive))
+    }
+}

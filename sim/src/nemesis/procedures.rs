@@ -1,0 +1,250 @@
+//! [`Procedures`]: the chores for which an operator stops nodes or takes drives away, beside the faults and the changes: an upgrade, and
+//! then a restore or failovers. They use the code of the commands, and repeat each until it succeeds.
+
+use super::World;
+use super::spared::{HARMS_A_REPLICA, SparedFaults};
+use crate::chores::Shelf;
+use crate::cluster::{Outsider, Site};
+use crate::judge::Rollback;
+use crate::plan::DriveAddress;
+use crate::releases::KNOWN_LEVEL;
+use crate::violation::Violation;
+use ::node::backup::Backup;
+use ::node::operator::Operator;
+use ::node::restore::RestoreRequest;
+use jepsen_like::scenario::{Chores, Fault, LostGroups, Restore, Upgrade};
+use placement::level::LEVEL;
+use protocol::ROOT;
+use rand::Rng;
+use rand::seq::{IndexedRandom, SliceRandom};
+use rand_chacha::ChaCha12Rng;
+use runtime::disk;
+use runtime::side::{Machine, SimDrive, stream_for};
+use runtime::time::{Instant, now, sleep, sleep_until, timeout};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The time for one step, from its beginning or from the last fault, whichever is later.
+const ENDS_WITHIN: Duration = Duration::from_secs(300);
+const COMMAND_WAIT: Duration = Duration::from_secs(20);
+const PAUSE: Duration = Duration::from_secs(1);
+/// Clients have given up every request from before a loss when the restore begins.
+const NOTICED_AFTER: Duration = Duration::from_secs(13);
+
+/// A drive may be away for good after these. The level then waits for an hour, and a restore for a flag that is not always true.
+const TAKE_A_DRIVE: &[Fault] =
+    &[Fault::DriveGone, Fault::SyncError, Fault::DriveDeclaredLost, Fault::DrivesSwapped, Fault::OldDriveCopy, Fault::RollingUpgrade];
+/// The product refuses a backup that seems to be from the future, and a misdirected read may come much later.
+const SPOIL_A_RESTORE: &[Fault] = &[Fault::ClockSkew, Fault::ClockJump, Fault::MisdirectedRead];
+
+type Failure = Box<dyn std::error::Error + Send + Sync>;
+
+struct Procedures {
+    world: Arc<World>,
+    machine: Machine,
+    random: ChaCha12Rng,
+}
+
+/// Returns when all are done, or with the first that fails. Poll it before any fault strikes. No failover begins after `until`.
+pub(super) async fn make(world: Arc<World>, chores: Chores, shelf: Arc<Shelf>, seed: u64, until: Instant) -> Result<(), Violation> {
+    if chores.upgrade.is_none() && !chores.restarts_groups() {
+        return Ok(());
+    }
+    let machine = Machine::start("rescuer", Outsider::Rescuer.address(), Vec::new(), std::future::pending::<()>);
+    let mut procedures = Procedures { world: world.clone(), machine, random: stream_for(seed, "procedures", 0, 0) };
+    let _until_restored = chores.restore.map(|_| SparedFaults::from(&world, &[TAKE_A_DRIVE, SPOIL_A_RESTORE].concat()));
+    if let Some(upgrade) = chores.upgrade {
+        procedures.upgrade(upgrade).await.map_err(|why| Violation::new("upgrade-ends", why))?;
+    }
+    if let Some(restore) = chores.restore {
+        procedures.restore(restore, shelf, until).await.map_err(|why| Violation::new("restore-ends", why))?;
+    }
+    if let Some(every) = chores.failover_every {
+        while now() + every < until {
+            sleep(every).await;
+            procedures.fail_over().await.map_err(|why| Violation::new("failover-ends", why))?;
+        }
+    }
+    Ok(())
+}
+
+impl Procedures {
+    /// The level is that of the older release until the last node is upgraded, and then rises.
+    async fn upgrade(&mut self, Upgrade { at, from_level, .. }: Upgrade) -> Result<(), String> {
+        let world = self.world.clone();
+        let _spared = SparedFaults::from(&world, TAKE_A_DRIVE);
+        self.await_level(from_level).await?;
+        world.cluster.machines.iter().for_each(|machine| machine.set_unknown_methods(&[KNOWN_LEVEL]));
+        sleep_until(world.start + at).await;
+        let mut nodes: Vec<usize> = (0..world.shape.nodes()).collect();
+        nodes.shuffle(&mut self.random);
+        // A machine that has not joined holds nothing back.
+        nodes.sort_by_key(|node| world.cluster.id(*node).is_some());
+        for node in nodes {
+            let level = world.judge.level();
+            if level != from_level && world.cluster.id(node).is_some() && !world.cluster.has_changes {
+                return Err(format!("the cluster is at level {level}, and node {} knows only level {from_level}", node + 1));
+            }
+            world.stop(node).await;
+            if !world.sabotaged("upgrade") {
+                world.cluster.install_this_release(node);
+            }
+            world.machine(node).set_unknown_methods(&[]);
+            world.bring_up(node);
+            self.idle(8).await;
+        }
+        self.await_level(LEVEL).await?;
+        world.count("upgrades");
+        Ok(())
+    }
+
+    async fn await_level(&mut self, level: u32) -> Result<(), String> {
+        let require = move |operator: Operator| async move { Ok(operator.placement().require_level_of(level, soon()).await?) };
+        self.command(&format!("the rise to level {level}"), require).await
+    }
+
+    /// Without a backup by `until`, nothing is lost.
+    async fn restore(&mut self, Restore { at, lost, .. }: Restore, shelf: Arc<Shelf>, until: Instant) -> Result<(), String> {
+        let world = self.world.clone();
+        sleep_until(world.start + at).await;
+        while shelf.kept().is_empty() {
+            if now() >= until {
+                return Ok(());
+            }
+            sleep(PAUSE).await;
+        }
+        // A change may keep a node stopped until the root group answers.
+        let no_change = world.changing.acquire().await;
+        let fragile = SparedFaults::once_healed(&world, HARMS_A_REPLICA).await;
+        let no_backup = shelf.turn.acquire().await;
+        let (backup, voters) = (shelf.kept().choose(&mut self.random).cloned().expect("the newest stays"), world.judge.voters_min());
+        let mut backed_up = backup.applied.clone();
+        backed_up.retain(|group, _| lost == LostGroups::All || (*group == ROOT) == (lost == LostGroups::Root));
+
+        let us = |at: Instant| u64::try_from(at.saturating_duration_since(world.start).as_micros()).expect("a run ends within centuries");
+        let backup_us = us(backup.taken.start)..us(backup.taken.end);
+        let rollback = Rollback { backup_us, lost_us: us(now()), keeps_settings: lost != LostGroups::All };
+        for node in 0..world.shape.nodes() {
+            if self.random.random() { world.kill(node) } else { world.cut_power(node, &mut self.random) }
+        }
+        world.judge.loses_groups(&backed_up, (lost != LostGroups::Root).then_some(rollback));
+        let prefixes: Vec<String> = match lost {
+            LostGroups::All => vec![String::new()],
+            _ => backed_up.keys().map(|group| format!("g{}-r", group.0)).collect(),
+        };
+        let deadline = self.deadline();
+        for place in world.shape.drives() {
+            while let Err(error) = wipe(world.drive(place), &prefixes) {
+                self.pause(deadline, format!("{place} cannot be wiped: {error}")).await?;
+            }
+        }
+        (0..world.shape.nodes()).for_each(|node| world.bring_up(node));
+        tracing::info!(?lost, backup = %backup.id, "groups are lost");
+        sleep(NOTICED_AFTER).await;
+
+        let other = shelf.kept().iter().map(|kept| kept.id).find(|id| *id != backup.id && world.sabotaged("restore"));
+        let (source, id) = (shelf.clone(), other.unwrap_or(backup.id));
+        self.command("`group restore`", move |operator| restore(operator, source.clone(), id)).await?;
+        // The restored groups know no hold of a later backup.
+        shelf.kept().retain(|kept| kept.id <= backup.id);
+        drop((no_change, no_backup));
+        self.idle(20).await;
+        self.command("`group confirm`", confirm).await?;
+        world.cluster.forget_refusals();
+        world.await_voters(voters).await;
+        drop(fragile);
+        world.count("restores");
+        Ok(())
+    }
+
+    /// If the store is a mirror, one drive fails. It returns after the failover.
+    async fn fail_over(&mut self) -> Result<(), String> {
+        let (world, place) = (self.world.clone(), DriveAddress { node: 0, drive: self.random.random_range(0..2) });
+        if world.judge.voters_min() < 2 {
+            return Ok(());
+        }
+        world.damaged(&[place]);
+        world.drive(place).set_gone(Some("it failed"));
+        tracing::info!(%place, "a drive of the mirror fails");
+        self.idle(5).await;
+        let deadline = self.deadline();
+        while world.judge.has_voter_on(world.id(place)) {
+            let fail_over = |operator: Operator| async move { Ok(operator.fail_over(false, |line| tracing::info!(line, "failover")).await?) };
+            self.command("`drive failover`", fail_over).await?;
+            self.pause(deadline, format!("`drive failover` succeeds, and a voter stays on {place}")).await?;
+        }
+        self.idle(10).await;
+        world.kill(place.node);
+        world.drive(place).set_gone(None);
+        world.bring_up(place.node);
+        world.count("failovers");
+        Ok(())
+    }
+
+    /// Runs a command, each time on a new connection, until it succeeds. One first attempt in three is interrupted.
+    async fn command<T, F>(&mut self, what: &str, run: impl Fn(Operator) -> F) -> Result<T, String>
+    where
+        T: Send + 'static,
+        F: Future<Output = Result<T, Failure>> + Send + 'static,
+    {
+        let deadline = self.deadline();
+        let mut interrupted = self.random.random_ratio(1, 3).then(|| Duration::from_millis(self.random.random_range(0..4_000)));
+        loop {
+            let cluster = self.world.cluster.clone();
+            let operator = self.machine.spawn(async move { cluster.operator() }).await;
+            let why = match timeout(interrupted.take().unwrap_or(ENDS_WITHIN), self.machine.spawn(run(operator))).await {
+                Ok(Ok(outcome)) => return Ok(outcome),
+                Ok(Err(error)) => error.to_string(),
+                Err(_) => "it has not returned".to_owned(),
+            };
+            self.pause(deadline, format!("{what} fails: {why}")).await?;
+        }
+    }
+
+    /// Waits before the next attempt, or fails with `why` if the time is over.
+    async fn pause(&self, deadline: Instant, why: String) -> Result<(), String> {
+        if now() >= deadline {
+            return Err(why);
+        }
+        tracing::info!(why, "the operator waits");
+        sleep(PAUSE).await;
+        (0..self.world.shape.nodes()).for_each(|node| self.world.revive(node));
+        Ok(())
+    }
+
+    async fn idle(&mut self, seconds_max: u64) {
+        sleep(Duration::from_millis(self.random.random_range(0..1000 * seconds_max))).await;
+    }
+
+    fn deadline(&self) -> Instant {
+        now().max(self.world.faults_end) + ENDS_WITHIN
+    }
+}
+
+/// Removes the files in `raft/` whose names begin with one of `prefixes`.
+fn wipe(drive: &SimDrive, prefixes: &[String]) -> disk::Result<()> {
+    let Ok(files) = drive.inspect().list("raft") else { return Ok(()) };
+    let folder = drive.mount_again();
+    folder.sync_dir("raft")?;
+    for file in files.iter().filter(|file| prefixes.iter().any(|prefix| file.name.starts_with(prefix))) {
+        folder.remove(&format!("raft/{}", file.name))?;
+    }
+    folder.sync_dir("raft")
+}
+
+async fn restore(operator: Operator, shelf: Arc<Shelf>, id: ::node::backup::BackupId) -> Result<(), Failure> {
+    let backup = Backup::open(&shelf.store(), Some(id), &Site::Run.secrets().store.0).await?;
+    let request = RestoreRequest { backup: Some(&backup), apply: true, ..RestoreRequest::default() };
+    operator.restore(request, |line| tracing::info!(line, "restore")).await?;
+    Ok(())
+}
+
+async fn confirm(operator: Operator) -> Result<(), Failure> {
+    operator.placement().confirm_permissions(soon()).await?;
+    let review = operator.inventory(soon()).await?.review().await?;
+    Ok(operator.confirm_recoveries(&review, soon()).await?)
+}
+
+fn soon() -> Instant {
+    now() + COMMAND_WAIT
+}

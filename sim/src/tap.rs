@@ -1,0 +1,69 @@
+//! Shows the judge the rows with which a restored group begins. No log has them: a restore amends them before the first entry.
+//!
+//! The tap is opened when all replicas of a group are gone. So the next command of that group is the first that the restored one applies.
+
+use consensus::rows::MemoryRows;
+use consensus::{Rows, RowsMut, StateMachine};
+use protocol::GroupId;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard};
+
+/// The open taps, each with the rows once they were seen.
+static TAPS: Mutex<BTreeMap<GroupId, Option<MemoryRows>>> = Mutex::new(BTreeMap::new());
+
+/// The machine of a group as this release has it, with a tap.
+pub fn machine(group: GroupId) -> Arc<dyn StateMachine> {
+    Arc::new(TappedMachine { group, machine: node::inspect::machine(group) })
+}
+
+/// Call it while no replica of `group` runs.
+pub fn open(group: GroupId) {
+    taps().insert(group, None);
+}
+
+/// The rows before the first command since [`open`], if one was applied. That closes the tap.
+pub fn take(group: GroupId) -> Option<MemoryRows> {
+    let mut taps = taps();
+    taps.get(&group)?.as_ref()?;
+    taps.remove(&group).flatten()
+}
+
+fn taps() -> MutexGuard<'static, BTreeMap<GroupId, Option<MemoryRows>>> {
+    TAPS.lock().expect("nothing panics under this lock")
+}
+
+struct TappedMachine {
+    group: GroupId,
+    machine: Arc<dyn StateMachine>,
+}
+
+impl StateMachine for TappedMachine {
+    fn version(&self) -> u32 {
+        self.machine.version()
+    }
+
+    fn apply(&self, rows: &mut RowsMut<'_>, command: &[u8]) -> Vec<u8> {
+        let is_open = matches!(taps().get(&self.group), Some(None));
+        if is_open {
+            let mut copy = MemoryRows::default();
+            rows.scan(&[], &[u8::MAX; 64], &mut |key, value| {
+                copy.rows_mut().put(key, value);
+                true
+            });
+            taps().insert(self.group, Some(copy));
+        }
+        self.machine.apply(rows, command)
+    }
+
+    fn after_recovery(&self, rows: &mut RowsMut<'_>) {
+        self.machine.after_recovery(rows);
+    }
+
+    fn note_recovery(&self, rows: &mut RowsMut<'_>, recovery_number: u64) {
+        self.machine.note_recovery(rows, recovery_number);
+    }
+
+    fn query(&self, rows: &Rows<'_>, query: &[u8]) -> Vec<u8> {
+        self.machine.query(rows, query)
+    }
+}
