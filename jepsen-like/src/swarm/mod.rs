@@ -12,6 +12,7 @@ mod feature;
 mod layout;
 mod nemeses;
 mod settings;
+mod waypoints;
 
 pub use feature::{FEATURES, features};
 

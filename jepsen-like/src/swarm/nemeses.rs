@@ -4,9 +4,8 @@
 use rand::Rng;
 use rand::seq::SliceRandom;
 use rand_chacha::ChaCha12Rng;
-use runtime::probe::WAYPOINTS;
 
-use super::{Mix, one};
+use super::{Mix, one, waypoints};
 use crate::plan::budget::{Cost, cost};
 use crate::scenario::{Fault, Hardware, RunsOn, Strikes, Target, Unit};
 
@@ -100,8 +99,8 @@ pub(super) fn tables(mix: &Mix, kinds: &[Fault], random: &mut ChaCha12Rng) -> Ve
         tables.push(table(&when, *fault, aims.draw(*fault, random), lasts));
     }
     let at_waypoints = [Fault::Kill, Fault::PowerCut, Fault::PowerCutMidWrite, Fault::Pause, Fault::Partition, Fault::DriveFull];
-    for _ in 0..if mix.world == RunsOn::Sim { one(random, &[0, 0, 3, 8]) } else { 0 } {
-        let when = format!("on = \"{}\"\nnth = \"1..6\"\nduring = \"{}s..{end}s\"", one(random, WAYPOINTS), one(random, &starts));
+    let moments = if mix.world == RunsOn::Sim { waypoints::moments(mix, kinds, &starts, end, random) } else { Vec::new() };
+    for when in moments {
         tables.push(table(&when, one(random, &at_waypoints), Target::NodeThere, "200ms..4s"));
     }
     tables

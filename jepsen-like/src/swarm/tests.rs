@@ -37,6 +37,20 @@ fn all_faults_and_features_are_drawn_and_each_seed_leaves_most_out() {
 }
 
 #[test]
+fn strikes_aim_at_the_steps_of_a_procedure_only_in_a_mix_that_has_it() {
+    let mut aimed = BTreeSet::new();
+    for text in (0..600).map(scenario) {
+        for (waypoint, chore) in [("backup-", "backup_every"), ("restore-", "restore = "), ("replication-", "replicate = ")] {
+            if text.contains(&format!("on = \"{waypoint}")) {
+                assert!(text.contains(chore), "{text}");
+                aimed.insert(waypoint);
+            }
+        }
+    }
+    assert_eq!(aimed.len(), 3, "{aimed:?}");
+}
+
+#[test]
 fn a_mix_for_real_processes_has_all_their_faults_and_no_others() {
     let mut kinds = BTreeSet::new();
     for seed in 0..200 {

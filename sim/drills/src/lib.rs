@@ -36,7 +36,10 @@ type Verdict = Result<(), String>;
 pub async fn run(drill: Drill, seed: u64) -> Vec<Violation> {
     let mut random = stream_for(seed, &format!("drill {drill:?}"), 0, 0);
     side::set_default_link(Link::calm(Duration::from_micros(100)..Duration::from_micros(if random.random() { 500 } else { 5_000 })));
-    side::shrink_limits(inventory::LIMITS.iter().map(|(name, _)| (*name).to_owned()).filter(|_| random.random()).collect());
+    let bears_scale = matches!(drill, Drill::Backup | Drill::Mirror);
+    let limits = inventory::LIMITS.iter().map(|(name, _)| *name).filter(|name| bears_scale || !sim::plan::SCALE_LIMITS.contains(name));
+    // A stream for each, so that a new limit changes no other draw.
+    side::shrink_limits(limits.filter(|name| stream_for(seed, name, 0, 0).random()).map(str::to_owned).collect());
     let found = match drill {
         Drill::Garbage => check("garbage-as-modelled", metadata::garbage::run(&mut random)),
         Drill::Fences => check("fences-as-modelled", metadata::fences::run(&mut random)),

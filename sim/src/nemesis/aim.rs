@@ -79,8 +79,9 @@ impl World {
                 struck.drives = vec![one(&self.holding(among, LOGS), random)?];
             }
             Aim::NodeThere => {
-                let reached = reached?;
-                let node = (0..self.cluster.machines.len()).find(|node| reached.is_on(self.machine(*node)))?;
+                let (reached, nodes) = (reached?, self.cluster.machines.len());
+                // An operator's command runs on no node.
+                let node = (0..nodes).find(|node| reached.is_on(self.machine(*node))).or_else(|| one(&Vec::from_iter(0..nodes), random))?;
                 struck.nodes = vec![node];
                 if of_drives {
                     struck.drives = vec![one(&self.shape.drives_of(node).collect::<Vec<_>>(), random)?];

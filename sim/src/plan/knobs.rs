@@ -3,7 +3,7 @@
 
 use super::{Phase, Shape};
 use crate::inventory;
-use jepsen_like::scenario::{Chores, Scenario};
+use jepsen_like::scenario::{Chores, Scenario, When};
 use node::settings::{AUDIT_AFTER, COLLECT_AFTER, CONNECTIONS_MAX, ConsensusSettings, REBUILD_AFTER, SCRUB_WITHIN};
 use protocol::limits::{BLOB_BYTES, GATEWAY_BYTES_MAX, INLINE_BYTES_MAX};
 use rand::Rng;
@@ -32,6 +32,19 @@ pub const DRILL_LIMITS: [&str; 13] = [
     "hourly-passes",
     "later-blobs",
     "told-last-copies",
+];
+/// Limits whose small values make a small cluster act as a large or old one. Runs that predict or count its work do not shrink them.
+pub const SCALE_LIMITS: [&str; 10] = [
+    "compaction-gain",
+    "large-slot",
+    "large-state",
+    "many-drives",
+    "many-nodes",
+    "many-watchers",
+    "map-changes",
+    "map-reply",
+    "node-sample",
+    "vacuum-gain",
 ];
 /// Limits of the caches that serve a gateway while it cannot reach the root group.
 const CACHES: [&str; 2] = ["bucket-cache", "view-cache"];
@@ -215,7 +228,12 @@ impl Knobs {
         // These scenarios say how little their own faults may cost.
         if expect.none_sealed || expect.slots_max.is_some() || expect.nothing_grows || expect.outages_max.is_some() {
             knobs.starved_ms = 0;
-            knobs.small_limits.retain(|name| !CACHES.contains(&name.as_str()));
+            knobs.small_limits.retain(|name| !CACHES.contains(&name.as_str()) && !SCALE_LIMITS.contains(&name.as_str()));
+        }
+        // A state of a few keys is otherwise never compacted.
+        let is_at_compaction = |when: &When| matches!(when, When::On { waypoint, .. } if waypoint.starts_with("consensus-compaction-"));
+        if scenario.nemeses.iter().any(|nemesis| is_at_compaction(&nemesis.when)) {
+            knobs.small_limits.insert("compaction-gain".to_owned());
         }
         let size = |bytes: Option<u64>, drawn: usize| bytes.map_or(drawn, |bytes| usize::try_from(bytes).expect("64 bits"));
         knobs.blob_bytes = size(fixed.blob_bytes, knobs.blob_bytes);

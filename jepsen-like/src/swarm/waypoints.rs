@@ -1,0 +1,52 @@
+//! Strikes at waypoints. A mix aims only at those that its features can reach, and mostly at those that few other mixes have.
+
+use rand::Rng;
+use rand_chacha::ChaCha12Rng;
+use runtime::probe::WAYPOINTS;
+
+use super::{Mix, one};
+use crate::scenario::Fault;
+
+/// Whether the mix reaches `waypoint`, if that takes a feature or a kind of fault. `None`: any mix may.
+fn is_featured(waypoint: &str, mix: &Mix, kinds: &[Fault]) -> Option<bool> {
+    let (settings, chores) = (&mix.settings, &mix.settings.chores);
+    let changes = |verbs: &[&str]| mix.changes.tables.iter().any(|table| verbs.iter().any(|verb| table.contains(verb)));
+    let has_classes = matches!(settings.protection, Some("classes" | "tiers"));
+    let moves_blobs = changes(&["\"set class"]) || has_classes;
+    let beginnings = [
+        ("backup-", chores.backup_every.is_some()),
+        ("bucket-spreading-", settings.ranked || chores.replicate || matches!(settings.protection, Some("lock" | "encryption"))),
+        ("consensus-lost-log-", kinds.contains(&Fault::LogRuined)),
+        ("expiry-", has_classes),
+        ("failover-", chores.failover_every.is_some()),
+        ("join-", changes(&["\"join"])),
+        ("mover-", moves_blobs),
+        ("new-drive-", changes(&["\"add", "\"join"]) || kinds.contains(&Fault::DriveReplaced)),
+        ("placement-", mix.changes.has_hardware),
+        ("removal-", changes(&["\"remove"])),
+        ("repair-volume-", moves_blobs),
+        ("repair-volumes-fenced", changes(&[" address"])),
+        ("replication-", chores.replicate),
+        ("restore-", chores.restore.is_some()),
+        // The cluster is founded before the first strike.
+        ("consensus-founder-", false),
+        ("founding-", false),
+    ];
+    beginnings.into_iter().find_map(|(beginning, is_reached)| waypoint.starts_with(beginning).then_some(is_reached))
+}
+
+/// When each strike comes, as the keys of its `[[nemesis]]` table. `starts` are the seconds at which a window may begin, in order.
+pub(super) fn moments(mix: &Mix, kinds: &[Fault], starts: &[u64], end: u64, random: &mut ChaCha12Rng) -> Vec<String> {
+    let those = |featured| WAYPOINTS.iter().copied().filter(|name| is_featured(name, mix, kinds) == featured).collect::<Vec<_>>();
+    let (featured, common) = (those(Some(true)), those(None));
+    let count = one(random, if featured.is_empty() { &[0, 0, 3, 8] } else { &[0, 3, 8, 8] });
+    let draw = |_| {
+        // A procedure may run only once, so its window is the whole time.
+        let (waypoint, nth_max, start) = match !featured.is_empty() && random.random_ratio(2, 3) {
+            true => (one(random, &featured), one(random, &[1, 2, 4]), starts[0]),
+            false => (one(random, &common), 6, one(random, starts)),
+        };
+        format!("on = \"{waypoint}\"\nnth = \"1..{nth_max}\"\nduring = \"{start}s..{end}s\"")
+    };
+    (0..count).map(draw).collect()
+}
