@@ -89,8 +89,8 @@ impl Drill {
             Replication | ReplicationPlain | ReplicationVerdicts => 2,
             Steps | Flaky | Frozen | Moves | Backup | Mirror | Caches => 3,
             Group | Costs | Repair | Shapes => 4,
-            Store | Rows | Drive | Host | Leader | Gateway => 6,
-            Garbage | Fences | Limits | Volumes | Spread | Claims | Superblock | Slot | Root => 8,
+            Store | Rows | Garbage | Drive | Host | Leader | Gateway => 6,
+            Fences | Limits | Volumes | Spread | Claims | Superblock | Slot | Root => 8,
         }
     }
 }

@@ -17,6 +17,7 @@ mod rights;
 
 use cluster::tables::{self, Tables};
 use jepsen_like::violation::Violation;
+use metadata::rows::{self, Focus};
 use protocol::{ClusterId, NodeId};
 use rand::Rng;
 use replication::RemoteKind;
@@ -41,8 +42,8 @@ pub async fn run(drill: Drill, seed: u64) -> Vec<Violation> {
     // A stream for each, so that a new limit changes no other draw.
     side::shrink_limits(limits.filter(|name| stream_for(seed, name, 0, 0).random()).map(str::to_owned).collect());
     let found = match drill {
-        Drill::Garbage => check("garbage-as-modelled", metadata::garbage::run(&mut random)),
-        Drill::Fences => check("fences-as-modelled", metadata::fences::run(&mut random)),
+        Drill::Garbage => check("garbage-as-modelled", rows::run(Focus::Garbage, random).await),
+        Drill::Fences => check("fences-as-modelled", rows::run(Focus::Fences, random).await),
         Drill::Limits => check("partition-keeps-its-limits", metadata::limits::run(&mut random)),
         Drill::Volumes => check("volumes-as-modelled", placement::volumes::run(&mut random)),
         Drill::Spread => check("spread-evenly", placement::spread::run(&mut random)),
@@ -59,7 +60,7 @@ pub async fn run(drill: Drill, seed: u64) -> Vec<Violation> {
         Drill::Backup => check("backup-restores", cluster::backup::run(seed, random).await),
         Drill::Mirror => check("mirror-loses-nothing", cluster::mirror::run(seed, random).await),
         Drill::Caches => check("cached-was-true-lately", placement::caches::run(seed, random).await),
-        Drill::Rows => check("partition-as-modelled", metadata::rows::run(random).await),
+        Drill::Rows => check("partition-as-modelled", rows::run(Focus::Everything, random).await),
         Drill::Drive => check("drive-as-promised", drive::run(seed, random).await),
         Drill::Host => check("host-as-promised", consensus::host::run(seed, random).await),
         Drill::Leader => check("leader-as-promised", placement::leader::run(seed, random).await),

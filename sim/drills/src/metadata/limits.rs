@@ -1,8 +1,7 @@
 //! Sends a partition in memory what no gateway lets through, from both sides of each limit. Then it overfills what the partition keeps only
 //! so many of: queued events, and the results of completed uploads.
 
-use super::fences::event_rules;
-use super::partition::{MemoryPartition, create_upload, kind, put, record};
+use super::partition::{MemoryPartition, create_upload, event_rules, kind, put, record};
 use crate::{Verdict, demand, same};
 use metadata::commands::{Command, Query};
 use metadata::events::{Backlog, Event, Origin};

@@ -1,7 +1,5 @@
-//! The drills of `crates/metadata`. Their models of a partition overlap: extend only that of [`rows`].
+//! The drills of `crates/metadata`.
 
-pub mod fences;
-pub mod garbage;
 pub mod limits;
 mod partition;
 pub mod rows;

@@ -3,6 +3,7 @@
 use consensus::StateMachine;
 use consensus::rows::MemoryRows;
 use metadata::commands::{Command, Query, Reply, encode};
+use metadata::events::{EventRule, EventRules};
 use metadata::{Error, Preconditions, Terms};
 use protocol::record::{Headers, run};
 use protocol::{Body, BucketId, GroupId, Record, Revision, UploadId, wire};
@@ -76,6 +77,13 @@ pub fn create_upload(bucket: BucketId, key: &str, upload: UploadId) -> Command {
         checksum: None,
         created_ms: 0,
     }
+}
+
+/// So many rules, which send each new object to the target `target`.
+pub fn event_rules(count: usize) -> EventRules {
+    let (target, events) = ("target".to_owned(), vec!["s3:ObjectCreated:*".to_owned()]);
+    let rule = EventRule { id: "rule".to_owned(), target, is_topic: false, events, prefix: None, suffix: None };
+    EventRules { bucket_name: "bucket".to_owned(), rules: vec![rule; count] }
 }
 
 /// The name of a refusal, without its details; "done" for success.

@@ -1,8 +1,7 @@
 //! What drawn commands do not reach in one partition: older command versions, large limits, and years of marks.
 
 use super::draw::Draw;
-use crate::metadata::fences::event_rules;
-use crate::metadata::partition::{MemoryPartition, create_upload, kind, put, record};
+use crate::metadata::partition::{MemoryPartition, create_upload, event_rules, kind, put, record};
 use crate::{Verdict, demand, same};
 use metadata::commands::{Command, Query, Reply, encode};
 use metadata::events::{Backlog, QueueSize};

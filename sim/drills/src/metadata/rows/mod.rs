@@ -1,4 +1,4 @@
-//! The drill of rows. The real client of partitions talks to their real state machines, which run on rows in memory and without Raft.
+//! The drills `rows`, `garbage` and `fences`. The real client of partitions talks to their real state machines, which run on rows in memory and without Raft.
 //!
 //! Two buckets share up to three partitions. They get drawn commands and queries of every kind, and a model predicts each field of each
 //! answer. In the end both are removed, and must leave no row behind.
@@ -15,6 +15,8 @@ mod classes;
 mod draw;
 mod edges;
 mod expiry;
+mod fences;
+mod garbage;
 mod host;
 mod listings;
 mod model;
@@ -34,25 +36,44 @@ use sim::cluster::Outsider;
 
 const STEPS: usize = 2000;
 
-pub async fn run(mut random: ChaCha12Rng) -> Verdict {
+/// Which steps are drawn for the model.
+#[derive(Clone, Copy)]
+pub enum Focus {
+    /// Commands and queries of every kind, and the fixed cases.
+    Everything,
+    Garbage,
+    Fences,
+}
+
+pub async fn run(focus: Focus, mut random: ChaCha12Rng) -> Verdict {
     let machine = Machine::start("rows-drill", Outsider::RowsDrill.address(), Vec::new(), std::future::pending::<()>);
     let mut draw = move || Draw::new(ChaCha12Rng::seed_from_u64(random.random()));
     let verdict = machine.spawn(async move {
-        edges::run(&mut draw())?;
-        unreadable::run(&mut draw())?;
-        bounds::run(&mut draw())?;
-        calls::run(&mut draw()).await?;
-        let mut model = Model::open(draw()).await?;
-        for number in 0..STEPS {
-            step(&mut model, number).await.map_err(|text| format!("step {number}: {text}"))?;
+        if matches!(focus, Focus::Everything) {
+            edges::run(&mut draw())?;
+            unreadable::run(&mut draw())?;
+            bounds::run(&mut draw())?;
+            calls::run(&mut draw()).await?;
         }
-        crowd(&mut model).await.map_err(|text| format!("in a crowded bucket: {text}"))?;
-        model.remove_buckets().await?;
+        let mut model = Model::open(draw()).await?;
+        match focus {
+            Focus::Everything => everything(&mut model).await?,
+            Focus::Garbage => model.make_garbage().await?,
+            Focus::Fences => model.fence_buckets().await?,
+        }
         model.host.verdict()
     });
     let verdict = verdict.await;
     machine.kill();
     verdict
+}
+
+async fn everything(model: &mut Model) -> Verdict {
+    for number in 0..STEPS {
+        step(model, number).await.map_err(|text| format!("step {number}: {text}"))?;
+    }
+    crowd(model).await.map_err(|text| format!("in a crowded bucket: {text}"))?;
+    model.remove_buckets().await
 }
 
 async fn step(model: &mut Model, number: usize) -> Verdict {
@@ -61,7 +82,8 @@ async fn step(model: &mut Model, number: usize) -> Verdict {
     }
     let (key, group) = (model.draw.key(), model.draw.one(&model.bucket.at.partitions));
     match model.draw.below(100) {
-        0..19 => model.put(&key).await?,
+        0..18 => model.put(&key).await?,
+        18 => model.offer_doubtful_blobs(&key).await?,
         19..30 => model.delete(&key).await?,
         30..38 => model.amend(&key).await?,
         38..41 => model.restore(&key).await?,

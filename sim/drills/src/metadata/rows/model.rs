@@ -72,10 +72,33 @@ pub struct Model {
     pub events: BTreeMap<(GroupId, String), Vec<Event>>,
     /// The blobs that were committed and are not collected.
     pub homes: BTreeMap<BlobId, (GroupId, Home)>,
+    /// A revision at which each blob was still referenced. Only the drill `garbage` keeps it.
+    pub referenced_at: BTreeMap<BlobId, Revision>,
+}
+
+/// What a partition knows of a bucket.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Fence {
+    Unknown,
+    Open,
+    Closed,
+    Removed,
+}
+
+impl Fence {
+    /// Why a write is refused.
+    pub fn refusal(self) -> Option<Error> {
+        match self {
+            Fence::Unknown | Fence::Removed => Some(Error::NotOpen),
+            Fence::Closed => Some(Error::Closed),
+            Fence::Open => None,
+        }
+    }
 }
 
 pub struct Bucket {
     pub at: BucketRef,
+    pub fence: Fence,
     pub attempt: u64,
     /// The steps from which it may get versioning, and a lock.
     pub versioned_from: usize,
@@ -146,8 +169,8 @@ impl Model {
         for opened in [&bucket, &other] {
             must("opening a bucket", client.open_bucket(&opened.at, 1, soon()).await)?;
         }
-        let (walks, (marks, events, homes)) = (client.walks().with_transitions(WEAKER.to_vec()), Default::default());
-        Ok(Model { draw, host, client, walks, small_limits, bucket, other, marks, events, homes })
+        let (walks, (marks, events, homes, referenced_at)) = (client.walks().with_transitions(WEAKER.to_vec()), Default::default());
+        Ok(Model { draw, host, client, walks, small_limits, bucket, other, marks, events, homes, referenced_at })
     }
 
     pub fn change_buckets(&mut self) {
@@ -162,7 +185,7 @@ impl Model {
             outcome.revision,
             Some(self.host.revision(self.bucket.group(key))),
         )?;
-        judge(&what, outcome.result, refusals)
+        judge(&what, outcome.result, &[refusals, self.bucket.fence.refusal().as_slice()].concat())
     }
 
     /// Terms for a command about that version, and whether they make it fail. A command that makes no event needs no origin.
@@ -232,11 +255,23 @@ impl Model {
 }
 
 impl Bucket {
-    fn new(id: u64, partitions: Vec<GroupId>, draw: &mut Draw) -> Bucket {
+    pub fn new(id: u64, partitions: Vec<GroupId>, draw: &mut Draw) -> Bucket {
         let (versioned_from, locked_from) = (draw.one(&[0, 0, 0, 400, 1200, usize::MAX]), draw.one(&[0, 0, 600, 1200, usize::MAX]));
         let (versioning, protection, event_rules, lifecycle, keys, uploads) = Default::default();
         let at = BucketRef { id: BucketId(id), partitions };
-        Bucket { at, attempt: 1, versioned_from, locked_from, versioning, protection, event_rules, lifecycle, keys, uploads }
+        Bucket {
+            at,
+            fence: Fence::Open,
+            attempt: 1,
+            versioned_from,
+            locked_from,
+            versioning,
+            protection,
+            event_rules,
+            lifecycle,
+            keys,
+            uploads,
+        }
     }
 
     pub fn group(&self, key: &str) -> GroupId {

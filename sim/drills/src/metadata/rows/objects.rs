@@ -44,9 +44,15 @@ impl Model {
 
     /// A write that every bucket takes.
     pub async fn put_plainly(&mut self, key: &str) -> Verdict {
+        let body = self.draw.body(1, true);
+        self.put_body(key, 1, body, Refusals::new()).await
+    }
+
+    /// A write that only its encrypted `body` can get refused.
+    pub async fn put_body(&mut self, key: &str, bytes: u64, body: Body, refusals: Refusals) -> Verdict {
         let extra = Extra { encryption: Some(Box::new(self.draw.envelope())), ..Extra::default() };
-        let record = Record { body: self.draw.body(1, true), ..record() };
-        self.put_as(key, record, Preconditions::default(), Terms { extra, ..self.plain_terms(self.draw.now_ms) }, Refusals::new()).await
+        let record = Record { bytes, body, ..record() };
+        self.put_as(key, record, Preconditions::default(), Terms { extra, ..self.plain_terms(self.draw.now_ms) }, refusals).await
     }
 
     /// With all that a command may need.

@@ -106,9 +106,17 @@ impl Model {
             let mut left = Vec::new();
             self.host.with(group, |replica| {
                 replica.partition.rows.rows().scan(&[0], &[255], &mut |row, _| {
-                    let stays =
-                        [keys::BUCKETS, keys::COMPLETED, keys::COMPLETIONS, keys::BACKLOG, keys::COUNTERS, keys::TRANSITIONS, keys::AGES]
-                            .contains(&row[0]);
+                    let stays = [
+                        keys::BUCKETS,
+                        keys::COMPLETED,
+                        keys::COMPLETIONS,
+                        keys::BACKLOG,
+                        keys::COUNTERS,
+                        keys::TRANSITIONS,
+                        keys::AGES,
+                        keys::FLOORS,
+                    ]
+                    .contains(&row[0]);
                     left.extend((!stays).then(|| row.escape_ascii().to_string()));
                     left.is_empty()
                 });

@@ -5,8 +5,7 @@
 
 use super::draw::Draw;
 use super::edges::{BUCKET, SHARE, UPLOAD, blob, complete, opened, part};
-use crate::metadata::fences::event_rules;
-use crate::metadata::partition::{MemoryPartition, create_upload, put, record};
+use crate::metadata::partition::{MemoryPartition, create_upload, event_rules, put, record};
 use crate::{Verdict, demand};
 use bytes::Bytes;
 use consensus::rows::MemoryRows;

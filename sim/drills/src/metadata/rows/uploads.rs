@@ -16,7 +16,7 @@ fn named(part: &Part) -> NamedPart {
 
 impl Model {
     pub async fn begin(&mut self, key: &str) -> Verdict {
-        let mut refusals = Refusals::new();
+        let mut refusals = Refusals::from_iter(self.bucket.fence.refusal());
         let mut extra = self.extra(&mut refusals);
         extra.initiator =
             self.draw.maybe(0.5, |draw| Box::new(Initiator { account: AccountId(2), arn: draw.etag(), headers: draw.tags() }));
@@ -39,7 +39,7 @@ impl Model {
     }
 
     /// Mostly the newest upload, so that it gets several parts.
-    fn some_upload(&mut self) -> Option<(String, UploadId)> {
+    pub fn some_upload(&mut self) -> Option<(String, UploadId)> {
         let mut uploads: Vec<&BegunUpload> = self.bucket.uploads.values().collect();
         uploads.sort_by_key(|begun| std::cmp::Reverse((begun.upload.id.0 as u32, begun.revision)));
         let begun = uploads.get(if self.draw.chance(0.8) { 0 } else { self.draw.below(uploads.len().max(1)) })?;
@@ -57,18 +57,26 @@ impl Model {
             (self.draw.one(&[1, 2, 3, 255, 256, 10_000]), self.draw.one(&[0, 5, least - 1, least, least, least, least, least + 1]));
         let is_encrypted = self.bucket.uploads[&place].upload.extra.encryption.is_some() != self.draw.chance(0.04);
         let body = self.draw.body(bytes, is_encrypted);
-        self.put_part_as(&place, number, bytes, body, is_encrypted).await?;
+        self.put_part_as(&place, number, bytes, body, is_encrypted, Refusals::new()).await?;
         let (after, max) = (self.draw.one(&[0, 0, 1, 255, 9_999, 10_000, u16::MAX]), self.draw.one(&[1, 2, 1000]));
         self.list_parts(&place, after, max).await
     }
 
-    async fn put_part_as(&mut self, place: &(String, UploadId), number: u16, bytes: u64, body: Body, is_encrypted: bool) -> Verdict {
+    pub async fn put_part_as(
+        &mut self,
+        place: &(String, UploadId),
+        number: u16,
+        bytes: u64,
+        body: Body,
+        is_encrypted: bool,
+        mut refusals: Refusals,
+    ) -> Verdict {
         let (draw, (key, id)) = (&mut self.draw, place);
         let extra = Extra { salt: is_encrypted.then(|| [draw.below(256) as u8; 16]), ..Extra::default() };
         let part =
             Part { number, bytes, etag: draw.etag(), checksum: draw.maybe(0.6, Draw::checksum), modified_ms: draw.moment(), body, extra };
         let begun = self.bucket.uploads.get_mut(place).expect("it is under way");
-        let refusals = Vec::from_iter((begun.upload.extra.encryption.is_some() != is_encrypted).then(malformed));
+        refusals.extend((begun.upload.extra.encryption.is_some() != is_encrypted).then(malformed));
         if judge("a part", self.client.put_part(&self.bucket.at, key, *id, part.clone(), soon()).await, &refusals)?.is_some() {
             begun.parts.insert(number, part.clone());
             self.commit_blobs(key, &part.body);
@@ -225,7 +233,7 @@ impl Model {
         for number in 1..=60 {
             let inline = Body::Inline(run::Bytes(vec![0; bytes as usize + 3 * 16].into()));
             let body = if number % 2 == 0 { inline } else { self.draw.body(bytes, true) };
-            self.put_part_as(&place, number, bytes, body, true).await?;
+            self.put_part_as(&place, number, bytes, body, true, Refusals::new()).await?;
         }
         for (after, max) in [(0, 1000), (3, 40), (0, 60), (0, 59)] {
             self.list_parts(&place, after, max).await?;

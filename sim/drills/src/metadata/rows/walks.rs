@@ -28,6 +28,10 @@ impl Model {
         stored
     }
 
+    pub fn referenced(&self, group: GroupId) -> BTreeSet<BlobId> {
+        self.stored(group).into_values().flat_map(|(_, _, blobs)| blobs).map(|blob| blob.blob).collect()
+    }
+
     /// The walk meets each of them once, and nothing else.
     pub async fn walk_stored(&mut self, group: GroupId) -> Verdict {
         let (mut unmet, mut from) = (self.stored(group), StoredPosition::default());
@@ -140,7 +144,7 @@ impl Model {
 
     /// The queue holds exactly the blobs that nothing references, each with its home.
     pub async fn collect(&mut self, group: GroupId) -> Verdict {
-        let referenced: BTreeSet<BlobId> = self.stored(group).into_values().flat_map(|(_, _, blobs)| blobs).map(|blob| blob.blob).collect();
+        let referenced = self.referenced(group);
         let here =
             |homes: &BTreeMap<BlobId, (GroupId, _)>| homes.iter().filter(|(_, (of, _))| *of == group).map(|(blob, _)| *blob).collect();
         let asked: Vec<BlobId> = here(&self.homes);
@@ -154,14 +158,23 @@ impl Model {
                 same("the blobs that are left when no garbage is", &here(&self.homes), &referenced)?;
                 return same("the blobs that a partition names then", self.client.named(group, asked, soon()).await, Ok(referenced));
             }
+            if let [first, second, ..] = &entries[..] {
+                let behind = must("reading garbage", self.walks.garbage(group, Some(first.id), 1, soon()).await)?;
+                same("the page behind an entry", behind.iter().map(|entry| entry.id).collect(), vec![second.id])?;
+            }
             // Two entries can hold the same parts, so a page is out of date once one of those is collected.
             let count = entries.iter().position(|entry| entry.through > 0).map_or(entries.len(), |index| index + 1);
             for entry in &entries[..count] {
                 for blob in entry.blobs.iter().map(|blob| blob.blob) {
                     let home = self.homes.remove(&blob).filter(|_| !referenced.contains(&blob));
                     same(&format!("the home of the garbage {blob}"), Some((group, entry.home)), home)?;
+                    let is_later = self.referenced_at.remove(&blob).is_none_or(|revision| entry.id.revision > revision);
+                    demand(is_later, || format!("blob {blob} is queued as of a revision that referenced it"))?;
                 }
                 same("whether a step ends its entry", self.walks.collect(group, entry.id, entry.through, soon()).await, Ok(!entry.more))?;
+                if self.draw.chance(0.3) {
+                    must("the same step by a second collector", self.walks.collect(group, entry.id, entry.through, soon()).await)?;
+                }
             }
         }
         Err("the garbage does not end".to_owned())
