@@ -11,7 +11,7 @@ use crate::leaks::{self, Leak};
 use crate::once::{self, Options};
 use crate::processes::Source;
 use crate::which::RunSelector;
-use crate::{availability, bugs, diff, durability, inventory, report, scaling, scenarios, shrink, sweep};
+use crate::{availability, bugs, diff, durability, inventory, narrowed, report, scaling, scenarios, shrink, sweep};
 
 /// Run Keepstone's own node code in a simulated cluster, under a seed.
 #[derive(Parser)]
@@ -181,6 +181,9 @@ fn replay(arguments: &Replay) -> Result<ExitCode, String> {
 fn list() -> Result<ExitCode, String> {
     for name in scenarios::names()? {
         println!("{name:28} {}", scenarios::load(&name)?.claim);
+    }
+    for narrowed in narrowed::ALL {
+        println!("{:28} {}", narrowed.name, narrowed.describe());
     }
     Ok(ExitCode::SUCCESS)
 }

@@ -27,6 +27,7 @@ mod leaks;
 mod lifecycle;
 pub mod log;
 mod margin;
+mod narrowed;
 pub mod nemesis;
 mod next;
 mod once;

@@ -7,6 +7,7 @@ use jepsen_like::scenario::{RunsOn, Scenario, Sweep};
 use jepsen_like::swarm;
 
 use crate::drill::Drill;
+use crate::narrowed;
 use crate::plan::Plan;
 use crate::processes::Source;
 use crate::reproduce;
@@ -22,6 +23,11 @@ pub fn folder() -> PathBuf {
 /// Whether `name` is the path of a file, rather than the name of one in the scenarios' folder.
 pub fn is_path(name: &str) -> bool {
     name.ends_with(".toml")
+}
+
+/// Whether the seed draws the scenario `name`, which then has no file.
+pub fn is_swarm(name: &str) -> bool {
+    name == swarm::NAME || narrowed::find(name).is_some()
 }
 
 /// The text of the scenario `name`.
@@ -40,6 +46,9 @@ pub fn load(name: &str) -> Result<Scenario, String> {
 
 /// The plan that `seed` draws for the scenario `name`. For the swarm it draws the scenario too.
 pub fn draw(name: &str, seed: u64) -> Result<Plan, String> {
+    if let Some(narrowed) = narrowed::find(name) {
+        return narrowed.draw(seed);
+    }
     let text = if name == swarm::NAME { swarm::scenario(seed) } else { text(name)? };
     // Files of results are named after a plan's scenario.
     let title = Path::new(name).file_stem().filter(|_| is_path(name)).map_or(name.into(), |stem| stem.to_string_lossy());
@@ -63,7 +72,7 @@ pub fn chosen(asked: &[String]) -> Result<Vec<String>, String> {
         }
         return Ok(chosen);
     }
-    for name in asked.iter().filter(|name| *name != swarm::NAME) {
+    for name in asked.iter().filter(|name| !is_swarm(name)) {
         if !load(name)?.runs_on.contains(&RunsOn::Sim) {
             return Err(format!("the scenario `{name}` does not run in the simulator"));
         }

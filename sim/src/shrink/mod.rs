@@ -19,7 +19,6 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Args;
-use jepsen_like::swarm;
 
 use crate::defects::Defects;
 use crate::outcome::Outcome;
@@ -88,7 +87,7 @@ pub fn run(arguments: &Arguments) -> Result<ExitCode, String> {
     shrinking.violations = first.violations;
     let has_changes = shrinking.smallest.scenario().is_ok_and(|scenario| !scenario.changes.is_empty());
     let to = arguments.to.clone().unwrap_or_else(|| folder.join(format!("{name}.json")));
-    if matches!(&source, Source::Seed { scenario, .. } if has_changes || scenario == swarm::NAME || scenarios::is_path(scenario)) {
+    if matches!(&source, Source::Seed { scenario, .. } if has_changes || scenarios::is_swarm(scenario) || scenarios::is_path(scenario)) {
         shrinking.shrink_file(&to.with_extension("toml"), limit)?;
     }
     processes::drive(&mut shrinking, jobs, limit);

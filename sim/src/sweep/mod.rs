@@ -98,7 +98,7 @@ pub fn run(arguments: &Arguments) -> Result<ExitCode, String> {
     // The large ones come first, so that no processor waits for them at the end.
     let chosen = [if is_full { scenarios::large()? } else { Vec::new() }, scenarios::chosen(&asked)?].concat();
     let schedule = schedule(arguments, &chosen, asked.iter().any(|name| name == scenarios::ALL))?;
-    let is_long = is_full || chosen.iter().any(|name| name == jepsen_like::swarm::NAME);
+    let is_long = is_full || chosen.iter().any(|name| scenarios::is_swarm(name));
     let limit = arguments.extent.limit.unwrap_or(if is_long { 1800 } else { 300 });
     let mut sweep = Sweep {
         total: schedule.total(),

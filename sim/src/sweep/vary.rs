@@ -111,7 +111,7 @@ fn mixed(own: &Knobs, other: &Knobs, seed: u64) -> Knobs {
 /// About half of the faults that one of `lenders` draws, if any of them lends some to `scenario`.
 fn lent(scenario: &Scenario, lenders: &[String], seed: u64, random: &mut ChaCha12Rng) -> Result<Vec<PlannedFault>, String> {
     let until = u64::try_from(scenario.until().as_micros()).expect("a scenario is shorter than a life");
-    let mut lenders: Vec<String> = lenders.iter().filter(|name| *name != jepsen_like::swarm::NAME).cloned().collect();
+    let mut lenders: Vec<String> = lenders.iter().filter(|name| !scenarios::is_swarm(name)).cloned().collect();
     lenders.shuffle(random);
     for lender in lenders {
         if lends(&scenarios::load(&lender)?, scenario) {
@@ -253,8 +253,8 @@ mod tests {
     #[test]
     fn who_promises_less_lends_nothing() {
         let load = |name: &str| scenarios::load(name).unwrap();
-        assert!(lends(&load("torn-log"), &load("workload-copy")));
-        assert!(!lends(&load("crash-leaders"), &load("torn-log")), "its service is back later");
+        assert!(lends(&load("torn-log"), &load("workload-list")));
+        assert!(!lends(&load("crash-silently"), &load("torn-log")), "its service is back later");
         assert!(!lends(&load("everything-at-once"), &load("torn-log")), "its cluster is another one");
         assert!(!lends(&load("torn-log"), &load("voters-on-closed-drives")), "it does not promise all voters");
         assert!(!lends(&load("torn-log"), &load("drives-nearly-full")), "it does not promise few slots");
