@@ -25,6 +25,8 @@ use std::time::Duration;
 const LOOK_EVERY: Duration = Duration::from_millis(250);
 /// By then the root leader, and the gateways that hear it, have left the volumes that a change of the class sealed.
 const CLASS_IN_FORCE: Duration = Duration::from_secs(3);
+/// A drive that has just joined has reported its free space by then, and so has every drive to a new root leader.
+const FIRST_REPORT: Duration = Duration::from_secs(4);
 /// A node gets another address only after this much silence.
 const SILENCE_MIN: Duration = Duration::from_secs(5);
 
@@ -202,9 +204,21 @@ impl Operator {
         let mut schemes = BTreeSet::new();
         self.visit_volumes(&stopping, |volume| _ = schemes.insert(volume.scheme), deadline).await?;
         schemes.into_iter().try_for_each(|scheme| check_scheme(before, &rest, scheme)).map_err(refused)?;
-        let loads = self.counted_movement(deadline).await?.drives;
-        after.defined_classes().try_for_each(|(_, class)| check_room(after, &class, &loads)).map_err(refused)?;
-        Ok(loads.iter().filter(|load| stopping.contains(&load.drive)).map(|load| load.shard_bytes).sum())
+        let until = deadline.min(now() + FIRST_REPORT);
+        loop {
+            let loads = self.counted_movement(deadline).await?.drives;
+            let Err(why) = after.defined_classes().try_for_each(|(_, class)| check_room(after, &class, &loads)) else {
+                return Ok(loads.iter().filter(|load| stopping.contains(&load.drive)).map(|load| load.shard_bytes).sum());
+            };
+            match of_unknown_room(after, &loads) {
+                None => return Err(refused(why)),
+                Some(_) if now() < until => sleep(LOOK_EVERY).await,
+                Some(drive) => {
+                    let advice = "Try again once `keepstone drive list` shows its size";
+                    return Err(refused(format!("{drive} has not reported its free space, and the others have too little. {advice}")));
+                }
+            }
+        }
     }
 
     /// Visits each volume once for each of `drives` on which it has a slot.
@@ -271,6 +285,12 @@ fn check_scheme(before: &LiveMap, after: &LiveMap, scheme: Scheme) -> Result<(),
         return Err(format!("stored volumes of {scheme} would no longer survive the loss of a {}. {ADD}", survives_word(kept)));
     }
     Ok(())
+}
+
+/// A drive that would take shards, but has not told the root leader its free space.
+fn of_unknown_room<'a>(map: &'a LiveMap, loads: &[DriveLoad]) -> Option<&'a MapDrive> {
+    let mut unreported = loads.iter().filter(|load| load.total_bytes == 0).filter_map(|load| map.drives.get(&load.drive));
+    unreported.find(|drive| !drive.lost && drive.takes_shards())
 }
 
 /// Checks that the shards of all drives that take none fit on the others, which keep a tenth free. Only the media of `class` count.
@@ -349,6 +369,19 @@ mod tests {
         assert_eq!(check([0, 0, 0, 200]), Ok(()));
         assert!(check([800, 100, 100, 199]).unwrap_err().contains("room for 99 bytes"));
         assert!(check([800, 800, 800, 199]).unwrap_err().contains("zone 1 would have to hold 200 bytes"));
+    }
+
+    #[test]
+    fn a_drive_that_has_not_reported_is_not_called_full() {
+        let unknown = |silent: u64| {
+            let load = |id| {
+                let (drive, total_bytes) = (DriveId(id), if id == silent { 0 } else { 1000 });
+                DriveLoad { drive, slots: 0, shard_bytes: 0, free_bytes: 0, total_bytes, voters: 0, blocked: Vec::new(), files: None }
+            };
+            of_unknown_room(&maps().1, &[1, 2, 3, 4].map(load)).map(|drive| drive.id)
+        };
+        // The first drive drains, so its room does not matter.
+        assert_eq!([0, 1, 4].map(unknown), [None, None, Some(DriveId(4))]);
     }
 
     #[test]
