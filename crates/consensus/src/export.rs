@@ -143,7 +143,7 @@ impl ExportPage {
         };
         let mut page = ExportPage { table: *encoded.first().filter(|table| **table < 2)?, rows: Vec::new() };
         let mut rest = encoded.clone();
-        while rest.first() == Some(&page.table) && encoded.len() - rest.len() < PAGE_BYTES {
+        while rest.first() == Some(&page.table) && encoded.len() - rest.len() < runtime::shrinkable("restore-page", PAGE_BYTES, 256) {
             rest.advance(1);
             page.rows.push((field(&mut rest)?, field(&mut rest)?));
         }

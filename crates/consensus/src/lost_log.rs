@@ -13,6 +13,7 @@ use crate::manifest::{self, Manifest};
 use crate::members::Change;
 use protocol::{DriveId, GroupId};
 use runtime::disk::{Disk, Open};
+use runtime::probe::blocking_waypoint;
 use runtime::time::now;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -47,6 +48,7 @@ pub(crate) fn reset(
     for pattern in [".manifest", ".seg"] {
         for entry in disk.list(FOLDER)?.iter().filter(|entry| entry.name.contains(pattern) || entry.name.ends_with(".redb")) {
             disk.remove(&format!("{FOLDER}/{}", entry.name))?;
+            blocking_waypoint("consensus-lost-log-file-removed");
         }
         disk.sync_dir(FOLDER)?;
     }
@@ -71,6 +73,7 @@ pub(crate) fn set_aside(
     let suffix = runtime::time::wall_ms();
     for entry in disk.list(FOLDER)?.iter().filter(|entry| entry.name.ends_with(".seg")) {
         disk.rename(&format!("{FOLDER}/{}", entry.name), &format!("{FOLDER}/damaged-{}-{suffix}", entry.name))?;
+        blocking_waypoint("restore-segment-set-aside");
     }
     disk.sync_dir(FOLDER)?;
     let present = BTreeSet::from_iter(manifest::list(disk.as_ref())?);
@@ -96,6 +99,7 @@ fn create(
     members: &BTreeSet<Key>,
     founders: &BTreeSet<Key>,
 ) -> Result<(), Error> {
+    blocking_waypoint("consensus-lost-log-before-creation");
     let (mut log, _) = Log::open(disk.clone(), drive, segment_bytes, true, &Vec::from_iter(members.iter().copied()))?;
     let (hard, start) = (Some(Hard::default()), Some(Start::default()));
     for key in founders.difference(members) {

@@ -148,10 +148,12 @@ impl StagedReplica {
     pub(crate) async fn copy(&self, from: Key, remains: ReplicaRemains) -> Result<(), String> {
         let StagedReplica { key, drive, disk, machine, state, .. } = self.clone();
         let copy = move |frozen: &FrozenRows, entries: &[Entry]| {
-            state.copy(frozen, PAGE_BYTES)?;
+            state.copy(frozen, runtime::shrinkable("restore-page", PAGE_BYTES, 256))?;
             let (rows, rows_hash) = frozen.digest()?;
             state.seal(Meta { key, ..frozen.meta.clone() }, rows, rows_hash)?;
-            entries.chunks(ENTRIES_AT_ONCE).try_for_each(|entries| state.apply(machine.as_ref(), entries).map(drop))
+            entries
+                .chunks(runtime::shrinkable("restore-entries", ENTRIES_AT_ONCE, 3))
+                .try_for_each(|entries| state.apply(machine.as_ref(), entries).map(drop))
         };
         disk::run(&self.disk, move || remains.read((drive, disk.as_ref()), from, copy)).await
     }

@@ -213,6 +213,7 @@ impl Filling {
             }
         }
         self.run(SlotFile::settle).await?;
+        runtime::probe::waypoint("drive-fill-verified").await;
         let former = match self.drive.recovered_slot(self.claim.at).await {
             Ok(slot) => Some(slot),
             Err(Refusal::NotFound | Refusal::Corrupt { .. }) => None,

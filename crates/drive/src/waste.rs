@@ -32,7 +32,8 @@ pub struct SlotSpace {
 impl SlotSpace {
     /// Whether a rewrite frees a quarter of its space, or halves a file that is too long to be reopened.
     pub fn needs_vacuum(&self) -> bool {
-        let gains = |of: u64, share: u64| of.saturating_sub(self.needed) >= GAIN_BYTES_MIN.max(of / share);
+        let gain_min = runtime::shrinkable("vacuum-gain", GAIN_BYTES_MIN, 32 << 10);
+        let gains = |of: u64, share: u64| of.saturating_sub(self.needed) >= gain_min.max(of / share);
         gains(self.allocated, 4) || (!self.is_roomy && gains(self.length, 2))
     }
 }

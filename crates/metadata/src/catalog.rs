@@ -56,7 +56,7 @@ pub(crate) fn forget(rows: &mut RowsMut<'_>, bucket: BucketId) {
 /// The buckets from `from` on; empty at the end.
 pub(crate) fn page(rows: &impl Read, from: BucketId) -> Result<Vec<CatalogEntry>, Error> {
     let (mut at, end, mut page, mut bytes) = (keys::bucket(from), keys::family(keys::BUCKETS).end, Vec::new(), 0);
-    while bytes < PAGE_BYTES
+    while bytes < runtime::shrinkable("catalog-page", PAGE_BYTES, 1)
         && let Some((key, value)) = rows.first_in(&at, &end)
     {
         let id = BucketId(u64::from_be_bytes(*key.last_chunk().ok_or_else(|| unreadable(&key, "it names no bucket"))?));

@@ -32,7 +32,7 @@ pub(crate) fn list(rows: &impl Read, from: &[u8], cutoff: Cutoff) -> Result<Over
     let end = keys::family(keys::RESTORES).end;
     let (mut page, mut read, mut failed) = (OverduePage::default(), 0, None);
     rows.visit(from.clamp(&first[..], &end[..]), &end, &mut |row, value| {
-        if read == ROWS_MAX {
+        if read == runtime::shrinkable("overdue-page", ROWS_MAX, 2) {
             page.next = Some(row.to_vec());
             return false;
         }

@@ -75,7 +75,7 @@ fn purge(rows: &mut RowsMut<'_>, id: BucketId) -> Result<(), Error> {
     let attempt = set_state(rows, id, BucketState::Closed)?.attempt;
     upload::discard(rows, id, attempt, u32::MAX)?;
     let (mut row, all) = (set_state(rows, id, BucketState::Removed)?, keys::prefixed(keys::OBJECTS, id, ""));
-    for _ in 0..PURGED_MAX {
+    for _ in 0..runtime::shrinkable("purged-versions", PURGED_MAX, 2) {
         let Some((at, value)) = rows.last(&all.start, &all.end) else { break };
         let (key, _) = keys::split(&at).ok_or_else(|| unreadable(&at, "its key is no key"))?;
         let revision = next_revision(rows)?;

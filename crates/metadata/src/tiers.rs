@@ -102,7 +102,7 @@ pub(crate) fn list_due(rows: &impl Read, from: &[u8], rules: &TierRules) -> Resu
     while at < all.end
         && let Some((found, value)) = rows.first_in(&at, &all.end)
     {
-        if work >= WORK_BYTES || page.rows.len() == VERSIONS_MAX {
+        if work >= runtime::shrinkable("tier-page", WORK_BYTES, 4 * ROW_BYTES) || page.rows.len() == VERSIONS_MAX {
             page.next = Some(at);
             break;
         }

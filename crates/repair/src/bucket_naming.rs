@@ -40,7 +40,7 @@ impl Inventory {
             catalog.iter().filter(|entry| entry.name.is_none() && !entry.is_removed()).map(|entry| entry.id).collect();
         let mut after = String::new();
         while !unnamed.is_empty() {
-            let page = self.placement.list_buckets(&after, BUCKET_PAGE, soon()).await?;
+            let page = self.placement.list_buckets(&after, runtime::shrinkable("bucket-page", BUCKET_PAGE, 2), soon()).await?;
             let Some(last) = page.last() else { break };
             after.clone_from(&last.name);
             for placement::Bucket { id, name, owner, created_ms, .. } in page {

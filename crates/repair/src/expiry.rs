@@ -216,6 +216,7 @@ impl Walker {
             let (cutoff, begun) = (Cutoff { now_ms, upload_ms_max }, now());
             let page = self.walks.overdue(partition, from, cutoff, soon()).await?;
             if !page.rows.is_empty() && self.is_trusted(partition).await {
+                runtime::probe::waypoint("expiry-rows-found").await;
                 let aborted = self.walks.end_overdue(partition, page.rows, cutoff, soon()).await?;
                 for of_bucket in aborted.chunk_by(|one, other| one.0 == other.0) {
                     let (bucket, count) = (of_bucket[0].0, of_bucket.len());
@@ -239,6 +240,7 @@ impl Walker {
             let (rules, begun) = (TierRules::new(TierClock::new(now_ms, self.day_ms), map.cold_tiers(), map.weaker_classes()), now());
             let page = self.walks.tiers_due(partition, from, rules.clone(), soon()).await?;
             if !page.rows.is_empty() && self.is_trusted(partition).await {
+                runtime::probe::waypoint("expiry-rows-found").await;
                 self.walks.retier(partition, page.rows, rules, soon()).await?;
             }
             rest(begun).await;

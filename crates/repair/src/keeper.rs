@@ -209,6 +209,7 @@ impl Keeper {
     async fn carry_out(self: Arc<Keeper>, work: Work) {
         let outcome = self.fill(&work).await;
         tracing::debug!(volume = %work.volume, ?outcome, "a fill ended");
+        runtime::probe::waypoint("repair-slot-filled").await;
         loop {
             let until = now() + ANSWER_WAIT;
             let told = match &outcome {

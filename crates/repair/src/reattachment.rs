@@ -61,7 +61,7 @@ impl Inventory {
             let mut next = Some(StoredPosition::default());
             while let Some(from) = next {
                 next = search.note_page(partition, from).await?;
-                if search.sought.len() >= SOUGHT_MAX {
+                if search.sought.len() >= runtime::shrinkable("reattached-blobs", SOUGHT_MAX, 3) {
                     search.search_volumes().await?;
                 }
             }
@@ -75,7 +75,7 @@ impl Inventory {
 impl CopySearch<'_> {
     /// Note the blobs of one page that lack shards. Returns where the next page begins.
     async fn note_page(&mut self, partition: GroupId, from: StoredPosition) -> Result<Option<StoredPosition>, Failure> {
-        let page = match self.inventory.walks.classed(partition, from, BLOBS, soon()).await {
+        let page = match self.inventory.walks.classed(partition, from, runtime::shrinkable("record-page", BLOBS, 16), soon()).await {
             // A release that has never moved a blob.
             Err(metadata::Error::Malformed(_)) => return Ok(None),
             page => page?,
@@ -84,7 +84,7 @@ impl CopySearch<'_> {
         page.entries.iter().flat_map(|(entry, _)| &entry.blobs).for_each(|blob| volumes.entry(blob.volume).or_default().push(blob.blob));
         let mut all = BTreeMap::new();
         for (volume, blobs) in volumes {
-            for blobs in blobs.chunks(storage::SOUGHT_MAX) {
+            for blobs in blobs.chunks(runtime::shrinkable("lookup-batch", storage::SOUGHT_MAX, 5)) {
                 all.extend(blobs.iter().copied().zip(self.fetch_gaps(volume, blobs).await?));
             }
         }

@@ -44,8 +44,10 @@ impl Inventory {
         if empty.is_empty() {
             return Ok(());
         }
+        probe::waypoint("repair-volume-found-empty").await;
         self.retain_unreferenced(&mut empty, losses).await?;
         for (id, epoch) in empty {
+            probe::waypoint("repair-volume-unreferenced").await;
             match self.placement.remove_volume(id, epoch, soon()).await {
                 Ok(()) => {
                     probe!("repair: an empty volume was removed");

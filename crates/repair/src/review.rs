@@ -78,7 +78,7 @@ impl Inventory {
     async fn count_garbage(&self, partition: GroupId, review: &mut RecoveryReview) -> Result<(), Failure> {
         let mut after = None;
         loop {
-            let page = self.walks.garbage(partition, after, ENTRIES, soon()).await?;
+            let page = self.walks.garbage(partition, after, runtime::shrinkable("garbage-page", ENTRIES, 16), soon()).await?;
             let Some(last) = page.last() else { return Ok(()) };
             after = Some(last.id);
             review.deleted += page.len() as u64;

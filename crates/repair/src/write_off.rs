@@ -47,6 +47,7 @@ impl Inventory {
         }
         self.retain_unreferenced(&mut volumes, losses).await?;
         for volume in volumes.values() {
+            runtime::probe::waypoint("repair-volume-unreferenced").await;
             self.placement.write_off(volume, soon()).await?;
         }
         Ok(())
@@ -60,7 +61,7 @@ impl Inventory {
             let mut next = Some(StoredPosition::default());
             while let Some(at) = next.filter(|_| !volumes.is_empty()) {
                 let begun = now();
-                let page = self.walks.stored(partition, at, BLOBS, soon()).await?;
+                let page = self.walks.stored(partition, at, runtime::shrinkable("record-page", BLOBS, 16), soon()).await?;
                 page.entries.iter().flat_map(|stored| &stored.blobs).for_each(|blob| _ = volumes.remove(&blob.volume));
                 next = page.next;
                 sleep(since(begun) * REST).await;

@@ -375,7 +375,7 @@ impl Drives {
             epoch: slot.fence_state().0,
             shards: slot.usage().0,
         };
-        Ok(slots.take(messages::SUMMARIES_MAX).map(summary).collect())
+        Ok(slots.take(runtime::shrinkable("summary-page", messages::SUMMARIES_MAX, 2)).map(summary).collect())
     }
 
     async fn reopen(&self, request: &Request) -> Result<(), Error> {

@@ -6,7 +6,7 @@
 use super::{Driver, FinishedJob};
 use crate::log::Key;
 use crate::replica::Replica;
-use crate::replica::compaction::{FREE_BYTES_MIN, SMALL_BYTES_MAX, SizeHistory, StateSize, is_worth_compacting};
+use crate::replica::compaction::{SMALL_BYTES_MAX, SizeHistory, StateSize, free_bytes_min, is_worth_compacting};
 use crate::state::{Error, Meta, State, catching};
 use protocol::limits::takes_slots;
 use runtime::disk::{self, Disk};
@@ -35,7 +35,7 @@ pub(super) enum CompactionStep {
 
 fn measure(state: &State, disk: &dyn Disk, mut history: SizeHistory, begun: Instant, has_rested: bool) -> Result<CompactionStep, Error> {
     let (allocated, mut used) = (state.allocated_bytes()?, None);
-    if allocated > FREE_BYTES_MIN {
+    if allocated > free_bytes_min() {
         // By half the free space, so that it comes back before writes are refused.
         let is_short = disk.space().is_ok_and(|space| !takes_slots(space.free / 2, space.total));
         if history.note(
@@ -73,7 +73,8 @@ impl Driver {
             return;
         }
         replica.compaction.look_at = Some(now + LOOK_EVERY);
-        if replica.leads() && replica.compaction.due.is_some_and(|(_, since)| now >= since + FOLLOWERS_FIRST) && is_free(replica) {
+        let followers_first = runtime::shrinkable("large-state", FOLLOWERS_FIRST, LOOK_EVERY);
+        if replica.leads() && replica.compaction.due.is_some_and(|(_, since)| now >= since + followers_first) && is_free(replica) {
             replica.hand_over();
         }
         let (key, state, history, disk) = (replica.key, replica.state.clone(), replica.compaction.history, self.disk.clone());
@@ -88,7 +89,7 @@ impl Driver {
     /// The memory for a compaction, if a replica without a job is to be compacted now.
     pub(super) fn may_compact(&self, replica: &Replica) -> Option<OwnedSemaphorePermit> {
         let (used, _) = replica.compaction.due?;
-        let stalls_group = used > SMALL_BYTES_MAX && replica.leads() && !replica.votes_alone();
+        let stalls_group = used > runtime::shrinkable("large-state", SMALL_BYTES_MAX, 0) && replica.leads() && !replica.votes_alone();
         let is_idle = is_free(replica) && !self.shared.exports.holds(&replica.state) && self.running.long == 0;
         (!stalls_group && is_idle && self.closing.is_none()).then(|| self.shared.budget.compaction(used))?
     }

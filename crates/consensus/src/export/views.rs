@@ -54,6 +54,7 @@ impl Views {
     }
 
     pub(crate) async fn page(&self, request: PageRequest, bytes_max: usize) -> Reply {
+        runtime::probe::waypoint("backup-page-asked").await;
         let PageRequest { token, table, after } = request;
         let read = move |view: &FrozenView, _: &State, space: Space| {
             let (frozen, free_before) = view.frozen.get().ok_or(GONE)?;

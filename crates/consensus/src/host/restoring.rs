@@ -129,6 +129,7 @@ impl Host {
         let (key, drive) = (Key { group: staged.key.group, replica: from }, staged.drive);
         let copy = async {
             let remains = self.stop_by_fence(drive, key, staged.recovery_number()).await?;
+            runtime::probe::waypoint("failover-survivor-stopped").await;
             let (own, checked, place) = (disk.clone(), remains.clone(), ReplicaPlace { replica: from, node: self.shared.node, drive });
             disk::run(disk, move || checked.if_complete(own.as_ref(), key.group, place)).await?.ok_or("it may lack the last changes")?;
             staged.copy(key, remains).await
@@ -171,6 +172,7 @@ impl Host {
     pub async fn start_staged(&self, staged: StagedReplica) -> Result<(), String> {
         let (key, drive) = (staged.key, staged.drive);
         let start = staged.finish().await?;
+        runtime::probe::waypoint("restore-state-durable").await;
         match self.ask_driver(drive, |waiter| Input::StartStaged { key, start, waiter }).await? {
             (Answer::Reply, _) => Ok(()),
             (_, reason) => Err(String::from_utf8_lossy(&reason).into_owned()),

@@ -6,7 +6,7 @@
 use runtime::time::Instant;
 
 /// Fewer free bytes are left in a file.
-pub(crate) const FREE_BYTES_MIN: u64 = 1 << 20;
+const FREE_BYTES_MIN: u64 = 1 << 20;
 /// A state with at most so many bytes in use is compacted in about a second.
 pub(crate) const SMALL_BYTES_MAX: u64 = 64 << 20;
 /// No state with more rows is small.
@@ -15,6 +15,10 @@ const SMALL_ROWS_MAX: u64 = SMALL_BYTES_MAX / 128;
 const FIRST_PEAK_ROWS: u64 = 10_000;
 /// A state that applied at most so many entries between two looks is quiet.
 const QUIET_ENTRIES_MAX: u64 = 50;
+
+pub(crate) fn free_bytes_min() -> u64 {
+    runtime::shrinkable("compaction-gain", FREE_BYTES_MIN, 32 << 10)
+}
 
 /// What decides when the state is next compacted.
 #[derive(Default)]
@@ -55,7 +59,7 @@ impl SizeHistory {
         let (peak, least) = (self.peak_rows.unwrap_or(FIRST_PEAK_ROWS).max(rows), self.least_bytes.min(allocated_bytes));
         let has_shrunk = rows * 4 < peak * 3 && rows <= SMALL_ROWS_MAX;
         // Rows may have come and gone between two looks. A busy state would use the free pages again at once.
-        let has_grown = allocated_bytes - least >= FREE_BYTES_MIN.max(least / 3) && rows <= SMALL_ROWS_MAX;
+        let has_grown = allocated_bytes - least >= free_bytes_min().max(least / 3) && rows <= SMALL_ROWS_MAX;
         let is_quiet = applied.saturating_sub(self.applied) <= QUIET_ENTRIES_MAX;
         let is_pressed = has_rested && is_drive_short && self.measured.replace(applied) != Some(applied);
         let is_due = has_shrunk || is_pressed || (has_rested && has_grown && is_quiet);
@@ -72,7 +76,7 @@ impl SizeHistory {
 
 /// Whether a file that takes `allocated` bytes for `used` bytes of rows is compacted.
 pub(crate) fn is_worth_compacting(allocated: u64, used: u64, is_drive_short: bool) -> bool {
-    allocated.saturating_sub(used) >= FREE_BYTES_MIN.max(used / 3) && (is_drive_short || used <= SMALL_BYTES_MAX)
+    allocated.saturating_sub(used) >= free_bytes_min().max(used / 3) && (is_drive_short || used <= SMALL_BYTES_MAX)
 }
 
 #[cfg(test)]

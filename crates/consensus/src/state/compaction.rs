@@ -33,8 +33,12 @@ impl State {
 
     /// Shrink the file in place, and make a checkpoint. `None`, and nothing is done, while a reader holds the rows.
     pub(crate) fn compact(&self) -> Result<Option<Meta>, Error> {
+        if !self.database.compact()? {
+            return Ok(None);
+        }
+        runtime::probe::blocking_waypoint("consensus-compaction-before-checkpoint");
         // A compaction does not store the allocator's state. Without the checkpoint, the next start would read the whole file.
-        self.database.compact()?.then(|| self.checkpoint()).transpose()
+        self.checkpoint().map(Some)
     }
 }
 

@@ -7,7 +7,6 @@ use crate::entry::{BlobState, Entry};
 use crate::index::{Index, ROW_BYTES, Writer};
 use crate::recovery;
 use protocol::BlobId;
-use protocol::limits::SLOT_BYTES_MAX;
 use runtime::disk;
 
 /// Fewest unindexed blobs that justify a new index. Fewer headers are just as quick to scan.
@@ -75,7 +74,7 @@ impl SlotFile {
 
     /// Whether a start would scan so much that an index is due even while the slot takes shards.
     pub(crate) fn has_long_tail(&self) -> bool {
-        self.end() > self.catalog.index_end().unwrap_or(0) + SLOT_BYTES_MAX
+        self.end() > self.catalog.index_end().unwrap_or(0) + super::size::ordinary_bytes_max()
     }
 
     /// A damaged slot gets no index. With one, the next start would not see the damage, and would report lost shards as never stored. Until

@@ -20,7 +20,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// Records that one job reads or voids. Each may cost a seek.
-const RECORDS_AT_ONCE: usize = 64;
+fn records_at_once() -> usize {
+    runtime::shrinkable("resumed-records", 64, 2)
+}
 
 /// The shards of an earlier fill that the present one has not asked for yet.
 #[derive(Default)]
@@ -40,7 +42,7 @@ impl EarlierShards {
 
     /// Remove as many as one job voids.
     pub(crate) fn take_some(&mut self) -> Vec<Entry> {
-        std::iter::from_fn(|| self.shards.pop_first()).take(RECORDS_AT_ONCE).map(|(_, (entry, _))| entry).collect()
+        std::iter::from_fn(|| self.shards.pop_first()).take(records_at_once()).map(|(_, (entry, _))| entry).collect()
     }
 }
 
@@ -74,7 +76,7 @@ impl SlotFile {
     pub(crate) fn scan_earlier(&self, earlier: &mut EarlierShards) -> Result<bool, Refusal> {
         let len = self.end();
         let mut pages = Pages::new(&*self.file, len, ReadErrorPolicy::Passing);
-        for _ in 0..RECORDS_AT_ONCE {
+        for _ in 0..records_at_once() {
             let at = earlier.scanned;
             let bytes = if at < len { pages.at(at, HEADER_BYTES_MAX)? } else { None };
             let found = bytes.and_then(|bytes| record::decode(bytes, at, &self.frame));
@@ -97,6 +99,7 @@ impl SlotFile {
         self.file.set_len(end)?;
         self.state().end = end;
         self.measure_holes();
+        runtime::probe::blocking_waypoint("drive-fill-cut");
         // Makes the cut durable before new records take its place, and replaces a horizon that lies beyond it.
         self.settle().map(|()| true)
     }

@@ -14,7 +14,6 @@ use crate::recovery::Pages;
 use crate::slot_header::{RECORDS_START, TOMBSTONES_VERSION};
 use crate::{Refusal, SECTOR_BYTES, index};
 use protocol::BlobId;
-use protocol::limits::SLOT_BYTES_MAX;
 use runtime::disk;
 use runtime::probe::blocking_waypoint;
 use std::collections::BTreeMap;
@@ -31,7 +30,6 @@ const FATES_AT_ONCE: usize = 4096;
 /// Limits of one step. The slot's writers wait during a step.
 const RUNS_AT_ONCE: usize = 1000;
 const BYTES_AT_ONCE: u64 = 64 << 20;
-const SPAN_AT_ONCE: u64 = SLOT_BYTES_MAX;
 /// A shard counts for at most this much of a step. Its bytes were punched when it was deleted, so a longer one costs no more.
 const COUNTED_BYTES_MAX: u64 = 256 << 10;
 /// A round reads the whole catalog. So it begins only after this many deletions, and after one in `DEAD_SHARE` shards was deleted.
@@ -183,7 +181,7 @@ impl SlotFile {
         let (mut runs, mut bytes, mut next) = (Vec::new(), 0, None);
         let mut pages = Pages::new(&*self.file, end, ReadErrorPolicy::Passing);
         for gap in living.gaps(start, end) {
-            let is_far = gap.start - start >= SPAN_AT_ONCE;
+            let is_far = gap.start - start >= super::size::ordinary_bytes_max();
             if runs.len() >= runtime::shrinkable("hole-batch", RUNS_AT_ONCE, 2) || bytes >= bytes_at_once() || is_far {
                 next = Some(gap.start);
                 break;
@@ -251,7 +249,7 @@ impl SlotFile {
                 runs.push(std::mem::replace(&mut run, Run::new(at + record.total_bytes())));
                 continue;
             }
-            if at + record.total_bytes() - run.range.start > RUN_BYTES_MAX {
+            if at + record.total_bytes() - run.range.start > runtime::shrinkable("large-slot", RUN_BYTES_MAX, 64 << 10) {
                 runs.push(std::mem::replace(&mut run, Run::new(at)));
             }
             run.add(&record);

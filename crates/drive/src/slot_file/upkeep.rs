@@ -97,7 +97,7 @@ impl SlotFile {
     /// Drop some cached pages from offset `from` on, so that the next reads come from the drive. All writes must be synced. Returns where
     /// to continue.
     pub(crate) fn forget_cached(&self, from: u64) -> Result<Option<u64>, Refusal> {
-        let (len, next) = (self.file.len()?, from + FORGOTTEN_AT_ONCE);
+        let (len, next) = (self.file.len()?, from + runtime::shrinkable("large-slot", FORGOTTEN_AT_ONCE, 256 << 10));
         self.file.forget_cached(from..next.min(len))?;
         Ok((next < len).then_some(next))
     }

@@ -48,7 +48,7 @@ impl Client {
         }
         let mut asking = Vec::new();
         for (group, versions) in &by_group {
-            for chunk in versions.chunks(ASKED_MAX) {
+            for chunk in versions.chunks(runtime::shrinkable("foreign-id-batch", ASKED_MAX, 2)) {
                 let query = Query::ForeignIds { bucket: bucket.id, versions: chunk.to_vec() };
                 asking.push(async move { self.ask::<Vec<Option<String>>>(*group, &query, deadline).await });
             }

@@ -36,7 +36,7 @@ impl Walks {
 
     async fn cold_amounts_in(&self, partition: GroupId, buckets: Vec<BucketId>, deadline: Instant) -> Result<Vec<ColdAmounts>, Error> {
         let mut all = Vec::with_capacity(buckets.len());
-        for page in buckets.chunks(BUCKETS_MAX) {
+        for page in buckets.chunks(page_buckets()) {
             match self.ask::<Vec<ColdAmounts>>(partition, &Query::ColdAmounts { buckets: page.to_vec() }, deadline).await {
                 // An older release answered, so nothing is cold yet.
                 Err(Error::Malformed(_)) => all.resize(all.len() + page.len(), ColdAmounts::default()),
@@ -48,7 +48,7 @@ impl Walks {
 
     async fn weights_in(&self, partition: GroupId, buckets: Vec<BucketId>, deadline: Instant) -> Result<Vec<ExcessWeight>, Error> {
         let mut all = Vec::with_capacity(buckets.len());
-        for page in buckets.chunks(BUCKETS_MAX) {
+        for page in buckets.chunks(page_buckets()) {
             match self.ask::<Vec<ExcessWeight>>(partition, &Query::Weights { buckets: page.to_vec() }, deadline).await {
                 // An older release answered, so the partition weighs nothing yet.
                 Err(Error::Malformed(_)) => all.resize(all.len() + page.len(), ExcessWeight { bytes: 0, is_partial: true }),
@@ -60,7 +60,7 @@ impl Walks {
 
     async fn usage_in(&self, partition: GroupId, buckets: Vec<BucketId>, deadline: Instant) -> Result<Vec<UsageCounts>, Error> {
         let mut all = Vec::with_capacity(buckets.len());
-        for page in buckets.chunks(BUCKETS_MAX) {
+        for page in buckets.chunks(page_buckets()) {
             match self.ask::<Vec<UsageCounts>>(partition, &Query::UsageCounts { buckets: page.to_vec() }, deadline).await {
                 // An older release answered. It has the totals.
                 Err(Error::Malformed(_)) => {
@@ -102,6 +102,10 @@ impl Walks {
         }
         Ok(found.map(|(next, _)| next))
     }
+}
+
+fn page_buckets() -> usize {
+    runtime::shrinkable("usage-page", BUCKETS_MAX, 2)
 }
 
 /// Adds up what the partitions of each of `buckets` answer. `ask` gets a partition and its buckets, and returns one item for each.

@@ -80,7 +80,8 @@ pub(crate) fn sweep(rows: &mut RowsMut<'_>) -> Result<(), Error> {
         keys::LINK_NOTES,
         keys::LINK_REMOVALS,
     ];
-    let mut doomed = families.map(|family| first_keys(rows, &id.rows(family), BATCH_MAX)).concat();
+    let mut doomed =
+        families.map(|family| first_keys(rows, &id.rows(family), runtime::shrinkable("replication-sweep", BATCH_MAX, 2))).concat();
     if doomed.is_empty() {
         doomed.push(discarded);
     }

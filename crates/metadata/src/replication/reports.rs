@@ -65,7 +65,7 @@ fn complete(
 fn drop_older(rows: &mut RowsMut<'_>, link: &mut Link, place: &VersionPlace) -> Result<(), Error> {
     for family in [Queue::Pending, Queue::Failed].map(Queue::tasks) {
         let older = keys::next(&link.id.row(family, place))..link.id.rows_of_key(family, &place.key()?).end;
-        for row in first_keys(rows, &older, BATCH_MAX) {
+        for row in first_keys(rows, &older, runtime::shrinkable("replication-drop", BATCH_MAX, 1)) {
             let place = VersionPlace::of(&row);
             if link.task(rows, &place)?.is_some_and(|task| task.body_since.is_some()) {
                 link.remove(rows, &place)?;

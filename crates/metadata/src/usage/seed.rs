@@ -36,7 +36,7 @@ pub(crate) fn find<T: Tally>(rows: &impl Read, mut from: BucketId) -> Result<Opt
 
 /// Count up to `rows_max` more rows, in the buckets from `from` on.
 pub(crate) fn step<T: Tally>(rows: &mut RowsMut<'_>, mut from: BucketId, rows_max: u32) -> Result<(), Error> {
-    let mut budget = rows_max.min(ROWS_MAX);
+    let mut budget = rows_max.min(runtime::shrinkable("seeded-rows", ROWS_MAX, 3));
     while budget > 0
         && let Some((bucket, uncounted)) = next_bucket::<T>(rows, from)?
     {

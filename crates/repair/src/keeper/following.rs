@@ -114,6 +114,7 @@ impl Keeper {
             }
         }
         outcome?;
+        runtime::probe::waypoint("repair-volumes-fenced").await;
         self.placement.edit_map(None, MapEdit::Fenced { node: self.node, version }, now() + WAIT).await.map(drop)
     }
 

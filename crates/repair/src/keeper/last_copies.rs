@@ -77,7 +77,8 @@ impl Keeper {
         for &partition in &self.partitions {
             let mut after = None;
             while now() < deadline
-                && let Ok(entries) = self.walks.garbage(partition, after, GARBAGE_PAGE, deadline).await
+                && let Ok(entries) =
+                    self.walks.garbage(partition, after, runtime::shrinkable("garbage-page", GARBAGE_PAGE, 16), deadline).await
                 && let Some(last) = entries.last()
             {
                 after = Some(last.id);

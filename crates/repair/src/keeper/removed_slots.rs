@@ -48,6 +48,7 @@ impl Keeper {
             if at.volume > horizon || self.may_be_needed(slot.as_deref()).await? {
                 continue;
             }
+            probe::waypoint("repair-before-removing-a-stray").await;
             check_trusted(&self.placement, &self.walks, &self.partitions).await?;
             probe::tell("repair-removes-a-stray", &[at.volume.0]);
             drive.remove_slot(at, slot, horizon).await.map_err(|error| error.to_string())?;

@@ -99,7 +99,7 @@ impl Prover {
     ) -> Result<(), Failure> {
         let mut next = Some(StoredPosition::default());
         while let Some(at) = next {
-            let page = self.walks.stored(partition, at, BLOBS, soon()).await?;
+            let page = self.walks.stored(partition, at, runtime::shrinkable("record-page", BLOBS, 16), soon()).await?;
             let mut seen = self.check_page(&page.entries, found).await?;
             if !seen.lost.is_empty() && is_unconfirmed(&self.placement, &self.walks, partition).await? {
                 // The partition may have forgotten that they moved.
@@ -157,7 +157,7 @@ impl Prover {
                 }
                 answer => answer?.0,
             };
-            for blobs in blobs.chunks(storage::SOUGHT_MAX) {
+            for blobs in blobs.chunks(runtime::shrinkable("lookup-batch", storage::SOUGHT_MAX, 5)) {
                 self.ask(&volume, blobs, gone, CheckDepth::Exact, &mut seen).await?;
             }
             if self.placement.volume_and_work(id, soon()).await?.0.epoch == volume.epoch {
