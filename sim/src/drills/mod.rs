@@ -117,11 +117,7 @@ impl Drill {
     pub async fn run(self, seed: u64) -> Vec<Violation> {
         let mut random = stream_for(seed, &format!("drill {self:?}"), 0, 0);
         side::set_default_link(Link::calm(Duration::from_micros(100)..Duration::from_micros(if random.random() { 500 } else { 5_000 })));
-        let bears_upkeep = matches!(self, Drill::Backup | Drill::Mirror);
-        let limits = inventory::LIMITS.iter().map(|(name, _)| *name);
-        let limits = limits.filter(|name| bears_upkeep || !crate::plan::UPKEEP_LIMITS.contains(name));
-        // A stream for each, so that a new limit changes no other draw.
-        side::shrink_limits(limits.filter(|name| stream_for(seed, name, 0, 0).random()).map(str::to_owned).collect());
+        side::shrink_limits(inventory::LIMITS.iter().map(|(name, _)| (*name).to_owned()).filter(|_| random.random()).collect());
         let found = match self {
             Drill::Garbage => check("garbage-as-modelled", metadata::garbage::run(&mut random)),
             Drill::Fences => check("fences-as-modelled", metadata::fences::run(&mut random)),

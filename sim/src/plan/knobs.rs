@@ -33,8 +33,6 @@ pub const DRILL_LIMITS: [&str; 13] = [
     "later-blobs",
     "told-last-copies",
 ];
-/// Limits whose small values make nodes do work of their own. Runs that predict or count such work do not shrink them.
-pub const UPKEEP_LIMITS: [&str; 4] = ["compaction-gain", "large-slot", "large-state", "vacuum-gain"];
 /// Limits of the caches that serve a gateway while it cannot reach the root group.
 const CACHES: [&str; 2] = ["bucket-cache", "view-cache"];
 
@@ -212,7 +210,7 @@ impl Knobs {
         // These scenarios say how little their own faults may cost.
         if expect.none_sealed || expect.slots_max.is_some() || expect.nothing_grows || expect.outages_max.is_some() {
             knobs.starved_ms = 0;
-            knobs.small_limits.retain(|name| !CACHES.contains(&name.as_str()) && !UPKEEP_LIMITS.contains(&name.as_str()));
+            knobs.small_limits.retain(|name| !CACHES.contains(&name.as_str()));
         }
         let size = |bytes: Option<u64>, drawn: usize| bytes.map_or(drawn, |bytes| usize::try_from(bytes).expect("64 bits"));
         knobs.blob_bytes = size(fixed.blob_bytes, knobs.blob_bytes);
