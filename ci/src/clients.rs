@@ -13,8 +13,8 @@ use crate::workspace;
 
 /// What a server may have resident, whatever is asked of it.
 const RESIDENT_BYTES_MAX: u64 = 400 << 20;
-/// The first is no client, but the lines that `keepstone up` prints for two of them.
-const CLIENTS: [&str; 23] = [
+/// The first is no client, but the lines that `keepstone up` prints for two of them. The last is the Helm chart.
+const CLIENTS: [&str; 24] = [
     "snippets",
     "awscli",
     "boto3",
@@ -38,6 +38,7 @@ const CLIENTS: [&str; 23] = [
     "opentofu",
     "nginx",
     "website",
+    "helm",
 ];
 /// From PyPI into an environment of our own.
 const PACKAGES: [&str; 7] = ["awscli", "boto3", "s3cmd", "pyarrow", "s5cmd", "minio", "polars"];
@@ -83,8 +84,8 @@ pub fn run(arguments: &[String]) -> Result<ExitCode, String> {
     let mut runs = Vec::new();
     for client in CLIENTS.into_iter().filter(|client| options.only.iter().any(|only| only == client)) {
         let venv = install(client, &folder)?;
-        // `copies` starts servers of its own, without TLS.
-        let schemes = if client == "copies" { &["http"][..] } else { options.schemes };
+        // These start servers of their own.
+        let schemes = if matches!(client, "copies" | "helm") { &["http"][..] } else { options.schemes };
         runs.extend(schemes.iter().map(|scheme| (client, *scheme, venv.clone())));
     }
     let _ = std::fs::remove_dir_all(folder.join("server"));
@@ -197,6 +198,12 @@ fn install(client: &str, folder: &Path) -> Result<PathBuf, String> {
         "opentofu" => conda_environment(&conda_folder(folder, client), &["opentofu", "terraform-provider-aws>=6.23"])?,
         "chromium" | "nginx" => debian("openssl").and_then(|_| debian(client)).map(drop)?,
         "website" => ["openssl", "chromium", "nginx"].into_iter().try_for_each(|program| debian(program).map(drop))?,
+        "helm" => {
+            debian("openssl")?;
+            conda_environment(&conda_folder(folder, client), &["kubernetes-helm", "bubblewrap"])?;
+            let packages = ["boto3", "pyyaml", "kubernetes-validate", "cloudcoil-models-prometheus-operator"];
+            return python_environment(folder.join("venv-helm"), &packages);
+        }
         "minio-js" | "aws-js" => node_modules(folder)?,
         "boto3-select" => return python_environment(folder.join("venv-select"), &["boto3", "duckdb"]),
         // It pins botocore, which would hold back awscli and boto3.

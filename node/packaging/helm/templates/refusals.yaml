@@ -1,0 +1,53 @@
+{{- /* Renders nothing. It refuses values that would lose data, or that the cluster would not follow. */ -}}
+{{- $name := .Release.Name -}}
+{{- $zones := list -}}
+{{- range .Values.zones -}}
+  {{- if has .name $zones -}}
+    {{- fail (printf "zones: %s is listed twice. Give each zone a name of its own." .name) -}}
+  {{- end -}}
+  {{- $zones = append $zones .name -}}
+  {{- if not (regexMatch "^[a-z][-a-z0-9]{0,51}$" (printf "%s-%s" $name .name)) -}}
+    {{- fail (printf "%s-%s cannot name a StatefulSet. Choose names for the release and the zone that start with a letter, have no dot, and have at most 51 characters together." $name .name) -}}
+  {{- end -}}
+{{- end -}}
+{{- if eq (len $zones) 2 -}}
+  {{- fail "zones: a cluster in two zones does not survive the loss of one. List one zone, or at least three." -}}
+{{- end -}}
+{{- if and (eq (len $zones) 1) (gt (int .Values.nodesPerZone) 1) -}}
+  {{- fail "nodesPerZone: several nodes need at least three zones. If your machines have no zones, list three without a nodeSelector: no two pods share a machine." -}}
+{{- end -}}
+{{- with .Values.ingress -}}
+  {{- if and (not .host) (or .className .tlsSecret .annotations) -}}
+    {{- fail "ingress: there is no Ingress without a host. Set ingress.host." -}}
+  {{- end -}}
+{{- end -}}
+
+{{- $pods := include "keepstone.pods" . | splitList " " -}}
+{{- $volumes := include "keepstone.volumes" . | splitList " " -}}
+{{- range .Values.removedPods -}}
+  {{- if has . $pods -}}
+    {{- fail (printf "removedPods: zones and nodesPerZone still make the pod %s. Take it out of those, or out of this list." .) -}}
+  {{- end -}}
+{{- end -}}
+{{- range include "keepstone.claims" . | splitList " " | compact -}}
+  {{- $claim := splitn "-" 2 . -}}
+  {{- if has $claim._1 $pods -}}
+    {{- if not (has $claim._0 $volumes) -}}
+      {{- fail (printf "drives.count: the volume %s may hold data, and no pod would mount it. Keep the former count." .) -}}
+    {{- end -}}
+  {{- else if not (has $claim._1 $.Values.removedPods) -}}
+    {{- fail (printf "zones, nodesPerZone: the pod %s would vanish, and its volume %s may hold data. Keep the former values. To shrink the cluster, first run `keepstone node drain` and `keepstone node remove` for that node, then list the pod in removedPods." $claim._1 .) -}}
+  {{- end -}}
+{{- end -}}
+
+{{- $wanted := include "keepstone.fixed" . | fromYaml -}}
+{{- range $zones -}}
+  {{- $set := printf "%s-%s" $name . -}}
+  {{- $present := merge (lookup "apps/v1" "StatefulSet" $.Release.Namespace $set | dig "metadata" "annotations" dict) $wanted -}}
+  {{- if ne (get $present "keepstone/founded") (get $wanted "keepstone/founded") -}}
+    {{- fail (printf "region, partitions: the release has %s, and a cluster cannot change them. Keep the former values." (get $present "keepstone/founded")) -}}
+  {{- end -}}
+  {{- if ne (get $present "keepstone/drives") (get $wanted "keepstone/drives") -}}
+    {{- fail (printf "drives: the pods of %s have %s, and a StatefulSet cannot change its volumes. Keep the former values, and delete no volume claim. For more space, raise nodesPerZone or expand the claims." $set (get $present "keepstone/drives")) -}}
+  {{- end -}}
+{{- end -}}

@@ -1,0 +1,56 @@
+# docs/operating/kubernetes.md explains how to install the chart and found the cluster.
+# After a change of these defaults or of the templates, render the plain manifest again, in node/packaging/:
+#   helm template keepstone helm > kubernetes.yaml
+
+# Built from node/packaging/Containerfile. No image is published.
+image: registry.example.com/keepstone:0.1.0
+# Names of Secrets.
+imagePullSecrets: []
+
+# One zone with one node, or at least three zones. Each is a StatefulSet. No two pods share a machine.
+zones:
+  - {name: a, nodeSelector: {topology.kubernetes.io/zone: zone-a}}
+  - {name: b, nodeSelector: {topology.kubernetes.io/zone: zone-b}}
+  - {name: c, nodeSelector: {topology.kubernetes.io/zone: zone-c}}
+nodesPerZone: 1
+# Pods that may vanish from the values above, because `keepstone node remove` has taken them out of the cluster.
+removedPods: []
+
+# The volumes of each pod. The first also holds the node's files and secrets. They need ext4 or XFS.
+drives:
+  count: 1
+  size: 100Gi
+  # Empty: the default class.
+  storageClass: ""
+
+# Neither can change once the cluster is founded.
+region: us-east-1
+partitions: 4
+
+# A Secret of type kubernetes.io/tls. With it, the S3 port serves only HTTPS.
+tlsSecret: ""
+# Base domains for requests to BUCKET.DOMAIN.
+domains: []
+# Addresses or networks whose X-Forwarded-For and X-Forwarded-Proto count, such as those of the ingress controller.
+trustedProxies: []
+
+service:
+  type: ClusterIP
+  annotations: {}
+
+ingress:
+  # Empty: no Ingress. If the host is one of `domains`, the Ingress also serves *.HOST.
+  host: ""
+  className: ""
+  # A Secret with the certificate that the controller serves.
+  tlsSecret: ""
+  annotations: {}
+
+# Needs the Prometheus Operator.
+serviceMonitor:
+  enabled: false
+  labels: {}
+
+resources:
+  requests: {cpu: "1", memory: 2Gi}
+tolerations: []
