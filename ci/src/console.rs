@@ -6,7 +6,7 @@ use std::process::{Command, ExitCode};
 
 use crate::{server, workspace};
 
-const ASSET_LIST: &str = "node/src/admin/asset_list.rs";
+const ASSET_LIST: &str = "node/admin/src/asset_list.rs";
 /// Ways to turn text into markup.
 const BANNED: [&str; 7] =
     ["innerHTML", "outerHTML", "insertAdjacentHTML", "HTMLUnsafe", "createContextualFragment", "document.write", "srcdoc"];

@@ -13,7 +13,7 @@ use crate::workspace::{self, Flavour};
 use crate::{circles, invariants, links, planted, sources};
 
 /// crate -> those of ours that it may depend on, outside its tests.
-const TABLE: [(&str, &[&str]); 20] = [
+const TABLE: [(&str, &[&str]); 23] = [
     ("protocol", &[]),
     ("erasure", &[]),
     ("access", &[]),
@@ -28,8 +28,33 @@ const TABLE: [(&str, &[&str]); 20] = [
     ("gateway", &["placement", "metadata", "storage", "erasure", "access", "select", "remote", "runtime", "protocol"]),
     ("repair", &["placement", "metadata", "storage", "erasure", "runtime", "protocol"]),
     (
+        "node-server",
+        &["gateway", "repair", "placement", "metadata", "storage", "consensus", "drive", "access", "remote", "runtime", "protocol"],
+    ),
+    (
+        "node-operator",
+        &[
+            "node-server",
+            "gateway",
+            "repair",
+            "placement",
+            "metadata",
+            "storage",
+            "consensus",
+            "drive",
+            "access",
+            "remote",
+            "runtime",
+            "protocol",
+        ],
+    ),
+    ("node-admin", &["node-operator", "node-server", "gateway", "placement", "access", "runtime", "protocol"]),
+    (
         "keepstone",
         &[
+            "node-admin",
+            "node-operator",
+            "node-server",
             "gateway",
             "repair",
             "placement",

@@ -4,7 +4,7 @@ use crate::markdown;
 use crate::tree::Tree;
 
 /// A code span that begins with one of these and ends in `.rs` is a path from the root of the repository.
-const SOURCE_FOLDERS: [&str; 6] = ["crates/", "node/src/", "sim/src/", "jepsen-like/src/", "ci/src/", "ci/chaos/src/"];
+const SOURCE_FOLDERS: [&str; 6] = ["crates/", "node/", "sim/src/", "jepsen-like/src/", "ci/src/", "ci/chaos/src/"];
 
 pub fn check(tree: &Tree) -> Vec<String> {
     let mut wrong = Vec::new();

@@ -32,10 +32,16 @@ pub fn target(flavour: Flavour) -> PathBuf {
 pub fn selection(flavour: Flavour) -> &'static [&'static str] {
     match flavour {
         Flavour::Production => &["--workspace", "--exclude", "sim"],
-        // The library of `keepstone` is there as a dependency of `sim`; its binary has no meaning in a simulation.
-        Flavour::Simulation => {
-            &["--profile", "sim", "--workspace", "--exclude", "ci", "--exclude", "bench", "--exclude", "chaos", "--exclude", "keepstone"]
-        }
+        // The libraries of `node/` are there as dependencies of `sim`; their binary and tests have no meaning in a simulation.
+        Flavour::Simulation => &[
+            "--profile=sim",
+            "--workspace",
+            "--exclude=ci",
+            "--exclude=bench",
+            "--exclude=chaos",
+            "--exclude=keepstone",
+            "--exclude=node-*",
+        ],
     }
 }
 

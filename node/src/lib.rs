@@ -1,59 +1,83 @@
 #![doc = include_str!("../README.md")]
-// `json!` recurses for each key of the status.
-#![recursion_limit = "256"]
 
-pub mod addition;
-pub mod admin;
-mod admin_rpc;
-pub mod backup;
-pub mod config;
-pub mod discovery;
-mod drive_watch;
-pub mod drives;
-mod failover_notes;
-mod fence_note;
-pub mod file_edits;
-mod fingerprint;
-pub mod founding;
-mod founding_note;
-mod identity_check;
-pub mod import;
-pub mod inspect;
-pub mod joining;
-mod level_note;
-mod look_alikes;
-mod lost_logs;
-mod map_follower;
-pub mod map_note;
-mod metrics;
-mod mirror;
-pub mod missed_restores;
+pub mod log_filter;
 pub mod node;
-pub mod operator;
-pub mod overview;
-pub mod plural;
-pub mod raft_groups;
-pub mod recover;
-pub mod replacement;
-pub mod replication;
-pub mod report;
-pub mod restore;
-pub mod secrets;
-mod serving;
-pub mod settings;
-pub mod sizing;
-mod spare_watch;
 pub mod status;
-pub mod survey;
-pub mod survival;
-pub mod takeover;
-mod text_notes;
-pub mod tolerance;
-mod usage;
-pub mod waiting_note;
 
 pub use crate::node::Node;
-pub use crate::serving::HeldBytes;
 pub use crate::settings::Settings;
+pub use node_operator::{import, recover, restore, sizing, survey, takeover};
+pub use node_server::drives::{addition, replacement};
+pub use node_server::health::{missed_restores, overview};
+pub use node_server::notes::{map_note, waiting_note};
+pub use node_server::start::serving::HeldBytes;
+pub use node_server::start::{founding, joining};
+pub use node_server::{config, file_edits, inspect, plural, secrets, settings};
 pub use repair::SealedVolume;
 pub use storage::{List, ListedShard};
+
+// These modules also have items that only the other crates of `node/` may use, so their public items are named.
+
+/// The admin port: the admin API, the console's pages, and its way into S3.
+pub mod admin {
+    pub use node_admin::{AdminPort, Settings, openapi};
+}
+
+/// Backups of the metadata.
+pub mod backup {
+    pub use node_server::backup::{
+        Backup, BackupId, BackupList, BackupRequest, BackupSummary, Error, FILE_BYTES_MAX, GroupFile, ListedBackup, Manifest, RowReader,
+        Store, TakenBackup,
+    };
+}
+
+/// Where nodes are dialled.
+pub mod discovery {
+    pub use node_server::discovery::{AddressBook, Contacts, connect_rpc, default_listen, is_loopback};
+}
+
+/// The drives of a node: mounting, refusing and formatting.
+pub mod drives {
+    pub use node_server::drives::{
+        DriveFolder, DriveTable, DuplicateDrive, Error, HANGS, MountedDrive, OpenFolder, RefusedDrive, bootstrap, has_had_replicas, ids,
+        is_first_start, judge_by, mark_replicas_created, mount, without_label,
+    };
+}
+
+/// The client behind the operator's commands.
+pub mod operator {
+    pub use node_operator::operator::{
+        AccessAnswer, AccessQuestion, AccountChange, AccountUsage, BucketPermissions, BucketUsage, ClassChange, ClassRequest,
+        ClusterStatus, DriveScrub, Error, ExistingKeys, FailedVersion, GroupStatus, Hardware, IdentityList, IssuedKeys, KeyRights, KeyRing,
+        ListedAccount, ListedClass, ListedProvider, ListedRemote, ListedRole, ListedTarget, ListedUser, MapChange, Operator, ProviderKeys,
+        Quota, QuotaTarget, RateLimit, Remainder, RemoteOptionsChange, RemoteOwner, RemoteSettings, Removal, RequestedOwner,
+        RetirementWalk, SigningIdentity, UnconfirmedPermissions, Usage, UsageReport, UsageScope, connect_rpc, line,
+    };
+}
+
+/// The Raft groups of a cluster.
+pub mod raft_groups {
+    pub use node_server::raft_groups::{groups, machine};
+}
+
+/// Bucket replication as the operator sees it.
+pub mod replication {
+    pub use node_server::replication::{
+        Difference, DifferenceKind, Gap, GapKind, LinkSummary, LinkVerdict, ReplicationLink, VerifyOptions, VerifyTotals,
+    };
+}
+
+/// A node's report on itself.
+pub mod report {
+    pub use node_server::health::report::{DriveReport, LostObject, LostObjects, Report, ReportAnswer, Reporter, StoppedReplica, ask};
+}
+
+/// What the store survives.
+pub mod survival {
+    pub use node_server::health::survival::{Survival, shared_disks};
+}
+
+/// Which further losses reads and writes survive.
+pub mod tolerance {
+    pub use node_server::health::tolerance::Tolerance;
+}

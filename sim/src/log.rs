@@ -28,6 +28,7 @@ struct Adder;
 
 /// Count warnings from now on, and show on stderr what `filter` lets through. Call it once in a process.
 pub fn start(filter: Option<&str>) -> Result<(), String> {
+    let filter = filter.map(node::log_filter::expand);
     let filter = filter.map(|filter| EnvFilter::try_new(format!("{filter},s3s=off"))).transpose().map_err(|error| error.to_string())?;
     let shown = filter.map(|filter| tracing_subscriber::fmt::layer().with_writer(std::io::stderr).with_ansi(false).with_filter(filter));
     let adder = Adder.with_filter(Targets::new().with_target("repair", LevelFilter::INFO));

@@ -5,7 +5,7 @@ macro_rules! embedded {
 }
 
 /// The name and bytes of each file.
-pub(super) const FILES: &[(&str, &[u8])] = embedded![
+pub(crate) const FILES: &[(&str, &[u8])] = embedded![
     "access.js",
     "accounts.js",
     "activity.js",

@@ -1,6 +1,6 @@
 //! The console's files, which are part of the binary. They are the only pages of this origin.
 
-use super::asset_list::FILES;
+use crate::asset_list::FILES;
 use bytes::Bytes;
 use gateway::admin::{Body, HttpResponse};
 use http::{HeaderValue, header};
@@ -9,7 +9,7 @@ const POLICY: &str = "default-src 'self'; img-src 'self' blob:; object-src 'none
     base-uri 'none'; form-action 'none'";
 
 /// The file at `path`, if there is one.
-pub(super) fn find(path: &str) -> Option<HttpResponse> {
+pub(crate) fn find(path: &str) -> Option<HttpResponse> {
     let wanted = if path == "/" { "index.html" } else { path.strip_prefix('/')? };
     let (name, bytes) = FILES.iter().find(|(name, _)| *name == wanted)?;
     let content_type = match name.rsplit_once('.')?.1 {

@@ -16,10 +16,10 @@ const NAME_CHARS_MAX: usize = protocol::limits::KEY_BYTES_MAX;
 /// Refusals of one author that are logged in a minute.
 const REFUSALS_MAX: u32 = 60;
 /// The author of a request whose token is not valid.
-pub(super) const UNKNOWN: &str = "unknown";
+pub(crate) const UNKNOWN: &str = "unknown";
 
 /// `source` is an IP address, or `command`.
-pub(super) fn log(author: &str, source: &str, change: &str, outcome: &str) {
+pub(crate) fn log(author: &str, source: &str, change: &str, outcome: &str) {
     let [author, change, outcome] = [author, change, outcome].map(|text| cut(text, CHARS_MAX));
     tracing::info!(target: "audit", ?author, source, ?change, ?outcome);
 }
@@ -29,7 +29,7 @@ fn cut(text: &str, chars_max: usize) -> String {
 }
 
 /// A change through the admin port. It is logged when dropped, so also if its client leaves early.
-pub(super) struct AuditedChange {
+pub(crate) struct AuditedChange {
     author: String,
     source: String,
     pub change: String,
@@ -96,7 +96,7 @@ fn list_deletions(deletions: &[NotedDeletion]) -> Vec<(String, String)> {
 
 /// The present minute, and the refusals of each author in it. One author's flood hides nothing of another.
 #[derive(Default)]
-pub(super) struct Refusals(Mutex<(u64, BTreeMap<String, u32>)>);
+pub(crate) struct Refusals(Mutex<(u64, BTreeMap<String, u32>)>);
 
 impl Refusals {
     /// Log a request that was not let in, unless its author has had too many.

@@ -1,11 +1,11 @@
 //! One request to a route, after its caller and its input were checked.
 
-use super::fault::Fault;
-use super::session::Session;
-use super::state::{State, soon};
-use crate::operator::Operator;
+use crate::fault::Fault;
+use crate::session::Session;
+use crate::state::{State, soon};
 use access::AccountId;
 use gateway::admin::AdminClient;
+use node_operator::operator::Operator;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -14,9 +14,9 @@ use std::sync::Arc;
 const PAGE_ITEMS: usize = 100;
 
 /// What a route returns.
-pub(super) type Outcome = Result<Value, Fault>;
+pub(crate) type Outcome = Result<Value, Fault>;
 
-pub(super) struct Call {
+pub(crate) struct Call {
     pub state: Arc<State>,
     pub client: AdminClient,
     pub source: IpAddr,
@@ -79,6 +79,6 @@ impl Call {
 }
 
 /// The answer of a change that has nothing to tell.
-pub(super) fn done<T>(result: Result<T, impl Into<Fault>>) -> Outcome {
+pub(crate) fn done<T>(result: Result<T, impl Into<Fault>>) -> Outcome {
     result.map(|_| json!({})).map_err(Into::into)
 }

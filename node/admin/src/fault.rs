@@ -1,11 +1,11 @@
 //! The errors of the admin API.
 
-use crate::operator;
 use gateway::admin::S3Error;
 use http::StatusCode;
+use node_operator::operator;
 
 /// Each status that a route can fail with, its `code`, and its meaning.
-pub(super) const KINDS: [(u16, &str, &str); 9] = [
+pub(crate) const KINDS: [(u16, &str, &str); 9] = [
     (400, "Invalid", "The request cannot be used. Nothing was changed"),
     (401, "Unauthenticated", "The token is missing, unknown or has ended"),
     (403, "Forbidden", "The token or key does not allow this"),
@@ -19,7 +19,7 @@ pub(super) const KINDS: [(u16, &str, &str); 9] = [
 
 /// A status of [`KINDS`], and a message for people.
 #[derive(Debug)]
-pub(super) struct Fault(pub StatusCode, pub String);
+pub(crate) struct Fault(pub StatusCode, pub String);
 
 impl Fault {
     pub fn invalid(message: &str) -> Fault {

@@ -1,11 +1,4 @@
-//! The admin port: the admin API, the console's pages, and its way into S3.
-//!
-//! `server` sorts requests, `session` authenticates them, and the table in `routes` says what each may do.
-//!
-//! Always holds:
-//! - No S3 key is an operator. No credential is a cookie, so no other site can act for a browser.
-//! - Nothing that a user stored is served as a page of this origin.
-//! - No route reveals the cluster secret or the store secret, admits a node, or opens a path.
+#![doc = include_str!("../README.md")]
 
 mod asset_list;
 mod assets;
@@ -25,16 +18,13 @@ mod state;
 pub use openapi::document as openapi;
 pub use settings::Settings;
 
-use crate::admin_rpc::{AdminQuestion, S3Port, SERVICE};
-use crate::operator::Operator;
-use crate::secrets::Secrets;
-use crate::serving::Readiness;
 use gateway::admin::{AdminScope, Responder};
-use runtime::rpc::{Reply, Rpc};
-use runtime::sync::watch;
-use runtime::task::Task;
+use gateway::secret_keys::SecretKeys;
+use node_operator::admin_rpc::{AdminQuestion, S3Port, SERVICE};
+use node_operator::operator::Operator;
+use node_server::start::{Error, Roles};
+use runtime::rpc::Reply;
 use state::State;
-use std::net::SocketAddr;
 use std::sync::{Arc, Weak};
 
 /// The admin port of a node. Its methods return `None` if the port is off, or the node has stopped.
@@ -52,16 +42,15 @@ impl AdminPort {
     }
 }
 
-/// Serves until the task is dropped. The error has the address that cannot be opened.
-pub(crate) async fn start(
-    settings: Settings,
-    operator: Operator,
-    rpc: &Rpc,
-    ready: Readiness,
-    secrets: watch::Receiver<Secrets>,
-) -> Result<(AdminPort, Task<()>), (SocketAddr, std::io::Error)> {
-    let (listener, url) = settings.listen().await?.unzip();
-    let state = Arc::new(State::new(settings, rpc.node(), url, operator, ready, secrets));
+/// Opens the port unless it is off, and answers other nodes and commands, until `roles` end. Fails if a configured address is taken.
+#[runtime::boxed]
+pub async fn serve(roles: &mut Roles, settings: Settings) -> Result<AdminPort, Error> {
+    let ((view, founded), secrets, rpc) = (roles.cluster(), roles.secrets(), &roles.rpc);
+    let secret_keys = SecretKeys::new(&secrets.borrow().store, founded.map.cluster);
+    let operator = Operator::of_node(view, founded, secret_keys);
+    let opened = settings.listen().await.map_err(|(address, error)| Error::Listen { address, reason: error.to_string() })?;
+    let (listener, url) = opened.unzip();
+    let state = Arc::new(State::new(settings, rpc.node(), url, operator, roles.ready.clone(), secrets));
     let (port, asked) = (AdminPort(Arc::downgrade(&state)), Arc::downgrade(&state));
     rpc.register(
         SERVICE,
@@ -79,7 +68,8 @@ pub(crate) async fn start(
         let _serving = serving;
         state.record_traffic().await;
     });
-    Ok((port, task))
+    roles.adopt(task);
+    Ok(port)
 }
 
 /// Answers a peer, which has proved that it knows the cluster secret.

@@ -13,7 +13,7 @@ const ADDRESSES_MAX: usize = 65_536;
 
 /// The present minute, and its attempts that have not succeeded.
 #[derive(Default)]
-pub(super) struct Logins(Mutex<(u64, BTreeMap<IpAddr, u32>)>);
+pub(crate) struct Logins(Mutex<(u64, BTreeMap<IpAddr, u32>)>);
 
 impl Logins {
     /// Whether `source` may try at `now_ms`. That counts as a failure until it is [forgiven](Self::forgive).

@@ -3,11 +3,11 @@
 //!
 //! Always holds: whatever comes from S3 leaves as an attachment of no known type. Neither stored headers nor `response-*` change that.
 
-use super::audit::AuditedChange;
-use super::call::{Call, Outcome};
-use super::fault::Fault;
-use super::session::{Attempt, Audience, Claim, Credential, Session};
-use super::state::{State, soon};
+use crate::audit::AuditedChange;
+use crate::call::{Call, Outcome};
+use crate::fault::Fault;
+use crate::session::{Attempt, Audience, Claim, Credential, Session};
+use crate::state::{State, soon};
 use access::AccountId;
 use gateway::admin::{AdminClient, ConsoleCaller, HttpResponse, ObjectAddress};
 use gateway::gate::query::Query;
@@ -30,7 +30,7 @@ const RENAMED: [&str; 6] = ["cache-control", "content-disposition", "content-enc
 const OF_A_DOWNLOAD: [&str; 5] = ["range", "if-range", "user-agent", "x-forwarded-for", "x-forwarded-proto"];
 
 /// Answers a request under `/s3/`.
-pub(super) async fn forward(
+pub(crate) async fn forward(
     state: &State,
     bucket: &str,
     mut request: Request<Incoming>,
@@ -79,7 +79,7 @@ fn audit_text(method: &Method, at: &ObjectAddress<'_>, given: &Query, headers: &
 }
 
 /// Answers `/download?ticket=TICKET`.
-pub(super) async fn download(state: &State, mut request: Request<Incoming>, client: AdminClient) -> Result<HttpResponse, Fault> {
+pub(crate) async fn download(state: &State, mut request: Request<Incoming>, client: AdminClient) -> Result<HttpResponse, Fault> {
     let given = read_query(request.uri())?;
     let (session, [bucket, key, query]) = Session::of_ticket(state, given.get("ticket").unwrap_or_default()).await?;
     session.require(Audience::Objects)?;
@@ -90,14 +90,14 @@ pub(super) async fn download(state: &State, mut request: Request<Incoming>, clie
     Ok(as_attachment(state.gateway()?.respond(&caller, &at, request, client).await?, &key))
 }
 
-pub(super) async fn create_ticket(call: &Call) -> Outcome {
+pub(crate) async fn create_ticket(call: &Call) -> Outcome {
     let (_, query) = readable(call).await?;
     let download = Some([call.text("bucket").to_owned(), call.text("key").to_owned(), query]);
     let claim = Claim { credential: call.session().credential.clone(), expires_ms: wall_ms() + TICKET_MS, download };
     Ok(json!({ "url": format!("download?ticket={}", claim.sign(&call.state)), "expires_ms": claim.expires_ms }))
 }
 
-pub(super) async fn create_share(call: &Call) -> Outcome {
+pub(crate) async fn create_share(call: &Call) -> Outcome {
     let ((caller, query), expires_s) = (readable(call).await?, call.number("expires_s").unwrap_or_default());
     let url = s3_url(call).ok_or_else(|| Fault::invalid("the address of S3 is not known: set `public_url` under `[s3]`"))?;
     let at = ObjectAddress { bucket: call.text("bucket"), key: Some(call.text("key")), query: &query };
@@ -107,7 +107,7 @@ pub(super) async fn create_share(call: &Call) -> Outcome {
 }
 
 /// Where the caller reaches S3. On all interfaces, that is under the name by which it reached this port.
-pub(super) fn s3_url(call: &Call) -> Option<String> {
+pub(crate) fn s3_url(call: &Call) -> Option<String> {
     let settings = &call.state.settings;
     settings.s3_url.clone().or_else(|| {
         let (scheme, address) = (if settings.s3_has_tls { "https" } else { "http" }, call.state.endpoint()?.address);
@@ -115,7 +115,7 @@ pub(super) fn s3_url(call: &Call) -> Option<String> {
             true => format!("{}:{}", Authority::try_from(call.headers.get(header::HOST)?.as_bytes()).ok()?.host(), address.port()),
             false => address.to_string(),
         };
-        crate::config::origin(&format!("{scheme}://{host}")).ok()
+        node_server::config::origin(&format!("{scheme}://{host}")).ok()
     })
 }
 

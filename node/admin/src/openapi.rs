@@ -1,9 +1,9 @@
 //! The OpenAPI document, made from the table of routes.
 
-use super::fault::KINDS;
-use super::routes::{PREFIX, ROUTES, Route};
-use super::schema::Schema;
-use super::session::Audience;
+use crate::fault::KINDS;
+use crate::routes::{PREFIX, ROUTES, Route};
+use crate::schema::Schema;
+use crate::session::Audience;
 use serde_json::{Value, json};
 
 /// The OpenAPI 3.1 description of the admin API, as JSON with one line for each path.

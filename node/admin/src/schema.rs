@@ -6,9 +6,9 @@ use serde_json::{Map, Value, json};
 const ITEMS_MAX: usize = 100;
 
 /// The fields of an object. A name that ends in `?` may be absent or null.
-pub(super) type Fields = &'static [(&'static str, Schema)];
+pub(crate) type Fields = &'static [(&'static str, Schema)];
 
-pub(super) enum Schema {
+pub(crate) enum Schema {
     Flag,
     /// A whole number from the first to the second.
     Whole(u64, u64),
@@ -26,8 +26,8 @@ pub(super) enum Schema {
 }
 
 /// Any count, size, id or time.
-pub(super) const COUNT: Schema = Schema::Whole(0, i64::MAX as u64);
-pub(super) const TEXTS: Schema = Schema::List(&Schema::Text);
+pub(crate) const COUNT: Schema = Schema::Whole(0, i64::MAX as u64);
+pub(crate) const TEXTS: Schema = Schema::List(&Schema::Text);
 
 impl Schema {
     /// Why `value`, which is called `name`, does not fit. The reason quotes no value. Only a request is `strict`: an answer may have more.
@@ -91,7 +91,7 @@ impl Schema {
 }
 
 /// The type of the field `name`.
-pub(super) fn field(fields: Fields, name: &str) -> Option<&'static Schema> {
+pub(crate) fn field(fields: Fields, name: &str) -> Option<&'static Schema> {
     fields.iter().find(|(known, _)| known.trim_end_matches('?') == name).map(|(_, schema)| schema)
 }
 

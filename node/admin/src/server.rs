@@ -2,14 +2,14 @@
 //!
 //! Always holds: a route runs only after its audience and its input were checked, in this order.
 
-use super::audit::AuditedChange;
-use super::call::{Call, Outcome};
-use super::fault::Fault;
-use super::routes::{PREFIX, ROUTES, Route};
-use super::schema::{self, Fields, Schema};
-use super::session::{Attempt, Audience, Session};
-use super::state::{ANSWER_WAIT, State};
-use super::{assets, objects, openapi};
+use crate::audit::AuditedChange;
+use crate::call::{Call, Outcome};
+use crate::fault::Fault;
+use crate::routes::{PREFIX, ROUTES, Route};
+use crate::schema::{self, Fields, Schema};
+use crate::session::{Attempt, Audience, Session};
+use crate::state::{ANSWER_WAIT, State};
+use crate::{assets, objects, openapi};
 use gateway::admin::{AdminClient, Body, HttpResponse};
 use gateway::gate::query::Query;
 use http::{HeaderValue, Method, Request, StatusCode, header, request};
@@ -31,7 +31,7 @@ const HEADERS: [(&str, &str); 7] = [
     ("server", "Keepstone"),
 ];
 
-pub(super) async fn respond(state: Arc<State>, request: Request<Incoming>, client: AdminClient) -> HttpResponse {
+pub(crate) async fn respond(state: Arc<State>, request: Request<Incoming>, client: AdminClient) -> HttpResponse {
     let mut response = dispatch(state, request, client).await.unwrap_or_else(|fault| failure(&fault));
     for (name, value) in HEADERS {
         response.headers_mut().entry(name).or_insert(HeaderValue::from_static(value));

@@ -9,9 +9,9 @@
 //! - A user's claim and a download ticket hold no rights. Their key or stored token is looked up at each use.
 //! - A download ticket is no bearer token, and a bearer token no ticket.
 
-use super::audit;
-use super::fault::Fault;
-use super::state::{State, soon};
+use crate::audit;
+use crate::fault::Fault;
+use crate::state::{State, soon};
 use access::Caller;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -30,7 +30,7 @@ const LINK_MS: u64 = 3_600_000;
 
 /// What a caller has shown.
 #[derive(Clone, Serialize, Deserialize)]
-pub(super) enum Credential {
+pub(crate) enum Credential {
     /// The cluster secret, through `keepstone console`.
     Link {
         scope: AdminScope,
@@ -43,7 +43,7 @@ pub(super) enum Credential {
 
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Claim {
+pub(crate) struct Claim {
     pub credential: Credential,
     pub expires_ms: u64,
     /// Makes the claim a ticket for this bucket, key and query.
@@ -51,7 +51,7 @@ pub(super) struct Claim {
 }
 
 /// An authenticated caller.
-pub(super) struct Session {
+pub(crate) struct Session {
     pub credential: Credential,
     pub rights: Rights,
     /// The token's name, the link's author, or the access key.
@@ -59,14 +59,14 @@ pub(super) struct Session {
     pub expires_ms: Option<u64>,
 }
 
-pub(super) enum Rights {
+pub(crate) enum Rights {
     Operator(AdminScope),
     User(Arc<Caller>),
 }
 
 /// Who may use a route.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Audience {
+pub(crate) enum Audience {
     /// It needs no token.
     Public,
     Any,
@@ -88,7 +88,7 @@ impl Audience {
 }
 
 /// What the audit log says of a request that is refused.
-pub(super) struct Attempt {
+pub(crate) struct Attempt {
     source: IpAddr,
     /// Method and path. The query and the body are left out: they are unchecked, and may hold a secret.
     line: String,
@@ -105,7 +105,7 @@ impl Attempt {
 }
 
 /// A link that logs in. Browsers send no fragment to a server. `None` if the port is off.
-pub(super) fn link(state: &State, scope: AdminScope, author: &str) -> Option<String> {
+pub(crate) fn link(state: &State, scope: AdminScope, author: &str) -> Option<String> {
     let credential = Credential::Link { scope, author: format!("{author:.200}") };
     Some(format!("{}/#token={}", state.url.as_ref()?, Claim { credential, expires_ms: wall_ms() + LINK_MS, download: None }.sign(state)))
 }

@@ -2,7 +2,7 @@
 //!
 //! Always holds: tokens cross a network unencrypted only if the operator has asked for that.
 
-use crate::config::{ADMIN, AdminSection, MetricsAddress};
+use node_server::config::{ADMIN, AdminSection, MetricsAddress};
 use runtime::net::TcpListener;
 use runtime::tls::Acceptor;
 use std::io;
@@ -13,11 +13,11 @@ pub struct Settings {
     section: AdminSection,
     /// Another port of this node has the number of the default one.
     is_default_reserved: bool,
-    pub(super) tls: Option<Acceptor>,
-    pub(super) s3_url: Option<String>,
-    pub(super) s3_has_tls: bool,
+    pub(crate) tls: Option<Acceptor>,
+    pub(crate) s3_url: Option<String>,
+    pub(crate) s3_has_tls: bool,
     /// The access key in the node's credentials file.
-    pub(super) node_key: String,
+    pub(crate) node_key: String,
 }
 
 impl Settings {
@@ -35,7 +35,7 @@ impl Settings {
     }
 
     /// The listener and its URL; `None` if the port is off. The default address never fails a start.
-    pub(super) async fn listen(&self) -> Result<Option<(TcpListener, String)>, (SocketAddr, io::Error)> {
+    pub(crate) async fn listen(&self) -> Result<Option<(TcpListener, String)>, (SocketAddr, io::Error)> {
         match self.section.listen {
             MetricsAddress::Nowhere => Ok(None),
             MetricsAddress::Address(address) => self.bind(address).await.map(Some).map_err(|error| (address, error)),

@@ -1,14 +1,14 @@
 //! What the requests of one admin port share.
 
-use super::audit::Refusals;
-use super::fault::Fault;
-use super::logins::Logins;
-use super::settings::Settings;
-use crate::operator::Operator;
-use crate::overview::Overview;
-use crate::secrets::Secrets;
-use crate::serving::{Readiness, S3Endpoint};
+use crate::audit::Refusals;
+use crate::fault::Fault;
+use crate::logins::Logins;
+use crate::settings::Settings;
 use gateway::admin::{ConsoleEntry, Traffic};
+use node_operator::operator::Operator;
+use node_server::health::overview::Overview;
+use node_server::secrets::Secrets;
+use node_server::start::serving::{Readiness, S3Endpoint};
 use protocol::NodeId;
 use runtime::sync::watch;
 use runtime::time::{Instant, now, since, sleep, wall_ms};
@@ -17,15 +17,15 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 /// The length of one sample of traffic, and of all that are kept.
-pub(super) const STEP_MS: u64 = 10_000;
+pub(crate) const STEP_MS: u64 = 10_000;
 const HISTORY_MS: u64 = 3_600_000;
 /// An overview serves all callers for this long.
 const OVERVIEW_AGE_MAX: Duration = Duration::from_secs(1);
 /// The wait for what an answer can do without.
-pub(super) const BRIEF_WAIT: Duration = Duration::from_secs(2);
-pub(super) const ANSWER_WAIT: Duration = Duration::from_secs(10);
+pub(crate) const BRIEF_WAIT: Duration = Duration::from_secs(2);
+pub(crate) const ANSWER_WAIT: Duration = Duration::from_secs(10);
 
-pub(super) struct State {
+pub(crate) struct State {
     pub settings: Settings,
     pub node: NodeId,
     /// `None`: the port is off.
@@ -40,7 +40,7 @@ pub(super) struct State {
 }
 
 /// The deadline of one call to the cluster.
-pub(super) fn soon() -> Instant {
+pub(crate) fn soon() -> Instant {
     now() + ANSWER_WAIT
 }
 

@@ -8,12 +8,12 @@ use runtime::time::Instant;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-pub(crate) const SERVICE: u8 = 9;
+pub const SERVICE: u8 = 9;
 const ASK: Method = Method(0x0901);
 
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub(crate) enum AdminQuestion {
+pub enum AdminQuestion {
     /// The answer is a link that logs in, or null if the node has no admin port.
     Console { scope: AdminScope, author: String },
     /// The answer is the `Traffic` of each step of the last hour, by the time of its end.
@@ -28,7 +28,7 @@ pub(crate) enum AdminQuestion {
 
 /// How a command on a node's machine reaches its gateway.
 #[derive(Serialize, Deserialize)]
-pub(crate) struct S3Port {
+pub struct S3Port {
     pub address: std::net::SocketAddr,
     pub region: String,
     /// PEM, if the port has TLS.

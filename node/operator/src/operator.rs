@@ -30,8 +30,6 @@ mod tenants;
 mod tokens;
 mod users;
 
-pub use crate::discovery::connect_rpc;
-pub use crate::usage::{AccountUsage, BucketUsage, Usage, UsageReport, UsageScope};
 pub use accounts::{AccountChange, KeyRights, ListedAccount};
 pub use classes::{ClassChange, ClassRequest, ListedClass};
 pub use confirmation::{BucketPermissions, UnconfirmedPermissions};
@@ -40,9 +38,11 @@ pub use groups::{ClusterStatus, GroupStatus};
 pub use identities::{IdentityList, IssuedKeys, RequestedOwner};
 pub use imported_keys::ExistingKeys;
 pub use keys::{KeyRing, RetirementWalk};
+pub use node_server::discovery::connect_rpc;
+pub use node_server::health::usage::{AccountUsage, BucketUsage, Usage, UsageReport, UsageScope};
 pub use placement::tenants::{Quota, RateLimit};
 pub use providers::{ListedProvider, ProviderKeys};
-pub(crate) use question::bucket_facts;
+pub use question::bucket_facts;
 pub use question::{AccessAnswer, AccessQuestion, SigningIdentity};
 pub use remotes::{ListedRemote, RemoteOptionsChange, RemoteOwner, RemoteSettings};
 pub use removal::{Remainder, Removal};
@@ -54,11 +54,11 @@ pub use targets::ListedTarget;
 pub use tenants::QuotaTarget;
 pub use users::ListedUser;
 
-use crate::discovery::Contacts;
-use crate::overview::{ClusterView, Overview};
-use crate::secrets::Secrets;
-use crate::settings::Bootstrap;
 use gateway::secret_keys::SecretKeys;
+use node_server::discovery::Contacts;
+use node_server::health::overview::{ClusterView, Overview};
+use node_server::secrets::Secrets;
+use node_server::settings::Bootstrap;
 use placement::Bucket;
 use protocol::{ClusterMap, GroupId};
 use runtime::rpc::Rpc;
@@ -98,7 +98,7 @@ impl Operator {
 
     fn over(rpc: Rpc, bootstrap: &Bootstrap, map: ClusterMap, secrets: &Secrets) -> Operator {
         let secret_keys = SecretKeys::new(&secrets.store, map.cluster);
-        let groups = consensus::Client::new(rpc.clone(), crate::raft_groups::groups(bootstrap));
+        let groups = consensus::Client::new(rpc.clone(), node_server::raft_groups::groups(bootstrap));
         let placement = placement::Client::new(rpc.clone(), groups.clone());
         let partitions = bootstrap.partitions.clone();
         let view = ClusterView { map: map.clone(), partitions, rpc, placement: placement.clone(), groups: groups.clone() };

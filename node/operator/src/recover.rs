@@ -103,10 +103,10 @@ pub fn plan(survey: &Survey, wish: &RecoveryRequest, at_s: u64, random: u64) -> 
 pub fn carry_out(plan: &Plan, drives: &[(DriveId, Arc<dyn Disk>)], settings: &Settings) -> Result<RecoveredGroup, String> {
     let RecoveryDecision { group, from: ReplicaPlace { drive, .. }, .. } = plan.refounding;
     let disk = drives.iter().find(|(id, _)| *id == drive).map(|(_, disk)| disk).ok_or("its drive is not here")?;
-    if !crate::drives::has_had_replicas(disk).map_err(|error| error.to_string())? {
+    if !node_server::drives::has_had_replicas(disk).map_err(|error| error.to_string())? {
         return Err(format!("{}: its node never completed its first start; start the node", plan.label));
     }
-    let machine = crate::raft_groups::machine(group);
+    let machine = node_server::raft_groups::machine(group);
     recover_group(disk, settings, &plan.refounding, machine.as_ref()).map_err(|error| format!("{}: {error}", plan.label))
 }
 

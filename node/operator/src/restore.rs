@@ -7,22 +7,20 @@
 //! Always holds:
 //! - A group that answers, or of which most voters still have their votes, is left alone.
 //! - A node obeys one command at a time. The next command's survey shows all that the previous one has started there.
-//! - No group starts before all leased nodes have [fenced](crate::fence_note) its former replicas.
+//! - No group starts before all leased nodes have [fenced](node_server::notes::fence_note) its former replicas.
 //! - Nothing is deleted, and the command can be repeated from any interruption.
 
-pub(crate) mod agent;
 mod amendments;
 pub(crate) mod failover;
 mod lease;
-mod messages;
 mod plan;
 
-use crate::backup::Backup;
-use crate::overview::ClusterView;
 use consensus::Members;
 use futures::future::join_all;
 use lease::Leases;
-use messages::{NOT_UNDERSTOOD, Step};
+use node_server::backup::Backup;
+use node_server::health::overview::ClusterView;
+use node_server::restore::messages::{NOT_UNDERSTOOD, Step};
 use placement::backups::BackupCatalog;
 use plan::{ClusterSurvey, GroupPlan, RowSource};
 use protocol::{GroupId, ROOT};
@@ -229,7 +227,7 @@ impl RestoreRun<'_> {
     }
 }
 
-fn unreadable(group: GroupId, error: &crate::backup::Error) -> String {
+fn unreadable(group: GroupId, error: &node_server::backup::Error) -> String {
     format!("{error}. If the backup is damaged, choose another, or give up this group's file with --empty={group}")
 }
 

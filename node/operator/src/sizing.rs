@@ -9,7 +9,7 @@ mod text;
 
 pub use hardware::{Hardware, SurvivedLosses};
 
-use crate::settings::REBUILD_AFTER;
+use node_server::settings::REBUILD_AFTER;
 use placement::default_scheme;
 use placement::liveness::CLOSED_MAX;
 use placement::root::buckets::PARTITIONS_PER_BUCKET;

@@ -1,8 +1,8 @@
 //! `keepstone group inspect`: what the drives of stopped nodes hold of each Raft group. It only reads.
 
-use crate::plural::count;
 use consensus::inspect::{Checkpoint, LogView, ReplicaLog, decode_change, read_checkpoint};
 use consensus::{Members, ReplicaPlace};
+use node_server::plural::count;
 use protocol::{DriveId, GroupId, ReplicaId};
 use runtime::disk::Disk;
 use std::collections::{BTreeMap, BTreeSet};

@@ -14,8 +14,8 @@ mod plan;
 mod rights;
 mod translation;
 
-use crate::backup::{Backup, BackupClient, Error};
 use gateway::secret_keys::SecretKeys;
+use node_server::backup::{Backup, BackupClient, Error};
 use placement::client::takeover::{ClusterSettings, ExportedSettings, UnfinishedTakeover};
 use placement::{Directory, Edit};
 use plan::{Planner, Step};
@@ -127,7 +127,7 @@ pub(crate) async fn run(
     let (items, steps) = run.plan(&here, &takeover)?;
     report(TakeoverProgress::Planned(&items));
     if conflicts(&items) > 0 && !request.skip_conflicts {
-        let conflicts = crate::plural::count(conflicts(&items) as u64, "conflict");
+        let conflicts = node_server::plural::count(conflicts(&items) as u64, "conflict");
         return Err(Error::Refused(format!("nothing was changed: resolve {conflicts}, or add --skip-conflicts to leave those items out")));
     }
     if request.apply {

@@ -87,7 +87,7 @@ pub enum Error {
 
 /// The clients with which an operator's command or the root leader works on backups.
 #[derive(Clone)]
-pub(crate) struct BackupClient {
+pub struct BackupClient {
     pub rpc: Rpc,
     pub placement: placement::Client,
     pub groups: consensus::Client,

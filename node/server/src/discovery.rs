@@ -1,7 +1,7 @@
 //! Where nodes are dialled, and how a node or a command learns the map from any node, without a quorum (RPC service 7).
 
-use crate::fence_note::Fences;
-use crate::map_note::MapNote;
+use crate::notes::fence_note::Fences;
+use crate::notes::map_note::MapNote;
 use crate::secrets::Secrets;
 use bytes::Bytes;
 use futures::future::join_all;
@@ -22,7 +22,7 @@ const EXCHANGE_FENCES: Method = Method(0x0702);
 const SAMPLE_MAX: usize = 16;
 
 #[derive(Serialize, Deserialize)]
-pub(crate) struct NoteReply {
+pub struct NoteReply {
     /// Only if it is newer than the caller's.
     pub note: Option<MapNote>,
     /// Where other machines reach the answering node, if they can.
@@ -67,14 +67,16 @@ impl AddressBook {
         self
     }
 
-    pub(crate) fn address(&self, node: NodeId, note: Option<&MapNote>) -> Option<String> {
+    #[doc(hidden)]
+    pub fn address(&self, node: NodeId, note: Option<&MapNote>) -> Option<String> {
         let mapped = note.and_then(|note| note.map.nodes.get(&node)?.address.as_ref());
         let founded = || Some(note?.founding.map.node(node)?.address.to_string());
         self.overrides.get(&node).or(mapped).or(self.hints.get(&node)).cloned().or_else(founded)
     }
 
     /// Gives `rpc` the peers and the founding mark of `note`. Without a note, it gets all addresses of the book.
-    pub(crate) fn apply(&self, rpc: &Rpc, note: Option<&MapNote>) {
+    #[doc(hidden)]
+    pub fn apply(&self, rpc: &Rpc, note: Option<&MapNote>) {
         let listed: Vec<NodeId> =
             note.map_or_else(|| self.hints.keys().copied().collect(), |note| note.map.nodes.keys().copied().collect());
         for node in listed.into_iter().chain(self.overrides.keys().copied()) {
@@ -137,7 +139,7 @@ pub fn connect_rpc(map: &ClusterMap, secrets: &Secrets) -> Rpc {
 }
 
 /// The replies of those `nodes` that answer by `deadline`.
-pub(crate) async fn ask(rpc: &Rpc, nodes: &[NodeId], version: u64, deadline: Instant) -> Vec<NoteReply> {
+pub async fn ask(rpc: &Rpc, nodes: &[NodeId], version: u64, deadline: Instant) -> Vec<NoteReply> {
     ask_as(rpc, None, nodes, version, deadline).await
 }
 
@@ -170,7 +172,7 @@ async fn call_all(rpc: &Rpc, nodes: &[NodeId], method: Method, version: u64, bod
 }
 
 /// All of `nodes` in a small cluster, and otherwise [`SAMPLE_MAX`] random ones.
-pub(crate) fn sample(nodes: &[NodeId]) -> Vec<NodeId> {
+pub fn sample(nodes: &[NodeId]) -> Vec<NodeId> {
     let mut nodes = nodes.to_vec();
     if nodes.len() > SAMPLE_MAX {
         nodes.sort_by_cached_key(|_| runtime::entropy::u64());
@@ -180,12 +182,12 @@ pub(crate) fn sample(nodes: &[NodeId]) -> Vec<NodeId> {
 }
 
 /// The newest note of `nodes`, if it is newer than `known`.
-pub(crate) async fn fetch_newer(rpc: &Rpc, nodes: &[NodeId], known: Option<&MapNote>, deadline: Instant) -> Option<MapNote> {
+pub async fn fetch_newer(rpc: &Rpc, nodes: &[NodeId], known: Option<&MapNote>, deadline: Instant) -> Option<MapNote> {
     fetch_with_fences(rpc, nodes, known, deadline).await.0
 }
 
 /// As [`fetch_newer`], but content with a sample of many nodes if three quarters of it answer. The note may then be seconds behind.
-pub(crate) async fn fetch_recent(rpc: &Rpc, nodes: &[NodeId], known: Option<&MapNote>, deadline: Instant) -> Option<MapNote> {
+pub async fn fetch_recent(rpc: &Rpc, nodes: &[NodeId], known: Option<&MapNote>, deadline: Instant) -> Option<MapNote> {
     if nodes.len() > SAMPLE_MAX {
         let replies = ask_sample(rpc, nodes, known.map_or(0, |note| note.map.head.version), deadline).await;
         if 4 * replies.len() >= 3 * SAMPLE_MAX {

@@ -4,7 +4,14 @@
 //! Always holds: [`bootstrap`] formats only while no drive of the node has had replicas or a bootstrap record. A refused drive is reported
 //! with its reason, and the node runs with the others.
 
-use crate::{founding_note, text_notes};
+pub mod addition;
+pub(crate) mod drive_watch;
+pub(crate) mod lost_logs;
+pub mod replacement;
+pub(crate) mod spare_watch;
+
+use crate::notes::founding_note;
+use crate::notes::text_notes;
 use drive::{Identity, Inspection};
 use placement::{Bootstrap, DriveHealth};
 use protocol::{ClusterId, DriveId, NodeId};

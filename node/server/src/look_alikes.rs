@@ -12,7 +12,7 @@ pub(crate) fn check(map: &ClusterMap) -> Result<(), String> {
 }
 
 /// The warning for an existing cluster that has such names.
-pub(crate) fn warning(map: &ClusterMap) -> Option<String> {
+pub fn warning(map: &ClusterMap) -> Option<String> {
     find(map).map(|found| format!("{found}. If they are one place, its loss can take more shards and replicas than the cluster can spare"))
 }
 

@@ -6,8 +6,8 @@
 
 use crate::discovery::{self, AddressBook, Caller, NoteReply};
 use crate::drives::{DriveTable, REMOVED, times};
-use crate::fence_note::{self, Fences};
-use crate::map_note::MapNote;
+use crate::notes::fence_note::{self, Fences};
+use crate::notes::map_note::MapNote;
 use crate::settings::LocalSettings;
 use futures::FutureExt;
 use futures::future::join_all;

@@ -18,7 +18,7 @@ pub fn machine(group: GroupId) -> Arc<dyn consensus::StateMachine> {
 }
 
 /// A membership that only says where to look for a group. Any answer from the group supersedes it.
-pub(crate) fn presumed(row: &Group) -> Members {
+pub fn presumed(row: &Group) -> Members {
     let voters = row.voters.clone();
     Members {
         group: row.group,

@@ -6,12 +6,12 @@ mod comparison;
 mod daily;
 mod gap;
 mod inspection;
-pub(crate) mod link;
+pub mod link;
 mod remote_rules;
-pub(crate) mod stranded;
+pub mod stranded;
 mod strays;
 mod summary;
-pub(crate) mod verifier;
+pub mod verifier;
 
 pub use gap::{Difference, DifferenceKind, Gap, GapKind, LinkVerdict, VerifyOptions, VerifyTotals};
 pub use link::ReplicationLink;

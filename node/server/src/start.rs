@@ -1,38 +1,45 @@
-//! A node: every role on its drives. Two callers start one: the `keepstone` binary and the simulator.
+//! Starts every role of a node on its drives, and stops them.
 
-mod admin_port;
 mod departure;
+mod fingerprint;
+pub mod founding;
+mod identity_check;
+pub mod joining;
 mod leadership;
 mod recollection;
 mod renewal;
+pub mod serving;
 
 use crate::backup::BackupClient;
+use crate::drives::drive_watch;
+use crate::drives::replacement::DriveReplacer;
+use crate::drives::spare_watch::SpareWatch;
 use crate::drives::{self, DriveFolder, DriveTable, MountedDrive, RefusedDrive};
-use crate::fingerprint::FingerprintCheck;
-use crate::founding::{self, FoundingState};
-use crate::identity_check::IdentityCheck;
-use crate::joining::Admissions;
+use crate::file_edits;
+use crate::health::metrics::{self, ListenerState};
+use crate::health::overview::ClusterView;
+use crate::health::report::Reporter;
+use crate::look_alikes;
 use crate::map_follower::MapFollower;
-use crate::map_note::MapNote;
-use crate::metrics::{self, ListenerState};
-use crate::overview::ClusterView;
+use crate::notes::level_note;
+use crate::notes::map_note::MapNote;
 use crate::plural::count;
-use crate::replacement::DriveReplacer;
-use crate::report::Reporter;
+use crate::raft_groups;
 use crate::secrets::Secrets;
-use crate::serving::{HeldBytes, Local, Readiness, S3Endpoint, WRITER_TRY, serve_s3};
 use crate::settings::{Bootstrap, ListenPolicy, LocalSettings, Settings};
-use crate::spare_watch::SpareWatch;
-use crate::{drive_watch, file_edits, level_note, look_alikes, raft_groups};
+use fingerprint::FingerprintCheck;
+use founding::FoundingState;
+use identity_check::IdentityCheck;
+use joining::Admissions;
 use leadership::{leads_root, led};
 use placement::Heartbeat;
-use protocol::{DriveId, GroupId, NodeId, ROOT, Volume, VolumeId};
+use protocol::{DriveId, GroupId, NodeId, ROOT};
 use recollection::{Recollection, introduce, open_rpc, recollect};
-use runtime::jobs::Jobs;
 use runtime::rpc::Rpc;
 use runtime::sync::watch;
 use runtime::task::{self, Task};
-use runtime::time::{self, Instant};
+use runtime::time;
+use serving::{HeldBytes, Local, Readiness, S3Endpoint, WRITER_TRY, serve_s3};
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -43,15 +50,22 @@ const VERIFY_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a stop waits for access logs to reach a drive.
 const SPOOL_WAIT: Duration = Duration::from_secs(5);
 
-/// A running node; ends when dropped.
-pub struct Node {
-    host: Arc<consensus::Host>,
-    storage: Arc<storage::Server>,
-    clients: (placement::Client, storage::Client),
-    rpc: Rpc,
-    refused: Vec<RefusedDrive>,
-    without_replicas: Vec<RefusedDrive>,
-    ready: Readiness,
+/// The running roles of a node. They end when this is dropped.
+pub struct Roles {
+    /// The replicas of this node.
+    pub host: Arc<consensus::Host>,
+    /// The slots of this node.
+    pub storage: Arc<storage::Server>,
+    /// The client of the root group.
+    pub placement: placement::Client,
+    /// The client of the slots of all nodes.
+    pub shards: storage::Client,
+    pub rpc: Rpc,
+    /// Drives that are not used.
+    pub refused: Vec<RefusedDrive>,
+    /// Drives whose log was damaged at the start. Their shards are served.
+    pub without_replicas: Vec<RefusedDrive>,
+    pub ready: Readiness,
     reporter: Arc<Reporter>,
     metrics: watch::Receiver<ListenerState>,
     follower: Arc<MapFollower>,
@@ -85,16 +99,10 @@ fn lines(refused: &[RefusedDrive]) -> String {
     refused.iter().map(|refused| format!("  {}: {}", refused.label, refused.reason)).collect::<Vec<_>>().join("\n")
 }
 
-impl Node {
-    /// Mounts `drives`, recovers and runs. Returns before the node is part of a quorum; [`ready`](Self::ready) waits for S3. In a new
-    /// cluster, this waits until all nodes have taken part in the bootstrap.
-    pub async fn start(settings: Settings, drives: Vec<DriveFolder>) -> Result<Node, Error> {
-        Node::start_with(settings, drives, LocalSettings::default()).await
-    }
-
-    /// As [`start`](Self::start), for a node that has joined, uses host names, or may get more folders.
+impl Roles {
+    /// Mounts `drives`, recovers and runs. In a new cluster, this waits until all nodes have taken part in the bootstrap.
     #[runtime::boxed]
-    pub async fn start_with(mut settings: Settings, drives: Vec<DriveFolder>, mut local: LocalSettings) -> Result<Node, Error> {
+    pub async fn start(mut settings: Settings, drives: Vec<DriveFolder>, mut local: LocalSettings) -> Result<Roles, Error> {
         local.addresses = local.addresses.or_from(&settings.configured.map);
         let drives = drive_watch::with_timers(drives, &mut settings.open_folder);
         let places = drives.iter().map(|disk| disk.as_ref().ok().map(Arc::downgrade)).collect();
@@ -226,10 +234,10 @@ impl Node {
         tasks.push(keeper.inventory().adopt_volumes(leads_root(&host)));
         tasks.push(keeper.inventory().remove_volumes(keeper.losses().clone(), leads_root(&host)));
         tasks.push(keeper.inventory().write_off_volumes(keeper.losses().clone(), leads_root(&host)));
-        let renewing = crate::lost_logs::renew(host.clone(), drive_table.clone(), keeper.inventory(), &mounted, &without_replicas);
+        let renewing = crate::drives::lost_logs::renew(host.clone(), drive_table.clone(), keeper.inventory(), &mounted, &without_replicas);
         tasks.push(job("renew-logs").spawn_vital(renewing));
         tasks.push(job("restore").spawn_vital(crate::restore::agent::serve(&host, &follower)));
-        tasks.push(task::spawn(crate::mirror::watch(job(crate::mirror::JOB), follower.clone())));
+        tasks.push(task::spawn(crate::health::mirror::watch(job(crate::health::mirror::JOB), follower.clone())));
         tasks.push(task::spawn(keeper.inventory().name_buckets(led(&host, &founded.partitions))));
         tasks.push(keeper.prove_records(settings.scrub_within, led(&host, &founded.partitions)));
         let collector =
@@ -300,10 +308,11 @@ impl Node {
             }
             check.before(serving).await;
         }));
-        Ok(Node {
+        Ok(Roles {
             host,
             storage,
-            clients,
+            placement: clients.0,
+            shards: clients.1,
             rpc,
             refused,
             without_replicas,
@@ -354,24 +363,32 @@ impl Node {
         self.follower.note()
     }
 
+    /// The cluster as this node knows it now, and its bootstrap record.
+    pub fn cluster(&self) -> (ClusterView, Bootstrap) {
+        let founded = self.follower.founding.clone();
+        let view = ClusterView {
+            map: self.map_note().map_or_else(|| founded.map.clone(), |note| note.map.in_service()),
+            partitions: founded.partitions.clone(),
+            rpc: self.rpc.clone(),
+            placement: self.placement.clone(),
+            groups: self.host.client(),
+        };
+        (view, founded)
+    }
+
+    /// The secrets that are in force, as [`trust`](Self::trust) changes them.
+    pub fn secrets(&self) -> watch::Receiver<Secrets> {
+        self.admissions.secrets.subscribe()
+    }
+
+    /// Ends `task` with the roles' own.
+    pub fn adopt(&mut self, task: Task<()>) {
+        self.tasks.push(task);
+    }
+
     /// The node's current report.
-    pub fn report(&self) -> crate::report::Report {
+    pub fn report(&self) -> crate::health::report::Report {
         self.reporter.report()
-    }
-
-    /// The node's background jobs. Its owner must end the process after a [fatal panic](Jobs::fatal_panic).
-    pub fn jobs(&self) -> &Jobs {
-        self.rpc.jobs()
-    }
-
-    /// The node's client of the root group.
-    pub fn placement(&self) -> &placement::Client {
-        &self.clients.0
-    }
-
-    /// Where it listens to other nodes and operators, if it does.
-    pub fn rpc_address(&self) -> Option<SocketAddr> {
-        self.rpc.address()
     }
 
     /// The metrics address, if it is open.
@@ -387,48 +404,8 @@ impl Node {
         HeldBytes::now(&self.ready, &self.rpc, &self.host, &self.storage)
     }
 
-    /// Drives that are not used, and why.
-    pub fn refused(&self) -> &[RefusedDrive] {
-        &self.refused
-    }
-
-    /// Drives whose shards are served and whose replicas are not, as their log was damaged at the start, and why.
-    pub fn without_replicas(&self) -> &[RefusedDrive] {
-        &self.without_replicas
-    }
-
-    /// The replicas of this node.
-    pub fn host(&self) -> &consensus::Host {
-        &self.host
-    }
-
-    /// The slots of this node.
-    pub fn storage(&self) -> &storage::Server {
-        &self.storage
-    }
-
-    /// The cached buckets and volumes that a watch on the root group keeps current.
-    pub fn covered(&self) -> (Vec<Arc<placement::Bucket>>, Vec<Arc<Volume>>) {
-        self.clients.0.covered()
-    }
-
-    /// The cached identities, or `None` unless a watch keeps them current.
-    pub fn covered_identities(&self) -> Option<Vec<placement::Identity>> {
-        self.clients.0.covered_identities()
-    }
-
-    /// Seals a volume and fences its slots. Every rewrite of a volume begins with this.
-    pub async fn seal_volume(&self, volume: VolumeId, deadline: Instant) -> Result<repair::SealedVolume, repair::Error> {
-        let (placement, storage) = &self.clients;
-        repair::seal(placement, storage, volume, deadline).await
-    }
-
-    /// Declares a drive permanently lost. Its replicas are rebuilt elsewhere.
-    pub async fn lose_drive(&self, drive: DriveId, deadline: Instant) -> Result<(), placement::Error> {
-        self.clients.0.lose_drive(drive, deadline).await
-    }
-
     /// Give running requests 5 s, unless [`finish_requests`](Self::finish_requests) has, hand leadership away, checkpoint, and end.
+    #[runtime::boxed]
     pub async fn shut_down(self) {
         self.finish_requests(Duration::ZERO, departure::REQUESTS_WAIT).await;
         let spool = self.ready.borrow().iter().flatten().find_map(|served| served.spool.upgrade());
@@ -437,7 +414,7 @@ impl Node {
         {
             tracing::warn!("the last lines of access logs are lost: their drive does not answer");
         }
-        let Node { host, listener, tasks, storage, _service, follower, .. } = self;
+        let Roles { host, listener, tasks, storage, _service, follower, .. } = self;
         drop(tasks);
         drop(_service);
         // Leaders must hear their followers to hand over.

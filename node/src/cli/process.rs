@@ -37,7 +37,7 @@ fn start_logging(filter: &str) -> Result<(), Failure> {
     }
     // A directive for spans would let events through that their crate's does not.
     let no_s3s = filter_fn(|metadata| !metadata.target().starts_with("s3s"));
-    let filter = tracing_subscriber::EnvFilter::try_new(format!("audit=info,{filter},s3s=off"))?;
+    let filter = tracing_subscriber::EnvFilter::try_new(format!("audit=info,{},s3s=off", node::log_filter::expand(filter)))?;
     let colours = output::may_colour(std::env::var_os("NO_COLOR").as_deref());
     // The subscriber would panic when it reports a closed stderr on stderr.
     let lines = tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr).with_ansi(colours);

@@ -4,15 +4,15 @@
 //! of another account.
 
 use super::tenants::{BUCKET_QUOTA, USAGE};
-use crate::admin::call::{Call, Outcome};
-use crate::admin::fault::Fault;
-use crate::admin::schema::Schema::{Flag, List, Object, OneOf, Text};
-use crate::admin::schema::{COUNT, Fields};
-use crate::admin::session::Rights;
-use crate::admin::state::{BRIEF_WAIT, soon};
-use crate::operator::{UsageScope, bucket_facts};
+use crate::call::{Call, Outcome};
+use crate::fault::Fault;
+use crate::schema::Schema::{Flag, List, Object, OneOf, Text};
+use crate::schema::{COUNT, Fields};
+use crate::session::Rights;
+use crate::state::{BRIEF_WAIT, soon};
 use access::{AccountId, Acl, Action, Ask, Caller, CanonicalId, Facts, GivenValues, Policy, Resource};
 use futures::future::join_all;
+use node_operator::operator::{UsageScope, bucket_facts};
 use placement::{BucketView, Directory};
 use protocol::Versioning;
 use runtime::time::now;

@@ -1,11 +1,11 @@
 //! Routes for storage classes.
 
-use crate::admin::call::{Call, Outcome};
-use crate::admin::fault::Fault;
-use crate::admin::schema::Fields;
-use crate::admin::schema::Schema::{Flag, Number, OneOf, Text};
-use crate::admin::state::{ANSWER_WAIT, soon};
-use crate::operator::ClassRequest;
+use crate::call::{Call, Outcome};
+use crate::fault::Fault;
+use crate::schema::Fields;
+use crate::schema::Schema::{Flag, Number, OneOf, Text};
+use crate::state::{ANSWER_WAIT, soon};
+use node_operator::operator::ClassRequest;
 use placement::durability::Domain;
 use protocol::{ClassName, Scheme};
 use runtime::time::now;

@@ -1,11 +1,11 @@
 //! Routes for the cluster as a whole: health, hardware, traffic and encryption keys.
 
-use crate::admin::call::{Call, Outcome, done};
-use crate::admin::fault::Fault;
-use crate::admin::schema::Schema::{Described, Flag, List, Number, Object, Text};
-use crate::admin::schema::{COUNT, Fields, Schema, TEXTS};
-use crate::admin::state::{ANSWER_WAIT, BRIEF_WAIT, STEP_MS, soon};
-use crate::operator::Hardware;
+use crate::call::{Call, Outcome, done};
+use crate::fault::Fault;
+use crate::schema::Schema::{Described, Flag, List, Number, Object, Text};
+use crate::schema::{COUNT, Fields, Schema, TEXTS};
+use crate::state::{ANSWER_WAIT, BRIEF_WAIT, STEP_MS, soon};
+use node_operator::operator::Hardware;
 use placement::MapEdit;
 use protocol::{DriveId, NodeId};
 use runtime::time::now;

@@ -1,11 +1,11 @@
 //! Routes for users and their access keys.
 
-use crate::admin::call::{Call, Outcome, done};
-use crate::admin::fault::Fault;
-use crate::admin::schema::Schema::{Flag, Text};
-use crate::admin::schema::{COUNT, Fields, TEXTS};
-use crate::admin::state::{ANSWER_WAIT, soon};
-use crate::operator::{IssuedKeys, KeyRights, ListedUser, RequestedOwner};
+use crate::call::{Call, Outcome, done};
+use crate::fault::Fault;
+use crate::schema::Schema::{Flag, Text};
+use crate::schema::{COUNT, Fields, TEXTS};
+use crate::state::{ANSWER_WAIT, soon};
+use node_operator::operator::{IssuedKeys, KeyRights, ListedUser, RequestedOwner};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 

@@ -1,7 +1,7 @@
 //! Routes for webhooks and OpenID Connect providers. A provider is added only by command, because it can name files on the nodes.
 
-use crate::admin::call::{Call, Outcome, done};
-use crate::admin::state::soon;
+use crate::call::{Call, Outcome, done};
+use crate::state::soon;
 use gateway::events::Webhook;
 use serde_json::json;
 

@@ -1,12 +1,12 @@
 //! Routes for policies and roles.
 
-use crate::admin::call::{Call, Outcome, done};
-use crate::admin::fault::Fault;
-use crate::admin::schema::Schema::{Flag, Object, Text, Whole};
-use crate::admin::schema::{COUNT, Fields, Schema, TEXTS};
-use crate::admin::state::soon;
-use crate::operator::{AccessQuestion, ListedRole, SigningIdentity};
+use crate::call::{Call, Outcome, done};
+use crate::fault::Fault;
+use crate::schema::Schema::{Flag, Object, Text, Whole};
+use crate::schema::{COUNT, Fields, Schema, TEXTS};
+use crate::state::soon;
 use access::Resource;
+use node_operator::operator::{AccessQuestion, ListedRole, SigningIdentity};
 use serde_json::json;
 
 pub const QUESTION: Fields = &[("access_key?", Text), ("action", Text), ("resource", Text), ("values?", TEXTS)];

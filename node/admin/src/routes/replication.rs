@@ -1,10 +1,10 @@
 //! Routes for bucket replication. A remote is added only by command: it lets objects leave the cluster.
 
-use crate::admin::call::{Call, Outcome, done};
-use crate::admin::fault::Fault;
-use crate::admin::schema::Schema::{Flag, OneOf, Text};
-use crate::admin::schema::{COUNT, Fields, TEXTS};
-use crate::admin::state::soon;
+use crate::call::{Call, Outcome, done};
+use crate::fault::Fault;
+use crate::schema::Schema::{Flag, OneOf, Text};
+use crate::schema::{COUNT, Fields, TEXTS};
+use crate::state::soon;
 use serde_json::json;
 
 pub const REMOTE: Fields = &[

@@ -1,12 +1,12 @@
 //! Routes for logins and tokens.
 
-use crate::admin::call::{Call, Outcome, done};
-use crate::admin::fault::Fault;
-use crate::admin::schema::Schema::{Object, OneOf, Text, Whole};
-use crate::admin::schema::{COUNT, Fields, Schema, TEXTS};
-use crate::admin::session::{Claim, Credential, Rights};
-use crate::admin::state::soon;
-use crate::admin::{audit, objects};
+use crate::call::{Call, Outcome, done};
+use crate::fault::Fault;
+use crate::schema::Schema::{Object, OneOf, Text, Whole};
+use crate::schema::{COUNT, Fields, Schema, TEXTS};
+use crate::session::{Claim, Credential, Rights};
+use crate::state::soon;
+use crate::{audit, objects};
 use placement::accounts::{KeyOwner, User};
 use runtime::time::wall_ms;
 use serde_json::json;

@@ -1,11 +1,11 @@
 //! Routes for accounts, quotas and rate limits.
 
-use crate::admin::call::{Call, Outcome, done};
-use crate::admin::schema::Schema::{Described, Flag, Object, OneOf, Text, Whole};
-use crate::admin::schema::{COUNT, Fields, Schema};
-use crate::admin::state::{BRIEF_WAIT, soon};
-use crate::operator::{AccountChange, ListedAccount, QuotaTarget, UsageScope};
+use crate::call::{Call, Outcome, done};
+use crate::schema::Schema::{Described, Flag, Object, OneOf, Text, Whole};
+use crate::schema::{COUNT, Fields, Schema};
+use crate::state::{BRIEF_WAIT, soon};
 use access::{Ownership, PublicAccessBlock};
+use node_operator::operator::{AccountChange, ListedAccount, QuotaTarget, UsageScope};
 use placement::tenants::{Quota, RateLimit};
 use runtime::time::now;
 use serde_json::json;

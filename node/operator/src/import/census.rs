@@ -6,8 +6,8 @@
 use super::gap::ImportGap;
 use super::obstacle::{Attempt, ImportObstacle, retry};
 use super::pass::BucketPass;
-use crate::plural::count;
 use http::Method;
+use node_server::plural::count;
 use remote::{Error, Request};
 use runtime::time::{Instant, now, sleep};
 use serde::Deserialize;

@@ -30,11 +30,11 @@ pub use gap::{AcceptedGaps, ImportGap};
 pub use report::{BucketReport, FindingKind, ImportEvent, ImportFinding, Observer};
 
 use crate::operator::{Error, Operator};
-use crate::plural::count;
 use bucket_settings::LateSettings;
 use census::Census;
 use destination::ImportDestination;
 use metadata::BucketRef;
+use node_server::plural::count;
 use obstacle::{Attempt, ImportObstacle};
 use pass::{BucketPass, PassLog};
 use protocol::NodeId;

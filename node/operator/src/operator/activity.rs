@@ -2,11 +2,11 @@
 
 use super::Operator;
 use crate::admin_rpc::{AdminQuestion, S3Port};
-use crate::overview::ClusterView;
-use crate::settings::Bootstrap;
 use futures::future::join_all;
 use gateway::admin::{AdminScope, TraceFilter, TracePage, Traffic};
 use gateway::secret_keys::SecretKeys;
+use node_server::health::overview::ClusterView;
+use node_server::settings::Bootstrap;
 use protocol::NodeId;
 use runtime::rpc::OPERATOR_ID_MIN;
 use runtime::time::Instant;
@@ -14,7 +14,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 impl Operator {
     /// An operator within a node, which shares that node's connections and caches.
-    pub(crate) fn of_node(view: ClusterView, founded: Bootstrap, secret_keys: SecretKeys) -> Operator {
+    #[doc(hidden)]
+    pub fn of_node(view: ClusterView, founded: Bootstrap, secret_keys: SecretKeys) -> Operator {
         let (map, groups, placement) = (view.map.clone(), view.groups.clone(), view.placement.clone());
         Operator { map, groups, placement, secret_keys, founded, view, _following: None }
     }

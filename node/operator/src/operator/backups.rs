@@ -1,11 +1,11 @@
-//! The operator's commands for [metadata backups](crate::backup). They need level 6. Each step has a time limit of its own.
+//! The operator's commands for [metadata backups](node_server::backup). They need level 6. Each step has a time limit of its own.
 
 use super::Operator;
-use crate::backup::{Backup, BackupClient, BackupId, BackupList, BackupRequest, Error, GroupFile, Store, TakenBackup};
 use crate::takeover::{TakeoverProgress, TakeoverRequest};
 use gateway::encryption::keys::StoreKey;
 use gateway::remotes::Remote;
 use gateway::secret_keys::SecretKeys;
+use node_server::backup::{Backup, BackupClient, BackupId, BackupList, BackupRequest, Error, GroupFile, Store, TakenBackup};
 use placement::backups::BackupSchedule;
 use runtime::rpc::Secret;
 use runtime::time::{Instant, now};

@@ -1,10 +1,10 @@
 //! How an operator finds a cluster whose nodes change, and invites more.
 
 use super::Operator;
-use crate::discovery::{self, Contacts};
-use crate::founding::{self, FoundingAnswer, FoundingState};
-use crate::joining::Token;
-use crate::map_note::MapNote;
+use node_server::discovery::{self, Contacts};
+use node_server::notes::map_note::MapNote;
+use node_server::start::founding::{self, FoundingAnswer, FoundingState};
+use node_server::start::joining::Token;
 use placement::{Error, Invitation};
 use protocol::ROOT;
 use runtime::rpc::Rpc;

@@ -1,10 +1,10 @@
 //! The operator's commands for metadata groups: where their replicas are, and the replacement of those on a lost drive.
 
 use super::Operator;
-use crate::raft_groups::presumed;
-use crate::report::{self, ReportAnswer};
 use consensus::client::GroupView;
 use consensus::{Members, ReplicaPlace};
+use node_server::health::report::{self, ReportAnswer};
+use node_server::raft_groups::presumed;
 use placement::{Error, Group, Replacement};
 use protocol::{ClusterMap, DriveId, GroupId, NodeId, ROOT, ReplicaId};
 use runtime::time::{Instant, now, sleep};

@@ -113,7 +113,7 @@ impl Operator {
 }
 
 /// What a decision needs of a bucket, with its account's public access block.
-pub(crate) fn bucket_facts<'a>(view: &'a placement::BucketView, directory: &Directory) -> BucketFacts<'a> {
+pub fn bucket_facts<'a>(view: &'a placement::BucketView, directory: &Directory) -> BucketFacts<'a> {
     let (owner, access) = (view.owner(), &view.access);
     let block = access.block.unwrap_or_default().stricter(directory.account(owner).map(|owner| owner.block).unwrap_or_default());
     BucketFacts { owner, policy: view.policy.as_deref(), acl: &access.acl, ownership: access.ownership_in_force(), block }

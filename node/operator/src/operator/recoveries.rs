@@ -1,7 +1,7 @@
 //! The operator's commands after a loss: listing unreadable objects, and confirming group recoveries.
 
 use super::{Error, Operator};
-use crate::raft_groups::presumed;
+use node_server::raft_groups::presumed;
 use repair::{Inventory, RecoveryReview};
 use runtime::time::Instant;
 

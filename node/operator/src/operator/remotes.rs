@@ -3,9 +3,9 @@
 //! Always holds: a remote keeps its kind and its bucket until it is removed, because completed versions are not sent again.
 
 use super::{Error, Operator};
-use crate::replication::ReplicationLink;
 use access::AccountId;
 use gateway::remotes::{Remote, RemoteKind, RemoteOptions};
+use node_server::replication::ReplicationLink;
 use placement::Error::Refused;
 use placement::level::{LEVEL_6, LEVEL_8};
 use placement::{Directory, Edit};

@@ -6,8 +6,8 @@
 
 use super::reshaping::{Hardware, refused};
 use super::{Error, Operator};
-use crate::overview::size;
-use crate::plural::count;
+use node_server::health::overview::size;
+use node_server::plural::count;
 use placement::movement::DriveLoad;
 use placement::{LiveMap, MapDrive, MapEdit, Membership};
 use protocol::{DriveId, NodeId, ROOT, Volume};
@@ -193,7 +193,7 @@ mod tests {
 
     #[test]
     fn a_folder_or_an_address_that_is_in_use_again_is_named() {
-        let mut map = crate::map_note::tests::note().map;
+        let mut map = crate::tests::note().map;
         map.drives.values_mut().for_each(|drive| drive.state = Membership::Removed);
         map.nodes.values_mut().for_each(|node| node.address = Some("h:1".into()));
         let reused = |node, address: &str, label: &str| {

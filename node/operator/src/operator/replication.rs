@@ -1,14 +1,16 @@
 //! The operator's commands for replication links, and for the keys that a bucket accepts replicas from. All are safe to repeat.
 
 use super::{Error, Operator};
-use crate::plural::count;
-use crate::replication::link::LinkReview;
-use crate::replication::verifier::PassPurpose;
-use crate::replication::{Difference, Gap, GapKind, LinkSummary, LinkVerdict, ReplicationLink, VerifyOptions, VerifyTotals, stranded};
 use futures::future::try_join_all;
 use gateway::replication::SettingError;
 use metadata::Walks;
 use metadata::replication::LinkStatus;
+use node_server::plural::count;
+use node_server::replication::link::LinkReview;
+use node_server::replication::verifier::PassPurpose;
+use node_server::replication::{
+    Difference, Gap, GapKind, LinkSummary, LinkVerdict, ReplicationLink, VerifyOptions, VerifyTotals, stranded,
+};
 use placement::replication::SenderKind;
 use protocol::{RankedId, VersionId};
 use runtime::time::{Instant, now, sleep, timeout_at};

@@ -4,12 +4,12 @@
 //! class. The checks here add what it does not know or cannot walk: free space, the schemes of stored volumes, and which nodes run.
 
 use super::{Error, Operator};
-use crate::discovery::is_loopback;
-use crate::look_alikes;
-use crate::overview::size;
-use crate::plural::count;
-use crate::report::{self, ReportAnswer};
-use crate::survival::Survival;
+use node_server::discovery::is_loopback;
+use node_server::health::overview::size;
+use node_server::health::report::{self, ReportAnswer};
+use node_server::health::survival::Survival;
+use node_server::look_alikes;
+use node_server::plural::count;
 use placement::durability::Domain;
 use placement::level::LEVEL_8;
 use placement::live_map::{Resizing, survived_by, survives_word};

@@ -1,10 +1,10 @@
 //! The operator's commands after a loss of all replicas of a group.
 
 use super::{Error, Operator};
-use crate::missed_restores::MissedRestore;
 use crate::restore::{self, RestoreRequest};
 use metadata::restoring::RestoreMark;
 use metadata::{BucketRef, VersionQuery, Walks};
+use node_server::health::missed_restores::MissedRestore;
 use placement::recoveries::RecoveryNumbers;
 use placement::{Directory, Edit};
 use protocol::{GroupId, Home, ROOT, WriterId};
@@ -61,7 +61,7 @@ impl Operator {
     /// Has one node search all partitions for unreadable objects now, so that the status names them. False if no node agrees by `deadline`.
     #[runtime::boxed]
     pub async fn request_loss_search(&self, deadline: Instant) -> bool {
-        crate::report::start_loss_search(&self.view.rpc, deadline).await
+        node_server::health::report::start_loss_search(&self.view.rpc, deadline).await
     }
 
     pub(super) async fn confirm_restores(&self, recoveries: &RecoveryNumbers) -> Result<(), metadata::Error> {

@@ -1,8 +1,8 @@
 //! Starts full scrubs of drives, and follows them. Each includes a comparison with the other drives, which finds missing shards.
 
 use super::{Error, Operator};
-use crate::overview::DriveCondition;
-use crate::report::{self, Addenda, DriveComparison, ReportAnswer};
+use node_server::health::overview::DriveCondition;
+use node_server::health::report::{self, Addenda, DriveComparison, ReportAnswer};
 use protocol::{DriveId, NodeId};
 use runtime::time::Instant;
 use serde::Serialize;

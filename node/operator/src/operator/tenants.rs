@@ -1,8 +1,8 @@
 //! The operator's commands for usage, quotas and rate limits. Setting either needs level 5: older gateways would ignore it.
 
 use super::{Error, Operator};
-use crate::usage::{UsageReport, UsageScope};
 use access::AccountId;
+use node_server::health::usage::{UsageReport, UsageScope};
 use placement::level::LEVEL_5;
 use placement::tenants::{Quota, RateLimit};
 use placement::{Directory, Edit, Row};

@@ -1,13 +1,13 @@
 //! Brings staged groups up to the present: the root group by the map, the slot files and the partitions; then the partitions by the root
 //! group. So a restored partition takes no write under outdated settings.
 
-use super::messages::Step;
 use super::plan::{GroupPlan, RowSource};
 use super::{RestoreRun, soon};
 use access::AccountId;
 use metadata::catalog::CatalogEntry;
 use metadata::rows::BucketState;
 use metadata::staging::PartitionAmendment;
+use node_server::restore::messages::Step;
 use placement::Bucket;
 use placement::commands::{Answer, Query, Reply};
 use placement::root::restoring::{FoundBucket, RootAmendment};
@@ -50,7 +50,7 @@ impl RestoreRun<'_> {
         }
         let (storage, open) = (storage::Client::new(self.view.rpc.clone()), self.survey.open_drives());
         let census = VolumeCensus::take(&storage, &note.map, &open, known).await?;
-        (self.report)(&format!("the drives hold {}", crate::plural::count(census.volumes.len() as u64, "volume")));
+        (self.report)(&format!("the drives hold {}", node_server::plural::count(census.volumes.len() as u64, "volume")));
 
         let (named, mut running) = (self.fetch_buckets().await?, note.founding.partitions.clone());
         running.retain(|group| self.plans.iter().all(|plan| plan.group() != *group));

@@ -1,7 +1,7 @@
 //! `keepstone drive failover`: a restore that loses nothing. Each group that lacks one of its two voters goes on from the other, which has
 //! acknowledged every committed entry. The rows need no amendment, and no operator has to confirm them.
 //!
-//! For each group, the node of that drive takes these durable steps: the [note](crate::failover_notes) `failovers` on the drive, the
+//! For each group, the node of that drive takes these durable steps: the [note](node_server::notes::failover_notes) `failovers` on the drive, the
 //! recovery number in the state folder, the fence on all drives, and the start of the copy.
 //!
 //! Always holds:
@@ -11,13 +11,13 @@
 //! - The command can be repeated from any interruption.
 
 use super::lease::{self, Leases};
-use super::messages::{MirrorSurvey, Step};
 use super::plan::ClusterSurvey;
 use super::{PROBE_WAIT, RestoreRequest, RestoreRun, soon};
-use crate::failover_notes::{Failover, Failovers, due_confirmations};
-use crate::overview::ClusterView;
 use consensus::restore::Survivor;
 use consensus::{Members, ReplicaPlace};
+use node_server::health::overview::ClusterView;
+use node_server::notes::failover_notes::{Failover, Failovers, due_confirmations};
+use node_server::restore::messages::{MirrorSurvey, Step};
 use protocol::{GroupId, NodeId, ReplicaId};
 use runtime::time::{now, sleep, wall_ms};
 use std::collections::BTreeMap;
@@ -112,7 +112,7 @@ impl RestoreRun<'_> {
         Ok(())
     }
 
-    /// Waits a while until the node has [confirmed](crate::mirror) `failovers`. The status shows it if that takes longer.
+    /// Waits a while until the node has [confirmed](node_server::health::mirror) `failovers`. The status shows it if that takes longer.
     async fn until_confirmed(&mut self, failovers: Failovers) {
         let (placement, end) = (&self.view.placement, soon());
         while now() < end && !placement.confirmed_recoveries(end).await.is_ok_and(|done| due_confirmations(&failovers, &done).is_empty()) {
@@ -196,10 +196,10 @@ impl FailoverSurvey<'_> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::messages::NodeSurvey;
     use super::*;
-    use crate::failover_notes::SeenRecoveries;
     use consensus::GroupSpec;
+    use node_server::notes::failover_notes::SeenRecoveries;
+    use node_server::restore::messages::NodeSurvey;
     use protocol::{DriveId, ROOT};
 
     const NOW_MS: u64 = 1_800_000_000_000;
@@ -214,7 +214,7 @@ mod tests {
         let mut mirror = MirrorSurvey { complete, failovers: BTreeMap::new(), recoveries: Some(SeenRecoveries::default()) };
         let mut node = NodeSurvey { clock_ms: NOW_MS, ..NodeSurvey::default() };
         change(&mut node, &mut mirror);
-        let cluster = ClusterSurvey { note: crate::map_note::tests::note(), nodes: [(NODE, node)].into() };
+        let cluster = ClusterSurvey { note: crate::tests::note(), nodes: [(NODE, node)].into() };
         FailoverSurvey { cluster: &cluster, mirrors: [(NODE, mirror)].into(), is_unchecked }.plan(&members, NOW_MS, 7)
     }
 

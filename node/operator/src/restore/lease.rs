@@ -1,10 +1,10 @@
 //! The command's side of the leases by which it has the nodes to itself.
 
-use super::messages::{CALL, LEASE, LeaseAction, LeaseCall, LeaseReply, NOT_UNDERSTOOD, Step};
-use crate::discovery;
-use crate::map_note::MapNote;
 use bytes::Bytes;
 use futures::future::join_all;
+use node_server::discovery;
+use node_server::notes::map_note::MapNote;
+use node_server::restore::messages::{CALL, LEASE, LeaseAction, LeaseCall, LeaseReply, NOT_UNDERSTOOD, Step};
 use placement::LiveMap;
 use protocol::{NodeId, wire};
 use runtime::rpc::{self, Class, Rpc};

@@ -1,10 +1,10 @@
 //! Decides from what each lost group is restored, on which drive, and whether at all. Pure.
 
-use super::messages::NodeSurvey;
 use super::{AbsentPolicy, RestoreRequest};
-use crate::map_note::MapNote;
 use consensus::restore::Survivor;
 use consensus::{Members, ReplicaPlace};
+use node_server::notes::map_note::MapNote;
+use node_server::restore::messages::NodeSurvey;
 use placement::{MapDrive, Membership};
 use protocol::{DriveId, GroupId, NodeId, ROOT, ReplicaId};
 use std::cmp::Reverse;
@@ -263,7 +263,7 @@ mod tests {
     fn source(change: impl FnOnce(&mut NodeSurvey)) -> Result<RowSource, String> {
         let mut node = NodeSurvey { drives: [(DRIVE, 1)].into(), clock_ms: NOW_MS, ..NodeSurvey::default() };
         change(&mut node);
-        let survey = ClusterSurvey { note: crate::map_note::tests::note(), nodes: [(NodeId(1), node)].into() };
+        let survey = ClusterSurvey { note: crate::tests::note(), nodes: [(NodeId(1), node)].into() };
         Ok(survey.plan(&[members()], &RestoreRequest { empty: [ROOT].into(), ..RestoreRequest::default() }, NOW_MS, 7)?[0].source)
     }
 

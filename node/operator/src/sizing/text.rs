@@ -1,9 +1,9 @@
 //! A plan in words: its table, the limits that it exceeds, and its assumptions.
 
 use super::{DRIVE_SLOTS_MAX, ExceededLimit, FURTHER_BLOB_BYTES, Hardware, MAP_DRIVES_MAX, RECORD_BYTES, SchemeEstimate, Sizing};
-use crate::overview::size;
-use crate::plural::count;
-use crate::settings::REBUILD_AFTER;
+use node_server::health::overview::size;
+use node_server::plural::count;
+use node_server::settings::REBUILD_AFTER;
 use placement::changes::WATCHERS_MAX;
 use placement::durability::ToleratedLosses;
 use placement::root::buckets::PARTITIONS_PER_BUCKET;

@@ -3,12 +3,12 @@
 use super::buckets::BucketPair;
 use super::plan::{NO_ACCOUNT, Planner, RowWrite, Step, UNREADABLE};
 use super::{Automation, ItemState};
-use crate::overview::lasting;
-use crate::plural::count;
 use gateway::events::Target;
 use gateway::remotes::{Remote, RemoteOptions};
 use gateway::takeover::{BucketChange, LinkRules};
 use metadata::events::EventRules;
+use node_server::health::overview::lasting;
+use node_server::plural::count;
 use placement::backups::{BackupCatalog, BackupSchedule};
 use placement::{AccessPart, BucketAccess};
 use protocol::lifecycle::{Expiration, Rule, VARIES_ID};

@@ -1,11 +1,11 @@
 //! Plans what the directory holds: accounts, policies, users, roles, providers, keys, quotas and encryption keys.
 
 use super::plan::{DIFFERS, NO_ACCOUNT, Planner, RowWrite, Step, UNREADABLE};
-use crate::plural::count;
 use access::AccountId;
 use gateway::imported_keys;
 use gateway::oidc::{Provider, TokenFile};
 use gateway::secret_keys::SecretKeys;
+use node_server::plural::count;
 use placement::accounts::{KeyOwner, StoredPolicy, User};
 use placement::imported_keys::{GENERATION, ImportedKey, ImportedSecret};
 use placement::roles::{Role, SessionMark};

@@ -67,7 +67,8 @@ impl Backup {
     }
 
     /// What derives keys from the store secret of the backup's cluster.
-    pub(crate) fn keys(&self) -> &SecretKeys {
+    #[doc(hidden)]
+    pub fn keys(&self) -> &SecretKeys {
         &self.keys
     }
 

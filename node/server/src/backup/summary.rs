@@ -65,7 +65,8 @@ pub(super) fn remote_name(row_name: &str) -> &str {
 
 impl BackupList {
     /// Fails only without the root group.
-    pub(crate) async fn fetch(
+    #[doc(hidden)]
+    pub async fn fetch(
         placement: &placement::Client,
         groups: &consensus::Client,
         partitions: &[GroupId],

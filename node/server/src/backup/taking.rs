@@ -8,7 +8,7 @@
 use super::name::{BackupId, FileName};
 use super::writer::RowWriter;
 use super::{Backup, BackupClient, Error, GroupFile, Manifest, Store, envelope, soon};
-use crate::report::{self, ReportAnswer};
+use crate::health::report::{self, ReportAnswer};
 use consensus::export::Export;
 use gateway::encryption::keys::StoreKey;
 use metadata::hold::{self, HoldChange};
@@ -42,7 +42,8 @@ pub struct TakenBackup {
 }
 
 impl BackupRequest {
-    pub(crate) fn check(&self) -> Result<(), Error> {
+    #[doc(hidden)]
+    pub fn check(&self) -> Result<(), Error> {
         if self.keep.is_some_and(|keep| !(1..=KEEP_MAX).contains(&keep)) || self.hold.is_zero() || self.hold > HOLD_MAX {
             return Err(Error::Refused(format!("keep 1 to {KEEP_MAX} backups, each with a hold of up to 3650 days")));
         }

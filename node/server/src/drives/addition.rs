@@ -1,12 +1,12 @@
-//! Adds drives to a running node. As for a [replacement](crate::replacement), the request is the file `new-drive` in an empty folder.
+//! Adds drives to a running node. As for a [replacement](crate::drives::replacement), the request is the file `new-drive` in an empty folder.
 //!
 //! Always holds: a request's uuid gives the same drive id however often it is carried out. The request is durably gone before the drive
 //! stores anything, so an id that has held data is never given to an empty folder.
 
-use crate::founding_note;
 use crate::map_follower::MapFollower;
-use crate::map_note::MapNote;
-use crate::text_notes::{read, write};
+use crate::notes::founding_note;
+use crate::notes::map_note::MapNote;
+use crate::notes::text_notes::{read, write};
 use drive::{Inspection, REQUEST};
 use placement::{Error, Holds, LiveMap, MapEdit, Membership};
 use protocol::DriveId;
@@ -100,7 +100,7 @@ pub(crate) async fn add(follower: &MapFollower, place: usize, disk: &Arc<dyn Dis
     let made = disk::run(disk, move || -> Result<(), drive::Error> {
         founding_note::keep(&formatted, &note.founding)?;
         drive::format(&formatted, note.map.head.cluster, id)?;
-        founding_note::keep_named(&formatted, crate::map_note::NOTE, &note)?;
+        founding_note::keep_named(&formatted, crate::notes::map_note::NOTE, &note)?;
         Ok(finish(&formatted)?)
     });
     match made.await {

@@ -4,7 +4,7 @@
 //! neither heartbeats nor reports nor another drive.
 
 use crate::drives::{DriveFolder, DriveTable, OpenFolder, REMOVED, times};
-use crate::text_notes;
+use crate::notes::text_notes;
 use futures::future::join3;
 use protocol::DriveId;
 use runtime::disk::{self, Disk, Open, timed};

@@ -10,14 +10,14 @@
 //! Always holds: no folder is formatted without a request or while it holds data, and no working drive is replaced. The new drive has its
 //! own id, so the old one can never be mistaken for it. Every step can be interrupted and repeated.
 
-use crate::addition::{self, AdditionRequest};
+use crate::drives::addition::{self, AdditionRequest};
+use crate::drives::spare_watch::SpareWatch;
 use crate::drives::{DriveFolder, DriveTable, OpenFolder, mark_replicas_created};
-use crate::founding_note;
+use crate::health::report::{self, ReportAnswer};
 use crate::map_follower::MapFollower;
-use crate::report::{self, ReportAnswer};
-use crate::spare_watch::SpareWatch;
-use crate::text_notes::{REPLACES, read, replaced_by, write};
-use crate::waiting_note::{Causes, WaitingNote, unusable};
+use crate::notes::founding_note;
+use crate::notes::text_notes::{REPLACES, read, replaced_by, write};
+use crate::notes::waiting_note::{Causes, WaitingNote, unusable};
 use drive::{Inspection, REQUEST};
 use placement::{Bootstrap, NewDrive};
 use protocol::{DriveId, NodeId};

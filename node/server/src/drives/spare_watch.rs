@@ -2,7 +2,7 @@
 //!
 //! Always holds: a count asks all nodes, so it runs only on demand, with pauses, and no caller waits for it.
 
-use crate::overview::ClusterView;
+use crate::health::overview::ClusterView;
 use runtime::sync::Notify;
 use runtime::time::{Instant, now, since, sleep};
 use std::sync::{Mutex, MutexGuard};

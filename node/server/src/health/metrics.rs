@@ -6,10 +6,10 @@
 mod page;
 
 use crate::config::{METRICS, MetricsAddress};
-use crate::overview::{ClusterView, Overview};
-use crate::report::Reporter;
-use crate::serving::Readiness;
-use crate::usage::{AccountUsage, UsageReport, UsageScope};
+use crate::health::overview::{ClusterView, Overview};
+use crate::health::report::Reporter;
+use crate::health::usage::{AccountUsage, UsageReport, UsageScope};
+use crate::start::serving::Readiness;
 use bytes::Bytes;
 use gateway::health::Question;
 use http::{HeaderValue, Method, Request, Response, StatusCode, header};

@@ -1,12 +1,12 @@
 //! Watches over a *mirror*: a store whose metadata is on exactly two drives. It says when the store has stopped for want of one of them,
-//! keeps the state folder's [note](crate::failover_notes) current, and finishes a [failover](crate::restore::failover).
+//! keeps the state folder's [note](crate::notes::failover_notes) current, and finishes a failover.
 //!
 //! Always holds: a failover is confirmed only while its group runs here under that very recovery number. Its former replicas are deleted
 //! only once that group has two voters again, or is to have only one.
 
-use crate::failover_notes::{Failovers, due_confirmations, keep_recoveries, known_recoveries, read_failovers, read_recoveries};
-use crate::fence_note::Fences;
 use crate::map_follower::MapFollower;
+use crate::notes::failover_notes::{Failovers, due_confirmations, keep_recoveries, known_recoveries, read_failovers, read_recoveries};
+use crate::notes::fence_note::Fences;
 use consensus::{Members, ReplicaPlace, ReplicaStatus};
 use protocol::{DriveId, GroupId, ROOT};
 use runtime::jobs::{Job, JobPace};

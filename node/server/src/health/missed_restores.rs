@@ -4,8 +4,8 @@
 //! Always holds: such a node stores a row in the restored root group as soon as it can. The row outlives the node, and counts as a
 //! problem until an operator has confirmed that very row.
 
-use crate::fence_note::{self, Fences};
 use crate::map_follower::MapFollower;
+use crate::notes::fence_note::{self, Fences};
 use crate::plural::count;
 use placement::{Directory, Edit, Row};
 use protocol::{NodeId, ROOT};
@@ -39,13 +39,15 @@ impl Row for MissedRestoreRow {
 
 impl MissedRestore {
     /// Those that no operator has confirmed.
-    pub(crate) fn unconfirmed(directory: &Directory) -> Vec<MissedRestore> {
+    #[doc(hidden)]
+    pub fn unconfirmed(directory: &Directory) -> Vec<MissedRestore> {
         let rows = directory.all::<MissedRestoreRow>().into_iter().filter(|(_, row)| !row.is_confirmed);
         rows.filter_map(|(name, row)| Some(MissedRestore { node: NodeId(name.parse().ok()?), fences: row.fences.clone() })).collect()
     }
 
     /// Does nothing if the node has reported more since.
-    pub(crate) fn confirm(&self, directory: &Directory, edit: &mut Edit) {
+    #[doc(hidden)]
+    pub fn confirm(&self, directory: &Directory, edit: &mut Edit) {
         let name = self.node.0.to_string();
         if directory.get::<MissedRestoreRow>(&name).is_some_and(|row| row.fences == self.fences) {
             edit.put(&name, &MissedRestoreRow { fences: self.fences.clone(), is_confirmed: true });

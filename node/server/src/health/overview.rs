@@ -27,11 +27,11 @@ pub use stopping::StopMargin;
 pub use text::{lasting, size};
 
 use crate::backup::{BackupList, BackupSummary};
-use crate::missed_restores::MissedRestore;
+use crate::health::missed_restores::MissedRestore;
+use crate::health::report::{self, LostObject, Report, ReportAnswer, StoppedReplica};
+use crate::health::survival::Survival;
+use crate::health::tolerance::Layout;
 use crate::raft_groups::presumed;
-use crate::report::{self, LostObject, Report, ReportAnswer, StoppedReplica};
-use crate::survival::Survival;
-use crate::tolerance::Layout;
 use consensus::ReplicaPlace;
 use futures::future::try_join_all;
 use placement::directory::ClusterStanding;

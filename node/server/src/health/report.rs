@@ -89,19 +89,19 @@ struct SentReport {
 /// What a node reports beyond the fields of [`Report`].
 #[derive(Clone, PartialEq, Default, Debug, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct Addendum {
+pub struct Addendum {
     pub jobs: Vec<JobStatus>,
     /// Of its open drives.
     pub comparisons: Vec<DriveComparison>,
 }
 
 /// Those of the nodes that were asked. One that did not answer has an empty one.
-pub(crate) type Addenda = BTreeMap<NodeId, Addendum>;
+pub type Addenda = BTreeMap<NodeId, Addendum>;
 
 /// A drive's [`repair::ComparisonProgress`].
 #[derive(Clone, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct DriveComparison {
+pub struct DriveComparison {
     pub drive: u64,
     pub slots_left: u64,
     pub is_doubted: bool,
@@ -434,17 +434,17 @@ pub async fn ask(rpc: &Rpc, nodes: &[NodeId], until: Instant) -> BTreeMap<NodeId
 }
 
 /// As [`ask`], and also returns the nodes' addenda.
-pub(crate) async fn ask_with_addenda(rpc: &Rpc, nodes: &[NodeId], until: Instant) -> (BTreeMap<NodeId, ReportAnswer>, Addenda) {
+pub async fn ask_with_addenda(rpc: &Rpc, nodes: &[NodeId], until: Instant) -> (BTreeMap<NodeId, ReportAnswer>, Addenda) {
     call(rpc, nodes, REPORT, Bytes::new(), until).await
 }
 
 /// Has `nodes` start a full scrub of `drive`, or of all their drives. A release without such scrubs just reports.
-pub(crate) async fn start_scrubs(rpc: &Rpc, nodes: &[NodeId], drive: Option<DriveId>) -> (BTreeMap<NodeId, ReportAnswer>, Addenda) {
+pub async fn start_scrubs(rpc: &Rpc, nodes: &[NodeId], drive: Option<DriveId>) -> (BTreeMap<NodeId, ReportAnswer>, Addenda) {
     call(rpc, nodes, SCRUB, serde_json::to_vec(&drive).expect("a number").into(), time::now() + 2 * ATTEMPT).await
 }
 
 /// Asks one node after the other to search for lost objects, until one does. A release without that method just reports.
-pub(crate) async fn start_loss_search(rpc: &Rpc, until: Instant) -> bool {
+pub async fn start_loss_search(rpc: &Rpc, until: Instant) -> bool {
     for node in rpc.known_peers() {
         let answer = call(rpc, &[node], SEEK_LOSSES, Bytes::new(), until).await.0.remove(&node);
         if matches!(answer, Some(ReportAnswer::Said(report, _)) if report.seeks_lost) {

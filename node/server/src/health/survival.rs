@@ -2,8 +2,8 @@
 //!
 //! Always holds: it covers shards and metadata, and is the weaker of the two. It counts folders; [`shared_disks`] says where that flatters.
 
+use crate::health::report::ReportAnswer;
 use crate::plural::count;
-use crate::report::ReportAnswer;
 use placement::durability::{Domain, ToleratedLosses, durability};
 use placement::{Bootstrap, LiveMap};
 use protocol::{ClassName, NodeId};
@@ -23,7 +23,8 @@ pub struct Survival {
 }
 
 impl Survival {
-    pub(crate) fn new(shards: ToleratedLosses, metadata: ToleratedLosses, is_mirror: bool) -> Survival {
+    #[doc(hidden)]
+    pub fn new(shards: ToleratedLosses, metadata: ToleratedLosses, is_mirror: bool) -> Survival {
         let [drives, nodes, racks, zones] =
             [Domain::Drive, Domain::Node, Domain::Rack, Domain::Zone].map(|kind| shards.of(kind).min(metadata.of(kind)));
         Survival { losses: ToleratedLosses { drives, nodes, racks, zones }, needs_failover: is_mirror && drives > 0 }
@@ -69,7 +70,7 @@ impl fmt::Display for Survival {
 }
 
 /// The map of a new cluster, after its voters have risen.
-pub(crate) fn settled_map(cluster: &Bootstrap) -> LiveMap {
+pub fn settled_map(cluster: &Bootstrap) -> LiveMap {
     let mut map = LiveMap::founded(cluster, &[], &[]);
     map.head.voters = map.due_rise().map_or(map.head.voters, |rise| rise.voters);
     map
@@ -92,7 +93,7 @@ pub fn shared_disks<D: Ord>(folders: impl IntoIterator<Item = (D, String)>) -> O
 }
 
 /// [`shared_disks`] for the open drives of the nodes that answer.
-pub(crate) fn reported_shared_disks(nodes: &BTreeMap<NodeId, ReportAnswer>) -> Option<String> {
+pub fn reported_shared_disks(nodes: &BTreeMap<NodeId, ReportAnswer>) -> Option<String> {
     let mut folders = Vec::new();
     for (node, answer) in nodes {
         let ReportAnswer::Said(report, _) = answer else { continue };

@@ -82,7 +82,7 @@ pub(crate) struct CountedVolumes {
 /// The drives of each failure domain of one kind, by its name for people.
 type Domains = BTreeMap<String, BTreeSet<DriveId>>;
 
-pub(crate) fn domains(map: &ClusterMap, kind: Domain) -> Domains {
+pub fn domains(map: &ClusterMap, kind: Domain) -> Domains {
     let mut domains = Domains::new();
     for node in &map.nodes {
         for drive in node.drives.iter().filter(|drive| drive.state == DriveState::In) {
@@ -106,7 +106,7 @@ fn kinds(map: &ClusterMap) -> impl Iterator<Item = Domain> {
 
 /// Where a cluster's data and metadata are available, and where new data can go.
 #[derive(Clone, PartialEq, Debug)]
-pub(crate) struct Layout {
+pub struct Layout {
     map: ClusterMap,
     /// As `map`, but only the drives that take new slots of STANDARD are In.
     targets: ClusterMap,
@@ -118,9 +118,9 @@ pub(crate) struct Layout {
     /// The strictest setting of any node, because any may come to lead. `None` if a node's release has no narrower schemes.
     pub stand_ins: Option<StandIns>,
     unusable: BTreeMap<DriveId, Exclusion>,
-    pub volumes: Quorums,
-    pub counted: Option<CountedVolumes>,
-    pub groups: Quorums,
+    pub(crate) volumes: Quorums,
+    pub(crate) counted: Option<CountedVolumes>,
+    pub(crate) groups: Quorums,
 }
 
 impl Layout {

@@ -96,7 +96,8 @@ pub struct Usage {
 type BucketCounts = (WeighedUsage, ColdAmounts);
 
 impl UsageReport {
-    pub(crate) async fn fetch(placement: &Client, walks: &Walks, scope: &UsageScope, deadline: Instant) -> Result<UsageReport, Error> {
+    #[doc(hidden)]
+    pub async fn fetch(placement: &Client, walks: &Walks, scope: &UsageScope, deadline: Instant) -> Result<UsageReport, Error> {
         let (directory, buckets) = futures::try_join!(placement.directory_now(deadline), scope.fetch_buckets(placement, deadline))?;
         let references: Vec<_> = buckets.iter().map(|bucket| BucketRef { id: bucket.id, partitions: bucket.partitions.clone() }).collect();
         let counted = fetch_counts(placement, walks, &references, deadline).await?;

@@ -1,13 +1,13 @@
-//! What a node remembers of [failovers](crate::restore::failover): the note `failovers` on the drive that went on, and the note
+//! What a node remembers of failovers: the note `failovers` on the drive that went on, and the note
 //! `recoveries` in the state folder.
 //!
 //! Always holds: `recoveries` is written only by a node whose root group has a quorum, or that takes part in a restore. So a drive that
 //! was left behind never makes a new state folder vouch for it.
 
 use crate::drives::times;
-use crate::fence_note::Fences;
-use crate::founding_note::{keep_named, read_named};
 use crate::map_follower::MapFollower;
+use crate::notes::fence_note::Fences;
+use crate::notes::founding_note::{keep_named, read_named};
 use consensus::restore::merge_fences;
 use placement::recoveries::{ConfirmedRecoveries, RecoveryNumbers};
 use protocol::{DriveId, GroupId, ReplicaId};
@@ -25,7 +25,7 @@ const WAIT: Duration = Duration::from_secs(10);
 
 /// A group goes on from the complete replica of one drive. The order of the fields is a disk format.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(crate) struct Failover {
+pub struct Failover {
     /// The recovery number under which the group starts.
     pub number: u64,
     /// That of the replica which is copied.
@@ -40,7 +40,7 @@ pub(crate) struct Failover {
 
 /// What a state folder has seen. The order of the fields is a disk format.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct SeenRecoveries {
+pub struct SeenRecoveries {
     /// The highest recovery number of each group.
     pub numbers: Fences,
     /// The drives on the folder's own disk. It may have been away with them.
@@ -48,7 +48,7 @@ pub(crate) struct SeenRecoveries {
 }
 
 /// The last failover of each group.
-pub(crate) type Failovers = BTreeMap<GroupId, Failover>;
+pub type Failovers = BTreeMap<GroupId, Failover>;
 
 impl Failover {
     /// Whether `fence` was raised for a copy of this drive's replica, so that no other drive went on under it.
@@ -58,7 +58,7 @@ impl Failover {
 }
 
 /// The failovers that can be confirmed and are not. One that is unchecked, or follows an unconfirmed recovery, is left to the operator.
-pub(crate) fn due_confirmations(failovers: &Failovers, confirmed: &ConfirmedRecoveries) -> RecoveryNumbers {
+pub fn due_confirmations(failovers: &Failovers, confirmed: &ConfirmedRecoveries) -> RecoveryNumbers {
     let lossless = failovers
         .iter()
         .filter(|(group, failover)| failover.is_checked && confirmed.unconfirmed([(**group, failover.source_number)]).is_empty());

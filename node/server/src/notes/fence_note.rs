@@ -5,7 +5,7 @@
 //! that serve. One between the two steps leaves none, and the next restore copies the stopped replicas.
 
 use crate::drives::MountedDrive;
-use crate::founding_note;
+use crate::notes::founding_note;
 use consensus::restore::merge_fences;
 use protocol::GroupId;
 use runtime::disk::{self, Disk};

@@ -1,7 +1,7 @@
 //! The note `map`: a node's copy of the live map, on each drive and in its state folder. By it the node finds its peers at a start, also
 //! after all founders have left. It has the form of the note `founding`.
 
-use crate::founding_note;
+use crate::notes::founding_note;
 use drive::Identity;
 use placement::{Bootstrap, LiveMap, MapDrive, MapEdit};
 use protocol::NodeId;

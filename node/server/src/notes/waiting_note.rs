@@ -1,7 +1,7 @@
 //! The note `waiting` in the state folder: why the requests in drive folders are not carried out yet. `drive add` and `drive replace`
 //! print it. It is not in the drive's folder, because the cause may be that the node cannot write there.
 
-use crate::text_notes::write;
+use crate::notes::text_notes::write;
 use runtime::disk::{self, Disk};
 use runtime::time::wall_ms;
 use serde::{Deserialize, Serialize};

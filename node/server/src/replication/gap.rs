@@ -169,7 +169,8 @@ pub enum DifferenceKind {
 
 impl Gap {
     /// `None` for those that [`VerifyTotals::different`] does not count.
-    pub(crate) fn into_difference(self) -> Option<Difference> {
+    #[doc(hidden)]
+    pub fn into_difference(self) -> Option<Difference> {
         let kind = match self.kind {
             GapKind::Missing | GapKind::Unsent | GapKind::ExpiredAtRemote => DifferenceKind::Missing,
             GapKind::MissingReplica => DifferenceKind::MissingReplica,

@@ -43,7 +43,7 @@ impl placement::Row for ByteDifferences {
 ///
 /// While the settings stay, every write that a rule selects is queued. So one search for unsent versions holds until they change.
 #[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(crate) struct LinkReview {
+pub struct LinkReview {
     /// The bucket's [`Bucket::attempt`].
     pub attempt: u64,
     /// At least so many keys have a gap of the kind [`GapKind::Unsent`]. `None` until they are counted.
@@ -71,7 +71,8 @@ impl LinkReview {
 
 impl ReplicationLink {
     /// The links of all buckets, by the bucket's name.
-    pub(crate) async fn fetch_all(placement: &placement::Client, deadline: Instant) -> Result<Vec<ReplicationLink>, placement::Error> {
+    #[doc(hidden)]
+    pub async fn fetch_all(placement: &placement::Client, deadline: Instant) -> Result<Vec<ReplicationLink>, placement::Error> {
         let mut links = Vec::new();
         for (bucket, replication) in placement.replicated_buckets(deadline).await? {
             links.extend(replication.remotes.into_iter().map(|remote| ReplicationLink { bucket: bucket.clone(), remote }));
@@ -84,11 +85,13 @@ impl ReplicationLink {
         self.remote.split_once('/').map_or(&self.remote, |(_, name)| name)
     }
 
-    pub(crate) fn partitions(&self) -> BucketRef {
+    #[doc(hidden)]
+    pub fn partitions(&self) -> BucketRef {
         BucketRef { id: self.bucket.id, partitions: self.bucket.partitions.clone() }
     }
 
-    pub(crate) fn row_name(&self) -> String {
+    #[doc(hidden)]
+    pub fn row_name(&self) -> String {
         format!("{}:{}", self.bucket.id.0, self.remote_name())
     }
 }

@@ -21,7 +21,7 @@ fn is_root_restored(walks: &Walks) -> bool {
 }
 
 /// The links that only partitions have, beside those that are `known` to the root group. Silent partitions are left out.
-pub(crate) async fn fetch_forgotten(
+pub async fn fetch_forgotten(
     placement: &placement::Client,
     walks: &Walks,
     known: &[ReplicationLink],
@@ -57,7 +57,7 @@ pub(crate) async fn fetch_forgotten(
 }
 
 /// What is wrong and what to do, if the link is stranded. The text continues a sentence about the link.
-pub(crate) async fn fetch_problem(
+pub async fn fetch_problem(
     placement: &placement::Client,
     walks: &Walks,
     link: &ReplicationLink,

@@ -55,7 +55,8 @@ pub struct LinkSummary {
 
 impl LinkSummary {
     /// One for each of `links`. Only a silent root group is an error.
-    pub(crate) async fn fetch(
+    #[doc(hidden)]
+    pub async fn fetch(
         placement: &placement::Client,
         walks: &Walks,
         links: &[ReplicationLink],
@@ -90,7 +91,8 @@ impl LinkSummary {
     }
 
     /// Without `directory`, it says nothing of verifications.
-    pub(crate) fn of(link: &ReplicationLink, parts: &[LinkStatus], directory: Option<&Directory>) -> LinkSummary {
+    #[doc(hidden)]
+    pub fn of(link: &ReplicationLink, parts: &[LinkStatus], directory: Option<&Directory>) -> LinkSummary {
         let verified = directory.and_then(|rows| rows.get::<LastVerification>(&link.row_name())).map(|last| *last);
         let differing_by_bytes = directory.and_then(|rows| rows.get::<ByteDifferences>(&link.row_name())).map_or(0, |found| found.keys);
         let review = directory.map(|rows| LinkReview::of(rows, link, link.bucket.attempt));

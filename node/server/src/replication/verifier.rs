@@ -34,7 +34,7 @@ const UNSENT_KEYS_ENOUGH: u64 = 1000;
 const SETTLED_MS: u64 = 3_600_000;
 
 /// The clients that a node or a command verifies links with.
-pub(crate) struct LinkVerifier {
+pub struct LinkVerifier {
     pub rpc: Rpc,
     pub placement: placement::Client,
     pub groups: consensus::Client,
@@ -43,7 +43,7 @@ pub(crate) struct LinkVerifier {
 
 /// What a pass is for.
 #[derive(Clone, Copy)]
-pub(crate) enum PassPurpose<'a> {
+pub enum PassPurpose<'a> {
     /// An operator's verification. The kinds that it accepts hold for the daily ones too, until the bucket's settings change.
     Command(VerifyOptions, &'a [GapKind]),
     /// It leaves out what is on its way in either direction: the lag reports that.

@@ -4,10 +4,10 @@
 
 use super::messages::{LEASE, LeaseAction, LeaseCall, LeaseReply, MirrorSurvey, NOT_UNDERSTOOD, NodeSurvey, SERVICE, Step};
 use crate::drives::DriveTable;
-use crate::failover_notes::{Failover, keep_failover, keep_recoveries, known_recoveries, read_failovers, read_recoveries};
-use crate::fence_note::LAST_RESTORE;
-use crate::founding_note;
 use crate::map_follower::MapFollower;
+use crate::notes::failover_notes::{Failover, keep_failover, keep_recoveries, known_recoveries, read_failovers, read_recoveries};
+use crate::notes::fence_note::LAST_RESTORE;
+use crate::notes::founding_note;
 use consensus::restore::StagedReplica;
 use consensus::{Host, Members};
 use futures::FutureExt;
@@ -74,7 +74,7 @@ pub(crate) fn serve(host: &Arc<Host>, follower: &Arc<MapFollower>) -> Task<()> {
     follower.rpc.register(SERVICE, Arc::new(move |request| answer(served.clone(), sender.clone(), request).boxed()));
     let (host, follower, table) = (host.clone(), follower.clone(), follower.drive_table.clone());
     let agent = RestoreAgent { host, follower: follower.clone(), table, staged: BTreeMap::new(), needs_restart: false };
-    spawn(async move { _ = futures::join!(agent.run(lease, steps), crate::missed_restores::report(&follower)) })
+    spawn(async move { _ = futures::join!(agent.run(lease, steps), crate::health::missed_restores::report(&follower)) })
 }
 
 async fn answer(lease: Arc<watch::Sender<Lease>>, steps: Sender<Step>, request: Request) -> Reply {
@@ -169,7 +169,7 @@ impl RestoreAgent {
         Ok(survey)
     }
 
-    /// The steps that the head of [`failover`](super::failover) lists.
+    /// The steps that the head of `failover` lists.
     async fn fail_over(&mut self, members: Members, from: ReplicaId, failover: Failover) -> Result<(), String> {
         let (group, number, is_checked) = (members.group, members.recovery_number(), failover.is_checked);
         let disk = members.voters.first().and_then(|voter| self.table.open_disks().remove(&voter.drive)).ok_or("its drive was closed")?;

@@ -1,7 +1,7 @@
 //! RPC service 12: what a restore asks of a node. A request's meta is a [`LeaseCall`], and its body a [`Step`] or empty. The reply's body
 //! is a [`LeaseReply`]. Variants are only appended.
 
-use crate::failover_notes::{Failover, Failovers, SeenRecoveries};
+use crate::notes::failover_notes::{Failover, Failovers, SeenRecoveries};
 use consensus::Members;
 use consensus::restore::Survivor;
 use metadata::staging::PartitionAmendment;
@@ -12,23 +12,23 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-pub(super) const SERVICE: u8 = 12;
-pub(super) const CALL: Method = Method(0x0c01);
+pub const SERVICE: u8 = 12;
+pub const CALL: Method = Method(0x0c01);
 /// After this time without a call, another command may take the node.
-pub(super) const LEASE: Duration = Duration::from_secs(15);
+pub const LEASE: Duration = Duration::from_secs(15);
 
 /// Why a step failed that the node could not decode or begin.
-pub(super) const NOT_UNDERSTOOD: &str = "it is stopping, or runs another release";
+pub const NOT_UNDERSTOOD: &str = "it is stopping, or runs another release";
 
 /// `holder` is a random number of the command.
 #[derive(Clone, Copy, Serialize, Deserialize)]
-pub(super) struct LeaseCall {
+pub struct LeaseCall {
     pub holder: u64,
     pub action: LeaseAction,
 }
 
 #[derive(Clone, Copy, Serialize, Deserialize)]
-pub(super) enum LeaseAction {
+pub enum LeaseAction {
     Take,
     Renew,
     Release,
@@ -37,7 +37,7 @@ pub(super) enum LeaseAction {
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) enum LeaseReply {
+pub enum LeaseReply {
     /// With the encoded result of a step.
     Done(Vec<u8>),
     /// The step still runs: send it again.
@@ -49,7 +49,7 @@ pub(super) enum LeaseReply {
 
 /// The result is `()` unless a comment names it.
 #[derive(Serialize, Deserialize)]
-pub(super) enum Step {
+pub enum Step {
     CheckLease,
     /// [`NodeSurvey`]
     Survey,
@@ -100,7 +100,7 @@ pub(super) enum Step {
 
 /// What a failover needs to know of a node besides its [`NodeSurvey`].
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) struct MirrorSurvey {
+pub struct MirrorSurvey {
     /// The replicas that have all that their groups have committed.
     pub complete: Vec<Survivor>,
     pub failovers: BTreeMap<DriveId, Failovers>,
@@ -110,7 +110,7 @@ pub(super) struct MirrorSurvey {
 
 /// What a node has of all groups.
 #[derive(Default, Debug, Serialize, Deserialize)]
-pub(super) struct NodeSurvey {
+pub struct NodeSurvey {
     /// Its open drives, with their free bytes.
     pub drives: BTreeMap<DriveId, u64>,
     pub survivors: Vec<Survivor>,
@@ -125,5 +125,5 @@ pub(super) struct NodeSurvey {
     pub clock_ms: u64,
     /// The replicas that cannot be read: which, and why.
     pub unreadable: Vec<(GroupId, String)>,
-    pub fences: crate::fence_note::Fences,
+    pub fences: crate::notes::fence_note::Fences,
 }

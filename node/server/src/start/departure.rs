@@ -1,15 +1,16 @@
 //! How a running node stops serving, and the changes of the map after which it must.
 
-use super::Node;
-use crate::map_note::MapNote;
-use crate::{discovery, founding};
+use super::Roles;
+use crate::discovery;
+use crate::notes::map_note::MapNote;
+use crate::start::founding;
 use runtime::time::{sleep, timeout};
 use std::time::Duration;
 
-/// How long [`Node::shut_down`] waits for running requests.
+/// How long [`Roles::shut_down`] waits for running requests.
 pub(super) const REQUESTS_WAIT: Duration = Duration::from_secs(5);
 
-impl Node {
+impl Roles {
     /// Turns unready, and serves on for `delay`, so that load balancers notice. Then closes the S3 port, and gives running requests `wait`
     /// to end. Those that are left are cut when the node ends. A call after the port was closed returns at once.
     pub async fn finish_requests(&self, delay: Duration, wait: Duration) {

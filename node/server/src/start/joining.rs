@@ -1,7 +1,7 @@
 //! How a machine joins a cluster by invitation. This file is the newcomer's side.
 //!
 //! Always holds: the nonce is durable before the cluster sees it. So a repeated join gets the same node id, and a wiped machine gets a new
-//! one. Drives are not part of a join: the running node [adds](crate::addition) them.
+//! one. Drives are not part of a join: the running node [adds](crate::drives::addition) them.
 
 mod admission;
 mod token;
@@ -10,8 +10,8 @@ pub(crate) use admission::Admissions;
 pub use token::Token;
 
 use crate::config::{Credentials, Encryption, Repair};
-use crate::founding_note;
-use crate::map_note::MapNote;
+use crate::notes::founding_note;
+use crate::notes::map_note::MapNote;
 use crate::secrets::Secrets;
 use placement::stand_in::StandIns;
 use protocol::{NodeId, wire};
@@ -183,7 +183,7 @@ mod tests {
         let request = JoinRequest { secret: [7; 32], nonce: 9, applicant, dry_run: true };
         assert_eq!(wire::encode(&request), [&[1][..], &[7; 32], b"\x09\x03h:1\0\x7f\0\0\x01\x02\x01\x01b\0\x01"].concat());
 
-        let (reply, note) = (|reply: &Result<JoinReply, JoinFailure>| wire::encode(reply), crate::map_note::tests::note());
+        let (reply, note) = (|reply: &Result<JoinReply, JoinFailure>| wire::encode(reply), crate::notes::map_note::tests::note());
         assert_eq!(reply(&Ok(JoinReply::WouldJoin { zone: "b".into() })), [1, 0, 1, 1, b'b']);
         assert_eq!(reply(&Err(JoinFailure::Passing("p".into()))), [1, 1, 0, 1, b'p']);
         assert_eq!(reply(&Err(JoinFailure::Refused("r".into()))), [1, 1, 1, 1, b'r']);

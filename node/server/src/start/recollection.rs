@@ -4,12 +4,14 @@
 
 use super::Error;
 use crate::discovery::{self, Contacts};
+use crate::drives::addition;
 use crate::drives::{self, DriveFolder, MountedDrive, RefusedDrive};
-use crate::fence_note::{self, Fences};
-use crate::founding::{self, FoundingState};
-use crate::map_note::MapNote;
+use crate::look_alikes;
+use crate::notes::fence_note::{self, Fences};
+use crate::notes::founding_note;
+use crate::notes::map_note::MapNote;
 use crate::settings::{Bootstrap, LocalSettings, Settings};
-use crate::{addition, founding_note, look_alikes};
+use crate::start::founding::{self, FoundingState};
 use placement::{LiveMap, MapDrive, Membership};
 use protocol::{DriveId, NodeId};
 use runtime::rpc::{self, Rpc};

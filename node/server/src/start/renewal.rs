@@ -5,12 +5,13 @@
 
 use crate::discovery::{self, Caller, Contacts};
 use crate::drives::DriveFolder;
-use crate::founding::{self, FoundingAnswer, FoundingState};
+use crate::drives::replacement;
 use crate::map_follower::{Callers, serve_note};
-use crate::serving::WRITER_TRY;
+use crate::notes::waiting_note::{Causes, WaitingNote};
+use crate::raft_groups;
 use crate::settings::{Bootstrap, ListenPolicy, LocalSettings, Settings};
-use crate::waiting_note::{Causes, WaitingNote};
-use crate::{raft_groups, replacement};
+use crate::start::founding::{self, FoundingAnswer, FoundingState};
+use crate::start::serving::WRITER_TRY;
 use protocol::NodeId;
 use runtime::rpc::{self, Rpc};
 use runtime::sync::watch;

@@ -3,7 +3,7 @@
 //! Always holds: S3 is served only after the root group has given this start a writer id.
 
 use crate::drives::DriveTable;
-use crate::identity_check::IdentityCheck;
+use crate::start::identity_check::IdentityCheck;
 use runtime::rpc::Rpc;
 use runtime::sync::watch;
 use runtime::time;
@@ -16,7 +16,7 @@ pub(crate) const WRITER_TRY: Duration = Duration::from_secs(10);
 
 /// A running gateway.
 #[derive(Clone)]
-pub(crate) struct S3Endpoint {
+pub struct S3Endpoint {
     pub address: SocketAddr,
     memory: gateway::BodyMemory,
     pub reads: Arc<gateway::Reads>,
@@ -47,7 +47,7 @@ pub(crate) struct Local {
 }
 
 /// `None` until it is known whether S3 can be served.
-pub(crate) type Readiness = watch::Receiver<Option<Result<S3Endpoint, String>>>;
+pub type Readiness = watch::Receiver<Option<Result<S3Endpoint, String>>>;
 
 /// Bytes held for requests in progress, by memory budget. All are 0 on an idle node.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]

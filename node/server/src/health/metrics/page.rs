@@ -1,10 +1,10 @@
 //! The page of `/metrics`. `docs/operating/monitoring.md` lists all that is on it; a test compares the two.
 
 use super::Source;
-use crate::overview::Labels;
-use crate::report::{DriveReport, Report};
-use crate::serving::HeldBytes;
-use crate::usage::AccountUsage;
+use crate::health::overview::Labels;
+use crate::health::report::{DriveReport, Report};
+use crate::health::usage::AccountUsage;
+use crate::start::serving::HeldBytes;
 use prometheus_client::encoding::{EncodeMetric, MetricEncoder, NoLabelSet, prometheus_text};
 use prometheus_client::metrics::MetricType;
 use prometheus_client::registry::Registry;

@@ -2,7 +2,7 @@
 
 use super::trouble::is_full;
 use super::{ClusterView, Overview};
-use crate::report::{DriveReport, Report};
+use crate::health::report::{DriveReport, Report};
 use futures::StreamExt;
 use protocol::limits::room_for_shards;
 use protocol::{DriveId, Scheme};

@@ -2,8 +2,8 @@
 //! the latest shards. So nothing relies on it.
 
 use super::{ClusterView, Overview};
+use crate::health::report::{self, Addenda, DriveComparison, ReportAnswer};
 use crate::plural::count;
-use crate::report::{self, Addenda, DriveComparison, ReportAnswer};
 use protocol::{DriveId, NodeId};
 use runtime::time::{Instant, now, sleep};
 use std::collections::BTreeMap;

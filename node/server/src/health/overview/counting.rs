@@ -3,7 +3,7 @@
 //! Always holds: both ways give the same overview. If the count fails, the overview says so and is not well.
 
 use super::{Availability, ClusterView, Root};
-use crate::tolerance::CountedVolumes;
+use crate::health::tolerance::CountedVolumes;
 use placement::Error;
 use placement::root::volumes::FIRST;
 use placement::tally::{ReadableDrive, TallyRequest, VolumeTally};

@@ -3,7 +3,7 @@
 use super::Overview;
 use super::trouble::is_full;
 use crate::drives::HANGS;
-use crate::report::{DriveReport, ReportAnswer};
+use crate::health::report::{DriveReport, ReportAnswer};
 use placement::Membership;
 use protocol::{DriveId, Node, NodeId};
 use serde::Serialize;

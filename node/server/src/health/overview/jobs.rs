@@ -2,7 +2,7 @@
 
 use super::Overview;
 use super::text::lasting;
-use crate::mirror;
+use crate::health::mirror;
 use placement::level::Obstacle;
 use std::collections::BTreeSet;
 use std::time::Duration;

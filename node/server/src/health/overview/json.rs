@@ -2,7 +2,7 @@
 //! their wording may change.
 
 use super::{Overview, Root, spares::Spares, trouble::is_full};
-use crate::report::{DriveReport, ReportAnswer};
+use crate::health::report::{DriveReport, ReportAnswer};
 use protocol::Node;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
@@ -70,7 +70,7 @@ impl Overview {
         });
         value["survival"] = json!(survival);
         value["survival_text"] = json!(survival.map(|survival| survival.to_string()));
-        value["shared_disks"] = json!(crate::survival::reported_shared_disks(&self.nodes));
+        value["shared_disks"] = json!(crate::health::survival::reported_shared_disks(&self.nodes));
         value.to_string()
     }
 

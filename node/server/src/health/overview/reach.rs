@@ -1,7 +1,7 @@
 //! The addresses of nodes, and the problems of connections that fail in one direction.
 
 use super::{ClusterView, Overview};
-use crate::report::ReportAnswer;
+use crate::health::report::ReportAnswer;
 use placement::Reachability;
 use protocol::{ClusterMap, Node, NodeId};
 use std::collections::BTreeMap;
@@ -16,7 +16,8 @@ pub(super) fn discount_one_way_nodes(reach: &mut Reachability, answers: &mut BTr
 
 impl ClusterView {
     /// Where the nodes of `map` are dialled. `map` itself has no host names.
-    pub(crate) fn addresses(&self, map: &ClusterMap) -> BTreeMap<NodeId, String> {
+    #[doc(hidden)]
+    pub fn addresses(&self, map: &ClusterMap) -> BTreeMap<NodeId, String> {
         let (mut dialled, live) = (self.rpc.peer_addresses(), self.placement.known_map());
         let mapped = |node: &Node| live.as_ref()?.nodes.get(&node.id)?.address.clone();
         let address =

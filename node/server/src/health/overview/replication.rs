@@ -17,7 +17,8 @@ const STALLED_S_MAX: u64 = 300;
 const UNVERIFIED_S_MAX: u64 = 3 * 86_400;
 
 impl ClusterView {
-    pub(crate) fn link_verifier(&self, secret_keys: &SecretKeys) -> LinkVerifier {
+    #[doc(hidden)]
+    pub fn link_verifier(&self, secret_keys: &SecretKeys) -> LinkVerifier {
         let (rpc, placement, groups) = (self.rpc.clone(), self.placement.clone(), self.groups.clone());
         LinkVerifier { rpc, placement, groups, secret_keys: secret_keys.clone() }
     }

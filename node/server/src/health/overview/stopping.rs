@@ -4,8 +4,8 @@
 
 use super::trouble::some;
 use super::{Overview, Root, comparisons, strictest};
+use crate::health::report::{Addenda, DriveReport, ReportAnswer};
 use crate::plural::count;
-use crate::report::{Addenda, DriveReport, ReportAnswer};
 use protocol::{ClusterMap, DriveId, DriveState, GroupId, NodeId, ReplicaId, Scheme};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

@@ -1,5 +1,5 @@
 use super::*;
-use crate::report::DriveReport;
+use crate::health::report::DriveReport;
 use protocol::{ClusterId, Drive, Node};
 use std::net::SocketAddr;
 
@@ -110,7 +110,7 @@ fn a_search_for_lost_objects_is_a_problem_and_none_is_to_be_deleted_before_a_rec
     };
     change(&mut overview, Report { seeks_lost: true, ..Report::default() });
     assert!(!overview.is_well() && overview.to_string().contains("keepstone objects lost"), "{overview}");
-    let lost = vec![crate::report::LostObjects { partition: 1, objects: 2, some: Vec::new() }];
+    let lost = vec![crate::health::report::LostObjects { partition: 1, objects: 2, some: Vec::new() }];
     change(&mut overview, Report { lost, ..Report::default() });
     assert!(overview.to_string().contains("or delete them"), "{overview}");
     root(&mut overview).recovered.push(GroupId(1));
@@ -176,7 +176,7 @@ fn unreadable_objects_come_with_a_warning_against_wiping_drives() {
         let mut broken = well(6);
         let Some(ReportAnswer::Said(report, _)) = broken.nodes.get_mut(&NodeId(1)) else { panic!() };
         let some = vec![LostObject { bucket: "photos".into(), key: "a".into(), drives }];
-        report.lost = vec![crate::report::LostObjects { partition: 1, objects: 1, some }];
+        report.lost = vec![crate::health::report::LostObjects { partition: 1, objects: 1, some }];
         let text = broken.to_string();
         assert!(text.contains("photos/a. Do not wipe a drive that is offline") && text.contains(advice), "{text}");
     }

@@ -1,9 +1,9 @@
 //! An overview as text: the verdict, the problems, then a summary. It stays short however large the cluster is.
 
 use super::{Overview, Root};
+use crate::health::report::ReportAnswer;
+use crate::health::survival::reported_shared_disks;
 use crate::plural::count;
-use crate::report::ReportAnswer;
-use crate::survival::reported_shared_disks;
 use protocol::{NodeId, Scheme};
 use std::collections::BTreeSet;
 use std::fmt;

@@ -3,8 +3,8 @@
 use super::text::{lasting, size};
 use super::{Overview, Root};
 use crate::drives::HANGS;
+use crate::health::report::{DriveReport, Report, StoppedReplica};
 use crate::plural::count;
-use crate::report::{DriveReport, Report, StoppedReplica};
 use placement::stand_in::StandIns;
 use protocol::limits::takes_slots;
 use protocol::{DriveId, NodeId};

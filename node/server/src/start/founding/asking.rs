@@ -2,7 +2,7 @@
 
 use super::{Step, step};
 use crate::drives::{MountedDrive, RefusedDrive};
-use crate::founding_note;
+use crate::notes::founding_note;
 use bytes::Bytes;
 use placement::Bootstrap;
 use protocol::{NodeId, wire};

@@ -9,7 +9,7 @@ use crate::config::{Credentials, Repair};
 use crate::discovery::is_loopback;
 use crate::look_alikes;
 use crate::map_follower::MapFollower;
-use crate::map_note::MapNote;
+use crate::notes::map_note::MapNote;
 use crate::secrets::Secrets;
 use crate::settings::Settings;
 use futures::FutureExt;

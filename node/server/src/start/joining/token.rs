@@ -21,7 +21,8 @@ pub struct Token {
 
 impl Token {
     /// A token with a new secret, and the hash under which the root group is to store its invitation.
-    pub(crate) fn draw(cluster: ClusterId, addresses: Vec<String>, public_key: Vec<u8>) -> (Token, [u8; 32]) {
+    #[doc(hidden)]
+    pub fn draw(cluster: ClusterId, addresses: Vec<String>, public_key: Vec<u8>) -> (Token, [u8; 32]) {
         let mut secret = [0; 32];
         runtime::entropy::fill(&mut secret);
         let stored_as = invitation_hash(&secret, &public_key);

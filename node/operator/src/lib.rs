@@ -1,0 +1,12 @@
+#![doc = include_str!("../README.md")]
+
+pub mod admin_rpc;
+pub mod import;
+pub mod operator;
+pub mod recover;
+pub mod restore;
+pub mod sizing;
+pub mod survey;
+pub mod takeover;
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,10 @@
+//! What a node says of itself and of the cluster: its report, the status, the metrics, and the watches that feed them.
+
+pub(crate) mod metrics;
+pub(crate) mod mirror;
+pub mod missed_restores;
+pub mod overview;
+pub mod report;
+pub mod survival;
+pub mod tolerance;
+pub mod usage;

@@ -1,0 +1,21 @@
+#![doc = include_str!("../README.md")]
+// `json!` recurses for each key of the status.
+#![recursion_limit = "256"]
+
+pub mod backup;
+pub mod config;
+pub mod discovery;
+pub mod drives;
+pub mod file_edits;
+pub mod health;
+pub mod inspect;
+pub mod look_alikes;
+mod map_follower;
+pub mod notes;
+pub mod plural;
+pub mod raft_groups;
+pub mod replication;
+pub mod restore;
+pub mod secrets;
+pub mod settings;
+pub mod start;

@@ -1,0 +1,163 @@
+//! A node: the server's roles, and the admin port above them. Two callers start one: the `keepstone` binary and the simulator.
+
+pub use node_server::start::Error;
+
+use crate::HeldBytes;
+use crate::admin::{self, AdminPort};
+use crate::drives::{DriveFolder, RefusedDrive};
+use crate::map_note::MapNote;
+use crate::secrets::Secrets;
+use crate::settings::{LocalSettings, Settings};
+use node_server::start::Roles;
+use protocol::{DriveId, Volume, VolumeId};
+use runtime::jobs::Jobs;
+use runtime::time::Instant;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// A running node; ends when dropped.
+pub struct Node(Roles);
+
+impl Node {
+    /// Mounts `drives`, recovers and runs. Returns before the node is part of a quorum; [`ready`](Self::ready) waits for S3. In a new
+    /// cluster, this waits until all nodes have taken part in the bootstrap.
+    pub async fn start(settings: Settings, drives: Vec<DriveFolder>) -> Result<Node, Error> {
+        Node::start_with(settings, drives, LocalSettings::default()).await
+    }
+
+    /// As [`start`](Self::start), for a node that has joined, uses host names, or may get more folders.
+    pub async fn start_with(settings: Settings, drives: Vec<DriveFolder>, local: LocalSettings) -> Result<Node, Error> {
+        Roles::start(settings, drives, local).await.map(Node)
+    }
+
+    /// Waits until S3 is served, and returns its address. The metrics address is known by then too.
+    pub async fn ready(&self) -> Result<SocketAddr, Error> {
+        self.0.ready().await
+    }
+
+    /// Waits until S3 is served, then opens the website port and returns its address. Fails if that is taken, or at a second call.
+    pub async fn serve_websites(&self, website: &crate::config::Website) -> Result<SocketAddr, Error> {
+        self.0.serve_websites(website).await
+    }
+
+    /// Opens the admin port unless it is off, and begins to answer `keepstone trace`, `keepstone console` and the audit lines of commands.
+    /// It needs no quorum. Fails if a configured address is taken. Call it at most once.
+    pub async fn serve_admin(&mut self, settings: admin::Settings) -> Result<AdminPort, Error> {
+        node_admin::serve(&mut self.0, settings).await
+    }
+
+    /// The cluster's region, once S3 is served. It comes from the bootstrap record, not from this node's configuration.
+    pub fn region(&self) -> Option<String> {
+        self.0.region()
+    }
+
+    /// Accepts these cluster secrets from now on, and closes connections under any other. The store secret stays as it was.
+    pub fn trust(&self, secrets: &Secrets) {
+        self.0.trust(secrets)
+    }
+
+    /// The map as this node knows it; `None` until the cluster stores one.
+    pub fn map_note(&self) -> Option<Arc<MapNote>> {
+        self.0.map_note()
+    }
+
+    /// The node's current report.
+    pub fn report(&self) -> crate::report::Report {
+        self.0.report()
+    }
+
+    /// The node's background jobs. Its owner must end the process after a [fatal panic](Jobs::fatal_panic).
+    pub fn jobs(&self) -> &Jobs {
+        self.0.rpc.jobs()
+    }
+
+    /// The node's client of the root group.
+    pub fn placement(&self) -> &placement::Client {
+        &self.0.placement
+    }
+
+    /// Where it listens to other nodes and operators, if it does.
+    pub fn rpc_address(&self) -> Option<SocketAddr> {
+        self.0.rpc.address()
+    }
+
+    /// The metrics address, if it is open.
+    pub fn metrics_address(&self) -> Option<SocketAddr> {
+        self.0.metrics_address()
+    }
+
+    /// Memory held for requests in progress.
+    pub fn held(&self) -> HeldBytes {
+        self.0.held()
+    }
+
+    /// Drives that are not used, and why.
+    pub fn refused(&self) -> &[RefusedDrive] {
+        &self.0.refused
+    }
+
+    /// Drives whose shards are served and whose replicas are not, as their log was damaged at the start, and why.
+    pub fn without_replicas(&self) -> &[RefusedDrive] {
+        &self.0.without_replicas
+    }
+
+    /// The replicas of this node.
+    pub fn host(&self) -> &consensus::Host {
+        &self.0.host
+    }
+
+    /// The slots of this node.
+    pub fn storage(&self) -> &storage::Server {
+        &self.0.storage
+    }
+
+    /// The cached buckets and volumes that a watch on the root group keeps current.
+    pub fn covered(&self) -> (Vec<Arc<placement::Bucket>>, Vec<Arc<Volume>>) {
+        self.0.placement.covered()
+    }
+
+    /// The cached identities, or `None` unless a watch keeps them current.
+    pub fn covered_identities(&self) -> Option<Vec<placement::Identity>> {
+        self.0.placement.covered_identities()
+    }
+
+    /// Seals a volume and fences its slots. Every rewrite of a volume begins with this.
+    pub async fn seal_volume(&self, volume: VolumeId, deadline: Instant) -> Result<repair::SealedVolume, repair::Error> {
+        repair::seal(&self.0.placement, &self.0.shards, volume, deadline).await
+    }
+
+    /// Declares a drive permanently lost. Its replicas are rebuilt elsewhere.
+    pub async fn lose_drive(&self, drive: DriveId, deadline: Instant) -> Result<(), placement::Error> {
+        self.0.placement.lose_drive(drive, deadline).await
+    }
+
+    /// Give running requests 5 s, unless [`finish_requests`](Self::finish_requests) has, hand leadership away, checkpoint, and end.
+    pub async fn shut_down(self) {
+        self.0.shut_down().await
+    }
+
+    /// Turns unready, and serves on for `delay`, so that load balancers notice. Then closes the S3 port, and gives running requests `wait`
+    /// to end. Those that are left are cut when the node ends. A call after the port was closed returns at once.
+    pub async fn finish_requests(&self, delay: Duration, wait: Duration) {
+        self.0.finish_requests(delay, wait).await
+    }
+
+    /// Waits until this node has been removed from the cluster and has noted that. Returns what to tell the operator.
+    pub async fn removed(&self) -> String {
+        self.0.removed().await
+    }
+
+    /// Waits until this node has noted a new address of its own, at which it does not listen. Returns what to tell the operator.
+    ///
+    /// The caller must then end the node: its heartbeats would pass for health, although no peer reaches it. Its next start listens there.
+    pub async fn moved(&self) -> String {
+        self.0.moved().await
+    }
+
+    /// Waits until the other nodes are found to reach another process as this node, as when one is a cloned VM. Returns what to tell the
+    /// operator. This process uses its drives no more, and the caller must end it.
+    pub async fn displaced(&self) -> String {
+        self.0.displaced().await
+    }
+}
